@@ -77,6 +77,7 @@ var workloads = []workload{
 	{"txn", "cost and latency of transactions", scored.RunTxn},
 	{"delay", "memory, rate and lateness of delayed records", scored.RunDelay},
 	{"mirror", "throughput of a mirror across a long link", scored.RunMirror},
+	{"lookup", "look-ups by key, and the cost of their index", scored.RunLookup},
 	{"takeover", "cost and age of a mirror's cut, and a forced promotion", scored.RunTakeover},
 	{"compaction", "speed and memory of compacting 10 million keys", scored.RunCompaction},
 	{"tier", "uploads and remote reads against plain PUT and GET", scored.RunTier},

@@ -73,6 +73,7 @@ func (b *Broker) enforceOverrides(settings []manageapi.Setting) error {
 	b.admission.SetDefaults(c.admissionDefaults())
 	b.data.SetCatchUpRate(c.CatchUpRate)
 	b.compactor.SetRate(c.CompactionRate)
+	b.indexer.SetRate(c.CompactionRate)
 	b.purger.SetRate(c.CompactionRate)
 	b.node.Set().SetScrubRate(c.ScrubRate)
 	for i, s := range c.liveSettings() {

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup"
 	"github.com/teralog/teralog/broker/internal/job/compactor"
 	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/indexer"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/job/tier"
@@ -38,6 +39,7 @@ func (b *Broker) openServices() error {
 		b.traceService,
 		b.compactionService,
 		b.purgeService,
+		b.indexService,
 		b.tierService,
 		b.storageMonitorService,
 		b.faultService,
@@ -73,6 +75,7 @@ type features struct {
 	topics       *admin.Topics
 	compactor    *compactor.Compactor
 	purger       *purge.Service
+	indexer      *indexer.Indexer
 	tier         *tier.Tier
 	faults       *inject.Service // nil in production
 	coordinators *coordinators.Set

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/job/compactor"
+	"github.com/teralog/teralog/broker/internal/job/indexer"
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
@@ -46,6 +47,15 @@ func (b *Broker) purgeService() (service, error) {
 	})
 	b.purger, b.data.Trimmed = s, s.Mark
 	return service{health: s.Health, metrics: s.Metrics, dirAdded: s.AddDir, close: s.Close}, nil
+}
+
+// indexService builds the key indexes of the local replicas.
+func (b *Broker) indexService() (service, error) {
+	x := indexer.New(indexer.Config{
+		Set: b.node.Set(), Dirs: b.node.Dirs().Open(), Work: b.work, Now: b.env.Now, Image: b.node.Image, Rate: b.config.CompactionRate,
+	})
+	b.indexer = x
+	return service{health: x.Health, metrics: x.Metrics, dirAdded: x.AddDir, close: x.Close}, nil
 }
 
 // purgeInterval leaves half of the time for the work itself.

@@ -57,6 +57,11 @@ type ConsumerOptions struct {
 	// Rack is where the consumer runs. It reads from an in-sync replica on a broker
 	// with the same rack, if there is one, and otherwise from the leader.
 	Rack string
+
+	// Filter, if set, selects the records that Poll returns; positions advance past the others.
+	// The brokers send only the matches, and use the topic's key index if it has one.
+	// The filter must not change while the consumer is open. See also Client.Lookup.
+	Filter *wire.Filter
 }
 
 // Reset selects where a consumer continues when its position is no longer in the
@@ -90,6 +95,11 @@ func (o *ConsumerOptions) fill() error {
 		return fmt.Errorf("client: wait of %v is not a number of whole milliseconds", o.MaxWait)
 	case o.Reset > ResetEnd:
 		return fmt.Errorf("client: reset %d", o.Reset)
+	}
+	if o.Filter != nil {
+		if err := o.Filter.Check(); err != nil {
+			return err
+		}
 	}
 	o.RequestBytes = powerAbove(int(max(min(int64(o.RequestBytes), o.BufferBytes/4), 1))+1) / 2
 	orDefault(&o.PartitionBytes, o.RequestBytes)
@@ -177,7 +187,7 @@ func (x *Consumer) Assign(ctx context.Context, topic string, partition int32, r 
 	ctx, cancel := x.c.bounded(ctx)
 	defer cancel()
 	r.From = x.o.isolate(r.From)
-	b, id, err := x.c.bounds(ctx, topic, partition, r)
+	b, id, err := x.bounds(ctx, topic, partition, r)
 	if err != nil {
 		return err
 	}
@@ -250,7 +260,7 @@ func (x *Consumer) Seek(ctx context.Context, topic string, partition int32, at P
 	}
 	ctx, cancel := x.c.bounded(ctx)
 	defer cancel()
-	from, _, err := x.c.from(ctx, topic, partition, x.o.isolate(at), c.id.Topic)
+	from, _, err := x.from(ctx, topic, partition, x.o.isolate(at), c.id.Topic)
 	if err != nil {
 		return err
 	}

@@ -9,3 +9,5 @@ func ActiveCursors(x *Consumer) int {
 	defer x.mu.Unlock()
 	return len(x.active)
 }
+
+var Detach = detach

@@ -217,6 +217,12 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 		g.req.Partitions = append(g.req.Partitions, a.cursor.request(x.o.PartitionBytes))
 		g.long = g.long && !a.cursor.behind()
 	}
+	if x.o.Filter != nil {
+		g.req.Filter = *x.o.Filter
+		for _, a := range g.asked {
+			g.req.Stops = append(g.req.Stops, a.cursor.stop)
+		}
+	}
 	g.begin(x.ctx, x.o.MaxWait+x.c.o.RequestTimeout)
 	if g.overdue == nil {
 		g.overdue = time.AfterFunc(time.Hour, func() { x.suspect(g) })

@@ -282,7 +282,7 @@ func (g *GroupConsumer) resolve(ctx context.Context, k *claim, committed wire.Fe
 			if err != nil {
 				return err
 			}
-			if b, _, err = g.c.bounds(ctx, k.Topic, k.Partition, r); err != nil {
+			if b, _, err = g.x.bounds(ctx, k.Topic, k.Partition, r); err != nil {
 				return err
 			}
 		}

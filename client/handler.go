@@ -113,6 +113,8 @@ func (o *HandlerOptions) fill() error {
 		return wire.Errorf(wire.CodeInvalidRequest, "retry delays must be between 0 and %s", wire.FormatDuration(wire.MaxDelay))
 	case o.Retry.Forever && len(o.Retry.Delays) == 0:
 		return errors.New("client: retrying forever needs a delay")
+	case o.Consumer.Filter != nil: // a changed filter would drop the pending retries
+		return errors.New("client: a handler cannot use Consumer.Filter; return nil for the records to skip")
 	case o.Temporary || o.ManualCommit:
 		return errors.New("client: a handler cannot use Temporary or ManualCommit")
 	case slices.ContainsFunc(o.Topics, func(t string) bool { return wire.IsRetryTopic(t) || t == wire.DeadLetterTopic(o.Group) }):

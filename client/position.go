@@ -146,15 +146,15 @@ func (r Range) endless() bool { return r.To == Position{} }
 // A time that nothing visible has reached is reached by what comes next, if at
 // all, hence the end; it is looked up first, so that nothing appended between
 // the two look-ups is missed.
-func (c *Client) from(ctx context.Context, name string, partition int32, at Position, want wire.TopicID) (wire.Offset, wire.TopicID, error) {
+func (x *Consumer) from(ctx context.Context, name string, partition int32, at Position, want wire.TopicID) (wire.Offset, wire.TopicID, error) {
 	var end Found
 	var err error
 	if at.timed() || at.kind == greatest {
-		if end, want, err = c.lookup(ctx, name, partition, End().like(at), want); err != nil {
+		if end, want, err = x.c.lookup(ctx, name, partition, End().like(at), want); err != nil {
 			return 0, 0, err
 		}
 	}
-	f, id, err := c.lookup(ctx, name, partition, at, want)
+	f, id, err := x.c.lookup(ctx, name, partition, at, want)
 	if f.Offset < 0 {
 		f.Offset = max(end.Offset, 0)
 	}
@@ -162,16 +162,16 @@ func (c *Client) from(ctx context.Context, name string, partition int32, at Posi
 }
 
 // bounds turns a range into offsets, its end first for the same reason.
-func (c *Client) bounds(ctx context.Context, name string, partition int32, r Range) (b bounds, id wire.TopicID, err error) {
+func (x *Consumer) bounds(ctx context.Context, name string, partition int32, r Range) (b bounds, id wire.TopicID, err error) {
 	b = unbounded(0)
 	var end, to Found
 	if !r.endless() && r.To.kind != exactly {
-		if end, id, err = c.lookup(ctx, name, partition, End().like(r.From).like(r.To), 0); err != nil {
+		if end, id, err = x.c.lookup(ctx, name, partition, End().like(r.From).like(r.To), 0); err != nil {
 			return b, 0, err
 		}
 		b.stop = max(end.Offset, 0)
 	}
-	if b.from, id, err = c.from(ctx, name, partition, r.From, id); err != nil {
+	if b.from, id, err = x.from(ctx, name, partition, r.From, id); err != nil {
 		return b, 0, err
 	}
 	b.epoch = r.From.before()
@@ -179,7 +179,7 @@ func (c *Client) bounds(ctx context.Context, name string, partition int32, r Ran
 	case exactly:
 		b.stop = max(wire.Offset(r.To.n), 0)
 	case byAppendTime, greatest:
-		if to, _, err = c.lookup(ctx, name, partition, r.To, id); err == nil && to.Offset >= 0 {
+		if to, _, err = x.c.lookup(ctx, name, partition, r.To, id); err == nil && to.Offset >= 0 {
 			b.stop = min(to.Offset, b.stop)
 		}
 	}

@@ -115,6 +115,9 @@ type TopicConfig struct {
 	Mirror      MirrorRole
 	TrashPeriod time.Duration // 0: no trash
 
+	IndexKeys    bool
+	IndexHeaders string // names, ascending and separated by commas; "": none
+
 	Tiered              bool
 	LocalRetentionBytes int64         // of one partition; 0: no limit
 	LocalRetentionAge   time.Duration // 0: no limit
@@ -278,6 +281,8 @@ var level3Settings = []TopicSetting{
 var level4Settings = []TopicSetting{
 	measure(KeyMinRacks, "1", 1, MaxReplicas, func(c *TopicConfig) *int64 { return &c.MinRacks }, parseWhole, formatWhole,
 		"racks that the in-sync replicas must span to commit a record"),
+	indexHeadersSetting,
+	indexKeysSetting,
 }
 
 // TopicSettings lists every key a topic's settings may have, ascending.
@@ -477,7 +482,7 @@ func readSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig,
 		if s == nil {
 			return c, nil, unknownSetting(kv.Key)
 		}
-		if len(kv.Value) > maxSettingValue && kv.Key != "owner" && kv.Key != keyDelayTarget { // these are bounded as names
+		if len(kv.Value) > maxSettingValue && kv.Key != "owner" && kv.Key != keyDelayTarget && kv.Key != keyIndexHeaders { // these are bounded as names
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "the value of %s has %d bytes; at most %d are allowed", kv.Key, len(kv.Value), maxSettingValue)
 		}
 		if err := s.parse(&c, kv.Value); err != nil {

@@ -27,10 +27,10 @@ var arrows = map[string][]string{
 	"mem":         {"github.com/valyala/bytebufferpool"},
 	"raft":        {},
 	"wire":        {"internal/task", "mem", "internal/transport", "internal/ratelimit", "github.com/klauspost/compress"},
-	"storage":     {"wire", "mem", "golang.org/x/sys"},
+	"storage":     {"internal/keyindex", "wire", "mem", "golang.org/x/sys"},
 	"repl":        {"internal/task", "storage", "wire", "mem", "internal/ratelimit"},
-	"coord":       {"raft", "storage", "wire", "mem", "internal/kafkaconfig"},
-	"broker":      {"internal/transport", "internal/exitcode", "internal/task", "internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
+	"coord":       {"internal/keyindex", "raft", "storage", "wire", "mem", "internal/kafkaconfig"},
+	"broker":      {"internal/keyindex", "internal/transport", "internal/exitcode", "internal/task", "internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
 	"client":      {"internal/task", "wire", "mem", "internal/mirrorcheck", "internal/clusterhealth", "internal/handlertopic", "internal/api/backupapi", "internal/api/manageapi"},
 	"client/cli":  {"internal/exitcode", "internal/seek", "internal/task", "internal/recordjson", "internal/fault", "client", "wire", "internal/kafkaconfig", "internal/api/manageapi"},
 	"bench":       {"internal/exitcode", "internal/task", "internal/harness/launch", "internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
@@ -48,6 +48,7 @@ var arrows = map[string][]string{
 	"internal/kafkaconfig":    {"wire"},
 	"internal/api/kafkagroup": {"wire"},
 	"internal/api/manageapi":  {"wire"},
+	"internal/keyindex":       {"wire"},
 	"internal/recordjson":     {"wire"},
 	"internal/ratelimit":      {"mem"},
 	"internal/mirrorcheck":    {"wire"},
@@ -71,7 +72,7 @@ var testHelpers = []string{"sim/script", "sim/testca", "sim/testcluster", "sim/t
 
 // testArrows says what the tests of a room may import beyond its own arrows.
 var testArrows = map[string][]string{
-	"client":          {"broker", "storage", "coord"},
+	"client":          {"internal/keyindex", "broker", "storage", "coord"},
 	"client/cli":      {"broker", "storage"},
 	"broker":          {"internal/transport", "client"},
 	"bench":           {"broker", "storage", "sim/teralogtest"},

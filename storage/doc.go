@@ -44,6 +44,7 @@
 //	<offset>.log              batches, named by base offset in 20 digits
 //	<offset>.index            an entry for every 4 KiB of log
 //	<offset>.timeindex        the same entries, by event time and append time
+//	<offset>.keys             the key index, if the topic has one (keyindex.go)
 //	<offset>.producers      * the producer state at that offset
 //	<offset>.txnindex       * aborted transactions, from that marker on
 //	partition-manifest      * which partition this is

@@ -138,6 +138,7 @@ type home struct {
 	id         wire.PartitionID
 	files      *openFiles
 	damage     damages
+	keys       keyFiles
 	dropBehind pagecache.DropBehind[*segment]
 	syncs      syncGuard
 	newest     newestMarker

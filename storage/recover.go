@@ -100,10 +100,10 @@ func (r *recovery) list() error {
 		}
 	}
 	for _, e := range es {
-		for _, x := range index.Kinds {
-			base, ok := parseName(e, x.Suffix())
+		for _, suffix := range []string{offsetSuffix, timeSuffix, keysSuffix} {
+			base, ok := parseName(e, suffix)
 			if ok && !slices.ContainsFunc(r.found, func(f foundLog) bool { return f.base == base }) {
-				if err := h.fs.Remove(segmentName(h.path, base, x.Suffix())); err != nil {
+				if err := h.fs.Remove(segmentName(h.path, base, suffix)); err != nil {
 					return err
 				}
 			}

@@ -230,6 +230,9 @@ func (r *Relocation) copyRest(v *View, source string) error {
 	}
 	wanted := map[string]bool{}
 	for _, e := range entries {
+		if path.Ext(e.Name) == keysSuffix { // rebuilt later, since the log is closed during this copy
+			continue
+		}
 		wanted[e.Name] = true
 		f := r.file(e.Name, nil)
 		if e.Size > 0 && f.size == e.Size && f.synced == e.Size {

@@ -47,6 +47,7 @@ type segment struct {
 	evicted     pagecache.EvictMark          // how much of .log evictOld has dropped
 	recent      atomic.Pointer[index.Recent] // recent batches of the segment sealed last
 	rebuilt     atomic.Pointer[index.Index]  // replaces index files that proved bad
+	keys        atomic.Pointer[keyState]     // nil until the key index is first used
 	unreadable  atomic.Pointer[error]        // why the last attempt to open .log failed
 	verified    pagecache.Verified           // the bytes of .log that need no CRC check
 	copies      pagecache.Tail               // of the newest small writes as leader
@@ -89,7 +90,11 @@ func (s *segment) seal(t index.Index) {
 func (s *segment) unlink() error {
 	s.closeIndexes()
 	s.home.files.forget(s)
-	for _, suffix := range [...]string{logSuffix, offsetSuffix, timeSuffix} {
+	suffixes := []string{keysSuffix, logSuffix, offsetSuffix, timeSuffix} // a purge waits only for the log file
+	if !s.home.keys.present.Load() {
+		suffixes = suffixes[1:]
+	}
+	for _, suffix := range suffixes {
 		if err := s.home.fs.Remove(s.name(suffix)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

@@ -122,6 +122,7 @@ func (h *home) finishSwaps() ([]Entry, error) {
 	if err != nil {
 		return nil, err
 	}
+	h.keys.present.Store(slices.ContainsFunc(es, func(e Entry) bool { return path.Ext(e.Name) == keysSuffix }))
 	for _, e := range es {
 		first, second, _ := strings.Cut(e.Name, "-")
 		from, isFrom := parseName(Entry{Name: first}, "")

@@ -259,6 +259,13 @@ func (m *FetchRequest) AppendTo(dst []byte, v Version) []byte {
 	if v >= 2 {
 		dst = AppendString(dst, m.Rack)
 	}
+	if v >= 3 {
+		dst = appendFilter(dst, m.Filter)
+		dst = AppendCount(dst, len(m.Stops))
+		for j := range m.Stops {
+			dst = Append64(dst, m.Stops[j])
+		}
+	}
 	dst = appendSlice(dst, m.Partitions)
 	return dst
 }
@@ -279,6 +286,15 @@ func (m *FetchRequest) Decode(r *Reader, v Version) {
 	m.Rack = ""
 	if v >= 2 {
 		m.Rack = r.String()
+	}
+	m.Filter = Filter{}
+	m.Stops = nil
+	if v >= 3 {
+		m.Filter = readFilter(r)
+		m.Stops = resize(m.Stops, arrayLen(r, 8))
+		for j := range m.Stops {
+			m.Stops[j] = Offset(r.I64())
+		}
 	}
 	m.Partitions = readSlice(r, m.Partitions)
 }

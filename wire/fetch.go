@@ -9,10 +9,13 @@ import (
 // all its partitions, MaxWaitMillis have passed, or a partition has news other
 // than records.
 //
-//wire:api 4 versions=0-2 memory=4
+//wire:api 4 versions=0-3 memory=4
 //wire:since 1 ReadCommitted Session
 //wire:since 2 Rack
+//wire:since 3 Filter Stops
 //wire:since 0 Partitions
+//wire:default Filter Filter{}
+//wire:custom Filter (has key bool, if so key bytes, [](name bytes, has value bool, if so value bytes))
 type FetchRequest struct {
 	Replica       NodeID // the follower that asks; NoNode: a consumer
 	MaxWaitMillis uint32
@@ -35,6 +38,16 @@ type FetchRequest struct {
 	// Rack, from version 2, is where the consumer runs. If it is set, a leader may
 	// refer the consumer to a follower in that rack, and such a follower serves it.
 	Rack string
+
+	// Filter, from version 3, has the broker send only the records that match. It responds after
+	// a bounded amount of work, whatever MinBytes says. A result that advances ends with a batch,
+	// possibly empty, that ends at Next and has the epoch to send as LastEpoch. Markers are left
+	// out, and with ReadCommitted aborted records too. The reader must filter again: a batch that
+	// the broker cannot decode comes whole.
+	Filter Filter
+	// Stops, with a Filter, holds for the first of Partitions an offset at which the search
+	// may end, or -1.
+	Stops []Offset
 }
 
 // MaxSessionResults bounds the results that a session adds to one response.

@@ -24,6 +24,9 @@ Prints the records of the topics that match when it starts.
 
 -f takes ` + formatHelp + `.
 
+The brokers apply --key and --header, with the index of a topic that has
+index.keys or index.headers, and otherwise by a scan.
+
 With an end (--until-end, -n or a range), consume gives up when a partition has
 been unreadable for --request-timeout, and Ctrl-C exits with status 130.
 
@@ -79,13 +82,13 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 		if group.active() {
 			return group.consume(ctx, c, topics, &s, p)
 		}
-		x, err := c.NewConsumer(client.ConsumerOptions{ReadCommitted: s.readCommitted, Rack: s.rack})
+		x, err := c.NewConsumer(client.ConsumerOptions{ReadCommitted: s.readCommitted, Rack: s.rack, Filter: p.delegateFilter()})
 		if err != nil {
 			return err
 		}
 		defer x.Close()
 		for _, topic := range topics {
-			if err := s.assign(ctx, c, x, topic); err != nil {
+			if err := s.assign(ctx, c, x, topic, p.search); err != nil {
 				return err
 			}
 		}
@@ -109,7 +112,7 @@ func (s *selection) end() client.Position {
 	return client.End()
 }
 
-func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Consumer, topic string) error {
+func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Consumer, topic string, search *searchProgress) error {
 	which, err := choose(ctx, c, topic, s.partitions)
 	if err != nil {
 		return err
@@ -122,6 +125,7 @@ func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Cons
 		if err != nil {
 			return err
 		}
+		search.add(x, topic, p)
 	}
 	if s.endless() && len(s.partitions) == 0 {
 		x.AssignAdded(topic, int32(len(which)))

@@ -2,12 +2,10 @@ package cli
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
@@ -18,14 +16,14 @@ type printer struct {
 	f           *flags
 	limit       int64 // 0: none
 	template    string
-	key         []byte // nil: any
-	headers     []wire.Header
+	filter      wire.Filter
 	skipCorrupt bool
 	withTopic   bool // the text format names the topic
 
 	format   formatter
 	out      *bufio.Writer
 	progress *progress
+	search   *searchProgress
 	printed  int64
 }
 
@@ -37,13 +35,13 @@ func newPrinter(f *flags) *printer {
 	f.Int64Var(&p.limit, "n", 0, "stop after printing this many records")
 	f.StringVar(&p.template, "f", "", "print each record with this template; see above")
 	f.BoolVar(&p.skipCorrupt, "skip-corrupt", false, "skip damaged batches and report their offsets")
-	f.Func("key", "print only records with this key", func(s string) error { p.key = []byte(s); return nil })
+	f.Func("key", "print only records with this key", func(s string) error { p.filter.Key = []byte(s); return nil })
 	f.Func("header", "print only records with this header, as key=value or key; may be repeated", func(s string) error {
 		h, err := parseHeaders(list{s})
 		if err != nil {
 			h = []wire.Header{{Key: []byte(s)}}
 		}
-		p.headers = append(p.headers, h...)
+		p.filter.Headers = append(p.filter.Headers, h...)
 		return nil
 	})
 	f.alias("n", "num", "max-messages")
@@ -82,15 +80,16 @@ func (p *printer) open(ctx context.Context) (err error) {
 
 func (p *printer) done() bool { return p.limit > 0 && p.printed == p.limit }
 
-func (p *printer) matches(m *client.Message) bool {
-	for _, want := range p.headers {
-		if !slices.ContainsFunc(m.Headers, func(h wire.Header) bool {
-			return bytes.Equal(h.Key, want.Key) && (want.Value == nil || h.Value != nil && bytes.Equal(h.Value, want.Value))
-		}) {
-			return false
-		}
+// delegateFilter returns the filter for the brokers to apply, or nil if there is none that they take.
+func (p *printer) delegateFilter() *wire.Filter {
+	if p.filter.IsZero() || p.filter.Check() != nil {
+		return nil
 	}
-	return p.key == nil || m.Key != nil && bytes.Equal(m.Key, p.key)
+	p.progress = newProgress(io.Discard, "read", 0)
+	if isTerminal(p.f.notes) {
+		p.search = &searchProgress{w: p.f.notes}
+	}
+	return &p.filter
 }
 
 // write prints the records that match and flushes them. It returns how many
@@ -98,7 +97,7 @@ func (p *printer) matches(m *client.Message) bool {
 func (p *printer) write(records []client.Message) (n int, err error) {
 	for ; n < len(records) && !p.done(); n++ {
 		p.progress.add(1, 0)
-		if m := &records[n]; p.matches(m) {
+		if m := &records[n]; p.filter.Matches(&m.Record) {
 			p.printed++
 			p.out.Write(p.format(p.out.AvailableBuffer(), m)) // Flush returns the error
 		}
@@ -110,7 +109,7 @@ func (p *printer) write(records []client.Message) (n int, err error) {
 func (p *printer) run(ctx context.Context, x *client.Consumer) error {
 	defer p.progress.end()
 	for !p.done() {
-		records, err := x.Poll(ctx)
+		records, err := p.search.poll(ctx, x)
 		switch {
 		case errors.Is(err, client.ErrEnd):
 			return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/teralogtest"
+	"github.com/teralog/teralog/wire"
 )
 
 func check(t *testing.T, err error) {
@@ -167,5 +168,23 @@ func TestManualHandler(t *testing.T) {
 	})
 	if context.Cause(ctx) != charged {
 		t.Fatalf("the handler ended before it was called: %v", err)
+	}
+}
+
+func TestLookup(t *testing.T) {
+	ctx, c := t.Context(), oneBroker(t).Client()
+	p, err := c.NewProducer(client.ProducerOptions{})
+	check(t, err)
+	defer p.Close()
+	for _, key := range []string{"order-1", "order-2", "order-1"} {
+		_, err = p.Produce(ctx, client.Record{Topic: "orders", Key: []byte(key)})
+		check(t, err)
+	}
+	found, err := c.Lookup(ctx, "orders", client.LookupOptions{
+		Filter:        wire.Filter{Key: []byte("order-1")},
+		ReadCommitted: true,
+	})
+	if err != nil || len(found) != 2 {
+		t.Fatalf("got %d records and %v, want 2", len(found), err)
 	}
 }

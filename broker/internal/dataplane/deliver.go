@@ -65,22 +65,28 @@ func (f *Fetch) verify() {
 		}
 		f.locate(f.plane.Now())
 	}
-	f.finish(wire.Errorf(wire.CodeStorageError, "the log is damaged in too many places"))
+	f.finish(errTooDamaged)
+}
+
+var errTooDamaged = wire.Errorf(wire.CodeStorageError, "the log is damaged in too many places")
+
+// throttleCold waits until a client may read so many bytes from the disk of s.
+func (f *Fetch) throttleCold(s *span, bytes int64) {
+	if d := f.plane; f.Caller != nil && d.Sleep != nil {
+		t := f.diskOf(s).throttle
+		t.pause(t.delay(bytes, d.Stats().Batches, d.Now()), d.Sleep)
+	}
 }
 
 // verifySpans reports whether it found no damage. An unreadable partition gets
 // an error result and does not affect the others.
 func (f *Fetch) verifySpans() bool {
-	d := f.plane
 	for i := 0; i < len(f.spans); i++ {
 		s := &f.spans[i]
 		if s.verified() {
 			continue
 		}
-		if f.Caller != nil && d.Sleep != nil {
-			t := f.diskOf(s).throttle
-			t.pause(t.delay(s.Len, d.Stats().Batches, d.Now()), d.Sleep)
-		}
+		f.throttleCold(s, s.Len)
 		if err := s.Check(); errors.Is(err, wire.CodeCorrupt) {
 			return false
 		} else if err != nil {
@@ -127,16 +133,21 @@ func (f *Fetch) commit() {
 	if len(f.spans) == 0 {
 		return
 	}
-	d, now, total := f.plane, f.plane.Now(), int64(0)
+	d, now := f.plane, f.plane.Now()
+	var total, charged int64
 	for i := range f.spans {
 		s := &f.spans[i]
 		bytes := int64(f.Results[s.index].Bytes)
 		if bytes == 0 {
 			continue
 		}
-		total += bytes
-		d.count.fetchedRecords.Add(int64(f.Results[s.index].Next - f.Positions[s.index].Offset))
-		s.quota.Charge(now, bytes, 1)
+		records, cost := int64(f.Results[s.index].Next-f.Positions[s.index].Offset), bytes
+		if f.Filter != nil { // or a scan would be a way around the quotas
+			records, cost = s.matched, max(bytes, s.searched)
+		}
+		total, charged = total+bytes, charged+cost
+		d.count.fetchedRecords.Add(records)
+		s.quota.Charge(now, cost, 1)
 		if f.Caller != nil {
 			d.Fetched.add(wire.PartitionID{Topic: s.topic.ID, Partition: f.Positions[s.index].Partition}, bytes)
 		}
@@ -148,6 +159,6 @@ func (f *Fetch) commit() {
 	if d.Tracer.Sample() {
 		f.exportTrace(total, now)
 	}
-	d.Admission.ChargeResponse(f.Caller, total)
+	d.Admission.ChargeResponse(f.Caller, charged)
 	d.count.fetched.Add(total)
 }

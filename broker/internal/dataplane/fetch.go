@@ -41,6 +41,10 @@ type Fetch struct {
 	// a range, if they have fewer bytes and are in memory. The copy is private.
 	CopyBelow int64
 
+	// Filter, if set, and Stops are as in wire.FetchRequest. They exclude the form Bytes.
+	Filter *wire.Filter
+	Stops  []wire.Offset
+
 	Rack      string     // the reader's; if empty, only leaders serve it
 	Referrals *Referrals // of the connection; if nil, a leader serves whatever Rack says
 	// Taken says that the delay coordinator has stored everything below the positions.
@@ -109,6 +113,8 @@ func (f *Fetch) serve() {
 		f.continueOn(f.queue, f.needs, f.serve)
 	case f.session == nil && f.overQuota():
 		f.finish(f.lastErr) // unlike a result's code, the error names the quota
+	case f.Filter != nil && len(f.spans) > 0:
+		f.continueOn(f.diskOf(&f.spans[0]).searches, onDisk, f.search)
 	case len(f.pending) > 0 && f.total == 0 && mayWait && !f.urgent && now.Mono < f.began+minRemoteWait && !f.cancelled():
 		f.wait(now)
 	case f.urgent || f.total >= f.MinBytes || f.deadline <= now.Mono || !mayWait || f.cancelled():

@@ -35,6 +35,11 @@ type span struct {
 	aborted []wire.AbortedTxn // of a remote span
 	topic   *coord.Topic
 	quota   *admission.Quota
+
+	// With a Filter, the range stays empty.
+	view     *repl.View
+	searched int64 // bytes read
+	matched  int64 // records
 }
 
 func (l *located) dropSpans() {
@@ -138,6 +143,11 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 	s := span{index: i, topic: topic, quota: f.plane.Admission.TopicQuota(f.Caller, topic)}
 	if err := cmp.Or(f.plane.Admission.CheckPriority(f.Caller, topic, now), s.quota.Check(now, true)); err != nil {
 		return err
+	}
+	if f.Filter != nil {
+		s.view = v
+		f.spans = append(f.spans, s)
+		return nil
 	}
 	maxBytes := s.quota.LimitResponse(min(int64(q.MaxBytes), max(space, 1)))
 	err = f.find(&s, v, bound, int(maxBytes))

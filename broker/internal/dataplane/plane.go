@@ -69,7 +69,7 @@ type Plane struct {
 	shards      []shard
 	count       struct {
 		batches, bytes, records, fetched, fetchedRecords mem.Counter
-		referred, sentBack, followerBytes                mem.Counter
+		referred, sentBack, followerBytes, searched      mem.Counter
 	}
 	verify   mem.Latency
 	delivery deliveryTimes
@@ -78,6 +78,7 @@ type Plane struct {
 
 type disk struct {
 	io       *work.Queue
+	searches *work.Queue // apart from io, so that scans delay no consumer
 	throttle *throttle
 }
 
@@ -120,7 +121,11 @@ func New(c Config) *Plane {
 
 // AddDir adds a data directory to those of the Config. Calls must not overlap.
 func (d *Plane) AddDir(dir *storage.Dir) {
-	d.disks.Add(dir, &disk{d.Work.NewDetachedQueue("a disk read", d.IOWorkers, maxJobs), newThrottle(d.catchUpRate.Load())})
+	d.disks.Add(dir, &disk{
+		io:       d.Work.NewDetachedQueue("a disk read", d.IOWorkers, maxJobs),
+		searches: d.Work.NewDetachedQueue("a search", min(d.IOWorkers, (d.Parallelism+1)/2), maxJobs),
+		throttle: newThrottle(d.catchUpRate.Load()),
+	})
 }
 
 // CPU returns the queue for work such as decompression.

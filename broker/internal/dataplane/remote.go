@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/teralog/teralog/internal/keyindex"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -15,6 +16,8 @@ type Remote interface {
 	Holds(wire.TopicID) bool
 	Start(id wire.PartitionID, local wire.Offset) wire.Offset
 	Read(id wire.PartitionID, from, bound wire.Offset, maxBytes int) (batches wire.FileRange, first, next wire.Offset, aborted []wire.AbortedTxn, err error)
+	Candidates(id wire.PartitionID, f *wire.Filter, from wire.Offset) (keyindex.Candidates, error)
+	ReadCandidate(id wire.PartitionID, f *wire.Filter, from, bound wire.Offset, maxBytes int) (wire.FileRange, []wire.AbortedTxn, error)
 	FindTime(id wire.PartitionID, c storage.Clock, at int64, bound wire.Offset) (wire.Offset, int64, error)
 	FindGreatest(id wire.PartitionID, bound wire.Offset) (wire.Offset, int64, error)
 	Trim(p *repl.Partition, before wire.Offset, done func(start wire.Offset, err error))

@@ -39,6 +39,7 @@ func (d *Plane) WriteMetrics(w *metrics.Writer) {
 	w.Counter("teralog_produce_records_total", "Records in produced batches.", float64(s.Records))
 	w.Counter("teralog_fetch_bytes_total", "Bytes of batches in fetch responses.", float64(s.FetchedBytes))
 	w.Counter("teralog_fetch_records_total", "Records in fetch responses, counted by their offsets, so including transaction markers and compacted gaps.", float64(d.count.fetchedRecords.Load()))
+	w.Counter("teralog_lookup_read_bytes_total", "Bytes of batches that fetches with a filter have examined.", float64(d.count.searched.Load()))
 	w.Counter("teralog_follower_fetch_bytes_total", "Bytes of batches that this broker served to consumers as a follower.", float64(d.count.followerBytes.Load()))
 	w.Counter("teralog_follower_referrals_total", "Times that this broker referred a partition's consumer to a follower in its rack.", float64(d.count.referred.Load()))
 	w.Counter("teralog_follower_refusals_total", "Times that this broker sent a consumer with a rack back to a partition's leader.", float64(d.count.sentBack.Load()))

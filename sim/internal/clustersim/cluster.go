@@ -51,6 +51,7 @@ func workloads() []workloadKind {
 		{"cluster files", 8, newClusterFiles},
 		{"http", 6, newHTTPScripts},
 		{"rewinds", 4, newRewinds},
+		{"lookups", 8, newLookups},
 	}
 }
 
@@ -75,6 +76,7 @@ var Rare = []string{
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
 	"slow broker demoted", "faults with a demoted slow broker",
 	"sites cut", "site lost after a cut", "site isolated", "sites under random faults",
+	"look-up by key checked",
 	"disk rolled back", "clone refused",
 	"group offsets deleted", "commit after a failback", "standby took over", "mirrored topic grown", "lookup by time checked",
 	"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka",

@@ -32,6 +32,7 @@ type archiver struct {
 	unflushed    heldCommit
 	sweeping     sweepState
 	purging      purgeState
+	indexing     indexState
 	backoff      time.Duration
 
 	lost                      atomic.Pointer[storage.CorruptRange] // the last local damage that no replica could supply
@@ -162,6 +163,7 @@ func (a *archiver) step() (edit, error) {
 	if next := a.purgeTrimmed(v, ptr, now); next != nil {
 		return next, nil
 	}
+	a.indexing.configure(&topic.Config)
 	next, err := a.nextManifest(v, ptr, a.retention(v, topic, ptr, now), topic.Config.Storage())
 	if bad, ok := errors.AsType[*storage.CorruptRange](err); ok {
 		damage := storage.CorruptRange{From: max(bad.From, ptr.next(), v.Start), To: bad.To}
@@ -170,6 +172,9 @@ func (a *archiver) step() (edit, error) {
 				a.lost.Store(&lost)
 			}
 		})
+	}
+	if next == nil && err == nil {
+		a.indexObjects(ptr, now)
 	}
 	if err == nil && !a.sweeping.failed {
 		a.recovered()

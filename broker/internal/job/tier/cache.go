@@ -46,6 +46,7 @@ type cacheKey struct {
 	id  wire.PartitionID
 	key string
 	pos int64
+	end wire.Offset // tells a block from a part of it
 }
 
 // An entry that is loading is also the error that says so.
@@ -92,7 +93,7 @@ func (c *cache[V]) used() int64 {
 func (c *cache[V]) get(id wire.PartitionID, r ref, prefetch bool, load func() (V, error)) (none V, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key, now := cacheKey{id, r.key, r.pos}, c.now().Mono
+	key, now := cacheKey{id, r.key, r.pos, r.end}, c.now().Mono
 	if at := c.entries[key]; at != nil {
 		if e := at.Value.(*entry[V]); e.err == nil || now < e.loaded+failureLifetime || !e.used && now < e.loaded+maxBackoff {
 			return c.use(at, prefetch)
@@ -145,7 +146,7 @@ func (c *cache[V]) use(at *list.Element, prefetch bool) (V, error) {
 func (c *cache[V]) add(id wire.PartitionID, r ref, v V) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e := &entry[V]{cache: c, key: cacheKey{id, r.key, r.pos}, size: r.size + entryBytes, value: v, used: true}
+	e := &entry[V]{cache: c, key: cacheKey{id, r.key, r.pos, r.end}, size: r.size + entryBytes, value: v, used: true}
 	if c.entries[e.key] == nil && c.makeRoom(e.size, c.now().Mono) {
 		c.insert(e)
 	}
@@ -155,7 +156,7 @@ func (c *cache[V]) add(id wire.PartitionID, r ref, v V) {
 func (c *cache[V]) demote(id wire.PartitionID, r ref) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if at := c.entries[cacheKey{id, r.key, r.pos}]; at != nil {
+	if at := c.entries[cacheKey{id, r.key, r.pos, r.end}]; at != nil {
 		c.order.MoveToFront(at)
 	}
 }

@@ -3,6 +3,7 @@
 // The store holds immutable objects:
 //
 //	data/<source>/<partition>/<base>-<generation>-<epoch>-<random>.log       batches, then their index
+//	data/<source>/<partition>/<base>-<generation>-<epoch>-<random>.keys      the key index of that .log; may be replaced
 //	data/<source>/<partition>/<base>-<generation>-<epoch>-<random>.page      a list of .log objects
 //	data/<source>/<partition>/0…0-<generation>-<epoch>-<random>.manifest     pages, newest .log objects, producers
 //	topics/<name>/<source>/<partition>/<generation>-<metadata offset>.head   a committed pointer, for restores

@@ -133,6 +133,9 @@ func (t *Tier) Health(r *health.Report) {
 			r.Warning("purge_overdue", fmt.Sprintf("the object store still holds deleted data of %s/%d: %v", topic.Name, id.Partition, *err),
 				"teralog topic trim --before 0 --purge --wait "+health.Quote(topic.Name))
 		}
+		if topic, err := image.TopicByID(id.Topic), a.indexing.failure.Load(); topic != nil && err != nil {
+			r.Warning("index_behind", fmt.Sprintf("look-ups in %s/%d have to scan the object store: %v", topic.Name, id.Partition, *err), "")
+		}
 		if topic, err := image.TopicByID(id.Topic), a.failure.Load(); topic != nil && err != nil && a.failing.Load() {
 			r.Problem("tier_failing", fmt.Sprintf("%s/%d cannot update the object store: %v", topic.Name, id.Partition, *err), "teralog topic describe "+health.Quote(topic.Name))
 		}

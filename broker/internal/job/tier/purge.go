@@ -140,6 +140,7 @@ func (a *archiver) rewriteOldest(ptr pointer) (edit, error) {
 	if next.manifest, err = a.putManifest(root, next.generation); err != nil {
 		return nil, err
 	}
+	a.reindex(a.id, next.oldest)
 	return replacePointer(ptr, next), nil
 }
 

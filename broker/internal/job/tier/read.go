@@ -26,6 +26,12 @@ func (t *Tier) Read(id wire.PartitionID, from, bound wire.Offset, maxBytes int) 
 }
 
 func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, maxBytes int) (_ wire.FileRange, first, next wire.Offset, aborted []wire.AbortedTxn, err error) {
+	return t.readPart(id, ptr, nil, from, bound, maxBytes)
+}
+
+// readPart downloads the block that holds from or, with a filter, only its candidate there.
+func (t *Tier) readPart(id wire.PartitionID, ptr pointer, f *wire.Filter, from, bound wire.Offset,
+	maxBytes int) (_ wire.FileRange, first, next wire.Offset, aborted []wire.AbortedTxn, err error) {
 	if from < ptr.start {
 		return wire.FileRange{}, from, from, nil, wire.CodeOutOfRange
 	}
@@ -37,6 +43,9 @@ func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, m
 		return wire.FileRange{}, from, from, nil, err
 	}
 	r, index, err := t.locate(id, ptr.manifest, from)
+	if err == nil && f != nil {
+		r, err = t.narrow(id, ptr.manifest, r, f, from)
+	}
 	if err != nil {
 		return wire.FileRange{}, from, from, nil, err
 	}
@@ -49,7 +58,7 @@ func (t *Tier) read(id wire.PartitionID, ptr pointer, from, bound wire.Offset, m
 		k.release()
 		return wire.FileRange{}, from, from, nil, t.countDamage(err)
 	}
-	if from == r.base && t.frontier(id, from).Load() == int64(from)+1 {
+	if f == nil && from == r.base && t.frontier(id, from).Load() == int64(from)+1 {
 		t.prefetch(id, ptr.manifest, r.end)
 	}
 	if next == r.end {
@@ -68,7 +77,12 @@ func (t *Tier) frontier(id wire.PartitionID, at wire.Offset) *atomic.Int64 {
 
 // locate descends from r, which ends after the offset, to its block and that block's index.
 func (t *Tier) locate(id wire.PartitionID, r ref, at wire.Offset) (_ ref, parent *node, err error) {
-	for r.kind != kindBlock {
+	return t.descend(id, r, at, kindBlock)
+}
+
+// descend is locate for an element of any kind.
+func (t *Tier) descend(id wire.PartitionID, r ref, at wire.Offset, to kind) (_ ref, parent *node, err error) {
+	for r.kind != to {
 		if parent, err = t.node(id, r); err != nil {
 			return r, nil, err
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
 )
 
 const (
@@ -96,24 +97,32 @@ type referenceCheck struct {
 }
 
 func (c *referenceCheck) refersTo(key string) (bool, error) {
+	key = owningKey(key)
 	name, _ := parseKey(key)
+	r, err := c.find(name.base, key)
+	return r.key == key, err
+}
+
+// find descends to the first object that ends after an offset, but stops at a list with
+// the given key. It returns the zero ref if there is neither.
+func (c *referenceCheck) find(at wire.Offset, key string) (ref, error) {
 	r := c.root
 	for level := 0; r.key != key && r.kind == kindList; level++ {
 		if c.keys[level] != r.key {
 			n, err := c.getNode(r)
 			if err != nil {
-				return false, err
+				return ref{}, err
 			}
 			c.keys[level], c.nodes[level] = r.key, n
 		}
 		children := c.nodes[level].children
-		i := slices.IndexFunc(children, func(r ref) bool { return r.end > name.base })
+		i := slices.IndexFunc(children, func(r ref) bool { return r.end > at })
 		if i < 0 {
-			return false, nil
+			return ref{}, nil
 		}
 		r = children[i]
 	}
-	return r.key == key, nil
+	return r, nil
 }
 
 func (t *Tier) delete(key string) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/keyindex"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -74,6 +75,7 @@ type Tier struct {
 	uploads, admin *work.Queue
 	nodes          *cache[*node]
 	blocks         *cache[*block]
+	queries        *cache[keyindex.Candidates]
 	buffers        *mem.Pool // of blocks
 	frontiers      [1021]atomic.Int64
 	janitor        janitor
@@ -99,7 +101,9 @@ func New(c Config) *Tier {
 	t.admin = c.Work.NewDetachedQueue("tier administration", 2, 16)
 	reads := c.Work.NewDetachedQueue("a remote read", readers, 1024)
 	t.nodes = newCache[*node](c.CacheBytes/8, reads, c.Now, t.judge)
-	t.blocks = newCache[*block](c.CacheBytes-c.CacheBytes/8, reads, c.Now, t.judge)
+	t.queries = newCache[keyindex.Candidates](c.CacheBytes/32, reads, c.Now,
+		func(_ wire.PartitionID, _ ref, err error, done func(error)) { done(err) })
+	t.blocks = newCache[*block](c.CacheBytes-t.nodes.capacity-t.queries.capacity, reads, c.Now, t.judge)
 	t.blocks.retain, t.blocks.release = (*block).retain, (*block).release
 	t.janitor.start(t)
 	t.monitor.start(t)
@@ -240,7 +244,7 @@ func (t *Tier) Metrics(w *metrics.Writer) {
 	w.Gauge("teralog_tier_remote_bytes", "Bytes in the object store of the partitions led here.", float64(remote))
 	w.Gauge("teralog_tier_pending_bytes", "Sealed bytes of the partitions led here that wait for upload.", float64(pending))
 	w.Gauge("teralog_tier_failing_partitions", "Partitions whose last upload or deletion failed.", float64(failing))
-	w.Gauge("teralog_tier_cache_bytes", "Memory used by cached remote data.", float64(t.nodes.used()+t.blocks.used()))
+	w.Gauge("teralog_tier_cache_bytes", "Memory used by cached remote data.", float64(t.nodes.used()+t.queries.used()+t.blocks.used()))
 	w.Counter("teralog_tier_uploaded_bytes_total", "Bytes of batches uploaded.", float64(c.uploaded.Load()))
 	w.Counter("teralog_tier_downloaded_bytes_total", "Bytes read from the object store.", float64(c.downloaded.Load()))
 	w.Counter("teralog_tier_get_requests_total", "Ranged reads from the object store.", float64(c.gets.Load()))

@@ -134,7 +134,7 @@ func (a *archiver) putList(list *node, key string) (ref, error) {
 func (a *archiver) putObject(v *storage.View, root *node, producers *storage.ProducerReplay,
 	from, to wire.Offset, generation int64) (ref, error) {
 	o := &objectReader{limits: a.limits, view: v, root: root, producers: producers, scanner: v.Scan(from, to),
-		key: a.newKey(a.id, objectName{from, generation, a.epoch}, ".log")}
+		key: a.newKey(a.id, objectName{from, generation, a.epoch}, ".log"), keys: a.newObjectIndex(v.SealedBytes(0, v.End()))}
 	if lost := a.lost.Load(); lost != nil && lost.From <= from && from < lost.To {
 		for _, d := range v.Damage() { // a repair may have succeeded since
 			if d.From <= from && from < d.To {
@@ -148,6 +148,9 @@ func (a *archiver) putObject(v *storage.View, root *node, producers *storage.Pro
 	}
 	a.count.uploaded.Add(o.size)
 	_, err := a.getNode(o.ref)
+	if err == nil && o.keys != nil {
+		err = a.putIndex(o.ref, o.keys)
+	}
 	return o.ref, err
 }
 
@@ -160,6 +163,7 @@ type objectReader struct {
 	root      *node
 	producers *storage.ProducerReplay
 
+	keys  *objectIndex
 	index node
 	size  int64  // of the batches so far
 	lost  []byte // the block that addLost made
@@ -191,6 +195,7 @@ func (o *objectReader) next() ([]byte, error) {
 		b, err := o.scanner.Next()
 		if err == nil {
 			o.add(b)
+			o.keys.add(b)
 			o.root.trackTxn(b)
 			o.producers.Add(b)
 			return b, nil
@@ -233,5 +238,6 @@ func (o *objectReader) addLost(from, to, end wire.Offset) {
 	o.lost = lostBlock(from, to)
 	o.size, o.scanner = int64(len(o.lost)), o.view.Scan(to, end)
 	r.kind, r.key, r.base, r.end, r.size, r.bytes = kindBlock, o.key, from, to, o.size, o.size
+	o.keys.addUnreadable(r)
 	o.index.children, o.root.open = []ref{r}, nil // the markers may be among the lost records
 }

@@ -37,6 +37,14 @@ func (s *Server) fetchAs(who *admission.Caller, c *wire.Call) {
 		f.reply(wire.Errorf(wire.CodeUnsupported, "this listener serves consumers, not replicas"))
 		return
 	}
+	f.Filter, f.Stops = nil, f.req.Stops
+	if !f.req.Filter.IsZero() {
+		f.Filter = &f.req.Filter
+		if err := f.Filter.Check(); err != nil {
+			f.reply(err)
+			return
+		}
+	}
 	c.DropBody()
 	f.Caller, f.Cancelled, f.Timed = who, c.Cancelled(), c.Timed()
 	f.Positions, f.MinBytes, f.MaxBytes = f.req.Partitions, int64(f.req.MinBytes), int64(f.req.MaxBytes)

@@ -98,6 +98,10 @@ func (d *Dialer) respond(ctx context.Context, node wire.NodeID, req Request) (fr
 	if req.API == wire.APIHello {
 		hello := d.relay.Node.Hello()
 		hello.Node, hello.APIs, hello.MaxFrame = node, wire.APIs(), maxFrame
+		for i := range hello.APIs {
+			a := &hello.APIs[i]
+			a.Max = min(a.Max, d.relay.version(a.API))
+		}
 		local().Reply(&hello)
 		return frame
 	}

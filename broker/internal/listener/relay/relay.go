@@ -26,7 +26,7 @@ type Relay struct {
 
 // Call sends req to a broker as who. Byte slices in resp stay valid.
 func (r Relay) Call(ctx context.Context, who *admission.Caller, to wire.NodeID, req, resp wire.Message) error {
-	v := req.API().MaxVersion()
+	v := r.version(req.API())
 	frame, err := r.send(ctx, to, Request{identityOf(who), req.API(), v, req.AppendTo(nil, v)})
 	if err != nil {
 		return err

@@ -91,3 +91,24 @@ func TestParseRefusesDamage(t *testing.T) {
 		}
 	}
 }
+
+// A broker of the release before level 4 refuses a version that it does not know.
+func TestVersionsBelowLevel4(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		n, who := &fakeNode{resp: new(wire.FetchResponse)}, new(admission.Caller)
+		c, err := wire.Dial(t.Context(), Relay{n, n}.Dialer(who), Addr(1), wire.DialOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		req, resp := new(wire.FetchRequest), new(wire.FetchResponse)
+		if err := errors.Join(c.Do(t.Context(), req, resp), Relay{n, n}.Call(t.Context(), who, 1, req, resp)); err != nil {
+			t.Fatal(err)
+		}
+		for _, got := range n.got {
+			if got.Version != 2 {
+				t.Errorf("got a fetch of version %d, want 2", got.Version)
+			}
+		}
+	})
+}

@@ -1,0 +1,21 @@
+package relay
+
+import (
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// level3Versions has the clients' requests whose newest version a broker of level 3 lacks.
+var level3Versions = map[wire.API]wire.Version{
+	wire.APIFetch: 2, wire.APIDescribeTopics: 2, wire.APIDescribeMirrors: 1, wire.APIListPartitions: 0,
+	wire.APIExportDelays: 0, wire.APIImportDelays: 0,
+}
+
+// version returns the newest version of an API that every broker understands. A relayed
+// request has no handshake of its own.
+func (r Relay) version(api wire.API) wire.Version {
+	if v, ok := level3Versions[api]; ok && r.Node.Image().Level() < coord.Level4 {
+		return v
+	}
+	return api.MaxVersion()
+}
