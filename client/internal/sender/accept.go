@@ -137,7 +137,7 @@ func (s *Sender) admit(ctx context.Context, r *Record, n int64, mode acceptMode)
 				return nil, err
 			}
 			continue
-		case n <= s.buffer.space():
+		case n <= s.buffer.space(t):
 			return t, nil
 		case mode == acceptTry:
 			return nil, ErrBufferFull

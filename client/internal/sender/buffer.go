@@ -1,13 +1,53 @@
 package sender
 
+import (
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
+
 // A buffer accounts for the records whose callbacks have not run. Sender.mu guards it.
 type buffer struct {
-	limit, used int64  // bytes, as Cost counts them
-	freed       signal // after each group of callbacks
-	emptied     signal // when used is 0 and no callback runs
+	limit, used int64    // bytes, as Cost counts them
+	freed       signal   // after each group of callbacks
+	emptied     signal   // when used is 0 and no callback runs
+	refused     []*topic // a broker has told these to wait, and they still have records here
 }
 
-func (b *buffer) space() int64 { return b.limit - b.used }
+// space returns the bytes that t may add. A topic can fill the buffer before its first refusal
+// arrives, so the others may then exceed the limit: by a quarter for each, and by half at most.
+func (b *buffer) space(t *topic) int64 {
+	var extra int64
+	if !t.refused {
+		for _, other := range b.refused {
+			extra += min(other.buffered, b.limit/4)
+		}
+	}
+	return b.limit - b.used + min(extra, b.limit/2)
+}
+
+func (b *buffer) take(t *topic, n int64) {
+	b.used += n
+	t.buffered += n
+}
+
+func (b *buffer) give(t *topic, n int64) {
+	b.used -= n
+	t.buffered -= n
+	if t.refused && t.buffered == 0 {
+		t.refused = false
+		b.refused = slices.DeleteFunc(b.refused, func(other *topic) bool { return other == t })
+	}
+}
+
+// noteResult takes the code that a broker has given one batch of t.
+func (b *buffer) noteResult(t *topic, code wire.Code) {
+	if (code == wire.CodeBusy || code == wire.CodeQuota) && !t.refused {
+		t.refused = true
+		b.refused = append(b.refused, t)
+		b.freed.broadcast()
+	}
+}
 
 // A signal wakes the goroutines that wait for an event, and costs nothing while none does.
 type signal struct{ c chan struct{} }

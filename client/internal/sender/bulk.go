@@ -39,7 +39,7 @@ func (s *Sender) acceptSome(ctx context.Context, rs []Record, from int, done Run
 	for err == nil && w.next < len(rs) && w.accepted <= 2*int64(s.requestBytes) && s.accepts(t) {
 		r := &rs[w.next]
 		n := Cost(r)
-		if r.Topic != t.name || w.next > from && t.lacks(r) || n > s.buffer.space() {
+		if r.Topic != t.name || w.next > from && t.lacks(r) || n > s.buffer.space(t) {
 			break
 		}
 		switch err = s.placeNext(&w, t, n); {
@@ -99,7 +99,7 @@ func (s *Sender) placeNext(w *bulk, t *topic, n int64) error {
 // scatter is a fast path of placeNext, for records that have a key, the previous record's
 // time, and space in the open batch of their partition.
 func (s *Sender) scatter(w *bulk, t *topic) error {
-	space := min(s.buffer.space(), 2*int64(s.requestBytes)-w.accepted)
+	space := min(s.buffer.space(t), 2*int64(s.requestBytes)-w.accepted)
 	for w.next < len(w.rs) {
 		r := &w.rs[w.next]
 		n := Cost(r)
@@ -148,7 +148,7 @@ func (w *bulk) startsRun() bool {
 // beginRun reserves the batch until endRun.
 func (s *Sender) beginRun(w *bulk) {
 	w.b.encoding = true
-	w.maxCost, w.maxBytes = s.buffer.space(), w.b.queue.topic.batchBytes
+	w.maxCost, w.maxBytes = s.buffer.space(w.b.queue.topic), w.b.queue.topic.batchBytes
 	w.count, w.cost, w.full = 0, 0, false
 }
 

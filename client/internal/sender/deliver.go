@@ -39,7 +39,7 @@ func (s *Sender) deliver() {
 		}
 		s.mu.Lock()
 		for i, b := range list {
-			s.buffer.used -= b.cost
+			s.buffer.give(b.queue.topic, b.cost)
 			s.free.putBatch(b)
 			list[i] = nil
 		}

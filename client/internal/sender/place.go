@@ -85,7 +85,7 @@ func (s *Sender) placeFirst(q *queue, r *Record, n, at int64) (*batch, error) {
 func (s *Sender) charge(b *batch, records int32, cost int64) {
 	b.count += records
 	b.cost += cost
-	s.buffer.used += cost
+	s.buffer.take(b.queue.topic, cost)
 }
 
 func (s *Sender) newBatch(q *queue) *batch {

@@ -107,7 +107,7 @@ func (s *Sender) reroute(old *batch) {
 	if err != nil {
 		panic(fmt.Sprintf("BUG: %s: reroute a batch of %d records: %v", q.id, old.count, err))
 	}
-	s.buffer.used -= old.cost
+	s.buffer.give(old.queue.topic, old.cost)
 	s.maintainBy(old.created + s.config.DeliveryTimeout)
 	s.free.putBatch(old)
 }

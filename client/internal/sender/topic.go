@@ -13,6 +13,8 @@ type topic struct {
 	batchBytes  int // limit for batches of several records; lowered by each split
 	sticky      sticky
 	partitioner Partitioner // or nil
+	buffered    int64       // its part of buffer.used
+	refused     bool        // it is in buffer.refused
 
 	// These change under both locks, so either is enough to read them.
 	queues  []*queue // by partition
