@@ -50,6 +50,7 @@ func (b *Broker) openServices() error {
 		b.overridesService,
 		b.healService,
 		b.mirrorService,
+		b.backlogService,
 		b.cutService,
 		b.backupService,
 		b.nativeService,

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/backlog"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/ops"
@@ -176,7 +177,7 @@ func (b *Broker) mirrorService() (service, error) {
 			b.events.Record(events.MirrorOvertaken, slog.String("mirror", name), slog.String("err", gap))
 		},
 	})
-	b.mirrors, b.compactor.Hold = s, s.Held
+	b.mirrors = s
 	b.compactor.Settled, b.tier.Settled = s.Settled, s.Settled
 	return service{
 		health:  s.Health,
@@ -185,6 +186,14 @@ func (b *Broker) mirrorService() (service, error) {
 		drain:   s.Close,
 		close:   cancel,
 	}, nil
+}
+
+// backlogService keeps topics from outrunning their backlog.groups.
+func (b *Broker) backlogService() (service, error) {
+	s := backlog.New(backlog.Config{Node: b.node, Data: b.data, Tier: b.tier, Work: b.work})
+	b.data.CheckBacklog, b.tier.Committed = s.Admit, s.Committed
+	b.compactor.Hold = func(id wire.PartitionID) wire.Offset { return min(b.mirrors.Held(id), s.Position(id)) }
+	return service{health: s.Health, metrics: s.WriteMetrics, changed: s.Changed}, nil
 }
 
 // cutService takes the cuts that other clusters' mirrors ask for.

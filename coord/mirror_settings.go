@@ -14,7 +14,7 @@ const OverridesTable = "mirror.overrides"
 
 // These settings decide which records a topic keeps and accepts, so a mirror's
 // copy follows their changes at the source. A mirror of Kafka follows all others too.
-var followedSettings = []string{"cleanup.policy", "compaction.lag", "max.batch.bytes", "retention.age", "retention.bytes", "segment.bytes", "time.type", "tombstone.retention"}
+var followedSettings = []string{keyBacklogBytes, keyBacklogGroups, "cleanup.policy", "compaction.lag", "max.batch.bytes", "retention.age", "retention.bytes", "segment.bytes", "time.type", "tombstone.retention"}
 
 func overrideKey(topic wire.TopicID, setting string) string {
 	return fmt.Sprintf("%d/%s", topic, setting)
@@ -27,7 +27,7 @@ func overridden(i *Image, topic wire.TopicID, setting string) bool {
 
 // FollowsSource reports whether a mirror of any source is to copy the changes of a setting.
 func (i *Image) FollowsSource(topic wire.TopicID, setting string) bool {
-	return !overridden(i, topic, setting) && slices.Contains(followedSettings, setting)
+	return !overridden(i, topic, setting) && slices.Contains(followedSettings, setting) && findSetting(setting).Level <= i.level
 }
 
 // noteOverrides records which settings c sets or unsets, and returns what

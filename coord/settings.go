@@ -101,6 +101,9 @@ type TopicConfig struct {
 	LeaderRack        string // "": no preference
 	DelayTarget       string // the topic that gets the records when they are due; "": none
 
+	BacklogGroups string // separated by commas; see Topic.BacklogGroups
+	BacklogBytes  int64  // of one group in all partitions; 0: no limit
+
 	Cleanup            CleanupPolicy
 	CompactionLag      time.Duration
 	MaxCompactionLag   time.Duration // 0: no limit
@@ -279,6 +282,15 @@ var level3Settings = []TopicSetting{
 }
 
 var level4Settings = []TopicSetting{
+	limit(size(keyBacklogBytes, none, 1<<10, 1<<60, func(c *TopicConfig) *int64 { return &c.BacklogBytes },
+		"backlog of one of the backlog.groups, in all partitions together, at which producers are refused; they are slowed from half of it")),
+	{
+		Key: keyBacklogGroups, Default: none, Bounds: "GROUP,..., " + none,
+		Doc:    "the groups that the topic must not outrun: retention keeps what they have not committed",
+		parse:  parseBacklogGroups,
+		inside: func(*TopicConfig) bool { return true },
+		format: func(c *TopicConfig) string { return cmp.Or(c.BacklogGroups, none) },
+	},
 	measure(KeyMinRacks, "1", 1, MaxReplicas, func(c *TopicConfig) *int64 { return &c.MinRacks }, parseWhole, formatWhole,
 		"racks that the in-sync replicas must span to commit a record"),
 	indexHeadersSetting,
@@ -482,7 +494,7 @@ func readSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig,
 		if s == nil {
 			return c, nil, unknownSetting(kv.Key)
 		}
-		if len(kv.Value) > maxSettingValue && kv.Key != "owner" && kv.Key != keyDelayTarget && kv.Key != keyIndexHeaders { // these are bounded as names
+		if len(kv.Value) > maxSettingValue && kv.Key != "owner" && kv.Key != keyDelayTarget && kv.Key != keyIndexHeaders && kv.Key != keyBacklogGroups { // these are bounded as names
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "the value of %s has %d bytes; at most %d are allowed", kv.Key, len(kv.Value), maxSettingValue)
 		}
 		if err := s.parse(&c, kv.Value); err != nil {

@@ -33,6 +33,9 @@ func (c AlterTopic) decide(d *decision) error {
 	if err != nil {
 		return err
 	}
+	if err := t.checkBacklog(old.Config.BacklogBytes); err != nil {
+		return err
+	}
 	if t.Config.DelayTarget != old.Config.DelayTarget {
 		if err := d.image.checkDelayTarget(t, len(t.States)); err != nil {
 			return err

@@ -63,7 +63,7 @@ func (c CreateTopic) create(d *decision, byMirror bool) (err error) {
 	if t.Config.Mirror == MirrorTarget && !byMirror {
 		return errMirrorRole
 	}
-	if err := cmp.Or(d.checkNameFree(c.Name), d.image.checkDelayTarget(t, int(c.Partitions)), d.checkCapacity(int(c.Partitions))); err != nil {
+	if err := cmp.Or(d.checkNameFree(c.Name), t.checkBacklog(0), d.image.checkDelayTarget(t, int(c.Partitions)), d.checkCapacity(int(c.Partitions))); err != nil {
 		return err
 	}
 	var created record = topicAdded{t}

@@ -54,6 +54,9 @@ type Settings struct {
 	// Log.CacheBytes is set. 0: no limit.
 	WarmTail int64
 
+	// ManualRetention leaves the deletion of expired segments to Partition.Retain.
+	ManualRetention bool
+
 	Sealed   bool // only transaction markers are accepted
 	Mirrored bool // only AppendMirrored is
 }

@@ -75,7 +75,26 @@ func (l *localLog) retentionBound() wire.Offset { return min(l.offsets.stable, l
 
 // applyRetention drops the segments that exceed the topic's limits.
 func (l *localLog) applyRetention(now mem.Now) {
-	if !l.dir.retentionHeld.Load() && l.storage.Retain(now, l.retentionBound()) {
+	bound := l.retentionBound()
+	if l.settings.ManualRetention {
+		bound = 0 // producers still expire
+	}
+	l.retainBelow(bound, now)
+}
+
+// Retain applies retention to the segments below bound, if the replica leads in epoch;
+// see Settings.ManualRetention. It does not wait.
+func (p *Partition) Retain(epoch wire.Epoch, bound wire.Offset) {
+	p.Maintain(func(_ *storage.Log, now mem.Now) error {
+		if p.role.leadsIn(epoch) {
+			p.log.retainBelow(min(bound, p.log.retentionBound()), now)
+		}
+		return nil
+	}, func(error) {})
+}
+
+func (l *localLog) retainBelow(bound wire.Offset, now mem.Now) {
+	if !l.dir.retentionHeld.Load() && l.storage.Retain(now, bound) {
 		l.checkpoints.MarkChanged()
 	}
 	l.stats.unfinishedProducers.Store(int64(l.storage.Producers().Unfinished(now)))

@@ -50,6 +50,28 @@ func (v *View) Backlog(from, bound wire.Offset, exactBatches int) (Backlog, erro
 	return total, nil
 }
 
+// Unread skips the markers, aborted records and gaps at from, and returns the offset that it has
+// reached and the bytes from there to the log end. It skips nothing at or beyond stable, and a
+// bounded number of batches in one call. It may wait for the disk.
+func (v *View) Unread(from, stable wire.Offset) (first wire.Offset, bytes int64, err error) {
+	for n := 0; from < v.End(); n++ {
+		r, err := v.Find(from, v.End(), 1)
+		if err != nil || r.Len == 0 {
+			return from, 0, err
+		}
+		records := int64(1)
+		if from < stable && n < maxSkipped {
+			records, _, err = v.readableIn(&r, from)
+		}
+		r.Done()
+		if records > 0 || err != nil {
+			return from, r.bytesToEnd(), err
+		}
+		from = r.Next
+	}
+	return from, 0, nil
+}
+
 // readableIn counts the readable records at or after from in r, which is one batch.
 func (v *View) readableIn(r *Range, from wire.Offset) (records, appended int64, err error) {
 	b := make(wire.Batch, wire.HeaderSize)

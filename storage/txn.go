@@ -28,6 +28,9 @@ type Rules struct {
 	// until the marker with that number is in the log. A marker with Txn only
 	// records the number before it, and never ends a transaction.
 	Txn int64
+	// Refusal, if not nil, is the error for a batch that would be appended, or that follows a gap
+	// in its producer's sequence. A duplicate still gets its original's result.
+	Refusal error
 }
 
 // A Conflict refuses a conditional append. It wraps wire.CodeConflict.

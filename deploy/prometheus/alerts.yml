@@ -241,6 +241,18 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "group {{ $labels.group }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}; see teralog group why"
+      - alert: TeralogBacklogFull
+        expr: max by (job, topic) (teralog_backlog_bytes) >= max by (job, topic) (teralog_backlog_limit_bytes)
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.topic }} has reached backlog.bytes and refuses its producers; teralog cluster health names the group"
+      - alert: TeralogBacklogFillsDisk
+        expr: teralog_backlog_disk_full_seconds < 6 * 3600
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "a group's backlog fills {{ $labels.dir }} in {{ $value | humanizeDuration }}; teralog cluster health names the group"
       - alert: TeralogGroupOvertaken
         expr: teralog_group_overtaken_partitions > 0
         for: 1m

@@ -130,3 +130,15 @@ func (d *Plane) RemoteGaps(id wire.PartitionID, v *repl.View, from wire.Offset) 
 	}
 	return offsets
 }
+
+// SkipRemoteGaps returns from, advanced past the remote offsets that are known to hold no record.
+func (d *Plane) SkipRemoteGaps(id wire.PartitionID, v *repl.View, from wire.Offset) wire.Offset {
+	for from < v.Log.Start() {
+		o, err := d.outlineAt(id, v, from)
+		if err != nil || o.hasRecords {
+			break
+		}
+		from = min(o.next, v.Log.Start())
+	}
+	return from
+}

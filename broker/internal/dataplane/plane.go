@@ -52,6 +52,10 @@ type Plane struct {
 	// CheckTrim, likewise, returns why a partition cannot be trimmed now.
 	CheckTrim func(*coord.Topic, wire.PartitionID) error
 
+	// CheckBacklog, likewise, returns why a client's batch must wait for the groups of a topic with
+	// backlog.bytes. retries says that the client will learn of a refusal.
+	CheckBacklog func(t *coord.Topic, p *repl.Partition, b wire.Batch, retries bool, now mem.Now) error
+
 	// Transactional may take over a request's writes to one partition if any of
 	// them is transactional. Calls for one Stream come in order.
 	Transactional func(request *Produce, p *repl.Partition, writes []repl.Write) (taken bool)

@@ -72,6 +72,7 @@ type entry struct {
 	unchecked      bool        // its compressed records await validation
 	partition      *repl.Partition
 	fence          routingFence
+	refusal        error                         // see storage.Rules.Refusal
 	bytes, records int64                         // the batch may be freed before its ack
 	done           func(storage.Appended, error) // finish, bound once
 }
@@ -144,13 +145,28 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	if err := partition.Admit(p.began); err != nil {
 		return err
 	}
-	quota.Charge(p.began, int64(len(batch)), 1)
+	refusal := p.checkStored(topic, partition, batch)
+	if refusal == nil { // the topic's consumers need the same quota to catch up
+		quota.Charge(p.began, int64(len(batch)), 1)
+	} else if mem.Mutant("backlog refuses a duplicate") {
+		return refusal
+	}
 	e := p.addEntry()
-	e.fence = fence
+	e.fence, e.refusal = fence, refusal
 	e.index, e.partition, e.bytes, e.records = i, partition, int64(len(batch)), int64(batch.Count())
 	e.topic, e.unchecked = topic, p.validates(topic) && compressed(batch)
 	p.charged += e.bytes
 	return nil
+}
+
+// checkStored applies the limits on what clients have stored. Such a refusal can outlast a
+// producer's delivery timeout, so it is left to the partition, which still acknowledges a retry
+// of a batch that it has. Its code is not QUOTA, for which a Kafka client pauses all its topics.
+func (p *Produce) checkStored(topic *coord.Topic, partition *repl.Partition, batch wire.Batch) error {
+	if p.Caller == nil || topic.Config.BacklogBytes == 0 || p.plane.CheckBacklog == nil {
+		return nil
+	}
+	return p.plane.CheckBacklog(topic, partition, batch, p.Acks != wire.AcksNone, p.began)
 }
 
 func (p *Produce) addEntry() *entry {
@@ -186,6 +202,7 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 	}
 	for _, e := range p.entries {
 		rules := p.Rules
+		rules.Refusal = e.refusal
 		if p.AnySequence != nil {
 			rules.AnySequence = p.AnySequence[e.index]
 		}

@@ -76,6 +76,7 @@ func (c *check) changeTrash(name string) {
 func checkCreation(c *check, cmd coord.CreateTopic) {
 	c.need(topic, cmd.Name)
 	c.needDelayTarget(cmd.Name, nil, cmd.Settings)
+	c.needBacklogGroups(nil, cmd.Settings)
 	// A delay topic's producers can write to the topic for its undeliverable records without a right of their own.
 	source, ok := strings.CutSuffix(cmd.Name, coord.InvalidDelaysSuffix)
 	if t := c.image.AnyTopic(source); ok && t != nil && t.Config.DelayTarget != "" {
@@ -97,6 +98,7 @@ func checkSettings(c *check, cmd coord.AlterTopic) {
 	}
 	if t != nil {
 		c.needDelayTarget(t.Name, t, cmd.Set)
+		c.needBacklogGroups(t.BacklogGroups(), cmd.Set)
 	}
 	if changesOperatorSettings(t, cmd.Set, cmd.Unset) {
 		c.also(alter, cluster, "")
@@ -117,6 +119,21 @@ func (c *check) needDelayTarget(name string, old *coord.Topic, set []wire.Settin
 		if old != nil {
 			c.also(read, topic, name)
 			c.also(remove, topic, name)
+		}
+	}
+}
+
+// needBacklogGroups asks for the right to describe each group that the settings add to
+// backlog.groups, since the topic then shows that group's progress.
+func (c *check) needBacklogGroups(old []string, set []wire.Setting) {
+	for _, s := range coord.CanonicalSettings(set) {
+		if s.Key != "backlog.groups" || s.Value == "none" {
+			continue
+		}
+		for name := range strings.SplitSeq(s.Value, ",") {
+			if !slices.Contains(old, name) {
+				c.also(describe, groupID, name)
+			}
 		}
 	}
 }

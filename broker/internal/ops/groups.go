@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -200,4 +201,8 @@ func (h groupHandlers) delete(_ *admission.Caller, req *wire.DeleteGroupRequest,
 	} else {
 		h.groups.Delete(req.Group, done)
 	}
+}
+
+func (h groupHandlers) exchangeBacklog(_ *admission.Caller, req manageapi.BacklogRequest, done func(*manageapi.BacklogResponse, error)) {
+	h.groups.ExchangeBacklog(&req, done)
 }

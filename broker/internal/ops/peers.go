@@ -66,6 +66,8 @@ func (s *Services) manageLocal(req *wire.ManageRequest, reply Reply) {
 		serveJSON(s.Reporter.ServeOverview, nil, req, reply)
 	case manageapi.FinalPartitions:
 		serveJSON(mirrored(s).ServeFinal, nil, req, reply)
+	case manageapi.Backlog:
+		serveJSON(groups(s).exchangeBacklog, nil, req, reply)
 	case manageapi.Measure:
 		serveJSON(s.Activity.MeasureLocal, nil, req, reply)
 	case manageapi.ListSettings:

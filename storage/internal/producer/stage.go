@@ -18,6 +18,7 @@ type Rules struct {
 	Conditional  bool
 	Offset       wire.Offset
 	Txn          int64
+	Refusal      error
 }
 
 // ErrConflict means that a conditional write would not get Rules.Offset.
@@ -30,7 +31,7 @@ func (r Rules) checkOffset(at wire.Offset) error {
 	if r.Conditional && at != r.Offset {
 		return ErrConflict
 	}
-	return nil
+	return r.Refusal
 }
 
 // A Duplicate gives the offsets of the original of a retried batch, inclusive. Both
@@ -65,6 +66,9 @@ func (p *State) Stage(b wire.Batch, at wire.Offset, now mem.Now, r Rules) (dup D
 	s, isDup, err := x.check(b, known, r)
 	if isDup {
 		return Duplicate{First: s.base, Last: s.last()}, true, nil
+	}
+	if r.Refusal != nil && (err == wire.CodeOutOfOrderSequence || err == wire.CodeUnknownProducer) {
+		err = r.Refusal // an earlier refusal has made the gap
 	}
 	if err = cmp.Or(err, r.checkOffset(at)); err != nil {
 		return Duplicate{}, false, err

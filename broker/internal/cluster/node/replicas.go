@@ -55,6 +55,7 @@ func replicaSettings(t *coord.Topic) repl.Settings {
 	c := t.Config
 	s := repl.Settings{FlushBytes: c.FlushBytes, FlushEvery: c.FlushInterval, Log: c.Storage(), LagTime: c.ReplicaLagTime, LagRecords: c.ReplicaLagRecords}
 	s.Sealed, s.Mirrored = c.Mirror == coord.MirrorSealed, c.Mirror == coord.MirrorTarget
+	s.ManualRetention = c.BacklogGroups != ""
 	if !t.Internal() && !c.Cleanup.Compacts() { // a new coordinator and the compactor read whole logs
 		s.WarmTail = warmTail
 	}

@@ -159,7 +159,7 @@ func (g *group) expire() {
 		retention = min(retention, shortRetention)
 	}
 	inUse := len(g.members)+len(g.pending)+len(g.reservedIDs) > 0
-	if inUse || g.shard.Now().Age(g.lastUsed) < retention.Milliseconds() {
+	if inUse || g.shard.Now().Age(g.lastUsed) < retention.Milliseconds() || holdsBacklog(config.Image(), g.name, g.offsets) {
 		g.overdue = 0
 		return
 	}

@@ -53,6 +53,7 @@ func (m Watermarks) percent(l Level) int { return [...]int{0, m.Warn, m.Refuse, 
 type disk struct {
 	level       atomic.Uint32
 	usedPercent atomic.Int64
+	total, free atomic.Int64 // bytes
 }
 
 // PollDisk updates the level of d. It blocks if the disk hangs.
@@ -68,6 +69,8 @@ func (c *Controller) PollDisk(d *storage.Dir) {
 	old := c.DiskLevel(d)
 	level := c.Defaults().Watermarks.next(old, used)
 	c.disks.Get(d).usedPercent.Store(int64(used))
+	c.disks.Get(d).free.Store(free)
+	c.disks.Get(d).total.Store(total)
 	c.disks.Get(d).level.Store(uint32(level))
 	if level != old {
 		c.config.OnWatermark(level > old, slog.String("dir", d.Path()), slog.Int("used_percent", int(used)),
@@ -77,6 +80,13 @@ func (c *Controller) PollDisk(d *storage.Dir) {
 
 // DiskLevel returns the level of d at the last poll.
 func (c *Controller) DiskLevel(d *storage.Dir) Level { return Level(c.disks.Get(d).level.Load()) }
+
+// DiskHeadroom returns the bytes that d could take at the last poll before it refuses writes.
+func (c *Controller) DiskHeadroom(d *storage.Dir) (bytes int64, known bool) {
+	total := c.disks.Get(d).total.Load()
+	reserved := total / 100 * int64(100-c.Defaults().Watermarks.Refuse)
+	return max(c.disks.Get(d).free.Load()-reserved, 0), total > 0
+}
 
 // CheckDisk returns DISK_FULL if d has reached limit.
 func (c *Controller) CheckDisk(d *storage.Dir, limit Level) error {

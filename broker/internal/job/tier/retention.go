@@ -14,10 +14,13 @@ type retention struct {
 	start  wire.Offset // those that end at or below it
 	before int64       // those last appended to by this time, in ms
 	excess int64       // and up to so many bytes
+
+	held      bool // age and size drop only the objects that end at or below committed
+	committed wire.Offset
 }
 
 func (k *retention) expires(r ref) bool {
-	return r.end <= k.start || r.maxAppend <= k.before || r.bytes <= k.excess
+	return r.end <= k.start || (r.maxAppend <= k.before || r.bytes <= k.excess) && (!k.held || r.end <= k.committed)
 }
 
 // retention applies a topic's limits, counting each offset once.
@@ -31,6 +34,9 @@ func (a *archiver) retention(v *repl.View, t *coord.Topic, ptr pointer, now mem.
 	}
 	if c.RetentionBytes > 0 {
 		k.excess = ptr.manifest.bytes + v.Log.Bytes() - v.Log.SealedBytes(0, ptr.next()) - c.RetentionBytes
+	}
+	if c.BacklogGroups != "" && ptr.manifest.key != "" && k.expires(ptr.oldest) {
+		k.held, k.committed = true, a.Committed(t, a.id.Partition, ptr.oldest.end)
 	}
 	return k
 }

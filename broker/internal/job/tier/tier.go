@@ -32,6 +32,9 @@ type Config struct {
 
 	// RetentionHeld, if set before the broker serves, reports that no object may expire now.
 	RetentionHeld func() bool
+	// Committed, likewise, returns the offset below which a topic's backlog.groups need no record.
+	// It is asked again and again while an object that ends at expired is due for deletion.
+	Committed func(t *coord.Topic, partition int32, expired wire.Offset) wire.Offset
 	// Settled, likewise, returns the offset from which records may still be taken back.
 	Settled func(wire.PartitionID) wire.Offset
 

@@ -42,6 +42,7 @@ type acceptedBatch struct {
 	result     *protocol.ProduceResult
 	sequence   sequence
 	appendTime bool // the topic uses append times
+	limited    bool // the topic has backlog.bytes
 }
 
 // A produceHandler serves a connection's produce requests, several at a time.
@@ -138,7 +139,7 @@ func (h *produceHandler) addBatches(p *produce) {
 			}
 			p.Batches = append(p.Batches, buf)
 			p.AnySequence = append(p.AnySequence, lenient && !strict)
-			p.accepted = append(p.accepted, acceptedBatch{r, seq, t.Config.TimeType == coord.AppendTime})
+			p.accepted = append(p.accepted, acceptedBatch{r, seq, t.Config.TimeType == coord.AppendTime, t.Config.BacklogBytes > 0})
 		}
 		results := protocol.Topic[protocol.ProduceResult]{Name: topic.Name, Partitions: p.results[first:]}
 		p.resp.Topics = append(p.resp.Topics, results)
@@ -253,6 +254,7 @@ var errOldSequence = wire.Errorf(wire.CodeOutOfOrderSequence,
 
 func (h *produceHandler) setProduceResult(p *produce, b acceptedBatch, r *wire.ProduceResult) {
 	switch {
+	case r.Code == wire.CodeBusy && p.silent && b.limited: // closing the connection would lose other topics' records
 	case r.Code != wire.CodeOK:
 		p.fail(b.result, &wire.Error{Code: r.Code, Message: r.Message})
 		if r.Code == wire.CodeQuota {

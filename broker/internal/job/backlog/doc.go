@@ -1,0 +1,14 @@
+// Package backlog keeps a topic from outrunning the groups in its setting backlog.groups.
+//
+// Every broker with a replica of such a topic runs a watcher. In each round it tells each group's
+// coordinator of the backlog in the partitions that it leads, and learns the group's offsets and
+// the other leaders' backlog. Followers take part so that they know both when they are elected.
+// Nothing is stored.
+//
+//   - Retention deletes a segment only on offsets that the coordinators have confirmed after
+//     the segment expired. Without their responses it deletes nothing.
+//   - A broker assumes that each other leader has taken as many bytes as it has itself since
+//     it last heard of them. So the limit also holds, roughly, without a coordinator.
+//   - Producers are slowed by refusals with a time to retry. A delayed response would hold up
+//     the other topics of its request, and of its connection.
+package backlog

@@ -1,0 +1,159 @@
+package backlog
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/job/tier"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// Config connects a Service to its broker.
+type Config struct {
+	Node *node.Node
+	Data *dataplane.Plane
+	Tier *tier.Tier
+	Work *work.Set
+}
+
+// A Service watches the topics with backlog.groups on one broker. Its methods are safe for
+// concurrent use and do not block.
+type Service struct {
+	Config
+	watchers sync.Map // *watcher by wire.TopicID
+	loops    func() *task.Group
+}
+
+// New returns a service that starts its work at the first call of Changed.
+func New(c Config) *Service {
+	loops := func() *task.Group { return c.Work.NewQueue("a backlog round", 1, 1).NewGroup() }
+	return &Service{Config: c, loops: sync.OnceValue(loops)}
+}
+
+// watched reports whether t, which may be nil, needs a watcher. Without one, retention deletes
+// nothing from a topic with backlog.groups.
+func watched(t *coord.Topic) bool {
+	return t != nil && t.Config.BacklogGroups != "" && !t.Trashed() && t.Config.Mirror != coord.MirrorRestoring
+}
+
+// Changed starts and stops watchers. Calls must not overlap.
+func (s *Service) Changed(image *coord.Image) {
+	for _, w := range s.all() {
+		if !watched(image.TopicByID(w.id)) {
+			s.watchers.Delete(w.id)
+		}
+	}
+	var added []wire.TopicID
+	for t := range image.AllTopics() {
+		if watched(t) && s.watcher(t.ID) == nil {
+			added = append(added, t.ID)
+		}
+	}
+	slices.Sort(added)
+	for _, id := range added {
+		w := &watcher{s: s, id: id, expiredRemote: map[int32]wire.Offset{}}
+		s.watchers.Store(id, w)
+		s.loops().Go(w.run, func(error) {})
+	}
+}
+
+// watcher returns nil if the topic has none.
+func (s *Service) watcher(id wire.TopicID) *watcher {
+	value, _ := s.watchers.Load(id)
+	w, _ := value.(*watcher)
+	return w
+}
+
+func (s *Service) all() (all []*watcher) {
+	for _, w := range s.watchers.Range {
+		all = append(all, w.(*watcher))
+	}
+	slices.SortFunc(all, func(a, b *watcher) int { return cmp.Compare(a.id, b.id) })
+	return all
+}
+
+// Admit implements dataplane.Plane.CheckBacklog.
+func (s *Service) Admit(t *coord.Topic, p *repl.Partition, b wire.Batch, retries bool, now mem.Now) error {
+	if !watched(t) {
+		return nil
+	}
+	o := offer{bytes: int64(len(b)), retries: retries, transactional: b.Transactional()}
+	if o.transactional {
+		producer, epoch, _ := b.Producer()
+		o.open = slices.ContainsFunc(p.View().Log.OpenTxns(), func(t storage.OpenTxn) bool {
+			return t.Producer == producer && t.Epoch == epoch
+		})
+	}
+	v, decided := s.watcher(t.ID).admit(o, t.Config.BacklogBytes, now.Mono)
+	switch {
+	case v.wait > 0:
+		return v.refusal(t)
+	case !decided && retries && p.View().Log.Bytes()*int64(len(t.States)) >= t.Config.BacklogBytes/2:
+		message := fmt.Sprintf("the backlog of %q in %s has not been measured yet", t.Config.BacklogGroups, t.Name)
+		return &wire.Error{Code: wire.CodeBusy, Message: message, RetryAfter: limitedRound}
+	}
+	return nil
+}
+
+// admit decides nothing if w is nil or has no reading.
+func (w *watcher) admit(o offer, limit int64, now time.Duration) (v verdict, decided bool) {
+	if w == nil {
+		return v, false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.gate.leaders == 0 {
+		return v, false
+	}
+	v = w.gate.admit(o, limit, now)
+	if v.full {
+		w.refused++
+	} else if v.wait > 0 {
+		w.slowed++
+	}
+	return v, true
+}
+
+// Committed implements tier.Tier.Committed. It returns 0 until a round that began after
+// the first call for expired has confirmed the offsets.
+func (s *Service) Committed(t *coord.Topic, partition int32, expired wire.Offset) wire.Offset {
+	w := s.watcher(t.ID)
+	if w == nil {
+		return 0
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.expiredRemote[partition] = expired
+	st := w.status.Load()
+	if st == nil || st.topic.Config != t.Config || st.released[partition] != expired ||
+		st.topic.States[partition].LeaderEpoch != t.States[partition].LeaderEpoch {
+		return 0
+	}
+	return st.positions[partition]
+}
+
+// Position returns the lowest offset that a named group was last known to need in a partition.
+func (s *Service) Position(id wire.PartitionID) wire.Offset {
+	t := s.Node.Image().TopicByID(id.Topic)
+	if t == nil || t.Config.BacklogGroups == "" {
+		return math.MaxInt64
+	}
+	if w := s.watcher(t.ID); w != nil {
+		if st := w.status.Load(); st != nil && st.topic.Config == t.Config && int(id.Partition) < len(st.positions) {
+			return st.positions[id.Partition]
+		}
+	}
+	return 0
+}

@@ -1,0 +1,114 @@
+package backlog
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// growthWindow is the least time over which a rate is taken; it covers up to twice as much.
+const growthWindow = 10 * time.Second
+
+// A status is the immutable outcome of a round.
+type status struct {
+	topic     *coord.Topic
+	groups    []groupStatus
+	positions []wire.Offset         // by partition, the lowest of all groups
+	released  map[int32]wire.Offset // by partition, the expired object for which positions is confirmed
+	dirs      []dirStatus
+}
+
+type groupStatus struct {
+	name          string
+	bytes         int64         // its backlog in the topic
+	heard         bool          // its coordinator has responded
+	heardAt       time.Duration // when it last did, or was first asked
+	err           error         // of the last request
+	exists, reads bool          // as in manageapi.BacklogResponse
+	held          int64         // bytes beyond retention that it has not read, in the partitions led here
+}
+
+// A dirStatus is a topic's use of one data directory, by leaders and followers.
+type dirStatus struct {
+	dir     *storage.Dir
+	bytes   int64
+	backlog int64   // of bytes, those that a group has not committed
+	rate    float64 // bytes per second by which both grow
+}
+
+// growth turns a topic's sizes into rates.
+type growth struct{ older, newer sample }
+
+type sample struct {
+	at       time.Duration
+	replicas int
+	dirs     []dirStatus
+}
+
+// add sets the rates in s.
+func (g *growth) add(s sample) {
+	switch {
+	case s.replicas != g.newer.replicas: // a moved replica is not growth
+		g.older, g.newer = sample{}, s
+	case s.at-g.newer.at >= growthWindow:
+		g.older, g.newer = g.newer, s
+	}
+	for i := range s.dirs {
+		d := &s.dirs[i]
+		for _, old := range g.older.dirs {
+			// Between its commits, the backlog of a healthy group rises too, but holds only the newest bytes.
+			if grown := d.bytes - old.bytes; old.dir == d.dir && d.backlog >= grown {
+				d.rate = float64(max(min(grown, d.backlog-old.backlog), 0)) / (s.at - g.older.at).Seconds()
+			}
+		}
+	}
+}
+
+func (w *watcher) describe(t *coord.Topic, replicas []replica, released map[int32]wire.Offset, now time.Duration) *status {
+	st := &status{topic: t, released: released}
+	for n := range int32(len(t.States)) {
+		st.positions = append(st.positions, w.position(n))
+	}
+	for _, g := range w.groups {
+		g.held = 0
+		for _, r := range replicas {
+			switch first := g.partitions[r.n].local.first; {
+			case !r.view.Leading || first >= r.expired || !g.heard:
+			case t.Config.Tiered:
+				g.held += w.s.Tier.Backlog(r.ID(), first, r.expired).Bytes
+			default:
+				g.held += r.view.Log.SealedBytes(first, r.expired)
+			}
+		}
+		st.groups = append(st.groups, g.groupStatus)
+	}
+	for _, r := range replicas {
+		i := slices.IndexFunc(st.dirs, func(d dirStatus) bool { return d.dir == r.Dir() })
+		if i < 0 {
+			i = len(st.dirs)
+			st.dirs = append(st.dirs, dirStatus{dir: r.Dir()})
+		}
+		st.dirs[i].bytes += r.view.Log.Bytes()
+		st.dirs[i].backlog += estimate(r.view.Log, st.positions[r.n])
+	}
+	w.growth.add(sample{now, len(replicas), st.dirs})
+	return st
+}
+
+// reporter returns the one broker that reports on the topic as a whole.
+func (st *status) reporter() wire.NodeID {
+	for _, p := range st.topic.States {
+		if p.Leader != wire.NoNode {
+			return p.Leader
+		}
+	}
+	return wire.NoNode
+}
+
+func (st *status) slowest() groupStatus {
+	return slices.MaxFunc(st.groups, func(a, b groupStatus) int { return cmp.Compare(a.bytes, b.bytes) })
+}

@@ -1,0 +1,19 @@
+package coord
+
+import "testing"
+
+func TestBacklogSettings(t *testing.T) {
+	s := replicated(t)
+	named := AlterTopic{ID: p0.Topic, Set: set("backlog.groups=a,b", "backlog.bytes=1MiB")}
+	s.do(RaiseLevel{Level3})
+	s.refuses(named, "feature level 4")
+	if s.FollowsSource(p0.Topic, keyBacklogGroups) {
+		t.Error("a mirror at level 3 would copy a setting that it cannot store")
+	}
+
+	s.do(RaiseLevel{Level4}, named)
+	s.refuses(AlterDefaults{Set: set("backlog.groups=a")}, "no cluster default")
+	s.refuses(AlterTopic{ID: p0.Topic, Set: set("backlog.groups=a, b")}, "space")
+	s.do(AlterTopic{ID: p0.Topic, Unset: []string{keyBacklogGroups}})
+	s.refuses(AlterTopic{ID: p0.Topic, Set: set("backlog.bytes=2MiB")}, "requires backlog.groups")
+}

@@ -1,0 +1,33 @@
+package manageapi
+
+import "github.com/teralog/teralog/wire"
+
+// Backlog is an action between brokers, from feature level 4: BacklogRequest, BacklogResponse.
+const Backlog = "backlog"
+
+// A BacklogSize is what a group has not committed in one partition.
+type BacklogSize struct {
+	Known    bool  `json:"k,omitempty"`
+	Bytes    int64 `json:"b,omitempty"`
+	Unstable int64 `json:"u,omitempty"` // of them, those from the first open transaction on
+}
+
+// A BacklogRequest tells a group's coordinator of the backlog in the partitions that Node leads.
+type BacklogRequest struct {
+	Group string                `json:"group"`
+	Topic wire.TopicID          `json:"topic"`
+	Node  wire.NodeID           `json:"node"`
+	Sizes map[int32]BacklogSize `json:"sizes"`
+	// Confirm asks for offsets on which a deletion may rest. They must be replicated, current,
+	// and reflect the metadata of this version. 0: any will do.
+	Confirm wire.Offset `json:"confirm"`
+}
+
+// A BacklogResponse describes a group in all partitions of a topic.
+type BacklogResponse struct {
+	Offsets   []wire.Offset `json:"offsets"` // the first that the group may still need
+	Sizes     []BacklogSize `json:"sizes"`
+	Confirmed bool          `json:"confirmed"`
+	Exists    bool          `json:"exists"`
+	Reads     bool          `json:"reads"` // it has an offset in the topic, or subscribes to it
+}
