@@ -99,6 +99,11 @@ func findMutants(t *testing.T, mutants []string, run func(uint64, io.Writer) wor
 	}
 }
 
+func TestBacklogMutants(t *testing.T) {
+	mutants := []string{"retention ignores a group without an offset", "backlog of other leaders ignored", "backlog refuses a duplicate"}
+	findMutants(t, mutants, runBacklogs)
+}
+
 func TestFailbackMutants(t *testing.T) {
 	findMutants(t, []string{"failback voids an open transaction", "group offset stays beyond a fork"}, runFailback)
 }
