@@ -20,9 +20,8 @@ var scenarios = []struct {
 	{"flights", (*demo).flights},
 	{"order centre", (*demo).orders},
 	{"services", (*demo).services},
-	{"payment outage", (*demo).outage},
+	{"overload", (*demo).overload},
 	{"cut-off broker", (*demo).cutOff},
-	{"hot tenant", (*demo).isolateTenants},
 }
 
 // Start starts a broker outside the cluster.
@@ -98,7 +97,7 @@ func (d *demo) checkInSync(ctx context.Context, name, topic string) error {
 }
 
 // topic makes an empty topic, in place of one that an earlier run left.
-func (d *demo) topic(ctx context.Context, name string, partitions int32) error {
+func (d *demo) topic(ctx context.Context, name string, partitions int32, settings ...wire.Setting) error {
 	old, err := d.c.DescribeTopics(ctx, name)
 	if err != nil {
 		return err
@@ -108,7 +107,7 @@ func (d *demo) topic(ctx context.Context, name string, partitions int32) error {
 			return err
 		}
 	}
-	_, err = d.c.CreateTopic(ctx, client.TopicSpec{Name: name, Partitions: partitions})
+	_, err = d.c.CreateTopic(ctx, client.TopicSpec{Name: name, Partitions: partitions, Settings: settings})
 	return err
 }
 

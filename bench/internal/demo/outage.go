@@ -83,7 +83,7 @@ func (d *demo) outage(ctx context.Context) error {
 		outcomes[fmt.Sprint(actions)]++
 	}
 	const paid = "%d retried, %d paid"
-	d.add(step{Name: "payments: backlog drained, retries in order"}, fmt.Sprintf(paid, paymentOrders, paymentOrders*9/10), fmt.Sprintf(paid, len(s.retried), outcomes["[authorize capture]"]))
+	d.add(step{Name: "payments: gateway down, retries in order"}, fmt.Sprintf(paid, paymentOrders, paymentOrders*9/10), fmt.Sprintf(paid, len(s.retried), outcomes["[authorize capture]"]))
 	d.add(step{Name: "payments: unpaid orders expire by delay"}, fmt.Sprint(paymentOrders/10, " expired"), fmt.Sprint(outcomes["[authorize expire]"], " expired"))
 	return d.redrivePoison(ctx, s)
 }
@@ -94,7 +94,7 @@ func (d *demo) failAndRecover(ctx context.Context, s *paymentService) error {
 		return err
 	}
 	// Every record, the expiries included, must end up waiting in the retry topic.
-	g, err := d.awaitGroup(ctx, paymentsGroup, func(g *wire.GroupDescription) bool {
+	_, err = d.awaitGroup(ctx, paymentsGroup, func(g *wire.GroupDescription) bool {
 		var passed int64
 		for _, p := range g.Partitions {
 			if p.Topic == paymentsTopic {
@@ -106,8 +106,6 @@ func (d *demo) failAndRecover(ctx context.Context, s *paymentService) error {
 	if err != nil {
 		return err
 	}
-	lag, _ := g.Lag()
-	d.add(step{Name: "payments: gateway down, lag grows"}, fmt.Sprint("lag ", records), fmt.Sprint("lag ", lag.Records))
 	s.mu.Lock()
 	s.gatewayUp = true
 	s.mu.Unlock()

@@ -29,7 +29,6 @@ var importTopics = []string{"import_books", "import_toys"}
 func (d *demo) isolateTenants(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, scenarioTime)
 	defer cancel()
-	d.say("hot tenant: importing under a quota")
 	dir, err := os.MkdirTemp("", "teralog-tenants-")
 	if err != nil {
 		return err
