@@ -2279,6 +2279,10 @@ func (m *ListDelaysRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.Shard)
 	dst = Append64(dst, m.Topic)
 	dst = Append32(dst, m.Limit)
+	if v >= 1 {
+		dst = appendSearch(dst, m.Search)
+		dst = Append64(dst, m.From)
+	}
 	return dst
 }
 
@@ -2287,6 +2291,12 @@ func (m *ListDelaysRequest) Decode(r *Reader, v Version) {
 	m.Shard = r.I32()
 	m.Topic = TopicID(r.U64())
 	m.Limit = r.U32()
+	m.Search = nil
+	m.From = 0
+	if v >= 1 {
+		m.Search = readSearch(r)
+		m.From = Offset(r.I64())
+	}
 	m.check(r)
 }
 
@@ -2297,6 +2307,12 @@ func (*ListDelaysResponse) API() API { return APIListDelays }
 func (m *ListDelaysResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = appendSlice(dst, m.Targets)
 	dst = appendSlice(dst, m.Records)
+	if v >= 1 {
+		dst = appendSlice(dst, m.Matches)
+		dst = Append64(dst, m.Next)
+		dst = Append64(dst, m.End)
+		dst = Append64(dst, m.Unreadable)
+	}
 	return dst
 }
 
@@ -2304,6 +2320,16 @@ func (m *ListDelaysResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *ListDelaysResponse) Decode(r *Reader, v Version) {
 	m.Targets = readSlice(r, m.Targets)
 	m.Records = readSlice(r, m.Records)
+	m.Matches = nil
+	m.Next = 0
+	m.End = 0
+	m.Unreadable = 0
+	if v >= 1 {
+		m.Matches = readSlice(r, m.Matches)
+		m.Next = Offset(r.I64())
+		m.End = Offset(r.I64())
+		m.Unreadable = r.I64()
+	}
 }
 
 func (*DelayTarget) least() int { return 37 }
@@ -2338,6 +2364,29 @@ func (m *PendingRecord) decode(r *Reader) {
 	m.ID.decode(r)
 	m.Key = append(m.Key[:0], r.Bytes()...)
 	m.ValueBytes = r.U32()
+}
+
+func (*DelayMatch) least() int { return 40 }
+
+func (m *DelayMatch) append(dst []byte) []byte {
+	dst = m.ID.append(dst)
+	dst = AppendBool(dst, m.Staged)
+	dst = AppendBytes(dst, m.Key)
+	dst = AppendBytes(dst, m.Value)
+	dst = Append32(dst, m.KeyBytes)
+	dst = Append32(dst, m.ValueBytes)
+	dst = appendHistory(dst, m.History)
+	return dst
+}
+
+func (m *DelayMatch) decode(r *Reader) {
+	m.ID.decode(r)
+	m.Staged = r.Bool()
+	m.Key = append(m.Key[:0], r.Bytes()...)
+	m.Value = append(m.Value[:0], r.Bytes()...)
+	m.KeyBytes = r.I32()
+	m.ValueBytes = r.I32()
+	m.History = readHistory(r)
 }
 
 // API implements Message.

@@ -99,11 +99,33 @@ type CancelDelayResponse struct{}
 
 // ListDelaysRequest asks one coordinator shard what is pending.
 //
-//wire:api 41 memory=1
+//wire:api 41 versions=0-1 memory=4
+//wire:since 1 Search From
+//wire:default Search nil
+//wire:custom Search (as the filter of Fetch)
 type ListDelaysRequest struct {
 	Shard int32
 	Topic TopicID // 0: all
 	Limit uint32  // of Records, at most MaxListedDelays
+
+	// Search, from version 1, asks instead for the records of Topic that match. The coordinator
+	// responds after a bounded amount of work, or with the page that reaches Limit.
+	Search *Filter
+	From   Offset // 0, or the Next of the previous response
+}
+
+func appendSearch(dst []byte, f *Filter) []byte {
+	if f == nil {
+		f = new(Filter)
+	}
+	return appendFilter(dst, *f)
+}
+
+func readSearch(r *Reader) *Filter {
+	if f := readFilter(r); !f.IsZero() {
+		return &f
+	}
+	return nil
 }
 
 func (m *ListDelaysRequest) check(r *Reader) {
@@ -113,10 +135,34 @@ func (m *ListDelaysRequest) check(r *Reader) {
 }
 
 // ListDelaysResponse has every target with pending records, and the records due first.
+//
+//wire:since 1 Matches Next End Unreadable
 type ListDelaysResponse struct {
 	Targets []DelayTarget
 	Records []PendingRecord
+
+	// These answer a Search, which is finished when Next is End. It misses no record that
+	// stays pending, but finds one again if the coordinator has moved it in between.
+	Matches    []DelayMatch
+	Next, End  Offset // in the shard's log
+	Unreadable int64  // records that were skipped because of damage
 }
+
+// A DelayMatch is a delayed record that a search has found.
+//
+//wire:copy Key Value
+//wire:custom History (as the filter of Fetch, without a key)
+type DelayMatch struct {
+	ID                   DelayID
+	Staged               bool     // its transaction is open
+	Key, Value           []byte   // the first KiB of each
+	KeyBytes, ValueBytes int32    // their whole lengths; -1: null
+	History              []Header // those that a handler adds to a retry; at most 16
+}
+
+func appendHistory(dst []byte, h []Header) []byte { return appendFilter(dst, Filter{Headers: h}) }
+
+func readHistory(r *Reader) []Header { return readFilter(r).Headers }
 
 // A DelayTarget sums up what is pending for one partition.
 //

@@ -54,6 +54,9 @@ func openTab(t *testing.T, width, height int) *tab {
 			break
 		}
 	}
+	if path == "" && *runTour {
+		t.Fatalf("-cluster needs one of %s in PATH", strings.Join(browsers, ", "))
+	}
 	if path == "" {
 		t.Skipf("no browser: none of %s is in PATH", strings.Join(browsers, ", "))
 	}

@@ -55,11 +55,15 @@ func startTour(t *testing.T) *tour {
 	v.admin, err = client.New(client.Options{Servers: []string{v.nodes[0].listen}, Name: markup + unseen, Credentials: &wire.Credentials{User: "admin", Password: "password"}})
 	v.ok(nil, err)
 	t.Cleanup(func() { v.admin.Close() })
-	v.open("http://admin:password@" + v.nodes[0].http + "/")
+	v.logIn("admin", v.nodes[0])
+	return v
+}
+
+func (v *tour) logIn(user string, n *node) {
+	v.open("http://" + user + ":password@" + n.http + "/")
 	v.await(`document.querySelector("nav [data-part=audit]")`)
 	v.eval(helpers+`front = () => document.querySelector("dialog[open]") ?? document.querySelector("main");
 		button = (label) => [...front().querySelectorAll("button")].find((b) => b.textContent === label && !b.disabled && b.checkVisibility());`, nil)
-	return v
 }
 
 // sees waits until the dialog, or else the page, matches a regular expression.
@@ -126,11 +130,13 @@ func TestCluster(t *testing.T) {
 	v.handleGroups()
 	v.markTransactions()
 	v.administer()
+	v.followKey()
 	for _, s := range v.complaints() {
 		if !strings.Contains(s, "400 (Bad Request)") { // the misspelt setting
 			t.Errorf("the page complains: %s", s)
 		}
 	}
+	v.followKeyWithFewRights()
 	v.loseBroker()
 	v.postFromAnotherSite()
 }
@@ -250,6 +256,7 @@ func (v *tour) loseBroker() {
 	v.look("overview-degraded")
 	v.visit("topics/far", "^(?!.*-1).*OFFLINE.*on node 3")
 	v.look("topic-offline")
+	v.visit("timeline?topic=far&key=k", "timeline is incomplete.*far/0 was not searched")
 }
 
 // postFromAnotherSite submits a form whose body is valid JSON, in the browser that holds the login.

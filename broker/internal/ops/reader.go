@@ -106,7 +106,17 @@ func (r *Reader) FetchRequest(at wire.Offset, maxBytes int, readCommitted bool) 
 
 // Fetch asks the leader for uncompressed batches.
 func (r *Reader) Fetch(at wire.Offset, maxBytes int, readCommitted bool) (wire.FetchResult, error) {
-	req := r.FetchRequest(at, maxBytes, readCommitted)
+	return r.fetch(r.FetchRequest(at, maxBytes, readCommitted))
+}
+
+// Search is Fetch for the records that match. It may end before or after stop.
+func (r *Reader) Search(f wire.Filter, at, stop wire.Offset, maxBytes int) (wire.FetchResult, error) {
+	req := r.FetchRequest(at, maxBytes, false)
+	req.Filter, req.Stops = f, []wire.Offset{stop}
+	return r.fetch(req)
+}
+
+func (r *Reader) fetch(req *wire.FetchRequest) (wire.FetchResult, error) {
 	var resp wire.FetchResponse
 	result := wire.FetchResult{Code: wire.CodeInternal}
 	err := r.services.callPeer(r.Leader, req, &resp, func() wire.Code {

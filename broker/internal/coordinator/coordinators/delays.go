@@ -104,7 +104,15 @@ func (d *Delays) admit(who *admission.Caller, topic *coord.Topic, target wire.Pa
 }
 
 // List describes what is pending in one shard.
-func (d *Delays) List(_ *admission.Caller, req *wire.ListDelaysRequest, reply func(wire.Message, error)) {
+func (d *Delays) List(who *admission.Caller, req *wire.ListDelaysRequest, reply func(wire.Message, error)) {
+	if req.Search != nil { // it shows values, so it counts as a read
+		topic, err := d.data.ResolveFor(who, wire.OpRead, d.node.Image(), wire.PartitionID{Topic: req.Topic})
+		if err = cmp.Or(err, req.Search.Check()); err != nil {
+			reply(nil, err)
+			return
+		}
+		d.data.NoteAccess(who, wire.OpRead, topic, 0)
+	}
 	d.coordinator.List(*req, func(resp *wire.ListDelaysResponse, err error) { reply(resp, shard.ListingError(err)) })
 }
 

@@ -156,6 +156,9 @@ func (m *machine) find(id wire.DelayID) (*page, []entry, error) {
 }
 
 func (m *machine) list(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
+	if req.Search != nil {
+		return m.lookup(req)
+	}
 	resp := new(wire.ListDelaysResponse)
 	var pages []*page
 	for _, t := range m.targets {

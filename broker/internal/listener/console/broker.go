@@ -37,7 +37,7 @@ type Broker struct {
 
 	Features []Route
 
-	searches, fetches atomic.Int32
+	searches, fetches, lookups atomic.Int32
 }
 
 // askTimeout is below the time for which the page waits.
@@ -74,7 +74,7 @@ func (b *Broker) Routes() []Route {
 }
 
 func (b *Broker) featureRoutes() []Route {
-	return slices.Concat(b.groupRoutes(), []Route{
+	return slices.Concat(b.lookupRoutes(), b.groupRoutes(), []Route{
 		{Path: "/api/delays", Params: []string{"topic"}, Page: "delays", Serve: b.listDelays},
 		{Path: "/api/transactions", Page: "transactions", Serve: b.listTxns},
 		{Path: "/api/clients", Params: []string{"find"}, Page: "clients", Serve: b.listClients},

@@ -118,12 +118,18 @@ func (page *DeadLetterPage) add(_ wire.Batch, r *wire.Record) error {
 	if r.Offset < page.Next || len(page.Letters) == maxDeadLetters {
 		return nil
 	}
-	l := DeadLetter{r.Offset, preview(r.Key, maxKeyBytes), preview(r.Value, maxKeyBytes), map[string]string{}}
-	for _, h := range r.Headers { // a handler's come last
-		if name, ok := bytes.CutPrefix(h.Key, []byte("teralog.")); ok {
-			l.History[string(name)] = string(h.Value)
-		}
-	}
+	l := DeadLetter{r.Offset, preview(r.Key, maxKeyBytes), preview(r.Value, maxKeyBytes), historyOf(r.Headers)}
 	page.Letters, page.Next = append(page.Letters, l), r.Offset+1
 	return nil
+}
+
+// historyOf returns the headers that a handler adds to a retry or a dead letter.
+func historyOf(headers []wire.Header) map[string]string {
+	history := map[string]string{}
+	for _, h := range headers { // a handler's come last
+		if name, ok := bytes.CutPrefix(h.Key, []byte("teralog.")); ok {
+			history[string(name)] = string(h.Value)
+		}
+	}
+	return history
 }

@@ -112,10 +112,7 @@ func (f *Fetched) add(topic string, result *wire.FetchResult, limit int) error {
 		if f.Next = r.Offset; len(f.Records) == limit {
 			return errEnough
 		}
-		f.Records = append(f.Records, recordjson.AppendLine(nil, &recordjson.Record{
-			Topic: topic, Partition: result.Partition, Offset: r.Offset, Time: r.Time, AppendTime: batch.AppendTime(), Epoch: batch.LeaderEpoch(),
-			Key: r.Key, Value: r.Value, Headers: r.Headers,
-		}))
+		f.Records = append(f.Records, wholeRecord(topic, result.Partition, batch, r))
 		return nil
 	})
 	if err == errEnough {
@@ -123,4 +120,11 @@ func (f *Fetched) add(topic string, result *wire.FetchResult, limit int) error {
 	}
 	f.Next = max(f.Next, result.Next)
 	return err
+}
+
+func wholeRecord(topic string, partition int32, batch wire.Batch, r *wire.Record) json.RawMessage {
+	return recordjson.AppendLine(nil, &recordjson.Record{
+		Topic: topic, Partition: partition, Offset: r.Offset, Time: r.Time, AppendTime: batch.AppendTime(), Epoch: batch.LeaderEpoch(),
+		Key: r.Key, Value: r.Value, Headers: r.Headers,
+	})
 }

@@ -31,6 +31,10 @@ type Record struct {
 
 	Transaction string `json:"transaction,omitempty"` // its outcome; empty: it is in none
 	producer    wire.ProducerID
+
+	// Only look-ups set these.
+	AppendTime int64             `json:"append_time,omitempty"`
+	History    map[string]string `json:"history,omitempty"` // as in a DeadLetter
 }
 
 // in notes the transaction of the record's batch, for markOutcomes.

@@ -30,7 +30,7 @@ type Query struct {
 
 // parseQuery treats unknown and repeated parameters as invalid, so that a typo
 // is not silently ignored.
-func parseQuery(r *http.Request, known []string) *Query {
+func parseQuery(r *http.Request, route Route) *Query {
 	values, err := url.ParseQuery(r.URL.RawQuery)
 	q := &Query{request: r, values: values}
 	if err != nil {
@@ -38,9 +38,9 @@ func parseQuery(r *http.Request, known []string) *Query {
 	}
 	for name, all := range values {
 		switch {
-		case !slices.Contains(known, name):
-			q.fail("unknown parameter %q; expected: %s", name, cmp.Or(strings.Join(known, ", "), "none"))
-		case len(all) > 1:
+		case !slices.Contains(route.Params, name):
+			q.fail("unknown parameter %q; expected: %s", name, cmp.Or(strings.Join(route.Params, ", "), "none"))
+		case len(all) > 1 && name != route.Repeats:
 			q.fail("%s is given %d times", name, len(all))
 		case all[0] == "" && r.Method == http.MethodPost:
 			// An unset shell variable must not drop a condition, a delay or a dry run.

@@ -36,6 +36,7 @@ type RecordPage struct {
 	Damaged   []Unreadable `json:"damaged"`
 	Stopped   bool         `json:"stopped"` // a limit on work ended the search early
 
+	Indexed bool                  `json:"indexed,omitempty"` // the key index ruled out records, which Looked leaves out
 	Resume  string                `json:"resume,omitempty"`  // continues a search across partitions; empty: complete
 	Offline []node.OfflineReplica `json:"offline,omitempty"` // partitions that could not be searched
 }
@@ -84,6 +85,7 @@ func (b *Broker) searchRecords(q *Query) (any, error) {
 		match: matching(key, value, header), origin: parseOrigin(q, b.Now()), limit: int(q.Number("limit", 1, maxRecords, 50)),
 		page: RecordPage{Topic: q.Text("topic"), Partition: -1, Start: -1, Committed: -1, From: -1, To: -1, Records: []Record{}, Damaged: []Unreadable{}},
 	}
+	s.exact = indexedPart(b.Image(), q.Text("topic"), key, header)
 	if p := q.Text("partition"); p == "all" || p == "" && key+value+header != "" {
 		cursor := parseCursor(q)
 		return &s.page, b.withTopic(q, func(t *coord.Topic) error { return s.allPartitions(t, cursor) })

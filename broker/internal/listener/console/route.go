@@ -14,10 +14,11 @@ import (
 
 // A Route is one HTTP endpoint. Its handler may block.
 type Route struct {
-	Path   string
-	Post   bool     // it is an action; otherwise it serves GET and HEAD
-	Params []string // accepted query parameters
-	Page   string   // if set, the navigation links to the page in static/<Page>.js
+	Path    string
+	Post    bool     // it is an action; otherwise it serves GET and HEAD
+	Params  []string // accepted query parameters
+	Repeats string   // the parameter that may be given more than once
+	Page    string   // if set, the navigation links to the page in static/<Page>.js
 
 	// Serve returns a value to send as JSON.
 	Serve func(*Query) (any, error)

@@ -38,6 +38,7 @@ type search struct {
 	ctx      context.Context
 	deadline time.Duration
 	match    func(*wire.Record) bool
+	exact    wire.Filter // what match implies and the index serves; zero: nothing
 	origin   origin
 	limit    int
 
@@ -174,7 +175,9 @@ func (s *search) scan(r *ops.Reader, at wire.Offset, records, bytes int) (_ wire
 		step = s.backward
 	}
 	for err == nil && s.remains(r, at) && !s.done() && len(s.page.Records) < records && s.bytes < bytes {
-		at, err = step(r, at, records-len(s.page.Records))
+		if at = s.skipMisses(r, at); s.remains(r, at) {
+			at, err = step(r, at, records-len(s.page.Records))
+		}
 	}
 	markOutcomes(r, s.page.Records[found:])
 	return at, err

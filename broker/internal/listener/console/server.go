@@ -59,7 +59,7 @@ func (b *Broker) serve(route Route, w http.ResponseWriter, r *http.Request) (err
 			return err
 		}
 	}
-	q := parseQuery(r, route.Params)
+	q := parseQuery(r, route)
 	if q.Caller, q.Op, err = b.authorize(r, route.Pattern()); err != nil {
 		return err
 	}

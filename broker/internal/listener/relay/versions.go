@@ -8,7 +8,7 @@ import (
 // level3Versions has the clients' requests whose newest version a broker of level 3 lacks.
 var level3Versions = map[wire.API]wire.Version{
 	wire.APIFetch: 2, wire.APIDescribeTopics: 2, wire.APIDescribeMirrors: 1, wire.APIListPartitions: 0,
-	wire.APIExportDelays: 0, wire.APIImportDelays: 0,
+	wire.APIExportDelays: 0, wire.APIImportDelays: 0, wire.APIListDelays: 0,
 }
 
 // version returns the newest version of an API that every broker understands. A relayed

@@ -7,6 +7,7 @@ import { setActionsOff } from "./dialog.js";
 import { overview } from "./overview.js";
 import { topics, partitions } from "./topics.js";
 import { records } from "./records.js";
+import { timeline } from "./timeline.js";
 
 const every = 1000; // ms between two questions
 
@@ -21,7 +22,7 @@ let answered = 0; // when it did last
 
 // The address behind # says what is shown: a part, and its parameters.
 function place() {
-  const [path, query] = location.hash.replace(/^#/, "").split("?");
+  const [path, query] = location.hash.replace(/^#/, "").split(/\?(.*)/);
   const [, part = "", name = ""] = path.split("/");
   return { part, name: decoded(name), query: new URLSearchParams(query ?? "") };
 }
@@ -40,6 +41,7 @@ const pages = new Map([
   ["overview", () => overview()],
   ["topics", (name, query) => (name ? partitions(name, query) : topics(query))],
   ["records", (_, query) => records(query)],
+  ["timeline", (_, query) => timeline(query)],
 ]);
 
 async function addPages(names) {

@@ -105,7 +105,7 @@ export function records(query) {
     ];
     damaged.hidden = !problems.length;
     keyed(damaged, problems, (p) => p, (p) => h("li", {}, p));
-    say(where, `${text(answer)}${answer.stopped ? "; the search paused at its work limit" : ""}`);
+    say(where, `${text(answer)}${answer.indexed ? ", with the index" : ""}${answer.stopped ? "; the search paused at its work limit" : ""}`);
     older.disabled = answer.from <= answer.start;
     newer.disabled = answer.to >= answer.committed;
   }
@@ -151,7 +151,7 @@ const outcomes = {
   unknown: ["may be open", "fair", "The end of its transaction was not found nearby."],
 };
 
-function markTransaction(element, r) {
+export function markTransaction(element, r) {
   const [text, mood, title] = outcomes[r.transaction] ?? ["", "", ""], mark = element.querySelector(".outcome");
   say(mark, text);
   Object.assign(mark, { className: `outcome ${mood}`, title });
@@ -159,7 +159,7 @@ function markTransaction(element, r) {
 }
 
 // row is one record: a line, and all of it once it is opened.
-function row(page, r) {
+export function row(page, r) {
   const opened = h("div", { class: "whole" });
   const details = h("details", { class: "record", ontoggle: () => {
     if (details.open && !opened.firstChild) opened.append(...whole(page, r));
@@ -167,12 +167,20 @@ function row(page, r) {
   h("summary", {},
     h("span", { class: "offset" }, page.partition < 0 ? `${r.partition}/${r.offset}` : String(r.offset)),
     h("time", { title: utc(r.time) }, moment(r.time)),
-    h("span", { class: "key" }, brief(r.key)),
+    h("span", { class: "key" }, keyLink(page.topic, r.key)),
     h("span", { class: "value" }, brief(r.value)),
     h("span", { class: "outcome" }),
     h("span", { class: "headers" }, r.headers.length + r.headers_left ? `${count(r.headers.length + r.headers_left)} ${r.headers.length + r.headers_left === 1 ? "header" : "headers"}` : "")),
   opened);
   return details;
+}
+
+// keyLink leads to a key's timeline. A form's field cannot hold line breaks, so such keys go as hexadecimal.
+function keyLink(topic, key) {
+  if (key === null || key.cut) return brief(key);
+  const hex = /[\r\n]/.test(key.text ?? "") ? Array.from(new TextEncoder().encode(key.text), (b) => b.toString(16).padStart(2, "0")).join("") : key.hex;
+  const query = new URLSearchParams(hex ? { topic, key: hex, encoding: "hex" } : { topic, key: key.text });
+  return h("a", { href: `#/timeline?${query}`, title: "the timeline of this key" }, brief(key));
 }
 
 // brief shows bytes in a line; null and empty are told apart, and from text that

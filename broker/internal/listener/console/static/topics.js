@@ -6,6 +6,7 @@ import { rateWindow } from "./rates.js";
 import { groupTable } from "./groups.js";
 import { actionButton } from "./dialog.js";
 import { alterTopic, createTopic, produce } from "./actions.js";
+import { timelineForm } from "./timeline.js";
 
 const size = 100; // rows a page
 
@@ -146,6 +147,7 @@ export function partitions(name, query) {
   const element = h("div", {},
     subheading("Topics", name, h("a", { class: "button", href: recordsOf(name, "") }, "Records"),
       actionButton("Produce", () => produce(name), table.renew), actionButton("Alter", () => alterTopic(name), table.renew)),
+    timelineForm(new URLSearchParams({ topic: name }), true),
     table.element,
     sections({ "Groups, with their lag in this topic": { element: h("div", {}, readers.notice, groups.element, incomplete) } }),
     h("details", { class: "panel" }, h("summary", {}, "Settings"), settings));

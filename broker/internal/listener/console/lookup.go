@@ -1,0 +1,177 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxLookups     = 8           // at once
+	maxLookupTime  = time.Second // of a request, after which no round begins
+	maxLookupBytes = 4 << 20     // of a response, which the last record may exceed
+	maxOpenRanges  = 64
+)
+
+var (
+	errLookups error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d look-ups are already running", maxLookups), RetryAfter: time.Second}
+	errStalled error = &wire.Error{Code: wire.CodeBusy, Message: "the next records cannot be read yet", RetryAfter: time.Second}
+)
+
+// A LookupPage is one response of a look-up.
+type LookupPage struct {
+	Records  []any   `json:"records"`
+	Resume   string  `json:"resume,omitempty"` // continues the look-up; empty: it has ended
+	Complete bool    `json:"complete"`         // it has ended, and none of its pages had a gap
+	Progress float64 `json:"progress"`         // from 0 to 1
+	Indexed  bool    `json:"indexed"`          // the topic's settings index one of the conditions
+	Now      int64   `json:"now"`              // when the request began, in Unix milliseconds
+	From     int64   `json:"from,omitempty"`   // the start of the window, likewise
+
+	// The gaps of this page.
+	Damaged []Unreadable          `json:"damaged"`
+	Offline []node.OfflineReplica `json:"offline"`
+}
+
+func (b *Broker) lookupRoutes() []Route {
+	common := []string{"topic", "key", "header", "encoding", "limit", "resume"}
+	all := slices.Concat(common, []string{"from", "to", "clock", "isolation", "form"})
+	return []Route{
+		{Path: "/api/lookup", Params: all, Repeats: "header", Serve: b.serveLookup(lookupRecords)},
+		{Path: "/api/lookup/delays", Params: common, Repeats: "header", Serve: b.serveLookup(lookupDelays)},
+		{Path: "/api/lookup/related", Params: []string{"topic", "partition", "resume"}, Repeats: "partition", Serve: b.listRelated},
+	}
+}
+
+// A lookup is one request's part of a search for exact matches. Unlike a search, it has
+// the leaders do the work, as the caller.
+type lookup struct {
+	lookupCursor
+	b        *Broker
+	q        *Query
+	topic    *coord.Topic
+	filter   wire.Filter
+	limit    int
+	deadline time.Duration
+
+	searched     *coord.Topic // topic, or that of the delay coordinator, as of this round
+	found, bytes int
+	steps        int   // counts changes to the cursor
+	refusal      error // ends the request, but leaves no gap
+	page         LookupPage
+}
+
+func (b *Broker) serveLookup(serve func(*lookup) error) func(*Query) (any, error) {
+	return func(q *Query) (any, error) {
+		if why := b.recordsHidden(q.request); why != "" {
+			return nil, &wire.Error{Code: wire.CodeUnsupported, Message: why}
+		}
+		defer b.lookups.Add(-1)
+		if b.lookups.Add(1) > maxLookups {
+			return nil, errLookups
+		}
+		now := b.Now()
+		l := &lookup{b: b, q: q, filter: parseFilter(q), deadline: now.Mono + maxLookupTime,
+			page: LookupPage{Records: []any{}, Now: now.Wall, Damaged: []Unreadable{}, Offline: []node.OfflineReplica{}}}
+		l.refreshMetadata()
+		var err error
+		if l.topic, err = b.topic(q); err != nil {
+			return nil, err
+		}
+		l.lookupCursor = parseLookupCursor(q, lookupSeed(q, l.topic), time.UnixMilli(now.Wall))
+		l.page.From = max(l.from, 0)
+		return &l.page, serve(l)
+	}
+}
+
+// refreshMetadata learns of partitions and leaders that other brokers know already.
+func (l *lookup) refreshMetadata() {
+	ctx, cancel := context.WithTimeout(l.q.Context(), maxLookupTime/2)
+	defer cancel()
+	call := l.b.Ops.Begin(ctx, l.q.Caller, l.q.Op.Needs)
+	_ = call.Confirm() // reads go on without a controller
+}
+
+// run calls round, which advances the open ranges of a topic, until the request has done its share.
+func (l *lookup) run(id wire.TopicID, round func()) error {
+	if l.q.err != nil {
+		return l.q.err
+	}
+	for before := -1; ; {
+		if l.searched = l.b.Image().TopicByID(id); l.searched == nil {
+			return wire.Errorf(wire.CodeUnknownTopic, "the topic %q has been deleted", l.topic.Name)
+		}
+		partitions := int64(len(l.searched.Partitions))
+		if l.next > partitions { // the cursor is from a broker with newer metadata
+			return errStalled
+		}
+		l.open = slices.DeleteFunc(l.open, func(r *lookupRange) bool { return r.at >= r.stop })
+		for ; l.next < partitions && len(l.open) < maxOpenRanges; l.next++ {
+			l.open = append(l.open, &lookupRange{partition: int32(l.next), stop: unresolved})
+		}
+		if len(l.open) == 0 || l.steps == before || l.steps > 0 && l.spent() {
+			return l.finish()
+		}
+		before = l.steps
+		round()
+	}
+}
+
+func (l *lookup) full() bool { return l.found >= l.limit || l.bytes >= maxLookupBytes }
+
+func (l *lookup) spent() bool {
+	return l.full() || l.refusal != nil || l.b.Now().Mono > l.deadline || l.q.Context().Err() != nil ||
+		len(l.page.Damaged)+len(l.page.Offline) >= maxSearchErrors
+}
+
+func (l *lookup) finish() error {
+	switch {
+	case l.refusal != nil && (l.steps == 0 || errors.Is(l.refusal, wire.CodeDenied)):
+		return l.refusal
+	case len(l.open) == 0:
+		l.page.Complete = l.gaps == 0
+	case l.steps == 0:
+		return errStalled
+	default:
+		l.page.Resume = l.encode(lookupSeed(l.q, l.topic))
+	}
+	l.page.Progress = l.progress(len(l.searched.Partitions))
+	return nil
+}
+
+func (l *lookup) leader(r *lookupRange) wire.NodeID { return l.searched.Partitions[r.partition].Leader }
+
+func (l *lookup) advance(r *lookupRange, to wire.Offset) {
+	if to > r.at {
+		r.at = to
+		l.steps++
+	}
+}
+
+// fail gives up the rest of a range, unless another attempt can succeed.
+func (l *lookup) fail(r *lookupRange, err error) {
+	switch wire.CodeOf(err) {
+	case wire.CodeQuota, wire.CodeBusy, wire.CodeDenied, wire.CodeUnauthenticated:
+		l.refusal = err
+		return
+	}
+	if t := l.b.Image().TopicByID(l.searched.ID); t != nil && t.Partitions[r.partition].Leader != l.leader(r) {
+		return
+	}
+	l.page.Offline = append(l.page.Offline, node.OfflineReplica{Topic: l.searched.Name, Partition: r.partition, Why: err.Error()})
+	l.gaps++
+	l.advance(r, r.stop)
+}
+
+// skipDamage moves a range to the end of unreadable offsets.
+func (l *lookup) skipDamage(r *lookupRange, to wire.Offset, why string) {
+	l.page.Damaged = append(l.page.Damaged, Unreadable{r.partition, r.at, to, why})
+	l.gaps++
+	l.advance(r, to)
+}

@@ -1,0 +1,88 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// A foundDelay is the preview of a delayed record that has not been delivered.
+type foundDelay struct {
+	ID        string            `json:"id"`
+	Partition int32             `json:"partition"`
+	Due       int64             `json:"due"`    // Unix milliseconds
+	Staged    bool              `json:"staged"` // its transaction is open
+	Key       *Bytes            `json:"key"`
+	Value     *Bytes            `json:"value"`
+	History   map[string]string `json:"history,omitempty"` // as in a DeadLetter
+}
+
+// lookupDelays answers /api/lookup/delays. Its ranges are in the logs of the coordinator's shards.
+func lookupDelays(l *lookup) error {
+	l.limit = int(l.q.Number("limit", 1, maxRecords, 100))
+	image := l.b.Image()
+	shards := image.TopicByID(coord.DelaysTopic)
+	if shards == nil {
+		l.page.Complete, l.page.Progress = true, 1
+		return nil
+	}
+	if err := image.Require(coord.Level4, "look-ups of delayed records"); err != nil {
+		return err
+	}
+	if l.next == 0 {
+		l.next = int64(len(shards.Partitions))
+		for p := range int32(len(l.topic.Partitions)) {
+			shard := wire.ShardOf(wire.PartitionID{Topic: l.topic.ID, Partition: p}.String(), len(shards.Partitions))
+			if !slices.ContainsFunc(l.open, func(r *lookupRange) bool { return r.partition == shard }) {
+				l.open = append(l.open, &lookupRange{partition: shard, stop: unresolved})
+			}
+		}
+	}
+	return l.run(shards.ID, l.askShards)
+}
+
+func (l *lookup) askShards() {
+	responses := make([]wire.ListDelaysResponse, len(l.open))
+	errs := task.Parallel(len(l.open), func(i int) error {
+		r := l.open[i]
+		req := &wire.ListDelaysRequest{Shard: r.partition, Topic: l.topic.ID, Limit: uint32(l.limit - l.found), Search: &l.filter, From: r.at}
+		return l.b.ask(l.q, l.leader(r), req, &responses[i])
+	})
+	for i, r := range l.open {
+		if errs[i] != nil {
+			l.fail(r, errs[i])
+		} else if !l.full() || len(responses[i].Matches) == 0 {
+			l.takeDelays(r, &responses[i])
+		}
+	}
+}
+
+func (l *lookup) takeDelays(r *lookupRange, resp *wire.ListDelaysResponse) {
+	for _, m := range resp.Matches {
+		l.page.Records = append(l.page.Records, foundDelay{m.ID.String(), m.ID.Target.Partition, m.ID.Due, m.Staged,
+			previewOfHead(m.Key, m.KeyBytes), previewOfHead(m.Value, m.ValueBytes), historyOf(m.History)})
+	}
+	l.found += len(resp.Matches)
+	if resp.Unreadable > 0 {
+		l.skipDamage(r, resp.Next, fmt.Sprintf("%d delayed records in %s are unreadable", resp.Unreadable, l.searched.Name))
+	}
+	r.at, r.stop = resp.Next, resp.End
+	l.steps++
+}
+
+// previewOfHead is preview for the beginning of size bytes. A negative size is null.
+func previewOfHead(head []byte, size int32) *Bytes {
+	if size < 0 {
+		return nil
+	}
+	limit := len(head)
+	if int(size) > limit && limit > 0 {
+		limit-- // so that preview treats it as cut
+	}
+	shown := preview(append([]byte{}, head...), limit)
+	shown.Size = int(size)
+	return shown
+}

@@ -1,0 +1,117 @@
+// Collects what the cluster holds for one key or header, a response at a time.
+import { ask, count } from "./dom.js";
+
+const most = 1000; // matches from one topic
+const skew = 5000; // ms that the brokers' clocks may differ by
+const pause = 1000; // ms after a refusal that passes
+
+// A Lookup calls changed whenever it has news, until it ends or is stopped.
+export class Lookup {
+  records = new Map();
+  copies = new Map(); // retries, dead letters and delayed records, each with its topic and kind
+  groups = [];
+  gaps = new Set(); // why something may be missing
+  indexed = true;
+  status = "";
+  progress = 0;
+  running = true;
+  error = "";
+
+  constructor(query, changed) {
+    const only = (...names) => [...query].filter(([name]) => names.includes(name));
+    Object.assign(this, { topic: query.get("topic"), filter: only("key", "header", "encoding"), window: only("from", "to"), changed });
+    this.run().catch((e) => (this.error = e.message)).finally(() => ((this.running = false), changed()));
+  }
+
+  stop() {
+    if (this.running) this.gaps.add("The search was stopped.");
+    this.running = false;
+  }
+
+  // run follows the way that records travel, so that one which moves on meanwhile is met later.
+  async run() {
+    const began = await this.findRecords(this.window);
+    let related = [];
+    await this.optional("Related topics", () => this.pages("related topics", "/related", [["topic", this.topic]], (page) => void (related = page.topics)));
+    const each = async (kind, ...routes) => {
+      for (const t of related.filter((t) => t.kind === kind)) for (const route of routes) await this.findCopies(t.name, kind, route);
+    };
+    await each("delay", "");
+    await each("invalid", "");
+    await this.findCopies(this.topic, "delay", "/delays");
+    if (!this.window.some(([name]) => name === "to") && this.records.size < most) await this.findRecords([["from", began]]);
+    await each("retry", "/delays", "");
+    await each("dead-letter", "");
+    await this.optional("Groups", () => this.findGroups());
+  }
+
+  optional(what, find) {
+    return find().catch((e) => this.gaps.add(`${what} could not be searched: ${e.message}`));
+  }
+
+  // findRecords returns the time from which a later call finds what this one has not.
+  async findRecords(window) {
+    let began;
+    await this.matches(this.topic, "", [...window, ["clock", "append"], ["isolation", "read_uncommitted"]], (page) => {
+      began ??= Math.max(page.now - skew, page.from ?? 0);
+      this.indexed = page.indexed;
+      for (const r of page.records) this.records.set(`${r.partition}/${r.offset}`, r);
+    });
+    return began;
+  }
+
+  // findCopies reads beyond open transactions, which would otherwise hide later records.
+  findCopies(topic, kind, route) {
+    const ours = (r) => r.transaction !== "aborted" && (kind === "delay" || kind === "invalid" || r.history?.topic === this.topic);
+    return this.optional(route ? `The delays of ${topic}` : topic, () => this.matches(topic, route, route ? [] : [["isolation", "read_uncommitted"]], (page) => {
+      for (const r of page.records.filter(ours)) {
+        const place = r.id ?? `${topic}/${r.partition}@${r.offset}`;
+        this.copies.set(place, { ...r, topic, kind, place });
+      }
+    }));
+  }
+
+  findGroups() {
+    const partitions = new Set([...this.records.values(), ...this.copies.values()].map((r) => r.partition));
+    return this.pages("groups", "/related", [["topic", this.topic], ...[...partitions].map((p) => ["partition", p])], (page) => {
+      this.groups.push(...page.groups);
+      if (page.incomplete) this.gaps.add("A coordinator did not respond, so groups may be missing.");
+    });
+  }
+
+  matches(topic, route, parameters, take) {
+    const what = route ? `the delays of ${topic}` : topic;
+    let found = 0;
+    return this.pages(what, route, [["topic", topic], ...this.filter, ...parameters, ...(route ? [] : [["form", "preview"]])], (page) => {
+      take(page);
+      for (const d of page.damaged) this.gaps.add(`Offsets ${d.from} to ${d.to - 1} in partition ${d.partition} of ${what} cannot be read: ${d.why}`);
+      for (const o of page.offline) this.gaps.add(`${o.topic}/${o.partition} was not searched: ${o.why}`);
+      found += page.records.length;
+      const enough = found >= most && Boolean(page.resume);
+      if (enough) this.gaps.add(`The search of ${what} ended after ${count(found)} matches. Narrow it, or use teralog consume.`);
+      return enough;
+    });
+  }
+
+  // pages follows a route's resume until take returns true.
+  async pages(what, route, parameters, take) {
+    const query = new URLSearchParams(parameters);
+    this.progress = 0;
+    this.status = `Searching ${what}`;
+    while (this.running) {
+      const page = await ask(`/api/lookup${route}?${query}`).catch((e) => {
+        if (e.code !== "BUSY" && e.code !== "QUOTA") throw e;
+        this.status = `Searching ${what} (waiting: ${e.message})`;
+        this.changed();
+        return new Promise((done) => setTimeout(done, pause));
+      });
+      if (!page) continue;
+      const enough = take(page);
+      this.status = `Searching ${what}`;
+      this.progress = page.progress ?? 0;
+      this.changed();
+      if (enough || !page.resume) return;
+      query.set("resume", page.resume);
+    }
+  }
+}
