@@ -24,6 +24,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/inject"
 	"github.com/teralog/teralog/broker/internal/ops/overrides"
+	"github.com/teralog/teralog/broker/internal/ops/tenants"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
@@ -47,6 +48,7 @@ func (b *Broker) openServices() error {
 		b.isolationService,
 		b.clockService,
 		b.adminService,
+		b.usageService,
 		b.overridesService,
 		b.healService,
 		b.mirrorService,
@@ -84,6 +86,7 @@ type features struct {
 	admin        *admin.Service
 	local        *admin.Local
 	activity     *activity.Service
+	tenantUsage  *tenants.Service
 	overrides    *overrides.Service
 	mirrors      *mirror.Service
 	cuts         *cut.Service

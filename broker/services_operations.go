@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/activity"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
+	"github.com/teralog/teralog/broker/internal/ops/tenants"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
@@ -48,7 +49,6 @@ func (b *Broker) isolationService() (service, error) {
 func (b *Broker) adminService() (service, error) {
 	b.damage = coordinators.NewDamage(b.node, b.work, &b.events)
 	b.admin = &admin.Service{Node: b.node, Topics: b.topics}
-	b.activity = activity.New(b.admin, b.data)
 	b.local = &admin.Local{
 		Node: b.node, Recorder: &b.events, Warnings: b.config.warnings, Probe: b.probeHealth,
 		StatusQueue: b.work.NewDetachedQueue("the broker's status", 1, 256),
@@ -143,4 +143,12 @@ func (b *Broker) statusMetrics(w *metrics.Writer) {
 		w.Sample(float64(b.events.Count(k.String())), k.String())
 	}
 	w.Counter("teralog_events_kept_total", "Sequence number of the newest event.", float64(b.events.Last()))
+}
+
+// usageService measures traffic and what the tenants store, and limits the latter.
+func (b *Broker) usageService() (service, error) {
+	s := tenants.New(b.admin, b.coordinators.Delays.Coordinator(), b.purger, b.work)
+	b.tenantUsage, b.data.Tenants = s, s
+	b.activity = activity.New(b.admin, b.data, s)
+	return service{health: s.Health, metrics: s.WriteMetrics, changed: s.Changed}, nil
 }

@@ -82,6 +82,7 @@ func (c *Client) CheckACL(ctx context.Context, req wire.CheckACLRequest) (wire.C
 }
 
 // SetQuota changes a quota. A limit of 0 is removed, and wire.KeepQuota is left as it is.
+// StoredBytes is also left if it is 0; wire.RemoveQuota removes it.
 func (c *Client) SetQuota(ctx context.Context, q wire.Quota) error {
 	return sendChange(ctx, c.askAny, &wire.SetQuotaRequest{Request: newRequest(), Quota: q}, new(wire.SetQuotaResponse))
 }

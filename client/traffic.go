@@ -13,7 +13,7 @@ type TrafficOptions struct {
 	Window        time.Duration // 100 ms to 10 s; 0: 1 s
 	Limit         int           // rows of each list, at most 5,000; 0: that many
 	SortBy        string        // "bytes" (the default), "in", "out", or "count" for records and requests
-	Match         string        // only rows whose topic, user, client, address, protocol or software contains this
+	Match         string        // only rows whose tenant, topic, user, client, address, protocol or software contains this
 	PerConnection bool          // instead of one row for a client's connections from one host
 }
 
@@ -31,6 +31,14 @@ type Traffic struct {
 	Partitions  []LogTraffic    `json:"partitions"` // likewise
 	Clients     []ClientTraffic `json:"clients"`
 	Missing     []wire.NodeID   `json:"missing_nodes"` // brokers that did not respond
+	Tenants     []TenantUsage   `json:"tenants"`       // the largest first
+}
+
+// TenantUsage is what the topics of a tenant's users take on all disks.
+type TenantUsage struct {
+	Tenant      string `json:"tenant"` // "(none)" for the topics without an owner
+	StoredBytes int64  `json:"stored_bytes"`
+	LimitBytes  int64  `json:"limit_bytes"` // 0: it has no quota
 }
 
 // LogTraffic is the traffic of a topic or a partition.

@@ -1501,12 +1501,22 @@ func (*DescribeGroupResponse) API() API { return APIDescribeGroup }
 // AppendTo implements Message.
 func (m *DescribeGroupResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = m.GroupDescription.append(dst)
+	if v >= 1 {
+		for i := range m.GroupDescription.Partitions {
+			dst = m.GroupDescription.Partitions[i].CatchUp.append(dst)
+		}
+	}
 	return dst
 }
 
 // Decode implements Message.
 func (m *DescribeGroupResponse) Decode(r *Reader, v Version) {
 	m.GroupDescription.decode(r)
+	if v >= 1 {
+		for i := range m.GroupDescription.Partitions {
+			m.GroupDescription.Partitions[i].CatchUp.decode(r)
+		}
+	}
 }
 
 func (m *GroupDescription) append(dst []byte) []byte {
@@ -1609,6 +1619,17 @@ func (m *Lag) append(dst []byte) []byte {
 func (m *Lag) decode(r *Reader) {
 	m.Records = r.I64()
 	m.Bytes = r.I64()
+	m.Millis = r.I64()
+}
+
+func (m *CatchUp) append(dst []byte) []byte {
+	dst = Append8(dst, m.State)
+	dst = Append64(dst, m.Millis)
+	return dst
+}
+
+func (m *CatchUp) decode(r *Reader) {
+	m.State = CatchUpState(r.U8())
 	m.Millis = r.I64()
 }
 
@@ -3543,6 +3564,9 @@ func (*SetQuotaRequest) API() API { return APISetQuota }
 func (m *SetQuotaRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = append(dst, m.Request[:]...)
 	dst = m.Quota.append(dst)
+	if v >= 1 {
+		dst = Append64(dst, m.Quota.StoredBytes)
+	}
 	return dst
 }
 
@@ -3550,6 +3574,10 @@ func (m *SetQuotaRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *SetQuotaRequest) Decode(r *Reader, v Version) {
 	m.Request = r.UUID()
 	m.Quota.decode(r)
+	m.Quota.StoredBytes = 0
+	if v >= 1 {
+		m.Quota.StoredBytes = r.I64()
+	}
 }
 
 func (*Quota) least() int { return 34 }
@@ -3606,6 +3634,11 @@ func (m *ListQuotasResponse) AppendTo(dst []byte, v Version) []byte {
 	if v >= 1 {
 		dst = appendSlice(dst, m.Clients)
 	}
+	if v >= 2 {
+		for i := range m.Quotas {
+			dst = Append64(dst, m.Quotas[i].StoredBytes)
+		}
+	}
 	return dst
 }
 
@@ -3615,6 +3648,11 @@ func (m *ListQuotasResponse) Decode(r *Reader, v Version) {
 	m.Clients = nil
 	if v >= 1 {
 		m.Clients = readSlice(r, m.Clients)
+	}
+	if v >= 2 {
+		for i := range m.Quotas {
+			m.Quotas[i].StoredBytes = r.I64()
+		}
 	}
 }
 

@@ -163,6 +163,9 @@ func (c *Conn) encode(x *exchange, req Message) (transport.Message, error) {
 	if v == 0 && hasPlacement(req) {
 		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for manual placement")
 	}
+	if m, ok := req.(*SetQuotaRequest); ok && v == 0 && m.Quota.StoredBytes > 0 {
+		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for a quota of stored bytes")
+	}
 	x.version = Version(v)
 	p := transport.Message{Ticket: &x.ticket, OneWay: unanswered(req)}
 	rest := 0

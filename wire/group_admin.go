@@ -51,12 +51,14 @@ type GroupSummary struct {
 
 // DescribeGroupRequest asks a group's coordinator for its members, offsets and lag.
 //
-//wire:api 26 memory=2
+//wire:api 26 versions=0-1 memory=2
 type DescribeGroupRequest struct {
 	Group string
 }
 
 // DescribeGroupResponse describes the group.
+//
+//wire:since 1 GroupDescription.Partitions[].CatchUp
 type DescribeGroupResponse struct {
 	GroupDescription
 }
@@ -106,6 +108,7 @@ type GroupPartition struct {
 	CommitTime int64      // milliseconds since the Unix epoch
 	Pending    ProducerID // whose open transaction holds a newer offset, or NoProducer
 	PartitionLag
+	CatchUp CatchUp // since version 1
 }
 
 // A GroupRebalance describes one finished rebalance.

@@ -28,7 +28,7 @@ func groupMessages() []Message {
 		&DescribeGroupRequest{"billing"},
 		&DescribeGroupResponse{GroupDescription{summary,
 			[]MemberDescription{{"m-1", "pod-0", "app", "h:1", []string{"orders"}, topics, 12, false, true, []byte{1}, []byte{2}}},
-			[]GroupPartition{{"orders", id, "m-1", 41, 1000, 77, lag}},
+			[]GroupPartition{{"orders", id, "m-1", 41, 1000, 77, lag, CatchUp{}}},
 			[]GroupRebalance{{2000, 30, 7, "m-1 joined"}},
 			[]LagSample{{3000, lag.Lag}}}},
 		&DeleteGroupRequest{"billing", []PartitionID{id}},

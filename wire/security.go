@@ -109,6 +109,9 @@ const (
 // KeepQuota leaves one limit as it is in a SetQuotaRequest.
 const KeepQuota = -1
 
+// RemoveQuota removes Quota.StoredBytes in a SetQuotaRequest.
+const RemoveQuota = -2
+
 // A Quota limits a tenant, a user or a topic. Zero fields are not set.
 type Quota struct {
 	Scope       QuotaScope
@@ -117,11 +120,16 @@ type Quota struct {
 	Requests    int64 // per second and broker
 	Connections int64 // per broker; not for topics
 	Partitions  int64 // in the cluster
+
+	// StoredBytes limits all replicas of a tenant's topics together, from feature level 4. Unlike
+	// the others, a change leaves it as it is if it is 0, so that older programs do not erase it.
+	StoredBytes int64
 }
 
 // SetQuotaRequest changes a quota.
 //
-//wire:api 61 memory=4
+//wire:api 61 versions=0-1 memory=4
+//wire:since 1 Quota.StoredBytes
 type SetQuotaRequest struct {
 	Request UUID
 	Quota   Quota
@@ -132,12 +140,13 @@ type SetQuotaResponse struct{}
 
 // ListQuotasRequest asks for all quotas set at run time.
 //
-//wire:api 62 versions=0-1 memory=4
+//wire:api 62 versions=0-2 memory=4
 type ListQuotasRequest struct{}
 
 // ListQuotasResponse lists the quotas by scope and name.
 //
 //wire:since 1 Clients
+//wire:since 2 Quotas[].StoredBytes
 type ListQuotasResponse struct {
 	Quotas  []Quota
 	Clients []ClientQuota // since version 1

@@ -46,6 +46,7 @@ type groupJSON struct {
 	lagJSON
 	LagComplete bool `json:"lag_complete"`
 
+	CatchUp    catchUpJSON          `json:"catch_up,omitzero"`
 	Members    []groupMemberJSON    `json:"members,omitzero"`
 	Partitions []groupPartitionJSON `json:"partitions,omitzero"`
 	Rebalances []groupRebalanceJSON `json:"rebalances,omitzero"`
@@ -67,7 +68,8 @@ type groupPartitionJSON struct {
 	Start     wire.Offset `json:"start"`
 	End       wire.Offset `json:"end"`
 	lagJSON
-	Error string `json:"error,omitempty"`
+	Error   string      `json:"error,omitempty"`
+	CatchUp catchUpJSON `json:"catch_up"`
 }
 
 type groupRebalanceJSON struct {
@@ -133,7 +135,8 @@ func groupList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer
 const groupDescribeHelp = `Usage: teralog group describe GROUP [flags]
 
 Shows a group's state, its offset and lag in each partition, its members and its
-recent rebalances. With -o json, "lag" is the total in records.
+recent rebalances, and estimates when it will have caught up. With -o json, "lag"
+is the total in records.
 `
 
 func groupDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
@@ -142,7 +145,7 @@ func groupDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Wr
 		func(_ *client.Client, d *wire.GroupDescription) error {
 			tables := []*table{newGroupTable()}
 			g := summarizeGroup(tables[0], d)
-			for _, t := range []*table{g.addPartitions(d.Partitions), g.addMembers(d.Members), g.addRebalances(d.Rebalances)} {
+			for _, t := range []*table{g.addPartitions(d.Partitions), g.addMembers(d.Members), g.addRebalances(d.Rebalances), g.addCatchUp(d.Slowest())} {
 				if len(t.lines) > 1 {
 					tables = append(tables, t)
 				}
@@ -155,7 +158,7 @@ func (g *groupJSON) addPartitions(partitions []wire.GroupPartition) *table {
 	t := newTable("TOPIC", "PARTITION", "OFFSET", "END", "LAG", "LAG-BYTES", "LAG-TIME", "MEMBER")
 	g.Partitions = make([]groupPartitionJSON, len(partitions))
 	for i, p := range partitions {
-		row := groupPartitionJSON{p.Topic, p.ID.Partition, p.Member, p.Offset, p.Start, p.End, newLagJSON(p.Lag), ""}
+		row := groupPartitionJSON{p.Topic, p.ID.Partition, p.Member, p.Offset, p.Start, p.End, newLagJSON(p.Lag), "", newCatchUpJSON(p.CatchUp)}
 		if p.Code == wire.CodeOK {
 			t.row(p.Topic, row.Partition, formatOffset(p.Offset), p.End, p.Records, p.Bytes, formatMillis(p.Millis), cmp.Or(p.Member, "-"))
 		} else {

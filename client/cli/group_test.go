@@ -40,6 +40,8 @@ func TestGroupCommands(t *testing.T) {
 	s.prints("consume t -g g --from 1 -n 2 -o raw", "", "b\nc\n")
 	s.wantLag("g", 2)
 	s.outputHas("group why g", "no members")
+	s.outputHas("group describe g", "CATCH-UP", "no members", "t/0")
+	s.outputHas("group describe g -o json", "catch_up", "no_members")
 	s.prints("consume t -g g --from start --until-end -o raw", "", "d\ne\n")
 	s.prints("consume t -g g --until-end -o raw", "", "")
 

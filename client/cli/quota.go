@@ -49,6 +49,7 @@ Takes effect at once. Limits that are not given stay; 0 or none removes one.
 
   teralog quota set --tenant analytics --bytes 50MiB --connections 100
   teralog quota set --user etl --partitions 200 --requests none
+  teralog quota set --tenant analytics --stored-bytes 2TiB
 `, out)
 	var q wire.Quota
 	for _, scope := range []wire.QuotaScope{wire.QuotaTenant, wire.QuotaUser, wire.QuotaTopic} {
@@ -65,9 +66,13 @@ Takes effect at once. Limits that are not given stay; 0 or none removes one.
 	f.limitFlag(&q.Requests, "requests", "requests per second, on each broker", parseLimit)
 	f.limitFlag(&q.Connections, "connections", "connections to each broker", parseLimit)
 	f.limitFlag(&q.Partitions, "partitions", "partitions in the cluster", parseLimit)
+	f.limitFlag(&q.StoredBytes, "stored-bytes", "bytes on all disks, in the topics that a tenant's users own", wire.ParseSize)
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		if q.Scope == "" || max(q.Bytes, q.Requests, q.Connections, q.Partitions) == wire.KeepQuota {
-			return usageError("give one of --tenant, --user and --topic, and at least one of --bytes, --requests, --connections and --partitions")
+		if q.Scope == "" || max(q.Bytes, q.Requests, q.Connections, q.Partitions, q.StoredBytes) == wire.KeepQuota {
+			return usageError("give one of --tenant, --user and --topic, and at least one of --bytes, --requests, --connections, --partitions and --stored-bytes")
+		}
+		if q.StoredBytes == 0 {
+			q.StoredBytes = wire.RemoveQuota
 		}
 		if err := c.SetQuota(ctx, q); err != nil {
 			return err
@@ -79,11 +84,12 @@ Takes effect at once. Limits that are not given stay; 0 or none removes one.
 func quotaLs(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog quota ls [flags]\n\nClient quotas, and limits from broker and topic settings, are not listed.\n\n  teralog quota ls -o json\n", out)
 	return runOn(ctx, f, args, (*client.Client).ListQuotas, func(_ *client.Client, quotas []wire.Quota) error {
-		rows, t := []any{}, newTable("SCOPE", "NAME", "BYTES/S", "REQUESTS/S", "CONNECTIONS", "PARTITIONS")
+		rows, t := []any{}, newTable("SCOPE", "NAME", "BYTES/S", "REQUESTS/S", "CONNECTIONS", "PARTITIONS", "STORED-BYTES")
 		for _, q := range quotas {
-			rows = append(rows, map[string]any{"scope": q.Scope, "name": q.Name, "bytes": q.Bytes, "requests": q.Requests, "connections": q.Connections, "partitions": q.Partitions})
-			cells := []any{wire.FormatSize(q.Bytes), q.Requests, q.Connections, q.Partitions}
-			for i, limit := range []int64{q.Bytes, q.Requests, q.Connections, q.Partitions} {
+			rows = append(rows, map[string]any{"scope": q.Scope, "name": q.Name, "bytes": q.Bytes, "requests": q.Requests, "connections": q.Connections, "partitions": q.Partitions,
+				"stored_bytes": q.StoredBytes})
+			cells := []any{wire.FormatSize(q.Bytes), q.Requests, q.Connections, q.Partitions, wire.FormatSize(q.StoredBytes)}
+			for i, limit := range []int64{q.Bytes, q.Requests, q.Connections, q.Partitions, q.StoredBytes} {
 				if limit == 0 {
 					cells[i] = "-"
 				}

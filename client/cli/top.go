@@ -28,9 +28,9 @@ func (f *flags) trafficFlags(limit int) *client.TrafficOptions {
 func Top(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := newFlags(`Usage: teralog top [flags]
 
-Shows the busiest topics, partitions and clients of the whole cluster. At a terminal
-it refreshes until Ctrl-C. Elsewhere, and with -o json, it prints one measurement
-unless -n asks for more; each is one line of JSON.
+Shows the busiest topics, partitions and clients of the whole cluster, and what its
+tenants store. At a terminal it refreshes until Ctrl-C. Elsewhere, and with -o json,
+it prints one measurement unless -n asks for more; each is one line of JSON.
 
   teralog top
   teralog top --sort out --match orders
@@ -84,7 +84,15 @@ func topScreen(a client.Traffic, replace bool) []byte {
 	for _, c := range a.Clients {
 		clients.row(cmp.Or(c.Client, "-"), cmp.Or(c.User, "-"), c.Address, byteRate(c.BytesIn), byteRate(c.BytesOut), countRate(c.Requests))
 	}
-	for _, t := range []*table{topics, partitions, clients} {
+	tenants := newTable("TENANT", "STORED", "QUOTA", "USED")
+	for _, t := range a.Tenants {
+		if t.LimitBytes == 0 {
+			tenants.row(t.Tenant, roughSize(t.StoredBytes), "-", "-")
+		} else {
+			tenants.row(t.Tenant, roughSize(t.StoredBytes), wire.FormatSize(t.LimitBytes), fmt.Sprint(100*t.StoredBytes/t.LimitBytes, "%"))
+		}
+	}
+	for _, t := range []*table{topics, partitions, clients, tenants} {
 		b.WriteByte('\n')
 		t.write(&b) // a buffer does not fail
 	}

@@ -56,6 +56,9 @@ type Plane struct {
 	// backlog.bytes. retries says that the client will learn of a refusal.
 	CheckBacklog func(t *coord.Topic, p *repl.Partition, b wire.Batch, retries bool, now mem.Now) error
 
+	// Tenants, likewise, applies the quotas of stored bytes.
+	Tenants Tenants
+
 	// Transactional may take over a request's writes to one partition if any of
 	// them is transactional. Calls for one Stream come in order.
 	Transactional func(request *Produce, p *repl.Partition, writes []repl.Write) (taken bool)

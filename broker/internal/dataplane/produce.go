@@ -163,10 +163,16 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 // producer's delivery timeout, so it is left to the partition, which still acknowledges a retry
 // of a batch that it has. Its code is not QUOTA, for which a Kafka client pauses all its topics.
 func (p *Produce) checkStored(topic *coord.Topic, partition *repl.Partition, batch wire.Batch) error {
-	if p.Caller == nil || topic.Config.BacklogBytes == 0 || p.plane.CheckBacklog == nil {
+	if p.Caller == nil {
 		return nil
 	}
-	return p.plane.CheckBacklog(topic, partition, batch, p.Acks != wire.AcksNone, p.began)
+	retries := p.Acks != wire.AcksNone
+	if topic.Config.BacklogBytes > 0 && p.plane.CheckBacklog != nil {
+		if err := p.plane.CheckBacklog(topic, partition, batch, retries, p.began); err != nil {
+			return err
+		}
+	}
+	return p.plane.CheckTenant(topic, batch, false, retries)
 }
 
 func (p *Produce) addEntry() *entry {

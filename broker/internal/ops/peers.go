@@ -68,6 +68,8 @@ func (s *Services) manageLocal(req *wire.ManageRequest, reply Reply) {
 		serveJSON(mirrored(s).ServeFinal, nil, req, reply)
 	case manageapi.Backlog:
 		serveJSON(groups(s).exchangeBacklog, nil, req, reply)
+	case manageapi.Sizes:
+		serveJSON(s.Tenants.ServeSizes, nil, req, reply)
 	case manageapi.Measure:
 		serveJSON(s.Activity.MeasureLocal, nil, req, reply)
 	case manageapi.ListSettings:

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/inject"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/broker/internal/ops/overrides"
+	"github.com/teralog/teralog/broker/internal/ops/tenants"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/internal/api/manageapi"
@@ -42,6 +43,7 @@ type Services struct {
 
 	Reporter  *monitor.Reporter
 	Activity  *activity.Service
+	Tenants   *tenants.Service
 	Overrides *overrides.Service
 	Files     *clusterfile.Service
 	Faults    *inject.Service // nil in production

@@ -39,10 +39,14 @@ func (s *Service) SetQuota(who *admission.Caller, req *wire.SetQuotaRequest, rep
 }
 
 func quotaRecord(q wire.Quota) wire.AuditRecord {
-	return wire.AuditRecord{
+	r := wire.AuditRecord{
 		Action: "quota.set", ResourceType: string(q.Scope), Resource: q.Name,
 		Detail: fmt.Sprintf("bytes=%d requests=%d connections=%d partitions=%d", q.Bytes, q.Requests, q.Connections, q.Partitions),
 	}
+	if q.Scope == wire.QuotaTenant {
+		r.Detail += fmt.Sprintf(" stored-bytes=%d", q.StoredBytes)
+	}
+	return r
 }
 
 // quotaOp validates a change, and returns the resulting quota and its write.
@@ -52,6 +56,9 @@ func quotaOp(image *coord.Image, change wire.Quota) (q wire.Quota, op coord.Op, 
 	q = merge(admission.DecodeQuota(item), change)
 	if err = checkQuota(q); err == nil && !exists {
 		err = checkCapacity(image, admission.QuotaTable, 1)
+	}
+	if err == nil && change.StoredBytes > 0 {
+		err = image.Require(coord.Level4, "a quota of stored bytes")
 	}
 	op = coord.Op{Table: admission.QuotaTable, Key: key, Expect: cmp.Or(item.Version, coord.Absent), Value: admission.EncodeQuota(q)}
 	op.Delete = q == wire.Quota{Scope: q.Scope, Name: q.Name}
@@ -68,6 +75,12 @@ func merge(old, q wire.Quota) wire.Quota {
 	keep(&q.Requests, old.Requests)
 	keep(&q.Connections, old.Connections)
 	keep(&q.Partitions, old.Partitions)
+	switch q.StoredBytes {
+	case 0, wire.KeepQuota:
+		q.StoredBytes = old.StoredBytes
+	case wire.RemoveQuota:
+		q.StoredBytes = 0
+	}
 	return q
 }
 
@@ -75,6 +88,10 @@ func checkQuota(q wire.Quota) error {
 	switch {
 	case min(q.Bytes, q.Requests, q.Connections, q.Partitions) < 0 || q.Bytes > 1<<50 || q.Requests > math.MaxInt32:
 		return invalid("quotas must not be negative, above 1PiB or above %d requests a second", math.MaxInt32)
+	case q.StoredBytes < 0 || q.StoredBytes > 1<<53:
+		return invalid("a quota of stored bytes must not be negative or above 8PiB")
+	case q.StoredBytes > 0 && q.Scope != wire.QuotaTenant:
+		return invalid("only a tenant has a quota of stored bytes; a topic has retention.bytes")
 	case q.Scope == wire.QuotaTenant:
 		return checkTenant(q.Name)
 	case q.Scope == wire.QuotaUser:

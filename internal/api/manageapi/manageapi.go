@@ -99,6 +99,7 @@ type Activity struct {
 	Topics      []LogRow      `json:"topics"`
 	Partitions  []LogRow      `json:"partitions"`
 	Clients     []ClientRow   `json:"clients"`
+	Tenants     []TenantRow   `json:"tenants"`
 	Missing     []wire.NodeID `json:"missing_nodes"`
 }
 

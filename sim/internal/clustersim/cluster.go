@@ -140,6 +140,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	if c.OneIn("plan backlogs", 32) {
 		return runBacklogs(seed, trace)
 	}
+	if c.OneIn("plan tenants", 48) {
+		return runTenants(seed, trace)
+	}
 	size := []struct{ nodes, voters int }{{3, 3}, {3, 3}, {3, 3}, {3, 3}, {5, 3}, {5, 5}}[c.Rand("plan").IntN(6)]
 	c.lasting = c.OneIn("plan lasting", 8)
 	c.blackouts = c.OneIn("plan", 4) && !c.lasting

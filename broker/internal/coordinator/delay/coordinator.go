@@ -57,6 +57,7 @@ type Coordinator struct {
 	overdue sync.Map     // *machine to how late its first record is
 	intakes sync.Map     // *machine to its intakeStatus
 	denied  sync.Map     // *machine to its []DeniedTarget
+	sizes   sync.Map     // *topicSizes to the number of its shard
 	usage   health.ShardUsage
 }
 
@@ -95,6 +96,7 @@ type Schedule struct {
 	*wire.ScheduleRequest
 	MaxBatchBytes int
 	User          string // empty without logins
+	Refusal       error  // the response, unless the request repeats one that was stored
 }
 
 func (s Schedule) target() wire.PartitionID {

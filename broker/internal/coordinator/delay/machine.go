@@ -27,6 +27,7 @@ type machine struct {
 	pages    map[wire.Offset]*page
 	sessions map[wire.UUID]session
 	intakes  intakes
+	sizes    topicSizes // from Start
 	hold     shard.Hold
 	pauses   *mem.Bucket // what mirrors may still hold, in microseconds
 
@@ -109,6 +110,7 @@ func (m *machine) forget(t *target) {
 func (m *machine) Start() {
 	for _, offset := range slices.Sorted(maps.Keys(m.pages)) {
 		p, txn := m.pages[offset], m.replayedTxns[offset]
+		m.sizes.add(p.target.id.Topic, p.size)
 		if p.moved {
 			txn = transaction{}
 		}
@@ -117,6 +119,7 @@ func (m *machine) Start() {
 		}
 	}
 	m.replayedTxns = nil
+	m.c.sizes.Store(&m.sizes, m.shard.Partition())
 	for _, t := range m.targets {
 		m.resume(t)
 	}
@@ -131,6 +134,7 @@ func (m *machine) Close(err error) {
 	m.charge(-m.cachedBytes)
 	m.c.overdue.Delete(m)
 	m.c.usage.Delete(m)
+	m.c.sizes.Delete(&m.sizes)
 	m.c.intakes.Delete(m)
 	m.c.denied.Delete(m)
 	for _, v := range m.verifying {

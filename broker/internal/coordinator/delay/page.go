@@ -66,6 +66,7 @@ type page struct {
 	last                 rank
 	minSerial, maxSerial int64
 
+	size   int32 // its part of Coordinator.Sizes
 	tier   uint8
 	moved  bool // the log holds a cursor record for it
 	pinned bool // its target's intent has records from it

@@ -71,6 +71,7 @@ func (p *page) record(txn transaction) shard.Record {
 	b = p.cursor.append(append(appendInts(b, int64(txn.producer), txn.number), tier))
 	b = append(appendInts(b, p.last.due, p.last.serial, p.minSerial, p.maxSerial), p.entries...)
 	p.entries = b[pageHeaderBytes:] // one copy serves both
+	p.setSize(len(b) + len(trailer))
 	return shard.Record{Key: p.key(pageKind), Value: append(b, trailer...)}
 }
 
@@ -124,6 +125,7 @@ func (m *machine) replayPage(offset wire.Offset, r *wire.Reader) {
 		delete(m.replayedTxns, offset)
 		return
 	}
+	stored := r.Left()
 	p := &page{offset: offset, target: m.target(readPartition(r)), writer: unknownWriter}
 	if txn := (transaction{wire.ProducerID(r.I64()), r.I64()}); txn.producer != 0 {
 		m.replayedTxns[offset] = txn
@@ -137,6 +139,7 @@ func (m *machine) replayPage(offset wire.Offset, r *wire.Reader) {
 		}
 		p.writer = unique.Make(Writer{User: r.String(), Via: r.String(), Foreign: tier&foreignWriter != 0})
 	}
+	p.setSize(stored)
 	m.pages[offset] = p
 }
 

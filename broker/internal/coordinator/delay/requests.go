@@ -50,7 +50,7 @@ func (m *machine) schedule(s Schedule, txn transaction, done func(wire.ScheduleR
 	if !m.admit(s.Session, done) {
 		return
 	}
-	if why := m.frozen(s.target()); why != nil {
+	if why := cmp.Or(m.frozen(s.target()), s.Refusal); why != nil {
 		// A successor may have accepted an earlier attempt.
 		m.shard.Confirm(func(err error) { done(wire.ScheduleResponse{}, cmp.Or(err, why)) })
 		return

@@ -60,6 +60,7 @@ func (m *machine) logPages(t *target, w writer, es []entry, tier uint8, txn tran
 		}
 		m.log(p.record(txn))
 		m.pages[p.offset] = p
+		m.sizes.add(t.id.Topic, p.size)
 		m.place(p, txn)
 		pages, es = append(pages, p), es[p.count:]
 	}
@@ -144,6 +145,8 @@ func (m *machine) erase(p *page) {
 	if p.moved {
 		m.log(shard.Record{Key: p.key(cursorKind)})
 	}
+	m.sizes.add(p.target.id.Topic, -p.size)
+	p.size = 0
 	delete(m.pages, p.offset)
 }
 

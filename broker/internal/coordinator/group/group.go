@@ -32,6 +32,7 @@ type group struct {
 	timer      *shard.Timer // ends the current phase of the rebalance
 	rebalances []wire.GroupRebalance
 	history    []wire.LagSample
+	forecast   forecast
 
 	// Native groups.
 	retries uint64                       // by handlers, under this coordinator

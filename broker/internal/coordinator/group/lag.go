@@ -119,6 +119,7 @@ func (s *machine) sample(groups []*group) {
 		}
 		if g.state != wire.GroupDead {
 			g.followLogStarts(d.Partitions)
+			g.forecast.noteSample(d.Partitions, g.offsets, len(g.members) > 0, s.Now().Mono)
 			s.stats.set(g.summary(), g.retries, d.Partitions, all[len(d.Partitions):])
 		}
 		s.sample(groups[1:])

@@ -27,6 +27,9 @@ func EncodeQuota(q wire.Quota) (value []byte) {
 	for _, n := range []int64{q.Bytes, q.Requests, q.Connections, q.Partitions} {
 		value = wire.Append64(value, n)
 	}
+	if q.StoredBytes != 0 { // from feature level 4
+		value = wire.Append64(value, q.StoredBytes)
+	}
 	return value
 }
 
@@ -34,7 +37,11 @@ func EncodeQuota(q wire.Quota) (value []byte) {
 func DecodeQuota(item coord.Item) wire.Quota {
 	scope, name, _ := strings.Cut(item.Key, "/")
 	r := wire.NewReader(item.Value)
-	return wire.Quota{Scope: wire.QuotaScope(scope), Name: name, Bytes: r.I64(), Requests: r.I64(), Connections: r.I64(), Partitions: r.I64()}
+	q := wire.Quota{Scope: wire.QuotaScope(scope), Name: name, Bytes: r.I64(), Requests: r.I64(), Connections: r.I64(), Partitions: r.I64()}
+	if r.Left() > 0 {
+		q.StoredBytes = r.I64()
+	}
+	return q
 }
 
 // limits is one version of QuotaTable and the Defaults.

@@ -287,3 +287,17 @@ func TestSettingsComeBackExactly(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreKeepsStoredBytesAndOwners(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.topic("t", "owner=user:ann")
+		r.fill(0, 5)
+		r.ok(r.c.SetQuota(r.ctx, wire.Quota{Scope: wire.QuotaTenant, Name: "default", StoredBytes: 1}))
+		other := newRig(r.t, 1, r.store)
+		other.wait(other.restoreAll(r.backUp().ID))
+		got := must(other.c.Operator().Traffic(r.ctx, client.TrafficOptions{Match: "default"})).Tenants
+		if len(got) != 1 || got[0].LimitBytes != 1 || got[0].StoredBytes == 0 {
+			r.t.Errorf("got %+v, want a tenant above its quota of 1", got)
+		}
+	})
+}

@@ -311,3 +311,14 @@ func TestHiddenRetryTopicIsReported(t *testing.T) {
 		b.want("retried", b.handle("g", "orders", client.RetryOrdered, 45*time.Second, false), "[one]")
 	})
 }
+
+func TestStoredBytesFollowWithTheOwner(t *testing.T) {
+	securedSites(t, func(a, b *site) {
+		quota := wire.Quota{Scope: wire.QuotaTenant, Name: "default", StoredBytes: 1 << 20}
+		a.must(a.SetQuota(a.ctx, quota))
+		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+		b.settle("dr")
+		b.want("quotas", value(b.ListQuotas(b.ctx))(b), []wire.Quota{quota})
+		b.want("owner", b.Broker(1).Image().Topic("orders").Config.Owner, "admin")
+	})
+}

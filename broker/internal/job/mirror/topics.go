@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// These describe the source's brokers, and are never copied.
+// These describe the source's brokers, and are not copied, except for the owner along with the users.
 var localSettings = []string{coord.KeyMirrorRole, "leader.rack", coord.KeyMinRacks, "min.insync.replicas", "owner", "pool", "quota.bytes", "quota.requests"}
 
 // activeLink returns the link of a topic that this mirror writes.
@@ -103,6 +103,9 @@ func (r *round) createTopic(co *task.Coro, t wire.TopicMeta) error {
 			return level < coord.Level3 || strings.HasSuffix(s.Key, ".throttled.replicas")
 		}
 		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool { return k.Key == s.Key && k.Default != s.Value && k.Level <= level })
+		if s.Key == "owner" && r.ACLs && level >= coord.Level4 { // the copied quotas count by it
+			return !differs
+		}
 		return !differs || slices.Contains(localSettings, s.Key) || !r.Tiered && (s.Key == "tier" || strings.HasPrefix(s.Key, "local."))
 	})
 	n := int32(len(t.Partitions))

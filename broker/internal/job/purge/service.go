@@ -133,6 +133,20 @@ func (s *Service) aim(id wire.PartitionID, before wire.Offset, now time.Duration
 	s.targets[id] = t
 }
 
+// Hasten purges a local replica without waiting for a round, because its space is needed. A
+// leader needs no mark, so that the brokers' own trims count too.
+func (s *Service) Hasten(p *repl.Partition) {
+	v := p.View()
+	before := v.Start
+	if !v.Leading {
+		mark, _ := s.Image().Get(table, p.ID().String())
+		before = min(before, markOf(mark))
+	}
+	if v.Err == nil && v.Log.Unpurged(before) {
+		s.Local(&wire.PurgeRequest{ID: p.ID(), Before: before})
+	}
+}
+
 // Due returns the offset below which a partition's records are to be removed by now.
 func (s *Service) Due(id wire.PartitionID) wire.Offset {
 	s.mu.Lock()

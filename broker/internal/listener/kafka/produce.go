@@ -42,7 +42,7 @@ type acceptedBatch struct {
 	result     *protocol.ProduceResult
 	sequence   sequence
 	appendTime bool // the topic uses append times
-	limited    bool // the topic has backlog.bytes
+	limited    bool // see dataplane.Plane.LimitsStored
 }
 
 // A produceHandler serves a connection's produce requests, several at a time.
@@ -139,7 +139,7 @@ func (h *produceHandler) addBatches(p *produce) {
 			}
 			p.Batches = append(p.Batches, buf)
 			p.AnySequence = append(p.AnySequence, lenient && !strict)
-			p.accepted = append(p.accepted, acceptedBatch{r, seq, t.Config.TimeType == coord.AppendTime, t.Config.BacklogBytes > 0})
+			p.accepted = append(p.accepted, acceptedBatch{r, seq, t.Config.TimeType == coord.AppendTime, h.data.LimitsStored(t)})
 		}
 		results := protocol.Topic[protocol.ProduceResult]{Name: topic.Name, Partitions: p.results[first:]}
 		p.resp.Topics = append(p.resp.Topics, results)

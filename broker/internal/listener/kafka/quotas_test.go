@@ -68,3 +68,19 @@ func TestClientQuotaFilters(t *testing.T) {
 		f(0, false, protocol.QuotaFilter{Type: "user"}) // a name is missing
 	})
 }
+
+func TestStoredBytesRefuseOnlyNewBatches(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
+		c.create("owner", "user:ann")
+		setLimit := func(bytes int64) {
+			quota := wire.Quota{Scope: wire.QuotaTenant, Name: "default", StoredBytes: bytes}
+			c.expect(cluster.Call(1, &wire.SetQuotaRequest{Quota: quota}, new(wire.SetQuotaResponse)), nil)
+		}
+		c.produce(batch(0, "a"), protocol.OK, 0)
+		setLimit(1)
+		c.produce(batch(1, "b"), protocol.NotEnoughReplicas, -1)
+		c.produce(batch(0, "a"), protocol.OK, 0)
+		setLimit(wire.RemoveQuota)
+		c.produce(batch(1, "b"), protocol.OK, 1)
+	})
+}

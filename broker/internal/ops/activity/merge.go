@@ -81,3 +81,9 @@ func mergeClients(rows []manageapi.ClientRow, by func(manageapi.Rates) float64, 
 func first[K comparable, T any](rows map[K]T, limit int, order func(a, b T) int) []T {
 	return append([]T{}, slices.SortedFunc(maps.Values(rows), order)[:min(limit, len(rows))]...)
 }
+
+// selectTenants keeps the first rows that match.
+func selectTenants(req manageapi.MeasureRequest, rows []manageapi.TenantRow) []manageapi.TenantRow {
+	rows = slices.DeleteFunc(rows, func(r manageapi.TenantRow) bool { return !strings.Contains(r.Tenant, req.Match) })
+	return rows[:min(len(rows), cmp.Or(req.Limit, maxRows))]
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/broker/internal/ops/tenants"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
@@ -26,13 +27,14 @@ var errBusy error = &wire.Error{Code: wire.CodeBusy, Message: "too many measurem
 type Service struct {
 	cluster *admin.Service
 	data    *dataplane.Plane
+	tenants *tenants.Service
 	queue   *work.Queue
 	running atomic.Int32
 }
 
 // New returns the service of a broker.
-func New(cluster *admin.Service, data *dataplane.Plane) *Service {
-	return &Service{cluster: cluster, data: data, queue: data.Work.NewQueue("a measurement", 1, 4*maxMeasurements)}
+func New(cluster *admin.Service, data *dataplane.Plane, tenants *tenants.Service) *Service {
+	return &Service{cluster: cluster, data: data, tenants: tenants, queue: data.Work.NewQueue("a measurement", 1, 4*maxMeasurements)}
 }
 
 // check returns the window of a valid request.
@@ -65,6 +67,10 @@ func (s *Service) Measure(_ *admission.Caller, req manageapi.MeasureRequest, don
 		s.submit(done, func() {
 			sum := merge(req, parts...)
 			sum.Missing = missing
+			for _, p := range parts {
+				sum.Tenants = append(sum.Tenants, p.Tenants...)
+			}
+			sum.Tenants = selectTenants(req, s.tenants.Sum(sum.Tenants))
 			done(sum, nil)
 		})
 	})
@@ -86,7 +92,11 @@ func (s *Service) MeasureLocal(_ *admission.Caller, req manageapi.MeasureRequest
 	s.submit(finish, func() {
 		first := s.sample(sample{})
 		s.data.Work.Wheel().At(first.at+window, func() {
-			s.submit(finish, func() { finish(merge(req, s.sample(first).since(first, req)), nil) })
+			s.submit(finish, func() {
+				a := merge(req, s.sample(first).since(first, req))
+				a.Tenants = selectTenants(req, s.tenants.Local())
+				finish(a, nil)
+			})
 		})
 	})
 }

@@ -16,7 +16,7 @@ import (
 const clientQuotaForm = "[client-quota user NAME client NAME] with the user, the client or both"
 
 var (
-	quotaKeys = []string{"bytes", "requests", "connections", "partitions"}
+	quotaKeys = []string{"bytes", "requests", "connections", "partitions", "stored-bytes"}
 
 	// The keys of a client quota, and in the same order their names in wire.ClientQuota.
 	clientKeys   = []string{"produce-bytes", "fetch-bytes", "controller_mutation_rate", "request_percentage"}
@@ -25,7 +25,7 @@ var (
 
 // limitsOf returns the fields that quotaKeys name.
 func limitsOf(q *wire.Quota) []*int64 {
-	return []*int64{&q.Bytes, &q.Requests, &q.Connections, &q.Partitions}
+	return []*int64{&q.Bytes, &q.Requests, &q.Connections, &q.Partitions, &q.StoredBytes}
 }
 
 // maxExact is the greatest limit that a float64 holds exactly.
@@ -84,13 +84,16 @@ func planQuota(p *planner, s *section) {
 	old, given := admission.DecodeQuota(item), p.fields(s, quotaKeys...)
 	for i, key := range quotaKeys {
 		const keep = wire.KeepQuota
-		q := wire.Quota{Scope: scope, Name: name, Bytes: keep, Requests: keep, Connections: keep, Partitions: keep}
+		q := wire.Quota{Scope: scope, Name: name, Bytes: keep, Requests: keep, Connections: keep, Partitions: keep, StoredBytes: keep}
 		limit, changes := p.diffLimit(s, given[key], key, float64(min(*limitsOf(&old)[i], maxExact)))
 		if limit > maxExact {
 			p.note(given[key].line, errors.New(key+" is too large; write none for no limit"))
 			continue
 		}
 		*limitsOf(&q)[i] = int64(limit)
+		if q.StoredBytes == 0 {
+			q.StoredBytes = wire.RemoveQuota
+		}
 		p.add(phaseAccounts, q, map[string]int{"scope": s.line, "name": s.line}, changes...)
 	}
 }

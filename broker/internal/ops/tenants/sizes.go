@@ -1,0 +1,90 @@
+package tenants
+
+import (
+	"maps"
+
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/wire"
+)
+
+// ServeSizes responds to a broker's round.
+func (s *Service) ServeSizes(_ *admission.Caller, req manageapi.SizesRequest, done func(manageapi.SizesResponse, error)) {
+	resp := manageapi.SizesResponse{Led: manageapi.TopicSizes{}, Recalled: manageapi.TopicSizes{}}
+	image, delayed, known := s.node.Image(), s.delays.Sizes(), *s.known.Load()
+	for _, id := range req.Topics {
+		if t := image.TopicByID(id); t != nil {
+			resp.Led[id] = s.led(t, delayed)
+		}
+	}
+	for _, id := range req.Recall {
+		resp.Recalled[id] = known[id]
+	}
+	done(resp, nil)
+}
+
+// led returns the sizes of the parts of t that this broker leads.
+func (s *Service) led(t *coord.Topic, delayed map[int32]map[wire.TopicID]int64) map[int32]int64 {
+	sizes := map[int32]int64{}
+	for n, state := range t.States {
+		if state.Leader != s.node.ID() {
+			continue
+		}
+		if p := s.node.Set().Replica(wire.PartitionID{Topic: t.ID, Partition: int32(n)}); p != nil {
+			if v := p.View(); v.Err == nil {
+				sizes[int32(n)] = v.Log.Bytes()
+			}
+		}
+	}
+	for shard, bytes := range delayed {
+		sizes[-1-shard] = bytes[t.ID]
+	}
+	return sizes
+}
+
+// merge returns the sizes of a topic after a round. During a failover, a part can have two reports or none.
+func merge(id wire.TopicID, old map[int32]int64, responses []manageapi.SizesResponse) map[int32]int64 {
+	sizes, led := map[int32]int64{}, map[int32]int64{}
+	for _, r := range responses {
+		for part, bytes := range r.Recalled[id] {
+			sizes[part] = max(sizes[part], bytes)
+		}
+		for part, bytes := range r.Led[id] {
+			led[part] = max(led[part], bytes)
+		}
+	}
+	maps.Copy(sizes, old)
+	maps.Copy(sizes, led)
+	return sizes
+}
+
+// parts returns how many sizes a topic has.
+func parts(image *coord.Image, t *coord.Topic) int {
+	if delays := image.TopicByID(coord.DelaysTopic); delays != nil {
+		return len(t.States) + len(delays.States)
+	}
+	return len(t.States)
+}
+
+// anyDelayShard is a part for copies, to which the shards are alike.
+const anyDelayShard = -1
+
+// copies returns how many times the bytes of a part count. A move's extra replicas do not.
+func copies(image *coord.Image, t *coord.Topic, part int32) int64 {
+	if delays := image.TopicByID(coord.DelaysTopic); part < 0 && delays != nil {
+		return max(copies(image, t, 0), copies(image, delays, 0))
+	}
+	p := t.States[min(max(int(part), 0), len(t.States)-1)] // a newer image may have more
+	if len(p.Target) > 0 {
+		return int64(len(p.Target))
+	}
+	return int64(len(p.Replicas))
+}
+
+func total(image *coord.Image, t *coord.Topic, sizes map[int32]int64) (sum int64) {
+	for part, bytes := range sizes {
+		sum += bytes * copies(image, t, part)
+	}
+	return sum
+}
