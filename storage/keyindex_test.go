@@ -127,7 +127,7 @@ func TestKeyIndexDoesNotOutliveItsSegment(t *testing.T) {
 	old.KeyCandidates(&wire.Filter{}, 0)
 	removed := 0
 	m.BeforeOp(func(op Op) error {
-		if strings.HasSuffix(op.Name, keysSuffix) {
+		if op.Name == segmentName(logDir, 0, keysSuffix) {
 			m.BeforeOp(nil)
 			removed, _ = l.Reclaim()
 		}

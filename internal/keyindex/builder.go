@@ -88,14 +88,13 @@ func (b *Builder) Add(batch wire.Batch) {
 
 // AddUnreadable takes the next bytes of the log, which end at offset to. Every query gets them.
 func (b *Builder) AddUnreadable(to wire.Offset, bytes int64) {
-	b.table.blocks = append(b.table.blocks, block{})
 	b.extend(to, bytes).opaque = true
 }
 
 // extend adds bytes of the log to the last block or a new one, and returns that.
 func (b *Builder) extend(to wire.Offset, bytes int64) *block {
 	t := &b.table
-	if n := len(t.blocks); n == 0 || t.blocks[n-1].opaque || t.blocks[n-1].bytes >= b.blockBytes {
+	if n := len(t.blocks); n == 0 || t.blocks[n-1].bytes >= b.blockBytes {
 		t.blocks = append(t.blocks, block{})
 	}
 	k := &t.blocks[len(t.blocks)-1]
