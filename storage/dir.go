@@ -139,6 +139,9 @@ func (d *Dir) load(o DirOptions) error {
 		return d.settle(err)
 	}
 	d.start.Empty = len(d.found) == 0 && len(d.points) == 0
+	if err := d.forgetSetAside(); err != nil {
+		return err
+	}
 	err = d.reserve.fill()
 	if isDiskFull(err) || errors.Is(err, errors.ErrUnsupported) {
 		d.say("the disk reserve is incomplete: %v", err)

@@ -361,3 +361,20 @@ func TestRunningOverwritten(t *testing.T) {
 		t.Fatal("nothing was written over")
 	}
 }
+
+func TestDeletedPartitionNeverLooksLost(t *testing.T) {
+	m := NewMemFS(1)
+	d := mustOpenDir(t, m, "same")
+	l := mustCreate(t, d, ordersID)
+	noError(t, d.SavePoints([]Point{mustPoint(t, l)}))
+	everyCrash(t, m, func() error {
+		noError(t, d.Delete(ordersID))
+		_, err := d.Purge()
+		return err
+	}, func(what string, disk *MemFS, boot string) {
+		d := mustOpenDir(t, disk, boot)
+		if known, here := d.Known(ordersID), d.uses(ordersID.Topic); known != here {
+			t.Fatalf("%s: it has a recovery point: %t, a folder: %t", what, known, here)
+		}
+	})
+}

@@ -84,6 +84,19 @@ func (d *Dir) forgetDeleted() error {
 	return d.SavePoints(nil)
 }
 
+// forgetSetAside drops the recovery points that a crash has left of deleted partitions.
+// A restore can use their ids again, and would find each replica lost.
+func (d *Dir) forgetSetAside() error {
+	entries, err := d.fs.ReadDir(d.in(deletedName))
+	for _, e := range entries {
+		var id wire.PartitionID
+		if _, err := fmt.Sscanf(e.Name, "%d-%d", &id.Topic, &id.Partition); err == nil && d.paths[id] == "" {
+			d.forget(id)
+		}
+	}
+	return err
+}
+
 // clearLeftover removes what a Create left that was not done. Only a manifest
 // makes a partition, and without one there are no acknowledged bytes.
 func (d *Dir) clearLeftover(dir string) error {
@@ -388,11 +401,19 @@ func (d *Dir) Purge() (n int, err error) {
 	if err != nil {
 		return 0, err
 	}
+	if err := d.forgetDeleted(); err != nil && !Shortage(err) { // see forgetSetAside
+		return 0, err
+	}
 	for _, e := range es {
 		if err := d.fs.RemoveAll(path.Join(d.in(deletedName), e.Name)); err != nil {
 			return n, err
 		}
 		n++
+	}
+	if n > 0 {
+		if err := syncDir(d.fs, d.in(deletedName)); err != nil {
+			return n, d.settle(err)
+		}
 	}
 	if err := d.reserve.fill(); errors.Is(err, ErrSync) {
 		return n, d.settle(err)
