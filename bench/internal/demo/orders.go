@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -72,8 +73,9 @@ func orderEvent(order, stage int) client.Record {
 }
 
 func (d *demo) orders(ctx context.Context) error {
+	indexed := []wire.Setting{{Key: "index.keys", Value: "on"}, {Key: "index.headers", Value: "traceId"}}
 	for _, name := range []string{ordersTopic, compensationsTopic} {
-		if err := d.topic(ctx, name, ordersPartitions); err != nil {
+		if err := d.topic(ctx, name, ordersPartitions, indexed...); err != nil {
 			return err
 		}
 	}
@@ -102,6 +104,9 @@ func (d *demo) orders(ctx context.Context) error {
 		return err
 	}
 	if err := d.checkRepair(ctx, want); err != nil {
+		return err
+	}
+	if err := d.lookUpOrder(ctx, orderCount/3); err != nil {
 		return err
 	}
 	return d.rejoin(ctx, "orders", ordersTopic, victim)
@@ -159,6 +164,21 @@ func (d *demo) readOrders(ctx context.Context) error {
 		}
 	}
 	d.add(s, fmt.Sprintf("%d orders", orderCount), fmt.Sprintf("%d orders", complete))
+	return err
+}
+
+// lookUpOrder finds one order's events by its key.
+func (d *demo) lookUpOrder(ctx context.Context, order int) error {
+	began := time.Now()
+	found, err := d.c.Lookup(ctx, ordersTopic, client.LookupOptions{Filter: wire.Filter{Key: []byte(orderID(order))}})
+	took := time.Since(began)
+	const text = "%d stages in sequence"
+	got := fmt.Sprintf(text, len(found))
+	if !slices.EqualFunc(found, stages[:], func(m client.Message, stage string) bool { return eventType(&m) == stage }) {
+		got = fmt.Sprintf("%d other events", len(found))
+	}
+	name := fmt.Sprintf("orders: %s looked up in %.1f ms", orderID(order), took.Seconds()*1000)
+	d.add(step{Name: name}, fmt.Sprintf(text, len(stages)), got)
 	return err
 }
 
