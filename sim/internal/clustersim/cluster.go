@@ -61,6 +61,9 @@ type workloadKind struct {
 	make  func(*cluster) workload
 }
 
+// chosen draws whether a seed wants the workload.
+func (k workloadKind) chosen(w *world.World) bool { return w.OneIn("plan "+k.name, k.oneIn) }
+
 // runs reports whether a workload of type W takes part.
 func runs[W workload](c *cluster) bool {
 	return slices.ContainsFunc(c.workloads, func(w workload) bool { _, ok := w.(W); return ok })
@@ -163,7 +166,7 @@ func Run(seed uint64, trace io.Writer) world.Report {
 
 func (c *cluster) chooseWorkloads(allowed func(workloadKind) bool) {
 	for _, kind := range workloads() {
-		if c.OneIn("plan "+kind.name, kind.oneIn) && allowed(kind) {
+		if kind.chosen(c.World) && allowed(kind) {
 			c.workloads = append(c.workloads, kind.make(c))
 		}
 	}

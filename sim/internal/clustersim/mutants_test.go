@@ -4,6 +4,8 @@ package clustersim
 
 import (
 	"io"
+	"maps"
+	"slices"
 	"testing"
 
 	"github.com/teralog/teralog/mem"
@@ -11,42 +13,62 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 )
 
-// mutants are deliberate bugs, each behind mem.Mutant in the product.
-var mutants = []string{
-	"HW over the wrong set",
-	"ack before the ISR has the batch",
-	"truncate to HW",
-	"follower serves uncommitted records",
-	"untrusted replica elected",
-	"stale copy elected",
-	"handover without a drain",
-	"unfenced ISR change",
-	"producer state lost on a follower",
-	"stale commit accepted",
-	"commit acknowledged before replication",
-	"two owners",
-	"own clock trusted",
-	"two owners in a consumer group",
-	"two owners in a classic group",
-	"owners forgotten at a change of protocol",
-	"tombstone dropped early",
-	"local delete before commit",
-	"upload by a deposed leader",
-	"mirror promoted before it has drained",
-	"abort not indexed",
-	"stable offset ignores open transactions",
-	"retried marker aborts",
-	"old instance not fenced",
-	"delayed end reaches the next transaction",
-	"stale marker accepted",
-	"transaction decided before its flush",
-	"release acknowledged before its flush",
-	"group offset stays beyond a loss",
-	"delay topic taken without a claim",
-	"delayed record released early",
-	"delay topic position not stored",
-	"release intent dropped at failover",
-	"release repeated under a new epoch",
+// mutants are deliberate bugs, each behind mem.Mutant in the product, by the workload that finds them.
+var mutants = map[string][]string{
+	"records": {
+		"HW over the wrong set",
+		"ack before the ISR has the batch",
+		"truncate to HW",
+		"follower serves uncommitted records",
+		"untrusted replica elected",
+		"stale copy elected",
+		"handover without a drain",
+		"unfenced ISR change",
+		"producer state lost on a follower",
+		"own clock trusted",
+	},
+	"compaction": {
+		"tombstone dropped early",
+	},
+	"tiering": {
+		"local delete before commit",
+		"upload by a deposed leader",
+	},
+	"groups": {
+		"stale commit accepted",
+		"commit acknowledged before replication",
+		"two owners",
+	},
+	"kafka groups": {
+		"two owners in a consumer group",
+		"two owners in a classic group",
+		"owners forgotten at a change of protocol",
+	},
+	"bank": {
+		"abort not indexed",
+		"stable offset ignores open transactions",
+		"retried marker aborts",
+		"old instance not fenced",
+		"delayed end reaches the next transaction",
+		"stale marker accepted",
+		"transaction decided before its flush",
+	},
+	"delays": {
+		"release acknowledged before its flush",
+		"delayed record released early",
+		"release intent dropped at failover",
+		"release repeated under a new epoch",
+	},
+	"mirroring": {
+		"mirror promoted before it has drained",
+	},
+	"delay topics": {
+		"delay topic taken without a claim",
+		"delay topic position not stored",
+	},
+	"rewinds": {
+		"group offset stays beyond a loss",
+	},
 }
 
 // standaloneMutants break durability, which replicas would hide.
@@ -74,8 +96,21 @@ var backupMutants = []string{
 }
 
 func TestBackupMutants(t *testing.T)     { findMutants(t, backupMutants, runBackups) }
-func TestMutants(t *testing.T)           { findMutants(t, mutants, Run) }
 func TestStandaloneMutants(t *testing.T) { findMutants(t, standaloneMutants, RunOne) }
+
+// TestMutants uses the ordinary seeds, but spends no time on those that lack a bug's workload.
+func TestMutants(t *testing.T) {
+	kinds := workloads()
+	for _, name := range slices.Sorted(maps.Keys(mutants)) {
+		kind := kinds[slices.IndexFunc(kinds, func(k workloadKind) bool { return k.name == name })]
+		findMutants(t, mutants[name], func(seed uint64, trace io.Writer) world.Report {
+			if !kind.chosen(world.New(seed, nil)) {
+				return world.Report{}
+			}
+			return Run(seed, trace)
+		})
+	}
+}
 
 // findMutants runs seeds with each bug until one fails that passes without it.
 func findMutants(t *testing.T, mutants []string, run func(uint64, io.Writer) world.Report) {
