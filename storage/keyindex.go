@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"io"
+	"path"
 	"sync"
 	"sync/atomic"
 
@@ -171,15 +172,23 @@ func (v *View) KeyIndexBytes(spec keyindex.Spec) (index, unindexed int64) {
 // HasKeyIndex reports whether the log may have files of a key index.
 func (v *View) HasKeyIndex() bool { return v.home.keys.present.Load() }
 
-// dropKeys removes all key indexes.
+// dropKeys removes all key indexes, also those of trimmed segments, which no view has.
 func (v *View) dropKeys() error {
 	v.home.keys.mu.Lock()
 	defer v.home.keys.mu.Unlock()
-	var failure error
 	for i := range len(v.sealed) + 1 {
 		s, _ := v.picture(i)
 		s.keys.Store(s.noKeys(true))
-		if err := s.home.fs.Remove(s.name(keysSuffix)); !notExist(err) {
+	}
+	entries, failure := v.home.fs.ReadDir(v.home.path)
+	if notExist(failure) { // the partition was deleted
+		return nil
+	}
+	for _, e := range entries {
+		if path.Ext(e.Name) != keysSuffix {
+			continue
+		}
+		if err := v.home.fs.Remove(path.Join(v.home.path, e.Name)); !notExist(err) {
 			failure = errors.Join(failure, err)
 		}
 	}

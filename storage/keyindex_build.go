@@ -169,7 +169,7 @@ func (t *keyStep) write(chunk []byte) error {
 	at := k.end.indexPos - int64(len(chunk))
 	err := replaceTail(s.home.fs, s.name(keysSuffix), at, chunk)
 	switch {
-	case s.retired() && !s.shortened.Load(): // the owner may have removed the file just before it was opened
+	case s.retired(): // the owner may have removed the file just before it was opened
 		s.home.fs.Remove(s.name(keysSuffix)) // else the next start does
 		return errGone
 	case err == nil:

@@ -139,6 +139,28 @@ func TestKeyIndexDoesNotOutliveItsSegment(t *testing.T) {
 	}
 }
 
+func TestKeyIndexDoesNotOutliveAShortenedSegment(t *testing.T) {
+	m := NewMemFS(1)
+	l := newTestLog(t, m, Options{})
+	appendKeyed(t, l, "secret=1")
+	appendKeyed(t, l, "secret=2")
+	noError(t, l.Roll())
+	old := l.View()
+	old.KeyCandidates(&wire.Filter{}, 0)
+	m.BeforeOp(func(op Op) error {
+		if op.Name == segmentName(logDir, 0, keysSuffix) {
+			m.BeforeOp(nil)
+			noError(t, l.Truncate(1))
+			noError(t, l.Reset(10))
+		}
+		return nil
+	})
+	indexAll(t, old, byKey)
+	if files := keyFileNames(t, m); len(files) > 0 {
+		t.Fatalf("%v remain", files)
+	}
+}
+
 func TestKeyIndexSurvivesAFullDisk(t *testing.T) {
 	m := NewMemFS(1)
 	l := newTestLog(t, m, Options{SegmentBytes: 64 << 10})
@@ -153,5 +175,23 @@ func TestKeyIndexSurvivesAFullDisk(t *testing.T) {
 	wantNoMiss(t, l.View())
 	if after, _ := l.View().KeyIndexBytes(byKey); after != before {
 		t.Fatalf("the index has %d bytes, want the earlier %d", after, before)
+	}
+}
+
+// A trimmed segment is in no view while it waits for its removal.
+func TestKeyIndexOfATrimmedSegmentIsDropped(t *testing.T) {
+	m := NewMemFS(1)
+	l := newTestLog(t, m, Options{})
+	appendKeyed(t, l, "secret=1")
+	noError(t, l.Roll())
+	indexAll(t, l.View(), byKey)
+	mustFlush(t, l)
+	noError(t, l.Trim(1))
+	indexAll(t, l.View(), keyindex.Spec{})
+	mustPoint(t, l)
+	removed, err := l.Reclaim()
+	noError(t, err)
+	if files := keyFileNames(t, m); removed != 1 || len(files) > 0 {
+		t.Fatalf("%d segments removed, and %v remain", removed, files)
 	}
 }
