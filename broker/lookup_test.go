@@ -28,3 +28,39 @@ func TestLookupIsAuthorizedAndAudited(t *testing.T) {
 		}
 	})
 }
+
+func TestSearchOfDelaysIsAuthorizedAndAudited(t *testing.T) {
+	withLogins(t, 1, func(ctx context.Context, s *secured) {
+		s.want(nil, s.admin.AlterTopic(ctx, "orders", client.TopicChange{Set: []wire.Setting{{Key: "audit", Value: "reads"}}}))
+		s.scheduleOrder(s.admin, time.Hour)
+		time.Sleep(time.Second)
+		search := func(topic wire.TopicID) error {
+			req := &wire.ListDelaysRequest{Topic: topic, Limit: 1, Search: &wire.Filter{Key: []byte("absent")}}
+			return s.aliceConn().Do(ctx, req, new(wire.ListDelaysResponse))
+		}
+		s.allow(wire.OpDescribe)
+		s.want(wire.CodeDenied, search(s.orders))
+		if search(0) == nil {
+			t.Error("a search of all topics succeeded")
+		}
+		s.allow(wire.OpRead)
+		s.want(nil, search(s.orders))
+		time.Sleep(2 * time.Minute)
+		reads := s.trail()["read orders"]
+		for _, outcome := range []string{"denied", "ok"} {
+			if !slices.ContainsFunc(reads, func(r wire.AuditRecord) bool { return r.Outcome == outcome }) {
+				t.Errorf("got the audit records %+v, want one with the outcome %s", reads, outcome)
+			}
+		}
+	})
+}
+
+func TestDeadLettersStayRelatedWithoutTheirRetryTopic(t *testing.T) {
+	withLogins(t, 1, func(_ context.Context, s *secured) {
+		s.failOrders(1)
+		s.createTopic(s.admin, "other")
+		s.purgeTopic(wire.RetryTopic("pay", "orders"))
+		s.web(1, "admin").get("lookup/related?topic=orders", 200, "_dlq.pay")
+		s.web(1, "admin").get("lookup/related?topic=other", 200, `"topics":[]`)
+	})
+}

@@ -249,3 +249,12 @@ func TestLookupObeysHTTPRecords(t *testing.T) {
 		u.nodes[0].awaitText(route+"?topic=t&key=k", "records are hidden")
 	}
 }
+
+// Without logins nothing records that the group once had a retry topic for t.
+func TestDeadLettersOfUnknownOriginAreRelated(t *testing.T) {
+	u := newAPIUser(t, 1)
+	for _, name := range []string{"t", "other", wire.RetryTopic("pay", "other"), wire.DeadLetterTopic("pay")} {
+		u.ok(u.admin.CreateTopic(t.Context(), client.TopicSpec{Name: name}))
+	}
+	u.nodes[0].awaitText("/api/lookup/related?topic=t", "_dlq.pay")
+}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -59,12 +60,11 @@ func (b *Broker) listRelated(q *Query) (any, error) {
 	return page, nil
 }
 
-// relatedTopics goes by names, since a handler's topics outlive its group. Names can be
-// ambiguous, so only a record's history says for sure where it came from.
+// relatedTopics goes by names and origins, since a handler's topics outlive its group and each other.
+// Both can be uncertain, so only a record's history says for sure where it came from.
 func relatedTopics(image *coord.Image, source string) []relatedTopic {
-	related, all := []relatedTopic{}, image.Topics()
-	handlers := map[string]bool{} // their groups, as retry topics spell them
-	for _, t := range all {
+	related, owners := []relatedTopic{}, ownership.NewIndex(image, nil)
+	for _, t := range image.Topics() {
 		_, rest, _ := strings.Cut(t.Name, ".")
 		switch {
 		case t.Config.DelayTarget == source:
@@ -73,16 +73,13 @@ func relatedTopics(image *coord.Image, source string) []relatedTopic {
 				related = append(related, relatedTopic{invalid, "invalid"})
 			}
 		case wire.IsRetryTopic(t.Name):
-			if group, ok := strings.CutSuffix(hashedName.ReplaceAllString(rest, ""), fmt.Sprintf(".%.120s", source)); ok {
-				handlers[group] = true
+			if strings.HasSuffix(hashedName.ReplaceAllString(rest, ""), fmt.Sprintf(".%.120s", source)) {
 				related = append(related, relatedTopic{t.Name, "retry"})
 			}
-		}
-	}
-	for _, t := range all {
-		_, group, _ := strings.Cut(t.Name, ".")
-		if wire.IsDeadLetterTopic(t.Name) && (handlers[fmt.Sprintf("%.100s", group)] || handlers[hashedName.ReplaceAllString(group, "")]) {
-			related = append(related, relatedTopic{t.Name, "dead-letter"})
+		case wire.IsDeadLetterTopic(t.Name) && t.Name != source:
+			if origins := owners.Origins(t.Name); slices.Contains(origins, source) || slices.Contains(origins, wire.Wildcard) {
+				related = append(related, relatedTopic{t.Name, "dead-letter"})
+			}
 		}
 	}
 	return related
