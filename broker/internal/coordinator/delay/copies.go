@@ -178,18 +178,45 @@ func (c *Coordinator) Activate(id wire.PartitionID, spans []Span, fence func() e
 	}, func(err error) { done(more, err) })
 }
 
+// A Count describes the pending records of a copy.
+type Count struct {
+	Pending int64
+	// The topic's pending pages in Shard that came from another cluster lie below Boundary. No page of
+	// a copy is merged, so before an activation all that the mirror has copied lie at or above it.
+	Shard    int32
+	Boundary wire.Offset
+}
+
+// imported reports whether the page has records from another cluster; see MoveShift.
+func (p *page) imported() bool { return p.minSerial < 0 }
+
 // CountPending returns how many records of a copy are pending. Only a promotion changes that.
-func (c *Coordinator) CountPending(id wire.PartitionID, fence func() error, done func(int64, error)) {
-	var n int64
-	c.forMirror(c.Shard(id), fence, func(m copies) error {
+func (c *Coordinator) CountPending(id wire.PartitionID, fence func() error, done func(Count, error)) {
+	n := Count{Shard: c.Shard(id)}
+	c.forMirror(n.Shard, fence, func(m copies) error {
 		if c.config.Mirroring(id).Void != VoidNone {
 			return errNotVoid
 		}
 		if i, ok := m.search(id); ok {
-			n = m.targets[i].pending
+			n.Pending = m.targets[i].pending
 		}
+		n.Boundary = m.importedEnd(id.Topic)
 		return nil
 	}, func(err error) { done(n, err) })
+}
+
+func (m copies) importedEnd(topic wire.TopicID) (end wire.Offset) {
+	for _, t := range m.targets {
+		if t.id.Topic != topic {
+			continue
+		}
+		for _, p := range t.pages {
+			if p.imported() {
+				end = max(end, p.offset+1)
+			}
+		}
+	}
+	return end
 }
 
 // activate writes a page again only if a part of it, or another writer, is wanted.

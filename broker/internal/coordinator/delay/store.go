@@ -152,6 +152,9 @@ func (m *machine) erase(p *page) {
 
 // merge merges full tiers of a target, a few in each call.
 func (m *machine) merge(t *target) {
+	if len(t.full) == 0 || m.frozen(t.id) == errMirrored { // see Count.Boundary
+		return
+	}
 	for n := 0; n < finalTier && len(t.full) > 0; n++ {
 		key := t.full[0]
 		t.full = t.full[1:]

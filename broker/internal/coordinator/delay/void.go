@@ -15,25 +15,35 @@ type Void uint8
 
 // The values are stored.
 const (
-	VoidNone    Void = iota
-	VoidPending      // the promotion began as a planned one, which leaves delay topics alone
-	VoidAll          // also those that are still in delay topics, which are taken first
+	VoidNone      Void = iota
+	VoidPending        // the promotion began as a planned one, which leaves delay topics alone
+	VoidAll            // also those that are still in delay topics, which are taken first
+	VoidActivated      // in a standby: only those that an abandoned landing has made pending
 )
 
 var errVoidIntake = wire.Errorf(wire.CodeBusy, "a delay topic still holds earlier records, perhaps behind an open transaction")
 
 // Quarantine moves some of a target's void records to quarantine. The caller repeats it
-// while done reports more.
-func (c *Coordinator) Quarantine(id wire.PartitionID, done func(more bool, err error)) {
+// while done reports more. For VoidActivated, boundary is that of the Count before the landing.
+func (c *Coordinator) Quarantine(id wire.PartitionID, boundary wire.Offset, done func(more bool, err error)) {
+	var void Void
 	fence := func() error {
-		if c.config.Mirroring(id).Void == VoidNone {
+		if void = c.config.Mirroring(id).Void; void == VoidNone {
 			return wire.Errorf(wire.CodeBusy, "the delay coordinator does not know of the failback")
 		}
 		return nil
 	}
 	more := false
 	c.forMirror(c.Shard(id), fence, func(m copies) error {
-		if i, ok := m.search(id); ok && m.targets[i].pending+m.targets[i].staged > 0 {
+		switch i, ok := m.search(id); {
+		case !ok:
+		case void == VoidActivated:
+			own := func(p *page) bool { return !p.imported() || p.offset < boundary }
+			if pages := slices.DeleteFunc(slices.Clone(m.targets[i].pages), own); len(pages) > 0 {
+				more = true
+				return m.quarantinePages(m.targets[i], pages)
+			}
+		case m.targets[i].pending+m.targets[i].staged > 0:
 			more = true
 			return m.quarantine(m.targets[i])
 		}
@@ -54,10 +64,15 @@ func (m copies) quarantine(t *target) error {
 		return err
 	}
 	m.unstage(t)
+	return m.quarantinePages(t, t.pages)
+}
+
+// quarantinePages takes a bounded number of the void pages.
+func (m copies) quarantinePages(t *target, void []*page) error {
 	var pages []*page
 	var es []entry
-	for size := 0; len(pages) < min(len(t.pages), maxSources) && size < maxRewriteBytes; {
-		p := t.pages[len(pages)]
+	for size := 0; len(pages) < min(len(void), maxSources) && size < maxRewriteBytes; {
+		p := void[len(pages)]
 		if err := m.load(p); err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ const (
 	actCopies                                     // to a delay coordinator, with pages as data; returns []delay.CopyList
 	actActivate                                   // likewise, with a cut.Part of spans; returns whether more remains
 	actQuarantine                                 // likewise; returns whether more remains
-	actCount                                      // likewise; returns the number of pending records
+	actCount                                      // likewise; returns a delay.Count
 )
 
 // An order is refused unless the receiver has the same version of the mirror's record.
@@ -33,6 +33,8 @@ type order struct {
 	Tails   []tail           `json:",omitzero"`
 	Change  delay.CopyChange `json:",omitzero"`
 	Target  wire.PartitionID `json:",omitzero"`
+
+	Boundary wire.Offset `json:",omitzero"` // for actQuarantine
 }
 
 var errOtherVersion = wire.Errorf(wire.CodeBusy, "a broker has another version of the mirror")
@@ -119,9 +121,9 @@ func (o *order) serveDelays(s *Service, action uint8, data [][]byte, reply func(
 	case action == actCopies:
 		c.ChangeCopies(o.Change, data, fence, func(lists []delay.CopyList, err error) { reply(cut.NewResponse(lists), err) })
 	case action == actCount:
-		c.CountPending(o.Target, fence, func(n int64, err error) { reply(cut.NewResponse(n), err) })
+		c.CountPending(o.Target, fence, func(n delay.Count, err error) { reply(cut.NewResponse(n), err) })
 	case action == actQuarantine:
-		c.Quarantine(o.Target, respond)
+		c.Quarantine(o.Target, o.Boundary, respond)
 	case action == actActivate && len(data) == 1:
 		if p, err := cut.ParsePart(data[0]); err != nil {
 			reply(nil, err)

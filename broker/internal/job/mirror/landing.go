@@ -3,10 +3,12 @@ package mirror
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
@@ -86,11 +88,11 @@ func (x landing) record(co *task.Coro) error {
 			return nil
 		}
 		on := landed{MirrorCutTopic: wire.MirrorCutTopic{Time: t.at.Time, Delays: t.at.Delays()}, age: x.k.age()}
-		own, err := x.countPending(co, t)
+		own, boundaries, err := x.countPending(co, t)
 		if err != nil {
 			return err
 		}
-		on.activating, on.own = on.Delays > 0, own
+		on.activating, on.own, on.boundaries = on.Delays > 0, own, boundaries
 		cmd := coord.MirrorTopic{ID: t.topic.ID, If: []coord.Op{{Table: mirrorsTable, Key: x.r.Name, Expect: x.r.version}}}
 		if x.r.forced {
 			tails, err := x.scan(co, t)
@@ -138,7 +140,7 @@ func (x landing) activate(co *task.Coro) error {
 		if err != nil {
 			return err
 		}
-		pending, err := x.countPending(co, t)
+		pending, _, err := x.countPending(co, t)
 		if err != nil {
 			return err
 		}
@@ -149,7 +151,8 @@ func (x landing) activate(co *task.Coro) error {
 }
 
 // countPending covers the partitions that have delayed records in the base.
-func (x landing) countPending(co *task.Coro, t landingTopic) (sum int64, _ error) {
+func (x landing) countPending(co *task.Coro, t landingTopic) (sum int64, boundaries map[int32]wire.Offset, _ error) {
+	boundaries = map[int32]wire.Offset{}
 	var partitions []int32
 	for _, p := range t.at.Parts {
 		if len(p.Untaken)+len(t.at.Pending(p)) > 0 {
@@ -158,17 +161,18 @@ func (x landing) countPending(co *task.Coro, t landingTopic) (sum int64, _ error
 	}
 	slices.Sort(partitions)
 	err := each(co, slices.Compact(partitions), func(co *task.Coro, partition int32) error {
-		var n int64
+		var n delay.Count
 		o := x.k.order(x.r)
 		o.Target = t.at.Copy(partition)
 		node, err := delayCoordinator(co, x.k.s, o.Target)
 		if err == nil {
 			_, err = x.k.s.askPeer(co, node, actCount, o, &n)
 		}
-		sum += n
+		sum += n.Pending
+		boundaries[n.Shard] = n.Boundary
 		return about(fmt.Sprintf("delayed records of %s/%d", t.topic.Name, partition), err)
 	})
-	return sum, err
+	return sum, boundaries, err
 }
 
 func (x landing) activatePart(co *task.Coro, t *standby.Topic, p *cut.Part) error {
@@ -198,6 +202,8 @@ type landed struct {
 	own        int64 // delayed records that were pending here before
 	lost       int64 // those of the cut that this cluster no longer had; not in Delays
 	version    int64 // of the item; 0: it is new
+
+	boundaries map[int32]wire.Offset // of each shard in which the landing activates records; see delay.Count
 }
 
 func landedKey(mirror wire.UUID, t *coord.Topic) string { return topicPrefix(t.ID) + mirror.String() }
@@ -205,6 +211,10 @@ func landedKey(mirror wire.UUID, t *coord.Topic) string { return topicPrefix(t.I
 func (l landed) op(mirror wire.UUID, t *coord.Topic) coord.Op {
 	b := wire.AppendVarint(wire.AppendVarint(wire.AppendVarint(nil, l.Time), l.age.Milliseconds()), l.Delays)
 	b = wire.AppendVarint(wire.AppendVarint(wire.AppendBool(b, l.activating), l.own), l.lost)
+	b = wire.AppendCount(b, len(l.boundaries))
+	for _, shard := range slices.Sorted(maps.Keys(l.boundaries)) {
+		b = wire.Append64(wire.Append32(b, shard), l.boundaries[shard])
+	}
 	for n, end := range l.CopyEnds {
 		b = appendOffsets(b, []wire.Offset{end, end - l.StableEnds[n]})
 	}
@@ -216,6 +226,11 @@ func landedOf(image *coord.Image, mirror wire.UUID, t *coord.Topic) (l landed, o
 	r := wire.NewReader(item.Value)
 	l.Name, l.Time, l.age, l.Delays = t.Name, r.Varint(), time.Duration(r.Varint())*time.Millisecond, r.Varint()
 	l.activating, l.own, l.lost, l.version = r.Bool(), r.Varint(), r.Varint(), item.Version
+	l.boundaries = map[int32]wire.Offset{}
+	for range r.Count(4 + 8) {
+		shard := r.I32()
+		l.boundaries[shard] = wire.Offset(r.I64())
+	}
 	for r.Err() == nil && r.Left() > 0 {
 		end := wire.Offset(r.Varint())
 		l.CopyEnds, l.StableEnds = append(l.CopyEnds, end), append(l.StableEnds, end-wire.Offset(r.Varint()))

@@ -47,7 +47,7 @@ func tookDelays(mirrors []wire.MirrorStatus, source wire.TopicMeta) delay.Void {
 }
 
 // giveBack leaves a topic's delayed records to the source if the landing has ended during their
-// activation. Those that are pending here become void, or both clusters would deliver them.
+// activation. Those that it has made pending here become void, or both clusters would deliver them.
 func (h handover) giveBack(co *task.Coro) error {
 	r, image := h.r, h.r.Image()
 	if r.lands() {
@@ -58,7 +58,7 @@ func (h handover) giveBack(co *task.Coro) error {
 		if !on.activating {
 			return nil
 		}
-		on.activating, on.Delays, l.voidsDelays = false, -1, delay.VoidPending
+		on.activating, on.Delays, l.voidsDelays = false, -1, delay.VoidActivated
 		ops := []coord.Op{on.op(r.id, l.topic), l.op(l.topic.Name)} // the first conflicts with a late keeper's
 		return cmp.Or(r.commit(co, r.Submit, coord.Put{Ops: ops}), errWait)
 	})
@@ -82,8 +82,13 @@ func (h handover) voidDelays(co *task.Coro) error {
 	void := slices.DeleteFunc(linksOf(image, r.Name), func(l link) bool { return l.voidsDelays == delay.VoidNone })
 	return each(co, void, func(co *task.Coro, l link) error {
 		var orders []order
+		on, _ := landedOf(image, r.id, l.topic)
 		for n := 0; n < len(l.topic.States) && image.TopicByID(coord.DelaysTopic) != nil; n++ {
-			orders = append(orders, order{Target: wire.PartitionID{Topic: l.topic.ID, Partition: int32(n)}})
+			id := wire.PartitionID{Topic: l.topic.ID, Partition: int32(n)}
+			boundary, activated := on.boundaries[wire.ShardOf(id.String(), len(image.TopicByID(coord.DelaysTopic).States))]
+			if activated || l.voidsDelays != delay.VoidActivated {
+				orders = append(orders, order{Target: id, Boundary: boundary})
+			}
 		}
 		err := each(co, orders, func(co *task.Coro, o order) error { return askDelays(co, r.Service, actQuarantine, o) })
 		if err != nil {

@@ -55,6 +55,10 @@ func stallLanding(a, b *site) {
 	value(a.schedule("once", time.Hour))(a)
 	b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 	b.settle("dr")
+	forceWithStuckTopic(a, b)
+}
+
+func forceWithStuckTopic(a, b *site) {
 	a.Kill(1)
 	stuck := b.Broker(1).Image().Topic("orders-stuck").ID
 	b.must(b.submit(coord.MirrorTopic{ID: stuck, Rewind: []wire.Offset{0}, Link: coord.Op{Table: coord.DoubtTable, Delete: true}}))
@@ -116,5 +120,33 @@ func TestForcedPromotionReportsLostPages(t *testing.T) {
 		c := b.force("dr").Cut
 		b.fails(fmt.Errorf("%s", c.Error), "1 of orders")
 		b.want("pending, and in the status", []any{b.pending(), c.Topics[0].Delays}, "[1 1]")
+	})
+}
+
+// After a promotion without a cut, the old source keeps its delayed records while it is the standby.
+func TestAbandonedLandingSparesTheStandbysOwnDelays(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		failBack := func(to, from *site, name string) {
+			spec := from.spec(name)
+			spec.Failback = true
+			to.must(to.CreateMirror(to.ctx, spec))
+			to.settle(name)
+		}
+		a.create("orders-stuck", 1)
+		a.must(a.write("orders-stuck", "x"))
+		value(a.schedule("moved", time.Hour))(a)
+		b.must(b.CreateMirror(b.ctx, a.spec("first")))
+		b.promote("first")
+		value(b.schedule("native", time.Hour))(b)
+		failBack(a, b, "back")
+		value(a.Operator().Mirrors().PromoteWithoutCut(a.ctx, "back"))(a)
+		value(a.schedule("the source's", time.Hour))(a)
+		failBack(b, a, "dr")
+		own := value(b.ListDelays(b.ctx, "", 100))(b).Records
+		forceWithStuckTopic(a, b)
+		b.want("pending before and during the landing", []int{len(own), b.pending()}, "[2 3]")
+		b.must(b.submit(mirror.InterruptActivation(b.Broker(1).Image(), "dr", "orders")))
+		value(b.Operator().Mirrors().PromoteWithoutCut(b.ctx, "dr"))(b)
+		b.want("pending", value(b.ListDelays(b.ctx, "", 100))(b).Records, own)
 	})
 }
