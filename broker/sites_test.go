@@ -147,3 +147,29 @@ func TestRaisingMinRacksWaitsForTheLeaders(t *testing.T) {
 		})
 	}
 }
+
+// Both the client's retry and the user's next attempt find the value stored already.
+func TestClusterFileConfirmsMinRacks(t *testing.T) {
+	for _, section := range []string{"defaults", "topic t"} {
+		t.Run(section, func(t *testing.T) {
+			testenv.Bubble(t, func(t *testing.T) {
+				r := inRacks(t, "abcab")
+				_, err := r.client.CreateTopic(t.Context(), client.TopicSpec{Name: "t", Partitions: 1, Placement: [][]wire.NodeID{{3, 4}}})
+				r.ok(err)
+				r.Kill(3)
+				r.Kill(4)
+				r.Await("t has no leader", func() bool { return r.state(1, "t").Leader == wire.NoNode })
+				apply := func() error {
+					plan, err := r.client.Operator().Plan(t.Context(), client.ClusterFile{Text: []byte("[" + section + "]\nmin.insync.racks = 2\n")})
+					r.ok(err)
+					return r.client.Operator().Apply(t.Context(), plan, nil)
+				}
+				r.wantError(apply(), "may not be in force")
+				r.wantError(apply(), "may not be in force")
+				r.Restart(3)
+				r.Restart(4)
+				r.Await("the file is applied", func() bool { return apply() == nil })
+			})
+		})
+	}
+}

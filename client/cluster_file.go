@@ -31,6 +31,7 @@ type FilePlan struct {
 	Unlisted int          // what stays only because Prune is off
 
 	request manageapi.FileRequest
+	confirm bool
 }
 
 // Export returns the text of the cluster's file; see ClusterFile.Only.
@@ -53,15 +54,17 @@ func (o Operator) Plan(ctx context.Context, f ClusterFile) (*FilePlan, error) {
 	for _, c := range r.Changes {
 		p.Changes = append(p.Changes, FileChange(c))
 	}
-	p.Unlisted, p.request.Approved = r.Unlisted, r.Approved
+	p.Unlisted, p.request.Approved, p.confirm = r.Unlisted, r.Approved, r.Confirm
 	return p, nil
 }
 
 // Apply makes the changes of a plan, and fails with CONFLICT if the file now needs others.
 // It is not atomic: after an error, plan and apply again. progress, which may be nil, gets
-// the number of changes made every few seconds until the last.
+// the number of changes made every few seconds until the last. If the file names min.insync.racks,
+// Apply succeeds only once the leaders have that value, also for a plan without changes.
 func (o Operator) Apply(ctx context.Context, p *FilePlan, progress func(done int)) error {
-	for req, done := p.request, 0; len(req.Approved) > 0; {
+	req, done := p.request, 0
+	for confirm := p.confirm; confirm || len(req.Approved) > 0; confirm = false {
 		var r manageapi.FileResult
 		ctx, change := beginChange(ctx, wire.APIManage)
 		if err := change.outcome(o.manage(ctx, manageapi.RoundTime, manageapi.Apply, req, &r)); err != nil {

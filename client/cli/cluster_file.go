@@ -68,7 +68,7 @@ FILE may be - for standard input.
 		n := len(plan.Changes)
 		result := map[string]any{"changes": jsonArray(plan.Changes), "unlisted": plan.Unlisted, "result": tense(*dry, "dry_run", "applied")}
 		switch {
-		case n == 0:
+		case n == 0 && *dry:
 			return f.report(result, "no changes")
 		case *dry:
 			return f.report(result, "changes to make: %d", n)
@@ -77,6 +77,9 @@ FILE may be - for standard input.
 		}
 		if err := c.Operator().Apply(ctx, plan, func(done int) { fmt.Fprintf(notes, "%d of %d changes made\n", done, n) }); err != nil {
 			return err
+		}
+		if n == 0 {
+			return f.report(result, "no changes")
 		}
 		return f.report(result, "changes made: %d", n)
 	})

@@ -147,5 +147,6 @@ type FileResult struct {
 	Changes   []Change `json:"changes"`
 	Unlisted  int      `json:"unlisted"`
 	Remaining int      `json:"remaining"`
-	Approved  []byte   `json:"approved"` // identifies the remaining changes
+	Approved  []byte   `json:"approved"`          // identifies the remaining changes
+	Confirm   bool     `json:"confirm,omitempty"` // of Plan: Apply is needed even without changes
 }

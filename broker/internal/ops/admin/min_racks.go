@@ -36,6 +36,16 @@ func namesMinRacks(set []wire.Setting, unset []string) bool {
 		slices.ContainsFunc(set, func(s wire.Setting) bool { return s.Key == coord.KeyMinRacks })
 }
 
+// ConfirmMinRacks waits for the leaders as Change would after each of the commands, but submits none.
+func (s *Topics) ConfirmMinRacks(commands []coord.Command, done func(error)) {
+	image := s.Node.Image()
+	var governed []*coord.Topic
+	for _, cmd := range commands {
+		governed = append(governed, governedByMinRacks(image, cmd)...)
+	}
+	s.confirmMinRacks(image, governed, done)
+}
+
 // confirmMinRacks fails with TIMEOUT unless each partition of topics that needs several racks has
 // a leader which has applied image. Until then it may commit in fewer racks. So may the fenced last
 // leader of a partition that now has none.
@@ -43,11 +53,11 @@ func (s *Topics) confirmMinRacks(image *coord.Image, topics []*coord.Topic, done
 	const pending = "min.insync.racks is stored, but may not be in force yet: "
 	var leaders []wire.NodeID
 	for _, t := range topics {
-		for n, p := range t.States {
+		for _, p := range t.States {
 			switch {
 			case t.MinRacks(p) <= 1:
-			case p.Leader == wire.NoNode:
-				done(wire.Errorf(wire.CodeTimeout, pending+"%s/%d has no leader", t.Name, n))
+			case p.Leader == wire.NoNode: // not named, since the caller may not see the topic
+				done(wire.Errorf(wire.CodeTimeout, pending+"a partition has no leader; see `teralog cluster health`"))
 				return
 			case !slices.Contains(leaders, p.Leader):
 				leaders = append(leaders, p.Leader)

@@ -83,7 +83,8 @@ type planner struct {
 	prune bool
 
 	steps      []step
-	unlisted   int // what prune would remove
+	racks      []coord.Command // name min.insync.racks wherever the file does; never submitted
+	unlisted   int             // what prune would remove
 	acls       wire.AlterACLsRequest
 	aclChanges []manageapi.Change
 }
