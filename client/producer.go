@@ -48,8 +48,8 @@ type ProducerOptions struct {
 	// otherwise wait up to 2 ms for its response, so batches grow with the load.
 	Linger time.Duration
 
-	// BufferBytes bounds the records not yet acknowledged. 0 is 64 MiB. While brokers refuse
-	// a topic with BUSY or QUOTA, other topics may exceed it by up to half, so that they go on.
+	// BufferBytes bounds the records not yet acknowledged. 0 is 64 MiB. Only while backlog.bytes or
+	// a quota of stored bytes holds a topic up may other topics exceed it, by up to half, so that they go on.
 	BufferBytes int64
 
 	// InFlight bounds the batches in flight of one partition, 1 to 5, and

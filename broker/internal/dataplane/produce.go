@@ -269,6 +269,9 @@ func (e *entry) finish(at storage.Appended, err error) {
 	var ackedBy *repl.Partition
 	if err != nil {
 		p.reject(e.index, err)
+		if errors.Is(err, e.refusal) { // this tells it from any other BUSY
+			p.Results[e.index].LogStart = p.plane.View(e.partition).Start
+		}
 	} else {
 		ackedBy = e.partition
 		v, r := p.plane.View(e.partition), &p.Results[e.index]

@@ -40,9 +40,10 @@ func (b *buffer) give(t *topic, n int64) {
 	}
 }
 
-// noteResult takes the code that a broker has given one batch of t.
-func (b *buffer) noteResult(t *topic, code wire.Code) {
-	if (code == wire.CodeBusy || code == wire.CodeQuota) && !t.refused {
+// noteResult takes the result of one batch of t. A BUSY has a log start only if it comes from
+// backlog.bytes or a quota of stored bytes; under any other refusal the limit stays strict.
+func (b *buffer) noteResult(t *topic, r *wire.ProduceResult) {
+	if r.Code == wire.CodeBusy && r.LogStart >= 0 && !t.refused {
 		t.refused = true
 		b.refused = append(b.refused, t)
 		b.freed.broadcast()

@@ -120,7 +120,7 @@ func (req *request) finish(err error) (next *request) {
 		b.base = -1
 		if e == nil && s.config.Acks != wire.AcksNone {
 			e = b.setResult(&req.resp.Results[i])
-			s.buffer.noteResult(b.queue.topic, req.resp.Results[i].Code)
+			s.buffer.noteResult(b.queue.topic, &req.resp.Results[i])
 		}
 		s.observe(b, req.sent, Result{Err: e})
 		q := b.queue
