@@ -60,8 +60,8 @@ func (o Operator) Plan(ctx context.Context, f ClusterFile) (*FilePlan, error) {
 
 // Apply makes the changes of a plan, and fails with CONFLICT if the file now needs others.
 // It is not atomic: after an error, plan and apply again. progress, which may be nil, gets
-// the number of changes made every few seconds until the last. If the file names min.insync.racks,
-// Apply succeeds only once the leaders have that value, also for a plan without changes.
+// the number of changes made every few seconds until the last. If the file names min.insync.racks
+// or backlog.groups, Apply succeeds only once the leaders have that value, also for a plan without changes.
 func (o Operator) Apply(ctx context.Context, p *FilePlan, progress func(done int)) error {
 	req, done := p.request, 0
 	for confirm := p.confirm; confirm || len(req.Approved) > 0; confirm = false {

@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/teralog/teralog/repl"
@@ -13,6 +14,8 @@ const (
 	maxInspected = 16
 	// maxOutlines bounds an outlineCache.
 	maxOutlines = 1 << 17
+	// maxSkipped bounds the batches that one call of SkipRemoteGaps passes.
+	maxSkipped = 1 << 12
 )
 
 // An outline is what a batch's header says about its offsets.
@@ -21,6 +24,7 @@ type outline struct {
 	epoch      wire.Epoch
 	hasRecords bool // from a producer
 	isFork     bool
+	aborted    bool // set only for a remote batch
 }
 
 // An outlineCache holds outlines from tiered storage. Lag is sampled every few seconds,
@@ -53,7 +57,7 @@ func (c *outlineCache) add(key outlineKey, o outline) {
 }
 
 // readOutline closes batch.
-func readOutline(batch wire.FileRange) (outline, error) {
+func readOutline(batch wire.FileRange, aborted []wire.AbortedTxn) (outline, error) {
 	if batch.Len == 0 {
 		return outline{}, wire.CodeOffsetNotAvailable
 	}
@@ -69,6 +73,7 @@ func readOutline(batch wire.FileRange) (outline, error) {
 	return outline{
 		next: b.NextOffset(), epoch: b.LeaderEpoch(),
 		hasRecords: b.Count() > 0 && !b.Control(), isFork: b.Control() && !b.Transactional(),
+		aborted: b.Transactional() && slices.ContainsFunc(aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }),
 	}, nil
 }
 
@@ -79,20 +84,24 @@ func (d *Plane) outlineAt(id wire.PartitionID, v *repl.View, at wire.Offset) (ou
 		if err != nil {
 			return outline{}, err
 		}
-		return readOutline(r.FileRange)
+		return readOutline(r.FileRange, nil)
 	}
 	if !d.tiered(id.Topic) || v.Log.Start()-at > maxInspected {
 		return outline{}, wire.CodeOffsetNotAvailable
 	}
+	return d.remoteOutline(id, v, at)
+}
+
+func (d *Plane) remoteOutline(id wire.PartitionID, v *repl.View, at wire.Offset) (outline, error) {
 	key := outlineKey{id, v.Epoch, at}
 	if o, ok := d.outlines.get(key); ok {
 		return o, nil
 	}
-	batch, _, _, _, err := d.Remote.Read(id, at, v.Bound(), 1)
+	batch, _, _, aborted, err := d.Remote.Read(id, at, v.Bound(), 1)
 	if err != nil {
 		return outline{}, err
 	}
-	o, err := readOutline(batch)
+	o, err := readOutline(batch, aborted)
 	if err == nil {
 		d.outlines.add(key, o)
 	}
@@ -131,11 +140,15 @@ func (d *Plane) RemoteGaps(id wire.PartitionID, v *repl.View, from wire.Offset) 
 	return offsets
 }
 
-// SkipRemoteGaps returns from, advanced past the remote offsets that are known to hold no record.
-func (d *Plane) SkipRemoteGaps(id wire.PartitionID, v *repl.View, from wire.Offset) wire.Offset {
-	for from < v.Log.Start() {
-		o, err := d.outlineAt(id, v, from)
-		if err != nil || o.hasRecords {
+// SkipRemoteGaps returns from, advanced past the remote offsets that are known to hold no record or
+// only aborted ones. With far, it also starts downloads beyond maxInspected; a later call uses them.
+func (d *Plane) SkipRemoteGaps(id wire.PartitionID, v *repl.View, from wire.Offset, far bool) wire.Offset {
+	if !d.tiered(id.Topic) || !far && v.Log.Start()-from > maxInspected {
+		return from
+	}
+	for n := 0; n < maxSkipped && from < v.Log.Start(); n++ {
+		o, err := d.remoteOutline(id, v, from)
+		if err != nil || o.hasRecords && !o.aborted {
 			break
 		}
 		from = min(o.next, v.Log.Start())

@@ -191,3 +191,46 @@ func TestTransactions(t *testing.T) {
 		r.write(0, 1)
 	})
 }
+
+// Only the limits on what is stored let other topics exceed the buffer.
+func TestRateQuotaKeepsBufferBytes(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := newRig(t, 1)
+		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "hot", Partitions: 1, Settings: settings("quota.bytes=1KiB")}))
+		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "orders", Partitions: 1}))
+		p := r.producer(client.ProducerOptions{BufferBytes: 64 << 10, DeliveryTimeout: 5 * time.Second})
+		for range 20 {
+			time.Sleep(10 * time.Millisecond)
+			for p.TryProduce(r.ctx, record(0, 0), nil) == nil {
+			}
+		}
+		order := client.Record{Topic: "orders", Value: make([]byte, 8*recordBytes)}
+		if err := p.TryProduce(r.ctx, order, nil); !errors.Is(err, client.ErrBufferFull) {
+			t.Fatalf("got %v, want a full buffer", err)
+		}
+	})
+}
+
+// The group gets no record that it could commit.
+func TestAbortedRecordsInTheStore(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := newRig(t, 1, withStore())
+		r.create(1, "backlog.bytes=16KiB tier=on local.retention.bytes=1")
+		r.write(0, 1)
+		tx := must(r.c.NewTxnProducer(r.ctx, "tx", client.TxnOptions{}))
+		defer tx.Close()
+		r.ok(tx.Begin())
+		for n := range 90 {
+			must(tx.Produce(r.ctx, record(0, n)))
+		}
+		r.ok(tx.Abort(r.ctx))
+		time.Sleep(10 * time.Second)
+		r.Stop(1)
+		r.Restart()
+		time.Sleep(5 * time.Second)
+		r.wantFinding(`backlog_full`) // the first record is readable
+		r.commit("payments", 0, 1)
+		time.Sleep(5 * time.Second)
+		r.write(0, 1)
+	})
+}

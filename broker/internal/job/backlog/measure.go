@@ -36,10 +36,11 @@ type probe struct {
 	result *measurement
 	of     logState
 	from   wire.Offset
+	binds  bool // the group holds producers up, so a look into the store is worth a download
 }
 
 // measure brings the local measurements up to date.
-func (w *watcher) measure(co *task.Coro, led []replica) {
+func (w *watcher) measure(co *task.Coro, led []replica, limit int64) {
 	var dirs []*storage.Dir
 	due := map[*storage.Dir][]probe{}
 	for _, r := range led {
@@ -57,7 +58,7 @@ func (w *watcher) measure(co *task.Coro, led []replica) {
 			if due[r.Dir()] == nil {
 				dirs = append(dirs, r.Dir())
 			}
-			due[r.Dir()] = append(due[r.Dir()], probe{r.ID(), v, &at.local, state, from})
+			due[r.Dir()] = append(due[r.Dir()], probe{r.ID(), v, &at.local, state, from, limit > 0 && g.bytes >= limit/2})
 		}
 	}
 	for _, dir := range dirs {
@@ -91,7 +92,7 @@ func (s *Service) measureDir(co *task.Coro, dir *storage.Dir, probes []probe) {
 // measureOne estimates what it may not or cannot read.
 func (s *Service) measureOne(p probe, mayRead bool) measurement {
 	v, log := p.view, p.view.Log
-	m := measurement{of: p.of, first: s.Data.SkipRemoteGaps(p.id, v, p.from)}
+	m := measurement{of: p.of, first: s.Data.SkipRemoteGaps(p.id, v, p.from, p.binds && mayRead)}
 	from := max(m.first, log.Start())
 	m.Known, m.Bytes = true, estimate(log, from)
 	if mayRead {

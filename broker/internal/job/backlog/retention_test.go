@@ -1,6 +1,7 @@
 package backlog_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -186,5 +187,29 @@ func TestBadSettings(t *testing.T) {
 		f("t", "backlog.groups=a delay.target=hot", "set it on hot")
 		f(wire.RetryTopic("a", "hot"), "backlog.groups=a backlog.bytes=1MiB", "stop the group itself")
 		r.alter("backlog.groups=a," + strings.Repeat("b", wire.MaxGroupName))
+	})
+}
+
+// A leader that has not heard of the setting goes on deleting.
+func TestNamingAGroupWaitsForTheLeaders(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := newRig(t, 3)
+		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "hot", Partitions: 1, Replication: 1}))
+		leader := r.leader(0)
+		r.Isolate(leader)
+		time.Sleep(10 * time.Second)
+		c := must(client.New(client.Options{Servers: []string{r.Addrs()[leader%3]}, Dialer: r.Net}))
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(r.ctx, 20*time.Second)
+		defer cancel()
+		r.ok(c.AlterTopic(ctx, "hot", client.TopicChange{Set: settings("backlog.groups=none")}))
+		err := c.AlterTopic(ctx, "hot", client.TopicChange{Set: settings("backlog.groups=payments")})
+		if err == nil || !strings.Contains(err.Error(), "may not be in force") {
+			t.Fatalf("got %v, want an unconfirmed change", err)
+		}
+		plan := must(c.Operator().Plan(r.ctx, client.ClusterFile{Text: []byte("[topic hot]\nbacklog.groups = payments\n")}))
+		if err := c.Operator().Apply(r.ctx, plan, nil); err == nil || !strings.Contains(err.Error(), "may not be in force") {
+			t.Fatalf("a cluster file: got %v, want an unconfirmed change", err)
+		}
 	})
 }

@@ -144,15 +144,15 @@ func (s *Service) Committed(t *coord.Topic, partition int32, expired wire.Offset
 	return st.positions[partition]
 }
 
-// Position returns the lowest offset that a named group was last known to need in a partition.
+// Position returns the lowest offset that a named group may need in a partition.
 func (s *Service) Position(id wire.PartitionID) wire.Offset {
 	t := s.Node.Image().TopicByID(id.Topic)
 	if t == nil || t.Config.BacklogGroups == "" {
 		return math.MaxInt64
 	}
 	if w := s.watcher(t.ID); w != nil {
-		if st := w.status.Load(); st != nil && st.topic.Config == t.Config && int(id.Partition) < len(st.positions) {
-			return st.positions[id.Partition]
+		if st := w.status.Load(); st != nil && st.topic.Config == t.Config {
+			return st.needed(id.Partition)
 		}
 	}
 	return 0

@@ -99,6 +99,14 @@ func (w *watcher) describe(t *coord.Topic, replicas []replica, released map[int3
 	return st
 }
 
+// needed returns a partition's position, or 0 while a coordinator is silent: its group may have gone back.
+func (st *status) needed(partition int32) wire.Offset {
+	if int(partition) >= len(st.positions) || slices.ContainsFunc(st.groups, func(g groupStatus) bool { return g.err != nil }) {
+		return 0
+	}
+	return st.positions[partition]
+}
+
 // reporter returns the one broker that reports on the topic as a whole.
 func (st *status) reporter() wire.NodeID {
 	for _, p := range st.topic.States {

@@ -79,7 +79,7 @@ func (w *watcher) round(co *task.Coro, t *coord.Topic, version wire.Offset) {
 	}
 	w.follow(t, now.Mono)
 	led := slices.DeleteFunc(slices.Clone(replicas), func(r replica) bool { return !r.view.Leading })
-	w.measure(co, led)
+	w.measure(co, led, t.Config.BacklogBytes)
 
 	// A confirmation costs the coordinator a write.
 	deletable := slices.DeleteFunc(slices.Clone(led), func(r replica) bool { return !w.mayDelete(t, r, now) })
@@ -95,7 +95,7 @@ func (w *watcher) round(co *task.Coro, t *coord.Topic, version wire.Offset) {
 	w.mu.Lock()
 	admitted := w.gate.admitted
 	w.mu.Unlock()
-	w.measure(co, led)
+	w.measure(co, led, t.Config.BacklogBytes)
 	w.setReading(read(t, w.groups, led), admitted)
 	w.status.Store(w.describe(t, replicas, released, now.Mono))
 }

@@ -103,15 +103,15 @@ func (s *Topics) Change(cmd coord.Command, done func(coord.Result, error)) {
 	s.Node.Submit(cmd, func(r coord.Result, err error) {
 		var ids []wire.PartitionID
 		image := s.Node.Image()
-		var governed []*coord.Topic
+		var stored []coord.Command
 		if err == nil {
-			governed = governedByMinRacks(image, cmd)
+			stored = append(stored, cmd)
 		}
 		if t := image.TopicByID(r.Topic); t != nil && err == nil {
 			ids = appendPartitionIDs(nil, t)
 		}
 		s.describePartitions(image, ids, leadersTimeout, func([]wire.PartitionDescription) {
-			s.confirmMinRacks(image, governed, func(unconfirmed error) {
+			s.ConfirmSettings(stored, func(unconfirmed error) {
 				s.changes.Add(-1)
 				if unconfirmed != nil {
 					r, err = coord.Result{}, unconfirmed

@@ -83,7 +83,7 @@ type planner struct {
 	prune bool
 
 	steps      []step
-	racks      []coord.Command // name min.insync.racks wherever the file does; never submitted
+	confirm    []coord.Command // name min.insync.racks and backlog.groups wherever the file does; never submitted
 	unlisted   int             // what prune would remove
 	acls       wire.AlterACLsRequest
 	aclChanges []manageapi.Change

@@ -27,7 +27,7 @@ type remainder struct {
 	request manageapi.FileRequest // of the next round
 	planned *coord.Image
 	steps   []step
-	racks   []coord.Command // see planner
+	confirm []coord.Command // see planner
 	expires time.Duration
 }
 

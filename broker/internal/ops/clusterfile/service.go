@@ -80,7 +80,7 @@ func (s *Service) Plan(who *admission.Caller, req manageapi.FileRequest, done fu
 		p, err := s.plan(who, image, req)
 		if err == nil {
 			r := summarize(p.steps)
-			r.Unlisted, r.Confirm = p.unlisted, len(p.racks) > 0
+			r.Unlisted, r.Confirm = p.unlisted, len(p.confirm) > 0
 			done(r, nil)
 		}
 		return err
@@ -102,12 +102,12 @@ func (s *Service) Apply(who *admission.Caller, req manageapi.FileRequest, done f
 			rest = slices.Concat(rest, todo.steps[current:])
 			r := summarize(rest)
 			if len(rest) == 0 { // a value that an earlier attempt has stored but not confirmed is in no step
-				s.topics.ConfirmMinRacks(todo.racks, func(err error) { done(r, err) })
+				s.topics.ConfirmSettings(todo.confirm, func(err error) { done(r, err) })
 				return
 			}
 			if err == nil || admission.RetryAfter(err) > 0 {
 				req.Approved = r.Approved
-				s.left.Store(&remainder{who, req, todo.planned, rest, todo.racks, s.topics.Node.Now().Mono + remainderLifetime})
+				s.left.Store(&remainder{who, req, todo.planned, rest, todo.confirm, s.topics.Node.Now().Mono + remainderLifetime})
 			}
 			if r.Changes = nil; err == nil || len(rest) < len(todo.steps) { // a lasting error recurs in the next round
 				done(r, nil)
@@ -132,7 +132,7 @@ func (s *Service) nextRound(who *admission.Caller, image *coord.Image, req manag
 	if err != nil {
 		return nil, 0, err
 	}
-	return &remainder{planned: image, steps: p.steps, racks: p.racks}, len(p.steps), checkApproved(p.steps, req.Approved)
+	return &remainder{planned: image, steps: p.steps, confirm: p.confirm}, len(p.steps), checkApproved(p.steps, req.Approved)
 }
 
 func (s *Service) plan(who *admission.Caller, image *coord.Image, req manageapi.FileRequest) (*planner, error) {

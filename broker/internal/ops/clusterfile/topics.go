@@ -119,7 +119,7 @@ func dropped(image *coord.Image, kv wire.Setting) bool {
 func planDefaults(p *planner, s *section) {
 	d := p.diffSettings(s, s.entries, p.image.TopicDefaults())
 	if d.lines[coord.KeyMinRacks] != 0 {
-		p.racks = append(p.racks, coord.AlterDefaults{Set: []wire.Setting{{Key: coord.KeyMinRacks}}})
+		p.confirm = append(p.confirm, coord.AlterDefaults{Set: []wire.Setting{{Key: coord.KeyMinRacks}}})
 	}
 	p.add(phaseDefaults, coord.AlterDefaults{Set: d.set, Unset: d.unset}, d.lines, append(d.sets, d.unsets...)...)
 }
@@ -173,8 +173,10 @@ func (p *planner) createTopic(s *section, partitions, factor count, d settingsDi
 }
 
 func (p *planner) alterTopic(s *section, t *coord.Topic, partitions, factor count, d settingsDiff) {
-	if d.lines[coord.KeyMinRacks] != 0 {
-		p.racks = append(p.racks, coord.AlterTopic{ID: t.ID, Set: []wire.Setting{{Key: coord.KeyMinRacks}}})
+	for _, key := range []string{coord.KeyMinRacks, "backlog.groups"} {
+		if d.lines[key] != 0 {
+			p.confirm = append(p.confirm, coord.AlterTopic{ID: t.ID, Set: []wire.Setting{{Key: key}}})
+		}
 	}
 	// One write keeps settings that depend on each other together, such as a cleanup
 	// policy and its retention. Only a change of the defaults must come in between.

@@ -1,0 +1,18 @@
+package backlog
+
+import (
+	"testing"
+
+	"github.com/teralog/teralog/wire"
+)
+
+func TestTombstonesWaitForASilentCoordinator(t *testing.T) {
+	st := status{positions: []wire.Offset{7}, groups: make([]groupStatus, 2)}
+	if got := st.needed(0); got != 7 {
+		t.Fatalf("with all responses: got %d, want 7", got)
+	}
+	st.groups[1].err = errNoResponse
+	if got := st.needed(0); got != 0 {
+		t.Fatalf("with one missing: got %d, want 0", got)
+	}
+}

@@ -1,0 +1,100 @@
+package admin
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// governedByMinRacks returns the topics whose min.insync.racks cmd has set or unset. It does
+// not ask whether the value changed, so that a repeated command waits like the first.
+func governedByMinRacks(image *coord.Image, cmd coord.Command) (topics []*coord.Topic) {
+	switch c := cmd.(type) {
+	case coord.As:
+		return governedByMinRacks(image, c.Command)
+	case coord.AlterTopic:
+		if t := image.TopicByID(c.ID); t != nil && !c.ValidateOnly && namesMinRacks(c.Set, c.Unset) {
+			return []*coord.Topic{t}
+		}
+	case coord.AlterDefaults:
+		if c.ValidateOnly || !namesMinRacks(c.Set, c.Unset) {
+			return nil
+		}
+		for t := range image.AllTopics() {
+			if !t.Trashed() && !namesMinRacks(t.Settings, nil) {
+				topics = append(topics, t)
+			}
+		}
+	}
+	return topics
+}
+
+func namesMinRacks(set []wire.Setting, unset []string) bool {
+	return slices.Contains(unset, coord.KeyMinRacks) ||
+		slices.ContainsFunc(set, func(s wire.Setting) bool { return s.Key == coord.KeyMinRacks })
+}
+
+const keyBacklogGroups = "backlog.groups"
+
+// governedByBacklog returns the topic to which cmd has given backlog.groups, if any.
+func governedByBacklog(image *coord.Image, cmd coord.Command) []*coord.Topic {
+	switch c := cmd.(type) {
+	case coord.As:
+		return governedByBacklog(image, c.Command)
+	case coord.AlterTopic:
+		named := slices.ContainsFunc(c.Set, func(s wire.Setting) bool { return s.Key == keyBacklogGroups })
+		if t := image.TopicByID(c.ID); named && !c.ValidateOnly && t != nil && t.Config.BacklogGroups != "" {
+			return []*coord.Topic{t}
+		}
+	}
+	return nil
+}
+
+// ConfirmSettings waits for the leaders where the commands name min.insync.racks or backlog.groups. It submits none.
+func (s *Topics) ConfirmSettings(commands []coord.Command, done func(error)) {
+	image := s.Node.Image()
+	var racks, backlogs []*coord.Topic
+	for _, cmd := range commands {
+		racks = append(racks, governedByMinRacks(image, cmd)...)
+		backlogs = append(backlogs, governedByBacklog(image, cmd)...)
+	}
+	s.confirm(image, coord.KeyMinRacks, racks, func(err error) {
+		if err != nil {
+			done(err)
+			return
+		}
+		s.confirm(image, keyBacklogGroups, backlogs, done)
+	})
+}
+
+// confirm fails with TIMEOUT unless each partition of topics that a setting binds has
+// a leader which has applied image. Until then it may commit in fewer racks, or delete a backlog.
+// So may the fenced last leader of a partition that now has none.
+func (s *Topics) confirm(image *coord.Image, key string, topics []*coord.Topic, done func(error)) {
+	const pending = "%s is stored, but may not be in force yet: "
+	var leaders []wire.NodeID
+	for _, t := range topics {
+		for _, p := range t.States {
+			switch {
+			case key == coord.KeyMinRacks && t.MinRacks(p) <= 1:
+			case p.Leader == wire.NoNode: // not named, since the caller may not see the topic
+				done(wire.Errorf(wire.CodeTimeout, pending+"a partition has no leader; see `teralog cluster health`", key))
+				return
+			case !slices.Contains(leaders, p.Leader):
+				leaders = append(leaders, p.Leader)
+			}
+		}
+	}
+	if len(leaders) == 0 {
+		done(nil)
+		return
+	}
+	errs := make([]error, len(leaders))
+	s.Node.Broadcast(leaders, &wire.DescribeReplicasRequest{Index: image.Version()}, func(i int, _ wire.Message, err error) {
+		if err != nil {
+			errs[i] = wire.Errorf(wire.CodeTimeout, pending+"node %d has not confirmed it; repeat the change", key, leaders[i])
+		}
+	}, func() { done(cmp.Or(errs...)) })
+}
