@@ -22,10 +22,12 @@ var mutants = map[string][]string{
 		"follower serves uncommitted records",
 		"untrusted replica elected",
 		"stale copy elected",
-		"handover without a drain",
 		"unfenced ISR change",
 		"producer state lost on a follower",
 		"own clock trusted",
+	},
+	"operator": {
+		"handover without a drain",
 	},
 	"compaction": {
 		"tombstone dropped early",

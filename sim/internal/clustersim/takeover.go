@@ -21,7 +21,6 @@ type takeover struct {
 	topic, later wire.TopicID // in the source; later is a delay topic for topic
 	clerks       []*clerk
 	working      int
-	planned      bool
 	lost         bool
 	promoted     bool
 }
@@ -62,6 +61,14 @@ func (w *takeover) start() {
 			})
 		})
 	})
+	if c.OneIn("plan slow intake", 2) { // so that cuts meet records that are still in the delay topic
+		source.net.hold = func(_, _ wire.NodeID, req wire.Message) time.Duration {
+			if req.API() != wire.APIFetch || w.lost {
+				return 0
+			}
+			return 300 * time.Millisecond
+		}
+	}
 	source.repeatPeerCalls(wire.APIRelease)
 	c.repeatPeerCalls(wire.APIMirrorCut, wire.APIImportDelays, wire.APIOffsetCommit)
 	for n := range int32(orderPartitions) {
@@ -87,7 +94,7 @@ func (w *takeover) awaitCut(done func()) {
 // times a planned promotion is under way. The source keeps running, and delivers its delayed records.
 func (w *takeover) loseSource() {
 	c := w.c
-	if w.planned = c.OneIn("plan takeover", 4); w.planned {
+	if c.OneIn("plan takeover", 4) {
 		req := &wire.AlterMirrorRequest{Action: wire.MirrorPromote, Spec: wire.MirrorSpec{Name: mirroredTopic}}
 		c.newClient().callAny(req, new(wire.AlterMirrorResponse), func(error) {})
 		c.Run(c.Now.Mono + c.Between("takeover", 0, 3*time.Second))
@@ -112,8 +119,7 @@ func (w *takeover) unsettled() string {
 func (w *takeover) check() {
 	c, source := w.c, w.source
 	offsets := w.offsets(c)
-	complete := !w.planned || source.image.Topic(movedTopic) != nil // else the delay topic may hold some until the failback
-	if complete && c.OneIn("plan takeover", 3) {                    // else time-outs are pending at the failback
+	if c.OneIn("plan takeover", 3) { // else time-outs are pending at the failback
 		w.checkOrders(c, offsets)
 	}
 	back := false
