@@ -158,7 +158,13 @@ func (a *archiver) rebuildIndex(object ref) error {
 		}
 		k.release()
 	}
-	return a.putIndex(object, x)
+	if err := a.putIndex(object, x); err != nil {
+		return err
+	}
+	if _, err := a.getNode(object); errors.Is(err, objstore.ErrMissing) { // a later leader has purged it meanwhile
+		return a.delete(indexKey(object.key))
+	}
+	return nil
 }
 
 func (a *archiver) putIndex(object ref, x *objectIndex) error {
