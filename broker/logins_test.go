@@ -62,6 +62,8 @@ func TestSecurityHTTP(t *testing.T) {
 		switch route.Path {
 		case "/api/value":
 			target += "&partition=0&offset=0"
+		case "/api/lookup", "/api/lookup/delays":
+			target += "&key=k"
 		case "/api/topics":
 			want = http.StatusOK // a filtered listing
 		}

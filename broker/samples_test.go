@@ -144,6 +144,7 @@ func checkSample(t *testing.T, level coord.Level) {
 		if level >= coord.Level4 {
 			r.expect("synced", 1000)
 			r.expect("journaled", 100)
+			r.expectStoredIndex()
 			if got := r.Broker(1).Set().Partitions()[0].Dir().Journal().Stats(); got.Replayed == 0 || got.Damage != nil {
 				t.Errorf("got %+v, want the replay of an intact journal", got)
 			}
@@ -210,4 +211,14 @@ func TestLevel3SampleOfAKafkaMirror(t *testing.T) {
 			t.Errorf("after the gap and the aborted transaction: %+v, %v", ms, err)
 		}
 	})
+}
+
+// expectStoredIndex checks that the sample's key indexes hide no record.
+func (r clusterRig) expectStoredIndex() {
+	trace := []wire.Header{{Key: []byte("trace"), Value: []byte("t300")}}
+	for _, f := range []wire.Filter{{Key: []byte("k100")}, {Headers: trace}} {
+		if found, err := r.client.Lookup(r.t.Context(), "indexed", client.LookupOptions{Filter: f}); err != nil || len(found) != 100 {
+			r.t.Errorf("%q: got %d records and %v, want 100", f, len(found), err)
+		}
+	}
 }

@@ -65,6 +65,8 @@ func TestTopicSettings(t *testing.T) {
 				settings = append(settings, wire.Setting{Key: "max.batch.bytes", Value: "1KiB"})
 			case "delay.target", "mirror.role", "pool", "tier", "protected", "trash.period":
 				settings[0].Value = s.Default // others need more than this broker, or hold up the delete
+			case "backlog.bytes":
+				settings = append(settings, wire.Setting{Key: "backlog.groups", Value: "g"})
 			case "time.max.behind":
 				settings = append(settings, wire.Setting{Key: "time.type", Value: "append"}) // the record is from 1970
 			case "min.insync.replicas", "min.insync.racks":
