@@ -32,7 +32,7 @@ Values have 100 bytes. Each key has five records, far apart in the log.
 const (
 	eventsPerOrder = 5
 	lookups        = 100
-	producePairs   = 7
+	producePairs   = 5
 )
 
 // RunLookup is the command `teralog bench lookup`.
@@ -177,7 +177,7 @@ func (r *lookupRun) measureLocal(ctx context.Context) error {
 	}, wire.Setting{Key: "index.keys", Value: "on"})
 }
 
-// measureProduce alternates between topics with and without an index.
+// measureProduce alternates between topics with and without an index, each with a third of the records.
 func (r *lookupRun) measureProduce(ctx context.Context) error {
 	var ratios, plain []float64
 	for pair := range producePairs {
@@ -185,8 +185,8 @@ func (r *lookupRun) measureProduce(ctx context.Context) error {
 		for _, on := range []int{pair % 2, 1 - pair%2} {
 			err := r.withTopic(ctx, func(topic string) error {
 				began := time.Now()
-				err := r.fill(ctx, topic, 0, r.orders)
-				rates[on] = float64(r.orders*eventsPerOrder) / time.Since(began).Seconds()
+				err := r.fill(ctx, topic, 0, r.orders/3)
+				rates[on] = float64(r.orders/3*eventsPerOrder) / time.Since(began).Seconds()
 				return err
 			}, wire.Setting{Key: "index.keys", Value: []string{"off", "on"}[on]})
 			if err != nil {
