@@ -8,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
@@ -17,7 +16,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/wire"
 )
 
 // securityService provides logins, ACLs, run-time quotas and the audit trail.
@@ -36,9 +34,7 @@ func (b *Broker) securityService() (service, error) {
 	b.logins = auth.New(auth.Config{
 		Required: s.Enforced, Passwords: c.Auth == "scram", CertificateField: cmp.Or(c.TLSPrincipal, "cn"),
 		Image: b.node.Image, Admission: b.admission, Guard: s, Work: b.work, Now: b.env.Now, NewID: b.env.NewID,
-		OnFailure: func(who *admission.Caller, reason string) {
-			trail.Observe(who, wire.AuditRecord{Action: "login", Outcome: "failed", Detail: reason})
-		},
+		OnFailure: trail.LoginFailed, OnLogin: trail.Login,
 	})
 	origins := security.NewOriginRecorder(s, b.node, b.work)
 	return service{

@@ -16,7 +16,10 @@ type AuditRecord struct {
 	Time         time.Time `json:"time"`
 	Node         NodeID    `json:"node"` // that received the request
 	Principal    string    `json:"principal"`
-	Source       string    `json:"source,omitempty"` // the client's IP address
+	Tenant       string    `json:"tenant,omitempty"`
+	Source       string    `json:"source,omitempty"`    // the client's IP address
+	Protocol     string    `json:"protocol,omitempty"`  // of a login: native, kafka or http
+	Mechanism    string    `json:"mechanism,omitempty"` // of a successful login: a SASL mechanism, or certificate
 	Action       string    `json:"action"`
 	ResourceType string    `json:"resource_type,omitempty"`
 	Resource     string    `json:"resource,omitempty"`

@@ -80,7 +80,11 @@ func shorten(s string, n int) string {
 func (t *Trail) attribute(who *admission.Caller, r wire.AuditRecord) wire.AuditRecord {
 	r.Node, r.Principal = t.Node, Principal(who)
 	r.Resource, r.Detail = shorten(r.Resource, maxResourceBytes), shorten(r.Detail, maxDetailBytes)
-	if who != nil && who.Host.IsValid() {
+	if who == nil {
+		return r
+	}
+	r.Tenant = who.Tenant
+	if who.Host.IsValid() {
 		r.Source = who.Host.String()
 	}
 	return r

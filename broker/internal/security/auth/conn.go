@@ -210,6 +210,9 @@ func (c *Conn) newCaller() *admission.Caller {
 
 func (c *Conn) succeed() {
 	c.logins.succeeded.Add(1)
+	if c.logins.OnLogin != nil {
+		c.logins.OnLogin(c.newCaller(), cmp.Or(string(c.mechanism), "certificate"))
+	}
 	c.logins.track(c, true)
 	c.connect()
 	c.refresh() // the user may have changed during the exchange

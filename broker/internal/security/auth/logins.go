@@ -30,6 +30,8 @@ type Config struct {
 	NewID     func() wire.UUID // unpredictable
 	// OnFailure reports a failed login. who.Principal is the name claimed.
 	OnFailure func(who *admission.Caller, reason string)
+	// OnLogin, unless nil, reports a successful login by a SASL mechanism or by "certificate".
+	OnLogin func(who *admission.Caller, mechanism string)
 }
 
 // Logins authenticates a broker's connections. It is safe for concurrent use.
