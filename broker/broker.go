@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
@@ -28,7 +29,8 @@ type Broker struct {
 	env    Env
 	log    *slog.Logger
 	events events.Recorder
-	certs  *certs.Store // nil: TLS is not configured
+	certs  *certs.Store      // nil: TLS is not configured
+	keys   *objstore.Keyring // of store-key-file
 
 	node *node.Node // opens before the services and closes after them
 	features
@@ -58,6 +60,9 @@ func New(c Config, e Env) (*Broker, error) {
 	began := e.Now().Mono
 	var err error
 	if b.certs, err = openCerts(c); err != nil {
+		return nil, err
+	}
+	if err := b.openStoreKeys(); err != nil {
 		return nil, err
 	}
 	b.node = node.New(c.nodeConfig(&e, b.certs), b.nodeEnv())

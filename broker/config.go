@@ -111,6 +111,9 @@ type Config struct {
 	BackupRoot     string // the URL under which all backups must be; "": any, for superusers or on loopback; "none": no backups
 	BackupEndpoint string // "": TierEndpoint
 	BackupRegion   string // "": TierRegion
+
+	StoreKeyFile     string // the keys of tiered data, backups and mirrors' secrets; "": no encryption
+	StoreRefusePlain bool   // read no object that is not encrypted
 }
 
 // DefaultConfig is what `teralog serve` runs with when nothing is configured.
@@ -161,7 +164,7 @@ func DefaultConfig() Config {
 
 // Check returns an error if settings that are each right do not fit together.
 func (c *Config) Check() error {
-	if _, err := c.tierStore(nil, nil); err != nil {
+	if _, err := c.tierStore(nil, nil, nil); err != nil {
 		return err
 	}
 	if err := c.checkBackups(); err != nil {

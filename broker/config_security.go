@@ -34,6 +34,8 @@ func (c *Config) checkSecurity() error {
 	switch plaintext := c.plaintextListeners(); {
 	case c.AdminPasswordFile != "" && c.Auth != "scram":
 		return errors.New("admin-password-file requires auth = scram")
+	case c.StoreRefusePlain && c.StoreKeyFile == "":
+		return errors.New("store-refuse-plain requires store-key-file")
 	case c.HTTPTLS && (c.HTTP == "" || c.TLSCert == "" || c.TLSKey == ""):
 		return errors.New("http-tls requires http, tls-cert and tls-key")
 	case !c.requiresLogin():

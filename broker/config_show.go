@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/config"
+	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/internal/exitcode"
 )
 
@@ -88,6 +89,9 @@ func ConfigCommand(_ context.Context, args []string, _ io.Reader, out, notes io.
 	c, err := readServe(append([]string{"--config", args[1]}, args[2:]...), os.Environ())
 	if err == nil && c.keyFiles().Available() {
 		_, err = openCerts(c)
+	}
+	if err == nil && c.keyFiles().Reaches(c.StoreKeyFile) {
+		err = c.loadStoreKeys(new(objstore.Keyring), nil)
 	}
 	if err != nil {
 		return err

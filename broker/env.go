@@ -34,6 +34,8 @@ type Env struct {
 	LogLevel *slog.LevelVar
 	// TierFS holds the file:// object stores of the tier and of backups; nil: FS.
 	TierFS storage.FS
+	// ReadStoreKeys, if set, returns the text of Config.StoreKeyFile in place of the file system.
+	ReadStoreKeys func() ([]byte, error)
 	// MaxFiles is how many descriptors the process may have; 0: no limit.
 	MaxFiles int
 	// Stalled is ignored.
@@ -87,6 +89,13 @@ func NewEnv(log *slog.Logger) (Env, error) {
 	clock := mem.NewClock()
 	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: clock.Now, Clock: clock, Log: log, MaxFiles: descriptorLimit(),
 		Listen: listenTCP, Dial: &net.Dialer{}}, nil
+}
+
+func (e *Env) storeFS() storage.FS {
+	if e.TierFS != nil {
+		return e.TierFS
+	}
+	return e.FS
 }
 
 func randomID() (id wire.UUID) {

@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-const logHelp = `Usage: teralog log dump|verify PATH [flags]
+const logHelp = `Usage: teralog log dump|verify|decrypt PATH [flags]
 
 Inspects the files of a stopped broker, or a copy of them,
 without changing anything. PATH is a data directory, the folder of a partition,
@@ -26,29 +26,32 @@ or one file in it.
   teralog log verify ./teralog-data
 
 Commands:
-  dump    print the batches
-  verify  check everything; exit with 1 if anything is damaged
+  dump     print the batches
+  verify   check everything; exit with 1 if anything is damaged
+  decrypt  print the data of a file from an encrypted object store
 
 Flags:
-  --records     dump every record too
-  -o, --output  text, json or jsonl
+  --records         dump every record too
+  --store-key-file  the keys with which to decrypt
+  -o, --output      text, json or jsonl
 `
 
 // Log is the command `teralog log`.
 func Log(_ context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	if len(args) == 0 {
-		return exitcode.With(exitcode.Usage, errors.New("expected dump or verify; see teralog log --help"))
+		return exitcode.With(exitcode.Usage, errors.New("expected dump, verify or decrypt; see teralog log --help"))
 	}
 	if args[0] == "-h" || args[0] == "--help" || args[0] == "help" {
 		fmt.Fprint(out, logHelp)
 		return nil
 	}
-	if args[0] != "dump" && args[0] != "verify" {
-		return exitcode.With(exitcode.Usage, fmt.Errorf("unknown subcommand %q; use dump or verify", args[0]))
+	if args[0] != "dump" && args[0] != "verify" && args[0] != "decrypt" {
+		return exitcode.With(exitcode.Usage, fmt.Errorf("unknown subcommand %q; use dump, verify or decrypt", args[0]))
 	}
 	f := flag.NewFlagSet("log", flag.ContinueOnError)
 	f.SetOutput(io.Discard)
 	records := f.Bool("records", false, "")
+	keyFile := f.String("store-key-file", "", "")
 	format := f.String("o", "text", "")
 	wire.AliasFlag(f, "o", "output")
 	paths, err := wire.ParseFlags(f, args[1:])
@@ -64,6 +67,10 @@ func Log(_ context.Context, args []string, _ io.Reader, out, _ io.Writer) error 
 		return exitcode.With(exitcode.Usage, fmt.Errorf("expected one path but found two paths or more: %q", paths))
 	case !slices.Contains([]string{"text", "json", "jsonl"}, *format):
 		return exitcode.With(exitcode.Usage, fmt.Errorf("-o %q: expected one of text, json, jsonl; see teralog log --help", *format))
+	case args[0] == "decrypt":
+		return decryptObject(out, paths[0], *keyFile)
+	case *keyFile != "":
+		return exitcode.With(exitcode.Usage, errors.New("only decrypt takes --store-key-file"))
 	case args[0] == "dump":
 		return storage.Dump(out, storage.OS(), paths[0], storage.DumpOptions{Records: *records, JSON: *format != "text"})
 	}

@@ -415,6 +415,7 @@ func operationCases(x *subject) map[string]operationCase {
 			viaGet("/debug/pprof/profile"),
 			viaGet("/debug/pprof/trace"),
 		}},
+		"cluster.keys": {requests: []any{manageapi.Request(manageapi.ListKeys, nil)}},
 		"cluster.settings": {requests: []any{
 			manageapi.Request(manageapi.ListSettings, nil),
 			describeConfigs(ofBroker, "1"),

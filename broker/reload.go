@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/events"
 )
 
-// reloadOn reloads the certificates and settings at every signal until ctx is done.
+// reloadOn reloads the certificates, keys and settings at every signal until ctx is done.
 // reread returns the configuration as the next start would see it, and may be nil.
 func (b *Broker) reloadOn(ctx context.Context, signals <-chan os.Signal, reread func() (Config, error)) {
 	for {
@@ -20,6 +20,9 @@ func (b *Broker) reloadOn(ctx context.Context, signals <-chan os.Signal, reread 
 		case <-signals:
 		case <-ctx.Done():
 			return
+		}
+		if err := b.ReloadStoreKeys(); err != nil {
+			b.events.Record(events.ReloadFailed, slog.Any("err", err))
 		}
 		if b.reload(); reread == nil {
 			continue

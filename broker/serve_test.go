@@ -217,7 +217,7 @@ func TestLogCommand(t *testing.T) {
 	f(0, "", "verify", dir)
 	f(0, "Usage: teralog log", "--help")
 	f(0, "Usage: teralog log", "dump", "-h")
-	f(2, "expected dump or verify")
+	f(2, "expected dump, verify or decrypt")
 	f(2, `unknown subcommand "look"`, "look", dir)
 	f(2, "two paths", "dump", dir, part)
 	f(2, "--help", "dump")

@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/indexer"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/job/purge"
+	"github.com/teralog/teralog/broker/internal/job/storekeys"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/broker/internal/listener/native"
@@ -55,6 +56,7 @@ func (b *Broker) openServices() error {
 		b.backlogService,
 		b.cutService,
 		b.backupService,
+		b.storeKeysService,
 		b.nativeService,
 		b.actionService,
 		b.statusService,
@@ -91,6 +93,7 @@ type features struct {
 	mirrors      *mirror.Service
 	cuts         *cut.Service
 	backups      *backup.Service
+	storeKeys    *storekeys.Service
 	native       *native.Server
 }
 

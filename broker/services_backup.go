@@ -29,10 +29,7 @@ func (c *Config) checkBackups() error {
 // backupService takes and restores backups.
 func (b *Broker) backupService() (service, error) {
 	c, store := &b.config, b.config.backupStore()
-	store.Now = b.env.Now
-	if store.FS = b.env.TierFS; store.FS == nil {
-		store.FS = b.env.FS
-	}
+	store.Now, store.FS, store.Keys = b.env.Now, b.env.storeFS(), b.keys
 	s := backup.New(backup.Config{
 		Node: b.node, Data: b.data, Work: b.work, Log: b.log, Events: &b.events, NewID: b.env.NewID,
 		Holders: map[wire.TopicID]backup.Holder{coord.TransactionsTopic: b.coordinators.Txns, coord.DelaysTopic: b.coordinators.Delays.Coordinator()},

@@ -62,27 +62,23 @@ func (b *Broker) indexService() (service, error) {
 func (c *Config) purgeInterval() time.Duration { return c.PurgeWithin / 2 }
 
 // tierStore returns the configured object store, or nil, without accessing it.
-func (c *Config) tierStore(fs storage.FS, now func() mem.Now) (objstore.Store, error) {
+func (c *Config) tierStore(fs storage.FS, now func() mem.Now, keys *objstore.Keyring) (objstore.Store, error) {
 	if c.TierURL == "" && c.TierEndpoint == "" {
 		return nil, nil
 	}
 	return objstore.Open(objstore.Config{URL: c.TierURL, Endpoint: c.TierEndpoint, Region: c.TierRegion, Addressing: c.TierAddressing,
-		Credentials: c.TierCredentials, FS: fs, Now: now})
+		Credentials: c.TierCredentials, FS: fs, Now: now, Keys: keys})
 }
 
 // tierService runs also without a store, so that remote records are reported as
 // unavailable, not as deleted.
 func (b *Broker) tierService() (service, error) {
-	fs := b.env.TierFS
-	if fs == nil {
-		fs = b.env.FS
-	}
-	store, err := b.config.tierStore(fs, b.env.Now)
+	store, err := b.config.tierStore(b.env.storeFS(), b.env.Now, b.keys)
 	if err != nil {
 		return service{}, err
 	}
 	b.tier = tier.New(tier.Config{
-		Store: store, Cluster: b.node.Cluster(), Work: b.work, Now: b.env.Now, NewID: b.env.NewID,
+		Store: store, Keys: b.keys, Cluster: b.node.Cluster(), Work: b.work, Now: b.env.Now, NewID: b.env.NewID,
 		Image: b.node.Image, Replica: b.node.Set().Replica, Submit: b.node.Submit, Barrier: b.node.Barrier, Report: b.reportTier,
 		RecoveredAt: b.node.RecoveredAt(), PurgeDue: b.purger.Due, PurgeInterval: b.config.purgeInterval(),
 		IsController: func() bool { return b.node.Coord().Controller() == b.config.Node },

@@ -32,6 +32,7 @@ type Backup struct {
 	Bytes      int64  `json:"bytes"`
 	NewBytes   int64  `json:"new_bytes"` // not shared with an earlier backup
 	Error      string `json:"error"`     // why it is unreadable, or that it has holes
+	Key        string `json:"key"`       // the id of the key that encrypts its manifest; "": it is plain
 }
 
 // A BackupJob is the creation, restore, verification or deletion of a backup.

@@ -92,6 +92,8 @@ const (
 	CodeUnknownUser     Code = 67
 	CodeUserExists      Code = 68
 	CodePartitionQuota  Code = 69
+
+	CodeStoreKey Code = 70 // the broker's store-key-file does not fit an object or a stored secret
 )
 
 const (
@@ -182,6 +184,8 @@ var codes = [...]struct {
 	CodeUnknownUser:     {"UNKNOWN_USER", definite, final},
 	CodeUserExists:      {"USER_EXISTS", definite, final},
 	CodePartitionQuota:  {"PARTITION_QUOTA", definite, final},
+
+	CodeStoreKey: {"STORE_KEY", definite, retriable},
 }
 
 // Error returns the name of the code, such as NOT_LEADER; a number without a

@@ -157,15 +157,15 @@ func backupList(ctx context.Context, args []string, _ io.Reader, out, notes io.W
 		if err != nil {
 			return err
 		}
-		t := newTable("ID", "STATE", "TIME", "SCHEDULED", "TOPICS", "BYTES", "NEW BYTES")
+		t := newTable("ID", "STATE", "TIME", "SCHEDULED", "TOPICS", "BYTES", "NEW BYTES", "KEY")
 		for _, x := range all {
 			if x.Error != "" {
 				fmt.Fprintln(notes, "warning:", printable(x.Error))
 			}
 			if x.State == "complete" {
-				t.row(x.ID, x.State, formatTime(x.Time), x.Scheduled, x.Topics, x.Bytes, x.NewBytes)
+				t.row(x.ID, x.State, formatTime(x.Time), x.Scheduled, x.Topics, x.Bytes, x.NewBytes, cmp.Or(x.Key, "-"))
 			} else {
-				t.row(x.ID, x.State, "-", "-", "-", "-", "-")
+				t.row(x.ID, x.State, "-", "-", "-", "-", "-", cmp.Or(x.Key, "-"))
 			}
 		}
 		return f.print(all, t)

@@ -32,6 +32,7 @@ func RunBackup(ctx context.Context, args []string, start loadgen.Start, _ io.Rea
 	volume := int64(1 << 30)
 	url, endpoint := f.String("to", "", "bucket and prefix"), f.String("endpoint", "", "URL of the S3 service")
 	f.Var(cmdline.Size(&volume), "volume", "size of the larger backup")
+	encrypt := f.Bool("encrypt", false, "give the broker a store-key-file; the transfers by curl stay plain")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
 		bucket, ok := strings.CutPrefix(*url, "s3://")
 		if !ok || *endpoint == "" || volume < 64<<20 {
@@ -42,6 +43,13 @@ func RunBackup(ctx context.Context, args []string, start loadgen.Start, _ io.Rea
 			return nil, err
 		}
 		l.Serve = append(l.Serve, "--backup-endpoint", *endpoint)
+		if *encrypt {
+			remove, err := addStoreKey(l)
+			if err != nil {
+				return nil, err
+			}
+			defer remove()
+		}
 		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			b := backupBench{t: t, backups: t.Client.Operator().Backups(), url: *url}
 			if err := b.measureCuts(ctx, l.Topic); err != nil {

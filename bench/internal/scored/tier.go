@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -37,6 +38,7 @@ func RunTier(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 	volume := int64(1 << 30)
 	url, endpoint := f.String("tier-url", "", "bucket and prefix"), f.String("tier-endpoint", "", "URL of the S3 service")
 	f.Var(cmdline.Size(&volume), "volume", "size of the larger backlog")
+	encrypt := f.Bool("encrypt", false, "give the broker a store-key-file; the transfers by curl stay plain")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
 		bucket, ok := strings.CutPrefix(*url, "s3://")
 		if !ok || *endpoint == "" || volume < 64<<20 || l.Nodes != 1 {
@@ -47,6 +49,13 @@ func RunTier(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 			return nil, err
 		}
 		l.Serve = append(l.Serve, "--tier-url", *url, "--tier-endpoint", *endpoint, "--tier-cache", "48MiB")
+		if *encrypt {
+			remove, err := addStoreKey(l)
+			if err != nil {
+				return nil, err
+			}
+			defer remove()
+		}
 		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			var small, large tierRun
 			if err := small.measure(ctx, t, l.Topic+"-small", volume/10); err != nil {
@@ -61,6 +70,22 @@ func RunTier(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 			}, err
 		})
 	})
+}
+
+// addStoreKey makes the brokers encrypt with a new key, whose file the caller removes.
+func addStoreKey(l *loadgen.Load) (remove func(), _ error) {
+	file, err := os.CreateTemp("", "teralog-store-key-")
+	if err != nil {
+		return nil, err
+	}
+	var key [32]byte
+	rand.Read(key[:]) // it never fails
+	_, err = fmt.Fprintln(file, base64.StdEncoding.EncodeToString(key[:]))
+	if err = errors.Join(err, file.Close()); err != nil {
+		return nil, errors.Join(err, os.Remove(file.Name()))
+	}
+	l.Serve = append(l.Serve, "--store-key-file", file.Name())
+	return func() { os.Remove(file.Name()) }, nil
 }
 
 // A tierRun holds the figures of one topic; rates are in MB/s.

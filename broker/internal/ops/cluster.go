@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/storekeys"
 	"github.com/teralog/teralog/broker/internal/ops/activity"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/clusterfile"
@@ -40,6 +41,8 @@ var clusterOps = []*Operation{
 	{Name: "cluster.settings", Needs: Rights{Cluster: describeConfigs},
 		Kafka: keys{protocol.DescribeConfigs, protocol.ListConfigResources}, HTTP: routes{"/config"},
 		native: viaJSON(settings, (*overrides.Service).List), actions: []any{manageapi.ListSettings}},
+	{Name: "cluster.keys", Needs: Rights{Cluster: alter}, Superuser: true, // like backup.list, it takes a URL
+		native: viaJSON(storeKeys, (*storekeys.Service).List), actions: []any{manageapi.ListKeys}},
 	{Name: "cluster.set", Needs: Rights{Cluster: alterConfigs}, Audit: "cluster.set", Level: coord.Level3,
 		native: viaJSON(settings, (*overrides.Service).Alter), actions: []any{manageapi.AlterSettings},
 		tables: []string{overrides.Table}},

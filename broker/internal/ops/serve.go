@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/job/storekeys"
 	"github.com/teralog/teralog/broker/internal/ops/activity"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/clusterfile"
@@ -45,6 +46,7 @@ type Services struct {
 	Activity  *activity.Service
 	Tenants   *tenants.Service
 	Overrides *overrides.Service
+	StoreKeys *storekeys.Service
 	Files     *clusterfile.Service
 	Faults    *inject.Service // nil in production
 	Simulator task.Simulator  // likewise
@@ -161,17 +163,18 @@ func serveJSON[In, Out any](serve func(*admission.Caller, In, func(Out, error)),
 
 // The services, for via.
 
-func topics(s *Services) *admin.Topics        { return s.Topics }
-func brokers(s *Services) *admin.Service      { return s.Cluster }
-func logs(s *Services) *admin.Logs            { return s.Logs }
-func accounts(s *Services) *security.Service  { return s.Security }
-func trail(s *Services) *audit.Trail          { return s.Security.Trail }
-func groups(s *Services) groupHandlers        { return groupHandlers{s.Coordinators.Groups} }
-func txns(s *Services) txnHandlers            { return txnHandlers{s.Coordinators.Txns} }
-func delays(s *Services) *coordinators.Delays { return s.Coordinators.Delays }
-func damage(s *Services) *coordinators.Damage { return s.Damage }
-func mirrors(s *Services) *mirror.Service     { return s.Mirrors }
-func backups(s *Services) *backup.Service     { return s.Backups }
-func traffic(s *Services) *activity.Service   { return s.Activity }
-func settings(s *Services) *overrides.Service { return s.Overrides }
-func files(s *Services) *clusterfile.Service  { return s.Files }
+func topics(s *Services) *admin.Topics         { return s.Topics }
+func brokers(s *Services) *admin.Service       { return s.Cluster }
+func logs(s *Services) *admin.Logs             { return s.Logs }
+func accounts(s *Services) *security.Service   { return s.Security }
+func trail(s *Services) *audit.Trail           { return s.Security.Trail }
+func groups(s *Services) groupHandlers         { return groupHandlers{s.Coordinators.Groups} }
+func txns(s *Services) txnHandlers             { return txnHandlers{s.Coordinators.Txns} }
+func delays(s *Services) *coordinators.Delays  { return s.Coordinators.Delays }
+func damage(s *Services) *coordinators.Damage  { return s.Damage }
+func mirrors(s *Services) *mirror.Service      { return s.Mirrors }
+func backups(s *Services) *backup.Service      { return s.Backups }
+func traffic(s *Services) *activity.Service    { return s.Activity }
+func storeKeys(s *Services) *storekeys.Service { return s.StoreKeys }
+func settings(s *Services) *overrides.Service  { return s.Overrides }
+func files(s *Services) *clusterfile.Service   { return s.Files }

@@ -46,7 +46,8 @@ func Judge(err error) Verdict {
 		wire.CodeUnknownTopic, wire.CodeUnknownPartition, wire.CodeTopicRecreated,
 		wire.CodeOffline, wire.CodeShuttingDown, wire.CodeStaleRouting, wire.CodeTimeout,
 		// A broker in these states may have been replaced without being able to learn of it.
-		wire.CodeDiskFull, wire.CodeDiskSlow, wire.CodeStorageError, wire.CodeNotEnoughReplicas, wire.CodeNotEnoughReplicasAfterAppend:
+		wire.CodeDiskFull, wire.CodeDiskSlow, wire.CodeStorageError, wire.CodeStoreKey,
+		wire.CodeNotEnoughReplicas, wire.CodeNotEnoughReplicasAfterAppend:
 		v.Stale = true
 	}
 	return v

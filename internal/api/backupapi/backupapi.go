@@ -117,6 +117,7 @@ type Backup struct {
 	Bytes      int64  `json:"bytes"`
 	NewBytes   int64  `json:"new_bytes"`
 	Error      string `json:"error"`
+	Key        string `json:"key"`
 }
 
 // A Hole converts to client.BackupHole, which documents the fields.

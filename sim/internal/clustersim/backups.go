@@ -38,6 +38,7 @@ type backups struct {
 	tally     wire.PartitionID      // see count
 	tallied   wire.Offset           // the last acknowledged commit
 	scheduled map[wire.Offset]int64 // how many delayed records preceded each commit
+	encrypted bool
 	taken     []takenBackup
 	busy      bool
 }
@@ -59,7 +60,9 @@ func runBackups(seed uint64, trace io.Writer) world.Report {
 		if !w.bank.tiered {
 			c.addObjectStore()
 		}
-		c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) { config.BackupRoot, w.store = backupURL, env.TierFS })
+		c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
+			config.BackupRoot, w.store, w.encrypted = backupURL, env.TierFS, config.StoreKeyFile != ""
+		})
 		c.chooseWorkloads(func(k workloadKind) bool { return k.name == "operator" || k.name == "audits" })
 		c.workloads = append(c.workloads, w.bank, w.delays, w.later, w.groups, w)
 		c.found(3, 3)
@@ -206,6 +209,9 @@ func (w *backups) restore(b takenBackup) {
 		config.BackupRoot = backupURL
 		config.TierURL, config.TierCache, env.TierFS, env.Log = "file:///tier-"+b.id, 1<<20, w.store, site.Logger("restored "+config.Listen+" ")
 	})
+	if w.encrypted {
+		site.configure = append(site.configure, site.encrypt)
+	}
 	resumed := &bank{c: site, client: site.newClient(), topic: w.bank.topic, delayed: w.bank.delayed, ready: true}
 	site.play(func() {
 		size := []int{1, 1, 3, 3, 4}[site.Rand("restore").IntN(5)]

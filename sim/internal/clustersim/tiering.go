@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"path"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -45,6 +47,9 @@ func (c *cluster) addObjectStore() *objectStore {
 			config.TierCache = 1 << 20
 		}
 	})
+	if c.OneIn("plan encryption", 2) {
+		c.configure = append(c.configure, c.encrypt)
+	}
 	w.store.BeforeOp(func(op storage.Op) error {
 		switch {
 		case c.healed:
@@ -57,6 +62,17 @@ func (c *cluster) addObjectStore() *objectStore {
 		return nil
 	})
 	return w
+}
+
+// encrypt gives a broker two keys, in an order that changes between its starts, as during a rotation.
+func (c *cluster) encrypt(config *broker.Config, env *broker.Env) {
+	keys := []string{strings.Repeat("A", 43), strings.Repeat("Q", 43)}
+	if c.OneIn("store keys", 2) {
+		slices.Reverse(keys)
+	}
+	c.Count("start with encryption")
+	config.StoreKeyFile, config.StoreRefusePlain = "keys", true
+	env.ReadStoreKeys = func() ([]byte, error) { return []byte(strings.Join(keys, "\n")), nil }
 }
 
 func (w *tiering) start() {
@@ -140,13 +156,13 @@ func (w *tiering) fetchAll(id wire.PartitionID) (batches []wire.Batch) {
 	return batches
 }
 
-// count returns the number of objects with a suffix under dir.
+// count returns the number of objects of the kind with a suffix under dir.
 func (w *tiering) count(dir, suffix string) (n int) {
 	entries, _ := w.store.ReadDir(dir)
 	for _, e := range entries {
 		if e.Dir {
 			n += w.count(path.Join(dir, e.Name), suffix)
-		} else if path.Ext(e.Name) == suffix {
+		} else if strings.Contains(e.Name, suffix) {
 			n++
 		}
 	}

@@ -28,9 +28,11 @@ type Files struct {
 
 // Available reports whether this process can reach the files. Only a process
 // started by systemd has credentials.
-func (f Files) Available() bool {
-	return f.Credentials != "" || !slices.ContainsFunc([]string{f.Cert, f.Key, f.ClientCA, f.PeerCA},
-		func(name string) bool { return strings.HasPrefix(name, credentialPrefix) })
+func (f Files) Available() bool { return f.Reaches(f.Cert, f.Key, f.ClientCA, f.PeerCA) }
+
+// Reaches is Available for the values of any settings.
+func (f Files) Reaches(values ...string) bool {
+	return f.Credentials != "" || !slices.ContainsFunc(values, func(v string) bool { return strings.HasPrefix(v, credentialPrefix) })
 }
 
 const credentialPrefix = "credential:"

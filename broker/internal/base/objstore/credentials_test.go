@@ -39,7 +39,7 @@ func newFakeAWS(t *testing.T, mode string, env ...string) *fakeAWS {
 		return strings.Replace(environment(env...)(name), "DIR", f.dir, 1)
 	}})
 	noError(t, err)
-	f.store = s.(*s3Store)
+	f.store = s3Of(s)
 	f.store.client.Transport, f.store.keys.sts.Transport, f.store.keys.local.Transport = f, f, f
 	f.rotate("first")
 	return f

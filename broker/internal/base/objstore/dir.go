@@ -75,11 +75,23 @@ func (s *dirStore) write(name string, r io.Reader) error {
 }
 
 func (s *dirStore) Get(_ context.Context, key string, off int64, p []byte) error {
+	return s.withFile(key, func(f io.ReaderAt) error {
+		_, err := f.ReadAt(p, off)
+		return err
+	})
+}
+
+func (s *dirStore) stream(_ context.Context, key string, off, n int64, read func(io.Reader) error) error {
+	return s.withFile(key, func(f io.ReaderAt) error { return read(io.NewSectionReader(f, off, n)) })
+}
+
+// withFile calls read with an object's file. io.EOF from it means that the file is too short.
+func (s *dirStore) withFile(key string, read func(io.ReaderAt) error) error {
 	name := path.Join(s.root, key)
 	f, err := s.fs.Open(name, storage.Read)
 	if err == nil {
 		defer f.Close()
-		_, err = f.ReadAt(p, off)
+		err = read(f)
 	}
 	if err != io.EOF && !errors.Is(err, fs.ErrNotExist) {
 		return err

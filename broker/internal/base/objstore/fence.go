@@ -17,6 +17,7 @@ var ErrFenced = errors.New("a recovered or restored cluster has taken over these
 // does. So it never deletes what a later owner has written.
 type Fence struct {
 	Store  Store
+	Key    KeyID  // encrypts the claim; only its name counts, so it holds without the key
 	Prefix string // of the claims, which may lie among other objects
 	// Owners are ordered by Generation, then by Turn. The first, with zeros, stores no claim.
 	Generation, Turn int64
@@ -34,7 +35,7 @@ func (f Fence) Claim(ctx context.Context) error {
 	if err != nil || claimed || f.Generation == 0 && f.Turn == 0 {
 		return err
 	}
-	return f.Store.Put(ctx, f.key(), strings.NewReader("Earlier owners of these objects must not change them.\n"))
+	return f.Store.Put(ctx, f.Key.Name(f.key()), strings.NewReader("Earlier owners of these objects must not change them.\n"))
 }
 
 // Check returns an error that wraps ErrFenced if there is a later owner.
@@ -49,10 +50,11 @@ func (f Fence) scan(ctx context.Context) (claimed bool, _ error) {
 		if err != nil {
 			return false, err
 		}
-		if strings.HasSuffix(o.Key, fenceSuffix) && o.Key > own && !mem.Mutant("store not fenced") {
+		name, _ := SplitName(o.Key)
+		if strings.HasSuffix(name, fenceSuffix) && name > own && !mem.Mutant("store not fenced") {
 			return false, fmt.Errorf("%w; see %s", ErrFenced, o.Key)
 		}
-		claimed = claimed || o.Key == own
+		claimed = claimed || name == own
 	}
 	return claimed, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"iter"
 	"net/http"
 	"net/url"
@@ -27,7 +28,7 @@ type s3Store struct {
 	deleted        atomic.Bool   // a deletion has succeeded, whose response would have shown it
 }
 
-func newS3(c Config, bucket, prefix string) (Store, error) {
+func newS3(c Config, bucket, prefix string) (backend, error) {
 	region := cmp.Or(c.Region, c.Getenv("AWS_REGION"), c.Getenv("AWS_DEFAULT_REGION"), "us-east-1")
 	endpoint := cmp.Or(c.Endpoint, c.Getenv("AWS_ENDPOINT_URL_S3"), c.Getenv("AWS_ENDPOINT_URL"))
 	purpose := cmp.Or(c.Purpose, "tier")
@@ -52,7 +53,17 @@ func newS3(c Config, bucket, prefix string) (Store, error) {
 }
 
 func (s *s3Store) Get(ctx context.Context, key string, off int64, p []byte) error {
-	return s.do(ctx, &request{method: http.MethodGet, key: key, off: off, into: p})
+	return s.stream(ctx, key, off, int64(len(p)), func(r io.Reader) error {
+		n, err := fill(r, p)
+		if err == nil && n < len(p) {
+			return ErrMissing
+		}
+		return err
+	})
+}
+
+func (s *s3Store) stream(ctx context.Context, key string, off, n int64, read func(io.Reader) error) error {
+	return s.do(ctx, &request{method: http.MethodGet, key: key, off: off, length: n, read: read})
 }
 
 func (s *s3Store) Delete(ctx context.Context, key string) error {

@@ -45,10 +45,11 @@ type request struct {
 	body   []byte
 	header http.Header
 
-	off    int64
-	into   []byte // receives the object's bytes from off on
-	result any    // receives the XML response
-	status int    // of the response
+	off, length int64
+	read        func(io.Reader) error // receives that range of the object
+
+	result any // receives the XML response
+	status int // of the response
 	answer http.Header
 }
 
@@ -72,8 +73,8 @@ func (s *s3Store) attempt(ctx context.Context, r *request) (retry bool, err erro
 	if err != nil {
 		return false, err
 	}
-	if r.into != nil {
-		req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", r.off, r.off+int64(len(r.into))-1))
+	if r.read != nil {
+		req.Header.Set("Range", fmt.Sprintf("bytes=%d-%d", r.off, r.off+r.length-1))
 	}
 	maps.Copy(req.Header, r.header)
 	bodyHash := "UNSIGNED-PAYLOAD"
@@ -97,7 +98,7 @@ func (s *s3Store) attempt(ctx context.Context, r *request) (retry bool, err erro
 		s.versioned.Store(true)
 	}
 	ok := resp.StatusCode/100 == 2
-	if ok && r.into != nil {
+	if ok && r.read != nil {
 		return r.readRange(resp)
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse))
@@ -119,15 +120,24 @@ func (s *s3Store) attempt(ctx context.Context, r *request) (retry bool, err erro
 }
 
 func (r *request) readRange(resp *http.Response) (retry bool, err error) {
-	switch {
-	case r.off > 0 && !strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", r.off)):
+	if r.off > 0 && !strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", r.off)) {
 		return false, fmt.Errorf("the endpoint ignored the range from byte %d", r.off)
-	case resp.ContentLength >= 0 && resp.ContentLength < int64(len(r.into)):
-		return false, ErrMissing
 	}
-	_, err = io.ReadFull(resp.Body, r.into)
-	return true, err
+	// The headers tell where the object ends. A body that ends sooner has been cut off.
+	length := r.length
+	var first, last int64
+	if _, err := fmt.Sscanf(resp.Header.Get("Content-Range"), "bytes %d-%d", &first, &last); err == nil {
+		length = min(length, last+1-first)
+	} else if resp.ContentLength >= 0 {
+		length = min(length, resp.ContentLength)
+	}
+	err = r.read(io.LimitReader(io.MultiReader(resp.Body, brokenReader{}), length))
+	return err != ErrMissing, err
 }
+
+type brokenReader struct{}
+
+func (brokenReader) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
 type serviceError struct {
 	XMLName               struct{} `xml:"Error"`

@@ -15,7 +15,7 @@ func TestDeleteVersions(t *testing.T) {
 	f := func(versioned bool, want error, script ...string) {
 		t.Helper()
 		s := scripted(t, script...)
-		s.(*s3Store).versioned.Store(versioned)
+		s3Of(s).versioned.Store(versioned)
 		if err := s.DeleteVersions(t.Context(), "p", func(key string) bool { return key != "used" }); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}
@@ -45,7 +45,7 @@ func TestMinIOVersionsAndLocks(t *testing.T) {
 	store, err := Open(Config{URL: "s3://locked/x", Endpoint: testenv.MinIO(t),
 		Getenv: environment("AWS_ACCESS_KEY_ID", testenv.MinIOUser, "AWS_SECRET_ACCESS_KEY", testenv.MinIOPassword)})
 	noError(t, err)
-	s, ctx, all := store.(*s3Store), t.Context(), func(string) bool { return true }
+	s, ctx, all := s3Of(store), t.Context(), func(string) bool { return true }
 	noError(t, s.do(ctx, &request{method: http.MethodPut, header: http.Header{"X-Amz-Bucket-Object-Lock-Enabled": {"true"}}}))
 	noError(t, s.do(ctx, &request{method: http.MethodPut, key: "held/a", body: []byte("a"), header: http.Header{"X-Amz-Object-Lock-Legal-Hold": {"ON"}}}))
 	noError(t, errors.Join(s.Put(ctx, "free/a", strings.NewReader("a")), s.Put(ctx, "free/b", strings.NewReader("b")), s.Delete(ctx, "free/a"), s.Delete(ctx, "held/a")))

@@ -29,7 +29,9 @@ type Store interface {
 	// has been compared with a checksum of what was read from r. A *bytes.Buffer is sent
 	// without a copy, and after a failure its bytes may still be in use.
 	Put(ctx context.Context, key string, r io.Reader) error
-	// Get fills p, which is not empty, with the object's bytes from off on.
+	// Get fills p, which is not empty, with the object's bytes from off on. With ErrAltered,
+	// p holds those that are authentic, and zeros for the others. A key that the broker
+	// lacks is a wire.CodeStoreKey.
 	Get(ctx context.Context, key string, off int64, p []byte) error
 	// Delete succeeds if the object is already gone.
 	Delete(ctx context.Context, key string) error
@@ -62,6 +64,7 @@ type Config struct {
 	// Purpose begins the names of the broker settings that errors mention; default: "tier".
 	Purpose string
 
+	Keys   *Keyring            // may be nil
 	FS     storage.FS          // for file URLs
 	Getenv func(string) string // default os.Getenv
 	// Now dates signatures, which S3 refuses beyond 15 minutes, and expires credentials.
@@ -80,6 +83,14 @@ var bucketName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 // Open checks c and returns its store without accessing it.
 func Open(c Config) (Store, error) {
+	b, err := openBackend(c)
+	if err != nil {
+		return nil, err
+	}
+	return encryptedStore{b, c.Keys}, nil
+}
+
+func openBackend(c Config) (backend, error) {
 	if c.Getenv == nil {
 		c.Getenv = os.Getenv
 	}

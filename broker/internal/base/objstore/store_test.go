@@ -36,6 +36,8 @@ func wantError(t *testing.T, err error, text string) {
 	}
 }
 
+func s3Of(s Store) *s3Store { return s.(encryptedStore).backend.(*s3Store) }
+
 func environment(pairs ...string) func(string) string {
 	return func(name string) string {
 		if i := slices.Index(pairs, name); i >= 0 {
@@ -94,14 +96,16 @@ func TestDir(t *testing.T) {
 }
 
 func TestMinIO(t *testing.T) {
-	endpoint := testenv.MinIO(t)
+	endpoint, ring := testenv.MinIO(t), newKeyring(t, keyA)
 	open := func(bucket, id, secret string) Store {
-		s, err := Open(Config{URL: "s3://" + bucket + "/some prefix", Endpoint: endpoint, Getenv: environment("AWS_ACCESS_KEY_ID", id, "AWS_SECRET_ACCESS_KEY", secret)})
+		s, err := Open(Config{URL: "s3://" + bucket + "/some prefix", Endpoint: endpoint, Keys: ring,
+			Getenv: environment("AWS_ACCESS_KEY_ID", id, "AWS_SECRET_ACCESS_KEY", secret)})
 		noError(t, err)
 		return s
 	}
 	bucket, id, secret := testenv.MinIOBucket, testenv.MinIOUser, testenv.MinIOPassword
 	checkStore(t, open(bucket, id, secret), 2*partBytes+100)
+	checkEncrypted(t, open(bucket, id, secret), ring.Current(), 0, 1, frameData, 3*frameData+1, partBytes)
 	p := make([]byte, 1)
 	wantError(t, open("absent", id, secret).Get(t.Context(), "x", 0, p), `bucket "absent" does not exist`)
 	wantError(t, open(bucket, "mistyped", secret).Get(t.Context(), "x", 0, p), `access key "mistyped" is unknown`)
@@ -124,7 +128,7 @@ func TestAddresses(t *testing.T) {
 		s, err := Open(Config{URL: url, Endpoint: endpoint, Addressing: addressing, Getenv: environment()})
 		if err != nil {
 			wantError(t, err, want)
-		} else if got := s.(*s3Store).url(&request{key: "k$"}); got != want {
+		} else if got := s3Of(s).url(&request{key: "k$"}); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -162,7 +166,7 @@ func scripted(t *testing.T, script ...string) Store {
 	})
 	s, err := Open(Config{URL: "s3://b", Endpoint: server.URL, Getenv: environment("AWS_ACCESS_KEY_ID", "id", "AWS_SECRET_ACCESS_KEY", "secret", "AWS_SESSION_TOKEN", "token")})
 	noError(t, err)
-	s.(*s3Store).partBytes, s.(*s3Store).backoff = 4, time.Millisecond
+	s3Of(s).partBytes, s3Of(s).backoff = 4, time.Millisecond
 	return s
 }
 
@@ -220,7 +224,7 @@ func TestPartChecksums(t *testing.T) {
 		s, err := Open(Config{URL: "s3://b", Endpoint: server.URL, Getenv: environment("AWS_ACCESS_KEY_ID", "id", "AWS_SECRET_ACCESS_KEY", "secret")})
 		noError(t, err)
 		noError(t, s.Put(t.Context(), "small", strings.NewReader("123456789")))
-		s.(*s3Store).partBytes = 9
+		s3Of(s).partBytes = 9
 		if err := s.Put(t.Context(), "k", strings.NewReader("123456789")); (err != nil) != (mode == "unconfirmed") {
 			t.Errorf("%s: %v", mode, err)
 		}

@@ -88,8 +88,9 @@ func (d *driver) keepLastBeforeLoss(all []repo.Entry) error {
 		if d.job.DryRun || e.Manifest == 0 || repo.Series(e.ID) != repo.Series(d.job.ID) {
 			continue
 		}
-		m, err := d.repo.Manifest(e.ID, e.Manifest)
-		if errors.Is(err, wire.CodeCorrupt) || err == nil && m.Summary().Holes {
+		m, err := d.repo.Of(e).Manifest(e.ID, e.Manifest)
+		// Retention removes no backup that it cannot read, and a lost key must not stop new ones.
+		if errors.Is(err, wire.CodeCorrupt) || errors.Is(err, wire.CodeStoreKey) || err == nil && m.Summary().Holes {
 			continue
 		}
 		if err != nil || !m.Scheduled || !d.predatesLoss(m) {

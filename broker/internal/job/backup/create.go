@@ -2,8 +2,10 @@ package backup
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/wire"
 )
@@ -16,6 +18,12 @@ const (
 )
 
 func (d *driver) create() error {
+	switch key := d.s.Store.Keys.Current(); {
+	case d.job.Key == 0 && key != 0 && d.job.Phase == starting:
+		return d.chooseKey(key)
+	case d.job.Key == 0 && key != 0:
+		return invalid("the backup began before store-key-file was set, and is not encrypted; start another")
+	}
 	if d.job.Phase == volatile || d.job.Phase == copying {
 		return d.upload()
 	}
@@ -33,6 +41,14 @@ func (d *driver) create() error {
 	default:
 		return d.takeCut(all)
 	}
+}
+
+// chooseKey fixes the key of all objects that the backup writes, whatever rotations follow.
+func (d *driver) chooseKey(key objstore.KeyID) error {
+	if err := d.s.Store.Keys.Writable(); err != nil {
+		return err
+	}
+	return d.update(func(st *state) { st.Job.Key = key })
 }
 
 // endRevived ends a job whose backup is complete, which metadata that has gone back does
@@ -92,7 +108,10 @@ func (d *driver) inherit(m *repo.Manifest, all []repo.Entry) error {
 		if err != nil || e.Manifest == 0 {
 			continue
 		}
-		parent, err := d.repo.Manifest(e.ID, e.Manifest)
+		if (e.Key == 0) != (d.job.Key == 0) { // an encrypted backup has no plain part
+			return nil
+		}
+		parent, err := d.repo.Of(e).Manifest(e.ID, e.Manifest)
 		if err == nil {
 			share(parent, m, d.job.Request.SkipDamaged)
 			err = d.repo.DropMissing(m.Partitions())
@@ -101,7 +120,30 @@ func (d *driver) inherit(m *repo.Manifest, all []repo.Entry) error {
 			d.s.Log.Warn("the previous backup is damaged, so its records are uploaded again", "err", err)
 			return nil
 		}
+		if err == nil {
+			err = d.checkKeys(m.Partitions())
+		}
+		if errors.Is(err, wire.CodeStoreKey) {
+			return fmt.Errorf("%w; put the key back, or share nothing with `backup create --full`", err)
+		}
 		return err
+	}
+	return nil
+}
+
+// checkKeys fails unless this broker has the keys of all chunks.
+func (d *driver) checkKeys(partitions []*repo.Partition) error {
+	checked := map[objstore.KeyID]bool{}
+	for _, p := range partitions {
+		for _, c := range p.Chunks {
+			if checked[c.KeyID] {
+				continue
+			}
+			if err := d.s.Store.Keys.Check(c.Key(p.ID)); err != nil {
+				return err
+			}
+			checked[c.KeyID] = true
+		}
 	}
 	return nil
 }

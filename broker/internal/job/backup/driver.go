@@ -116,6 +116,7 @@ func (d *driver) open() (err error) {
 	if d.repo.Store == nil {
 		d.repo, err = d.s.open(d.s.ctx, d.job.URL)
 	}
+	d.repo.Key = d.job.Key
 	return err
 }
 
@@ -231,6 +232,7 @@ func (d *driver) choose() error {
 		return err
 	}
 	return d.update(func(st *state) {
+		st.Job.Key = e.Key
 		switch st.Job.ID, st.Job.Plan = e.ID, e.Manifest; st.Job.Action {
 		case backupapi.Delete:
 			st.Job.Phase = cleaning
@@ -239,6 +241,9 @@ func (d *driver) choose() error {
 		}
 		if newest := all[len(all)-1]; st.Job.Request.ID == "" && newest.ID != e.ID {
 			st.Job.Warning = fmt.Sprintf("the newer backup %s is incomplete.", newest.ID)
+		}
+		if e.Key == 0 && d.s.Store.Keys.Current() != 0 && st.Job.Action != backupapi.Delete {
+			st.Job.warn("the backup is not encrypted, so a forgery cannot be detected.")
 		}
 	})
 }

@@ -81,6 +81,7 @@ func (s *Service) probe(o order) (result report, _ error) {
 	}
 	r, err := s.open(s.ctx, j.URL)
 	if err == nil {
+		r.Key = j.Key
 		err = r.Probe(j.ID, j.Plan)
 	}
 	if err != nil {

@@ -14,7 +14,7 @@ func (d *driver) claimSeries() error {
 	if series != d.s.state().Series { // a deletion that names another cluster's backup
 		return nil
 	}
-	err := d.repo.Fence(series, d.s.Node.RecoveredAt()).Claim(d.s.ctx)
+	err := d.s.claimIn(d.repo, series)
 	if errors.Is(err, objstore.ErrFenced) {
 		return invalid("%v", err)
 	}
@@ -32,7 +32,12 @@ func (s *Service) claimSchedule() {
 	if err != nil {
 		return // the next backup reports it
 	}
-	if err = r.Fence(st.Series, s.Node.RecoveredAt()).Claim(s.ctx); err != nil && !errors.Is(err, objstore.ErrFenced) {
+	if err = s.claimIn(r, st.Series); err != nil && !errors.Is(err, objstore.ErrFenced) {
 		s.claim.WakeAt(s.Node.Now().Mono + maxRetryPause)
 	}
+}
+
+func (s *Service) claimIn(r repo.Repo, series string) error {
+	r.Key = s.Store.Keys.Current()
+	return r.Fence(series, s.Node.RecoveredAt()).Claim(s.ctx)
 }

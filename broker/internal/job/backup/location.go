@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/url"
@@ -51,6 +52,26 @@ func (c *Config) checkCaller(who *admission.Caller) error {
 		return nil
 	}
 	return wire.Errorf(wire.CodeDenied, "without logins only a client on loopback may name any URL; set backup-root on the brokers, for example to this URL")
+}
+
+// CheckURL returns why a superuser or an anonymous caller may not name a URL, or nil.
+func (c *Config) CheckURL(who *admission.Caller, url string) error {
+	_, err := c.OpenStore(url)
+	return cmp.Or(c.checkCaller(who), err)
+}
+
+// OpenStore returns the store at a URL without accessing it, if this broker may use it.
+func (c *Config) OpenStore(url string) (objstore.Store, error) {
+	r, err := c.open(context.Background(), url)
+	return r.Store, err
+}
+
+// ScheduleURL returns where the scheduled backups go, or "".
+func (s *Service) ScheduleURL() string {
+	if schedule := s.state().Schedule; schedule != nil {
+		return schedule.URL
+	}
+	return ""
 }
 
 // open returns the repository at a URL without accessing it, if this broker may use it.

@@ -127,7 +127,7 @@ func overtaken(p *repo.Partition, how string) error {
 func lasting(err error) bool {
 	switch wire.CodeOf(err) {
 	case wire.CodeCorrupt, wire.CodeInvalidRequest, wire.CodeInvalidName, wire.CodeInvalidSetting, wire.CodeTopicExists,
-		wire.CodeDenied, wire.CodeUnsupported, wire.CodeTooLarge, wire.CodeQuota:
+		wire.CodeDenied, wire.CodeUnsupported, wire.CodeTooLarge, wire.CodeQuota, wire.CodeStoreKey:
 		return true
 	}
 	return false

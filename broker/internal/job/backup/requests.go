@@ -1,8 +1,6 @@
 package backup
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"regexp"
 	"slices"
@@ -75,8 +73,7 @@ func (c *Config) checkRequest(who *admission.Caller, r backupapi.Request) error 
 		(r.SkipDamaged || r.DryRun) && r.Action != backupapi.Create && r.Action != backupapi.Restore:
 		return invalid("the request has options that %s does not take", r.Action)
 	}
-	_, err := c.open(context.Background(), r.URL)
-	return cmp.Or(c.checkCaller(who), err)
+	return c.CheckURL(who, r.URL)
 }
 
 func (s *Service) change(r backupapi.Request, respond func(backupapi.Response, error)) {
@@ -141,6 +138,7 @@ func (s *Service) list(url string) (resp backupapi.Response, _ error) {
 	for _, e := range entries {
 		sum, err := r.Summary(e)
 		b := backupapi.Backup{ID: e.ID, State: "complete", Time: sum.Time, Scheduled: sum.Scheduled, Topics: sum.Topics, Partitions: sum.Partitions, Bytes: sum.Bytes, NewBytes: sum.NewBytes}
+		b.Key = e.Key.String()
 		if e.Manifest == 0 {
 			b.State = "incomplete"
 		} else if err != nil {

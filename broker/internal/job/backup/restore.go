@@ -59,6 +59,9 @@ func (d *driver) checkTarget() error {
 	if n := int(d.job.Request.Replication); n > len(image.Brokers()) {
 		return invalid("%d replicas, but the cluster has %d brokers", n, len(image.Brokers()))
 	}
+	if err := d.checkKeys(d.plan.partitions); err != nil {
+		return err
+	}
 	if d.wholeCluster() {
 		return d.checkEmpty(image)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
@@ -65,8 +66,9 @@ type job struct {
 	backupapi.Job
 	Request backupapi.Request
 	Phase   phase
-	Serial  int // rises before a plan or a manifest is written, which gets this number
-	Plan    int // the number of the plan, or for a restore of the manifest
+	Serial  int            // rises before a plan or a manifest is written, which gets this number
+	Plan    int            // the number of the plan, or for a restore of the manifest
+	Key     objstore.KeyID `json:",omitzero"` // of the backup; 0: it is plain
 	Recuts  int
 	Opening bool // restore: it can no longer be cancelled
 	Failure string

@@ -114,6 +114,7 @@ func (w *worker) poll(o order) (report, error) {
 		if x.repo, err = w.s.open(w.s.ctx, x.job.URL); err != nil {
 			return report{}, err
 		}
+		x.repo.Key = x.job.Key
 		x.repo.Context, x.cancel = context.WithCancel(w.s.ctx)
 		x.rate, w.session = x.job.Request.Rate/int64(len(w.s.Node.LiveNodes(w.s.Node.Image()))), x
 	}

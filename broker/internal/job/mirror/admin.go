@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -58,7 +59,7 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit Submit, done func(e
 		if req.Action == wire.MirrorAcceptGaps {
 			return s.acceptGaps(co, image, req, submit)
 		}
-		rec, changed, err := altered(image, req)
+		rec, changed, err := altered(image, req, s.Keys)
 		if err != nil || !changed {
 			return err
 		}
@@ -68,12 +69,17 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit Submit, done func(e
 				return err
 			}
 		}
+		if req.Action <= wire.MirrorSetAccess {
+			if err := rec.encryptSecrets(s.Keys); err != nil {
+				return invalid("%v", err)
+			}
+		}
 		return s.commit(co, submit, coord.Put{Ops: []coord.Op{rec.op()}})
 	})
 }
 
 // altered returns the record after a request.
-func altered(image *coord.Image, req *wire.AlterMirrorRequest) (rec record, changed bool, err error) {
+func altered(image *coord.Image, req *wire.AlterMirrorRequest, keys *objstore.Keyring) (rec record, changed bool, err error) {
 	item, exists := image.Get(mirrorsTable, req.Spec.Name)
 	if exists {
 		rec = readRecord(item)
@@ -109,10 +115,13 @@ func altered(image *coord.Image, req *wire.AlterMirrorRequest) (rec record, chan
 	case req.Action == wire.MirrorUpdate && rec.Access.Mechanism == wire.SASLPlain && !slices.Equal(rec.Source, req.Spec.Source):
 		return rec, false, invalid("PLAIN would reveal the stored password to the new source; give the credentials again")
 	}
-	access := rec.Access
-	if rec.MirrorSpec = req.Spec; req.Action == wire.MirrorUpdate {
-		rec.Access = access
+	spec := req.Spec
+	if req.Action == wire.MirrorUpdate {
+		if spec.Access, err = rec.access(keys); err != nil {
+			return rec, false, invalid("%v", err)
+		}
 	}
+	rec.MirrorSpec, rec.secrets = spec, encryptedSecrets{}
 	return rec, true, checkSpec(image, rec.MirrorSpec)
 }
 

@@ -34,7 +34,7 @@ func Land(image *coord.Image, name, topic string, to ...wire.Offset) coord.Comma
 
 // InterruptActivation returns a command that ends a landing as if it had not yet stored the end of a topic's activation.
 func InterruptActivation(image *coord.Image, name, topic string) coord.Command {
-	rec, _, _ := altered(image, &wire.AlterMirrorRequest{Action: wire.MirrorPromoteWithoutCut, Spec: wire.MirrorSpec{Name: name}})
+	rec, _, _ := altered(image, &wire.AlterMirrorRequest{Action: wire.MirrorPromoteWithoutCut, Spec: wire.MirrorSpec{Name: name}}, nil)
 	on, _ := landedOf(image, rec.id, image.Topic(topic))
 	on.activating = true
 	return coord.Put{Ops: []coord.Op{rec.op(), on.op(rec.id, image.Topic(topic))}}

@@ -84,6 +84,9 @@ func (r *runner) manage() {
 
 // run takes the steps of the record's state.
 func (r *round) run(co *task.Coro) error {
+	if r.needsNewKey() {
+		return r.renewSecrets(co)
+	}
 	if r.FromKafka() {
 		return r.runKafka(co)
 	}

@@ -28,7 +28,7 @@ type planner struct {
 }
 
 func plan(co *task.Coro, s *Service, spec wire.MirrorSpec) (*mirrorcheck.Plan, error) {
-	rec, _, err := altered(s.Image(), &wire.AlterMirrorRequest{Action: wire.MirrorCreate, Spec: spec})
+	rec, _, err := altered(s.Image(), &wire.AlterMirrorRequest{Action: wire.MirrorCreate, Spec: spec}, s.Keys)
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ func rehearsePromotion(co *task.Coro, s *Service, spec wire.MirrorSpec) (blocker
 		req.Action = wire.MirrorPromoteTopics
 	}
 	h := &rehearsal{blockers: []string{}}
-	rec, _, err := altered(s.Image(), req)
+	rec, _, err := altered(s.Image(), req, s.Keys)
 	if err == nil && rec.state == wire.MirrorDraining {
 		h.r = newDryRun(s, rec)
 		defer h.r.close()

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 
+	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
@@ -35,6 +36,8 @@ type record struct {
 	failed      []failedCopy
 
 	choosing, landing bool // the stages of a promotion that belong to the keeper; level 4
+
+	secrets encryptedSecrets // in place of those in Access; level 4
 }
 
 // op stores r unless it has changed since it was read.
@@ -42,6 +45,9 @@ func (r record) op() coord.Op {
 	b := append(append(r.AppendTo(nil), r.id[:]...), r.cluster[:]...)
 	b = wire.AppendText(wire.AppendBool(wire.Append8(b, r.state), r.forced), r.failure)
 	b = wire.Append8(b, r.flags())
+	if r.secrets.key != 0 {
+		b = wire.AppendBytes(wire.Append64(b, r.secrets.key), r.secrets.data)
+	}
 	if r.FromKafka() { // level 3
 		b = wire.AppendCount(wire.AppendString(wire.AppendBool(b, r.ACLs), string(r.Access.Mechanism)), len(r.only))
 		for _, pattern := range r.only {
@@ -60,6 +66,7 @@ const (
 	flagAccess      // ACLs with a Teralog source; level 4
 	flagChoosing
 	flagLanding
+	flagEncrypted
 )
 
 func (r record) flags() (flags uint8) {
@@ -75,6 +82,9 @@ func (r record) flags() (flags uint8) {
 	if r.landing {
 		flags |= flagLanding
 	}
+	if r.secrets.key != 0 {
+		flags |= flagEncrypted
+	}
 	return flags
 }
 
@@ -86,6 +96,9 @@ func readRecord(item coord.Item) (rec record) {
 		flags := r.U8()
 		rec.movesDelays, rec.ACLs = flags&flagMovesDelays != 0, flags&flagAccess != 0
 		rec.choosing, rec.landing = flags&flagChoosing != 0, flags&flagLanding != 0
+		if flags&flagEncrypted != 0 {
+			rec.secrets = encryptedSecrets{objstore.KeyID(r.U64()), r.Bytes()}
+		}
 	}
 	if rec.FromKafka() {
 		rec.ACLs, rec.Access.Mechanism = r.Bool(), wire.Mechanism(r.String())

@@ -29,7 +29,7 @@ const maxSilence = 15 * time.Second
 // which its callbacks run.
 type remote struct {
 	*Service
-	access  wire.MirrorAccess
+	mirror  record        // has the credentials
 	silence time.Duration // 0: maxSilence
 	seeds   []string
 	cluster wire.UUID // zero: that of the first connection
@@ -48,7 +48,7 @@ type connection struct {
 }
 
 func newRemote(s *Service, rec record) *remote {
-	m := &remote{Service: s, access: rec.Access, seeds: addresses(rec.MirrorSpec), cluster: rec.cluster, conns: map[string]*connection{}}
+	m := &remote{Service: s, mirror: rec, seeds: addresses(rec.MirrorSpec), cluster: rec.cluster, conns: map[string]*connection{}}
 	if rec.FromKafka() {
 		m.kafka = new(kafkasource.Topics)
 	}
@@ -74,6 +74,15 @@ func dialOptions(a wire.MirrorAccess) (o wire.DialOptions, err error) {
 		o.TLS.Certificates[0], err = tls.X509KeyPair([]byte(a.Cert), []byte(a.Key))
 	}
 	return o, err
+}
+
+// dialOptions decrypts the secrets for each connection, so that it works once their key is there.
+func (m *remote) dialOptions() (wire.DialOptions, error) {
+	a, err := m.mirror.access(m.Keys)
+	if err != nil {
+		return wire.DialOptions{}, err
+	}
+	return dialOptions(a)
 }
 
 func (m *remote) close() {
@@ -151,7 +160,7 @@ func (m *remote) connect(key, addr string) *connection {
 			c.waiting = nil
 		})
 	}
-	switch o, err := dialOptions(m.access); {
+	switch o, err := m.dialOptions(); {
 	case err != nil:
 		dialled(nil, err)
 	case m.kafka == nil:

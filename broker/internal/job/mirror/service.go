@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
@@ -39,6 +40,7 @@ type Config struct {
 	Logins    Logins
 	Tier      *tier.Tier
 	Trail     *audit.Trail
+	Keys      *objstore.Keyring // encrypt the stored secrets
 
 	Coordinators *coordinators.Set
 	Store        shard.Config // of @mirrors

@@ -2,10 +2,12 @@ package tier
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"sort"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -41,7 +43,7 @@ type batchBound struct {
 func (t *Tier) getBlock(id wire.PartitionID, r ref) (*block, error) {
 	buf := t.buffers.Get(int(r.size))
 	data, err := buf.B, t.getInto(r, buf.B)
-	if err != nil {
+	if err != nil && !errors.Is(err, objstore.ErrAltered) { // the authentic batches are still served
 		buf.Release()
 		return nil, err
 	}
@@ -54,7 +56,7 @@ func (t *Tier) getBlock(id wire.PartitionID, r ref) (*block, error) {
 	for at := (batchBound{offset: r.base}); at.offset < r.end; {
 		b, bad := wire.ParseHeader(data[at.pos:])
 		lost := bad != nil || b.BaseOffset() != at.offset || !belongs(b)
-		if at.damaged = lost || b.Verify() != nil; at.damaged {
+		if at.damaged = lost || b.Verify() != nil; at.damaged && !errors.Is(err, objstore.ErrAltered) {
 			err = fmt.Errorf("%s at byte %d: %w batch", r.key, r.pos+int64(at.pos), wire.ErrCorrupt)
 		}
 		if k.bounds = append(k.bounds, at); lost {

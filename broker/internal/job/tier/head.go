@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
-	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/coord"
@@ -56,13 +55,26 @@ func (t *Tier) getHead(o objstore.Object) (head, error) {
 	return h, nil
 }
 
+// getHeadAfter is getHead for a head that may replace ptr. Encryption is never turned off,
+// so a plain head does not follow an encrypted manifest.
+func (t *Tier) getHeadAfter(ptr pointer, o objstore.Object) (head, error) {
+	if objstore.KeyOf(ptr.manifest.key) != 0 && objstore.KeyOf(o.Key) == 0 {
+		return head{}, errPlainHead(o.Key)
+	}
+	return t.getHead(o)
+}
+
+func errPlainHead(key string) error {
+	return fmt.Errorf("%w: %s is plain although its partition is encrypted, so no broker wrote it", wire.ErrCorrupt, key)
+}
+
 // newestHead returns an object without a key if the partition has no head.
 func (t *Tier) newestHead(topic string, id wire.PartitionID) (newest objstore.Object, _ error) {
 	for o, err := range t.Store.List(t.ctx, t.headPrefix(topic, id)) {
 		if err != nil {
 			return newest, err
 		}
-		if strings.HasSuffix(o.Key, headSuffix) && o.Key > newest.Key {
+		if hasSuffix(o.Key, headSuffix) && o.Key > newest.Key {
 			newest = o
 		}
 	}
@@ -85,16 +97,17 @@ func portableSettings(t *coord.Topic) (settings []wire.Setting) {
 	return settings
 }
 
-// writeHead writes a head unless the last one says the same.
+// writeHead writes a head unless the last one says the same, and has the current encryption key.
 func (a *archiver) writeHead(image *coord.Image, t *coord.Topic, ptr pointer) error {
 	h := head{ptr, image.Version(), len(t.Partitions), portableSettings(t)}
-	if h.pointer == a.head.pointer && h.partitions == a.head.partitions && slices.Equal(h.settings, a.head.settings) {
+	rotated := objstore.KeyOf(a.headKey) != a.Keys.Current() && h.version > a.head.version
+	if h.pointer == a.head.pointer && h.partitions == a.head.partitions && slices.Equal(h.settings, a.head.settings) && !rotated {
 		return nil
 	}
 	if err := a.fence(ptr.topic, a.id, a.restores).Check(a.ctx); err != nil {
 		return err
 	}
-	key := a.keyOfHead(ptr.topic, ptr.generation, h.version)
+	key := a.encrypted(a.keyOfHead(ptr.topic, ptr.generation, h.version))
 	if err := a.Store.Put(a.ctx, key, bytes.NewReader(h.encode())); err != nil {
 		return err
 	}
@@ -118,7 +131,7 @@ func (a *archiver) checkHead(ptr pointer) (edit, error) {
 		a.checked, a.head.topic = err == nil, ptr.topic
 		return nil, err
 	}
-	h, err := a.getHead(newest)
+	h, err := a.getHeadAfter(ptr, newest)
 	if err != nil {
 		return nil, err
 	}

@@ -102,7 +102,7 @@ func (m *monitor) report(r *health.Report, image *coord.Image) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.failures >= minFailures {
-		r.Problem("tier_unavailable", fmt.Sprintf("cannot read the object store; check this broker's tier-url and credentials: %v", m.err), "teralog events")
+		r.Problem("tier_unavailable", fmt.Sprintf("cannot read the object store; check this broker's tier-url, credentials and keys: %v", m.err), "teralog events")
 	}
 	for id, bad := range m.damaged {
 		ptr, _ := lookup(image, id)
@@ -110,7 +110,7 @@ func (m *monitor) report(r *health.Report, image *coord.Image) {
 			delete(m.damaged, id)
 			continue
 		}
-		r.Problem("offsets_unreadable", fmt.Sprintf("offsets %d to %d of %s/%d are missing or damaged in the object %s", bad.base, bad.end-1, ptr.topic, id.Partition, bad.key),
+		r.Problem("offsets_unreadable", fmt.Sprintf("offsets %d to %d of %s/%d are missing, damaged or altered in the object %s", bad.base, bad.end-1, ptr.topic, id.Partition, bad.key),
 			fmt.Sprintf("teralog consume --skip-corrupt -p %d %s", id.Partition, health.Quote(ptr.topic)))
 	}
 }

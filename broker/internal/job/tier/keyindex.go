@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/internal/keyindex"
@@ -13,6 +12,7 @@ import (
 
 // A data object's key index lies beside it, and no manifest refers to it. The object's key is
 // unique and its bytes never change, so an index may be missing or damaged, but not outdated.
+// It is encrypted like its object.
 const keysSuffix = ".keys"
 
 const (
@@ -25,12 +25,12 @@ const (
 // errUnindexed keeps candidates that end early in the cache only briefly.
 var errUnindexed = errors.New("the object's key index is incomplete")
 
-func indexKey(object string) string { return strings.TrimSuffix(object, ".log") + keysSuffix }
+func indexKey(object string) string { return replaceSuffix(object, ".log", keysSuffix) }
 
 // owningKey returns the key of the object with which another one is deleted.
 func owningKey(key string) string {
-	if name, ok := strings.CutSuffix(key, keysSuffix); ok {
-		return name + ".log"
+	if hasSuffix(key, keysSuffix) {
+		return replaceSuffix(key, keysSuffix, ".log")
 	}
 	return key
 }
@@ -106,7 +106,7 @@ func (t *Tier) query(id wire.PartitionID, object ref, f *wire.Filter, prefetch b
 		switch {
 		case err != nil && !errors.Is(err, wire.ErrCorrupt):
 			t.fail(id, err)
-			return found, wire.Errorf(wire.CodeStorageError, "read the key index of offsets %d to %d: %v", object.base, object.end-1, err)
+			return found, storeError(fmt.Errorf("read the key index of offsets %d to %d: %w", object.base, object.end-1, err))
 		case found.End < object.end:
 			t.reindex(id, object)
 			return found, errUnindexed

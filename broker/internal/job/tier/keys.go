@@ -4,13 +4,14 @@ import (
 	"fmt"
 	"path"
 	"regexp"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/wire"
 )
 
 // dataKey matches the keys that a manifest may refer to.
-var dataKey = regexp.MustCompile(`^data/[0-9a-f-]+/[0-9]+/[0-9a-f-]+\.[a-z]+$`)
+var dataKey = regexp.MustCompile(`^data/[0-9a-f-]+/[0-9]+/[0-9a-f-]+\.[a-z]+(\.enc-[0-9a-f]{16})?$`)
 
 func (t *Tier) source(topic wire.TopicID) string { return fmt.Sprintf("%v-%d", t.Cluster, topic) }
 
@@ -27,7 +28,7 @@ func (t *Tier) headPrefix(name string, id wire.PartitionID) string {
 // fence guards a partition's objects against the old voters of a recovered cluster, and
 // against the deletion of an earlier topic whose id a restore has used again.
 func (t *Tier) fence(name string, id wire.PartitionID, restores int64) objstore.Fence {
-	return objstore.Fence{Store: t.Store, Prefix: t.headPrefix(name, id), Generation: t.RecoveredAt, Turn: restores}
+	return objstore.Fence{Store: t.Store, Key: t.Keys.Current(), Prefix: t.headPrefix(name, id), Generation: t.RecoveredAt, Turn: restores}
 }
 
 // An objectName is what a key under dataPrefix tells about its object.
@@ -39,7 +40,22 @@ type objectName struct {
 
 func (t *Tier) newKey(id wire.PartitionID, n objectName, suffix string) string {
 	random := t.NewID()
-	return fmt.Sprintf("%s%020d-%d-%d-%x%s", t.dataPrefix(id), n.base, n.generation, n.epoch, random[:8], suffix)
+	return t.encrypted(fmt.Sprintf("%s%020d-%d-%d-%x%s", t.dataPrefix(id), n.base, n.generation, n.epoch, random[:8], suffix))
+}
+
+// encrypted returns the name for a new object.
+func (t *Tier) encrypted(plain string) string { return t.Keys.Current().Name(plain) }
+
+// hasSuffix reports whether an object, encrypted or not, is of the kind with that suffix.
+func hasSuffix(key, suffix string) bool {
+	plain, _ := objstore.SplitName(key)
+	return strings.HasSuffix(plain, suffix)
+}
+
+// replaceSuffix keeps the encryption key in the name.
+func replaceSuffix(key, old, suffix string) string {
+	plain, id := objstore.SplitName(key)
+	return id.Name(strings.TrimSuffix(plain, old) + suffix)
 }
 
 func parseKey(key string) (n objectName, ok bool) {

@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -177,19 +178,21 @@ func (a *archiver) getManifest(r ref) (*node, error) {
 		return root, err
 	}
 	const headerBytes = 8
-	header, err := a.get(ref{key: r.key, pos: r.size, size: headerBytes})
+	// The byte before the trailer makes an encrypted object prove where it ends.
+	header, err := a.get(ref{key: r.key, pos: r.size - 1, size: 1 + headerBytes})
 	if errors.Is(err, objstore.ErrMissing) {
 		return root, nil
-	} else if err != nil {
-		return nil, err
 	}
-	in := wire.NewReader(header)
-	snapshot, err := a.get(ref{key: r.key, pos: r.size + headerBytes, size: min(max(int64(in.U32()), 1), maxRefBytes)})
+	in := wire.NewReader(header[1:])
+	var snapshot []byte
+	if err == nil {
+		snapshot, err = a.get(ref{key: r.key, pos: r.size + headerBytes, size: min(max(int64(in.U32()), 1), maxRefBytes)})
+	}
 	switch {
-	case err != nil && !errors.Is(err, objstore.ErrMissing):
+	case err != nil && !unreadable(err):
 		return nil, err
 	case err != nil || in.U32() != crc32.ChecksumIEEE(snapshot):
-		a.fail(a.id, fmt.Errorf("the producer state in %s: %w", r.key, wire.ErrCorrupt))
+		a.fail(a.id, fmt.Errorf("the producer state in %s: %w", r.key, cmp.Or(err, wire.ErrCorrupt)))
 	default:
 		root.producers = snapshot
 	}

@@ -2,7 +2,6 @@ package tier
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -95,7 +94,7 @@ func (p pointer) dropped(r ref) bool {
 	name, _ := parseKey(r.key)
 	oldest, _ := parseKey(p.oldest.key)
 	rewritten := r.base < p.oldest.end && name.generation < oldest.generation
-	return r.key != p.manifest.key && (p.manifest.key == "" || rewritten || r.end > p.manifest.end || r.base < p.manifest.base || strings.HasSuffix(r.key, ".manifest"))
+	return r.key != p.manifest.key && (p.manifest.key == "" || rewritten || r.end > p.manifest.end || r.base < p.manifest.base || hasSuffix(r.key, ".manifest"))
 }
 
 // HasObjects reports whether the store may hold objects of a topic, which may be a deleted one.

@@ -140,7 +140,7 @@ func (t *Tier) judge(id wire.PartitionID, r ref, err error, done func(error)) {
 		return
 	}
 	err = fmt.Errorf("read offsets %d to %d: %w", r.base, r.end-1, err)
-	unavailable := wire.Errorf(wire.CodeStorageError, "%v", err)
+	unavailable := storeError(err)
 	if !errors.Is(err, objstore.ErrMissing) && !errors.Is(err, wire.ErrCorrupt) {
 		t.fail(id, err)
 		done(unavailable)
@@ -155,4 +155,12 @@ func (t *Tier) judge(id wire.PartitionID, r ref, err error, done func(error)) {
 		t.monitor.noteRead(id, r, true)
 		done(&storage.CorruptRange{From: r.base, To: r.end})
 	})
+}
+
+// storeError returns the retriable error that a reader gets for a failed download.
+func storeError(err error) error {
+	if errors.Is(err, wire.CodeStoreKey) {
+		return err
+	}
+	return wire.Errorf(wire.CodeStorageError, "%v", err)
 }

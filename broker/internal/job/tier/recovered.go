@@ -76,7 +76,7 @@ func (j *janitor) catchUp() (failure error) {
 		if err == errUndecided {
 			continue
 		}
-		if failure = cmp.Or(err, failure); unreadable(err) || err == ErrNoStore {
+		if failure = cmp.Or(err, failure); unreadable(err) || err == ErrNoStore || errors.Is(err, wire.CodeStoreKey) {
 			continue // other partitions may succeed
 		} else if err != nil {
 			break
@@ -129,7 +129,7 @@ func (t *Tier) recoveredPointer(image *coord.Image, c archiveCheck) (coord.Op, e
 		return op, err
 	}
 	if newest.Key != "" {
-		h, err := t.getHead(newest)
+		h, err := t.getHeadAfter(ptr, newest)
 		if err != nil {
 			return op, err
 		}

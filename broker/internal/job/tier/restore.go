@@ -21,7 +21,9 @@ func (t *Tier) PlanRestore(req *wire.RestoreTopicRequest, done func(coord.Restor
 	fail := func(err error) { done(coord.RestoreTopic{}, err) }
 	plan := func() {
 		cmd, err := t.planRestore(req)
-		if _, typed := errors.AsType[*wire.Error](err); err != nil && !typed {
+		if errors.Is(err, wire.CodeStoreKey) { // the client would retry it
+			err = wire.Errorf(wire.CodeInvalidRequest, "%v", err)
+		} else if _, typed := errors.AsType[*wire.Error](err); err != nil && !typed {
 			err = wire.Errorf(wire.CodeStorageError, "%v", err)
 		}
 		done(cmd, err)
@@ -49,6 +51,9 @@ func (t *Tier) planRestore(req *wire.RestoreTopicRequest) (cmd coord.RestoreTopi
 		}
 		h, err := t.getHead(objects[n])
 		if err == nil {
+			err = t.checkKeys(h.manifest)
+		}
+		if err == nil {
 			h.pointer, err = t.abortOpen(h.pointer, int32(n))
 		}
 		if err != nil {
@@ -72,13 +77,29 @@ func (t *Tier) planRestore(req *wire.RestoreTopicRequest) (cmd coord.RestoreTopi
 	return cmd, err
 }
 
+// checkKeys fails unless this broker may read every object that a manifest refers to.
+func (t *Tier) checkKeys(list ref) error {
+	n, err := t.getNode(list)
+	if unreadable(err) {
+		return nil // reads report the damage
+	}
+	for i := 0; err == nil && i < len(n.children); i++ {
+		if child := n.children[i]; child.kind == kindList {
+			err = t.checkKeys(child)
+		} else {
+			err = t.Keys.Check(child.key)
+		}
+	}
+	return err
+}
+
 // claimSource keeps this cluster's old voters from the partition of a head. Their topic is
 // restored here if the recovered metadata has missed its creation.
 func (t *Tier) claimSource(name, headKey string) error {
 	if t.RecoveredAt == 0 || !strings.HasPrefix(headKey, topicPrefix(name)+t.Cluster.String()) {
 		return nil
 	}
-	return objstore.Fence{Store: t.Store, Prefix: path.Dir(headKey) + "/", Generation: t.RecoveredAt}.Claim(t.ctx)
+	return objstore.Fence{Store: t.Store, Key: t.Keys.Current(), Prefix: path.Dir(headKey) + "/", Generation: t.RecoveredAt}.Claim(t.ctx)
 }
 
 // restoredSettings merges the settings, less those that describe the old cluster.
@@ -112,12 +133,15 @@ func (t *Tier) findHeads(name, source string) (map[int]objstore.Object, error) {
 			return nil, err
 		}
 		parts := strings.Split(strings.TrimPrefix(o.Key, topicPrefix(name)), "/")
-		if len(parts) != 3 || !strings.HasSuffix(o.Key, headSuffix) || !strings.HasPrefix(parts[0], source) || t.owns(parts[0]) {
+		if len(parts) != 3 || !hasSuffix(o.Key, headSuffix) || !strings.HasPrefix(parts[0], source) || t.owns(parts[0]) {
 			continue
 		}
 		if n, err := strconv.Atoi(parts[1]); err == nil && o.Key > found[parts[0]][n].Key {
 			if found[parts[0]] == nil {
 				found[parts[0]] = map[int]objstore.Object{}
+			}
+			if objstore.KeyOf(found[parts[0]][n].Key) != 0 && objstore.KeyOf(o.Key) == 0 {
+				return nil, wire.Errorf(wire.CodeCorrupt, "%v", errPlainHead(o.Key))
 			}
 			found[parts[0]][n] = o
 		}

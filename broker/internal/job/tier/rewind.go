@@ -199,7 +199,7 @@ func (r *rewind) save(object ref) error {
 	name, _ := parseKey(object.key)
 	key := fmt.Sprintf("quarantine/%s/%s/%d/%d/%020d.log",
 		r.ptr.topic, w.source(w.id.Topic), w.id.Partition, name.generation, from)
-	return w.Store.Put(w.ctx, key, &chunkReader{next: func() (data []byte, _ error) {
+	return w.Store.Put(w.ctx, w.encrypted(key), &chunkReader{next: func() (data []byte, _ error) {
 		if len(blocks) == 0 {
 			return nil, io.EOF
 		}

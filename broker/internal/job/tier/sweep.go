@@ -3,7 +3,6 @@ package tier
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -38,7 +37,7 @@ func (a *archiver) sweep(ptr pointer, now mem.Now) {
 		more, undecided, err = a.sweepData(ptr)
 	}
 	if err == nil {
-		err = a.deleteAll(a.headPrefix(ptr.topic, a.id), func(key string) bool { return strings.HasSuffix(key, headSuffix) && key < a.headKey }, s.full)
+		err = a.deleteAll(a.headPrefix(ptr.topic, a.id), func(key string) bool { return hasSuffix(key, headSuffix) && key < a.headKey }, s.full)
 	}
 	switch {
 	case err != nil:

@@ -22,7 +22,8 @@ var ErrNoStore = wire.Errorf(wire.CodeInvalidSetting, "tiered storage is not con
 
 // Config connects a Tier to its broker.
 type Config struct {
-	Store   objstore.Store // nil: none is configured
+	Store   objstore.Store    // nil: none is configured
+	Keys    *objstore.Keyring // those of Store
 	Cluster wire.UUID
 	// RecoveredAt orders the generations of the cluster; 0: its quorum was never recovered.
 	RecoveredAt int64

@@ -73,7 +73,7 @@ func (t *Tier) abortOpen(p pointer, partition int32) (pointer, error) {
 	}
 	p.generation++
 	key := func(base wire.Offset, suffix string) string {
-		return fmt.Sprintf("%s/%020d-%d-0-0%s", dir, base, p.generation, suffix)
+		return t.encrypted(fmt.Sprintf("%s/%020d-%d-0-0%s", dir, base, p.generation, suffix))
 	}
 	id := wire.PartitionID{Topic: wire.TopicID(topic), Partition: partition}
 	if p.end, err = t.putAborts(root, p, id, 0, key(p.end, ".log")); err != nil {

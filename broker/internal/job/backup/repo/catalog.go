@@ -16,11 +16,19 @@ import (
 
 // An Entry is a backup as a listing shows it.
 type Entry struct {
-	ID       string
-	Manifest int  // the number of its manifest; 0: it is incomplete
-	Kept     bool // see Keep
-	started  bool
-	keys     []string // ascending: kept, manifests, plans, started
+	ID        string
+	Manifest  int            // the number of its manifest; 0: it is incomplete
+	Kept      bool           // see Keep
+	Key       objstore.KeyID // of its manifest
+	started   bool
+	encrypted bool     // one of its objects is
+	keys      []string // ascending: kept, manifests, plans, started
+}
+
+func (e Entry) manifestName() string { return e.Key.Name(manifestKey(e.ID, e.Manifest)) }
+
+func (e Entry) errPlain() error {
+	return damaged(e.manifestName(), errors.New("it is plain although the backup is encrypted, so no broker wrote it"))
 }
 
 var entryKey = regexp.MustCompile(`^backups/([^/]+)/(?:started|kept|plan-\d{8}|manifest-(\d{8}))$`)
@@ -32,12 +40,17 @@ func (r Repo) List() (all []Entry, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		if m := entryKey.FindStringSubmatch(o.Key); m != nil && ValidID(m[1]) {
+		plain, key := objstore.SplitName(o.Key)
+		if m := entryKey.FindStringSubmatch(plain); m != nil && ValidID(m[1]) {
 			e := byID[m[1]]
 			n, _ := strconv.Atoi(m[2]) // 0 for the other objects
-			e.ID, e.Manifest, e.keys = m[1], max(e.Manifest, n), append(e.keys, o.Key)
-			e.started = e.started || o.Key == startedKey(e.ID)
-			e.Kept = e.Kept || o.Key == keptKey(e.ID)
+			if n > 0 && n >= e.Manifest {
+				e.Manifest, e.Key = n, key
+			}
+			e.ID, e.keys = m[1], append(e.keys, o.Key)
+			e.started = e.started || plain == startedKey(e.ID)
+			e.Kept = e.Kept || plain == keptKey(e.ID)
+			e.encrypted = e.encrypted || key != 0 && plain != keptKey(e.ID)
 			byID[e.ID] = e
 		}
 	}
@@ -54,8 +67,10 @@ func (r Repo) Summary(e Entry) (Summary, error) {
 		return Summary{}, damaged("backups/"+e.ID+"/manifest-*", errors.New("there is none, so the backup is incomplete"))
 	case !e.started: // a deposed controller may have written the manifest after a deletion
 		return Summary{}, damaged(startedKey(e.ID), objstore.ErrMissing)
+	case e.encrypted && e.Key == 0:
+		return Summary{}, e.errPlain()
 	}
-	h, err := r.header(e.ID, manifestKey(e.ID, e.Manifest))
+	h, err := r.header(e.ID, e.manifestName())
 	h.Scheduled = h.Scheduled && !e.Kept
 	return h.Summary, err
 }
@@ -79,12 +94,12 @@ func Find(all []Entry, id string) (found Entry, _ error) {
 
 // Keep makes a scheduled backup count as a manual one, which only a command deletes.
 func (r Repo) Keep(id string) error {
-	return r.Store.Put(r.Context, keptKey(id), strings.NewReader("The last backup before a possible loss.\n"))
+	return r.Store.Put(r.Context, r.Key.Name(keptKey(id)), strings.NewReader("The last backup before a possible loss.\n"))
 }
 
 // Fence returns the fence of a series, for a cluster whose quorum was last recovered at that time.
 func (r Repo) Fence(series string, recoveredAt int64) objstore.Fence {
-	return objstore.Fence{Store: r.Store, Prefix: "owners/" + series + "/", Generation: recoveredAt}
+	return objstore.Fence{Store: r.Store, Key: r.Key, Prefix: "owners/" + series + "/", Generation: recoveredAt}
 }
 
 // Remove deletes a backup, but none of its chunks.
@@ -118,7 +133,10 @@ func (r Repo) Garbage(series string) (keys []string, _ error) {
 		if e.Manifest == 0 {
 			return nil, wire.Errorf(wire.CodeInvalidRequest, "backup %s is incomplete and may be running; if it is not, delete it", e.ID)
 		}
-		m, err := r.Manifest(e.ID, e.Manifest)
+		if e.encrypted && e.Key == 0 {
+			return nil, e.errPlain()
+		}
+		m, err := r.Of(e).Manifest(e.ID, e.Manifest)
 		if err != nil {
 			return nil, err
 		}
@@ -128,7 +146,7 @@ func (r Repo) Garbage(series string) (keys []string, _ error) {
 			}
 		}
 		for _, key := range e.keys {
-			if key != startedKey(e.ID) && key != keptKey(e.ID) && key != manifestKey(e.ID, e.Manifest) {
+			if plain, _ := objstore.SplitName(key); plain != startedKey(e.ID) && plain != keptKey(e.ID) && key != e.manifestName() {
 				keys = append(keys, key)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"sort"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,6 +35,7 @@ type Chunk struct {
 	Size      int64
 	CRC       uint32
 	Kind      Kind
+	KeyID     objstore.KeyID // 0: it is plain
 }
 
 // A Kind says what is known of a chunk without reading it. Format version 1 has only AnyBatches.
@@ -67,7 +69,7 @@ func chunkDir(backup string, id wire.PartitionID) string {
 // Key returns the name of the object.
 func (c Chunk) Key(id wire.PartitionID) string {
 	name := fmt.Sprintf(chunkName, c.Base, c.End, c.Lineage, c.Epoch, c.Size, c.CRC, c.Partial)
-	return chunkDir(c.Backup, id) + name + kindSuffixes[c.Kind]
+	return c.KeyID.Name(chunkDir(c.Backup, id) + name + kindSuffixes[c.Kind])
 }
 
 func (c Chunk) valid() bool {
@@ -76,13 +78,14 @@ func (c Chunk) valid() bool {
 }
 
 func parseChunk(key string) (id wire.PartitionID, c Chunk, ok bool) {
-	parts := strings.SplitN(key, "/", 3)
+	plain, keyID := objstore.SplitName(key)
+	parts := strings.SplitN(plain, "/", 3)
 	if len(parts) < 3 {
 		return id, c, false
 	}
-	c.Backup = strings.Clone(parts[1])
+	c.Backup, c.KeyID = strings.Clone(parts[1]), keyID
 	for kind, suffix := range kindSuffixes {
-		if strings.HasSuffix(key, suffix) {
+		if strings.HasSuffix(plain, suffix) {
 			c.Kind = Kind(kind)
 		}
 	}

@@ -7,6 +7,9 @@
 //	owners/<series>/….fence      shuts out the old voters of a recovered cluster
 //	records/<id>/<topic id>-<partition>/<base>-<end>-<lineage>-<epoch>-<size>-<crc>-<partial>[-<kind>]
 //
+// The names of an encrypted backup's objects end in the id of its key; see package objstore.
+// It shares encrypted chunks of any key, and no plain ones.
+//
 // A chunk holds batches as the log does, and its key describes it, so a listing shows
 // how far an upload has come. An id names its series: the backups of one cluster.
 //

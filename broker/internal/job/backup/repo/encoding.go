@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,7 +16,7 @@ import (
 //
 // The version also covers what the chunks and the metadata items hold. It must rise
 // when they can have bytes that a broker of feature level 3 cannot read. Version 2 has the
-// flag for holes, the kinds of chunks, and only those settings that a user has set.
+// flag for holes, the kinds and keys of chunks, and only those settings that a user has set.
 const (
 	magic       = "TLBK"
 	headerBytes = 4 + 2 + idBytes + 8 + 1 + 4 + 4 + 8 + 8 + 4 + 4 + 4
@@ -156,17 +157,27 @@ func ReadPosition(r *wire.Reader) Position {
 	return Position{id, wire.Offset(r.I64()), wire.Offset(r.I64()), wire.Offset(r.I64()), wire.Epoch(r.I32()), r.U64()}
 }
 
+// chunkEncrypted is the flag of a chunk that ends with the id of its key.
+const chunkEncrypted = 0x80
+
 func appendChunk(b []byte, c Chunk) []byte {
 	b = wire.Append64(wire.Append64(append(b, c.Backup...), c.Base), c.End)
-	b = append(b, uint8(c.Kind)<<1|flag(c.Partial, 1))
+	b = append(b, uint8(c.Kind)<<1|flag(c.Partial, 1)|flag(c.KeyID != 0, chunkEncrypted))
 	b = wire.Append32(wire.Append64(b, c.Lineage), c.Epoch)
-	return wire.Append32(wire.Append64(b, c.Size), c.CRC)
+	b = wire.Append32(wire.Append64(b, c.Size), c.CRC)
+	if c.KeyID != 0 {
+		b = wire.Append64(b, c.KeyID)
+	}
+	return b
 }
 
 func readChunk(r *wire.Reader) Chunk {
 	c := Chunk{Backup: string(r.Raw(idBytes)), Base: wire.Offset(r.I64()), End: wire.Offset(r.I64())}
 	flags := r.U8()
-	c.Kind, c.Partial = Kind(flags>>1), flags&1 != 0
+	c.Kind, c.Partial = Kind(flags&^chunkEncrypted>>1), flags&1 != 0
 	c.Lineage, c.Epoch, c.Size, c.CRC = r.U64(), wire.Epoch(r.I32()), r.I64(), r.U32()
+	if flags&chunkEncrypted != 0 {
+		c.KeyID = objstore.KeyID(r.U64())
+	}
 	return c
 }

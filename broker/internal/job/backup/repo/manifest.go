@@ -15,7 +15,7 @@ const (
 	MaxPartitions    = 200_000
 	MaxOffset        = 1 << 44 // a restore fills the offsets below a log's start with empty batches
 	maxManifestBytes = 256 << 20
-	MaxChunks        = maxManifestBytes / (idBytes + 41) // less what the rest of a manifest takes
+	MaxChunks        = maxManifestBytes / (idBytes + 49) // less what the rest of a manifest takes
 )
 
 // A Summary is the part of a manifest that a listing reads.

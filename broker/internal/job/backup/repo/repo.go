@@ -19,6 +19,14 @@ import (
 type Repo struct {
 	Store   objstore.Store
 	Context context.Context
+	// Key encrypts the backup that the methods read or write; 0: it is plain.
+	Key objstore.KeyID
+}
+
+// Of returns r with the key of a listed backup.
+func (r Repo) Of(e Entry) Repo {
+	r.Key = e.Key
+	return r
 }
 
 func startedKey(id string) string         { return "backups/" + id + "/started" }
@@ -35,12 +43,20 @@ func (r Repo) get(key string, off int64, p []byte) error {
 	if errors.Is(err, objstore.ErrMissing) {
 		return damaged(key, objstore.ErrMissing)
 	}
+	if errors.Is(err, objstore.ErrAltered) {
+		return alteredError{damaged(key, objstore.ErrAltered)}
+	}
 	return err
 }
 
+// An alteredError is the damage after which a read has still returned the authentic bytes.
+type alteredError struct{ error }
+
+func (e alteredError) Unwrap() error { return e.error }
+
 // Begin announces a backup. It must precede the choice of a parent; see Garbage.
 func (r Repo) Begin(id string) error {
-	return r.Store.Put(r.Context, startedKey(id), strings.NewReader(id+"\n"))
+	return r.Store.Put(r.Context, r.Key.Name(startedKey(id)), strings.NewReader(id+"\n"))
 }
 
 // PutPlan stores a cut. No two calls for a backup may have the same n.
@@ -50,6 +66,7 @@ func (r Repo) PutPlan(m *Manifest, n int) error { return r.put(planKey(m.ID, n),
 func (r Repo) PutManifest(m *Manifest, n int) error { return r.put(manifestKey(m.ID, n), m, true) }
 
 func (r Repo) put(key string, m *Manifest, whole bool) error {
+	key = r.Key.Name(key)
 	body := m.encodeBody()
 	if len(body) > maxManifestBytes {
 		return wire.Errorf(wire.CodeTooLarge, "a manifest of %d bytes; the limit is %d", len(body), maxManifestBytes)
@@ -62,16 +79,18 @@ func (r Repo) put(key string, m *Manifest, whole bool) error {
 }
 
 // Plan reads what PutPlan stored.
-func (r Repo) Plan(id string, n int) (*Manifest, error) { return r.read(id, planKey(id, n), false) }
+func (r Repo) Plan(id string, n int) (*Manifest, error) {
+	return r.read(id, r.Key.Name(planKey(id, n)), false)
+}
 
 // Manifest reads what PutManifest stored.
 func (r Repo) Manifest(id string, n int) (*Manifest, error) {
-	return r.read(id, manifestKey(id, n), true)
+	return r.read(id, r.Key.Name(manifestKey(id, n)), true)
 }
 
 // Probe reads only the header of a manifest.
 func (r Repo) Probe(id string, n int) error {
-	_, err := r.header(id, manifestKey(id, n))
+	_, err := r.header(id, r.Key.Name(manifestKey(id, n)))
 	return err
 }
 
@@ -109,10 +128,11 @@ func (r Repo) read(id, key string, whole bool) (*Manifest, error) {
 	return m, nil
 }
 
-// PutChunk stores the batches of c, whose Size, CRC and Partial it computes. After a
+// PutChunk stores the batches of c, whose Size, CRC, Partial and KeyID it sets. After a
 // failure data may still be in use.
 func (r Repo) PutChunk(p *Partition, c Chunk, data []byte) error {
 	c.Size, c.CRC, c.Partial = int64(len(data)), Checksum(data), wire.Batch(data).BaseOffset() < c.Base
+	c.KeyID = r.Key
 	return r.Store.Put(r.Context, c.Key(p.ID), bytes.NewBuffer(data))
 }
 
@@ -146,13 +166,14 @@ func (r Repo) FirstAppend(p *Partition) (int64, error) {
 	return math.MaxInt64, nil
 }
 
+// chunks leaves out those of another key. A plain one in an encrypted backup may be forged.
 func (r Repo) chunks(prefix string) (map[wire.PartitionID][]Chunk, error) {
 	found := map[wire.PartitionID][]Chunk{}
 	for o, err := range r.Store.List(r.Context, prefix) {
 		if err != nil {
 			return nil, err
 		}
-		if id, c, ok := parseChunk(o.Key); ok && c.Size == o.Size {
+		if id, c, ok := parseChunk(o.Key); ok && c.Size == o.Size && c.KeyID == r.Key {
 			found[id] = append(found[id], c)
 		}
 	}

@@ -43,6 +43,7 @@ func (r Repo) PutHole(p *Partition, c Chunk, h Hole) error {
 		data = appendList(data, h.Open, wire.Append64)
 	}
 	c.Kind, c.Base, c.End, c.Size, c.CRC = Lost, h.From, h.To, int64(len(data)), Checksum(data)
+	c.KeyID = r.Key
 	return r.Store.Put(r.Context, c.Key(p.ID), bytes.NewBuffer(data))
 }
 
@@ -50,7 +51,10 @@ func (r Repo) PutHole(p *Partition, c Chunk, h Hole) error {
 func (r Repo) Salvage(p *Partition, c Chunk, buf []byte) (Salvaged, error) {
 	s := Salvaged{Buffer: slices.Grow(buf[:0], int(c.Size))[:c.Size]}
 	data := s.Buffer
-	if err := r.get(c.Key(p.ID), 0, data); errors.Is(err, wire.CodeCorrupt) {
+	err := r.get(c.Key(p.ID), 0, data)
+	if _, altered := errors.AsType[alteredError](err); altered {
+		s.Damage = err
+	} else if errors.Is(err, wire.CodeCorrupt) {
 		s.Damage = err
 		if data, err = r.getPrefix(c.Key(p.ID), data); err != nil {
 			return Salvaged{}, err

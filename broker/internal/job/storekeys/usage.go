@@ -1,0 +1,102 @@
+package storekeys
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/base/objstore"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// A usage counts the objects of each key; those of key 0 are plain.
+type usage struct {
+	tiered, backups map[objstore.KeyID]int64
+}
+
+// count lists a store, which may be nil. It leaves out the objects that nothing ever reads.
+func count(ctx context.Context, store objstore.Store) (map[objstore.KeyID]int64, error) {
+	counts := map[objstore.KeyID]int64{}
+	if store == nil {
+		return counts, nil
+	}
+	for o, err := range store.List(ctx, "") {
+		if err != nil {
+			return nil, err
+		}
+		if plain, id := objstore.SplitName(o.Key); !strings.HasSuffix(plain, ".fence") && !strings.HasSuffix(plain, "/kept") {
+			counts[id]++
+		}
+	}
+	return counts, nil
+}
+
+// scan lists the tier's store and the backups at a URL, which may be empty. It blocks.
+func (s *Service) scan(backupURL string) (u usage, err error) {
+	if u.tiered, err = count(s.ctx, s.Tier); err != nil {
+		return u, fmt.Errorf("list tier-url: %w", err)
+	}
+	if backupURL == "" {
+		return u, nil
+	}
+	store, err := s.Backups.OpenStore(backupURL)
+	if err == nil {
+		u.backups, err = count(s.ctx, store)
+	}
+	if err != nil {
+		return u, fmt.Errorf("list the backups: %w", err)
+	}
+	return u, nil
+}
+
+// List responds with the brokers' keys, and with what needs each. Package ops has authorized it.
+func (s *Service) List(who *admission.Caller, req manageapi.KeysRequest, done func(manageapi.Keys, error)) {
+	fail := func(err error) { done(manageapi.Keys{}, err) }
+	url := req.BackupURL
+	if url == "" {
+		url = s.Backups.ScheduleURL()
+	} else if err := s.Backups.CheckURL(who, url); err != nil {
+		fail(err)
+		return
+	}
+	list := func() {
+		u, err := s.scan(url)
+		if err != nil { // the store's client has already retried
+			fail(wire.Errorf(wire.CodeInvalidRequest, "%v", err))
+			return
+		}
+		done(manageapi.Keys{BackupURL: url, Keys: s.rows(u)}, nil)
+	}
+	s.Node.Barrier(func(err error) {
+		if err != nil {
+			fail(err)
+		} else if !s.listings.Submit(list, func() { fail(task.ErrPanic) }) {
+			fail(wire.Errorf(wire.CodeBusy, "other listings of keys are in progress"))
+		}
+	})
+}
+
+func (s *Service) rows(u usage) (rows []manageapi.Key) {
+	image := s.Node.Image()
+	secrets := mirror.SecretsByKey(image)
+	ids := registered(image)
+	for _, counts := range []map[objstore.KeyID]int64{u.tiered, u.backups, secrets} {
+		ids = slices.AppendSeq(ids, maps.Keys(counts))
+	}
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		row := manageapi.Key{ID: id.String(), TieredObjects: u.tiered[id], BackupObjects: u.backups[id], Mirrors: secrets[id]}
+		if id != 0 {
+			h := holdersOf(image, id)
+			row.Encrypting, row.Lacking = h.encrypting, h.lacking
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
