@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -30,4 +31,11 @@ func Requests(b *Broker, api wire.API) (n float64) {
 	_, rest, _ := strings.Cut(text.String(), fmt.Sprintf("teralog_requests_total{api=%q} ", api))
 	fmt.Sscan(rest, &n) // absent while it is 0
 	return n
+}
+
+// Publish commits a command without any check.
+func Publish(b *Broker, cmd coord.Command) error {
+	done := make(chan error, 1)
+	b.node.Publish(cmd, func(err error) { done <- err })
+	return <-done
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/internal/task"
@@ -12,7 +13,7 @@ import (
 )
 
 // CreateUser creates a user. Only verifiers derived from the password are sent.
-// With an empty password the user can log in by certificate alone.
+// With an empty password the user can log in by certificate or token alone.
 func (c *Client) CreateUser(ctx context.Context, u wire.User, password string) error {
 	return c.alterUser(ctx, wire.UserCreate, u, password)
 }
@@ -28,6 +29,15 @@ func (c *Client) AlterUser(ctx context.Context, u wire.User) error {
 	return c.alterUser(ctx, wire.UserAlter, u, "")
 }
 
+// AlterRoles adds and removes roles of a user, also for its open connections. They are named
+// without wire.RolePrefix. One that is in both lists is granted.
+func (c *Client) AlterRoles(ctx context.Context, name string, grant, revoke []string) error {
+	req := &wire.AlterUserRequest{
+		Request: newRequest(), Action: wire.UserAlterRoles, User: wire.User{Name: name}, Grant: grant, Revoke: revoke,
+	}
+	return sendChange(ctx, c.askAny, req, new(wire.AlterUserResponse))
+}
+
 // DeleteUser deletes a user and ends its connections. Its ACLs and quota remain.
 func (c *Client) DeleteUser(ctx context.Context, name string) error {
 	return c.alterUser(ctx, wire.UserDelete, wire.User{Name: name}, "")
@@ -35,6 +45,9 @@ func (c *Client) DeleteUser(ctx context.Context, name string) error {
 
 func (c *Client) alterUser(ctx context.Context, action wire.UserAction, u wire.User, password string) (err error) {
 	req := &wire.AlterUserRequest{Request: newRequest(), Action: action, User: u}
+	if action == wire.UserCreate && u.Roles != "" {
+		req.Grant = strings.Split(u.Roles, ",")
+	}
 	if password != "" || action == wire.UserSetPassword {
 		if req.Verifiers, err = wire.NewVerifiers(password); err != nil {
 			return err

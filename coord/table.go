@@ -207,7 +207,7 @@ func auditKey(entry wire.Offset, position int) string {
 // principal and puts Audit, unless empty, in AuditTable, so a failover can
 // neither lose nor repeat it. At feature level 1 only Command is submitted.
 type As struct {
-	Principal string
+	Principal string // from level 4, a 0 and attributes may follow; only Authorize sees those
 	Audit     []byte
 	Command   Command // not another As
 }
@@ -224,8 +224,9 @@ func (c As) code(f *codec) Command {
 }
 
 func (c As) decide(d *decision) error {
-	if len(c.Principal) > MaxKeyBytes {
-		return wire.Errorf(wire.CodeTooLarge, "a principal of %d bytes; the limit is %d", len(c.Principal), MaxKeyBytes)
+	name, _, _ := strings.Cut(c.Principal, "\x00")
+	if len(name) > MaxKeyBytes {
+		return wire.Errorf(wire.CodeTooLarge, "a principal of %d bytes; the limit is %d", len(name), MaxKeyBytes)
 	}
 	if d.authorize != nil {
 		if err := d.authorize(d.image, c.Principal, c.Command); err != nil {
@@ -235,7 +236,7 @@ func (c As) decide(d *decision) error {
 	if err := d.run(c.Command); err != nil || len(d.records) == 0 {
 		return err
 	}
-	d.emit(actedAs{c.Principal})
+	d.emit(actedAs{name})
 	if len(c.Audit) == 0 {
 		return nil
 	}

@@ -83,10 +83,16 @@ func (t ResourceType) Describe(name string) string {
 // Wildcard matches every principal, host or resource name.
 const Wildcard = "*"
 
+// RolePrefix precedes the name of a role in an ACL's principal, from feature level 4.
+const RolePrefix = "role:"
+
+// IsRole reports whether the principal of an ACL is a role.
+func IsRole(principal string) bool { return strings.HasPrefix(principal, RolePrefix) }
+
 // An ACL allows or denies an operation. A denial overrides every allowance, and
 // whatever no ACL allows is denied.
 type ACL struct {
-	Principal string // or Wildcard
+	Principal string // a user, RolePrefix and a role, or Wildcard
 	Host      string // an IP address, a CIDR network, or Wildcard; empty means Wildcard
 	Type      ResourceType
 	Name      string // or Wildcard

@@ -3355,6 +3355,10 @@ func (m *AlterUserRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append8(dst, m.Action)
 	dst = m.User.append(dst)
 	dst = appendSlice(dst, m.Verifiers)
+	if v >= 1 {
+		dst = appendStrings(dst, m.Grant)
+		dst = appendStrings(dst, m.Revoke)
+	}
 	return dst
 }
 
@@ -3364,6 +3368,12 @@ func (m *AlterUserRequest) Decode(r *Reader, v Version) {
 	m.Action = UserAction(r.U8())
 	m.User.decode(r)
 	m.Verifiers = readSlice(r, m.Verifiers)
+	m.Grant = nil
+	m.Revoke = nil
+	if v >= 1 {
+		m.Grant = readStrings(r, m.Grant)
+		m.Revoke = readStrings(r, m.Revoke)
+	}
 }
 
 func (*User) least() int { return 4 }
@@ -3432,12 +3442,22 @@ func (*ListUsersResponse) API() API { return APIListUsers }
 // AppendTo implements Message.
 func (m *ListUsersResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = appendSlice(dst, m.Users)
+	if v >= 1 {
+		for i := range m.Users {
+			dst = AppendString(dst, m.Users[i].Roles)
+		}
+	}
 	return dst
 }
 
 // Decode implements Message.
 func (m *ListUsersResponse) Decode(r *Reader, v Version) {
 	m.Users = readSlice(r, m.Users)
+	if v >= 1 {
+		for i := range m.Users {
+			m.Users[i].Roles = r.String()
+		}
+	}
 }
 
 // API implements Message.

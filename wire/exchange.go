@@ -166,6 +166,9 @@ func (c *Conn) encode(x *exchange, req Message) (transport.Message, error) {
 	if m, ok := req.(*SetQuotaRequest); ok && v == 0 && m.Quota.StoredBytes > 0 {
 		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for a quota of stored bytes")
 	}
+	if m, ok := req.(*AlterUserRequest); ok && v == 0 && len(m.Grant)+len(m.Revoke) > 0 {
+		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for roles")
+	}
 	x.version = Version(v)
 	p := transport.Message{Ticket: &x.ticket, OneWay: unanswered(req)}
 	rest := 0

@@ -20,6 +20,7 @@ type User struct {
 	Tenant      string // empty: that of the listener
 	Superuser   bool   // bypasses ACLs
 	HasPassword bool   // only in listings
+	Roles       string // separated by commas; only in listings and for client.CreateUser
 }
 
 // A UserAction says what an AlterUserRequest does.
@@ -31,16 +32,21 @@ const (
 	UserSetPassword
 	UserAlter // sets Tenant and Superuser
 	UserDelete
+	UserAlterRoles // applies only Grant and Revoke
 )
 
 // AlterUserRequest changes one user.
 //
-//wire:api 56
+//wire:api 56 versions=0-1
+//wire:since 1 Grant Revoke
 type AlterUserRequest struct {
 	Request   UUID // a repeat with the same id is answered like the first
 	Action    UserAction
 	User      User
 	Verifiers []Verifier // empty: the user logs in by certificate only
+
+	// Roles to add and to remove, without RolePrefix. They need feature level 4.
+	Grant, Revoke []string
 }
 
 // AlterUserResponse confirms the change.
@@ -48,10 +54,12 @@ type AlterUserResponse struct{}
 
 // ListUsersRequest asks for all users.
 //
-//wire:api 57 memory=4
+//wire:api 57 versions=0-1 memory=4
 type ListUsersRequest struct{}
 
 // ListUsersResponse lists the users by name.
+//
+//wire:since 1 Users[].Roles
 type ListUsersResponse struct {
 	Users []User
 }
@@ -82,7 +90,7 @@ type ListACLsResponse struct {
 //
 //wire:api 60 memory=4
 type CheckACLRequest struct {
-	Principal string
+	Principal string // a user or a role; empty: the caller, with the roles of its token
 	Host      string // an IP address; empty: rules for specific hosts do not apply
 	Type      ResourceType
 	Name      string

@@ -35,7 +35,7 @@ type aclSelection struct {
 
 func (f *flags) aclFlags() *aclSelection {
 	s := new(aclSelection)
-	f.Func("principal", "user name, or * for every user; repeatable", func(name string) error {
+	f.Func("principal", "user name, role:NAME, or * for every user; repeatable", func(name string) error {
 		s.principals = append(s.principals, principalName(name))
 		return nil
 	})
@@ -217,15 +217,19 @@ first unless a principal, a resource and an operation are all given.
 }
 
 func aclCheck(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
-	f := newFlags(`Usage: teralog acl check --principal NAME --topic T --op OP [flags]
+	f := newFlags(`Usage: teralog acl check [--principal NAME] --topic T --op OP [flags]
 
 Prints the decision and the deciding rule. Exits with 5 if it is a denial.
-Rules for specific hosts apply only with --host.
+Rules for specific hosts apply only with --host. Without --principal it
+checks your own login, with the roles of its token.
 
   teralog acl check --principal billing --topic orders --op write
 `, out)
 	s := f.aclFlags()
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		if len(s.principals) == 0 {
+			s.principals = []string{""}
+		}
 		acls, err := s.expand(false)
 		if err != nil {
 			return err

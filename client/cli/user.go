@@ -17,7 +17,7 @@ func User(ctx context.Context, args []string, in io.Reader, out, notes io.Writer
 		{"create|add", "create a user", userCreate},
 		{"ls|list", "list the users", userLs},
 		{"passwd", "replace a user's password", userPasswd},
-		{"alter", "change a user's tenant or superuser status", userAlter},
+		{"alter", "change a user's roles, tenant or superuser status", userAlter},
 		{"delete|rm", "delete a user and end its connections", userDelete},
 	}, args, in, out, notes)
 }
@@ -54,6 +54,17 @@ func (f *flags) userFlags() *wire.User {
 	return u
 }
 
+func (f *flags) rolesFlag(name, usage string) *[]string {
+	roles := new([]string)
+	f.Func(name, usage+"; repeatable, or separated by commas", func(list string) error {
+		for role := range strings.SplitSeq(list, ",") {
+			*roles = append(*roles, strings.TrimPrefix(strings.TrimSpace(role), wire.RolePrefix))
+		}
+		return nil
+	})
+	return roles
+}
+
 func (f *flags) reportUser(err error, name, result string) error {
 	if err != nil {
 		return err
@@ -69,7 +80,8 @@ A new user can do nothing until an ACL allows it.
   teralog user create billing --password-file billing.password --tenant shop
 `, out)
 	file, u := f.passwordFlag(), f.userFlags()
-	noPassword := f.Bool("no-password", false, "the user logs in by client certificate only")
+	roles := f.rolesFlag("role", "role to grant")
+	noPassword := f.Bool("no-password", false, "the user logs in by client certificate or token only")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
 		password := ""
 		if !*noPassword {
@@ -80,7 +92,7 @@ A new user can do nothing until an ACL allows it.
 		if err != nil {
 			return err
 		}
-		u.Name = principalName(args[0])
+		u.Name, u.Roles = principalName(args[0]), strings.Join(*roles, ",")
 		return f.reportUser(c.CreateUser(ctx, *u, password), u.Name, "created")
 	})
 }
@@ -104,17 +116,28 @@ Connections that logged in with the old password are closed.
 }
 
 func userAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags("Usage: teralog user alter NAME [flags]\n\n  teralog user alter billing --tenant finance --superuser=false\n", out)
+	f := newFlags(`Usage: teralog user alter NAME [flags]
+
+  teralog user alter billing --tenant finance --superuser=false
+  teralog user alter billing --role payments --remove-role trainees
+`, out)
 	u := f.userFlags()
+	grant, revoke := f.rolesFlag("role", "role to grant"), f.rolesFlag("remove-role", "role to take away")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		if !f.isSet("tenant") && !f.isSet("superuser") {
-			return usageError("give --tenant or --superuser")
+		u.Name = principalName(args[0])
+		roles, attributes := len(*grant)+len(*revoke) > 0, f.isSet("tenant") || f.isSet("superuser")
+		if !roles && !attributes {
+			return usageError("give --role, --remove-role, --tenant or --superuser")
+		}
+		if roles {
+			if err := c.AlterRoles(ctx, u.Name, *grant, *revoke); err != nil || !attributes {
+				return f.reportUser(err, u.Name, "updated")
+			}
 		}
 		users, err := c.ListUsers(ctx)
 		if err != nil {
 			return err
 		}
-		u.Name = principalName(args[0])
 		for _, old := range users {
 			if old.Name == u.Name && !f.isSet("tenant") {
 				u.Tenant = old.Tenant
@@ -145,10 +168,11 @@ The user's ACLs remain, and apply to any later user or certificate of that name.
 func userLs(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog user ls [flags]\n\n  teralog user ls -o json\n", out)
 	return runOn(ctx, f, args, (*client.Client).ListUsers, func(_ *client.Client, users []wire.User) error {
-		rows, t := []any{}, newTable("USER", "TENANT", "SUPERUSER", "PASSWORD")
+		rows, t := []any{}, newTable("USER", "TENANT", "SUPERUSER", "PASSWORD", "ROLES")
 		for _, u := range users {
-			rows = append(rows, map[string]any{"name": u.Name, "tenant": u.Tenant, "superuser": u.Superuser, "has_password": u.HasPassword})
-			t.row(u.Name, cmp.Or(u.Tenant, "-"), u.Superuser, u.HasPassword)
+			roles := strings.FieldsFunc(u.Roles, func(r rune) bool { return r == ',' })
+			rows = append(rows, map[string]any{"name": u.Name, "tenant": u.Tenant, "superuser": u.Superuser, "has_password": u.HasPassword, "roles": roles})
+			t.row(u.Name, cmp.Or(u.Tenant, "-"), u.Superuser, u.HasPassword, cmp.Or(u.Roles, "-"))
 		}
 		return f.print(rows, t)
 	})

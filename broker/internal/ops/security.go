@@ -19,7 +19,9 @@ var securityOps = []*Operation{
 		Kafka: keys{protocol.DescribeUserSCRAMCredentials}, native: via(accounts, (*security.Service).ListUsers)},
 	userChange("user.create", wire.UserCreate, protocol.AlterUserSCRAMCredentials),
 	userChange("user.passwd", wire.UserSetPassword, protocol.AlterUserSCRAMCredentials),
-	userChange("user.alter", wire.UserAlter),
+	{Name: "user.alter", Needs: Rights{Cluster: alter}, Audit: "user.alter", Level: coord.Level2,
+		native: via(accounts, (*security.Service).AlterUser), actions: []any{wire.UserAlter, wire.UserAlterRoles},
+		tables: []string{auth.UserTable}},
 	userChange("user.delete", wire.UserDelete, protocol.AlterUserSCRAMCredentials),
 
 	{Name: "acl.list", Needs: Rights{Cluster: describe}, Level: coord.Level2, Kafka: keys{protocol.DescribeACLs},
@@ -51,7 +53,7 @@ func userChange(name string, action wire.UserAction, kafka ...protocol.Key) *Ope
 }
 
 func exemptOwnRights(c *check, r *wire.CheckACLRequest) {
-	if r.Principal == c.who.Principal {
+	if r.Principal == "" || r.Principal == c.who.Principal {
 		c.needs = nil
 	}
 }

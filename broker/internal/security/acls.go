@@ -22,21 +22,25 @@ func (s *Service) ListACLs(_ *admission.Caller, _ *wire.ListACLsRequest, reply f
 }
 
 // CheckACL explains how an operation would be decided.
-func (s *Service) CheckACL(_ *admission.Caller, req *wire.CheckACLRequest, reply func(wire.Message, error)) {
+func (s *Service) CheckACL(caller *admission.Caller, req *wire.CheckACLRequest, reply func(wire.Message, error)) {
 	s.answer(reply, func(image *coord.Image) (wire.Message, error) {
 		host, err := netip.ParseAddr(req.Host)
 		if err != nil && req.Host != "" || req.Name == wire.Wildcard || req.Op == wire.OpAll {
 			return nil, invalid("a check takes one operation, one resource name and at most one IP address")
 		}
-		if _, err := acl.Canonical(wire.ACL{Principal: req.Principal, Type: req.Type, Name: req.Name, Op: req.Op}); err != nil {
+		who := namedBy(image, req.Principal)
+		if caller != nil && (req.Principal == "" || req.Principal == caller.Principal) {
+			who = auth.Resolve(image, cmp.Or(caller.Identity(), wire.Wildcard))
+		}
+		if _, err := acl.Canonical(wire.ACL{Principal: who.Principal, Type: req.Type, Name: req.Name, Op: req.Op}); err != nil {
 			return nil, err
 		}
-		if auth.Lookup(image, req.Principal).Superuser {
-			return &wire.CheckACLResponse{Allowed: true, Reason: req.Principal + " is a superuser", Enforced: s.Enforced}, nil
+		if who.Superuser {
+			return &wire.CheckACLResponse{Allowed: true, Reason: who.Principal + " is a superuser", Enforced: s.Enforced}, nil
 		}
 		owners := ownership.NewIndex(image, s.guard.Load().owners)
-		g := guard{policy: acl.NewPolicy(acl.Of(image, req.Principal)), owners: owners}
-		who := &admission.Caller{Principal: req.Principal, Host: host.Unmap().WithZone("")}
+		g := guard{policy: acl.NewPolicy(acl.Of(image, who.Principal, who.Roles()...)), owners: owners}
+		who.Host = host.Unmap().WithZone("")
 		if req.Op == wire.OpAlterOnly { // no request needs it under that name
 			req.Op = wire.OpAlter
 		}
@@ -90,6 +94,9 @@ func aclChanges(image *coord.Image, add, remove []wire.ACL) ([]aclChange, error)
 		}
 		c := aclChange{a, i >= len(add)}
 		if _, exists := image.Get(acl.Table, acl.Key(a)); !seen[a] && exists == c.remove {
+			if err := checkRoleRule(image, c); err != nil {
+				return nil, err
+			}
 			if c.Deny != c.remove {
 				restrict = append(restrict, c)
 			} else {

@@ -63,14 +63,15 @@ func keepOwner(who *admission.Caller, cmd coord.Command) coord.Command {
 // Recheck is the controller's check of a command, against the metadata that the
 // command will change. The client's address is known only to the broker that
 // checked it first, so rules for specific hosts count in the client's favour.
-func Recheck(rules Rules, image *coord.Image, principal string, cmd coord.Command) error {
-	if principal != audit.Broker && principal != audit.Anonymous {
-		needs, _ := rules.Judge(image, principal, cmd)
-		g := guard{policy: acl.NewPolicy(fromAnyHost(acl.Of(image, principal)))}
+func Recheck(rules Rules, image *coord.Image, identity string, cmd coord.Command) error {
+	if identity != audit.Broker && identity != audit.Anonymous {
+		who := auth.Resolve(image, identity)
+		needs, _ := rules.Judge(image, who.Principal, cmd)
+		g := guard{policy: acl.NewPolicy(fromAnyHost(acl.Of(image, who.Principal, who.Roles()...)))}
 		if slices.ContainsFunc(needs, mayBeDerived) {
 			g.owners = ownership.NewIndex(image, nil)
 		}
-		who := &admission.Caller{Principal: principal, Superuser: auth.Lookup(image, principal).Superuser, Guard: g}
+		who.Guard = g
 		if err := needs.Check(who); err != nil {
 			return err
 		}

@@ -3,7 +3,6 @@ package security
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
@@ -24,7 +23,8 @@ func CheckCopied(op coord.Op) error {
 			return invalid("user %.80q is malformed", op.Key)
 		}
 		user := wire.User{Name: op.Key, Tenant: u.Tenant}
-		return checkUserRequest(nil, &wire.AlterUserRequest{Action: wire.UserSetPassword, User: user, Verifiers: u.Verifiers})
+		req := &wire.AlterUserRequest{Action: wire.UserSetPassword, User: user, Verifiers: u.Verifiers}
+		return cmp.Or(checkUserRequest(nil, req), checkRoles(u.Roles))
 	case acl.Table:
 		if parts := strings.SplitN(op.Key, "\x00", 4); len(parts) == 4 && len(parts[3]) == 4 {
 			if a, err := acl.Canonical(acl.FromKey(op.Key)); err != nil || acl.Key(a) == op.Key {
@@ -69,11 +69,11 @@ func DescribeCopied(image *coord.Image, op coord.Op) wire.AuditRecord {
 	}
 	var u auth.User
 	_ = json.Unmarshal(op.Value, &u) // see CheckCopied
-	r.Detail = fmt.Sprintf("tenant=%s superuser=%t", u.Tenant, u.Superuser)
+	r.Detail = describeUser(u)
 	switch old := auth.Lookup(image, op.Key); {
 	case old.Version == 0:
 		r.Action = "user.create"
-	case old.Tenant == u.Tenant && old.Superuser == u.Superuser:
+	case describeUser(old) == r.Detail:
 		r.Action = "user.passwd"
 	default:
 		r.Action = "user.alter"

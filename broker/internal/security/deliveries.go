@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
@@ -21,7 +22,7 @@ type delivery struct {
 // deliveryRules are the ACLs as they apply to a write that has no connection.
 type deliveryRules struct {
 	policy  *acl.Policy
-	writers []wire.ACL // the allowances to write that name a user, and a topic or a prefix
+	writers []wire.ACL // the allowances to write that name a user or a role, and a topic or a prefix
 }
 
 func lazyDeliveryRules(all []wire.ACL) func() deliveryRules {
@@ -39,7 +40,7 @@ func lazyDeliveryRules(all []wire.ACL) func() deliveryRules {
 }
 
 // CheckDelivery returns DENIED while delayed records may not be appended to the target.
-// user has scheduled them, or owns the delay topic via from which they were taken. Either
+// user is the identity that has scheduled them, or owns the delay topic via from which they were taken. Either
 // may be empty. A foreign user is another cluster's: it needs no allowance, and may have
 // another name here.
 func (s *Service) CheckDelivery(user, via, target string, foreign bool) error {
@@ -60,7 +61,7 @@ func (g *guard) checkDelivery(d delivery) error {
 	t := g.image.AnyTopic(d.target)
 	ownInvalid := t != nil && d.target == d.via+coord.InvalidDelaysSuffix && t.Config.Owner == d.user
 	needsAllowance := d.user != "" && !ownInvalid && !d.foreign
-	if err := g.checkWriter(d.user, d.target, needsAllowance); err != nil {
+	if err := g.checkWriter(auth.Resolve(g.image, d.user), d.target, needsAllowance); err != nil {
 		return err
 	}
 	if d.foreign {
@@ -84,11 +85,12 @@ func (g *guard) checkDelivery(d delivery) error {
 	return g.checkWritersOf(d.target, d.target)
 }
 
-// checkWriter applies only the rules for every user if user is empty.
-func (g *guard) checkWriter(user, target string, needsAllowance bool) error {
-	q := acl.Request{Principal: user, Op: wire.OpWrite, Type: wire.ResourceTopic, Name: target}
+// checkWriter applies only the rules for every user if who has no name.
+func (g *guard) checkWriter(who *admission.Caller, target string, needsAllowance bool) error {
+	user := who.Principal
+	q := acl.Request{Principal: user, Roles: who.Roles(), Op: wire.OpWrite, Type: wire.ResourceTopic, Name: target}
 	switch d := g.owners.Decide(g.deliveryRules().policy, q); {
-	case d.Allowed(), d.Rule == nil && !needsAllowance, auth.Lookup(g.image, user).Superuser:
+	case d.Allowed(), d.Rule == nil && !needsAllowance, who.Superuser:
 		return nil
 	case user == "":
 		return wire.Errorf(wire.CodeDenied, "no user may write to %s (%v)", target, d)
@@ -102,7 +104,7 @@ func (g *guard) checkWriter(user, target string, needsAllowance bool) error {
 func (g *guard) checkWritersOf(topic, target string) (err error) {
 	for _, a := range g.deliveryRules().writers {
 		if a.Name == topic || a.Prefixed && strings.HasPrefix(topic, a.Name) {
-			if err = g.checkWriter(a.Principal, target, false); err == nil {
+			if err = g.checkWriter(namedBy(g.image, a.Principal), target, false); err == nil {
 				break
 			}
 		}

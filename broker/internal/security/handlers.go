@@ -3,7 +3,9 @@ package security
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"reflect"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
@@ -80,13 +82,20 @@ func (s *Service) Probe(r *health.Report) {
 	if g == nil || g.owners == nil {
 		return
 	}
-	rules := acl.All(s.Image())
-	for _, c := range g.owners.Closures(g.policy, rules) {
+	image := s.Image()
+	rules, members := acl.All(image), roleMembers(image)
+	roles := func(principal string) []string {
+		if wire.IsRole(principal) {
+			return []string{principal}
+		}
+		return members[principal]
+	}
+	for _, c := range g.owners.Closures(g.policy, rules, slices.Collect(maps.Keys(members)), roles) {
 		cause := fmt.Sprintf("nothing shows whose records topic %s holds, so %s, who is denied another topic, "+
 			"may not read it; allow or deny it by its exact name", c.Topic, c.User)
 		r.Warning("origin_unknown", cause, "teralog acl ls")
 	}
-	for _, o := range g.owners.Overreaches(rules) {
+	for _, o := range g.owners.Overreaches(rules, roles) {
 		r.Warning("acl_overreach", fmt.Sprintf("the rule %q also matches %s of group %q, which %s may not read; handlers of this version need no such rule",
 			o.Rule.String(), o.Resource, o.Group, o.Rule.Principal), "teralog acl ls")
 	}

@@ -45,7 +45,7 @@ func (p *Preview) put(op coord.Op, invalid error) error {
 
 // User tries Service.AlterUser.
 func (p *Preview) User(req *wire.AlterUserRequest) error {
-	u := auth.User{Tenant: req.User.Tenant, Superuser: req.User.Superuser}
+	u := auth.User{Tenant: req.User.Tenant, Superuser: req.User.Superuser, Roles: rolesAfter(auth.Lookup(p.Image, req.User.Name).Roles, req)}
 	return p.put(coord.Op{Table: auth.UserTable, Key: req.User.Name, Value: u.Encode(), Delete: req.Action == wire.UserDelete}, checkUserRequest(p.Image, req))
 }
 

@@ -60,7 +60,7 @@ type guard struct {
 }
 
 func (g guard) decide(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) acl.Decision {
-	return g.owners.Decide(g.policy, acl.Request{Principal: who.Principal, Host: who.Host, Op: op, Type: t, Name: name})
+	return g.owners.Decide(g.policy, acl.Request{Principal: who.Principal, Roles: who.Roles(), Host: who.Host, Op: op, Type: t, Name: name})
 }
 
 func (g guard) Allows(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) bool {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/auth"
@@ -19,7 +20,8 @@ func (s *Service) ListUsers(_ *admission.Caller, _ *wire.ListUsersRequest, reply
 		resp := new(wire.ListUsersResponse)
 		for item := range image.Items(auth.UserTable, "") {
 			u := auth.Lookup(image, item.Key)
-			resp.Users = append(resp.Users, wire.User{Name: item.Key, Tenant: u.Tenant, Superuser: u.Superuser, HasPassword: len(u.Verifiers) > 0})
+			resp.Users = append(resp.Users, wire.User{Name: item.Key, Tenant: u.Tenant, Superuser: u.Superuser, HasPassword: len(u.Verifiers) > 0,
+				Roles: strings.Join(u.Roles, ",")})
 		}
 		return resp, nil
 	})
@@ -64,16 +66,27 @@ func checkUserRequest(image *coord.Image, req *wire.AlterUserRequest) error {
 	switch err := cmp.Or(wire.CheckPrincipal(u.Name), checkTenant(cmp.Or(u.Tenant, admission.DefaultTenant))); {
 	case err != nil:
 		return err
-	case req.Action > wire.UserDelete:
+	case req.Action > wire.UserAlterRoles:
 		return invalid("unknown action %d", req.Action)
 	case len(req.Verifiers) > 2 || slices.ContainsFunc(req.Verifiers, func(v wire.Verifier) bool { return !v.Valid() }):
 		return invalid("expected at most two SCRAM verifiers, with %d to %d iterations and a salt of at least %d bytes", wire.MinIterations, wire.MaxIterations, wire.SaltBytes)
 	case u.Name == auth.Admin && (req.Action == wire.UserDelete || req.Action == wire.UserAlter && !u.Superuser):
 		return invalid("the superuser %s cannot be deleted or demoted; change its password instead", auth.Admin)
+	case req.Action == wire.UserCreate && wire.IsRole(u.Name):
+		return wire.Errorf(wire.CodeInvalidName, "%.80q names a role; a role needs no creation, only ACLs and members", u.Name)
 	case req.Action == wire.UserCreate:
-		return checkCapacity(image, auth.UserTable, 1)
+		return cmp.Or(checkRoleChange(image, req), checkCapacity(image, auth.UserTable, 1))
 	}
-	return nil
+	return checkRoleChange(image, req)
+}
+
+// describeUser returns the attributes of u for an audit record.
+func describeUser(u auth.User) string {
+	text := fmt.Sprintf("tenant=%s superuser=%t", u.Tenant, u.Superuser)
+	if len(u.Roles) > 0 {
+		text += " roles=" + strings.Join(u.Roles, ",")
+	}
+	return text
 }
 
 // UserCommand returns the command for a valid request. It fails with CONFLICT
@@ -83,15 +96,18 @@ func (s *Service) UserCommand(who *admission.Caller, image *coord.Image, req *wi
 	u := auth.Lookup(image, req.User.Name)
 	op := coord.Op{Table: auth.UserTable, Key: req.User.Name, Expect: cmp.Or(u.Version, math.MaxInt64)}
 	r := wire.AuditRecord{ResourceType: "user", Resource: op.Key}
-	attributes := fmt.Sprintf("tenant=%s superuser=%t", req.User.Tenant, req.User.Superuser)
+	u.Roles = rolesAfter(u.Roles, req)
 	switch req.Action {
 	case wire.UserCreate:
-		u = auth.User{Tenant: req.User.Tenant, Superuser: req.User.Superuser, Verifiers: req.Verifiers}
-		op.Expect, r.Action, r.Detail = coord.Absent, "user.create", attributes
+		u = auth.User{Tenant: req.User.Tenant, Superuser: req.User.Superuser, Verifiers: req.Verifiers, Roles: rolesAfter(nil, req)}
+		op.Expect, r.Action, r.Detail = coord.Absent, "user.create", describeUser(u)
 	case wire.UserSetPassword:
 		u.Verifiers, r.Action = req.Verifiers, "user.passwd"
 	case wire.UserAlter:
-		u.Tenant, u.Superuser, r.Action, r.Detail = req.User.Tenant, req.User.Superuser, "user.alter", attributes
+		u.Tenant, u.Superuser = req.User.Tenant, req.User.Superuser
+		fallthrough
+	case wire.UserAlterRoles:
+		r.Action, r.Detail = "user.alter", describeUser(u)
 	case wire.UserDelete:
 		op.Delete, r.Action = true, "user.delete"
 	}
@@ -142,7 +158,7 @@ func (c VerifierChange) request(u auth.User) (*wire.AlterUserRequest, error) {
 	req := &wire.AlterUserRequest{Request: c.Request, Action: wire.UserSetPassword, User: wire.User{Name: c.User}, Verifiers: append(u.Verifiers, c.Set...)}
 	if u.Version == 0 {
 		req.Action = wire.UserCreate
-	} else if len(req.Verifiers) == 0 && (u.Tenant == "" && !u.Superuser || c.User == auth.Admin) {
+	} else if len(req.Verifiers) == 0 && (u.Tenant == "" && !u.Superuser && len(u.Roles) == 0 || c.User == auth.Admin) {
 		req.Action = wire.UserDelete // which is refused for the admin
 	}
 	return req, nil

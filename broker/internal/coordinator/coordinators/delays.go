@@ -84,7 +84,7 @@ func (d *Delays) Schedule(who *admission.Caller, req *wire.ScheduleRequest, repl
 	}
 	s := delay.Schedule{ScheduleRequest: req, MaxBatchBytes: int(topic.Config.MaxBatchBytes)}
 	if who != nil {
-		s.User = who.Principal
+		s.User = who.Identity()
 		s.Refusal = d.data.CheckTenant(topic, req.Batch, true, true)
 	}
 	d.coordinator.Schedule(s, func(resp wire.ScheduleResponse, err error) { reply(&resp, err) })

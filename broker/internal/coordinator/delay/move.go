@@ -20,8 +20,8 @@ const (
 	maxExportBytes   = 1 << 20
 )
 
-// maxWriterBytes is room for the names of a user and a topic.
-const maxWriterBytes = 512
+// maxWriterBytes is room for the names of a user and a topic, and the roles of a token.
+const maxWriterBytes = 512 + 4<<10
 
 var (
 	errSealed    = wire.Errorf(wire.CodeReadOnly, "the topic is sealed (mirror.role=sealed); use the cluster that was promoted")

@@ -10,7 +10,7 @@ import (
 // A Writer is the party whose rights decide whether records are delivered. It is zero if
 // that is unknown.
 type Writer struct {
-	User string // who scheduled them, or owned Via
+	User string // the identity that scheduled them, or the owner of Via
 	Via  string // the delay topic that they were taken from, if any
 	// Foreign says that a promotion brought the records to a cluster where User had no right
 	// to write them. Users are not mirrored, so only a denial stops such records.

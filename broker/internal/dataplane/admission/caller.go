@@ -21,11 +21,39 @@ type Caller struct {
 	Software  string // as the client reports it
 
 	revoked atomic.Bool
+	roles   atomic.Pointer[roles]  // see SetRoles
 	client  atomic.Pointer[string] // see SetClient
 	quotas  atomic.Pointer[callerQuotas]
 
 	requests, produced, fetched atomic.Int64
 	unread                      atomic.Int64
+}
+
+type roles struct {
+	identity string
+	names    []string
+}
+
+// SetRoles replaces the results of Identity and Roles, also for requests in progress.
+func (who *Caller) SetRoles(identity string, names []string) {
+	who.roles.Store(&roles{identity, names})
+}
+
+// Roles returns the caller's roles as ACLs name them. The slice must not be changed.
+func (who *Caller) Roles() []string {
+	if r := who.roles.Load(); r != nil {
+		return r.names
+	}
+	return nil
+}
+
+// Identity returns the text from which auth.Resolve restores the caller's rights on any
+// broker. It equals Principal unless the caller has logged in with a token.
+func (who *Caller) Identity() string {
+	if r := who.roles.Load(); r != nil {
+		return r.identity
+	}
+	return who.Principal
 }
 
 // AddUnread changes the bytes of memory that the caller's responses hold, and returns the

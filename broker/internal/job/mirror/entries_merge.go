@@ -157,7 +157,7 @@ func (m *merge) spareAdministrators() {
 	})
 	for _, denial := range rules {
 		binds := func(a wire.ACL) bool {
-			return a.Principal == denial.Principal || a.Principal == wire.Wildcard || denial.Principal == wire.Wildcard
+			return a.Principal == denial.Principal || mayBeAnyone(a.Principal) || mayBeAnyone(denial.Principal)
 		}
 		if !denial.Deny || !slices.ContainsFunc(administrators, binds) {
 			continue
@@ -171,6 +171,9 @@ func (m *merge) spareAdministrators() {
 		}
 	}
 }
+
+// mayBeAnyone includes roles, since tokens grant them to users whom no table lists.
+func mayBeAnyone(principal string) bool { return principal == wire.Wildcard || wire.IsRole(principal) }
 
 // decide adds the change of one entry, if it needs one.
 func (m *merge) decide(id entryID) {

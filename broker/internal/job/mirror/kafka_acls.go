@@ -100,11 +100,11 @@ var clusterOps = []wire.Op{wire.OpCreate, wire.OpDescribe, wire.OpDescribeConfig
 // they allow nothing that the source's rules do not.
 func translateACLs(rules []protocol.ACL, scope aclScope) (all []wire.ACL, notes []mirrorcheck.Note) {
 	lostDenials := slices.DeleteFunc(slices.Clone(rules), func(k protocol.ACL) bool {
-		_, err := acl.FromKafka(k)
+		_, err := fromKafka(k)
 		return err == nil && scope.logins.checkPrincipal(k) == nil || k.Permission == protocol.PermissionAllow
 	})
 	for _, k := range rules {
-		a, err := acl.FromKafka(k)
+		a, err := fromKafka(k)
 		if a.Op == wire.OpAlter {
 			a.Op = wire.OpAlterOnly
 		}
@@ -138,6 +138,15 @@ func translateACLs(rules []protocol.ACL, scope aclScope) (all []wire.ACL, notes 
 		all = append(all, narrowed...)
 	}
 	return all, notes
+}
+
+// fromKafka refuses roles: Kafka does not say who has them, and here they may be others.
+func fromKafka(k protocol.ACL) (wire.ACL, error) {
+	a, err := acl.FromKafka(k)
+	if err == nil && wire.IsRole(a.Principal) {
+		err = errors.New("the members of a role in Kafka are unknown")
+	}
+	return a, err
 }
 
 // mayRestrict errs on the side of true. A principal of another type than User may be anyone.

@@ -21,6 +21,7 @@ type shownUser struct {
 	Tenant      string `json:"tenant"`
 	Superuser   bool   `json:"superuser"`
 	HasPassword bool   `json:"has_password"`
+	Roles       string `json:"roles"` // separated by commas
 }
 
 type shownACL struct {
@@ -41,7 +42,7 @@ func (b *Broker) listAccess(q *Query) (any, error) {
 	}
 	page := AccessPage{Enforced: b.Logins, Users: []shownUser{}, ACLs: []shownACL{}}
 	for _, u := range users.Users {
-		if q.finds(u.Name, u.Tenant) {
+		if q.finds(u.Name, u.Tenant, u.Roles) {
 			page.Users = append(page.Users, shownUser(u))
 		}
 	}

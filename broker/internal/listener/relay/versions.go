@@ -10,6 +10,7 @@ var level3Versions = map[wire.API]wire.Version{
 	wire.APIFetch: 2, wire.APIDescribeTopics: 2, wire.APIDescribeMirrors: 1, wire.APIListPartitions: 0,
 	wire.APIExportDelays: 0, wire.APIImportDelays: 0, wire.APIListDelays: 0,
 	wire.APIDescribeGroup: 0, wire.APISetQuota: 0, wire.APIListQuotas: 1,
+	wire.APIAlterUser: 0, wire.APIListUsers: 0,
 }
 
 // version returns the newest version of an API that every broker understands. A relayed

@@ -91,7 +91,7 @@ func (r *rig) refuses(text, want string) {
 const everything = `[defaults]|flush = sync|` +
 	`[topic a]|partitions = 2|replicas = 1|delay.target = b|` +
 	`[topic b]|partitions = 2|replicas = 1|kafka.preallocate = true|owner = "user:O'Neil #1"|retention.age = 30d|` +
-	`[user "O'Neil #1"]|tenant = shop|superuser = true|[user plain]|` +
+	`[user "O'Neil #1"]|tenant = shop|superuser = true|roles = "on call,ops"|[user plain]|` +
 	`[acl *]|allow = describe cluster from 10.0.0.0/8|[acl plain]|allow = write topic *|deny = read group "é \"x\" ]*"|` +
 	`[quota tenant shop]|bytes = 50MiB|connections = 7|` +
 	`[client-quota client "\x1b\xff"]|fetch-bytes = 1KiB|[client-quota user * client x]|produce-bytes = 1KiB|request_percentage = 12.5`
@@ -151,6 +151,7 @@ func TestErrorsNameTheLineAndChangeNothing(t *testing.T) {
 	f("[topic old]|partitions = 1", "f:3: topic old has 2")
 	f("[user u]|password = secret", `f:3: unknown key "password"`)
 	f("[user u]|tenant = a/b", "f:3: ")
+	f("[user u]|tenant = a|roles = ok, a*", "f:4: ")
 	f("[user admin]", "f:2: the built-in")
 	f("[acl u]|allow = reed topic a", "f:3: unknown operation")
 	f("[acl u]|allow = read topic a b", "f:3: expected a rule")

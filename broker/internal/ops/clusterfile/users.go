@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/security/auth"
@@ -25,6 +26,9 @@ func exportUsers(image *coord.Image) (all []*section) {
 		if u.Superuser {
 			s.add("superuser", "true")
 		}
+		if len(u.Roles) > 0 {
+			s.add("roles", strings.Join(u.Roles, ","))
+		}
 		if item.Key != auth.Admin {
 			all = append(all, s)
 		}
@@ -33,7 +37,7 @@ func exportUsers(image *coord.Image) (all []*section) {
 }
 
 func planUser(p *planner, s *section) {
-	old, given := auth.Lookup(p.image, s.names[0]), p.fields(s, "tenant", "superuser")
+	old, given := auth.Lookup(p.image, s.names[0]), p.fields(s, "tenant", "superuser", "roles")
 	u := wire.User{Name: s.names[0], Tenant: old.Tenant, Superuser: old.Superuser}
 	var changes []manageapi.Change
 	if e, ok := given["tenant"]; e.value() != old.Tenant && (ok || p.removes()) {
@@ -47,18 +51,42 @@ func planUser(p *planner, s *section) {
 		u.Superuser = on
 		changes = append(changes, s.fieldChange(e, "superuser", old.Superuser, on))
 	}
-	switch lines := map[string]int{"tenant": given["tenant"].line}; {
+	req := wire.AlterUserRequest{Action: wire.UserAlter, User: u}
+	e, ok = given["roles"]
+	roles := splitRoles(e.value())
+	if !slices.Equal(roles, old.Roles) && (ok || p.removes()) {
+		req.Grant, req.Revoke = roles, old.Roles
+		changes = append(changes, s.fieldChange(e, "roles", joinRoles(old.Roles), joinRoles(roles)))
+	}
+	switch lines := map[string]int{"tenant": given["tenant"].line, "role": e.line}; {
 	case u.Name == auth.Admin:
 		p.note(s.line, errors.New("the built-in user "+auth.Admin+" does not belong in the file"))
 	case old.Superuser && !u.Superuser && u.Name == p.who.Principal:
 		p.note(s.line, errOwnUser)
 	case old.Version == 0:
-		p.add(phaseAccounts, wire.AlterUserRequest{Action: wire.UserCreate, User: u}, lines,
-			s.change(s.line, "create", "tenant=%s superuser=%t, without a password", cmp.Or(u.Tenant, "(default)"), u.Superuser))
+		req.Action = wire.UserCreate
+		attributes := fmt.Sprintf("tenant=%s superuser=%t", cmp.Or(u.Tenant, "(default)"), u.Superuser)
+		if len(roles) > 0 {
+			attributes += " roles=" + joinRoles(roles)
+		}
+		p.add(phaseAccounts, req, lines, s.change(s.line, "create", "%s, without a password", attributes))
 	default:
-		p.add(phaseAccounts, wire.AlterUserRequest{Action: wire.UserAlter, User: u}, lines, changes...)
+		p.add(phaseAccounts, req, lines, changes...)
 	}
 }
+
+// splitRoles returns a list of roles in its stored order.
+func splitRoles(list string) (roles []string) {
+	for role := range strings.SplitSeq(list, ",") {
+		if role = strings.TrimPrefix(strings.TrimSpace(role), wire.RolePrefix); role != "" {
+			roles = append(roles, role)
+		}
+	}
+	slices.Sort(roles)
+	return slices.Compact(roles)
+}
+
+func joinRoles(roles []string) string { return cmp.Or(strings.Join(roles, ","), "(none)") }
 
 // fieldChange describes a new value. e is zero if the section lacks the key.
 func (s *section) fieldChange(e entry, key string, from, to any) manageapi.Change {

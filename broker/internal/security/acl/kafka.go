@@ -13,6 +13,9 @@ func ToKafka(a wire.ACL) protocol.ACL {
 		ResourceType: int8(a.Type), Name: a.Name, PatternType: protocol.PatternLiteral,
 		Principal: protocol.UserPrefix + a.Principal, Host: a.Host, Operation: int8(a.Op), Permission: protocol.PermissionAllow,
 	}
+	if wire.IsRole(a.Principal) { // to Kafka's tools, a principal of the type "role"
+		k.Principal = a.Principal
+	}
 	if a.Type == wire.ResourceCluster {
 		k.Name = protocol.ClusterName
 	}
@@ -38,8 +41,11 @@ func FromKafka(k protocol.ACL) (wire.ACL, error) {
 	if a.Type == wire.ResourceCluster {
 		a.Name = ""
 	}
+	if wire.IsRole(a.Principal) && a.Principal != k.Principal {
+		return a, invalid("no user's name begins with %s; write a role without %s", wire.RolePrefix, protocol.UserPrefix)
+	}
 	if ToKafka(a) != k {
-		return a, invalid("an ACL allows or denies %sNAME an operation on a literal or prefixed name; the cluster's is %s", protocol.UserPrefix, protocol.ClusterName)
+		return a, invalid("an ACL allows or denies %sNAME or role:NAME an operation on a literal or prefixed name; the cluster's is %s", protocol.UserPrefix, protocol.ClusterName)
 	}
 	if k.Host == "" {
 		return a, invalid("the ACL's host is empty; * stands for every host")

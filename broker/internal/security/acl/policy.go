@@ -30,11 +30,26 @@ type rule struct {
 
 // A Request is an operation to decide.
 type Request struct {
-	Principal string
+	Principal string   // a user; empty: only the rules for Roles and for every user apply
+	Roles     []string // each with wire.RolePrefix
 	Host      netip.Addr
 	Op        wire.Op
 	Type      wire.ResourceType
 	Name      string
+}
+
+// principals yields those whose rules bear on q, and whether their allowances count. A user
+// from before roles may have the name of one. It is bound by that role's denials, which may
+// have been meant for the user, and gains nothing.
+func (q *Request) principals(yield func(principal string, allows bool) bool) {
+	if !yield(q.Principal, !wire.IsRole(q.Principal)) || !yield(wire.Wildcard, true) {
+		return
+	}
+	for _, role := range q.Roles {
+		if !yield(role, true) {
+			return
+		}
+	}
 }
 
 // A Decision names the deciding rule. Without one, the request is denied.
@@ -114,33 +129,36 @@ func (p *Policy) AnyDenial(q Request) *wire.ACL {
 }
 
 func (p *Policy) among(q Request, rules func(*index) []rule) (d Decision) {
-	for _, principal := range [...]string{q.Principal, wire.Wildcard} {
+	for principal, allows := range q.principals {
 		if x := p.indexes[scope{principal, q.Type}]; x != nil {
-			d.apply(rules(x), &q)
+			d.apply(rules(x), &q, allows)
 		}
 	}
 	return d
 }
 
 func (p *Policy) match(q Request) (d Decision) {
-	for _, principal := range [...]string{q.Principal, wire.Wildcard} {
+	for principal, allows := range q.principals {
 		x := p.indexes[scope{principal, q.Type}]
 		if x == nil {
 			continue
 		}
-		d.apply(x.literal[q.Name], &q)
+		d.apply(x.literal[q.Name], &q, allows)
 		for _, n := range x.prefixLengths {
 			if n <= len(q.Name) {
-				d.apply(x.prefixed[q.Name[:n]], &q)
+				d.apply(x.prefixed[q.Name[:n]], &q, allows)
 			}
 		}
-		d.apply(x.everything, &q)
+		d.apply(x.everything, &q, allows)
 	}
 	return d
 }
 
-func (d *Decision) apply(rules []rule, q *Request) {
+func (d *Decision) apply(rules []rule, q *Request, allows bool) {
 	for _, r := range rules {
+		if !allows && !r.Deny {
+			continue
+		}
 		if r.covers(q.Op) && (!r.network.IsValid() || r.network.Contains(q.Host)) && (d.Rule == nil || r.Deny && !d.Rule.Deny) {
 			d.Rule = r.ACL
 		}

@@ -19,7 +19,8 @@ func bruteForce(acls []wire.ACL, q Request) (allowed bool) {
 	for _, a := range acls {
 		host := a.Host == "*" || a.Host == q.Host.String() || a.Host == "10.0.0.0/8" && q.Host.As4()[0] == 10
 		name := a.Name == "*" || a.Name == q.Name || a.Prefixed && strings.HasPrefix(q.Name, a.Name)
-		if !host || !name || a.Type != q.Type || a.Principal != "*" && a.Principal != q.Principal {
+		own := a.Principal == q.Principal && (a.Deny || !strings.HasPrefix(a.Principal, "role:"))
+		if !host || !name || a.Type != q.Type || a.Principal != "*" && !own && !slices.Contains(q.Roles, a.Principal) {
 			continue
 		}
 		op := a.Op == q.Op || a.Op == wire.OpAll || a.Op == wire.OpAlter && q.Op == wire.OpAlterConfigs
@@ -29,7 +30,7 @@ func bruteForce(acls []wire.ACL, q Request) (allowed bool) {
 		allowed = allowed || !a.Deny && (op || slices.Contains(implied[q.Op], a.Op))
 	}
 	if !allowed && q.Op == wire.OpCreate && q.Type == wire.ResourceTopic {
-		return bruteForce(acls, Request{q.Principal, q.Host, q.Op, wire.ResourceCluster, ""})
+		return bruteForce(acls, Request{q.Principal, q.Roles, q.Host, q.Op, wire.ResourceCluster, ""})
 	}
 	return allowed
 }
@@ -41,12 +42,12 @@ func TestPolicyMatchesBruteForce(t *testing.T) {
 		pick := func(s ...string) string { return s[rng.IntN(len(s))] }
 		draw := func() wire.ACL {
 			return wire.ACL{
-				Principal: pick("al", "alice", "*"), Host: pick("", "", "10.0.0.1", "10.1.2.3/8"), Name: pick("", "*", "a", "ab", "abc", "b"),
+				Principal: pick("al", "alice", "*", "role:a", "role:al"), Host: pick("", "", "10.0.0.1", "10.1.2.3/8"), Name: pick("", "*", "a", "ab", "abc", "b"),
 				Type: wire.ResourceType(2 + rng.IntN(3)), Op: wire.Op(2 + rng.IntN(11)), Prefixed: rng.IntN(3) == 0, Deny: rng.IntN(4) == 0,
 			}
 		}
 		var acls, stored []wire.ACL
-		for range rng.IntN(150) {
+		for range rng.IntN(200) {
 			if a, err := Canonical(draw()); err == nil {
 				acls, stored = append(acls, a), append(stored, FromKey(Key(a)))
 			}
@@ -54,7 +55,8 @@ func TestPolicyMatchesBruteForce(t *testing.T) {
 		p := NewPolicy(stored)
 		for range 100 {
 			a := draw()
-			q := Request{a.Principal, netip.MustParseAddr(pick("10.0.0.1", "10.0.0.2", "192.0.2.1")), a.Op, a.Type, a.Name}
+			roles := strings.Fields(pick("", "role:a", "role:a role:al"))
+			q := Request{a.Principal, roles, netip.MustParseAddr(pick("10.0.0.1", "10.0.0.2", "192.0.2.1")), a.Op, a.Type, a.Name}
 			d := p.Decide(q)
 			if outcomes[d.Allowed()]++; d.Allowed() != bruteForce(acls, q) {
 				t.Fatalf("seed %d: %+v: %v", seed, q, d)
@@ -76,5 +78,26 @@ func TestInvalidNames(t *testing.T) {
 		if _, err := Canonical(wire.ACL{Principal: name, Type: wire.ResourceCluster, Op: wire.OpAlter}); err == nil {
 			t.Errorf("principal %q was accepted", name)
 		}
+	}
+}
+
+func TestDecisionsAllocateNothing(t *testing.T) {
+	p := NewPolicy([]wire.ACL{{Principal: "role:b", Host: "*", Type: wire.ResourceTopic, Name: "t", Op: wire.OpRead}})
+	q := Request{Principal: "u", Roles: []string{"role:a", "role:b"}, Op: wire.OpRead, Type: wire.ResourceTopic, Name: "t"}
+	allowed := false
+	if n := testing.AllocsPerRun(100, func() { allowed = p.Decide(q).Allowed() }); n != 0 || !allowed {
+		t.Errorf("got %v allocations and allowed=%t, want 0 and true", n, allowed)
+	}
+}
+
+func TestRolesInKafkasForm(t *testing.T) {
+	a := wire.ACL{Principal: "role:ops", Host: "*", Type: wire.ResourceTopic, Name: "t", Op: wire.OpRead}
+	k := ToKafka(a)
+	if back, err := FromKafka(k); k.Principal != "role:ops" || back != a || err != nil {
+		t.Errorf("%v became %+v and then %v, %v", a, k, back, err)
+	}
+	k.Principal = "User:role:ops"
+	if _, err := FromKafka(k); err == nil {
+		t.Error("a user's rule became a role's")
 	}
 }

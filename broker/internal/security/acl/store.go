@@ -33,6 +33,15 @@ func Canonical(a wire.ACL) (wire.ACL, error) {
 	return a, checkResource(a)
 }
 
+// CheckRole returns INVALID_NAME unless an ACL can name a role. name has no wire.RolePrefix.
+func CheckRole(name string) error {
+	if name == "" || name[0] == ' ' || wire.CheckPrincipal(wire.RolePrefix+name) != nil {
+		return wire.Errorf(wire.CodeInvalidName, "%.80q is not a role name: use 1 to %d printable ASCII characters, without * or outer spaces",
+			name, wire.MaxPrincipal-len(wire.RolePrefix))
+	}
+	return nil
+}
+
 // CanonicalHost returns the form in which a host is stored, or "" if it is invalid.
 func CanonicalHost(host string) string {
 	switch network := parseHost(host); {
@@ -95,9 +104,12 @@ func FromKey(key string) wire.ACL {
 // All returns every ACL, ordered by principal.
 func All(image *coord.Image) []wire.ACL { return load(nil, image, "") }
 
-// Of returns the ACLs that apply to a principal.
-func Of(image *coord.Image, principal string) []wire.ACL {
-	return load(load(nil, image, principal+"\x00"), image, wire.Wildcard+"\x00")
+// Of returns the ACLs that apply to a principal with some roles.
+func Of(image *coord.Image, principal string, roles ...string) (all []wire.ACL) {
+	for name := range (&Request{Principal: principal, Roles: roles}).principals {
+		all = load(all, image, name+"\x00")
+	}
+	return all
 }
 
 func load(dst []wire.ACL, image *coord.Image, prefix string) []wire.ACL {

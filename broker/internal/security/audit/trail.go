@@ -100,6 +100,9 @@ func appendLine(dst []byte, r wire.AuditRecord) []byte {
 // Wrap returns cmd as submitted by who. If it changes anything, the records commit with it.
 func (t *Trail) Wrap(who *admission.Caller, cmd coord.Command, records ...wire.AuditRecord) coord.Command {
 	as := coord.As{Principal: Principal(who), Command: cmd}
+	if who != nil {
+		as.Principal = cmp.Or(who.Identity(), as.Principal) // the controller needs a token's roles
+	}
 	for i := 0; t.Enabled && i < len(records); i++ {
 		r := t.attribute(who, records[i])
 		r.Time, r.Outcome = t.time(), "ok"

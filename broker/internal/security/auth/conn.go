@@ -203,7 +203,8 @@ func (c *Conn) newCaller() *admission.Caller {
 	who.Protocol, who.Software = c.protocol, c.software
 	who.SetClient(c.client)
 	if c.logins.Required {
-		who.Principal, who.Superuser, who.Guard = c.name, c.user.Superuser, c.logins.Guard
+		c.user.grant(who, c.name, c.logins.Image().Level())
+		who.Guard = c.logins.Guard
 	}
 	return who
 }
@@ -236,7 +237,12 @@ func (c *Conn) disconnect() {
 // refresh follows a change of the connection's user.
 func (c *Conn) refresh() {
 	image := c.logins.Image()
-	if item, _ := image.Get(UserTable, c.name); c.err != nil || item.Version == c.user.Version {
+	if c.err != nil {
+		return
+	}
+	who := c.caller.Load()
+	if item, _ := image.Get(UserTable, c.name); item.Version == c.user.Version {
+		who.SetRoles(c.name, c.user.rolesOf(c.name, image.Level())) // the level may have changed
 		return
 	}
 	user := Lookup(image, c.name)
@@ -245,11 +251,15 @@ func (c *Conn) refresh() {
 		return
 	}
 	if c.user.Superuser && !user.Superuser {
-		c.caller.Load().Revoke()
+		who.Revoke()
 	}
+	onlyRoles := user.Superuser == c.user.Superuser && user.Tenant == c.user.Tenant
 	c.user = user
-	c.disconnect()
-	c.connect()
+	who.SetRoles(c.name, user.rolesOf(c.name, image.Level()))
+	if !onlyRoles {
+		c.disconnect()
+		c.connect()
+	}
 }
 
 func (c *Conn) revoke() {

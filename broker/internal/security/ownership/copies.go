@@ -104,12 +104,12 @@ func (x *Index) Origins(topic string) []string {
 // A Closure is a topic that a user may not read only because its origin is unknown.
 type Closure struct{ Topic, User string }
 
-// Closures returns one example for each such topic. p is the policy of acls.
-func (x *Index) Closures(p *acl.Policy, acls []wire.ACL) (found []Closure) {
+// Closures returns one example for each such topic. p is the policy of acls, and
+// users adds to those that they name.
+func (x *Index) Closures(p *acl.Policy, acls []wire.ACL, users []string, roles Roles) (found []Closure) {
 	reads := func(user, topic string) acl.Request {
-		return acl.Request{Principal: user, Op: wire.OpRead, Type: wire.ResourceTopic, Name: topic}
+		return acl.Request{Principal: user, Roles: roles(user), Op: wire.OpRead, Type: wire.ResourceTopic, Name: topic}
 	}
-	var users []string
 	for _, a := range acls {
 		users = append(users, a.Principal)
 	}
@@ -166,7 +166,7 @@ func (x *Index) inheritedDenial(p *acl.Policy, q acl.Request) *wire.ACL {
 		return nil
 	}
 	on := func(op wire.Op, topic string) acl.Request {
-		return acl.Request{Principal: q.Principal, Host: q.Host, Op: op, Type: wire.ResourceTopic, Name: topic}
+		return acl.Request{Principal: q.Principal, Roles: q.Roles, Host: q.Host, Op: op, Type: wire.ResourceTopic, Name: topic}
 	}
 	switch q.Op {
 	case wire.OpWrite, wire.OpDescribe, wire.OpDescribeConfigs:

@@ -69,6 +69,9 @@ func (x *Index) derive(p *acl.Policy, q acl.Request, o *owner, sources bool, cha
 	return d
 }
 
+// Roles returns the known roles of an ACL's principal, as for acl.Request.
+type Roles func(principal string) []string
+
 // An Overreach is a rule on a prefix of generated names that also matches a resource of
 // a group that its principal may not read.
 type Overreach struct {
@@ -78,7 +81,7 @@ type Overreach struct {
 
 // Overreaches returns one example for each such rule. A rule on all retry or all
 // dead-letter resources is taken to be meant.
-func (x *Index) Overreaches(acls []wire.ACL) (found []Overreach) {
+func (x *Index) Overreaches(acls []wire.ACL, roles Roles) (found []Overreach) {
 	var readers []wire.ACL // from any host
 	for _, a := range acls {
 		if a.Type == wire.ResourceGroup && (!a.Deny || a.Host == wire.Wildcard) {
@@ -97,7 +100,8 @@ func (x *Index) Overreaches(acls []wire.ACL) (found []Overreach) {
 			if o == nil || !o.recorded && hashed.MatchString(o.group) { // its real name is unknown
 				continue
 			}
-			if !policy.Decide(acl.Request{Principal: a.Principal, Op: wire.OpRead, Type: wire.ResourceGroup, Name: o.group}).Allowed() {
+			q := acl.Request{Principal: a.Principal, Roles: roles(a.Principal), Op: wire.OpRead, Type: wire.ResourceGroup, Name: o.group}
+			if !policy.Decide(q).Allowed() {
 				found = append(found, Overreach{a, x.names[i], o.group})
 				break
 			}

@@ -8,11 +8,12 @@ export default function () {
   const users = table([
     { title: "User", wrap: true, text: (u) => u.name },
     { title: "Tenant", text: (u) => u.tenant || "–" },
+    { title: "Roles", wrap: true, text: (u) => u.roles.replaceAll(",", ", ") || "–" },
     { title: "Rights", text: (u) => (u.superuser ? "superuser" : "by ACLs") },
-    { title: "Login", text: (u) => (u.has_password ? "password" : "certificate only") },
+    { title: "Login", text: (u) => (u.has_password ? "password" : "certificate or token") },
   ], (u) => u.name, "No users.");
   const acls = table([
-    { title: "User", wrap: true, text: (a) => (a.principal === "*" ? "* (everyone)" : a.principal) },
+    { title: "User or role", wrap: true, text: (a) => (a.principal === "*" ? "* (everyone)" : a.principal) },
     { title: "Effect", text: (a) => (a.deny ? "deny" : "allow"), bad: (a) => a.deny },
     { title: "Operation", text: (a) => a.operation },
     { title: "Resource", wrap: true, text: (a) => (a.resource_type === "cluster" ? "cluster" : `${a.resource_type} ${a.resource}${a.prefixed ? "*" : ""}`) },
