@@ -91,6 +91,17 @@ type Config struct {
 	TraceHeadersFile  string  // HTTP headers for the collector
 	TraceSample       float64 // share of requests traced
 
+	OIDCIssuer           string // of the tokens that may log in; empty: none may
+	OIDCAudience         string
+	OIDCUserClaim        string // empty: sub
+	OIDCRolesClaim       string // empty: tokens grant no roles
+	OIDCCA               string // PEM file of the CAs of OIDCIssuer and MirrorTokenURL; empty: the system's
+	OIDCClientID         string // of the console; empty: browsers do not log in at the issuer
+	OIDCClientSecretFile string
+	OIDCScope            string // that the console requests besides openid
+	MirrorTokenURL       string // where mirrors get their tokens
+	MirrorTokenScope     string
+
 	// From says where settings come from, by key: the line of a file, a
 	// variable, a flag. Those that are missing are as the code that made the
 	// Config left them.
@@ -149,6 +160,8 @@ func DefaultConfig() Config {
 		KafkaPartitions: 1,
 		Auth:            "none",
 		TLSPrincipal:    "cn",
+		OIDCUserClaim:   "sub",
+		OIDCRolesClaim:  "roles",
 		TraceSample:     0.01,
 		LogLevel:        "info",
 

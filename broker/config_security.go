@@ -31,6 +31,9 @@ func (c *Config) plaintextListeners() (all []string) {
 }
 
 func (c *Config) checkSecurity() error {
+	if err := c.checkOIDC(); err != nil {
+		return err
+	}
 	switch plaintext := c.plaintextListeners(); {
 	case c.AdminPasswordFile != "" && c.Auth != "scram":
 		return errors.New("admin-password-file requires auth = scram")

@@ -39,3 +39,9 @@ func Publish(b *Broker, cmd coord.Command) error {
 	b.node.Publish(cmd, func(err error) { done <- err })
 	return <-done
 }
+
+// RelayedIsSuperuser reports how a broker sees the sender of a relayed request.
+func RelayedIsSuperuser(b *Broker, identity string) bool {
+	who, err := b.logins.Relayed(identity, "")
+	return err == nil && who.Superuser
+}

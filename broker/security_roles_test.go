@@ -68,7 +68,7 @@ func TestRolesApplyToWorkInProgress(t *testing.T) {
 		s.alterRoles("alice", "", "team")
 		s.want(nil, s.produce(s.admin, 1))
 		s.want(wire.CodeDenied, <-parked)
-		s.wantDelivered("orders", 1, "delays_denied delay_topic_blocked")
+		s.wantDelivered("orders", 1, "delays_denied")
 		s.alterRoles("alice", "team", "")
 		s.wantDelivered("orders", 3, "")
 	})

@@ -157,6 +157,10 @@ func (b *Broker) coordinatorService() (service, error) {
 
 // mirrorService copies topics from other clusters, and serves their mirrors.
 func (b *Broker) mirrorService() (service, error) {
+	tokens, err := b.mirrorTokens()
+	if err != nil {
+		return service{}, err
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	n := b.node
 	certificateField := ""
@@ -168,10 +172,10 @@ func (b *Broker) mirrorService() (service, error) {
 		Dial: b.env.mirrorDialer(ctx), Image: n.Image, Controller: n.Coord().Controller, Barrier: n.Barrier, Submit: n.Submit,
 		CallCoordinator: b.coordinators.Locator.Call, Tiered: b.config.TierURL != "", StateChanged: b.reportMirror,
 		DialKafka: b.env.kafkaDialer(ctx), AlterACLs: b.security.AlterACLs, Trail: b.security.Trail, Tier: b.tier, Keys: b.keys,
-		Coordinators: b.coordinators, Store: b.coordinators.MirrorStore, NotifyAll: n.NotifyAll,
+		Coordinators: b.coordinators, Store: b.coordinators.MirrorStore, NotifyAll: n.NotifyAll, Tokens: tokens,
 		Logins: mirror.Logins{
 			Required: b.logins.Required, Passwords: b.logins.Passwords, Subjects: b.logins.CertificateField == "subject",
-			CertificateField: certificateField,
+			CertificateField: certificateField, Issuer: b.config.OIDCIssuer,
 		},
 		Overtaken: func(name, gap string) {
 			b.events.Record(events.MirrorOvertaken, slog.String("mirror", name), slog.String("err", gap))

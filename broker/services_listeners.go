@@ -139,6 +139,9 @@ func (b *Broker) consoleView() *console.Broker {
 		Readiness: func() health.Readiness { return monitor.Readiness(b.node, b.admission) },
 		LogIn:     b.logins.HTTP, Image: b.node.Image, Now: b.data.Now,
 	}
+	if b.logins.Browsers() {
+		view.SignOn = b.logins
+	}
 	for _, s := range b.services {
 		view.Features = append(view.Features, s.routes...)
 	}

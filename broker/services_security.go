@@ -32,7 +32,7 @@ func (b *Broker) securityService() (service, error) {
 	s.Update(b.node.Image())
 	b.security, b.topics.Security, b.data.Audit = s, s, trail.Observe
 	b.logins = auth.New(auth.Config{
-		Required: s.Enforced, Passwords: c.Auth == "scram", CertificateField: cmp.Or(c.TLSPrincipal, "cn"),
+		Required: s.Enforced, Passwords: c.Auth == "scram", CertificateField: cmp.Or(c.TLSPrincipal, "cn"), Tokens: b.tokens,
 		Image: b.node.Image, Admission: b.admission, Guard: s, Work: b.work, Now: b.env.Now, NewID: b.env.NewID,
 		OnFailure: trail.LoginFailed, OnLogin: trail.Login,
 	})
@@ -63,6 +63,9 @@ func (b *Broker) securityService() (service, error) {
 func (b *Broker) bootstrapSecurity() error {
 	if err := b.Image().Require(coord.Level2, "auth or audit"); err != nil && b.security.Trail.Enabled {
 		return exitcode.With(exitcode.Config, fmt.Errorf("%w; start without these settings to upgrade", err))
+	}
+	if !b.logins.Passwords && b.logins.Browsers() { // it signs their sessions
+		return security.CreateSecret(b.node, b.env.NewID())
 	}
 	if !b.logins.Passwords {
 		return nil

@@ -34,7 +34,7 @@ type Options struct {
 	TLS *tls.Config
 
 	// Credentials log every connection in. If nil, they come from TERALOG_USER
-	// and TERALOG_PASSWORD_FILE where those are set; see Login.
+	// and TERALOG_PASSWORD_FILE, or TERALOG_TOKEN_FILE, where those are set; see Login.
 	Credentials *wire.Credentials
 
 	// Tracer carries trace context from producers to handlers; nil: none.

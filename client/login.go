@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/teralog/teralog/internal/bearer"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,16 +19,25 @@ import (
 type Login struct {
 	User, PasswordFile string
 	Mechanism          string // empty: SCRAM-SHA-256
+	TokenFile          string // instead of the others; see TokenFile
 }
 
-// LoginFromEnv reads TERALOG_USER, TERALOG_PASSWORD_FILE and TERALOG_MECHANISM.
+// LoginFromEnv reads TERALOG_USER, TERALOG_PASSWORD_FILE, TERALOG_MECHANISM and TERALOG_TOKEN_FILE.
 func LoginFromEnv() Login {
-	return Login{os.Getenv("TERALOG_USER"), os.Getenv("TERALOG_PASSWORD_FILE"), os.Getenv("TERALOG_MECHANISM")}
+	return Login{os.Getenv("TERALOG_USER"), os.Getenv("TERALOG_PASSWORD_FILE"), os.Getenv("TERALOG_MECHANISM"), os.Getenv("TERALOG_TOKEN_FILE")}
 }
 
 // Credentials reads the password. It returns nil if l names no user and no file.
 func (l Login) Credentials() (*wire.Credentials, error) {
 	switch {
+	case l.TokenFile != "" && l.User+l.PasswordFile != "":
+		return nil, errors.New("a login takes either a token file (TERALOG_TOKEN_FILE) or a user and a password file")
+	case l.TokenFile != "":
+		tokens := TokenFile(l.TokenFile)
+		if _, err := tokens.Token(context.Background()); err != nil {
+			return nil, err
+		}
+		return &wire.Credentials{Tokens: tokens}, nil
 	case l.User == "" && l.PasswordFile == "":
 		return nil, nil
 	case l.User == "" || l.PasswordFile == "":
@@ -41,19 +52,50 @@ func (l Login) Credentials() (*wire.Credentials, error) {
 
 // ReadPasswordFile returns the one line of a file; see wire.ParsePasswordFile.
 func ReadPasswordFile(path string) (string, error) {
+	return readSecret("password", path, wire.ParsePasswordFile)
+}
+
+// TokenFile returns a source that reads a file with one line for each login, so another
+// program can replace the token there.
+func TokenFile(path string) wire.TokenSource { return tokenFile(path) }
+
+type tokenFile string
+
+func (path tokenFile) Token(context.Context) (string, error) {
+	return readSecret("token", string(path), parseTokenFile)
+}
+
+// parseTokenFile never quotes the text in its errors.
+func parseTokenFile(text []byte) (string, error) {
+	lines, err := wire.TextLines(text)
+	if err != nil {
+		return "", err
+	}
+	words := strings.Fields(strings.Join(lines, " "))
+	if len(words) == 2 && strings.EqualFold(words[0], "Bearer") {
+		words = words[1:]
+	}
+	if len(words) != 1 {
+		return "", fmt.Errorf("expected one line with only the access token, found %d words", len(words))
+	}
+	token := wire.Unquote(words[0]) // as jq prints it without -r
+	return token, bearer.Check(token)
+}
+
+func readSecret(kind, path string, parse func([]byte) (string, error)) (string, error) {
 	path = wire.Unquote(path)
 	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(path, "~/") {
 		path = filepath.Join(home, path[2:])
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return "", fmt.Errorf("password file: %w", err)
+		return "", fmt.Errorf("%s file: %w", kind, err)
 	}
 	defer f.Close()
 	text, readErr := io.ReadAll(io.LimitReader(f, 64<<10))
-	password, err := wire.ParsePasswordFile(text)
+	secret, err := parse(text)
 	if err = cmp.Or(readErr, err); err != nil {
-		return "", fmt.Errorf("password file %s: %w", path, err)
+		return "", fmt.Errorf("%s file %s: %w", kind, path, err)
 	}
-	return password, nil
+	return secret, nil
 }

@@ -16,6 +16,7 @@ var bypasses = map[string]string{
 	"fetchsession dataplane.Plane": "Fetch",
 	"kafka repl.Set":               "Metadata and ListOffsets show the state of this broker's replicas",
 	"kafka admission.Controller":   "quotas and connection limits precede every operation",
+	"console auth.Logins":          "a browser's login precedes its operations",
 	"kafka auth.Logins":            "a login is the state of a connection",
 	"kafka inject.Service":         "an injected fault closes the connection",
 

@@ -26,13 +26,13 @@ var arrows = map[string][]string{
 	".":           {"internal/exitcode", "broker", "bench", "client/cli", "sim", "storage", "wire"},
 	"mem":         {"github.com/valyala/bytebufferpool"},
 	"raft":        {},
-	"wire":        {"internal/task", "mem", "internal/transport", "internal/ratelimit", "github.com/klauspost/compress"},
+	"wire":        {"internal/bearer", "internal/task", "mem", "internal/transport", "internal/ratelimit", "github.com/klauspost/compress"},
 	"storage":     {"internal/keyindex", "wire", "mem", "golang.org/x/sys"},
 	"repl":        {"internal/task", "storage", "wire", "mem", "internal/ratelimit"},
 	"coord":       {"internal/keyindex", "raft", "storage", "wire", "mem", "internal/kafkaconfig"},
-	"broker":      {"internal/keyindex", "internal/transport", "internal/exitcode", "internal/task", "internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
-	"client":      {"internal/task", "wire", "mem", "internal/mirrorcheck", "internal/clusterhealth", "internal/handlertopic", "internal/api/backupapi", "internal/api/manageapi"},
-	"client/cli":  {"internal/exitcode", "internal/seek", "internal/task", "internal/recordjson", "internal/fault", "client", "wire", "internal/kafkaconfig", "internal/api/manageapi"},
+	"broker":      {"internal/bearer", "internal/oauth", "internal/keyindex", "internal/transport", "internal/exitcode", "internal/task", "internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
+	"client":      {"internal/bearer", "internal/task", "wire", "mem", "internal/mirrorcheck", "internal/clusterhealth", "internal/handlertopic", "internal/api/backupapi", "internal/api/manageapi"},
+	"client/cli":  {"client/oauth", "internal/exitcode", "internal/seek", "internal/task", "internal/recordjson", "internal/fault", "client", "wire", "internal/kafkaconfig", "internal/api/manageapi"},
 	"bench":       {"internal/exitcode", "internal/task", "internal/harness/launch", "internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
 	"sim":         {"internal/exitcode", "internal/task", "internal/harness/launch", "broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/mirrorcheck", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
 	"sim/script":  {},
@@ -61,6 +61,11 @@ var arrows = map[string][]string{
 	"internal/harness/inproc": {"internal/task", "broker", "storage", "wire", "mem"},
 	"internal/harness/launch": {},
 
+	"client/oauth":     {"internal/oauth", "wire"},
+	"internal/bearer":  {"internal/task"},
+	"internal/oauth":   {"wire"},
+	"internal/testidp": {},
+
 	"internal/seek":          {"client", "wire"},
 	"internal/clusterhealth": {"wire"},
 
@@ -68,7 +73,7 @@ var arrows = map[string][]string{
 }
 
 // testHelpers may be imported by every test.
-var testHelpers = []string{"sim/script", "sim/testca", "sim/testcluster", "sim/testenv", "internal/harness/inproc"}
+var testHelpers = []string{"sim/script", "sim/testca", "sim/testcluster", "sim/testenv", "internal/testidp", "internal/harness/inproc"}
 
 // testArrows says what the tests of a room may import beyond its own arrows.
 var testArrows = map[string][]string{
@@ -85,7 +90,7 @@ var testArrows = map[string][]string{
 const clientInBroker = "broker/internal/listener/actions"
 
 // httpRooms are the rooms in which net/http may stand.
-var httpRooms = []string{".", "broker", "bench", "client/cli"}
+var httpRooms = []string{".", "broker", "bench", "client/cli", "client/oauth", "internal/oauth", "internal/testidp"}
 
 // turned are the rooms that the simulator turns: what they decide depends on
 // their arguments alone. Only their run.go may read the clock, wait, start a

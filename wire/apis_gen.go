@@ -136,7 +136,7 @@ var apis = [...]apiRow{
 	APIDescribeMirrors:  {"DescribeMirrors", 0, 2, fresh[DescribeMirrorsRequest], fresh[DescribeMirrorsResponse], 2},
 	APIMirrorFetch:      {"MirrorFetch", 0, 0, fresh[MirrorFetchRequest], fresh[MirrorFetchResponse], 4},
 	APIMirrorHold:       {"MirrorHold", 0, 0, fresh[MirrorHoldRequest], fresh[MirrorHoldResponse], 4},
-	APIAuthenticate:     {"Authenticate", 0, 0, fresh[AuthenticateRequest], fresh[AuthenticateResponse], 4},
+	APIAuthenticate:     {"Authenticate", 0, 1, fresh[AuthenticateRequest], fresh[AuthenticateResponse], 4},
 	APIAlterUser:        {"AlterUser", 0, 1, fresh[AlterUserRequest], fresh[AlterUserResponse], 40},
 	APIListUsers:        {"ListUsers", 0, 1, fresh[ListUsersRequest], fresh[ListUsersResponse], 4},
 	APIAlterACLs:        {"AlterACLs", 0, 0, fresh[AlterACLsRequest], fresh[AlterACLsResponse], 40},

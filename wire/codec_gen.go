@@ -3338,12 +3338,19 @@ func (*AuthenticateResponse) API() API { return APIAuthenticate }
 // AppendTo implements Message.
 func (m *AuthenticateResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendString(dst, m.Message)
+	if v >= 1 {
+		dst = Append64(dst, m.SessionMillis)
+	}
 	return dst
 }
 
 // Decode implements Message.
 func (m *AuthenticateResponse) Decode(r *Reader, v Version) {
 	m.Message = r.String()
+	m.SessionMillis = 0
+	if v >= 1 {
+		m.SessionMillis = r.I64()
+	}
 }
 
 // API implements Message.

@@ -68,7 +68,7 @@ const maxConnResponse = mem.MaxBuf - sizeLen
 //
 // # Who reads and who writes
 //
-// A Conn has no goroutine while nothing is in flight. A caller that finds the send
+// Unless it renews a token, a Conn has no goroutine while nothing is in flight. A caller that finds the send
 // queue without a writer sends what the socket takes at once, and a temporary
 // goroutine sends the rest. One goroutine at a time holds the reading turn:
 //
@@ -114,6 +114,8 @@ type Conn struct {
 
 	progressed time.Time // see Transferring
 
+	endRenewals func() // set after a login with a token
+
 	// The fields below belong to the holder of the reading turn.
 	in       transport.FrameReader
 	deadline time.Time
@@ -154,6 +156,9 @@ func Dial(ctx context.Context, d Dialer, addr string, o DialOptions) (*Conn, err
 	if o.Credentials != nil {
 		if err := c.login(ctx, o.Credentials); err != nil {
 			c.Close()
+			if o.Credentials.Tokens != nil {
+				return nil, fmt.Errorf("log in with a token: %w: %w", ErrNotSent, err)
+			}
 			return nil, fmt.Errorf("log in as %.80q: %w: %w", o.Credentials.User, ErrNotSent, err)
 		}
 	}

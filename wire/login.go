@@ -10,11 +10,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/teralog/teralog/internal/bearer"
 )
 
 // Credentials log a connection in. They print and marshal without the password.
@@ -22,6 +25,18 @@ type Credentials struct {
 	User      string
 	Password  string    `json:"-"`
 	Mechanism Mechanism // default SCRAMSHA256; SASLPlain requires TLS
+
+	// Tokens, unless nil, replaces the other fields: the connection logs in by OAuthBearer,
+	// and again before each token expires. That requires TLS, except on loopback.
+	Tokens TokenSource `json:"-"`
+}
+
+// A TokenSource supplies OAuth access tokens; see client.TokenFile and package client/oauth.
+type TokenSource interface {
+	// Token returns the newest valid token. It is called concurrently: for each new connection,
+	// and when half of the time that a connection's token had left has passed. So it should cache.
+	// A client gives up after an error with CodeUnauthenticated, and retries after others.
+	Token(ctx context.Context) (string, error)
 }
 
 // Format implements fmt.Formatter.
@@ -62,6 +77,9 @@ func ParsePasswordFile(text []byte) (string, error) {
 // login authenticates a new connection. A broker without logins needs none,
 // which lets clients get their credentials before a cluster requires them.
 func (c *Conn) login(ctx context.Context, who *Credentials) (err error) {
+	if who.Tokens != nil {
+		return c.loginWithTokens(ctx, who.Tokens)
+	}
 	m, steps := cmp.Or(who.Mechanism, SCRAMSHA256), 0
 	exchange := func(message string) (string, error) {
 		var resp AuthenticateResponse
@@ -72,6 +90,8 @@ func (c *Conn) login(ctx context.Context, who *Credentials) (err error) {
 	switch {
 	case m.hash() != nil:
 		err = scramLogin(m, who, rand.Text(), exchange)
+	case m == OAuthBearer:
+		err = Errorf(CodeUnauthenticated, "%s needs a source of tokens", m)
 	case m != SASLPlain:
 		err = Errorf(CodeUnauthenticated, "unknown mechanism %q; use %s, %s or %s", m, SCRAMSHA256, SCRAMSHA512, SASLPlain)
 	case c.sock.TLS() == nil:
@@ -81,6 +101,37 @@ func (c *Conn) login(ctx context.Context, who *Credentials) (err error) {
 	}
 	if steps == 1 && (errors.Is(err, CodeUnsupported) || errors.Is(err, CodeUnsupportedVersion)) {
 		return nil
+	}
+	return err
+}
+
+// loginWithTokens logs in, and renews the login until the connection ends.
+func (c *Conn) loginWithTokens(ctx context.Context, tokens TokenSource) error {
+	login := func(ctx context.Context) (int64, error) {
+		token, err := tokens.Token(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if err := bearer.Check(token); err != nil {
+			return 0, Errorf(CodeUnauthenticated, "%v", err)
+		}
+		var resp AuthenticateResponse
+		err = c.Do(ctx, &AuthenticateRequest{OAuthBearer, bearer.Message(token)}, &resp)
+		return resp.SessionMillis, err
+	}
+	if remote, ok := c.sock.RemoteAddr().(*net.TCPAddr); ok && c.sock.TLS() == nil && !remote.IP.IsLoopback() {
+		return Errorf(CodeUnauthenticated, "%s would send the token unencrypted; use TLS", OAuthBearer)
+	}
+	millis, err := login(ctx)
+	if errors.Is(err, CodeUnsupported) || errors.Is(err, CodeUnsupportedVersion) {
+		return nil
+	}
+	if err == nil {
+		open, cancel := context.WithCancel(context.Background())
+		c.mu.Lock()
+		c.endRenewals = cancel
+		c.mu.Unlock()
+		go bearer.Renew(open, millis, login)
 	}
 	return err
 }

@@ -30,12 +30,13 @@ func (s *MirrorSpec) FromKafka() bool {
 }
 
 // MirrorAccess holds a mirror's credentials. Brokers never return Password or Key.
+// With OAuthBearer, User and Password are a client's id and secret at the brokers' mirror-token-url.
 type MirrorAccess struct {
 	User, Password string
 	TLS            bool
 	ServerName     string
 	CA, Cert, Key  string    // PEM; without CA the brokers' system roots are trusted
-	Mechanism      Mechanism // for a Kafka source, default SCRAMSHA256; from version 1
+	Mechanism      Mechanism // default SCRAMSHA256; for a Teralog source only OAuthBearer; from version 1
 }
 
 // A MirrorState is the stage of a mirror's life.

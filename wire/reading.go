@@ -327,6 +327,9 @@ func (c *Conn) fail(err error) {
 	calls := c.calls
 	c.calls = nil
 	c.watch.end()
+	if c.endRenewals != nil {
+		c.endRenewals()
+	}
 	notices := make([]notice, 0, len(calls))
 	for _, x := range calls {
 		x.ended = true

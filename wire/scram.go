@@ -20,6 +20,7 @@ const (
 	SCRAMSHA256 Mechanism = "SCRAM-SHA-256"
 	SCRAMSHA512 Mechanism = "SCRAM-SHA-512"
 	SASLPlain   Mechanism = "PLAIN"
+	OAuthBearer Mechanism = "OAUTHBEARER" // RFC 7628
 )
 
 // Bounds on SCRAM's iteration count. The upper one limits the work of a PLAIN login.

@@ -1,17 +1,21 @@
 package wire
 
 // AuthenticateRequest carries one SASL message. After an error the connection
-// is closed. UNSUPPORTED means that the broker has no logins.
+// is closed. UNSUPPORTED means that the broker has no logins. A connection
+// that has logged in by OAuthBearer may do so again, as the same user.
 //
-//wire:api 55 memory=4
+//wire:api 55 versions=0-1 memory=4
 type AuthenticateRequest struct {
 	Mechanism Mechanism
 	Message   string
 }
 
 // AuthenticateResponse carries the broker's SASL message.
+//
+//wire:since 1 SessionMillis
 type AuthenticateResponse struct {
-	Message string
+	Message       string
+	SessionMillis int64 // until the broker closes the connection, unless it logs in again; 0: no end
 }
 
 // A User is a principal known to the cluster.

@@ -8,12 +8,12 @@ import (
 )
 
 func securityMessages() []Message {
-	id, user := UUID{1, 2, 3}, User{"alice", "shop", true, true}
+	id, user := UUID{1, 2, 3}, User{"alice", "shop", true, true, ""}
 	acls := []ACL{{"alice", "10.0.0.0/8", ResourceTopic, "orders", true, OpRead, true}}
 	quota := Quota{QuotaTenant, "shop", 1, 2, 3, KeepQuota, 0}
 	return []Message{
-		&AuthenticateRequest{SCRAMSHA256, "n,,n=user,r=abc"}, &AuthenticateResponse{"v=AA=="},
-		&AlterUserRequest{id, UserAlter, user, []Verifier{{SCRAMSHA256, 4096, []byte{1}, []byte{2}, []byte{3}}}}, &AlterUserResponse{},
+		&AuthenticateRequest{SCRAMSHA256, "n,,n=user,r=abc"}, &AuthenticateResponse{"v=AA==", 0},
+		&AlterUserRequest{id, UserAlter, user, []Verifier{{SCRAMSHA256, 4096, []byte{1}, []byte{2}, []byte{3}}}, nil, nil}, &AlterUserResponse{},
 		&ListUsersRequest{}, &ListUsersResponse{[]User{user}},
 		&AlterACLsRequest{acls, acls}, &AlterACLsResponse{},
 		&ListACLsRequest{}, &ListACLsResponse{acls},

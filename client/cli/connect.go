@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/client/oauth"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
@@ -30,6 +31,8 @@ type connection struct {
 	requestTimeout time.Duration
 	tls            client.TLSFiles
 	login          client.Login
+	tokenURL       string
+	tokenScope     string
 }
 
 func (n *connection) addFlags(set *flag.FlagSet) {
@@ -41,6 +44,22 @@ func (n *connection) addFlags(set *flag.FlagSet) {
 	set.StringVar(&n.login.User, "auth-user", env.User, "user to log in as (TERALOG_USER)")
 	set.StringVar(&n.login.PasswordFile, "auth-password-file", env.PasswordFile, "file with the password of --auth-user (TERALOG_PASSWORD_FILE)")
 	set.StringVar(&n.login.Mechanism, "auth-mechanism", env.Mechanism, "scram-sha-256 (the default), scram-sha-512, or plain over TLS (TERALOG_MECHANISM)")
+	set.StringVar(&n.login.TokenFile, "auth-token-file", env.TokenFile, "file with an access token to log in with; read again before that expires (TERALOG_TOKEN_FILE)")
+	set.StringVar(&n.tokenURL, "auth-token-url", os.Getenv("TERALOG_TOKEN_URL"), "token endpoint at which --auth-user and its password are a client's id and secret (TERALOG_TOKEN_URL)")
+	set.StringVar(&n.tokenScope, "auth-token-scope", os.Getenv("TERALOG_TOKEN_SCOPE"), "scope to request from --auth-token-url (TERALOG_TOKEN_SCOPE)")
+}
+
+func (n *connection) credentials() (*wire.Credentials, error) {
+	who, err := n.login.Credentials()
+	if err != nil || n.tokenURL == "" {
+		return who, err
+	}
+	if who == nil || who.Tokens != nil {
+		return nil, errors.New("--auth-token-url needs the client's id in --auth-user and its secret in --auth-password-file")
+	}
+	grant := oauth.ClientCredentials{TokenURL: wire.Unquote(n.tokenURL), ID: who.User, Secret: who.Password, Scope: n.tokenScope}
+	tokens, err := grant.TokenSource()
+	return &wire.Credentials{Tokens: tokens}, err
 }
 
 func (n *connection) options() (o client.Options, err error) {
@@ -51,7 +70,7 @@ func (n *connection) options() (o client.Options, err error) {
 	if n.requestTimeout <= 0 {
 		return o, usageError("--request-timeout must be positive")
 	}
-	if o.Credentials, err = n.login.Credentials(); err != nil {
+	if o.Credentials, err = n.credentials(); err != nil {
 		return o, usageError("%w", err)
 	}
 	if o.TLS, err = n.tls.Config(); err != nil {
@@ -127,7 +146,7 @@ func (f *flags) connect(ctx context.Context, do func(*client.Client) error) erro
 	}
 	err = supervise(f.notes, c.LastError, func() error { return do(c) })
 	if o.Credentials == nil && errors.Is(err, wire.CodeUnauthenticated) {
-		return fmt.Errorf("%w (set TERALOG_USER and TERALOG_PASSWORD_FILE)", err)
+		return fmt.Errorf("%w (set TERALOG_USER and TERALOG_PASSWORD_FILE, or TERALOG_TOKEN_FILE)", err)
 	}
 	return err
 }

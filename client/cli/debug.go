@@ -142,7 +142,7 @@ func checkListingRights(ctx context.Context, o client.Options, w io.Writer) erro
 		}
 	}
 	if len(missing) > 0 {
-		return fmt.Errorf("listings may be incomplete: no rule for all hosts lets %q describe every %s", o.Credentials.User, strings.Join(missing, ", "))
+		return fmt.Errorf("listings may be incomplete: no rule for all hosts lets %q describe every %s", cmp.Or(o.Credentials.User, "the token"), strings.Join(missing, ", "))
 	}
 	return nil
 }
@@ -154,6 +154,13 @@ func getPage(ctx context.Context, o client.Options, page *url.URL, w io.Writer) 
 	}
 	if o.Credentials != nil && page.Scheme == "https" { // the password travels as it is
 		req.SetBasicAuth(o.Credentials.User, o.Credentials.Password)
+		if o.Credentials.Tokens != nil {
+			token, err := o.Credentials.Tokens.Token(ctx)
+			if err != nil {
+				return err
+			}
+			req.Header.Set("Authorization", "Bearer "+token)
+		}
 	}
 	resp, err := (&http.Transport{TLSClientConfig: o.TLS, DisableKeepAlives: true}).RoundTrip(req)
 	if err != nil {

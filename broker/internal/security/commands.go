@@ -27,7 +27,7 @@ func (s *Service) Prepare(who *admission.Caller, cmd coord.Command, done func(co
 	s.withCurrent(func(err error) { done(nil, err) }, func(image *coord.Image) {
 		cmd := keepOwner(who, cmd)
 		needs, record := s.Rules.Judge(image, audit.Principal(who), cmd)
-		if err := needs.Check(who); err != nil {
+		if err := cmp.Or(needs.Check(who), s.checkDelayOwner(who, image, cmd)); err != nil {
 			done(nil, err)
 			return
 		}

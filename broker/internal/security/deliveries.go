@@ -111,3 +111,31 @@ func (g *guard) checkWritersOf(topic, target string) (err error) {
 	}
 	return err
 }
+
+// checkDelayOwner refuses a delay topic whose owner may write to the target only by the roles
+// of a token. The topic would deliver long after the provider has withdrawn them.
+func (s *Service) checkDelayOwner(who *admission.Caller, image *coord.Image, cmd coord.Command) error {
+	if who == nil || who.Identity() == who.Principal {
+		return nil
+	}
+	var settings []wire.Setting
+	switch c := cmd.(type) {
+	case coord.CreateTopic:
+		settings = c.Settings
+	case coord.AlterTopic:
+		if t := image.TopicByID(c.ID); t != nil {
+			settings = append([]wire.Setting{Owner(t.Config.Owner)}, c.Set...)
+		}
+	}
+	values := map[string]string{}
+	for _, setting := range coord.CanonicalSettings(settings) {
+		values[setting.Key] = setting.Value
+	}
+	target := values["delay.target"]
+	if target == "" || target == "none" || strings.TrimPrefix(values["owner"], "user:") != who.Principal ||
+		s.CheckDelivery(who.Principal, "", target, false) == nil {
+		return nil
+	}
+	return wire.Errorf(wire.CodeDenied, "a delay topic delivers without its owner's token; let %s write to %s by an ACL "+
+		"with that name, or by `teralog user create --no-password --role`", who.Principal, target)
+}

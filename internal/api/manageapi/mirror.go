@@ -33,6 +33,7 @@ type Logins struct {
 	Required         bool   `json:"required"`
 	Passwords        bool   `json:"passwords"`
 	CertificateField string `json:"certificate_field"` // "": it takes no client certificates
+	Issuer           string `json:"issuer,omitempty"`  // of the tokens that it takes
 }
 
 // An Entry is an item of a metadata table, in its stored form.

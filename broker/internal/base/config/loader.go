@@ -22,6 +22,7 @@ const (
 
 // otherEnv lists the variables, without envPrefix, that are not settings.
 var otherEnv = []string{"CONFIG", "SERVERS", "PROFILE", "PROFILES", "USER", "PASSWORD_FILE", "MECHANISM",
+	"TOKEN_FILE", "TOKEN_URL", "TOKEN_SCOPE",
 	"CLIENT_TLS", "CLIENT_TLS_CA", "CLIENT_TLS_CERT", "CLIENT_TLS_KEY", "CLIENT_TLS_SERVER_NAME"}
 
 // Env returns the environment variable of a setting.

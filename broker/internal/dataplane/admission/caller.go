@@ -19,6 +19,7 @@ type Caller struct {
 	Guard     Guard  // nil: everything is allowed
 	Protocol  string // native, kafka or http
 	Software  string // as the client reports it
+	Expires   int64  // only over HTTP: the end of its token in Unix milliseconds, or 0
 
 	revoked atomic.Bool
 	roles   atomic.Pointer[roles]  // see SetRoles

@@ -9,10 +9,13 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/internal/bearer"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -53,6 +56,11 @@ type Conn struct {
 
 	// Requests are pipelined. The holder of the one value in turns may write.
 	turns chan turn
+	// A login must be the only request between its two messages, so it holds quiet, which
+	// others share while they write. Only logins with tokens are repeated, never in the simulator.
+	quiet       sync.RWMutex
+	open        context.Context // ends with Close
+	endRenewals context.CancelFunc
 }
 
 // A turn is the place of a request in the order of a connection.
@@ -99,6 +107,7 @@ func newConn(ctx context.Context, raw net.Conn, o wire.DialOptions, topics *Topi
 	first := turn{previous: make(chan struct{})}
 	close(first.previous)
 	c.turns <- first
+	c.open, c.endRenewals = context.WithCancel(ctx)
 	c.unbind = context.AfterFunc(ctx, func() { raw.Close() })
 	return c
 }
@@ -145,9 +154,8 @@ func (c *Conn) negotiate() error {
 	return cmp.Or(err, errorOf(resp.Code))
 }
 
-func (c *Conn) logIn(who *wire.Credentials) error {
+func (c *Conn) chooseMechanism(mechanism wire.Mechanism) error {
 	var offer protocol.SASLHandshakeResponse
-	mechanism := cmp.Or(who.Mechanism, wire.SCRAMSHA256)
 	switch err := c.call(protocol.SASLHandshake, &protocol.SASLHandshakeRequest{Mechanism: string(mechanism)}, &offer); {
 	case err != nil:
 		return err
@@ -155,6 +163,42 @@ func (c *Conn) logIn(who *wire.Credentials) error {
 		return wire.Errorf(wire.CodeUnauthenticated, "the listener takes no logins; leave out --source-user")
 	case offer.Code != protocol.OK:
 		return wire.Errorf(wire.CodeUnauthenticated, "the listener offers %.40q, not %s; set --source-mechanism", offer.Mechanisms[:min(len(offer.Mechanisms), 8)], mechanism)
+	}
+	return nil
+}
+
+// sendToken logs in, for the first time or again (KIP-368), and returns the session's length.
+func (c *Conn) sendToken(ctx context.Context) (millis int64, _ error) {
+	token, err := c.options.Credentials.Tokens.Token(ctx)
+	if err = cmp.Or(err, bearer.Check(token)); err != nil {
+		return 0, err
+	}
+	c.quiet.Lock()
+	defer c.quiet.Unlock()
+	if err := c.chooseMechanism(wire.OAuthBearer); err != nil {
+		return 0, err
+	}
+	var resp protocol.SASLAuthenticateResponse
+	err = c.call(protocol.SASLAuthenticate, &protocol.SASLAuthenticateRequest{Token: []byte(bearer.Message(token))}, &resp)
+	if err == nil && (resp.Code != protocol.OK || len(resp.Token) > 0) { // Kafka refuses with a challenge
+		c.Close()
+		why := strings.ReplaceAll(resp.Message+string(resp.Token), token, "***")
+		err = wire.Errorf(wire.CodeUnauthenticated, "the source refuses the token: %.300q", why)
+	}
+	return resp.SessionMillis, err
+}
+
+func (c *Conn) logIn(who *wire.Credentials) error {
+	if who.Tokens != nil {
+		millis, err := c.sendToken(c.open)
+		if err == nil && millis > 0 {
+			go bearer.Renew(c.open, millis, c.sendToken)
+		}
+		return err
+	}
+	mechanism := cmp.Or(who.Mechanism, wire.SCRAMSHA256)
+	if err := c.chooseMechanism(mechanism); err != nil {
+		return err
 	}
 	exchange := func(message string) (string, error) {
 		var resp protocol.SASLAuthenticateResponse
@@ -180,6 +224,7 @@ func (c *Conn) Go(f func()) { task.Go(c.simulator, f) }
 // Close fails the requests in flight. It does not block.
 func (c *Conn) Close() {
 	c.unbind()
+	c.endRenewals()
 	c.raw.Close()
 }
 
@@ -198,6 +243,10 @@ func errUnsupported(key protocol.Key) error {
 
 // exchange sends a request, and reads its response into memory from allocate.
 func (c *Conn) exchange(h protocol.Header, req, resp any, limit uint32, allocate func(int) []byte) error {
+	shares := h.Key != protocol.SASLHandshake && h.Key != protocol.SASLAuthenticate
+	if shares {
+		c.quiet.RLock()
+	}
 	t, read := <-c.turns, make(chan struct{})
 	defer close(read)
 	var e protocol.Encoder
@@ -206,6 +255,9 @@ func (c *Conn) exchange(h protocol.Header, req, resp any, limit uint32, allocate
 	c.socket.SetWriteDeadline(c.deadline())
 	_, err := c.socket.Write(e.Bytes)
 	c.turns <- turn{t.id + 1, read}
+	if shares {
+		c.quiet.RUnlock()
+	}
 	task.AwaitClose(c.simulator, t.previous)
 	var frame []byte
 	if err == nil {

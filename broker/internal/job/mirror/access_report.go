@@ -56,7 +56,7 @@ func (c entryCopier) storeReport(co *task.Coro, l *listing, failure error) error
 }
 
 func (l Logins) describe() manageapi.Logins {
-	return manageapi.Logins{Required: l.Required, Passwords: l.Passwords, CertificateField: l.CertificateField}
+	return manageapi.Logins{Required: l.Required, Passwords: l.Passwords, CertificateField: l.CertificateField, Issuer: l.Issuer}
 }
 
 // differences returns how logins and rights here differ from the source's, although they were copied.
@@ -68,6 +68,9 @@ func (r accessReport) differences(here Logins) (all []string) {
 	case !source.Required && here.Required:
 		all = append(all, "this cluster requires logins and the source does not, so its clients may have none")
 	case source.Required:
+		if source.Issuer != "" && here.Issuer == "" {
+			all = append(all, fmt.Sprintf("clients with tokens need oidc-issuer = %.200q here", source.Issuer))
+		}
 		if source.Passwords && !here.Passwords {
 			all = append(all, "the source takes passwords and this cluster does not; set auth = scram")
 		}

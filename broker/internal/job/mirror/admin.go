@@ -114,6 +114,8 @@ func altered(image *coord.Image, req *wire.AlterMirrorRequest, keys *objstore.Ke
 		return rec, false, invalid("the source of a mirror cannot change between %s and Teralog's protocol", wire.KafkaScheme)
 	case req.Action == wire.MirrorUpdate && rec.Access.Mechanism == wire.SASLPlain && !slices.Equal(rec.Source, req.Spec.Source):
 		return rec, false, invalid("PLAIN would reveal the stored password to the new source; give the credentials again")
+	case req.Action == wire.MirrorUpdate && rec.Access.Mechanism == wire.OAuthBearer && !slices.Equal(rec.Source, req.Spec.Source):
+		return rec, false, invalid("the new source would get the mirror's tokens; give the credentials again")
 	}
 	spec := req.Spec
 	if req.Action == wire.MirrorUpdate {

@@ -16,6 +16,7 @@ type Logins struct {
 	Subjects  bool // tls-principal = subject
 
 	CertificateField string // tls-principal; "" without client certificates
+	Issuer           string // oidc-issuer
 }
 
 // subjectStart matches the names that Kafka takes from certificates, unless it has mapping rules.
@@ -28,7 +29,7 @@ func (l Logins) checkPrincipal(k protocol.ACL) error {
 	case !isUser || name == wire.Wildcard || name == "ANONYMOUS":
 	case subject && !l.Subjects:
 		return errors.New("it names a certificate's subject; set tls-principal = subject on every broker")
-	case !subject && l.Subjects && l.Required && !l.Passwords:
+	case !subject && l.Subjects && l.Required && !l.Passwords && l.Issuer == "":
 		return errors.New("every client here is named by its certificate's subject; change tls-principal or auth")
 	}
 	return nil

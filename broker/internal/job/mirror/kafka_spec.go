@@ -39,18 +39,20 @@ func checkAddresses(spec wire.MirrorSpec) error {
 // checkKafka checks the options that depend on the kind of source.
 func checkKafka(image *coord.Image, spec wire.MirrorSpec) error {
 	switch m := spec.Access.Mechanism; {
-	case !spec.FromKafka() && m != "":
-		return invalid("--source-mechanism needs a source that begins with %s", wire.KafkaScheme)
+	case !spec.FromKafka() && m != "" && m != wire.OAuthBearer:
+		return invalid("--source-mechanism needs a source that begins with %s, unless it is %s", wire.KafkaScheme, wire.OAuthBearer)
+	case m != "" && spec.Access.User == "":
+		return invalid("--source-mechanism needs --source-user")
+	case m == wire.OAuthBearer && image.Level() < coord.Level4:
+		return image.Require(coord.Level4, "mirrors that log in with tokens")
 	case !spec.FromKafka() && spec.ACLs:
 		return image.Require(coord.Level4, "--acls with a Teralog source")
 	case !spec.FromKafka():
 		return nil
 	case spec.Failback:
 		return invalid("--failback needs a Teralog source")
-	case m != "" && m != wire.SCRAMSHA256 && m != wire.SCRAMSHA512 && m != wire.SASLPlain:
-		return invalid("unknown mechanism %.40q; use %s, %s or %s", m, wire.SCRAMSHA256, wire.SCRAMSHA512, wire.SASLPlain)
-	case m != "" && spec.Access.User == "":
-		return invalid("--source-mechanism needs --source-user")
+	case m != "" && m != wire.SCRAMSHA256 && m != wire.SCRAMSHA512 && m != wire.SASLPlain && m != wire.OAuthBearer:
+		return invalid("unknown mechanism %.40q; use %s, %s, %s or %s", m, wire.SCRAMSHA256, wire.SCRAMSHA512, wire.SASLPlain, wire.OAuthBearer)
 	}
 	return image.Require(coord.Level3, "mirrors of Kafka")
 }

@@ -67,6 +67,7 @@ const (
 	flagChoosing
 	flagLanding
 	flagEncrypted
+	flagTokens // OAUTHBEARER with a Teralog source; level 4
 )
 
 func (r record) flags() (flags uint8) {
@@ -85,6 +86,9 @@ func (r record) flags() (flags uint8) {
 	if r.secrets.key != 0 {
 		flags |= flagEncrypted
 	}
+	if r.Access.Mechanism == wire.OAuthBearer && !r.FromKafka() {
+		flags |= flagTokens
+	}
 	return flags
 }
 
@@ -98,6 +102,9 @@ func readRecord(item coord.Item) (rec record) {
 		rec.choosing, rec.landing = flags&flagChoosing != 0, flags&flagLanding != 0
 		if flags&flagEncrypted != 0 {
 			rec.secrets = encryptedSecrets{objstore.KeyID(r.U64()), r.Bytes()}
+		}
+		if flags&flagTokens != 0 {
+			rec.Access.Mechanism = wire.OAuthBearer
 		}
 	}
 	if rec.FromKafka() {

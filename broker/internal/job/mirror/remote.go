@@ -29,8 +29,9 @@ const maxSilence = 15 * time.Second
 // which its callbacks run.
 type remote struct {
 	*Service
-	mirror  record        // has the credentials
-	silence time.Duration // 0: maxSilence
+	mirror  record           // has the credentials
+	silence time.Duration    // 0: maxSilence
+	tokens  wire.TokenSource // set with the first connection that needs it
 	seeds   []string
 	cluster wire.UUID // zero: that of the first connection
 	brokers []wire.NodeAddr
@@ -77,12 +78,24 @@ func dialOptions(a wire.MirrorAccess) (o wire.DialOptions, err error) {
 }
 
 // dialOptions decrypts the secrets for each connection, so that it works once their key is there.
+// All connections share their tokens.
 func (m *remote) dialOptions() (wire.DialOptions, error) {
 	a, err := m.mirror.access(m.Keys)
 	if err != nil {
 		return wire.DialOptions{}, err
 	}
-	return dialOptions(a)
+	o, err := dialOptions(a)
+	if err != nil || a.Mechanism != wire.OAuthBearer {
+		return o, err
+	}
+	if m.Tokens == nil {
+		return o, invalid("%s needs the setting mirror-token-url on every broker; node %d lacks it", wire.OAuthBearer, m.Node)
+	}
+	if m.tokens == nil {
+		m.tokens = m.Tokens(a.User, a.Password)
+	}
+	o.Credentials = &wire.Credentials{User: a.User, Mechanism: wire.OAuthBearer, Tokens: m.tokens}
+	return o, nil
 }
 
 func (m *remote) close() {

@@ -36,7 +36,8 @@ type Config struct {
 	Data      *dataplane.Plane
 	Net       peer.Caller
 	Dial      Dialer
-	DialKafka KafkaDialer // nil: Kafka sources are refused
+	DialKafka KafkaDialer                              // nil: Kafka sources are refused
+	Tokens    func(id, secret string) wire.TokenSource // nil: OAUTHBEARER is refused
 	Logins    Logins
 	Tier      *tier.Tier
 	Trail     *audit.Trail

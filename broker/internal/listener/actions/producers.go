@@ -84,7 +84,7 @@ func (pool *producerPool) close() {
 // withProducer lends use a producer of the caller. After an error the producer is
 // closed, so that it sends nothing once the caller has its response.
 func (s *Service) withProducer(who *admission.Caller, t *coord.Topic, use func(*client.Producer) error) (err error) {
-	key := producerKey{who.Principal, who.Host, t.ID, len(t.Partitions)}
+	key := producerKey{who.Identity(), who.Host, t.ID, len(t.Partitions)}
 	p := s.producers.take(func(idle *producer) bool { return idle.key == key })
 	if p == nil {
 		p = &producer{key: key}

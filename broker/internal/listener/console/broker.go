@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/broker/internal/ops"
+	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -34,6 +35,7 @@ type Broker struct {
 	Now       func() mem.Now
 	Readiness func() health.Readiness
 	LogIn     func(*http.Request) (*admission.Caller, error)
+	SignOn    *auth.Logins // nil unless browsers can log in at the identity provider
 
 	Features []Route
 

@@ -75,7 +75,7 @@ func writeError(w http.ResponseWriter, err error) {
 			w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(e.RetryAfter.Seconds()))))
 		}
 	}
-	if code == wire.CodeUnauthenticated {
+	if code == wire.CodeUnauthenticated && w.Header().Get("WWW-Authenticate") == "" {
 		w.Header().Set("WWW-Authenticate", `Basic realm="Teralog", charset="UTF-8"`)
 	}
 	status := statusOf(code)

@@ -46,10 +46,11 @@ func (s *Server) Attach(b *Broker) {
 	for _, route := range b.Routes() {
 		s.mux.HandleFunc(route.Pattern(), func(w http.ResponseWriter, r *http.Request) {
 			if err := b.serve(route, w, r); err != nil {
-				writeError(w, err)
+				refuse(w, r, err)
 			}
 		})
 	}
+	s.attachSignOn(b)
 	s.broker.Store(b)
 }
 
@@ -63,6 +64,9 @@ func (b *Broker) serve(route Route, w http.ResponseWriter, r *http.Request) (err
 	if q.Caller, q.Op, err = b.authorize(r, route.Pattern()); err != nil {
 		return err
 	}
+	r, cancel := b.untilExpiry(r, q.Caller)
+	defer cancel()
+	q.request = r
 	q.ops = b.Ops.Begin(r.Context(), q.Caller, q.Op.Needs)
 	return route.respond(w, q)
 }
@@ -97,7 +101,7 @@ func (s *Server) methods(r *http.Request) []string {
 func (s *Server) serveIndex(w http.ResponseWriter, r *http.Request) {
 	if b := s.broker.Load(); b != nil {
 		if _, _, err := b.authorize(r, "/api/overview"); err != nil {
-			writeError(w, err)
+			b.refuseIndex(w, r, err)
 			return
 		}
 	}

@@ -49,6 +49,7 @@ func (b *Broker) overview(q *Query) (any, error) {
 		return nil, err
 	}
 	o.RecordsOff, o.ActionsOff, o.User = b.recordsHidden(q.request), b.actionsOff(q.request), q.Caller.Principal
+	o.Session = q.Caller.Expires != 0 && q.request.Header.Get("Authorization") == ""
 	for _, route := range b.featureRoutes() {
 		if route.Page != "" && !slices.Contains(o.Pages, route.Page) {
 			o.Pages = append(o.Pages, route.Page)

@@ -61,12 +61,15 @@ type loginHandler struct {
 
 	auth       *auth.Conn
 	endLogin   func() // from beginLogin; set while a SASL login is owed
+	renewing   bool   // a handshake has announced a new token (KIP-368)
 	bareTokens bool   // the next frame is a SASL token, not a request
 }
 
 func (h *loginHandler) saslHandshake(req *protocol.SASLHandshakeRequest) *protocol.SASLHandshakeResponse {
 	resp := &protocol.SASLHandshakeResponse{Mechanisms: h.auth.Mechanisms()}
 	switch {
+	case h.auth.Renewable() && req.Mechanism == h.mechanism && h.header.Version > 0 && !h.renewing:
+		h.renewing = true
 	case h.mechanism != "" || h.caller != nil:
 		resp.Code = protocol.IllegalSASLState
 	case !slices.Contains(resp.Mechanisms, req.Mechanism):
@@ -84,12 +87,14 @@ func (h *loginHandler) saslAuthenticate() error {
 	}
 	var resp protocol.SASLAuthenticateResponse
 	var err error
-	if h.mechanism == "" || h.caller != nil {
-		resp.Code, resp.Message = protocol.IllegalSASLState, "a login begins with SaslHandshake and happens once"
+	if h.mechanism == "" || h.caller != nil && !h.renewing {
+		resp.Code, resp.Message = protocol.IllegalSASLState, "a login begins with SaslHandshake, and only one with a token is repeated"
 	} else if resp.Token, err = h.loginStep(req.Token); wire.CodeOf(err).Retriable() {
 		return err // clients retry after a disconnect, but not after a failed login
 	} else if err != nil {
 		resp.Code, resp.Message = protocol.SASLAuthenticationFailed, message(err)
+	} else {
+		resp.SessionMillis = h.auth.SessionMillis()
 	}
 	return h.out.respond(h.header, &resp)
 }
@@ -112,7 +117,7 @@ func (h *loginHandler) loginStep(token []byte) ([]byte, error) {
 		h.auth.Step(h.mechanism, token, func(reply []byte, complete bool, err error) { done(step{reply, complete}, err) })
 	})
 	if s.complete {
-		h.bareTokens = false
+		h.bareTokens, h.renewing = false, false
 		err = h.identify()
 	}
 	return s.reply, err

@@ -71,7 +71,7 @@ func (s *Server) authenticate(c *wire.Call) {
 		if complete {
 			c.Identified()
 		}
-		respond(c, &wire.AuthenticateResponse{Message: string(reply)}, err)
+		respond(c, &wire.AuthenticateResponse{Message: string(reply), SessionMillis: login.SessionMillis()}, err)
 	})
 }
 

@@ -21,7 +21,7 @@ import (
 const sizeBytes, headerBytes = 4, 16
 
 // maxFrame leaves space for the identity within a frame of the peer listener.
-const maxFrame = wire.MaxFrame - 4<<10
+const maxFrame = wire.MaxFrame - 8<<10
 
 // A Dialer gives a client in-memory connections whose requests are relayed as one
 // caller. Requests without a response, such as a produce with acks=0, are not supported.

@@ -13,11 +13,11 @@ const Action = "relay"
 
 // An Identity is a caller that the sending broker has authenticated.
 type Identity struct {
-	Principal string // empty on a broker without logins
+	Principal string // from Caller.Identity; empty on a broker without logins
 	Addr      string // host:port
 }
 
-func identityOf(who *admission.Caller) Identity { return Identity{who.Principal, who.Addr} }
+func identityOf(who *admission.Caller) Identity { return Identity{who.Identity(), who.Addr} }
 
 // A Request is an encoded native request and its sender.
 type Request struct {

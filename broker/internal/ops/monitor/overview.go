@@ -68,6 +68,7 @@ type Overview struct {
 	Pages       []string          `json:"pages,omitempty"`       // added by features
 	RecordsOff  string            `json:"records_off,omitempty"` // why records are hidden
 	ActionsOff  string            `json:"actions_off,omitempty"` // why nothing can be changed
+	Session     bool              `json:"session,omitempty"`     // the user can log out
 	User        string            `json:"user,omitempty"`
 }
 

@@ -23,8 +23,8 @@ const (
 	revokedLinger = 2 * time.Second
 )
 
-// A Conn is the login state of one connection, which gets one attempt. It is
-// safe for concurrent use.
+// A Conn is the login state of one connection, which gets one attempt; only
+// a token may be followed by others. It is safe for concurrent use.
 type Conn struct {
 	logins       *Logins
 	tenant, addr string
@@ -32,10 +32,13 @@ type Conn struct {
 	certificate  *x509.Certificate // verified, and usable as a principal; or nil
 	hangUp       func()
 	caller       atomic.Pointer[admission.Caller] // nil unless logged in
+	expires      atomic.Int64                     // of its token, in Unix milliseconds; 0: it has none
 
 	mu        sync.Mutex
 	mechanism wire.Mechanism // empty until an exchange begins
 	scram     *scram         // set between its two steps
+	verifying bool           // a token is being checked
+	token     string         // the identity that its token gives, if it has one
 	name      string
 	user      User
 	err       error // final
@@ -72,12 +75,16 @@ func (c *Conn) Mechanisms() (names []string) {
 			names = append(names, string(wire.SASLPlain))
 		}
 	}
+	if c.logins.Tokens != nil { // a plaintext listener needs allow-insecure-auth
+		names = append(names, string(wire.OAuthBearer))
+	}
 	return names
 }
 
 // Caller returns who sends the connection's requests. Without a SASL login,
 // the first call takes the principal from the client certificate.
 func (c *Conn) Caller() (*admission.Caller, error) {
+	c.endIfExpired()
 	expired := c.certificate != nil && c.logins.Now().Wall > c.certificate.NotAfter.UnixMilli()
 	if who := c.caller.Load(); who != nil && !expired {
 		return who, nil
@@ -113,6 +120,10 @@ func (c *Conn) useCertificate() {
 func (c *Conn) Step(mechanism string, message []byte, done func(reply []byte, complete bool, err error)) {
 	if !c.logins.Required {
 		done(nil, false, wire.Errorf(wire.CodeUnsupported, "this broker has no logins"))
+		return
+	}
+	if wire.Mechanism(mechanism) == wire.OAuthBearer && c.logins.Tokens != nil {
+		c.stepToken(string(message), func(err error) { done(nil, err == nil, err) })
 		return
 	}
 	c.mu.Lock()
@@ -181,7 +192,7 @@ func (c *Conn) checkPassword(password string, done func(error)) {
 func (c *Conn) attempt(verify func() bool) error {
 	switch ok, wait := c.logins.throttle.attempt(Source(c.addr), c.name, c.logins.Now(), verify); {
 	case wait > 0:
-		return &wire.Error{Code: wire.CodeQuota, Message: "too many failed logins", RetryAfter: wait}
+		return errThrottled(wait)
 	case !ok:
 		return errWrongPassword
 	}
@@ -203,17 +214,23 @@ func (c *Conn) newCaller() *admission.Caller {
 	who.Protocol, who.Software = c.protocol, c.software
 	who.SetClient(c.client)
 	if c.logins.Required {
-		c.user.grant(who, c.name, c.logins.Image().Level())
+		c.user.grant(who, c.identity(), c.logins.Image().Level())
 		who.Guard = c.logins.Guard
 	}
 	return who
 }
 
-func (c *Conn) succeed() {
+func (c *Conn) identity() string { return cmp.Or(c.token, c.name) }
+
+func (c *Conn) countLogin() {
 	c.logins.succeeded.Add(1)
 	if c.logins.OnLogin != nil {
 		c.logins.OnLogin(c.newCaller(), cmp.Or(string(c.mechanism), "certificate"))
 	}
+}
+
+func (c *Conn) succeed() {
+	c.countLogin()
 	c.logins.track(c, true)
 	c.connect()
 	c.refresh() // the user may have changed during the exchange
@@ -242,11 +259,12 @@ func (c *Conn) refresh() {
 	}
 	who := c.caller.Load()
 	if item, _ := image.Get(UserTable, c.name); item.Version == c.user.Version {
-		who.SetRoles(c.name, c.user.rolesOf(c.name, image.Level())) // the level may have changed
+		who.SetRoles(c.identity(), c.user.rolesOf(c.identity(), image.Level())) // the level may have changed
 		return
 	}
 	user := Lookup(image, c.name)
-	if user.Version == 0 || c.mechanism != "" && !user.samePassword(c.user) {
+	byPassword := c.mechanism != "" && c.token == ""
+	if user.Version == 0 || byPassword && !user.samePassword(c.user) || c.token != "" && user.Superuser {
 		c.revoke()
 		return
 	}
@@ -255,7 +273,7 @@ func (c *Conn) refresh() {
 	}
 	onlyRoles := user.Superuser == c.user.Superuser && user.Tenant == c.user.Tenant
 	c.user = user
-	who.SetRoles(c.name, user.rolesOf(c.name, image.Level()))
+	who.SetRoles(c.identity(), user.rolesOf(c.identity(), image.Level()))
 	if !onlyRoles {
 		c.disconnect()
 		c.connect()
@@ -277,7 +295,7 @@ func (c *Conn) fail(err error) {
 		c.logins.failed.Add(1)
 	}
 	who := c.newCaller()
-	if wire.CheckPrincipal(who.Principal) != nil {
+	if wire.CheckPrincipal(c.name) != nil {
 		who.Principal = ""
 	}
 	c.logins.OnFailure(who, err.Error())

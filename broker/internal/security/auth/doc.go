@@ -1,7 +1,9 @@
 // Package auth establishes who is behind a connection: by SCRAM, by PLAIN over
-// TLS, by a client certificate, or by HTTP basic authentication.
+// TLS, by a client certificate, by a token of the identity provider, or over HTTP by
+// basic authentication or a browser's session.
 //
 // Unknown users fail at the same step and after the same work as wrong
 // passwords. A connection's principal never changes, and the connection is
-// closed when its user is deleted or gets a new password.
+// closed when its user is deleted or gets a new password, or when its token
+// expires. A token is never a superuser's login.
 package auth

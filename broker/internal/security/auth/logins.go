@@ -2,7 +2,6 @@ package auth
 
 import (
 	"maps"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/security/oidc"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -21,6 +21,8 @@ type Config struct {
 	Required         bool // otherwise every connection is anonymous and unrestricted
 	Passwords        bool
 	CertificateField string // cn, subject, dns or uri; none: certificates name no principal
+
+	Tokens *oidc.Provider // nil: tokens are not accepted
 
 	Image     func() *coord.Image
 	Admission *admission.Controller
@@ -40,7 +42,7 @@ type Logins struct {
 	hashing  *work.Queue // bounds the CPU that PLAIN logins take
 	throttle *throttle
 
-	succeeded, failed, throttled, revoked atomic.Int64
+	succeeded, failed, throttled, revoked, expired atomic.Int64
 
 	mu      sync.Mutex
 	conns   map[*Conn]struct{} // logged in
@@ -60,11 +62,18 @@ var (
 	errBusy          error = &wire.Error{Code: wire.CodeBusy, Message: "too many logins are in progress", RetryAfter: time.Second}
 )
 
+func errThrottled(wait time.Duration) error {
+	return &wire.Error{Code: wire.CodeQuota, Message: "too many failed logins", RetryAfter: wait}
+}
+
 // New returns the logins of a broker.
 func New(c Config) *Logins {
 	l := &Logins{Config: c}
 	if c.Required {
 		l.hashing, l.throttle, l.conns = c.Work.NewQueue("a login", 1, 1024), &throttle{seed: c.NewID()}, map[*Conn]struct{}{}
+	}
+	if c.Tokens != nil {
+		c.Work.Every(c.Work.NewQueue("the expiry of tokens", 1, 0), sweepEvery, l.sweep)
 	}
 	return l
 }
@@ -94,43 +103,6 @@ func (l *Logins) track(c *Conn, open bool) {
 	}
 }
 
-// HTTP identifies the sender of r by basic authentication or by certificate. It blocks.
-func (l *Logins) HTTP(r *http.Request) (*admission.Caller, error) {
-	c := l.Accept(admission.DefaultTenant, r.RemoteAddr, r.TLS, func() {})
-	c.Introduce("http", r.UserAgent(), "")
-	if !l.Required {
-		return c.newCaller(), nil
-	}
-	defer c.Close()
-	if user, password, ok := r.BasicAuth(); ok && l.Passwords {
-		done := make(chan error, 1)
-		c.name = user
-		c.checkPassword(password, func(err error) { done <- err })
-		select {
-		case <-done: // Caller reports the outcome
-		case <-r.Context().Done():
-			return nil, r.Context().Err()
-		}
-	} else if c.NeedsLogin() {
-		return nil, errLoginRequired // not a failed login: browsers ask without credentials first
-	}
-	return c.Caller()
-}
-
-// Relayed returns the caller that HTTP has identified on this or another broker. It
-// holds no connection.
-func (l *Logins) Relayed(principal, addr string) (*admission.Caller, error) {
-	c := l.Accept(admission.DefaultTenant, addr, nil, nil)
-	c.Introduce("http", "", "http")
-	if l.Required {
-		if principal == "" { // that broker has no logins
-			return nil, errLoginRequired
-		}
-		c.name, c.user = principal, Lookup(l.Image(), principal)
-	}
-	return c.newCaller(), nil
-}
-
 // WriteMetrics writes the login counters.
 func (l *Logins) WriteMetrics(w *metrics.Writer) {
 	w.Family("teralog_logins_total", metrics.Counter, "Login attempts by outcome.", "outcome")
@@ -138,4 +110,6 @@ func (l *Logins) WriteMetrics(w *metrics.Writer) {
 	w.Sample(float64(l.failed.Load()), "failed")
 	w.Sample(float64(l.throttled.Load()), "throttled")
 	w.Counter("teralog_connections_revoked_total", "Connections closed because their login ceased to be valid.", float64(l.revoked.Load()))
+	w.Counter("teralog_connections_expired_total", "Connections closed because their token expired.", float64(l.expired.Load()))
+	l.Tokens.WriteMetrics(w)
 }

@@ -61,6 +61,31 @@ func (s *scram) finish(message string) (string, bool) {
 	return "v=" + base64.StdEncoding.EncodeToString(signature), ok
 }
 
+// parseBearer accepts the message of RFC 7628: flag,[a=user], and then key=value pairs, with
+// a byte 1 before each pair and two at the end. It ignores all keys but auth.
+func parseBearer(message string) (token, user string, ok bool) {
+	body, ended := strings.CutSuffix(message, "\x01\x01")
+	header, pairs, _ := strings.Cut(body, ",\x01")
+	flag, asUser, complete := strings.Cut(header, ",")
+	name, named := strings.CutPrefix(asUser, "a=")
+	user = unescapeName(name)
+	if !ended || !complete || flag != "n" && flag != "y" || named != (name != "") || escapeName(user) != name {
+		return "", "", false
+	}
+	for pair := range strings.SplitSeq(pairs, "\x01") {
+		key, value, isPair := strings.Cut(pair, "=")
+		if !isPair || key == "" || key == "auth" && token != "" {
+			return "", "", false
+		}
+		if key == "auth" {
+			if token, ok = cutBearer(value); !ok || token == "" {
+				return "", "", false
+			}
+		}
+	}
+	return token, user, ok
+}
+
 // parsePlain accepts [user] NUL user NUL password.
 func parsePlain(message string) (user, password string, ok bool) {
 	f := strings.SplitN(message, "\x00", 4)

@@ -28,7 +28,7 @@ type User struct {
 	Superuser bool
 	Verifiers []wire.Verifier
 	Roles     []string `json:",omitempty"` // sorted, without wire.RolePrefix; level 4
-	Version   int64 `json:"-"` // of the entry; 0: there is none
+	Version   int64    `json:"-"`          // of the entry; 0: there is none
 }
 
 // Encode returns the value of u in UserTable.

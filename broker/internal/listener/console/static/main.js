@@ -14,6 +14,7 @@ const every = 1000; // ms between two questions
 const main = document.getElementById("main");
 const away = document.getElementById("away");
 const standing = document.getElementById("standing");
+const logout = document.getElementById("logout");
 
 let newest = null; // overview
 let shown = null; // the part shown: {element, tick?, end?}
@@ -76,15 +77,27 @@ function frame(o) {
   say(document.getElementById("who"), `Node ${o.node} of cluster ${o.cluster}, Teralog ${o.version}${o.address ? `, clients at ${o.address}` : ""}.${o.user ? ` Logged in as ${o.user}.` : ""}`);
   say(document.getElementById("seen"), [o.records_off, o.actions_off].filter((why) => why).map((why) => `Note: ${why}.`).join(" "));
   setActionsOff(o.actions_off ?? "");
+  logout.hidden = !o.session;
 }
 
 function fail(error) {
+  if (error instanceof Refusal && error.status === 401) return loggedOut(error.message);
   if (!lost) lost = Date.now();
   const why = error instanceof Refusal ? error.message : "no response";
   away.hidden = false;
   const old = answered ? `The data shown is from ${clock(answered)}. ` : "";
   say(away, `The broker has been unavailable since ${clock(lost)}: ${why}. ${old}Retrying every second.`);
   say(standing, "unavailable");
+  standing.className = "pill bad";
+}
+
+// loggedOut leaves the page as it is, since a dialog may hold input. A login in another tab revives it.
+function loggedOut(why) {
+  if (standing.textContent !== "logged out") {
+    away.replaceChildren(`${why[0].toUpperCase()}${visible(why.slice(1))}. `, h("button", { type: "button", onclick: () => location.reload() }, "Log in"));
+  }
+  away.hidden = false;
+  say(standing, "logged out");
   standing.className = "pill bad";
 }
 
@@ -104,6 +117,7 @@ async function turn() {
   setTimeout(turn, every);
 }
 
+logout.addEventListener("click", () => ask("/logout", {}, {}).then(() => location.reload(), fail));
 addEventListener("hashchange", () => {
   show();
   main.focus({ preventScroll: true });

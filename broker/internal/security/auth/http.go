@@ -1,0 +1,90 @@
+package auth
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/security/oidc"
+	"github.com/teralog/teralog/internal/task"
+)
+
+func (l *Logins) acceptHTTP(r *http.Request) *Conn {
+	c := l.Accept(admission.DefaultTenant, r.RemoteAddr, r.TLS, func() {})
+	c.Introduce("http", r.UserAgent(), "")
+	return c
+}
+
+// BearerToken returns the token in r's Authorization header (RFC 6750).
+func BearerToken(r *http.Request) (string, bool) { return cutBearer(r.Header.Get("Authorization")) }
+
+func cutBearer(credentials string) (token string, ok bool) {
+	scheme, token, _ := strings.Cut(credentials, " ")
+	return strings.TrimLeft(token, " "), strings.EqualFold(scheme, "Bearer")
+}
+
+// HTTP identifies the sender of r by a password, a token, a session or a certificate, in that
+// order. It blocks.
+func (l *Logins) HTTP(r *http.Request) (*admission.Caller, error) {
+	c := l.acceptHTTP(r)
+	if !l.Required {
+		return c.newCaller(), nil
+	}
+	defer c.Close()
+	start, err := l.chooseLogin(c, r)
+	if start != nil {
+		_, err = task.Block(r.Context(), nil, nil, task.NoValue(start))
+	}
+	if err != nil {
+		return nil, err
+	}
+	who, err := c.Caller()
+	if err == nil {
+		who.Expires = c.expires.Load()
+	}
+	return who, err
+}
+
+// chooseLogin returns how to check the credentials of r, or nil for its certificate. Its
+// errors are not failed logins: browsers ask without credentials first, and a page goes on
+// asking after its session.
+func (l *Logins) chooseLogin(c *Conn, r *http.Request) (start func(done func(error)), _ error) {
+	if user, password, ok := r.BasicAuth(); ok && l.Passwords {
+		c.name = user
+		return func(done func(error)) { c.checkPassword(password, done) }, nil
+	}
+	if token, ok := BearerToken(r); ok && l.Tokens != nil {
+		return func(done func(error)) {
+			l.Tokens.Verify(token, func(login oidc.Login, err error) { done(c.useToken(login, err)) })
+		}, nil
+	}
+	missing := errLoginRequired
+	if cookie := CookieValue(r, SessionCookie); cookie != "" && l.Browsers() {
+		if login, ok := openSession(l.sessionKey(), cookie); ok && l.Now().Wall < login.Expires {
+			return func(done func(error)) { done(c.useToken(login, nil)) }, nil
+		}
+		missing = errSessionEnded
+	}
+	if c.NeedsLogin() {
+		return nil, missing
+	}
+	return nil, nil
+}
+
+// Relayed returns the caller that HTTP has identified on this or another broker. It
+// holds no connection.
+func (l *Logins) Relayed(identity, addr string) (*admission.Caller, error) {
+	c := l.Accept(admission.DefaultTenant, addr, nil, nil)
+	c.Introduce("http", "", "http")
+	if l.Required {
+		if identity == "" { // that broker has no logins
+			return nil, errLoginRequired
+		}
+		c.name = Name(identity)
+		c.user = Lookup(l.Image(), c.name)
+		if identity != c.name {
+			c.token = identity
+		}
+	}
+	return c.newCaller(), nil
+}
