@@ -19,12 +19,17 @@ func TestMaintenanceIsRareButTimely(t *testing.T) {
 			defer s.mu.Unlock()
 			return s.maintainAt
 		}
-		at := planned()
-		for i := range 50 {
-			if _, _, err := s.Produce(t.Context(), pinned(int32(i%2), 10)); err != nil {
+		produce := func(partition int32) {
+			if _, _, err := s.Produce(t.Context(), pinned(partition, 10)); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(retry.OverdueAfter / 100)
+		}
+		// The warm-up's last pass may or may not have seen a request in flight. This one moves it forward.
+		produce(0)
+		at := planned()
+		for i := range 50 {
+			produce(int32(i % 2))
 			if now := planned(); now != at {
 				t.Fatalf("record %d: the next maintenance moved from %v to %v", i, at, now)
 			}
