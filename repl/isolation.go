@@ -2,12 +2,15 @@ package repl
 
 import (
 	"slices"
+	"time"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
 var (
 	errSuspended     = &wire.Error{Code: wire.CodeNotLeader, Message: "this broker hears neither the controller nor a follower, so it may have been replaced"}
+	errMaybeReplaced = &wire.Error{Code: wire.CodeNotLeader, Message: "this broker may have been replaced, and deletes nothing until it knows"}
 	errSuspendedLate = &wire.Error{Code: wire.CodeTimeout, Message: "the leader lost contact with the cluster while the request waited; it may still take effect"}
 )
 
@@ -24,6 +27,28 @@ func (s *Set) SetStale(stale bool) {
 			p.loop.Wake()
 		}
 	}
+}
+
+// PermitDeletion lets leaders trim and apply retention until a monotonic time; before the first call
+// there is no limit. The caller of SetStale renews it, so that a process that wakes from a pause
+// deletes nothing before it has found out whether its metadata is stale.
+func (s *Set) PermitDeletion(until time.Duration) { s.deleteBy.Store(int64(until)) }
+
+// mayDelete reports whether the leader's settings can be trusted for a deletion. A replaced leader
+// could have missed a hold or a longer retention, and its log start would spread when it leads again.
+// With stale metadata it is not replaced as long as the whole ISR follows it.
+func (l *leader) mayDelete(now mem.Now) bool {
+	if mem.Mutant("a replaced leader deletes") {
+		return true
+	}
+	if by := l.set.deleteBy.Load(); by != 0 && now.Mono > time.Duration(by) {
+		return false
+	}
+	a := l.role.current
+	return !l.set.stale.Load() || !slices.ContainsFunc(a.ISR, func(n wire.NodeID) bool {
+		_, at, ok := l.source.Position(n)
+		return n != a.Leader && (!ok || at.LeaderEpoch != a.LeaderEpoch)
+	})
 }
 
 // Suspended reports whether this node's replica is a suspended leader; see SetStale.

@@ -42,7 +42,7 @@ func (p *Partition) handleRequests(now mem.Now) {
 		p.tasks[i].request = nil
 		switch {
 		case r.trim != nil:
-			p.leader.addTrim(*r.trim, p.configured.Load().Mirrored)
+			p.leader.addTrim(*r.trim, p.configured.Load(), now)
 		case !p.log.usable():
 		case r.message.Kind == checkpoint.Retain:
 			if p.role.leading { // followers take their log start from the leader

@@ -29,6 +29,7 @@ type localLog struct {
 	flush       *flush.Log
 	checkpoints *checkpoint.Log
 	editor      *repair.Editor
+	mayRetain   func(mem.Now) bool // Partition.mayRetain
 
 	settings       *Settings   // in effect; may lag behind Partition.configured
 	markedSync     bool        // a marker on disk promises that every counted record is flushed

@@ -96,7 +96,7 @@ func (p *Partition) connect(log *storage.Log, st *Settings) {
 	p.log = localLog{
 		name: p.name, dir: d, loop: loop, events: pub, count: &s.count,
 		storage: log, flush: flushes, checkpoints: checkpoints, editor: editor,
-		settings: st,
+		mayRetain: p.mayRetain, settings: st,
 	}
 	p.writer.init(s.rt, &p.log, s.config.MaxUnacked, &s.times)
 	p.leader = leader{

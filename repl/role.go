@@ -171,8 +171,12 @@ func (p *Partition) ensureRewound(a *Assignment) bool {
 		p.stepDown(p.role.epoch)
 	}
 	p.setRole(rewinding)
+	work := func() error { return p.dir.storage.RewindOrRestartLog(p.log.storage, to, a.RewindRestart) }
+	if p.configured.Load().Held != nil && to < v.Cleaned() { // the restart would drop the earlier records
+		work = p.log.quarantineFirst(v.Start(), a.LeaderEpoch, work)
+	}
 	p.follower.pauseFor(repair.Edit{
-		Work: func() error { return p.dir.storage.RewindOrRestartLog(p.log.storage, to, a.RewindRestart) },
+		Work: work,
 		Done: func() { p.publisher.emitInEpoch(Event{Kind: LogTruncated, From: to, To: v.End()}) },
 	})
 	return false

@@ -38,6 +38,7 @@ type Set struct {
 	running     context.Context              // of Run; guarded by mu
 
 	stale     atomic.Bool  // see SetStale
+	deleteBy  atomic.Int64 // see PermitDeletion
 	scrubRate atomic.Int64 // see SetScrubRate
 	delays    sync.Map     // *isr.Delays by follower
 	times     Times

@@ -57,6 +57,9 @@ type Settings struct {
 	// ManualRetention leaves the deletion of expired segments to Partition.Retain.
 	ManualRetention bool
 
+	// Held, if not nil, is the error for every trim. A rewind then quarantines all that it removes.
+	Held error
+
 	Sealed   bool // only transaction markers are accepted
 	Mirrored bool // only AppendMirrored is
 }

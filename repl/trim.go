@@ -19,16 +19,20 @@ func (p *Partition) Trim(before wire.Offset, done func(start wire.Offset, err er
 }
 
 // addTrim checks t and queues it.
-func (l *leader) addTrim(t pending.Trim, mirrored bool) {
+func (l *leader) addTrim(t pending.Trim, settings *Settings, now mem.Now) {
 	o := l.log.offsets
 	switch err := l.refusal(&Write{Acks: wire.AcksAll}); {
 	case err != nil:
 		t.Done(-1, err)
+	case t.Before > o.start && settings.Held != nil:
+		t.Done(-1, settings.Held)
+	case t.Before > o.start && !l.mayDelete(now):
+		t.Done(-1, errMaybeReplaced)
 	case t.Before > o.highWatermark && !l.ready:
 		t.Done(-1, wire.Errorf(wire.CodeOffsetNotAvailable, "the new leader does not know the high watermark yet"))
 	case t.Before > o.highWatermark:
 		t.Done(-1, wire.Errorf(wire.CodeOutOfRange, "cannot trim before offset %d: the high watermark is %d", t.Before, o.highWatermark))
-	case t.Before > o.stable && !mirrored: // a mirror may have skipped the marker
+	case t.Before > o.stable && !settings.Mirrored: // a mirror may have skipped the marker
 		t.Done(-1, wire.Errorf(wire.CodeOutOfRange, "trim before offset %d, but a transaction is open from offset %d", t.Before, o.stable))
 	default:
 		l.trims.Add(t)
@@ -73,10 +77,16 @@ func (l *localLog) trim(before wire.Offset) {
 // retentionBound returns the offset below which records may be dropped; see trim.
 func (l *localLog) retentionBound() wire.Offset { return min(l.offsets.stable, l.flush.Flushed()) }
 
+// mayRetain reports whether a leader may apply retention now. The log's own settings can be
+// older than the newest, while an edit runs.
+func (p *Partition) mayRetain(now mem.Now) bool {
+	return p.leader.mayDelete(now) && p.configured.Load().Log == p.log.settings.Log
+}
+
 // applyRetention drops the segments that exceed the topic's limits.
 func (l *localLog) applyRetention(now mem.Now) {
 	bound := l.retentionBound()
-	if l.settings.ManualRetention {
+	if l.settings.ManualRetention || !l.mayRetain(now) {
 		bound = 0 // producers still expire
 	}
 	l.retainBelow(bound, now)
@@ -86,7 +96,7 @@ func (l *localLog) applyRetention(now mem.Now) {
 // see Settings.ManualRetention. It does not wait.
 func (p *Partition) Retain(epoch wire.Epoch, bound wire.Offset) {
 	p.Maintain(func(_ *storage.Log, now mem.Now) error {
-		if p.role.leadsIn(epoch) {
+		if p.role.leadsIn(epoch) && p.mayRetain(now) {
 			p.log.retainBelow(min(bound, p.log.retentionBound()), now)
 		}
 		return nil

@@ -15,6 +15,10 @@ import (
 // BroadcastTimeout bounds the wait for a broker that is failing but not yet fenced.
 const BroadcastTimeout = time.Second
 
+// IsolationDelay bounds the time in which a broker that is cut off finds its metadata stale and
+// its followers gone. From then on it deletes no records.
+const IsolationDelay = 3 * time.Second
+
 // Barrier calls done once Image holds everything that was committed before the
 // call. Errors are retriable.
 func (n *Node) Barrier(done func(error)) { n.barriers.Wait(done) }

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"log/slog"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
@@ -19,8 +20,13 @@ type Isolation struct {
 	Events       *events.Recorder
 	Coordinators interface{ Refresh() }
 
-	wasStale bool // at the last Check
+	wasStale   bool          // at the last Check
+	checkedAt  time.Duration // when that was
+	doubtUntil time.Duration // after a pause
 }
+
+// pauseAfter is the time without a Check after which the process counts as paused.
+const pauseAfter = 1500 * time.Millisecond
 
 // Check is to be called every liveness.HeartbeatInterval.
 func (m *Isolation) Check() {
@@ -29,6 +35,7 @@ func (m *Isolation) Check() {
 	detector.Observe(m.unwritableDirs(), set.SilentLeaders())
 	stale := detector.Stale()
 	set.SetStale(stale)
+	m.permitDeletion(m.Node.Now().Mono)
 	if stale || m.wasStale { // a shard is suspended whenever its last follower goes
 		m.Coordinators.Refresh()
 	}
@@ -38,6 +45,16 @@ func (m *Isolation) Check() {
 		m.Events.Record(events.MetadataCurrent, index)
 	}
 	m.wasStale = stale
+}
+
+func (m *Isolation) permitDeletion(now time.Duration) {
+	if m.checkedAt != 0 && now-m.checkedAt > pauseAfter {
+		m.doubtUntil = now + node.IsolationDelay
+	}
+	m.checkedAt = now
+	if now >= m.doubtUntil {
+		m.Node.Set().PermitDeletion(now + pauseAfter)
+	}
 }
 
 // unwritableDirs waits for no disk.
