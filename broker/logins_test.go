@@ -64,7 +64,9 @@ func TestSecurityHTTP(t *testing.T) {
 			target += "&partition=0&offset=0"
 		case "/api/lookup", "/api/lookup/delays":
 			target += "&key=k"
-		case "/api/topics":
+		case "/api/group":
+			target += "?group=g"
+		case "/api/topics", "/api/groups", "/api/transactions", "/api/dead-letter-topics", "/api/session":
 			want = http.StatusOK // a filtered listing
 		}
 		get(target, "", "", http.StatusUnauthorized)

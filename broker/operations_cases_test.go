@@ -267,6 +267,7 @@ func operationCases(x *subject) map[string]operationCase {
 		"group.list": {requests: []any{
 			&wire.ListGroupsRequest{},
 			viaKafka[p.ListGroupsResponse](p.ListGroups, &p.ListGroupsRequest{}),
+			viaGet("/api/groups"),
 		}},
 		"group.describe": {requests: []any{
 			&wire.DescribeGroupRequest{Group: name},
@@ -313,6 +314,7 @@ func operationCases(x *subject) map[string]operationCase {
 		}},
 		"txn.list": {requests: []any{
 			viaKafka[p.ListTransactionsResponse](p.ListTransactions, &p.ListTransactionsRequest{}),
+			viaGet("/api/transactions"),
 		}},
 		"txn.describe": {requests: []any{
 			&wire.ListTxnsRequest{TxnID: name},
@@ -326,7 +328,7 @@ func operationCases(x *subject) map[string]operationCase {
 			viaKafka[p.WriteTxnMarkersResponse](p.WriteTxnMarkers,
 				&p.WriteTxnMarkersRequest{Markers: []p.TxnMarker{marker}}),
 		}},
-		"topic.list": {requests: []any{viaGet("/api/topics")}},
+		"topic.list": {requests: []any{viaGet("/api/topics"), viaGet("/api/dead-letter-topics")}},
 		"topic.locate": {requests: []any{
 			&wire.MetadataRequest{Topics: names},
 			viaKafka[p.MetadataResponse](p.Metadata, &p.MetadataRequest{Topics: []p.MetadataQuery{{Name: name}}}),
@@ -403,13 +405,9 @@ func operationCases(x *subject) map[string]operationCase {
 			viaKafka[p.DescribeLogDirsResponse](p.DescribeLogDirs, &p.DescribeLogDirsRequest{}),
 			viaKafka[p.ListReassignmentsResponse](p.ListPartitionReassignments, &p.ListReassignmentsRequest{}),
 		}},
-		"http.metrics": {requests: []any{viaGet("/metrics")}},
-		"http.overview": {requests: []any{
-			viaGet("/api/overview"),
-			viaGet("/api/groups"),
-			viaGet("/api/transactions"),
-			viaGet("/api/dead-letter-topics"),
-		}},
+		"http.metrics":  {requests: []any{viaGet("/metrics")}},
+		"http.overview": {requests: []any{viaGet("/api/overview")}},
+		"http.session":  {requests: []any{viaGet("/api/session")}},
 		"http.profile": {requests: []any{
 			viaGet("/debug/pprof/"),
 			viaGet("/debug/pprof/profile"),

@@ -26,7 +26,7 @@ const (
 // compactionService compacts the local replicas of compacted topics.
 func (b *Broker) compactionService() (service, error) {
 	b.compactor = compactor.New(compactor.Config{
-		Set: b.node.Set(), Dirs: b.node.Dirs().Open(), Image: b.node.Image, Work: b.work, Now: b.env.Now,
+		Set: b.node.Set(), Dirs: b.node.Dirs().Open(), Image: b.node.Image, Work: b.work, Now: b.env.Now, Barrier: b.node.Barrier,
 		Rate: b.config.CompactionRate, MapBytes: int(b.config.CompactionMemory), MaxDelaysLag: b.config.purgeInterval(),
 		Failed: func(p *repl.Partition, err error) {
 			b.events.Record(events.CompactionFailed, slog.String("topic", p.Topic()), slog.Int("part", int(p.ID().Partition)), slog.Any("err", err))

@@ -63,7 +63,7 @@ func TestTopicSettings(t *testing.T) {
 			switch s.Key { // a batch must fit into a segment
 			case "segment.bytes":
 				settings = append(settings, wire.Setting{Key: "max.batch.bytes", Value: "1KiB"})
-			case "delay.target", "mirror.role", "pool", "tier", "protected", "trash.period":
+			case "delay.target", "hold", "hold.until", "mirror.role", "pool", "tier", "protected", "trash.period":
 				settings[0].Value = s.Default // others need more than this broker, or hold up the delete
 			case "backlog.bytes":
 				settings = append(settings, wire.Setting{Key: "backlog.groups", Value: "g"})

@@ -68,7 +68,7 @@ func (c MirrorTopic) decide(d *decision) error {
 		return err
 	}
 	if c.ID == 0 {
-		return CreateTopic{Name: c.Name, Partitions: c.Partitions, Replication: c.Replication, Settings: c.withRole(c.Settings)}.create(d, true)
+		return CreateTopic{Name: c.Name, Partitions: c.Partitions, Replication: c.Replication, Settings: c.withRole(c.Settings)}.create(d, byMirror)
 	}
 	old, err := d.liveTopic(c.ID)
 	lands := (c.Link.Table == CutTable || c.Link.Table == DoubtTable) && d.image.level >= Level4
@@ -86,6 +86,9 @@ func (c MirrorTopic) decide(d *decision) error {
 		return err
 	}
 	d.emit(alteration(&t, t.PurgeAt))
+	if old.Config.Hold && old.Config.Mirror != MirrorTarget { // the new source may never have heard of this hold
+		d.emit(itemSet{Op{Table: OverridesTable, Key: overrideKey(t.ID, KeyHold)}})
+	}
 	for n, offset := range c.Rewind {
 		if lands && offset < 0 {
 			continue

@@ -14,7 +14,10 @@ const OverridesTable = "mirror.overrides"
 
 // These settings decide which records a topic keeps and accepts, so a mirror's
 // copy follows their changes at the source. A mirror of Kafka follows all others too.
-var followedSettings = []string{keyBacklogBytes, keyBacklogGroups, "cleanup.policy", "compaction.lag", "max.batch.bytes", "retention.age", "retention.bytes", "segment.bytes", "time.type", "tombstone.retention"}
+var followedSettings = []string{
+	keyBacklogBytes, keyBacklogGroups, "cleanup.policy", "compaction.lag", KeyHold, KeyHoldUntil, "max.batch.bytes",
+	"retention.age", "retention.bytes", "segment.bytes", "time.type", "tombstone.retention",
+}
 
 func overrideKey(topic wire.TopicID, setting string) string {
 	return fmt.Sprintf("%d/%s", topic, setting)
@@ -54,7 +57,7 @@ func (c AlterTopic) noteOverrides(d *decision, t *Topic) (AlterTopic, error) {
 			c.Unset = append(c.Unset, given)
 		}
 	}
-	for _, s := range CanonicalSettings(c.Set) {
+	for _, s := range withoutSetting(CanonicalSettings(c.Set), KeyHoldUntil) { // of two dates the later applies
 		if key := kafkaconfig.NativeKey(s.Key); mirrored && byUser && (d.image.level >= Level3 || slices.Contains(followedSettings, key)) {
 			if err := d.put(Op{Table: OverridesTable, Key: overrideKey(t.ID, key)}); err != nil {
 				return c, err

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -117,6 +118,9 @@ type TopicConfig struct {
 	Protected   bool
 	Mirror      MirrorRole
 	TrashPeriod time.Duration // 0: no trash
+
+	Hold      bool  // an open hold; see Held
+	HoldUntil int64 // the end of a dated hold, in Unix milliseconds; 0: none
 
 	IndexKeys    bool
 	IndexHeaders string // names, ascending and separated by commas; "": none
@@ -293,6 +297,8 @@ var level4Settings = []TopicSetting{
 	},
 	measure(KeyMinRacks, "1", 1, MaxReplicas, func(c *TopicConfig) *int64 { return &c.MinRacks }, parseWhole, formatWhole,
 		"racks that the in-sync replicas must span to commit a record"),
+	holdSetting,
+	holdUntilSetting,
 	indexHeadersSetting,
 	indexKeysSetting,
 }
@@ -523,7 +529,8 @@ func unknownSetting(key string) error {
 
 // Storage returns what the partition logs are to be opened with.
 func (c TopicConfig) Storage() storage.Options {
-	if !c.Cleanup.Deletes() || c.Tiered || c.DelayTarget != "" { // tiered storage and the delay coordinator move the log start themselves
+	// Tiered storage and the delay coordinator move the log start themselves.
+	if !c.Cleanup.Deletes() || c.Tiered || c.DelayTarget != "" || c.Held() && !mem.Mutant("retention ignores a hold") {
 		c.RetentionBytes, c.RetentionAge = 0, 0
 	}
 	return storage.Options{

@@ -91,7 +91,7 @@ func TestSettingsBounds(t *testing.T) {
 	other := map[string]string{"segment.bytes": "max.batch.bytes=1KiB", "max.batch.bytes": "segment.bytes=2047MiB"}
 	for _, s := range topicSettings {
 		least, most, numbers := strings.Cut(strings.TrimSuffix(s.Bounds, ", or none"), " to ")
-		values := strings.Split(s.Bounds, ", ")
+		values := strings.Split(strings.Replace(s.Bounds, "TIME", "2033-01-01", 1), ", ")
 		if numbers {
 			values = []string{least, most}
 		}

@@ -26,14 +26,15 @@ func (c AlterTopic) decide(d *decision) error {
 	if err != nil {
 		return err
 	}
-	if c, err = c.noteOverrides(d, old); err != nil {
+	if c, err = c.releaseByUnset().noteOverrides(d, old); err != nil {
 		return err
 	}
 	t, err := c.altered(d.image, old)
 	if err != nil {
 		return err
 	}
-	if err := t.checkBacklog(old.Config.BacklogBytes); err != nil {
+	requested := c.Request != wire.UUID{} // else a mirror or a recovery copies the settings
+	if err := cmp.Or(t.checkBacklog(old.Config.BacklogBytes), t.checkHold(old.Config.HoldUntil, requested, d.now)); err != nil {
 		return err
 	}
 	if t.Config.DelayTarget != old.Config.DelayTarget {
@@ -72,6 +73,9 @@ func (c AlterTopic) altered(image *Image, old *Topic) (*Topic, error) {
 		return nil, err
 	}
 	for _, key := range keys {
+		if old.ID == AuditTopic && (key == KeyHold || key == KeyHoldUntil) {
+			continue
+		}
 		if old.Internal() && key != keyMinISR && key != KeyMinRacks && (old.ID != AuditTopic || !strings.HasPrefix(key, "retention.")) {
 			return nil, wire.Errorf(wire.CodeInvalidSetting, "%s of the internal topic %s cannot be changed", key, old.Name)
 		}
@@ -112,6 +116,9 @@ func (d *decision) alter(t *Topic, replication int) error {
 			if x.PartitionEpoch++; x.Leader != wire.NoNode && d.image.Spans(x.ISR, x.topic().MinRacks(p)) {
 				x.ELR, x.LastKnown = nil, with(x.LastKnown, x.ELR...)
 			}
+		}
+		if t.Config.Held() && !old.Held() {
+			x.resetProgress() // the new epoch fences the trims and the expiry of objects that are under way
 		}
 		if replication != 0 && replication != len(p.Assigned()) {
 			if err := x.resize(t, replication); err != nil {

@@ -42,10 +42,19 @@ func (c CreateTopic) decide(d *decision) error {
 	if kafkaconfig.IsInternalTopic(c.Name) && d.image.AnyTopic(c.Name) == nil {
 		return wire.Errorf(wire.CodeInvalidName, "the name %s is reserved, because Kafka's tools take it for internal", c.Name)
 	}
-	return c.create(d, false)
+	return c.create(d, byUser)
 }
 
-func (c CreateTopic) create(d *decision, byMirror bool) (err error) {
+// A creator says on whose behalf a topic is created.
+type creator uint8
+
+const (
+	byUser creator = iota
+	byMirror
+	byRestore
+)
+
+func (c CreateTopic) create(d *decision, by creator) (err error) {
 	switch {
 	case !wire.ValidName(c.Name):
 		return wire.Errorf(wire.CodeInvalidName, "%.60q cannot name a topic: 1 to %d characters of A-Z a-z 0-9 . _ - are allowed, and neither . nor ..", c.Name, wire.MaxName)
@@ -60,8 +69,11 @@ func (c CreateTopic) create(d *decision, byMirror bool) (err error) {
 	if t.Config.Mirror == MirrorRestoring {
 		return errRestoringRole
 	}
-	if t.Config.Mirror == MirrorTarget && !byMirror {
+	if t.Config.Mirror == MirrorTarget && by != byMirror {
 		return errMirrorRole
+	}
+	if err := t.checkHold(0, by == byUser, d.now); err != nil {
+		return err
 	}
 	if err := cmp.Or(d.checkNameFree(c.Name), t.checkBacklog(0), d.image.checkDelayTarget(t, int(c.Partitions)), d.checkCapacity(int(c.Partitions))); err != nil {
 		return err

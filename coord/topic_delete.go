@@ -19,7 +19,7 @@ func (d *decision) liveTopic(id wire.TopicID) (*Topic, error) {
 // DeleteTopic deletes a topic and all its records, or moves it to the trash if
 // it has a trash.period. The id stays known as deleted until its files are gone.
 // Errors: TOPIC_RECREATED if no topic has the id; INVALID_REQUEST if it is
-// protected or internal.
+// protected, on hold or internal.
 type DeleteTopic struct {
 	Request wire.UUID // as in CreateTopic
 	ID      wire.TopicID
@@ -35,6 +35,8 @@ func (c DeleteTopic) decide(d *decision) error {
 		return invalid("the internal topic %s cannot be deleted", t.Name)
 	case t.Config.Mirror == MirrorRestoring:
 		return errRestoring(t)
+	case t.Config.Held():
+		return t.CheckRemoval()
 	case t.Config.Protected:
 		return invalid("topic %[1]s is protected; to delete it, first run `teralog topic alter %[1]s -c protected=false`", t.Name)
 	case t.Config.TrashPeriod > 0:

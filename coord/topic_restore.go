@@ -32,7 +32,7 @@ func (c RestoreTopic) decide(d *decision) error {
 	if config, settings, err := parseSettings(CanonicalSettings(c.Topic.Settings)); err == nil {
 		c.Topic.Settings = pinned(config, settings, d.image.defaults)
 	}
-	if err := c.Topic.create(d, false); err != nil {
+	if err := c.Topic.create(d, byRestore); err != nil {
 		return err
 	}
 	var put Put

@@ -26,8 +26,8 @@ const (
 
 // upkeep is the command that the controller gives itself. It returns leadership
 // to preferred leaders, replaces lost directories, empties and removes
-// decommissioned brokers, raises the replication of internal topics and empties
-// the trash. All of that follows from the image, so a new controller carries on
+// decommissioned brokers, raises the replication of internal topics, ends dated holds and
+// empties the trash. All of that follows from the image, so a new controller carries on
 // where the old one stopped; only the timers start again.
 type upkeep struct {
 	version wire.Offset   // of the image in the last pass
@@ -129,7 +129,7 @@ func (u *upkeep) tendTopic(d *decision, t *Topic) bool {
 		}
 		u.next = min(u.next, d.now.Mono+left)
 	}
-	if t.Internal() && !t.chosenReplicas && d.maybeGrow(t) {
+	if u.tendHold(d, t) || t.Internal() && !t.chosenReplicas && d.maybeGrow(t) {
 		return true
 	}
 	minISR := t.dueMinISR()

@@ -23,6 +23,7 @@ var topicCommands = []subcommand{
 	{"add-partitions", "raise the number of partitions", topicAddPartitions},
 	{"trim", "delete the oldest records", topicTrim},
 	{"compact", "compact a topic now and wait", topicCompact},
+	{"hold", "keep all of a topic's records, or list the holds", topicHold},
 	{"restore", "rebuild a topic from tiered storage", topicRestore},
 	{"delete|rm", "delete topics and their records", topicDelete},
 	{"trash", "list deleted topics that can be brought back", topicTrash},

@@ -20,7 +20,7 @@ type deletion struct {
 func topicDelete(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	f := newFlags(`Usage: teralog topic delete NAME|PATTERN... [flags]
 
-Deletes nothing if one of the topics is missing or protected.
+Deletes nothing if one of the topics is missing, protected or on hold.
 `+patternHelp+`
   teralog topic delete orders --yes
   teralog topic delete 'test-*' scratch --dry-run
@@ -58,7 +58,7 @@ Deletes nothing if one of the topics is missing or protected.
 	})
 }
 
-// planDeletions describes the topics. With leaveToBroker, it does not refuse a protected one.
+// planDeletions describes the topics. With leaveToBroker, it does not refuse one that is protected or on hold.
 func planDeletions(ctx context.Context, c *client.Client, patterns topicPatterns, leaveToBroker bool) (all []deletion, _ error) {
 	names, err := patterns.expand(ctx, c)
 	for _, name := range names {
@@ -73,6 +73,9 @@ func planDeletions(ctx context.Context, c *client.Client, patterns topicPatterns
 			records, bytes = addFigures(records, r), addFigures(bytes, b)
 		}
 		what := fmt.Sprintf("topic %s (id %d, %d partitions, %s records, %s bytes)", t.Name, t.ID, len(t.Partitions), figure(records), figure(bytes))
+		if h := client.HoldOf(t); h.Active() && !leaveToBroker {
+			return nil, usageError("topic %s is %s, so it cannot be deleted", t.Name, describeHold(h))
+		}
 		for _, s := range t.Settings {
 			if s.Key == "protected" && s.Value == "true" && !leaveToBroker {
 				return nil, usageError("topic %[1]s is protected; to delete it, first run `teralog topic alter %[1]s -c protected=false`", t.Name)

@@ -45,6 +45,9 @@ Deletes the oldest records on every replica. A time is that of the append.
 		if err != nil {
 			return err
 		}
+		if h := client.HoldOf(t); h.Active() && *dry {
+			return usageError("topic %s is %s, so it cannot be trimmed", t.Name, describeHold(h))
+		}
 		if f.isSet("p") {
 			if *partition < 0 || *partition >= len(t.Partitions) {
 				return noSuchPartition(t.Name, len(t.Partitions), *partition)

@@ -252,7 +252,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "a group's backlog fills {{ $labels.dir }} in {{ $value | humanizeDuration }}; teralog cluster health names the group"
+          summary: "a group's backlog or a hold fills {{ $labels.dir }} in {{ $value | humanizeDuration }}; teralog cluster health names it"
       - alert: TeralogGroupOvertaken
         expr: teralog_group_overtaken_partitions > 0
         for: 1m

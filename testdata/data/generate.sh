@@ -145,6 +145,8 @@ if ((level >= 4)); then
 	"$bin" topic create indexed -c index.keys=on -c index.headers=trace -c segment.bytes=4096 -c max.batch.bytes=4096
 	for first in $(seq 0 100 900); do seq "$first" $((first + 99)) | "$bin" produce indexed -k "k$first" -H "trace=t$first" -q; done
 	"$bin" topic alter indexed -c backlog.groups=readers -c backlog.bytes=1GiB
+	"$bin" topic hold indexed
+	"$bin" topic hold indexed --until +36000d
 	"$bin" quota set --tenant limited --stored-bytes 1GiB
 	"$bin" topic create synced -c flush=sync -c segment.bytes=4096 -c max.batch.bytes=4096
 	for first in $(seq 0 100 900); do seq "$first" $((first + 99)) | "$bin" produce synced -q; done

@@ -33,8 +33,8 @@ var clusterOps = []*Operation{
 		Kafka:  keys{protocol.DescribeLogDirs, protocol.ListPartitionReassignments},
 		native: via(brokers, (*admin.Service).ListPartitions), check: on(checkListPartitions)},
 	{Name: "http.metrics", Needs: Rights{Cluster: describe}, HTTP: routes{"/metrics"}},
-	{Name: "http.overview", Needs: Rights{Cluster: describe},
-		HTTP: routes{"/api/overview", "/api/groups", "/api/transactions", "/api/dead-letter-topics"}},
+	{Name: "http.overview", Needs: Rights{Cluster: describe}, HTTP: routes{"/api/overview"}},
+	{Name: "http.session", Open: true, HTTP: routes{"/api/session"}},
 	{Name: "http.profile", Needs: Rights{Cluster: alter},
 		HTTP: routes{"/debug/pprof/", "/debug/pprof/profile", "/debug/pprof/trace"}},
 
@@ -52,11 +52,11 @@ var clusterOps = []*Operation{
 		Note:   "also `alter-configs`",
 		native: alterCluster, actions: []any{wire.ClusterSetThrottle, wire.ClusterThrottleNode}},
 
-	{Name: "cluster.export", Needs: Rights{Cluster: describe}, Note: fileNote,
+	{Name: "cluster.export", Open: true, Note: fileNote,
 		native: viaJSON(files, (*clusterfile.Service).Export), actions: []any{manageapi.Export}},
-	{Name: "cluster.plan", Needs: Rights{Cluster: describe}, Note: fileNote, Level: coord.Level2,
+	{Name: "cluster.plan", Open: true, Note: fileNote, Level: coord.Level2,
 		native: viaJSON(files, (*clusterfile.Service).Plan), actions: []any{manageapi.Plan}},
-	{Name: "cluster.apply", Needs: Rights{Cluster: describe}, Note: fileNote, Level: coord.Level2,
+	{Name: "cluster.apply", Open: true, Note: fileNote, Level: coord.Level2,
 		native: viaJSON(files, (*clusterfile.Service).Apply), actions: []any{manageapi.Apply}},
 
 	{Name: "cluster.upgrade", Needs: Rights{Cluster: alter}, Audit: "cluster.upgrade",
@@ -86,7 +86,7 @@ var clusterOps = []*Operation{
 	{Name: "dev.fault", Needs: Rights{Cluster: alter}, native: handle(injectFault), actions: []any{fault.Action}},
 }
 
-const fileNote = "also `describe-configs` on the file's topics, and the rights for each change"
+const fileNote = "`describe-configs` on the file's topics, `describe` on the cluster for its other sections, and the rights for each change"
 
 var alterCluster = via(brokers, (*admin.Service).AlterCluster)
 

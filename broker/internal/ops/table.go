@@ -188,6 +188,12 @@ func ForRoute(who *admission.Caller, pattern string) (*Operation, error) {
 	}
 }
 
+// MayUseRoute reports whether ForRoute would succeed, but records no denial.
+func MayUseRoute(who *admission.Caller, pattern string) bool {
+	op := find(func(op *Operation) bool { return slices.Contains(op.HTTP, pattern) })
+	return op != nil && (op.Needs.Cluster == 0 || who.May(op.Needs.Cluster, cluster, ""))
+}
+
 // ForDataPlane returns the rights that the data plane checks for each partition.
 func ForDataPlane() dataplane.Rights {
 	produce := Named("produce").Needs

@@ -15,11 +15,11 @@ var kafkaAlterConfigs = keys{protocol.AlterConfigs, protocol.IncrementalAlterCon
 
 var alterTopic = via(brokers, (*admin.Service).AlterTopic)
 
-const settingsNote = "`alter` on the cluster to set `audit`, `owner`, `pool`, `priority` or a quota; " +
+const settingsNote = "`alter` on the cluster to set `audit`, `owner`, `pool`, `priority`, a hold or a quota; " +
 	"[more](../develop/delays.md#rights) for a delay topic"
 
 var topicOps = []*Operation{
-	{Name: "topic.list", Open: true, HTTP: routes{"/api/topics"}},
+	{Name: "topic.list", Open: true, HTTP: routes{"/api/topics", "/api/dead-letter-topics"}},
 	{Name: "topic.locate", Needs: Rights{Topic: describe}, Kafka: keys{protocol.Metadata},
 		native: byListener(wire.APIMetadata), check: on(checkMetadata)},
 	{Name: "topic.describe", Needs: Rights{Topic: describe},

@@ -27,7 +27,7 @@ var txnOps = []*Operation{
 		native: via(txns, txnHandlers.commitOffsets), check: on(checkTxnOffsetCommit)},
 	{Name: "txn.end", Needs: Rights{TxnID: write}, Kafka: keys{protocol.EndTxn}, native: via(txns, txnHandlers.end),
 		check: on(func(c *check, r *wire.EndTxnRequest) { c.need(txnID, r.Producer.TxnID) })},
-	{Name: "txn.list", Open: true, Kafka: keys{protocol.ListTransactions}},
+	{Name: "txn.list", Open: true, Kafka: keys{protocol.ListTransactions}, HTTP: routes{"/api/transactions"}},
 	{Name: "txn.describe", Needs: Rights{TxnID: describe}, Kafka: keys{protocol.DescribeTransactions},
 		native: via(txns, txnHandlers.list), check: on(checkListTxns)},
 	{Name: "txn.abort", Needs: Rights{TxnID: write}, Audit: "txn.abort",

@@ -143,6 +143,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	if c.OneIn("plan backlogs", 32) {
 		return runBacklogs(seed, trace)
 	}
+	if c.OneIn("plan holds", 40) {
+		return runHolds(seed, trace)
+	}
 	if c.OneIn("plan tenants", 48) {
 		return runTenants(seed, trace)
 	}

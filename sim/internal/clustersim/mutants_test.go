@@ -141,6 +141,13 @@ func TestBacklogMutants(t *testing.T) {
 	findMutants(t, mutants, runBacklogs)
 }
 
+func TestHoldMutants(t *testing.T) {
+	findMutants(t, []string{
+		"retention ignores a hold", "a trim ignores a hold", "compaction ignores a hold", "a dated hold can be shortened",
+		"a replaced leader deletes", "compaction by stale metadata",
+	}, runHolds)
+}
+
 func TestFailbackMutants(t *testing.T) {
 	findMutants(t, []string{"failback voids an open transaction", "group offset stays beyond a fork"}, runFailback)
 }

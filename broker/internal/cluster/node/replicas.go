@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
 	"github.com/teralog/teralog/broker/internal/cluster/reconcile"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -56,6 +57,9 @@ func replicaSettings(t *coord.Topic) repl.Settings {
 	s := repl.Settings{FlushBytes: c.FlushBytes, FlushEvery: c.FlushInterval, Log: c.Storage(), LagTime: c.ReplicaLagTime, LagRecords: c.ReplicaLagRecords}
 	s.Sealed, s.Mirrored = c.Mirror == coord.MirrorSealed, c.Mirror == coord.MirrorTarget
 	s.ManualRetention = c.BacklogGroups != ""
+	if c.Mirror != coord.MirrorRestoring && !mem.Mutant("a trim ignores a hold") { // a restore trims up to the backup's first record
+		s.Held = t.CheckRemoval()
+	}
 	if !t.Internal() && !c.Cleanup.Compacts() { // a new coordinator and the compactor read whole logs
 		s.WarmTail = warmTail
 	}

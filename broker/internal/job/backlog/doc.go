@@ -3,7 +3,7 @@
 // Every broker with a replica of such a topic runs a watcher. In each round it tells each group's
 // coordinator of the backlog in the partitions that it leads, and learns the group's offsets and
 // the other leaders' backlog. Followers take part so that they know both when they are elected.
-// Nothing is stored.
+// Nothing is stored. A topic on hold has a watcher too, since all of it is a backlog for the disks.
 //
 //   - Retention deletes a segment only on offsets that the coordinators have confirmed after
 //     the segment expired. Without their responses it deletes nothing.

@@ -1,9 +1,7 @@
 package backlog
 
 import (
-	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -28,7 +26,7 @@ func (s *Service) statuses() (all []*status) {
 	return all
 }
 
-// A forecast says when growing backlogs will fill a directory.
+// A forecast says when growing backlogs and holds will fill a directory.
 type forecast struct {
 	dir     *storage.Dir
 	rate    float64 // bytes per second
@@ -50,7 +48,7 @@ func (s *Service) forecasts(statuses []*status) (all []forecast) {
 				if d.rate > fastest {
 					fastest, f.cause = d.rate, st
 				}
-				allowed += float64(max(cmp.Or(st.topic.Config.BacklogBytes, math.MaxInt64)-st.slowest().bytes, 0))
+				allowed += float64(st.allowance())
 			}
 		}
 		if f.rate == 0 {
@@ -89,8 +87,14 @@ func (s *Service) Health(r *health.Report) {
 	statuses := s.statuses()
 	forecasts := s.forecasts(statuses)
 	for _, f := range forecasts {
-		if g := f.cause.slowest(); !f.limited && f.seconds < diskWarning.Seconds() {
-			cause := fmt.Sprintf("the backlog of group %q in %s is %s and growing; %v", g.name, f.cause.topic.Name, size(g.bytes), f)
+		switch name := f.cause.topic.Name; {
+		case f.limited || f.seconds >= diskWarning.Seconds():
+		case heldLocally(f.cause.topic):
+			cause := fmt.Sprintf("%s is on hold and growing; %v; add space, or tier the topic with a local retention", name, f)
+			r.Warning("hold_disk", cause, "teralog topic describe "+health.Quote(name))
+		default:
+			g := f.cause.slowest()
+			cause := fmt.Sprintf("the backlog of group %q in %s is %s and growing; %v", g.name, name, size(g.bytes), f)
 			r.Warning("backlog_disk", cause, describeCommand(g))
 		}
 	}
@@ -138,7 +142,7 @@ func checkGroup(r *health.Report, t *coord.Topic, g groupStatus) {
 // WriteMetrics writes the service's metrics.
 func (s *Service) WriteMetrics(w *metrics.Writer) {
 	statuses := s.statuses()
-	w.Family("teralog_backlog_disk_full_seconds", metrics.Gauge, "Time until the growing backlogs of backlog.groups take a directory to disk-refuse.", "dir")
+	w.Family("teralog_backlog_disk_full_seconds", metrics.Gauge, "Time until the growing backlogs of backlog.groups and the topics on hold take a directory to disk-refuse.", "dir")
 	for _, f := range s.forecasts(statuses) {
 		if !f.limited {
 			w.Sample(f.seconds, f.dir.Path())
@@ -146,12 +150,22 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 	}
 	w.Family("teralog_backlog_refused_total", metrics.Counter, "Batches told to wait by backlog.bytes: slowed near the limit, or full at it.", "topic", "reason")
 	for _, st := range statuses {
-		if t := s.watcher(st.topic.ID); t != nil {
+		if t := s.watcher(st.topic.ID); t != nil && len(st.groups) > 0 {
 			t.mu.Lock()
 			slowed, refused := t.slowed, t.refused
 			t.mu.Unlock()
 			w.Sample(float64(slowed), st.topic.Name, "slowed")
 			w.Sample(float64(refused), st.topic.Name, "full")
+		}
+	}
+	w.Family("teralog_hold_bytes", metrics.Gauge, "Bytes of a topic on hold on this broker's disks.", "topic")
+	for _, st := range statuses {
+		if st.topic.Config.Held() {
+			var bytes int64
+			for _, d := range st.dirs {
+				bytes += d.bytes
+			}
+			w.Sample(float64(bytes), st.topic.Name)
 		}
 	}
 	statuses = slices.DeleteFunc(statuses, func(st *status) bool { return st.reporter() != s.Node.ID() })

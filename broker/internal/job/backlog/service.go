@@ -28,7 +28,7 @@ type Config struct {
 	Work *work.Set
 }
 
-// A Service watches the topics with backlog.groups on one broker. Its methods are safe for
+// A Service watches the topics with backlog.groups or a hold on one broker. Its methods are safe for
 // concurrent use and do not block.
 type Service struct {
 	Config
@@ -45,7 +45,13 @@ func New(c Config) *Service {
 // watched reports whether t, which may be nil, needs a watcher. Without one, retention deletes
 // nothing from a topic with backlog.groups.
 func watched(t *coord.Topic) bool {
-	return t != nil && t.Config.BacklogGroups != "" && !t.Trashed() && t.Config.Mirror != coord.MirrorRestoring
+	return t != nil && (t.Config.BacklogGroups != "" || t.Config.Held()) && !t.Trashed() && t.Config.Mirror != coord.MirrorRestoring
+}
+
+// heldLocally reports whether a hold keeps all of t on the brokers' disks.
+func heldLocally(t *coord.Topic) bool {
+	c := &t.Config
+	return c.Held() && (!c.Tiered || c.LocalRetentionAge == 0 && c.LocalRetentionBytes == 0)
 }
 
 // Changed starts and stops watchers. Calls must not overlap.
@@ -86,7 +92,7 @@ func (s *Service) all() (all []*watcher) {
 
 // Admit implements dataplane.Plane.CheckBacklog.
 func (s *Service) Admit(t *coord.Topic, p *repl.Partition, b wire.Batch, retries bool, now mem.Now) error {
-	if !watched(t) {
+	if !watched(t) || t.Config.BacklogGroups == "" {
 		return nil
 	}
 	o := offer{bytes: int64(len(b)), retries: retries, transactional: b.Transactional()}

@@ -2,6 +2,7 @@ package backlog
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -36,7 +37,7 @@ type groupStatus struct {
 type dirStatus struct {
 	dir     *storage.Dir
 	bytes   int64
-	backlog int64   // of bytes, those that a group has not committed
+	backlog int64   // of bytes, those that a group has not committed, or a hold keeps
 	rate    float64 // bytes per second by which both grow
 }
 
@@ -93,7 +94,11 @@ func (w *watcher) describe(t *coord.Topic, replicas []replica, released map[int3
 			st.dirs = append(st.dirs, dirStatus{dir: r.Dir()})
 		}
 		st.dirs[i].bytes += r.view.Log.Bytes()
-		st.dirs[i].backlog += estimate(r.view.Log, st.positions[r.n])
+		if heldLocally(t) {
+			st.dirs[i].backlog += r.view.Log.Bytes()
+		} else {
+			st.dirs[i].backlog += estimate(r.view.Log, st.positions[r.n])
+		}
 	}
 	w.growth.add(sample{now, len(replicas), st.dirs})
 	return st
@@ -117,6 +122,15 @@ func (st *status) reporter() wire.NodeID {
 	return wire.NoNode
 }
 
+// allowance returns the bytes by which the topic can grow before backlog.bytes stops its producers.
+func (st *status) allowance() int64 {
+	if heldLocally(st.topic) || st.topic.Config.BacklogBytes == 0 || len(st.groups) == 0 {
+		return math.MaxInt64
+	}
+	return max(st.topic.Config.BacklogBytes-st.slowest().bytes, 0)
+}
+
+// slowest needs a group.
 func (st *status) slowest() groupStatus {
 	return slices.MaxFunc(st.groups, func(a, b groupStatus) int { return cmp.Compare(a.bytes, b.bytes) })
 }

@@ -21,6 +21,8 @@ type Config struct {
 	Image func() *coord.Image
 	Work  *work.Set
 	Now   func() mem.Now
+	// Barrier calls done once Image is current.
+	Barrier func(done func(error))
 	// Failed reports a pass that failed and will be tried again.
 	Failed func(p *repl.Partition, err error)
 
@@ -76,18 +78,21 @@ func (c *Compactor) Close() {
 	}
 }
 
-// settings returns the settings of p's topic, or nil if it is not compacted. A
+// settings returns the settings of p's topic, or nil if it is not compacted or is on hold. A
 // repair can need one more pass after compaction was turned off.
 func (c *Compactor) settings(p *repl.Partition) *coord.TopicConfig {
-	if t := c.Image().TopicByID(p.ID().Topic); t != nil && (t.Config.Cleanup.Compacts() || p.WantedCompaction() >= 0) && !t.Trashed() {
-		if t.ID == coord.DelaysTopic && c.MaxDelaysLag > 0 {
-			s := t.Config
-			s.MaxCompactionLag = min(cmp.Or(s.MaxCompactionLag, c.MaxDelaysLag), c.MaxDelaysLag)
-			return &s
-		}
+	switch t := c.Image().TopicByID(p.ID().Topic); {
+	case t == nil || t.Trashed() || !t.Config.Cleanup.Compacts() && p.WantedCompaction() < 0:
+		return nil
+	case t.Config.Held() && !mem.Mutant("compaction ignores a hold"):
+		return nil
+	case t.ID == coord.DelaysTopic && c.MaxDelaysLag > 0:
+		s := t.Config
+		s.MaxCompactionLag = min(cmp.Or(s.MaxCompactionLag, c.MaxDelaysLag), c.MaxDelaysLag)
+		return &s
+	default:
 		return &t.Config
 	}
-	return nil
 }
 
 // plan returns the pass that is due, if any. It runs as the owner of l.

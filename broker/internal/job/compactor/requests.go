@@ -72,8 +72,11 @@ func (rs *requests) expire(now mem.Now) {
 // Request starts or polls the compaction of a partition that this broker leads.
 // A negative target means everything that is stable and older than the topic's lag.
 func (c *Compactor) Request(p *repl.Partition, target wire.Offset, done func(*wire.CompactResponse, error)) {
-	s, v := c.settings(p), p.View()
+	s, v, t := c.settings(p), p.View(), c.Image().TopicByID(p.ID().Topic)
 	switch {
+	case t != nil && t.Config.Held():
+		done(nil, t.CheckRemoval())
+		return
 	case s == nil || !s.Cleanup.Compacts():
 		done(nil, wire.Errorf(wire.CodeInvalidRequest, "topic %[1]s is not compacted; run `teralog topic alter %[1]s -c cleanup.policy=compact` first", p.Topic()))
 		return

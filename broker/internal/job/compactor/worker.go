@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 )
 
 // A worker compacts the partitions of one directory in turn. Its fields belong to
-// its task, or to the partition's turn while lent is set.
+// its task, or to a barrier's callback and the partition's turn while lent is set.
 type worker struct {
 	*Compactor
 	dir      *storage.Dir
@@ -122,8 +123,26 @@ func (w *worker) step(now mem.Now) {
 		w.task.Wake()
 		return
 	}
+	id := w.p.ID()
+	if state := w.Image().Partition(id); err != nil || id.Topic < wire.FirstUserTopic || state == nil || len(state.Replicas) == 1 {
+		w.apply(err, true)
+		return
+	}
+	// Each replica compacts by itself, so one that is cut off could miss a hold, and lead later.
+	w.lent.Store(true)
+	w.Barrier(func(stale error) {
+		if stale != nil {
+			w.retryAt[w.p] = now.Mono + retryAfter
+		}
+		w.apply(nil, stale == nil || mem.Mutant("compaction by stale metadata"))
+	})
+}
+
+// apply puts a step's work into effect, or reports its error. It abandons the pass unless the
+// metadata is current and still allows it.
+func (w *worker) apply(err error, current bool) {
 	w.asOwner(func(_ *storage.Log, now mem.Now) error { // also with an error, which may fail the directory
-		if w.settings(w.p) == nil && err == nil {
+		if err == nil && (!current || w.settings(w.p) == nil) {
 			return storage.ErrStale
 		}
 		if err == nil {

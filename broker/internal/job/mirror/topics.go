@@ -163,7 +163,8 @@ func (r *round) followSettings(co *task.Coro, t wire.TopicMeta, local *coord.Top
 		cmd.Set, cmd.Unset = kafkaChanges(r.Image(), local, kafkaSettings(settings, r.Tiered))
 	} else {
 		cmd.Set = slices.DeleteFunc(settings, func(s wire.Setting) bool {
-			return !r.Image().FollowsSource(local.ID, kafkaconfig.NativeKey(s.Key)) || slices.Contains(have, s)
+			return !r.Image().FollowsSource(local.ID, kafkaconfig.NativeKey(s.Key)) || slices.Contains(have, s) ||
+				s.Key == coord.KeyHoldUntil && !local.Config.ExtendedBy(s.Value, r.Now())
 		})
 	}
 	if len(cmd.Set)+len(cmd.Unset) == 0 || r.stopped {

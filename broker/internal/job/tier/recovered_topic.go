@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -35,7 +36,7 @@ func (t *Tier) missedChange(image *coord.Image, topic *coord.Topic, since wire.O
 	if abandoned, err := c.abandoned(image, h); abandoned || err != nil {
 		return nil, err
 	}
-	if set := missedSettings(&topic.Config, h.settings); len(set) > 0 {
+	if set := missedSettings(&topic.Config, h.settings, t.Now()); len(set) > 0 {
 		return coord.AlterTopic{ID: topic.ID, Set: set}, nil
 	}
 	if h.partitions <= len(topic.States) {
@@ -85,7 +86,7 @@ func (t *Tier) newestOfTopic(topic *coord.Topic) (newest head, id wire.Partition
 }
 
 // missedSettings returns those of a head's settings that turn tiering on, or keep records longer than c does.
-func missedSettings(c *coord.TopicConfig, stored []wire.Setting) (set []wire.Setting) {
+func missedSettings(c *coord.TopicConfig, stored []wire.Setting, now mem.Now) (set []wire.Setting) {
 	longer := func(limit, current int64) bool { return current > 0 && (limit <= 0 || limit > current) }
 	for _, known := range coord.TopicSettings() {
 		s := wire.Setting{Key: known.Key, Value: known.Default}
@@ -102,6 +103,10 @@ func missedSettings(c *coord.TopicConfig, stored []wire.Setting) (set []wire.Set
 		case "retention.bytes":
 			size, _ := wire.ParseSize(s.Value)
 			missed = longer(size, c.RetentionBytes)
+		case coord.KeyHold:
+			missed = s.Value == "on" && !c.Hold
+		case coord.KeyHoldUntil:
+			missed = c.ExtendedBy(s.Value, now)
 		}
 		if missed {
 			set = append(set, s)

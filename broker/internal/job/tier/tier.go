@@ -186,6 +186,12 @@ func (t *Tier) Trim(p *repl.Partition, before wire.Offset, done func(wire.Offset
 		done(-1, wire.Errorf(wire.CodeOutOfRange, "trim before offset %d, but the last stable offset is %d", before, v.Stable))
 	default:
 		t.update(p, v.Epoch, func(ptr *pointer) error {
+			// This image is at least as new as v.Epoch, and a later hold ends that epoch.
+			if topic := t.Image().TopicByID(p.ID().Topic); topic != nil && before > ptr.start && topic.Config.Mirror != coord.MirrorRestoring {
+				if err := topic.CheckRemoval(); err != nil {
+					return err
+				}
+			}
 			ptr.start = max(ptr.start, before)
 			return nil
 		}, local)

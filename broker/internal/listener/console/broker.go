@@ -60,6 +60,7 @@ func (b *Broker) Routes() []Route {
 		handlerRoute("/events", b.Events.ServeHTTP),
 		{Path: "/recovery", Serve: func(q *Query) (any, error) { return q.ops.Recovery() }},
 		{Path: "/api/overview", Serve: b.overview},
+		{Path: "/api/session", Serve: func(q *Query) (any, error) { return b.session(q), nil }},
 		{Path: "/api/health", Serve: b.health},
 		{Path: "/api/brokers", Serve: func(q *Query) (any, error) { return q.ops.Brokers() }},
 		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation"}, Serve: b.fetch},

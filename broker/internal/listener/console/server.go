@@ -100,7 +100,7 @@ func (s *Server) methods(r *http.Request) []string {
 // serveIndex makes a browser ask for the login before the page loads.
 func (s *Server) serveIndex(w http.ResponseWriter, r *http.Request) {
 	if b := s.broker.Load(); b != nil {
-		if _, _, err := b.authorize(r, "/api/overview"); err != nil {
+		if _, _, err := b.authorize(r, "/api/session"); err != nil {
 			b.refuseIndex(w, r, err)
 			return
 		}

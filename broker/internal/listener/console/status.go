@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
@@ -48,12 +49,33 @@ func (b *Broker) overview(q *Query) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.RecordsOff, o.ActionsOff, o.User = b.recordsHidden(q.request), b.actionsOff(q.request), q.Caller.Principal
-	o.Session = q.Caller.Expires != 0 && q.request.Header.Get("Authorization") == ""
+	s := b.session(q)
+	o.RecordsOff, o.ActionsOff, o.User, o.Pages, o.Session = s.RecordsOff, s.ActionsOff, s.User, s.Pages, s.Session
+	return o, nil
+}
+
+// A session says what the console can offer its caller. It holds nothing about the cluster.
+type session struct {
+	User       string   `json:"user,omitempty"`
+	Session    bool     `json:"session,omitempty"` // the user can log out
+	Overview   bool     `json:"overview"`          // the user may describe the cluster
+	Pages      []string `json:"pages"`             // those of features that the user may open
+	RecordsOff string   `json:"records_off,omitempty"`
+	ActionsOff string   `json:"actions_off,omitempty"`
+	Wall       int64    `json:"wall"` // Unix milliseconds
+}
+
+func (b *Broker) session(q *Query) session {
+	s := session{
+		User: q.Caller.Principal, Overview: ops.MayUseRoute(q.Caller, "/api/overview"), Wall: b.Now().Wall,
+		RecordsOff: b.recordsHidden(q.request), ActionsOff: b.actionsOff(q.request),
+		Session: q.Caller.Expires != 0 && q.request.Header.Get("Authorization") == "",
+	}
 	for _, route := range b.featureRoutes() {
-		if route.Page != "" && !slices.Contains(o.Pages, route.Page) {
-			o.Pages = append(o.Pages, route.Page)
+		// Whoever may describe the cluster sees every page, and there learns which right it lacks.
+		if route.Page != "" && !slices.Contains(s.Pages, route.Page) && (s.Overview || ops.MayUseRoute(q.Caller, route.Pattern())) {
+			s.Pages = append(s.Pages, route.Page)
 		}
 	}
-	return o, nil
+	return s
 }

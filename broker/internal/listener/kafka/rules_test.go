@@ -23,6 +23,20 @@ func TestDeleteRecordsNeedsTheDeletePolicy(t *testing.T) {
 	}
 }
 
+func TestHoldRefusesKafkasDeletions(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
+		id := c.create("hold", "on").ID
+		c.produce(batch(0, "v"), protocol.OK, 0)
+		reset := &protocol.AlterConfigsRequest[protocol.Config]{Resources: []protocol.ConfigResource[protocol.Config]{{Type: 2, Name: "t"}}}
+		c.expect(call[protocol.AlterConfigsResponse](c, protocol.AlterConfigs, reset).Results[0].Code, protocol.OK)
+		trim := &protocol.DeleteRecordsRequest{Topics: inTopic(protocol.PartitionOffset{Offset: -1})}
+		c.expect(call[protocol.DeleteRecordsResponse](c, protocol.DeleteRecords, trim).Topics[0].Partitions[0].Code, protocol.InvalidRequest)
+		deletion := &protocol.DeleteTopicsRequest{Topics: []protocol.TopicRef{{ID: id}}}
+		c.expect(call[protocol.DeleteTopicsResponse](c, protocol.DeleteTopics, deletion).Topics[0].Code, protocol.InvalidRequest)
+		c.expect(c.fetch(0).Records > 0, true)
+	})
+}
+
 func TestAlterDoesNotCoverSettings(t *testing.T) {
 	for level, wide := range map[coord.Level]bool{coord.Level2: true, coord.Level3: false} {
 		onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {

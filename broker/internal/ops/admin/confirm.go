@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -38,39 +39,77 @@ func namesMinRacks(set []wire.Setting, unset []string) bool {
 
 const keyBacklogGroups = "backlog.groups"
 
-// governedByBacklog returns the topic to which cmd has given backlog.groups, if any.
-func governedByBacklog(image *coord.Image, cmd coord.Command) []*coord.Topic {
+// setBy returns the topic on which cmd has set one of the keys, or nil.
+func setBy(image *coord.Image, cmd coord.Command, keys ...string) *coord.Topic {
 	switch c := cmd.(type) {
 	case coord.As:
-		return governedByBacklog(image, c.Command)
+		return setBy(image, c.Command, keys...)
 	case coord.AlterTopic:
-		named := slices.ContainsFunc(c.Set, func(s wire.Setting) bool { return s.Key == keyBacklogGroups })
-		if t := image.TopicByID(c.ID); named && !c.ValidateOnly && t != nil && t.Config.BacklogGroups != "" {
-			return []*coord.Topic{t}
+		named := slices.ContainsFunc(coord.CanonicalSettings(c.Set), func(s wire.Setting) bool { return slices.Contains(keys, s.Key) })
+		if named && !c.ValidateOnly {
+			return image.TopicByID(c.ID)
 		}
 	}
 	return nil
 }
 
-// ConfirmSettings waits for the leaders where the commands name min.insync.racks or backlog.groups. It submits none.
+// ConfirmSettings waits for the brokers where the commands name min.insync.racks, backlog.groups
+// or a hold. It submits none.
 func (s *Topics) ConfirmSettings(commands []coord.Command, done func(error)) {
 	image := s.Node.Image()
-	var racks, backlogs []*coord.Topic
+	var racks, backlogs, holds []*coord.Topic
 	for _, cmd := range commands {
 		racks = append(racks, governedByMinRacks(image, cmd)...)
-		backlogs = append(backlogs, governedByBacklog(image, cmd)...)
+		if t := setBy(image, cmd, keyBacklogGroups); t != nil && t.Config.BacklogGroups != "" {
+			backlogs = append(backlogs, t)
+		}
+		if t := setBy(image, cmd, coord.KeyHold, coord.KeyHoldUntil); t != nil && t.Config.Held() {
+			holds = append(holds, t)
+		}
 	}
-	s.confirm(image, coord.KeyMinRacks, racks, func(err error) {
-		if err != nil {
-			done(err)
+	then := func(next func()) func(error) {
+		return func(err error) {
+			if err != nil {
+				done(err)
+				return
+			}
+			next()
+		}
+	}
+	s.confirm(image, coord.KeyMinRacks, racks, then(func() {
+		s.confirm(image, keyBacklogGroups, backlogs, then(func() {
+			s.confirm(image, "the hold", holds, then(func() { s.awaitReplicas(image, holds, done) }))
+		}))
+	}))
+}
+
+// awaitReplicas calls done once no replica of the topics deletes records by older metadata than
+// image. A silent broker may be a replaced leader, which stops by itself.
+func (s *Topics) awaitReplicas(image *coord.Image, topics []*coord.Topic, done func(error)) {
+	var nodes []wire.NodeID
+	for _, t := range topics {
+		for _, p := range t.States {
+			nodes = append(nodes, p.Replicas...)
+		}
+	}
+	if len(nodes) == 0 {
+		done(nil)
+		return
+	}
+	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
+	errs := make([]error, len(nodes))
+	req := &wire.DescribeReplicasRequest{Index: image.Version()}
+	s.Node.Broadcast(nodes, req, func(i int, _ wire.Message, err error) { errs[i] = err }, func() {
+		if cmp.Or(errs...) == nil {
+			done(nil)
 			return
 		}
-		s.confirm(image, keyBacklogGroups, backlogs, done)
+		s.Node.After(node.IsolationDelay, func() { done(nil) })
 	})
 }
 
 // confirm fails with TIMEOUT unless each partition of topics that a setting binds has
-// a leader which has applied image. Until then it may commit in fewer racks, or delete a backlog.
+// a leader which has applied image. Until then it may commit in fewer racks, or delete records.
 // So may the fenced last leader of a partition that now has none.
 func (s *Topics) confirm(image *coord.Image, key string, topics []*coord.Topic, done func(error)) {
 	const pending = "%s is stored, but may not be in force yet: "

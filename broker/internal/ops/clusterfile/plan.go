@@ -1,6 +1,7 @@
 package clusterfile
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -32,14 +33,28 @@ var kinds = []kind{
 	{"client-quota", "quotas", clientQuotaForm, []int{2, 4}, exportClientQuotas, planClientQuota, planClientQuota},
 }
 
-// selectKinds returns the kinds of the named parts, or all.
-func selectKinds(only []string) ([]kind, error) {
+// isTeam reports whether a caller's file is limited to its own topics.
+func isTeam(who *admission.Caller) bool { return !who.May(wire.OpDescribe, wire.ResourceCluster, "") }
+
+// needCluster returns, and has audited, the denial of what only a team cannot do.
+func needCluster(who *admission.Caller) error {
+	return who.Authorize(wire.OpDescribe, wire.ResourceCluster, "")
+}
+
+// selectKinds returns the kinds of the named parts, or all that the caller may use.
+func selectKinds(who *admission.Caller, only []string) ([]kind, error) {
+	team := isTeam(who)
 	for _, part := range only {
 		if !slices.ContainsFunc(kinds, func(k kind) bool { return k.part == part }) {
 			return nil, wire.Errorf(wire.CodeInvalidRequest, "unknown part %.40q; expected topics, users, acls or quotas", part)
 		}
+		if team && part != "topics" {
+			return nil, cmp.Or(needCluster(who), error(wire.CodeDenied))
+		}
 	}
-	return slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool { return len(only) > 0 && !slices.Contains(only, k.part) }), nil
+	return slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool {
+		return len(only) > 0 && !slices.Contains(only, k.part) || team && k.name != "topic"
+	}), nil
 }
 
 // A phase orders the steps. A topic gets its own settings before the defaults change and
@@ -108,12 +123,19 @@ func (p *planner) removes() bool {
 	return p.prune
 }
 
-// compare finds the steps for the selected kinds.
-func (p *planner) compare(file []*section, selected []kind) {
+// compare finds the steps for the kinds that selectKinds has selected from the parts in only.
+func (p *planner) compare(file []*section, selected []kind, only []string) {
 	listed := map[string]int{}
 	file = slices.DeleteFunc(file, func(s *section) bool { return !p.note(s.line, s.check(listed)) })
 	if p.prune && len(file) == 0 {
 		p.note(0, errors.New("the file has no sections, so pruning would delete everything"))
+	}
+	for _, s := range file { // a team's other sections must not pass for applied
+		k := kindOf(s)
+		inParts := len(only) == 0 || slices.Contains(only, k.part)
+		if inParts && !slices.ContainsFunc(selected, func(other kind) bool { return other.name == k.name }) {
+			p.note(s.line, cmp.Or(needCluster(p.who), error(wire.CodeDenied)))
+		}
 	}
 	for _, k := range selected {
 		for _, s := range file {
@@ -131,14 +153,21 @@ func (p *planner) compare(file []*section, selected []kind) {
 	slices.SortStableFunc(p.steps, func(a, b step) int { return int(a.phase - b.phase) })
 }
 
+// kindOf returns nil for an unknown section.
+func kindOf(s *section) *kind {
+	if at := slices.IndexFunc(kinds, func(k kind) bool { return k.name == s.kind }); at >= 0 {
+		return &kinds[at]
+	}
+	return nil
+}
+
 // check validates the header, and enters its line in listed.
 func (s *section) check(listed map[string]int) error {
-	at := slices.IndexFunc(kinds, func(k kind) bool { return k.name == s.kind })
-	switch {
-	case at < 0:
+	switch k := kindOf(s); {
+	case k == nil:
 		return fmt.Errorf("unknown section %.40q; expected defaults, topic, user, acl, quota or client-quota", s.kind)
-	case !slices.Contains(kinds[at].names, len(s.names)):
-		return fmt.Errorf("expected %s; a name with spaces needs quotes", kinds[at].form)
+	case !slices.Contains(k.names, len(s.names)):
+		return fmt.Errorf("expected %s; a name with spaces needs quotes", k.form)
 	case listed[s.header()] > 0:
 		return fmt.Errorf("%.300s is already in line %d", s.header(), listed[s.header()])
 	}

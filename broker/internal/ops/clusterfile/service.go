@@ -46,20 +46,26 @@ func (s *Service) withCurrent(fail func(error), job func(*coord.Image) error) {
 }
 
 // Export calls done with the cluster's file. It fails rather than leave out a topic that
-// the caller may not see, since a later prune would delete that topic.
+// the caller may not see, since a later prune would delete that topic. A team's file has the
+// topics that it may see, and says so.
 func (s *Service) Export(who *admission.Caller, req manageapi.FileRequest, done func(string, error)) {
 	s.withCurrent(func(err error) { done("", err) }, func(image *coord.Image) error {
 		var all []*section
-		selected, err := selectKinds(req.Only)
+		selected, err := selectKinds(who, req.Only)
 		for _, k := range selected {
 			all = append(all, k.export(image)...)
+		}
+		heading := ""
+		if isTeam(who) {
+			heading = "# Only the topics of one team. With wider rights, --prune would delete all others.\n"
+			all = slices.DeleteFunc(all, func(s *section) bool { return !who.May(wire.OpDescribeConfigs, wire.ResourceTopic, s.names[0]) })
 		}
 		for _, one := range all {
 			if err == nil && one.kind == "topic" {
 				err = who.Authorize(wire.OpDescribeConfigs, wire.ResourceTopic, one.names[0])
 			}
 		}
-		text := format(all)
+		text := heading + format(all)
 		if err = cmp.Or(err, checkSize(len(text))); err == nil {
 			done(text, nil)
 		}
@@ -136,7 +142,7 @@ func (s *Service) nextRound(who *admission.Caller, image *coord.Image, req manag
 }
 
 func (s *Service) plan(who *admission.Caller, image *coord.Image, req manageapi.FileRequest) (*planner, error) {
-	selected, err := selectKinds(req.Only)
+	selected, err := selectKinds(who, req.Only)
 	if err = cmp.Or(err, checkSize(len(req.Text))); err != nil {
 		return nil, err
 	}
@@ -145,7 +151,7 @@ func (s *Service) plan(who *admission.Caller, image *coord.Image, req manageapi.
 		return nil, bad.asError(req.Name)
 	}
 	p := &planner{who: who, image: image, prune: req.Prune}
-	p.compare(file, selected)
+	p.compare(file, selected, req.Only)
 	if n := summarize(p.steps).Remaining; n > maxChanges {
 		return nil, wire.Errorf(wire.CodeTooLarge, "%d changes exceed the limit of %d; apply a part of the file first", n, maxChanges)
 	}

@@ -118,6 +118,16 @@ func TestOnlyPruneRemoves(t *testing.T) {
 	r.equal(r.apply(bare), "delete defaults|delete topic b|delete topic b|delete topic a")
 }
 
+func TestFilesLeaveHoldsAlone(t *testing.T) {
+	r := newRig(t)
+	r.Create("t", "hold=on")
+	r.prune = true
+	r.equal(r.export(), "[topic t]|partitions = 1|replicas = 1|flush = sync")
+	r.equal(r.apply("[topic t]|flush = sync"), "")
+	r.refuses("[topic t]|hold = off", "only by `teralog topic hold`")
+	r.refuses("[user plain]", "on hold")
+}
+
 func TestRetentionNeverPassesThroughAShorterValue(t *testing.T) {
 	r := newRig(t)
 	r.prune = true
@@ -186,7 +196,7 @@ func TestApplyMakesOnlyTheChangesShown(t *testing.T) {
 
 func TestRightsAreCheckedFirst(t *testing.T) {
 	r := newRig(t)
-	r.apply("[topic secret]|[user team]|[acl team]|allow = all topic team.*|allow = describe-configs topic other")
+	r.apply("[topic secret]|[user team]|[acl team]|allow = all topic team.*|allow = describe-configs topic other|allow = describe cluster")
 	r.who = &admission.Caller{Principal: "team", Guard: r.s.topics.Security}
 	for _, text := range []string{"[topic other]", "[topic secret]", "[user u]", "[acl team]|allow = all cluster", "[quota user team]|bytes = 1GiB",
 		"[client-quota client a]|fetch-bytes = 1", "[defaults]|flush = sync", "priority = high"} {
@@ -198,6 +208,28 @@ func TestRightsAreCheckedFirst(t *testing.T) {
 	r.equal(r.apply("[topic team.a]"), "create topic team.a")
 	r.who.Superuser, r.only = true, nil
 	r.refuses("[topic team.a]", "the user that applies it")
+}
+
+func TestTeamManagesItsOwnTopics(t *testing.T) {
+	r := newRig(t)
+	r.apply("[defaults]|flush = sync|[topic secret]|[topic shared]|[topic team.old]|[user team]|" +
+		"[acl team]|allow = all topic team.*|allow = read topic shared")
+	r.who = &admission.Caller{Principal: "team", Guard: r.s.topics.Security}
+	r.equal(r.export(), "# Apply with: teralog cluster apply FILE|[topic team.old]|partitions = 1|replicas = 1")
+	// These are equal to the cluster's, which a team must not be able to find out.
+	for _, text := range []string{"[defaults]|flush = sync", "[user team]", "[acl team]|allow = read topic shared", "[topic secret]"} {
+		r.refuses("[topic team.a]|"+text, "DENIED")
+	}
+	r.only = []string{"acls"}
+	r.refuses("[topic team.a]", "DENIED")
+
+	r.only = nil
+	plan, err := ask(r, r.s.Plan, "[topic team.a]", nil)
+	if r.Must(err); plan.Unlisted != 1 {
+		t.Errorf("got %d unlisted entries, want only team.old", plan.Unlisted)
+	}
+	r.prune = true
+	r.equal(r.apply("[topic team.a]|retention.age = 1d"), "create topic team.a|delete topic team.old")
 }
 
 func FuzzSyntax(f *testing.F) {

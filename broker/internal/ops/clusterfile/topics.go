@@ -33,8 +33,16 @@ func replicas(t *coord.Topic) int {
 	return fewest
 }
 
+// commandSettings names the commands that manage the settings which no file has. An outdated
+// file must not release a hold.
+var commandSettings = map[string]string{
+	coord.KeyMirrorRole: "the mirror and backup commands",
+	coord.KeyHold:       "`teralog topic hold`",
+	coord.KeyHoldUntil:  "`teralog topic hold`",
+}
+
 func ownSettings(t *coord.Topic) []wire.Setting {
-	return kafkaconfig.Without(coord.CanonicalSettings(t.Overrides()), coord.KeyMirrorRole)
+	return slices.DeleteFunc(coord.CanonicalSettings(t.Overrides()), func(s wire.Setting) bool { return commandSettings[s.Key] != "" })
 }
 
 func (s *section) withSettings(settings []wire.Setting) *section {
@@ -79,8 +87,8 @@ func (p *planner) diffSettings(s *section, entries []entry, stored []wire.Settin
 	for _, e := range entries {
 		kv := coord.CanonicalSettings([]wire.Setting{{Key: e.key, Value: e.value()}})[0]
 		key := kafkaconfig.NativeKey(kv.Key)
-		if key == coord.KeyMirrorRole {
-			p.note(e.line, errors.New(key+" is set only by the mirror and backup commands"))
+		if command := commandSettings[key]; command != "" {
+			p.note(e.line, errors.New(key+" is set only by "+command))
 		} else if p.once(e, d.lines[key]) && !holds(stored, kv) && !dropped(p.image, kv) {
 			d.set = append(d.set, kv)
 			d.sets = append(d.sets, s.change(e.line, "alter", "%s: %s -> %s", kv.Key, cmp.Or(old[key], "(default)"), join([]string{kv.Value})))
@@ -197,10 +205,13 @@ func (p *planner) alterTopic(s *section, t *coord.Topic, partitions, factor coun
 	}
 }
 
-// removeTopic spares undeliverable records also once their delay topic is gone.
+// removeTopic spares undeliverable records also once their delay topic is gone. A team's own
+// topics are those that its export has and that it may delete; it often reads those of others.
 func removeTopic(p *planner, s *section) {
 	t := p.image.Topic(s.names[0])
-	if !strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix) && p.who.May(wire.OpDescribe, wire.ResourceTopic, t.Name) && p.removes() {
+	may := func(op wire.Op) bool { return p.who.May(op, wire.ResourceTopic, t.Name) }
+	covered := may(wire.OpDescribe) && (!isTeam(p.who) || may(wire.OpDescribeConfigs) && may(wire.OpDelete))
+	if covered && !strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix) && p.removes() {
 		p.add(phaseRemove, coord.DeleteTopic{ID: t.ID}, nil, s.change(0, "delete", "id %d, with all its records", t.ID))
 	}
 }
@@ -209,7 +220,11 @@ func removeTopic(p *planner, s *section) {
 func (p *planner) checkDelayTargets(after *coord.Image) {
 	for _, t := range after.Topics() {
 		if name := t.Config.DelayTarget; p.image.Topic(name) != nil && after.Topic(name) == nil {
-			p.note(0, fmt.Errorf("topic %s would be deleted, but it is the delay.target of %s", name, t.Name))
+			source := "another topic"
+			if p.who.May(wire.OpDescribe, wire.ResourceTopic, t.Name) {
+				source = t.Name
+			}
+			p.note(0, fmt.Errorf("topic %s would be deleted, but it is the delay.target of %s", name, source))
 		}
 	}
 }

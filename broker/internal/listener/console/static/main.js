@@ -1,5 +1,6 @@
 // The page as a whole: which part is shown, whether the broker answers, and the
-// overview, which is asked for every second whatever is shown.
+// overview, which is asked for every second whatever is shown. A user who may not
+// describe the cluster gets the session instead, and the pages of its own topics.
 import { h, ask, say, visible, clock, Refusal } from "./dom.js";
 import { problems, watchHealth } from "./health.js";
 import { watchBrokers } from "./brokers.js";
@@ -16,7 +17,8 @@ const away = document.getElementById("away");
 const standing = document.getElementById("standing");
 const logout = document.getElementById("logout");
 
-let newest = null; // overview
+let whole = null; // whether the user may describe the cluster; null before the first response
+let newest = null; // overview or session
 let shown = null; // the part shown: {element, tick?, end?}
 let lost = 0; // when the broker stopped answering, 0: it answers
 let answered = 0; // when it did last
@@ -54,10 +56,11 @@ async function addPages(names) {
 }
 
 function show() {
+  if (whole === null) return;
   const { part, name, query } = place();
   shown?.end?.();
   document.querySelector("dialog")?.close();
-  const known = pages.has(part) ? part : "overview";
+  const known = pages.has(part) ? part : whole ? "overview" : "topics";
   shown = pages.get(known)(name, query);
   main.replaceChildren(shown.element);
   for (const a of document.querySelectorAll("nav a")) {
@@ -68,13 +71,34 @@ function show() {
   if (newest) shown.tick?.(newest);
 }
 
+// begin opens the pages that the user's rights allow.
+function begin(session) {
+  whole = session.overview;
+  if (whole) {
+    watchHealth();
+    watchBrokers();
+  } else {
+    pages.delete("overview");
+    document.querySelector("nav [data-part=overview]").remove();
+    document.getElementById("endpoints").remove();
+  }
+  show();
+}
+
+function state(o) {
+  if (!whole) return ["connected", "good"];
+  if (!o.ready) return ["not ready", "bad"];
+  if (problems()) return ["cluster unhealthy", "bad"];
+  return o.reasons.length ? ["ready, with warnings", "fair"] : ["ready", "good"];
+}
+
 function frame(o) {
-  const ready = o.reasons.length ? ["ready, with warnings", "fair"] : ["ready", "good"];
-  const [word, colour] = !o.ready ? ["not ready", "bad"] : problems() ? ["cluster unhealthy", "bad"] : ready;
+  const [word, colour] = state(o);
   say(standing, word);
   standing.className = `pill ${colour}`;
-  standing.title = o.reasons.join("\n");
-  say(document.getElementById("who"), `Node ${o.node} of cluster ${o.cluster}, Teralog ${o.version}${o.address ? `, clients at ${o.address}` : ""}.${o.user ? ` Logged in as ${o.user}.` : ""}`);
+  standing.title = o.reasons?.join("\n") ?? "";
+  const broker = whole ? `Node ${o.node} of cluster ${o.cluster}, Teralog ${o.version}${o.address ? `, clients at ${o.address}` : ""}.` : "Your topics and groups.";
+  say(document.getElementById("who"), `${broker}${o.user ? ` Logged in as ${o.user}.` : ""}`);
   say(document.getElementById("seen"), [o.records_off, o.actions_off].filter((why) => why).map((why) => `Note: ${why}.`).join(" "));
   setActionsOff(o.actions_off ?? "");
   logout.hidden = !o.session;
@@ -103,7 +127,8 @@ function loggedOut(why) {
 
 async function turn() {
   try {
-    const o = await ask("/api/overview");
+    if (whole === null) begin(await ask("/api/session"));
+    const o = await ask(whole ? "/api/overview" : "/api/session");
     newest = o;
     answered = Date.now();
     lost = 0;
@@ -123,7 +148,4 @@ addEventListener("hashchange", () => {
   main.focus({ preventScroll: true });
   scrollTo(0, 0);
 });
-show();
-watchHealth();
-watchBrokers();
 turn();

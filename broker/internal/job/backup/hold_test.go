@@ -1,0 +1,33 @@
+package backup_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/client"
+)
+
+func TestRestoreBringsHoldsBack(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.topic("t")
+		r.fill(0, 30)
+		must(r.c.Trim(r.ctx, "t", 0, 1))
+		keys, _, err := r.read("t")
+		r.ok(err)
+		want := client.Hold{Open: true, Until: time.Now().Add(time.Hour).Truncate(time.Second).UTC()}
+		r.ok(r.c.Operator().HoldTopic(r.ctx, "t", want.Until))
+		r.ok(r.c.Operator().HoldTopic(r.ctx, "t", time.Time{}))
+		r.backUp()
+
+		other := newRig(r.t, 1, r.store)
+		other.wait(other.restoreAll(""))
+		restored := must(other.c.DescribeTopics(r.ctx, "t"))[0]
+		if got := client.HoldOf(restored); got != want {
+			r.t.Errorf("got the hold %+v, want %+v", got, want)
+		}
+		if got, _, err := other.read("t"); err != nil || len(got) != len(keys) || restored.Partitions[0].Start != 1 {
+			r.t.Errorf("got %d records from offset %d and %v, want %d from 1", len(got), restored.Partitions[0].Start, err, len(keys))
+		}
+		other.says(other.c.DeleteTopic(r.ctx, restored.ID), "on hold")
+	})
+}
