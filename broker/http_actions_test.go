@@ -35,7 +35,7 @@ func TestActionsObeyACLs(t *testing.T) {
 				s.t.Helper()
 				records := func() (n int) {
 					for _, r := range s.trail()[audited] {
-						if r.Principal == "alice" && r.Source == "192.0.2.1" {
+						if r.Principal == "alice" && r.Source == "192.0.2.1" && r.Outcome == "ok" {
 							n++
 						}
 					}

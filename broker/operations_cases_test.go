@@ -206,8 +206,8 @@ func operationCases(x *subject) map[string]operationCase {
 		"delay.schedule": {requests: []any{
 			&wire.ScheduleRequest{Txn: x.producer, Times: make([]wire.DelayTime, 1), Batch: x.batch(false)},
 		}},
-		"delay.cancel": {requests: []any{&wire.CancelDelayRequest{ID: x.delay}}},
-		"http.cancel": {prepare: (*subject).schedule, requests: []any{
+		"delay.cancel": {prepare: (*subject).schedule, requests: []any{
+			&wire.CancelDelayRequest{Session: wire.DelaySession{ID: wire.UUID{0: 9, 1: byte(x.id), 2: byte(x.id >> 8)}, Sequence: 1}, ID: x.delay},
 			post("delays/cancel", `{"id":"`+x.delay.String()+`"}`),
 		}},
 		"delay.list": {requests: []any{
@@ -215,9 +215,11 @@ func operationCases(x *subject) map[string]operationCase {
 			viaGet("/api/delays" + query),
 		}},
 		"dlq.redrive": {prepare: (*subject).failRecord, also: consumer, steps: redriveSteps, requests: []any{
+			manageapi.Request(manageapi.Redrive, manageapi.LettersReport{Group: name, End: 2, Ended: true}),
 			post("dead-letters/redrive", `{"group":"X"}`),
 		}},
 		"dlq.discard": {prepare: (*subject).failRecord, also: consumer, steps: redriveSteps, requests: []any{
+			manageapi.Request(manageapi.Discard, manageapi.LettersReport{Group: name, End: 2, Ended: true}),
 			post("dead-letters/discard", `{"group":"X"}`),
 		}},
 		"coordinator.list": {requests: []any{&wire.FindCoordinatorRequest{}}},
@@ -521,6 +523,7 @@ func operationCases(x *subject) map[string]operationCase {
 			viaKafka[p.AlterClientQuotasResponse](p.AlterClientQuotas,
 				&p.AlterClientQuotasRequest{Entries: []p.QuotaChange{quota}}),
 		}},
+		"audit.heads":    {requests: []any{manageapi.Request(manageapi.AuditHeads, 0)}},
 		"audit.read":     {requests: []any{&wire.ReadAuditRequest{}, viaGet("/api/audit")}},
 		"mirror.list":    {requests: []any{&wire.DescribeMirrorsRequest{}, viaGet("/api/mirrors")}},
 		"mirror.create":  {requests: []any{&wire.AlterMirrorRequest{Action: wire.MirrorCreate}}},

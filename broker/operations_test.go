@@ -209,7 +209,7 @@ func (m *matrix) newRecords(a *actor) (records []wire.AuditRecord) {
 	for line := range bytes.Lines(resp.Lines) {
 		var r wire.AuditRecord
 		m.want(nil, json.Unmarshal(line, &r))
-		if r.Principal == a.name {
+		if r.Principal == a.name && (r.Action != "login" || r.Outcome != "ok") { // HTTP's may be recorded late
 			records = append(records, r)
 		}
 	}
@@ -237,7 +237,7 @@ func (m *matrix) wantDenials(op *ops.Operation, request any) {
 	}
 }
 
-var subjectNames = regexp.MustCompile(`subject\d+|id=\d+`)
+var subjectNames = regexp.MustCompile(`subject\d+|id=\d+|\w+-0-\w+-\w+$`)
 
 // wantAllowed sends a request with just its rights, and returns its audit record as text.
 func (m *matrix) wantAllowed(op *ops.Operation, c operationCase, request any) (record string) {
@@ -262,7 +262,7 @@ func (m *matrix) wantAllowed(op *ops.Operation, c operationCase, request any) (r
 		m.t.Errorf("%s by %s: got %.200s and the records %q; want no denial and %q",
 			op.Name, routeOf(request), response, got, want)
 	}
-	return subjectNames.ReplaceAllString(record, "X")
+	return subjectNames.ReplaceAllString(strings.TrimSpace(record), "X")
 }
 
 func routeOf(request any) string {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +57,15 @@ func TestSecurityAuditsRetriesOnce(t *testing.T) {
 	})
 }
 
+func requested(records []wire.AuditRecord) (n int) {
+	for _, r := range records {
+		if r.Outcome == "requested" {
+			n++
+		}
+	}
+	return n
+}
+
 func TestSecurityAuditsChangesOutsideTheMetadata(t *testing.T) {
 	withLogins(t, 3, func(ctx context.Context, s *secured) {
 		s.want(nil, s.produce(s.admin, 2))
@@ -72,9 +82,11 @@ func TestSecurityAuditsChangesOutsideTheMetadata(t *testing.T) {
 
 		trail, seeks := s.trail(), ""
 		for _, r := range trail["group.seek g"] {
-			seeks += strings.TrimPrefix(r.Detail, "orders/0 to")
+			if r.Outcome == "requested" {
+				seeks += strings.TrimPrefix(r.Detail, "orders/0 to")
+			}
 		}
-		if trims := len(trail["topic.trim orders"]); seeks != " 1 2 1 1" || trims != 1 {
+		if trims := requested(trail["topic.trim orders"]); seeks != " 1 2 1 1" || trims != 1 {
 			s.t.Errorf("recorded seeks to%s and %d trims", seeks, trims)
 		}
 	})
@@ -101,7 +113,7 @@ func TestSecurityAuditsRefusedRequests(t *testing.T) {
 				}
 			}
 		}
-		if trims := len(trail["topic.trim orders"]); denials != 400 || len(trail) > 300 || trims != 2 {
+		if trims := requested(trail["topic.trim orders"]); denials != 400 || len(trail) > 300 || trims != 2 {
 			s.t.Errorf("%d denials in %d kinds of record, and %d trims", denials, len(trail), trims)
 		}
 	})
@@ -148,5 +160,27 @@ func TestSecurityAuditShowsLostRecords(t *testing.T) {
 		if err == nil || r.Prev != lost.Hash {
 			s.t.Errorf("record %d was lost, but verification gives %v at %+v", lost.Seq, err, r)
 		}
+
+		// Sequence numbers now run ahead of offsets.
+		for n := range 3 {
+			s.want(nil, s.alter("orders", fmt.Sprintf("retention.age=%dd", n+1)))
+		}
+		changes := s.scan(0)
+		for i, seq := range changes {
+			if got := s.scan(seq); !slices.Equal(got, changes[i:]) {
+				s.t.Errorf("from record %d: got %v, want %v", seq, got, changes[i:])
+			}
+		}
 	})
+}
+
+// scan returns the sequence numbers of the trail from start on.
+func (s *secured) scan(start int64) (numbers []int64) {
+	s.want(nil, s.admin.Operator().ScanAudit(s.t.Context(), client.AuditOptions{Start: start}, func(line []byte) error {
+		var r wire.AuditRecord
+		err := json.Unmarshal(line, &r)
+		numbers = append(numbers, r.Seq)
+		return err
+	}))
+	return numbers
 }

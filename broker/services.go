@@ -27,6 +27,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/overrides"
 	"github.com/teralog/teralog/broker/internal/ops/tenants"
 	"github.com/teralog/teralog/broker/internal/security"
+	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/broker/internal/security/oidc"
 	"github.com/teralog/teralog/coord"
@@ -45,6 +46,7 @@ func (b *Broker) openServices() error {
 		b.purgeService,
 		b.indexService,
 		b.tierService,
+		b.auditHeadService,
 		b.storageMonitorService,
 		b.faultService,
 		b.coordinatorService,
@@ -85,6 +87,7 @@ type features struct {
 	purger       *purge.Service
 	indexer      *indexer.Indexer
 	tier         *tier.Tier
+	auditHeads   *audit.Heads
 	faults       *inject.Service // nil in production
 	coordinators *coordinators.Set
 	damage       *coordinators.Damage

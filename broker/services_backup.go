@@ -6,6 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/job/backup"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,6 +35,7 @@ func (b *Broker) backupService() (service, error) {
 		Node: b.node, Data: b.data, Work: b.work, Log: b.log, Events: &b.events, NewID: b.env.NewID,
 		Holders: map[wire.TopicID]backup.Holder{coord.TransactionsTopic: b.coordinators.Txns, coord.DelaysTopic: b.coordinators.Delays.Coordinator()},
 		Store:   store, Root: c.BackupRoot, TierURL: c.TierURL,
+		Ended: func(j backupapi.Job) { b.security.Trail.RecordEnd("backup.end", j.Action+" "+j.ID, j.Error) },
 	})
 	b.backups, b.compactor.Paused, b.tier.RetentionHeld, b.data.CheckTrim = s, s.HoldsCompaction, s.HoldsRetention, s.CheckTrim
 	return service{health: s.Health, metrics: s.WriteMetrics, changed: s.Changed, close: s.Close}, nil

@@ -210,7 +210,9 @@ func (b *Broker) reportMirror(name string, state wire.MirrorState, failure strin
 	switch state {
 	case wire.MirrorFailed:
 		b.events.Record(events.MirrorFailed, slog.String("mirror", name), slog.String("err", failure))
+		b.security.Trail.RecordEnd("mirror.end", "mirror "+name, failure)
 	case wire.MirrorPromoted:
+		b.security.Trail.RecordEnd("mirror.end", "mirror "+name+" is promoted", "")
 		b.events.Record(events.MirrorPromoted, slog.String("mirror", name))
 	}
 }

@@ -63,7 +63,7 @@ func (b *Broker) nativeService() (service, error) {
 		Requests:  func() int64 { return b.native.Requests() },
 	}
 	services := &ops.Services{
-		Node: b.node, Security: b.security, Simulator: b.env.simulator,
+		Node: b.node, Security: b.security, AuditHeads: b.auditHeads, Simulator: b.env.simulator,
 		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors, Cuts: b.cuts, Backups: b.backups,
 		Topics: b.topics, Cluster: b.admin, Local: b.local, Faults: b.faults, Reporter: b.reporter,
 		Activity: b.activity, Tenants: b.tenantUsage, Overrides: b.overrides, StoreKeys: b.storeKeys, Files: clusterfile.New(b.topics, b.work, b.env.NewID),

@@ -30,7 +30,8 @@ func (b *Broker) securityService() (service, error) {
 	s := &security.Service{Enforced: c.requiresLogin(), Trail: trail, Image: b.node.Image, Barrier: b.node.Barrier, Publish: b.node.Publish,
 		Rules: ops.Commands{}, ChangeTopic: b.topics.Change, AdmitPartitions: b.topics.AdmitPartitions}
 	s.Update(b.node.Image())
-	b.security, b.topics.Security, b.data.Audit = s, s, trail.Observe
+	b.security, b.topics.Security = s, s
+	b.data.Audit, b.data.InheritedAudit = trail.Access, s.InheritedAudit
 	b.logins = auth.New(auth.Config{
 		Required: s.Enforced, Passwords: c.Auth == "scram", CertificateField: cmp.Or(c.TLSPrincipal, "cn"), Tokens: b.tokens,
 		Image: b.node.Image, Admission: b.admission, Guard: s, Work: b.work, Now: b.env.Now, NewID: b.env.NewID,
@@ -55,8 +56,22 @@ func (b *Broker) securityService() (service, error) {
 				s.Probe(r)
 			}
 		},
-		close: b.flushAudit,
+		close: func() {
+			if !b.env.Manual {
+				flushAudit(trail, b.node)
+			}
+		},
 	}, b.bootstrapSecurity()
+}
+
+// auditHeadService copies the head of the audit trail to the object store.
+func (b *Broker) auditHeadService() (service, error) {
+	h := audit.NewHeads(audit.HeadsConfig{
+		Store: b.tier.Store, Cluster: b.node.Cluster(), Work: b.work, Now: b.env.Now, Image: b.node.Image,
+		IsController: b.tier.IsController,
+	})
+	b.auditHeads = h
+	return service{health: h.Health, metrics: h.WriteMetrics, close: h.Close}, nil
 }
 
 // bootstrapSecurity creates the login secret and the superuser, unless they exist.
@@ -85,13 +100,11 @@ func (b *Broker) bootstrapSecurity() error {
 }
 
 // flushAudit gives aggregated records a moment to commit before the broker closes.
-func (b *Broker) flushAudit() {
-	if b.env.Manual {
-		return
-	}
+func flushAudit(trail *audit.Trail, n *node.Node) {
+	trail.EndLogins()
 	done := make(chan struct{})
 	finish := sync.OnceFunc(func() { close(done) })
-	defer b.node.After(node.BroadcastTimeout, finish)()
-	b.security.Trail.Flush(finish)
+	defer n.After(node.BroadcastTimeout, finish)()
+	trail.Flush(finish)
 	<-done
 }

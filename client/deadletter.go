@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/sender"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -175,7 +176,7 @@ func (c *Client) Redrive(ctx context.Context, group string, o RedriveOptions) (R
 	defer txn.Close()
 	r.txn = txn
 	if r.deadLetterQueue, err = c.openDeadLetters(ctx, group); err == nil { // now that earlier redrives are fenced
-		err = cmp.Or(r.run(ctx), r.trim(ctx))
+		err = r.runAudited(ctx)
 	}
 	return r.done, err
 }
@@ -192,6 +193,31 @@ type redrive struct {
 	batchBytes int64
 	seen, done RedriveResult
 	notBefore  time.Time
+}
+
+// runAudited reports the redrive to the audit trail, which would otherwise show only its trim.
+func (r *redrive) runAudited(ctx context.Context) error {
+	action, report := manageapi.Redrive, manageapi.LettersReport{Group: r.group, From: r.from, End: r.end}
+	if r.o.Discard {
+		action = manageapi.Discard
+	}
+	refusal := r.c.Operator().manage(ctx, 0, action, report, new(struct{}))
+	if refusal != nil && !unknownAction(refusal) {
+		return refusal
+	}
+	err := cmp.Or(r.run(ctx), r.trim(ctx))
+	if refusal != nil {
+		return err
+	}
+	report.Ended, report.Moved = true, r.done.Moved
+	if err != nil {
+		report.Code, report.Error = wire.CodeOf(err), fmt.Sprintf("%.500v", err)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
+	defer cancel()
+	// The letters have moved whether or not this arrives. Without it the request stays open in the trail.
+	_ = r.c.Operator().manage(ctx, 0, action, report, new(struct{}))
+	return err
 }
 
 func (r *redrive) run(ctx context.Context) error {

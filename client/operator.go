@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/internal/api/manageapi"
@@ -90,4 +91,12 @@ func (o Operator) manage(ctx context.Context, takes time.Duration, action string
 		return err
 	}
 	return manageapi.Decode(resp.Body, result)
+}
+
+// unknownAction reports whether a broker is too old for an action of manage. It tells
+// a user under ACLs that the request has no access rule.
+func unknownAction(err error) bool {
+	code := wire.CodeOf(err)
+	return code == wire.CodeUnsupported || code == wire.CodeUnsupportedVersion ||
+		code == wire.CodeDenied && strings.Contains(err.Error(), "has no access rule")
 }

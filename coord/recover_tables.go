@@ -54,7 +54,7 @@ func (d *draft) noteRecovery(lost []wire.NodeID) {
 	d.setItem(Op{Table: recoveriesTable, Key: fmt.Sprintf("%020d", d.version), Value: wire.Append64(nil, d.version)})
 	for t := range d.AllTopics() {
 		d.setItem(Op{Table: recoveredTopicsTable, Key: fmt.Sprintf("%d/%d", d.version, t.ID), Value: wire.Append32(nil, int32(len(t.States)))})
-		mayBeTiered := t.Config.Tiered || d.level >= Level4 && !t.Internal() // it may have missed tier=on
+		mayBeTiered := t.Config.Tiered || d.level >= Level4 && (!t.Internal() || t.ID == AuditTopic) // it may have missed tier=on
 		for n, p := range t.States {
 			key := t.partitionID(n).String()
 			if _, pending := d.Get(ArchiveCheckTable, key); mayBeTiered && !pending {

@@ -64,6 +64,20 @@ func (t *Topic) Replication() int {
 	return fewest
 }
 
+// checkInternalSetting refuses the settings that an internal topic depends on.
+func (i *Image) checkInternalSetting(t *Topic, key string) error {
+	family, _, _ := strings.Cut(key, ".")
+	switch {
+	case !t.Internal(), key == keyMinISR, key == KeyMinRacks, t.ID == AuditTopic && family == "retention":
+		return nil
+	case t.ID == AuditTopic && (key == KeyHold || key == KeyHoldUntil):
+		return nil
+	case t.ID == AuditTopic && (family == "tier" || family == "local" || family == "segment"):
+		return i.Require(Level4, "a tiered audit trail")
+	}
+	return wire.Errorf(wire.CodeInvalidSetting, "%s of the internal topic %s cannot be changed", key, t.Name)
+}
+
 // altered returns a copy of old with the new settings.
 func (c AlterTopic) altered(image *Image, old *Topic) (*Topic, error) {
 	set := CanonicalSettings(c.Set)
@@ -73,11 +87,8 @@ func (c AlterTopic) altered(image *Image, old *Topic) (*Topic, error) {
 		return nil, err
 	}
 	for _, key := range keys {
-		if old.ID == AuditTopic && (key == KeyHold || key == KeyHoldUntil) {
-			continue
-		}
-		if old.Internal() && key != keyMinISR && key != KeyMinRacks && (old.ID != AuditTopic || !strings.HasPrefix(key, "retention.")) {
-			return nil, wire.Errorf(wire.CodeInvalidSetting, "%s of the internal topic %s cannot be changed", key, old.Name)
+		if err := image.checkInternalSetting(old, key); err != nil {
+			return nil, err
 		}
 	}
 	t, settings := *old, slices.Concat(kept, set)

@@ -34,7 +34,8 @@ type Write struct {
 	// may call Submit, but not Enter.
 	// On success at says where the batch lies, at.First = -1 for a duplicate so
 	// old that this is not known any more. An error has a wire.Code that says
-	// whether the write may still become visible.
+	// whether the write may still become visible; at then says where it was
+	// appended, or at.First = -1.
 	Done func(at storage.Appended, err error)
 }
 

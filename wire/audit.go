@@ -2,10 +2,13 @@ package wire
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -23,13 +26,37 @@ type AuditRecord struct {
 	Action       string    `json:"action"`
 	ResourceType string    `json:"resource_type,omitempty"`
 	Resource     string    `json:"resource,omitempty"`
-	Outcome      string    `json:"outcome"` // ok, requested, denied or failed
+	Outcome      string    `json:"outcome"` // ok, requested, denied, failed or unknown
 	Detail       string    `json:"detail,omitempty"`
-	Count        int64     `json:"count,omitempty"` // of aggregated events, the first at Time
-	Bytes        int64     `json:"bytes,omitempty"` // of data accessed
-	Entry        string    `json:"entry,omitempty"` // metadata offset and position
-	Prev         string    `json:"prev"`            // the previous record's Hash
+	Error        string    `json:"error,omitempty"`   // why an operation failed, or its outcome is unknown
+	Origins      string    `json:"origins,omitempty"` // the audited topics whose records Resource holds, separated by spaces
+	Offsets      string    `json:"offsets,omitempty"` // see Covers
+	Widened      bool      `json:"widened,omitempty"` // Offsets may include records that were not accessed
+	Count        int64     `json:"count,omitempty"`   // of aggregated events, the first at Time
+	Bytes        int64     `json:"bytes,omitempty"`   // of data accessed
+	Entry        string    `json:"entry,omitempty"`   // metadata offset and position
+	Prev         string    `json:"prev"`              // the previous record's Hash
 	Hash         string    `json:"hash,omitempty"`
+}
+
+// Covers reports whether r.Offsets includes an offset of a partition. That field lists inclusive
+// ranges by partition, as in "0:10-19,25 3:7-8", where the partition * stands for any.
+func (r *AuditRecord) Covers(partition int32, offset Offset) bool {
+	for field := range strings.FieldsSeq(r.Offsets) {
+		name, ranges, _ := strings.Cut(field, ":")
+		if name != "*" && name != strconv.Itoa(int(partition)) {
+			continue
+		}
+		for text := range strings.SplitSeq(ranges, ",") {
+			from, to, _ := strings.Cut(text, "-")
+			first, badFirst := strconv.ParseInt(from, 10, 64)
+			last, badLast := strconv.ParseInt(cmp.Or(to, from), 10, 64)
+			if badFirst == nil && badLast == nil && Offset(first) <= offset && offset <= Offset(last) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 const auditHashField = `,"hash":"`

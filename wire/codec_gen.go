@@ -2434,12 +2434,19 @@ func (*ReleaseResponse) API() API { return APIRelease }
 // AppendTo implements Message.
 func (m *ReleaseResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.Epoch)
+	if v >= 1 {
+		dst = Append64(dst, m.Base)
+	}
 	return dst
 }
 
 // Decode implements Message.
 func (m *ReleaseResponse) Decode(r *Reader, v Version) {
 	m.Epoch = Epoch(r.I32())
+	m.Base = -1
+	if v >= 1 {
+		m.Base = Offset(r.I64())
+	}
 }
 
 // API implements Message.

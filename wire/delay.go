@@ -187,7 +187,7 @@ type PendingRecord struct {
 // ReleaseRequest is sent by a delay coordinator to the leader of a target. The
 // batch is from ReleaseProducer and is appended with acks=all.
 //
-//wire:api 42 memory=1
+//wire:api 42 versions=0-1 memory=1
 type ReleaseRequest struct {
 	MinEpoch Epoch // an older leader may lack earlier releases, and must refuse
 	Due      int64 // of the last record
@@ -195,4 +195,10 @@ type ReleaseRequest struct {
 }
 
 // ReleaseResponse gives the epoch of the leader that has replicated the batch.
-type ReleaseResponse struct{ Epoch Epoch }
+//
+//wire:since 1 Base
+//wire:default Base -1
+type ReleaseResponse struct {
+	Epoch Epoch
+	Base  Offset // of the batch, for the audit trail; -1 if it is not known
+}

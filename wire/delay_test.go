@@ -13,7 +13,7 @@ func delayMessages(b Batch) []Message {
 		&ImportDelaysResponse{},
 		&ListDelaysRequest{Shard: 3, Topic: 4711, Limit: 100},
 		&ListDelaysResponse{Targets: []DelayTarget{{id.Target, 5, 1, id.Due, "no leader"}}, Records: []PendingRecord{{id, []byte("order-7"), 100}}},
-		&ReleaseRequest{4, id.Due, b}, &ReleaseResponse{5},
+		&ReleaseRequest{4, id.Due, b}, &ReleaseResponse{5, -1},
 	}
 }
 

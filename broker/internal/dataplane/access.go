@@ -37,10 +37,52 @@ func (d *Plane) ResolveFor(who *admission.Caller, op wire.Op, image *coord.Image
 	return t, nil
 }
 
-// NoteAccess reports a client's read or write, if the topic asks for an audit of it.
-func (d *Plane) NoteAccess(who *admission.Caller, op wire.Op, t *coord.Topic, bytes int64) {
-	mode := t.Config.Audit
-	if who != nil && (op == wire.OpRead && mode&coord.AuditReads != 0 || op == wire.OpWrite && mode&coord.AuditWrites != 0) {
-		d.Audit(who, wire.AuditRecord{Action: op.String(), ResourceType: "topic", Resource: t.Name, Outcome: "ok", Bytes: bytes})
+// An OffsetRange is the offsets of a partition from First to Last, inclusive.
+type OffsetRange struct {
+	Partition   int32
+	First, Last wire.Offset
+}
+
+// An Access is a client's read or write of an audited topic.
+type Access struct {
+	Op      wire.Op
+	Topic   string
+	Origins string // as in wire.AuditRecord
+	Detail  string
+	Bytes   int64
+	Ranges  []OffsetRange
+}
+
+// Delayed is the Detail of an access to records that are not due yet, and so have no offsets.
+const Delayed = "delayed records"
+
+// MayHoldCopies reports whether t is of a kind that is audited with other topics.
+func MayHoldCopies(t *coord.Topic) bool {
+	return t.Config.DelayTarget != "" || wire.IsRetryTopic(t.Name) || wire.IsDeadLetterTopic(t.Name) ||
+		strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix)
+}
+
+// Audits reports whether a read or a write of t is audited, and for the sake of which other topics.
+func (d *Plane) Audits(op wire.Op, t *coord.Topic) (origins string, audited bool) {
+	var inherited coord.AuditMode
+	if d.InheritedAudit != nil && MayHoldCopies(t) {
+		inherited, origins = d.InheritedAudit(t.ID)
+	}
+	wanted := coord.AuditWrites
+	if op == wire.OpRead {
+		wanted = coord.AuditReads
+	}
+	return origins, (t.Config.Audit|inherited)&wanted != 0
+}
+
+// NoteAccess reports a client's read or write, if that is audited. Otherwise it allocates nothing.
+func (d *Plane) NoteAccess(who *admission.Caller, op wire.Op, t *coord.Topic, bytes int64, detail string,
+	ranges ...OffsetRange) {
+	if who == nil {
+		return
+	}
+	if origins, audited := d.Audits(op, t); audited {
+		// The copy keeps the callers' ranges on their stacks.
+		d.Audit(who, Access{op, t.Name, origins, detail, bytes, append([]OffsetRange(nil), ranges...)})
 	}
 }

@@ -151,7 +151,7 @@ func (f *Fetch) commit() {
 		if f.Caller != nil {
 			d.Fetched.add(wire.PartitionID{Topic: s.topic.ID, Partition: f.Positions[s.index].Partition}, bytes)
 		}
-		d.NoteAccess(f.Caller, wire.OpRead, s.topic, bytes)
+		f.noteRead(s, bytes)
 		if f.Timed && s.Appended > 0 {
 			d.delivery.of(s.topic).Record(time.Duration(now.Wall-s.Appended) * time.Millisecond)
 		}
@@ -161,4 +161,14 @@ func (f *Fetch) commit() {
 	}
 	d.Admission.ChargeResponse(f.Caller, charged)
 	d.count.fetched.Add(total)
+}
+
+// noteRead audits what the client receives: whole batches, or the matches of a filter.
+func (f *Fetch) noteRead(s *span, bytes int64) {
+	if f.Filter != nil {
+		f.plane.NoteAccess(f.Caller, wire.OpRead, s.topic, bytes, "", s.matches...)
+		return
+	}
+	sent := OffsetRange{f.Positions[s.index].Partition, s.First, f.Results[s.index].Next - 1}
+	f.plane.NoteAccess(f.Caller, wire.OpRead, s.topic, bytes, "", sent)
 }

@@ -38,8 +38,9 @@ type span struct {
 
 	// With a Filter, the range stays empty.
 	view     *repl.View
-	searched int64 // bytes read
-	matched  int64 // records
+	searched int64         // bytes read
+	matched  int64         // records
+	matches  []OffsetRange // their offsets, if the topic is audited
 }
 
 func (l *located) dropSpans() {

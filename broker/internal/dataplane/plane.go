@@ -62,8 +62,11 @@ type Plane struct {
 	// Transactional may take over a request's writes to one partition if any of
 	// them is transactional. Calls for one Stream come in order.
 	Transactional func(request *Produce, p *repl.Partition, writes []repl.Write) (taken bool)
-	// Audit receives the reads and writes of topics with the setting audit.
-	Audit  func(*admission.Caller, wire.AuditRecord)
+	// Audit receives the reads and writes of audited topics.
+	Audit func(*admission.Caller, Access)
+	// InheritedAudit, if set, returns the audit settings and the names of the topics whose records a topic holds.
+	InheritedAudit func(wire.TopicID) (mode coord.AuditMode, origins string)
+
 	Tracer *trace.Exporter
 	// Remote serves offsets that are no longer on the local disk. It may be nil.
 	Remote Remote

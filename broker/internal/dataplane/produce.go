@@ -281,12 +281,25 @@ func (e *entry) finish(at storage.Appended, err error) {
 		p.plane.count.records.Add(e.records)
 	}
 	if !wire.CodeOf(err).Definite() { // stored, or possibly so
-		p.plane.NoteAccess(p.Caller, wire.OpWrite, e.topic, e.bytes)
+		e.noteWrite(at, err)
 	}
 	if e.trace != nil {
 		e.exportTrace()
 	}
 	p.finishOne(ackedBy)
+}
+
+func (e *entry) noteWrite(at storage.Appended, err error) {
+	p, detail := e.request, ""
+	if err != nil {
+		detail = "not acknowledged"
+	}
+	if at.First < 0 { // such as an old duplicate, whose original has its own record
+		p.plane.NoteAccess(p.Caller, wire.OpWrite, e.topic, e.bytes, detail)
+		return
+	}
+	stored := OffsetRange{e.partition.ID().Partition, at.First, at.Last}
+	p.plane.NoteAccess(p.Caller, wire.OpWrite, e.topic, e.bytes, detail, stored)
 }
 
 func (p *Produce) finishOne(ackedBy *repl.Partition) {

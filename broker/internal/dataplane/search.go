@@ -206,7 +206,28 @@ func (x *search) collect(s *span, batch wire.Batch, from wire.Offset) error {
 	}
 	s.Next = batch.NextOffset()
 	s.matched += int64(wire.Batch(subset).Count())
+	if _, audited := x.plane.Audits(wire.OpRead, s.topic); audited {
+		x.listOffsets(s, subset)
+	}
 	return nil
+}
+
+// listOffsets adds the offsets of a batch's records to s.matches.
+func (x *search) listOffsets(s *span, batch wire.Batch) {
+	add := func(first, last wire.Offset) {
+		if n := len(s.matches); n > 0 && s.matches[n-1].Last+1 == first {
+			s.matches[n-1].Last = last
+		} else {
+			s.matches = append(s.matches, OffsetRange{x.Positions[s.index].Partition, first, last})
+		}
+	}
+	err := batch.Records(&x.decoder, func(r *wire.Record) error {
+		add(r.Offset, r.Offset)
+		return nil
+	})
+	if err != nil { // the client gets all of it
+		add(batch.BaseOffset(), batch.LastOffset())
+	}
 }
 
 // read fills x.stored with batches from the one that holds at. It returns the aborted

@@ -3,6 +3,7 @@ package ops
 import (
 	"context"
 
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
@@ -20,6 +21,7 @@ type Call struct {
 	needs     Rights
 	confirmed bool // it has passed a metadata barrier, or tried to
 	staleErr  error
+	revealed  []dataplane.OffsetRange // within ReadTopic
 }
 
 // A Gate is all that a listener needs of Services.
@@ -72,13 +74,11 @@ func (c *Call) do(row string, kind wire.ResourceType, name string, start func(do
 func audited[T any](c *Call, row string, req wire.Message, start func(done func(T, error))) (result T, _ error) {
 	op := Named(row)
 	record := *op.apply(op.check, nil, c.image(), req).record
-	succeeded, err := await(c, func(done func(func(), error)) { trail(c.services).RecordIntent(c.who, record, done) })
-	if err == nil {
-		result, err = await(c, start)
+	if err := c.wait(func(done func(error)) { trail(c.services).RecordIntent(c.who, record, done) }); err != nil {
+		return result, err
 	}
-	if err == nil {
-		succeeded()
-	}
+	result, err := await(c, start)
+	trail(c.services).RecordOutcome(c.who, record, err)
 	return result, err
 }
 

@@ -31,7 +31,7 @@ func TestEveryHandlerChecksItsRowFirst(t *testing.T) {
 	exempt := map[string]string{
 		"Serve": "the native row checks", "TrimAll": "the native row checks", "AskShard": "the native row checks",
 		"Topics": "it filters", "DescribeTopics": "it filters", "ListGroups": "it filters", "LocalReplica": "it filters",
-		"ReadTopic": "the data plane checks", "Confirm": "it returns nothing",
+		"ReadTopic": "the data plane checks", "Confirm": "it returns nothing", "Reveal": "it returns nothing",
 	}
 	s := &Services{
 		Node: nodetest.New(t).Node, Security: &security.Service{Trail: new(audit.Trail)},

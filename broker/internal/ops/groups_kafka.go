@@ -2,6 +2,7 @@ package ops
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -163,7 +164,27 @@ func (c *Call) DeleteOffsets(name string, ids []wire.PartitionID) ([]wire.Code, 
 	if len(ids) == 0 { // nothing changes, but the client still learns of a missing group
 		return await(c, start)
 	}
-	return audited(c, "group.delete-offsets", &wire.DeleteGroupRequest{Group: name, Partitions: ids}, start)
+	req := &wire.DeleteGroupRequest{Group: name, Partitions: ids}
+	codes, err := audited(c, "group.delete-offsets", req, func(done func([]wire.Code, error)) {
+		start(func(codes []wire.Code, err error) { done(codes, cmp.Or(err, firstRefusal(codes))) })
+	})
+	if errors.As(err, new(partialFailure)) {
+		err = nil
+	}
+	return codes, err
+}
+
+// A partialFailure is the outcome, for the audit trail, of a request that some partitions have refused.
+type partialFailure struct{ error }
+
+func (e partialFailure) Unwrap() error { return e.error }
+
+func firstRefusal(codes []wire.Code) error {
+	refusals := without(codes, func(code wire.Code) bool { return code == wire.CodeOK })
+	if len(refusals) == 0 {
+		return nil
+	}
+	return partialFailure{wire.Errorf(refusals[0], "%d of %d partitions kept their offsets", len(refusals), len(codes))}
 }
 
 // AlterGroup replaces a group's settings. newID is called only if something is stored.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/storage"
@@ -21,16 +22,24 @@ type Reader struct {
 }
 
 // ReadTopic applies the rules of a fetch around read, since Readers have the broker's rights.
+// read must pass each record that it reveals to Reveal.
 func (c *Call) ReadTopic(t *coord.Topic, read func(*coord.Topic) error) error {
 	data, right := c.services.Data, Named("fetch").Needs.Topic
 	if _, err := data.ResolveFor(c.who, right, c.image(), wire.PartitionID{Topic: t.ID}); err != nil {
 		return err
 	}
-	data.NoteAccess(c.who, right, t, 0)
-	if err := read(t); err != nil {
+	c.revealed = nil
+	err := read(t)
+	data.NoteAccess(c.who, right, t, 0, "", c.revealed...)
+	if err != nil {
 		return err
 	}
 	return c.need("fetch", topic, t.Name) // a search can take seconds
+}
+
+// Reveal notes for the audit trail that the response shows a record. It is not safe for concurrent use.
+func (c *Call) Reveal(partition int32, offset wire.Offset) {
+	c.revealed = append(c.revealed, dataplane.OffsetRange{Partition: partition, First: offset, Last: offset})
 }
 
 // OpenReader finds a partition's leader and bounds. Read its records within ReadTopic.

@@ -1,9 +1,14 @@
 package ops
 
 import (
+	"cmp"
+	"fmt"
+
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -23,17 +28,21 @@ var recordOps = []*Operation{
 
 	{Name: "delay.schedule", Needs: Rights{Topic: write, TxnID: write}, Note: txnNote,
 		native: via(delays, (*coordinators.Delays).Schedule), check: on(checkSchedule)},
-	// Programs cancel at the rate at which they schedule, which is too often for a record each.
-	{Name: "delay.cancel", Needs: Rights{Topic: write}, native: via(delays, (*coordinators.Delays).Cancel),
-		check: on(func(c *check, r *wire.CancelDelayRequest) { c.needTopic(r.ID.Target.Topic) })},
-	{Name: "http.cancel", Needs: Rights{Topic: write}, Audit: "delay.cancel", HTTP: routes{"POST /api/delays/cancel"}},
+	{Name: "delay.cancel", Needs: Rights{Topic: write}, Audit: "delay.cancel", HTTP: routes{"POST /api/delays/cancel"},
+		native: handle(cancelDelay),
+		check:  on(func(c *check, r *wire.CancelDelayRequest) { c.needTopic(r.ID.Target.Topic) })},
 	{Name: "delay.list", Needs: Rights{Topic: describe}, Note: "`read` to see the records", HTTP: routes{"/api/delays"},
 		native: via(delays, (*coordinators.Delays).List), check: on(checkListDelays)},
 
-	{Name: "dlq.redrive", Needs: Rights{Topic: remove, TxnID: write}, Note: lettersNote, Audit: "dlq.redrive",
-		HTTP: routes{"POST /api/dead-letters/redrive"}},
-	{Name: "dlq.discard", Needs: Rights{Topic: remove, TxnID: write}, Note: lettersNote, Audit: "dlq.discard",
-		HTTP: routes{"POST /api/dead-letters/discard"}},
+	lettersOp(manageapi.Redrive, "POST /api/dead-letters/redrive"),
+	lettersOp(manageapi.Discard, "POST /api/dead-letters/discard"),
+}
+
+// lettersOp returns the row of an operation on dead letters. A client carries that out
+// as transactions and a trim; the request only records its beginning and its end.
+func lettersOp(name, route string) *Operation {
+	return &Operation{Name: name, Needs: Rights{Topic: remove, TxnID: write}, Note: lettersNote, Audit: name,
+		HTTP: routes{route}, native: handle(reportLetters), actions: []any{name}, check: on(checkLetters)}
 }
 
 const txnNote = "the latter only in a transaction"
@@ -42,6 +51,52 @@ const lettersNote = "also what reading and moving the letters needs; the group's
 
 func initProducer(s *Services, _ *admission.Caller, _ *wire.InitProducerRequest, reply Reply) {
 	s.Topics.NewProducer(func(id wire.ProducerID, err error) { reply(&wire.InitProducerResponse{Producer: id}, err) })
+}
+
+// cancelDelay counts its records, because programs cancel as often as they schedule,
+// which is too often for a metadata commit each.
+func cancelDelay(s *Services, who *admission.Caller, req *wire.CancelDelayRequest, reply Reply) {
+	id, image := req.ID, s.Node.Image()
+	t := cmp.Or(image.TopicByID(id.Target.Topic), mirror.Metadata{}.CopyOf(image, id.Target.Topic))
+	delays(s).Cancel(who, req, func(resp wire.Message, err error) {
+		code := wire.CodeOf(err)
+		if t != nil && !(code.Retriable() && code.Definite()) { // else the client has yet to reach the coordinator
+			if origins, audited := s.Data.Audits(write, t); audited || trail(s).Enabled {
+				event := wire.AuditRecord{Action: "delay.cancel", ResourceType: topic.String(), Resource: t.Name, Origins: origins}
+				trail(s).ObserveID(who, event, err, id.String(), audited)
+			}
+		}
+		reply(resp, err)
+	})
+}
+
+func checkLetters(c *check, req *wire.ManageRequest) {
+	var report manageapi.LettersReport
+	_ = manageapi.Decode(req.Body, &report) // the handler refuses what is malformed
+	c.need(topic, wire.DeadLetterTopic(report.Group))
+	c.need(txnID, wire.DeadLetterTopic(report.Group))
+}
+
+func reportLetters(s *Services, who *admission.Caller, req *wire.ManageRequest, reply Reply) {
+	var report manageapi.LettersReport
+	if err := cmp.Or(manageapi.Decode(req.Body, &report), wire.CheckGroupName(report.Group)); err != nil {
+		reply(nil, err)
+		return
+	}
+	record := wire.AuditRecord{Action: req.Action, ResourceType: groupID.String(), Resource: report.Group,
+		Detail: fmt.Sprintf("letters among offsets %d to %d", report.From, report.End-1)}
+	done := func(err error) { reply(manageapi.Response(struct{}{}), err) }
+	if !report.Ended {
+		trail(s).RecordIntent(who, record, done)
+		return
+	}
+	var failure error
+	if report.Error != "" {
+		failure = &wire.Error{Code: cmp.Or(report.Code, wire.CodeInternal), Message: report.Error}
+	}
+	record.Count = max(report.Moved, 0)
+	trail(s).RecordOutcome(who, record, failure)
+	done(nil)
 }
 
 // checkSchedule leaves the topic to the data plane.

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -45,6 +46,8 @@ var securityOps = []*Operation{
 
 	{Name: "audit.read", Needs: Rights{Cluster: read}, HTTP: routes{"/api/audit"},
 		native: via(trail, (*audit.Trail).Read)},
+	{Name: "audit.heads", Needs: Rights{Cluster: read},
+		native: viaJSON(heads, (*audit.Heads).List), actions: []any{manageapi.AuditHeads}},
 }
 
 func userChange(name string, action wire.UserAction, kafka ...protocol.Key) *Operation {

@@ -27,8 +27,9 @@ import (
 
 // Services names what the handlers call. Its methods are safe for concurrent use and never block.
 type Services struct {
-	Node     *node.Node
-	Security *security.Service
+	Node       *node.Node
+	Security   *security.Service
+	AuditHeads *audit.Heads
 
 	Data         *dataplane.Plane
 	Coordinators *coordinators.Set
@@ -83,10 +84,17 @@ func (s *Services) serve(op *Operation, who *admission.Caller, req wire.Message,
 	case tooEarly != nil || c.gone != nil:
 		reply(nil, cmp.Or(tooEarly, c.gone))
 	case c.record != nil:
-		filtered := onSuccess(c.filter, reply)
-		s.Security.Trail.RecordIntent(who, *c.record, func(succeeded func(), err error) {
-			reply := onSuccess(func(wire.Message) { succeeded() }, filtered)
-			s.resume(err, reply, func() { op.native.serve(s, who, req, reply) })
+		record, filtered := *c.record, onSuccess(c.filter, reply)
+		finish := func(resp wire.Message, err error) {
+			s.Security.Trail.RecordOutcome(who, record, err)
+			filtered(resp, err)
+		}
+		s.Security.Trail.RecordIntent(who, record, func(err error) {
+			if err != nil {
+				reply(nil, err)
+				return
+			}
+			s.resume(nil, finish, func() { op.native.serve(s, who, req, finish) })
 		})
 	default:
 		op.native.serve(s, who, req, onSuccess(c.filter, reply))
@@ -168,6 +176,7 @@ func brokers(s *Services) *admin.Service       { return s.Cluster }
 func logs(s *Services) *admin.Logs             { return s.Logs }
 func accounts(s *Services) *security.Service   { return s.Security }
 func trail(s *Services) *audit.Trail           { return s.Security.Trail }
+func heads(s *Services) *audit.Heads           { return s.AuditHeads }
 func groups(s *Services) groupHandlers         { return groupHandlers{s.Coordinators.Groups} }
 func txns(s *Services) txnHandlers             { return txnHandlers{s.Coordinators.Txns} }
 func delays(s *Services) *coordinators.Delays  { return s.Coordinators.Delays }

@@ -32,6 +32,8 @@ type Service struct {
 	indexed atomic.Pointer[guard] // the last image and result of ownersIn
 	version int64                 // of the policy's table
 	denials atomic.Int64
+
+	auditedCopies atomic.Pointer[auditedCopies] // of the last image that InheritedAudit has seen
 }
 
 // Update indexes the ACLs of image. Call it before the first request, and never concurrently.

@@ -18,6 +18,9 @@ const (
 	Export        = "export"         // FileRequest, a string
 	Plan          = "plan"           // FileRequest, FileResult
 	Apply         = "apply"          // FileRequest, FileResult
+	Redrive       = "dlq.redrive"    // LettersReport, an empty object
+	Discard       = "dlq.discard"    // likewise
+	AuditHeads    = "audit-heads"    // the number of a page, from 0; []wire.AuditChain, which is empty after the last
 	Overview      = "overview"       // between brokers: an empty object, that of /api/overview
 )
 
@@ -47,6 +50,18 @@ func Decode(body string, v any) error {
 		return wire.Errorf(wire.CodeInvalidRequest, "malformed body: %.200v", err)
 	}
 	return nil
+}
+
+// A LettersReport tells the audit trail that a client begins a redrive or a discard, or has ended it.
+type LettersReport struct {
+	Group string      `json:"group"`
+	From  wire.Offset `json:"from"` // in the dead-letter topic
+	End   wire.Offset `json:"end"`  // exclusive
+
+	Ended bool      `json:"ended"`
+	Moved int64     `json:"moved"`
+	Code  wire.Code `json:"code"`
+	Error string    `json:"error"` // empty after a success
 }
 
 // A MeasureRequest asks for the activity during the next window. Zero values are defaults.

@@ -6,13 +6,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 
 // audits sets one quota after another. In the end the audit trail must be an
-// intact chain that has each change exactly once, in order.
+// intact chain that has each change exactly once, in order, and each stored head.
 type audits struct {
 	c       *cluster
 	client  *client
@@ -48,12 +50,13 @@ func (w *audits) unsettled() string {
 
 func (w *audits) check() {
 	var chain wire.AuditChain
-	seen := 0
+	seen, heads := 0, w.readHeads()
 	for line := range bytes.Lines(w.readTrail()) {
 		var r wire.AuditRecord
 		if err := errors.Join(chain.Next(bytes.TrimSpace(line)), json.Unmarshal(line, &r)); err != nil {
 			w.c.Violate("audit trail: %v", err)
 		}
+		heads = slices.DeleteFunc(heads, func(h wire.AuditChain) bool { return h == chain })
 		if r.Action != "quota.set" || r.ResourceType != string(wire.QuotaUser) { // clusterFiles sets the other kinds
 			continue
 		}
@@ -65,6 +68,22 @@ func (w *audits) check() {
 	if seen != w.changes {
 		w.c.Violate("the audit trail has %d of %d changes", seen, w.changes)
 	}
+	if len(heads) > 0 {
+		w.c.Violate("the audit trail lacks the stored heads %v", heads)
+	}
+}
+
+// readHeads returns the first page of the heads in the object store, if there is one.
+func (w *audits) readHeads() (heads []wire.AuditChain) {
+	pending, resp := "the audit heads are being read", new(wire.ManageResponse)
+	w.client.insist(manageapi.Request(manageapi.AuditHeads, 0), resp, func(err error) {
+		if err = cmp.Or(err, manageapi.Decode(resp.Body, &heads)); err != nil {
+			w.c.Violate("read the audit heads: %v", err)
+		}
+		pending = ""
+	})
+	w.c.settle(healTime, func() string { return pending })
+	return heads
 }
 
 func (w *audits) readTrail() (lines []byte) {

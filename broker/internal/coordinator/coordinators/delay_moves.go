@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
@@ -49,7 +50,7 @@ func (d *Delays) Export(who *admission.Caller, req *wire.ExportDelaysRequest, re
 			for _, r := range resp.Records {
 				size += len(r.Body)
 			}
-			d.data.NoteAccess(who, wire.OpRead, topic, int64(size))
+			d.data.NoteAccess(who, wire.OpRead, topic, int64(size), dataplane.Delayed)
 		}
 		reply(resp, err)
 	})
@@ -112,7 +113,7 @@ func (d *Delays) settleRelease(p *repl.Partition, batch wire.Batch, refusal stri
 			case err != nil || v == nil || !v.Final() || state == nil || state.LeaderEpoch != v.Epoch:
 				reply(nil, unsure)
 			case held:
-				reply(&wire.ReleaseResponse{Epoch: v.Epoch}, nil)
+				reply(&wire.ReleaseResponse{Epoch: v.Epoch, Base: -1}, nil)
 			default:
 				reply(nil, &wire.Error{Code: wire.CodeReadOnly, Message: refusal})
 			}

@@ -36,7 +36,7 @@ func newDelays(c Config, txns *Txns) *Delays {
 	d := &Delays{node: n, data: c.Data, mirrors: c.Mirrors, topics: &delayTopics{node: n, admission: c.Data.Admission}}
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
-		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays,
+		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays, Delivered: d.noteDelivery,
 		Authorize: func(w delay.Writer, id wire.TopicID) error {
 			t := n.Image().TopicByID(id)
 			if t == nil || c.CheckDelivery == nil {
@@ -99,7 +99,7 @@ func (d *Delays) admit(who *admission.Caller, topic *coord.Topic, target wire.Pa
 	}
 	if err == nil {
 		quota.Charge(now, bytes, 1)
-		d.data.NoteAccess(who, wire.OpWrite, topic, bytes)
+		d.data.NoteAccess(who, wire.OpWrite, topic, bytes, dataplane.Delayed)
 	}
 	return err
 }
@@ -112,9 +112,50 @@ func (d *Delays) List(who *admission.Caller, req *wire.ListDelaysRequest, reply 
 			reply(nil, err)
 			return
 		}
-		d.data.NoteAccess(who, wire.OpRead, topic, 0)
+		d.data.NoteAccess(who, wire.OpRead, topic, 0, dataplane.Delayed)
 	}
-	d.coordinator.List(*req, func(resp *wire.ListDelaysResponse, err error) { reply(resp, shard.ListingError(err)) })
+	d.coordinator.List(*req, func(resp *wire.ListDelaysResponse, err error) {
+		if err == nil {
+			d.noteListing(who, resp.Records)
+		}
+		reply(resp, shard.ListingError(err))
+	})
+}
+
+// noteListing audits the keys that a listing shows to the readers of their topics.
+func (d *Delays) noteListing(who *admission.Caller, records []wire.PendingRecord) {
+	image, seen := d.node.Image(), map[wire.TopicID]bool{}
+	for _, r := range records {
+		t := image.TopicByID(r.ID.Target.Topic)
+		if t != nil && !seen[t.ID] && who.May(wire.OpRead, wire.ResourceTopic, t.Name) {
+			seen[t.ID] = true
+			d.data.NoteAccess(who, wire.OpRead, t, 0, dataplane.Delayed)
+		}
+	}
+}
+
+// noteDelivery audits delivered records as writes of the users who scheduled them. A delay
+// topic does not store who produced a record, so the trail names that topic instead.
+func (d *Delays) noteDelivery(id wire.PartitionID, base wire.Offset, runs []delay.Run) {
+	t := d.node.Image().TopicByID(id.Topic)
+	if t == nil {
+		return
+	}
+	if _, audited := d.data.Audits(wire.OpWrite, t); !audited {
+		return
+	}
+	for _, run := range runs {
+		who, detail := &admission.Caller{Principal: run.Writer.User}, "delivered when due"
+		if run.Writer.Via != "" {
+			who.Principal, detail = "@broker", "delivered from "+run.Writer.Via
+		}
+		var ranges []dataplane.OffsetRange
+		if base >= 0 {
+			ranges = append(ranges, dataplane.OffsetRange{Partition: id.Partition, First: base, Last: base + run.Count - 1})
+			base += run.Count
+		}
+		d.data.NoteAccess(who, wire.OpWrite, t, 0, detail, ranges...)
+	}
 }
 
 // Release appends due records to a partition that this broker leads.
@@ -139,7 +180,7 @@ func (d *Delays) Release(req *wire.ReleaseRequest, reply func(wire.Message, erro
 		case r.Base < 0: // a live coordinator repeats only its latest batch
 			reply(nil, wire.CodeSequenceReused)
 		default:
-			reply(&wire.ReleaseResponse{Epoch: r.Epoch}, nil)
+			reply(&wire.ReleaseResponse{Epoch: r.Epoch, Base: r.Base}, nil)
 		}
 	}
 	d.data.Produce(p)

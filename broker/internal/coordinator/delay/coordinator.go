@@ -35,6 +35,9 @@ type Config struct {
 	// Lost reports that a target no longer holds all that was released into it.
 	// acknowledged is the leader epoch of the last release.
 	Lost func(target wire.PartitionID, acknowledged wire.Epoch)
+	// Delivered, unless nil, reports a release that its target has stored at base, or at an unknown
+	// offset if that is -1. A failover may repeat the report.
+	Delivered func(target wire.PartitionID, base wire.Offset, runs []Run)
 	// Quarantine durably stores batches beside a shard's log. Unlike the others, it waits for the disk.
 	Quarantine func(shard int32, target wire.PartitionID, name string, batches []byte, records int) error
 	// Rewound reports that a delay topic has lost records that were taken.

@@ -32,6 +32,13 @@ type intent struct {
 	// These are nil until a successor has rebuilt them.
 	batch wire.Batch // never changed in place
 	dues  []int64    // of each record
+	runs  []Run
+}
+
+// A Run is consecutive records of one writer in a release.
+type Run struct {
+	Writer Writer
+	Count  wire.Offset
 }
 
 // A source is consecutive entries of one page.
@@ -53,6 +60,7 @@ type intentBuilder struct {
 	*wire.Builder
 	record wire.Record
 	dues   []int64
+	runs   []Run
 }
 
 func (t *target) newIntentBuilder() *intentBuilder {
@@ -60,13 +68,17 @@ func (t *target) newIntentBuilder() *intentBuilder {
 		Producer: wire.ReleaseProducer, ProducerEpoch: t.epoch, BaseSequence: t.sequence, MaxBytes: wire.MaxBatchBytes})}
 }
 
-func (b *intentBuilder) add(e entry) {
+func (b *intentBuilder) add(e entry, w writer) {
 	r := &b.record
 	e.decode(r)
 	if ok, err := b.Add(r.Time, r.Key, r.Value, r.Headers); !ok {
 		panic(fmt.Sprintf("BUG: the scheduled record %v of %d bytes fits no batch: %v", e.rank, len(e.body), err))
 	}
 	b.dues = append(b.dues, e.due)
+	if n := len(b.runs); n == 0 || b.runs[n-1].Writer != w.Value() {
+		b.runs = append(b.runs, Run{Writer: w.Value()})
+	}
+	b.runs[len(b.runs)-1].Count++
 }
 
 // setBatch completes i from a builder that is not empty.
@@ -77,6 +89,7 @@ func (m *machine) setBatch(i *intent, b *intentBuilder) {
 	}
 	defer buf.Release()
 	i.batch, i.dues, i.firstDue, i.lastDue = slices.Clone(buf.B), b.dues, b.dues[0], b.dues[len(b.dues)-1]
+	i.runs = b.runs
 	m.intentBytes += len(i.batch)
 }
 
@@ -106,7 +119,7 @@ func (m *machine) takeDue(t *target) bool {
 		if len(i.sources) > 0 && builder.Len()+len(e.body) > limit || len(i.sources) == maxSources {
 			break
 		}
-		builder.add(e)
+		builder.add(e, p.writer)
 		if !p.pinned {
 			p.pinned, i.sources = true, append(i.sources, source{p.offset, p.position, p.count})
 		}
@@ -166,10 +179,17 @@ func (m *machine) rebuild(t *target) error {
 	if err != nil {
 		return err
 	}
+	writers, rest := map[rank]writer{}, es
+	for _, s := range t.intent.sources {
+		for _, e := range rest[:s.count] {
+			writers[e.rank] = m.pages[s.page].writer
+		}
+		rest = rest[s.count:]
+	}
 	slices.SortFunc(es, func(a, b entry) int { return a.compare(b.rank) })
 	builder := t.newIntentBuilder()
 	for _, e := range es {
-		builder.add(e)
+		builder.add(e, writers[e.rank])
 	}
 	m.setBatch(t.intent, builder)
 	return nil

@@ -134,6 +134,9 @@ func (m *machine) send(t *target) {
 			switch {
 			case t.intent != i:
 			case err == nil:
+				if m.c.config.Delivered != nil {
+					m.c.config.Delivered(t.id, resp.Base, i.runs)
+				}
 				m.released(t, resp.Epoch)
 			case attempt != t.attempt:
 			case recalled && wire.CodeOf(err) == wire.CodeReadOnly:

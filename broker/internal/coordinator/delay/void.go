@@ -109,7 +109,7 @@ func (m copies) save(t *target, es []entry) error {
 	var data []byte
 	for i, e := range es {
 		b := t.newIntentBuilder()
-		b.add(e)
+		b.add(e, unknownWriter)
 		buf, err := b.Build()
 		if err != nil {
 			return err

@@ -123,5 +123,10 @@ func (r *Replicas) Append(partition int32, epoch wire.Epoch, b wire.Batch, done 
 	}
 	now := r.Now().Mono
 	p.Submit([]repl.Write{{Batch: b, Acks: wire.AcksAll, Fenced: true, Epoch: epoch, Since: now, Deadline: now + appendTimeout,
-		Done: func(at storage.Appended, err error) { done(at.First, err) }}})
+		Done: func(at storage.Appended, err error) {
+			if err != nil {
+				at.First = -1
+			}
+			done(at.First, err)
+		}}})
 }

@@ -68,4 +68,7 @@ func (s *Service) recordEnd(j backupapi.Job) {
 		kind, detail = events.BackupFailed, slog.String("err", j.Error)
 	}
 	s.Events.Record(kind, slog.String("action", j.Action), slog.String("backup", j.ID), detail)
+	if s.Ended != nil {
+		s.Ended(j)
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,12 +25,14 @@ type Holder interface {
 
 // Config connects a Service to its broker.
 type Config struct {
-	Node    *node.Node
-	Data    *dataplane.Plane
-	Work    *work.Set
-	Log     *slog.Logger
-	Events  *events.Recorder
-	NewID   func() wire.UUID
+	Node   *node.Node
+	Data   *dataplane.Plane
+	Work   *work.Set
+	Log    *slog.Logger
+	Events *events.Recorder
+	NewID  func() wire.UUID
+	// Ended, unless nil, is told of each job that has succeeded or failed.
+	Ended   func(backupapi.Job)
 	Holders map[wire.TopicID]Holder // by internal topic
 
 	Store   objstore.Config // without a URL

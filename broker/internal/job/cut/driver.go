@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
@@ -161,7 +162,7 @@ func (d *driver) permittedParts(image *coord.Image, covered scope) (parts [][]by
 		case p.Kind >= DelaysPart && !d.who.May(delayRight, wire.ResourceTopic, t.Name):
 			hidden[p.Topic] = true
 		case p.Kind == UntakenPart:
-			d.s.Data.NoteAccess(d.who, wire.OpRead, t, int64(len(encoded)))
+			d.s.Data.NoteAccess(d.who, wire.OpRead, t, int64(len(encoded)), dataplane.Delayed)
 			fallthrough
 		default:
 			parts = append(parts, encoded)

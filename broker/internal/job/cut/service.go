@@ -151,7 +151,7 @@ func (s *Service) forwardRead(co *task.Coro, who *admission.Caller, req *wire.Mi
 	}
 	pages, err := Call(co, s.Node.Net(), shard.Leader, callTimeout, req, nil)
 	for i, page := range pages {
-		s.Data.NoteAccess(who, wire.OpRead, topics[i], int64(len(page)))
+		s.Data.NoteAccess(who, wire.OpRead, topics[i], int64(len(page)), dataplane.Delayed)
 	}
 	return NewResponse(nil, pages...), err
 }

@@ -82,7 +82,7 @@ func (s *site) auditTrail() (text string) {
 	s.must(s.ReadAudit(s.ctx, time.Time{}, func(line []byte) error {
 		var r wire.AuditRecord
 		err := json.Unmarshal(line, &r)
-		text += fmt.Sprintln(r.Action, r.Resource, r.Detail)
+		text += fmt.Sprintln(r.Action, r.Resource, r.Detail+r.Offsets)
 		return err
 	}))
 	return text
@@ -320,5 +320,21 @@ func TestStoredBytesFollowWithTheOwner(t *testing.T) {
 		b.settle("dr")
 		b.want("quotas", value(b.ListQuotas(b.ctx))(b), []wire.Quota{quota})
 		b.want("owner", b.Broker(1).Image().Topic("orders").Config.Owner, "admin")
+	})
+}
+
+func TestSourceAuditsWhatAMirrorReads(t *testing.T) {
+	securedSites(t, func(a, b *site) {
+		a.must(a.AlterTopic(a.ctx, "orders", client.TopicChange{Set: []wire.Setting{{Key: "audit", Value: "reads"}}}))
+		p := value(a.NewProducer(client.ProducerOptions{}))(a)
+		defer p.Close()
+		for range 3 {
+			value(p.Produce(a.ctx, record("orders", "v")))(a)
+		}
+		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+		b.settle("dr")
+		a.fails(errors.New(a.auditTrail()), "read orders 0:0-2")
+		value(b.PromoteMirror(b.ctx, "dr", false))(b)
+		b.Await("the end is recorded", func() bool { return strings.Contains(b.auditTrail(), "mirror dr is promoted") })
 	})
 }

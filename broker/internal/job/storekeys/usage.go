@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -29,6 +30,9 @@ func count(ctx context.Context, store objstore.Store) (map[objstore.KeyID]int64,
 	for o, err := range store.List(ctx, "") {
 		if err != nil {
 			return nil, err
+		}
+		if strings.HasPrefix(o.Key, audit.HeadsPrefix) {
+			continue
 		}
 		if plain, id := objstore.SplitName(o.Key); !strings.HasSuffix(plain, ".fence") && !strings.HasSuffix(plain, "/kept") {
 			counts[id]++

@@ -77,8 +77,8 @@ func (m *monitor) check() error {
 
 // anyManifest returns the key of a current manifest, or "".
 func anyManifest(image *coord.Image) string {
-	for _, topic := range image.Topics() {
-		for n := 0; topic.Config.Tiered && n < len(topic.States); n++ {
+	for topic := range image.AllTopics() {
+		for n := 0; topic.Config.Tiered && !topic.Trashed() && n < len(topic.States); n++ {
 			if ptr, _ := lookup(image, wire.PartitionID{Topic: topic.ID, Partition: int32(n)}); ptr.manifest.key != "" {
 				return ptr.manifest.key
 			}

@@ -63,10 +63,6 @@ func planRedrive(r *request, discard bool) (*plan, error) {
 	if r.dryRun {
 		report(counts)
 	}
-	if counts.Moved > 0 {
-		detail := fmt.Sprintf("%s before offset %d", counted(counts.Moved, "letter"), end)
-		p.intent = new(r.Op.Record(wire.ResourceGroup, body.Group, detail))
-	}
 	p.apply = func() error {
 		done, err := r.client.Redrive(r.ctx, body.Group, o)
 		report(done)

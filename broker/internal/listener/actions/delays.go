@@ -32,7 +32,6 @@ func planCancel(r *request) (*plan, error) {
 		summary:  fmt.Sprintf("Cancel the record for %s/%d that is due at %s.", t.Name, id.Target.Partition, formatTime(id.Due)),
 		warnings: []string{"It will never be delivered."},
 		result:   result{"id": id.String()},
-		intent:   new(r.Op.Record(wire.ResourceTopic, t.Name, id.String())),
 		apply:    func() error { return r.client.CancelDelay(r.ctx, id) },
 	}, err
 }

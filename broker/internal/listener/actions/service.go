@@ -16,7 +16,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -44,9 +43,7 @@ type plan struct {
 	result   result // further keys, which apply may change
 	// confirm is a body with just this effect, if that of the request depends on when it runs.
 	confirm any
-	// intent is audited first, for changes that the native handlers do not record.
-	intent *wire.AuditRecord
-	apply  func() error
+	apply   func() error
 }
 
 // A request is one HTTP request in progress.
@@ -204,7 +201,7 @@ func (s *Service) serve(r *request, a action) (_ result, err error) {
 		return nil, failure(err, nil)
 	}
 	if !r.dryRun {
-		if err := r.client.attempt(func() error { return r.apply(p) }); err != nil {
+		if err := r.client.attempt(p.apply); err != nil {
 			return nil, failure(err, p.result)
 		}
 	} else if p.confirm != nil {
@@ -218,22 +215,6 @@ func (s *Service) newClient(who *admission.Caller) (*relayedClient, error) {
 	dialer := s.relay.Dialer(who)
 	c, err := client.New(client.Options{Servers: []string{relay.Addr(s.relay.Node.ID())}, Dialer: dialer, Name: "http", RequestTimeout: requestTimeout})
 	return &relayedClient{c, dialer}, err
-}
-
-func (r *request) apply(p *plan) error {
-	if p.intent == nil {
-		return p.apply()
-	}
-	succeeded, err := task.Block(r.ctx, nil, nil, func(done func(func(), error)) {
-		r.service.trail.RecordIntent(r.Caller, *p.intent, done)
-	})
-	if err == nil {
-		err = p.apply()
-	}
-	if err == nil {
-		succeeded()
-	}
-	return err
 }
 
 // failure gives an error a code, and says what a failed apply has done. progress is

@@ -40,7 +40,8 @@ func (b *Broker) listAudit(q *Query) (any, error) {
 			if page.Before--; json.Unmarshal(lines[i], &r) != nil {
 				return nil, wire.Errorf(wire.CodeCorrupt, "the audit record at offset %d is malformed; run `teralog audit verify`", page.Before)
 			}
-			if q.finds(r.Principal, r.Source, r.Action, r.Resource, r.Outcome, r.Detail) {
+			if q.finds(r.Principal, r.Source, r.Action, r.Resource, r.Outcome, r.Detail,
+				r.Tenant, r.Protocol, r.Mechanism, r.Origins, r.Error) {
 				page.Records = append(page.Records, r)
 			}
 		}

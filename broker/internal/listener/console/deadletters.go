@@ -68,6 +68,9 @@ func (b *Broker) listDeadLetters(q *Query) (any, error) {
 		for n := 0; n < deadLetterFetches && page.More && len(page.Letters) < maxDeadLetters && err == nil; n++ {
 			err = page.read(r)
 		}
+		for _, l := range page.Letters {
+			q.ops.Reveal(0, l.Offset)
+		}
 		return err
 	})
 }

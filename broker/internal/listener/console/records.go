@@ -88,10 +88,22 @@ func (b *Broker) searchRecords(q *Query) (any, error) {
 	s.exact = indexedPart(b.Image(), q.Text("topic"), key, header)
 	if p := q.Text("partition"); p == "all" || p == "" && key+value+header != "" {
 		cursor := parseCursor(q)
-		return &s.page, b.withTopic(q, func(t *coord.Topic) error { return s.allPartitions(t, cursor) })
+		return &s.page, b.withTopic(q, func(t *coord.Topic) error {
+			defer s.reveal()
+			return s.allPartitions(t, cursor)
+		})
 	}
 	partition := q.Number("partition", 0, math.MaxInt32, 0)
-	return &s.page, b.withTopic(q, func(t *coord.Topic) error { return s.onePartition(t, partition) })
+	return &s.page, b.withTopic(q, func(t *coord.Topic) error {
+		defer s.reveal()
+		return s.onePartition(t, partition)
+	})
+}
+
+func (s *search) reveal() {
+	for _, r := range s.page.Records {
+		s.ops.Reveal(r.Partition, r.Offset)
+	}
 }
 
 // An origin says where a search begins, and in which direction it goes.
@@ -150,6 +162,9 @@ func (b *Broker) download(w http.ResponseWriter, q *Query) error {
 		r, err := q.ops.OpenReader(t, partition)
 		if err == nil {
 			body, err = field(r, at, part, header)
+		}
+		if err == nil {
+			q.ops.Reveal(r.ID.Partition, at)
 		}
 		return err
 	})

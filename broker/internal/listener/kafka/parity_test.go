@@ -140,12 +140,12 @@ func TestRoutineCommitsAreCountedAndSeeksRecorded(t *testing.T) {
 			c.Errorf("got %d records for the commits of one second, want 1 or 2", n)
 		}
 		commit("consumer", 3)
-		c.expect(records("group.seek"), 1)
+		c.expect(records(`"outcome":"requested"`), 1)
 		commit("adminclient-1", 50)
-		c.expect(records("group.seek"), 2)
+		c.expect(records(`"outcome":"requested"`), 2)
 		call[protocol.DescribeGroupsResponse](c, protocol.DescribeGroups, &protocol.DescribeGroupsRequest{})
 		commit("tool", 60)
-		c.expect(records("group.seek"), 3)
+		c.expect(records(`"outcome":"requested"`), 3)
 	}, func(c *broker.Config, _ *broker.Env) { c.Audit = true })
 }
 

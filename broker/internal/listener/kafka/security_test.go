@@ -70,8 +70,8 @@ func TestRepeatedChangesAreAudited(t *testing.T) {
 		var trail wire.ReadAuditResponse
 		c.expect(cluster.Call(1, &wire.ReadAuditRequest{From: -1}, &trail), nil)
 		for _, action := range []string{`"group.seek"`, `"group.delete-offsets"`, `"group.delete"`, `"topic.trim"`} {
-			if n := bytes.Count(trail.Lines, []byte(action)); n != 2 {
-				c.Errorf("%d records of %s, want 2", n, action)
+			if n := bytes.Count(trail.Lines, []byte(action)); n != 4 {
+				c.Errorf("%d records of %s, want 2 requests and their outcomes", n, action)
 			}
 		}
 	}, func(c *broker.Config, _ *broker.Env) { c.Audit = true })

@@ -54,6 +54,6 @@ func TestOperatorFindsAndAbortsATransaction(t *testing.T) {
 
 		var trail wire.ReadAuditResponse
 		c.expect(cluster.Call(1, &wire.ReadAuditRequest{From: -1}, &trail), nil)
-		c.expect(bytes.Count(trail.Lines, []byte(`"txn.abort"`)), 1)
+		c.expect(bytes.Count(trail.Lines, []byte(`"txn.abort"`)), 2) // the request and its outcome
 	}, func(c *broker.Config, _ *broker.Env) { c.Audit = true })
 }

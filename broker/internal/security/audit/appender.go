@@ -55,7 +55,7 @@ func (t *Trail) drain() {
 		t.stepDone(wire.CodeBusy)
 		return
 	}
-	head, err := t.head(state)
+	head, err := t.head(state, image)
 	if saved := savedHead(image); saved.Seq >= head.Seq {
 		head = saved
 	}
@@ -88,9 +88,9 @@ func (t *Trail) stepDone(err error) {
 }
 
 // head returns the last record of the topic.
-func (t *Trail) head(state internaltopic.State) (r wire.AuditRecord, _ error) {
+func (t *Trail) head(state internaltopic.State, image *coord.Image) (r wire.AuditRecord, _ error) {
 	if state.Start == state.End {
-		return wire.AuditRecord{Seq: int64(state.End)}, nil
+		return replayHead(image, int64(state.End))
 	}
 	batches, _, err := t.Topic.Read(0, state.End-1, state.End, 1)
 	if err != nil {
@@ -101,6 +101,26 @@ func (t *Trail) head(state internaltopic.State) (r wire.AuditRecord, _ error) {
 		err = json.Unmarshal(line, &r)
 	}
 	return r, err
+}
+
+// replayHead returns record seq, which retention or the tier has taken off the disk.
+// If it follows the saved head, the items that it was made from are still waiting.
+func replayHead(image *coord.Image, seq int64) (wire.AuditRecord, error) {
+	head := savedHead(image)
+	for item := range image.Items(coord.AuditTable, "") {
+		if head.Seq >= seq {
+			break
+		}
+		for line := range bytes.Lines(item.Value) {
+			if _, err := link(&head, item.Key, line); err != nil {
+				return head, err
+			}
+		}
+	}
+	if head.Seq != seq {
+		return wire.AuditRecord{Seq: seq}, nil
+	}
+	return head, nil
 }
 
 // headTable holds the end of the chain as of the last deletion from the metadata.
@@ -174,19 +194,14 @@ func chain(head wire.AuditRecord, image *coord.Image) (wire.Batch, error) {
 	b, size := wire.NewBuilder(wire.BuilderOptions{Topic: coord.AuditTopic, MaxBytes: 4 * maxBatchBytes}), 0
 	for item := range image.Items(coord.AuditTable, "") {
 		for line := range bytes.Lines(item.Value) {
-			var r wire.AuditRecord
-			if json.Unmarshal(line, &r) != nil {
-				r = wire.AuditRecord{Time: head.Time, Action: "unreadable", Detail: string(line)}
-			}
-			r.Seq, r.Prev, r.Entry = head.Seq+1, head.Hash, item.Key
-			sealed, err := r.Seal()
+			sealed, err := link(&head, item.Key, line)
 			if err != nil {
 				return nil, err
 			}
-			if ok, err := b.Add(max(r.Time.UnixMilli(), 0), nil, sealed, nil); !ok {
+			if ok, err := b.Add(max(head.Time.UnixMilli(), 0), nil, sealed, nil); !ok {
 				return nil, cmp.Or(err, error(wire.CodeTooLarge))
 			}
-			head, size = r, size+len(sealed)
+			size += len(sealed)
 		}
 		if size >= maxBatchBytes {
 			break
@@ -198,4 +213,15 @@ func chain(head wire.AuditRecord, image *coord.Image) (wire.Batch, error) {
 	}
 	defer built.Release()
 	return slices.Clone(built.B), nil
+}
+
+// link replaces head by the record that follows it, made from a line of a metadata item.
+func link(head *wire.AuditRecord, entry string, line []byte) (sealed []byte, _ error) {
+	var r wire.AuditRecord
+	if json.Unmarshal(line, &r) != nil {
+		r = wire.AuditRecord{Time: head.Time, Action: "unreadable", Detail: string(line)}
+	}
+	r.Seq, r.Prev, r.Entry = head.Seq+1, head.Hash, entry
+	*head = r
+	return head.Seal()
 }

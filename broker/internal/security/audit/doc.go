@@ -5,4 +5,7 @@
 // of the audit topic then chains the records by hash, appends them, and removes
 // them from the metadata (appender.go). Each record names its metadata entry,
 // so a new leader knows where to resume, and none is lost or repeated.
+//
+// The controller copies the end of the chain to the object store (heads.go), where
+// access to the brokers' disks cannot change it.
 package audit

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
@@ -15,7 +16,8 @@ import (
 // intentTable holds the recorded requests that have not succeeded yet. Such
 // requests carry no id, so an equal one counts as a retry, on any broker, while
 // its item exists. A key is the hash of the resource followed by that of the
-// request; a value is the time of the record.
+// request; a value is the time of the record. The key with an error code appended
+// says that this failure is recorded too.
 const intentTable = "audit.intents"
 
 const (
@@ -25,26 +27,30 @@ const (
 
 var errIntentRace = wire.Errorf(wire.CodeBusy, "an equal request is being recorded")
 
+// intentKeys returns the key of an attributed request, and the prefix of those that its success closes.
+func intentKeys(r wire.AuditRecord) (key, resource string) {
+	resource = digest(r.ResourceType, r.Resource)
+	key = resource + digest(r.Principal, r.Source, digest(r.Action, r.Detail))
+	if r.ResourceType == wire.ResourceTopic.String() {
+		return key, key // trims and compactions run in parallel, and their order has no effect
+	}
+	return key, resource
+}
+
 // RecordIntent commits the record of a change outside the metadata. The change
-// may proceed only if done receives no error, so that none goes unrecorded. Once
-// it is made, the caller must call succeeded before it responds.
-func (t *Trail) RecordIntent(who *admission.Caller, r wire.AuditRecord, done func(succeeded func(), err error)) {
+// may proceed only if done receives no error, so that none goes unrecorded. The
+// caller must then pass the same record to RecordOutcome before it responds.
+func (t *Trail) RecordIntent(who *admission.Caller, r wire.AuditRecord, done func(error)) {
 	if !t.Enabled {
-		done(func() {}, nil)
+		done(nil)
 		return
 	}
-	resource, request := digest(r.ResourceType, r.Resource), digest(r.Action, r.Detail)
 	r = t.attribute(who, r)
 	r.Time, r.Outcome = t.time(), "requested"
-	key := resource + digest(r.Principal, r.Source, request)
-	if r.ResourceType == wire.ResourceTopic.String() {
-		resource = key // trims and compactions run in parallel, and their order has no effect
-	}
-	op := coord.Op{Table: intentTable, Key: key, Value: wire.Append64(nil, r.Time.UnixMilli()), Expect: coord.Absent}
-	if item, ok := t.Image().Get(intentTable, key); ok && t.expired(item) {
-		op.Expect = item.Version
-	}
-	put := coord.Put{Ops: append(t.sweep(key, t.expired), op)}
+	key, _ := intentKeys(r)
+	op := t.claim(key)
+	obsolete := func(item coord.Item) bool { return t.expired(item) || strings.HasPrefix(item.Key, key) }
+	put := coord.Put{Ops: append(t.sweep(key, obsolete), op)}
 	t.Submit(coord.As{Principal: Broker, Audit: appendLine(nil, r), Command: put}, func(_ coord.Result, err error) {
 		switch {
 		case !errors.Is(err, wire.CodeConflict):
@@ -53,16 +59,97 @@ func (t *Trail) RecordIntent(who *admission.Caller, r wire.AuditRecord, done fun
 		default:
 			err = errIntentRace
 		}
-		done(func() { t.closeIntent(key, resource) }, err)
+		done(err)
 	})
 }
 
-// closeIntent makes the next equal request a new one. It also closes the other
+// claim returns a write that fails with CONFLICT while key has an item that has not expired.
+func (t *Trail) claim(key string) coord.Op {
+	op := coord.Op{Table: intentTable, Key: key, Value: wire.Append64(nil, t.time().UnixMilli()), Expect: coord.Absent}
+	if item, ok := t.Image().Get(intentTable, key); ok && t.expired(item) {
+		op.Expect = item.Version
+	}
+	return op
+}
+
+// outcome names the end of an operation that returned err.
+func outcome(err error) string {
+	switch {
+	case err == nil:
+		return "ok"
+	case wire.CodeOf(err).Definite():
+		return "failed"
+	}
+	return "unknown"
+}
+
+// RecordOutcome records how an operation ended. Retries that fail alike share a record.
+//
+// A success makes the next equal request a new one. It also closes the other
 // requests for the resource: if one of them takes effect later, it must appear
 // later in the trail. Should the command fail, the items expire.
-func (t *Trail) closeIntent(key, resource string) {
-	ops := t.sweep(key, func(item coord.Item) bool { return strings.HasPrefix(item.Key, resource) })
-	t.Submit(coord.Put{Ops: append(ops, coord.Op{Table: intentTable, Key: key, Delete: true})}, func(coord.Result, error) {})
+func (t *Trail) RecordOutcome(who *admission.Caller, r wire.AuditRecord, failure error) {
+	if !t.Enabled {
+		return
+	}
+	if failure != nil {
+		r.Error = failure.Error()
+	}
+	r = t.attribute(who, r)
+	r.Time, r.Outcome = t.time(), outcome(failure)
+	key, resource := intentKeys(r)
+	var put coord.Put
+	if failure == nil {
+		put.Ops = t.sweep(key, func(item coord.Item) bool { return strings.HasPrefix(item.Key, resource) })
+		put.Ops = append(put.Ops, coord.Op{Table: intentTable, Key: key, Delete: true})
+	} else {
+		put.Ops = []coord.Op{t.claim(key + wire.CodeOf(failure).Error())}
+	}
+	end := t.outcomes.begin()
+	t.Submit(coord.As{Principal: Broker, Audit: appendLine(nil, r), Command: put}, func(_ coord.Result, err error) {
+		if err != nil && !errors.Is(err, wire.CodeConflict) {
+			t.count(r, func(*tally) {}) // the recorder retries until the controller is back
+		}
+		end()
+	})
+}
+
+// pendingOutcomes lets a reader wait for the outcomes of the requests that have been answered.
+type pendingOutcomes struct {
+	mu      sync.Mutex
+	count   int
+	waiters []func()
+}
+
+// begin adds an outcome, which is pending until end is called.
+func (p *pendingOutcomes) begin() (end func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.count++
+	return func() {
+		var ready []func()
+		p.mu.Lock()
+		if p.count--; p.count == 0 {
+			ready, p.waiters = p.waiters, nil
+		}
+		p.mu.Unlock()
+		for _, done := range ready {
+			done()
+		}
+	}
+}
+
+// await calls done once no outcome is pending, or at once if too many callers wait.
+func (p *pendingOutcomes) await(done func()) {
+	p.mu.Lock()
+	wait := p.count > 0 && len(p.waiters) < maxWaiters
+	if wait {
+		p.waiters = append(p.waiters, done)
+	}
+	p.mu.Unlock()
+	if !wait {
+		done()
+	}
 }
 
 // sweep returns deletions for the obsolete items other than except.
@@ -85,4 +172,16 @@ func (t *Trail) expired(item coord.Item) bool {
 func digest(parts ...string) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
 	return fmt.Sprintf("%x", sum[:16])
+}
+
+// RecordEnd records the end of a job that outlasts its request, such as a backup. failure is
+// empty after a success.
+func (t *Trail) RecordEnd(action, detail, failure string) {
+	r := wire.AuditRecord{Action: action, ResourceType: wire.ResourceCluster.String(), Outcome: "ok", Detail: detail}
+	if r.Error = failure; failure != "" {
+		r.Outcome = "failed"
+	}
+	if t.Enabled {
+		t.Observe(nil, r)
+	}
 }

@@ -45,13 +45,17 @@ type Config struct {
 type Trail struct {
 	Config
 	recorder recorder
+	logins   repeatedLogins
+	outcomes pendingOutcomes
 	appender appender
 }
 
 // New returns a trail that is idle until something is recorded.
 func New(c Config) *Trail {
 	t := &Trail{Config: c}
-	t.recorder.task = c.Work.NewQueue("the audit recorder", 1, 0).NewTask(t.flush)
+	queue := c.Work.NewQueue("the audit recorder", 1, 0)
+	t.recorder.task = queue.NewTask(t.flush)
+	t.logins.task = queue.NewTask(func() { t.endLogins(t.Now().Mono) })
 	t.appender.task = c.Work.NewDetachedQueue("the audit appender", 1, 0).NewTask(t.drain)
 	return t
 }
@@ -80,6 +84,10 @@ func shorten(s string, n int) string {
 func (t *Trail) attribute(who *admission.Caller, r wire.AuditRecord) wire.AuditRecord {
 	r.Node, r.Principal = t.Node, Principal(who)
 	r.Resource, r.Detail = shorten(r.Resource, maxResourceBytes), shorten(r.Detail, maxDetailBytes)
+	r.Error = shorten(r.Error, maxResourceBytes)
+	if len(r.Origins) > maxDetailBytes {
+		r.Origins = wire.Wildcard
+	}
 	if who == nil {
 		return r
 	}

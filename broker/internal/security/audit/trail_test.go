@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -114,31 +116,104 @@ func TestFloodIsCountedAndDisplacesNothing(t *testing.T) {
 
 func TestRetriedIntentIsRecordedOnce(t *testing.T) {
 	h := nodetest.New(t)
-	trail := newTrail(h)
-	request := func(wantRecords int) (succeeded func()) {
+	trail, seen := newTrail(h), 0
+	request := func(result error, want string) {
 		t.Helper()
-		trail.RecordIntent(ann, wire.AuditRecord{Action: "group.seek"}, func(f func(), err error) {
-			h.Must(err)
-			succeeded = f
-		})
-		if got := len(stored(h, trail)); got != wantRecords {
-			t.Fatalf("%d records, want %d", got, wantRecords)
+		seek := wire.AuditRecord{Action: "group.seek"}
+		h.Must(h.Wait(func(done func(error)) { trail.RecordIntent(ann, seek, done) }))
+		trail.RecordOutcome(ann, seek, result)
+		var got []string
+		for _, r := range stored(h, trail)[seen:] {
+			got = append(got, strings.TrimSpace(r.Outcome+" "+r.Error))
 		}
-		return succeeded
+		if seen += len(got); strings.Join(got, ", ") != want {
+			t.Fatalf("got the records %q, want %q", got, want)
+		}
 	}
 
-	request(1)
-	request(1)() // a retry, which succeeds
-	request(2)
+	request(wire.CodeBusy, "requested, failed BUSY")
+	request(wire.CodeBusy, "")
+	request(wire.CodeTimeout, "unknown TIMEOUT")
+	request(nil, "ok")
+	request(wire.CodeBusy, "requested, failed BUSY")
 	h.Advance(intentLifetime)
-	request(3)
+	request(wire.CodeBusy, "requested, failed BUSY")
 }
 
 func TestUnrecordedIntentMayNotProceed(t *testing.T) {
 	h := nodetest.New(t)
 	trail := newTrail(h)
 	trail.Submit = func(_ coord.Command, done func(coord.Result, error)) { done(coord.Result{}, wire.CodeTimeout) }
-	h.Want(wire.CodeTimeout, h.Wait(func(done func(error)) {
-		trail.RecordIntent(ann, wire.AuditRecord{}, func(_ func(), err error) { done(err) })
-	}))
+	h.Want(wire.CodeTimeout, h.Wait(func(done func(error)) { trail.RecordIntent(ann, wire.AuditRecord{}, done) }))
+}
+
+func TestOutcomeOutlastsTheControllersAbsence(t *testing.T) {
+	h := nodetest.New(t)
+	trail := newTrail(h)
+	trail.Submit = func(_ coord.Command, done func(coord.Result, error)) { done(coord.Result{}, wire.CodeTimeout) }
+	trail.RecordOutcome(ann, wire.AuditRecord{Action: "topic.trim"}, nil)
+	h.Advance(5 * time.Second)
+	trail.Submit = h.Coord.Submit
+	if all := stored(h, trail); len(all) != 1 || all[0].Outcome != "ok" || all[0].Principal != "ann" {
+		t.Fatalf("records %+v", all)
+	}
+}
+
+func TestRepeatedHTTPLoginsShareARecord(t *testing.T) {
+	h := nodetest.New(t)
+	trail, scraper := newTrail(h), &admission.Caller{Principal: "ann", Protocol: "http"}
+	wantCounts := func(want ...int64) {
+		t.Helper()
+		var got []int64
+		for _, r := range stored(h, trail) {
+			got = append(got, r.Count)
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("got records with the counts %v, want %v", got, want)
+		}
+	}
+	for range 10 {
+		trail.Login(scraper, "PLAIN")
+		h.Advance(15 * time.Second)
+	}
+	wantCounts(1)
+	h.Advance(loginWindow)
+	wantCounts(1, 9)
+	trail.Login(scraper, "PLAIN")
+	trail.Login(scraper, "PLAIN")
+	wantCounts(1, 9, 1)
+	trail.EndLogins()
+	wantCounts(1, 9, 1, 1)
+}
+
+func TestIDsAreListedUpToALimitOrAll(t *testing.T) {
+	h := nodetest.New(t)
+	trail, listed, counted := newTrail(h), map[string]int{}, map[string]int64{}
+	for n := range 200 {
+		for _, topic := range []string{"plain", "audited"} {
+			trail.ObserveID(ann, wire.AuditRecord{Resource: topic}, nil, fmt.Sprint(n), topic == "audited")
+		}
+	}
+	for _, r := range stored(h, trail) {
+		listed[r.Resource] += len(strings.Fields(r.Detail))
+		counted[r.Resource] += r.Count
+	}
+	if listed["plain"] != idsPerRecord || listed["audited"] != 200 || counted["plain"] != 200 || counted["audited"] != 200 {
+		t.Fatalf("listed %v and counted %v", listed, counted)
+	}
+}
+
+// Eviction to the tier can empty the local log before the metadata knows its last record.
+func TestEmptiedLogRepeatsNoRecord(t *testing.T) {
+	h := nodetest.New(t)
+	trail := newTrail(h)
+	h.Must(h.Submit(coord.CreateInternalTopic{ID: coord.AuditTopic}))
+	trail.Submit = func(coord.Command, func(coord.Result, error)) {}
+	h.Must(h.Submit(createKey(trail, "a")))
+	first := stored(h, trail)[0]
+	h.Set.Replica(partition).Trim(1, func(_ wire.Offset, err error) { h.Must(err) })
+	h.Must(h.Submit(createKey(trail, "b")))
+	if all := stored(h, newTrail(h)); len(all) != 1 || all[0].Seq != 2 || all[0].Prev != first.Hash {
+		t.Fatalf("%+v follow %+v", all, first)
+	}
 }

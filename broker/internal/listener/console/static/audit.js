@@ -2,6 +2,11 @@
 import { h, bytes, count, moment } from "./dom.js";
 import { heading, finder, table, refreshing } from "./live.js";
 
+const details = (r) => [
+  r.protocol, r.mechanism, r.detail, r.error, r.origins && `copy of ${r.origins}`,
+  r.offsets && `offsets ${r.widened ? "within " : ""}${r.offsets}`, r.bytes && bytes(r.bytes),
+];
+
 export default function () {
   let before = null, page = null;
   const go = (to) => ((before = to), refresh());
@@ -17,7 +22,7 @@ export default function () {
     { title: "Action", text: (r) => r.action },
     { title: "Resource", wrap: true, text: (r) => [r.resource_type, r.resource].join(" ").trim() || "–" },
     { title: "Outcome", text: (r) => r.outcome + (r.count > 1 ? ` ×${count(r.count)}` : ""), bad: (r) => r.outcome === "denied" || r.outcome === "failed" },
-    { title: "Detail", wrap: true, text: (r) => r.detail ?? (r.bytes ? bytes(r.bytes) : "–") },
+    { title: "Detail", wrap: true, text: (r) => details(r).filter(Boolean).join("; ") || "–" },
   ], (r) => r.seq, "No records in this part of the trail.");
   const { notice, refresh, tick } = refreshing("/api/audit", () => ({ find: find.value, before }), (response) => {
     page = response;
