@@ -25,7 +25,9 @@ func (b *tab) arrive(expression string) {
 			return
 		}
 		if time.Now().After(stuck) {
-			b.await(expression) // which shows the page
+			var page string
+			b.eval(`location.href + "\n" + document.body?.innerText`, &page)
+			b.t.Fatalf("never came true: %s\nThe page: %s", expression, page)
 		}
 	}
 }
@@ -66,19 +68,22 @@ func TestSingleSignOn(t *testing.T) {
 		document.querySelector("tbody").textContent.includes("orders") && !document.cookie`
 
 	b := openTab(t, 1280, 900)
+	logIn := func() {
+		t.Helper()
+		b.click("#sso")
+		b.arrive(`document.querySelector("[name=login]")`)
+		b.eval(`document.querySelector("[name=login]").value = "ann"; document.querySelector("[name=password]").value = "any"`, nil)
+		b.click("[type=submit]")
+		b.click("[value=consent] ~ [type=submit]")
+		b.arrive(loggedIn)
+	}
 	b.open(console + "/#/topics")
-	b.click("#sso")
-	b.arrive(`document.querySelector("[name=login]")`)
-	b.eval(`document.querySelector("[name=login]").value = "ann"; document.querySelector("[name=password]").value = "any"`, nil)
-	b.click("[type=submit]")
-	b.click("[value=consent] ~ [type=submit]")
-	b.arrive(loggedIn)
+	logIn()
 
-	idp.Rotate()
+	idp.Rotate() // it also forgets ann
 	b.arrive(`document.getElementById("standing").textContent === "logged out"`)
 	b.click("#away button")
-	b.click("#sso") // the provider remembers ann
-	b.arrive(loggedIn)
+	logIn()
 	b.click("#logout")
 	b.arrive(`document.getElementById("sso")`)
 

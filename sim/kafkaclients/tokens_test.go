@@ -127,8 +127,10 @@ func (c *cluster) echoWithKcat(endpoint string) {
 			"-X sasl.oauthbearer.method=oidc -X sasl.oauthbearer.token.endpoint.url=%s -X sasl.oauthbearer.client.id=kcat "+
 			"-X sasl.oauthbearer.client.secret=%s %s", c.bootstrap, endpoint, url.QueryEscape(testidp.Secret), args))...)
 	}
-	consumer := kcat("-C -u -t ticks -o beginning")
-	consumer.Stdout = c.background(kcat("-P -t kcat -X enable.idempotence=true")).Stdin
+	consumer := kcat("-C -q -u -t ticks -o beginning")
+	producer := c.background(kcat("-P -t kcat -X enable.idempotence=true"))
+	c.Cleanup(func() { producer.Kill() }) // it ignores SIGTERM while it waits for input
+	consumer.Stdout = producer.Stdin
 	c.background(consumer)
 }
 
