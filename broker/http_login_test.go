@@ -11,7 +11,6 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/internal/testidp"
-	"github.com/teralog/teralog/wire"
 )
 
 // A browser visits https://console.example, behind which any broker may respond.
@@ -56,7 +55,6 @@ func (b *browser) authorize(query string) string {
 func TestBrowserSession(t *testing.T) {
 	withSignOn(t, 3, func(ctx context.Context, r signOnRig) {
 		const read = "/api/partitions?topic=orders"
-		r.addRules(wire.ACL{Principal: "role:team", Type: wire.ResourceCluster, Op: wire.OpDescribe})
 		b := r.browser()
 		if w := b.visit("GET", "/", 401); !strings.Contains(w.Body.String(), `href="/login"`) {
 			r.t.Errorf("no login is offered: %s", w.Body)

@@ -58,8 +58,7 @@ func TestSingleSignOn(t *testing.T) {
 	defer admin.Close()
 	_, err = admin.CreateTopic(t.Context(), client.TopicSpec{Name: "orders"})
 	if err == nil {
-		err = admin.CreateACLs(t.Context(), wire.ACL{Principal: "role:team", Type: wire.ResourceCluster, Op: wire.OpDescribe},
-			wire.ACL{Principal: "role:team", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpRead})
+		err = admin.CreateACLs(t.Context(), wire.ACL{Principal: "role:team", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpRead})
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -147,6 +147,8 @@ if ((level >= 4)); then
 	"$bin" topic alter indexed -c backlog.groups=readers -c backlog.bytes=1GiB
 	"$bin" topic hold indexed
 	"$bin" topic hold indexed --until +36000d
+	"$bin" user create member --no-password --role team
+	"$bin" acl allow --principal role:team --topic indexed --op read
 	"$bin" quota set --tenant limited --stored-bytes 1GiB
 	"$bin" topic create synced -c flush=sync -c segment.bytes=4096 -c max.batch.bytes=4096
 	for first in $(seq 0 100 900); do seq "$first" $((first + 99)) | "$bin" produce synced -q; done

@@ -301,3 +301,17 @@ func TestRestoreKeepsStoredBytesAndOwners(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreKeepsRoles(t *testing.T) {
+	withRig(t, 1, func(r *rig) {
+		r.topic("t")
+		r.ok(r.c.CreateUser(r.ctx, wire.User{Name: "ann", Roles: "team"}, ""))
+		r.ok(r.c.CreateACLs(r.ctx, wire.ACL{Principal: "role:team", Type: wire.ResourceTopic, Name: "t", Op: wire.OpRead}))
+		other := newRig(r.t, 1, r.store)
+		other.wait(other.restoreAll(r.backUp().ID))
+		check := wire.CheckACLRequest{Principal: "ann", Type: wire.ResourceTopic, Name: "t", Op: wire.OpRead}
+		if got := must(other.c.CheckACL(r.ctx, check)); !got.Allowed {
+			r.t.Errorf("got %+v, want the role's right", got)
+		}
+	})
+}

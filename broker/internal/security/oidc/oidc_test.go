@@ -86,6 +86,16 @@ func TestAnAlgorithmNeedsItsKindOfKey(t *testing.T) {
 	}
 }
 
+// The key and the signature are those of RFC 8037, appendix A, and the set has its stored form.
+func TestStoredKeySet(t *testing.T) {
+	const stored = `{"keys":[{"kty":"OKP","kid":"a","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
+	signature, _ := decode("hgyY0il_MGCjP0JzlnLWG1PPOt7-09PGcvMg3AIbQR6dWbhijcNR4ki4iylGjg5BhVsPt9g7sVvpAr_MuM0KAg")
+	example := &token{algorithm: "EdDSA", signed: "eyJhbGciOiJFZERTQSJ9.RXhhbXBsZSBvZiBFZDI1NTE5IHNpZ25pbmc", signature: signature}
+	if set := must(parseKeySet([]byte(stored))); !set.signed(example) || string(set.encode()) != stored {
+		t.Errorf("the set %s does not verify the example, or has changed", set.encode())
+	}
+}
+
 func TestUnusableKeys(t *testing.T) {
 	good := rsaSigner(2048)
 	f := func(change func(*key)) {
