@@ -185,11 +185,15 @@ func TestTokenRolesApplyEverywhere(t *testing.T) {
 		r.addRules(denial("role:trainee", wire.OpAll, "orders"))
 		r.bearer(other, r.idp.Token("ann", claims, nil)).post("records?topic=orders", `{"key":"k"}`, 403)
 
+		r.want(nil, r.admin.AlterTopic(ctx, "orders", client.TopicChange{Set: []wire.Setting{{Key: "audit", Value: "on"}}}))
 		r.scheduleOrder(ann, 5*time.Second)
 		r.addRules(denial("role:team", wire.OpWrite, "orders"))
 		r.wantDelivered("orders", 1, "delays_denied")
 		r.want(nil, r.admin.DeleteACLs(ctx, denial("role:team", wire.OpWrite, "orders")))
 		r.wantDelivered("orders", 2, "")
+		if trail := fmt.Sprint(r.trail()); !strings.Contains(trail, "delivered when due") || strings.Contains(trail, many[0]) {
+			r.t.Errorf("the trail lacks the delivery, or takes roles for a name: %.2000s", trail)
+		}
 
 		later := client.TopicSpec{Name: "later", Settings: []wire.Setting{toOrders}}
 		_, err := ann.CreateTopic(ctx, later)

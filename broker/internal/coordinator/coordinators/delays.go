@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -145,7 +146,7 @@ func (d *Delays) noteDelivery(id wire.PartitionID, base wire.Offset, runs []dela
 		return
 	}
 	for _, run := range runs {
-		who, detail := &admission.Caller{Principal: run.Writer.User}, "delivered when due"
+		who, detail := &admission.Caller{Principal: auth.Name(run.Writer.User)}, "delivered when due"
 		if run.Writer.Via != "" {
 			who.Principal, detail = "@broker", "delivered from "+run.Writer.Via
 		}
