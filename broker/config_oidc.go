@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/security/oidc"
+	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/oauth"
 	"github.com/teralog/teralog/wire"
 )
@@ -59,6 +61,31 @@ func (c *Config) providerClient(dialer wire.Dialer) (*http.Client, error) {
 		return nil, fmt.Errorf("oidc-ca: %s holds no PEM certificate", c.OIDCCA)
 	}
 	return oauth.NewHTTPClient(dialer, roots), nil
+}
+
+// provider returns the part of an oidc.Config that the settings decide.
+func (c *Config) provider(dialer wire.Dialer) (oidc.Config, error) {
+	rules := oidc.Rules{
+		Issuer: c.OIDCIssuer, Audience: c.OIDCAudience, UserClaim: cmp.Or(c.OIDCUserClaim, "sub"), RolesClaim: c.OIDCRolesClaim,
+	}
+	client, clientErr := c.providerClient(dialer)
+	console, consoleErr := c.consoleClient()
+	return oidc.Config{Rules: rules, HTTP: client, Console: console}, cmp.Or(clientErr, consoleErr)
+}
+
+// mirrorTokens returns how a mirror gets the tokens of a client, or nil. The endpoint is the
+// broker's setting, since a broker opens no URL that a request names.
+func (c *Config) mirrorTokens(dialer wire.Dialer) (func(id, secret string) wire.TokenSource, error) {
+	if c.MirrorTokenURL == "" {
+		return nil, nil
+	}
+	client, err := c.providerClient(dialer)
+	if err != nil {
+		return nil, exitcode.With(exitcode.Config, err)
+	}
+	return func(id, secret string) wire.TokenSource {
+		return oauth.NewSource(oauth.Client{ID: id, Secret: secret, HTTP: client}, c.MirrorTokenURL, c.MirrorTokenScope)
+	}, nil
 }
 
 func (c *Config) consoleClient() (oidc.Console, error) {

@@ -29,7 +29,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
-	"github.com/teralog/teralog/broker/internal/security/oidc"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
 )
@@ -39,7 +38,6 @@ import (
 func (b *Broker) openServices() error {
 	for _, open := range []func() (service, error){
 		b.dataService,
-		b.oidcService,
 		b.securityService,
 		b.traceService,
 		b.compactionService,
@@ -79,7 +77,6 @@ func (b *Broker) openServices() error {
 type features struct {
 	admission    *admission.Controller
 	data         *dataplane.Plane
-	tokens       *oidc.Provider // nil without oidc-issuer
 	logins       *auth.Logins
 	security     *security.Service
 	topics       *admin.Topics

@@ -157,7 +157,7 @@ func (b *Broker) coordinatorService() (service, error) {
 
 // mirrorService copies topics from other clusters, and serves their mirrors.
 func (b *Broker) mirrorService() (service, error) {
-	tokens, err := b.mirrorTokens()
+	tokens, err := b.config.mirrorTokens(b.env.Dial)
 	if err != nil {
 		return service{}, err
 	}

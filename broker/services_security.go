@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/broker/internal/security/oidc"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
 )
@@ -32,8 +33,18 @@ func (b *Broker) securityService() (service, error) {
 	s.Update(b.node.Image())
 	b.security, b.topics.Security = s, s
 	b.data.Audit, b.data.InheritedAudit = trail.Access, s.InheritedAudit
+	var tokens *oidc.Provider
+	if c.OIDCIssuer != "" {
+		o, err := c.provider(b.env.Dial)
+		if err != nil {
+			return service{}, exitcode.With(exitcode.Config, err)
+		}
+		o.Work, o.Now, o.Log, o.Image, o.Submit = b.work, b.env.Now, b.log, b.node.Image, b.node.Coord().Submit
+		tokens = oidc.New(o)
+		b.services = append(b.services, service{changed: tokens.Changed, health: tokens.Probe, close: tokens.Close})
+	}
 	b.logins = auth.New(auth.Config{
-		Required: s.Enforced, Passwords: c.Auth == "scram", CertificateField: cmp.Or(c.TLSPrincipal, "cn"), Tokens: b.tokens,
+		Required: s.Enforced, Passwords: c.Auth == "scram", CertificateField: cmp.Or(c.TLSPrincipal, "cn"), Tokens: tokens,
 		Image: b.node.Image, Admission: b.admission, Guard: s, Work: b.work, Now: b.env.Now, NewID: b.env.NewID,
 		OnFailure: trail.LoginFailed, OnLogin: trail.Login,
 	})
