@@ -48,6 +48,7 @@ var commands = []command{
 	{"mirror", "copy topics from another cluster, and promote the copies", cli.Mirror},
 	{"backup", "back the cluster up while it serves, and restore it", cli.Backup},
 	{"user", "create, list and delete users", cli.User},
+	{"cert", "issue and renew certificates, and replace the CA", cli.Cert},
 	{"acl", "allow, deny and check access", cli.ACL},
 	{"quota", "limit tenants, users and topics", cli.Quota},
 	{"audit", "read and verify the audit trail", cli.Audit},

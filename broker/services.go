@@ -59,6 +59,7 @@ func (b *Broker) openServices() error {
 		b.cutService,
 		b.backupService,
 		b.storeKeysService,
+		b.certificateService,
 		b.nativeService,
 		b.actionService,
 		b.statusService,

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"crypto/tls"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/internal/exitcode"
 )
 
@@ -48,6 +50,15 @@ func (b *Broker) reload() {
 		return
 	}
 	b.events.Record(events.CertificateLoaded, slog.String("cert", b.config.TLSCert), slog.String("expires", b.certs.Expires().UTC().Format(time.RFC3339)))
+}
+
+// certificateService reports a refused reload, so that a renewal stops at that broker.
+func (b *Broker) certificateService() (service, error) {
+	return service{health: func(r *health.Report) {
+		if err := b.certs.Refusal(); err != nil {
+			r.Problem("certificate_refused", fmt.Sprintf("the broker keeps its old certificates, and could not restart; correct the files and reload it: %v", err), "")
+		}
+	}}, nil
 }
 
 // listenHTTPS encrypts ln. It reads the certificate itself, because health checks

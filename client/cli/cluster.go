@@ -16,6 +16,7 @@ import (
 // Cluster is the command `teralog cluster`.
 func Cluster(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	return dispatch(ctx, "cluster", []subcommand{
+		{"init", "write the certificates and configuration of a new, secure cluster", clusterInit},
 		{"health|status|info", "show what keeps the cluster from serving, and what helps", clusterHealth},
 		{"rebalance", "even out bytes and leaders", clusterRebalance},
 		{"moves", "show, await or cancel the moves in progress", clusterMoves},

@@ -25,9 +25,15 @@ type flags struct {
 }
 
 func newFlags(usage string, out io.Writer) *flags {
-	f := &flags{FlagSet: flag.NewFlagSet("", flag.ContinueOnError), usage: usage, out: out, notes: &lockedWriter{w: os.Stderr}}
+	f := newLocalFlags(usage, out)
 	f.addFlags(f.FlagSet)
 	f.StringVar(&f.profile, "profile", os.Getenv("TERALOG_PROFILE"), "saved connection flags to use (TERALOG_PROFILE)")
+	return f
+}
+
+// newLocalFlags leaves the connection flags out.
+func newLocalFlags(usage string, out io.Writer) *flags {
+	f := &flags{FlagSet: flag.NewFlagSet("", flag.ContinueOnError), usage: usage, out: out, notes: &lockedWriter{w: os.Stderr}}
 	f.Var(&enum{to: &f.format}, "o", "")
 	f.alias("o", "output")
 	f.formats("table")

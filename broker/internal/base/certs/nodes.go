@@ -7,18 +7,16 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/teralog/teralog/internal/certdir"
 	"github.com/teralog/teralog/wire"
 )
-
-// NodeURIPrefix, followed by a node number, is the URI SAN of a broker's certificate.
-const NodeURIPrefix = "teralog://node/"
 
 // NodeOf returns the node that a certificate is bound to. It is NoNode if the
 // certificate names none, or several.
 func NodeOf(c *x509.Certificate) wire.NodeID {
 	node := wire.NoNode
 	for _, uri := range c.URIs {
-		number, ok := strings.CutPrefix(uri.String(), NodeURIPrefix)
+		number, ok := strings.CutPrefix(uri.String(), certdir.NodeURIPrefix)
 		if !ok {
 			continue
 		}
@@ -35,7 +33,7 @@ func NodeOf(c *x509.Certificate) wire.NodeID {
 func CheckNode(c *x509.Certificate, node wire.NodeID) error {
 	switch named := NodeOf(c); {
 	case named == wire.NoNode:
-		return fmt.Errorf("the certificate of %s names no node; it needs one URI SAN %sN", nameOf(c), NodeURIPrefix)
+		return fmt.Errorf("the certificate of %s names no node; it needs one URI SAN %sN", nameOf(c), certdir.NodeURIPrefix)
 	case named != node && node != wire.NoNode:
 		return fmt.Errorf("the certificate of %s belongs to node %d, not node %d", nameOf(c), named, node)
 	}

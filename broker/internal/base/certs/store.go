@@ -12,6 +12,7 @@ import (
 type Store struct {
 	files   Files
 	current atomic.Pointer[bundle]
+	refusal atomic.Pointer[error] // the result of the last Reload
 }
 
 // A bundle is one reading of the files. Each has its own session ticket keys,
@@ -37,7 +38,16 @@ func (s *Store) Reload(now time.Time) error {
 	if err == nil {
 		s.current.Store(b)
 	}
+	s.refusal.Store(&err)
 	return err
+}
+
+// Refusal returns why the last Reload failed, or nil. s may be nil.
+func (s *Store) Refusal() error {
+	if s == nil {
+		return nil
+	}
+	return *s.refusal.Load()
 }
 
 // Clients returns the configuration for a client listener.

@@ -110,6 +110,9 @@ func (l Loader) Read(file string, r io.Reader) error {
 			err = fmt.Errorf("%s is set twice, first in line %d", name, seen[name])
 		}
 		if err == nil {
+			value, err = expandConfigDir(name, value, file)
+		}
+		if err == nil {
 			err = l.Set(name, value, source)
 		}
 		if err != nil {

@@ -34,6 +34,22 @@ func Path(s string) (string, error) {
 	return s, nil
 }
 
+// configDir stands for the folder of the configuration file, so that the folder can be moved.
+const configDir = "$CONFIG_DIR/"
+
+// expandConfigDir resolves configDir at the start of a setting's value in a file.
+func expandConfigDir(name, value, file string) (string, error) {
+	rest, ok := strings.CutPrefix(wire.Unquote(value), configDir)
+	if !ok {
+		return value, nil
+	}
+	dir, err := filepath.Abs(filepath.Dir(file))
+	if name == "data-dir" && strings.Contains(dir, ",") {
+		return "", fmt.Errorf("data-dir: the path %q has a comma, which separates directories", dir)
+	}
+	return dir + string(filepath.Separator) + rest, err
+}
+
 // DataDir is Path for a data directory. Earlier versions took paths literally,
 // so a literal name that already holds data wins.
 func DataDir(s string) (string, error) { return dataDir(s, s) }

@@ -21,7 +21,7 @@ type usage struct {
 	tiered, backups map[objstore.KeyID]int64
 }
 
-// count lists a store, which may be nil. It leaves out the objects that nothing ever reads.
+// count lists a store, which may be nil.
 func count(ctx context.Context, store objstore.Store) (map[objstore.KeyID]int64, error) {
 	counts := map[objstore.KeyID]int64{}
 	if store == nil {
@@ -31,14 +31,17 @@ func count(ctx context.Context, store objstore.Store) (map[objstore.KeyID]int64,
 		if err != nil {
 			return nil, err
 		}
-		if strings.HasPrefix(o.Key, audit.HeadsPrefix) {
-			continue
-		}
-		if plain, id := objstore.SplitName(o.Key); !strings.HasSuffix(plain, ".fence") && !strings.HasSuffix(plain, "/kept") {
+		if plain, id := objstore.SplitName(o.Key); !isMarker(plain) {
 			counts[id]++
 		}
 	}
 	return counts, nil
+}
+
+// isMarker reports whether only an object's name counts: a fence, the mark of a kept
+// backup, or a head of the audit trail. Nothing reads those, so they need no key.
+func isMarker(name string) bool {
+	return strings.HasSuffix(name, ".fence") || strings.HasSuffix(name, "/kept") || strings.HasPrefix(name, audit.HeadsPrefix)
 }
 
 // scan lists the tier's store and the backups at a URL, which may be empty. It blocks.
