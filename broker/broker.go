@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/job/storekeys"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
@@ -62,7 +63,9 @@ func New(c Config, e Env) (*Broker, error) {
 	if b.certs, err = openCerts(c); err != nil {
 		return nil, err
 	}
-	if err := b.openStoreKeys(); err != nil {
+	b.keys = &objstore.Keyring{RefusePlain: c.StoreRefusePlain}
+	b.keys.CheckWrite = func() error { return storekeys.CheckWrite(b.node.Image(), b.keys) }
+	if err := c.loadStoreKeys(b.keys, e.ReadStoreKeys); err != nil {
 		return nil, err
 	}
 	b.node = node.New(c.nodeConfig(&e, b.certs), b.nodeEnv())

@@ -24,7 +24,8 @@ func (b *Broker) reloadOn(ctx context.Context, signals <-chan os.Signal, reread 
 		if err := b.ReloadStoreKeys(); err != nil {
 			b.events.Record(events.ReloadFailed, slog.Any("err", err))
 		}
-		if b.reload(); reread == nil {
+		b.config.reloadCerts(b.certs, b.log, &b.events)
+		if reread == nil {
 			continue
 		}
 		c, err := reread()

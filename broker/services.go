@@ -58,8 +58,11 @@ func (b *Broker) openServices() error {
 		b.backlogService,
 		b.cutService,
 		b.backupService,
-		b.storeKeysService,
-		b.certificateService,
+		func() (service, error) {
+			b.storeKeys = storekeys.New(storekeys.Config{Node: b.node, Work: b.work, Keys: b.keys, Tier: b.tier.Store, Backups: b.backups})
+			return storeKeysService(b.storeKeys), nil
+		},
+		func() (service, error) { return service{health: b.certs.Health}, nil },
 		b.nativeService,
 		b.actionService,
 		b.statusService,

@@ -32,12 +32,6 @@ func (c *Config) loadStoreKeys(keys *objstore.Keyring, read func() ([]byte, erro
 	return nil
 }
 
-func (b *Broker) openStoreKeys() error {
-	b.keys = &objstore.Keyring{RefusePlain: b.config.StoreRefusePlain}
-	b.keys.CheckWrite = func() error { return storekeys.CheckWrite(b.node.Image(), b.keys) }
-	return b.config.loadStoreKeys(b.keys, b.env.ReadStoreKeys)
-}
-
 // ReloadStoreKeys reads store-key-file again, as SIGHUP does. After an error the old keys stay in use.
 func (b *Broker) ReloadStoreKeys() error {
 	if err := b.config.loadStoreKeys(b.keys, b.env.ReadStoreKeys); err != nil || b.config.StoreKeyFile == "" {
@@ -49,10 +43,8 @@ func (b *Broker) ReloadStoreKeys() error {
 }
 
 // storeKeysService compares the brokers' keys with each other and with what is stored.
-func (b *Broker) storeKeysService() (service, error) {
-	s := storekeys.New(storekeys.Config{Node: b.node, Work: b.work, Keys: b.keys, Tier: b.tier.Store, Backups: b.backups})
-	b.storeKeys = s
-	return service{changed: s.Changed, health: s.Health, metrics: s.WriteMetrics, close: s.Close}, nil
+func storeKeysService(s *storekeys.Service) service {
+	return service{changed: s.Changed, health: s.Health, metrics: s.WriteMetrics, close: s.Close}
 }
 
 // decryptObject writes the data of an encrypted object's file to out. The object's name is

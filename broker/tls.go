@@ -2,7 +2,6 @@ package broker
 
 import (
 	"crypto/tls"
-	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/internal/exitcode"
 )
 
@@ -39,26 +37,17 @@ func openCerts(c Config) (*certs.Store, error) {
 // Call it before Run.
 func (b *Broker) ServeTLS(ln net.Listener) { b.tlsListener = ln }
 
-// reload rereads the certificates. Open connections are not affected.
-func (b *Broker) reload() {
-	if b.certs == nil {
-		b.log.Info("there is no certificate to reload: TLS is not configured")
+// reloadCerts rereads the certificates, which may be nil. Open connections are not affected.
+func (c *Config) reloadCerts(store *certs.Store, log *slog.Logger, recorder *events.Recorder) {
+	if store == nil {
+		log.Info("there is no certificate to reload: TLS is not configured")
 		return
 	}
-	if err := b.certs.Reload(time.Now()); err != nil {
-		b.events.Record(events.CertificateRefused, slog.Any("err", err))
+	if err := store.Reload(time.Now()); err != nil {
+		recorder.Record(events.CertificateRefused, slog.Any("err", err))
 		return
 	}
-	b.events.Record(events.CertificateLoaded, slog.String("cert", b.config.TLSCert), slog.String("expires", b.certs.Expires().UTC().Format(time.RFC3339)))
-}
-
-// certificateService reports a refused reload, so that a renewal stops at that broker.
-func (b *Broker) certificateService() (service, error) {
-	return service{health: func(r *health.Report) {
-		if err := b.certs.Refusal(); err != nil {
-			r.Problem("certificate_refused", fmt.Sprintf("the broker keeps its old certificates, and could not restart; correct the files and reload it: %v", err), "")
-		}
-	}}, nil
+	recorder.Record(events.CertificateLoaded, slog.String("cert", c.TLSCert), slog.String("expires", store.Expires().UTC().Format(time.RFC3339)))
 }
 
 // listenHTTPS encrypts ln. It reads the certificate itself, because health checks

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/health"
 )
 
 // A Store holds the certificates last read from its files. It is safe for
@@ -42,12 +44,14 @@ func (s *Store) Reload(now time.Time) error {
 	return err
 }
 
-// Refusal returns why the last Reload failed, or nil. s may be nil.
-func (s *Store) Refusal() error {
+// Health reports a refused reload, so that a renewal stops at this broker. s may be nil.
+func (s *Store) Health(r *health.Report) {
 	if s == nil {
-		return nil
+		return
 	}
-	return *s.refusal.Load()
+	if err := *s.refusal.Load(); err != nil {
+		r.Problem("certificate_refused", "the broker keeps its old certificates, and could not restart; correct the files and reload it: "+err.Error(), "")
+	}
 }
 
 // Clients returns the configuration for a client listener.

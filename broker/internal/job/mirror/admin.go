@@ -70,7 +70,7 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit Submit, done func(e
 			}
 		}
 		if req.Action <= wire.MirrorSetAccess {
-			if err := rec.encryptSecrets(s.Keys); err != nil {
+			if rec, err = (vault{s.Keys}).encrypt(rec); err != nil {
 				return invalid("%v", err)
 			}
 		}
@@ -119,7 +119,7 @@ func altered(image *coord.Image, req *wire.AlterMirrorRequest, keys *objstore.Ke
 	}
 	spec := req.Spec
 	if req.Action == wire.MirrorUpdate {
-		if spec.Access, err = rec.access(keys); err != nil {
+		if spec.Access, err = (vault{keys}).access(rec); err != nil {
 			return rec, false, invalid("%v", err)
 		}
 	}

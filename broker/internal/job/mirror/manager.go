@@ -84,8 +84,8 @@ func (r *runner) manage() {
 
 // run takes the steps of the record's state.
 func (r *round) run(co *task.Coro) error {
-	if r.needsNewKey() {
-		return r.renewSecrets(co)
+	if next, ok := (vault{r.Keys}).renewed(r.record); ok {
+		return r.store(co, next, next.state)
 	}
 	if r.FromKafka() {
 		return r.runKafka(co)

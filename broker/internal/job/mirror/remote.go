@@ -80,7 +80,7 @@ func dialOptions(a wire.MirrorAccess) (o wire.DialOptions, err error) {
 // dialOptions decrypts the secrets for each connection, so that it works once their key is there.
 // All connections share their tokens.
 func (m *remote) dialOptions() (wire.DialOptions, error) {
-	a, err := m.mirror.access(m.Keys)
+	a, err := vault{m.Keys}.access(m.mirror)
 	if err != nil {
 		return wire.DialOptions{}, err
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,19 +23,22 @@ type encryptedSecrets struct {
 	data []byte
 }
 
-// secretsName binds the secrets to their mirror.
-func (r record) secretsName() string {
+// A vault encrypts and decrypts the secrets of records.
+type vault struct{ keys *objstore.Keyring }
+
+// name binds the secrets to their mirror.
+func (vault) name(r record) string {
 	return r.secrets.key.Name(fmt.Sprintf("mirror %s %v", r.Name, r.id))
 }
 
-// access returns the credentials with their secrets.
-func (r record) access(keys *objstore.Keyring) (wire.MirrorAccess, error) {
+// access returns a record's credentials with their secrets.
+func (v vault) access(r record) (wire.MirrorAccess, error) {
 	a := r.Access
 	if r.secrets.key == 0 {
 		return a, nil
 	}
 	var plain bytes.Buffer
-	if err := keys.Decrypt(r.secretsName(), &plain, bytes.NewReader(r.secrets.data)); err != nil {
+	if err := v.keys.Decrypt(v.name(r), &plain, bytes.NewReader(r.secrets.data)); err != nil {
 		return a, fmt.Errorf("the stored credentials: %w", err)
 	}
 	in := wire.NewReader(plain.Bytes())
@@ -48,45 +50,40 @@ func (r record) access(keys *objstore.Keyring) (wire.MirrorAccess, error) {
 	return a, in.Err()
 }
 
-// encryptSecrets prepares a record with plain secrets for the metadata. It changes nothing
+// encrypt prepares a record with plain secrets for the metadata. It changes nothing
 // in a cluster without keys.
-func (r *record) encryptSecrets(keys *objstore.Keyring) (err error) {
+func (v vault) encrypt(r record) (_ record, err error) {
 	if !hasSecrets(r.Access) {
-		return nil
+		return r, nil
 	}
-	if err := keys.Writable(); err != nil {
-		return err
+	if err := v.keys.Writable(); err != nil {
+		return r, err
 	}
-	if r.secrets.key = keys.Current(); r.secrets.key == 0 {
-		return nil
+	if r.secrets.key = v.keys.Current(); r.secrets.key == 0 {
+		return r, nil
 	}
 	var plain []byte
 	for _, secret := range secretsOf(&r.Access) {
 		plain, *secret = wire.AppendBytes(plain, []byte(*secret)), ""
 	}
-	r.secrets.data, err = keys.Encrypt(r.secretsName(), plain)
-	return err
+	r.secrets.data, err = v.keys.Encrypt(v.name(r), plain)
+	return r, err
 }
 
-// needsNewKey reports whether the secrets are plain or have an earlier key, and can get the current
-// one. A promotion goes first, since each version of a record restarts it.
-func (r *round) needsNewKey() bool {
-	key, stored := r.Keys.Current(), r.secrets.key != 0 || hasSecrets(r.Access)
-	steady := r.state <= wire.MirrorFailed || r.state == wire.MirrorPromoted
-	readable := r.secrets.key == 0 || r.Keys.Check(r.secretsName()) == nil
-	return key != 0 && stored && r.secrets.key != key && steady && readable && r.Keys.Writable() == nil
-}
-
-// renewSecrets stores the record with the current key, which ends the round.
-func (r *round) renewSecrets(co *task.Coro) (err error) {
-	next := r.record
-	if next.Access, err = next.access(r.Keys); err != nil {
-		return err
+// renewed returns the record with the current key, if its secrets are plain or have an earlier
+// one. A promotion goes first, since each version of a record restarts it. Package storekeys
+// reports the keys that would make this fail.
+func (v vault) renewed(r record) (_ record, ok bool) {
+	key, steady := v.keys.Current(), r.state <= wire.MirrorFailed || r.state == wire.MirrorPromoted
+	if key == 0 || key == r.secrets.key || !steady {
+		return r, false
 	}
-	if err := next.encryptSecrets(r.Keys); err != nil {
-		return err
+	var err error
+	if r.Access, err = v.access(r); err != nil || !hasSecrets(r.Access) {
+		return r, false
 	}
-	return r.store(co, next, next.state)
+	r, err = v.encrypt(r)
+	return r, err == nil
 }
 
 // SecretsByKey counts the mirrors whose secrets each key encrypts; key 0 counts plain ones.

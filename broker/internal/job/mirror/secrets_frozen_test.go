@@ -24,11 +24,11 @@ func TestFrozenSecrets(t *testing.T) {
 	}
 	want := wire.MirrorAccess{User: "dr", Password: "sample password", Key: "sample key"}
 	rec := readRecord(coord.Item{Value: read("mirror")})
-	if got, err := rec.access(keys); err != nil || got != want || hasSecrets(rec.Access) {
+	if got, err := (vault{keys}).access(rec); err != nil || got != want || hasSecrets(rec.Access) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 	rec.Name = "other"
-	if _, err := rec.access(keys); err == nil {
+	if _, err := (vault{keys}).access(rec); err == nil {
 		t.Error("another mirror can use the secrets")
 	}
 }
