@@ -193,6 +193,7 @@ func TestKeyFile(t *testing.T) {
 	want := newKeyring(t, keyA, keyB).IDs()
 	for _, text := range []string{
 		"\uFEFF" + keyA + "\r\n" + keyB + "\r\n",
+		keyA + " # new\r" + keyB,
 		"# keys\n\n  " + keyA + "  # since May\n" + strings.TrimSuffix(keyB, "=") + "\n" + keyA,
 	} {
 		if got := newKeyring(t, text).IDs(); !slices.Equal(got, want) {

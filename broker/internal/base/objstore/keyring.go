@@ -1,7 +1,6 @@
 package objstore
 
 import (
-	"bytes"
 	"crypto/hkdf"
 	"crypto/sha256"
 	"encoding/base64"
@@ -80,16 +79,18 @@ func (k masterKey) derive(salt []byte, purpose string) []byte {
 
 // parseKeys reads a key file. Its errors never quote the text.
 func parseKeys(text []byte) (keys []masterKey, _ error) {
-	number := 0
-	for line := range bytes.Lines(bytes.TrimPrefix(text, []byte("\uFEFF"))) {
-		number++
-		line, _, _ = bytes.Cut(line, []byte("#"))
-		if line = bytes.TrimSpace(line); len(line) == 0 {
+	lines, err := wire.TextLines(text)
+	if err != nil {
+		return nil, err
+	}
+	for i, line := range lines {
+		line, _, _ = strings.Cut(line, "#")
+		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}
-		secret, err := base64.RawStdEncoding.DecodeString(strings.TrimSuffix(string(line), "="))
+		secret, err := base64.RawStdEncoding.DecodeString(strings.TrimSuffix(line, "="))
 		if err != nil || len(secret) != keyBytes {
-			return nil, fmt.Errorf("line %d is not a key of %d bytes in base64; `openssl rand -base64 32` makes one", number, keyBytes)
+			return nil, fmt.Errorf("line %d is not a key of %d bytes in base64; `openssl rand -base64 32` makes one", i+1, keyBytes)
 		}
 		k := masterKey{secret: (*[keyBytes]byte)(secret)}
 		k.id = max(KeyID(binary.BigEndian.Uint64(k.derive(nil, "teralog key id"))), 1)
