@@ -35,6 +35,7 @@ func runHolds(seed uint64, trace io.Writer) world.Report {
 		{name: "expiring", settings: []string{"retention.age=9s", "segment.age=1s"}},
 		{name: "compacted", settings: []string{"cleanup.policy=compact", "compaction.lag=9s", "compaction.dirty.ratio=0"}},
 	}}
+	w.admin.timeout = 6 * time.Second // a hold waits for silent brokers
 	return c.play(func() {
 		c.workloads = []workload{w}
 		c.found(3+2*c.Rand("holds").IntN(2), 3)
@@ -121,7 +122,7 @@ func (w *holds) attack(t *heldTopic) {
 		w.admin.call(n.id, &wire.DeleteTopicRequest{Request: c.newID(), ID: id.Topic}, new(wire.DeleteTopicResponse), ignore)
 	case 1:
 		if t.until != 0 {
-			w.alter(t, wire.Setting{Key: coord.KeyHoldUntil, Value: "none"}, ignore)
+			w.alter(t, holdUntil(min(c.Now.Wall+2000, t.until-1000)), ignore)
 		}
 	case 2:
 		if v != nil {

@@ -31,7 +31,7 @@ func TestHoldKeepsEveryRecord(t *testing.T) {
 				r.writeSegments(8)
 				end := r.offset(0, client.End())
 				r.commit("payments", 0, end)
-				r.Kill(r.leader(0))
+				r.Isolate(r.leader(0))
 				r.wantStart("after a failover", 0, 0)
 				_, err := r.c.Trim(r.ctx, "hot", 0, 20)
 				r.refused("trim", err)

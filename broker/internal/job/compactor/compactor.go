@@ -79,12 +79,12 @@ func (c *Compactor) Close() {
 }
 
 // settings returns the settings of p's topic, or nil if it is not compacted or is on hold. A
-// repair can need one more pass after compaction was turned off.
+// repair can need one more pass all the same.
 func (c *Compactor) settings(p *repl.Partition) *coord.TopicConfig {
 	switch t := c.Image().TopicByID(p.ID().Topic); {
 	case t == nil || t.Trashed() || !t.Config.Cleanup.Compacts() && p.WantedCompaction() < 0:
 		return nil
-	case t.Config.Held() && !mem.Mutant("compaction ignores a hold"):
+	case held(&t.Config) && p.WantedCompaction() < 0:
 		return nil
 	case t.ID == coord.DelaysTopic && c.MaxDelaysLag > 0:
 		s := t.Config
@@ -95,9 +95,13 @@ func (c *Compactor) settings(p *repl.Partition) *coord.TopicConfig {
 	}
 }
 
-// plan returns the pass that is due, if any. It runs as the owner of l.
-func (c *Compactor) plan(p *repl.Partition, l *storage.Log, now mem.Now) (*storage.Compaction, error) {
-	s, v := c.settings(p), p.View()
+// held reports whether a hold allows only a repair's pass. That removes no more than another
+// replica had before the hold, and without it that replica could not be repaired.
+func held(s *coord.TopicConfig) bool { return s.Held() && !mem.Mutant("compaction ignores a hold") }
+
+// plan returns the pass that is due by the settings s, which may be nil. It runs as the owner of l.
+func (c *Compactor) plan(p *repl.Partition, s *coord.TopicConfig, l *storage.Log, now mem.Now) (*storage.Compaction, error) {
+	v := p.View()
 	if s == nil {
 		return nil, nil
 	}
@@ -110,7 +114,7 @@ func (c *Compactor) plan(p *repl.Partition, l *storage.Log, now mem.Now) (*stora
 		o.Stable = min(o.Stable, max(c.Settled(p.ID()), p.WantedCompaction())) // another replica got that far
 	}
 	target := max(c.requests.target(p), p.WantedCompaction())
-	if c.Paused != nil && c.Paused() {
+	if held(s) || c.Paused != nil && c.Paused() {
 		if target = p.WantedCompaction(); max(l.View().Cleaned(), v.Start) >= target {
 			return nil, nil
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/ratelimit"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -39,6 +40,7 @@ type worker struct {
 
 	p       *repl.Partition
 	pass    *storage.Compaction
+	planned *coord.TopicConfig // the settings when it began
 	counted storage.CompactionStats
 	done    bool
 	err     error
@@ -84,7 +86,8 @@ func (w *worker) planNext(now mem.Now) {
 	for len(w.todo) > 0 {
 		if w.p, w.todo = w.todo[0], w.todo[1:]; w.mayBeDue(w.p, now) {
 			w.asOwner(func(l *storage.Log, now mem.Now) (err error) {
-				w.pass, err = w.plan(w.p, l, now)
+				w.planned = w.settings(w.p)
+				w.pass, err = w.plan(w.p, w.planned, l, now)
 				return err
 			})
 			return
@@ -142,7 +145,7 @@ func (w *worker) step(now mem.Now) {
 // metadata is current and still allows it.
 func (w *worker) apply(err error, current bool) {
 	w.asOwner(func(_ *storage.Log, now mem.Now) error { // also with an error, which may fail the directory
-		if err == nil && (!current || w.settings(w.p) == nil) {
+		if s := w.settings(w.p); err == nil && (!current || s == nil || held(s) && !held(w.planned)) {
 			return storage.ErrStale
 		}
 		if err == nil {

@@ -99,12 +99,13 @@ func (s *Topics) awaitReplicas(image *coord.Image, topics []*coord.Topic, done f
 	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
 	errs := make([]error, len(nodes))
 	req := &wire.DescribeReplicasRequest{Index: image.Version()}
+	stopped := s.Node.Now().Mono + node.IsolationDelay
 	s.Node.Broadcast(nodes, req, func(i int, _ wire.Message, err error) { errs[i] = err }, func() {
 		if cmp.Or(errs...) == nil {
 			done(nil)
 			return
 		}
-		s.Node.After(node.IsolationDelay, func() { done(nil) })
+		s.Node.After(stopped-s.Node.Now().Mono, func() { done(nil) })
 	})
 }
 
