@@ -93,10 +93,10 @@ func (o Operator) manage(ctx context.Context, takes time.Duration, action string
 	return manageapi.Decode(resp.Body, result)
 }
 
-// unknownAction reports whether a broker is too old for an action of manage. It tells
-// a user under ACLs that the request has no access rule.
+// unknownAction reports whether a broker is too old for an action of manage. Before it
+// says so, such a broker asks for describe on the cluster, which no new action needs.
 func unknownAction(err error) bool {
 	code := wire.CodeOf(err)
 	return code == wire.CodeUnsupported || code == wire.CodeUnsupportedVersion ||
-		code == wire.CodeDenied && strings.Contains(err.Error(), "has no access rule")
+		code == wire.CodeDenied && strings.Contains(err.Error(), "lacks the describe permission on the cluster")
 }
