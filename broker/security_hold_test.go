@@ -22,8 +22,19 @@ func TestHoldsBindSuperusersAndNeedTheCluster(t *testing.T) {
 		s.want(wire.CodeInvalidRequest, s.admin.DeleteTopic(ctx, s.orders))
 
 		s.want(nil, s.admin.Operator().HoldTopic(ctx, "@audit", time.Now().Add(time.Hour)))
-		short := []wire.Setting{{Key: "retention.age", Value: "1s"}, {Key: "retention.bytes", Value: "1KiB"}}
+		trail, err := s.admin.DescribeTopics(ctx, "@audit")
+		if err != nil || !client.HoldOf(trail[0]).Active() {
+			t.Errorf("got %+v and %v, want the trail's hold", trail, err)
+		}
+		s.addRules(allowance("alice", wire.OpDescribe, wire.Wildcard))
+		_, err = s.alice.DescribeTopics(ctx, "@audit")
+		s.want(wire.CodeDenied, err)
+		short := []wire.Setting{{Key: "retention.age", Value: "1s"}, {Key: "segment.age", Value: "1s"}}
 		s.want(nil, s.admin.AlterTopic(ctx, "@audit", client.TopicChange{Set: short}))
+		_, err = s.admin.Trim(ctx, "@audit", 0, 1)
+		if err == nil {
+			t.Error("the trail was trimmed")
+		}
 		time.Sleep(time.Minute)
 		if got := len(s.trail()["user.create alice"]); got != 1 {
 			t.Errorf("the trail has %d records of its first change, want 1", got)

@@ -86,7 +86,11 @@ func checkMetadata(c *check, req *wire.MetadataRequest) {
 
 func checkDescribeTopics(c *check, req *wire.DescribeTopicsRequest) {
 	for _, name := range req.Topics {
-		c.need(topic, name)
+		if t := c.image.AnyTopic(name); t != nil && t.Internal() {
+			c.also(describe, cluster, "")
+		} else {
+			c.need(topic, name)
+		}
 	}
 	filter(c, func(r *wire.DescribeTopicsResponse) {
 		r.Topics = slices.DeleteFunc(r.Topics, func(t wire.TopicDescription) bool { return len(req.Topics) == 0 && c.hides(topic, t.Name) })

@@ -37,11 +37,14 @@ func (s *Topics) Describe(who *admission.Caller, req *wire.DescribeTopicsRequest
 	})
 }
 
-// DescribeIn describes the named topics, or all, with their leaders' figures.
+// DescribeIn describes the named topics, which may include the audit trail, or all of users, with their leaders' figures.
 func (s *Topics) DescribeIn(image *coord.Image, names []string, done func([]wire.TopicDescription)) {
 	var topics []wire.TopicDescription
 	var ids []wire.PartitionID
 	for name, t := range SelectTopics(image, names, len(names) == 0) {
+		if trail := image.TopicByID(coord.AuditTopic); trail != nil && name == trail.Name { // users manage its settings
+			t = trail
+		}
 		d := wire.TopicDescription{Name: name, Code: wire.CodeUnknownTopic}
 		if t != nil {
 			d.Code, d.ID, d.Created, d.Settings, d.Replicas = wire.CodeOK, t.ID, t.Created, describedSettings(t, image.Level()), ReplicaSets(t)
