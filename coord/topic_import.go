@@ -131,6 +131,15 @@ func (c ImportTopic) configure(d *decision, t *Topic) error {
 	if d.image.level < Level4 {
 		own = kafkaconfig.WithoutLevel4(own)
 	}
+	for _, s := range topicSettings {
+		if s.Level <= d.image.level || s.Key == KeyMinRacks || !hasSetting(own, s.Key) { // begin drops the racks
+			continue
+		}
+		if !slices.Contains(own, wire.Setting{Key: s.Key, Value: s.Default}) {
+			return d.image.Require(s.Level, "the setting "+s.Key+" of topic "+t.Name)
+		}
+		own = withoutSetting(own, s.Key)
+	}
 	var old []wire.Setting
 	if t.inherits(c.Settings) {
 		old = c.Inherited

@@ -17,12 +17,14 @@ const (
 	smallChunk = 1 << 20
 )
 
+var errPlainBackup = invalid("the backup began before store-key-file was set, and is not encrypted; start another")
+
 func (d *driver) create() error {
 	switch key := d.s.Store.Keys.Current(); {
 	case d.job.Key == 0 && key != 0 && d.job.Phase == starting:
 		return d.chooseKey(key)
 	case d.job.Key == 0 && key != 0:
-		return invalid("the backup began before store-key-file was set, and is not encrypted; start another")
+		return errPlainBackup
 	}
 	if d.job.Phase == volatile || d.job.Phase == copying {
 		return d.upload()

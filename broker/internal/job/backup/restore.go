@@ -62,10 +62,15 @@ func (d *driver) checkTarget() error {
 	if err := d.checkKeys(d.plan.partitions); err != nil {
 		return err
 	}
-	if d.wholeCluster() {
-		return d.checkEmpty(image)
+	if !d.wholeCluster() {
+		return nil
 	}
-	return nil
+	if d.plan.Version2 { // older brokers would ignore its roles, and their denials
+		if err := image.Require(coord.Level4, "restoring a whole cluster from this backup"); err != nil {
+			return err
+		}
+	}
+	return d.checkEmpty(image)
 }
 
 // checkObjects finds the damage that shows without reading the chunks.

@@ -110,6 +110,9 @@ func (w *worker) poll(o order) (report, error) {
 		if !x.current() {
 			return report{}, errStale
 		}
+		if x.job.Action == backupapi.Create && !x.job.DryRun && x.job.Key == 0 && w.s.Store.Keys.Current() != 0 {
+			return report{}, errPlainBackup
+		}
 		var err error
 		if x.repo, err = w.s.open(w.s.ctx, x.job.URL); err != nil {
 			return report{}, err

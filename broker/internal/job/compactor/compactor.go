@@ -110,6 +110,9 @@ func (c *Compactor) plan(p *repl.Partition, s *coord.TopicConfig, l *storage.Log
 	if c.Hold != nil {
 		o.CleanedByAll = min(o.CleanedByAll, c.Hold(p.ID()))
 	}
+	if held(s) {
+		o.CleanedByAll = 0 // tombstones must not expire during the hold
+	}
 	if c.Settled != nil {
 		o.Stable = min(o.Stable, max(c.Settled(p.ID()), p.WantedCompaction())) // another replica got that far
 	}

@@ -68,7 +68,7 @@ func (r accessReport) differences(here Logins) (all []string) {
 	case !source.Required && here.Required:
 		all = append(all, "this cluster requires logins and the source does not, so its clients may have none")
 	case source.Required:
-		if source.Issuer != "" && here.Issuer == "" {
+		if source.Issuer != "" && here.Issuer != source.Issuer {
 			all = append(all, fmt.Sprintf("clients with tokens need oidc-issuer = %.200q here", source.Issuer))
 		}
 		if source.Passwords && !here.Passwords {

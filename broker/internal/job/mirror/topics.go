@@ -159,6 +159,7 @@ func (r *round) followSettings(co *task.Coro, t wire.TopicMeta, local *coord.Top
 		return err
 	}
 	cmd := coord.AlterTopic{ID: local.ID}
+	sourceHasHolds := slices.ContainsFunc(settings, func(s wire.Setting) bool { return s.Key == coord.KeyHold })
 	if have := local.Config.Settings(); r.FromKafka() {
 		cmd.Set, cmd.Unset = kafkaChanges(r.Image(), local, kafkaSettings(settings, r.Tiered))
 	} else {
@@ -166,6 +167,9 @@ func (r *round) followSettings(co *task.Coro, t wire.TopicMeta, local *coord.Top
 			return !r.Image().FollowsSource(local.ID, kafkaconfig.NativeKey(s.Key)) || slices.Contains(have, s) ||
 				s.Key == coord.KeyHoldUntil && !local.Config.ExtendedBy(s.Value, r.Now())
 		})
+	}
+	if !sourceHasHolds && local.Config.Hold && r.Image().FollowsSource(local.ID, coord.KeyHold) { // it was released on the copy
+		cmd.Set = append(cmd.Set, wire.Setting{Key: coord.KeyHold, Value: "off"})
 	}
 	if len(cmd.Set)+len(cmd.Unset) == 0 || r.stopped {
 		return nil

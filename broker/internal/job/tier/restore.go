@@ -50,6 +50,9 @@ func (t *Tier) planRestore(req *wire.RestoreTopicRequest) (cmd coord.RestoreTopi
 			return cmd, err
 		}
 		h, err := t.getHead(objects[n])
+		if err == nil && objstore.KeyOf(objects[n].Key) != 0 { // an older leader would take the objects for damaged
+			err = t.Image().Require(coord.Level4, "restoring encrypted objects")
+		}
 		if err == nil {
 			err = t.checkKeys(h.manifest)
 		}

@@ -103,7 +103,8 @@ func (t *Trail) RecordOutcome(who *admission.Caller, r wire.AuditRecord, failure
 		put.Ops = t.sweep(key, func(item coord.Item) bool { return strings.HasPrefix(item.Key, resource) })
 		put.Ops = append(put.Ops, coord.Op{Table: intentTable, Key: key, Delete: true})
 	} else {
-		put.Ops = []coord.Op{t.claim(key + wire.CodeOf(failure).Error())}
+		key += wire.CodeOf(failure).Error()
+		put.Ops = append(t.sweep(key, t.expired), t.claim(key))
 	}
 	end := t.outcomes.begin()
 	t.Submit(coord.As{Principal: Broker, Audit: appendLine(nil, r), Command: put}, func(_ coord.Result, err error) {
