@@ -145,6 +145,9 @@ func checkSample(t *testing.T, level coord.Level) {
 			r.expect("synced", 1000)
 			r.expect("journaled", 100)
 			r.expectStoredIndex()
+			if c := r.Broker(1).Image().Topic("indexed").Config; !c.Hold || c.HoldUntil == 0 {
+				t.Errorf("got hold=%t and hold.until=%d, want both holds", c.Hold, c.HoldUntil)
+			}
 			if got := r.Broker(1).Set().Partitions()[0].Dir().Journal().Stats(); got.Replayed == 0 || got.Damage != nil {
 				t.Errorf("got %+v, want the replay of an intact journal", got)
 			}
