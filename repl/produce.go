@@ -23,6 +23,9 @@ type Write struct {
 	Since time.Duration
 	// Times, if not nil, is filled in by the partition. Only Done may read it.
 	Times *WriteTimes
+	// At, if not nil, is set once the batch is in the log, so it also places a write
+	// whose acknowledgement fails. Only Done may read it.
+	At *storage.Appended
 	// Body holds the memory of Batch, with a reference for this write that the
 	// partition releases as soon as the batch is appended or refused. nil: none.
 	Body *mem.Buf
@@ -34,8 +37,7 @@ type Write struct {
 	// may call Submit, but not Enter.
 	// On success at says where the batch lies, at.First = -1 for a duplicate so
 	// old that this is not known any more. An error has a wire.Code that says
-	// whether the write may still become visible; at then says where it was
-	// appended, or at.First = -1.
+	// whether the write may still become visible.
 	Done func(at storage.Appended, err error)
 }
 

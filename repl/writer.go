@@ -164,6 +164,9 @@ func (wr *writer) queueAck(s *stagedWrite, written int64, hasFollowers bool) {
 	if w.Times != nil {
 		w.Times.Appended = wr.rt.Mono()
 	}
+	if w.At != nil {
+		*w.At = s.at
+	}
 	if w.Acks == wire.AcksNone || s.duplicate && mem.Mutant("duplicate answered before its original is durable") {
 		w.Done(s.at, nil)
 		return

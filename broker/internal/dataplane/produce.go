@@ -74,6 +74,7 @@ type entry struct {
 	fence          routingFence
 	refusal        error                         // see storage.Rules.Refusal
 	bytes, records int64                         // the batch may be freed before its ack
+	at             storage.Appended              // see repl.Write.At
 	done           func(storage.Appended, error) // finish, bound once
 }
 
@@ -212,8 +213,10 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 		if p.AnySequence != nil {
 			rules.AnySequence = p.AnySequence[e.index]
 		}
+		e.at.First = -1
 		p.writes = append(p.writes, repl.Write{
-			Batch: p.Batches[e.index], Acks: p.Acks, Rules: rules, Deadline: deadline, Since: p.began.Mono, Body: p.retain(), Done: e.done,
+			Batch: p.Batches[e.index], Acks: p.Acks, Rules: rules, Deadline: deadline, Since: p.began.Mono, Body: p.retain(),
+			At: &e.at, Done: e.done,
 		})
 		e.fence.applyTo(&p.writes[len(p.writes)-1])
 	}
@@ -292,7 +295,7 @@ func (e *entry) finish(at storage.Appended, err error) {
 func (e *entry) noteWrite(at storage.Appended, err error) {
 	p, detail := e.request, ""
 	if err != nil {
-		detail = "not acknowledged"
+		at, detail = e.at, "not acknowledged"
 	}
 	if at.First < 0 { // such as an old duplicate, whose original has its own record
 		p.plane.NoteAccess(p.Caller, wire.OpWrite, e.topic, e.bytes, detail)

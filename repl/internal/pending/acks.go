@@ -131,7 +131,7 @@ func (q *Acks) Expire(now mem.Now) {
 		case a.Deadline <= now.Mono:
 			done := a.Done
 			a.Deadline, a.Done = 0, nil
-			done(a.At, errAckTimeout)
+			done(storage.Appended{First: -1, Last: -1}, errAckTimeout)
 		case q.deadline == 0 || a.Deadline < q.deadline:
 			q.deadline = a.Deadline
 		}
@@ -143,7 +143,7 @@ func (q *Acks) Fail(err error) {
 	q.deadline, q.traced = 0, nil
 	for a, ok := q.ring.Pop(); ok; a, ok = q.ring.Pop() {
 		if a.Done != nil {
-			a.Done(a.At, err)
+			a.Done(storage.Appended{First: -1, Last: -1}, err)
 		}
 	}
 }
