@@ -212,7 +212,7 @@ func TestConsoleListsObeyACLs(t *testing.T) {
 
 		s.want(nil, s.admin.CreateACLs(ctx, wire.ACL{Principal: "alice", Type: wire.ResourceCluster, Op: wire.OpDescribe}))
 		alice.get("audit", 403)
-		admin.get("audit?limit=1", 200, `"outcome":"denied"`, `"more":true`)
+		admin.get("audit?limit=1&find=denied", 200, `"action":"read"`, `"outcome":"denied"`, `"more":true`) // logins may follow it
 		next := admin.get("audit?limit=1&find=user.create", 200, `"resource":"alice"`)["before"]
 		admin.get("audit?before="+string(next), 200, "!alice", `"seq":1,`, `"more":false`)
 

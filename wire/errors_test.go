@@ -22,7 +22,7 @@ func TestCodes(t *testing.T) {
 		}
 		names[name] = c
 	}
-	if last := CodePartitionQuota; int(last) != len(codes)-1 {
+	if last := CodeStoreKey; int(last) != len(codes)-1 {
 		t.Errorf("%d rows, the last code is %d", len(codes), last)
 	}
 
@@ -46,6 +46,7 @@ func TestCodes(t *testing.T) {
 	f(CodeTimeout, true)
 	f(CodeShuttingDown, true)
 	f(CodeOffline, true)
+	f(CodeStoreKey, true)
 	f(CodeInvalidBatch, false)
 	f(CodeTopicRecreated, false)
 	f(CodeSequenceReused, false)
