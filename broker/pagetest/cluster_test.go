@@ -227,7 +227,7 @@ func (v *tour) administer() {
 	v.ok(job, err)
 	v.ok(backups.Wait(ctx, job, nil))
 	for _, page := range [][2]string{
-		{"access", "admin – superuser.*billing deny read group " + markup},
+		{"access", "admin – – superuser.*billing deny read group " + markup},
 		{"audit", "admin 127.0.0.1 dlq.discard group " + markup},
 		{"backups", "create.*done.*manual"},
 		{"clients", markup + `\S+ admin 127.0.0.1 native`},
