@@ -33,10 +33,15 @@ func TestManyPartitionsMetrics(t *testing.T) {
 		r := newRig(t)
 		defer r.stop()
 		r.create("orders", partitions)
-		c.allocs = testing.AllocsPerRun(3, func() {
+		scrape := func() {
 			c.counter = counter{}
 			r.b.writeMetrics(&c.counter)
-		})
+		}
+		// The count includes other goroutines and emptied pools, which only ever add to it.
+		c.allocs = testing.AllocsPerRun(1, scrape)
+		for range 10 {
+			c.allocs = min(c.allocs, testing.AllocsPerRun(1, scrape))
+		}
 		return c
 	}
 	few, many := measure(1), measure(1001)
