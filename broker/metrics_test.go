@@ -9,6 +9,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // A counter counts what is written, and how often.
@@ -45,7 +47,8 @@ func TestManyPartitionsMetrics(t *testing.T) {
 		return c
 	}
 	few, many := measure(1), measure(1001)
-	if grown := many.allocs - few.allocs; grown > 20 {
+	// Under the race detector the count varies from run to run, even as a minimum.
+	if grown := many.allocs - few.allocs; grown > 20 && !testenv.Race {
 		t.Errorf("%v allocations for a thousand partitions", grown)
 	}
 	if each := (many.bytes - few.bytes) / 1000; each > 400 {
