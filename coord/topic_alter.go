@@ -128,7 +128,7 @@ func (d *decision) alter(t *Topic, replication int) error {
 				x.ELR, x.LastKnown = nil, with(x.LastKnown, x.ELR...)
 			}
 		}
-		if t.Config.Held() && !old.Held() {
+		if t.Config.Held() && !old.Held() || t.Config.namesMoreGroups(old) {
 			x.resetProgress() // the new epoch fences the trims and the expiry of objects that are under way
 		}
 		if replication != 0 && replication != len(p.Assigned()) {

@@ -23,6 +23,13 @@ func (t *Topic) BacklogGroups() []string {
 	return strings.Split(t.Config.BacklogGroups, ",")
 }
 
+// namesMoreGroups reports whether backlog.groups has a group that it lacks in old.
+func (c *TopicConfig) namesMoreGroups(old TopicConfig) bool {
+	before := strings.Split(old.BacklogGroups, ",")
+	isNew := func(group string) bool { return !slices.Contains(before, group) }
+	return c.BacklogGroups != "" && slices.ContainsFunc(strings.Split(c.BacklogGroups, ","), isNew)
+}
+
 func parseBacklogGroups(c *TopicConfig, s string) error {
 	c.BacklogGroups = ""
 	if s == none {

@@ -17,3 +17,24 @@ func TestBacklogSettings(t *testing.T) {
 	s.do(AlterTopic{ID: p0.Topic, Unset: []string{keyBacklogGroups}})
 	s.refuses(AlterTopic{ID: p0.Topic, Set: set("backlog.bytes=2MiB")}, "requires backlog.groups")
 }
+
+// The new epoch fences a deletion that the leader computed without the group.
+func TestNamingAGroupStartsALeaderEpoch(t *testing.T) {
+	s := replicated(t)
+	s.do(RaiseLevel{Level3}, RaiseLevel{Level4})
+	f := func(groups string, wantNew bool) {
+		t.Helper()
+		before := s.Partition(p0).LeaderEpoch
+		s.do(AlterTopic{ID: p0.Topic, Set: set("backlog.groups=" + groups)})
+		if got := s.Partition(p0).LeaderEpoch > before; got != wantNew {
+			t.Fatalf("backlog.groups=%s: new epoch %t, want %t", groups, got, wantNew)
+		}
+	}
+
+	f("a", true)
+	f("a", false)
+	f("a,b", true)
+	f("b", false)
+	f("c", true)
+	f("none", false)
+}

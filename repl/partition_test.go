@@ -518,6 +518,29 @@ func TestRetention(t *testing.T) {
 	`)
 }
 
+// A setting that keeps records counts as soon as it is given, although an edit can delay its application.
+func TestRetentionWaitsForNewSettings(t *testing.T) {
+	f := func(change func(*Settings), wantStart wire.Offset) {
+		t.Helper()
+		st := Settings{Flush: Sync, Log: storage.Options{SegmentBytes: 500, RetentionBytes: 500}}
+		r := newRig(t, st, SetConfig{TidyEvery: time.Hour})
+		r.play(`
+			produce a b c d bytes=200; turn | 0≤0≤4,0
+			start; done; turn               | a=0 b=1 c=2 d=3 0≤4≤4,4
+		`)
+		change(&st)
+		r.p.Configure(st)
+		r.p.log.applyRetention(r.now())
+		if got := r.p.log.view().Start(); got != wantStart {
+			t.Fatalf("the log starts at %d, want %d", got, wantStart)
+		}
+	}
+
+	f(func(*Settings) {}, 2)
+	f(func(st *Settings) { st.Log.RetentionBytes = 1 << 20 }, 0)
+	f(func(st *Settings) { st.ManualRetention = true }, 0)
+}
+
 // TestRetentionAtRoll does not wait for the checkpointer, but for the disk.
 func TestRetentionAtRoll(t *testing.T) {
 	st := Settings{FlushEvery: time.Second, Log: storage.Options{SegmentBytes: 500, RetentionBytes: 500}}

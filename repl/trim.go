@@ -80,7 +80,8 @@ func (l *localLog) retentionBound() wire.Offset { return min(l.offsets.stable, l
 // mayRetain reports whether a leader may apply retention now. The log's own settings can be
 // older than the newest, while an edit runs.
 func (p *Partition) mayRetain(now mem.Now) bool {
-	return p.leader.mayDelete(now) && p.configured.Load().Log == p.log.settings.Log
+	newest, applied := p.configured.Load(), p.log.settings
+	return p.leader.mayDelete(now) && newest.Log == applied.Log && newest.ManualRetention == applied.ManualRetention
 }
 
 // applyRetention drops the segments that exceed the topic's limits.
