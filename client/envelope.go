@@ -1,39 +1,16 @@
 package client
 
 import (
-	"bytes"
-	"compress/flate"
 	"fmt"
-	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 
-const (
-	maxReasonBytes = 1024
-	headerOverhead = 6 // bytes for the two lengths of a header, at most
-	// A record with this much content fits a batch of a retry or dead-letter topic.
-	maxSealedBytes = wire.MaxMovedBatchBytes - 256
-)
-
-// envelopeHeaders follow a record's own headers in retry and dead-letter topics.
-// They are found by position, so the record may use the same names.
-var envelopeHeaders = [...]string{
-	"teralog.topic", "teralog.partition", "teralog.offset", "teralog.time",
-	"teralog.attempts", "teralog.redrives", "teralog.reason", "teralog.due", "teralog.flags",
-}
-
-// Bits of teralog.flags.
-const (
-	flagDiverted = 1 << iota
-	flagPacked   // the record's headers were at their limit and now precede its value
-	flagDeflated // with flagPacked: the key precedes them, and the whole is compressed
-	flagBatched  // the value is a zstd batch of the record; flagPacked keeps older clients from opening it
-)
+const maxReasonBytes = 1024
 
 // An envelope is a record with its history. Attempt counts the attempts made.
 type envelope struct {
@@ -54,7 +31,7 @@ func deliveryOf(m *Message) Delivery {
 
 // copyDelivery also returns the memory that the copy takes.
 func copyDelivery(m *Message) (Delivery, int) {
-	buf := make([]byte, 0, len(m.Key)+len(m.Value)+headerLength(m.Headers))
+	buf := make([]byte, 0, len(m.Key)+len(m.Value)+handlertopic.HeaderBytes(m.Headers))
 	keep := func(b []byte) []byte {
 		if b == nil {
 			return nil
@@ -70,147 +47,30 @@ func copyDelivery(m *Message) (Delivery, int) {
 	return d, len(buf) + 48*cap(d.Headers)
 }
 
-func headerLength(headers []wire.Header) (n int) {
-	for _, h := range headers {
-		n += len(h.Key) + len(h.Value)
-	}
-	return n
-}
-
 func (d *Delivery) recordFor(to TopicPartition) Record {
 	return Record{Topic: to.Topic, Partition: to.Partition, Pinned: true, Key: d.Key, Value: d.Value, Headers: d.Headers, Time: time.UnixMilli(d.Time)}
 }
 
 // seal returns the record to write to a retry or dead-letter partition.
 func (e *envelope) seal(to TopicPartition) Record {
-	r, flags := e.recordFor(to), 0
-	if e.diverted {
-		flags = flagDiverted
+	shared := handlertopic.Envelope{
+		Record: wire.Record{Offset: e.Offset, Time: e.Time, Key: e.Key, Value: e.Value, Headers: e.Headers},
+		Topic:  e.Topic, Partition: e.Partition, Attempts: e.Attempt, Redrives: e.Redrives,
+		Reason: e.reason, Due: e.due, Diverted: e.diverted,
 	}
-	r.Headers = slices.Concat(e.Headers, e.history(flags))
-	if len(r.Headers) > wire.MaxHeaders || headerLength(r.Headers) > wire.MaxHeaderBytes {
-		r.Headers, r.Value = e.history(flags|flagPacked), packHeaders(e.Headers, e.Value)
-	}
-	// Only a record that arrived compressed can be this large. Zstd finds distant repeats,
-	// and DEFLATE also shortens text that has none.
-	if len(r.Key)+len(r.Value)+headerLength(r.Headers)+headerOverhead*len(r.Headers) > maxSealedBytes {
-		if small := e.batch(); small != nil {
-			r.Key, r.Value, r.Headers = nil, small, e.history(flags|flagPacked|flagBatched)
-		} else if small = deflate(appendNullable(nil, e.Key), packHeaders(e.Headers, e.Value)); len(small) < wire.MaxBatchBytes {
-			r.Key, r.Value, r.Headers = nil, small, e.history(flags|flagPacked|flagDeflated)
-		}
-	}
+	r, sealed := e.recordFor(to), shared.Seal()
+	r.Key, r.Value, r.Headers = sealed.Key, sealed.Value, sealed.Headers
 	return r
 }
 
-// batch returns a compressed batch of the record alone, or nil if it stays too large.
-func (e *envelope) batch() []byte {
-	o := wire.BuilderOptions{Topic: wire.FirstUserTopic, Codec: wire.Zstd, MaxBytes: wire.HeaderSize + wire.DefaultMaxRecords}
-	builder := wire.NewBuilder(o)
-	if _, err := builder.Add(0, e.Key, e.Value, e.Headers); err != nil {
-		return nil
-	}
-	buf, _ := builder.Build() // it fails only without records
-	defer buf.Release()
-	if len(buf.B) > wire.MaxBatchBytes {
-		return nil
-	}
-	return bytes.Clone(buf.B)
-}
-
-// unbatch takes the key, value and headers from a result of batch.
-func (e *envelope) unbatch(b wire.Batch) (ok bool) {
-	if b.Verify() != nil || b.Count() != 1 {
-		return false
-	}
-	var decoder wire.Decoder
-	defer decoder.Release()
-	err := b.Records(&decoder, func(r *wire.Record) error {
-		d, _ := copyDelivery(&Message{Record: *r})
-		e.Key, e.Value, e.Headers = d.Key, d.Value, d.Headers
-		return nil
-	})
-	return err == nil
-}
-
-func deflate(parts ...[]byte) []byte {
-	var out bytes.Buffer
-	w, _ := flate.NewWriter(&out, flate.DefaultCompression) // neither the level nor a buffer can fail
-	for _, p := range parts {
-		w.Write(p)
-	}
-	w.Close()
-	return out.Bytes()
-}
-
-// inflate returns the key of a deflated record, and its packed headers and value.
-func inflate(value []byte) (key, packed []byte, ok bool) {
-	b, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(value)), wire.MaxRecordsBytes))
-	r := wire.NewReader(b)
-	key = r.NullBytes()
-	return key, b[len(b)-r.Left():], err == nil && r.Err() == nil
-}
-
-func (e *envelope) history(flags int) []wire.Header {
-	headers := make([]wire.Header, len(envelopeHeaders))
-	for i, v := range []any{e.Topic, e.Partition, e.Offset, e.Time, e.Attempt, e.Redrives, e.reason, e.due, flags} {
-		headers[i] = wire.Header{Key: []byte(envelopeHeaders[i]), Value: fmt.Append([]byte{}, v)}
-	}
-	return headers
-}
-
 // openEnvelope undoes seal. Any other record comes back as it is, with false.
-func openEnvelope(d Delivery) (e envelope, ok bool) {
-	own := max(len(d.Headers)-len(envelopeHeaders), 0)
-	history := d.Headers[own:]
-	if ok = slices.EqualFunc(history, envelopeHeaders[:], func(h wire.Header, name string) bool { return string(h.Key) == name }); !ok {
+func openEnvelope(d Delivery) (envelope, bool) {
+	e, ok := handlertopic.Open(wire.Record{Key: d.Key, Value: d.Value, Headers: d.Headers})
+	if !ok {
 		return envelope{Delivery: d}, false
 	}
-	number := func(i, bits int) int64 {
-		n, err := strconv.ParseInt(string(history[i].Value), 10, bits)
-		ok = ok && err == nil
-		return n
-	}
-	flags := number(8, 8)
-	e = envelope{reason: string(history[6].Value), due: number(7, 64), Delivery: Delivery{
-		Topic: string(history[0].Value), Partition: int32(number(1, 32)), Offset: wire.Offset(number(2, 64)), Time: number(3, 64),
-		Key: d.Key, Value: d.Value, Headers: d.Headers[:own:own], Attempt: int(number(4, 32)), Redrives: int(number(5, 32))}}
-	if ok && flags&flagDeflated != 0 {
-		e.Key, e.Value, ok = inflate(d.Value)
-	}
-	if ok && flags&flagBatched != 0 {
-		ok = e.unbatch(d.Value)
-	} else if ok && flags&flagPacked != 0 {
-		e.Headers, e.Value, ok = unpackHeaders(e.Value)
-	}
-	e.diverted = flags&flagDiverted != 0 && e.Key != nil
-	if !ok || !wire.ValidName(e.Topic) || e.Partition < 0 || e.Attempt < 0 {
-		return envelope{Delivery: d}, false
-	}
-	return e, true
-}
-
-// packHeaders encodes a count, each header's key and value, and the value.
-func packHeaders(headers []wire.Header, value []byte) []byte {
-	b := wire.AppendCount(nil, len(headers))
-	for _, h := range headers {
-		b = appendNullable(appendNullable(b, h.Key), h.Value)
-	}
-	return appendNullable(b, value)
-}
-
-func appendNullable(dst, b []byte) []byte {
-	if b == nil {
-		return wire.AppendVarint(dst, -1)
-	}
-	return append(wire.AppendVarint(dst, int64(len(b))), b...)
-}
-
-func unpackHeaders(packed []byte) (headers []wire.Header, value []byte, ok bool) {
-	r := wire.NewReader(packed)
-	for range min(r.Count(2), wire.MaxHeaders) {
-		headers = append(headers, wire.Header{Key: r.NullBytes(), Value: r.NullBytes()})
-	}
-	value = r.NullBytes()
-	return headers, value, r.Finish() == nil
+	return envelope{reason: e.Reason, due: e.Due, diverted: e.Diverted, Delivery: Delivery{
+		Topic: e.Topic, Partition: e.Partition, Offset: e.Offset, Time: e.Time,
+		Key: e.Key, Value: e.Value, Headers: e.Headers, Attempt: e.Attempts, Redrives: e.Redrives,
+	}}, true
 }
