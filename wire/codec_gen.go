@@ -1357,7 +1357,7 @@ func (m *GroupOffset) decode(r *Reader) {
 	m.ID.decode(r)
 	m.Offset = Offset(r.I64())
 	m.Epoch = Epoch(r.I32())
-	m.Metadata = r.String()
+	m.Metadata = string(r.Bytes())
 }
 
 func (m *CommitOrder) append(dst []byte) []byte {

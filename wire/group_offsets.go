@@ -1,6 +1,9 @@
 package wire
 
-// A GroupOffset is a group's position in one partition.
+// A GroupOffset is a group's position in one partition. For a share group, Metadata
+// describes the unfinished records from there on, and may exceed MaxCommitMetadata.
+//
+//wire:long Metadata
 type GroupOffset struct {
 	ID       PartitionID
 	Offset   Offset // the next one to consume

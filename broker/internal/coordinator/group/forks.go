@@ -61,7 +61,7 @@ func (g *group) followLogStarts(sample []wire.GroupPartition) {
 		o, ok := g.offsets[p.ID]
 		switch {
 		case !ok || o.next != p.Offset || o.next < 0 || p.Code != wire.CodeOK:
-		case g.suspect(p.ID) || len(g.pending[p.ID]) > 0:
+		case g.suspect(p.ID) || len(g.pending[p.ID]) > 0 || g.isShare():
 		case o.next >= p.Start && p.Records == 0:
 			o.emptyUntil = p.Stable
 			g.offsets[p.ID] = o

@@ -176,16 +176,19 @@ func (x suspectOffset) resolve(intactEnd, certain wire.Offset) {
 	if !ok || o.asOf != x.asOf {
 		return
 	}
-	rewind := Rewind{Group: g.name, ID: x.id, From: o.next, To: certain}
-	lost := o.next > intactEnd
+	rewind := Rewind{Group: g.name, ID: x.id, From: o.shareState().Next, To: certain}
+	lost := rewind.From > intactEnd
 	// Members must load the offset again, and must not commit what they read before. A Kafka
 	// client that commits no epochs may also be beyond the loss without knowing it.
-	if lost || o.epoch == wire.NoEpoch && !g.isNative() {
+	if !g.isShare() && (lost || o.epoch == wire.NoEpoch && !g.isNative()) {
 		g.removeMembers("may have read records that were lost")
 	}
 	o.asOf, o.emptyUntil = x.query.Epoch, 0
 	if lost {
-		o.next, o.epoch = certain, wire.NoEpoch
+		o = o.clipped(certain, g.isShare())
+		o.epoch = wire.NoEpoch
+	} else {
+		o = o.clipped(intactEnd, g.isShare())
 	}
 	g.shard.Append(g.store(x.id, o))
 	if lost {

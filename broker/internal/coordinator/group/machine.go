@@ -99,6 +99,7 @@ func (s *machine) startTicking() {
 	s.checkBlocked()
 	s.Post(s.checkLosses)
 	s.everyGroup(topicCheckInterval, (*group).checkTopics)
+	s.everyGroup(resumeAfter, (*group).resumeShares)
 	s.everyGroup(expiryInterval, (*group).expire)
 	s.scheduleSampling(time.Second)
 }

@@ -43,6 +43,7 @@ func (c *Coordinator) CommitInOrder(who wire.GroupMember, offsets []wire.GroupOf
 				continue
 			}
 			g.create()
+			g.adoptShares(o)
 			records = append(records, g.commit(o.ID, s.newOffset(o, order)))
 			superseded = append(superseded, g.dropPending(o.ID, 0, g.pendingBefore(o.ID, order))...)
 		}
@@ -82,6 +83,9 @@ func (s *machine) checkCommit(who wire.GroupMember, offsets []wire.GroupOffset, 
 	g, err := s.groupOrNew(who.Group)
 	if err != nil {
 		return nil, err
+	}
+	if g.isShare() && (who.Member != "" || transactional) {
+		return nil, g.errProtocolType()
 	}
 	// Older Kafka clients do not identify the member in a transaction.
 	if who.Member == "" && len(g.members) > 0 && (!transactional || g.isNative()) {
@@ -133,8 +137,8 @@ func (g *group) checkOffsets(offsets []wire.GroupOffset, transactional bool) err
 		old, known := g.offsets[o.ID]
 		exists := o.ID.Partition >= 0 && int(o.ID.Partition) < g.shard.config.Cluster.TopicByID(o.ID.Topic).Partitions
 		switch {
-		case len(o.Metadata) > wire.MaxCommitMetadata:
-			return wire.Errorf(wire.CodeTooLarge, "commit metadata of %d bytes; the limit is %d", len(o.Metadata), wire.MaxCommitMetadata)
+		case len(o.Metadata) > g.maxMetadata(o.Metadata):
+			return wire.Errorf(wire.CodeTooLarge, "commit metadata of %d bytes; the limit is %d", len(o.Metadata), g.maxMetadata(o.Metadata))
 		case !exists && g.owners[o.ID] == nil: // an owner may not have heard of the deletion yet
 			return wire.Errorf(wire.CodeUnknownPartition, "there is no partition %s", o.ID)
 		case !known:

@@ -13,7 +13,7 @@ import (
 func (r *rig) stage(who wire.GroupMember, producer wire.ProducerID, number int64, offset wire.Offset) *reply[struct{}] {
 	verify := func(_ int32, done func(int64, error)) { done(number, nil) }
 	return r.do(func(done func(error)) {
-		r.c.CommitTxn(TxnCommit{who, at(0, offset), wire.CommitOrder{}, producer, verify}, done)
+		r.c.CommitTxn(TxnCommit{GroupMember: who, Offsets: at(0, offset), Order: wire.CommitOrder{}, Producer: producer, Verify: verify}, done)
 	})
 }
 
@@ -84,7 +84,7 @@ func TestTransactionalOffsets(t *testing.T) {
 
 	var verified func(int64, error)
 	late := r.do(func(done func(error)) {
-		r.c.CommitTxn(TxnCommit{nobody, at(0, 70), wire.CommitOrder{}, 1, func(_ int32, done func(int64, error)) { verified = done }}, done)
+		r.c.CommitTxn(TxnCommit{GroupMember: nobody, Offsets: at(0, 70), Order: wire.CommitOrder{}, Producer: 1, Verify: func(_ int32, done func(int64, error)) { verified = done }}, done)
 	})
 	r.endTxn(1, 5, false)
 	verified(5, nil)
@@ -123,7 +123,7 @@ func TestDelayedCommitOverwritesNothing(t *testing.T) {
 	}
 	stage := func(number int64, n uint64) {
 		verify := func(_ int32, done func(int64, error)) { done(number, nil) }
-		req := TxnCommit{nobody, at(0, wire.Offset(n)), wire.CommitOrder{Sender: 1, Sequence: n}, 1, verify}
+		req := TxnCommit{GroupMember: nobody, Offsets: at(0, wire.Offset(n)), Order: wire.CommitOrder{Sender: 1, Sequence: n}, Producer: 1, Verify: verify}
 		r.do(func(done func(error)) { r.c.CommitTxn(req, done) }).ok()
 	}
 	commit(1, 2)

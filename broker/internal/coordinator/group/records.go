@@ -154,7 +154,7 @@ func (o offset) position() []byte {
 }
 
 func decodePosition(r *wire.Reader) offset {
-	return offset{next: wire.Offset(r.I64()), epoch: wire.Epoch(r.I32()), time: r.I64(), metadata: r.String()}
+	return offset{next: wire.Offset(r.I64()), epoch: wire.Epoch(r.I32()), time: r.I64(), metadata: string(r.Bytes())}
 }
 
 // appendOptional ends an offset's record with its order (16 bytes) and asOf (4 bytes),

@@ -35,8 +35,9 @@ func (g *group) followRewind(image *coord.Image, id wire.PartitionID) {
 	if o.asOf >= p.LossEpoch { // else the check of that loss is still due
 		o.asOf = epoch
 	}
-	from := o.next
-	o.next, o.epoch, o.emptyUntil = min(o.next, fork), wire.NoEpoch, 0
+	from := o.shareState().Next
+	o = o.clipped(fork, g.isShare())
+	o.epoch, o.emptyUntil = wire.NoEpoch, 0
 	g.shard.Append(g.store(id, o))
 	if from > fork {
 		g.shard.reportRewind(Rewind{Group: g.name, ID: id, From: from, To: fork})

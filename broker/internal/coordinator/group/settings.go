@@ -2,11 +2,14 @@ package group
 
 import (
 	"cmp"
-	"strconv"
+	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -14,19 +17,22 @@ import (
 // independent of the group: they may precede it, and they outlast it.
 const SettingsTable = "group.settings"
 
-// The names of the settings.
+// The names of the settings for the consumer protocol.
 const (
 	SessionSetting  = "consumer.session.timeout.ms"
 	IntervalSetting = "consumer.heartbeat.interval.ms"
 )
 
-const minHeartbeatInterval = 100 * time.Millisecond
+const (
+	minHeartbeatInterval = 100 * time.Millisecond
+	maxSettingBytes      = 512
+)
 
-// Settings are the timings of a group's members that use the consumer protocol.
-// A field is 0 unless it has been set.
+// Settings are what has been set for a group.
 type Settings struct {
-	Session, Interval time.Duration
-	version           int64 // of the stored item
+	Session, Interval time.Duration     // of members that use the consumer protocol; 0: not set
+	share             map[string]string // replaced, never changed
+	version           int64             // of the stored item
 }
 
 // SettingsOf returns what is stored for a group.
@@ -35,45 +41,137 @@ func SettingsOf(image *coord.Image, group string) Settings {
 	if !ok {
 		return Settings{version: coord.Absent}
 	}
-	r := wire.NewReader(item.Value)
-	return Settings{millis(r.U32()), millis(r.U32()), item.Version}
+	return DecodeSettings(item)
 }
 
-// Effective fills in Kafka's defaults.
+// DecodeSettings reads an item of SettingsTable: two times in milliseconds, and from feature
+// level 4 the names and values of share settings.
+func DecodeSettings(item coord.Item) Settings {
+	r := wire.NewReader(item.Value)
+	s := Settings{Session: millis(r.U32()), Interval: millis(r.U32()), version: item.Version}
+	for r.Left() > 0 && r.Err() == nil {
+		if s.share == nil {
+			s.share = map[string]string{}
+		}
+		name := r.String()
+		s.share[name] = r.String()
+	}
+	return s
+}
+
+// Level returns the feature level from which s can be stored.
+func (s Settings) Level() coord.Level {
+	if len(s.share) > 0 {
+		return coord.Level4
+	}
+	return coord.Level3
+}
+
+// Effective fills in Kafka's defaults for the consumer protocol.
 func (s Settings) Effective() Settings {
 	s.Session, s.Interval = cmp.Or(s.Session, 45*time.Second), cmp.Or(s.Interval, 5*time.Second)
 	return s
 }
 
+// Share returns the settings in force for a share group.
+func (s Settings) Share() (share ShareSettings) {
+	for _, row := range shareSettings {
+		if value, set := s.share[row.name]; !set || row.parse(&share, value) != nil { // a mirror may bring any value
+			_ = row.parse(&share, row.byDefault)
+		}
+	}
+	return share
+}
+
+// A Setting is one value in force.
+type Setting struct {
+	Name, Value string
+	Kind        kafkaconfig.Type
+	Own         bool // it is not the default
+}
+
+// List returns every setting, in order of name.
+func (s Settings) List() []Setting {
+	e := s.Effective()
+	all := []Setting{
+		{IntervalSetting, fmt.Sprint(e.Interval.Milliseconds()), kafkaconfig.Int, s.Interval != 0},
+		{SessionSetting, fmt.Sprint(e.Session.Milliseconds()), kafkaconfig.Int, s.Session != 0},
+	}
+	for _, row := range shareSettings {
+		value, own := s.share[row.name]
+		all = append(all, Setting{row.name, cmp.Or(value, row.byDefault), row.kind, own})
+	}
+	return all
+}
+
 // Set changes one setting; a nil value resets it.
 func (s *Settings) Set(name string, value *string) error {
-	field, least := &s.Session, minSessionTimeout
-	if name == IntervalSetting {
-		field, least = &s.Interval, minHeartbeatInterval
-	} else if name != SessionSetting {
-		return wire.Errorf(wire.CodeInvalidSetting, "unknown group setting %.60q; there are %s and %s", name, SessionSetting, IntervalSetting)
+	var err error
+	switch i := slices.IndexFunc(shareSettings, func(row shareSetting) bool { return row.name == name }); {
+	case name == SessionSetting:
+		err = setTiming(&s.Session, value, minSessionTimeout)
+	case name == IntervalSetting:
+		err = setTiming(&s.Interval, value, minHeartbeatInterval)
+	case i >= 0:
+		err = s.setShare(shareSettings[i], value)
+	default:
+		var names []string
+		for _, known := range s.List() {
+			names = append(names, known.Name)
+		}
+		return wire.Errorf(wire.CodeInvalidSetting, "unknown group setting %.60q; there are %s", name, strings.Join(names, ", "))
 	}
-	if value == nil {
-		*field = 0
-		return nil
+	if err != nil {
+		return wire.Errorf(wire.CodeInvalidSetting, "%s=%.40q: %v", name, *value, err)
 	}
-	n, err := strconv.ParseUint(strings.TrimSpace(*value), 10, 32)
-	d := millis(uint32(n))
-	if err != nil || d < least || d > maxSessionTimeout {
-		return wire.Errorf(wire.CodeInvalidSetting, "%s=%.20q: want %d to %d", name, *value, least.Milliseconds(), maxSessionTimeout.Milliseconds())
+	return nil
+}
+
+func setTiming(field *time.Duration, value *string, least time.Duration) error {
+	var d time.Duration
+	if value != nil {
+		if err := parseMillis(&d, strings.TrimSpace(*value), least, maxSessionTimeout); err != nil {
+			return err
+		}
 	}
 	*field = d
 	return nil
 }
 
+func (s *Settings) setShare(row shareSetting, value *string) error {
+	share := map[string]string{}
+	maps.Copy(share, s.share)
+	delete(share, row.name)
+	if value != nil {
+		text := strings.TrimSpace(*value)
+		if len(text) > maxSettingBytes {
+			return fmt.Errorf("want at most %d bytes", maxSettingBytes)
+		}
+		if err := row.parse(new(ShareSettings), text); err != nil {
+			return err
+		}
+		share[row.name] = text
+	}
+	s.share = share
+	return nil
+}
+
 // Store returns the operation that stores s. It conflicts with any change since SettingsOf.
 func (s Settings) Store(group string) (coord.Op, error) {
+	const format = "%s (%v) must be less than %s (%v)"
 	if e := s.Effective(); e.Interval >= e.Session {
-		return coord.Op{}, wire.Errorf(wire.CodeInvalidSetting, "%s (%v) must be less than %s (%v)", IntervalSetting, e.Interval, SessionSetting, e.Session)
+		return coord.Op{}, wire.Errorf(wire.CodeInvalidSetting, format, IntervalSetting, e.Interval, SessionSetting, e.Session)
 	}
-	op := coord.Op{Table: SettingsTable, Key: group, Expect: s.version, Delete: s.Session == 0 && s.Interval == 0}
-	if !op.Delete {
-		op.Value = wire.Append32(wire.Append32(nil, uint32(s.Session.Milliseconds())), uint32(s.Interval.Milliseconds()))
+	if e := s.Share(); e.Interval >= e.Session {
+		return coord.Op{}, wire.Errorf(wire.CodeInvalidSetting, format, shareIntervalSetting, e.Interval, shareSessionSetting, e.Session)
+	}
+	op := coord.Op{Table: SettingsTable, Key: group, Expect: s.version, Delete: s.Session == 0 && s.Interval == 0 && len(s.share) == 0}
+	if op.Delete {
+		return op, nil
+	}
+	op.Value = wire.Append32(wire.Append32(nil, uint32(s.Session.Milliseconds())), uint32(s.Interval.Milliseconds()))
+	for _, name := range slices.Sorted(maps.Keys(s.share)) {
+		op.Value = appendStrings(op.Value, name, s.share[name])
 	}
 	return op, nil
 }

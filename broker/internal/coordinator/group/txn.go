@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,6 +17,7 @@ type TxnCommit struct {
 	wire.GroupMember
 	Offsets  []wire.GroupOffset
 	Order    wire.CommitOrder
+	Shares   []manageapi.ShareState // in place of Offsets, from the leader of a share group's partitions
 	Producer wire.ProducerID
 	// Verify makes sure that the transaction includes this partition of the group
 	// topic, and reports the transaction's number, on any goroutine.
@@ -84,6 +86,9 @@ func (s *machine) verifyFirst(v *verification) {
 }
 
 func (s *machine) stage(req *TxnCommit, number int64) error {
+	if len(req.Shares) > 0 {
+		return s.stageShares(req, number)
+	}
 	g, err := s.checkCommit(req.GroupMember, req.Offsets, true)
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -99,8 +100,9 @@ func (r *round) syncGroup(co *task.Coro, g sourceGroup, bySource map[wire.Partit
 			return o.Code
 		}
 		if mirrored && p.End >= 0 {
-			offset := max(min(o.Offset, p.End), -1) // a reset to none must replace the offset copied before
-			req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: offset, Epoch: wire.NoEpoch, Metadata: o.Metadata})
+			offset, metadata := state.Clip(o.Offset, o.Metadata, p.End)
+			offset = max(offset, -1) // a reset to none must replace the offset copied before
+			req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: offset, Epoch: wire.NoEpoch, Metadata: metadata})
 		}
 	}
 	if r.stopped || len(req.Offsets) == 0 || slices.Equal(req.Offsets, r.manager.copied[g.name]) {

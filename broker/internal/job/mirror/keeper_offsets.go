@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -49,7 +50,8 @@ func (k *keeper) groupOffsets() map[string][]wire.GroupOffset {
 		for _, p := range t.Parts {
 			for _, o := range p.Offsets {
 				if n := o.ID.Partition; int(n) < len(l.topic.States) {
-					o.ID, o.Offset, o.Epoch = t.Copy(n), min(o.Offset, t.End(n).End), wire.NoEpoch
+					o.ID, o.Epoch = t.Copy(n), wire.NoEpoch
+					o.Offset, o.Metadata = state.Clip(o.Offset, o.Metadata, t.End(n).End)
 					all[p.Name] = append(all[p.Name], o)
 				}
 			}

@@ -50,6 +50,17 @@ const (
 	ConsumerGroupDescribe   Key = 69
 )
 
+// The keys of share groups.
+const (
+	ShareGroupHeartbeat       Key = 76
+	ShareGroupDescribe        Key = 77
+	ShareFetch                Key = 78
+	ShareAcknowledge          Key = 79
+	DescribeShareGroupOffsets Key = 90
+	AlterShareGroupOffsets    Key = 91
+	DeleteShareGroupOffsets   Key = 92
+)
+
 // The keys that only operators use.
 const (
 	WriteTxnMarkers              Key = 27

@@ -93,7 +93,11 @@ const (
 	StaleMemberEpoch                   Code = 113
 	MismatchedEndpointType             Code = 114
 	UnsupportedEndpointType            Code = 115
+	InvalidRecordState                 Code = 121
+	ShareSessionNotFound               Code = 122
+	InvalidShareSessionEpoch           Code = 123
 	DuplicateVoter                     Code = 126
 	VoterNotFound                      Code = 127
 	InvalidRegularExpression           Code = 128
+	ShareSessionLimitReached           Code = 133
 )

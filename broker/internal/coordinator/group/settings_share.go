@@ -1,0 +1,141 @@
+package group
+
+import (
+	"fmt"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/internal/kafkaconfig"
+)
+
+// ShareSettings are the settings in force for a share group.
+type ShareSettings struct {
+	Session, Interval time.Duration
+	Lock              time.Duration
+	MaxDeliveries     int16
+	MaxRecords        int // unfinished ones in memory, per partition
+	ReadCommitted     bool
+	Renew             bool
+	ByKey             bool
+	DeadLetters       bool
+	Backoff           []time.Duration // after the first release, the second and so on; the last repeats
+
+	// A group without an offset starts at the earliest record, or else at the first that is
+	// no older than ResetAge. With 0 that is the log end.
+	ResetEarliest bool
+	ResetAge      time.Duration
+}
+
+const (
+	shareSessionSetting  = "share.session.timeout.ms"
+	shareIntervalSetting = "share.heartbeat.interval.ms"
+
+	maxBackoff      = 24 * time.Hour
+	maxBackoffSteps = 32
+)
+
+// A shareSetting is one row of shareSettings. parse says what it wants if it fails.
+type shareSetting struct {
+	name, byDefault string
+	kind            kafkaconfig.Type
+	parse           func(s *ShareSettings, value string) error
+}
+
+// shareSettings is in order of name. The two that set nothing tune the assignor in Kafka.
+var shareSettings = []shareSetting{
+	{"share.assignment.interval.ms", "1000", kafkaconfig.Int, func(_ *ShareSettings, v string) error {
+		return parseMillis(new(time.Duration), v, 0, maxSessionTimeout)
+	}},
+	{"share.assignor.offload.enable", "true", kafkaconfig.Boolean, func(_ *ShareSettings, v string) error {
+		return parseChoice(new(bool), v, "false", "true")
+	}},
+	{"share.auto.offset.reset", "latest", kafkaconfig.String, parseReset},
+	{"share.backoff.ms", "0", kafkaconfig.List, parseBackoff},
+	{"share.dead.letters", "true", kafkaconfig.Boolean, func(s *ShareSettings, v string) error {
+		return parseChoice(&s.DeadLetters, v, "false", "true")
+	}},
+	{"share.delivery.count.limit", "5", kafkaconfig.Int, func(s *ShareSettings, v string) error {
+		return parseNumber(&s.MaxDeliveries, v, 1, math.MaxInt16)
+	}},
+	{shareIntervalSetting, "5000", kafkaconfig.Int, func(s *ShareSettings, v string) error {
+		return parseMillis(&s.Interval, v, minHeartbeatInterval, maxSessionTimeout)
+	}},
+	{"share.isolation.level", "read_uncommitted", kafkaconfig.String, func(s *ShareSettings, v string) error {
+		return parseChoice(&s.ReadCommitted, v, "read_uncommitted", "read_committed")
+	}},
+	{"share.order", "none", kafkaconfig.String, func(s *ShareSettings, v string) error {
+		return parseChoice(&s.ByKey, v, "none", "key")
+	}},
+	{"share.partition.max.record.locks", "2000", kafkaconfig.Int, func(s *ShareSettings, v string) error {
+		return parseNumber(&s.MaxRecords, v, 100, state.MaxRecords)
+	}},
+	{"share.record.lock.duration.ms", "30000", kafkaconfig.Int, func(s *ShareSettings, v string) error {
+		return parseMillis(&s.Lock, v, time.Second, time.Hour)
+	}},
+	{"share.renew.acknowledge.enable", "true", kafkaconfig.Boolean, func(s *ShareSettings, v string) error {
+		return parseChoice(&s.Renew, v, "false", "true")
+	}},
+	{shareSessionSetting, "45000", kafkaconfig.Int, func(s *ShareSettings, v string) error {
+		return parseMillis(&s.Session, v, minSessionTimeout, maxSessionTimeout)
+	}},
+}
+
+func parseNumber[N int | int16 | int64](field *N, value string, least, most N) error {
+	n, err := strconv.ParseInt(value, 10, 64)
+	if err != nil || n < int64(least) || n > int64(most) {
+		return fmt.Errorf("want %d to %d", least, most)
+	}
+	*field = N(n)
+	return nil
+}
+
+func parseMillis(field *time.Duration, value string, least, most time.Duration) error {
+	var n int64
+	err := parseNumber(&n, value, least.Milliseconds(), most.Milliseconds())
+	*field = time.Duration(n) * time.Millisecond
+	return err
+}
+
+func parseChoice(field *bool, value, off, on string) error {
+	if *field = strings.EqualFold(value, on); !*field && !strings.EqualFold(value, off) {
+		return fmt.Errorf("want %s or %s", off, on)
+	}
+	return nil
+}
+
+func parseBackoff(s *ShareSettings, value string) error {
+	steps := strings.SplitN(value, ",", maxBackoffSteps+1)
+	s.Backoff = make([]time.Duration, len(steps))
+	for i, step := range steps {
+		if err := parseMillis(&s.Backoff[i], strings.TrimSpace(step), 0, maxBackoff); err != nil || i == maxBackoffSteps {
+			return fmt.Errorf("want up to %d waits of 0 to %d, separated by commas", maxBackoffSteps, maxBackoff.Milliseconds())
+		}
+	}
+	return nil
+}
+
+// isoDuration matches the durations of ISO 8601 that Kafka accepts.
+var isoDuration = regexp.MustCompile(`(?i)^by_duration:P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+(?:\.\d+)?)S)?)?$`)
+
+func parseReset(s *ShareSettings, value string) error {
+	s.ResetAge = 0
+	if parseChoice(&s.ResetEarliest, value, "latest", "earliest") == nil {
+		return nil
+	}
+	match := isoDuration.FindStringSubmatch(value)
+	if match == nil || strings.Join(match[1:], "") == "" {
+		return fmt.Errorf("want latest, earliest, or by_duration: and a duration such as PT1H or P2D")
+	}
+	var seconds float64
+	for i, unit := range []float64{24 * 3600, 3600, 60, 1} {
+		n, _ := strconv.ParseFloat(match[i+1], 64) // 0 if it is absent
+		seconds += n * unit
+	}
+	const century = 100 * 365 * 24 * 3600
+	s.ResetAge = time.Duration(min(seconds, century) * float64(time.Second))
+	return nil
+}

@@ -1,0 +1,58 @@
+package manageapi
+
+import "github.com/teralog/teralog/wire"
+
+// The actions between brokers for share groups, from feature level 4.
+const (
+	LoadShares   = "share-load"   // LoadSharesRequest, SharesResponse
+	SaveShares   = "share-save"   // SaveSharesRequest, SharesResponse
+	ResumeShares = "share-resume" // ResumeSharesRequest, an empty object
+)
+
+// A LoadSharesRequest makes a broker the only writer of a share group's state in some partitions.
+type LoadSharesRequest struct {
+	Group      string          `json:"group"`
+	Token      uint64          `json:"token"` // random, and not 0
+	Partitions []ShareOfLeader `json:"partitions"`
+}
+
+// A ShareOfLeader is a partition with the leader epoch in which the sender reads it.
+type ShareOfLeader struct {
+	ID    wire.PartitionID `json:"id"`
+	Epoch wire.Epoch       `json:"epoch"`
+}
+
+// A SaveSharesRequest stores states. With a Producer they are all part of its transaction, or none is.
+type SaveSharesRequest struct {
+	Group    string           `json:"group"`
+	Producer wire.TxnProducer `json:"producer,omitzero"`
+	States   []ShareState     `json:"states"`
+}
+
+// A ShareState is a committed offset with its metadata.
+type ShareState struct {
+	ID       wire.PartitionID `json:"id"`
+	Token    uint64           `json:"token"`    // of the load
+	Sequence uint64           `json:"sequence"` // rises with each change; a repeated one only checks the token
+	Offset   wire.Offset      `json:"offset"`
+	Metadata string           `json:"metadata,omitempty"`
+}
+
+// A SharesResponse has one result per partition, in the order of the request.
+type SharesResponse struct {
+	Results []ShareResult `json:"results"`
+}
+
+// A ShareResult is the outcome for one partition. CONFLICT says that the token is no longer valid.
+type ShareResult struct {
+	Code     wire.Code       `json:"code,omitempty"`
+	Offset   wire.Offset     `json:"offset,omitempty"` // of a load; negative: none
+	Metadata string          `json:"metadata,omitempty"`
+	Pending  wire.ProducerID `json:"pending,omitempty"` // with UNSTABLE_OFFSET: whose transaction must end first
+}
+
+// A ResumeSharesRequest asks a leader to write the dead letters that a predecessor has left.
+type ResumeSharesRequest struct {
+	Group      string             `json:"group"`
+	Partitions []wire.PartitionID `json:"partitions"`
+}
