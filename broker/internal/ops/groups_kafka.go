@@ -3,7 +3,6 @@ package ops
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
@@ -190,14 +189,12 @@ func firstRefusal(codes []wire.Code) error {
 // AlterGroup replaces a group's settings. newID is called only if something is stored.
 func (c *Call) AlterGroup(name string, s group.Settings, validateOnly bool, newID func() wire.UUID) error {
 	op := Named("group.alter")
-	change, invalid := s.Store(name)
-	err := cmp.Or(c.need(op.Name, groupID, name), invalid, c.image().Require(op.Level, "group settings"))
+	change, detail, invalid := s.Change(c.image(), name)
+	err := cmp.Or(c.need(op.Name, groupID, name), invalid)
 	if err != nil || validateOnly {
 		return err
 	}
-	e := s.Effective()
-	record := op.Record(groupID, name, fmt.Sprintf("%s=%d %s=%d",
-		group.IntervalSetting, e.Interval.Milliseconds(), group.SessionSetting, e.Session.Milliseconds()))
-	cmd := trail(c.services).Wrap(c.who, coord.Put{Request: newID(), Ops: []coord.Op{change}}, record)
+	put := coord.Put{Request: newID(), Ops: []coord.Op{change}}
+	cmd := trail(c.services).Wrap(c.who, put, op.Record(groupID, name, detail))
 	return c.wait(func(done func(error)) { c.services.Security.Publish(cmd, done) })
 }

@@ -142,8 +142,28 @@ func (f *forecast) noteCommit(id wire.PartitionID, offset wire.Offset, byMember 
 	}
 }
 
+// sampleProgress passes a sample to the forecast. A share group's offset stays at a stuck record,
+// so its position is where the offset would be if the finished records came first. That takes
+// decoding its state, so it moves with the samples and not with each commit.
+func (g *group) sampleProgress(sample []wire.GroupPartition) {
+	hasMembers, now := len(g.members) > 0, g.shard.Now().Mono
+	positions := make(map[wire.PartitionID]wire.Offset, len(sample))
+	for _, p := range sample {
+		o := g.offsets[p.ID]
+		positions[p.ID] = o.next
+		if g.isShare() {
+			st := o.shareState()
+			positions[p.ID] = st.Next - wire.Offset(st.Undelivered())
+		}
+		if g.isShare() && hasMembers {
+			g.forecast.noteCommit(p.ID, positions[p.ID], true, now)
+		}
+	}
+	g.forecast.noteSample(sample, positions, hasMembers, now)
+}
+
 // noteSample follows a sample of all the group's partitions.
-func (f *forecast) noteSample(partitions []wire.GroupPartition, offsets map[wire.PartitionID]offset, hasMembers bool, now time.Duration) {
+func (f *forecast) noteSample(partitions []wire.GroupPartition, offsets map[wire.PartitionID]wire.Offset, hasMembers bool, now time.Duration) {
 	if !hasMembers && !f.hasCommitted {
 		f.progress = nil
 		return
@@ -151,7 +171,7 @@ func (f *forecast) noteSample(partitions []wire.GroupPartition, offsets map[wire
 	old := f.progress
 	f.progress = make(map[wire.PartitionID]*progress, len(partitions))
 	for _, sample := range partitions {
-		p, offset := old[sample.ID], max(offsets[sample.ID].next, 0)
+		p, offset := old[sample.ID], max(offsets[sample.ID], 0)
 		if sample.Code == wire.CodeOK {
 			if p == nil || p.commit.offset != offset { // the coordinator has moved or deleted it
 				p = newProgress(offset, sample.End, now)

@@ -47,7 +47,7 @@ func (c *Coordinator) DescribeLag(name string, done func(*wire.GroupDescription,
 		}
 		d := g.describe()
 		d.Partitions = g.partitions(d.Members)
-		g.shard.queryLag(d.Partitions, func(error) {
+		g.queryLag(d.Partitions, func(error) {
 			g.forecast.estimate(d.Partitions, len(g.members) > 0, g.shard.Now().Mono)
 			g.shard.Commit(result(done, d))
 		})
@@ -111,6 +111,9 @@ func (g *group) partitions(members []wire.MemberDescription) []wire.GroupPartiti
 		for p := range int32(t.Partitions) {
 			ids[wire.PartitionID{Topic: t.ID, Partition: p}] = true
 		}
+	}
+	if g.isShare() { // every member reads every partition
+		members = nil
 	}
 	for _, m := range members {
 		for _, t := range m.Partitions {

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -39,6 +40,51 @@ func (s *machine) queryLag(partitions []wire.GroupPartition, done func(error)) {
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
 		s.askLeader(q, leader, byLeader[leader])
 	}
+}
+
+// queryLag is that of the machine, but counts only the unfinished records of a share group.
+// For those it also measures each partition from the offset at which its state ends.
+func (g *group) queryLag(partitions []wire.GroupPartition, done func(error)) {
+	if !g.isShare() {
+		g.shard.queryLag(partitions, done)
+		return
+	}
+	type window struct {
+		partition  int
+		unfinished int64
+	}
+	var windows []window
+	all := slices.Clone(partitions)
+	for i, p := range partitions {
+		if st := g.offsets[p.ID].shareState(); p.Offset >= 0 && st.Next > p.Offset {
+			windows = append(windows, window{i, st.Undelivered()})
+			all = append(all, wire.GroupPartition{ID: p.ID, Offset: st.Next})
+		}
+	}
+	g.shard.queryLag(all, func(err error) {
+		copy(partitions, all)
+		for i, w := range windows {
+			p := &partitions[w.partition]
+			p.PartitionLag = shareLag(p.PartitionLag, all[len(partitions)+i].PartitionLag, w.unfinished)
+		}
+		done(err)
+	})
+}
+
+// shareLag combines the lag from a share group's first unfinished record with the lag beyond
+// its state. The unfinished records between the two count with the average size there.
+func shareLag(first, beyond wire.PartitionLag, unfinished int64) wire.PartitionLag {
+	if code := cmp.Or(first.Code, beyond.Code); code != wire.CodeOK {
+		return wire.PartitionLag{Code: code}
+	}
+	lag := beyond
+	between := first.Records - beyond.Records
+	if unfinished = min(unfinished, between); unfinished > 0 { // retention may have deleted some
+		lag.Records += unfinished
+		lag.Bytes += int64(float64(max(first.Bytes-beyond.Bytes, 0)) * float64(unfinished) / float64(between))
+		lag.Millis = first.Millis
+	}
+	return lag
 }
 
 func (s *machine) askLeader(q *lagQuery, leader wire.NodeID, partitions []*wire.GroupPartition) {
@@ -110,7 +156,7 @@ func (s *machine) sample(groups []*group) {
 		all = append(all, wire.GroupPartition{ID: wire.PartitionID{Topic: t.ID}, Offset: -1})
 		d.Partitions = all[:len(all)-1]
 	}
-	s.queryLag(all, func(err error) {
+	g.queryLag(all, func(err error) {
 		if err != nil {
 			return
 		}
@@ -119,7 +165,7 @@ func (s *machine) sample(groups []*group) {
 		}
 		if g.state != wire.GroupDead {
 			g.followLogStarts(d.Partitions)
-			g.forecast.noteSample(d.Partitions, g.offsets, len(g.members) > 0, s.Now().Mono)
+			g.sampleProgress(d.Partitions)
 			s.stats.set(g.summary(), g.retries, d.Partitions, all[len(d.Partitions):])
 		}
 		s.sample(groups[1:])

@@ -161,7 +161,9 @@ func (g *group) checkOffsets(offsets []wire.GroupOffset, transactional bool) err
 // commit sets an offset and returns the record to append.
 func (g *group) commit(id wire.PartitionID, o offset) shard.Record {
 	g.shard.stats.commits.Add(1)
-	g.forecast.noteCommit(id, o.next, len(g.members) > 0, g.shard.Now().Mono)
+	if !g.isShare() { // see sampleProgress
+		g.forecast.noteCommit(id, o.next, len(g.members) > 0, g.shard.Now().Mono)
+	}
 	p := g.shard.partitionState(id)
 	if old, ok := g.offsets[id]; ok {
 		o = o.replacing(old, p)

@@ -156,6 +156,27 @@ func (s *Settings) setShare(row shareSetting, value *string) error {
 	return nil
 }
 
+// Change is Store for a cluster that must have the feature level. It also lists what changes, as KEY=VALUE.
+func (s Settings) Change(image *coord.Image, group string) (_ coord.Op, changes string, _ error) {
+	op, err := s.Store(group)
+	feature := "group settings"
+	if len(s.share) > 0 {
+		feature = "the settings of share groups"
+	}
+	var changed []string
+	old := SettingsOf(image, group).List()
+	for i, setting := range s.List() {
+		switch {
+		case setting == old[i]:
+		case setting.Own:
+			changed = append(changed, setting.Name+"="+setting.Value)
+		default:
+			changed = append(changed, setting.Name+"=(default)")
+		}
+	}
+	return op, strings.Join(changed, " "), cmp.Or(err, image.Require(s.Level(), feature))
+}
+
 // Store returns the operation that stores s. It conflicts with any change since SettingsOf.
 func (s Settings) Store(group string) (coord.Op, error) {
 	const format = "%s (%v) must be less than %s (%v)"

@@ -86,7 +86,8 @@ func TestGroupSettings(t *testing.T) {
 				Type: 32, Name: "g", Configs: []protocol.ConfigChange{{Name: name, Value: &value}}}}}
 			c.expect(call[protocol.AlterConfigsResponse](c, protocol.IncrementalAlterConfigs, req).Results[0].Code, want)
 		}
-		set("share.auto.offset.reset", "earliest", protocol.InvalidConfig)
+		set("share.auto.offset.reset", "first", protocol.InvalidConfig)
+		set("share.auto.offset.reset", "earliest", protocol.OK)
 		set("consumer.heartbeat.interval.ms", "-1", protocol.InvalidConfig)
 		set("consumer.session.timeout.ms", "2000", protocol.InvalidConfig) // below the interval
 		set("consumer.heartbeat.interval.ms", "700", protocol.OK)
@@ -99,6 +100,8 @@ func TestGroupSettings(t *testing.T) {
 
 		var trail wire.ReadAuditResponse
 		c.expect(cluster.Call(1, &wire.ReadAuditRequest{From: -1}, &trail), nil)
-		c.expect(bytes.Count(trail.Lines, []byte(`"group.alter"`)), 2)
+		c.expect(bytes.Count(trail.Lines, []byte(`"group.alter"`)), 3)
+		c.expect(bytes.Count(trail.Lines, []byte(`"share.auto.offset.reset=earliest"`)), 1)
+		c.expect(bytes.Count(trail.Lines, []byte(`"consumer.session.timeout.ms=2000"`)), 1)
 	}, func(c *broker.Config, _ *broker.Env) { c.Audit = true })
 }

@@ -3,12 +3,9 @@ package kafka
 import (
 	"cmp"
 	"errors"
-	"fmt"
-	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,16 +21,15 @@ func (h *configHandler) currentGroupSettings(name string) (s group.Settings, err
 	return group.SettingsOf(image, name), nil
 }
 
-func groupConfigs(s group.Settings) []protocol.ConfigEntry {
-	entry := func(name string, own, effective time.Duration) protocol.ConfigEntry {
-		e := protocol.ConfigEntry{Name: name, Value: fmt.Sprint(effective.Milliseconds()), Source: sourceDefault, Type: int8(kafkaconfig.Int)}
-		if own != 0 {
+func groupConfigs(s group.Settings) (entries []protocol.ConfigEntry) {
+	for _, setting := range s.List() {
+		e := protocol.ConfigEntry{Name: setting.Name, Value: setting.Value, Source: sourceDefault, Type: int8(setting.Kind)}
+		if setting.Own {
 			e.Source = sourceGroup
 		}
-		return e
+		entries = append(entries, e)
 	}
-	e := s.Effective()
-	return []protocol.ConfigEntry{entry(group.IntervalSetting, s.Interval, e.Interval), entry(group.SessionSetting, s.Session, e.Session)}
+	return entries
 }
 
 func (h *configHandler) alterGroupConfigs(name string, a alteration) error {
