@@ -75,6 +75,13 @@ func (x *subject) commit() {
 	x.root.want(nil, x.root.admin.SetGroupOffsets(x.root.t.Context(), x.name, start))
 }
 
+func (x *subject) seekShares() { x.root.callKafka(alterShareOffsets(x.name)) }
+
+func alterShareOffsets(name string) kafkaRequest {
+	start := []p.Topic[p.ShareStart]{{Name: name, Partitions: []p.ShareStart{{}}}}
+	return viaKafka[p.AlterShareOffsetsResponse](p.AlterShareGroupOffsets, &p.AlterShareOffsetsRequest{Group: name, Topics: start})
+}
+
 func (x *subject) schedule() {
 	_, response := x.root.send(httpRequest{"/api/records?delay=1h&topic=" + x.name, `{"value":"v"}`})
 	id, err := wire.ParseDelayID(regexp.MustCompile(`"delay_id":"(.*?)"`).FindStringSubmatch(response)[1])
@@ -234,6 +241,10 @@ func operationCases(x *subject) map[string]operationCase {
 			viaKafka[p.ConsumerGroupHeartbeatResponse](p.ConsumerGroupHeartbeat,
 				&p.ConsumerGroupHeartbeatRequest{Group: name, Member: "m", Epoch: 9, Topics: names}),
 		}},
+		"group.join-share": {requests: []any{
+			viaKafka[p.ConsumerGroupHeartbeatResponse](p.ShareGroupHeartbeat,
+				&p.ShareGroupHeartbeatRequest{Group: name, Member: "m", Epoch: 9, Topics: names}),
+		}},
 		"group.sync": {requests: []any{
 			&wire.SyncGroupRequest{GroupMember: member},
 			viaKafka[p.SyncGroupResponse](p.SyncGroup, &p.SyncGroupRequest{Group: name}),
@@ -259,12 +270,15 @@ func operationCases(x *subject) map[string]operationCase {
 			&wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: name}, Offsets: offsets},
 			viaKafka[p.OffsetCommitResponse](p.OffsetCommit,
 				&p.OffsetCommitRequest{Group: name, Generation: -1, Topics: kafkaOffsets[p.Commit](name)}),
+			alterShareOffsets(name),
 			post("group/seek", `{"group":"X","topic":"X","to":0}`),
 		}},
 		"group.offsets": {requests: []any{
 			&wire.OffsetFetchRequest{Group: name, Partitions: []wire.PartitionID{id}},
 			viaKafka[p.OffsetFetchResponse](p.OffsetFetch,
 				&p.OffsetFetchRequest{Group: name, Topics: kafkaOffsets[int32](name)}),
+			viaKafka[p.DescribeShareOffsetsResponse](p.DescribeShareGroupOffsets,
+				&p.DescribeShareOffsetsRequest{Groups: []p.ShareOffsetsQuery{{Group: name, Topics: partition0}}}),
 		}},
 		"group.list": {requests: []any{
 			&wire.ListGroupsRequest{},
@@ -276,6 +290,7 @@ func operationCases(x *subject) map[string]operationCase {
 			viaKafka[p.DescribeGroupsResponse](p.DescribeGroups, &p.DescribeGroupsRequest{Groups: names}),
 			viaKafka[p.ConsumerGroupDescribeResponse](p.ConsumerGroupDescribe,
 				&p.ConsumerGroupDescribeRequest{Groups: names}),
+			viaKafka[p.ShareGroupDescribeResponse](p.ShareGroupDescribe, &p.ConsumerGroupDescribeRequest{Groups: names}),
 		}},
 		"http.group":     {requests: []any{viaGet("/api/group?group=" + name)}},
 		"group.settings": {requests: []any{describeConfigs(ofGroup, name)}},
@@ -290,6 +305,10 @@ func operationCases(x *subject) map[string]operationCase {
 		"group.delete-offsets": {prepare: (*subject).commit, requests: []any{
 			&wire.DeleteGroupRequest{Group: name, Partitions: []wire.PartitionID{id}},
 			viaKafka[p.OffsetDeleteResponse](p.OffsetDelete, &p.OffsetDeleteRequest{Group: name, Topics: partition0}),
+		}},
+		"group.delete-share-offsets": {prepare: (*subject).seekShares, requests: []any{
+			viaKafka[p.DeleteShareOffsetsResponse](p.DeleteShareGroupOffsets,
+				&p.DeleteShareOffsetsRequest{Group: name, Topics: []p.ShareTopicName{{Name: name}}}),
 		}},
 		"txn.find": {requests: []any{
 			viaKafka[p.FindCoordinatorResponse](p.FindCoordinator, &p.FindCoordinatorRequest{Key: name, Type: 1}),

@@ -24,6 +24,8 @@ var groupOps = []*Operation{
 	{Name: "group.join-classic", Needs: Rights{Group: read}, Kafka: keys{protocol.JoinGroup}},
 	{Name: "group.join-consumer", Needs: Rights{Group: read, Topic: describe}, Level: coord.Level3,
 		Kafka: keys{protocol.ConsumerGroupHeartbeat}},
+	{Name: "group.join-share", Needs: Rights{Group: read, Topic: describe}, Level: coord.Level4,
+		Kafka: keys{protocol.ShareGroupHeartbeat}},
 	{Name: "group.sync", Needs: Rights{Group: read}, Kafka: keys{protocol.SyncGroup},
 		native: via(groups, groupHandlers.sync),
 		check:  on(func(c *check, r *wire.SyncGroupRequest) { c.need(groupID, r.Group) })},
@@ -40,15 +42,16 @@ var groupOps = []*Operation{
 		native: via(groups, groupHandlers.commitOffsets), actions: []any{byMember(true)},
 		check: on(func(c *check, r *wire.OffsetCommitRequest) { c.needCommit(r.Group, r.Offsets) })},
 	{Name: "group.seek", Needs: Rights{Group: read, Topic: read}, Audit: "group.seek",
-		Kafka: keys{protocol.OffsetCommit}, HTTP: routes{"POST /api/group/seek"},
+		Kafka: keys{protocol.OffsetCommit, protocol.AlterShareGroupOffsets}, HTTP: routes{"POST /api/group/seek"},
 		native: via(groups, groupHandlers.commitOffsets), actions: []any{byMember(false)}, check: on(checkSeek)},
-	{Name: "group.offsets", Needs: Rights{Group: describe, Topic: describe}, Kafka: keys{protocol.OffsetFetch},
+	{Name: "group.offsets", Needs: Rights{Group: describe, Topic: describe},
+		Kafka:  keys{protocol.OffsetFetch, protocol.DescribeShareGroupOffsets},
 		native: via(groups, groupHandlers.fetchOffsets), check: on(checkOffsetFetch)},
 
 	{Name: "group.list", Open: true, Kafka: keys{protocol.ListGroups}, HTTP: routes{"/api/groups"},
 		native: via(groups, groupHandlers.list), check: on(checkListGroups)},
 	{Name: "group.describe", Needs: Rights{Group: describe},
-		Kafka:  keys{protocol.DescribeGroups, protocol.ConsumerGroupDescribe},
+		Kafka:  keys{protocol.DescribeGroups, protocol.ConsumerGroupDescribe, protocol.ShareGroupDescribe},
 		native: via(groups, groupHandlers.describe), check: on(checkDescribeGroup)},
 	{Name: "http.group", Needs: Rights{Group: describe}, HTTP: routes{"/api/group"}},
 	{Name: "group.settings", Needs: Rights{Group: describeConfigs}, Kafka: keys{protocol.DescribeConfigs}},
@@ -59,6 +62,8 @@ var groupOps = []*Operation{
 	{Name: "group.delete-offsets", Needs: Rights{Group: remove, Topic: read}, Audit: "group.delete-offsets",
 		Kafka:  keys{protocol.OffsetDelete},
 		native: via(groups, groupHandlers.delete), actions: []any{wholeGroup(false)}, check: on(checkDeleteGroup)},
+	{Name: "group.delete-share-offsets", Needs: Rights{Group: remove, Topic: read}, Audit: "group.delete-offsets",
+		Kafka: keys{protocol.DeleteShareGroupOffsets}},
 }
 
 func checkJoinGroup(c *check, req *wire.JoinGroupRequest) {

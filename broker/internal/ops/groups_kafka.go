@@ -94,7 +94,11 @@ func (c *Call) DescribeGroup(name string) (*wire.GroupDescription, error) {
 
 // DescribeConsumers describes a group of the consumer protocol, unless it reads a hidden topic.
 func (c *Call) DescribeConsumers(name string) (*kafkagroup.Description, error) {
-	d, err := run(c, "group.describe", groupID, name, with(name, c.groups().DescribeConsumers))
+	return c.describeMembers(name, c.groups().DescribeConsumers)
+}
+
+func (c *Call) describeMembers(name string, ask func(string, func(*kafkagroup.Description, error))) (*kafkagroup.Description, error) {
+	d, err := run(c, "group.describe", groupID, name, with(name, ask))
 	hidden := func(t wire.GroupTopic) bool { return !c.who.May(describe, topic, t.Name) }
 	for i := 0; err == nil && i < len(d.Members); i++ {
 		if m := &d.Members[i]; slices.ContainsFunc(slices.Concat(m.Assignment, m.Target), hidden) {
@@ -108,7 +112,7 @@ func (c *Call) DescribeConsumers(name string) (*kafkagroup.Description, error) {
 // consumer that assigns its own partitions are the same request. What is not known to be
 // a seek is still counted under its principal, which waits for no controller.
 func (c *Call) CommitOffsets(m wire.GroupMember, offsets []wire.GroupOffset, byTool bool) error {
-	store := func(done func(error)) { c.groups().Commit(m, offsets, done) }
+	store := func(done func(error)) { c.groups().CommitConsumed(m, offsets, done) }
 	if m.Member != "" || !trail(c.services).Enabled {
 		return c.do("group.commit", groupID, m.Group, store)
 	}
@@ -141,7 +145,7 @@ func (c *Call) FetchOffsets(m wire.GroupMember, ids []wire.PartitionID,
 	if err != nil || !all && len(ids) == 0 {
 		return nil, err
 	}
-	found, err := await(c, func(done func([]wire.FetchedOffset, error)) { c.groups().Fetch(m.Group, ids, stable, done) })
+	found, err := await(c, func(done func([]wire.FetchedOffset, error)) { c.groups().FetchConsumed(m.Group, ids, stable, done) })
 	// A consumer names its topics. It gets what it committed, and waits for no partition leader.
 	if err == nil && len(found) > 0 && (all || byTool) {
 		err = c.wait(func(done func(error)) { c.groups().PassForks(m.Group, found, done) })

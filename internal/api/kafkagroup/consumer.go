@@ -31,7 +31,7 @@ type Heartbeat struct {
 	Owned            map[wire.PartitionID]bool
 }
 
-// A HeartbeatResult is the response to a Heartbeat.
+// A HeartbeatResult is the response to a Heartbeat or a ShareHeartbeat.
 type HeartbeatResult struct {
 	Epoch         int32
 	HasAssignment bool
@@ -40,7 +40,7 @@ type HeartbeatResult struct {
 	Pattern       string // the member's, for SetMatches
 }
 
-// A Description shows a group of ConsumerType.
+// A Description shows a group of ConsumerType or ShareType.
 type Description struct {
 	wire.GroupSummary // Generation is the epoch of the target assignment
 	Members           []MemberDescription

@@ -58,9 +58,10 @@ func (c *Coordinator) JoinClassic(req kafkagroup.ClassicJoin, done func(kafkagro
 func newClassicMember(req *kafkagroup.ClassicJoin) (*member, error) {
 	m := &member{id: req.Member, instance: req.Instance, profile: newProfile(req.Client, req.Host, req.SessionTimeout, req.RebalanceTimeout)}
 	m.protocols = req.Protocols
+	reserved := []string{wire.NativeProtocol, kafkagroup.ConsumerType, kafkagroup.ShareType}
 	switch {
-	case req.ProtocolType == "" || req.ProtocolType == wire.NativeProtocol || req.ProtocolType == kafkagroup.ConsumerType || len(req.Protocols) == 0:
-		return nil, wire.Errorf(wire.CodeInconsistentProtocol, "a join needs protocols and a protocol type other than %q and %q", wire.NativeProtocol, kafkagroup.ConsumerType)
+	case req.ProtocolType == "" || slices.Contains(reserved, req.ProtocolType) || len(req.Protocols) == 0:
+		return nil, wire.Errorf(wire.CodeInconsistentProtocol, "a join needs protocols and a protocol type other than %q", reserved)
 	case len(req.ProtocolType) > wire.MaxGroupName || slices.ContainsFunc(req.Protocols, func(p kafkagroup.Protocol) bool { return len(p.Name) > wire.MaxGroupName }):
 		return nil, wire.Errorf(wire.CodeInvalidRequest, "protocol names are limited to %d bytes", wire.MaxGroupName)
 	case len(req.Protocols) > maxProtocols || m.size()-memberOverhead > maxMemberBytes:
@@ -75,7 +76,7 @@ func newClassicMember(req *kafkagroup.ClassicJoin) (*member, error) {
 // checkClassic requires a protocol in common with all classic members other than self.
 func (g *group) checkClassic(req *kafkagroup.ClassicJoin, self *member) error {
 	mixed := g.isConsumer() && req.ProtocolType == consumerProtocol
-	if len(g.members) > 0 && g.protocolType != req.ProtocolType && !mixed {
+	if g.isShare() || len(g.members) > 0 && g.protocolType != req.ProtocolType && !mixed {
 		return g.errProtocolType()
 	}
 	if !slices.ContainsFunc(req.Protocols, func(p kafkagroup.Protocol) bool { return g.allSupport(p.Name, self) }) {

@@ -113,7 +113,7 @@ func (c *Coordinator) asMember(who wire.GroupMember, native bool, fail func(erro
 		if err != nil {
 			return err
 		}
-		if g.isNative() != native {
+		if g.isNative() != native || g.isShare() {
 			return g.errProtocolType()
 		}
 		return f(g, m)

@@ -10,6 +10,9 @@ func (c *Coordinator) Disrupt(name string, expire bool, done func(generation int
 		if g.state != wire.GroupStable {
 			return errRebalancing
 		}
+		if g.isShare() && !expire {
+			return wire.Errorf(wire.CodeInvalidRequest, "the members of share group %q have no partitions to release", name)
+		}
 		for _, m := range g.sortedMembers() {
 			if expire {
 				g.remove(m, "was expired by an injected fault")

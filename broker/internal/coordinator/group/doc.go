@@ -1,7 +1,7 @@
 // Package group coordinates consumer groups and stores their offsets.
 //
 // Groups are sharded by name over an internal topic; see package shard. A group
-// with members is of one of three kinds, which share states, sessions and offsets:
+// with members is of one of four kinds, which share states, sessions and offsets:
 //
 //   - In a native group the coordinator assigns partitions. There is no barrier:
 //     a rebalance involves only the members whose partitions change, and each
@@ -13,6 +13,9 @@
 //     It may have classic members too, which move by joining again. A classic group
 //     becomes one with its first such heartbeat, and changes back once it is stable
 //     with only classic members.
+//   - A share group follows Kafka's KIP-932. Every member has all partitions of its
+//     topics, so the group is only ever Empty or Stable. Unlike the others it keeps
+//     its kind while it is empty.
 //
 // The states change as follows:
 //

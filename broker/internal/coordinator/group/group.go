@@ -75,6 +75,9 @@ func (g *group) rebalancing() bool {
 }
 
 func (g *group) errProtocolType() error {
+	if g.isShare() {
+		return wire.Errorf(wire.CodeInconsistentProtocol, "group %q is a share group; use another name, or delete it first", g.name)
+	}
 	return wire.Errorf(wire.CodeInconsistentProtocol, "the members of group %q use protocol type %q", g.name, g.protocolType)
 }
 
@@ -89,6 +92,12 @@ func (g *group) prepareRebalance(cause string) {
 		g.rebalance = rebalance{began: now, cause: cause, initial: g.state == wire.GroupEmpty}
 	}
 	g.rebalance.changes++
+	if g.isShare() {
+		if len(g.members) > 0 { // or else becomeEmpty follows
+			g.beginShareEpoch()
+		}
+		return
+	}
 	entering := g.state != wire.GroupPreparingRebalance
 	if entering {
 		g.state, g.rebalance.prepared = wire.GroupPreparingRebalance, now

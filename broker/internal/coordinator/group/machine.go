@@ -63,6 +63,8 @@ func (s *machine) Start() {
 			g.resumeNative()
 		case g.isConsumer():
 			g.resumeConsumer()
+		case g.isShare():
+			g.beginShareEpoch()
 		case g.state != wire.GroupStable:
 			g.state = wire.GroupStable
 			g.prepareRebalance("the coordinator changed during a rebalance")

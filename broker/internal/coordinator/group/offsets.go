@@ -32,29 +32,31 @@ func (c *Coordinator) Commit(who wire.GroupMember, offsets []wire.GroupOffset, d
 // CommitInOrder is Commit that leaves the sender's later commits in place, as if
 // it had arrived before them.
 func (c *Coordinator) CommitInOrder(who wire.GroupMember, offsets []wire.GroupOffset, order wire.CommitOrder, done func(error)) {
-	c.inShard(who.Group, done, func(s *machine) error {
-		g, err := s.checkCommit(who, offsets, false)
-		if err != nil {
-			return err
+	c.inShard(who.Group, done, func(s *machine) error { return s.commitInOrder(who, offsets, order, done) })
+}
+
+func (s *machine) commitInOrder(who wire.GroupMember, offsets []wire.GroupOffset, order wire.CommitOrder, done func(error)) error {
+	g, err := s.checkCommit(who, offsets, false)
+	if err != nil {
+		return err
+	}
+	var records, superseded []shard.Record
+	for _, o := range offsets {
+		if order.Before(g.offsets[o.ID].order) {
+			continue
 		}
-		var records, superseded []shard.Record
-		for _, o := range offsets {
-			if order.Before(g.offsets[o.ID].order) {
-				continue
-			}
-			g.create()
-			g.adoptShares(o)
-			records = append(records, g.commit(o.ID, s.newOffset(o, order)))
-			superseded = append(superseded, g.dropPending(o.ID, 0, g.pendingBefore(o.ID, order))...)
-		}
-		s.appendAll(append(records, superseded...))
-		if mem.Mutant("commit acknowledged before replication") {
-			done(nil)
-			return nil
-		}
-		s.Commit(done)
+		g.create()
+		g.adoptShares(o)
+		records = append(records, g.commit(o.ID, s.newOffset(o, order)))
+		superseded = append(superseded, g.dropPending(o.ID, 0, g.pendingBefore(o.ID, order))...)
+	}
+	s.appendAll(append(records, superseded...))
+	if mem.Mutant("commit acknowledged before replication") {
+		done(nil)
 		return nil
-	})
+	}
+	s.Commit(done)
+	return nil
 }
 
 // MovesBack reports whether a commit of the offsets would lower a stored one, or reset it to a negative one.
@@ -220,25 +222,29 @@ func (c *Coordinator) Fetch(name string, ids []wire.PartitionID, stable bool, do
 		if g == nil {
 			g = s.newGroup(name)
 		}
-		if !stable && slices.ContainsFunc(ids, g.suspect) {
-			return errSuspect // such a client may not know UNSTABLE_OFFSET
-		}
-		if len(ids) == 0 {
-			ids = sortedIDs(g.storedPartitions(stable))
-		}
-		results := make([]wire.FetchedOffset, len(ids))
-		for i, id := range ids {
-			r := &results[i]
-			r.GroupOffset = wire.GroupOffset{ID: id, Offset: -1, Epoch: wire.NoEpoch}
-			if stable && (len(g.pending[id]) > 0 || g.suspect(id)) {
-				r.Code = wire.CodeUnstableOffset
-			} else if o, ok := g.offsets[id]; ok {
-				r.Offset, r.Epoch, r.Metadata = o.next, o.epoch, o.metadata
-			}
-		}
-		s.Confirm(result(done, results))
-		return nil
+		return g.fetch(ids, stable, done)
 	})
+}
+
+func (g *group) fetch(ids []wire.PartitionID, stable bool, done func([]wire.FetchedOffset, error)) error {
+	if !stable && slices.ContainsFunc(ids, g.suspect) {
+		return errSuspect // such a client may not know UNSTABLE_OFFSET
+	}
+	if len(ids) == 0 {
+		ids = sortedIDs(g.storedPartitions(stable))
+	}
+	results := make([]wire.FetchedOffset, len(ids))
+	for i, id := range ids {
+		r := &results[i]
+		r.GroupOffset = wire.GroupOffset{ID: id, Offset: -1, Epoch: wire.NoEpoch}
+		if stable && (len(g.pending[id]) > 0 || g.suspect(id)) {
+			r.Code = wire.CodeUnstableOffset
+		} else if o, ok := g.offsets[id]; ok {
+			r.Offset, r.Epoch, r.Metadata = o.next, o.epoch, o.metadata
+		}
+	}
+	g.shard.Confirm(result(done, results))
+	return nil
 }
 
 // storedPartitions returns the existing partitions that have an offset.
@@ -273,8 +279,12 @@ func (g *group) subscriptions() map[wire.TopicID]Topic {
 
 // DeleteOffsets removes offsets and returns a code for each partition, which is
 // GROUP_SUBSCRIBED if the offset stays because a member subscribes to its topic.
+// A share group is unknown, as in Kafka.
 func (c *Coordinator) DeleteOffsets(name string, ids []wire.PartitionID, done func([]wire.Code, error)) {
 	c.inGroup(name, failure(done), func(g *group) error {
+		if g.isShare() {
+			return wire.Errorf(wire.CodeUnknownGroup, "group %q is a share group", name)
+		}
 		codes, free, err := g.deletable(ids)
 		if err == nil {
 			g.shard.appendAll(g.deleteOffsets(free))

@@ -112,7 +112,7 @@ func (g *group) memberRecord(m *member) shard.Record {
 			b = wire.Append32(wire.Append32(wire.Append32(b, p), grant.since), grant.revoked)
 		}
 	}
-	if g.isConsumer() { // from feature level 3
+	if g.isConsumer() || g.isShare() { // from feature level 3
 		b = wire.AppendBool(wire.Append32(appendStrings(b, m.rack, m.assignor, m.pattern), m.previousEpoch), m.away)
 		b = appendList(appendList(b, m.named), m.matched)
 	}

@@ -57,7 +57,7 @@ func (g *group) maxMetadata(metadata string) int {
 func (c *Coordinator) LoadShares(req *manageapi.LoadSharesRequest, done func(*manageapi.SharesResponse, error)) {
 	c.inGroup(req.Group, failure(done), func(g *group) error {
 		if !g.isShare() {
-			return wire.Errorf(wire.CodeUnknownGroup, "group %q is not a share group", g.name)
+			return g.errNotShare()
 		}
 		resp := &manageapi.SharesResponse{}
 		for _, p := range req.Partitions {

@@ -75,8 +75,11 @@ func commit[C protocol.Commit | protocol.TxnCommit](rq *request, topics []protoc
 		return out
 	}
 	err := store(offsets)
-	if errors.Is(err, wire.CodeGroupNotEmpty) || errors.Is(err, wire.CodeUnknownGroup) {
+	switch {
+	case errors.Is(err, wire.CodeGroupNotEmpty), errors.Is(err, wire.CodeUnknownGroup):
 		err = wire.CodeUnknownMember
+	case errors.Is(err, wire.CodeInconsistentProtocol): // a share group
+		err = wire.CodeUnknownGroup
 	}
 	for _, r := range results {
 		r.Code = groupErrors.code(err)

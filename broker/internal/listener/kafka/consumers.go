@@ -25,13 +25,17 @@ func (h *groupHandler) consumerGroupHeartbeat(req *protocol.ConsumerGroupHeartbe
 	}
 	settings := group.SettingsOf(h.image(), req.Group).Effective()
 	r, err := h.sendHeartbeat(req, settings.Session)
+	return heartbeatResponse(req.Member, settings.Interval, r, err)
+}
+
+func heartbeatResponse(member string, interval time.Duration, r kafkagroup.HeartbeatResult, err error) *protocol.ConsumerGroupHeartbeatResponse {
 	if err != nil {
 		return &protocol.ConsumerGroupHeartbeatResponse{Code: heartbeatCode(err), Message: message(err)}
 	}
 	if r.Waiting {
-		settings.Interval = min(settings.Interval, waitingInterval)
+		interval = min(interval, waitingInterval)
 	}
-	resp := &protocol.ConsumerGroupHeartbeatResponse{Member: req.Member, Epoch: r.Epoch, IntervalMillis: int32(settings.Interval.Milliseconds())}
+	resp := &protocol.ConsumerGroupHeartbeatResponse{Member: member, Epoch: r.Epoch, IntervalMillis: int32(interval.Milliseconds())}
 	if r.HasAssignment {
 		resp.Assignment.Topics = make([]protocol.PartitionsByID, len(r.Assignment))
 		for i, t := range r.Assignment {

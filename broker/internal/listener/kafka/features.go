@@ -19,6 +19,7 @@ type feature struct {
 
 var features = []feature{
 	{"group.version", [...]int16{coord.Level3: 1, coord.Level4: 1}},
+	{"share.version", [...]int16{coord.Level4: 1}},
 	{"transaction.version", [...]int16{coord.Level3: 2, coord.Level4: 2}},
 	{levelFeature, [...]int16{coord.Level2: 2, coord.Level3: 3, coord.Level4: 4}},
 }

@@ -94,15 +94,21 @@ func assignedHere(g *wire.GroupSummary) bool {
 // protocolType shows native groups as groups of consumers too, so that Kafka's tools
 // and lag exporters include them.
 func protocolType(g *wire.GroupSummary) string {
-	if assignedHere(g) {
+	switch {
+	case assignedHere(g):
 		return "consumer"
+	case g.ProtocolType == kafkagroup.ShareType:
+		return "share"
 	}
 	return g.ProtocolType
 }
 
 func groupType(g *wire.GroupSummary) string {
-	if g.ProtocolType == kafkagroup.ConsumerType {
+	switch g.ProtocolType {
+	case kafkagroup.ConsumerType:
 		return "consumer"
+	case kafkagroup.ShareType:
+		return "share"
 	}
 	return "classic"
 }
@@ -157,6 +163,9 @@ func (h *groupHandler) describeGroups(req *protocol.DescribeGroupsRequest) *prot
 func (h *groupHandler) describeGroup(name string) protocol.GroupDescription {
 	out := protocol.GroupDescription{Group: name}
 	g, err := h.ops.DescribeGroup(name)
+	if err == nil && g.ProtocolType == kafkagroup.ShareType {
+		err = wire.Errorf(wire.CodeUnknownGroup, "group %q is a share group", name)
+	}
 	if errors.Is(err, wire.CodeUnknownGroup) {
 		if out.State = "Dead"; h.header.Version < 6 {
 			return out

@@ -45,6 +45,12 @@ func newRoutes() map[protocol.Key]*route {
 		protocol.ConsumerGroupHeartbeat: handle(toGroups, (*groupHandler).consumerGroupHeartbeat),
 		protocol.ConsumerGroupDescribe:  handle(toGroups, (*groupHandler).consumerGroupDescribe),
 
+		protocol.ShareGroupHeartbeat:       handle(toGroups, (*groupHandler).shareGroupHeartbeat),
+		protocol.ShareGroupDescribe:        handle(toGroups, (*groupHandler).shareGroupDescribe),
+		protocol.DescribeShareGroupOffsets: handle(toGroups, (*groupHandler).describeShareOffsets),
+		protocol.AlterShareGroupOffsets:    handle(toGroups, (*groupHandler).alterShareOffsets),
+		protocol.DeleteShareGroupOffsets:   handle(toGroups, (*groupHandler).deleteShareOffsets),
+
 		protocol.InitProducerID:     handle(toTxns, (*txnHandler).initProducerID),
 		protocol.AddPartitionsToTxn: handle(toTxns, (*txnHandler).addPartitionsToTxn),
 		protocol.AddOffsetsToTxn:    handle(toTxns, (*txnHandler).addOffsetsToTxn),

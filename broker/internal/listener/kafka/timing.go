@@ -40,6 +40,11 @@ var nativeAPIs = [...]wire.API{
 	protocol.CreateACLs:              wire.APIAlterACLs,
 	protocol.DeleteACLs:              wire.APIAlterACLs,
 
+	protocol.ShareGroupHeartbeat:       wire.APIGroupHeartbeat,
+	protocol.ShareGroupDescribe:        wire.APIDescribeGroup,
+	protocol.DescribeShareGroupOffsets: wire.APIDescribeGroup,
+	protocol.AlterShareGroupOffsets:    wire.APIOffsetCommit,
+
 	protocol.WriteTxnMarkers:              wire.APIAbortTxn,
 	protocol.AlterReplicaLogDirs:          wire.APIAlterCluster,
 	protocol.DescribeLogDirs:              wire.APIListPartitions,

@@ -19,7 +19,7 @@ func TestUnservedRequestsAreLoggedOnce(t *testing.T) {
 			c := dial(c.T, cluster, 1)
 			call[protocol.APIVersionsResponse](c, protocol.APIVersions, &protocol.APIVersionsRequest{Software: "lib", SoftwareVersion: "1"})
 			c.configured(8, "1", 0)
-			c.send(protocol.Header{Key: 78, Version: 1, ClientID: name}, &struct{}{})
+			c.send(protocol.Header{Key: 88, Version: 1, ClientID: name}, &struct{}{})
 			c.expectClosed()
 			time.Sleep(2 * time.Second)
 		}
@@ -27,7 +27,7 @@ func TestUnservedRequestsAreLoggedOnce(t *testing.T) {
 			c.setQuota(protocol.QuotaOp{}, protocol.EntityPart{Type: fmt.Sprint(n)})
 		}
 	}, func(_ *broker.Config, env *broker.Env) { env.Log = slog.New(slog.NewTextHandler(&log, nil)) })
-	for text, want := range map[string]int{`"ShareFetch version 1" client=a software="lib 1"`: 1, "ShareFetch": 2, "broker loggers": 1, "not served": 1024} {
+	for text, want := range map[string]int{`"StreamsGroupHeartbeat version 1" client=a software="lib 1"`: 1, "StreamsGroupHeartbeat": 2, "broker loggers": 1, "not served": 1024} {
 		if got := strings.Count(log.String(), text); got != want {
 			t.Errorf("%s is logged %d times, want %d", text, got, want)
 		}

@@ -136,6 +136,12 @@ var APIs = map[Key]API{
 	ConsumerGroupHeartbeat:  {"ConsumerGroupHeartbeat", 0, 1, 0},
 	ConsumerGroupDescribe:   {"ConsumerGroupDescribe", 0, 1, 0},
 
+	ShareGroupHeartbeat:       {"ShareGroupHeartbeat", 1, 1, 0},
+	ShareGroupDescribe:        {"ShareGroupDescribe", 1, 1, 0},
+	DescribeShareGroupOffsets: {"DescribeShareGroupOffsets", 0, 1, 0},
+	AlterShareGroupOffsets:    {"AlterShareGroupOffsets", 0, 0, 0},
+	DeleteShareGroupOffsets:   {"DeleteShareGroupOffsets", 0, 0, 0},
+
 	WriteTxnMarkers:              {"WriteTxnMarkers", 1, 1, 1},
 	AlterReplicaLogDirs:          {"AlterReplicaLogDirs", 1, 2, 2},
 	DescribeLogDirs:              {"DescribeLogDirs", 1, 5, 2},
@@ -177,9 +183,8 @@ func (k Key) api() API {
 var unserved = map[Key]string{
 	38: "CreateDelegationToken", 39: "RenewDelegationToken", 40: "ExpireDelegationToken", 41: "DescribeDelegationToken",
 	71: "GetTelemetrySubscriptions", 72: "PushTelemetry",
-	76: "ShareGroupHeartbeat", 77: "ShareGroupDescribe", 78: "ShareFetch", 79: "ShareAcknowledge",
+	78: "ShareFetch", 79: "ShareAcknowledge",
 	88: "StreamsGroupHeartbeat", 89: "StreamsGroupDescribe",
-	90: "DescribeShareGroupOffsets", 91: "AlterShareGroupOffsets", 92: "DeleteShareGroupOffsets",
 }
 
 // Name returns the name of any key, for messages.

@@ -60,6 +60,8 @@ var requests = []any{
 	DescribeUsersRequest{}, AlterUsersRequest{}, DescribeQuorumRequest{}, UpdateFeaturesRequest{},
 	DescribeProducersRequest{}, UnregisterBrokerRequest{}, DescribeTransactionsRequest{}, ListTransactionsRequest{},
 	AddVoterRequest{}, RemoveVoterRequest{}, ListConfigResourcesRequest{}, DescribeTopicPartitionsRequest{},
+	ShareGroupHeartbeatRequest{}, ShareFetchRequest{}, ShareAcknowledgeRequest{},
+	DescribeShareOffsetsRequest{}, AlterShareOffsetsRequest{}, DeleteShareOffsetsRequest{},
 }
 
 // FuzzRequests checks that whatever decodes has a stable encoding.

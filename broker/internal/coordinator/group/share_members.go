@@ -1,0 +1,191 @@
+package group
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/teralog/teralog/internal/api/kafkagroup"
+	"github.com/teralog/teralog/wire"
+)
+
+// Each member of a share group has every partition of its topics, so there is nothing to hand
+// over or to store. An epoch only tells a member that its assignment may have changed.
+
+// shareAssignor is the name of Kafka's only assignor for share groups.
+const shareAssignor = "simple"
+
+// HeartbeatShare serves the one request by which a member of a share group joins,
+// subscribes and leaves. It needs feature level 4.
+func (c *Coordinator) HeartbeatShare(req kafkagroup.ShareHeartbeat, done func(kafkagroup.HeartbeatResult, error)) {
+	if err := checkShareHeartbeat(&req); err != nil {
+		failure(done)(err)
+		return
+	}
+	c.inShard(req.Group, failure(done), func(s *machine) error {
+		if req.Epoch == kafkagroup.JoinEpoch {
+			return s.joinShare(&req, done)
+		}
+		if g := s.groups[req.Group]; g != nil && !g.isShare() {
+			return g.errNotShare()
+		}
+		g, m, err := s.member(wire.GroupMember{Group: req.Group, Member: req.Member})
+		switch {
+		case err != nil:
+			return err
+		case req.Epoch == kafkagroup.LeaveEpoch:
+			g.remove(m, "left")
+			s.Commit(result(done, kafkagroup.HeartbeatResult{Epoch: req.Epoch}))
+			return nil
+		case req.Epoch > g.generation:
+			s.stats.fenced.Add(1)
+			return laterGeneration{ErrStaleEpoch}
+		}
+		return g.heartbeatShare(m, &req, done)
+	})
+}
+
+func checkShareHeartbeat(req *kafkagroup.ShareHeartbeat) error {
+	switch {
+	case req.Member == "":
+		return wire.Errorf(wire.CodeInvalidRequest, "the member id is empty")
+	case req.Epoch < kafkagroup.LeaveEpoch:
+		return wire.Errorf(wire.CodeInvalidRequest, "the member epoch is below -1")
+	case req.Epoch == kafkagroup.JoinEpoch && len(req.Topics) == 0:
+		return wire.Errorf(wire.CodeInvalidRequest, "the first heartbeat needs topics")
+	case len(req.Rack) > wire.MaxGroupName:
+		return wire.Errorf(wire.CodeInvalidRequest, "a rack id is limited to %d bytes", wire.MaxGroupName)
+	}
+	return checkJoin(req.Member, "", req.SessionTimeout)
+}
+
+func (g *group) errNotShare() error {
+	return wire.Errorf(wire.CodeUnknownGroup, "group %q is not a share group", g.name)
+}
+
+// shareOrNew returns a share group, or a group that may become one because it has never had members.
+func (s *machine) shareOrNew(name string) (*group, error) {
+	g, err := s.groupOrNew(name)
+	if err == nil && !g.isShare() && g.protocolType != "" {
+		return nil, g.errNotShare()
+	}
+	return g, err
+}
+
+// updatedShare returns p with the fields that req sets.
+func (p profile) updatedShare(req *kafkagroup.ShareHeartbeat) profile {
+	next := newProfile(req.Client, req.Host, req.SessionTimeout, 0)
+	next.rack, next.topics = cmp.Or(req.Rack, p.rack), p.topics
+	if req.Topics != nil {
+		next.topics = sortedSet(req.Topics)
+	}
+	return next
+}
+
+func (s *machine) joinShare(req *kafkagroup.ShareHeartbeat, done func(kafkagroup.HeartbeatResult, error)) error {
+	g, err := s.shareOrNew(req.Group)
+	if err != nil {
+		return err
+	}
+	m := g.members[req.Member]
+	if m == nil {
+		m = &member{id: req.Member, profile: profile{}.updatedShare(req)}
+		if err := g.checkConsumer(m, nil); err != nil {
+			return err
+		}
+		g.protocolType = kafkagroup.ShareType
+		g.attach(m)
+		g.prepareRebalance(fmt.Sprintf("%s joined", m))
+		m.generation = g.generation
+		g.saveMember(m)
+	}
+	return g.heartbeatShare(m, req, done)
+}
+
+// heartbeatShare sends the assignment to a member that has declared its topics or is in an older epoch.
+func (g *group) heartbeatShare(m *member, req *kafkagroup.ShareHeartbeat, done func(kafkagroup.HeartbeatResult, error)) error {
+	declares := req.Topics != nil || req.Rack != ""
+	if declares || req.SessionTimeout != m.sessionTimeout {
+		if err := g.setShareProfile(m, m.updatedShare(req)); err != nil {
+			return err
+		}
+	}
+	g.renew(m)
+	if g.shard.CutOff() {
+		return errCutOff
+	}
+	m.generation = g.generation
+	r := kafkagroup.HeartbeatResult{Epoch: g.generation, HasAssignment: declares || req.Epoch != g.generation}
+	if !r.HasAssignment {
+		done(r, nil)
+		return nil
+	}
+	r.Assignment = g.sharedPartitions(m)
+	g.shard.Commit(result(done, r))
+	return nil
+}
+
+func (g *group) setShareProfile(m *member, p profile) error {
+	if err := g.checkConsumer(&member{profile: p}, m); err != nil {
+		return err
+	}
+	resubscribed, before := !slices.Equal(m.topics, p.topics), g.memberRecord(m).Value
+	m.profile = p
+	if resubscribed {
+		g.prepareRebalance(fmt.Sprintf("%s changed its subscription", m))
+	}
+	if !bytes.Equal(g.memberRecord(m).Value, before) {
+		g.saveMember(m)
+	}
+	return nil
+}
+
+// beginShareEpoch completes a rebalance at once. After a load it begins one too, because the
+// topics of the last epoch are not stored.
+func (g *group) beginShareEpoch() {
+	g.topics = map[string]Topic{}
+	for _, m := range g.members {
+		for _, name := range m.topics {
+			if _, known := g.topics[name]; !known {
+				g.topics[name] = g.shard.config.Cluster.Topic(name)
+			}
+		}
+	}
+	g.protocol = shareAssignor
+	g.generation++
+	g.settle(wire.GroupStable)
+}
+
+// sharedPartitions returns a member's assignment.
+func (g *group) sharedPartitions(m *member) (topics []wire.GroupTopic) {
+	var numbers []int32
+	for _, name := range m.topics {
+		t := g.topics[name]
+		for len(numbers) < t.Partitions {
+			numbers = append(numbers, int32(len(numbers)))
+		}
+		if t.ID != 0 {
+			topics = append(topics, wire.GroupTopic{Name: name, ID: t.ID, Partitions: slices.Clip(numbers[:t.Partitions])})
+		}
+	}
+	return topics
+}
+
+// DescribeShares returns a share group with the assignments of its members. A group of
+// another kind is unknown.
+func (c *Coordinator) DescribeShares(name string, done func(*kafkagroup.Description, error)) {
+	c.inGroup(name, failure(done), func(g *group) error {
+		if !g.isShare() {
+			return g.errNotShare()
+		}
+		d := &kafkagroup.Description{GroupSummary: g.summary()}
+		d.Protocol = shareAssignor
+		for _, m := range g.sortedMembers() {
+			d.Members = append(d.Members, kafkagroup.MemberDescription{ID: m.id, Rack: m.rack, Client: m.client, Host: m.host,
+				Epoch: m.generation, Topics: m.topics, Assignment: g.sharedPartitions(m)})
+		}
+		g.shard.Commit(result(done, d))
+		return nil
+	})
+}

@@ -1,0 +1,74 @@
+package group
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/internal/api/kafkagroup"
+	"github.com/teralog/teralog/wire"
+)
+
+// Kafka keeps the offsets of share groups apart from those of consumers, with requests for each.
+// Native requests treat them alike.
+
+// CommitConsumed is Commit for any group but a share group.
+func (c *Coordinator) CommitConsumed(who wire.GroupMember, offsets []wire.GroupOffset, done func(error)) {
+	c.inShard(who.Group, done, func(s *machine) error {
+		if g := s.groups[who.Group]; g != nil && g.isShare() {
+			return g.errProtocolType()
+		}
+		return s.commitInOrder(who, offsets, wire.CommitOrder{}, done)
+	})
+}
+
+// FetchConsumed is Fetch, except that a share group has no offsets.
+func (c *Coordinator) FetchConsumed(name string, ids []wire.PartitionID, stable bool, done func([]wire.FetchedOffset, error)) {
+	c.inShard(name, failure(done), func(s *machine) error {
+		g := s.groups[name]
+		if g == nil || g.isShare() {
+			g = s.newGroup(name)
+		}
+		return g.fetch(ids, stable, done)
+	})
+}
+
+// SeekShares replaces the states of partitions in an empty share group, which it creates
+// if needed. It needs feature level 4.
+func (c *Coordinator) SeekShares(name string, offsets []wire.GroupOffset, done func(error)) {
+	c.inShard(name, done, func(s *machine) error {
+		g, err := s.shareOrNew(name)
+		if err != nil {
+			return err
+		}
+		who := wire.GroupMember{Group: name}
+		if _, err := s.checkCommit(who, offsets, false); err != nil {
+			return err
+		}
+		if !g.isShare() && len(offsets) > 0 {
+			g.protocolType = kafkagroup.ShareType
+			g.save()
+		}
+		return s.commitInOrder(who, offsets, wire.CommitOrder{}, done)
+	})
+}
+
+// DeleteShares removes the states of partitions from an empty share group. It returns the
+// topics that had any.
+func (c *Coordinator) DeleteShares(name string, ids []wire.PartitionID, done func([]wire.TopicID, error)) {
+	c.inGroup(name, failure(done), func(g *group) error {
+		switch {
+		case !g.isShare():
+			return g.errNotShare()
+		case len(g.members) > 0:
+			return g.errNotEmpty()
+		}
+		var topics []wire.TopicID
+		for _, id := range ids {
+			if _, known := g.offsets[id]; known {
+				topics = append(topics, id.Topic)
+			}
+		}
+		g.shard.appendAll(g.deleteOffsets(ids))
+		g.shard.Commit(result(done, slices.Compact(topics)))
+		return nil
+	})
+}
