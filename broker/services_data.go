@@ -143,7 +143,7 @@ func (b *Broker) coordinatorService() (service, error) {
 		Node: b.node, Data: b.data, Work: b.work, Events: &b.events, Log: b.log,
 		Mirrors: mirror.Metadata{}, RemoteBacklog: b.tier.Backlog,
 		NewID: b.env.NewID, GroupRetention: b.config.GroupRetention, TxnMaxTimeout: b.config.TxnMaxTimeout,
-		CheckDelivery: b.security.CheckDelivery,
+		CheckDelivery: b.security.CheckDelivery, PrepareLetters: b.security.PrepareLetters,
 	}
 	if b.faults != nil {
 		c.DelayTime = b.faults.DelayTime

@@ -43,6 +43,12 @@ func (s *Services) PeerHandlers() map[wire.API]PeerHandler {
 		wire.APIMirrorCut:    forPeer(s.cutForPeer),
 		wire.APICancelDelay:  forPeer(delays.CancelHere),
 
+		// For the dead letters of share groups.
+		wire.APIInitTxn: asBroker(txns.init),
+		wire.APIProduce: forPeer(s.Coordinators.Shares.AppendLetters),
+		wire.APIEndTxn:  asBroker(txns.end),
+		wire.APITrim:    forPeer(s.Coordinators.Shares.TrimRetries),
+
 		// This broker's part of an administrative request.
 		wire.APINodeStatus:      forPeer(s.Local.Status),
 		wire.APIHealth:          forPeer(s.Local.Health),
@@ -68,6 +74,12 @@ func (s *Services) manageLocal(req *wire.ManageRequest, reply Reply) {
 		serveJSON(mirrored(s).ServeFinal, nil, req, reply)
 	case manageapi.Backlog:
 		serveJSON(groups(s).exchangeBacklog, nil, req, reply)
+	case manageapi.LoadShares:
+		serveJSON(s.Coordinators.Shares.Load, nil, req, reply)
+	case manageapi.SaveShares:
+		serveJSON(s.Coordinators.Shares.Save, nil, req, reply)
+	case manageapi.ResumeShares:
+		serveJSON(s.Coordinators.Shares.ServeResume, nil, req, reply)
 	case manageapi.Sizes:
 		serveJSON(s.Tenants.ServeSizes, nil, req, reply)
 	case manageapi.Measure:

@@ -22,6 +22,7 @@ var recordOps = []*Operation{
 	{Name: "fetch", Needs: Rights{Topic: read}, Kafka: keys{protocol.Fetch}, native: byListener(wire.APIFetch),
 		HTTP: routes{"/api/fetch", "/api/records", "/api/value", "/api/dead-letters",
 			"/api/lookup", "/api/lookup/delays", "/api/lookup/related"}, check: checkedLater},
+	shareFetchOp,
 	{Name: "offsets.list", Needs: Rights{Topic: describe}, native: byListener(wire.APIListOffsets),
 		Kafka: keys{protocol.ListOffsets, protocol.OffsetForLeaderEpoch}, check: checkedLater},
 	{Name: "producer.list", Needs: Rights{Topic: read}, Kafka: keys{protocol.DescribeProducers}},

@@ -47,11 +47,35 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 	})
 }
 
+// PrepareLetters is PrepareHandler for a share group, whose dead letters the brokers write. New topics
+// get the owner of the source. Topics that the group cannot own serve only if an operator has made both.
+func (s *Service) PrepareLetters(group, source string, done func(error)) {
+	s.withCurrent(done, func(image *coord.Image) {
+		cmd, err := ownership.NextForBroker(image, group, source, s.Enforced)
+		if err != nil || cmd == nil {
+			done(err)
+			return
+		}
+		if create, ok := cmd.(coord.CreateTopic); ok {
+			if owner := image.Topic(source).Config.Owner; owner != "" {
+				create.Settings = append(create.Settings, Owner(owner))
+			}
+			cmd = create
+		}
+		s.ChangeTopic(s.asBroker(nil, image, cmd, group), func(_ coord.Result, err error) {
+			if err != nil {
+				done(err)
+				return
+			}
+			s.PrepareLetters(group, source, done)
+		})
+	})
+}
+
 // onBehalfOf gives a command the broker's rights. Denials, the partition quota and the
 // audit record remain the caller's.
 func (s *Service) onBehalfOf(who *admission.Caller, image *coord.Image, cmd coord.Command, group string) (coord.Command, error) {
 	cmd = keepOwner(who, cmd)
-	_, record := s.Rules.Judge(image, audit.Broker, cmd)
 	var err error
 	switch c := cmd.(type) {
 	case coord.CreateTopic:
@@ -59,12 +83,18 @@ func (s *Service) onBehalfOf(who *admission.Caller, image *coord.Image, cmd coor
 	case coord.AddPartitions:
 		t := image.TopicByID(c.ID)
 		err = cmp.Or(s.unlessDenied(who, wire.OpAlter, t.Name), s.AdmitPartitions(c.Total-int32(len(t.States)), false))
-	default:
+	}
+	return s.asBroker(who, image, cmd, group), err
+}
+
+func (s *Service) asBroker(who *admission.Caller, image *coord.Image, cmd coord.Command, group string) coord.Command {
+	_, record := s.Rules.Judge(image, audit.Broker, cmd)
+	if _, owns := cmd.(coord.Put); owns {
 		record.Action, record.ResourceType, record.Resource = "group.own", "group", group
 	}
 	as := s.Trail.Wrap(who, cmd, record).(coord.As)
 	as.Principal = audit.Broker
-	return as, err
+	return as
 }
 
 func (s *Service) unlessDenied(who *admission.Caller, op wire.Op, topic string) error {

@@ -36,6 +36,8 @@ type Config struct {
 	DelayTime func(wall int64) int64 // see delay.Config.Clock
 	// CheckDelivery returns why a delay.Writer may not write to a topic now. nil allows everything.
 	CheckDelivery func(user, via, target string, foreign bool) error
+	// PrepareLetters is share.Config.Prepare.
+	PrepareLetters func(group, source string, done func(error))
 }
 
 // A Set is the coordinators of one broker.
@@ -44,6 +46,7 @@ type Set struct {
 	Groups  *Groups
 	Txns    *Txns
 	Delays  *Delays
+	Shares  *Shares
 	// MirrorStore is for the runtime of @mirrors, which the mirrors run themselves.
 	MirrorStore shard.Config
 }
@@ -55,6 +58,7 @@ func New(c Config) *Set {
 	s.Groups = newGroups(c)
 	s.Txns = newTxns(c, s.Groups.Coordinator)
 	s.Delays = newDelays(c, s.Txns)
+	s.Shares = newShares(c, s.Groups.Coordinator, s.Txns)
 	return s
 }
 
@@ -85,10 +89,12 @@ func (s *Set) Refresh() {
 	s.Txns.Refresh()
 	s.Delays.coordinator.Refresh()
 	s.Delays.topics.refresh.Wake()
+	s.Shares.Refresh()
 }
 
 // Close fails waiting requests and refuses new ones.
 func (s *Set) Close() {
+	s.Shares.Close()
 	s.Groups.Close()
 	s.Txns.Close()
 	s.Delays.coordinator.Close()
@@ -102,11 +108,13 @@ func (s *Set) Health(r *health.Report) {
 	s.Delays.coordinator.Health(r)
 	s.Delays.topics.health(r)
 	s.Delays.reportDenied(r)
+	s.Shares.Health(r)
 }
 
-// WriteMetrics writes the metrics of all three.
+// WriteMetrics writes the metrics of all of them.
 func (s *Set) WriteMetrics(w *metrics.Writer) {
 	s.Groups.WriteMetrics(w)
 	s.Txns.writeMetrics(w)
 	s.Delays.writeMetrics(w)
+	s.Shares.WriteMetrics(w)
 }

@@ -28,6 +28,7 @@ type conn struct {
 	login    loginHandler
 	produce  produceHandler
 	fetch    fetchHandler
+	shares   shareFetchHandler
 	offsets  offsetHandler
 	groups   groupHandler
 	txns     txnHandler
@@ -98,6 +99,7 @@ func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 		responder: rs, fetches: fetchsession.Session{Data: s.Data, Budget: s.sessions}, data: s.Data,
 		buffers: s.buffers,
 	}
+	c.shares = shareFetchHandler{responder: rs, data: s.Data, buffers: s.buffers}
 	c.offsets = offsetHandler{request: rq, replicas: s.Replicas, data: s.Data}
 	c.groups = groupHandler{request: rq}
 	c.txns = txnHandler{request: rq}

@@ -29,6 +29,8 @@ func newRoutes() map[protocol.Key]*route {
 		protocol.Fetch:                {serve: func(c *conn) error { return c.fetch.serve() }},
 		protocol.ListOffsets:          handle(toOffsets, (*offsetHandler).listOffsets),
 		protocol.OffsetForLeaderEpoch: handle(toOffsets, (*offsetHandler).offsetForLeaderEpoch),
+		protocol.ShareFetch:           {serve: func(c *conn) error { return c.shares.fetch() }},
+		protocol.ShareAcknowledge:     handle(toShareFetch, (*shareFetchHandler).acknowledge),
 		protocol.DeleteRecords:        handle(toOffsets, (*offsetHandler).deleteRecords),
 
 		protocol.JoinGroup:      handle(toGroups, (*groupHandler).joinGroup),
@@ -93,16 +95,17 @@ func newRoutes() map[protocol.Key]*route {
 	}
 }
 
-func toConn(c *conn) *conn                { return c }
-func toLogin(c *conn) *loginHandler       { return &c.login }
-func toOffsets(c *conn) *offsetHandler    { return &c.offsets }
-func toGroups(c *conn) *groupHandler      { return &c.groups }
-func toTxns(c *conn) *txnHandler          { return &c.txns }
-func toTopics(c *conn) *topicHandler      { return &c.topics }
-func toMetadata(c *conn) *metadataHandler { return &c.metadata }
-func toConfigs(c *conn) *configHandler    { return &c.configs }
-func toCluster(c *conn) *clusterHandler   { return &c.cluster }
-func toSecurity(c *conn) *securityHandler { return &c.security }
+func toConn(c *conn) *conn                    { return c }
+func toLogin(c *conn) *loginHandler           { return &c.login }
+func toShareFetch(c *conn) *shareFetchHandler { return &c.shares }
+func toOffsets(c *conn) *offsetHandler        { return &c.offsets }
+func toGroups(c *conn) *groupHandler          { return &c.groups }
+func toTxns(c *conn) *txnHandler              { return &c.txns }
+func toTopics(c *conn) *topicHandler          { return &c.topics }
+func toMetadata(c *conn) *metadataHandler     { return &c.metadata }
+func toConfigs(c *conn) *configHandler        { return &c.configs }
+func toCluster(c *conn) *clusterHandler       { return &c.cluster }
+func toSecurity(c *conn) *securityHandler     { return &c.security }
 
 // handle makes a route of a handler's method from request to response.
 func handle[H, Request, Response any](handler func(*conn) H, f func(H, *Request) *Response) *route {

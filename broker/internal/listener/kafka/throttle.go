@@ -45,7 +45,7 @@ func (rs *responder) traffic() admission.Traffic {
 	switch rs.header.Key {
 	case protocol.Produce:
 		return admission.Writes
-	case protocol.Fetch:
+	case protocol.Fetch, protocol.ShareFetch:
 		return admission.Reads
 	}
 	return admission.Control

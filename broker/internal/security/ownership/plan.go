@@ -60,6 +60,25 @@ func Next(image *coord.Image, group, source string) (coord.Command, error) {
 	return put, nil
 }
 
+// NextForBroker is Next for dead letters that a broker writes. Where the group cannot own its topics,
+// they are used if both exist and no other group owns them. Unless ACLs are enforced they are also created.
+func NextForBroker(image *coord.Image, group, source string, enforced bool) (coord.Command, error) {
+	cmd, err := Next(image, group, source)
+	deadLetters, retries, from := wire.DeadLetterTopic(group), wire.RetryTopic(group, source), image.Topic(source)
+	if _, owned := image.Get(Table, deadLetters+"/"); err == nil || owned || from == nil {
+		return cmd, err
+	}
+	switch hasRetries := image.Topic(retries) != nil; {
+	case hasRetries && image.Topic(deadLetters) != nil:
+		return nil, nil
+	case enforced:
+		return nil, wire.Errorf(wire.CodeOf(err), "%v; create the topics %s and %s", err, deadLetters, retries)
+	case !hasRetries:
+		return coord.CreateTopic{Name: retries, Partitions: int32(len(from.States)), Settings: handlertopic.Settings()}, nil
+	}
+	return coord.CreateTopic{Name: deadLetters, Partitions: 1, Settings: handlertopic.Settings()}, nil
+}
+
 // garbage returns deletions of the records whose dead-letter topic is gone.
 func garbage(image *coord.Image) (ops []coord.Op) {
 	for item := range image.Items(Table, "") {

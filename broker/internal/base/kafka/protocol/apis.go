@@ -135,6 +135,8 @@ var APIs = map[Key]API{
 	DescribeCluster:         {"DescribeCluster", 0, 2, 0},
 	ConsumerGroupHeartbeat:  {"ConsumerGroupHeartbeat", 0, 1, 0},
 	ConsumerGroupDescribe:   {"ConsumerGroupDescribe", 0, 1, 0},
+	ShareFetch:              {"ShareFetch", 1, 2, 0},
+	ShareAcknowledge:        {"ShareAcknowledge", 1, 2, 0},
 
 	ShareGroupHeartbeat:       {"ShareGroupHeartbeat", 1, 1, 0},
 	ShareGroupDescribe:        {"ShareGroupDescribe", 1, 1, 0},
@@ -183,7 +185,7 @@ func (k Key) api() API {
 var unserved = map[Key]string{
 	38: "CreateDelegationToken", 39: "RenewDelegationToken", 40: "ExpireDelegationToken", 41: "DescribeDelegationToken",
 	71: "GetTelemetrySubscriptions", 72: "PushTelemetry",
-	78: "ShareFetch", 79: "ShareAcknowledge",
+
 	88: "StreamsGroupHeartbeat", 89: "StreamsGroupDescribe",
 }
 

@@ -1,0 +1,99 @@
+package coordinators
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/coordinator/share"
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/wire"
+)
+
+// lettersTimeout is that of the transactions which write the dead letters of share groups.
+const lettersTimeout = 10 * time.Second
+
+// Shares serves share groups in the partitions led here, and the requests of other leaders.
+type Shares struct {
+	*share.Service
+	groups *group.Coordinator
+	txns   *Txns
+}
+
+func newShares(c Config, groups *group.Coordinator, txns *Txns) *Shares {
+	l := Locator{c.Node}
+	return &Shares{groups: groups, txns: txns, Service: share.New(share.Config{
+		Node: c.Node, Data: c.Data, Work: c.Work, NewID: c.NewID, Find: l.Find, Prepare: c.PrepareLetters,
+		TxnTimeout: min(lettersTimeout, cmp.Or(c.TxnMaxTimeout, lettersTimeout)),
+		Abort: func(id wire.ProducerID) {
+			txns.FindActive(id, func(d wire.TxnDescription, err error) {
+				if err == nil { // after any failure the transaction times out
+					l.Call(wire.TxnCoordinator, d.Producer.TxnID, &wire.AbortTxnRequest{Producer: d.Producer}, func(error) {})
+				}
+			})
+		},
+	})}
+}
+
+// Load serves manageapi.LoadShares.
+func (s *Shares) Load(_ *admission.Caller, req manageapi.LoadSharesRequest, done func(*manageapi.SharesResponse, error)) {
+	s.groups.LoadShares(&req, done)
+}
+
+// Save serves manageapi.SaveShares. In a transaction the response has no results.
+func (s *Shares) Save(_ *admission.Caller, req manageapi.SaveSharesRequest, done func(*manageapi.SharesResponse, error)) {
+	if req.Producer.TxnID == "" {
+		s.groups.SaveShares(&req, done)
+		return
+	}
+	commit := group.TxnCommit{GroupMember: wire.GroupMember{Group: req.Group}, Shares: req.States}
+	s.txns.StageOffsets(txn.Native(req.Producer), commit, func(err error) { done(new(manageapi.SharesResponse), err) })
+}
+
+// ServeResume serves manageapi.ResumeShares.
+func (s *Shares) ServeResume(_ *admission.Caller, req manageapi.ResumeSharesRequest, done func(struct{}, error)) {
+	s.Resume(req)
+	done(struct{}{}, nil)
+}
+
+var errNotHandlerTopic = wire.Errorf(wire.CodeInvalidRequest, "a broker writes only dead letters, and trims only retry topics")
+
+// AppendLetters appends a transaction's one batch to a dead-letter topic that this broker leads.
+func (s *Shares) AppendLetters(req *wire.ProduceRequest, reply func(wire.Message, error)) {
+	if len(req.Batches) != 1 || !req.Batches[0].Transactional() {
+		reply(nil, errNotHandlerTopic)
+		return
+	}
+	batch := req.Batches[0]
+	t, size, count := s.Node.Image().TopicByID(batch.Topic()), int64(len(batch)), wire.Offset(batch.Count())
+	if t == nil {
+		reply(nil, wire.Errorf(wire.CodeBusy, "the leader has not learned of the dead-letter topic"))
+		return
+	}
+	if !wire.IsDeadLetterTopic(t.Name) {
+		reply(nil, errNotHandlerTopic)
+		return
+	}
+	p := &dataplane.Produce{Acks: wire.AcksAll, Timeout: s.TxnTimeout, Batches: req.Batches, TxnID: req.TxnID}
+	p.Done = func(err error) {
+		if err == nil && p.Results[0].Base >= 0 {
+			written := dataplane.OffsetRange{First: p.Results[0].Base, Last: p.Results[0].Base + count - 1}
+			s.Data.NoteAccess(&admission.Caller{Principal: "@broker"}, wire.OpWrite, t, size, "dead letters of a share group", written)
+		}
+		reply(&wire.ProduceResponse{Results: p.Results}, err)
+	}
+	s.Data.Produce(p)
+}
+
+// TrimRetries deletes the redriven records that a share group has finished.
+func (s *Shares) TrimRetries(req *wire.TrimRequest, reply func(wire.Message, error)) {
+	if t := s.Node.Image().TopicByID(req.Topic); t != nil && !wire.IsRetryTopic(t.Name) {
+		reply(nil, errNotHandlerTopic)
+		return
+	}
+	id := wire.PartitionID{Topic: req.Topic, Partition: req.Partition}
+	s.Data.Trim(nil, id, req.Before, func(start wire.Offset, err error) { reply(&wire.TrimResponse{Start: start}, err) })
+}

@@ -1,0 +1,17 @@
+// Package share serves Kafka's share groups on the leaders of their partitions.
+//
+// A broker has one machine for each group that fetches from it. The machine holds the members'
+// sessions (session.go) and requests (request.go), and a queue.Queue for each partition. It feeds
+// those from the log (read.go), and stores their states at the group's coordinator (store.go).
+//
+// No response leaves before the state that it rests on is replicated, whether it confirms an
+// acknowledgement or hands out a record. Loading a state fences whoever loaded it before. So a
+// deposed leader can do neither, and its successor knows every lock and delivery count.
+//
+// A lock belongs to a session. The same member takes it over in a later session, since clients
+// drop the acknowledgements of an earlier one. Any other member waits until it ends.
+//
+// Dead letters are written in a transaction together with the state that no longer has their
+// records (letters.go). A redrive puts them into the group's retry topic. That has a second queue
+// on the leader of the source, whose records go out under their original offsets.
+package share

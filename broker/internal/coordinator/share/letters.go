@@ -1,0 +1,292 @@
+package share
+
+import (
+	"bytes"
+	"fmt"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/handlertopic"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	moveBytes      = 512 << 10 // of the letters in one transaction, unless there is only one
+	maxMoveStreams = 16
+	// movePause lets letters collect, since a partition's responses wait while a transaction stores its state.
+	movePause = 50 * time.Millisecond
+)
+
+// A mover writes a group's dead letters, one transaction at a time.
+type mover struct {
+	producer  wire.TxnProducer // with ID 0 before InitTxn, and after any failure
+	prepared  map[wire.TopicID]bool
+	move      *move
+	notBefore time.Duration
+	first     int // the partition at which the next move begins
+	trouble   trouble
+}
+
+// A move is one transaction. All of its letters have the same source topic.
+type move struct {
+	source   wire.TopicID
+	topic    string
+	parts    []movePart
+	step     int // in moveSteps
+	busy     bool
+	retryAt  time.Duration
+	deadline time.Duration
+
+	instance wire.UUID
+	target   wire.PartitionID
+	batch    wire.Batch
+	states   []manageapi.ShareState // parallel to parts, once those have left their queues
+}
+
+type movePart struct {
+	stream  *stream
+	letters []queue.Letter
+}
+
+// moveSteps can each be repeated. They call done in a later turn, or with nil at once.
+var moveSteps = []func(m *machine, mv *move, done func(error)){
+	(*machine).prepareTopics, (*machine).initProducer, (*machine).buildLetters,
+	(*machine).appendLetters, (*machine).stageStates, (*machine).commitLetters,
+}
+
+func (m *machine) moveLetters() {
+	if m.mover.move == nil {
+		m.beginMove()
+	}
+	for mv := m.mover.move; mv != nil && mv == m.mover.move && !mv.busy && m.due(mv.retryAt); {
+		mv.busy = true
+		moveSteps[mv.step](m, mv, func(err error) { m.finishStep(mv, err) })
+	}
+}
+
+func (m *machine) beginMove() {
+	var mv move
+	size, found := 0, false
+	for n := 0; n < len(m.partitions) && len(mv.parts) < maxMoveStreams && size < moveBytes; n++ {
+		p := m.partitions[(m.mover.first+n)%len(m.partitions)]
+		for _, s := range p.streams {
+			if s == nil || s.q == nil || s.q.Dead() == 0 {
+				continue
+			}
+			if found = true; !m.due(m.mover.notBefore) {
+				return
+			}
+			if mv.source != 0 && mv.source != p.id.Topic {
+				continue
+			}
+			letters := s.q.Letters(moveBytes - size)
+			if len(letters) == 0 || size > 0 && len(letters[0].Bytes()) > moveBytes {
+				continue
+			}
+			for _, l := range letters {
+				size += len(l.Bytes())
+			}
+			mv.source, mv.parts = p.id.Topic, append(mv.parts, movePart{s, letters})
+		}
+	}
+	if !found {
+		m.mover.trouble = trouble{}
+	}
+	if len(mv.parts) > 0 {
+		mv.topic, mv.instance, mv.deadline = m.image.TopicByID(mv.source).Name, m.NewID(), m.now.Mono+m.TxnTimeout
+		m.mover.move, m.mover.first = &mv, (m.mover.first+1)%len(m.partitions)
+	}
+}
+
+func (m *machine) finishStep(mv *move, err error) {
+	mv.busy = false
+	switch {
+	case err == nil && mv.step+1 < len(moveSteps):
+		mv.step++
+	case err == nil:
+		m.finishMove(mv)
+	case wire.CodeOf(err).Retriable() && m.now.Mono < mv.deadline:
+		m.mover.trouble.note(err, m.now.Mono)
+		mv.retryAt = m.now.Mono + m.mover.trouble.pause(m.now.Mono)
+	default:
+		m.failMove(mv, err)
+	}
+}
+
+func (m *machine) finishMove(mv *move) {
+	for i, part := range mv.parts {
+		part.stream.moving = false
+		m.noteSaved(part.stream, mv.states[i])
+		m.stats.letters.Add(int64(len(part.letters)))
+	}
+	m.mover.move, m.mover.trouble, m.mover.notBefore = nil, trouble{}, m.now.Mono+movePause
+	if len(mv.batch) >= moveBytes/4 {
+		m.mover.notBefore = 0
+	}
+}
+
+// failMove leaves the letters to the next move. Once their records have left the queues,
+// only the store knows whether they have moved.
+func (m *machine) failMove(mv *move, err error) {
+	if mv.batch != nil {
+		m.Abort(m.mover.producer.ID)
+	}
+	for i := range mv.states {
+		m.reload(mv.parts[i].stream)
+	}
+	m.mover.trouble.note(err, m.now.Mono)
+	m.mover.move, m.mover.producer, m.mover.prepared = nil, wire.TxnProducer{}, nil
+	m.mover.notBefore = m.now.Mono + m.mover.trouble.pause(m.now.Mono)
+}
+
+func (m *machine) prepareTopics(mv *move, done func(error)) {
+	retries := m.image.Topic(wire.RetryTopic(m.group, mv.topic))
+	if m.mover.prepared[mv.source] && retries != nil && m.image.Topic(wire.DeadLetterTopic(m.group)) != nil {
+		done(nil)
+		return
+	}
+	m.Prepare(m.group, mv.topic, func(err error) {
+		m.post(func() {
+			if m.mover.prepared == nil {
+				m.mover.prepared = map[wire.TopicID]bool{}
+			}
+			m.mover.prepared[mv.source] = err == nil
+			done(err)
+		})
+	})
+}
+
+func (m *machine) initProducer(mv *move, done func(error)) {
+	if m.mover.producer.ID != 0 {
+		done(nil)
+		return
+	}
+	// Two groups whose names begin alike must not fence each other.
+	id := fmt.Sprintf("%sbroker-%d-%x", handlertopic.TxnPrefix(m.group), m.Node.ID(), queue.Hash([]byte(m.group)))
+	req := &wire.InitTxnRequest{
+		Producer: wire.TxnProducer{TxnID: id, ID: wire.NoProducer, Epoch: -1},
+		Instance: mv.instance, TimeoutMillis: uint32(m.TxnTimeout.Milliseconds()),
+	}
+	resp := new(wire.InitTxnResponse)
+	m.callCoordinator(wire.TxnCoordinator, id, req, resp, func(err error) {
+		if err == nil {
+			m.mover.producer = resp.Producer
+		}
+		done(err)
+	})
+}
+
+func (m *machine) buildLetters(mv *move, done func(error)) {
+	t := m.image.Topic(wire.DeadLetterTopic(m.group))
+	if t == nil {
+		m.post(func() { done(wire.Errorf(wire.CodeBusy, "topic %s does not exist", wire.DeadLetterTopic(m.group))) })
+		return
+	}
+	mv.target = wire.PartitionID{Topic: t.ID}
+	builder := wire.NewBuilder(wire.BuilderOptions{
+		Topic: t.ID, Producer: m.mover.producer.ID, ProducerEpoch: m.mover.producer.Epoch,
+		Transactional: true, MaxBytes: wire.MaxMovedBatchBytes,
+	})
+	finish := func(batch wire.Batch, err error) {
+		m.post(func() {
+			mv.batch = batch
+			done(err)
+		})
+	}
+	if !m.Data.CPU().Submit(func() { finish(mv.build(builder)) }, func() { finish(nil, dataplane.ErrPanic) }) {
+		finish(nil, wire.CodeBusy)
+	}
+}
+
+// build uses only what does not change during a move.
+func (mv *move) build(builder *wire.Builder) (wire.Batch, error) {
+	for _, part := range mv.parts {
+		picks := make([]queue.Pick, len(part.letters))
+		for i, l := range part.letters {
+			picks[i] = l.Pick
+		}
+		err := queue.Visit(picks, func(i int, r *wire.Record) error {
+			e := handlertopic.Envelope{Record: *r}
+			if part.stream.isRedriven() {
+				e = queue.Open(*r)
+			}
+			l := part.letters[i]
+			e.Topic, e.Partition, e.Attempts, e.Reason = mv.topic, part.stream.id.Partition, int(l.Deliveries), reasonOf(l)
+			e.Due, e.Diverted = 0, false
+			sealed := e.Seal()
+			if ok, err := builder.Add(sealed.Time, sealed.Key, sealed.Value, sealed.Headers); !ok {
+				return wire.Errorf(wire.CodeTooLarge, "the record at %s/%d offset %d fits no dead letter: %v", e.Topic, e.Partition, e.Offset, err)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	buf, err := builder.Build()
+	if err != nil {
+		return nil, err
+	}
+	defer buf.Release()
+	return bytes.Clone(buf.B), nil
+}
+
+func reasonOf(l queue.Letter) string {
+	switch l.Kind {
+	case state.Rejected:
+		return "rejected by the consumer"
+	case state.ReleasedLast:
+		return fmt.Sprintf("delivery limit reached: delivery %d was released", l.Deliveries)
+	}
+	return fmt.Sprintf("delivery limit reached: delivery %d was not acknowledged", l.Deliveries)
+}
+
+func (m *machine) appendLetters(mv *move, done func(error)) {
+	req := &wire.ProduceRequest{
+		Acks: wire.AcksAll, TimeoutMillis: uint32(m.TxnTimeout.Milliseconds()),
+		Batches: []wire.Batch{mv.batch}, TxnID: m.mover.producer.TxnID,
+	}
+	resp := new(wire.ProduceResponse)
+	m.callLeader(mv.target, req, resp, func(err error) {
+		if err == nil && resp.Results[0].Code != wire.CodeOK {
+			err = &wire.Error{Code: resp.Results[0].Code, Message: resp.Results[0].Message}
+		}
+		done(err)
+	})
+}
+
+// stageStates takes the records out of their queues. No other save of those may follow until the commit.
+func (m *machine) stageStates(mv *move, done func(error)) {
+	for i := len(mv.states); i < len(mv.parts); i++ {
+		s := mv.parts[i].stream
+		if s.closed != nil {
+			m.post(func() { done(errClosedStream) })
+			return
+		}
+		s.q.Moved(mv.parts[i].letters)
+		s.moving, s.partition.dry = true, false
+		mv.states = append(mv.states, m.snapshot(s))
+	}
+	if mem.Mutant("dead letter committed without its state") {
+		done(nil)
+		return
+	}
+	req := manageapi.SaveSharesRequest{Group: m.group, Producer: m.mover.producer, States: mv.states}
+	m.askCoordinator(manageapi.SaveShares, req, 0, func(_ []manageapi.ShareResult, err error) { done(err) })
+}
+
+var errClosedStream = wire.Errorf(wire.CodeConflict, "a partition was unloaded while its dead letters were written")
+
+func (m *machine) commitLetters(_ *move, done func(error)) {
+	req, resp := &wire.EndTxnRequest{Producer: m.mover.producer, Commit: true}, new(wire.EndTxnResponse)
+	m.callCoordinator(wire.TxnCoordinator, req.Producer.TxnID, req, resp, func(err error) {
+		if err == nil {
+			m.mover.producer = resp.Next
+		}
+		done(err)
+	})
+}

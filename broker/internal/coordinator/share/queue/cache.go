@@ -1,0 +1,167 @@
+package queue
+
+import (
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxCacheBytes = 4 << 20 // of one queue, apart from its last read
+	// maxCacheAge bounds for how long a record can be delivered after compaction has removed it.
+	maxCacheAge = 5 * time.Second
+)
+
+// A Purpose is why the queue needs a read. Purposes take turns, so none starves another.
+type Purpose uint8
+
+// The purposes.
+const (
+	ToScan    Purpose = iota // records that have not been admitted
+	ToDeliver                // tracked records
+	ToRefill                 // records of parked keys
+	ToMove                   // dead records
+	purposes
+)
+
+type cached struct {
+	*Batch
+	readAt time.Duration
+}
+
+// A cache holds batches, and remembers which are missing.
+type cache struct {
+	batches []cached // ascending, without overlaps
+	bytes   int
+	last    *Batch // that find has returned
+
+	wants [purposes]struct {
+		set       bool
+		offset    wire.Offset
+		notBefore time.Duration
+	}
+	turn Purpose
+}
+
+// find returns the batch that covers an offset, or nil.
+func (c *cache) find(offset wire.Offset) *Batch {
+	if b := c.last; b != nil && b.First <= offset && offset < b.Next {
+		return b
+	}
+	i := sort.Search(len(c.batches), func(i int) bool { return c.batches[i].Next > offset })
+	if i == len(c.batches) || c.batches[i].First > offset {
+		return nil
+	}
+	c.last = c.batches[i].Batch
+	return c.last
+}
+
+// want asks for a read, unless one from a lower offset is wanted for the same purpose.
+func (c *cache) want(p Purpose, offset wire.Offset) {
+	if w := &c.wants[p]; !w.set || offset < w.offset {
+		w.set, w.offset = true, offset
+	}
+}
+
+func (c *cache) drop(unwanted func(cached) bool) {
+	c.last = nil
+	c.batches = slices.DeleteFunc(c.batches, func(b cached) bool {
+		if !unwanted(b) {
+			return false
+		}
+		c.bytes -= b.size()
+		return true
+	})
+}
+
+// NextRead returns the read that is due, if any. atEnd says that the log has nothing new to scan.
+func (q *Queue) NextRead(atEnd bool, now time.Duration) (_ Purpose, from wire.Offset, ok bool) {
+	c := &q.cache
+	c.wants[ToScan].offset = q.next
+	for range purposes {
+		c.turn = (c.turn + 1) % purposes
+		w := &c.wants[c.turn]
+		if !w.set || now < w.notBefore || c.turn == ToScan && atEnd {
+			continue
+		}
+		if w.set = false; c.find(w.offset) == nil {
+			return c.turn, w.offset, true
+		}
+	}
+	return 0, 0, false
+}
+
+// WantsRead reports whether NextRead may have a read now or later.
+func (q *Queue) WantsRead() bool {
+	w := &q.cache.wants
+	return w[ToScan].set || w[ToDeliver].set || w[ToRefill].set || w[ToMove].set
+}
+
+// Postpone holds back the reads for a purpose, after one has brought nothing.
+func (q *Queue) Postpone(p Purpose, until time.Duration) { q.cache.wants[p].notBefore = until }
+
+// Add caches a result of Decode.
+func (q *Queue) Add(batches []*Batch, now time.Duration) {
+	if len(batches) == 0 {
+		return
+	}
+	c := &q.cache
+	first, next := batches[0].First, batches[len(batches)-1].Next
+	c.drop(func(b cached) bool { return b.First < next && first < b.Next || !q.needs(b.Batch) })
+	for c.bytes > maxCacheBytes {
+		oldest := slices.MinFunc(c.batches, func(a, b cached) int { return int(a.readAt - b.readAt) }).readAt
+		c.drop(func(b cached) bool { return b.readAt == oldest })
+	}
+	added := make([]cached, len(batches))
+	for i, b := range batches {
+		added[i] = cached{b, now}
+		c.bytes += b.size()
+	}
+	at := sort.Search(len(c.batches), func(i int) bool { return c.batches[i].First >= next })
+	c.batches = slices.Insert(c.batches, at, added...)
+}
+
+// needs reports whether b has a record that may soon be handed out or moved.
+func (q *Queue) needs(b *Batch) bool {
+	if b.Next > q.next || slices.ContainsFunc(q.parked, func(p *parkedKey) bool { return b.First <= p.from && p.from < b.Next }) {
+		return true
+	}
+	for i := q.search(b.First); i < len(q.records) && q.records[i].offset < b.Next; i++ {
+		if r := &q.records[i]; r.kind != state.Locked || r.offset >= q.keyedTo {
+			return true
+		}
+	}
+	return false
+}
+
+// Evict drops the batches that are old or not needed.
+func (q *Queue) Evict(now time.Duration) {
+	q.cache.drop(func(b cached) bool { return now-b.readAt > maxCacheAge || !q.needs(b.Batch) })
+}
+
+// EvictAll empties the cache.
+func (q *Queue) EvictAll() { q.cache.drop(func(cached) bool { return true }) }
+
+// CachedBytes returns the memory of the cache.
+func (q *Queue) CachedBytes() int { return q.cache.bytes }
+
+// locate finds a tracked record. Otherwise it returns whether the log no longer has that
+// record, or asks for a read.
+func (q *Queue) locate(r *record, p Purpose) (_ Pick, gone bool) {
+	if r.offset < q.logStart {
+		return Pick{}, true
+	}
+	b := q.cache.find(r.offset)
+	if b == nil {
+		q.cache.want(p, r.offset)
+		return Pick{}, false
+	}
+	i, found := b.search(r.offset)
+	if !found {
+		return Pick{}, true
+	}
+	return Pick{Batch: b, Index: int32(i), Deliveries: r.deliveries}, false
+}

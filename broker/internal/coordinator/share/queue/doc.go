@@ -1,0 +1,23 @@
+// Package queue decides which records of one partition a share group's members get.
+// It does no I/O and reads no clock: its owner feeds it batches and stores its state.
+//
+// A Queue tracks a bounded window of unfinished records, however far apart their offsets
+// are. It admits a record from the log only when a member asks for more (take.go). A record then
+// passes through these states (settle.go):
+//
+//	Available  -> Locked                 handed to a member
+//	Locked     -> finished               accepted
+//	Locked     -> Available, BackingOff  released, or the lock ran out
+//	Locked     -> dead                   rejected, or that was its last delivery
+//	dead       -> finished               its dead letter is committed
+//
+// With order by key, a record is blocked while an earlier one of its key is neither finished
+// nor dead. The blocked records of a stuck key would fill the window, so that key is parked:
+// they are forgotten, and a second scan finds them when their turn comes (park.go).
+//
+// Invariants:
+//   - A record below the scan position is unfinished only if it is tracked, or its key is parked
+//     at or before it.
+//   - All tracked records of a parked key precede the offset at which it is parked.
+//   - The cache may lose any batch at any time.
+package queue

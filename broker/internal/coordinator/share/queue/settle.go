@@ -1,0 +1,138 @@
+package queue
+
+import (
+	"errors"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/wire"
+)
+
+// The types of acknowledgements, as in Kafka.
+const (
+	Gap int8 = iota // the member found no record at the offset
+	Accept
+	Release
+	Reject
+	Renew
+)
+
+// An Ack settles the records from First to Last, inclusive, with one type for all or one for each.
+type Ack struct {
+	First, Last wire.Offset
+	Types       []int8
+}
+
+// TypeAt returns the type for one of its offsets.
+func (a Ack) TypeAt(offset wire.Offset) int8 {
+	if len(a.Types) == 1 {
+		return a.Types[0]
+	}
+	return a.Types[offset-a.First]
+}
+
+// ErrNotHeld refuses the acknowledgement of a record that the session does not hold.
+var ErrNotHeld = errors.New("the member's session does not hold the record; its lock may have run out")
+
+// Check returns ErrNotHeld unless h holds all records of acks, which do not overlap.
+func (q *Queue) Check(h state.Holder, acks []Ack) error {
+	for _, a := range acks {
+		records := q.records[q.search(a.First):]
+		if a.Last-a.First >= wire.Offset(len(records)) || records[a.Last-a.First].offset != a.Last {
+			return ErrNotHeld
+		}
+		for i := range a.Last - a.First + 1 {
+			if r := &records[i]; r.kind != state.Locked || r.holder != h || r.until == Never {
+				return ErrNotHeld
+			}
+		}
+	}
+	return nil
+}
+
+// Apply settles records that have passed Check.
+func (q *Queue) Apply(acks []Ack, now time.Duration) {
+	for _, a := range acks {
+		records := q.records[q.search(a.First):]
+		for i := range a.Last - a.First + 1 {
+			q.settle(&records[i], a.TypeAt(a.First+i), now)
+		}
+	}
+	q.changes++ // even a renewal, which only the current leader may confirm
+	q.sweep()
+}
+
+func (q *Queue) settle(r *record, ackType int8, now time.Duration) {
+	switch ackType {
+	case Accept:
+		q.Counts.Accepted++
+		q.finish(r)
+	case Reject:
+		q.Counts.Rejected++
+		q.kill(r, state.Rejected)
+	case Renew:
+		q.Counts.Renewed++
+		q.wait(r, now+q.rules.Lock)
+	default: // also Gap, since only records are handed out
+		q.Counts.Released++
+		q.unlock(r, state.ReleasedLast)
+		if n := len(q.rules.Backoff); n > 0 && r.kind == state.Available && !r.finished {
+			if pause := q.rules.Backoff[min(max(int(r.deliveries), 1), n)-1]; pause > 0 {
+				r.kind = state.BackingOff
+				q.wait(r, now+pause)
+			}
+		}
+	}
+}
+
+// unlock ends a delivery. After the last one the record becomes dead, of the given kind.
+func (q *Queue) unlock(r *record, last state.Kind) {
+	r.kind, r.unanswered = state.Available, last == state.ExpiredLast
+	q.changes++
+	if r.deliveries >= q.rules.MaxDeliveries {
+		q.kill(r, last)
+	}
+}
+
+func (q *Queue) kill(r *record, kind state.Kind) {
+	if !q.rules.DeadLetters {
+		q.finish(r)
+		return
+	}
+	q.unchain(r)
+	r.kind = kind
+	q.dead++
+}
+
+// Unlock ends the deliveries to the holders that match, which are gone.
+func (q *Queue) Unlock(matches func(state.Holder) bool) {
+	for i := range q.records {
+		if r := &q.records[i]; r.kind == state.Locked && matches(r.holder) {
+			q.unlock(r, state.ExpiredLast)
+		}
+	}
+	q.sweep()
+}
+
+// Expire ends the locks and back-offs that have run out, and reports whether there were any.
+func (q *Queue) Expire(now time.Duration) (ended bool) {
+	if now < q.deadline {
+		return false
+	}
+	q.deadline = Never
+	for i := range q.records {
+		switch r := &q.records[i]; {
+		case r.kind != state.Locked && r.kind != state.BackingOff:
+		case now < r.until:
+			q.deadline = min(q.deadline, r.until)
+		case r.kind == state.Locked:
+			q.Counts.TimedOut++
+			q.unlock(r, state.ExpiredLast)
+			ended = true
+		default:
+			r.kind, ended = state.Available, true
+		}
+	}
+	q.sweep()
+	return ended
+}

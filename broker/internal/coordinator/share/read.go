@@ -1,0 +1,138 @@
+package share
+
+import (
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	readBytes = 256 << 10
+	// redrivePause is the time between looks at a retry topic that has nothing new.
+	redrivePause = time.Second
+)
+
+// A reading is one read of a stream's log.
+type reading struct {
+	purpose       queue.Purpose
+	from          wire.Offset
+	readCommitted bool
+
+	// These are valid after a success.
+	code       wire.Code
+	start, end wire.Offset
+	batches    []*queue.Batch
+}
+
+// read starts the read that a stream needs, or waits for new records.
+func (m *machine) read(s *stream) {
+	if s.reading || !s.q.WantsRead() {
+		return
+	}
+	atEnd := !s.isRedriven() && m.awaitRecords(s)
+	purpose, from, ok := s.q.NextRead(atEnd, m.now.Mono)
+	if !ok {
+		return
+	}
+	r := &reading{purpose: purpose, from: from, readCommitted: m.settings.ReadCommitted || s.isRedriven()}
+	s.reading = true
+	to, finish := m.begin(s.id, func(err error) { m.finishRead(s, r, err) })
+	if to == wire.NoNode {
+		return
+	}
+	at := wire.FetchPartition{
+		Topic: s.id.Topic, Partition: s.id.Partition, Offset: from,
+		Epoch: m.image.Partition(s.id).LeaderEpoch, LastEpoch: wire.NoEpoch, MaxBytes: readBytes,
+	}
+	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: readBytes, ReadCommitted: r.readCommitted, Partitions: []wire.FetchPartition{at}}
+	resp, redriven := new(wire.FetchResponse), s.isRedriven()
+	m.Node.Net().CallBuf(to, peer.Service, req, resp, func(frame *mem.Buf, err error) {
+		if err != nil {
+			finish(err)
+			return
+		}
+		decode := func() {
+			defer frame.Release()
+			finish(r.decode(resp, redriven))
+		}
+		if !m.Data.CPU().Submit(decode, func() { finish(dataplane.ErrPanic) }) {
+			frame.Release()
+			finish(wire.CodeBusy)
+		}
+	})
+}
+
+func (r *reading) decode(resp *wire.FetchResponse, redriven bool) (err error) {
+	if len(resp.Partitions) != 1 {
+		return wire.CodeInternal
+	}
+	result := &resp.Partitions[0]
+	r.code, r.start, r.end = result.Code, result.LogStart, result.End
+	if r.code != wire.CodeOK && r.code != wire.CodeOutOfRange {
+		return r.code
+	}
+	r.batches, err = queue.Decode(r.from, result.Data, result.Aborted, redriven)
+	return err
+}
+
+// awaitRecords reports whether the scan has reached the end of the local log, and then waits for more.
+func (m *machine) awaitRecords(s *stream) bool {
+	p := s.partition
+	if p.waiting {
+		return true
+	}
+	v, replica, err := m.Data.Reader(p.id)
+	if err != nil {
+		return false
+	}
+	bound := v.Bound()
+	if m.settings.ReadCommitted {
+		bound = min(bound, v.Stable)
+	}
+	if next := s.q.Next(); next < bound || next > v.End {
+		return false
+	}
+	if p.waiter.Err() != nil { // the partition has too many waiters, so the ticks look again
+		p.waiter = repl.Waiter{Wake: p.waiter.Wake}
+		p.awaitAfter = m.now.Mono + tickInterval
+	}
+	if m.now.Mono >= p.awaitAfter {
+		p.waiter.From = v.Committed
+		p.waiting = replica.Await(&p.waiter) == nil
+	}
+	return true
+}
+
+func (m *machine) finishRead(s *stream, r *reading, err error) {
+	if s.reading = false; s.closed != nil {
+		return
+	}
+	s.partition.dry = false
+	s.receiving.note(err, m.now.Mono)
+	pause := retryPause
+	switch {
+	case err != nil:
+		pause = s.receiving.pause(m.now.Mono)
+	case r.readCommitted != (m.settings.ReadCommitted || s.isRedriven()):
+		return
+	case r.from < r.start:
+		s.q.DropBelow(r.start)
+		return
+	case r.code == wire.CodeOutOfRange && r.from > r.end: // a seek, or the state of a copy that is behind
+		st := s.q.Snapshot(m.now)
+		st.Clip(r.end)
+		m.restart(s, st)
+		return
+	case len(r.batches) > 0:
+		s.q.Add(r.batches, m.now.Mono)
+		return
+	case s.isRedriven():
+		pause = redrivePause
+	}
+	s.q.Postpone(r.purpose, m.now.Mono+pause)
+}

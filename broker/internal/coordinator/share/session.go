@@ -1,0 +1,195 @@
+package share
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/wire"
+)
+
+// Session epochs with a special meaning.
+const (
+	OpenEpoch  = 0
+	CloseEpoch = -1
+)
+
+// minSessionIdle is how long a session lasts without requests, in addition to the group's lock time.
+const minSessionIdle = 2 * time.Minute
+
+// Refusals that Kafka has codes of its own for.
+var (
+	ErrNoSession    = errors.New("the member has no share session on this broker")
+	ErrSessionEpoch = errors.New("the share session expects another epoch")
+	ErrSessionLimit = errors.New("the broker has reached its limit of share sessions or their partitions")
+)
+
+// A session is what one member fetches from this broker.
+type session struct {
+	holder  state.Holder
+	epoch   int32 // of the next request
+	usedAt  time.Duration
+	entries []*entry
+	byID    map[wire.PartitionID]*entry
+	first   int      // the entry at which the next fetch begins
+	fetch   *request // that has yet to be answered
+}
+
+// An entry is a partition of a session. It outlasts its removal while the member holds redriven records.
+type entry struct {
+	id        wire.PartitionID
+	partition *partition // nil unless the member may fetch it
+	err       error      // why not
+	settled   [2]*stream // that have no lock of the member's earlier sessions
+	// labels maps the offsets under which redriven records were sent to those in the retry topic.
+	labels map[wire.Offset]wire.Offset
+}
+
+func (m *machine) sortedSessions() []*session {
+	return slices.SortedFunc(maps.Values(m.sessions), func(a, b *session) int { return cmp.Compare(a.holder.Member, b.holder.Member) })
+}
+
+// sessionFor opens or continues the session of a request.
+func (m *machine) sessionFor(req *Request) (*session, error) {
+	member := queue.Hash([]byte(req.Member))
+	s := m.sessions[member]
+	switch {
+	case req.Epoch == OpenEpoch:
+		if s != nil {
+			m.endSession(s, ErrNoSession)
+		}
+		if !m.Service.sessions.TryTake(1) {
+			return nil, ErrSessionLimit
+		}
+		s = &session{holder: state.Holder{Member: member, Session: m.random()}, byID: map[wire.PartitionID]*entry{}}
+		m.sessions[member] = s
+	case s == nil:
+		return nil, ErrNoSession
+	case req.Epoch != CloseEpoch && req.Epoch != s.epoch:
+		return nil, ErrSessionEpoch
+	}
+	s.epoch, s.usedAt = s.epoch%math.MaxInt32+1, m.now.Mono
+	return s, nil
+}
+
+// update adds and removes a session's partitions, and checks the member's rights on them.
+func (m *machine) update(s *session, req *Request) error {
+	for _, id := range req.Add {
+		e := s.byID[id]
+		if e == nil && !m.entries.TryTake(1) {
+			return ErrSessionLimit
+		}
+		if e == nil {
+			e = &entry{id: id}
+			s.byID[id], s.entries = e, append(s.entries, e)
+		} else if len(e.labels) > 0 && !slices.Contains(s.entries, e) {
+			s.entries = append(s.entries, e)
+		}
+	}
+	if len(req.Forget) > 0 {
+		m.forget(s, req.Forget)
+	}
+	var denial error
+	for i, e := range s.entries {
+		if i == 0 || e.id.Topic != s.entries[i-1].id.Topic {
+			_, denial = m.Data.ResolveFor(req.Caller, m.Data.Rights.Fetch, m.image, wire.PartitionID{Topic: e.id.Topic})
+		}
+		if e.err = denial; denial != nil {
+			m.detach(e)
+		} else if e.partition == nil {
+			m.attach(e)
+		}
+	}
+	return nil
+}
+
+func (m *machine) forget(s *session, ids []wire.PartitionID) {
+	forgotten := map[wire.PartitionID]bool{}
+	for _, id := range ids {
+		forgotten[id] = true
+	}
+	s.entries = slices.DeleteFunc(s.entries, func(e *entry) bool {
+		if !forgotten[e.id] {
+			return false
+		}
+		if m.detach(e); len(e.labels) == 0 {
+			delete(s.byID, e.id)
+			m.entries.Give(1)
+		}
+		return true
+	})
+}
+
+func (m *machine) attach(e *entry) {
+	e.partition = m.partition(e.id)
+	e.partition.sessions++
+	for _, s := range e.partition.streams {
+		if s != nil {
+			s.checkAt = 0 // a seek may have preceded this member
+		}
+	}
+}
+
+func (m *machine) detach(e *entry) {
+	if p := e.partition; p != nil {
+		p.sessions--
+		p.usedAt, e.partition, e.settled = m.now.Mono, nil, [2]*stream{}
+	}
+}
+
+// endSession leaves the session's locks as they are. Its waiting fetch fails with err, or with nil ends empty.
+func (m *machine) endSession(s *session, err error) {
+	if r := s.fetch; r != nil && err != nil {
+		m.cancel(r)
+		r.fail(err)
+	} else if r != nil {
+		m.cancel(r)
+	}
+	for _, e := range s.entries {
+		m.detach(e)
+	}
+	m.entries.Give(int64(len(s.byID)))
+	m.Service.sessions.Give(1)
+	delete(m.sessions, s.holder.Member)
+}
+
+func (m *machine) unlock(matches func(state.Holder) bool) {
+	m.eachStream(func(s *stream) {
+		s.q.Unlock(matches)
+		s.partition.dry = false
+	})
+}
+
+// disconnect ends a session. With order by key its locks stay: the member may still be working, and
+// another one would overtake it.
+func (m *machine) disconnect(h state.Holder) {
+	if s := m.sessions[h.Member]; s != nil && s.holder == h {
+		m.endSession(s, ErrNoSession)
+	}
+	if !m.rules.ByKey {
+		m.unlock(func(other state.Holder) bool { return other == h })
+	}
+}
+
+func (m *machine) expireSessions() {
+	for _, s := range m.sortedSessions() {
+		if s.fetch == nil && m.now.Mono-s.usedAt > minSessionIdle+m.rules.Lock {
+			m.endSession(s, nil)
+		}
+	}
+}
+
+// endHolders ends the sessions that have locks in a state which has just been loaded. Their
+// acknowledgements may have been refused meanwhile, and a new session gets the records again.
+func (m *machine) endHolders(st state.State) {
+	for _, run := range st.Runs {
+		if s := m.sessions[run.Holder.Member]; s != nil && s.holder == run.Holder {
+			m.endSession(s, ErrNoSession)
+		}
+	}
+}

@@ -1,0 +1,210 @@
+package share
+
+import (
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// lazySave is how long a change may stay unstored if no request waits for it.
+	lazySave = 500 * time.Millisecond
+	// checkInterval bounds for how long a seek goes unnoticed while there is nothing to store.
+	checkInterval = 5 * time.Second
+
+	maxLoadStreams = 32      // whose states fit one response
+	maxSaveBytes   = 2 << 20 // beyond which a request takes no more states
+	saveOverhead   = 128     // bytes for each of them
+)
+
+// store is a machine's progress in saving. One request is in flight at a time, so the changes
+// that arrive meanwhile share the next.
+type store struct {
+	saving    bool
+	notBefore time.Duration
+	first     int // the stream at which the next request begins, if the last one was full
+}
+
+// askCoordinator sends a request about some of the group's streams. Without an error there is a result for each.
+func (m *machine) askCoordinator(action string, body any, streams int, done func([]manageapi.ShareResult, error)) {
+	resp := new(wire.ManageResponse)
+	m.callCoordinator(wire.GroupCoordinator, m.group, manageapi.Request(action, body), resp, func(err error) {
+		var out manageapi.SharesResponse
+		if err == nil {
+			err = manageapi.Decode(resp.Body, &out)
+		}
+		if err == nil && len(out.Results) != streams {
+			err = wire.Errorf(wire.CodeInternal, "%d results for %d partitions", len(out.Results), streams)
+		}
+		done(out.Results, err)
+	})
+}
+
+func failureOf(results []manageapi.ShareResult, i int, err error) error {
+	if err == nil && results[i].Code != wire.CodeOK {
+		return results[i].Code
+	}
+	return err
+}
+
+func (m *machine) load() {
+	var streams []*stream
+	for _, p := range m.partitions {
+		for _, s := range p.streams {
+			if s != nil && s.q == nil && !s.loading && m.due(s.loadAfter) {
+				streams = append(streams, s)
+			}
+		}
+	}
+	for len(streams) > 0 {
+		n := min(len(streams), maxLoadStreams)
+		m.loadStreams(streams[:n])
+		streams = streams[n:]
+	}
+}
+
+func (m *machine) loadStreams(streams []*stream) {
+	req := manageapi.LoadSharesRequest{Group: m.group, Token: m.random()}
+	for _, s := range streams {
+		s.loading, s.token = true, req.Token
+		req.Partitions = append(req.Partitions, manageapi.ShareOfLeader{ID: s.id, Epoch: m.image.Partition(s.id).LeaderEpoch})
+	}
+	m.askCoordinator(manageapi.LoadShares, req, len(streams), func(results []manageapi.ShareResult, err error) {
+		for i, s := range streams {
+			switch err := failureOf(results, i, err); {
+			case s.closed != nil:
+			case err == wire.CodeUnstableOffset: // a predecessor's dead letters; their transaction would time out
+				m.Abort(results[i].Pending)
+				m.failLoad(s, err)
+			case err != nil:
+				m.failLoad(s, err)
+			case results[i].Offset >= 0 || s.isRedriven():
+				m.start(s, state.Decode(max(results[i].Offset, 0), results[i].Metadata))
+			default:
+				m.reset(s)
+			}
+		}
+	})
+}
+
+func (m *machine) failLoad(s *stream, err error) {
+	s.storing.note(err, m.now.Mono)
+	s.loading, s.loadAfter = false, m.now.Mono+s.storing.pause(m.now.Mono)
+	if wire.CodeOf(err) == wire.CodeUnknownGroup { // the client's mistake, or its first heartbeat is late
+		s.storing, s.loadAfter = trouble{}, m.now.Mono+tickInterval
+	}
+}
+
+// reset starts a stream that has no offset where share.auto.offset.reset says.
+func (m *machine) reset(s *stream) {
+	query := func(kind wire.OffsetKind, time int64) wire.OffsetQuery {
+		return wire.OffsetQuery{Topic: s.id.Topic, Partition: s.id.Partition, Epoch: wire.NoEpoch, Kind: kind, Time: time}
+	}
+	queries := []wire.OffsetQuery{query(wire.Latest, 0)}
+	if m.settings.ResetEarliest {
+		queries = append(queries, query(wire.Earliest, 0))
+	} else if age := m.settings.ResetAge; age > 0 {
+		queries = append(queries, query(wire.AtEventTime, max(m.now.Wall-age.Milliseconds(), 0)))
+	}
+	m.Data.ListOffsets(nil, queries, m.settings.ReadCommitted, func(results []wire.OffsetResult, err error) {
+		var at wire.Offset
+		for _, r := range results {
+			if r.Code != wire.CodeOK {
+				err = r.Code
+			} else if r.Offset >= 0 {
+				at = r.Offset
+			}
+		}
+		m.post(func() {
+			if err != nil {
+				m.failLoad(s, err)
+			} else if s.closed == nil {
+				m.start(s, state.At(at))
+				s.q.Touch()
+				s.await()
+			}
+		})
+	})
+}
+
+func (m *machine) start(s *stream, st state.State) {
+	m.endHolders(st)
+	s.q, s.loading, s.storing = queue.Restore(st, m.rules, m.now), false, trouble{}
+	s.savedAt, s.checkAt, s.savedStart = m.now.Mono, m.now.Mono+checkInterval, st.Start()
+	s.partition.dry = false
+}
+
+// restart replaces a stream by one with another state, under the same token.
+func (m *machine) restart(old *stream, st state.State) {
+	token, changes, moving := old.token, old.q.Changes(), old.moving
+	m.reload(old)
+	for _, s := range old.partition.streams {
+		if s != nil && s.id == old.id && s.lineage == old.lineage && !moving {
+			s.token = token
+			m.start(s, st)
+			s.q.Succeed(changes)
+			s.await()
+		}
+	}
+}
+
+// snapshot returns a stream's state for the store.
+func (m *machine) snapshot(s *stream) manageapi.ShareState {
+	st := s.q.Snapshot(m.now)
+	offset, metadata := st.Encode()
+	return manageapi.ShareState{ID: s.id, Token: s.token, Sequence: s.q.Changes(), Offset: offset, Metadata: metadata}
+}
+
+func (m *machine) noteSaved(s *stream, st manageapi.ShareState) {
+	if s.checkAt = m.now.Mono + checkInterval; st.Sequence > s.saved {
+		s.saved, s.savedAt, s.savedStart = st.Sequence, m.now.Mono, st.Offset
+	}
+}
+
+func (m *machine) save() {
+	if m.store.saving || !m.due(m.store.notBefore) {
+		return
+	}
+	var due []*stream
+	m.eachStream(func(s *stream) {
+		changed := s.q.Changes() > s.saved
+		if !s.moving && (s.awaited > s.saved || changed && m.due(s.savedAt+lazySave) || s.partition.sessions > 0 && m.now.Mono >= s.checkAt) {
+			due = append(due, s)
+		}
+	})
+	if len(due) == 0 {
+		return
+	}
+	req := manageapi.SaveSharesRequest{Group: m.group}
+	var streams []*stream
+	for size := 0; len(streams) < len(due) && size < maxSaveBytes; {
+		s := due[(m.store.first+len(streams))%len(due)]
+		st := manageapi.ShareState{ID: s.id, Token: s.token}
+		if s.q.Changes() > s.saved {
+			st = m.snapshot(s)
+		}
+		streams, req.States = append(streams, s), append(req.States, st)
+		size += len(st.Metadata) + saveOverhead
+	}
+	m.store.saving, m.store.first = true, (m.store.first+len(streams))%len(due)
+	m.askCoordinator(manageapi.SaveShares, req, len(streams), func(results []manageapi.ShareResult, err error) {
+		m.store.saving = false
+		for i, s := range streams {
+			m.finishSave(s, req.States[i], failureOf(results, i, err))
+		}
+	})
+}
+
+func (m *machine) finishSave(s *stream, st manageapi.ShareState, err error) {
+	switch s.storing.note(err, m.now.Mono); {
+	case err == nil:
+		m.noteSaved(s, st)
+	case wire.CodeOf(err) == wire.CodeConflict:
+		m.reload(s)
+	default:
+		m.store.notBefore = m.now.Mono + retryPause
+	}
+}

@@ -1,0 +1,289 @@
+package kafka
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/coordinator/share"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// shareMemoryPause is how long a fetch waits after its records found no memory.
+const shareMemoryPause = 100 * time.Millisecond
+
+// A shareFetchHandler serves ShareFetch and ShareAcknowledge.
+type shareFetchHandler struct {
+	*responder
+	data    *dataplane.Plane
+	buffers *mem.Pool
+	// endSession ends the session that this connection opened last, which other connections may use too.
+	endSession func()
+}
+
+func (h *shareFetchHandler) close() {
+	if h.endSession != nil {
+		h.endSession()
+	}
+}
+
+// A shareCall is a request with a result for each partition that its response names.
+type shareCall struct {
+	share.Request
+	results []*shareResult
+	byKey   map[shareKey]*shareResult
+	acked   []*shareResult // parallel to Acks
+}
+
+type shareKey struct {
+	topic     [16]byte
+	partition int32
+}
+
+type shareResult struct {
+	shareKey
+	err, ackErr error
+	acquired    []protocol.AcquiredRecords
+	records     recordSet
+}
+
+func (c *shareCall) result(key shareKey) *shareResult {
+	r := c.byKey[key]
+	if r == nil {
+		r = &shareResult{shareKey: key}
+		c.byKey[key], c.results = r, append(c.results, r)
+	}
+	return r
+}
+
+func (k shareKey) id() (_ wire.PartitionID, ok bool) {
+	id := wire.PartitionID{Topic: wire.TopicID(binary.BigEndian.Uint64(k.topic[len(uuidPrefix):])), Partition: k.partition}
+	return id, topicUUID(id.Topic) == k.topic
+}
+
+func invalidShare(why string) error { return errorf(protocol.InvalidRequest, "%s", why) }
+
+// addTopics takes the partitions of a request and their acknowledgements.
+func (c *shareCall) addTopics(topics []protocol.ShareTopic[protocol.ShareAcknowledgements], renews bool) error {
+	if c.Member == "" || len(c.Member) > wire.MaxGroupName {
+		return invalidShare("the member id is empty or too long")
+	}
+	if c.Epoch < share.CloseEpoch {
+		return share.ErrSessionEpoch
+	}
+	c.byKey = map[shareKey]*shareResult{}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			key := shareKey{t.ID, p.Partition}
+			if c.byKey[key] != nil || len(p.Batches) > 0 && c.Epoch == share.OpenEpoch {
+				return invalidShare("a partition is named twice, or has acknowledgements in the first request of a session")
+			}
+			r := c.result(key)
+			id, ours := key.id()
+			if ours {
+				c.Add = append(c.Add, id)
+			} else {
+				r.err = errUnknownID
+			}
+			if len(p.Batches) == 0 {
+				continue
+			}
+			acks, err := parseAcks(p.Batches, renews)
+			if r.ackErr = errors.Join(r.err, err); r.ackErr == nil {
+				c.Acks, c.acked = append(c.Acks, share.Acks{ID: id, Acks: acks}), append(c.acked, r)
+			}
+		}
+	}
+	return nil
+}
+
+func parseAcks(batches []protocol.AcknowledgementBatch, renews bool) ([]queue.Ack, error) {
+	acks, next, highest := make([]queue.Ack, len(batches)), int64(0), queue.Reject
+	if renews {
+		highest = queue.Renew
+	}
+	for i, b := range batches {
+		switch {
+		case b.First < next || b.Last < b.First || b.Last == math.MaxInt64:
+			return nil, invalidShare("acknowledged offsets must ascend and not overlap")
+		case len(b.Types) != 1 && int64(len(b.Types)) != b.Last-b.First+1:
+			return nil, invalidShare("a batch needs one acknowledgement type, or one for each offset")
+		case slices.Min(b.Types) < queue.Gap || slices.Max(b.Types) > highest:
+			return nil, invalidShare("an acknowledgement type is unknown, or renews in a request that is not marked for it")
+		}
+		acks[i], next = queue.Ack{First: wire.Offset(b.First), Last: wire.Offset(b.Last), Types: b.Types}, b.Last+1
+	}
+	return acks, nil
+}
+
+func (h *shareFetchHandler) run(c *shareCall) (*share.Response, error) {
+	resp, err := h.ops.ServeShare(&c.Request)
+	if err != nil {
+		return nil, err
+	}
+	if c.Epoch == share.OpenEpoch {
+		h.close()
+		h.endSession = h.ops.EndShareSession(c.Group, resp.Session)
+	}
+	for i, err := range resp.AckErrors {
+		c.acked[i].ackErr = err
+	}
+	return resp, nil
+}
+
+func (h *shareFetchHandler) acknowledge(req *protocol.ShareAcknowledgeRequest) *protocol.ShareAcknowledgeResponse {
+	c := &shareCall{Request: share.Request{Group: req.Group, Member: req.Member, Epoch: req.SessionEpoch}}
+	var resp *share.Response
+	err := share.ErrSessionEpoch
+	if c.Epoch != share.OpenEpoch {
+		err = c.addTopics(req.Topics, req.Renews)
+	}
+	if c.Add = nil; err == nil {
+		resp, err = h.run(c)
+	}
+	if err != nil {
+		return &protocol.ShareAcknowledgeResponse{Code: shareCode(err, sessionErrors), Message: message(err)}
+	}
+	return &protocol.ShareAcknowledgeResponse{
+		LockMillis: int32(resp.Lock.Milliseconds()),
+		Topics: shareTopics(c.results, func(r *shareResult) protocol.ShareAcknowledgeResult {
+			code := shareCode(r.ackErr, sharePartitionErrors)
+			return protocol.ShareAcknowledgeResult{Partition: r.partition, Code: code, Message: message(r.ackErr), Leader: noShareLeader}
+		}),
+	}
+}
+
+// noShareLeader makes a client refresh its metadata.
+var noShareLeader = protocol.ShareLeader{Node: -1, Epoch: -1}
+
+// shareTopics sorts results by topic.
+func shareTopics[P any](results []*shareResult, convert func(*shareResult) P) (topics []protocol.ShareTopic[P]) {
+	slices.SortStableFunc(results, func(a, b *shareResult) int { return slices.Compare(a.topic[:], b.topic[:]) })
+	for _, r := range results {
+		if len(topics) == 0 || topics[len(topics)-1].ID != r.topic {
+			topics = append(topics, protocol.ShareTopic[P]{ID: r.topic})
+		}
+		t := &topics[len(topics)-1]
+		t.Partitions = append(t.Partitions, convert(r))
+	}
+	return topics
+}
+
+func (h *shareFetchHandler) newFetch(req *protocol.ShareFetchRequest) (*shareCall, error) {
+	c := &shareCall{Request: share.Request{Group: req.Group, Member: req.Member, Epoch: req.SessionEpoch}}
+	if req.Renews && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0) {
+		return nil, invalidShare("a request that renews locks cannot fetch")
+	}
+	if h.quota.refusal == nil && req.MaxBytes > 0 {
+		c.MaxRecords, c.MaxBytes = max(int(req.MaxRecords), 0), min(int(req.MaxBytes), maxFetchBytes)
+		c.MaxWait = millis(req.MaxWaitMillis)
+	}
+	for _, t := range req.Forgotten {
+		for _, partition := range t.Partitions {
+			if id, ours := (shareKey{t.ID, partition}).id(); ours {
+				c.Forget = append(c.Forget, id)
+			}
+		}
+	}
+	return c, c.addTopics(req.Topics, req.Renews)
+}
+
+func (h *shareFetchHandler) fetch() error {
+	req := new(protocol.ShareFetchRequest)
+	if err := h.decode(req); err != nil {
+		return err
+	}
+	var resp *share.Response
+	c, err := h.newFetch(req)
+	if err == nil {
+		resp, err = h.run(c)
+	}
+	if err != nil {
+		return h.finish(&protocol.ShareFetchResponse{Code: shareCode(err, sessionErrors), Message: message(err)})
+	}
+	release, err := h.addRecords(c, resp)
+	defer release()
+	if err != nil { // the records count as never delivered
+		h.ops.ReturnShares(c.Group, resp)
+		h.pause(shareMemoryPause)
+	}
+	out := &protocol.ShareFetchResponse{LockMillis: int32(resp.Lock.Milliseconds()), ThrottleMillis: h.throttle()}
+	resp.Deliveries = nil // or a client that does not read would keep their batches alive
+	var sets []*recordSet
+	out.Topics = shareTopics(c.results, func(r *shareResult) protocol.ShareFetchResult {
+		if r.records.size > 0 {
+			sets = append(sets, &r.records)
+		}
+		return protocol.ShareFetchResult{
+			Partition: r.partition, Code: shareCode(r.err, sharePartitionErrors), Message: message(r.err),
+			AckCode: shareCode(r.ackErr, sharePartitionErrors), AckMessage: message(r.ackErr),
+			Leader: noShareLeader, Records: protocol.Spliced(r.records.size), Acquired: r.acquired,
+		}
+	})
+	return h.send(out, sets...)
+}
+
+// addRecords puts the deliveries into c's results. After an error those have no records.
+func (h *shareFetchHandler) addRecords(c *shareCall, resp *share.Response) (release func(), err error) {
+	release = func() {}
+	size, sets := 0, make([]shareSet, len(resp.Deliveries))
+	for i, d := range resp.Deliveries {
+		if d.Err != nil {
+			c.result(shareKey{topicUUID(d.ID.Topic), d.ID.Partition}).err = d.Err
+		} else if sets[i], err = newShareSet(d); err != nil {
+			return release, err
+		}
+		size += sets[i].size()
+	}
+	switch {
+	case size == 0:
+		return release, nil
+	case h.peerClosed(): // during the wait
+		return release, errClosed
+	case !h.data.Responses.TryTake(int64(size)):
+		h.admission.Refused(h.caller, errMemory)
+		return release, errMemory
+	}
+	buf := h.buffers.Get(size)
+	free := buf.B[:0]
+	for i, d := range resp.Deliveries {
+		if d.Err == nil {
+			r := c.result(shareKey{topicUUID(d.ID.Topic), d.ID.Partition})
+			r.records.converted, r.acquired = sets[i].appendTo(free), sets[i].acquired()
+			r.records.size, free = int64(len(r.records.converted)), r.records.converted[len(r.records.converted):]
+		}
+	}
+	return func() {
+		buf.Release()
+		h.data.Responses.Give(int64(size))
+	}, nil
+}
+
+// After an error of the whole request, clients open a new session.
+var sessionErrors = errorMap{retriable: protocol.ShareSessionNotFound}
+
+var sharePartitionErrors = errorMap{retriable: protocol.NotLeaderOrFollower, codes: map[wire.Code]protocol.Code{
+	wire.CodeUnknownTopic:   protocol.UnknownTopicID,
+	wire.CodeTopicRecreated: protocol.UnknownTopicID,
+	wire.CodeTimeout:        protocol.RequestTimedOut,
+}}
+
+func shareCode(err error, otherwise errorMap) protocol.Code {
+	switch err {
+	case share.ErrNoSession:
+		return protocol.ShareSessionNotFound
+	case share.ErrSessionEpoch:
+		return protocol.InvalidShareSessionEpoch
+	case share.ErrSessionLimit:
+		return protocol.ShareSessionLimitReached
+	case queue.ErrNotHeld:
+		return protocol.InvalidRecordState
+	}
+	return otherwise.code(err)
+}
