@@ -292,9 +292,16 @@ func operationCases(x *subject) map[string]operationCase {
 				&p.ConsumerGroupDescribeRequest{Groups: names}),
 			viaKafka[p.ShareGroupDescribeResponse](p.ShareGroupDescribe, &p.ConsumerGroupDescribeRequest{Groups: names}),
 		}},
-		"http.group":     {requests: []any{viaGet("/api/group?group=" + name)}},
-		"group.settings": {requests: []any{describeConfigs(ofGroup, name)}},
+		"group.details": {requests: []any{manageapi.Request(manageapi.GroupDetails, manageapi.GroupRequest{Group: name})}},
+		"http.group":    {requests: []any{viaGet("/api/group?group=" + name)}},
+		"group.settings": {requests: []any{
+			manageapi.Request(manageapi.GroupSettings, manageapi.GroupRequest{Group: name}),
+			describeConfigs(ofGroup, name),
+		}},
 		"group.alter": {requests: []any{
+			manageapi.Request(manageapi.AlterGroup, manageapi.AlterGroupRequest{
+				Group: name, Set: []manageapi.GroupSetting{{Name: "consumer.session.timeout.ms", Value: "50000"}}}),
+			post("group/alter", `{"group":"X","settings":{"consumer.session.timeout.ms":50000}}`),
 			replaceConfig(ofGroup, name, "consumer.session.timeout.ms", "50000"),
 			changeConfig(ofGroup, name, "consumer.session.timeout.ms", "50000"),
 		}},

@@ -8,11 +8,12 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A ClusterFile describes topics, users, ACLs and quotas; docs/operate/cluster-file.md gives the format.
+// A ClusterFile describes topics, group settings, users, ACLs and quotas;
+// docs/operate/cluster-file.md gives the format.
 type ClusterFile struct {
 	Name  string   // for errors
 	Text  []byte   // must not change until Apply has returned
-	Only  []string // some of "topics", "users", "acls" and "quotas"; empty: all
+	Only  []string // some of "topics", "groups", "users", "acls" and "quotas"; empty: all
 	Prune bool     // delete what the file does not list
 }
 

@@ -101,3 +101,7 @@ func GroupTopics(d *wire.GroupDescription, retry bool) (topics []string) {
 	}
 	return topics
 }
+
+// ShareWarning says what a seek does to a share group beyond its moves.
+const ShareWarning = "A share group also forgets its delivery counts and back-offs, and gets every record " +
+	"from the new offset on, including those that it has finished."

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/overrides"
@@ -26,7 +27,7 @@ func Recheck(image *coord.Image, principal string, cmd coord.Command) error {
 func (Commands) Judge(image *coord.Image, principal string,
 	cmd coord.Command) (security.Permissions, wire.AuditRecord) {
 	if put, ok := cmd.(coord.Put); ok {
-		return needsForPut(put), Named("cluster.set").Record(cluster, "", formatKeys(put.Ops))
+		return needsForPut(put), recordForPut(image, put)
 	}
 	kind := reflect.TypeOf(cmd)
 	op := find(func(op *Operation) bool { return op.command.takes == kind })
@@ -36,6 +37,13 @@ func (Commands) Judge(image *coord.Image, principal string,
 	}
 	c := op.apply(op.command, &admission.Caller{Principal: principal}, image, cmd)
 	return c.needs, *c.record
+}
+
+func recordForPut(image *coord.Image, put coord.Put) wire.AuditRecord {
+	if len(put.Ops) == 1 && put.Ops[0].Table == group.SettingsTable {
+		return Named("group.alter").Record(groupID, put.Ops[0].Key, group.DescribeChange(image, put.Ops[0]))
+	}
+	return Named("cluster.set").Record(cluster, "", formatKeys(put.Ops))
 }
 
 // needsForPut asks for the right of the row that writes each table. The tables that no

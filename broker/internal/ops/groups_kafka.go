@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -188,17 +187,4 @@ func firstRefusal(codes []wire.Code) error {
 		return nil
 	}
 	return partialFailure{wire.Errorf(refusals[0], "%d of %d partitions kept their offsets", len(refusals), len(codes))}
-}
-
-// AlterGroup replaces a group's settings. newID is called only if something is stored.
-func (c *Call) AlterGroup(name string, s group.Settings, validateOnly bool, newID func() wire.UUID) error {
-	op := Named("group.alter")
-	change, detail, invalid := s.Change(c.image(), name)
-	err := cmp.Or(c.need(op.Name, groupID, name), invalid)
-	if err != nil || validateOnly {
-		return err
-	}
-	put := coord.Put{Request: newID(), Ops: []coord.Op{change}}
-	cmd := trail(c.services).Wrap(c.who, put, op.Record(groupID, name, detail))
-	return c.wait(func(done func(error)) { c.services.Security.Publish(cmd, done) })
 }

@@ -80,6 +80,8 @@ func (s *Services) manageLocal(req *wire.ManageRequest, reply Reply) {
 		serveJSON(s.Coordinators.Shares.Save, nil, req, reply)
 	case manageapi.ResumeShares:
 		serveJSON(s.Coordinators.Shares.ServeResume, nil, req, reply)
+	case manageapi.GroupDetails:
+		serveJSON(groups(s).details, nil, req, reply)
 	case manageapi.Sizes:
 		serveJSON(s.Tenants.ServeSizes, nil, req, reply)
 	case manageapi.Measure:

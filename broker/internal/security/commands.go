@@ -35,6 +35,17 @@ func (s *Service) Prepare(who *admission.Caller, cmd coord.Command, done func(co
 	})
 }
 
+// Put is Prepare and then Publish.
+func (s *Service) Put(who *admission.Caller, put coord.Put, done func(error)) {
+	s.Prepare(who, put, func(cmd coord.Command, err error) {
+		if err != nil {
+			done(err)
+			return
+		}
+		s.Publish(cmd, done)
+	})
+}
+
 // keepOwner makes the caller the owner of a new topic unless it names another,
 // and keeps a reset of all settings from dropping the owner.
 func keepOwner(who *admission.Caller, cmd coord.Command) coord.Command {

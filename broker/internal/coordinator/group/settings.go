@@ -3,12 +3,14 @@ package group
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -90,6 +92,14 @@ type Setting struct {
 	Own         bool // it is not the default
 }
 
+// Shown returns the value as a description of a change has it.
+func (s Setting) Shown() string {
+	if !s.Own {
+		return "(default)"
+	}
+	return s.Value
+}
+
 // List returns every setting, in order of name.
 func (s Settings) List() []Setting {
 	e := s.Effective()
@@ -100,6 +110,14 @@ func (s Settings) List() []Setting {
 	for _, row := range shareSettings {
 		value, own := s.share[row.name]
 		all = append(all, Setting{row.name, cmp.Or(value, row.byDefault), row.kind, own})
+	}
+	return all
+}
+
+// Report is List for a response.
+func (s Settings) Report() (all []manageapi.GroupSetting) {
+	for _, setting := range s.List() {
+		all = append(all, manageapi.GroupSetting{Name: setting.Name, Value: setting.Value, Own: setting.Own})
 	}
 	return all
 }
@@ -156,25 +174,55 @@ func (s *Settings) setShare(row shareSetting, value *string) error {
 	return nil
 }
 
-// Change is Store for a cluster that must have the feature level. It also lists what changes, as KEY=VALUE.
-func (s Settings) Change(image *coord.Image, group string) (_ coord.Op, changes string, _ error) {
+// Alter is Set for several settings, each of which may be named once.
+func (s *Settings) Alter(set []manageapi.GroupSetting, unset []string) (err error) {
+	named := map[string]bool{}
+	change := func(name string, value *string) {
+		if err == nil && named[name] {
+			err = wire.Errorf(wire.CodeInvalidSetting, "%.60q is given twice", name)
+		}
+		if err == nil {
+			named[name], err = true, s.Set(name, value)
+		}
+	}
+	for _, setting := range set {
+		change(setting.Name, &setting.Value)
+	}
+	for _, name := range unset {
+		change(name, nil)
+	}
+	return err
+}
+
+// Diff yields the settings that differ from old, before and after.
+func (s Settings) Diff(old Settings) iter.Seq2[Setting, Setting] {
+	return func(yield func(from, to Setting) bool) {
+		before := old.List()
+		for i, after := range s.List() {
+			if after != before[i] && !yield(before[i], after) {
+				return
+			}
+		}
+	}
+}
+
+// DescribeChange lists, for the audit trail, what an operation on SettingsTable changes.
+func DescribeChange(image *coord.Image, op coord.Op) string {
+	var changes []string
+	for _, to := range DecodeSettings(coord.Item{Value: op.Value}).Diff(SettingsOf(image, op.Key)) {
+		changes = append(changes, to.Name+"="+to.Shown())
+	}
+	return strings.Join(changes, " ")
+}
+
+// Change is Store for a cluster that must have the feature level.
+func (s Settings) Change(image *coord.Image, group string) (coord.Op, error) {
 	op, err := s.Store(group)
 	feature := "group settings"
 	if len(s.share) > 0 {
 		feature = "the settings of share groups"
 	}
-	var changed []string
-	old := SettingsOf(image, group).List()
-	for i, setting := range s.List() {
-		switch {
-		case setting == old[i]:
-		case setting.Own:
-			changed = append(changed, setting.Name+"="+setting.Value)
-		default:
-			changed = append(changed, setting.Name+"=(default)")
-		}
-	}
-	return op, strings.Join(changed, " "), cmp.Or(err, image.Require(s.Level(), feature))
+	return op, cmp.Or(wire.CheckGroupName(group), err, image.Require(s.Level(), feature))
 }
 
 // Store returns the operation that stores s. It conflicts with any change since SettingsOf.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/internal/seek"
 	"github.com/teralog/teralog/wire"
 )
@@ -33,7 +34,7 @@ func planSeek(r *request) (*plan, error) {
 	if err := r.decode(&body); err != nil {
 		return nil, err
 	}
-	topics, err := body.topics(r)
+	topics, share, err := body.topics(r)
 	if err != nil {
 		return nil, err
 	}
@@ -60,18 +61,21 @@ func planSeek(r *request) (*plan, error) {
 			p.warnings = []string{"A position outside a partition is moved to its nearer end."}
 		}
 	}
+	if share {
+		p.warnings = append(p.warnings, seek.ShareWarning)
+	}
 	p.summary = fmt.Sprintf("Move %s of the group %q, to repeat %s and skip %d.", counted(len(moves), "offset"), body.Group, counted(int64(repeats), "record"), skips)
 	p.confirm, p.apply = exact, func() error { return seek.Apply(r.ctx, r.client.Client, body.Group, moves) }
 	return p, nil
 }
 
-// topics checks that the group can be moved, and returns the topics concerned.
-func (b *seekBody) topics(r *request) (names []string, _ error) {
+// topics checks that the group can be moved, and returns the topics concerned and whether it is a share group.
+func (b *seekBody) topics(r *request) (names []string, share bool, _ error) {
 	if len(b.Offsets) == 0 && b.To == "" || len(b.Offsets) > 0 && (b.To != "" || b.Topic != "" || b.Partition != nil) {
-		return nil, invalid("give either to, with an optional topic and partition, or offsets")
+		return nil, false, invalid("give either to, with an optional topic and partition, or offsets")
 	}
 	if err := r.Authorize(wire.ResourceGroup, b.Group); err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	for _, o := range b.Offsets {
 		names = append(names, o.Topic)
@@ -79,20 +83,21 @@ func (b *seekBody) topics(r *request) (names []string, _ error) {
 	if b.Topic != "" {
 		names = append(names, b.Topic)
 	}
-	switch d, err := r.client.DescribeGroup(r.ctx, b.Group); {
+	d, err := r.client.DescribeGroup(r.ctx, b.Group)
+	switch {
 	case errors.Is(err, wire.CodeUnknownGroup) && names != nil: // the seek creates it
 	case err != nil:
-		return nil, err
+		return nil, false, err
 	case d.MemberCount > 0:
-		return nil, wire.Errorf(wire.CodeGroupNotEmpty, "the group has %s; stop its consumers first", counted(d.MemberCount, "member"))
+		return nil, false, wire.Errorf(wire.CodeGroupNotEmpty, "the group has %s; stop its consumers first", counted(d.MemberCount, "member"))
 	case names == nil:
 		names = seek.GroupTopics(d, false)
 	}
 	if names == nil {
-		return nil, invalid("the group has no offsets; name a topic")
+		return nil, false, invalid("the group has no offsets; name a topic")
 	}
 	slices.Sort(names)
-	return slices.Compact(names), nil
+	return slices.Compact(names), d != nil && d.ProtocolType == kafkagroup.ShareType, nil
 }
 
 // targets returns the part of the body that concerns a topic.

@@ -86,6 +86,7 @@ var all = []action{
 	{"append", "/api/records", []string{"topic", "partition", "delay", "at", "expected_offset"}, planAppend},
 	{"create_topic", "/api/topics", nil, planCreate},
 	{"alter_topic", "/api/topics/alter", nil, planAlter},
+	{"alter_group", "/api/group/alter", nil, planAlterGroup},
 	{"seek", "/api/group/seek", nil, planSeek},
 	{"redrive", "/api/dead-letters/redrive", nil, func(r *request) (*plan, error) { return planRedrive(r, false) }},
 	{"discard", "/api/dead-letters/discard", nil, func(r *request) (*plan, error) { return planRedrive(r, true) }},

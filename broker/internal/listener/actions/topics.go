@@ -33,7 +33,7 @@ func decodeTopic(r *request) (body topicBody, settings []wire.Setting, _ error) 
 	return body, settings, nil
 }
 
-// A change is one property of a topic before and after.
+// A change is one property of a topic or a group, before and after.
 type change struct {
 	Name string `json:"name"`
 	From string `json:"from,omitempty"`

@@ -82,13 +82,7 @@ func (s *Service) Alter(who *admission.Caller, req manageapi.AlterSettingsReques
 			finish(err)
 			return
 		}
-		security.Prepare(who, put, func(cmd coord.Command, err error) {
-			if err != nil {
-				finish(err)
-				return
-			}
-			security.Publish(cmd, finish)
-		})
+		security.Put(who, put, finish)
 	})
 }
 

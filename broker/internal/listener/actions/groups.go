@@ -1,0 +1,53 @@
+package actions
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/wire"
+)
+
+type groupBody struct {
+	Group    string            `json:"group"`
+	Settings map[string]scalar `json:"settings"`
+	Unset    []string          `json:"unset"`
+}
+
+func planAlterGroup(r *request) (*plan, error) {
+	var body groupBody
+	if err := r.decode(&body); err != nil {
+		return nil, err
+	}
+	if len(body.Settings)+len(body.Unset) == 0 {
+		return nil, invalid("nothing to change; give settings or unset")
+	}
+	var set []wire.Setting
+	var values []manageapi.GroupSetting
+	for _, name := range slices.Sorted(maps.Keys(body.Settings)) {
+		value := string(body.Settings[name])
+		set = append(set, wire.Setting{Key: name, Value: value})
+		values = append(values, manageapi.GroupSetting{Name: name, Value: value})
+	}
+	alter := func(validateOnly bool) error {
+		return r.client.AlterGroup(r.ctx, body.Group, client.GroupChange{Set: set, Unset: body.Unset, ValidateOnly: validateOnly})
+	}
+	if err := alter(true); err != nil {
+		return nil, err
+	}
+	before := group.SettingsOf(r.service.relay.Node.Image(), body.Group)
+	after, changes := before, []change{}
+	if err := after.Alter(values, body.Unset); err != nil {
+		return nil, err
+	}
+	for from, to := range after.Diff(before) {
+		changes = append(changes, change{to.Name, from.Value, to.Value})
+	}
+	return &plan{
+		summary: fmt.Sprintf("Make %s to the group %q.", counted(len(changes), "change"), body.Group),
+		result:  result{"group": body.Group, "changes": changes}, apply: func() error { return alter(false) },
+	}, nil
+}

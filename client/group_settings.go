@@ -1,0 +1,98 @@
+package client
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/wire"
+)
+
+// A GroupSetting is a value in force for a group of Kafka's clients.
+type GroupSetting struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+	Own   bool   `json:"own"` // it has been set for the group
+}
+
+func groupSettingsOf(reported []manageapi.GroupSetting) (all []GroupSetting) {
+	for _, s := range reported {
+		all = append(all, GroupSetting(s))
+	}
+	return all
+}
+
+// GroupSettings returns all settings of a group, in order of name. The group need not exist.
+func (c *Client) GroupSettings(ctx context.Context, group string) ([]GroupSetting, error) {
+	if err := wire.CheckGroupName(group); err != nil {
+		return nil, err
+	}
+	var all []manageapi.GroupSetting
+	if err := c.Operator().manage(ctx, 0, manageapi.GroupSettings, manageapi.GroupRequest{Group: group}, &all); err != nil {
+		return nil, fmt.Errorf("group settings: %w", err)
+	}
+	return groupSettingsOf(all), nil
+}
+
+// A GroupChange is a change of a group's settings.
+type GroupChange struct {
+	Set          []wire.Setting
+	Unset        []string // settings that return to their defaults
+	ValidateOnly bool     // check the change without making it
+}
+
+// AlterGroup changes a group's settings, all or none. They may precede the group, and they outlast it.
+func (c *Client) AlterGroup(ctx context.Context, group string, change GroupChange) error {
+	if err := wire.CheckGroupName(group); err != nil {
+		return err
+	}
+	req := manageapi.AlterGroupRequest{Request: newRequest(), Group: group, Unset: change.Unset, ValidateOnly: change.ValidateOnly}
+	for _, s := range change.Set {
+		req.Set = append(req.Set, manageapi.GroupSetting{Name: s.Key, Value: s.Value})
+	}
+	return c.alter(ctx, manageapi.Request(manageapi.AlterGroup, req))
+}
+
+// GroupDetails completes the result of DescribeGroup.
+type GroupDetails struct {
+	Settings      []GroupSetting   // the group's own; none without the right to describe-configs
+	ReadCommitted bool             // it is a share group that waits for open transactions
+	Shares        []SharePartition // where a share group has begun records and not finished them
+}
+
+// A SharePartition counts the unfinished records of a share group by what they wait for.
+// The rest of the partition's lag waits for a member, or for an earlier record of its key.
+type SharePartition struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+
+	Locked        int64 `json:"locked"`         // by members
+	BackingOff    int64 `json:"backing_off"`    // after a release
+	Parked        int64 `json:"parked"`         // wait for their key, outside the window
+	ParkedKeys    int64 `json:"parked_keys"`    // the keys of those
+	DeadLettering int64 `json:"dead_lettering"` // wait to become dead letters
+	WindowFull    bool  `json:"window_full"`    // share.partition.max.record.locks is reached
+
+	MostDeliveries int16       `json:"most_deliveries"`       // of a record that may be delivered again
+	MostDelivered  wire.Offset `json:"most_delivered_offset"` // the first such record; -1: none
+	BackoffMillis  int64       `json:"backoff_ms"`            // until the first back-off ends
+}
+
+// GroupDetails returns the details of a group, or UNKNOWN_GROUP. A broker that predates share groups has none.
+func (c *Client) GroupDetails(ctx context.Context, group string) (*GroupDetails, error) {
+	var resp wire.ManageResponse
+	var reported manageapi.Details
+	req := manageapi.Request(manageapi.GroupDetails, manageapi.GroupRequest{Group: group})
+	err := c.askGroup(ctx, "describe group", group, req, &resp)
+	if err == nil {
+		err = manageapi.Decode(resp.Body, &reported)
+	}
+	if err != nil && !unknownAction(err) {
+		return nil, err
+	}
+	d := &GroupDetails{Settings: groupSettingsOf(reported.Settings), ReadCommitted: reported.ReadCommitted}
+	for _, p := range reported.Shares {
+		d.Shares = append(d.Shares, SharePartition(p))
+	}
+	return d, nil
+}
