@@ -27,13 +27,17 @@ type kind struct {
 var kinds = []kind{
 	{"defaults", "topics", "[defaults]", []int{0}, exportDefaults, planDefaults, planDefaults},
 	{"topic", "topics", "[topic NAME]", []int{1}, exportTopics, planTopic, removeTopic},
+	{"group", "groups", "[group NAME]", []int{1}, exportGroups, planGroup, removeGroup},
 	{"user", "users", "[user NAME]", []int{1}, exportUsers, planUser, removeUser},
 	{"acl", "acls", "[acl USER]", []int{1}, exportACLs, planACLs, planACLs},
 	{"quota", "quotas", "[quota tenant|user|topic NAME]", []int{2}, exportQuotas, planQuota, planQuota},
 	{"client-quota", "quotas", clientQuotaForm, []int{2, 4}, exportClientQuotas, planClientQuota, planClientQuota},
 }
 
-// isTeam reports whether a caller's file is limited to its own topics.
+// resources holds the kinds of sections that need a right on what they name, and none on the cluster.
+var resources = map[string]wire.ResourceType{"topic": wire.ResourceTopic, "group": wire.ResourceGroup}
+
+// isTeam reports whether a caller's file is limited to its own topics and groups.
 func isTeam(who *admission.Caller) bool { return !who.May(wire.OpDescribe, wire.ResourceCluster, "") }
 
 // needCluster returns, and has audited, the denial of what only a team cannot do.
@@ -46,14 +50,15 @@ func selectKinds(who *admission.Caller, only []string) ([]kind, error) {
 	team := isTeam(who)
 	for _, part := range only {
 		if !slices.ContainsFunc(kinds, func(k kind) bool { return k.part == part }) {
-			return nil, wire.Errorf(wire.CodeInvalidRequest, "unknown part %.40q; expected topics, users, acls or quotas", part)
+			return nil, wire.Errorf(wire.CodeInvalidRequest, "unknown part %.40q; expected topics, groups, users, acls or quotas", part)
 		}
-		if team && part != "topics" {
+		if team && part != "topics" && part != "groups" {
 			return nil, cmp.Or(needCluster(who), error(wire.CodeDenied))
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(kinds), func(k kind) bool {
-		return len(only) > 0 && !slices.Contains(only, k.part) || team && k.name != "topic"
+		_, forTeams := resources[k.name]
+		return len(only) > 0 && !slices.Contains(only, k.part) || team && !forTeams
 	}), nil
 }
 
@@ -165,7 +170,7 @@ func kindOf(s *section) *kind {
 func (s *section) check(listed map[string]int) error {
 	switch k := kindOf(s); {
 	case k == nil:
-		return fmt.Errorf("unknown section %.40q; expected defaults, topic, user, acl, quota or client-quota", s.kind)
+		return fmt.Errorf("unknown section %.40q; expected defaults, topic, group, user, acl, quota or client-quota", s.kind)
 	case !slices.Contains(k.names, len(s.names)):
 		return fmt.Errorf("expected %s; a name with spaces needs quotes", k.form)
 	case listed[s.header()] > 0:

@@ -45,9 +45,9 @@ func (s *Service) withCurrent(fail func(error), job func(*coord.Image) error) {
 	})
 }
 
-// Export calls done with the cluster's file. It fails rather than leave out a topic that
-// the caller may not see, since a later prune would delete that topic. A team's file has the
-// topics that it may see, and says so.
+// Export calls done with the cluster's file. It fails rather than leave out a topic or a
+// group that the caller may not see, since a later prune would delete it. A team's file has
+// those that it may see, and says so.
 func (s *Service) Export(who *admission.Caller, req manageapi.FileRequest, done func(string, error)) {
 	s.withCurrent(func(err error) { done("", err) }, func(image *coord.Image) error {
 		var all []*section
@@ -57,12 +57,12 @@ func (s *Service) Export(who *admission.Caller, req manageapi.FileRequest, done 
 		}
 		heading := ""
 		if isTeam(who) {
-			heading = "# Only the topics of one team. With wider rights, --prune would delete all others.\n"
-			all = slices.DeleteFunc(all, func(s *section) bool { return !who.May(wire.OpDescribeConfigs, wire.ResourceTopic, s.names[0]) })
+			heading = "# Only the topics and groups of one team. With wider rights, --prune would delete all others.\n"
+			all = slices.DeleteFunc(all, func(s *section) bool { return !who.May(wire.OpDescribeConfigs, resources[s.kind], s.names[0]) })
 		}
 		for _, one := range all {
-			if err == nil && one.kind == "topic" {
-				err = who.Authorize(wire.OpDescribeConfigs, wire.ResourceTopic, one.names[0])
+			if resource, named := resources[one.kind]; named && err == nil {
+				err = who.Authorize(wire.OpDescribeConfigs, resource, one.names[0])
 			}
 		}
 		text := heading + format(all)
@@ -193,6 +193,9 @@ func (s *Service) submit(who *admission.Caller, write any, done func(error)) {
 		accounts.SetClientQuotas(who, &wire.SetClientQuotasRequest{Request: id, Quotas: []wire.ClientQuota{w}}, reply)
 	case wire.AlterACLsRequest:
 		accounts.AlterACLs(who, w.Add, w.Remove, done)
+	case coord.Put:
+		w.Request = id
+		accounts.Put(who, w, done)
 	case coord.Command:
 		if err := s.admit(w); err != nil {
 			done(err)

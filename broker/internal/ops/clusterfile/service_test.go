@@ -91,6 +91,7 @@ func (r *rig) refuses(text, want string) {
 const everything = `[defaults]|flush = sync|` +
 	`[topic a]|partitions = 2|replicas = 1|delay.target = b|` +
 	`[topic b]|partitions = 2|replicas = 1|kafka.preallocate = true|owner = "user:O'Neil #1"|retention.age = 30d|` +
+	`[group " a ]#\"é\u00a0"]|share.backoff.ms = "10, 20"|share.order = key|[group pay]|consumer.session.timeout.ms = 9000|` +
 	`[user "O'Neil #1"]|tenant = shop|superuser = true|roles = "on call,ops"|[user plain]|` +
 	`[acl *]|allow = describe cluster from 10.0.0.0/8|[acl plain]|allow = write topic *|deny = read group "é \"x\" ]*"|` +
 	`[quota tenant shop]|bytes = 50MiB|connections = 7|` +
@@ -230,6 +231,40 @@ func TestTeamManagesItsOwnTopics(t *testing.T) {
 	}
 	r.prune = true
 	r.equal(r.apply("[topic team.a]|retention.age = 1d"), "create topic team.a|delete topic team.old")
+}
+
+func TestGroups(t *testing.T) {
+	r := newRig(t)
+	// Each of the two timings is valid only with the other.
+	const timings = "share.heartbeat.interval.ms = 500|share.session.timeout.ms = 2000"
+	r.equal(r.apply("[group a]|"+timings+"|[group b]|share.order = key|[group empty]"), "alter group a|alter group a|alter group b")
+	r.equal(r.apply("[group a]|Share.Order = 'key'"), "alter group a")
+	before := r.export()
+	r.refuses("[group c]|share.order = key|share.ordr = key", `f:3: unknown group setting "share.ordr"`)
+	r.refuses("[group c]|share.order = key|share.order = none", "f:3: \"share.order\" is already set in line 2")
+	r.refuses("[group c]|share.order = key|share.backoff.ms = 1s", "f:3: share.backoff.ms")
+	r.refuses("[group c]|share.order = key|share.session.timeout.ms = 600", "f:3: share.heartbeat.interval.ms (5s) must be less")
+	r.refuses(`[group "\n"]`, "f:1: \"\\n\" is not a group name")
+	r.refuses("[group a b]", "needs quotes")
+	r.equal(r.export(), before)
+
+	r.prune, r.only = true, []string{"topics"}
+	r.equal(r.apply("[topic t]|[group a]"), "create topic t")
+	r.only = []string{"groups"}
+	r.equal(r.apply("[group a]|"+timings), "delete group a|delete group b")
+	r.equal(r.export(), "[group a]|"+timings)
+}
+
+func TestTeamManagesItsOwnGroups(t *testing.T) {
+	r := newRig(t)
+	r.apply("[group secret]|share.order = key|[group seen]|share.order = key|[group team.old]|share.order = key|[user team]|" +
+		"[acl team]|allow = all group team.*|allow = describe-configs group seen")
+	r.who = &admission.Caller{Principal: "team", Guard: r.s.topics.Security}
+	r.equal(r.export(), "# Apply with: teralog cluster apply FILE|[group seen]|share.order = key|[group team.old]|share.order = key")
+	r.refuses("[group secret]|share.order = key", "DENIED")
+	r.refuses("[group seen]|share.order = none", "DENIED")
+	r.prune = true
+	r.equal(r.apply("[group team.a]|share.order = key"), "alter group team.a|delete group team.old")
 }
 
 func FuzzSyntax(f *testing.F) {
