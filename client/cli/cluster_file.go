@@ -13,7 +13,7 @@ import (
 )
 
 func (f *flags) onlyFlag(parts *[]string) {
-	f.Func("only", "only these parts, separated by commas: topics, users, acls, quotas", func(s string) error {
+	f.Func("only", "only these parts, separated by commas: topics, groups, users, acls, quotas", func(s string) error {
 		*parts = append(*parts, strings.Split(strings.ToLower(strings.ReplaceAll(s, " ", "")), ",")...)
 		return nil
 	})
@@ -22,8 +22,8 @@ func (f *flags) onlyFlag(parts *[]string) {
 func clusterExport(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(`Usage: teralog cluster export [flags]
 
-Prints the topics, users, ACLs and quotas as a file for cluster apply. It holds
-no passwords.
+Prints the topics, group settings, users, ACLs and quotas as a file for cluster
+apply. It holds no passwords.
 
   teralog cluster export > cluster.conf
 `, out)

@@ -17,9 +17,11 @@ import (
 // Group is the command `teralog group`.
 func Group(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	return dispatch(ctx, "group", []subcommand{
-		{"ls|list", "list consumer groups with their lag", groupList},
+		{"ls|list", "list groups with their lag", groupList},
 		{"describe", "show a group's members, offsets and lag", groupDescribe},
 		{"why", "name what holds a group up", groupWhy},
+		{"settings", "list a group's settings", groupSettings},
+		{"alter", "change a group's settings", groupAlter},
 		{"seek", "move a stopped group's offsets", groupSeek},
 		{"evict", "take a member's partitions away", groupEvict},
 		{"delete|rm", "delete a stopped group, or its offsets of one topic", groupDelete},
@@ -50,6 +52,7 @@ type groupJSON struct {
 	Members    []groupMemberJSON    `json:"members,omitzero"`
 	Partitions []groupPartitionJSON `json:"partitions,omitzero"`
 	Rebalances []groupRebalanceJSON `json:"rebalances,omitzero"`
+	Settings   map[string]string    `json:"settings,omitzero"`
 }
 
 type groupMemberJSON struct {
@@ -58,6 +61,7 @@ type groupMemberJSON struct {
 	Client     string             `json:"client"`
 	Host       string             `json:"host"`
 	Partitions map[string][]int32 `json:"partitions"`
+	Topics     []string           `json:"topics,omitempty"` // in a share group, whose members own no partitions
 }
 
 type groupPartitionJSON struct {
@@ -70,6 +74,8 @@ type groupPartitionJSON struct {
 	lagJSON
 	Error   string      `json:"error,omitempty"`
 	CatchUp catchUpJSON `json:"catch_up"`
+
+	Share *client.SharePartition `json:"share,omitempty"`
 }
 
 type groupRebalanceJSON struct {
@@ -111,7 +117,7 @@ func summarizeGroup(t *table, d *wire.GroupDescription) groupJSON {
 }
 
 func groupList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags("Usage: teralog group ls [flags]\n\nLists consumer groups with their total lag.\n", out)
+	f := newFlags("Usage: teralog group ls [flags]\n\nLists consumer groups and share groups with their total lag.\n", out)
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		groups, missing := c.ListGroups(ctx)
 		if missing != nil && !incomplete(missing) {
@@ -136,16 +142,25 @@ const groupDescribeHelp = `Usage: teralog group describe GROUP [flags]
 
 Shows a group's state, its offset and lag in each partition, its members and its
 recent rebalances, and estimates when it will have caught up. With -o json, "lag"
-is the total in records.
+is the total in records. A share group's offset is its first unfinished record,
+and further columns count the records that members hold, that back off, that are
+parked behind their key, and that wait to become dead letters.
 `
 
 func groupDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(groupDescribeHelp, out)
 	return runOnNamed(ctx, f, args, (*client.Client).DescribeGroup,
-		func(_ *client.Client, d *wire.GroupDescription) error {
+		func(c *client.Client, d *wire.GroupDescription) error {
+			details, err := c.GroupDetails(ctx, d.Name)
+			if err != nil {
+				return err
+			}
 			tables := []*table{newGroupTable()}
 			g := summarizeGroup(tables[0], d)
-			for _, t := range []*table{g.addPartitions(d.Partitions), g.addMembers(d.Members), g.addRebalances(d.Rebalances), g.addCatchUp(d.Slowest())} {
+			for _, t := range []*table{
+				g.addPartitions(d, details), g.addMembers(d), g.addRebalances(d.Rebalances),
+				g.addSettings(details.Settings), g.addCatchUp(d.Slowest()),
+			} {
 				if len(t.lines) > 1 {
 					tables = append(tables, t)
 				}
@@ -154,27 +169,48 @@ func groupDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Wr
 		})
 }
 
-func (g *groupJSON) addPartitions(partitions []wire.GroupPartition) *table {
+func (g *groupJSON) addPartitions(d *wire.GroupDescription, details *client.GroupDetails) *table {
 	t := newTable("TOPIC", "PARTITION", "OFFSET", "END", "LAG", "LAG-BYTES", "LAG-TIME", "MEMBER")
-	g.Partitions = make([]groupPartitionJSON, len(partitions))
-	for i, p := range partitions {
-		row := groupPartitionJSON{p.Topic, p.ID.Partition, p.Member, p.Offset, p.Start, p.End, newLagJSON(p.Lag), "", newCatchUpJSON(p.CatchUp)}
+	if isShareGroup(d) {
+		t = newTable("TOPIC", "PARTITION", "OFFSET", "END", "LAG", "LAG-BYTES", "LAG-TIME",
+			"LOCKED", "BACKING-OFF", "PARKED", "DEAD-LETTERING")
+	}
+	shares := indexShares(details)
+	g.Partitions = make([]groupPartitionJSON, len(d.Partitions))
+	for i, p := range d.Partitions {
+		row := groupPartitionJSON{p.Topic, p.ID.Partition, p.Member, p.Offset, p.Start, p.End, newLagJSON(p.Lag), "", newCatchUpJSON(p.CatchUp), nil}
+		cells := []any{p.Topic, row.Partition, formatOffset(p.Offset)}
 		if p.Code == wire.CodeOK {
-			t.row(p.Topic, row.Partition, formatOffset(p.Offset), p.End, p.Records, p.Bytes, formatMillis(p.Millis), cmp.Or(p.Member, "-"))
+			cells = append(cells, p.End, p.Records, p.Bytes, formatMillis(p.Millis))
 		} else {
 			row.Start, row.End, row.Error = -1, -1, p.Code.Error()
-			t.row(p.Topic, row.Partition, formatOffset(p.Offset), p.Code, "-", "-", "-", cmp.Or(p.Member, "-"))
+			cells = append(cells, p.Code, "-", "-", "-")
 		}
+		if isShareGroup(d) {
+			row.Share = new(shares.of(p))
+			cells = append(cells, row.Share.Locked, row.Share.BackingOff, row.Share.Parked, row.Share.DeadLettering)
+		} else {
+			cells = append(cells, cmp.Or(p.Member, "-"))
+		}
+		t.row(cells...)
 		g.Partitions[i] = row
 	}
 	return t
 }
 
-func (g *groupJSON) addMembers(members []wire.MemberDescription) *table {
+func (g *groupJSON) addMembers(d *wire.GroupDescription) *table {
 	t := newTable("MEMBER", "INSTANCE", "CLIENT", "HOST", "PARTITIONS")
-	g.Members = make([]groupMemberJSON, len(members))
-	for i, m := range members {
-		g.Members[i] = groupMemberJSON{m.ID, m.Instance, m.Client, m.Host, map[string][]int32{}}
+	if isShareGroup(d) {
+		t = newTable("MEMBER", "CLIENT", "HOST", "TOPICS")
+	}
+	g.Members = make([]groupMemberJSON, len(d.Members))
+	for i, m := range d.Members {
+		g.Members[i] = groupMemberJSON{m.ID, m.Instance, m.Client, m.Host, map[string][]int32{}, nil}
+		if isShareGroup(d) {
+			g.Members[i].Topics = m.Topics
+			t.row(m.ID, m.Client, m.Host, cmp.Or(strings.Join(m.Topics, ","), "-"))
+			continue
+		}
 		n := 0
 		for _, topic := range m.Partitions {
 			g.Members[i].Partitions[topic.Name] = topic.Partitions
@@ -197,8 +233,8 @@ func (g *groupJSON) addRebalances(rebalances []wire.GroupRebalance) *table {
 
 const groupDeleteHelp = `Usage: teralog group delete GROUP [flags]
 
-Deletes a group and its offsets. Its members must be stopped. Its retry and
-dead-letter topics stay.
+Deletes a group and its offsets. Its members must be stopped. Its settings and
+its retry and dead-letter topics stay.
 `
 
 func groupDelete(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {

@@ -16,6 +16,8 @@ const groupWhyHelp = `Usage: teralog group why GROUP [flags]
 
 Names what holds a group up: missing or silent members, a rebalance, an open
 transaction, an unavailable partition, retries, or a member that does not commit.
+For a share group also repeated deliveries, back-off, parked keys, a full window
+and dead letters that wait to be written.
 `
 
 const (
@@ -49,7 +51,15 @@ func groupWhy(ctx context.Context, args []string, _ io.Reader, out, notes io.Wri
 				fmt.Fprintf(notes, "cannot name open transactions: %v\n", err)
 			}
 		}
-		d.diagnose()
+		if isShareGroup(d.GroupDescription) {
+			details, err := c.GroupDetails(ctx, d.Name)
+			if err != nil {
+				return err
+			}
+			d.diagnoseShares(details)
+		} else {
+			d.diagnose()
+		}
 		lag, _ := d.Lag()
 		if f.json() {
 			return f.print(map[string]any{"name": d.Name, "state": d.State.String(), "lag": lag.Records, "reasons": d.reasons})
@@ -84,8 +94,7 @@ func (d *groupDiagnosis) diagnose() {
 	if n := len(d.Rebalances); n >= 10 && len(d.Members) > 0 && d.now-d.Rebalances[0].Time < (5*time.Minute).Milliseconds() {
 		d.add("churn", "%d rebalances in %s, the last because %s", n, formatMillis(d.now-d.Rebalances[0].Time), d.Rebalances[n-1].Cause)
 	}
-	partitions := slices.Clone(d.Partitions)
-	slices.SortStableFunc(partitions, func(a, b wire.GroupPartition) int { return cmp.Compare(b.Records, a.Records) })
+	partitions := d.byLag()
 	for _, p := range partitions {
 		d.checkPartition(p)
 	}
@@ -93,6 +102,13 @@ func (d *groupDiagnosis) diagnose() {
 		worst := partitions[0]
 		d.add("backlog", "nothing is blocked%s; %s/%d has the most, %d records, and belongs to %s", d.trend(lag), worst.Topic, worst.ID.Partition, worst.Records, d.member(worst.Member))
 	}
+}
+
+// byLag returns the partitions, the one with the most records first.
+func (d *groupDiagnosis) byLag() []wire.GroupPartition {
+	partitions := slices.Clone(d.Partitions)
+	slices.SortStableFunc(partitions, func(a, b wire.GroupPartition) int { return cmp.Compare(b.Records, a.Records) })
+	return partitions
 }
 
 func (d *groupDiagnosis) checkMembers() {
@@ -104,10 +120,12 @@ func (d *groupDiagnosis) checkMembers() {
 		seen[p.Topic] = true
 	}
 	for _, m := range d.Members {
-		if m.Overdue {
+		if m.Overdue && isShareGroup(d.GroupDescription) {
+			d.add("silent_member", "%s has sent no heartbeat for %s; other members get its records once their locks expire", d.member(m.ID), formatMillis(m.SilentMillis))
+		} else if m.Overdue {
 			d.add("silent_member", "%s has sent no heartbeat for %s; it keeps its partitions until its session expires or `group evict` removes it", d.member(m.ID), formatMillis(m.SilentMillis))
 		}
-		if m.Blocking {
+		if m.Blocking && !isShareGroup(d.GroupDescription) {
 			d.add("rebalance", "the rebalance waits for %s, which has not polled since it began", d.member(m.ID))
 		}
 		for _, topic := range m.Topics {

@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"context"
+	"io"
+
+	"github.com/teralog/teralog/client"
+)
+
+const groupAlterHelp = `Usage: teralog group alter GROUP [flags]
+
+Changes the settings of a share group, or of one with Kafka's consumer protocol.
+The group need not exist yet. ` + "`teralog group settings GROUP`" + ` lists the settings.
+
+  teralog group alter jobs -c share.order=key -c share.backoff.ms=1000,30000
+  teralog group alter jobs --unset share.backoff.ms
+`
+
+func groupAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(groupAlterHelp, out)
+	var set, unset list
+	f.Var(&set, "c", "a setting, key=value; may be repeated")
+	f.Var(&unset, "unset", "a setting to return to its default; may be repeated")
+	dry := f.Bool("dry-run", false, "only check the change")
+	f.alias("c", "config", "set")
+	f.alias("unset", "delete-config")
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
+		if len(set)+len(unset) == 0 {
+			return usageError("nothing to change; give -c KEY=VALUE or --unset KEY")
+		}
+		name, change := args[0], client.GroupChange{Unset: unset, ValidateOnly: *dry}
+		if change.Set, err = parseSettings(set); err != nil {
+			return err
+		}
+		if err := c.AlterGroup(ctx, name, change); err != nil {
+			return err
+		}
+		result := map[string]string{"name": name, "result": tense(*dry, "dry_run", "altered")}
+		return f.report(result, "%s group %s", tense(*dry, "would alter", "altered"), printable(name))
+	})
+}
+
+const groupSettingsHelp = `Usage: teralog group settings GROUP [flags]
+
+Lists the settings in force for a group, which need not exist yet.
+`
+
+func groupSettings(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+	f := newFlags(groupSettingsHelp, out)
+	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		all, err := c.GroupSettings(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		t := newTable("SETTING", "VALUE", "SOURCE")
+		for _, s := range all {
+			source := "default"
+			if s.Own {
+				source = "group"
+			}
+			t.row(s.Name, s.Value, source)
+		}
+		return f.print(map[string]any{"name": args[0], "settings": all}, t)
+	})
+}
+
+func (g *groupJSON) addSettings(own []client.GroupSetting) *table {
+	t := newTable("SETTING", "VALUE")
+	g.Settings = map[string]string{}
+	for _, s := range own {
+		g.Settings[s.Name] = s.Value
+		t.row(s.Name, s.Value)
+	}
+	return t
+}
