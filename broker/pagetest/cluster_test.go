@@ -195,7 +195,7 @@ func (v *tour) handleGroups() {
 	v.look("group")
 	v.visit("groups", markup)
 	v.look("groups")
-	v.visit("topics/orders", markup+` \w+ 0 3 `)
+	v.visit("topics/orders", markup+` consumer \w+ 0 3 `)
 	v.look("topic")
 }
 

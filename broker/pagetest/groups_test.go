@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -92,4 +94,40 @@ func TestGroupPages(t *testing.T) {
 			t.Error(complaints)
 		}
 	})
+}
+
+func TestShareGroupPage(t *testing.T) {
+	testenv.Long(t)
+	ctx, v := t.Context(), &tour{tab: openTab(t, 1280, 900)}
+	password := testca.Write(t, t.TempDir(), "password", []byte("password"), 0o600)
+	n := newNode(t, "auth=scram", "admin-password-file="+password, "allow-insecure-auth=true")
+	admin, err := client.New(client.Options{Servers: []string{n.listen}, Credentials: &wire.Credentials{User: "admin", Password: "password"}})
+	v.ok(nil, err)
+	defer admin.Close()
+	v.ok(admin.CreateTopic(ctx, client.TopicSpec{Name: "jobs"}))
+	p, err := admin.NewProducer(client.ProducerOptions{})
+	v.ok(p, err)
+	for range 10 {
+		v.ok(p.Produce(ctx, client.Record{Topic: "jobs", Value: []byte("job")}))
+	}
+	st := state.State{Next: 8, Parked: []state.ParkedKey{{From: 5, Records: 3}},
+		Runs: []state.Run{{First: 1, Length: 2, Deliveries: 4, Kind: state.Locked}}}
+	offset := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "jobs"}}
+	offset.Offset, offset.Metadata = st.Encode()
+	v.ok(nil, admin.SetGroupOffsets(ctx, markup+unseen, offset))
+
+	v.logIn("admin", n)
+	v.visit("groups", markup+spelt+` share \w+ 0 7 `)
+	v.visit("groups/"+url.PathEscape(markup+unseen), `Share group.* Locked .* jobs/0 1 7 .* 2 0 3 0 4 at offset 1 open .*No settings`)
+	v.click("Alter")
+	v.preview("settings", "share.order="+markup)
+	v.sees(markup + ".*want none or key")
+	v.preview("settings", "share.order=key")
+	v.confirm("Make 1 change to the group ."+markup+".*share.order none key", "Alter", "Made 1 change")
+	v.sees("Setting Value share.order key")
+	v.look("share-group")
+	v.click("Move offsets")
+	v.preview("to", "1")
+	v.confirm("forgets its delivery counts", "Move", "Moved 1 offset")
+	v.sees("jobs/0 1 9 .* 0 0 0 0 – open")
 }

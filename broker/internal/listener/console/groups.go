@@ -6,6 +6,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,6 +33,7 @@ type Lag struct {
 // A Group is one row of the list.
 type Group struct {
 	Name        string      `json:"name"`
+	Kind        string      `json:"kind"` // "consumer" or "share"
 	State       string      `json:"state"`
 	MemberCount int32       `json:"member_count"`
 	Coordinator wire.NodeID `json:"coordinator"`
@@ -47,6 +50,8 @@ type GroupPage struct {
 	Rebalances     []groupRebalance `json:"rebalances,omitempty"`
 	History        []lagSample      `json:"history,omitempty"`
 	Now            int64            `json:"now"` // Unix milliseconds
+
+	Settings []manageapi.GroupSetting `json:"settings,omitempty"` // the group's own
 }
 
 type groupPartition struct {
@@ -56,6 +61,8 @@ type groupPartition struct {
 	Offset    wire.Offset `json:"offset"`
 	Status    string      `json:"status"`
 	Lag
+
+	Share *manageapi.SharePartition `json:"share,omitempty"`
 }
 
 type groupMember struct {
@@ -120,7 +127,11 @@ func (b *Broker) listGroups(q *Query) (any, error) {
 }
 
 func groupRow(g wire.GroupSummary) Group {
-	return Group{Name: g.Name, State: g.State.String(), MemberCount: g.MemberCount, Coordinator: g.Coordinator}
+	kind := "consumer"
+	if g.ProtocolType == kafkagroup.ShareType {
+		kind = "share"
+	}
+	return Group{Name: g.Name, Kind: kind, State: g.State.String(), MemberCount: g.MemberCount, Coordinator: g.Coordinator}
 }
 
 func (b *Broker) showGroup(q *Query) (any, error) {
@@ -128,7 +139,33 @@ func (b *Broker) showGroup(q *Query) (any, error) {
 		q.fail("%v", err)
 		return nil, q.Err()
 	}
-	return b.groupPage(q, q.Text("group"))
+	page, err := b.groupPage(q, q.Text("group"))
+	if err != nil {
+		return nil, err
+	}
+	return page, b.addDetails(q, page)
+}
+
+// addDetails adds the settings, and the states of a share group. An older coordinator has neither.
+func (b *Broker) addDetails(q *Query, page *GroupPage) error {
+	var resp wire.ManageResponse
+	var details manageapi.Details
+	t, req := b.Image().TopicByID(coord.GroupsTopic), manageapi.Request(manageapi.GroupDetails, manageapi.GroupRequest{Group: page.Name})
+	err := q.ops.AskShard(t, wire.ShardOf(page.Name, len(t.Partitions)), req, &resp)
+	if err != nil && page.Kind != "share" {
+		return nil
+	}
+	if err = cmp.Or(err, manageapi.Decode(resp.Body, &details)); err != nil {
+		return err
+	}
+	page.Settings = details.Settings
+	for i, p := range page.Partitions {
+		same := func(s manageapi.SharePartition) bool { return s.Partition == p.Partition && s.Topic == p.Topic }
+		if at := slices.IndexFunc(details.Shares, same); at >= 0 {
+			page.Partitions[i].Share = &details.Shares[at]
+		}
+	}
+	return nil
 }
 
 func (b *Broker) describeGroup(q *Query, name string) (*wire.GroupDescription, error) {
@@ -157,7 +194,7 @@ func (b *Broker) groupPage(q *Query, name string) (*GroupPage, error) {
 		return cmp.Or(cmp.Compare(b.Code, a.Code), cmp.Compare(b.Records, a.Records))
 	})
 	for _, p := range d.Partitions[:min(len(d.Partitions), maxGroupPartitions)] {
-		page.Partitions = append(page.Partitions, groupPartition{p.Topic, p.ID.Partition, p.Member, p.Offset, p.Code.Error(), Lag(p.Lag)})
+		page.Partitions = append(page.Partitions, groupPartition{p.Topic, p.ID.Partition, p.Member, p.Offset, p.Code.Error(), Lag(p.Lag), nil})
 	}
 	for _, m := range d.Members {
 		page.Members = append(page.Members, groupMember{m.ID, m.Instance, m.Client, m.Host, m.Overdue, m.Blocking})

@@ -40,6 +40,8 @@ export const produce = (topic) => ({
 });
 
 const settings = { name: "settings", label: "Settings, one name=value on each line", rows: 3, placeholder: "retention.age=3d" };
+const unset = { name: "unset", label: "Settings that return to their defaults", placeholder: "names, separated by commas" };
+const names = (text) => text.split(/[\s,]+/).filter((name) => name);
 const topicBody = (topic, v) => ({ topic, partitions: number(v.partitions), replicas: number(v.replicas), settings: Object.fromEntries(pairs(v.settings, "Settings")) });
 const changes = (r) => listed(r.changes, [
   { title: "Setting", text: (c) => c.name },
@@ -56,9 +58,15 @@ export const createTopic = () => ({
 
 export const alterTopic = (topic) => ({
   title: `Alter ${topic}`, verb: "Alter", path: "/api/topics/alter",
-  fields: [settings, { name: "unset", label: "Settings that return to their defaults", placeholder: "names, separated by commas" },
-    whole("partitions", "Partitions in total", 1, "unchanged"), whole("replicas", "Replicas", 1, "unchanged")],
-  request: (v) => ({ body: { ...topicBody(topic, v), unset: v.unset.split(/[\s,]+/).filter((name) => name) } }),
+  fields: [settings, unset, whole("partitions", "Partitions in total", 1, "unchanged"), whole("replicas", "Replicas", 1, "unchanged")],
+  request: (v) => ({ body: { ...topicBody(topic, v), unset: names(v.unset) } }),
+  details: changes, outcome: (r) => `Made ${counted(r.changes.length, "change")}.`,
+});
+
+export const alterGroup = (group) => ({
+  title: `Alter ${group}`, verb: "Alter", path: "/api/group/alter",
+  fields: [{ ...settings, placeholder: "share.order=key" }, unset],
+  request: (v) => ({ body: { group, settings: Object.fromEntries(pairs(v.settings, "Settings")), unset: names(v.unset) } }),
   details: changes, outcome: (r) => `Made ${counted(r.changes.length, "change")}.`,
 });
 

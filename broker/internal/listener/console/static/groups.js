@@ -1,9 +1,9 @@
-// Consumer groups, and the lag of one over time.
+// Consumer groups and share groups, and the lag of one over time.
 import { h, say, amount, bytes, count, duration, moment } from "./dom.js";
 import { chart } from "./chart.js";
 import { heading, subheading, sections, table, refreshing } from "./live.js";
 import { actionButton } from "./dialog.js";
-import { seek } from "./actions.js";
+import { alterGroup, seek } from "./actions.js";
 
 const lagColumns = [
   { title: "Lag", number: true, text: (r) => (r.status && r.status !== "OK" ? r.status : (r.lag_complete === false ? "≥ " : "") + count(r.lag)) },
@@ -13,6 +13,7 @@ const lagColumns = [
 
 export const groupTable = (empty) => table([
   { title: "Group", wrap: true, text: (g) => g.name, link: (g) => `#/groups/${encodeURIComponent(g.name)}` },
+  { title: "Kind", text: (g) => g.kind },
   { title: "State", text: (g) => g.state },
   { title: "Members", number: true, text: (g) => count(g.member_count) },
   ...lagColumns,
@@ -29,16 +30,25 @@ function allGroups() {
   return { element: h("div", {}, heading("Groups", find), notice, rows.element, summary), tick };
 }
 
+// A share group's partitions have no owner, but unfinished records in several states.
+function partitionTable(kind) {
+  const records = (title, key) => ({ title, number: true, text: (p) => count(p.share?.[key] ?? 0) });
+  const name = { title: "Partition", text: (p) => `${p.topic}/${p.partition}` };
+  const offset = { title: "Offset", number: true, text: (p) => (p.offset < 0 ? "–" : count(p.offset)) };
+  const columns = kind !== "share" ? [name, { title: "Member", text: (p) => p.member || "–" }, offset, ...lagColumns] : [
+    name, offset, ...lagColumns,
+    records("Locked", "locked"), records("Backing off", "backing_off"), records("Parked", "parked"), records("Dead-lettering", "dead_lettering"),
+    { title: "Most deliveries", text: ({ share: s }) => (s?.most_deliveries > 1 ? `${count(s.most_deliveries)} at offset ${count(s.most_delivered_offset)}` : "–") },
+    { title: "Window", text: (p) => (p.share?.window_full ? "full" : "open"), bad: (p) => p.share?.window_full },
+  ];
+  return { kind, ...table(columns, name.text, "No offsets.") };
+}
+
 function oneGroup(name) {
   const plot = (title, write, least, value) => ({ value, ...chart({ title, lines: [{ name: "lag" }], write, least, span: 600000, apart: 30000 }) });
   const plots = [plot("Records", amount, 10, (s) => s.lag), plot("Bytes", bytes, 1000, (s) => s.lag_bytes), plot("Time behind", duration, 1, (s) => s.lag_ms / 1000)];
   const tables = {
-    Partitions: table([
-      { title: "Partition", text: (p) => `${p.topic}/${p.partition}` },
-      { title: "Member", text: (p) => p.member || "–" },
-      { title: "Offset", number: true, text: (p) => (p.offset < 0 ? "–" : count(p.offset)) },
-      ...lagColumns,
-    ], (p) => `${p.topic}/${p.partition}`, "No offsets."),
+    Partitions: partitionTable("consumer"),
     Members: table([
       { title: "Member", text: (m) => m.id },
       { title: "Instance", text: (m) => m.instance || "–" },
@@ -50,18 +60,28 @@ function oneGroup(name) {
       { title: "Took", number: true, text: (r) => duration(r.duration_ms / 1000) },
       { title: "Cause", wrap: true, text: (r) => r.cause },
     ], (r) => `${r.time}/${r.generation}`, "None under this coordinator."),
+    Settings: table([
+      { title: "Setting", text: (s) => s.name },
+      { title: "Value", wrap: true, text: (s) => s.value },
+    ], (s) => s.name, "No settings of its own that you may see."),
   };
   const summary = h("p", { class: "summary" });
   const { notice, refresh, tick } = refreshing("/api/group", () => ({ group: name }), (g) => {
+    if (g.kind !== tables.Partitions.kind) {
+      const next = partitionTable(g.kind);
+      tables.Partitions.element.replaceWith(next.element);
+      tables.Partitions = next;
+    }
     const cut = g.partitions?.length < g.partition_count ? ` Of ${count(g.partition_count)} partitions, those that lag most are shown.` : "";
-    say(summary, `State: ${g.state}. Lag in records: ${lagColumns[0].text(g)}. Coordinator: broker ${g.coordinator}.${cut}`);
+    say(summary, `${g.kind === "share" ? "Share group. " : ""}State: ${g.state}. Lag in records: ${lagColumns[0].text(g)}. Coordinator: broker ${g.coordinator}.${cut}`);
     // The coordinator samples rarely, so its last sample alone would contradict the tables.
     const samples = [...(g.history ?? [])];
     if (g.lag_complete) samples.push({ ...g, time: Math.max(g.now, samples.at(-1)?.time ?? 0) });
     for (const p of plots) p.draw(samples.map((s) => ({ t: s.time, values: [p.value(s)] })));
     for (const [title, t] of Object.entries(tables)) t.draw(g[title.toLowerCase()]);
   });
-  const element = h("div", {}, subheading("Groups", name, actionButton("Move offsets", () => seek(name), refresh)), notice, summary, h("div", { class: "charts" }, plots.map((p) => p.element)),
+  const buttons = [actionButton("Alter", () => alterGroup(name), refresh), actionButton("Move offsets", () => seek(name), refresh)];
+  const element = h("div", {}, subheading("Groups", name, ...buttons), notice, summary, h("div", { class: "charts" }, plots.map((p) => p.element)),
     sections(tables));
   return { element, tick, end: () => plots.forEach((p) => p.end()) };
 }
