@@ -99,6 +99,8 @@ listeners=PLAINTEXT://%s,CONTROLLER://%s
 log.dirs=%s
 offsets.topic.replication.factor=%d
 min.insync.replicas=%d
+share.coordinator.state.topic.replication.factor=%[6]d
+share.coordinator.state.topic.min.isr=%[7]d
 log.segment.delete.delay.ms=100
 log.initial.task.delay.ms=100
 `

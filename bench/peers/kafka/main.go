@@ -22,7 +22,7 @@ type options struct {
 	dir                 string // holds the binary, the jars and the data
 	replicas, rounds    int
 	volumeMB, batchKiB  int
-	rate                int
+	rate, queue         int
 	java, json, failure bool
 	loads               []orderLoad // nil: bulk transfers
 }
@@ -42,6 +42,7 @@ func main() {
 			o.loads, err = parseLoads(names)
 			return err
 		})
+	flag.IntVar(&o.queue, "queue", 0, "drain backlogs of this many records with share groups, and send no other load")
 	flag.Parse()
 	if err := run(o); err != nil {
 		log.Fatal(err)
@@ -49,7 +50,7 @@ func main() {
 }
 
 func run(o options) (err error) {
-	if flag.NArg() > 0 || o.replicas != 1 && o.replicas != 3 || min(o.rounds, o.volumeMB, o.rate) < 1 || o.batchKiB < 2 || o.batchKiB > 1000 {
+	if flag.NArg() > 0 || o.replicas != 1 && o.replicas != 3 || min(o.rounds, o.volumeMB, o.rate) < 1 || o.batchKiB < 2 || o.batchKiB > 1000 || o.queue < 0 {
 		return errors.New("-replicas is 1 or 3, -batch is 2 to 1000, and other numbers are positive; see -help")
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -74,7 +75,7 @@ func run(o options) (err error) {
 		return err
 	}
 	setups := []setup{{kafka, "franz-go", franz{kafka}}, {teralog, "franz-go", franz{teralog}}, {teralog, "native", native{teralog}}}
-	if o.java && o.loads == nil {
+	if o.java && o.loads == nil && o.queue == 0 {
 		client, err := startJava(ctx, kafka)
 		if err != nil {
 			return err

@@ -42,6 +42,9 @@ func (s setup) String() string { return s.name + ", " + s.client }
 // measure runs every load on each setup in turn, so that changes of the machine
 // affect all alike. The first setup is Kafka's, and the second has the same client.
 func (r *report) measure(ctx context.Context, o options, setups []setup) error {
+	if o.queue > 0 {
+		return r.measureQueue(ctx, o, setups[0], setups[1])
+	}
 	if o.loads != nil {
 		return r.measureOrders(ctx, o, setups[0], setups[1])
 	}
