@@ -63,13 +63,16 @@ func (w *bank) start() {
 	if w.delayed {
 		kinds = append(kinds, wire.DelayCoordinator)
 	}
-	if !runs[*groups](c) && !runs[*kafkaGroups](c) && !runs[*mirroring](c) && !runs[*rewinds](c) {
+	if !runs[*groups](c) && !runs[*kafkaGroups](c) && !runs[*mirroring](c) && !runs[*rewinds](c) && !runs[*shares](c) {
 		c.faults.expendable = append(c.faults.expendable, "@groups")
 	}
 	if w.delayed && !runs[*delays](c) && !runs[*delayTopics](c) {
 		c.faults.expendable = append(c.faults.expendable, "@delays")
 	}
-	c.faults.expendable = append(c.faults.expendable, "accounts", "@transactions")
+	c.faults.expendable = append(c.faults.expendable, "accounts")
+	if !runs[*shares](c) { // whose dead letters are transactions
+		c.faults.expendable = append(c.faults.expendable, "@transactions")
+	}
 	if w.tiered {
 		settings = append(settings, tierSettings...)
 	} else if c.OneIn("plan bank compaction", 3) { // every posting has its own key

@@ -52,6 +52,7 @@ func workloads() []workloadKind {
 		{"http", 6, newHTTPScripts},
 		{"rewinds", 4, newRewinds},
 		{"lookups", 8, newLookups},
+		{"shares", 8, newShares},
 	}
 }
 
@@ -148,6 +149,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	}
 	if c.OneIn("plan tenants", 48) {
 		return runTenants(seed, trace)
+	}
+	if c.OneIn("plan share copies", 48) {
+		return runShareCopy(seed, trace)
 	}
 	size := []struct{ nodes, voters int }{{3, 3}, {3, 3}, {3, 3}, {3, 3}, {5, 3}, {5, 5}}[c.Rand("plan").IntN(6)]
 	c.lasting = c.OneIn("plan lasting", 8)

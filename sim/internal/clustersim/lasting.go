@@ -134,7 +134,7 @@ func (inj *injector) endLasting() {
 	clear(c.net.cuts[:])
 	for _, n := range c.nodes {
 		if n.fs.SetCapacity(0); n.process != nil {
-			n.process.paused = false
+			n.process.paused, n.process.resumedAt = false, c.Now.Mono
 		}
 	}
 	c.net.resumeNetwork()

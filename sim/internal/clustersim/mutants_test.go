@@ -141,6 +141,14 @@ func TestBacklogMutants(t *testing.T) {
 	findMutants(t, mutants, runBacklogs)
 }
 
+func TestShareMutants(t *testing.T) {
+	findMutants(t, []string{
+		"share state confirmed before replication", "share record skipped at load", "share lock dropped at load",
+		"share key order ignored at load", "parked record skipped", "dead letter committed without its state",
+		"share back-off dropped at load",
+	}, runShares)
+}
+
 func TestHoldMutants(t *testing.T) {
 	findMutants(t, []string{
 		"retention ignores a hold", "a trim ignores a hold", "compaction ignores a hold", "a dated hold can be shortened",

@@ -65,6 +65,7 @@ type process struct {
 
 	failure      error // of the start
 	paused       bool
+	resumedAt    time.Duration // after its last pause
 	suspended    time.Duration // missed by its monotonic clock
 	scheduled    bool          // a step is
 	metadataIdle bool          // nothing has happened that could give the metadata loop work
@@ -362,6 +363,7 @@ func (p *process) pause(d time.Duration, suspend bool) {
 	p.c.losses.disturb(p.id, d)
 	p.paused = true
 	p.c.After(d, func() {
+		p.resumedAt = p.c.Now.Mono
 		if p.paused = false; suspend {
 			p.suspended += d
 		}

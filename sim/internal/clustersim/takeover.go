@@ -90,8 +90,7 @@ func (w *takeover) awaitCut(done func()) {
 	})
 }
 
-// loseSource severs the brokers one by one, so that the copies end at different moments. At
-// times a planned promotion is under way. The source keeps running, and delivers its delayed records.
+// loseSource severs the source, at times during a planned promotion. It keeps running, and delivers its delayed records.
 func (w *takeover) loseSource() {
 	c := w.c
 	if c.OneIn("plan takeover", 4) {
@@ -99,11 +98,16 @@ func (w *takeover) loseSource() {
 		c.newClient().callAny(req, new(wire.AlterMirrorResponse), func(error) {})
 		c.Run(c.Now.Mono + c.Between("takeover", 0, 3*time.Second))
 	}
-	for _, i := range c.Rand("takeover").Perm(len(w.source.nodes)) {
-		w.source.severed = append(w.source.severed, w.source.nodes[i].id)
+	w.source.sever()
+	w.lost = true
+}
+
+// sever cuts the brokers off from the other site one by one, so that the copies end at different moments.
+func (c *cluster) sever() {
+	for _, i := range c.Rand("takeover").Perm(len(c.nodes)) {
+		c.severed = append(c.severed, c.nodes[i].id)
 		c.Run(c.Now.Mono + c.Between("takeover", 0, 600*time.Millisecond))
 	}
-	w.lost = true
 }
 
 func (w *takeover) unsettled() string {

@@ -1,0 +1,356 @@
+package clustersim
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/internal/handlertopic"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	never = time.Duration(math.MaxInt64)
+	// respondTime bounds the steps of a running broker from starting a lock to writing its response.
+	respondTime = 20 * time.Millisecond
+)
+
+// A delivery is a record in a response that a broker has written. Each acquisition is stored
+// first, so the counts put the deliveries of a record in order, whichever brokers made them.
+type delivery struct {
+	value           string
+	partition       int32
+	offset          wire.Offset
+	count           int16
+	session         *shareSession
+	askedAt, sentAt time.Duration // by the member, and by the broker
+	prompt          bool          // the broker was not paused in between
+	leaderEpoch     wire.Epoch
+	attempts        []*attempt
+
+	inherited bool // another cluster made it; see shareCopy
+	doubtful  bool // and the copy may lack it
+}
+
+// An attempt is an acknowledgement. Unless it is confirmed, it may or may not have counted.
+type attempt struct {
+	kind                ackType
+	sentAt, confirmedAt time.Duration // or never
+}
+
+func (d *delivery) String() string {
+	return fmt.Sprintf("delivery %d to %s at %v", d.count, d.session.member.name, d.sentAt)
+}
+
+func (d *delivery) tried(kind ackType) *attempt {
+	if n := len(d.attempts); n > 0 && d.attempts[n-1].kind == kind { // only renewals precede another
+		return d.attempts[n-1]
+	}
+	return nil
+}
+
+func (d *delivery) confirmed(kind ackType) *attempt {
+	if a := d.tried(kind); a != nil && a.confirmedAt != never {
+		return a
+	}
+	return nil
+}
+
+func (w *shares) noteDelivery(g *shareGroup, d *delivery) {
+	switch j := w.sent[d.value]; {
+	case j == nil:
+		w.c.Violate("%s got %q, which no one has written", g.name, d.value)
+	case j.uncommitted && g.readCommitted:
+		w.c.Violate("%s got %s, whose transaction is open or aborted", g.name, d.value)
+	case d.count < 1 || d.count > g.limit:
+		w.c.Violate("%s got %s in %v, and its limit is %d", g.name, d.value, d, g.limit)
+	}
+	g.history[d.value] = append(g.history[d.value], d)
+}
+
+// A job is a record in the log.
+type job struct {
+	partition  int32
+	offset     wire.Offset
+	key, value string
+}
+
+func (j job) String() string {
+	return fmt.Sprintf("%s (%s/%d at offset %d, key %q)", j.value, shareTopic, j.partition, j.offset, j.key)
+}
+
+// A letter is a dead letter, with its record as that describes it.
+type letter struct {
+	job
+	attempts int16
+	reason   string
+}
+
+// A shareOutcome is what the logs hold for a group.
+type shareOutcome struct {
+	jobs    []job               // that the group must finish, in order
+	letters map[string][]letter // by value
+}
+
+// readOutcome returns false while a transaction is open. The cluster must be healthy.
+func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
+	c := w.c
+	o = &shareOutcome{letters: map[string][]letter{}}
+	for n := range int32(sharePartitions) {
+		if !c.eachStable(w.partition(n), g.readCommitted, func(r *wire.Record) {
+			o.jobs = append(o.jobs, job{n, r.Offset, string(r.Key), string(r.Value)})
+		}) {
+			return nil, false
+		}
+	}
+	t := c.image.Topic(wire.DeadLetterTopic(g.name))
+	return o, t == nil || c.eachStable(wire.PartitionID{Topic: t.ID}, true, func(r *wire.Record) {
+		e, ok := handlertopic.Open(*r)
+		if !ok || e.Topic != shareTopic {
+			c.Violate("offset %d of %s is no dead letter of %s", r.Offset, t.Name, shareTopic)
+		}
+		j := job{e.Partition, e.Offset, string(e.Key), string(e.Value)}
+		o.letters[j.value] = append(o.letters[j.value], letter{j, int16(e.Attempts), e.Reason})
+	})
+}
+
+// eachStable visits the records of a partition, unless a transaction is open in it.
+func (c *cluster) eachStable(id wire.PartitionID, readCommitted bool, visit func(*wire.Record)) bool {
+	v := c.losses.leaderOf(c.image.Partition(id)).view(id)
+	if v == nil || v.Stable < v.End {
+		return false
+	}
+	aborted := v.Log.Aborted(nil, v.Start, v.End)
+	var decoder wire.Decoder
+	defer decoder.Release()
+	for _, b := range c.logs.readLog(id) {
+		if b.Control() || readCommitted && slices.ContainsFunc(aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
+			continue
+		}
+		c.expect(b.Records(&decoder, func(r *wire.Record) error {
+			visit(r)
+			return nil
+		}))
+	}
+	return true
+}
+
+// mayBeFinished reports whether a record has a dead letter, or a member has tried to accept it.
+func (g *shareGroup) mayBeFinished(j job, o *shareOutcome) bool {
+	return o.letters[j.value] != nil || slices.ContainsFunc(g.history[j.value], func(d *delivery) bool { return d.tried(ackAccept) != nil })
+}
+
+// checkHistory checks a group that has drained.
+func (w *shares) checkHistory(g *shareGroup, o *shareOutcome) {
+	c, known := w.c, map[string]bool{}
+	type chain struct {
+		partition int32
+		key       string
+	}
+	type finish struct {
+		job
+		at time.Duration // or later
+	}
+	latest := map[chain]finish{}
+	for _, j := range o.jobs {
+		known[j.value] = true
+		if w.lossy(j.partition) { // the group may return to before the loss, and repeat anything
+			if c.Count("share group after a loss"); !g.mayBeFinished(j, o) {
+				c.Violate("%s has skipped %v after a loss", g.name, j)
+			}
+			continue
+		}
+		certain, last := g.deliveries(j)
+		w.checkDeliveries(g, j, certain)
+		key, at := chain{j.partition, j.key}, w.checkEnd(g, j, last, o.letters[j.value])
+		if !g.byKey || j.key == "" {
+			continue
+		}
+		before := latest[key]
+		if i := slices.IndexFunc(certain, func(d *delivery) bool { return d.sentAt < before.at }); i >= 0 {
+			c.Violate("%s is out of order: %v had its %v, and %v was unfinished until %v", g.name, j, certain[i], before.job, before.at)
+		}
+		if at > before.at {
+			latest[key] = finish{j, at}
+		}
+	}
+	for _, value := range slices.Sorted(maps.Keys(w.sent)) {
+		for _, d := range g.history[value] {
+			if !known[value] && !d.doubtful && !w.lossy(d.partition) {
+				c.Violate("%s got %s in %v, which the log does not have for it", g.name, value, d)
+			}
+		}
+		for _, l := range o.letters[value] {
+			if !known[value] && !w.lossy(l.partition) && !w.mayRepeat {
+				c.Violate("%s has a dead letter of %v, which the log does not have for it", g.name, l.job)
+			}
+		}
+	}
+}
+
+// deliveries returns those of a record that the group's state has known, in order, and those
+// that may have been its last.
+func (g *shareGroup) deliveries(j job) (certain, last []*delivery) {
+	for _, d := range g.history[j.value] {
+		if d.doubtful {
+			last = append(last, d)
+		} else {
+			certain = append(certain, d)
+		}
+	}
+	slices.SortStableFunc(certain, func(a, b *delivery) int { return cmp.Compare(a.count, b.count) })
+	if len(certain) == 0 {
+		return nil, last
+	}
+	final := certain[len(certain)-1]
+	if !final.inherited {
+		last = nil
+	}
+	return certain, append(last, final)
+}
+
+func (w *shares) checkDeliveries(g *shareGroup, j job, deliveries []*delivery) {
+	for i, d := range deliveries {
+		problem := ""
+		if d.partition != j.partition || d.offset != j.offset {
+			problem = fmt.Sprintf("came from offset %d of partition %d", d.offset, d.partition)
+		} else if i > 0 {
+			problem = w.checkRedelivery(g, deliveries[i-1], d)
+		}
+		if problem != "" {
+			w.c.Violate("%s: %v %s: %v", g.name, j, problem, deliveries[:i+1])
+		}
+	}
+}
+
+// checkRedelivery says what is wrong with the delivery that follows d, or returns "".
+func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
+	pause := w.shortest(g.backoff[min(d.count, 2)-1]) - 2*time.Millisecond // a stored wait is in milliseconds
+	if w.c.standalone() && w.c.faults.wrongClock != nil {                  // nothing else tells how long it was down
+		pause = 0
+	}
+	sameMember := next.session.member == d.session.member
+	switch release := d.confirmed(ackRelease); {
+	case d.confirmed(ackAccept) != nil || d.confirmed(ackReject) != nil:
+		return "was delivered after it was finished"
+	case next.count == d.count:
+		return "has two holders with one delivery count"
+	case release != nil && next.sentAt < release.sentAt+pause:
+		return fmt.Sprintf("had its back-off from %v cut short", release.sentAt)
+	case release != nil:
+		w.c.Count("released record delivered again")
+		return ""
+	case sameMember && next.session != d.session:
+		w.c.Count("lock passed to a later session")
+		return ""
+	case next.count > d.count+1: // the same may have happened, and the response was never written
+		return ""
+	}
+	// A deposed leader may respond at any time, so otherwise only the request bounds the lock.
+	from := d.askedAt
+	if d.prompt && d.session.conn.server.owner == next.session.conn.server.owner && d.leaderEpoch == next.leaderEpoch {
+		from = max(from, d.sentAt-respondTime)
+	}
+	end := w.lockEnd(g, d, from)
+	if release := d.tried(ackRelease); release != nil {
+		end = min(end, release.sentAt+pause)
+	}
+	if next.sentAt < end {
+		return fmt.Sprintf("has two holders, since its lock lasted until %v", end)
+	}
+	return ""
+}
+
+// lockEnd returns the earliest time at which a lock can have ended without an acknowledgement.
+func (w *shares) lockEnd(g *shareGroup, d *delivery, from time.Duration) time.Duration {
+	for _, a := range d.attempts {
+		if a.kind == ackRenew && a.confirmedAt != never {
+			from = max(from, a.sentAt)
+		}
+	}
+	end := min(from+w.shortest(g.lock), d.session.closedAt)
+	if !g.byKey {
+		end = min(end, d.session.conn.endedAt)
+	}
+	return end
+}
+
+// shortest returns how long d lasts on the fastest clock.
+func (w *shares) shortest(d time.Duration) time.Duration {
+	return d * 100 / time.Duration(max(w.fastest, w.c.fastestRate()))
+}
+
+func (c *cluster) fastestRate() int64 {
+	return slices.MaxFunc(c.nodes, func(a, b *node) int { return cmp.Compare(a.rate, b.rate) }).rate
+}
+
+// checkEnd checks that one of last explains how a record has ended, and returns the earliest time of that.
+func (w *shares) checkEnd(g *shareGroup, j job, last []*delivery, letters []letter) time.Duration {
+	c, at := w.c, never
+	if w.mayRepeat && len(letters) > 0 {
+		return 0
+	}
+	var l *letter
+	if len(letters) > 0 {
+		if l = &letters[0]; len(letters) > 1 || l.job != j {
+			c.Violate("%s: %v has the dead letters %+v", g.name, j, letters)
+		}
+		c.Count("dead letter: " + l.cause())
+	}
+	for _, d := range last {
+		at = min(at, w.endedAt(g, d, l))
+	}
+	switch unseen := !slices.ContainsFunc(last, func(d *delivery) bool { return !d.doubtful }); {
+	case l != nil && l.cause() == causeExpired && l.attempts == g.limit && unseen:
+		return 0
+	case at == never && l == nil:
+		c.Violate("%s has lost %v: it is neither accepted nor a dead letter, after %v", g.name, j, last)
+	case at == never:
+		c.Violate("%s: nothing explains the dead letter of %v with %d attempts and the reason %q, after %v", g.name, j, l.attempts, l.reason, last)
+	}
+	return at
+}
+
+// The causes of dead letters, as their reasons name them.
+const (
+	causeRejected = "rejected"
+	causeReleased = "released"
+	causeExpired  = "not acknowledged"
+)
+
+func (l *letter) cause() string {
+	for _, cause := range []string{causeRejected, causeReleased, causeExpired} {
+		if strings.Contains(l.reason, cause) {
+			return cause
+		}
+	}
+	return l.reason
+}
+
+// endedAt returns the earliest time at which a record whose last known delivery is d can have
+// become l, or been accepted if l is nil. It returns never if that cannot have happened.
+func (w *shares) endedAt(g *shareGroup, d *delivery, l *letter) time.Duration {
+	var a *attempt
+	switch {
+	case l == nil:
+		a = d.tried(ackAccept)
+	case l.cause() == causeRejected && l.attempts == d.count:
+		a = d.tried(ackReject)
+	case l.attempts != g.limit:
+	case l.cause() == causeReleased && d.count == g.limit:
+		a = d.tried(ackRelease)
+	case l.cause() != causeExpired || d.confirmed(ackAccept) != nil || d.confirmed(ackReject) != nil:
+	case d.count < g.limit: // the later responses were never written
+		return d.askedAt
+	case d.confirmed(ackRelease) == nil:
+		return w.lockEnd(g, d, d.askedAt)
+	}
+	if a == nil {
+		return never
+	}
+	return a.sentAt
+}
