@@ -34,10 +34,11 @@ type shares struct {
 	sent    map[string]*sentJob // by value
 	writing int                 // requests and transactions
 
-	stuck    bool          // the ordered group's members keep the hot key's record, and renew its lock
-	desertAt time.Duration // from then on, all members vanish after the next rejection; or never
-	deserted bool
-	copied   bool // a shareCopy will take it over, so it must lose nothing
+	stuck      bool          // the ordered group's members keep the hot key's record, and renew its lock
+	desertAt   time.Duration // from then on, all members vanish after the next rejection; or never
+	deserted   bool
+	expendable bool // a blackout or an unclean election may take records of the topic
+	copied     bool // a shareCopy will take it over, so it must lose nothing
 
 	// In a copy of another cluster; see shareCopy.
 	mayRepeat bool  // the state may be older than the dead letters
@@ -54,11 +55,12 @@ type shareRules struct {
 
 type shareGroup struct {
 	shareRules
-	name    string
-	members []*shareMember
-	history map[string][]*delivery // by value
+	name     string
+	members  []*shareMember
+	history  map[string][]*delivery // by value
+	redrives []redrive              // in order of position
 
-	committed [sharePartitions]wire.Offset // as last fetched
+	committed []wire.FetchedOffset // as last fetched
 	fetching  bool
 }
 
@@ -66,6 +68,7 @@ type shareGroup struct {
 type sentJob struct {
 	key         string // "" stands for null
 	poison      bool   // members release it until the faults end
+	redriven    bool   // it was written to a retry topic
 	uncommitted bool   // no one has asked to commit its transaction
 }
 
@@ -133,7 +136,7 @@ func (w *shares) partition(n int32) wire.PartitionID {
 
 func (w *shares) start() {
 	c, settings := w.c, w.c.durableSettings()
-	if !w.copied && !c.standalone() && c.OneIn("plan share losses", 3) {
+	if w.expendable = !w.copied && !c.standalone() && c.OneIn("plan share losses", 3); w.expendable {
 		c.faults.expendable, settings = append(c.faults.expendable, shareTopic), nil
 	}
 	c.createTopic(shareTopic, sharePartitions, settings, func(topic wire.TopicID) {
@@ -209,9 +212,12 @@ func (w *shares) stopMembers(stop func(*shareMember)) {
 	}
 }
 
-// noteRejection may leave the dead letter to a leader that no member asks for anything.
-func (w *shares) noteRejection(leader *node) {
+// noteRejection may redrive the record later, or leave its dead letter to a leader that no member asks for anything.
+func (w *shares) noteRejection(g *shareGroup, d *delivery, leader *node) {
 	c := w.c
+	if c.OneIn("share redrives", 2) {
+		c.After(c.Between("share redrives", 200*time.Millisecond, time.Second), func() { w.redrive(g, d) })
+	}
 	if c.Now.Mono < w.desertAt || c.healed {
 		return
 	}
@@ -260,28 +266,42 @@ func (w *shares) write(p wire.TxnProducer, jobs []*sentJob, done func(ok bool)) 
 	if jobs[0].key != hotKey {
 		id.Partition = c.Rand("share writes").Int32N(sharePartitions)
 	}
+	var records []wire.Record
+	for _, j := range jobs {
+		value := fmt.Sprint("job-", len(w.sent))
+		w.sent[value] = j
+		records = append(records, wire.Record{Time: c.Now.Wall, Key: keyBytes(j.key), Value: []byte(value)})
+	}
+	w.produce(id, p, records, func(_ wire.Offset, ok bool) { done(ok) })
+}
+
+func keyBytes(key string) []byte {
+	if key == "" {
+		return nil
+	}
+	return []byte(key)
+}
+
+func (w *shares) produce(id wire.PartitionID, p wire.TxnProducer, records []wire.Record, done func(base wire.Offset, ok bool)) {
 	builder := wire.NewBuilder(wire.BuilderOptions{
 		Topic: id.Topic, Partition: id.Partition, Producer: p.ID, ProducerEpoch: p.Epoch, Transactional: p.TxnID != "",
 	})
-	for _, j := range jobs {
-		var key []byte
-		if j.key != "" {
-			key = []byte(j.key)
-		}
-		value := fmt.Sprint("job-", len(w.sent))
-		w.sent[value] = j
-		_, err := builder.Add(c.Now.Wall, key, []byte(value), nil)
-		c.expect(err)
+	for _, r := range records {
+		_, err := builder.Add(r.Time, r.Key, r.Value, r.Headers)
+		w.c.expect(err)
 	}
 	buf, err := builder.Build()
-	c.expect(err)
+	w.c.expect(err)
 	defer buf.Release()
 	req := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, TxnID: p.TxnID, Batches: []wire.Batch{slices.Clone(buf.B)}}
 	resp := new(wire.ProduceResponse)
 	w.writing++
 	w.client.callLeader(id, req, resp, func(err error) {
-		w.writing--
-		done(err == nil && resp.Results[0].Code == wire.CodeOK)
+		if w.writing--; err != nil {
+			done(0, false)
+			return
+		}
+		done(resp.Results[0].Base, resp.Results[0].Code == wire.CodeOK)
 	})
 }
 
@@ -419,17 +439,24 @@ func (w *shares) undrained(g *shareGroup, o *shareOutcome) string {
 		g.fetching = true
 		req, resp := &wire.OffsetFetchRequest{Group: g.name}, new(wire.OffsetFetchResponse)
 		w.client.askShard(coord.GroupsTopic, g.name, req, resp, func(error) {
-			for _, offset := range resp.Offsets {
-				if offset.ID.Topic == w.topic {
-					g.committed[offset.ID.Partition] = offset.Offset
-				}
-			}
+			g.committed = resp.Offsets
 			w.c.After(50*time.Millisecond, func() { g.fetching = false })
 		})
 	}
+	passed := func(topic string, partition int32, offset wire.Offset) bool {
+		t := w.c.image.Topic(topic)
+		return t != nil && slices.ContainsFunc(g.committed, func(o wire.FetchedOffset) bool {
+			return o.ID == wire.PartitionID{Topic: t.ID, Partition: partition} && o.Offset > offset
+		})
+	}
 	for _, j := range o.jobs {
-		if j.offset >= g.committed[j.partition] {
+		if !w.sent[j.value].redriven && !passed(shareTopic, j.partition, j.offset) {
 			return fmt.Sprintf("%s does not drain: it has not finished %v", g.name, j)
+		}
+	}
+	for _, r := range g.redrives {
+		if !passed(wire.RetryTopic(g.name, shareTopic), r.partition, r.position) {
+			return fmt.Sprintf("%s does not drain: it has not finished the redrive of %v", g.name, r.job)
 		}
 	}
 	return ""

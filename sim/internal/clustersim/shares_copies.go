@@ -64,6 +64,7 @@ func (w *shares) inherit(site *cluster, from, until time.Duration) *shares {
 				}
 			}
 		}
+		copied.redrives = slices.DeleteFunc(slices.Clone(g.redrives), func(r redrive) bool { return r.ackedAt > from })
 		heir.groups = append(heir.groups, copied)
 	}
 	return heir

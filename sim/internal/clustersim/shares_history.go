@@ -107,6 +107,9 @@ func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
 			return nil, false
 		}
 	}
+	for _, r := range g.redrives {
+		o.jobs = append(o.jobs, r.job)
+	}
 	t := c.image.Topic(wire.DeadLetterTopic(g.name))
 	return o, t == nil || c.eachStable(wire.PartitionID{Topic: t.ID}, true, func(r *wire.Record) {
 		e, ok := handlertopic.Open(*r)
@@ -150,6 +153,7 @@ func (w *shares) checkHistory(g *shareGroup, o *shareOutcome) {
 	type chain struct {
 		partition int32
 		key       string
+		redriven  bool
 	}
 	type finish struct {
 		job
@@ -164,9 +168,12 @@ func (w *shares) checkHistory(g *shareGroup, o *shareOutcome) {
 			}
 			continue
 		}
+		if w.sent[j.value].redriven {
+			c.Count("dead letter redriven")
+		}
 		certain, last := g.deliveries(j)
 		w.checkDeliveries(g, j, certain)
-		key, at := chain{j.partition, j.key}, w.checkEnd(g, j, last, o.letters[j.value])
+		key, at := chain{j.partition, j.key, w.sent[j.value].redriven}, w.checkEnd(g, j, last, o.letters[j.value])
 		if !g.byKey || j.key == "" {
 			continue
 		}
@@ -179,6 +186,9 @@ func (w *shares) checkHistory(g *shareGroup, o *shareOutcome) {
 		}
 	}
 	for _, value := range slices.Sorted(maps.Keys(w.sent)) {
+		if w.sent[value].redriven { // the outcome of its write may be unknown
+			continue
+		}
 		for _, d := range g.history[value] {
 			if !known[value] && !d.doubtful && !w.lossy(d.partition) {
 				c.Violate("%s got %s in %v, which the log does not have for it", g.name, value, d)
@@ -272,7 +282,7 @@ func (w *shares) lockEnd(g *shareGroup, d *delivery, from time.Duration) time.Du
 			from = max(from, a.sentAt)
 		}
 	}
-	end := min(from+w.shortest(g.lock), d.session.closedAt)
+	end := min(from+w.shortest(g.lock), d.session.member.closedAt)
 	if !g.byKey {
 		end = min(end, d.session.conn.endedAt)
 	}

@@ -46,6 +46,7 @@ type shareMember struct {
 	beats    *kafkaConn
 	sessions [maxNodes + 1]*shareSession
 	closing  bool
+	closedAt time.Duration // when it first asked to close a session, which ends all its locks there; or never
 	ended    bool
 }
 
@@ -57,7 +58,6 @@ type shareSession struct {
 	partitions []int32 // that the broker fetches
 	work       []*shareTask
 	busy       bool
-	closedAt   time.Duration // when the member asked for that, or never
 }
 
 // A shareTask is an acquired offset, and what the member is going to do with it.
@@ -72,7 +72,7 @@ type shareTask struct {
 }
 
 func (w *shares) startMember(g *shareGroup) *shareMember {
-	m := &shareMember{w: w, group: g, name: fmt.Sprintf("%s-%.8s", g.name, w.c.newID()), client: w.c.newClient()}
+	m := &shareMember{w: w, group: g, name: fmt.Sprintf("%s-%.8s", g.name, w.c.newID()), client: w.c.newClient(), closedAt: never}
 	m.heartbeat()
 	m.poll()
 	return m
@@ -180,7 +180,7 @@ func (m *shareMember) serve(to wire.NodeID) {
 	}
 	if s == nil && len(led) > 0 {
 		if k := c.dialKafka(to); k != nil {
-			s = &shareSession{member: m, conn: k, closedAt: never}
+			s = &shareSession{member: m, conn: k}
 			m.sessions[to] = s
 		}
 	}
@@ -218,7 +218,7 @@ func (s *shareSession) request(led []int32) {
 	req := shareRequest{group: m.group.name, member: m.name, epoch: s.epoch, topic: m.topic, acks: s.dueAcks()}
 	switch {
 	case m.closing:
-		req.epoch, s.closedAt = -1, c.Now.Mono
+		req.epoch, m.closedAt = -1, min(m.closedAt, c.Now.Mono)
 		req.fetch = c.OneIn("shares", 2)
 	case len(led) == 0 && len(req.acks) == 0:
 		return
@@ -264,7 +264,7 @@ func (s *shareSession) observe(req shareRequest, resp shareResponse, askedAt tim
 			if a.partition == p.number && resp.err.code == 0 && p.ackErr.code == 0 {
 				c.Note(m.name+" has confirmed "+a.kind.String(), int64(a.partition), int64(a.offset))
 				if a.confirmedAt = c.Now.Mono; a.kind == ackReject {
-					w.noteRejection(server.node)
+					w.noteRejection(m.group, a.delivery, server.node)
 				}
 			}
 		}

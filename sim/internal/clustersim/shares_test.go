@@ -39,8 +39,8 @@ func runShareSeeds(t *testing.T, run func(uint64, io.Writer) world.Report) {
 			seen[what]++
 		}
 	}
-	if seen["dead letter: "+causeRejected] == 0 {
-		t.Error("no seed has reached the checks with a rejected record")
+	if seen["released record delivered again"] == 0 {
+		t.Error("no seed has reached the checks with a released record")
 	}
 	t.Logf("seeds by what they have met: %v", seen)
 }
