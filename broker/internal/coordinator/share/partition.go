@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -167,7 +168,10 @@ func (m *machine) dropIdlePartitions() {
 // maintain is the periodic work for a stream. A retry topic has no retention, so it is trimmed.
 func (m *machine) maintain(s *stream) {
 	s.q.Evict(m.now.Mono)
-	if to := m.leaderOf(s.id); s.isRedriven() && s.savedStart > s.trimmed && to != wire.NoNode {
+	if !s.isRedriven() || m.image.TopicByID(s.id.Topic).Config.Mirror != coord.MirrorNone { // a failback may void the progress
+		return
+	}
+	if to := m.leaderOf(s.id); s.savedStart > s.trimmed && to != wire.NoNode {
 		s.trimmed = s.savedStart
 		req := &wire.TrimRequest{Topic: s.id.Topic, Partition: s.id.Partition, Before: s.savedStart}
 		m.Node.Net().Call(to, peer.Service, req, new(wire.TrimResponse), func(err error) {

@@ -2,6 +2,7 @@ package mirror_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/teralog/teralog/client"
 )
@@ -48,4 +49,24 @@ func TestFailbackAfterMissedGrowth(t *testing.T) {
 			a.want("records after the growth", a.afterGrowth("orders"), "[after]")
 		})
 	}
+}
+
+// The old source redrives a letter after the fork, and trims it. The failback voids that redrive.
+func TestFailbackRestoresTrimmedLetters(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "bad"))
+		a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, true)
+		spec, back := a.spec("dr"), b.spec("back")
+		spec.Groups, back.Groups, back.Failback = []string{"pay"}, []string{"pay"}, true
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		value(b.PromoteMirror(b.ctx, "dr", true))(b)
+		a.want("letters redriven after the fork", a.redrive("pay"), "1")
+
+		a.must(a.CreateMirror(a.ctx, back))
+		a.settle("back")
+		a.promote("back")
+		a.want("letters redriven after the failback", a.redrive("pay"), "1")
+		a.want("records handled", a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, false), "[bad]")
+	})
 }

@@ -271,14 +271,8 @@ func (d *drain) localStarts(co *task.Coro) (map[mark]wire.Offset, error) {
 		if _, selected := r.manager.still.marks[at]; !selected || state == nil {
 			return nil
 		}
-		var resp wire.ListOffsetsResponse
-		q := wire.OffsetQuery{Topic: p.ID.Topic, Partition: at.partition, Epoch: state.LeaderEpoch, Kind: wire.Earliest}
-		err := r.callPeer(co, state.Leader, &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{q}}, &resp)
-		for _, result := range resp.Results {
-			if starts[at] = result.Offset; result.Code != wire.CodeOK {
-				err = result.Code
-			}
-		}
+		start, err := r.localStart(co, p.ID)
+		starts[at] = start
 		return about(fmt.Sprintf("the start of %s/%d", p.Topic, p.ID.Partition), err)
 	})
 }

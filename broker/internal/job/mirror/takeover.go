@@ -28,8 +28,9 @@ const (
 // records that have just been voided. The topic is therefore sealed first, and rewound only
 // when every transaction in it has its markers.
 type takeover struct {
-	r     *round
-	topic wire.TopicID
+	r      *round
+	topic  wire.TopicID
+	source wire.TopicMeta
 }
 
 // command returns the command that voids the topic's records from the forks on.
@@ -44,7 +45,48 @@ func (t takeover) command(co *task.Coro, forks []wire.Offset) (none coord.Mirror
 			return none, err
 		}
 	}
+	if t.r.Failback && isHandlerTopic(t.source.Name) {
+		if err := t.includeTrimmed(co, forks); err != nil {
+			return none, err
+		}
+	}
 	return t.rewindWithStore(co, forks)
+}
+
+// includeTrimmed moves forks back to the source's start where this cluster has trimmed further, so that
+// those partitions are copied afresh. What was done here with the trimmed retries and letters is void.
+func (t takeover) includeTrimmed(co *task.Coro, forks []wire.Offset) error {
+	starts, err := t.r.source.offsets(co, []wire.TopicMeta{t.source}, wire.Earliest, false)
+	if err != nil {
+		return err
+	}
+	for n, start := range starts[t.source.ID][:min(len(forks), len(starts[t.source.ID]))] {
+		local, err := t.r.localStart(co, wire.PartitionID{Topic: t.topic, Partition: int32(n)})
+		if err != nil {
+			return fmt.Errorf("the start of partition %d: %w", n, err)
+		}
+		if local > start {
+			forks[n] = min(forks[n], start)
+		}
+	}
+	return nil
+}
+
+// localStart asks a partition's leader in this cluster.
+func (r *round) localStart(co *task.Coro, id wire.PartitionID) (wire.Offset, error) {
+	state := r.Image().Partition(id)
+	if state == nil {
+		return 0, wire.CodeUnknownPartition
+	}
+	var resp wire.ListOffsetsResponse
+	q := wire.OffsetQuery{Topic: id.Topic, Partition: id.Partition, Epoch: state.LeaderEpoch, Kind: wire.Earliest}
+	if err := r.callPeer(co, state.Leader, &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{q}}, &resp); err != nil {
+		return 0, err
+	}
+	if code := resp.Results[0].Code; code != wire.CodeOK {
+		return 0, code
+	}
+	return resp.Results[0].Offset, nil
 }
 
 func (t takeover) seal(co *task.Coro) error {

@@ -194,7 +194,7 @@ func (r *round) adoptTopic(co *task.Coro, t wire.TopicMeta, local *coord.Topic) 
 	if local.Config.Cleanup.Compacts() {
 		includeAborted(forks, resp.Mirrors, t.Name)
 	}
-	cmd, err := takeover{r, local.ID}.command(co, forks)
+	cmd, err := takeover{r, local.ID, t}.command(co, forks)
 	if err != nil || r.dryRun {
 		return err
 	}
