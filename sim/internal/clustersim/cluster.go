@@ -85,6 +85,8 @@ var Rare = []string{
 	"group offsets deleted", "commit after a failback", "standby took over", "mirrored topic grown", "lookup by time checked",
 	"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka",
 	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",
+	"keys passed a stuck one", "dead letter without members", "dead letter redriven", "share group after a loss",
+	"share groups after a restore", "share groups after a failback",
 	"HTTP append in conflict", "HTTP append with an unknown outcome", "HTTP seek",
 }
 

@@ -68,8 +68,9 @@ type shareGroup struct {
 type sentJob struct {
 	key         string // "" stands for null
 	poison      bool   // members release it until the faults end
-	redriven    bool   // it was written to a retry topic
-	uncommitted bool   // no one has asked to commit its transaction
+	acked       bool
+	redriven    bool // it was written to a retry topic
+	uncommitted bool // no one has asked to commit its transaction
 }
 
 // runShares is Run for a seed with little else than share groups, and with faults aimed at them.
@@ -272,7 +273,12 @@ func (w *shares) write(p wire.TxnProducer, jobs []*sentJob, done func(ok bool)) 
 		w.sent[value] = j
 		records = append(records, wire.Record{Time: c.Now.Wall, Key: keyBytes(j.key), Value: []byte(value)})
 	}
-	w.produce(id, p, records, func(_ wire.Offset, ok bool) { done(ok) })
+	w.produce(id, p, records, func(_ wire.Offset, ok bool) {
+		for _, j := range jobs {
+			j.acked = ok
+		}
+		done(ok)
+	})
 }
 
 func keyBytes(key string) []byte {
@@ -420,7 +426,7 @@ func (w *shares) heldUp(g *shareGroup, o *shareOutcome) string {
 	waiting := 0
 	for _, j := range o.jobs {
 		switch {
-		case g.mayBeFinished(j, o):
+		case g.mayBeFinished(j, o) || o.revived[j.value]:
 		case j.key == hotKey && g.byKey:
 			waiting++
 		default:

@@ -94,15 +94,22 @@ type letter struct {
 type shareOutcome struct {
 	jobs    []job               // that the group must finish, in order
 	letters map[string][]letter // by value
+	// revived has the values of unacknowledged writes from before a loss. The winner of that election may
+	// have kept them where others had been committed, and no offset tells the two apart.
+	revived map[string]bool
 }
 
 // readOutcome returns false while a transaction is open. The cluster must be healthy.
 func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
 	c := w.c
-	o = &shareOutcome{letters: map[string][]letter{}}
+	o = &shareOutcome{letters: map[string][]letter{}, revived: map[string]bool{}}
 	for n := range int32(sharePartitions) {
-		if !c.eachStable(w.partition(n), g.readCommitted, func(r *wire.Record) {
-			o.jobs = append(o.jobs, job{n, r.Offset, string(r.Key), string(r.Value)})
+		if !c.eachStable(w.partition(n), g.readCommitted, func(b wire.Batch, r *wire.Record) {
+			j := job{n, r.Offset, string(r.Key), string(r.Value)}
+			o.jobs = append(o.jobs, j)
+			if w.lossy(n) && !w.sent[j.value].acked && b.LeaderEpoch() < c.image.Partition(w.partition(n)).LossEpoch {
+				o.revived[j.value] = true
+			}
 		}) {
 			return nil, false
 		}
@@ -111,7 +118,7 @@ func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
 		o.jobs = append(o.jobs, r.job)
 	}
 	t := c.image.Topic(wire.DeadLetterTopic(g.name))
-	return o, t == nil || c.eachStable(wire.PartitionID{Topic: t.ID}, true, func(r *wire.Record) {
+	return o, t == nil || c.eachStable(wire.PartitionID{Topic: t.ID}, true, func(_ wire.Batch, r *wire.Record) {
 		e, ok := handlertopic.Open(*r)
 		if !ok || e.Topic != shareTopic {
 			c.Violate("offset %d of %s is no dead letter of %s", r.Offset, t.Name, shareTopic)
@@ -122,7 +129,7 @@ func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
 }
 
 // eachStable visits the records of a partition, unless a transaction is open in it.
-func (c *cluster) eachStable(id wire.PartitionID, readCommitted bool, visit func(*wire.Record)) bool {
+func (c *cluster) eachStable(id wire.PartitionID, readCommitted bool, visit func(wire.Batch, *wire.Record)) bool {
 	v := c.losses.leaderOf(c.image.Partition(id)).view(id)
 	if v == nil || v.Stable < v.End {
 		return false
@@ -135,7 +142,7 @@ func (c *cluster) eachStable(id wire.PartitionID, readCommitted bool, visit func
 			continue
 		}
 		c.expect(b.Records(&decoder, func(r *wire.Record) error {
-			visit(r)
+			visit(b, r)
 			return nil
 		}))
 	}
@@ -163,7 +170,7 @@ func (w *shares) checkHistory(g *shareGroup, o *shareOutcome) {
 	for _, j := range o.jobs {
 		known[j.value] = true
 		if w.lossy(j.partition) { // the group may return to before the loss, and repeat anything
-			if c.Count("share group after a loss"); !g.mayBeFinished(j, o) {
+			if c.Count("share group after a loss"); !g.mayBeFinished(j, o) && !o.revived[j.value] {
 				c.Violate("%s has skipped %v after a loss", g.name, j)
 			}
 			continue
