@@ -52,6 +52,7 @@ func (w *shares) inherit(site *cluster, from, until time.Duration) *shares {
 		return heir
 	}
 	heir.topic = t.ID
+	site.awaitCoordinators(wire.GroupCoordinator)
 	for _, g := range w.groups {
 		if g.stored(site.image) != g.stored(w.c.image) {
 			site.Violate("the copy has the settings %q for %s, want %q", g.stored(site.image), g.name, g.stored(w.c.image))
@@ -82,6 +83,10 @@ func (d delivery) inherit(from, until time.Duration) *delivery {
 		}
 	}
 	return &d
+}
+
+func (c *cluster) awaitCoordinators(kinds ...wire.CoordinatorKind) {
+	c.await("the coordinators are being created", func(done func()) { c.newClient().createCoordinators(kinds, done) })
 }
 
 // startCopied starts the workload in a cluster that has been founded.
@@ -196,6 +201,7 @@ func mirrorShares(c *cluster, how shareCopy) {
 // which must forget what it did after the cut.
 func failSharesBack(w *shares, source *cluster) *shares {
 	c := w.c
+	c.awaitCoordinators(wire.TxnCoordinator)
 	c.healed, source.severed = false, nil
 	w.run()
 	source.awaitShareMirror(w)

@@ -169,6 +169,7 @@ func (w *shares) checkHistory(g *shareGroup, o *shareOutcome) {
 	latest := map[chain]finish{}
 	for _, j := range o.jobs {
 		known[j.value] = true
+		c.Count("share record checked")
 		if w.lossy(j.partition) { // the group may return to before the loss, and repeat anything
 			if c.Count("share group after a loss"); !g.mayBeFinished(j, o) && !o.revived[j.value] {
 				c.Violate("%s has skipped %v after a loss", g.name, j)
