@@ -297,9 +297,9 @@ func (w *shares) lockEnd(g *shareGroup, d *delivery, from time.Duration) time.Du
 	return end
 }
 
-// shortest returns how long d lasts on the fastest clock.
+// shortest returns how long d lasts on the fastest clock. The wall clocks have a rate of 100.
 func (w *shares) shortest(d time.Duration) time.Duration {
-	return d * 100 / time.Duration(max(w.fastest, w.c.fastestRate()))
+	return d * 100 / time.Duration(max(100, w.fastest, w.c.fastestRate()))
 }
 
 func (c *cluster) fastestRate() int64 {
