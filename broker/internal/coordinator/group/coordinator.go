@@ -113,7 +113,10 @@ func (c *Coordinator) asMember(who wire.GroupMember, native bool, fail func(erro
 		if err != nil {
 			return err
 		}
-		if g.isNative() != native || g.isShare() {
+		if g.isShare() {
+			return wire.Errorf(wire.CodeUnknownMember, "member %q joined with another protocol", m.id)
+		}
+		if g.isNative() != native {
 			return g.errProtocolType()
 		}
 		return f(g, m)
