@@ -51,11 +51,15 @@ type cluster struct {
 }
 
 func startCluster(t *testing.T, nodes int, serveFlags ...string) *cluster {
+	return startDev(t, append([]string{"--nodes", fmt.Sprint(nodes), "--"}, serveFlags...)...)
+}
+
+func startDev(t *testing.T, flags ...string) *cluster {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 	c := &cluster{T: t, ctx: ctx}
-	args := []string{"dev", "--nodes", fmt.Sprint(nodes), "--port", "0", "--kafka-port", "0", "--http-port", "0", "-o", "json", "--"}
-	cmd := exec.Command(binary, append(args, serveFlags...)...)
+	args := []string{"dev", "--port", "0", "--kafka-port", "0", "--http-port", "0", "-o", "json"}
+	cmd := exec.Command(binary, append(args, flags...)...)
 	out, err := cmd.StdoutPipe()
 	c.must(err)
 	c.background(cmd)

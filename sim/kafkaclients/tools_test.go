@@ -32,8 +32,8 @@ var fetchJars = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("mvn", "-B", "-q", "-f", "testdata/pom.xml", "dependency:copy-dependencies", "-DoutputDirectory="+workDir).CombinedOutput()
 })
 
-// java returns the arguments that run a class or source file with Kafka's jars.
-func (c *cluster) java(main string, args ...string) []string {
+// jars returns the class path of Kafka's jars.
+func (c *cluster) jars() string {
 	jars := os.Getenv("KAFKA_JARS")
 	if jars == "" {
 		if out, err := fetchJars(); err != nil {
@@ -41,7 +41,12 @@ func (c *cluster) java(main string, args ...string) []string {
 		}
 		jars = workDir
 	}
-	return append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", jars + "/*", main}, args...)
+	return jars + "/*"
+}
+
+// java returns the arguments that run a class or source file with Kafka's jars.
+func (c *cluster) java(main string, args ...string) []string {
+	return append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", c.jars(), main}, args...)
 }
 
 func (c *cluster) toolArgs(class, args string) []string {

@@ -85,6 +85,7 @@ func TestEveryVersion(t *testing.T) {
 		s.writeAndRead()
 		s.useGroup()
 		s.useConsumerGroup()
+		s.useShareGroup()
 		s.useTransaction()
 		s.useSecurity()
 		s.operate()
@@ -122,12 +123,17 @@ func (s *session) produce(batch []byte) int16 {
 		Topic: s.name, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}}}}}).Topics[0].Partitions[0].ErrorCode
 }
 
-func (s *session) writeAndRead() {
+func oneRecord() []byte {
 	record := (&kmsg.Record{Length: 8, Key: []byte("k"), Value: []byte("v")}).AppendTo(nil)
 	batch := (&kmsg.RecordBatch{
 		Length: int32(49 + len(record)), Magic: 2, FirstTimestamp: 500, MaxTimestamp: 500, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1, NumRecords: 1, Records: record,
 	}).AppendTo(nil)
 	encoding.BigEndian.PutUint32(batch[17:], crc32.Checksum(batch[21:], crc32.MakeTable(crc32.Castagnoli)))
+	return batch
+}
+
+func (s *session) writeAndRead() {
+	batch := oneRecord()
 	if s.version < 3 {
 		s.equal("an old Produce", s.produce(batch), 35)
 	}

@@ -59,7 +59,9 @@ type Delivery struct {
 }
 
 var (
-	errRenewOff   = wire.Errorf(wire.CodeInvalidRequest, "renewing locks is turned off by share.renew.acknowledge.enable")
+	// ErrRenewOff refuses a renewal. Kafka has a code of its own for it.
+	ErrRenewOff = wire.Errorf(wire.CodeInvalidRequest, "renewing locks is turned off by share.renew.acknowledge.enable")
+
 	errNotStoring = wire.Errorf(wire.CodeTimeout, "the group's coordinator has not stored the change in time")
 )
 
@@ -130,7 +132,7 @@ func (m *machine) acknowledge(r *request, index int, acks Acks) error {
 		return cmp.Or(err, queue.ErrNotHeld)
 	}
 	if !m.settings.Renew && slices.ContainsFunc(acks.Acks, func(a queue.Ack) bool { return slices.Contains(a.Types, queue.Renew) }) {
-		return errRenewOff
+		return ErrRenewOff
 	}
 	e := r.session.byID[acks.ID]
 	parts := [2][]queue.Ack{source: acks.Acks}

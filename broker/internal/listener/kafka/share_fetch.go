@@ -282,7 +282,7 @@ func shareCode(err error, otherwise errorMap) protocol.Code {
 		return protocol.InvalidShareSessionEpoch
 	case share.ErrSessionLimit:
 		return protocol.ShareSessionLimitReached
-	case queue.ErrNotHeld:
+	case queue.ErrNotHeld, share.ErrRenewOff:
 		return protocol.InvalidRecordState
 	}
 	return otherwise.code(err)
