@@ -83,9 +83,6 @@ func (r *reading) decode(resp *wire.FetchResponse, redriven bool) (err error) {
 // awaitRecords reports whether the scan has reached the end of the local log, and then waits for more.
 func (m *machine) awaitRecords(s *stream) bool {
 	p := s.partition
-	if p.waiting {
-		return true
-	}
 	v, replica, err := m.Data.Reader(p.id)
 	if err != nil {
 		return false
@@ -96,6 +93,9 @@ func (m *machine) awaitRecords(s *stream) bool {
 	}
 	if next := s.q.Next(); next < bound || next > v.End {
 		return false
+	}
+	if p.waiting { // only now, since a seek may have moved the scan back under the waiter
+		return true
 	}
 	if p.waiter.Err() != nil { // the partition has too many waiters, so the ticks look again
 		p.waiter = repl.Waiter{Wake: p.waiter.Wake}
