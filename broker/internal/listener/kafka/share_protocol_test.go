@@ -229,6 +229,29 @@ func TestShareDeliveryCounts(t *testing.T) {
 	})
 }
 
+// Kafka also acquires the offsets of markers, and of aborted records, for the client to skip.
+func TestShareIsolationLevels(t *testing.T) {
+	f := func(level, whileOpen, afterCommit string) {
+		onCluster(t, 1, func(cluster *testcluster.Cluster, plain *client) {
+			a := newShareGroup(cluster, plain, 0, "share.isolation.level="+level)
+			c := newTxnClient(plain)
+			for i, commit := range []bool{false, true} {
+				c.begin()
+				c.write(2 * i)
+				c.end(commit)
+				time.Sleep(time.Second)
+			}
+			c.begin()
+			c.write(4)
+			a.gets(whileOpen)
+			c.end(true)
+			a.gets(afterCommit)
+		})
+	}
+	f("read_committed", "2x1", "4x1")
+	f("read_uncommitted", "0x1 2x1 4x1", "")
+}
+
 func TestShareGroupOffsets(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
 		a := newShareGroup(cluster, c, 3)
