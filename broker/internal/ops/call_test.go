@@ -32,6 +32,7 @@ func TestEveryHandlerChecksItsRowFirst(t *testing.T) {
 		"Serve": "the native row checks", "TrimAll": "the native row checks", "AskShard": "the native row checks",
 		"Topics": "it filters", "DescribeTopics": "it filters", "ListGroups": "it filters", "LocalReplica": "it filters",
 		"ReadTopic": "the data plane checks", "Confirm": "it returns nothing", "Reveal": "it returns nothing",
+		"ReturnShares": "it takes what ServeShare returned", "EndShareSession": "it takes what ServeShare returned",
 	}
 	s := &Services{
 		Node: nodetest.New(t).Node, Security: &security.Service{Trail: new(audit.Trail)},
