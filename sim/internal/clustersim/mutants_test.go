@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/teralog/teralog/mem"
@@ -141,12 +142,25 @@ func TestBacklogMutants(t *testing.T) {
 	findMutants(t, mutants, runBacklogs)
 }
 
+// TestShareMutants wants each bug found by the check of the promise that it breaks.
 func TestShareMutants(t *testing.T) {
-	findMutants(t, []string{
-		"share state confirmed before replication", "share record skipped at load", "share lock dropped at load",
-		"share key order ignored at load", "parked record skipped", "dead letter committed without its state",
-		"share back-off dropped at load",
-	}, runShares)
+	for _, m := range []struct{ name, finding string }{
+		{"share state confirmed before replication", "was delivered after it was finished"},
+		{"share record skipped at load", "has lost"},
+		{"share lock dropped at load", "has two holders"},
+		{"share key order ignored at load", "is out of order"},
+		{"parked record skipped", "has lost"},
+		{"dead letter committed without its state", "has the dead letters"},
+		{"share back-off dropped at load", "cut short"},
+	} {
+		findMutants(t, []string{m.name}, func(seed uint64, trace io.Writer) world.Report {
+			r := runShares(seed, trace)
+			if mem.Mutant(m.name) && !strings.Contains(r.Violation, m.finding) {
+				return world.Report{}
+			}
+			return r
+		})
+	}
 }
 
 func TestHoldMutants(t *testing.T) {

@@ -36,6 +36,7 @@ type shares struct {
 
 	stuck      bool          // the ordered group's members keep the hot key's record, and renew its lock
 	desertAt   time.Duration // from then on, all members vanish after the next rejection; or never
+	calm       bool          // the members accept every record, as they do after the faults
 	deserted   bool
 	expendable bool // a blackout or an unclean election may take records of the topic
 	copied     bool // a shareCopy will take it over, so it must lose nothing

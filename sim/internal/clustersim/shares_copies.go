@@ -91,9 +91,18 @@ func (c *cluster) awaitCoordinators(kinds ...wire.CoordinatorKind) {
 
 // startCopied starts the workload in a cluster that has been founded.
 func (w *shares) startCopied() {
-	w.copied = true
+	w.copied, w.calm = true, w.c.OneIn("plan late letters", 3)
 	w.start()
 	w.c.settle(healTime, w.unsettled)
+}
+
+// work runs until the copy is due. If the groups are calm, their first dead letters come about
+// then, and so do the topics for those.
+func (w *shares) work(least, most time.Duration) {
+	c := w.c
+	d := c.Between("share copy", least, most)
+	c.After(d+c.Between("share copy", -400*time.Millisecond, 200*time.Millisecond), func() { w.calm = false })
+	c.Run(c.Now.Mono + d)
 }
 
 // maybeDisturb starts the usual faults in half of the seeds.
@@ -114,7 +123,7 @@ func restoreShares(c *cluster) {
 	c.found(3, 3)
 	w.startCopied()
 	c.maybeDisturb()
-	c.Run(c.Now.Mono + c.Between("share copy", 500*time.Millisecond, 4*time.Second))
+	w.work(500*time.Millisecond, 4*time.Second)
 	from, id := c.Now.Mono, ""
 	c.After(3*time.Second, c.faults.heal)
 	c.await("the backup has not ended", func(done func()) {
@@ -160,7 +169,7 @@ func mirrorShares(c *cluster, how shareCopy) {
 	if source.maybeDisturb(); how != withoutCut {
 		c.maybeDisturb()
 	}
-	c.Run(c.Now.Mono + c.Between("share copy", 2*time.Second, 4*time.Second)) // also for the offsets of that cut
+	w.work(2*time.Second, 4*time.Second) // also for the offsets of that cut
 	action := wire.MirrorPromote
 	switch how {
 	case byPromotion:

@@ -321,7 +321,7 @@ func (m *shareMember) plan(t *shareTask) {
 	r := m.w.sent[t.delivery.value]
 	t.outcome, t.doneAt, t.renewAt = ackAccept, c.Now.Mono, c.Now.Mono+lock/3
 	t.stuck = r.key == hotKey && m.group.byKey
-	if r.key == hotKey && !c.OneIn("shares", 10) || c.healed {
+	if r.key == hotKey && !c.OneIn("shares", 10) || c.healed || m.w.calm {
 		return
 	}
 	if c.OneIn("shares", 2) {
