@@ -211,6 +211,17 @@ func mirrorShares(c *cluster, how shareCopy) {
 func failSharesBack(w *shares, source *cluster) *shares {
 	c := w.c
 	c.awaitCoordinators(wire.TxnCoordinator)
+	for _, t := range source.image.Topics() {
+		if c.image.Topic(t.Name) == nil { // it was created after the cut, and the failback would refuse it
+			source.await("a topic is being deleted", func(done func()) {
+				req := &wire.DeleteTopicRequest{Request: c.newID(), ID: t.ID}
+				source.newClient().insist(req, req.API().NewResponse(), func(err error) {
+					c.expect(err)
+					done()
+				})
+			})
+		}
+	}
 	c.healed, source.severed = false, nil
 	w.run()
 	source.awaitShareMirror(w)
