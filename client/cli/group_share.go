@@ -80,7 +80,7 @@ func (d *groupDiagnosis) checkShareState(s client.SharePartition) {
 		d.add("backoff", "%d released records of %s back off; the first is due in %s", s.BackingOff, name, formatMillis(s.BackoffMillis))
 	}
 	if s.Parked > 0 {
-		d.add("parked_keys", "%d records of %d keys in %s wait for earlier records of their key", s.Parked, s.ParkedKeys, name)
+		d.add("parked_keys", "%d records of %s wait for earlier records of their key; keys that are parked: %d", s.Parked, name, s.ParkedKeys)
 	}
 	if s.DeadLettering > 0 {
 		d.add("dead_letters", "%d records of %s wait to be written to %s; if that lasts, see `teralog cluster health`",

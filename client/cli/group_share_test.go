@@ -67,7 +67,7 @@ func TestGroupCommandsOnAShareGroup(t *testing.T) {
 	s.outputHas("group ls", kafkagroup.ShareType)
 	s.outputHas("group describe g", "LOCKED  BACKING-OFF  PARKED  DEAD-LETTERING\n", " 2       1            2       1\n")
 	s.outputHas("group describe g -o json", `"parked_keys": 1`, `"most_delivered_offset": 1`)
-	s.outputHas("group why g", "no members", "offset 1 of t/0 has been delivered 3 times", "due in 1m0s", "2 records of 1 keys", "_dlq.g")
+	s.outputHas("group why g", "no members", "offset 1 of t/0 has been delivered 3 times", "due in 1m0s", "2 records of t/0 wait for earlier", "_dlq.g")
 
 	if _, notes, code := s.try("group seek g --to 1 --yes", nil); code != 0 || !strings.Contains(notes, "delivery counts") {
 		t.Fatalf("seek: exit %d, %q; want success and a warning", code, notes)

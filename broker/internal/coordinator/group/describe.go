@@ -112,9 +112,6 @@ func (g *group) partitions(members []wire.MemberDescription) []wire.GroupPartiti
 			ids[wire.PartitionID{Topic: t.ID, Partition: p}] = true
 		}
 	}
-	if g.isShare() { // every member reads every partition
-		members = nil
-	}
 	for _, m := range members {
 		for _, t := range m.Partitions {
 			for _, p := range t.Partitions {

@@ -61,6 +61,6 @@ func summarizeShare(st *state.State, maxRecords int, now int64) manageapi.ShareP
 	for _, key := range st.Parked {
 		p.Parked += key.Records
 	}
-	p.WindowFull = listed >= maxRecords
+	p.WindowFull = listed+len(st.Parked) >= maxRecords
 	return p
 }

@@ -38,9 +38,9 @@ func TestSummarizeShare(t *testing.T) {
 	}}
 	want := manageapi.SharePartition{Locked: 5, BackingOff: 4, Parked: 9, ParkedKeys: 2, DeadLettering: 1,
 		MostDeliveries: 4, MostDelivered: 4, BackoffMillis: 300}
-	equal(t, "the summary", summarizeShare(st, 13, 1500), want)
+	equal(t, "the summary", summarizeShare(st, 15, 1500), want)
 	want.WindowFull = true
-	equal(t, "the summary", summarizeShare(st, 12, 1500), want)
+	equal(t, "the summary", summarizeShare(st, 14, 1500), want)
 }
 
 func TestShareGroupCatchesUpPastAStuckRecord(t *testing.T) {
