@@ -22,10 +22,10 @@ func TestGroupDetailsObeyRights(t *testing.T) {
 			o.Offset, o.Metadata = st.Encode()
 			s.want(nil, s.admin.SetGroupOffsets(ctx, "g", o))
 		}
-		s.want(nil, s.admin.AlterGroup(ctx, "g", client.GroupChange{Set: []wire.Setting{{Key: "share.order", Value: "key"}}}))
+		s.want(nil, s.admin.Operator().AlterGroup(ctx, "g", client.GroupChange{Set: []wire.Setting{{Key: "share.order", Value: "key"}}}))
 		f := func(wantTopics string, wantSettings int) {
 			t.Helper()
-			d, err := s.alice.GroupDetails(ctx, "g")
+			d, err := s.alice.Operator().GroupDetails(ctx, "g")
 			s.want(nil, err)
 			var topics []string
 			for _, p := range d.Shares {
@@ -56,7 +56,7 @@ func TestGroupDetailsObeyRights(t *testing.T) {
 func TestShareSettingsNeedLevel4(t *testing.T) {
 	withLogins(t, 1, func(ctx context.Context, s *secured) {
 		alter := func(key, value string) error {
-			return s.admin.AlterGroup(ctx, "g", client.GroupChange{Set: []wire.Setting{{Key: key, Value: value}}})
+			return s.admin.Operator().AlterGroup(ctx, "g", client.GroupChange{Set: []wire.Setting{{Key: key, Value: value}}})
 		}
 		s.want(nil, alter("consumer.session.timeout.ms", "9000"))
 		_, planErr := s.admin.Operator().Plan(ctx, client.ClusterFile{Text: []byte("[group g]\nshare.order = key")})

@@ -23,12 +23,12 @@ func groupSettingsOf(reported []manageapi.GroupSetting) (all []GroupSetting) {
 }
 
 // GroupSettings returns all settings of a group, in order of name. The group need not exist.
-func (c *Client) GroupSettings(ctx context.Context, group string) ([]GroupSetting, error) {
+func (o Operator) GroupSettings(ctx context.Context, group string) ([]GroupSetting, error) {
 	if err := wire.CheckGroupName(group); err != nil {
 		return nil, err
 	}
 	var all []manageapi.GroupSetting
-	if err := c.Operator().manage(ctx, 0, manageapi.GroupSettings, manageapi.GroupRequest{Group: group}, &all); err != nil {
+	if err := o.manage(ctx, 0, manageapi.GroupSettings, manageapi.GroupRequest{Group: group}, &all); err != nil {
 		return nil, fmt.Errorf("group settings: %w", err)
 	}
 	return groupSettingsOf(all), nil
@@ -42,7 +42,7 @@ type GroupChange struct {
 }
 
 // AlterGroup changes a group's settings, all or none. They may precede the group, and they outlast it.
-func (c *Client) AlterGroup(ctx context.Context, group string, change GroupChange) error {
+func (o Operator) AlterGroup(ctx context.Context, group string, change GroupChange) error {
 	if err := wire.CheckGroupName(group); err != nil {
 		return err
 	}
@@ -50,10 +50,10 @@ func (c *Client) AlterGroup(ctx context.Context, group string, change GroupChang
 	for _, s := range change.Set {
 		req.Set = append(req.Set, manageapi.GroupSetting{Name: s.Key, Value: s.Value})
 	}
-	return c.alter(ctx, manageapi.Request(manageapi.AlterGroup, req))
+	return o.c.alter(ctx, manageapi.Request(manageapi.AlterGroup, req))
 }
 
-// GroupDetails completes the result of DescribeGroup.
+// GroupDetails completes the result of Client.DescribeGroup.
 type GroupDetails struct {
 	Settings      []GroupSetting   // the group's own; none without the right to describe-configs
 	ReadCommitted bool             // it is a share group that waits for open transactions
@@ -79,11 +79,11 @@ type SharePartition struct {
 }
 
 // GroupDetails returns the details of a group, or UNKNOWN_GROUP. A broker that predates share groups has none.
-func (c *Client) GroupDetails(ctx context.Context, group string) (*GroupDetails, error) {
+func (o Operator) GroupDetails(ctx context.Context, group string) (*GroupDetails, error) {
 	var resp wire.ManageResponse
 	var reported manageapi.Details
 	req := manageapi.Request(manageapi.GroupDetails, manageapi.GroupRequest{Group: group})
-	err := c.askGroup(ctx, "describe group", group, req, &resp)
+	err := o.c.askGroup(ctx, "describe group", group, req, &resp)
 	if err == nil {
 		err = manageapi.Decode(resp.Body, &reported)
 	}

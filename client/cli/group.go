@@ -151,7 +151,7 @@ func groupDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Wr
 	f := newFlags(groupDescribeHelp, out)
 	return runOnNamed(ctx, f, args, (*client.Client).DescribeGroup,
 		func(c *client.Client, d *wire.GroupDescription) error {
-			details, err := c.GroupDetails(ctx, d.Name)
+			details, err := c.Operator().GroupDetails(ctx, d.Name)
 			if err != nil {
 				return err
 			}

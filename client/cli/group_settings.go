@@ -32,7 +32,7 @@ func groupAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Write
 		if change.Set, err = parseSettings(set); err != nil {
 			return err
 		}
-		if err := c.AlterGroup(ctx, name, change); err != nil {
+		if err := c.Operator().AlterGroup(ctx, name, change); err != nil {
 			return err
 		}
 		result := map[string]string{"name": name, "result": tense(*dry, "dry_run", "altered")}
@@ -48,7 +48,7 @@ Lists the settings in force for a group, which need not exist yet.
 func groupSettings(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(groupSettingsHelp, out)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		all, err := c.GroupSettings(ctx, args[0])
+		all, err := c.Operator().GroupSettings(ctx, args[0])
 		if err != nil {
 			return err
 		}

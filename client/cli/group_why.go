@@ -52,7 +52,7 @@ func groupWhy(ctx context.Context, args []string, _ io.Reader, out, notes io.Wri
 			}
 		}
 		if isShareGroup(d.GroupDescription) {
-			details, err := c.GroupDetails(ctx, d.Name)
+			details, err := c.Operator().GroupDetails(ctx, d.Name)
 			if err != nil {
 				return err
 			}

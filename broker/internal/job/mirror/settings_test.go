@@ -20,7 +20,7 @@ func TestShareSettingsAreCopiedFromLevel4(t *testing.T) {
 			a := newSite(t, network, store, "a", 1)
 			b := newSite(t, network, store, "b", 1, func(_ *broker.Config, env *broker.Env) { env.Level = level })
 			a.create("orders", 1)
-			a.must(a.AlterGroup(a.ctx, "pay", client.GroupChange{Set: []wire.Setting{{Key: "share.order", Value: "key"}}}))
+			a.must(a.Operator().AlterGroup(a.ctx, "pay", client.GroupChange{Set: []wire.Setting{{Key: "share.order", Value: "key"}}}))
 			spec := a.spec("dr")
 			spec.Groups = []string{"pay"}
 			b.must(b.CreateMirror(b.ctx, spec))

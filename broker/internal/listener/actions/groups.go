@@ -33,7 +33,7 @@ func planAlterGroup(r *request) (*plan, error) {
 		values = append(values, manageapi.GroupSetting{Name: name, Value: value})
 	}
 	alter := func(validateOnly bool) error {
-		return r.client.AlterGroup(r.ctx, body.Group, client.GroupChange{Set: set, Unset: body.Unset, ValidateOnly: validateOnly})
+		return r.client.Operator().AlterGroup(r.ctx, body.Group, client.GroupChange{Set: set, Unset: body.Unset, ValidateOnly: validateOnly})
 	}
 	if err := alter(true); err != nil {
 		return nil, err

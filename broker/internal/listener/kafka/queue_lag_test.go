@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	native "github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
 )
 
@@ -28,10 +29,20 @@ func TestLagOfAQueueWithAStuckKey(t *testing.T) {
 		q.expect(fmt.Sprintf("%d %d %q", p.Offset, p.Records, p.Member), `0 151 ""`)
 		q.expect(p.Millis >= 11_000, true)
 		q.expect(d.History[len(d.History)-1].Records, 151)
-		details, err := q.admin.GroupDetails(q.Context(), "g")
+		details, err := q.admin.Operator().GroupDetails(q.Context(), "g")
 		q.expect(err, nil)
 		s := details.Shares[0]
 		q.expect([]any{s.Locked, s.BackingOff, s.ParkedKeys, s.Parked, s.WindowFull}, "[1 1 1 149 false]")
+
+		// A seek to the same offset ends the back-off, although the leader has the old state in memory.
+		q.expect(q.admin.RemoveGroupMember(q.Context(), "g", "one"), nil)
+		q.expect(q.admin.SetGroupOffsets(q.Context(), "g", native.GroupOffset{TopicPartition: native.TopicPartition{Topic: "t"}}), nil)
+		w = q.worker("two")
+		got := ""
+		for i := 0; i < 3 && !strings.Contains(got, ":"); i++ {
+			got = w.take(1)
+		}
+		w.expect(got, "0:a=1")
 	})
 }
 
