@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"regexp"
@@ -76,6 +77,11 @@ func (x *subject) commit() {
 }
 
 func (x *subject) seekShares() { x.root.callKafka(alterShareOffsets(x.name)) }
+
+func (x *subject) shareTopics(acks ...p.AcknowledgementBatch) []p.ShareTopic[p.ShareAcknowledgements] {
+	uuid := [16]byte(binary.BigEndian.AppendUint64([]byte("teralog:"), uint64(x.id)))
+	return []p.ShareTopic[p.ShareAcknowledgements]{{ID: uuid, Partitions: []p.ShareAcknowledgements{{Batches: acks}}}}
+}
 
 func alterShareOffsets(name string) kafkaRequest {
 	start := []p.Topic[p.ShareStart]{{Name: name, Partitions: []p.ShareStart{{}}}}
@@ -244,6 +250,12 @@ func operationCases(x *subject) map[string]operationCase {
 		"group.join-share": {requests: []any{
 			viaKafka[p.ConsumerGroupHeartbeatResponse](p.ShareGroupHeartbeat,
 				&p.ShareGroupHeartbeatRequest{Group: name, Member: "m", Epoch: 9, Topics: names}),
+		}},
+		"share.fetch": {requests: []any{ // the second closes the session that the first has opened
+			viaKafka[p.ShareFetchResponse](p.ShareFetch,
+				&p.ShareFetchRequest{Group: name, Member: "m", MaxBytes: 1, MaxRecords: 1, Topics: x.shareTopics()}),
+			viaKafka[p.ShareAcknowledgeResponse](p.ShareAcknowledge, &p.ShareAcknowledgeRequest{Group: name, Member: "m",
+				SessionEpoch: -1, Topics: x.shareTopics(p.AcknowledgementBatch{Types: []int8{1}})}),
 		}},
 		"group.sync": {requests: []any{
 			&wire.SyncGroupRequest{GroupMember: member},

@@ -140,8 +140,11 @@ func (h *shareFetchHandler) run(c *shareCall) (*share.Response, error) {
 func (h *shareFetchHandler) acknowledge(req *protocol.ShareAcknowledgeRequest) *protocol.ShareAcknowledgeResponse {
 	c := &shareCall{Request: share.Request{Group: req.Group, Member: req.Member, Epoch: req.SessionEpoch}}
 	var resp *share.Response
-	err := share.ErrSessionEpoch
-	if c.Epoch != share.OpenEpoch {
+	err := h.authorize(onGroup, req.Group)
+	if err == nil && c.Epoch == share.OpenEpoch {
+		err = share.ErrSessionEpoch
+	}
+	if err == nil {
 		err = c.addTopics(req.Topics, req.Renews)
 	}
 	if c.Add = nil; err == nil {
@@ -176,6 +179,9 @@ func shareTopics[P any](results []*shareResult, convert func(*shareResult) P) (t
 }
 
 func (h *shareFetchHandler) newFetch(req *protocol.ShareFetchRequest) (*shareCall, error) {
+	if err := h.authorize(onGroup, req.Group); err != nil { // as in Kafka, before any other refusal
+		return nil, err
+	}
 	c := &shareCall{Request: share.Request{Group: req.Group, Member: req.Member, Epoch: req.SessionEpoch}}
 	if req.Renews && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0) {
 		return nil, invalidShare("a request that renews locks cannot fetch")
