@@ -1,0 +1,217 @@
+package share
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// A rig is a service on one node, with a coordinator that holds the state of one partition.
+type rig struct {
+	*nodetest.Host
+	t *testing.T
+	s *Service
+	p *repl.Partition
+
+	stored  manageapi.ShareState
+	stalled bool     // the coordinator responds only at resume
+	held    []func() // its responses
+	saves   int
+	epochs  map[string]int32
+}
+
+func newRig(t *testing.T, settings ...string) *rig {
+	r := &rig{Host: nodetest.New(t), t: t, epochs: map[string]int32{}}
+	data := r.NewPlane(admission.Config{})
+	r.s = New(Config{Node: r.Node, Data: data, Work: r.Work, NewID: r.NewID})
+	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{wire.APIManage: r.coordinate, wire.APIFetch: func(c *wire.Call) {
+		var req wire.FetchRequest
+		r.Must(c.Decode(&req))
+		f := &dataplane.Fetch{Positions: req.Partitions, MaxBytes: int64(req.MaxBytes), Form: dataplane.Bytes}
+		f.Done = func(err error) {
+			r.Must(err)
+			c.Reply(&wire.FetchResponse{Partitions: f.Results})
+			f.Release()
+		}
+		data.Fetch(f)
+	}})
+	r.Must(r.Submit(coord.CreateInternalTopic{ID: coord.GroupsTopic, Partitions: 1}))
+	r.p = r.Create("t", settings...)
+	return r
+}
+
+func (r *rig) coordinate(c *wire.Call) {
+	var req wire.ManageRequest
+	r.Must(c.Decode(&req))
+	var result manageapi.ShareResult
+	if req.Action == manageapi.LoadShares {
+		var load manageapi.LoadSharesRequest
+		r.Must(manageapi.Decode(req.Body, &load))
+		r.stored.Token, r.stored.Sequence = load.Token, 0
+		result.Offset, result.Metadata = r.stored.Offset, r.stored.Metadata
+	} else {
+		var save manageapi.SaveSharesRequest
+		r.Must(manageapi.Decode(req.Body, &save))
+		if st := save.States[0]; st.Token != r.stored.Token {
+			result.Code = wire.CodeConflict
+		} else if st.Sequence > r.stored.Sequence {
+			r.stored = st
+			r.saves++
+		}
+	}
+	r.held = append(r.held, func() {
+		c.Reply(manageapi.Response(manageapi.SharesResponse{Results: []manageapi.ShareResult{result}}))
+	})
+	if !r.stalled {
+		r.resume()
+	}
+}
+
+func (r *rig) resume() {
+	held := r.held
+	r.stalled, r.held = false, nil
+	for _, respond := range held {
+		respond()
+	}
+}
+
+// An outcome describes a response, and is empty until that arrives.
+type outcome struct{ text string }
+
+// send makes a request of a member, which accepts some offsets and fetches so many records.
+func (r *rig) send(member string, records int, accepted ...wire.Offset) *outcome {
+	req := &Request{
+		Caller: new(admission.Caller), Group: "g", Member: member, Epoch: r.epochs[member],
+		Add: []wire.PartitionID{r.p.ID()}, MaxRecords: records, MaxBytes: 1 << 20, MaxWait: time.Second,
+	}
+	r.epochs[member]++
+	for _, offset := range accepted {
+		req.Acks = []Acks{{r.p.ID(), []queue.Ack{{First: accepted[0], Last: offset, Types: []int8{queue.Accept}}}}}
+	}
+	o := new(outcome)
+	r.s.Serve(req, func(resp *Response, err error) {
+		if o.text != "" {
+			r.t.Fatal("a request was answered twice")
+		}
+		if err != nil {
+			o.text = err.Error()
+			return
+		}
+		o.text = "got"
+		for _, d := range resp.Deliveries {
+			for _, p := range d.Picks {
+				o.text += fmt.Sprintf(" %d:%d", p.Label(), p.Deliveries)
+			}
+		}
+		if len(accepted) > 0 && resp.AckErrors[0] != nil {
+			o.text += "; " + resp.AckErrors[0].Error()
+		}
+	})
+	r.Settle()
+	return o
+}
+
+func (r *rig) expect(o *outcome, want string) {
+	r.t.Helper()
+	if o.text != want {
+		r.t.Fatalf("got %q, want %q", o.text, want)
+	}
+}
+
+func TestOneWriteHoldsAcknowledgementsAndLocks(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a=1", "b=1", "c=1")
+	r.expect(r.send("m", 2), "got 0:1 1:1")
+	before := r.saves
+	r.expect(r.send("m", 2, 0, 1), "got 2:1")
+	if r.saves != before+1 || r.stored.Offset != 2 {
+		t.Fatalf("%d writes stored offset %d, want one and offset 2", r.saves-before, r.stored.Offset)
+	}
+	waiting := r.send("m", 2)
+	r.Append(r.p, "d=1")
+	r.Settle()
+	r.expect(waiting, "got 3:1")
+}
+
+func TestResponsesWaitForTheCoordinator(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a=1", "b=1", "c=1")
+	r.expect(r.send("m", 1), "got 0:1")
+	r.stalled = true
+	first := r.send("m", 1, 0)
+	r.Advance(storeTimeout - time.Second)
+	r.expect(first, "")
+	r.Advance(2 * time.Second)
+	r.expect(first, "got; "+errNotStoring.Error())
+
+	second := r.send("other", 1)
+	r.resume()
+	r.Settle()
+	r.expect(second, "got 1:1") // it was never sent
+}
+
+func TestFencedLeaderConfirmsAndHandsOutNothingStale(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a=1", "b=1", "c=1")
+	r.expect(r.send("m", 1), "got 0:1")
+	r.stored = manageapi.ShareState{Offset: 2} // a successor has finished two records
+	r.expect(r.send("m", 1, 0), "got; "+errReloading.Error())
+	r.expect(r.send("m", 1), "got 2:1")
+}
+
+func TestSessionEndsIfItsLocksAreLoadedAgain(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a=1")
+	r.expect(r.send("m", 1), "got 0:1")
+	r.stored.Token = 0
+	r.Advance(checkInterval + time.Second)
+	r.expect(r.send("m", 1, 0), ErrNoSession.Error())
+	r.epochs["m"] = OpenEpoch
+	r.expect(r.send("m", 1), "got 0:2")
+}
+
+func TestTopicQuotaDelaysRecords(t *testing.T) {
+	r := newRig(t, "quota.requests=1")
+	r.Append(r.p, "a=1", "b=1", "c=1")
+	r.expect(r.send("m", 1), "got 0:1")
+	r.expect(r.send("m", 1), "got 1:1") // on credit
+	third := r.send("m", 1)
+	r.expect(third, "")
+	r.Advance(2 * time.Second)
+	if third.text == "got" {
+		third = r.send("m", 1)
+	}
+	r.expect(third, "got 2:1")
+}
+
+func TestIdleGroupLeavesNothingBehind(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a=1", "b=1")
+	r.expect(r.send("m", 1), "got 0:1")
+	r.Advance(minSessionIdle + time.Minute)
+	s := r.s
+	got := fmt.Sprint(len(s.machines), s.sessions.Used(), s.entries.Used(), s.stats.tracked.Load(), s.stats.cached.Load())
+	if got != "0 0 0 0 0" {
+		t.Fatalf("machines, sessions, their partitions, records and cached bytes: got %s, want none", got)
+	}
+	r.expect(r.send("other", 2), "got 0:2 1:1")
+}
+
+func TestCloseFailsWaitingRequests(t *testing.T) {
+	r := newRig(t)
+	waiting := r.send("m", 1)
+	r.s.Close()
+	r.Settle()
+	r.expect(waiting, wire.CodeShuttingDown.Error())
+	r.expect(r.send("other", 1), wire.CodeShuttingDown.Error())
+}
