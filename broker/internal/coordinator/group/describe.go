@@ -47,7 +47,7 @@ func (c *Coordinator) DescribeLag(name string, done func(*wire.GroupDescription,
 		}
 		d := g.describe()
 		d.Partitions = g.partitions(d.Members)
-		g.queryLag(d.Partitions, func(error) {
+		shares{g}.queryLag(d.Partitions, func(error) {
 			g.forecast.estimate(d.Partitions, len(g.members) > 0, g.shard.Now().Mono)
 			g.shard.Commit(result(done, d))
 		})

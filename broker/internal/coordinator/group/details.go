@@ -17,14 +17,15 @@ func (c *Coordinator) Details(name string, done func(*manageapi.Details, error))
 		d.Settings = slices.DeleteFunc(settings.Report(), func(s manageapi.GroupSetting) bool { return !s.Own })
 		if g.isShare() {
 			share := settings.Share()
-			d.ReadCommitted, d.Shares = share.ReadCommitted, g.summarizeShares(share.MaxRecords)
+			d.ReadCommitted, d.Shares = share.ReadCommitted, shares{g}.summarize(share.MaxRecords)
 		}
 		g.shard.Commit(result(done, d))
 		return nil
 	})
 }
 
-func (g *group) summarizeShares(maxRecords int) (all []manageapi.SharePartition) {
+func (sh shares) summarize(maxRecords int) (all []manageapi.SharePartition) {
+	g := sh.g
 	for _, id := range sortedIDs(g.storedPartitions(false)) {
 		if st := g.offsets[id].shareState(); st.Start() < st.Next {
 			p := summarizeShare(&st, maxRecords, g.shard.Now().Wall)

@@ -70,8 +70,8 @@ func (g *group) isNative() bool { return g.protocolType == wire.NativeProtocol }
 // assignsHere reports whether the coordinator computes the assignments.
 func (g *group) assignsHere() bool { return g.isNative() || g.isConsumer() }
 
-func (g *group) rebalancing() bool {
-	return g.state == wire.GroupPreparingRebalance || g.state == wire.GroupCompletingRebalance
+func rebalancing(state wire.GroupState) bool {
+	return state == wire.GroupPreparingRebalance || state == wire.GroupCompletingRebalance
 }
 
 func (g *group) errProtocolType() error {
@@ -88,13 +88,13 @@ func (g *group) errNotEmpty() error {
 // prepareRebalance starts a rebalance or adds a change to the current one.
 func (g *group) prepareRebalance(cause string) {
 	now := g.shard.Now().Mono
-	if !g.rebalancing() {
+	if !rebalancing(g.state) {
 		g.rebalance = rebalance{began: now, cause: cause, initial: g.state == wire.GroupEmpty}
 	}
 	g.rebalance.changes++
 	if g.isShare() {
 		if len(g.members) > 0 { // or else becomeEmpty follows
-			g.beginShareEpoch()
+			shares{g}.beginEpoch()
 		}
 		return
 	}

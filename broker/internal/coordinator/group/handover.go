@@ -198,7 +198,7 @@ func appendPartition(topics []wire.GroupTopic, name string, id wire.PartitionID)
 // result as it is, so nothing changes for a stable group.
 func (g *group) resumeNative() {
 	g.rebalance = rebalance{began: g.shard.Now().Mono, cause: "the coordinator changed during a rebalance"}
-	if g.rebalancing() {
+	if rebalancing(g.state) {
 		g.rebalance.changes++
 	}
 	g.assign()

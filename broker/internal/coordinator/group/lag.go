@@ -44,7 +44,8 @@ func (s *machine) queryLag(partitions []wire.GroupPartition, done func(error)) {
 
 // queryLag is that of the machine, but counts only the unfinished records of a share group.
 // For those it also measures each partition from the offset at which its state ends.
-func (g *group) queryLag(partitions []wire.GroupPartition, done func(error)) {
+func (sh shares) queryLag(partitions []wire.GroupPartition, done func(error)) {
+	g := sh.g
 	if !g.isShare() {
 		g.shard.queryLag(partitions, done)
 		return
@@ -156,7 +157,7 @@ func (s *machine) sample(groups []*group) {
 		all = append(all, wire.GroupPartition{ID: wire.PartitionID{Topic: t.ID}, Offset: -1})
 		d.Partitions = all[:len(all)-1]
 	}
-	g.queryLag(all, func(err error) {
+	shares{g}.queryLag(all, func(err error) {
 		if err != nil {
 			return
 		}
@@ -165,7 +166,7 @@ func (s *machine) sample(groups []*group) {
 		}
 		if g.state != wire.GroupDead {
 			g.followLogStarts(d.Partitions)
-			g.sampleProgress(d.Partitions)
+			shares{g}.sampleProgress(d.Partitions)
 			s.stats.set(g.summary(), g.retries, d.Partitions, all[len(d.Partitions):])
 		}
 		s.sample(groups[1:])

@@ -64,7 +64,7 @@ func (s *machine) Start() {
 		case g.isConsumer():
 			g.resumeConsumer()
 		case g.isShare():
-			g.beginShareEpoch()
+			shares{g}.beginEpoch()
 		case g.state != wire.GroupStable:
 			g.state = wire.GroupStable
 			g.prepareRebalance("the coordinator changed during a rebalance")
@@ -101,7 +101,7 @@ func (s *machine) startTicking() {
 	s.checkBlocked()
 	s.Post(s.checkLosses)
 	s.everyGroup(topicCheckInterval, (*group).checkTopics)
-	s.everyGroup(resumeAfter, (*group).resumeShares)
+	s.everyGroup(resumeAfter, func(g *group) { shares{g}.resume() })
 	s.everyGroup(expiryInterval, (*group).expire)
 	s.scheduleSampling(time.Second)
 }

@@ -46,7 +46,7 @@ func (s *machine) commitInOrder(who wire.GroupMember, offsets []wire.GroupOffset
 			continue
 		}
 		g.create()
-		g.adoptShares(o)
+		shares{g}.adopt(o)
 		records = append(records, g.commit(o.ID, s.newOffset(o, order)))
 		superseded = append(superseded, g.dropPending(o.ID, 0, g.pendingBefore(o.ID, order))...)
 	}
@@ -139,8 +139,8 @@ func (g *group) checkOffsets(offsets []wire.GroupOffset, transactional bool) err
 		old, known := g.offsets[o.ID]
 		exists := o.ID.Partition >= 0 && int(o.ID.Partition) < g.shard.config.Cluster.TopicByID(o.ID.Topic).Partitions
 		switch {
-		case len(o.Metadata) > g.maxMetadata(o.Metadata):
-			return wire.Errorf(wire.CodeTooLarge, "commit metadata of %d bytes; the limit is %d", len(o.Metadata), g.maxMetadata(o.Metadata))
+		case len(o.Metadata) > shares{g}.maxMetadata(o.Metadata):
+			return wire.Errorf(wire.CodeTooLarge, "commit metadata of %d bytes; the limit is %d", len(o.Metadata), shares{g}.maxMetadata(o.Metadata))
 		case !exists && g.owners[o.ID] == nil: // an owner may not have heard of the deletion yet
 			return wire.Errorf(wire.CodeUnknownPartition, "there is no partition %s", o.ID)
 		case !known:
@@ -217,16 +217,14 @@ func (g *group) deleteOffsets(ids []wire.PartitionID) (tombstones []shard.Record
 // Fetch returns committed offsets, all of them if ids is empty. They are never
 // older than an acknowledged commit, even if this coordinator was just deposed.
 func (c *Coordinator) Fetch(name string, ids []wire.PartitionID, stable bool, done func([]wire.FetchedOffset, error)) {
-	c.inShard(name, failure(done), func(s *machine) error {
-		g := s.groups[name]
-		if g == nil {
-			g = s.newGroup(name)
-		}
-		return g.fetch(ids, stable, done)
-	})
+	c.inShard(name, failure(done), func(s *machine) error { return s.fetch(name, ids, stable, true, done) })
 }
 
-func (g *group) fetch(ids []wire.PartitionID, stable bool, done func([]wire.FetchedOffset, error)) error {
+func (s *machine) fetch(name string, ids []wire.PartitionID, stable, withShares bool, done func([]wire.FetchedOffset, error)) error {
+	g := s.groups[name]
+	if g == nil || g.isShare() && !withShares {
+		g = s.newGroup(name)
+	}
 	if !stable && slices.ContainsFunc(ids, g.suspect) {
 		return errSuspect // such a client may not know UNSTABLE_OFFSET
 	}
@@ -243,7 +241,7 @@ func (g *group) fetch(ids []wire.PartitionID, stable bool, done func([]wire.Fetc
 			r.Offset, r.Epoch, r.Metadata = o.next, o.epoch, o.metadata
 		}
 	}
-	g.shard.Confirm(result(done, results))
+	s.Confirm(result(done, results))
 	return nil
 }
 

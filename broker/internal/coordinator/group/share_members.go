@@ -28,7 +28,7 @@ func (c *Coordinator) HeartbeatShare(req kafkagroup.ShareHeartbeat, done func(ka
 			return s.joinShare(&req, done)
 		}
 		if g := s.groups[req.Group]; g != nil && !g.isShare() {
-			return g.errNotShare()
+			return shares{g}.errOtherKind()
 		}
 		g, m, err := s.member(wire.GroupMember{Group: req.Group, Member: req.Member})
 		switch {
@@ -42,7 +42,7 @@ func (c *Coordinator) HeartbeatShare(req kafkagroup.ShareHeartbeat, done func(ka
 			s.stats.fenced.Add(1)
 			return laterGeneration{ErrStaleEpoch}
 		}
-		return g.heartbeatShare(m, &req, done)
+		return shares{g}.heartbeat(m, &req, done)
 	})
 }
 
@@ -60,15 +60,15 @@ func checkShareHeartbeat(req *kafkagroup.ShareHeartbeat) error {
 	return checkJoin(req.Member, "", req.SessionTimeout)
 }
 
-func (g *group) errNotShare() error {
-	return wire.Errorf(wire.CodeUnknownGroup, "group %q is not a share group", g.name)
+func (sh shares) errOtherKind() error {
+	return wire.Errorf(wire.CodeUnknownGroup, "group %q is not a share group", sh.g.name)
 }
 
 // shareOrNew returns a share group, or a group that may become one because it has never had members.
 func (s *machine) shareOrNew(name string) (*group, error) {
 	g, err := s.groupOrNew(name)
 	if err == nil && !g.isShare() && g.protocolType != "" {
-		return nil, g.errNotShare()
+		return nil, shares{g}.errOtherKind()
 	}
 	return g, err
 }
@@ -100,14 +100,15 @@ func (s *machine) joinShare(req *kafkagroup.ShareHeartbeat, done func(kafkagroup
 		m.generation = g.generation
 		g.saveMember(m)
 	}
-	return g.heartbeatShare(m, req, done)
+	return shares{g}.heartbeat(m, req, done)
 }
 
-// heartbeatShare sends the assignment to a member that has declared its topics or is in an older epoch.
-func (g *group) heartbeatShare(m *member, req *kafkagroup.ShareHeartbeat, done func(kafkagroup.HeartbeatResult, error)) error {
+// heartbeat sends the assignment to a member that has declared its topics or is in an older epoch.
+func (sh shares) heartbeat(m *member, req *kafkagroup.ShareHeartbeat, done func(kafkagroup.HeartbeatResult, error)) error {
+	g := sh.g
 	declares := req.Topics != nil || req.Rack != ""
 	if declares || req.SessionTimeout != m.sessionTimeout {
-		if err := g.setShareProfile(m, m.updatedShare(req)); err != nil {
+		if err := sh.setProfile(m, m.updatedShare(req)); err != nil {
 			return err
 		}
 	}
@@ -121,12 +122,13 @@ func (g *group) heartbeatShare(m *member, req *kafkagroup.ShareHeartbeat, done f
 		done(r, nil)
 		return nil
 	}
-	r.Assignment = g.sharedPartitions(m)
+	r.Assignment = sh.assignment(m)
 	g.shard.Commit(result(done, r))
 	return nil
 }
 
-func (g *group) setShareProfile(m *member, p profile) error {
+func (sh shares) setProfile(m *member, p profile) error {
+	g := sh.g
 	if err := g.checkConsumer(&member{profile: p}, m); err != nil {
 		return err
 	}
@@ -141,9 +143,10 @@ func (g *group) setShareProfile(m *member, p profile) error {
 	return nil
 }
 
-// beginShareEpoch completes a rebalance at once. After a load it begins one too, because the
+// beginEpoch completes a rebalance at once. After a load it begins one too, because the
 // topics of the last epoch are not stored.
-func (g *group) beginShareEpoch() {
+func (sh shares) beginEpoch() {
+	g := sh.g
 	g.topics = map[string]Topic{}
 	for _, m := range g.members {
 		for _, name := range m.topics {
@@ -157,8 +160,9 @@ func (g *group) beginShareEpoch() {
 	g.settle(wire.GroupStable)
 }
 
-// sharedPartitions returns a member's assignment.
-func (g *group) sharedPartitions(m *member) (topics []wire.GroupTopic) {
+// assignment returns a member's assignment.
+func (sh shares) assignment(m *member) (topics []wire.GroupTopic) {
+	g := sh.g
 	var numbers []int32
 	for _, name := range m.topics {
 		t := g.topics[name]
@@ -177,13 +181,13 @@ func (g *group) sharedPartitions(m *member) (topics []wire.GroupTopic) {
 func (c *Coordinator) DescribeShares(name string, done func(*kafkagroup.Description, error)) {
 	c.inGroup(name, failure(done), func(g *group) error {
 		if !g.isShare() {
-			return g.errNotShare()
+			return shares{g}.errOtherKind()
 		}
 		d := &kafkagroup.Description{GroupSummary: g.summary()}
 		d.Protocol = shareAssignor
 		for _, m := range g.sortedMembers() {
 			d.Members = append(d.Members, kafkagroup.MemberDescription{ID: m.id, Rack: m.rack, Client: m.client, Host: m.host,
-				Epoch: m.generation, Topics: m.topics, Assignment: g.sharedPartitions(m)})
+				Epoch: m.generation, Topics: m.topics, Assignment: shares{g}.assignment(m)})
 		}
 		g.shard.Commit(result(done, d))
 		return nil

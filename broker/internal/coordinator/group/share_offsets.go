@@ -22,13 +22,7 @@ func (c *Coordinator) CommitConsumed(who wire.GroupMember, offsets []wire.GroupO
 
 // FetchConsumed is Fetch, except that a share group has no offsets.
 func (c *Coordinator) FetchConsumed(name string, ids []wire.PartitionID, stable bool, done func([]wire.FetchedOffset, error)) {
-	c.inShard(name, failure(done), func(s *machine) error {
-		g := s.groups[name]
-		if g == nil || g.isShare() {
-			g = s.newGroup(name)
-		}
-		return g.fetch(ids, stable, done)
-	})
+	c.inShard(name, failure(done), func(s *machine) error { return s.fetch(name, ids, stable, false, done) })
 }
 
 // SeekShares replaces the states of partitions in an empty share group, which it creates
@@ -57,7 +51,7 @@ func (c *Coordinator) DeleteShares(name string, ids []wire.PartitionID, done fun
 	c.inGroup(name, failure(done), func(g *group) error {
 		switch {
 		case !g.isShare():
-			return g.errNotShare()
+			return shares{g}.errOtherKind()
 		case len(g.members) > 0:
 			return g.errNotEmpty()
 		}

@@ -23,6 +23,9 @@ const resumeAfter = 2 * time.Second
 
 var errFencedShare = wire.Errorf(wire.CodeConflict, "another broker or a seek has replaced the share group's state")
 
+// shares holds the rules of share groups. Those that the paths of all groups call check g's kind themselves.
+type shares struct{ g *group }
+
 func (g *group) isShare() bool { return g.protocolType == kafkagroup.ShareType }
 
 // shareState returns the state of a share group's offset. For another group it is trivial.
@@ -37,8 +40,9 @@ func (o offset) clipped(end wire.Offset, share bool) offset {
 	return o
 }
 
-// adoptShares makes a share group of one that has had no members, if a mirror commits states to it.
-func (g *group) adoptShares(o wire.GroupOffset) {
+// adopt makes a share group of one that has had no members, if a mirror commits states to it.
+func (sh shares) adopt(o wire.GroupOffset) {
+	g := sh.g
 	if g.protocolType == "" && len(g.members) == 0 && state.Is(o.Metadata) && g.shard.config.Image().Level() >= coord.Level4 {
 		g.protocolType = kafkagroup.ShareType
 		g.save()
@@ -46,7 +50,8 @@ func (g *group) adoptShares(o wire.GroupOffset) {
 }
 
 // maxMetadata returns the limit for the metadata of a commit.
-func (g *group) maxMetadata(metadata string) int {
+func (sh shares) maxMetadata(metadata string) int {
+	g := sh.g
 	if state.Is(metadata) && (g.isShare() || g.protocolType == "") && g.shard.config.Image().Level() >= coord.Level4 {
 		return state.MaxBytes
 	}
@@ -57,18 +62,19 @@ func (g *group) maxMetadata(metadata string) int {
 func (c *Coordinator) LoadShares(req *manageapi.LoadSharesRequest, done func(*manageapi.SharesResponse, error)) {
 	c.inGroup(req.Group, failure(done), func(g *group) error {
 		if !g.isShare() {
-			return g.errNotShare()
+			return shares{g}.errOtherKind()
 		}
 		resp := &manageapi.SharesResponse{}
 		for _, p := range req.Partitions {
-			resp.Results = append(resp.Results, g.loadShare(p, req.Token))
+			resp.Results = append(resp.Results, shares{g}.load(p, req.Token))
 		}
 		g.shard.Commit(result(done, resp))
 		return nil
 	})
 }
 
-func (g *group) loadShare(p manageapi.ShareOfLeader, token uint64) manageapi.ShareResult {
+func (sh shares) load(p manageapi.ShareOfLeader, token uint64) manageapi.ShareResult {
+	g := sh.g
 	switch current := g.shard.partitionState(p.ID); {
 	case current == nil || current.LeaderEpoch != p.Epoch: // one of the two may not know of a loss
 		return manageapi.ShareResult{Code: wire.CodeUnknownEpoch}
@@ -78,7 +84,7 @@ func (g *group) loadShare(p manageapi.ShareOfLeader, token uint64) manageapi.Sha
 		return manageapi.ShareResult{Code: wire.CodeCoordinatorLoading}
 	}
 	if _, known := g.offsets[p.ID]; !known {
-		if err := g.addShares(p.ID); err != nil {
+		if err := sh.addPartitions(p.ID); err != nil {
 			return manageapi.ShareResult{Code: wire.CodeOf(err)}
 		}
 	}
@@ -88,9 +94,10 @@ func (g *group) loadShare(p manageapi.ShareOfLeader, token uint64) manageapi.Sha
 	return manageapi.ShareResult{Offset: o.next, Metadata: o.metadata}
 }
 
-// addShares gives an offset to each partition of id's topic that lacks one. Once the group reads
+// addPartitions gives an offset to each partition of id's topic that lacks one. Once the group reads
 // the topic such a partition is a new one, and all of its records are for the group.
-func (g *group) addShares(id wire.PartitionID) error {
+func (sh shares) addPartitions(id wire.PartitionID) error {
+	g := sh.g
 	var missing []wire.GroupOffset
 	first := wire.Offset(-1)
 	for n := range int32(max(g.shard.config.Cluster.TopicByID(id.Topic).Partitions, int(id.Partition)+1)) {
@@ -118,7 +125,7 @@ func (c *Coordinator) SaveShares(req *manageapi.SaveSharesRequest, done func(*ma
 	c.inShard(req.Group, failure(done), func(s *machine) error {
 		g, resp := s.groups[req.Group], &manageapi.SharesResponse{}
 		for _, st := range req.States {
-			err := g.checkShare(st)
+			err := shares{g}.checkWriter(st)
 			if err == nil && g.offsets[st.ID].order.Before(shareOrder(st)) {
 				superseded := g.dropPending(st.ID, 0, g.pendingBefore(st.ID, shareOrder(st)))
 				s.appendAll(append([]shard.Record{g.commit(st.ID, s.newShare(st))}, superseded...))
@@ -142,9 +149,10 @@ func (s *machine) newShare(st manageapi.ShareState) offset {
 	return s.newOffset(wire.GroupOffset{ID: st.ID, Offset: st.Offset, Epoch: wire.NoEpoch, Metadata: st.Metadata}, shareOrder(st))
 }
 
-// checkShare fences the writer of a state. It ignores the shard's memory limit, since the
+// checkWriter fences the writer of a state. It ignores the shard's memory limit, since the
 // acknowledgements that shrink a state need writes too. g may be nil.
-func (g *group) checkShare(st manageapi.ShareState) error {
+func (sh shares) checkWriter(st manageapi.ShareState) error {
+	g := sh.g
 	switch {
 	case g == nil || !g.isShare() || st.Token == 0 || g.offsets[st.ID].order.Sender != st.Token:
 		return errFencedShare
@@ -160,7 +168,7 @@ func (g *group) checkShare(st manageapi.ShareState) error {
 func (s *machine) stageShares(req *TxnCommit, number int64) error {
 	g := s.groups[req.Group]
 	for _, st := range req.Shares {
-		if err := g.checkShare(st); err != nil {
+		if err := (shares{g}).checkWriter(st); err != nil {
 			return err
 		}
 	}
@@ -176,8 +184,9 @@ func (s *machine) stageShares(req *TxnCommit, number int64) error {
 	return nil
 }
 
-// resumeShares drives the dead letters of partitions that no member has fetched since a failover.
-func (g *group) resumeShares() {
+// resume drives the dead letters of partitions that no member has fetched since a failover.
+func (sh shares) resume() {
+	g := sh.g
 	if !g.isShare() {
 		return
 	}
@@ -191,7 +200,7 @@ func (g *group) resumeShares() {
 		if st := o.shareState(); st.Count(state.Kind.Dead) == 0 {
 			continue
 		}
-		id = g.sourceOf(id)
+		id = sh.sourceOf(id)
 		t, leader := config.Image().TopicByID(id.Topic), config.Cluster.Leader(id)
 		if t != nil && t.Config.Mirror < coord.MirrorTarget && leader != wire.NoNode { // a copy's state is its mirror's
 			byLeader[leader] = append(byLeader[leader], id)
@@ -204,7 +213,8 @@ func (g *group) resumeShares() {
 }
 
 // sourceOf returns the partition whose redriven records id holds, or id itself.
-func (g *group) sourceOf(id wire.PartitionID) wire.PartitionID {
+func (sh shares) sourceOf(id wire.PartitionID) wire.PartitionID {
+	g := sh.g
 	cluster := g.shard.config.Cluster
 	if name := cluster.TopicByID(id.Topic).Name; wire.IsRetryTopic(name) {
 		for other := range g.offsets {
