@@ -9,14 +9,19 @@ import (
 	"io"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
@@ -193,6 +198,47 @@ func TestLevel4SampleOfCuts(t *testing.T) {
 			if offsets, err := r.client.GroupOffsets(t.Context(), "cutters", name); err != nil || offsets[0].Offset != 4 {
 				t.Errorf("group offsets in %s: got %+v, %v; want 4", name, offsets, err)
 			}
+		}
+	})
+}
+
+func TestLevel4SampleOfAShareGroup(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := openSample(t, 4, 3)
+		offsets, err := r.client.GroupOffsets(t.Context(), "workers", "queued")
+		r.ok(err)
+		s := state.Decode(offsets[0].Offset, offsets[0].Metadata)
+		var unfinished []string
+		for _, run := range s.Runs {
+			unfinished = append(unfinished, fmt.Sprintf("%d+%d kind %d delivery %d", run.First, run.Length, run.Kind, run.Deliveries))
+		}
+		for _, p := range s.Parked {
+			unfinished = append(unfinished, fmt.Sprintf("%d parked from %d", p.Records, p.From))
+		}
+		want := fmt.Sprintf("[2+1 kind %d delivery 1 153+1 kind %d delivery 1 150 parked from 3]", state.BackingOff, state.Locked)
+		if got := fmt.Sprint(unfinished); got != want || s.Next != 155 {
+			t.Fatalf("unfinished records: got %s below %d, want %s below 155", got, s.Next, want)
+		}
+		if got, want := s.Parked[0].Key, queue.Hash([]byte("hot")); got != want {
+			t.Errorf("hash of the parked key: got %x, want %x", got, want)
+		}
+
+		settings := group.SettingsOf(r.Broker(1).Image(), "workers").Share()
+		if got, want := fmt.Sprint(settings.ByKey, settings.Backoff, settings.MaxRecords, settings.Lock), "true [24h0m0s] 100 1h0m0s"; got != want {
+			t.Errorf("settings: got %s, want %s", got, want)
+		}
+		groups, err := r.client.ListGroups(t.Context())
+		r.ok(err)
+		if !slices.ContainsFunc(groups, func(g wire.GroupSummary) bool { return g.Name == "workers" && g.ProtocolType == kafkagroup.ShareType }) {
+			t.Errorf("got the groups %+v, want the share group workers among them", groups)
+		}
+		var letters []string
+		for l, err := range r.client.DeadLetters(t.Context(), "workers") {
+			r.ok(err)
+			letters = append(letters, fmt.Sprintf("%s at %d: %s", l.Value, l.Offset, l.Reason))
+		}
+		if got, want := fmt.Sprint(letters), "[reject at 1: rejected by the consumer]"; got != want {
+			t.Errorf("dead letters: got %s, want %s", got, want)
 		}
 	})
 }

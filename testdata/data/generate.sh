@@ -6,6 +6,7 @@
 set -euo pipefail
 bin=$(realpath "$1") level=$2 nodes=$3 port=${4:-17400}
 out=$(realpath "$(dirname "$0")")/level$level-nodes$nodes.tar.gz
+repo=$(realpath "$(dirname "$0")/../..")
 work=$(mktemp -d)
 pids=()
 trap 'kill -9 "${pids[@]}" 2>/dev/null || true; rm -rf "$work"' EXIT
@@ -19,7 +20,9 @@ racks=() # by node
 start_all() {
 	for n in $(seq "$nodes"); do
 		: >"$work/out$n"
-		"$bin" serve --node "$n" --peers "$peers" --data-dir "$n" --listen "127.0.0.1:$((port + n))" \
+		local kafka=()
+		((level < 4)) || kafka=(--kafka-listen "127.0.0.1:$((port + 30 + n))")
+		"$bin" serve --node "$n" --peers "$peers" --data-dir "$n" --listen "127.0.0.1:$((port + n))" "${kafka[@]}" \
 			${racks[n]:+--rack "${racks[n]}"} --reserve 0 --log-level error >"$work/out$n" &
 		pids[n]=$!
 	done
@@ -138,6 +141,20 @@ mirror_compacted() {
 	sleep 5
 }
 
+# A share group with a dead letter, a record that backs off, a parked key behind that, and a lock.
+share_group() {
+	"$bin" topic create queued
+	"$bin" group alter workers -c share.auto.offset.reset=earliest -c share.order=key -c share.backoff.ms=86400000 \
+		-c share.partition.max.record.locks=100 -c share.record.lock.duration.ms=3600000
+	{
+		printf '%s\n' a:accept b:reject hot:release
+		seq 150 | sed 's/.*/hot:accept/'
+		printf '%s\n' c:keep d:last
+	} | "$bin" produce queued -K : -q
+	go run -C "$repo/sim/kafkaclients" ./sample "127.0.0.1:$((port + 31))" workers queued
+	sleep 3 # for the dead letter
+}
+
 if ((level >= 4)); then
 	mirror_access
 	mirror_cuts
@@ -173,6 +190,7 @@ if ((level >= 4)); then
 		"$bin" topic create displaced -r 2
 		"$bin" node undrain 2
 	fi
+	share_group
 	"$bin" topic create journaled -c flush=sync
 	for first in $(seq 0 10 90); do seq "$first" $((first + 9)) | "$bin" produce journaled -q; done
 fi
