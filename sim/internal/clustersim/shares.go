@@ -155,7 +155,7 @@ func (w *shares) start() {
 func (w *shares) configure(groups []*shareGroup, done func()) {
 	c := w.c
 	if len(groups) > 0 {
-		c.configureGroup(groups[0].name, groups[0].settings(), func() { w.configure(groups[1:], done) })
+		w.configureGroup(groups[0].name, groups[0].settings(), func() { w.configure(groups[1:], done) })
 		return
 	}
 	lacks := func(n *node) bool {

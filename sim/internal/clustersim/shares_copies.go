@@ -45,14 +45,14 @@ func (how shareCopy) run(seed uint64, trace io.Writer) world.Report {
 
 // inherit returns the workload for a copy that has all that w's groups did before from, and nothing after until.
 func (w *shares) inherit(site *cluster, from, until time.Duration) *shares {
-	heir := &shares{c: site, client: site.newClient(), sent: w.sent, desertAt: never, fastest: max(w.fastest, w.c.fastestRate())}
+	heir := &shares{c: site, client: site.newClient(), sent: w.sent, desertAt: never, fastest: w.fastestRate()}
 	t := site.image.Topic(shareTopic)
 	if t == nil {
 		site.Violate("the copy lacks the topic %s", shareTopic)
 		return heir
 	}
 	heir.topic = t.ID
-	site.awaitCoordinators(wire.GroupCoordinator)
+	heir.awaitCoordinators(wire.GroupCoordinator)
 	for _, g := range w.groups {
 		if g.stored(site.image) != g.stored(w.c.image) {
 			site.Violate("the copy has the settings %q for %s, want %q", g.stored(site.image), g.name, g.stored(w.c.image))
@@ -85,8 +85,8 @@ func (d delivery) inherit(from, until time.Duration) *delivery {
 	return &d
 }
 
-func (c *cluster) awaitCoordinators(kinds ...wire.CoordinatorKind) {
-	c.await("the coordinators are being created", func(done func()) { c.newClient().createCoordinators(kinds, done) })
+func (w *shares) awaitCoordinators(kinds ...wire.CoordinatorKind) {
+	w.c.await("the coordinators are being created", func(done func()) { w.client.createCoordinators(kinds, done) })
 }
 
 // startCopied starts the workload in a cluster that has been founded.
@@ -165,7 +165,7 @@ func mirrorShares(c *cluster, how shareCopy) {
 	source.settle(healTime, source.unhealthy)
 	w.startCopied()
 	c.Run(c.Now.Mono + c.Between("share copy", 0, time.Second))
-	from := cutTime(c.awaitShareMirror(w))
+	from := cutTime(shareMirror{c}.create(w))
 	if source.maybeDisturb(); how != withoutCut {
 		c.maybeDisturb()
 	}
@@ -186,7 +186,7 @@ func mirrorShares(c *cluster, how shareCopy) {
 	}
 	c.After(time.Second, c.faults.heal)
 	c.After(time.Second, source.faults.heal)
-	promoted := c.promoteShares(action)
+	promoted := shareMirror{c}.promote(action)
 	if how == byForcedPromotion {
 		from = cutTime(promoted)
 	}
@@ -210,7 +210,7 @@ func mirrorShares(c *cluster, how shareCopy) {
 // which must forget what it did after the cut.
 func failSharesBack(w *shares, source *cluster) *shares {
 	c := w.c
-	c.awaitCoordinators(wire.TxnCoordinator)
+	w.awaitCoordinators(wire.TxnCoordinator)
 	for _, t := range source.image.Topics() {
 		if c.image.Topic(t.Name) == nil { // it was created after the cut, and the failback would refuse it
 			source.await("a topic is being deleted", func(done func()) {
@@ -224,19 +224,23 @@ func failSharesBack(w *shares, source *cluster) *shares {
 	}
 	c.healed, source.severed = false, nil
 	w.run()
-	source.awaitShareMirror(w)
+	shareMirror{source}.create(w)
 	c.Run(c.Now.Mono + c.Between("share copy", 0, time.Second))
 	c.faults.heal()
 	w.stopMembers((*shareMember).crash)
 	from := c.Now.Mono
-	source.promoteShares(wire.MirrorPromote)
+	shareMirror{source}.promote(wire.MirrorPromote)
 	c.settle(healTime, source.unsettled)
 	c.Count("share groups after a failback")
 	return w.inherit(source, from, c.Now.Mono)
 }
 
-// awaitShareMirror creates a mirror of the other site, and waits for a cut and for the groups' settings.
-func (c *cluster) awaitShareMirror(w *shares) (status *wire.MirrorStatus) {
+// A shareMirror is the operator of a cluster that copies the share groups of the other site.
+type shareMirror struct{ c *cluster }
+
+// create waits for a cut and for the groups' settings.
+func (o shareMirror) create(w *shares) *wire.MirrorStatus {
+	c := o.c
 	spec := wire.MirrorSpec{
 		Name: mirroredTopic, Source: []string{address(1, clientPort), address(2, clientPort), address(3, clientPort)},
 		Topics: []string{shareTopic}, Groups: []string{"queue-*"}, Replication: 3, Failback: true,
@@ -244,18 +248,18 @@ func (c *cluster) awaitShareMirror(w *shares) (status *wire.MirrorStatus) {
 	ready := func(m *wire.MirrorStatus) bool {
 		return cutTime(m) > 0 && !slices.ContainsFunc(w.groups, func(g *shareGroup) bool { return g.stored(c.image) == "" })
 	}
-	return c.awaitMirror("the mirror has no cut", &wire.AlterMirrorRequest{Request: c.newID(), Action: wire.MirrorCreate, Spec: spec}, ready)
+	return o.await("the mirror has no cut", &wire.AlterMirrorRequest{Request: c.newID(), Action: wire.MirrorCreate, Spec: spec}, ready)
 }
 
-func (c *cluster) promoteShares(action wire.MirrorAction) *wire.MirrorStatus {
+func (o shareMirror) promote(action wire.MirrorAction) *wire.MirrorStatus {
 	req := &wire.AlterMirrorRequest{Action: action, Spec: wire.MirrorSpec{Name: mirroredTopic}}
-	return c.awaitMirror("the mirror is not promoted", req, func(m *wire.MirrorStatus) bool { return m.State == wire.MirrorPromoted })
+	return o.await("the mirror is not promoted", req, func(m *wire.MirrorStatus) bool { return m.State == wire.MirrorPromoted })
 }
 
-func (c *cluster) awaitMirror(what string, req *wire.AlterMirrorRequest, reached func(*wire.MirrorStatus) bool) *wire.MirrorStatus {
+func (o shareMirror) await(what string, req *wire.AlterMirrorRequest, reached func(*wire.MirrorStatus) bool) *wire.MirrorStatus {
 	status := new(wire.MirrorStatus)
-	c.await(what, func(done func()) {
-		c.steerMirror(req, reached, func(m *wire.MirrorStatus) {
+	o.c.await(what, func(done func()) {
+		o.c.steerMirror(req, reached, func(m *wire.MirrorStatus) {
 			status = m
 			done()
 		})

@@ -104,7 +104,7 @@ func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
 	c := w.c
 	o = &shareOutcome{letters: map[string][]letter{}, revived: map[string]bool{}}
 	for n := range int32(sharePartitions) {
-		if !c.eachStable(w.partition(n), g.readCommitted, func(b wire.Batch, r *wire.Record) {
+		if !c.logs.eachStable(w.partition(n), g.readCommitted, func(b wire.Batch, r *wire.Record) {
 			j := job{n, r.Offset, string(r.Key), string(r.Value)}
 			o.jobs = append(o.jobs, j)
 			if w.lossy(n) && !w.sent[j.value].acked && b.LeaderEpoch() < c.image.Partition(w.partition(n)).LossEpoch {
@@ -118,7 +118,7 @@ func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
 		o.jobs = append(o.jobs, r.job)
 	}
 	t := c.image.Topic(wire.DeadLetterTopic(g.name))
-	return o, t == nil || c.eachStable(wire.PartitionID{Topic: t.ID}, true, func(_ wire.Batch, r *wire.Record) {
+	return o, t == nil || c.logs.eachStable(wire.PartitionID{Topic: t.ID}, true, func(_ wire.Batch, r *wire.Record) {
 		e, ok := handlertopic.Open(*r)
 		if !ok || e.Topic != shareTopic {
 			c.Violate("offset %d of %s is no dead letter of %s", r.Offset, t.Name, shareTopic)
@@ -129,7 +129,8 @@ func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
 }
 
 // eachStable visits the records of a partition, unless a transaction is open in it.
-func (c *cluster) eachStable(id wire.PartitionID, readCommitted bool, visit func(wire.Batch, *wire.Record)) bool {
+func (ins *inspector) eachStable(id wire.PartitionID, readCommitted bool, visit func(wire.Batch, *wire.Record)) bool {
+	c := ins.c
 	v := c.losses.leaderOf(c.image.Partition(id)).view(id)
 	if v == nil || v.Stable < v.End {
 		return false
@@ -137,7 +138,7 @@ func (c *cluster) eachStable(id wire.PartitionID, readCommitted bool, visit func
 	aborted := v.Log.Aborted(nil, v.Start, v.End)
 	var decoder wire.Decoder
 	defer decoder.Release()
-	for _, b := range c.logs.readLog(id) {
+	for _, b := range ins.readLog(id) {
 		if b.Control() || readCommitted && slices.ContainsFunc(aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
 			continue
 		}
@@ -297,13 +298,17 @@ func (w *shares) lockEnd(g *shareGroup, d *delivery, from time.Duration) time.Du
 	return end
 }
 
-// shortest returns how long d lasts on the fastest clock. The wall clocks have a rate of 100.
+// shortest returns how long d lasts on the fastest clock.
 func (w *shares) shortest(d time.Duration) time.Duration {
-	return d * 100 / time.Duration(max(100, w.fastest, w.c.fastestRate()))
+	return d * 100 / time.Duration(w.fastestRate())
 }
 
-func (c *cluster) fastestRate() int64 {
-	return slices.MaxFunc(c.nodes, func(a, b *node) int { return cmp.Compare(a.rate, b.rate) }).rate
+func (w *shares) fastestRate() int64 {
+	rate := max(100, w.fastest) // the wall clocks have the first
+	for _, n := range w.c.nodes {
+		rate = max(rate, n.rate)
+	}
+	return rate
 }
 
 // checkEnd checks that one of last explains how a record has ended, and returns the earliest time of that.
@@ -328,7 +333,8 @@ func (w *shares) checkEnd(g *shareGroup, j job, last []*delivery, letters []lett
 	case at == never && l == nil:
 		c.Violate("%s has lost %v: it is neither accepted nor a dead letter, after %v", g.name, j, last)
 	case at == never:
-		c.Violate("%s: nothing explains the dead letter of %v with %d attempts and the reason %q, after %v", g.name, j, l.attempts, l.reason, last)
+		c.Violate("%s: nothing explains the dead letter of %v with %d attempts and the reason %q, after %v",
+			g.name, j, l.attempts, l.reason, last)
 	}
 	return at
 }

@@ -197,9 +197,10 @@ func decodeShareResult(r *kafkaReader, fetch bool) (p shareResult) {
 }
 
 // configureGroup stores settings, each as name and value, with IncrementalAlterConfigs.
-func (c *cluster) configureGroup(group string, settings [][2]string, done func()) {
+func (w *shares) configureGroup(group string, settings [][2]string, done func()) {
 	const groupResource, set = 32, 0
-	again := func() { c.backOff(func() { c.configureGroup(group, settings, done) }) }
+	c := w.c
+	again := func() { c.backOff(func() { w.configureGroup(group, settings, done) }) }
 	k := c.dialKafka(c.anyNode("bootstrap").id)
 	if k == nil {
 		again()
