@@ -26,7 +26,7 @@ func (c *Call) ServeShare(req *share.Request) (*share.Response, error) {
 
 // ReturnShares takes back the records of a response that was not sent.
 func (c *Call) ReturnShares(group string, resp *share.Response) {
-	c.services.Coordinators.Shares.Return(group, resp)
+	c.services.Coordinators.Shares.Return(group, *resp)
 }
 
 // EndShareSession returns what ends a session when its connection closes.

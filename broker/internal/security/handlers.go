@@ -52,15 +52,18 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 func (s *Service) PrepareLetters(group, source string, done func(error)) {
 	s.withCurrent(done, func(image *coord.Image) {
 		cmd, err := ownership.NextForBroker(image, group, source, s.Enforced)
+		switch c := cmd.(type) {
+		case coord.CreateTopic:
+			if owner := image.Topic(source).Config.Owner; owner != "" {
+				c.Settings = append(c.Settings, Owner(owner))
+			}
+			cmd, err = c, s.AdmitPartitions(c.Partitions, false)
+		case coord.AddPartitions:
+			err = s.AdmitPartitions(c.Total-int32(len(image.TopicByID(c.ID).States)), false)
+		}
 		if err != nil || cmd == nil {
 			done(err)
 			return
-		}
-		if create, ok := cmd.(coord.CreateTopic); ok {
-			if owner := image.Topic(source).Config.Owner; owner != "" {
-				create.Settings = append(create.Settings, Owner(owner))
-			}
-			cmd = create
 		}
 		s.ChangeTopic(s.asBroker(nil, image, cmd, group), func(_ coord.Result, err error) {
 			if err != nil {

@@ -37,6 +37,9 @@ func (c *Coordinator) CommitInOrder(who wire.GroupMember, offsets []wire.GroupOf
 
 func (s *machine) commitInOrder(who wire.GroupMember, offsets []wire.GroupOffset, order wire.CommitOrder, done func(error)) error {
 	g, err := s.checkCommit(who, offsets, false)
+	if err == nil {
+		err = shares{g}.prepareSeek(offsets)
+	}
 	if err != nil {
 		return err
 	}

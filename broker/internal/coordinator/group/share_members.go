@@ -65,10 +65,16 @@ func (sh shares) errOtherKind() error {
 }
 
 // shareOrNew returns a share group, or a group that may become one because it has never had members.
+// Its offsets may be those of a consumer that assigns its own partitions, which would be locked out.
 func (s *machine) shareOrNew(name string) (*group, error) {
 	g, err := s.groupOrNew(name)
-	if err == nil && !g.isShare() && g.protocolType != "" {
+	switch {
+	case err != nil || g.isShare():
+	case g.protocolType != "":
 		return nil, shares{g}.errOtherKind()
+	case len(g.offsets) > 0 && len(SettingsOf(s.config.Image(), name).share) == 0:
+		const format = "group %q has offsets and is not a share group; give it any share setting to let it become one"
+		return nil, wire.Errorf(wire.CodeUnknownGroup, format, name)
 	}
 	return g, err
 }
@@ -94,7 +100,11 @@ func (s *machine) joinShare(req *kafkagroup.ShareHeartbeat, done func(kafkagroup
 		if err := g.checkConsumer(m, nil); err != nil {
 			return err
 		}
-		g.protocolType = kafkagroup.ShareType
+		if !g.isShare() {
+			if err := (shares{g}).become(); err != nil {
+				return err
+			}
+		}
 		g.attach(m)
 		g.prepareRebalance(fmt.Sprintf("%s joined", m))
 		m.generation = g.generation

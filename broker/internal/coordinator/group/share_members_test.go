@@ -108,6 +108,9 @@ func TestShareGroupsKeepTheirKind(t *testing.T) {
 	r := newRig(t, 1)
 	r.commit(nobody, at(0, 5)).ok()
 	r.describeShares().want(wire.CodeUnknownGroup)
+	r.newSharer("a").send().want(wire.CodeUnknownGroup) // the offset may be a consumer's
+	r.do(func(done func(error)) { r.c.Delete("g", done) }).ok()
+	r.seekShares(at(0, 5)).ok()
 	a := r.newSharer("a")
 	a.gets(0)
 	equal(t, "the offset from before the first member", r.fetch(0).Offset, 5)

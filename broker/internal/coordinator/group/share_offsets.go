@@ -3,7 +3,6 @@ package group
 import (
 	"slices"
 
-	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,7 +37,9 @@ func (c *Coordinator) SeekShares(name string, offsets []wire.GroupOffset, done f
 			return err
 		}
 		if !g.isShare() && len(offsets) > 0 {
-			g.protocolType = kafkagroup.ShareType
+			if err := (shares{g}).become(); err != nil {
+				return err
+			}
 			g.save()
 		}
 		return s.commitInOrder(who, offsets, wire.CommitOrder{}, done)

@@ -84,7 +84,7 @@ func (sh shares) load(p manageapi.ShareOfLeader, token uint64) manageapi.ShareRe
 		return manageapi.ShareResult{Code: wire.CodeCoordinatorLoading}
 	}
 	if _, known := g.offsets[p.ID]; !known {
-		if err := sh.addPartitions(p.ID); err != nil {
+		if err := sh.addPartitions(p.ID.Topic); err != nil {
 			return manageapi.ShareResult{Code: wire.CodeOf(err)}
 		}
 	}
@@ -94,29 +94,70 @@ func (sh shares) load(p manageapi.ShareOfLeader, token uint64) manageapi.ShareRe
 	return manageapi.ShareResult{Offset: o.next, Metadata: o.metadata}
 }
 
-// addPartitions gives an offset to each partition of id's topic that lacks one. Once the group reads
-// the topic such a partition is a new one, and all of its records are for the group.
-func (sh shares) addPartitions(id wire.PartitionID) error {
-	g := sh.g
-	var missing []wire.GroupOffset
-	first := wire.Offset(-1)
-	for n := range int32(max(g.shard.config.Cluster.TopicByID(id.Topic).Partitions, int(id.Partition)+1)) {
-		other := wire.PartitionID{Topic: id.Topic, Partition: n}
-		if o, known := g.offsets[other]; !known {
-			missing = append(missing, wire.GroupOffset{ID: other, Epoch: wire.NoEpoch})
-		} else if state.Is(o.metadata) {
-			first = 0
+// Once a group has an offset in a topic it has one in each partition, if only -1 for the reset rule.
+// So a partition without one has been added since, and all of its records are for the group.
+
+// missing returns the partitions of a topic that have no offset, and whether that is all of them.
+func (sh shares) missing(topic wire.TopicID) (offsets []wire.GroupOffset, all bool) {
+	count := sh.g.shard.config.Cluster.TopicByID(topic).Partitions
+	for n := range int32(count) {
+		id := wire.PartitionID{Topic: topic, Partition: n}
+		if _, known := sh.g.offsets[id]; !known {
+			offsets = append(offsets, wire.GroupOffset{ID: id, Epoch: wire.NoEpoch})
 		}
 	}
+	return offsets, len(offsets) == count
+}
+
+// fill stores the same offset for the partitions.
+func (sh shares) fill(missing []wire.GroupOffset, at wire.Offset) error {
+	g := sh.g
 	if err := g.checkOffsets(missing, false); err != nil {
 		return err
 	}
 	var records []shard.Record
 	for _, o := range missing {
-		o.Offset = first
+		o.Offset = at
 		records = append(records, g.store(o.ID, g.shard.newOffset(o, wire.CommitOrder{})))
 	}
 	g.shard.appendAll(records)
+	return nil
+}
+
+// addPartitions fills in the offsets of a topic that the group begins to read, or that has grown.
+func (sh shares) addPartitions(topic wire.TopicID) error {
+	missing, all := sh.missing(topic)
+	if all {
+		return sh.fill(missing, -1)
+	}
+	return sh.fill(missing, 0)
+}
+
+// prepareSeek is addPartitions for the topics that a share group's seek is the first to name.
+func (sh shares) prepareSeek(offsets []wire.GroupOffset) error {
+	for i, o := range offsets {
+		if !sh.g.isShare() || state.Is(o.Metadata) || i > 0 && o.ID.Topic == offsets[i-1].ID.Topic {
+			continue
+		}
+		if missing, all := sh.missing(o.ID.Topic); all {
+			if err := sh.fill(missing, -1); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// become makes a share group of one that has never had members, but may have been given offsets.
+func (sh shares) become() error {
+	ids := sortedIDs(sh.g.offsets)
+	for _, id := range slices.CompactFunc(ids, func(a, b wire.PartitionID) bool { return a.Topic == b.Topic }) {
+		missing, _ := sh.missing(id.Topic)
+		if err := sh.fill(missing, -1); err != nil {
+			return err
+		}
+	}
+	sh.g.protocolType = kafkagroup.ShareType
 	return nil
 }
 
@@ -192,12 +233,14 @@ func (sh shares) resume() {
 	}
 	config, now := g.shard.config, g.shard.Now()
 	byLeader := map[wire.NodeID][]wire.PartitionID{}
+	limit := SettingsOf(config.Image(), g.name).Share().MaxDeliveries
+	nearsLetter := func(r state.Run) bool { return r.Kind.Dead() || r.Kind == state.Locked && r.Deliveries >= limit }
 	for _, id := range sortedIDs(g.offsets) {
 		o := g.offsets[id]
 		if age := now.Wall - o.time; 0 <= age && age < resumeAfter.Milliseconds() {
 			continue
 		}
-		if st := o.shareState(); st.Count(state.Kind.Dead) == 0 {
+		if !slices.ContainsFunc(o.shareState().Runs, nearsLetter) {
 			continue
 		}
 		id = sh.sourceOf(id)
@@ -212,7 +255,8 @@ func (sh shares) resume() {
 	}
 }
 
-// sourceOf returns the partition whose redriven records id holds, or id itself.
+// sourceOf returns the partition whose redriven records id holds, which is zero if the group no
+// longer reads it. Any other partition is its own source.
 func (sh shares) sourceOf(id wire.PartitionID) wire.PartitionID {
 	g := sh.g
 	cluster := g.shard.config.Cluster
@@ -222,6 +266,7 @@ func (sh shares) sourceOf(id wire.PartitionID) wire.PartitionID {
 				return other
 			}
 		}
+		return wire.PartitionID{}
 	}
 	return id
 }

@@ -1,12 +1,10 @@
 package share
 
 import (
-	"bytes"
 	"fmt"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
-	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/handlertopic"
@@ -28,6 +26,7 @@ type mover struct {
 	move      *move
 	notBefore time.Duration
 	first     int // the partition at which the next move begins
+	halvings  int // of moveBytes, after letters did not fit one batch
 	trouble   trouble
 }
 
@@ -70,8 +69,8 @@ func (m *machine) moveLetters() {
 
 func (m *machine) beginMove() {
 	var mv move
-	size, found := 0, false
-	for n := 0; n < len(m.partitions) && len(mv.parts) < maxMoveStreams && size < moveBytes; n++ {
+	size, limit, found := 0, max(moveBytes>>m.mover.halvings, 1), false
+	for n := 0; n < len(m.partitions) && len(mv.parts) < maxMoveStreams && size < limit; n++ {
 		p := m.partitions[(m.mover.first+n)%len(m.partitions)]
 		for _, s := range p.streams {
 			if s == nil || s.q == nil || s.q.Dead() == 0 {
@@ -83,12 +82,12 @@ func (m *machine) beginMove() {
 			if mv.source != 0 && mv.source != p.id.Topic {
 				continue
 			}
-			letters := s.q.Letters(moveBytes - size)
-			if len(letters) == 0 || size > 0 && len(letters[0].Bytes()) > moveBytes {
+			letters := s.q.Letters(limit - size)
+			if len(letters) == 0 || size > 0 && size+letters[0].Size() > limit {
 				continue
 			}
 			for _, l := range letters {
-				size += len(l.Bytes())
+				size += l.Size()
 			}
 			mv.source, mv.parts = p.id.Topic, append(mv.parts, movePart{s, letters})
 		}
@@ -124,14 +123,18 @@ func (m *machine) finishMove(mv *move) {
 		m.stats.letters.Add(int64(len(part.letters)))
 	}
 	m.mover.move, m.mover.trouble, m.mover.notBefore = nil, trouble{}, m.now.Mono+movePause
-	if len(mv.batch) >= moveBytes/4 {
+	if len(mv.batch) >= moveBytes/8 || m.mover.halvings > 0 { // more are likely to wait
 		m.mover.notBefore = 0
 	}
+	m.mover.halvings = max(m.mover.halvings-1, 0)
 }
 
 // failMove leaves the letters to the next move. Once their records have left the queues,
 // only the store knows whether they have moved.
 func (m *machine) failMove(mv *move, err error) {
+	if wire.CodeOf(err) == wire.CodeTooLarge && moveBytes>>m.mover.halvings > 1 {
+		m.mover.halvings++
+	}
 	if mv.batch != nil {
 		m.Abort(m.mover.producer.ID)
 	}
@@ -191,58 +194,16 @@ func (m *machine) buildLetters(mv *move, done func(error)) {
 		Topic: t.ID, Producer: m.mover.producer.ID, ProducerEpoch: m.mover.producer.Epoch,
 		Transactional: true, MaxBytes: wire.MaxMovedBatchBytes,
 	})
+	now := m.now.Wall
 	finish := func(batch wire.Batch, err error) {
 		m.post(func() {
 			mv.batch = batch
 			done(err)
 		})
 	}
-	if !m.Data.CPU().Submit(func() { finish(mv.build(builder)) }, func() { finish(nil, dataplane.ErrPanic) }) {
+	if !m.Data.CPU().Submit(func() { finish(mv.build(builder, now)) }, func() { finish(nil, dataplane.ErrPanic) }) {
 		finish(nil, wire.CodeBusy)
 	}
-}
-
-// build uses only what does not change during a move.
-func (mv *move) build(builder *wire.Builder) (wire.Batch, error) {
-	for _, part := range mv.parts {
-		picks := make([]queue.Pick, len(part.letters))
-		for i, l := range part.letters {
-			picks[i] = l.Pick
-		}
-		err := queue.Visit(picks, func(i int, r *wire.Record) error {
-			e := handlertopic.Envelope{Record: *r}
-			if part.stream.isRedriven() {
-				e = queue.Open(*r)
-			}
-			l := part.letters[i]
-			e.Topic, e.Partition, e.Attempts, e.Reason = mv.topic, part.stream.id.Partition, int(l.Deliveries), reasonOf(l)
-			e.Due, e.Diverted = 0, false
-			sealed := e.Seal()
-			if ok, err := builder.Add(sealed.Time, sealed.Key, sealed.Value, sealed.Headers); !ok {
-				return wire.Errorf(wire.CodeTooLarge, "the record at %s/%d offset %d fits no dead letter: %v", e.Topic, e.Partition, e.Offset, err)
-			}
-			return nil
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	buf, err := builder.Build()
-	if err != nil {
-		return nil, err
-	}
-	defer buf.Release()
-	return bytes.Clone(buf.B), nil
-}
-
-func reasonOf(l queue.Letter) string {
-	switch l.Kind {
-	case state.Rejected:
-		return "rejected by the consumer"
-	case state.ReleasedLast:
-		return fmt.Sprintf("delivery limit reached: delivery %d was released", l.Deliveries)
-	}
-	return fmt.Sprintf("delivery limit reached: delivery %d was not acknowledged", l.Deliveries)
 }
 
 func (m *machine) appendLetters(mv *move, done func(error)) {

@@ -45,6 +45,8 @@ type machine struct {
 	partitions []*partition
 	byID       map[wire.PartitionID]*partition
 	calls      []*call
+	reading    int // reads in flight
+	firstRead  int // the partition whose turn it is if they are too many
 	store      store
 	mover      mover
 }
@@ -122,8 +124,8 @@ func (m *machine) advance() {
 	})
 	m.serveRequests()
 	m.moveLetters()
+	m.startReads()
 	m.eachStream(func(s *stream) {
-		m.read(s)
 		m.account(s)
 		m.wakeBy(s.q.Deadline())
 	})

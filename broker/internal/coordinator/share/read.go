@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	readBytes = 256 << 10
+	readBytes     = 256 << 10
+	maxGroupReads = maxReads / 4
 	// redrivePause is the time between looks at a retry topic that has nothing new.
 	redrivePause = time.Second
 )
@@ -29,21 +30,43 @@ type reading struct {
 	batches    []*queue.Batch
 }
 
-// read starts the read that a stream needs, or waits for new records.
-func (m *machine) read(s *stream) {
-	if s.reading || !s.q.WantsRead() {
-		return
+// startReads gives the streams their turns, within the limits of the group and the broker.
+func (m *machine) startReads() {
+	for n := range m.partitions {
+		at := (m.firstRead + n) % len(m.partitions)
+		for _, s := range m.partitions[at].streams {
+			if s == nil || s.q == nil || s.reading || !s.q.WantsRead() {
+				continue
+			}
+			if m.reading == maxGroupReads || !m.reads.TryTake(1) {
+				m.firstRead = at
+				m.wakeBy(m.now.Mono + retryPause)
+				return
+			}
+			if m.reading++; !m.read(s) {
+				m.endRead()
+			}
+		}
 	}
+}
+
+func (m *machine) endRead() {
+	m.reading--
+	m.reads.Give(1)
+}
+
+// read starts the read that a stream needs and returns true, or else waits for new records.
+func (m *machine) read(s *stream) bool {
 	atEnd := !s.isRedriven() && m.awaitRecords(s)
 	purpose, from, ok := s.q.NextRead(atEnd, m.now.Mono)
 	if !ok {
-		return
+		return false
 	}
 	r := &reading{purpose: purpose, from: from, readCommitted: m.settings.ReadCommitted || s.isRedriven()}
 	s.reading = true
 	to, finish := m.begin(s.id, func(err error) { m.finishRead(s, r, err) })
 	if to == wire.NoNode {
-		return
+		return true
 	}
 	at := wire.FetchPartition{
 		Topic: s.id.Topic, Partition: s.id.Partition, Offset: from,
@@ -65,6 +88,7 @@ func (m *machine) read(s *stream) {
 			finish(wire.CodeBusy)
 		}
 	})
+	return true
 }
 
 func (r *reading) decode(resp *wire.FetchResponse, redriven bool) (err error) {
@@ -109,6 +133,7 @@ func (m *machine) awaitRecords(s *stream) bool {
 }
 
 func (m *machine) finishRead(s *stream, r *reading, err error) {
+	m.endRead()
 	if s.reading = false; s.closed != nil {
 		return
 	}

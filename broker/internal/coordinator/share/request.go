@@ -75,6 +75,7 @@ type request struct {
 	tried   bool          // in every partition, and the member has no inherited locks
 	until   time.Duration // end of the current wait
 	stores  []ackStore
+	refused []Delivery // partitions that the session could not keep
 }
 
 // An ackStore is a change that a request's acknowledgements wait for.
@@ -96,7 +97,7 @@ func (m *machine) accept(req *Request, done func(*Response, error)) {
 	m.requests = append(m.requests, r)
 	s, err := m.sessionFor(req)
 	if err == nil && req.MaxRecords+len(req.Add)+len(req.Forget) > 0 {
-		if err = m.update(s, req); err != nil {
+		if err = m.update(s, r); err != nil {
 			m.endSession(s, err)
 		}
 	}
@@ -104,7 +105,7 @@ func (m *machine) accept(req *Request, done func(*Response, error)) {
 		r.fail(err)
 		return
 	}
-	r.session, r.Session, r.Lock = s, s.holder, m.rules.Lock
+	r.session, r.Session = s, s.holder
 	for i, acks := range req.Acks {
 		r.AckErrors = append(r.AckErrors, m.acknowledge(r, i, acks))
 	}
@@ -123,7 +124,7 @@ func (m *machine) accept(req *Request, done func(*Response, error)) {
 
 // acknowledge applies one partition's acknowledgements.
 func (m *machine) acknowledge(r *request, index int, acks Acks) error {
-	if _, err := m.Data.ResolveFor(r.Caller, m.Data.Rights.Fetch, m.image, acks.ID); err != nil {
+	if err := cmp.Or(m.authorize(r.Caller, acks.ID.Topic), m.absence(acks.ID)); err != nil {
 		return err
 	}
 	p := m.byID[acks.ID]
@@ -214,6 +215,7 @@ func (m *machine) addErrors(r *request) {
 			r.Deliveries = append(r.Deliveries, Delivery{ID: e.id, Err: err})
 		}
 	}
+	r.Deliveries = append(r.Deliveries, r.refused...)
 }
 
 // take fills a fetch from the session's partitions, each of which is first in turn.
@@ -291,11 +293,12 @@ func (m *machine) exclusion(e *entry, stream int, h state.Holder) func(queue.Pic
 		}
 		asked = true
 		label, key := p.Label(), p.Ref().Key
-		if _, held := e.labels[label]; held || !known || locked[key] {
+		waits := !known || locked[key] || stream == source && retries.q.MayHaveKey(key)
+		if _, held := e.labels[label]; held || waits && !p.Inherited {
 			return true
 		}
 		if stream == source {
-			return retries.q.HasKey(key)
+			return false
 		}
 		if taken == nil {
 			taken = map[wire.Offset]bool{}
@@ -334,7 +337,7 @@ func (m *machine) respond(r *request) {
 	if r.session.fetch == r {
 		r.session.fetch = nil
 	}
-	r.session.usedAt = m.now.Mono
+	r.session.usedAt, r.Lock = m.now.Mono, m.rules.Lock
 	done := r.done
 	r.done = nil
 	done(&r.Response, nil)

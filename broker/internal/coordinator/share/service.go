@@ -21,6 +21,8 @@ import (
 const (
 	maxSessions          = 1 << 14
 	maxSessionPartitions = 1 << 18 // in all of them
+	maxRefusedPartitions = 1 << 16 // likewise, that are unknown or denied
+	maxReads             = 128     // in flight; each may decode a few MiB
 	// Beyond maxTracked records, each window shrinks to minWindow.
 	maxTracked = 4 << 20
 	minWindow  = 100
@@ -46,10 +48,10 @@ type Config struct {
 // not block, and call their callbacks once.
 type Service struct {
 	Config
-	queue             *work.Queue
-	sessions, entries *mem.Budget
-	stats             stats
-	closed            atomic.Bool
+	queue                                    *work.Queue
+	sessions, entries, refusedEntries, reads *mem.Budget
+	stats                                    stats
+	closed                                   atomic.Bool
 
 	mu       sync.RWMutex
 	machines map[string]*machine
@@ -60,6 +62,7 @@ func New(c Config) *Service {
 	return &Service{
 		Config: c, queue: c.Work.NewDetachedQueue("a share group", max(runtime.GOMAXPROCS(0), 4), 0),
 		sessions: mem.NewBudget(maxSessions), entries: mem.NewBudget(maxSessionPartitions), machines: map[string]*machine{},
+		refusedEntries: mem.NewBudget(maxRefusedPartitions), reads: mem.NewBudget(maxReads),
 	}
 }
 
@@ -113,9 +116,9 @@ func (s *Service) Serve(req *Request, done func(*Response, error)) {
 	}
 }
 
-// Return takes back the records of a response that could not be sent.
-func (s *Service) Return(group string, resp *Response) {
-	s.in(group, false, func(m *machine) { m.takeBack(resp) })
+// Return takes back the records of a response that could not be sent. It keeps the slice of deliveries.
+func (s *Service) Return(group string, resp Response) {
+	s.in(group, false, func(m *machine) { m.takeBack(&resp) })
 }
 
 // Disconnect ends a session whose connection has closed.

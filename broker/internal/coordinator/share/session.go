@@ -10,6 +10,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,9 +45,10 @@ type session struct {
 // An entry is a partition of a session. It outlasts its removal while the member holds redriven records.
 type entry struct {
 	id        wire.PartitionID
-	partition *partition // nil unless the member may fetch it
-	err       error      // why not
-	settled   [2]*stream // that have no lock of the member's earlier sessions
+	budget    *mem.Budget // that it counts against
+	partition *partition  // nil unless the member may fetch it
+	err       error       // why not
+	settled   [2]*stream  // that have no lock of the member's earlier sessions
 	// labels maps the offsets under which redriven records were sent to those in the retry topic.
 	labels map[wire.Offset]wire.Offset
 }
@@ -78,34 +81,61 @@ func (m *machine) sessionFor(req *Request) (*session, error) {
 }
 
 // update adds and removes a session's partitions, and checks the member's rights on them.
-func (m *machine) update(s *session, req *Request) error {
-	for _, id := range req.Add {
-		e := s.byID[id]
-		if e == nil && !m.entries.TryTake(1) {
-			return ErrSessionLimit
-		}
-		if e == nil {
-			e = &entry{id: id}
-			s.byID[id], s.entries = e, append(s.entries, e)
-		} else if len(e.labels) > 0 && !slices.Contains(s.entries, e) {
-			s.entries = append(s.entries, e)
-		}
-	}
-	if len(req.Forget) > 0 {
-		m.forget(s, req.Forget)
-	}
+func (m *machine) update(s *session, r *request) error {
+	var topic wire.TopicID
 	var denial error
-	for i, e := range s.entries {
-		if i == 0 || e.id.Topic != s.entries[i-1].id.Topic {
-			_, denial = m.Data.ResolveFor(req.Caller, m.Data.Rights.Fetch, m.image, wire.PartitionID{Topic: e.id.Topic})
+	refusal := func(id wire.PartitionID) error {
+		if id.Topic != topic || topic == 0 {
+			topic, denial = id.Topic, m.authorize(r.Caller, id.Topic)
 		}
-		if e.err = denial; denial != nil {
+		if denial != nil {
+			return denial
+		}
+		return m.absence(id)
+	}
+	for _, id := range r.Add {
+		if e := s.byID[id]; e != nil {
+			if len(e.labels) > 0 && !slices.Contains(s.entries, e) {
+				s.entries = append(s.entries, e)
+			}
+			continue
+		}
+		e := &entry{id: id, budget: m.entries, err: refusal(id)}
+		if e.err != nil { // it is kept since the client will not name it again, but takes no other's place
+			e.budget = m.refusedEntries
+		}
+		switch {
+		case e.budget.TryTake(1):
+			s.byID[id], s.entries = e, append(s.entries, e)
+		case e.err == nil:
+			return ErrSessionLimit
+		default:
+			r.refused = append(r.refused, Delivery{ID: id, Err: e.err})
+		}
+	}
+	if len(r.Forget) > 0 {
+		m.forget(s, r.Forget)
+	}
+	for _, e := range s.entries {
+		if e.err = refusal(e.id); e.err != nil {
 			m.detach(e)
 		} else if e.partition == nil {
 			m.attach(e)
 		}
 	}
 	return nil
+}
+
+// authorize checks that a topic exists and that the caller may read it.
+func (m *machine) authorize(who *admission.Caller, topic wire.TopicID) error {
+	_, err := m.Data.ResolveFor(who, m.Data.Rights.Fetch, m.image, wire.PartitionID{Topic: topic})
+	return err
+}
+
+// absence returns the error for a partition that does not exist.
+func (m *machine) absence(id wire.PartitionID) error {
+	_, err := m.Data.Resolve(m.image, id)
+	return err
 }
 
 func (m *machine) forget(s *session, ids []wire.PartitionID) {
@@ -119,7 +149,7 @@ func (m *machine) forget(s *session, ids []wire.PartitionID) {
 		}
 		if m.detach(e); len(e.labels) == 0 {
 			delete(s.byID, e.id)
-			m.entries.Give(1)
+			e.budget.Give(1)
 		}
 		return true
 	})
@@ -153,7 +183,9 @@ func (m *machine) endSession(s *session, err error) {
 	for _, e := range s.entries {
 		m.detach(e)
 	}
-	m.entries.Give(int64(len(s.byID)))
+	for _, e := range s.byID {
+		e.budget.Give(1)
+	}
 	m.Service.sessions.Give(1)
 	delete(m.sessions, s.holder.Member)
 }

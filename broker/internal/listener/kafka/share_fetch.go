@@ -157,7 +157,7 @@ func (h *shareFetchHandler) acknowledge(req *protocol.ShareAcknowledgeRequest) *
 		LockMillis: int32(resp.Lock.Milliseconds()),
 		Topics: shareTopics(c.results, func(r *shareResult) protocol.ShareAcknowledgeResult {
 			code := shareCode(r.ackErr, sharePartitionErrors)
-			return protocol.ShareAcknowledgeResult{Partition: r.partition, Code: code, Message: message(r.ackErr), Leader: noShareLeader}
+			return protocol.ShareAcknowledgeResult{Partition: r.partition, Code: code, Message: shareMessage(r.ackErr), Leader: noShareLeader}
 		}),
 	}
 }
@@ -227,8 +227,8 @@ func (h *shareFetchHandler) fetch() error {
 			sets = append(sets, &r.records)
 		}
 		return protocol.ShareFetchResult{
-			Partition: r.partition, Code: shareCode(r.err, sharePartitionErrors), Message: message(r.err),
-			AckCode: shareCode(r.ackErr, sharePartitionErrors), AckMessage: message(r.ackErr),
+			Partition: r.partition, Code: shareCode(r.err, sharePartitionErrors), Message: shareMessage(r.err),
+			AckCode: shareCode(r.ackErr, sharePartitionErrors), AckMessage: shareMessage(r.ackErr),
 			Leader: noShareLeader, Records: protocol.Spliced(r.records.size), Acquired: r.acquired,
 		}
 	})
@@ -279,6 +279,14 @@ var sharePartitionErrors = errorMap{retriable: protocol.NotLeaderOrFollower, cod
 	wire.CodeTopicRecreated: protocol.UnknownTopicID,
 	wire.CodeTimeout:        protocol.RequestTimedOut,
 }}
+
+// shareMessage withholds a denial's text, which would name a topic that the client knows only by id.
+func shareMessage(err error) string {
+	if errors.Is(err, wire.CodeDenied) {
+		return ""
+	}
+	return message(err)
+}
 
 func shareCode(err error, otherwise errorMap) protocol.Code {
 	switch err {

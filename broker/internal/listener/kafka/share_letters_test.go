@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -112,7 +113,7 @@ func (w *queueWorker) take(records int32) string {
 	}
 	result := resp.Topics[0].Partitions[0]
 	if result.Code != protocol.OK {
-		return fmt.Sprint(result.Code)
+		return fmt.Sprint(result.Code) + result.Message
 	}
 	const acquiredBytes, trailerBytes = 19, 5
 	end := len(frame) - len(result.Acquired)*acquiredBytes - trailerBytes
@@ -196,6 +197,99 @@ func TestLettersWaitForTheirTopicAndNeedNoMember(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		q.expect(len(q.letters()), 1)
 		q.expect(q.reports("dead_letters_stuck"), false)
+	})
+}
+
+func TestLettersThatDoNotFitOneBatch(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
+		q := newWorkQueue(cluster, c, nil)
+		small := []wire.Setting{{Key: "max.batch.bytes", Value: "1KiB"}}
+		_, err := q.admin.CreateTopic(q.Context(), native.TopicSpec{Name: "_dlq.g", Partitions: 1, Settings: small})
+		q.expect(err, nil)
+		for i, at := range []int64{-1, math.MaxInt64} { // their distance overflows
+			builder := wire.NewBuilder(wire.BuilderOptions{Topic: wire.FirstUserTopic})
+			builder.Add(at, nil, nil, nil)
+			buf, _ := builder.Build()
+			c.produce(append(wire.Batch(buf.B).AppendKafkaHeader(nil), buf.B[wire.HeaderSize:]...), protocol.OK, i)
+		}
+		q.put(slices.Repeat([]string{"a=1"}, 48)...)
+		w := q.worker("one")
+		w.expect(len(strings.Fields(w.take(99))), 50)
+		w.settle(queue.Reject, 0, 49)
+		time.Sleep(30 * time.Second)
+		q.expect(len(q.letters()), 50)
+	})
+}
+
+func TestLetterOfADeletedRecordIsANotice(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
+		q := newWorkQueue(cluster, c, nil)
+		q.put("a=1", "b=1")
+		w := q.worker("one")
+		w.expect(w.take(9), "0:a=1 1:b=1")
+		_, err := q.admin.Trim(q.Context(), "t", 0, 1)
+		q.expect(err, nil)
+		time.Sleep(time.Second)
+		w.settle(queue.Reject, 0, 1)
+		time.Sleep(5 * time.Second)
+		q.expect(strings.Contains(q.letters()[0], "offset 0 of t/0 was deleted before it could become a dead letter: rejected"), true)
+		result, err := q.admin.Redrive(q.Context(), "g", native.RedriveOptions{})
+		q.expect(fmt.Sprint(result.Moved, result.Held, err), "1 1 <nil>")
+	})
+}
+
+func TestLastLockEndsInALetterWithoutAnyMember(t *testing.T) {
+	onCluster(t, 3, func(cluster *testcluster.Cluster, c *client) {
+		q := newWorkQueue(cluster, c, nil, "share.delivery.count.limit=1")
+		q.put("a=1")
+		w := q.worker("one")
+		w.expect(w.take(9), "0:a=1")
+		cluster.Kill(int(q.describe().Partitions[0].Leader))
+		time.Sleep(time.Minute)
+		q.expect(q.letters(), []string{"t/0 a=1 after 1 and 0 redrives: delivery limit reached: delivery 1 was not acknowledged"})
+	})
+}
+
+func TestWhereShareGroupsStartInEachPartition(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
+		q := newWorkQueue(cluster, c, nil)
+		q.expect(q.admin.AddPartitions(q.Context(), "t", 2, false), nil)
+		id := wire.TopicID(binary.BigEndian.Uint64(q.topicID[8:]))
+		q.worker("one") // creates the coordinators
+		seek := func(group string) {
+			req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: group}, Offsets: []wire.GroupOffset{{ID: wire.PartitionID{Topic: id}}}}
+			q.expect(cluster.Call(1, req, new(wire.OffsetCommitResponse)), nil)
+		}
+		join := func(group string, want protocol.Code) {
+			t.Helper()
+			req := &protocol.ShareGroupHeartbeatRequest{Group: group, Member: "m", Topics: []string{"t"}}
+			q.expect(call[protocol.ConsumerGroupHeartbeatResponse](c, protocol.ShareGroupHeartbeat, req).Code, want)
+		}
+		offsets := func(group string) (all []wire.Offset) {
+			var resp wire.OffsetFetchResponse
+			q.expect(cluster.Call(1, &wire.OffsetFetchRequest{Group: group}, &resp), nil)
+			for _, o := range resp.Offsets {
+				all = append(all, o.Offset)
+			}
+			return all
+		}
+
+		// The offsets could be those of a consumer that assigns its own partitions.
+		seek("sought")
+		join("sought", protocol.GroupIDNotFound)
+		q.expect(c.configure(32, "sought", "share.order=none"), protocol.OK)
+		join("sought", protocol.OK)
+		q.expect(offsets("sought"), []int{0, -1}) // the other partition follows the reset rule
+
+		q.expect(q.admin.AddPartitions(q.Context(), "t", 3, false), nil)
+		p, err := q.admin.NewProducer(native.ProducerOptions{})
+		q.expect(err, nil)
+		defer p.Close()
+		_, err = p.Produce(q.Context(), native.Record{Topic: "t", Partition: 2, Pinned: true})
+		q.expect(err, nil)
+		added := []protocol.ShareTopic[protocol.ShareAcknowledgements]{{ID: q.topicID, Partitions: []protocol.ShareAcknowledgements{{Partition: 2}}}}
+		fetch := &protocol.ShareFetchRequest{Group: "sought", Member: "m", MaxWaitMillis: 3000, MaxBytes: 1, MaxRecords: 1, Topics: added}
+		q.expect(call[protocol.ShareFetchResponse](c, protocol.ShareFetch, fetch).Topics[0].Partitions[0].Acquired, "[{0 0 1}]")
 	})
 }
 

@@ -172,7 +172,8 @@ type Pick struct {
 	Batch      *Batch
 	Index      int32
 	Deliveries int16
-	reclaimed  bool // from an earlier session of the same member
+	before     int16 // deliveries
+	Inherited  bool  // from an earlier session of the same member
 }
 
 // Ref returns the record's place.

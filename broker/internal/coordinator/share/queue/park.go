@@ -94,7 +94,7 @@ func (q *Queue) isStuck(r *record, now time.Duration) bool {
 	case r.kind == state.Locked:
 		return r.deliveries > 1 || r.until != Never && now >= r.until-q.rules.Lock+stuckAfter
 	}
-	return r.deliveries > 0
+	return r.deliveries > 0 || r.refused
 }
 
 // refill admits the next records of the parked keys that have no live ones.

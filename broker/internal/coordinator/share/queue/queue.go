@@ -40,6 +40,8 @@ type record struct {
 	kind       state.Kind
 	blocked    bool // an earlier record of its key is live
 	unanswered bool // its last delivery ended without an acknowledgement
+	restored   bool // its lock is from a predecessor, which may never have sent it
+	refused    bool // it waits for a record of another queue
 	finished   bool // the next sweep removes it
 }
 
@@ -73,18 +75,19 @@ func Restore(s state.State, rules Rules, now mem.Now) *Queue {
 	q := &Queue{next: s.Next, deadline: Never, orderedFrom: -1, keyedTo: allKeyed, freed: map[uint64]bool{}}
 	q.parkedByKey = map[uint64]*parkedKey{}
 	age := time.Duration(min(max(now.Age(s.SavedAt), 0), math.MaxInt32)) * time.Millisecond
+	lock := max(rules.Lock, time.Duration(s.LockMillis)*time.Millisecond)
 	for i, run := range s.Runs {
-		r := record{deliveries: run.Deliveries, kind: run.Kind, holder: run.Holder}
+		r := record{deliveries: run.Deliveries, kind: run.Kind, holder: run.Holder, restored: true}
 		switch {
 		case i == 0 && mem.Mutant("share record skipped at load"):
 			continue
 		case r.kind == state.Locked && mem.Mutant("share lock dropped at load"),
 			r.kind == state.BackingOff && mem.Mutant("share back-off dropped at load"):
 			r.kind = state.Available
-		case r.kind == state.Locked && age > rules.Lock+lockSlack:
+		case r.kind == state.Locked && age > lock+lockSlack:
 			q.wait(&r, now.Mono)
 		case r.kind == state.Locked:
-			q.wait(&r, now.Mono+rules.Lock)
+			q.wait(&r, now.Mono+lock)
 		case r.kind == state.BackingOff:
 			q.wait(&r, now.Mono+time.Duration(run.WaitMillis)*time.Millisecond-age)
 		case r.kind.Dead():
@@ -134,6 +137,12 @@ func (q *Queue) Snapshot(now mem.Now) state.State {
 	s := state.State{Next: q.next, OrderedFrom: q.orderedFrom, SavedAt: now.Wall}
 	for i := range q.records {
 		r := &q.records[i]
+		if r.kind == state.Locked {
+			s.LockMillis = max(s.LockMillis, q.rules.Lock.Milliseconds())
+			if r.until != Never {
+				s.LockMillis = max(s.LockMillis, (r.until - now.Mono).Milliseconds())
+			}
+		}
 		if i > 0 && r.continues(&q.records[i-1]) {
 			s.Runs[len(s.Runs)-1].Length++
 			continue
@@ -188,8 +197,11 @@ func (q *Queue) Holds(matches func(state.Holder) bool) bool {
 // HoldsAt reports whether h has the lock of one record.
 func (q *Queue) HoldsAt(h state.Holder, offset wire.Offset) bool { return q.held(h, offset) != nil }
 
-// HasKey reports whether a live record has the key. It is false without order by key.
-func (q *Queue) HasKey(key uint64) bool { return q.chains[key] > 0 }
+// MayHaveKey reports whether a live record has the key, or one has a key that is not known yet.
+// It is false without order by key.
+func (q *Queue) MayHaveKey(key uint64) bool {
+	return q.chains[key] > 0 || key != 0 && q.keyedTo != allKeyed
+}
 
 // LockedKeys returns the keys of the locked records, or false while some are unknown.
 func (q *Queue) LockedKeys() (map[uint64]bool, bool) {
@@ -280,14 +292,15 @@ func (q *Queue) sweep() {
 	clear(q.freed)
 }
 
-// DropBelow gives up the records that the log no longer has. Locked ones stay until they are acknowledged.
+// DropBelow gives up the records that the log no longer has. Locked ones stay until they are
+// acknowledged, and dead ones until they have letters.
 func (q *Queue) DropBelow(logStart wire.Offset) {
 	if logStart <= q.logStart {
 		return
 	}
 	q.logStart = logStart
 	for i := 0; i < len(q.records) && q.records[i].offset < logStart; i++ {
-		if r := &q.records[i]; r.kind != state.Locked {
+		if r := &q.records[i]; r.kind != state.Locked && !r.kind.Dead() {
 			q.skip(r)
 		}
 	}

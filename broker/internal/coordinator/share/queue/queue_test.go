@@ -179,6 +179,62 @@ func TestLocksSurviveAFailover(t *testing.T) {
 	r.expect(member(3), 9, "1:2")
 }
 
+// The old leader may have stored the lock and never sent the record.
+func TestLastDeliveryIsRepeatedOnceAfterAFailover(t *testing.T) {
+	r := newRig(t, func(r *Rules) { r.MaxDeliveries = 1 })
+	r.append("a")
+	r.expect(member(1), 9, "0")
+	r.failOver()
+	r.expect(member(2), 9, "")
+	r.expect(state.Holder{Member: 1, Session: 2}, 9, "0")
+	r.expect(state.Holder{Member: 1, Session: 3}, 9, "")
+}
+
+func TestShorterSettingCutsNoLockShort(t *testing.T) {
+	r := newRig(t, func(r *Rules) { r.Lock = time.Hour })
+	r.append("a")
+	r.expect(member(1), 9, "0")
+	r.rules.Lock = time.Second
+	for range 2 {
+		r.failOver()
+		r.pass(20 * time.Minute)
+		r.expect(member(2), 9, "")
+	}
+	r.pass(21 * time.Minute)
+	r.expect(member(2), 9, "0:2")
+}
+
+func TestKeysAreNotRuledOutBeforeTheyAreRead(t *testing.T) {
+	r := newRig(t, byKey)
+	r.append("a")
+	r.expect(member(1), 9, "0")
+	r.ack(member(1), Release, 0, 0)
+	r.failOver()
+	a, b := Hash([]byte("a")), Hash([]byte("b"))
+	before := r.q.MayHaveKey(a)
+	r.expect(member(1), 9, "0:2")
+	if !before || !r.q.MayHaveKey(a) || r.q.MayHaveKey(b) {
+		t.Fatalf("key a: %t, then %t; key b: %t", before, r.q.MayHaveKey(a), r.q.MayHaveKey(b))
+	}
+}
+
+func TestKeysThatWaitForAnotherQueueAreParked(t *testing.T) {
+	r := newRig(t, byKey)
+	for i := range 300 {
+		r.append(fmt.Sprint(i % 20))
+	}
+	r.append("free")
+	taker := Taker{Holder: member(1), Records: 1, Bytes: 1 << 20, Refuses: func(p Pick) bool { return p.Label() < 300 }}
+	for range 1000 {
+		if len(r.q.Take(&taker, r.now.Mono)) > 0 {
+			return
+		}
+		r.read()
+		r.pass(parkPause)
+	}
+	t.Fatalf("the scan stands at offset %d", r.q.Next())
+}
+
 func TestBackoffAndDeadLetters(t *testing.T) {
 	r := newRig(t, func(r *Rules) { r.ByKey, r.Backoff = true, []time.Duration{time.Second, time.Minute} })
 	r.append("a", "a", "a")
@@ -316,7 +372,7 @@ func (m *model) fetch(n int) int {
 				m.Fatalf("offset %d is handed out before %d", offset, earlier)
 			}
 		}
-		if m.delivered[offset]++; p.Deliveries != m.delivered[offset] {
+		if m.delivered[offset] = min(m.delivered[offset]+1, m.rules.MaxDeliveries); p.Deliveries != m.delivered[offset] {
 			m.Fatalf("offset %d has delivery count %d, want %d", offset, p.Deliveries, m.delivered[offset])
 		}
 		m.holder[offset], m.lockEnd[offset] = h, m.now.Mono+m.rules.Lock

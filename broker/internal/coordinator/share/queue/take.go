@@ -65,7 +65,7 @@ func (q *Queue) takeTracked(t *Taker) (picks []Pick) {
 			break
 		}
 		inherited := r.kind == state.Locked && r.holder.Member == t.Holder.Member && r.holder != t.Holder &&
-			r.until != Never && r.deliveries < q.rules.MaxDeliveries
+			r.until != Never && (r.deliveries < q.rules.MaxDeliveries || r.restored)
 		t.Inherits = t.Inherits || inherited
 		if r.blocked || r.kind != state.Available && !inherited {
 			continue
@@ -84,6 +84,7 @@ func (q *Queue) offer(t *Taker, r *record, p Pick, picks []Pick) []Pick {
 	// A record that crashes its consumer must not make dead letters of those sent with it.
 	alone := r.unanswered && r.deliveries >= q.rules.MaxDeliveries-1
 	size := int(p.Ref().End - p.Ref().Start)
+	p.Inherited = r.kind == state.Locked
 	switch {
 	case t.Served && alone:
 		return picks
@@ -91,10 +92,15 @@ func (q *Queue) offer(t *Taker, r *record, p Pick, picks []Pick) []Pick {
 		t.Records = 0
 		return picks
 	case t.Refuses != nil && t.Refuses(p):
+		r.refused = true
 		return picks
 	}
-	p.Deliveries, p.reclaimed = min(r.deliveries, math.MaxInt16-1)+1, r.kind == state.Locked
-	r.kind, r.holder, r.until, r.deliveries = state.Locked, t.Holder, Never, p.Deliveries
+	p.before = r.deliveries
+	if !p.Inherited || r.deliveries < q.rules.MaxDeliveries { // else the last delivery is repeated
+		r.deliveries = min(r.deliveries, math.MaxInt16-1) + 1
+	}
+	p.Deliveries = r.deliveries
+	r.kind, r.holder, r.until, r.refused = state.Locked, t.Holder, Never, false
 	q.changes++
 	if picks == nil {
 		picks = make([]Pick, 0, min(t.Records, 512))
@@ -164,61 +170,22 @@ func (q *Queue) eachHeld(h state.Holder, picks []Pick, f func(*record, Pick)) {
 
 // Start makes the locks of a result of Take run, because the records are being sent.
 func (q *Queue) Start(h state.Holder, picks []Pick, now time.Duration) {
-	q.eachHeld(h, picks, func(r *record, _ Pick) { q.wait(r, now+q.rules.Lock) })
+	q.eachHeld(h, picks, func(r *record, _ Pick) {
+		r.restored = false
+		q.wait(r, now+q.rules.Lock)
+	})
 }
 
 // Return undoes a Take whose records were never sent.
 func (q *Queue) Return(h state.Holder, picks []Pick, now time.Duration) {
 	q.eachHeld(h, picks, func(r *record, p Pick) {
-		r.deliveries--
+		r.deliveries = p.before
 		q.changes++
-		if p.reclaimed { // the member may still be working on the earlier delivery
+		if p.Inherited { // the member may still be working on the earlier delivery
 			r.holder.Session = 0
 			q.wait(r, now+q.rules.Lock)
 		} else {
 			r.kind = state.Available
 		}
 	})
-}
-
-// A Letter is a dead record.
-type Letter struct {
-	Pick
-	Kind state.Kind
-}
-
-// Letters returns dead records of about maxBytes, in order of offset, as far as the cache has them.
-func (q *Queue) Letters(maxBytes int) (letters []Letter) {
-	const envelopeBytes = 512
-	defer q.sweep()
-	for i := range q.records {
-		r := &q.records[i]
-		if !r.kind.Dead() {
-			continue
-		}
-		p, gone := q.locate(r, ToMove)
-		if gone {
-			q.skip(r)
-			continue
-		}
-		if p.Batch == nil {
-			break
-		}
-		if maxBytes -= len(p.Bytes()) + envelopeBytes; maxBytes < 0 && len(letters) > 0 {
-			break
-		}
-		letters = append(letters, Letter{p, r.kind})
-	}
-	return letters
-}
-
-// Moved finishes records of Letters. The next state is valid only together with their dead letters.
-func (q *Queue) Moved(letters []Letter) {
-	for _, l := range letters {
-		if i := q.search(l.Ref().Offset); i < len(q.records) && q.records[i].offset == l.Ref().Offset {
-			q.finish(&q.records[i])
-		}
-	}
-	q.changes++
-	q.sweep()
 }

@@ -10,6 +10,7 @@
 //	count, and for each holder: member u64, session u64
 //	count, and for each run: gap, length - 1, deliveries << 3 | kind, and a holder's index or a wait
 //	count, and for each parked key: key u64, from - start, records
+//	lockMillis, unless it is 0
 package state
 
 import (
@@ -80,6 +81,8 @@ type State struct {
 	SavedAt     int64 // in milliseconds since the Unix epoch
 	Runs        []Run // ascending
 	Parked      []ParkedKey
+	// LockMillis is the longest that a lock may last, whatever the group's setting has become.
+	LockMillis int64
 }
 
 // At returns the state of a group that continues at an offset.
@@ -179,6 +182,9 @@ func (s *State) Encode() (wire.Offset, string) {
 	for _, p := range s.Parked {
 		b = appendNumbers(wire.Append64(b, p.Key), int64(p.From-start), p.Records)
 	}
+	if s.LockMillis > 0 {
+		b = appendNumbers(b, s.LockMillis)
+	}
 	return start, prefix + base64.RawStdEncoding.EncodeToString(b)
 }
 
@@ -254,6 +260,9 @@ func (d *decoder) state() (s State) {
 	}
 	for n := d.number(MaxParked); n > 0 && !d.failed; n-- {
 		s.Parked = append(s.Parked, ParkedKey{d.fixed(), d.offset(start, s.Next-1), d.number(1 << 50)})
+	}
+	if len(d.rest) > 0 {
+		s.LockMillis = d.number(math.MaxInt32)
 	}
 	return s
 }
