@@ -20,7 +20,8 @@ const (
 )
 
 // A delivery is a record in a response that a broker has written. Each acquisition is stored
-// first, so the counts put the deliveries of a record in order, whichever brokers made them.
+// first, so the counts put the deliveries of a record in order, whichever brokers made them. Only the
+// last may be repeated, to a later session of its member.
 type delivery struct {
 	value           string
 	partition       int32
@@ -221,7 +222,9 @@ func (g *shareGroup) deliveries(j job) (certain, last []*delivery) {
 			certain = append(certain, d)
 		}
 	}
-	slices.SortStableFunc(certain, func(a, b *delivery) int { return cmp.Compare(a.count, b.count) })
+	slices.SortStableFunc(certain, func(a, b *delivery) int {
+		return cmp.Or(cmp.Compare(a.count, b.count), cmp.Compare(a.askedAt, b.askedAt))
+	})
 	if len(certain) == 0 {
 		return nil, last
 	}
@@ -256,7 +259,7 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 	switch release := d.confirmed(ackRelease); {
 	case d.confirmed(ackAccept) != nil || d.confirmed(ackReject) != nil:
 		return "was delivered after it was finished"
-	case next.count == d.count:
+	case next.count == d.count && (d.count < g.limit || !sameMember || next.session == d.session || release != nil):
 		return "has two holders with one delivery count"
 	case release != nil && next.sentAt < release.sentAt+pause:
 		return fmt.Sprintf("had its back-off from %v cut short", release.sentAt)
