@@ -175,7 +175,7 @@ func (h groupHandlers) commitOffsets(_ *admission.Caller, req *wire.OffsetCommit
 
 // commitMirrored stores the offsets that a mirror has copied from its source.
 func (h groupHandlers) commitMirrored(req *wire.OffsetCommitRequest, reply Reply) {
-	h.groups.CommitInOrder(req.GroupMember, req.Offsets, req.Order, func(err error) { reply(&wire.OffsetCommitResponse{}, err) })
+	h.groups.CommitMirrored(req.GroupMember, req.Offsets, req.Order, func(err error) { reply(&wire.OffsetCommitResponse{}, err) })
 }
 
 func (h groupHandlers) fetchOffsets(_ *admission.Caller, req *wire.OffsetFetchRequest, reply Reply) {

@@ -40,9 +40,15 @@ func (s *machine) commitInOrder(who wire.GroupMember, offsets []wire.GroupOffset
 	if err == nil {
 		err = shares{g}.prepareSeek(offsets)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		g.commitAll(offsets, order, done)
 	}
+	return err
+}
+
+// commitAll stores offsets that have passed checkCommit.
+func (g *group) commitAll(offsets []wire.GroupOffset, order wire.CommitOrder, done func(error)) {
+	s := g.shard
 	var records, superseded []shard.Record
 	for _, o := range offsets {
 		if order.Before(g.offsets[o.ID].order) {
@@ -50,16 +56,15 @@ func (s *machine) commitInOrder(who wire.GroupMember, offsets []wire.GroupOffset
 		}
 		g.create()
 		shares{g}.adopt(o)
-		records = append(records, g.commit(o.ID, s.newOffset(o, order)))
+		records = append(records, g.commit(o.ID, s.newOffset(shares{g}.marked(o), order)))
 		superseded = append(superseded, g.dropPending(o.ID, 0, g.pendingBefore(o.ID, order))...)
 	}
 	s.appendAll(append(records, superseded...))
 	if mem.Mutant("commit acknowledged before replication") {
 		done(nil)
-		return nil
+		return
 	}
 	s.Commit(done)
-	return nil
 }
 
 // MovesBack reports whether a commit of the offsets would lower a stored one, or reset it to a negative one.
@@ -311,7 +316,7 @@ func (c *Coordinator) DeleteAllOrNone(name string, ids []wire.PartitionID, done 
 }
 
 func (g *group) deletable(ids []wire.PartitionID) (codes []wire.Code, free []wire.PartitionID, err error) {
-	if len(g.members) > 0 && !g.assignsHere() && g.protocolType != consumerProtocol {
+	if len(g.members) > 0 && !g.assignsHere() && !g.isShare() && g.protocolType != consumerProtocol {
 		return nil, nil, g.errNotEmpty() // its subscriptions are opaque
 	}
 	subscribed := g.subscriptions()

@@ -49,6 +49,36 @@ func (sh shares) adopt(o wire.GroupOffset) {
 	}
 }
 
+// marked gives a share group's offset a state if it has none. A mirror tells the group's kind by that.
+func (sh shares) marked(o wire.GroupOffset) wire.GroupOffset {
+	if sh.g.isShare() && o.Offset >= 0 && !state.Is(o.Metadata) {
+		st := state.At(o.Offset)
+		_, o.Metadata = st.Encode()
+	}
+	return o
+}
+
+// CommitMirrored is CommitInOrder for the offsets that a mirror has copied. They are no seek, and
+// they decide whether an empty group is a share group, since its source may have reused the name.
+func (c *Coordinator) CommitMirrored(who wire.GroupMember, offsets []wire.GroupOffset, order wire.CommitOrder, done func(error)) {
+	c.inShard(who.Group, done, func(s *machine) error {
+		hasState := slices.ContainsFunc(offsets, func(o wire.GroupOffset) bool { return state.Is(o.Metadata) })
+		hasOffset := slices.ContainsFunc(offsets, func(o wire.GroupOffset) bool { return o.Offset >= 0 })
+		stale := func(g *group) bool {
+			return slices.ContainsFunc(offsets, func(o wire.GroupOffset) bool { return order.Before(g.offsets[o.ID].order) })
+		}
+		if g := s.groups[who.Group]; g != nil && len(g.members) == 0 && hasOffset && g.protocolType != "" && g.isShare() != hasState && !stale(g) {
+			g.protocolType = "" // adopt does the rest
+			g.save()
+		}
+		g, err := s.checkCommit(who, offsets, false)
+		if err == nil {
+			g.commitAll(offsets, order, done)
+		}
+		return err
+	})
+}
+
 // maxMetadata returns the limit for the metadata of a commit.
 func (sh shares) maxMetadata(metadata string) int {
 	g := sh.g
@@ -118,7 +148,7 @@ func (sh shares) fill(missing []wire.GroupOffset, at wire.Offset) error {
 	var records []shard.Record
 	for _, o := range missing {
 		o.Offset = at
-		records = append(records, g.store(o.ID, g.shard.newOffset(o, wire.CommitOrder{})))
+		records = append(records, g.store(o.ID, g.shard.newOffset(sh.marked(o), wire.CommitOrder{})))
 	}
 	g.shard.appendAll(records)
 	return nil
@@ -133,10 +163,19 @@ func (sh shares) addPartitions(topic wire.TopicID) error {
 	return sh.fill(missing, 0)
 }
 
-// prepareSeek is addPartitions for the topics that a share group's seek is the first to name.
+// prepareSeek refuses to pass a record that waits for its dead letter. It is also addPartitions for
+// the topics that a share group's seek is the first to name.
 func (sh shares) prepareSeek(offsets []wire.GroupOffset) error {
 	for i, o := range offsets {
-		if !sh.g.isShare() || state.Is(o.Metadata) || i > 0 && o.ID.Topic == offsets[i-1].ID.Topic {
+		if !sh.g.isShare() || state.Is(o.Metadata) {
+			continue
+		}
+		passed := func(r state.Run) bool { return r.Kind.Dead() && (r.First < o.Offset || o.Offset < 0) }
+		if slices.ContainsFunc(sh.g.offsets[o.ID].shareState().Runs, passed) {
+			const format = "group %q has records that wait to become dead letters; share.dead.letters=false drops them"
+			return wire.Errorf(wire.CodeBusy, format, sh.g.name)
+		}
+		if i > 0 && o.ID.Topic == offsets[i-1].ID.Topic {
 			continue
 		}
 		if missing, all := sh.missing(o.ID.Topic); all {

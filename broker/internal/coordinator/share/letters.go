@@ -16,7 +16,8 @@ const (
 	moveBytes      = 512 << 10 // of the letters in one transaction, unless there is only one
 	maxMoveStreams = 16
 	// movePause lets letters collect, since a partition's responses wait while a transaction stores its state.
-	movePause = 50 * time.Millisecond
+	movePause       = 50 * time.Millisecond
+	maxPreparePause = time.Minute
 )
 
 // A mover writes a group's dead letters, one transaction at a time.
@@ -144,6 +145,9 @@ func (m *machine) failMove(mv *move, err error) {
 	m.mover.trouble.note(err, m.now.Mono)
 	m.mover.move, m.mover.producer, m.mover.prepared = nil, wire.TxnProducer{}, nil
 	m.mover.notBefore = m.now.Mono + m.mover.trouble.pause(m.now.Mono)
+	if mv.step == 0 { // each attempt to create a topic uses up the broker's create-rate
+		m.mover.notBefore += min(m.now.Mono-m.mover.trouble.since, maxPreparePause)
+	}
 }
 
 func (m *machine) prepareTopics(mv *move, done func(error)) {

@@ -31,6 +31,7 @@ type reading struct {
 }
 
 // startReads gives the streams their turns, within the limits of the group and the broker.
+// One read is outside the broker's limit, so that slow reads of other groups stop none.
 func (m *machine) startReads() {
 	for n := range m.partitions {
 		at := (m.firstRead + n) % len(m.partitions)
@@ -38,7 +39,7 @@ func (m *machine) startReads() {
 			if s == nil || s.q == nil || s.reading || !s.q.WantsRead() {
 				continue
 			}
-			if m.reading == maxGroupReads || !m.reads.TryTake(1) {
+			if m.reading == maxGroupReads || m.reading > 0 && !m.reads.TryTake(1) {
 				m.firstRead = at
 				m.wakeBy(m.now.Mono + retryPause)
 				return
@@ -51,8 +52,9 @@ func (m *machine) startReads() {
 }
 
 func (m *machine) endRead() {
-	m.reading--
-	m.reads.Give(1)
+	if m.reading--; m.reading > 0 {
+		m.reads.Give(1)
+	}
 }
 
 // read starts the read that a stream needs and returns true, or else waits for new records.

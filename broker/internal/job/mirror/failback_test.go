@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
 )
 
 // afterGrowth returns the values in partition 0 that follow the topic's first growth.
@@ -68,5 +69,23 @@ func TestFailbackRestoresTrimmedLetters(t *testing.T) {
 		a.promote("back")
 		a.want("letters redriven after the failback", a.redrive("pay"), "1")
 		a.want("records handled", a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, false), "[bad]")
+	})
+}
+
+func TestFailbackRefusesLettersFromAfterTheCut(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "bad"))
+		spec, back := a.spec("dr"), b.spec("back")
+		spec.Groups, back.Groups, back.Failback = []string{"pay"}, []string{"pay"}, true
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		value(b.PromoteMirror(b.ctx, "dr", true))(b)
+		a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, true)
+
+		for _, name := range []string{wire.RetryTopic("pay", "orders"), wire.DeadLetterTopic("pay")} {
+			a.fails(a.CreateMirror(a.ctx, back), name)
+			a.must(a.DeleteTopic(a.ctx, a.Broker(1).Image().Topic(name).ID))
+		}
+		a.must(a.CreateMirror(a.ctx, back))
 	})
 }

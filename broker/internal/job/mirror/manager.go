@@ -115,7 +115,7 @@ func (r *round) drainSource(co *task.Coro) error {
 	return co.Steps(
 		r.listSource, r.syncTopics, handover{r}.voidDelays, r.drainDelayTopics, r.sealSource, r.observe, r.awaitDrained,
 		r.listSource, r.syncTopics, r.observe, r.awaitDrained, // what the source has added meanwhile
-		r.checkDelays, handover{r}.awaitCut, r.syncGroups, entryCopier{r}.sync, r.releaseHolds,
+		r.checkDelays, handover{r}.awaitCut, r.syncGroups, handlerTopics{r}.awaitNew, entryCopier{r}.sync, r.releaseHolds,
 	)
 }
 

@@ -186,8 +186,13 @@ func (p *planner) inspectBrokers(co *task.Coro) error {
 
 func (p *planner) noteGroupKinds(groups []wire.GroupSummary) {
 	for _, g := range groups {
-		if (g.ProtocolType == "share" || g.ProtocolType == "streams") && p.r.matchesGroup(g.Name) {
-			p.note(fmt.Sprintf("group %.200q", g.Name), "Teralog does not serve %s groups", g.ProtocolType)
+		switch subject := fmt.Sprintf("group %.200q", g.Name); {
+		case !p.r.matchesGroup(g.Name):
+		case g.ProtocolType == "streams":
+			p.note(subject, "Teralog does not serve streams groups")
+		case g.ProtocolType == "share":
+			p.note(subject, "a share group's state is not copied from Kafka: let it drain and stop it, "+
+				"and set its offsets after the promotion, or it skips its backlog")
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -109,6 +110,51 @@ func (h handlerTopics) copiedElsewhere(t wire.TopicMeta) bool {
 	item, _ := image.Get(linksTable, t.Name)
 	l, ok := readLink(image, item)
 	return ok && l.mirror != r.Name && l.source == t.ID && l.topic.Config.Mirror != coord.MirrorSealed
+}
+
+// awaitNew repeats a drain during which a group has got its first dead letter. Its new topics were not
+// sealed, so the copied state may count on a letter that has not been copied.
+func (h handlerTopics) awaitNew(co *task.Coro) error {
+	r := h.r
+	if r.FromKafka() || len(r.Groups) == 0 {
+		return nil
+	}
+	before := r.topics
+	if err := r.listSource(co); err != nil {
+		return err
+	}
+	for _, t := range r.topics {
+		if isHandlerTopic(t.Name) && !slices.ContainsFunc(before, func(old wire.TopicMeta) bool { return old.ID == t.ID }) {
+			return errWait
+		}
+	}
+	return nil
+}
+
+// checkLeftovers refuses a failback while a mirrored group has topics here that were created after
+// the cut. The failback voids the group's work but not those, so their records would be repeated.
+func (h handlerTopics) checkLeftovers() error {
+	r, image := h.r, h.r.Image()
+	if !r.Failback {
+		return nil
+	}
+	for item := range image.Items(ownership.Table, "") {
+		deadLetters, source, _ := strings.Cut(item.Key, "/")
+		group := string(item.Value)
+		if !r.matchesGroup(group) || !slices.ContainsFunc(r.topics, func(t wire.TopicMeta) bool { return t.Name == source }) {
+			continue
+		}
+		left := slices.DeleteFunc([]string{wire.RetryTopic(group, source), deadLetters}, func(name string) bool {
+			_, linked := r.activeLink(name)
+			return linked || image.Topic(name) == nil || slices.Contains(r.sourceNames, name)
+		})
+		if len(left) > 0 {
+			const format = "the source does not show %s, so the retries and dead letters of group %q in this cluster would outlast " +
+				"the failback; delete them here, let the mirror's user describe them there, or narrow --groups"
+			return refusef(format, strings.Join(left, " and "), group)
+		}
+	}
+	return nil
 }
 
 // checkVisible keeps a promotion from leaving topics behind that an access rule hides.

@@ -59,7 +59,7 @@ func (r *round) syncTopics(co *task.Coro) error {
 		}
 		return about("topic "+t.Name, r.syncTopic(co, t))
 	})
-	return cmp.Or(failure, r.recordOrigins(co), handlerTopics{r}.findHidden(co))
+	return cmp.Or(failure, r.recordOrigins(co), handlerTopics{r}.findHidden(co), handlerTopics{r}.checkLeftovers())
 }
 
 func (r *round) syncTopic(co *task.Coro, t wire.TopicMeta) error {

@@ -89,12 +89,12 @@ func (q *Queue) isStuck(r *record, now time.Duration) bool {
 	switch waiting := int(q.chains[r.key]) - 1; {
 	case waiting == 0:
 		return false
-	case waiting >= q.rules.MaxRecords/parkedShare:
+	case waiting >= q.rules.MaxRecords/parkedShare || r.stalled:
 		return true
 	case r.kind == state.Locked:
 		return r.deliveries > 1 || r.until != Never && now >= r.until-q.rules.Lock+stuckAfter
 	}
-	return r.deliveries > 0 || r.refused
+	return r.deliveries > 0
 }
 
 // refill admits the next records of the parked keys that have no live ones.

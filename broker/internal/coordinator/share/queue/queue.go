@@ -41,7 +41,7 @@ type record struct {
 	blocked    bool // an earlier record of its key is live
 	unanswered bool // its last delivery ended without an acknowledgement
 	restored   bool // its lock is from a predecessor, which may never have sent it
-	refused    bool // it waits for a record of another queue
+	stalled    bool // it waits for a record of another queue, or its lock has been renewed
 	finished   bool // the next sweep removes it
 }
 
@@ -78,6 +78,7 @@ func Restore(s state.State, rules Rules, now mem.Now) *Queue {
 	lock := max(rules.Lock, time.Duration(s.LockMillis)*time.Millisecond)
 	for i, run := range s.Runs {
 		r := record{deliveries: run.Deliveries, kind: run.Kind, holder: run.Holder, restored: true}
+		r.unanswered = r.kind == state.Available && r.deliveries > 0 // it may have been released, which is not stored
 		switch {
 		case i == 0 && mem.Mutant("share record skipped at load"):
 			continue

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -235,6 +236,20 @@ func TestKeysThatWaitForAnotherQueueAreParked(t *testing.T) {
 	t.Fatalf("the scan stands at offset %d", r.q.Next())
 }
 
+func TestKeysWhoseLocksAreRenewedAreParked(t *testing.T) {
+	r := newRig(t, byKey)
+	for i := range 300 {
+		r.append(fmt.Sprint(i % 10))
+	}
+	r.append("free")
+	r.expect(member(1), 99, "0 1")
+	for len(r.take(member(1), 99)) > 0 {
+	}
+	r.pass(stuckAfter / 2)
+	r.ack(member(1), Renew, 0, 9)
+	r.expect(member(2), 1, "300")
+}
+
 func TestBackoffAndDeadLetters(t *testing.T) {
 	r := newRig(t, func(r *Rules) { r.ByKey, r.Backoff = true, []time.Duration{time.Second, time.Minute} })
 	r.append("a", "a", "a")
@@ -270,6 +285,7 @@ func TestLastDeliveryAfterACrashGoesAlone(t *testing.T) {
 	r.expect(member(1), 2, "0:2 1:2")
 	r.pass(time.Minute)
 	r.expect(member(1), 9, "0:3")
+	r.failOver()
 	r.expect(member(2), 9, "1:3")
 	r.expect(member(3), 9, "2")
 }
@@ -490,6 +506,27 @@ func TestHashIsStable(t *testing.T) {
 	if null, empty, a := Hash(nil), Hash([]byte{}), Hash([]byte("a")); null != 0 || empty != 0xcbf29ce484222325 || a != 0xaf63dc4c8601ec8c {
 		t.Fatalf("got %x, %x and %x", null, empty, a)
 	}
+}
+
+// FuzzDecode reads a retry topic with any envelope, followed by any bytes.
+func FuzzDecode(f *testing.F) {
+	sealed := (&handlertopic.Envelope{Topic: "t", Record: wire.Record{Offset: 7, Key: []byte("k")}}).Seal()
+	f.Add(sealed.Key, []byte("0"), []byte("v"))
+	f.Add([]byte(nil), []byte("6"), []byte("\x00\x01"))
+	f.Fuzz(func(t *testing.T, key, flags, value []byte) {
+		headers := slices.Clone(sealed.Headers)
+		headers[len(headers)-1].Value = flags
+		builder := wire.NewBuilder(wire.BuilderOptions{Topic: wire.FirstUserTopic})
+		if ok, _ := builder.Add(1, key, value, headers); !ok {
+			return
+		}
+		buf, _ := builder.Build()
+		wire.Batch(buf.B).Stamp(3, 0, 1, false)
+		batches, err := Decode(0, slices.Concat(buf.B, value), nil, true)
+		if err != nil || batches[0].First != 0 || !slices.Contains([]wire.Offset{3, 7}, batches[0].Originals[0]) {
+			t.Fatalf("got %+v, %v; want the record under its own offset or its original's", batches, err)
+		}
+	})
 }
 
 func FuzzParseRecord(f *testing.F) {

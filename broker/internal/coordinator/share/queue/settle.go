@@ -72,6 +72,7 @@ func (q *Queue) settle(r *record, ackType int8, now time.Duration) {
 		q.kill(r, state.Rejected)
 	case Renew:
 		q.Counts.Renewed++
+		r.stalled = true
 		q.wait(r, now+q.rules.Lock)
 	default: // also Gap, since only records are handed out
 		q.Counts.Released++

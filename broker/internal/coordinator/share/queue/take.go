@@ -92,7 +92,7 @@ func (q *Queue) offer(t *Taker, r *record, p Pick, picks []Pick) []Pick {
 		t.Records = 0
 		return picks
 	case t.Refuses != nil && t.Refuses(p):
-		r.refused = true
+		r.stalled = true
 		return picks
 	}
 	p.before = r.deliveries
@@ -100,7 +100,7 @@ func (q *Queue) offer(t *Taker, r *record, p Pick, picks []Pick) []Pick {
 		r.deliveries = min(r.deliveries, math.MaxInt16-1) + 1
 	}
 	p.Deliveries = r.deliveries
-	r.kind, r.holder, r.until, r.refused = state.Locked, t.Holder, Never, false
+	r.kind, r.holder, r.until, r.stalled = state.Locked, t.Holder, Never, false
 	q.changes++
 	if picks == nil {
 		picks = make([]Pick, 0, min(t.Records, 512))
