@@ -73,9 +73,7 @@ func TestGroupCommandsOnAShareGroup(t *testing.T) {
 		t.Fatalf("seek: exit %d, %q; want success and a warning", code, notes)
 	}
 	s.wantLag("g", 9)
-	if got, err := c.GroupOffsets(t.Context(), "g", "t"); err != nil || got[0].Metadata != "" {
-		t.Fatalf("after a seek to the same offset: got %v, %v; want no state", got, err)
-	}
+	s.outputHas("group describe g -o json", `"locked": 0`, `"parked_keys": 0`, `"dead_lettering": 0`) // although the offset is the same
 	s.run("group delete g --topic t --yes", "")
 	s.wantLag("g", 0)
 	s.run("group delete g --yes", "")

@@ -41,14 +41,13 @@ func (s *machine) commitInOrder(who wire.GroupMember, offsets []wire.GroupOffset
 		err = shares{g}.prepareSeek(offsets)
 	}
 	if err == nil {
-		g.commitAll(offsets, order, done)
+		s.commitAll(g, offsets, order, done)
 	}
 	return err
 }
 
 // commitAll stores offsets that have passed checkCommit.
-func (g *group) commitAll(offsets []wire.GroupOffset, order wire.CommitOrder, done func(error)) {
-	s := g.shard
+func (s *machine) commitAll(g *group, offsets []wire.GroupOffset, order wire.CommitOrder, done func(error)) {
 	var records, superseded []shard.Record
 	for _, o := range offsets {
 		if order.Before(g.offsets[o.ID].order) {

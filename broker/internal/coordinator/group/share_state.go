@@ -73,7 +73,7 @@ func (c *Coordinator) CommitMirrored(who wire.GroupMember, offsets []wire.GroupO
 		}
 		g, err := s.checkCommit(who, offsets, false)
 		if err == nil {
-			g.commitAll(offsets, order, done)
+			s.commitAll(g, offsets, order, done)
 		}
 		return err
 	})

@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -14,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	native "github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -291,6 +293,32 @@ func TestWhereShareGroupsStartInEachPartition(t *testing.T) {
 		fetch := &protocol.ShareFetchRequest{Group: "sought", Member: "m", MaxWaitMillis: 3000, MaxBytes: 1, MaxRecords: 1, Topics: added}
 		q.expect(call[protocol.ShareFetchResponse](c, protocol.ShareFetch, fetch).Topics[0].Partitions[0].Acquired, "[{0 0 1}]")
 	})
+}
+
+func TestParkedKeyIsReadAgainFromTieredStorage(t *testing.T) {
+	store := storage.NewMemFS(1)
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *client) {
+		q := newWorkQueue(cluster, c, nil, "share.order=key", "share.partition.max.record.locks=100", "share.record.lock.duration.ms=100000")
+		q.expect(c.configure(topicResource, "t", "segment.bytes=4096", "local.retention.bytes=0", "remote.storage.enable=true"), protocol.OK)
+		const stuck = 150
+		for i := range int32(stuck) {
+			builder := wire.NewBuilder(wire.BuilderOptions{Topic: wire.FirstUserTopic})
+			builder.Add(time.Now().UnixMilli(), []byte("a"), bytes.Repeat([]byte("v"), 500), nil)
+			buf, _ := builder.Build()
+			c.produce(append(wire.Batch(buf.B).AppendKafkaHeader(nil), buf.B[wire.HeaderSize:]...), protocol.OK, int(i))
+		}
+		q.put("b=1")
+		w := q.worker("one")
+		w.expect(w.take(1), "0:a=vvvvvvvvvv")
+		w.expect(w.take(1), "150:b=1")
+		time.Sleep(50 * time.Second)
+		const earliestLocal = -4
+		q.expect(c.listOffset(earliestLocal).Offset > 100, true)
+		for i := range int64(stuck - 1) {
+			w.settle(queue.Accept, i, i)
+			w.expect(w.take(9), fmt.Sprintf("%d:a=vvvvvvvvvv", i+1))
+		}
+	}, func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = "file:///tier", store })
 }
 
 func TestShareLocksAfterALostConnection(t *testing.T) {
