@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -71,7 +72,9 @@ func (l *Record) set(field string, v []byte) (err error) {
 	case "time":
 		l.Time, err = jsonTime(v)
 	case "topic":
-		v, err = jsonBytes(v)
+		if v, err = jsonBytes(v); err == nil && !utf8.Valid(v) {
+			err = errors.New("a topic's name must be UTF-8")
+		}
 		l.Topic = string(v)
 	case "partition":
 		l.Partition, err = jsonInt[int32](v)

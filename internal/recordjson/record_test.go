@@ -45,6 +45,7 @@ func TestParseLine(t *testing.T) {
 	bad(`{"headers":[["k","v","w"]]}`)
 	bad(`{"headers":[[null,"v"]]}`)
 	bad(`{"partition":"first"}`)
+	bad(`{"topic":{"base64":"0000"}}`)
 
 	l, hasTime, err := ParseLine([]byte(`{"value":"only"}`))
 	if err != nil || hasTime || l.Partition != -1 || string(l.Value) != "only" || l.Key != nil {
