@@ -464,8 +464,11 @@ func (m *model) step() {
 }
 
 func TestRandomHistories(t *testing.T) {
-	parked := 0
-	for seed := range uint64(150) {
+	parked, seeds := 0, uint64(150)
+	if testing.Short() {
+		seeds = 15
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			m := &model{
 				rig: newRig(t, func(r *Rules) {
