@@ -194,7 +194,7 @@ func TestStart(t *testing.T) {
 	}
 	addr := addrs[0]
 	log := filepath.Join(t.TempDir(), "log")
-	_, err = start(t.Context(), addr, log, "sh", "-c", "echo first; echo no room >&2; exit 3")
+	_, err = start(t.Context(), addr, log, "sh", "-c", "echo first >&2; echo no room >&2; exit 3") // two streams would have no order
 	if err == nil || !strings.Contains(err.Error(), "ended before it listened: no room") {
 		t.Fatal(err)
 	}
