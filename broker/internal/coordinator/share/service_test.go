@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/dataplane"
@@ -27,6 +28,7 @@ type rig struct {
 	stored  manageapi.ShareState
 	stalled bool     // the coordinator responds only at resume
 	held    []func() // its responses
+	failing bool
 	saves   int
 	epochs  map[string]int32
 }
@@ -54,6 +56,10 @@ func newRig(t *testing.T, settings ...string) *rig {
 func (r *rig) coordinate(c *wire.Call) {
 	var req wire.ManageRequest
 	r.Must(c.Decode(&req))
+	if r.failing {
+		c.ReplyError(wire.CodeCoordinatorUnavailable)
+		return
+	}
 	var result manageapi.ShareResult
 	if req.Action == manageapi.LoadShares {
 		var load manageapi.LoadSharesRequest
@@ -225,6 +231,36 @@ func TestUnknownPartitionsTakeNoPlaceOfOthers(t *testing.T) {
 	if refused != 5 || len(r.s.machines["g"].partitions) != 1 {
 		t.Fatalf("%d partitions were refused and %d are kept, want 5 and 1", refused, len(r.s.machines["g"].partitions))
 	}
+}
+
+func TestFailingCoordinatorShowsInHealth(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a=1")
+	f := func(failing bool, wait time.Duration, want string) {
+		t.Helper()
+		r.failing = failing
+		r.Advance(wait)
+		var report health.Report
+		r.s.Health(&report)
+		got := ""
+		for _, finding := range report.Findings() {
+			got += finding.Kind
+		}
+		if got != want {
+			t.Fatalf("got the findings %q, want %q", got, want)
+		}
+	}
+
+	r.failing = true
+	r.send("m", 1)
+	f(true, stuckAfter/2, "")
+	f(true, stuckAfter, "share_group_stuck") // it cannot load
+	f(false, 2*time.Second, "")
+	r.expect(r.send("m", 1), "got 0:1")
+	r.failing = true
+	r.send("m", 0, 0)
+	f(true, stuckAfter+time.Second, "share_group_stuck") // it cannot store
+	f(false, 2*time.Second, "")
 }
 
 func TestCloseFailsWaitingRequests(t *testing.T) {
