@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/oidc"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/feature"
 )
 
 // securityService provides logins, ACLs, run-time quotas and the audit trail.
@@ -87,7 +88,7 @@ func (b *Broker) auditHeadService() (service, error) {
 
 // bootstrapSecurity creates the login secret and the superuser, unless they exist.
 func (b *Broker) bootstrapSecurity() error {
-	if err := b.Image().Require(coord.Level2, "auth or audit"); err != nil && b.security.Trail.Enabled {
+	if err := b.Image().Require(feature.AccessControl, "auth or audit"); err != nil && b.security.Trail.Enabled {
 		return exitcode.With(exitcode.Config, fmt.Errorf("%w; start without these settings to upgrade", err))
 	}
 	if !b.logins.Passwords && b.logins.Browsers() { // it signs their sessions

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
@@ -43,7 +44,7 @@ type decision struct {
 // handle decides a command against the image.
 func (e env) handle(i *Image, cmd Command) (*decision, error) {
 	d := &decision{env: e, image: i, result: Result{Offset: i.version}}
-	if i.level < Level2 {
+	if i.level < feature.Replication {
 		cmd = unwrap(cmd)
 	}
 	return d, d.run(cmd)
@@ -67,10 +68,10 @@ func (d *decision) run(cmd Command) error {
 // supports returns UNSUPPORTED if the feature level is too low for cmd.
 func (i *Image) supports(cmd Command) error {
 	if _, ok := splitPlacement(cmd); ok {
-		return i.Require(Level3, "manual placement")
+		return i.Require(feature.ManualPlacement, "manual placement")
 	}
 	if _, raises := cmd.(RaiseLevel); !raises && commandNumber(cmd) >= commandAs {
-		return i.Require(Level2, "this operation")
+		return i.Require(feature.Replication, "this operation")
 	}
 	return nil
 }

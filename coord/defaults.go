@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -59,7 +60,7 @@ type AlterDefaults struct {
 func (c AlterDefaults) requestID() wire.UUID { return c.Request }
 
 func (c AlterDefaults) decide(d *decision) error {
-	if err := d.image.Require(Level3, "topic defaults"); err != nil {
+	if err := d.image.Require(feature.TopicDefaults, "topic defaults"); err != nil {
 		return err
 	}
 	set := CanonicalSettings(c.Set)

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -76,7 +77,7 @@ func (i *Image) Listed(b *Broker) bool {
 // allKnowDemotions reports whether every possible controller would end a demotion
 // when its fault ends. A build from before level 3 leaves it in the table.
 func (i *Image) allKnowDemotions() bool {
-	return !slices.ContainsFunc(i.Brokers(), func(b *Broker) bool { return b.Epoch != 0 && b.MaxLevel < Level3 })
+	return !slices.ContainsFunc(i.Brokers(), func(b *Broker) bool { return b.Epoch != 0 && b.MaxLevel < feature.Demotions })
 }
 
 // DemoteBroker replaces a broker's demotion, and in the same entry moves the
@@ -98,7 +99,7 @@ func (c DemoteBroker) decide(d *decision) error {
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil || c.Demotion.Equal(d.demotion(c.Node)) {
 		return err
 	}
-	if err := d.image.Require(Level4, "the demotion of a slow broker"); err != nil && c.Demotion.Slow {
+	if err := d.image.Require(feature.SlowBrokers, "the demotion of a slow broker"); err != nil && c.Demotion.Slow {
 		return err
 	}
 	if evidence := c.Demotion.Evidence; len(evidence) > maxEvidence {
@@ -147,7 +148,7 @@ func (d *decision) asFollower(p *Partition, node wire.NodeID) fitness {
 // replica again and again.
 func (d *decision) excludes(t *Topic, p *Partition, node wire.NodeID) bool {
 	rank := d.asFollower(p, node)
-	if d.image.level < Level3 || node == p.Leader || rank == fit {
+	if d.image.level < feature.Demotions || node == p.Leader || rank == fit {
 		return false
 	}
 	rest := make([]wire.NodeID, 0, 2*MaxReplicas) // on the stack: leaders ask on every write

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -130,7 +131,7 @@ type Dispute struct {
 }
 
 func (c DisputeLeaders) decide(d *decision) error {
-	if err := d.image.Require(Level4, "disputing a leader"); err != nil {
+	if err := d.image.Require(feature.StaleCopies, "disputing a leader"); err != nil {
 		return err
 	}
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil {

@@ -3,6 +3,7 @@ package coord
 import (
 	"fmt"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -71,7 +72,7 @@ func (d *draft) replay(at wire.Offset, e entry) error {
 func (d *draft) replayChange(c change) error {
 	done := request{id: c.request, sum: c.sum, offset: d.version}
 	for _, r := range c.records {
-		if r.kind() > (levelRaised{}).kind() && d.level < Level2 {
+		if r.kind() > (levelRaised{}).kind() && d.level < feature.Replication {
 			return inconsistent("record of kind %d at feature level %d", r.kind(), d.level)
 		}
 		if err := r.replay(d); err != nil {

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,7 +16,7 @@ func (c BumpEpochs) decide(d *decision) error {
 	if d.image.Hosted(c.Dir) == 0 {
 		return nil
 	}
-	if d.image.level == Level1 {
+	if d.image.level < feature.Replication {
 		c.raiseToFloor(d)
 	}
 	d.emit(epochsBumped{c.Dir})

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -102,7 +103,7 @@ func (c LeaveISR) decide(d *decision) error {
 			// A replica enters the ELR at its end, so each gets a turn.
 			x.leave(c.Node, true)
 			x.lead(eligible[0])
-			if d.image.level >= Level4 {
+			if d.image.level >= feature.ResignedLeaders {
 				x.resigned = with(x.resigned, c.Node)
 			}
 		}

@@ -2,7 +2,7 @@ package coord
 
 import (
 	"github.com/teralog/teralog/coord/internal/raftstore"
-	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
@@ -12,26 +12,25 @@ import (
 // upgrade can be rolled back until the level is raised.
 type Level uint16
 
-// The feature levels.
+// The feature levels. Package internal/feature lists what each one brings.
 const (
 	Level1 Level = 1 // one replica for each partition; brokers do not register
 	Level2 Level = 2 // replication and everything built on it
 	Level3 Level = 3 // brokers act on partial failures
 	Level4 Level = 4 // protection against wrong clocks, copied disks and superseded clusters
 
-	MaxLevel Level = build.MaxLevel
+	MaxLevel Level = feature.MaxLevel
 )
 
 // Level returns the committed feature level.
 func (i *Image) Level() Level { return i.level }
 
-// Require returns UNSUPPORTED if the cluster is below the level that a feature
-// needs.
-func (i *Image) Require(level Level, feature string) error {
+// Require returns UNSUPPORTED if the cluster is below the level that what needs.
+func (i *Image) Require(level Level, what string) error {
 	if i.level >= level {
 		return nil
 	}
-	return wire.Errorf(wire.CodeUnsupported, "feature level %d is required for %s, and the cluster is at level %d; run `teralog cluster upgrade`", level, feature, i.level)
+	return wire.Errorf(wire.CodeUnsupported, "feature level %d is required for %s, and the cluster is at level %d; run `teralog cluster upgrade`", level, what, i.level)
 }
 
 // RaiseLevel raises the feature level for good. Brokers do not register at
@@ -53,7 +52,7 @@ func (c RaiseLevel) decide(d *decision) error {
 		}
 	}
 	raised := levelRaised{level: c.Level}
-	if d.image.level == Level1 {
+	if d.image.level < feature.Replication {
 		raised.founders = nodesOf(d.members.Voters)
 	}
 	d.emit(raised)

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -69,7 +70,7 @@ func (c RegisterBroker) decide(d *decision) error {
 	d.setBroker(b, func(x *transition) {
 		dir, _ := x.Dir(c.Node)
 		x.leave(c.Node, trustedDirs[dir] && !untrusted[x.id])
-		if c.Unclean && d.image.level >= Level4 && len(x.Replicas) > 1 && !mem.Mutant("stale copy elected") {
+		if c.Unclean && d.image.level >= feature.StaleCopies && len(x.Replicas) > 1 && !mem.Mutant("stale copy elected") {
 			x.unverified = with(x.unverified, c.Node)
 		}
 	})

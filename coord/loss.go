@@ -1,6 +1,9 @@
 package coord
 
-import "github.com/teralog/teralog/wire"
+import (
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/wire"
+)
 
 // DeclareLoss records that the leader of a partition is about to give up
 // committed records, the first at Offset. It begins a leader epoch that counts as
@@ -13,7 +16,7 @@ type DeclareLoss struct {
 }
 
 func (c DeclareLoss) decide(d *decision) error {
-	if err := d.image.Require(Level3, "skipping damage"); err != nil {
+	if err := d.image.Require(feature.SkipDamage, "skipping damage"); err != nil {
 		return err
 	}
 	t, err := d.image.Resolve(c.ID)

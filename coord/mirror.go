@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -58,7 +59,7 @@ func (c MirrorTopic) decide(d *decision) error {
 		if item, _ := d.image.Get(op.Table, op.Key); cmp.Or(item.Version, Absent) != op.Expect {
 			return wire.Errorf(wire.CodeConflict, "%s %.80q has changed", op.Table, op.Key)
 		}
-		if len(op.Value) > 0 && d.image.level >= Level4 {
+		if len(op.Value) > 0 && d.image.level >= feature.SealedFailback {
 			if err := d.put(op); err != nil {
 				return err
 			}
@@ -71,7 +72,7 @@ func (c MirrorTopic) decide(d *decision) error {
 		return CreateTopic{Name: c.Name, Partitions: c.Partitions, Replication: c.Replication, Settings: c.withRole(c.Settings)}.create(d, byMirror)
 	}
 	old, err := d.liveTopic(c.ID)
-	lands := (c.Link.Table == CutTable || c.Link.Table == DoubtTable) && d.image.level >= Level4
+	lands := (c.Link.Table == CutTable || c.Link.Table == DoubtTable) && d.image.level >= feature.MirrorCuts
 	switch {
 	case err != nil:
 		return err
@@ -101,7 +102,7 @@ func (c MirrorTopic) decide(d *decision) error {
 			return err
 		}
 	}
-	if len(c.Rewind) > 0 && 0 < c.Partitions && int(c.Partitions) < len(t.States) && d.image.level >= Level3 {
+	if len(c.Rewind) > 0 && 0 < c.Partitions && int(c.Partitions) < len(t.States) && d.image.level >= feature.MirroredGrowth {
 		d.emit(growthsVoided{t.ID, c.Partitions})
 	}
 	d.setPendingFences(&t)

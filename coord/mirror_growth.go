@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -44,7 +45,7 @@ type CopyFence struct {
 }
 
 func (c CopyFence) decide(d *decision) error {
-	if err := d.image.Require(Level3, "mirroring the order of keys"); err != nil {
+	if err := d.image.Require(feature.MirroredGrowth, "mirroring the order of keys"); err != nil {
 		return err
 	}
 	t, err := d.image.Resolve(c.ID)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -58,7 +59,7 @@ func (c AlterTopic) noteOverrides(d *decision, t *Topic) (AlterTopic, error) {
 		}
 	}
 	for _, s := range withoutSetting(CanonicalSettings(c.Set), KeyHoldUntil) { // of two dates the later applies
-		if key := kafkaconfig.NativeKey(s.Key); mirrored && byUser && (d.image.level >= Level3 || slices.Contains(followedSettings, key)) {
+		if key := kafkaconfig.NativeKey(s.Key); mirrored && byUser && (d.image.level >= feature.KafkaMirrors || slices.Contains(followedSettings, key)) {
 			if err := d.put(Op{Table: OverridesTable, Key: overrideKey(t.ID, key)}); err != nil {
 				return c, err
 			}

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -112,7 +113,7 @@ func (d *decision) applyMinRacks(defaults []wire.Setting) error {
 
 // checkDefaultMinRacks returns an error unless new topics could have that default.
 func (i *Image) checkDefaultMinRacks(racks int64) error {
-	if err := i.Require(Level4, "the setting "+KeyMinRacks); err != nil {
+	if err := i.Require(feature.Racks, "the setting "+KeyMinRacks); err != nil {
 		return err
 	}
 	var hosts []wire.NodeID

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord/internal/raftstore"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
@@ -131,7 +132,7 @@ func (s *Survivor) Recover(lost []wire.NodeID, audit []byte, now mem.Now) error 
 // recover fences all brokers and takes all partitions offline. Lost brokers keep their
 // assignments, so that their replacements get the replicas back.
 func (d *draft) recover(self wire.NodeID, lost []wire.NodeID, now mem.Now) error {
-	d.level, d.voters = max(d.level, Level3), nil
+	d.level, d.voters = max(d.level, feature.QuorumRecovery), nil
 	d.itemVersion += indexGap
 	d.noteRecovery(lost)
 	if d.nextProducer < wire.ReleaseProducer/2 {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -109,10 +110,10 @@ func (i *Image) acceptSettings(given []wire.Setting, inherited ...wire.Setting) 
 
 // requireKafkaSetting returns an error unless every broker can read the stored key.
 func (i *Image) requireKafkaSetting(key string) error {
-	if s := kafkaconfig.Stored(key); s != nil && s.Level4 {
-		return i.Require(Level4, "the setting "+key)
+	if s := kafkaconfig.Stored(key); s != nil && s.Kafka44 {
+		return i.Require(feature.Kafka44Settings, "the setting "+key)
 	}
-	return i.Require(Level3, "the setting "+key)
+	return i.Require(feature.KafkaSettings, "the setting "+key)
 }
 
 // changedKeys returns the stored keys that a request names. set is canonical.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -21,7 +22,7 @@ import (
 // the newest. Equal images give equal bytes.
 func appendState(dst []byte, i *Image) []byte {
 	s := clusterState{slices.Collect(i.AllTopics()), i.DeletedTopics(), i.Brokers(), slices.Collect(i.tables.Values())}
-	if i.level >= Level2 {
+	if i.level >= feature.Replication {
 		c := codec{out: wire.Append64(dst, -int64(i.level))}
 		s.code(&c, i)
 		dst = c.out
@@ -109,7 +110,7 @@ func (s *clusterState) read(r *wire.Reader, i *Image) (err error) {
 	switch first := r.I64(); {
 	case first < -int64(MaxLevel):
 		return fmt.Errorf("snapshot of feature level %d: %w", -first, storage.ErrNewer)
-	case first <= -int64(Level2):
+	case first <= -int64(feature.Replication):
 		i.level = Level(-first)
 		s.code(&codec{in: r}, i)
 	default:
@@ -134,7 +135,7 @@ func (s *clusterState) restore(d *draft) error {
 			return err
 		}
 		if n < len(s.deleted) {
-			if d.deleteTopic(t); d.level >= Level2 {
+			if d.deleteTopic(t); d.level >= feature.Replication {
 				d.deleted.Set(t.ID, t) // with the holders that are left
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord/internal/raftstore"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
@@ -40,7 +41,7 @@ func (c *Coord) bootstrap(m *raftstore.Store, self raft.Peer) (err error) {
 // a founder is ever in term 1, so this also completes a founding that a crash
 // interrupted.
 func (c *Coord) foundLevel(m *raftstore.Store) error {
-	if c.o.Level < Level2 || m.Term() != 1 {
+	if c.o.Level < feature.Replication || m.Term() != 1 {
 		return nil
 	}
 	s, err := m.Load()

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -82,7 +83,7 @@ func (p *Partition) HandingOver() bool { return len(p.successor) > 0 }
 // acknowledged records that no follower has yet.
 func (x *transition) drains() bool {
 	working := x.Leader != wire.NoNode && x.healthy(x.Leader)
-	return x.d.image.level >= Level4 && working && x.Leader == x.old.Leader && !mem.Mutant("handover without a drain")
+	return x.d.image.level >= feature.DrainedTransfers && working && x.Leader == x.old.Leader && !mem.Mutant("handover without a drain")
 }
 
 // handOver begins a planned transfer to an in-sync replica, in place of any other. One

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -73,7 +74,7 @@ func (i *Image) checkInternalSetting(t *Topic, key string) error {
 	case t.ID == AuditTopic && (key == KeyHold || key == KeyHoldUntil):
 		return nil
 	case t.ID == AuditTopic && (family == "tier" || family == "local" || family == "segment"):
-		return i.Require(Level4, "a tiered audit trail")
+		return i.Require(feature.AuditArchive, "a tiered audit trail")
 	}
 	return wire.Errorf(wire.CodeInvalidSetting, "%s of the internal topic %s cannot be changed", key, t.Name)
 }
@@ -210,7 +211,7 @@ func (c AddPartitions) decide(d *decision) error {
 		return err
 	}
 	growth := pendingGrowth(len(t.States))
-	if t.Config.Mirror != MirrorTarget || d.image.level < Level3 { // else see CopyFence
+	if t.Config.Mirror != MirrorTarget || d.image.level < feature.MirroredGrowth { // else see CopyFence
 		for n, p := range t.States {
 			growth.Epochs[n] = p.LeaderEpoch + 1 // or that of its next leader
 		}

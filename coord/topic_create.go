@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -79,7 +80,7 @@ func (c CreateTopic) create(d *decision, by creator) (err error) {
 		return err
 	}
 	var created record = topicAdded{t}
-	if d.image.level < Level2 {
+	if d.image.level < feature.Replication {
 		created, err = topicCreated{t}, d.placeLocally(t, int(c.Partitions), int(c.Replication))
 	} else {
 		err = d.placeTopic(t, int(c.Partitions), int(c.Replication), c.Placement)
@@ -106,7 +107,7 @@ func (d *decision) checkNameFree(name string) error {
 
 func (d *decision) checkCapacity(more int) error {
 	limit := MaxClusterPartitions
-	if d.image.level < Level2 {
+	if d.image.level < feature.Replication {
 		limit = MaxPartitions
 	}
 	if d.image.partitions+more > limit {
@@ -124,7 +125,7 @@ func (d *decision) placeLocally(t *Topic, partitions, replication int) error {
 	}
 	switch {
 	case replication != 0 && replication != 1:
-		return d.image.Require(Level2, "replication factor "+strconv.Itoa(replication))
+		return d.image.Require(feature.Replication, "replication factor "+strconv.Itoa(replication))
 	case d.maxHosted > 0 && hosted+partitions > d.maxHosted:
 		return wire.Errorf(wire.CodeQuota, "node %d has %d partitions; %d more would exceed its limit of %d, half the open file limit (LimitNOFILE, ulimit -n)",
 			d.node, hosted, partitions, d.maxHosted)
@@ -244,7 +245,7 @@ func (c CreateInternalTopic) decide(d *decision) error {
 	if !ok || c.Partitions < 0 || c.Partitions > MaxTopicPartitions {
 		return invalid("no internal topic can have id %d and %d partitions", c.ID, c.Partitions)
 	}
-	if err := d.image.Require(Level4, "the cuts of mirrors"); err != nil && c.ID == MirrorsTopic {
+	if err := d.image.Require(feature.MirrorCuts, "the cuts of mirrors"); err != nil && c.ID == MirrorsTopic {
 		return err
 	}
 	d.result.Topic = c.ID

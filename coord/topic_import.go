@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -58,7 +59,7 @@ type ImportTopic struct {
 }
 
 func (c ImportTopic) decide(d *decision) error {
-	if err := d.image.Require(Level3, "restoring a backup"); err != nil {
+	if err := d.image.Require(feature.Backups, "restoring a backup"); err != nil {
 		return err
 	}
 	if item, _ := d.image.Get(c.If.Table, c.If.Key); item.Version != c.If.Expect {
@@ -81,7 +82,7 @@ func (c ImportTopic) decide(d *decision) error {
 
 // clear loses nothing: offsets, transactions and delayed records all belong to users' topics.
 func (c ImportTopic) clear(d *decision) error {
-	if err := d.image.Require(Level4, "a restore into a cluster that clients have used"); err != nil {
+	if err := d.image.Require(feature.RepeatedRestores, "a restore into a cluster that clients have used"); err != nil {
 		return err
 	}
 	for t := range d.image.AllTopics() {
@@ -128,8 +129,8 @@ func (c ImportTopic) check(d *decision) error {
 // configure gives t the configuration that it had, whatever this cluster's defaults are.
 func (c ImportTopic) configure(d *decision, t *Topic) error {
 	own := withoutSetting(CanonicalSettings(c.Settings), KeyMirrorRole)
-	if d.image.level < Level4 {
-		own = kafkaconfig.WithoutLevel4(own)
+	if d.image.level < feature.Kafka44Settings {
+		own = kafkaconfig.WithoutKafka44(own)
 	}
 	for _, s := range topicSettings {
 		if s.Level <= d.image.level || s.Key == KeyMinRacks || !hasSetting(own, s.Key) { // begin drops the racks
@@ -167,7 +168,7 @@ func (c ImportTopic) begin(d *decision) error {
 		return err
 	}
 	racks := min(len(d.placement(t).racks((*Broker).Active)), int(c.Replication))
-	if d.image.level < Level4 || int(t.Config.MinRacks) > max(racks, 1) { // the restore could commit nothing
+	if d.image.level < feature.Racks || int(t.Config.MinRacks) > max(racks, 1) { // the restore could commit nothing
 		c.Settings, d.placer = withoutSetting(c.Settings, KeyMinRacks), nil
 		if err := c.configure(d, t); err != nil {
 			return err
@@ -190,7 +191,7 @@ func (c ImportTopic) begin(d *decision) error {
 	}
 	d.emit(topicAdded{t})
 	_, repeats := d.image.Imported(c.ID)
-	if d.image.ImportEpoch(c.ID) != 0 && d.image.level >= Level4 {
+	if d.image.ImportEpoch(c.ID) != 0 && d.image.level >= feature.RepeatedRestores {
 		repeats++
 	}
 	value := wire.Append64(wire.Append64(wire.Append32(nil, epoch), d.now.Wall), repeats)

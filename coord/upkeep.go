@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -46,7 +47,7 @@ type comeback struct {
 }
 
 func (u *upkeep) due(i *Image, now time.Duration) bool {
-	return i.level >= Level2 && now-u.last >= upkeepInterval && (i.version != u.version || now >= u.next)
+	return i.level >= feature.Replication && now-u.last >= upkeepInterval && (i.version != u.version || now >= u.next)
 }
 
 func (u *upkeep) decide(d *decision) error {

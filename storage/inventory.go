@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
@@ -33,7 +34,7 @@ func (d *Dir) NeverUsed(id wire.PartitionID) bool {
 // logs, so the controller must already know of those. After an error, which is never
 // a Shortage, the directory must fail.
 func (d *Dir) SaveInventory() error {
-	if err := d.usable(); err != nil || d.Level() < 2 {
+	if err := d.usable(); err != nil || d.Level() < feature.Replication {
 		return err
 	}
 	d.saving <- struct{}{}

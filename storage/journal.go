@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
 	"github.com/teralog/teralog/wire"
 )
 
 const (
-	journalLevel        = 4 // an older build would ignore the journal
 	defaultJournalBytes = 64 << 20
 	maxJournalBytes     = 1 << 30
 	maxRoundBytes       = mem.MaxBuf / 2
@@ -120,7 +120,7 @@ func (j *Journal) rangeOf(l *Log) (r journalRange, ok bool) {
 	v := l.View()
 	s := v.active
 	switch {
-	case j.maxBytes == 0 || v.home.level() < journalLevel || v.home.options.Load().Synced:
+	case j.maxBytes == 0 || v.home.level() < feature.Journal || v.home.options.Load().Synced:
 		return r, false
 	case l.flush.err() != nil || s.flushedTo.Load() < s.mustFlushTo.Load():
 		return r, false

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,7 +35,7 @@ func journalID(log int) wire.PartitionID { return wire.PartitionID{Topic: 5000, 
 
 func openJournalDir(m FS, name, boot string) (*Dir, error) {
 	o := testDir(boot)
-	o.Level, o.Journal = journalLevel, 8*pageSize
+	o.Level, o.Journal = feature.Journal, 8*pageSize
 	return OpenDir(m, name, o)
 }
 

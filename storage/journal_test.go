@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -112,9 +113,9 @@ func TestJournalGrowsToItsLimit(t *testing.T) {
 		level       int
 		limit, want int64
 	}{
-		{"below its level", journalLevel - 1, 0, 0},
-		{"turned off", journalLevel, -1, 0},
-		{"limited", journalLevel, 600 << 10, 600 << 10},
+		{"below its level", feature.Journal - 1, 0, 0},
+		{"turned off", feature.Journal, -1, 0},
+		{"limited", feature.Journal, 600 << 10, 600 << 10},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}

@@ -9,13 +9,11 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
-const (
-	newestPrefix = "newest-" // followed by a segment's base offset
-	newestLevel  = 4         // an older build would not remove the marker when it truncates
-)
+const newestPrefix = "newest-" // followed by a segment's base offset
 
 // A newestMarker is an empty file that names the newest segment of a replica in sync
 // mode. Without it, a log that has lost that segment looks like one whose roll a power
@@ -45,7 +43,7 @@ func (m *newestMarker) load(entries []Entry) {
 // unmarked reports whether the active segment still needs its marker.
 func (v *View) unmarked() bool {
 	m := &v.home.newest
-	return m.on.Load() && m.base.Load() < int64(v.active.base) && v.home.level() >= newestLevel
+	return m.on.Load() && m.base.Load() < int64(v.active.base) && v.home.level() >= feature.NewestMarker
 }
 
 // markNewest marks the active segment of v, whose name is durable, unless the log was

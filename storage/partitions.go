@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
@@ -175,7 +176,7 @@ func (d *Dir) Open(topic string, id wire.PartitionID, o Options, now mem.Now) (*
 		err = d.Journal().eraseLog(id)
 	}
 	// The metadata log has a restart file of its own, in another format.
-	if err == nil && d.Level() >= 2 && id.Topic != wire.MetadataTopic {
+	if err == nil && d.Level() >= feature.Replication && id.Topic != wire.MetadataTopic {
 		err = d.settle(d.resumeRestart(dir, id))
 	}
 	if err != nil {

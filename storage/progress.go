@@ -1,13 +1,10 @@
 package storage
 
 import (
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
-
-// progressLevel is the feature level from which a recovery point may lie beyond its
-// index entries. An older build would leave a gap in the index.
-const progressLevel = 4
 
 // A Progress moves a log's saved recovery point over batches that are durable already,
 // in their segment or in the journal. Unlike a Checkpoint it needs no fsync of the log's
@@ -27,7 +24,7 @@ type Progress struct {
 // ok is false if only a Checkpoint can move the point.
 func (l *Log) Progress() (g Progress, ok bool) {
 	v := l.flush.durable.Load()
-	if v == nil || v.active != l.active || l.home.level() < progressLevel {
+	if v == nil || v.active != l.active || l.home.level() < feature.RecoveryProgress {
 		return g, false
 	}
 	g = Progress{ID: l.home.id, log: l, durable: v, epochs: l.epochs.asked, hasProducers: !l.producers.Empty()}

@@ -8,9 +8,6 @@ import (
 	"sync"
 )
 
-// MaxLevel is the highest feature level that this build supports. It supports all from 1.
-const MaxLevel = 4
-
 const module = "github.com/teralog/teralog"
 
 // Version returns the module's version without its "v". Go derives it from the tag, or

@@ -72,11 +72,11 @@ func Without(settings []wire.Setting, key string) []wire.Setting {
 	})
 }
 
-// WithoutLevel4 returns a copy of settings without the valid ones that need feature level 4.
-func WithoutLevel4(settings []wire.Setting) []wire.Setting {
+// WithoutKafka44 returns a copy of settings without the valid ones that need feature.Kafka44Settings.
+func WithoutKafka44(settings []wire.Setting) []wire.Setting {
 	return slices.DeleteFunc(slices.Clone(settings), func(kv wire.Setting) bool {
 		s := Stored(kv.Key)
-		return s != nil && s.Level4 && s.Check(kv.Value) == nil
+		return s != nil && s.Kafka44 && s.Check(kv.Value) == nil
 	})
 }
 

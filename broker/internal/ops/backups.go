@@ -4,8 +4,8 @@ import (
 	"net/url"
 
 	"github.com/teralog/teralog/broker/internal/job/backup"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,7 +15,7 @@ var serveBackup = via(backups, (*backup.Service).Serve)
 // verifier, and the brokers reach its URL with their own files and credentials.
 var backupOps = []*Operation{
 	// /api/backups goes on to backup.list, as its caller.
-	{Name: "backup.status", Needs: Rights{Cluster: describe}, Level: coord.Level3,
+	{Name: "backup.status", Needs: Rights{Cluster: describe}, Level: feature.Backups,
 		HTTP: routes{"/api/backup-jobs", "/api/backups"}, native: serveBackup, actions: []any{backupapi.Status}},
 	{Name: "backup.list", Needs: Rights{Cluster: alter}, Superuser: true,
 		native: serveBackup, actions: []any{backupapi.List}},
@@ -28,7 +28,7 @@ var backupOps = []*Operation{
 }
 
 func backupChange(name, action string) *Operation {
-	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Superuser: true, Audit: name, Level: coord.Level3,
+	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Superuser: true, Audit: name, Level: feature.Backups,
 		native: serveBackup, actions: []any{action}, check: on(checkBackup)}
 }
 

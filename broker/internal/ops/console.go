@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -25,7 +26,7 @@ type Brokers struct {
 func (c *Call) Brokers() (Brokers, error) {
 	return run(c, "cluster.describe", cluster, "", func(done func(Brokers, error)) {
 		all := Brokers{Brokers: []monitor.Overview{}, Missing: []wire.NodeID{}, Health: metrics.ClusterHealth(c.image())}
-		if c.image().Level() < coord.Level3 {
+		if c.image().Level() < feature.Relay {
 			all.Brokers = append(all.Brokers, *c.services.Reporter.Overview())
 			all.Note = "Only this broker is shown until teralog cluster upgrade raises the feature level to 3."
 			done(all, nil)

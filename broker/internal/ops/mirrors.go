@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -50,7 +51,7 @@ var mirrorOps = []*Operation{
 func mirrored(s *Services) mirror.Source { return mirror.Source{Service: s.Mirrors} }
 
 func mirrorChange(name string, actions ...any) *Operation {
-	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: coord.Level2,
+	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: feature.Mirrors,
 		native: handle(alterMirror), actions: actions, check: on(checkAlterMirror)}
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,31 +16,31 @@ import (
 var securityOps = []*Operation{
 	{Name: "login", Open: true, Kafka: keys{protocol.APIVersions, protocol.SASLHandshake, protocol.SASLAuthenticate},
 		native: byListener(wire.APIAuthenticate)},
-	{Name: "user.list", Needs: Rights{Cluster: describe}, Level: coord.Level2,
+	{Name: "user.list", Needs: Rights{Cluster: describe}, Level: feature.AccessControl,
 		Kafka: keys{protocol.DescribeUserSCRAMCredentials}, native: via(accounts, (*security.Service).ListUsers)},
 	userChange("user.create", wire.UserCreate, protocol.AlterUserSCRAMCredentials),
 	userChange("user.passwd", wire.UserSetPassword, protocol.AlterUserSCRAMCredentials),
-	{Name: "user.alter", Needs: Rights{Cluster: alter}, Audit: "user.alter", Level: coord.Level2,
+	{Name: "user.alter", Needs: Rights{Cluster: alter}, Audit: "user.alter", Level: feature.AccessControl,
 		native: via(accounts, (*security.Service).AlterUser), actions: []any{wire.UserAlter, wire.UserAlterRoles},
 		tables: []string{auth.UserTable}},
 	userChange("user.delete", wire.UserDelete, protocol.AlterUserSCRAMCredentials),
 
-	{Name: "acl.list", Needs: Rights{Cluster: describe}, Level: coord.Level2, Kafka: keys{protocol.DescribeACLs},
+	{Name: "acl.list", Needs: Rights{Cluster: describe}, Level: feature.AccessControl, Kafka: keys{protocol.DescribeACLs},
 		HTTP: routes{"/api/access"}, native: via(accounts, (*security.Service).ListACLs)},
-	{Name: "acl.check", Needs: Rights{Cluster: describe}, Note: "nothing for one's own rights", Level: coord.Level2,
+	{Name: "acl.check", Needs: Rights{Cluster: describe}, Note: "nothing for one's own rights", Level: feature.AccessControl,
 		native: via(accounts, (*security.Service).CheckACL), check: on(exemptOwnRights)},
-	{Name: "acl.create", Needs: Rights{Cluster: alter}, Audit: "acl.create", Level: coord.Level2,
+	{Name: "acl.create", Needs: Rights{Cluster: alter}, Audit: "acl.create", Level: feature.AccessControl,
 		Kafka: keys{protocol.CreateACLs}, native: handle(alterACLs), actions: []any{addsACLs(true)},
 		tables: []string{acl.Table}},
-	{Name: "acl.delete", Needs: Rights{Cluster: alter}, Audit: "acl.delete", Level: coord.Level2,
+	{Name: "acl.delete", Needs: Rights{Cluster: alter}, Audit: "acl.delete", Level: feature.AccessControl,
 		Kafka: keys{protocol.DeleteACLs}, native: handle(alterACLs), actions: []any{addsACLs(false)}},
 
-	{Name: "quota.list", Needs: Rights{Cluster: describe}, Level: coord.Level2,
+	{Name: "quota.list", Needs: Rights{Cluster: describe}, Level: feature.AccessControl,
 		native: via(accounts, (*security.Service).ListQuotas)},
-	{Name: "quota.set", Needs: Rights{Cluster: alter}, Audit: "quota.set", Level: coord.Level2,
+	{Name: "quota.set", Needs: Rights{Cluster: alter}, Audit: "quota.set", Level: feature.AccessControl,
 		native: via(accounts, (*security.Service).SetQuota), tables: []string{admission.QuotaTable}},
 	{Name: "client-quota.list", Needs: Rights{Cluster: describeConfigs}, Kafka: keys{protocol.DescribeClientQuotas}},
-	{Name: "client-quota.set", Needs: Rights{Cluster: alterConfigs}, Audit: "quota.set", Level: coord.Level3,
+	{Name: "client-quota.set", Needs: Rights{Cluster: alterConfigs}, Audit: "quota.set", Level: feature.ClientQuotas,
 		Kafka:  keys{protocol.AlterClientQuotas},
 		native: via(accounts, (*security.Service).SetClientQuotas), tables: []string{admission.ClientQuotaTable}},
 
@@ -51,7 +51,7 @@ var securityOps = []*Operation{
 }
 
 func userChange(name string, action wire.UserAction, kafka ...protocol.Key) *Operation {
-	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: coord.Level2, Kafka: kafka,
+	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: feature.AccessControl, Kafka: kafka,
 		native: via(accounts, (*security.Service).AlterUser), actions: []any{action}, tables: []string{auth.UserTable}}
 }
 

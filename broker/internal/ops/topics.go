@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,17 +33,17 @@ var topicOps = []*Operation{
 	{Name: "topic.create", Needs: Rights{Topic: create}, Note: settingsNote, Audit: "topic.create",
 		Kafka: keys{protocol.CreateTopics}, HTTP: routes{"POST /api/topics"}, native: handle(createTopic),
 		check: on(func(c *check, r *wire.CreateTopicRequest) { c.need(topic, r.Name) }), command: on(checkCreation)},
-	{Name: "topic.alter", Needs: Rights{Topic: alterConfigs}, Audit: "topic.alter", Level: coord.Level2,
+	{Name: "topic.alter", Needs: Rights{Topic: alterConfigs}, Audit: "topic.alter", Level: feature.Administration,
 		Note:  "`alter` to change its replicas; " + settingsNote,
 		Kafka: kafkaAlterConfigs, HTTP: routes{"POST /api/topics/alter"},
 		native: alterTopic, actions: []any{wire.TopicConfigure}, check: on(checkAlterTopic), command: on(checkSettings)},
-	{Name: "topic.add-partitions", Needs: Rights{Topic: alter}, Audit: "topic.add-partitions", Level: coord.Level2,
+	{Name: "topic.add-partitions", Needs: Rights{Topic: alter}, Audit: "topic.add-partitions", Level: feature.Administration,
 		Kafka: keys{protocol.CreatePartitions}, HTTP: routes{"POST /api/topics/alter"},
 		native: alterTopic, actions: []any{wire.TopicAddPartitions}, check: on(checkAlterTopic),
 		command: on(func(c *check, cmd coord.AddPartitions) {
 			c.changeTopic(cmd.ID, "partitions=%d%s", cmd.Total, formatPlacement(cmd.Placement))
 		})},
-	{Name: "topic.defaults", Needs: Rights{Cluster: alterConfigs}, Audit: "topic.defaults", Level: coord.Level3,
+	{Name: "topic.defaults", Needs: Rights{Cluster: alterConfigs}, Audit: "topic.defaults", Level: feature.TopicDefaults,
 		Kafka: kafkaAlterConfigs, native: alterTopic, actions: []any{wire.TopicSetDefaults},
 		command: on(func(c *check, cmd coord.AlterDefaults) {
 			c.audit(cluster, "", "%s", formatSettings(0, cmd.Set, cmd.Unset))
@@ -50,14 +51,14 @@ var topicOps = []*Operation{
 	{Name: "topic.delete", Needs: Rights{Topic: remove}, Audit: "topic.delete",
 		Kafka: keys{protocol.DeleteTopics}, native: handle(deleteTopic), check: checkedLater,
 		command: on(func(c *check, cmd coord.DeleteTopic) { c.changeTopic(cmd.ID, "id=%d", cmd.ID) })},
-	{Name: "topic.undelete", Needs: Rights{Topic: remove}, Audit: "topic.undelete", Level: coord.Level2,
+	{Name: "topic.undelete", Needs: Rights{Topic: remove}, Audit: "topic.undelete", Level: feature.Administration,
 		native: alterTopic, actions: []any{wire.TopicUndelete}, check: on(checkAlterTopic),
 		command: on(func(c *check, cmd coord.UndeleteTopic) { c.changeTrash(cmd.Name) })},
-	{Name: "topic.purge", Needs: Rights{Topic: remove}, Audit: "topic.purge", Level: coord.Level2,
+	{Name: "topic.purge", Needs: Rights{Topic: remove}, Audit: "topic.purge", Level: feature.Administration,
 		native: alterTopic, actions: []any{wire.TopicPurge}, check: on(checkAlterTopic),
 		command: on(func(c *check, cmd coord.PurgeTopic) { c.changeTrash(cmd.Name) })},
 	// A restore can expose another cluster's data.
-	{Name: "topic.restore", Needs: Rights{Cluster: alter}, Audit: "topic.restore", Level: coord.Level2,
+	{Name: "topic.restore", Needs: Rights{Cluster: alter}, Audit: "topic.restore", Level: feature.TieredStorage,
 		native: via(logs, (*admin.Logs).RestoreTopic),
 		command: on(func(c *check, cmd coord.RestoreTopic) {
 			c.audit(topic, cmd.Topic.Name, "partitions=%d", cmd.Topic.Partitions)
@@ -67,7 +68,7 @@ var topicOps = []*Operation{
 		native: handle(trim), check: on(checkTrim)},
 	{Name: "topic.compact", Needs: Rights{Topic: alter}, Audit: "topic.compact",
 		native: via(logs, (*admin.Logs).Compact), check: on(checkCompact)},
-	{Name: "topic.purge-trimmed", Needs: Rights{Topic: remove}, Audit: "topic.purge-trimmed", Level: coord.Level3,
+	{Name: "topic.purge-trimmed", Needs: Rights{Topic: remove}, Audit: "topic.purge-trimmed", Level: feature.Purges,
 		native: via(logs, (*admin.Logs).Purge), check: on(checkPurge)},
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -87,7 +88,7 @@ func aclChanges(image *coord.Image, add, remove []wire.ACL) ([]aclChange, error)
 	for i, given := range slices.Concat(add, remove) {
 		a, err := acl.Canonical(given)
 		if err == nil && a.Op == wire.OpAlterOnly {
-			err = image.Require(coord.Level3, "the operation alter-only")
+			err = image.Require(feature.AlterOnlyACLs, "the operation alter-only")
 		}
 		if err != nil {
 			return nil, err

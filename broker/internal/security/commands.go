@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,7 +19,7 @@ import (
 // its audit record. done receives the command to submit.
 func (s *Service) Prepare(who *admission.Caller, cmd coord.Command, done func(coord.Command, error)) {
 	if !s.Trail.Enabled {
-		if s.Image().Level() >= coord.Level2 {
+		if s.Image().Level() >= feature.AccessControl {
 			cmd = s.Trail.Wrap(who, cmd) // for the topic's partition quota
 		}
 		done(cmd, nil)

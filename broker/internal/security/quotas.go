@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -58,7 +59,7 @@ func quotaOp(image *coord.Image, change wire.Quota) (q wire.Quota, op coord.Op, 
 		err = checkCapacity(image, admission.QuotaTable, 1)
 	}
 	if err == nil && change.StoredBytes > 0 {
-		err = image.Require(coord.Level4, "a quota of stored bytes")
+		err = image.Require(feature.StorageQuotas, "a quota of stored bytes")
 	}
 	op = coord.Op{Table: admission.QuotaTable, Key: key, Expect: cmp.Or(item.Version, coord.Absent), Value: admission.EncodeQuota(q)}
 	op.Delete = q == wire.Quota{Scope: q.Scope, Name: q.Name}

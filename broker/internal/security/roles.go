@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,7 +44,7 @@ func checkRoleRule(image *coord.Image, c aclChange) error {
 	if !ok || c.remove {
 		return nil
 	}
-	return cmp.Or(image.Require(coord.Level4, "roles"), acl.CheckRole(role))
+	return cmp.Or(image.Require(feature.Roles, "roles"), acl.CheckRole(role))
 }
 
 // checkRoles validates the roles that a user is to have.
@@ -70,7 +71,7 @@ func checkRoleChange(image *coord.Image, req *wire.AlterUserRequest) error {
 	case req.Action == wire.UserSetPassword || req.Action == wire.UserDelete:
 		return invalid("this action changes no roles")
 	}
-	if err := cmp.Or(image.Require(coord.Level4, "roles"), checkRoles(req.Grant), checkRoles(req.Revoke)); err != nil {
+	if err := cmp.Or(image.Require(feature.Roles, "roles"), checkRoles(req.Grant), checkRoles(req.Revoke)); err != nil {
 		return err
 	}
 	return checkRoles(rolesAfter(auth.Lookup(image, req.User.Name).Roles, req))

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -98,7 +99,7 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 func (s *Service) withCurrent(fail func(error), f func(*coord.Image)) {
 	s.Barrier(func(err error) {
 		image := s.Image()
-		if err = cmp.Or(err, image.Require(coord.Level2, "access control")); err != nil {
+		if err = cmp.Or(err, image.Require(feature.AccessControl, "access control")); err != nil {
 			fail(err)
 			return
 		}

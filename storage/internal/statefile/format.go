@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,7 +27,7 @@ const headerSize = 16
 
 // MaxLevel is the newest feature level. A directory's level is the version of
 // its identity file.
-const MaxLevel = 4
+const MaxLevel = feature.MaxLevel
 
 // The files of a data directory. 64 MiB holds about 600,000 recovery points.
 var (

@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
@@ -221,7 +222,7 @@ func (n *Node) openReplicas() error {
 	if err := n.noteRecovery(before); err != nil {
 		return err
 	}
-	if before.Level() == coord.Level1 {
+	if before.Level() < feature.Replication {
 		if err := n.bumpEpochs(); err != nil {
 			return err
 		}
@@ -253,7 +254,7 @@ func (n *Node) openReplicas() error {
 // records is told. A clean stop counts too, since a restored backup looks like one.
 func (n *Node) bumpEpochs() error {
 	if !slices.Contains(n.coord.Voters(), n.config.ID) {
-		return exitcode.With(exitcode.Config, n.Image().Require(coord.Level2, "a new or wiped node"))
+		return exitcode.With(exitcode.Config, n.Image().Require(feature.Replication, "a new or wiped node"))
 	}
 	for _, d := range n.dirs.Open() {
 		if n.Image().Hosted(d.ID()) == 0 {
@@ -270,7 +271,7 @@ func (n *Node) bumpEpochs() error {
 		if errors.Is(err, wire.CodeDiskFull) {
 			err = fmt.Errorf("%w: %w", err, syscall.ENOSPC)
 		}
-		if err != nil && n.Image().Level() == coord.Level1 {
+		if err != nil && n.Image().Level() < feature.Replication {
 			return fmt.Errorf("new leader epochs: %w", err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -50,7 +51,7 @@ func (r *Reconciler) advancePhase() {
 	settled := r.rolesSettled() && !slices.ContainsFunc(r.disks.Values(), func(d *disk) bool { return d.running })
 	switch r.phase {
 	case recovering, unregistered:
-		if settled && r.image.Level() > coord.Level1 {
+		if settled && r.image.Level() >= feature.Replication {
 			r.enter(registering)
 		} else if settled && r.phase == recovering && r.markRecovered() {
 			r.enter(unregistered)
@@ -120,7 +121,7 @@ func (r *Reconciler) register(previous *coord.Broker) {
 			cmd.UntrustedDirs = append(cmd.UntrustedDirs, d.ID())
 			r.copied = true
 		}
-		cmd.Unclean = cmd.Unclean || !d.Start().Clean && r.image.Level() >= coord.Level4
+		cmd.Unclean = cmd.Unclean || !d.Start().Clean && r.image.Level() >= feature.StaleCopies
 	}
 	r.send(&r.senders.lifecycle, cmd, func(err error) {
 		if code := wire.CodeOf(err); code == wire.CodeDiskFull && !upgrading && r.Coord.Controller() == r.self {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -58,7 +59,7 @@ func curable(err error) bool {
 // mayConfirm reports whether the controller is waiting for this broker to
 // confirm the deletion of t, and no log of t is open or being opened.
 func (r *Reconciler) mayConfirm(t *coord.Topic) bool {
-	level1 := r.image.Level() == coord.Level1
+	level1 := r.image.Level() < feature.Replication
 	for n, p := range t.States {
 		if level1 && !p.HasReplica(r.self) || r.replicas[wire.PartitionID{Topic: t.ID, Partition: int32(n)}] != nil {
 			return false
@@ -100,7 +101,7 @@ func (r *Reconciler) confirmDeleted(gone []wire.TopicID) {
 	s := &r.senders.deletions
 	switch s.busy = false; {
 	case len(gone) == 0:
-	case r.image.Level() == coord.Level1:
+	case r.image.Level() < feature.Replication:
 		r.send(s, coord.ForgetTopics{IDs: gone}, nil)
 	default:
 		r.send(s, coord.ConfirmDeleted{Node: r.self, IDs: gone}, nil)

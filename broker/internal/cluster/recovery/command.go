@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -133,7 +134,7 @@ func (p *Plan) text() string {
 	if p.Damaged {
 		line("Later metadata entries are damaged. Prefer another survivor.")
 	}
-	if p.Level < coord.Level3 {
+	if p.Level < feature.QuorumRecovery {
 		line("The feature level rises from %d to 3, so every survivor needs this version.", p.Level)
 	}
 	line("Partitions with a survivor that was in sync at that time: %d", p.InSync)

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -126,7 +126,7 @@ func load(dir *storage.Dir) (Generation, error) {
 
 // store replaces a file of dir, after shutting out the versions that would ignore it.
 func store(dir *storage.Dir, name string, content []byte) error {
-	if err := dir.RaiseLevel(int(coord.Level3)); err != nil {
+	if err := dir.RaiseLevel(int(feature.QuorumRecovery)); err != nil {
 		return err
 	}
 	return storage.ReplaceFile(dir.FS(), path.Join(dir.Path(), name), content)

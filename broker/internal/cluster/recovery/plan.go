@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -54,7 +55,7 @@ func newPlan(dir *storage.Dir, s *coord.Survivor, g Generation, lost []wire.Node
 		return p, nil
 	}
 	switch b := image.Broker(self); {
-	case s.Index > 0 && image.Level() < coord.Level2:
+	case s.Index > 0 && image.Level() < feature.Replication:
 		return nil, errors.New("the metadata is at feature level 1, which has no replicas to recover from; restore a backup")
 	case b == nil || len(b.Dirs) == 0 || b.Dirs[0].ID != dir.ID():
 		return nil, fmt.Errorf("this directory's metadata does not list it as a member; use another survivor than node %d", self)

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -69,7 +70,7 @@ func (x *Txns) enlist(c Config, topic wire.TopicID, end txn.EndFunc, list txn.Li
 			slog.Bool("committed", outcome == wire.TxnCommitted), slog.Bool("known", outcome != wire.TxnEmpty))
 	}}
 	c.Work.Every(c.Work.NewQueue("staged txn", 1, 1), txn.SweepInterval, func() {
-		if x.locator.txnShards() > 0 && x.node.Image().Level() >= coord.Level3 {
+		if x.locator.txnShards() > 0 && x.node.Image().Level() >= feature.StagedSweep {
 			sweep.Run()
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -73,7 +74,7 @@ func (c Claim) op() coord.Op {
 // mayTake reports whether r holds the claim on its source, or needs none.
 func (r Route) mayTake(image *coord.Image) bool {
 	c := ClaimOf(image, r.Source)
-	return image.Level() < coord.Level4 || c.Route == r && c.phase == claimOpen ||
+	return image.Level() < feature.DelayClaims || c.Route == r && c.phase == claimOpen ||
 		mem.Mutant("delay topic taken without a claim")
 }
 
@@ -84,7 +85,7 @@ const maxClaimSteps = 1024
 func (s *intakes) advanceClaims(routes []Route) {
 	topics := s.m.c.config.Topics
 	image := topics.Image()
-	if s.claiming || image.Level() < coord.Level4 {
+	if s.claiming || image.Level() < feature.DelayClaims {
 		return
 	}
 	var ops []coord.Op

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -50,7 +51,7 @@ type suspectOffset struct {
 // partitionState returns nil for an unknown partition, and below the level at which
 // offsets carry epochs.
 func (s *machine) partitionState(id wire.PartitionID) *coord.Partition {
-	if image := s.config.Image(); image.Level() >= coord.Level4 {
+	if image := s.config.Image(); image.Level() >= feature.OffsetRewinds {
 		return image.Partition(id)
 	}
 	return nil
@@ -95,7 +96,7 @@ func (s *machine) checkLosses() {
 	s.NewTimer(s.checkLosses).Reset(lossCheckInterval)
 	s.followRewinds()
 	image := s.config.Image()
-	if image == s.losses.clean || image.Level() < coord.Level4 {
+	if image == s.losses.clean || image.Level() < feature.OffsetRewinds {
 		return
 	}
 	byLeader := map[wire.NodeID][]suspectOffset{}

@@ -2,6 +2,7 @@ package group
 
 import (
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -11,7 +12,7 @@ import (
 func (s *machine) followRewinds() {
 	image := s.config.Image()
 	version := image.TableVersion(coord.RewindTable)
-	if version == s.losses.rewinds || image.Level() < coord.Level4 || mem.Mutant("group offset stays beyond a fork") {
+	if version == s.losses.rewinds || image.Level() < feature.OffsetRewinds || mem.Mutant("group offset stays beyond a fork") {
 		return
 	}
 	s.losses.rewinds = version

@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -64,9 +65,9 @@ func DecodeSettings(item coord.Item) Settings {
 // Level returns the feature level from which s can be stored.
 func (s Settings) Level() coord.Level {
 	if len(s.share) > 0 {
-		return coord.Level4
+		return feature.ShareGroups
 	}
-	return coord.Level3
+	return feature.GroupSettings
 }
 
 // Effective fills in Kafka's defaults for the consumer protocol.
@@ -218,11 +219,11 @@ func DescribeChange(image *coord.Image, op coord.Op) string {
 // Change is Store for a cluster that must have the feature level.
 func (s Settings) Change(image *coord.Image, group string) (coord.Op, error) {
 	op, err := s.Store(group)
-	feature := "group settings"
+	what := "group settings"
 	if len(s.share) > 0 {
-		feature = "the settings of share groups"
+		what = "the settings of share groups"
 	}
-	return op, cmp.Or(wire.CheckGroupName(group), err, image.Require(s.Level(), feature))
+	return op, cmp.Or(wire.CheckGroupName(group), err, image.Require(s.Level(), what))
 }
 
 // Store returns the operation that stores s. It conflicts with any change since SettingsOf.

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -43,7 +44,7 @@ func (o offset) clipped(end wire.Offset, share bool) offset {
 // adopt makes a share group of one that has had no members, if a mirror commits states to it.
 func (sh shares) adopt(o wire.GroupOffset) {
 	g := sh.g
-	if g.protocolType == "" && len(g.members) == 0 && state.Is(o.Metadata) && g.shard.config.Image().Level() >= coord.Level4 {
+	if g.protocolType == "" && len(g.members) == 0 && state.Is(o.Metadata) && g.shard.config.Image().Level() >= feature.ShareGroups {
 		g.protocolType = kafkagroup.ShareType
 		g.save()
 	}
@@ -82,7 +83,7 @@ func (c *Coordinator) CommitMirrored(who wire.GroupMember, offsets []wire.GroupO
 // maxMetadata returns the limit for the metadata of a commit.
 func (sh shares) maxMetadata(metadata string) int {
 	g := sh.g
-	if state.Is(metadata) && (g.isShare() || g.protocolType == "") && g.shard.config.Image().Level() >= coord.Level4 {
+	if state.Is(metadata) && (g.isShare() || g.protocolType == "") && g.shard.config.Image().Level() >= feature.ShareGroups {
 		return state.MaxBytes
 	}
 	return wire.MaxCommitMetadata

@@ -6,6 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,7 +18,7 @@ const minRestoredEpoch = 1000
 // The letters of those are read again after a restore.
 func originItems(image *coord.Image) (items []repo.Item) {
 	for _, op := range ownership.ForBackup(image) {
-		if image.Level() >= coord.Level4 {
+		if image.Level() >= feature.BackupFormat2 {
 			items = append(items, repo.Item{Table: op.Table, Key: op.Key, Value: op.Value})
 		} else if isLevel3Origin(ownership.Table, op.Key) {
 			items = append(items, repo.Item{Table: ownership.Table, Key: op.Key, Value: op.Value})

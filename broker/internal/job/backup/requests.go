@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -37,7 +38,7 @@ func (s *Service) Serve(who *admission.Caller, m *wire.BackupRequest, reply func
 	case r.Action != backupapi.List:
 		s.Node.Barrier(func(err error) {
 			if err == nil && (r.SkipDamaged || r.DryRun) { // an older controller would take the job over without them
-				err = s.Node.Image().Require(coord.Level4, "--skip-damaged or --dry-run")
+				err = s.Node.Image().Require(feature.BackupFormat2, "--skip-damaged or --dry-run")
 			}
 			if err != nil {
 				reply(nil, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -66,7 +67,7 @@ func (d *driver) checkTarget() error {
 		return nil
 	}
 	if d.plan.Version2 { // older brokers would ignore its roles, and their denials
-		if err := image.Require(coord.Level4, "restoring a whole cluster from this backup"); err != nil {
+		if err := image.Require(feature.BackupFormat2, "restoring a whole cluster from this backup"); err != nil {
 			return err
 		}
 	}
@@ -92,7 +93,7 @@ func (d *driver) checkObjects() error {
 
 func (d *driver) checkEmpty(image *coord.Image) error {
 	for t := range image.AllTopics() {
-		if t.ID != coord.AuditTopic && (!t.Internal() || image.Level() < coord.Level4) {
+		if t.ID != coord.AuditTopic && (!t.Internal() || image.Level() < feature.RepeatedRestores) {
 			return invalid("the cluster is not empty: it has the topic %s; start new brokers and keep clients away, or restore single topics with --topics", t.Name)
 		}
 	}
@@ -124,7 +125,7 @@ func (d *driver) awaitDeletions() error {
 
 // clearCoordinators deletes what clients or an earlier restore have left in the coordinators of an empty cluster.
 func (d *driver) clearCoordinators() error {
-	if !d.wholeCluster() || d.s.Node.Image().Level() < coord.Level4 {
+	if !d.wholeCluster() || d.s.Node.Image().Level() < feature.RepeatedRestores {
 		return nil
 	}
 	for _, id := range []wire.TopicID{coord.GroupsTopic, coord.TransactionsTopic, coord.DelaysTopic} {
@@ -146,7 +147,7 @@ func (d *driver) checkTierIDs(image *coord.Image) error {
 		reused = reused || d.s.TierURL != "" && image.ImportEpoch(id) != 0
 	}
 	// An older broker ignores the fence, and its late deletion would hit the new objects.
-	if err := image.Require(coord.Level4, "a second restore of tiered topics"); reused && err != nil {
+	if err := image.Require(feature.RepeatedRestores, "a second restore of tiered topics"); reused && err != nil {
 		return invalid("%v", err)
 	}
 	return nil
@@ -303,7 +304,7 @@ func (d *driver) restoreItems() error {
 func (d *driver) missingItems() (ops []coord.Op) {
 	image, size := d.s.Node.Image(), 0
 	for _, item := range d.plan.Items {
-		if item.Table == delay.ClaimTable && image.Level() < coord.Level4 {
+		if item.Table == delay.ClaimTable && image.Level() < feature.DelayClaims {
 			continue // no coordinator would keep it up to date
 		}
 		if _, exists := image.Get(item.Table, item.Key); !exists && size < coord.MaxPutBytes/2 && slices.Contains(tables, item.Table) {

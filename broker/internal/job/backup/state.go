@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/feature"
 )
 
 const (
@@ -115,7 +116,7 @@ func (st *state) op() coord.Op {
 func (s *Service) save(st *state, done func(error)) {
 	ends := s.state().Job.active() && !st.Job.active()
 	image, ops := s.Node.Image(), []coord.Op{st.op()}
-	lock := st.Job.Phase == preparing && len(st.Job.Request.Topics) == 0 && image.Level() >= coord.Level4
+	lock := st.Job.Phase == preparing && len(st.Job.Request.Topics) == 0 && image.Level() >= feature.RepeatedRestores
 	if _, locked := image.Get(coord.ImportLockTable, ""); lock != locked {
 		ops = append(ops, coord.Op{Table: coord.ImportLockTable, Delete: !lock})
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -85,7 +86,7 @@ func (s *Service) run(limit *mem.Budget, reply func(wire.Message, error), f func
 // Serve answers another cluster's mirror.
 func (s *Service) Serve(who *admission.Caller, req *wire.MirrorCutRequest, reply func(wire.Message, error)) {
 	s.run(s.requests, reply, func(co *task.Coro) (*wire.MirrorCutResponse, error) {
-		switch err := s.Node.Image().Require(coord.Level4, "the cuts of mirrors"); {
+		switch err := s.Node.Image().Require(feature.MirrorCuts, "the cuts of mirrors"); {
 		case err != nil:
 			return nil, err
 		case len(req.Body) > maxRequestBytes || len(req.Data) > 0 || req.Action > ReadPages:

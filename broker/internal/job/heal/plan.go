@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -162,7 +163,7 @@ func without(nodes []wire.NodeID, node wire.NodeID) []wire.NodeID {
 }
 
 // automatic reports whether the round's commands may say that they are the cluster's own.
-func (p *plan) automatic() bool { return p.image.Level() >= coord.Level4 }
+func (p *plan) automatic() bool { return p.image.Level() >= feature.Racks }
 
 // voters returns the voters to change to, or nil.
 func (p *plan) voters(current []wire.NodeID) []wire.NodeID {

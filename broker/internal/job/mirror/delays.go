@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -49,7 +50,7 @@ func (r *round) checkDelays(co *task.Coro) error {
 			return err
 		}
 		r.hasDelays = true
-		if !exportable || r.Image().Level() < coord.Level3 {
+		if !exportable || r.Image().Level() < feature.DelayMoves {
 			left = append(left, fmt.Sprint(n, " for ", p.name))
 		}
 		return nil

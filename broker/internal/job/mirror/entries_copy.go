@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -33,7 +34,7 @@ type listing struct {
 type entryCopier struct{ r *round }
 
 func (c entryCopier) sync(co *task.Coro) error {
-	if c.r.Image().Level() < coord.Level4 {
+	if c.r.Image().Level() < feature.MirroredAccess {
 		return nil
 	}
 	return cmp.Or(about("users, ACLs and quotas", c.syncAccess(co)), about("group settings", c.syncSettings(co)))

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,7 +17,7 @@ type fence struct {
 // nextFence returns the oldest fence of the source that a local partition lacks.
 func nextFence(image *coord.Image, id wire.PartitionID, source wire.TopicMeta) fence {
 	local := image.TopicByID(id.Topic)
-	if image.Level() < coord.Level3 {
+	if image.Level() < feature.MirroredGrowth {
 		return fence{}
 	}
 	for _, g := range source.Growths {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -118,10 +119,10 @@ func (s *Service) acceptGaps(co *task.Coro, image *coord.Image, req *wire.AlterM
 		return errUnknown(name)
 	case gapsNumber(rec, ops) > req.Gaps:
 		return invalid("a gap has arisen or widened since number %d; see `teralog mirror status %s`", req.Gaps, name)
-	case len(ops) == 0 && image.Level() < coord.Level4 && slices.ContainsFunc(rec.failed, failedCopy.splittable):
-		return image.Require(coord.Level4, "leaving out a record that cannot be stored")
+	case len(ops) == 0 && image.Level() < feature.KafkaCopyChecks && slices.ContainsFunc(rec.failed, failedCopy.splittable):
+		return image.Require(feature.KafkaCopyChecks, "leaving out a record that cannot be stored")
 	default:
-		if image.Level() >= coord.Level4 {
+		if image.Level() >= feature.KafkaCopyChecks {
 			ops = append(ops, rec.acceptSplits(image)...)
 		}
 		if rec.pulls() && !rec.hasFailed() && rec.failure != "" { // why a promotion was refused

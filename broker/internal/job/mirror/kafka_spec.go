@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,10 +44,10 @@ func checkKafka(image *coord.Image, spec wire.MirrorSpec) error {
 		return invalid("--source-mechanism needs a source that begins with %s, unless it is %s", wire.KafkaScheme, wire.OAuthBearer)
 	case m != "" && spec.Access.User == "":
 		return invalid("--source-mechanism needs --source-user")
-	case m == wire.OAuthBearer && image.Level() < coord.Level4:
-		return image.Require(coord.Level4, "mirrors that log in with tokens")
+	case m == wire.OAuthBearer && image.Level() < feature.Tokens:
+		return image.Require(feature.Tokens, "mirrors that log in with tokens")
 	case !spec.FromKafka() && spec.ACLs:
-		return image.Require(coord.Level4, "--acls with a Teralog source")
+		return image.Require(feature.MirroredAccess, "--acls with a Teralog source")
 	case !spec.FromKafka():
 		return nil
 	case spec.Failback:
@@ -54,7 +55,7 @@ func checkKafka(image *coord.Image, spec wire.MirrorSpec) error {
 	case m != "" && m != wire.SCRAMSHA256 && m != wire.SCRAMSHA512 && m != wire.SASLPlain && m != wire.OAuthBearer:
 		return invalid("unknown mechanism %.40q; use %s, %s, %s or %s", m, wire.SCRAMSHA256, wire.SCRAMSHA512, wire.SASLPlain, wire.OAuthBearer)
 	}
-	return image.Require(coord.Level3, "mirrors of Kafka")
+	return image.Require(feature.KafkaMirrors, "mirrors of Kafka")
 }
 
 // suggestKafka adds a hint if a new source took the connection and did not answer. Kafka

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -24,7 +25,7 @@ func storeDoubt(r *runner, f fetched, done func(error)) {
 	image := r.Image()
 	item, _ := image.Get(coord.DoubtTable, gapKey(f.ID))
 	t := image.TopicByID(f.ID.Topic)
-	if image.Level() < coord.Level4 || t == nil || !t.Config.Cleanup.Compacts() || f.end <= f.sourceStart ||
+	if image.Level() < feature.KafkaCopyChecks || t == nil || !t.Config.Cleanup.Compacts() || f.end <= f.sourceStart ||
 		f.next.end <= doubtedUntil(item) || !hasHoles(f.data) {
 		done(nil)
 		return

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -33,8 +34,8 @@ func kafkaSettings(source []wire.Setting, tiered bool) (taken []wire.Setting) {
 
 // kafkaChanges returns what gives a copy the wanted settings, except where a user has set its own.
 func kafkaChanges(image *coord.Image, local *coord.Topic, wanted []wire.Setting) (set []wire.Setting, unset []string) {
-	if image.Level() < coord.Level4 {
-		wanted = kafkaconfig.WithoutLevel4(wanted)
+	if image.Level() < feature.Kafka44Settings {
+		wanted = kafkaconfig.WithoutKafka44(wanted)
 	}
 	have := local.Settings
 	for item := range image.Items(coord.OverridesTable, topicPrefix(local.ID)) {

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -25,7 +26,7 @@ var storePartition = wire.PartitionID{Topic: coord.MirrorsTopic}
 
 // takesCuts reports whether a mirror has a keeper.
 func (r record) takesCuts(image *coord.Image) bool {
-	return image.Level() >= coord.Level4 && !r.FromKafka() && (!r.forks() && r.state != wire.MirrorPromoted || r.lands())
+	return image.Level() >= feature.MirrorCuts && !r.FromKafka() && (!r.forks() && r.state != wire.MirrorPromoted || r.lands())
 }
 
 // lands reports whether a promotion waits for the keeper.

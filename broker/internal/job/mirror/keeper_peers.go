@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -193,7 +194,7 @@ func boundOf(s *Service, id wire.PartitionID) bound {
 	item, _ := image.Get(linksTable, t.Name)
 	item, linked := image.Get(mirrorsTable, wire.NewReader(item.Value).String())
 	rec := readRecord(item)
-	if !linked || rec.FromKafka() || image.Level() < coord.Level4 {
+	if !linked || rec.FromKafka() || image.Level() < feature.MirrorCuts {
 		return none
 	}
 	if all, ok := s.bounds.Load(rec.id); ok {

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -36,7 +37,7 @@ type takeover struct {
 // command returns the command that voids the topic's records from the forks on.
 func (t takeover) command(co *task.Coro, forks []wire.Offset) (none coord.MirrorTopic, _ error) {
 	switch image := t.r.Image(); {
-	case image.Level() < coord.Level4:
+	case image.Level() < feature.SealedFailback:
 		return rewind(image, t.topic, forks)
 	case t.r.dryRun:
 		return none, nil

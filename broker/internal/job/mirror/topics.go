@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -95,15 +96,15 @@ func (r *round) createTopic(co *task.Coro, t wire.TopicMeta) error {
 		settings = kafkaSettings(settings, r.Tiered)
 	}
 	known, level := coord.TopicSettings(), r.Image().Level()
-	if level < coord.Level4 {
-		settings = kafkaconfig.WithoutLevel4(settings)
+	if level < feature.Kafka44Settings {
+		settings = kafkaconfig.WithoutKafka44(settings)
 	}
 	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
 		if kafkaconfig.Stored(s.Key) != nil { // of a native source, it has no effect and is kept for Kafka's tools
-			return level < coord.Level3 || strings.HasSuffix(s.Key, ".throttled.replicas")
+			return level < feature.KafkaSettings || strings.HasSuffix(s.Key, ".throttled.replicas")
 		}
 		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool { return k.Key == s.Key && k.Default != s.Value && k.Level <= level })
-		if s.Key == "owner" && r.ACLs && level >= coord.Level4 { // the copied quotas count by it
+		if s.Key == "owner" && r.ACLs && level >= feature.MirroredAccess { // the copied quotas count by it
 			return !differs
 		}
 		return !differs || slices.Contains(localSettings, s.Key) || !r.Tiered && (s.Key == "tier" || strings.HasPrefix(s.Key, "local."))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -82,7 +83,7 @@ func incomplete(image *coord.Image) []objstore.KeyID {
 // CheckWrite returns why a broker with these keys may store no object and no secret, or nil.
 func CheckWrite(image *coord.Image, keys *objstore.Keyring) error {
 	if keys.Current() != 0 {
-		return image.Require(coord.Level4, "store-key-file")
+		return image.Require(feature.Encryption, "store-key-file")
 	}
 	for range image.Items(table, keyPrefix) {
 		return wire.Errorf(wire.CodeStoreKey, "the cluster encrypts what it stores, and this broker has no store-key-file")

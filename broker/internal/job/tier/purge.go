@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -53,7 +53,7 @@ func (t *Tier) Purged(id wire.PartitionID, before wire.Offset) (bool, error) {
 // deletesVersions reports whether old object versions go without a request. That cannot
 // be undone, so it waits until the upgrade cannot be either.
 func (t *Tier) deletesVersions() bool {
-	return t.PurgeInterval > 0 && t.Image().Level() >= coord.Level3
+	return t.PurgeInterval > 0 && t.Image().Level() >= feature.Purges
 }
 
 // purgeTrimmed takes the next step of a purge, and returns what to commit, if anything.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -51,7 +52,7 @@ func (t *Tier) planRestore(req *wire.RestoreTopicRequest) (cmd coord.RestoreTopi
 		}
 		h, err := t.getHead(objects[n])
 		if err == nil && objstore.KeyOf(objects[n].Key) != 0 { // an older leader would take the objects for damaged
-			err = t.Image().Require(coord.Level4, "restoring encrypted objects")
+			err = t.Image().Require(feature.Encryption, "restoring encrypted objects")
 		}
 		if err == nil {
 			err = t.checkKeys(h.manifest)

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -44,10 +45,10 @@ func (t *Tier) Rewind(
 	image := t.Image()
 	ptr, _ := lookup(image, id)
 	op, cuts := Unchanged(image, id), ptr.next() > fork
-	if !cuts && (ptr.start >= ptr.end || image.Level() < coord.Level4) {
+	if !cuts && (ptr.start >= ptr.end || image.Level() < feature.SealedFailback) {
 		return op, nil
 	}
-	if err := image.Require(coord.Level4, "setting aside tiered records beyond the fork"); err != nil {
+	if err := image.Require(feature.SealedFailback, "setting aside tiered records beyond the fork"); err != nil {
 		return op, err
 	}
 	if ptr.adopted() {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,7 +20,7 @@ func (b *Broker) actionsOff(r *http.Request) string {
 	case !viaLoopback(r) || !isLiteralHost(r.Host):
 		return "without logins, actions need a loopback connection to an IP address or localhost"
 	}
-	if b.Image().Level() < coord.Level3 {
+	if b.Image().Level() < feature.Relay {
 		return "actions need feature level 3; run teralog cluster upgrade"
 	}
 	return ""

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -29,7 +30,7 @@ func lookupDelays(l *lookup) error {
 		l.page.Complete, l.page.Progress = true, 1
 		return nil
 	}
-	if err := image.Require(coord.Level4, "look-ups of delayed records"); err != nil {
+	if err := image.Require(feature.Lookups, "look-ups of delayed records"); err != nil {
 		return err
 	}
 	if l.next == 0 {

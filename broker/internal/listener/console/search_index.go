@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -27,7 +28,7 @@ func indexedPart(image *coord.Image, topic, key, header string) (f wire.Filter) 
 }
 
 func indexed(image *coord.Image, t *coord.Topic, f *wire.Filter) bool {
-	return image.Level() >= coord.Level4 && t.Config.KeyIndex().Serves(f)
+	return image.Level() >= feature.Lookups && t.Config.KeyIndex().Serves(f)
 }
 
 // skipMisses moves a search past offsets that hold no match. It stops at any error,

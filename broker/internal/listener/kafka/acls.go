@@ -7,7 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/security/acl"
-	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -55,7 +55,7 @@ func (h *securityHandler) describeACLs(filter *protocol.ACLFilter) *protocol.Des
 // alterOp returns the operation that is stored for Kafka's ALTER. Below level 3 it
 // is the wider one, since older brokers would ignore a rule with the other.
 func (h *securityHandler) alterOp() (wire.Op, error) {
-	if err := h.confirm(); err != nil || h.image().Level() >= coord.Level3 {
+	if err := h.confirm(); err != nil || h.image().Level() >= feature.AlterOnlyACLs {
 		return wire.OpAlterOnly, err
 	}
 	return wire.OpAlter, nil

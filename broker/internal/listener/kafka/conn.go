@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/kafka/fetchsession"
 	"github.com/teralog/teralog/broker/internal/security/auth"
-	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/transport"
 )
 
@@ -51,7 +51,7 @@ func (s *Server) accept(socket net.Conn) (*conn, error) {
 		}
 		state, underlying = new(secure.State()), secure.Conn
 	}
-	if err := s.Image().Require(coord.Level2, "the Kafka listener"); err != nil {
+	if err := s.Image().Require(feature.KafkaListener, "the Kafka listener"); err != nil {
 		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
 	login := s.Logins.Accept(admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { underlying.Close() })

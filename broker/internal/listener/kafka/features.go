@@ -5,33 +5,46 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
 // levelFeature is the cluster's feature level under a name of Kafka's kind.
 const levelFeature = "teralog.version"
 
-// A feature is one of Kafka's versioned features. Here they all follow the feature level.
-type feature struct {
-	name     string
-	versions [coord.MaxLevel + 1]int16 // by feature level; 0: off
+// A kafkaFeature is one of Kafka's versioned features. Here they all follow the feature level.
+type kafkaFeature struct {
+	name    string
+	version int16
+	since   coord.Level
 }
 
-var features = []feature{
-	{"group.version", [...]int16{coord.Level3: 1, coord.Level4: 1}},
-	{"share.version", [...]int16{coord.Level4: 1}},
-	{"transaction.version", [...]int16{coord.Level3: 2, coord.Level4: 2}},
-	{levelFeature, [...]int16{coord.Level2: 2, coord.Level3: 3, coord.Level4: 4}},
+// versionAt returns the version in force at a feature level, or 0 if the feature is off.
+func (f kafkaFeature) versionAt(level coord.Level) int16 {
+	switch {
+	case level < f.since:
+		return 0
+	case f.name == levelFeature:
+		return int16(level)
+	}
+	return f.version
+}
+
+var features = []kafkaFeature{
+	{name: "group.version", version: 1, since: feature.ConsumerProtocol},
+	{name: "share.version", version: 1, since: feature.ShareGroups},
+	{name: "transaction.version", version: 2, since: feature.TransactionsV2},
+	{name: levelFeature, since: feature.KafkaListener},
 }
 
 func listFeatures(resp *protocol.APIVersionsResponse, image *coord.Image, apiVersion int16) {
 	resp.FeaturesEpoch = int64(image.Level()) // clients keep the list with the highest epoch
 	for _, f := range features {
 		// Older clients fail on a range that begins at 0.
-		if lowest := f.versions[coord.Level2]; lowest > 0 || apiVersion >= 4 {
-			resp.Supported = append(resp.Supported, protocol.SupportedFeature{Name: f.name, Min: lowest, Max: f.versions[coord.MaxLevel]})
+		if lowest := f.versionAt(feature.KafkaListener); lowest > 0 || apiVersion >= 4 {
+			resp.Supported = append(resp.Supported, protocol.SupportedFeature{Name: f.name, Min: lowest, Max: f.versionAt(coord.MaxLevel)})
 		}
-		if v := f.versions[image.Level()]; v > 0 {
+		if v := f.versionAt(image.Level()); v > 0 {
 			resp.Finalized = append(resp.Finalized, protocol.FinalizedFeature{Name: f.name, Min: v, Max: v})
 		}
 	}
@@ -62,7 +75,7 @@ func requestedLevel(level coord.Level, updates []protocol.FeatureUpdate) (coord.
 		}
 	}
 	for _, u := range updates {
-		if !slices.ContainsFunc(features, func(f feature) bool { return f.name == u.Name && f.versions[level] == u.Version }) {
+		if !slices.ContainsFunc(features, func(f kafkaFeature) bool { return f.name == u.Name && f.versionAt(level) == u.Version }) {
 			return 0, errorf(protocol.InvalidUpdateVersion, "%.60q cannot be set to %d: all features follow %s, which can only rise, up to %d", u.Name, u.Version, levelFeature, coord.MaxLevel)
 		}
 	}

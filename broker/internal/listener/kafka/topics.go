@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -205,10 +206,10 @@ func (h *topicHandler) topicSettings(configs []protocol.Config) (settings []wire
 		}
 		settings = append(settings, kv)
 	}
-	if h.image().Level() < coord.Level4 {
-		settings = kafkaconfig.WithoutLevel4(settings)
+	if h.image().Level() < feature.Kafka44Settings {
+		settings = kafkaconfig.WithoutKafka44(settings)
 	}
-	if h.image().Level() < coord.Level3 {
+	if h.image().Level() < feature.KafkaSettings {
 		return level2Settings(h.image(), settings)
 	}
 	return settings, nil
@@ -218,7 +219,7 @@ func (h *topicHandler) topicSettings(configs []protocol.Config) (settings []wire
 func level2Settings(image *coord.Image, given []wire.Setting) ([]wire.Setting, error) {
 	settings, err := kafkaconfig.Translate(given)
 	for _, s := range coord.TopicSettings() {
-		if at := slices.IndexFunc(settings, func(kv wire.Setting) bool { return kv.Key == s.Key }); at >= 0 && s.Level > coord.Level2 {
+		if at := slices.IndexFunc(settings, func(kv wire.Setting) bool { return kv.Key == s.Key }); at >= 0 && s.Level > feature.KafkaListener {
 			if settings[at].Value != s.Default {
 				return nil, errorf(protocol.InvalidConfig, "%s", message(image.Require(s.Level, "the setting "+s.Key)))
 			}

@@ -6,6 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -39,7 +40,7 @@ func (r Relay) send(ctx context.Context, to wire.NodeID, req Request) ([]byte, e
 	if to == wire.NoNode {
 		return nil, wire.Errorf(wire.CodeOffline, "the partition has no leader")
 	}
-	if err := r.Node.Image().Require(coord.Level3, "HTTP requests that involve another broker"); err != nil && to != r.Node.ID() {
+	if err := r.Node.Image().Require(feature.Relay, "HTTP requests that involve another broker"); err != nil && to != r.Node.ID() {
 		return nil, err
 	}
 	resp := new(wire.ManageResponse)

@@ -1,7 +1,7 @@
 package relay
 
 import (
-	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,7 +16,7 @@ var level3Versions = map[wire.API]wire.Version{
 // version returns the newest version of an API that every broker understands. A relayed
 // request has no handshake of its own.
 func (r Relay) version(api wire.API) wire.Version {
-	if v, ok := level3Versions[api]; ok && r.Node.Image().Level() < coord.Level4 {
+	if v, ok := level3Versions[api]; ok && r.Node.Image().Level() < feature.RelayedVersions {
 		return v
 	}
 	return api.MaxVersion()

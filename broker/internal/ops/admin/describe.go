@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -67,7 +68,7 @@ func describedSettings(t *coord.Topic, level coord.Level) (all []wire.Setting) {
 	const maxBytes = 200 // a list of replicas can have 32 KiB, and all topics must fit one response
 	known := coord.TopicSettings()
 	for n, s := range t.Config.Settings() {
-		if known[n].Level <= max(level, coord.Level2) {
+		if known[n].Level <= max(level, feature.Administration) {
 			all = append(all, s)
 		}
 	}

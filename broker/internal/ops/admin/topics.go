@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -134,14 +135,14 @@ func checkLevel(image *coord.Image, cmd coord.Command) error {
 	case coord.As:
 		return checkLevel(image, c.Command)
 	case coord.AlterDefaults:
-		return image.Require(coord.Level3, "topic defaults")
+		return image.Require(feature.TopicDefaults, "topic defaults")
 	case coord.CreateTopic:
 		placement = c.Placement
 	case coord.AddPartitions:
 		placement = c.Placement
 	}
 	if placement != nil {
-		return image.Require(coord.Level3, "manual placement")
+		return image.Require(feature.ManualPlacement, "manual placement")
 	}
 	return nil
 }
@@ -158,7 +159,7 @@ func (s *Topics) checkTier(cmd coord.Command) error {
 		settings = c.Set
 	}
 	if !s.HasStore && slices.Contains(coord.CanonicalSettings(settings), wire.Setting{Key: "tier", Value: "on"}) {
-		return cmp.Or(s.Node.Image().Require(coord.Level2, "tiered storage"), error(tier.ErrNoStore))
+		return cmp.Or(s.Node.Image().Require(feature.TieredStorage, "tiered storage"), error(tier.ErrNoStore))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 )
@@ -21,7 +22,7 @@ func CheckMetadataLimits(r *health.Report, image *coord.Image) {
 		perTopic.Check(r, "topic "+t.Name, len(t.States))
 	}
 	total := health.Limit{Unit: "partitions", Max: coord.MaxClusterPartitions, Command: "teralog topic ls"}
-	if image.Level() < coord.Level2 {
+	if image.Level() < feature.Replication {
 		total.Max = coord.MaxPartitions
 	}
 	total.Check(r, "the cluster", partitions)

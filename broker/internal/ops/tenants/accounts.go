@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -72,7 +73,7 @@ type membership struct {
 // next returns the directory of image. It keeps the accounts that remain, and sets their limits.
 func (d *directory) next(image *coord.Image) *directory {
 	version := max(image.TableVersion(admission.QuotaTable), image.TableVersion(auth.UserTable))
-	if version == d.version || image.Level() < coord.Level4 {
+	if version == d.version || image.Level() < feature.StorageQuotas {
 		return d
 	}
 	next := &directory{version, map[string]*account{}, map[string]membership{}}

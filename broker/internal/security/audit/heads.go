@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -99,7 +100,7 @@ func (h *Heads) maybeUpload() error {
 	image := h.Image()
 	saved := savedHead(image)
 	head := wire.AuditChain{Seq: saved.Seq, Hash: saved.Hash}
-	if head.Hash == "" || head == h.last || image.Level() < coord.Level4 {
+	if head.Hash == "" || head == h.last || image.Level() < feature.AuditArchive {
 		return nil
 	}
 	if err := h.findOpenPage(); err != nil {

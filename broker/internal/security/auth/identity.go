@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -44,7 +45,7 @@ func (u User) grant(who *admission.Caller, identity string, level coord.Level) {
 
 // rolesOf returns the roles of u and of the identity's token, as ACLs name them.
 func (u User) rolesOf(identity string, level coord.Level) (all []string) {
-	if level < coord.Level4 && wire.IsRole(identity) { // until then, such rules name users
+	if level < feature.Roles && wire.IsRole(identity) { // until then, such rules name users
 		return []string{identity}
 	}
 	for _, role := range slices.Concat(u.Roles, strings.Split(identity, separator)[1:]) {

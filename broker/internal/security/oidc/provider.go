@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/oauth"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -139,7 +140,7 @@ func (p *Provider) verify(text string, rules Rules, done func(object, Login, err
 			finish(errCrowded)
 		}
 	}
-	if err := p.Image().Require(coord.Level4, "logins with tokens"); err != nil {
+	if err := p.Image().Require(feature.Tokens, "logins with tokens"); err != nil {
 		done(nil, Login{}, refuse("%v", err))
 	} else if !p.verifying.Submit(check, func() { done(nil, Login{}, errNotJWT) }) {
 		done(nil, Login{}, errCrowded)
@@ -258,7 +259,7 @@ func parseDiscovery(text []byte, issuer string) (e endpoints, _ error) {
 // cannot undo a newer one. After a failure the next fetch tries again.
 func (p *Provider) store(keys keySet, old coord.Item) {
 	value := keys.encode()
-	if bytes.Equal(value, old.Value) || p.Image().Level() < coord.Level4 {
+	if bytes.Equal(value, old.Value) || p.Image().Level() < feature.Tokens {
 		return
 	}
 	op := coord.Op{Table: KeyTable, Key: p.Issuer, Value: value, Expect: cmp.Or(old.Version, coord.Absent)}
@@ -276,7 +277,7 @@ func (p *Provider) Probe(r *health.Report) {
 	p.mu.Unlock()
 	command := "curl " + health.Quote(p.discoveryURL())
 	switch {
-	case p.Image().Level() < coord.Level4:
+	case p.Image().Level() < feature.Tokens:
 		r.Problem("oidc_unavailable", "oidc-issuer is set, but tokens need feature level 4", "teralog cluster upgrade")
 	case failure != nil && keys == 0:
 		r.Problem("oidc_unavailable", fmt.Sprintf("no token can log in, since the identity provider's keys are unknown: %v", failure), command)

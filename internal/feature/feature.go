@@ -1,0 +1,196 @@
+// Package feature names what each feature level brings. A constant is the level from which
+// a cluster may use that change:
+//
+//	if image.Level() >= feature.ShareGroups {
+//
+// Whatever the last release cannot read, on disk, in an object store or between brokers, gets a
+// constant at a level that no release has. A released value never changes. Topic settings
+// have their levels in the tables of coord/settings.go.
+package feature
+
+// MaxLevel is the highest level that this build supports. It supports all from 1, at which a
+// partition has one replica and brokers do not register.
+const MaxLevel = 4
+
+// Level 2.
+const (
+	// Brokers register, and partitions have replicas, an ISR and leader epochs. The metadata log
+	// and its snapshots take every kind of record, and a data directory lists its partitions.
+	Replication = 2
+
+	// Topics and the cluster can be changed after their creation, also from a cluster file.
+	Administration = 2
+
+	// Internal topics hold groups, transactions and delayed records.
+	Coordinators = 2
+
+	// Compaction and repair replace segments through swap files, which recovery completes.
+	SegmentRewrites = 2
+
+	// The metadata points to segments in an object store.
+	TieredStorage = 2
+
+	// Topics can be copies of another cluster's.
+	Mirrors = 2
+
+	// The metadata holds users, ACLs and quotas, and @audit holds the trail.
+	AccessControl = 2
+
+	// Logs may hold batches in Kafka's codecs.
+	KafkaListener = 2
+)
+
+// Level 3.
+const (
+	// A broker with a broken link, port or disk gives up its leaderships and its place in ISRs.
+	Demotions = 3
+
+	// A cluster that has lost its quorum continues in a new generation.
+	QuorumRecovery = 3
+
+	// A running broker registers further data directories.
+	AddedDirs = 3
+
+	// An operator can give up records that no replica has.
+	SkipDamage = 3
+
+	// The command that creates partitions can name their replicas.
+	ManualPlacement = 3
+
+	// Topics inherit settings from the cluster.
+	TopicDefaults = 3
+
+	// Topics keep those of Kafka's settings that have no effect here.
+	KafkaSettings = 3
+
+	// The metadata overrides settings of brokers.
+	ClusterSettings = 3
+
+	// A leader refers consumers to a replica in their rack.
+	FollowerReads = 3
+
+	// Trimmed records are erased from files and from the object store.
+	Purges = 3
+
+	// Brokers take backups, and the controller imports their topics.
+	Backups = 3
+
+	// @groups holds the members of Kafka's consumer protocol.
+	ConsumerProtocol = 3
+
+	// The metadata holds settings for each group.
+	GroupSettings = 3
+
+	// Rights on retry and dead-letter topics follow from the group that owns them.
+	HandlerRights = 3
+
+	// Partitions join a Kafka transaction without being declared.
+	TransactionsV2 = 3
+
+	// Offsets and delayed records are discarded if their transaction is lost.
+	StagedSweep = 3
+
+	// A promotion freezes pending delayed records and moves them to the new source.
+	DelayMoves = 3
+
+	// A copy keeps the order of keys across added partitions.
+	MirroredGrowth = 3
+
+	// A mirror can copy from Kafka, and a copy can override any setting of its source.
+	KafkaMirrors = 3
+
+	// Quotas can name a client id.
+	ClientQuotas = 3
+
+	// ACLs have the operation alter-only. An older broker would ignore such a rule.
+	AlterOnlyACLs = 3
+
+	// Brokers serve each other's HTTP requests, for actions and for the console's overviews.
+	Relay = 3
+)
+
+// Level 4.
+const (
+	// Small flushes go to a journal for each directory, which an older build would ignore.
+	Journal = 4
+
+	// A recovery point may lie beyond its index entries. An older build would leave a gap in the index.
+	RecoveryProgress = 4
+
+	// A file names the newest segment of a sync replica. An older build would not remove it when it truncates.
+	NewestMarker = 4
+
+	// After an unclean stop a replica is unverified until the logs have been compared, and
+	// a follower disputes a leader that lacks committed records.
+	StaleCopies = 4
+
+	// A leader lets its followers catch up before a planned transfer.
+	DrainedTransfers = 4
+
+	// A partition remembers the leaders that gave up because their log failed.
+	ResignedLeaders = 4
+
+	// Heartbeats carry delays, by which the controller demotes a slow broker.
+	SlowBrokers = 4
+
+	// Commits can require several racks, votes and replicas spread over them, and the
+	// controller picks one side of a broken link between two sites.
+	Racks = 4
+
+	// Group offsets return to the point of a loss or a failback.
+	OffsetRewinds = 4
+
+	// Offsets carry the state of work queues, and groups have share settings.
+	ShareGroups = 4
+
+	// Leaders and coordinators exchange the backlog of the groups in backlog.groups.
+	Backlogs = 4
+
+	// A delay shard claims a partition of a delay topic, so that delay.target can change safely.
+	DelayClaims = 4
+
+	// Fetches and listings of delayed records take filters, which key indexes serve.
+	Lookups = 4
+
+	// Topics keep the settings without effect that are new in Kafka 4.4.
+	Kafka44Settings = 4
+
+	// Relayed requests use the versions that came with this level. They have no handshake.
+	RelayedVersions = 4
+
+	// ACLs can name roles. An older broker would take them for users.
+	Roles = 4
+
+	// Clients and mirrors log in with tokens, and the metadata holds the provider's keys.
+	Tokens = 4
+
+	// Tenants have a limit of stored bytes, for which brokers exchange sizes.
+	StorageQuotas = 4
+
+	// The audit trail can be tiered, and its heads go to the object store.
+	AuditArchive = 4
+
+	// Objects in a store are encrypted.
+	Encryption = 4
+
+	// Backups have format 2, with roles, the origins of dead letters and skipped damage.
+	BackupFormat2 = 4
+
+	// A restore locks and clears the coordinators, so a cluster that was used can take it.
+	RepeatedRestores = 4
+
+	// After a quorum recovery, any topic may turn out to have objects in the store.
+	ArchiveChecks = 4
+
+	// Mirrors keep consistent cuts in @mirrors, and a forced promotion returns to one.
+	MirrorCuts = 4
+
+	// Mirrors copy users, ACLs, quotas and group settings from Teralog.
+	MirroredAccess = 4
+
+	// A failback seals the old source, waits for its transactions, and sets tiered records aside.
+	SealedFailback = 4
+
+	// A copy of Kafka can leave out a record, and is checked for missed tombstones.
+	KafkaCopyChecks = 4
+)
