@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/wire"
 )
@@ -29,7 +28,7 @@ func get(t *testing.T, b *Broker, path string, header ...string) *httptest.Respo
 	}
 	r = r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7480}))
 	w := httptest.NewRecorder()
-	newView(b).ServeHTTP(w, r)
+	b.HTTPHandler().ServeHTTP(w, r)
 	return w
 }
 
@@ -109,12 +108,6 @@ func allOf(suffix string) (text string) {
 	return text
 }
 
-func newView(b *Broker) *console.Server {
-	s := console.NewServer(b.log)
-	s.Attach(b.consoleView())
-	return s
-}
-
 type jsonError struct {
 	Error struct{ Code, Message string }
 }
@@ -154,7 +147,7 @@ func TestMayRead(t *testing.T) {
 			req = req.WithContext(context.WithValue(req.Context(), http.LocalAddrContextKey, &net.TCPAddr{IP: net.ParseIP(local), Port: 7480}))
 		}
 		w := httptest.NewRecorder()
-		if newView(r.b).ServeHTTP(w, req); (w.Code == http.StatusNotFound) != want {
+		if r.b.HTTPHandler().ServeHTTP(w, req); (w.Code == http.StatusNotFound) != want {
 			t.Errorf("http-records = %s, at %s as %s: %v", records, local, host, w.Body)
 		}
 	}

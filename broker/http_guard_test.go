@@ -25,7 +25,7 @@ import (
 func TestOnlyReads(t *testing.T) {
 	r := newRig(t)
 	defer r.stop()
-	view := newView(r.b)
+	view := r.b.HTTPHandler()
 	f := func(method, path, local, host, body string, want int) {
 		t.Helper()
 		req := httptest.NewRequest(method, path, strings.NewReader(body))
@@ -74,7 +74,7 @@ func TestHugeBody(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer newView(r.b).Start(ln)()
+	defer r.b.HTTPHandler().Start(ln)()
 	for _, head := range []string{"Content-Length: 1073741824", "Transfer-Encoding: chunked"} {
 		c, err := net.Dial("tcp", ln.Addr().String())
 		if err != nil {
@@ -116,7 +116,7 @@ func TestFront(t *testing.T) {
 	ask("/metrics", 200, "teralog_build")
 	ask("/debug/pprof/", 404, "")
 	r.b.config.HTTPPprof = true
-	f = newView(r.b)
+	f = r.b.HTTPHandler()
 	ask("/debug/pprof/", 200, "goroutine")
 	ask("/debug/pprof/heap?debug=1", 200, "heap profile")
 }
@@ -175,7 +175,7 @@ func TestRecoveryPage(t *testing.T) {
 	r.start()
 	r.readAll(id, 1)
 	w := httptest.NewRecorder()
-	newView(r.b).ServeHTTP(w, httptest.NewRequest("GET", "/recovery", nil))
+	r.b.HTTPHandler().ServeHTTP(w, httptest.NewRequest("GET", "/recovery", nil))
 	var p monitor.Recovery
 	if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil {
 		t.Fatal(err)
@@ -196,7 +196,7 @@ func TestRecoveryPage(t *testing.T) {
 	}
 	r.ask(fetchOf(id, 0, res.Partitions[0].Next), &res)
 	w = httptest.NewRecorder()
-	newView(r.b).ServeHTTP(w, httptest.NewRequest("GET", "/recovery", nil))
+	r.b.HTTPHandler().ServeHTTP(w, httptest.NewRequest("GET", "/recovery", nil))
 	if !strings.Contains(w.Body.String(), `"damaged":1,"damage":[{"topic":"t","partition":0,"from":5,"to":6}]`) {
 		t.Fatalf("%s", w.Body)
 	}

@@ -102,7 +102,7 @@ func valueOf(t *testing.T, samples []sample, name, labels string) float64 {
 func scraped(t *testing.T, b *Broker) []sample {
 	t.Helper()
 	w := httptest.NewRecorder()
-	newView(b).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	b.HTTPHandler().ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	if got := w.Header().Get("Content-Type"); w.Code != 200 || got != "text/plain; version=0.0.4; charset=utf-8" {
 		t.Fatalf("%d, %s", w.Code, got)
 	}
@@ -191,7 +191,7 @@ func TestMetrics(t *testing.T) {
 func TestView(t *testing.T) {
 	r := newRig(t)
 	defer r.stop()
-	view := newView(r.b)
+	view := r.b.HTTPHandler()
 	f := func(method, path string, code int, want string) {
 		t.Helper()
 		w := httptest.NewRecorder()

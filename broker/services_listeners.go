@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"net/http"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/base/health"
@@ -128,6 +129,14 @@ func (b *Broker) newKafkaServer() *kafka.Server {
 		TxnMaxTimeout:    c.TxnMaxTimeout,
 		MaxInFlightBytes: c.ConnMemory, IdleTimeout: c.IdleTimeout,
 	})
+}
+
+// HTTPHandler returns a new handler for the console, the HTTP API and the metrics. It is for a
+// program that opens its broker with New; Serve listens on the http address by itself.
+func (b *Broker) HTTPHandler() http.Handler {
+	s := console.NewServer(b.log)
+	s.Attach(b.consoleView())
+	return s
 }
 
 // consoleView returns what the HTTP server may see of b.

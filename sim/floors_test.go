@@ -9,7 +9,7 @@ import (
 
 // floors lists the folders of broker/internal from the top. A package may import its own
 // floor and those below. To call up, it declares an interface, and package broker wires it.
-var floors = []string{"listener", "ops", "job", "coordinator", "security", "dataplane", "cluster", "base"}
+var floors = []string{"integration", "listener", "ops", "job", "coordinator", "security", "dataplane", "cluster", "base"}
 
 // floorOf returns the folder of broker/internal that holds pkg, or "".
 func floorOf(pkg string) string {
@@ -33,7 +33,7 @@ func upwardImports(s source) (found []string) {
 	return found
 }
 
-// Tests are exempt, since many start a whole broker.
+// Tests are exempt, since they may use the rigs of higher floors.
 func TestFloors(t *testing.T) {
 	for _, s := range sources(t) {
 		if floorOf(s.pkg) == "" || s.test() {

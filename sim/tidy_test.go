@@ -71,7 +71,7 @@ var arrows = map[string][]string{
 	"internal/seek":          {"client", "wire"},
 	"internal/clusterhealth": {"wire"},
 
-	"broker/pagetest": {}, // tests only
+	"broker/pagetest": {}, // empty
 }
 
 // testHelpers may be imported by every test.
@@ -79,12 +79,11 @@ var testHelpers = []string{"sim/script", "sim/testca", "sim/testcluster", "sim/t
 
 // testArrows says what the tests of a room may import beyond its own arrows.
 var testArrows = map[string][]string{
-	"client":          {"internal/keyindex", "broker", "storage", "coord"},
-	"client/cli":      {"broker", "storage"},
-	"broker":          {"internal/transport", "client"},
-	"bench":           {"broker", "storage", "sim/teralogtest"},
-	"broker/pagetest": {"broker", "client", "wire"},
-	"sim":             {"golang.org/x/sys"}, // mounts
+	"client":     {"internal/keyindex", "broker", "storage", "coord"},
+	"client/cli": {"broker", "storage"},
+	"broker":     {"internal/transport", "client"},
+	"bench":      {"broker", "storage", "sim/teralogtest"},
+	"sim":        {"golang.org/x/sys"}, // mounts
 }
 
 // clientInBroker is the one package of the broker that may import the client, so that
@@ -315,6 +314,7 @@ func TestInternalPackagesHaveTests(t *testing.T) {
 			lines[s.pkg] += s.lines.LineCount()
 		}
 	}
+	tested["internal/harness/inproc"] = true // in package integration, since its tests link the broker
 	for pkg, n := range lines {
 		if n > maxUntestedLines && !tested[pkg] {
 			t.Errorf("%s has %d lines and no tests", pkg, n)

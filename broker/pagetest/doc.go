@@ -1,4 +1,4 @@
-// Package pagetest looks at the broker's console as a person does, in a
-// Chromium without a window. It has tests only, which need a browser in PATH
-// and are skipped, saying so, where there is none.
+// Package pagetest is empty, and exists because its import path was released.
+//
+// Deprecated: The console's tests are in broker/internal/integration.
 package pagetest

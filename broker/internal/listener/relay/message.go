@@ -27,7 +27,8 @@ type Request struct {
 	Body    []byte
 }
 
-func (r Request) message() *wire.ManageRequest {
+// Message returns r as it goes to the peer listener.
+func (r Request) Message() *wire.ManageRequest {
 	b := wire.AppendString(wire.AppendString(nil, r.Principal), r.Addr)
 	b = wire.Append16(wire.Append16(b, r.API), r.Version)
 	return &wire.ManageRequest{Action: Action, Body: string(wire.AppendBytes(b, r.Body))}

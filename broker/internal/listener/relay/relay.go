@@ -44,7 +44,7 @@ func (r Relay) send(ctx context.Context, to wire.NodeID, req Request) ([]byte, e
 		return nil, err
 	}
 	resp := new(wire.ManageResponse)
-	if err := await(ctx, func(done func(error)) { r.Peers.Call(to, peer.Service, req.message(), resp, done) }); err != nil {
+	if err := await(ctx, func(done func(error)) { r.Peers.Call(to, peer.Service, req.Message(), resp, done) }); err != nil {
 		return nil, err
 	}
 	if len(resp.Body) < headerBytes {

@@ -1,0 +1,61 @@
+package integration
+
+import (
+	"testing"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/wire"
+)
+
+// saveShare stores a state of "payments" in partition 0, as that partition's leader would.
+func (r *backlogRig) saveShare(st state.State) {
+	r.Helper()
+	coordinator := must(r.c.DescribeGroup(r.ctx, "payments")).Coordinator
+	conn := must(wire.Dial(r.ctx, r.Net, testcluster.PeerAddr(int(coordinator)), wire.DialOptions{}))
+	defer conn.Close()
+	call := func(action string, body any) {
+		r.Helper()
+		var resp wire.ManageResponse
+		var shares manageapi.SharesResponse
+		r.ok(conn.Do(r.ctx, manageapi.Request(action, body), &resp))
+		r.ok(manageapi.Decode(resp.Body, &shares))
+		if code := shares.Results[0].Code; code != wire.CodeOK {
+			r.Fatalf("%s: got %v, want OK", action, code)
+		}
+	}
+	t := r.Broker(1).Image().Topic("hot")
+	saved := manageapi.ShareState{ID: wire.PartitionID{Topic: t.ID}, Token: 1, Sequence: 1}
+	saved.Offset, saved.Metadata = st.Encode()
+	led := []manageapi.ShareOfLeader{{ID: saved.ID, Epoch: t.States[0].LeaderEpoch}}
+	call(manageapi.LoadShares, manageapi.LoadSharesRequest{Group: "payments", Token: saved.Token, Partitions: led})
+	call(manageapi.SaveShares, manageapi.SaveSharesRequest{Group: "payments", States: []manageapi.ShareState{saved}})
+}
+
+func TestShareGroupKeepsItsFirstUnfinishedRecord(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r := newBacklogRig(t, 3)
+		r.create(1, "retention.age=1s backlog.bytes=256KiB")
+		first := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "hot"}}
+		first.Offset, first.Metadata = new(state.At(0)).Encode()
+		r.ok(r.c.SetGroupOffsets(r.ctx, "payments", first))
+		end := wire.Offset(r.fill(1))
+
+		r.saveShare(state.State{Next: end, Runs: []state.Run{{First: 0, Length: 1, Deliveries: 2, Kind: state.BackingOff}}})
+		r.wantStart("with one stuck record", 0, 0)
+		r.wantFinding(`backlog_full: group "payments"`)
+		if lag, _ := must(r.c.DescribeGroup(r.ctx, "payments")).Lag(); lag.Records != 1 {
+			t.Fatalf("got a lag of %d records, want 1", lag.Records)
+		}
+
+		r.saveShare(state.State{Next: end, Runs: []state.Run{{First: 40, Length: 1, Deliveries: 1, Kind: state.Locked}}})
+		r.wantStart("with a locked record", 0, 40)
+
+		r.saveShare(state.State{Next: end, Parked: []state.ParkedKey{{From: 200, Records: 3}}})
+		r.wantStart("with a parked key", 0, 200)
+		r.write(0, 50)
+	})
+}

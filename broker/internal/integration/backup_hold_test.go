@@ -1,0 +1,55 @@
+package integration
+
+import (
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+func TestRestoreBringsHoldsBack(t *testing.T) {
+	withBackupRig(t, 1, func(r *backupRig) {
+		r.topic("t")
+		r.fill(0, 30)
+		must(r.c.Trim(r.ctx, "t", 0, 1))
+		keys, _, err := r.read("t")
+		r.ok(err)
+		want := client.Hold{Open: true, Until: time.Now().Add(time.Hour).Truncate(time.Second).UTC()}
+		r.ok(r.c.Operator().HoldTopic(r.ctx, "t", want.Until))
+		r.ok(r.c.Operator().HoldTopic(r.ctx, "t", time.Time{}))
+		r.backUp()
+
+		other := newBackupRig(r.t, 1, r.store)
+		other.wait(other.restoreAll(""))
+		restored := must(other.c.DescribeTopics(r.ctx, "t"))[0]
+		if got := client.HoldOf(restored); got != want {
+			r.t.Errorf("got the hold %+v, want %+v", got, want)
+		}
+		if got, _, err := other.read("t"); err != nil || len(got) != len(keys) || restored.Partitions[0].Start != 1 {
+			r.t.Errorf("got %d records from offset %d and %v, want %d from 1", len(got), restored.Partitions[0].Start, err, len(keys))
+		}
+		other.says(other.c.DeleteTopic(r.ctx, restored.ID), "on hold")
+	})
+}
+
+// A cluster that can still be rolled back must store nothing that the older version cannot read.
+func TestRestoreBelowLevel4(t *testing.T) {
+	withBackupRig(t, 1, func(r *backupRig) {
+		r.topic("t", "hold=on")
+		r.backUp()
+		old := newBackupRig(r.t, 1, r.store, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
+		old.says(old.outcome(old.restoreAll("")), "feature level 4")
+		old.says(old.outcome(old.restoreAs("copy")), "feature level 4")
+
+		options := client.BackupRestoreOptions{Topics: map[string]string{"t": "copy"}, Settings: []wire.Setting{{Key: "hold", Value: "off"}}}
+		old.wait(old.Restore(r.ctx, r.url, options))
+		for _, s := range old.Broker(1).Image().Topic("copy").Settings {
+			if s.Key == "hold" {
+				r.t.Errorf("the topic stores %v", s)
+			}
+		}
+	})
+}

@@ -1,0 +1,205 @@
+package integration
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+const later = "orders-later"
+
+func delayed(text, delay string) client.Record {
+	r := record(later, text)
+	r.Headers = []wire.Header{{Key: []byte("delay"), Value: []byte(delay)}}
+	return r
+}
+
+func (s *site) writeDelayed(records ...client.Record) {
+	p := value(s.NewProducer(client.ProducerOptions{Codec: s.codec}))(s)
+	defer p.Close()
+	for _, r := range records {
+		value(p.Produce(s.ctx, r))(s)
+	}
+}
+
+func (s *site) beginDelayed(text, delay string) *client.TxnProducer {
+	p := value(s.NewTxnProducer(s.ctx, text, client.TxnOptions{}))(s)
+	s.t.Cleanup(func() { p.Close() })
+	s.must(p.Begin())
+	value(p.Produce(s.ctx, delayed(text, delay)))(s)
+	return p
+}
+
+func (s *site) wantFinding(kind string, want bool) {
+	s.t.Helper()
+	s.want(kind, slices.ContainsFunc(value(s.Health(s.ctx))(s).Findings, func(f wire.Finding) bool { return f.Kind == kind }), want)
+}
+
+func TestDelayTopicWithTransactionsRetentionAndDeletion(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		blocked := func(want bool) { a.wantFinding("delay_topic_blocked", want) }
+		a.create(later, 2, toOrders, wire.Setting{Key: "retention.age", Value: "1s"}, wire.Setting{Key: "segment.age", Value: "1s"})
+		a.must(a.beginDelayed("aborted", "0").Abort(a.ctx))
+		a.writeDelayed(delayed("slow", "10s"), delayed("bad", "soon"), delayed("fast", "1s"), delayed(strings.Repeat("x", 500<<10), "1d"))
+		open := a.beginDelayed("committed", "0")
+		time.Sleep(8 * time.Second)
+		a.holds("orders", "0:fast")
+		a.holds(later+".invalid", "0:bad")
+		a.must(open.Commit(a.ctx))
+		time.Sleep(5 * time.Second)
+		a.holds("orders", "0:fast 1:committed 2:slow")
+		a.holds(later, "")
+		blocked(false)
+
+		a.drop("orders")
+		a.writeDelayed(delayed("kept", "0"), delayed("orphan", "100s"))
+		time.Sleep(90 * time.Second)
+		blocked(true)
+		a.create("orders", 2)
+		time.Sleep(5 * time.Second)
+		blocked(false)
+		a.drop(later)
+		time.Sleep(10 * time.Second)
+		a.holds("orders", "0:kept 1:orphan")
+	})
+}
+
+func TestDelayTopicIsDrainedByAPromotion(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create(later, 2, toOrders)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		a.writeDelayed(delayed("before", "0"), delayed("pending", "30s"))
+		b.settle("dr")
+		b.create(later, 2, toOrders)
+		open := a.beginDelayed("untaken", "30s")
+		b.startPromotion(4 * time.Second)
+		a.must(open.Commit(a.ctx))
+		b.promote("dr")
+		b.writeDelayed(delayed("after", "30s"))
+		time.Sleep(35 * time.Second)
+		a.holds("orders", "0:before")
+		b.holds("orders", "0:before 2:pending 3:untaken 4:after") // 1 is the promotion
+	})
+}
+
+func TestUndeliverableRecordsOutliveTheDefaults(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		defaults := []wire.Setting{{Key: "retention.age", Value: "1s"}, {Key: "segment.age", Value: "1s"}, {Key: "cleanup.policy", Value: "compact,delete"}}
+		a.must(a.Operator().AlterTopicDefaults(a.ctx, client.TopicChange{Set: defaults}))
+		a.create(later, 2, toOrders, wire.Setting{Key: "cleanup.policy", Value: "delete"})
+		a.writeDelayed(delayed("one", "soon"), delayed("two", "soon"))
+		time.Sleep(90 * time.Second)
+		a.holds(later+".invalid", "0:one 1:two")
+		a.wantFinding("delays_undeliverable", true)
+	})
+}
+
+func TestUndeliverableRecordsKeepKafkaSettings(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		a.create(later, 2, toOrders, wire.Setting{Key: "kafka.flush.messages", Value: "1"},
+			wire.Setting{Key: "kafka.max.message.bytes", Value: "4096"}, wire.Setting{Key: "segment.bytes", Value: "64KiB"})
+		a.writeDelayed(delayed("bad", "soon"), delayed("good", "0"))
+		time.Sleep(5 * time.Second)
+		a.holds("orders", "0:good")
+		settings := value(a.DescribeTopics(a.ctx, later+".invalid"))(a)[0].Settings
+		a.want("flush=sync", slices.Contains(settings, wire.Setting{Key: "flush", Value: "sync"}), true)
+	})
+}
+
+func TestBlockedDelayTopicShowsInAPromotion(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-due", 2)
+		a.create(later, 2, wire.Setting{Key: "delay.target", Value: "orders-due"})
+		a.drop("orders-due")
+		a.writeDelayed(delayed("kept", "2m"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.startPromotion(40 * time.Second)
+		b.wantFinding("mirror_stalled", true)
+		a.must(a.write("orders", "unsealed"))
+
+		a.create("orders-due", 2)
+		b.promote("dr")
+		time.Sleep(2 * time.Minute)
+		b.holds("orders-due", "1:kept")
+		b.wantFinding("mirror_stalled", false)
+	})
+}
+
+func TestDelayTopicWithFewerPartitionsThanItsTarget(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		a.create(later, 2, toOrders)
+		for _, topic := range []string{"orders", later} {
+			a.must(a.AddPartitions(a.ctx, topic, 3, false))
+			time.Sleep(5 * time.Second)
+			a.wantFinding("delay_topic_partitions", topic == "orders")
+		}
+	})
+}
+
+func TestLeaderRackStaysAtItsSite(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-east", 1, wire.Setting{Key: "leader.rack", Value: "east"})
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.holds("orders-east", "")
+		a.wantFinding("leader_rack", true)
+		b.wantFinding("leader_rack", false)
+	})
+}
+
+func TestPromotionDrainsDelayTopicsOutsideThePatterns(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create(later, 2, toOrders)
+		a.create("other", 1)
+		a.create("other-later", 1, wire.Setting{Key: "delay.target", Value: "other"})
+		spec := a.spec("dr")
+		spec.Topics = []string{"orders"}
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		open := a.beginDelayed("open", "1h")
+		a.writeDelayed(delayed("behind", "1h"))
+		b.startPromotion(4 * time.Second)
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		b.settle("dr")
+		a.writeDelayed(delayed("resumed", "1h"))
+		b.startPromotion(4 * time.Second)
+		a.must(open.Commit(a.ctx))
+		b.promote("dr")
+		b.want("pending", []int{a.pending(), b.pending()}, "[0 3]")
+		a.fails(a.write(later, "late"), "sealed")
+		a.must(a.write("other-later", "unrelated"))
+
+		a.failBackFrom(b)
+		a.writeDelayed(delayed("home", "1h"))
+		time.Sleep(3 * time.Second)
+		a.want("pending after the failback", a.pending(), 4)
+	})
+}
+
+func TestDryRunNamesDelayTopicsThatStay(t *testing.T) {
+	for _, visible := range []bool{false, true} {
+		securedSites(t, func(a, b *site) {
+			allow := func(topic string, op wire.Op) {
+				a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: wire.ResourceTopic, Name: topic, Op: op}))
+			}
+			a.create("later", int32(len(a.Broker(1).Image().Topic("orders").States)), toOrders)
+			a.addUsers("password", "dr")
+			allow("orders", wire.OpRead)
+			allow("orders", wire.OpAlterConfigs)
+			if visible {
+				allow("later", wire.OpRead)
+			}
+			spec := a.spec("dr")
+			spec.Access = wire.MirrorAccess{User: "dr", Password: "password"}
+			b.must(b.CreateMirror(b.ctx, spec))
+			b.settle("dr")
+			b.fails(b.takeover("dr"), "until the failback")
+			b.promote("dr")
+		})
+	}
+}

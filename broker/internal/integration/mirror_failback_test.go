@@ -1,0 +1,91 @@
+package integration
+
+import (
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/wire"
+)
+
+// afterGrowth returns the values in partition 0 that follow the topic's first growth.
+func (s *site) afterGrowth(topic string) (values []string) {
+	growth := s.Broker(1).Image().Topic(topic).Growths[0]
+	c := value(s.NewConsumer(client.ConsumerOptions{}))(s)
+	defer c.Close()
+	s.must(c.Assign(s.ctx, topic, 0, client.Range{From: client.Start(), To: client.End()}))
+	for {
+		ms, err := c.Poll(s.ctx)
+		if err == client.ErrEnd {
+			return values
+		}
+		s.must(err)
+		for _, m := range ms {
+			if growth.Precedes(0, m.LeaderEpoch) {
+				values = append(values, string(m.Value))
+			}
+		}
+	}
+}
+
+func TestFailbackAfterMissedGrowth(t *testing.T) {
+	for _, total := range []int32{3, 4} {
+		twoSites(t, 1, func(a, b *site) {
+			a.must(a.write("orders", "shared"))
+			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+			b.settle("dr")
+			value(b.PromoteMirror(b.ctx, "dr", true))(b)
+			a.must(a.AddPartitions(a.ctx, "orders", 3, false))
+			a.must(a.write("orders", "stranded"))
+			b.must(b.write("orders", "before"))
+
+			back := b.spec("back")
+			back.Failback = true
+			a.fails(a.CreateMirror(a.ctx, back), "add partitions at the source")
+			b.must(b.AddPartitions(b.ctx, "orders", total, false))
+			b.must(b.write("orders", "after"))
+			a.must(a.CreateMirror(a.ctx, back))
+			value(a.PromoteMirror(a.ctx, "back", false))(a)
+			a.holds("orders", "0:shared 2:before 3:after")
+			a.want("records after the growth", a.afterGrowth("orders"), "[after]")
+		})
+	}
+}
+
+// The old source redrives a letter after the fork, and trims it. The failback voids that redrive.
+func TestFailbackRestoresTrimmedLetters(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "bad"))
+		a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, true)
+		spec, back := a.spec("dr"), b.spec("back")
+		spec.Groups, back.Groups, back.Failback = []string{"pay"}, []string{"pay"}, true
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		value(b.PromoteMirror(b.ctx, "dr", true))(b)
+		a.want("letters redriven after the fork", a.redrive("pay"), "1")
+
+		a.must(a.CreateMirror(a.ctx, back))
+		a.settle("back")
+		a.promote("back")
+		a.want("letters redriven after the failback", a.redrive("pay"), "1")
+		a.want("records handled", a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, false), "[bad]")
+	})
+}
+
+func TestFailbackRefusesLettersFromAfterTheCut(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "bad"))
+		spec, back := a.spec("dr"), b.spec("back")
+		spec.Groups, back.Groups, back.Failback = []string{"pay"}, []string{"pay"}, true
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		value(b.PromoteMirror(b.ctx, "dr", true))(b)
+		a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, true)
+
+		for _, name := range []string{wire.RetryTopic("pay", "orders"), wire.DeadLetterTopic("pay")} {
+			a.fails(a.CreateMirror(a.ctx, back), name)
+			a.must(a.DeleteTopic(a.ctx, a.Broker(1).Image().Topic(name).ID))
+		}
+		a.must(a.CreateMirror(a.ctx, back))
+	})
+}
