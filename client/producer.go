@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/teralog/teralog/client/internal/sender"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -123,7 +123,7 @@ type Producer struct {
 	ctx         context.Context // ends with Close
 	cancel      context.CancelFunc
 	appenders   appenders
-	delayTopics sync.Map // topic name to when Schedule last fetched its metadata
+	delayTopics syncmap.Map // topic name to when Schedule last fetched its metadata
 }
 
 // NewProducer returns a producer with its own connections. Call Flush and then Close when

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -62,7 +63,7 @@ func TestCreateTopic(t *testing.T) {
 	if !slices.Equal(topic.Partitions, want) {
 		t.Fatalf("partitions are %v, want %v", topic.Partitions, want)
 	}
-	if emptyImage.Topic("flights") != nil || emptyImage.hosted.Len() != 0 {
+	if emptyImage.Topic("flights") != nil || cow.Len(emptyImage.hosted) != 0 {
 		t.Fatal("the image before has changed")
 	}
 }

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,22 +18,22 @@ type draft struct {
 // edit returns a draft that starts as i.
 func (i *Image) edit() *draft {
 	d := &draft{Image: *i, ownTopics: map[*Topic]bool{}, ownTables: map[*table]bool{}}
-	d.topics, d.deleted, d.names = i.topics.Fork(), i.deleted.Fork(), i.names.Fork()
-	d.brokers, d.hosted, d.loads = i.brokers.Fork(), i.hosted.Fork(), i.loads.Fork()
-	d.tables = i.tables.Fork()
+	d.topics, d.deleted, d.names = cow.Fork(i.topics), cow.Fork(i.deleted), cow.Fork(i.names)
+	d.brokers, d.hosted, d.loads = cow.Fork(i.brokers), cow.Fork(i.hosted), cow.Fork(i.loads)
+	d.tables = cow.Fork(i.tables)
 	d.requests = slices.Clip(i.requests) // so that the first append copies
 	return d
 }
 
 // putTopic stores t under id; nil removes the topic.
 func (d *draft) putTopic(id wire.TopicID, t *Topic) {
-	d.topics.Set(id, t)
+	cow.Set(&d.topics, id, t)
 	d.listed = new(topicList)
 }
 
 // editTopic returns a topic that may be changed in place, or nil.
 func (d *draft) editTopic(id wire.TopicID) *Topic {
-	t := d.topics.Get(id)
+	t := cow.Get(d.topics, id)
 	if t == nil || d.ownTopics[t] {
 		return t
 	}
@@ -45,7 +46,7 @@ func (d *draft) editTopic(id wire.TopicID) *Topic {
 
 func (d *draft) addTopic(t *Topic) {
 	d.putTopic(t.ID, t)
-	d.names.Set(t.Name, t.ID)
+	cow.Set(&d.names, t.Name, t.ID)
 	d.partitions += len(t.States)
 	for _, p := range t.States {
 		d.countReplicas(p, 1)
@@ -55,7 +56,7 @@ func (d *draft) addTopic(t *Topic) {
 
 func (d *draft) deleteTopic(t *Topic) {
 	d.putTopic(t.ID, nil)
-	d.names.Set(t.Name, 0)
+	cow.Set(&d.names, t.Name, 0)
 	gone := *t
 	gone.Holders = nil
 	for _, p := range t.States {
@@ -65,11 +66,11 @@ func (d *draft) deleteTopic(t *Topic) {
 	}
 	slices.Sort(gone.Holders)
 	gone.Holders = slices.Clone(slices.Compact(gone.Holders))
-	d.deleted.Set(t.ID, &gone)
+	cow.Set(&d.deleted, t.ID, &gone)
 }
 
 func (d *draft) forgetTopic(t *Topic) {
-	d.deleted.Set(t.ID, nil)
+	cow.Set(&d.deleted, t.ID, nil)
 	d.partitions -= len(t.States)
 }
 
@@ -79,7 +80,7 @@ func (d *draft) release(t *Topic, node wire.NodeID) {
 	if rest.Holders = without(t.Holders, node); len(rest.Holders) == 0 {
 		d.forgetTopic(t)
 	} else {
-		d.deleted.Set(t.ID, &rest)
+		cow.Set(&d.deleted, t.ID, &rest)
 	}
 }
 
@@ -107,21 +108,21 @@ func (d *draft) setPartition(t *Topic, n int, p *Partition) {
 
 func (d *draft) countReplicas(p *Partition, by int) {
 	for n, node := range p.Replicas {
-		load := d.loads.Get(node)
+		load := cow.Get(d.loads, node)
 		load.Replicas += by
 		if n == 0 {
 			load.Preferred += by
 		}
-		d.loads.Set(node, load)
+		cow.Set(&d.loads, node, load)
 		dir := string(p.Dirs[n][:])
-		d.hosted.Set(dir, d.hosted.Get(dir)+by)
+		cow.Set(&d.hosted, dir, cow.Get(d.hosted, dir)+by)
 	}
 }
 
 func (d *draft) countLeader(p *Partition, by int) {
-	load := d.loads.Get(p.Leader)
+	load := cow.Get(d.loads, p.Leader)
 	load.Leaders += by
-	d.loads.Set(p.Leader, load)
+	cow.Set(&d.loads, p.Leader, load)
 }
 
 func (d *draft) remember(r request) {

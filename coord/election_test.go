@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -69,7 +70,7 @@ func (s *scene) try(cmd Command) error {
 		d := follower.edit()
 		s.Image = &p.draft.Image
 		if err := d.replayValue(s.version, joinEntry(p.count, p.changes)); err != nil || !bytes.Equal(state(&d.Image), state(s.Image)) ||
-			!slices.Equal(slices.Collect(d.loads.Values()), slices.Collect(s.loads.Values())) {
+			!slices.Equal(slices.Collect(cow.Values(d.loads)), slices.Collect(cow.Values(s.loads))) {
 			s.t.Fatalf("%+v replays to another state: %v", cmd, err)
 		}
 	}

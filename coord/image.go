@@ -125,8 +125,8 @@ func (i *Image) Topics() []*Topic {
 		return nil
 	}
 	i.listed.once.Do(func() {
-		for id := range i.names.Values() {
-			if t := i.topics.Get(id); t.visible() {
+		for id := range cow.Values(i.names) {
+			if t := cow.Get(i.topics, id); t.visible() {
 				i.listed.topics = append(i.listed.topics, t)
 			}
 		}
@@ -136,7 +136,7 @@ func (i *Image) Topics() []*Topic {
 
 // AllTopics yields the topics in order of their ids, including internal ones
 // and those in the trash.
-func (i *Image) AllTopics() iter.Seq[*Topic] { return i.topics.Values() }
+func (i *Image) AllTopics() iter.Seq[*Topic] { return cow.Values(i.topics) }
 
 // Topic returns the topic that clients see under that name, or nil.
 func (i *Image) Topic(name string) *Topic {
@@ -147,11 +147,11 @@ func (i *Image) Topic(name string) *Topic {
 }
 
 // AnyTopic is Topic, but also finds internal topics and those in the trash.
-func (i *Image) AnyTopic(name string) *Topic { return i.topics.Get(i.names.Get(name)) }
+func (i *Image) AnyTopic(name string) *Topic { return cow.Get(i.topics, cow.Get(i.names, name)) }
 
 // TopicByID returns the topic with that id, nil if there is none or it was
 // deleted. It also finds internal topics and those in the trash.
-func (i *Image) TopicByID(id wire.TopicID) *Topic { return i.topics.Get(id) }
+func (i *Image) TopicByID(id wire.TopicID) *Topic { return cow.Get(i.topics, id) }
 
 // Resolve returns the topic that holds the partition. The error is
 // TOPIC_RECREATED if the id names no topic or one in the trash, and
@@ -187,24 +187,24 @@ func (t *Topic) partitionID(n int) wire.PartitionID {
 // Deleted reports whether a committed delete names the id: a directory that
 // bears it is to be unlinked. Any other directory whose id is not a topic's is
 // an orphan and must be kept.
-func (i *Image) Deleted(id wire.TopicID) bool { return i.deleted.Get(id) != nil }
+func (i *Image) Deleted(id wire.TopicID) bool { return cow.Get(i.deleted, id) != nil }
 
 // DeletedTopics returns the deleted topics whose directories may still exist,
 // ascending by id. A broker that has removed its own submits ConfirmDeleted, or
 // ForgetTopics at feature level 1.
-func (i *Image) DeletedTopics() []*Topic { return slices.Collect(i.deleted.Values()) }
+func (i *Image) DeletedTopics() []*Topic { return slices.Collect(cow.Values(i.deleted)) }
 
 // Hosted returns how many replicas are in the data directory.
-func (i *Image) Hosted(dir wire.UUID) int { return i.hosted.Get(string(dir[:])) }
+func (i *Image) Hosted(dir wire.UUID) int { return cow.Get(i.hosted, string(dir[:])) }
 
 // Broker returns the broker with that id, or nil.
-func (i *Image) Broker(node wire.NodeID) *Broker { return i.brokers.Get(node) }
+func (i *Image) Broker(node wire.NodeID) *Broker { return cow.Get(i.brokers, node) }
 
 // Brokers returns all brokers, ascending by id; none at feature level 1.
-func (i *Image) Brokers() []*Broker { return slices.Collect(i.brokers.Values()) }
+func (i *Image) Brokers() []*Broker { return slices.Collect(cow.Values(i.brokers)) }
 
 // Load returns how many partitions a broker has.
-func (i *Image) Load(node wire.NodeID) Load { return i.loads.Get(node) }
+func (i *Image) Load(node wire.NodeID) Load { return cow.Get(i.loads, node) }
 
 // A PartitionChange is the difference of one partition between two images. Old
 // is nil if it was created, New is nil if its topic was deleted, and they are
@@ -222,7 +222,7 @@ func (i *Image) Changes(old *Image) iter.Seq[PartitionChange] {
 		old = emptyImage
 	}
 	return func(yield func(PartitionChange) bool) {
-		for before, after := range i.topics.Diff(old.topics) {
+		for before, after := range cow.Diff(i.topics, old.topics) {
 			t := after
 			if t == nil {
 				t = before

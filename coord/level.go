@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/coord/internal/raftstore"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
@@ -46,7 +47,7 @@ func (c RaiseLevel) decide(d *decision) error {
 	case c.Level == d.image.level:
 		return nil
 	}
-	for b := range d.image.brokers.Values() {
+	for b := range cow.Values(d.image.brokers) {
 		if b.Epoch != 0 && b.MaxLevel < c.Level {
 			return wire.Errorf(wire.CodeUnsupported, "node %d supports feature level %d at most; upgrade its binary first", b.Node, b.MaxLevel)
 		}

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -89,7 +90,7 @@ func (r Registration) check(i *Image) error {
 		return invalid("node %d supports feature levels %d to %d, and the cluster is at level %d", r.Node, r.MinLevel, r.MaxLevel, i.level)
 	case slices.Contains(i.retired, r.Dirs[0].ID):
 		return invalid("node %d was decommissioned; empty its data directories to let it join again", r.Node)
-	case i.Broker(r.Node) == nil && i.brokers.Len() >= MaxBrokers:
+	case i.Broker(r.Node) == nil && cow.Len(i.brokers) >= MaxBrokers:
 		return invalid("the cluster has reached its limit of %d brokers", MaxBrokers)
 	}
 	return nil

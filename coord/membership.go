@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
@@ -202,7 +203,7 @@ func (d *decision) wantedVoters() []wire.NodeID {
 // already, else an active one from the rack with the fewest voters.
 func (d *decision) nextVoter(voters, current []wire.NodeID) wire.NodeID {
 	best, fewest := wire.NoNode, len(voters)+1
-	for b := range d.image.brokers.Values() {
+	for b := range cow.Values(d.image.brokers) {
 		if slices.Contains(voters, b.Node) || d.leaving(b.Node) {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
@@ -101,9 +102,9 @@ func (c *Coord) maybePull() {
 // brokers in case all of those were replaced while this node was down.
 func (c *Coord) pullSources() []wire.NodeID {
 	sources := with(c.Voters(), c.o.Cluster.Seeds...)
-	if brokers := c.Image().brokers; c.Controller() == wire.NoNode && brokers.Len() > 0 {
+	if brokers := c.Image().brokers; c.Controller() == wire.NoNode && cow.Len(brokers) > 0 {
 		round := c.loop.puller.source / (len(sources) + 1)
-		sources = with(sources, c.Image().Brokers()[round%brokers.Len()].Node)
+		sources = with(sources, c.Image().Brokers()[round%cow.Len(brokers)].Node)
 	}
 	return without(sources, c.o.Node)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -96,9 +97,9 @@ func (d *decision) placement(t *Topic) *placer {
 }
 
 func newPlacer(d *decision) *placer {
-	p := &placer{d: d, hosts: make([]host, 0, d.image.brokers.Len()), turn: d.image.partitions}
+	p := &placer{d: d, hosts: make([]host, 0, cow.Len(d.image.brokers)), turn: d.image.partitions}
 	racks := map[string]int{}
-	for b := range d.image.brokers.Values() {
+	for b := range cow.Values(d.image.brokers) {
 		if racks[b.Rack] == 0 {
 			racks[b.Rack] = len(racks) + 1
 		}

@@ -1,7 +1,5 @@
 package coord
 
-import "github.com/teralog/teralog/mem"
-
 // Each priority has its own queue, so that a flood of administrative commands
 // can neither delay nor crowd out a failover.
 const (
@@ -32,7 +30,7 @@ func createsPartitions(cmd Command) bool {
 // A queue holds the commands of one priority. Any goroutine pushes to inbox;
 // the other fields belong to the loop.
 type queue struct {
-	inbox     *mem.Queue[task]
+	inbox     taskQueue
 	tasks     []task // taken from the inbox, not handled yet
 	forwarded int    // sent to the controller, not answered yet
 }
@@ -50,4 +48,15 @@ func (q *queue) waiting() []task {
 func (q *queue) pop() (t task) {
 	t, q.tasks[0], q.tasks = q.tasks[0], task{}, q.tasks[1:]
 	return t
+}
+
+// A taskQueue is a *mem.Queue[task]. With a field of that type, Go would compile its methods
+// again in every package that imports this one.
+type taskQueue interface {
+	Push(v task) (ok, mine bool)
+	PopAll(dst []task) (out []task, open bool)
+	Hand()
+	Free()
+	Close()
+	Len() int
 }

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -117,7 +118,7 @@ func (i *Image) checkDefaultMinRacks(racks int64) error {
 		return err
 	}
 	var hosts []wire.NodeID
-	for b := range i.brokers.Values() {
+	for b := range cow.Values(i.brokers) {
 		if !b.Leaving && !b.Witness() {
 			hosts = append(hosts, b.Node)
 		}

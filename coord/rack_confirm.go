@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -63,7 +64,7 @@ func (f *confirmer) release(q *queue, image *Image, now time.Duration) {
 func (f *confirmer) unheard(image *Image, before map[wire.NodeID]uint64) (nodes []wire.NodeID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for b := range image.brokers.Values() {
+	for b := range cow.Values(image.brokers) {
 		if !b.Fenced && f.beats[b.Node] < before[b.Node]+2 { // the first may have been on its way
 			nodes = append(nodes, b.Node)
 		}

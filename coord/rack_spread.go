@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
@@ -12,7 +13,7 @@ import (
 const twoSiteReplication = 4
 
 func (i *Image) hasWitness() bool {
-	for b := range i.brokers.Values() {
+	for b := range cow.Values(i.brokers) {
 		if b.Witness() {
 			return true
 		}

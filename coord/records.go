@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -218,7 +219,7 @@ func (r topicDeleted) replay(d *draft) error {
 
 func (r topicsForgotten) replay(d *draft) error {
 	for _, id := range r.ids {
-		t := d.deleted.Get(id)
+		t := cow.Get(d.deleted, id)
 		if t == nil {
 			return fmt.Errorf("%w: topic id %d is forgotten, but was not deleted", wire.ErrCorrupt, id)
 		}

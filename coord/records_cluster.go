@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -105,7 +106,7 @@ func (r levelRaised) replay(d *draft) error {
 	}
 	d.level = r.level
 	for _, node := range r.founders {
-		d.brokers.Set(node, &Broker{Registration: Registration{Node: node}, Fenced: true})
+		cow.Set(&d.brokers, node, &Broker{Registration: Registration{Node: node}, Fenced: true})
 	}
 	return nil
 }
@@ -116,7 +117,7 @@ func (r brokerSet) code(c *codec) record {
 }
 
 func (r brokerSet) replay(d *draft) error {
-	d.brokers.Set(r.broker.Node, r.broker)
+	cow.Set(&d.brokers, r.broker.Node, r.broker)
 	return nil
 }
 
@@ -130,7 +131,7 @@ func (r brokerRemoved) replay(d *draft) error {
 	if b == nil || d.Load(r.node).Replicas > 0 {
 		return inconsistent("broker %d is removed, but is unknown or has replicas", r.node)
 	}
-	d.brokers.Set(r.node, nil)
+	cow.Set(&d.brokers, r.node, nil)
 	d.voters = without(d.voters, r.node)
 	if len(b.Dirs) > 0 {
 		d.retired = append(slices.Clip(d.retired), b.Dirs[0].ID)
@@ -244,7 +245,7 @@ func (r deletionConfirmed) code(c *codec) record {
 }
 
 func (r deletionConfirmed) replay(d *draft) error {
-	if t := d.deleted.Get(r.id); t != nil {
+	if t := cow.Get(d.deleted, r.id); t != nil {
 		d.release(t, r.node)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/coord/internal/raftstore"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
@@ -144,7 +145,7 @@ func (d *draft) recover(self wire.NodeID, lost []wire.NodeID, now mem.Now) error
 		if b.Reason = "has not started since `teralog cluster recover`"; slices.Contains(lost, b.Node) {
 			b.Reason = reasonLost
 		}
-		d.brokers.Set(b.Node, &b)
+		cow.Set(&d.brokers, b.Node, &b)
 	}
 	for _, old := range slices.Collect(d.AllTopics()) {
 		t := d.editTopic(old.ID)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -21,7 +22,7 @@ import (
 // with topics in ascending order of their ids, and requests from the oldest to
 // the newest. Equal images give equal bytes.
 func appendState(dst []byte, i *Image) []byte {
-	s := clusterState{slices.Collect(i.AllTopics()), i.DeletedTopics(), i.Brokers(), slices.Collect(i.tables.Values())}
+	s := clusterState{slices.Collect(i.AllTopics()), i.DeletedTopics(), i.Brokers(), slices.Collect(cow.Values(i.tables))}
 	if i.level >= feature.Replication {
 		c := codec{out: wire.Append64(dst, -int64(i.level))}
 		s.code(&c, i)
@@ -136,15 +137,15 @@ func (s *clusterState) restore(d *draft) error {
 		}
 		if n < len(s.deleted) {
 			if d.deleteTopic(t); d.level >= feature.Replication {
-				d.deleted.Set(t.ID, t) // with the holders that are left
+				cow.Set(&d.deleted, t.ID, t) // with the holders that are left
 			}
 		}
 	}
 	for _, b := range s.brokers {
-		d.brokers.Set(b.Node, b)
+		cow.Set(&d.brokers, b.Node, b)
 	}
 	for _, t := range s.tables {
-		d.tables.Set(t.name, t)
+		cow.Set(&d.tables, t.name, t)
 	}
 	d.decodeDemotions()
 	return d.applyDefaults()

@@ -41,12 +41,12 @@ type table struct {
 }
 
 func (t *table) set(key string, it *Item) {
-	t.bytes += it.size() - t.items.Get(key).size()
-	t.items.Set(key, it)
+	t.bytes += it.size() - cow.Get(t.items, key).size()
+	cow.Set(&t.items, key, it)
 }
 
 func (i *Image) table(name string) table {
-	if t := i.tables.Get(name); t != nil {
+	if t := cow.Get(i.tables, name); t != nil {
 		return *t
 	}
 	return table{name: name}
@@ -54,7 +54,7 @@ func (i *Image) table(name string) table {
 
 // TableSizes yields the name of each table, and the bytes that count against MaxTableBytes.
 func (i *Image) TableSizes(yield func(table string, bytes int) bool) {
-	for t := range i.tables.Values() {
+	for t := range cow.Values(i.tables) {
 		if !yield(t.name, t.bytes) {
 			return
 		}
@@ -63,13 +63,13 @@ func (i *Image) TableSizes(yield func(table string, bytes int) bool) {
 
 // editTable returns a table that may be changed in place.
 func (d *draft) editTable(name string) *table {
-	if t := d.tables.Get(name); d.ownTables[t] {
+	if t := cow.Get(d.tables, name); d.ownTables[t] {
 		return t
 	}
 	t := d.table(name)
-	t.items = t.items.Fork()
+	t.items = cow.Fork(t.items)
 	d.ownTables[&t] = true
-	d.tables.Set(name, &t)
+	cow.Set(&d.tables, name, &t)
 	return &t
 }
 
@@ -91,7 +91,7 @@ func codeTable(c *codec, ref **table) {
 	t := allocated(c, ref)
 	codeString(c, &t.name)
 	codeInt(c, &t.version)
-	items := slices.Collect(t.items.Values())
+	items := slices.Collect(cow.Values(t.items))
 	codeList(c, &items, func(c *codec, ref **Item) {
 		it := allocated(c, ref)
 		codeString(c, &it.Key)
@@ -105,7 +105,7 @@ func codeTable(c *codec, ref **table) {
 
 // Get returns the item under key in a table, and whether there is one.
 func (i *Image) Get(table, key string) (Item, bool) {
-	if it := i.table(table).items.Get(key); it != nil {
+	if it := cow.Get(i.table(table).items, key); it != nil {
 		return *it, true
 	}
 	return Item{}, false
@@ -114,7 +114,7 @@ func (i *Image) Get(table, key string) (Item, bool) {
 // Items yields a table's items whose keys begin with prefix, in key order.
 func (i *Image) Items(table, prefix string) iter.Seq[Item] {
 	return func(yield func(Item) bool) {
-		for key, it := range i.table(table).items.From(prefix) {
+		for key, it := range cow.From(i.table(table).items, prefix) {
 			if !strings.HasPrefix(key, prefix) || !yield(*it) {
 				return
 			}

@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -112,7 +113,7 @@ type ConfirmDeleted struct {
 
 func (c ConfirmDeleted) decide(d *decision) error {
 	for _, id := range c.IDs {
-		if t := d.image.deleted.Get(id); t != nil && slices.Contains(t.Holders, c.Node) {
+		if t := cow.Get(d.image.deleted, id); t != nil && slices.Contains(t.Holders, c.Node) {
 			d.emit(deletionConfirmed{id, c.Node})
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -54,7 +55,7 @@ func TestDatedHoldIsOnlyExtended(t *testing.T) {
 
 	s.pass(time.Minute + time.Second)
 	s.equal(s.held(), false)
-	s.equal(s.table(holdsTable).items.Len(), 0)
+	s.equal(cow.Len(s.table(holdsTable).items), 0)
 }
 
 func TestClockJumpEndsNoHold(t *testing.T) {

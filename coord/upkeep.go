@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
@@ -57,7 +58,7 @@ func (u *upkeep) decide(d *decision) error {
 	u.inSyncSince = map[wire.PartitionID]time.Duration{}
 	leaving := d.removeDecommissioned()
 	recovered := d.image.TableVersion(ArchiveCheckTable) > 0
-	anyDemoted := d.image.table(demotionTable).items.Len() > 0 // new partitions start without regard to that
+	anyDemoted := cow.Len(d.image.table(demotionTable).items) > 0 // new partitions start without regard to that
 	for t := range d.image.AllTopics() {
 		if len(d.records) < MaxBatch && u.tendTopic(d, t) {
 			continue
@@ -89,7 +90,7 @@ func (u *upkeep) decide(d *decision) error {
 // nor a vote, and returns the others, and the witnesses that have replicas.
 func (d *decision) removeDecommissioned() (leaving []wire.NodeID) {
 	voters := nodesOf(slices.Concat(d.members.Voters, d.members.Outgoing))
-	for b := range d.image.brokers.Values() {
+	for b := range cow.Values(d.image.brokers) {
 		switch {
 		case b.Witness() && d.image.Load(b.Node).Replicas > 0:
 			leaving = append(leaving, b.Node)
@@ -144,7 +145,7 @@ func (u *upkeep) tendTopic(d *decision, t *Topic) bool {
 
 // maybeGrow gives an internal topic more replicas if brokers have joined.
 func (d *decision) maybeGrow(t *Topic) bool {
-	before, want := len(d.records), min(DefaultReplication, d.image.brokers.Len())
+	before, want := len(d.records), min(DefaultReplication, cow.Len(d.image.brokers))
 	if d.image.needsRacks(t) || t.Replication() < want {
 		want = d.placement(t).defaultReplication()
 	}

@@ -47,7 +47,7 @@ type eventLoop struct {
 	guard   *sched.Guard // for the partition's work outside the loop
 	flush   *flush.Log   // started after an iteration that planned it
 
-	queue       *mem.Queue[task]
+	queue       taskQueue
 	queuedBytes *mem.Budget // of the batches in queue
 	pressure    mem.Breaker // refuses writes while queue is nearly full
 	completions completionQueue
@@ -239,4 +239,18 @@ func emptied[T any](s []T) []T {
 		return nil
 	}
 	return s[:0]
+}
+
+// A taskQueue is a *mem.Queue[task]. With a field of that type, Go would compile its methods
+// again in every package that imports this one.
+type taskQueue interface {
+	Push(v task) (ok, mine bool)
+	Take() bool
+	PopAll(dst []task) (out []task, open bool)
+	PopOrFree(dst []task) []task
+	Hand()
+	HandOrFree() (handed bool)
+	Free()
+	Close()
+	Len() int
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/disk"
 	"github.com/teralog/teralog/repl/internal/fetch"
@@ -40,7 +41,7 @@ type Set struct {
 	stale     atomic.Bool  // see SetStale
 	deleteBy  atomic.Int64 // see PermitDeletion
 	scrubRate atomic.Int64 // see SetScrubRate
-	delays    sync.Map     // *isr.Delays by follower
+	delays    syncmap.Map  // *isr.Delays by follower
 	times     Times
 	count     replicationCounters
 }

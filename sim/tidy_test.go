@@ -56,6 +56,7 @@ var arrows = map[string][]string{
 	"internal/transport":      {"mem", "golang.org/x/sys"},
 	"internal/build":          {}, // any package may import it
 	"internal/feature":        {}, // likewise
+	"internal/syncmap":        {}, // likewise
 
 	"sim/teralogtest": {"broker", "client", "storage", "wire", "internal/fault", "internal/harness/inproc"},
 	"sim/testcluster": {"broker", "storage", "wire", "internal/harness/inproc"},
@@ -172,7 +173,7 @@ func allowed(room, imp string, test bool) bool {
 		return imp != "net/http" && imp != "net/http/pprof" || test || slices.Contains(httpRooms, room)
 	}
 	if target, ours := strings.CutPrefix(imp, module+"/"); ours {
-		if imp = parent(target); imp == room || imp == "internal/build" || imp == "internal/feature" {
+		if imp = parent(target); imp == room || imp == "internal/build" || imp == "internal/feature" || imp == "internal/syncmap" {
 			return true
 		}
 	}

@@ -18,7 +18,7 @@ type cacheFile interface {
 }
 
 // An extent is a byte range of a segment's file.
-type extent = pagecache.Extent[*segment]
+type extent = pagecache.Extent
 
 func (s *segment) extent(from, to int64) extent {
 	return extent{Segment: s, Span: pagecache.Span{From: from, To: to}}
@@ -137,11 +137,12 @@ func (v *View) evictOld() {
 
 // drop removes x from the page cache and reports whether it did.
 func (h *home) drop(x extent) bool {
-	f, err := h.files.take(x.Segment)
+	s := x.Segment.(*segment)
+	f, err := h.files.take(s)
 	if err != nil {
 		return false // deleted or unreadable, so its pages will not stay long
 	}
-	defer x.Segment.done()
+	defer s.done()
 	return f.DropCache(x.From, x.To-x.From) == nil
 }
 

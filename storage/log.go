@@ -139,7 +139,7 @@ type home struct {
 	files      *openFiles
 	damage     damages
 	keys       keyFiles
-	dropBehind pagecache.DropBehind[*segment]
+	dropBehind pagecache.DropBehind
 	syncs      syncGuard
 	newest     newestMarker
 	latest     *atomic.Pointer[View]   // the newest view, for readers whose segment was replaced

@@ -68,12 +68,13 @@ func (b *writeBack) since(v *View) []extent {
 }
 
 func (h *home) writeBack(x extent, wait bool) error {
-	f, err := h.files.take(x.Segment)
+	s := x.Segment.(*segment)
+	f, err := h.files.take(s)
 	if err == errGone {
 		return nil
 	}
 	if err == nil {
-		defer x.Segment.done()
+		defer s.done()
 		err = h.syncs.writeBack(f, x.Span, wait)
 	}
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -12,7 +13,7 @@ import (
 type FetchMeter struct {
 	mu    sync.Mutex // orders Start and Stop
 	users int
-	bytes atomic.Pointer[sync.Map] // wire.PartitionID to *atomic.Int64; nil: stopped
+	bytes atomic.Pointer[syncmap.Map] // wire.PartitionID to *atomic.Int64; nil: stopped
 }
 
 // Start begins counting.
@@ -20,7 +21,7 @@ func (m *FetchMeter) Start() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.users++; m.users == 1 {
-		m.bytes.Store(new(sync.Map))
+		m.bytes.Store(new(syncmap.Map))
 	}
 }
 

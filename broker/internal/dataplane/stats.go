@@ -4,12 +4,12 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -56,7 +56,7 @@ const maxTimedTopics = 100
 
 // deliveryTimes records the age of records when consumers receive them.
 type deliveryTimes struct {
-	topics sync.Map // wire.TopicID to *topicTimes
+	topics syncmap.Map // wire.TopicID to *topicTimes
 	count  atomic.Int32
 	others mem.Latency
 }

@@ -2,7 +2,6 @@ package security
 
 import (
 	"cmp"
-	"sync"
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
@@ -12,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -46,7 +46,7 @@ func (s *Service) Update(image *coord.Image) {
 	}
 	if s.Enforced {
 		g.owners = ownership.NewIndex(image, g.owners)
-		g.image, g.deliveries = image, new(sync.Map)
+		g.image, g.deliveries = image, new(syncmap.Map)
 	}
 	s.guard.Store(&g)
 }
@@ -59,7 +59,7 @@ type guard struct {
 	// Only the guard of an enforcing Service has all of these.
 	image         *coord.Image
 	deliveryRules func() deliveryRules
-	deliveries    *sync.Map // a delivery to its error in this image
+	deliveries    *syncmap.Map // a delivery to its error in this image
 }
 
 func (g guard) decide(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) acl.Decision {

@@ -25,13 +25,15 @@ type chunk[K cmp.Ordered, V any] struct {
 }
 
 // Fork returns a version of m that can be written without affecting m.
-func (m Map[K, V]) Fork() Map[K, V] { return Map[K, V]{chunks: m.chunks, size: m.size} }
+func Fork[K cmp.Ordered, V comparable](m Map[K, V]) Map[K, V] {
+	return Map[K, V]{chunks: m.chunks, size: m.size}
+}
 
 // Len returns the number of entries.
-func (m Map[K, V]) Len() int { return m.size }
+func Len[K cmp.Ordered, V comparable](m Map[K, V]) int { return m.size }
 
 // locate returns the chunk and the position in it where key is or belongs.
-func (m Map[K, V]) locate(key K) (c, at int, found bool) {
+func locate[K cmp.Ordered, V comparable](m Map[K, V], key K) (c, at int, found bool) {
 	if len(m.chunks) == 0 {
 		return 0, 0, false
 	}
@@ -47,29 +49,29 @@ func (m Map[K, V]) locate(key K) (c, at int, found bool) {
 }
 
 // Get returns the value of key, or the zero value.
-func (m Map[K, V]) Get(key K) (value V) {
-	if c, at, found := m.locate(key); found {
+func Get[K cmp.Ordered, V comparable](m Map[K, V], key K) (value V) {
+	if c, at, found := locate(m, key); found {
 		return m.chunks[c].values[at]
 	}
 	return value
 }
 
 // Set stores value under key. The zero value deletes the entry.
-func (m *Map[K, V]) Set(key K, value V) {
+func Set[K cmp.Ordered, V comparable](m *Map[K, V], key K, value V) {
 	var zero V
-	c, at, found := m.locate(key)
+	c, at, found := locate(*m, key)
 	switch {
 	case found && value == zero:
-		m.remove(c, at)
+		remove(m, c, at)
 	case found:
-		m.writable(c).values[at] = value
+		writable(m, c).values[at] = value
 	case value != zero:
-		m.insert(c, at, key, value)
+		insert(m, c, at, key, value)
 	}
 }
 
 // writable returns chunk c, after copying it if another version shares it.
-func (m *Map[K, V]) writable(c int) *chunk[K, V] {
+func writable[K cmp.Ordered, V comparable](m *Map[K, V], c int) *chunk[K, V] {
 	if m.owner == nil {
 		m.owner, m.chunks = new(byte), slices.Clone(m.chunks)
 	}
@@ -82,8 +84,8 @@ func (m *Map[K, V]) writable(c int) *chunk[K, V] {
 	return m.chunks[c]
 }
 
-func (m *Map[K, V]) insert(c, at int, key K, value V) {
-	w := m.writable(c)
+func insert[K cmp.Ordered, V comparable](m *Map[K, V], c, at int, key K, value V) {
+	w := writable(m, c)
 	w.keys, w.values = slices.Insert(w.keys, at, key), slices.Insert(w.values, at, value)
 	m.size++
 	if len(w.keys) > maxChunk {
@@ -94,8 +96,8 @@ func (m *Map[K, V]) insert(c, at int, key K, value V) {
 	}
 }
 
-func (m *Map[K, V]) remove(c, at int) {
-	w := m.writable(c)
+func remove[K cmp.Ordered, V comparable](m *Map[K, V], c, at int) {
+	w := writable(m, c)
 	w.keys, w.values = slices.Delete(w.keys, at, at+1), slices.Delete(w.values, at, at+1)
 	m.size--
 	if len(w.keys) == 0 {
@@ -122,7 +124,7 @@ func (c *cursor[K, V]) next() V {
 }
 
 // Values yields the values in key order.
-func (m Map[K, V]) Values() iter.Seq[V] {
+func Values[K cmp.Ordered, V comparable](m Map[K, V]) iter.Seq[V] {
 	return func(yield func(V) bool) {
 		for c := (cursor[K, V]{chunks: m.chunks}); !c.done() && yield(c.next()); {
 		}
@@ -130,9 +132,9 @@ func (m Map[K, V]) Values() iter.Seq[V] {
 }
 
 // From yields the entries whose keys are at least first, in key order.
-func (m Map[K, V]) From(first K) iter.Seq2[K, V] {
+func From[K cmp.Ordered, V comparable](m Map[K, V], first K) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
-		c, at, _ := m.locate(first)
+		c, at, _ := locate(m, first)
 		for _, chunk := range m.chunks[c:] {
 			for ; at < len(chunk.keys); at++ {
 				if !yield(chunk.keys[at], chunk.values[at]) {
@@ -146,7 +148,7 @@ func (m Map[K, V]) From(first K) iter.Seq2[K, V] {
 
 // Diff yields the old and the new value of each key whose value differs between
 // old and m, in key order. A missing entry appears as the zero value.
-func (m Map[K, V]) Diff(old Map[K, V]) iter.Seq2[V, V] {
+func Diff[K cmp.Ordered, V comparable](m Map[K, V], old Map[K, V]) iter.Seq2[V, V] {
 	return func(yield func(V, V) bool) {
 		a, b := cursor[K, V]{chunks: old.chunks}, cursor[K, V]{chunks: m.chunks}
 		for !a.done() || !b.done() {

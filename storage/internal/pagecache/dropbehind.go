@@ -21,16 +21,16 @@ const (
 // unlikely to be read again and would displace recent data, so they are dropped
 // once the last nearby reader has passed. Pages that were cached and verified
 // before are left alone. The zero value is ready for use.
-type DropBehind[S comparable] struct {
+type DropBehind struct {
 	mu     sync.Mutex
-	trails []trail[S] // least recently used first
+	trails []trail // least recently used first
 }
 
 // A trail is one place where readers move through a segment.
-type trail[S comparable] struct {
-	Extent[S]       // loaded and not yet dropped
-	size      int64 // of the segment, in bytes
-	readers   []reader
+type trail struct {
+	Extent        // loaded and not yet dropped
+	size    int64 // of the segment, in bytes
+	readers []reader
 }
 
 // A reader is one position in a trail.
@@ -44,10 +44,10 @@ func (f reader) compare(g reader) int { return cmp.Compare(f.at, g.at) }
 // Begin records that a reader is about to send r, from a sealed segment of size
 // bytes. absent means that r was not cached. If tracked is true, the caller calls
 // End after the send. loaded counts the bytes that no reader had loaded before.
-func (d *DropBehind[S]) Begin(r Extent[S], size int64, verified, absent bool) (tracked bool, loaded int64) {
+func (d *DropBehind) Begin(r Extent, size int64, verified, absent bool) (tracked bool, loaded int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	i := slices.IndexFunc(d.trails, func(t trail[S]) bool {
+	i := slices.IndexFunc(d.trails, func(t trail) bool {
 		return t.Segment == r.Segment && t.From <= r.From && (r.From < t.To || r.From == t.To && !verified)
 	})
 	switch {
@@ -58,7 +58,7 @@ func (d *DropBehind[S]) Begin(r Extent[S], size int64, verified, absent bool) (t
 		if len(d.trails) == maxTrails {
 			d.trails = slices.Delete(d.trails, 0, 1)
 		}
-		d.trails = append(d.trails, trail[S]{size: size, Extent: Extent[S]{r.Segment, Span{r.From, r.From}}})
+		d.trails = append(d.trails, trail{size: size, Extent: Extent{r.Segment, Span{r.From, r.From}}})
 		i = len(d.trails) - 1
 	}
 	t := d.trails[i]
@@ -77,7 +77,7 @@ func (d *DropBehind[S]) Begin(r Extent[S], size int64, verified, absent bool) (t
 }
 
 // End records that r, which Begin tracked, has been sent.
-func (d *DropBehind[S]) End(r Extent[S]) {
+func (d *DropBehind) End(r Extent) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i := range d.trails {
@@ -93,10 +93,10 @@ func (d *DropBehind[S]) End(r Extent[S]) {
 
 // Due returns the extents that no nearby reader needs any more, each only once.
 // The caller drops them.
-func (d *DropBehind[S]) Due() (due []Extent[S]) {
+func (d *DropBehind) Due() (due []Extent) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.trails = slices.DeleteFunc(d.trails, func(t trail[S]) bool { return t.From >= t.size })
+	d.trails = slices.DeleteFunc(d.trails, func(t trail) bool { return t.From >= t.size })
 	for i := range d.trails {
 		t := &d.trails[i]
 		if len(t.readers) == 0 {
@@ -109,7 +109,7 @@ func (d *DropBehind[S]) Due() (due []Extent[S]) {
 			to -= to % FolioBytes
 		}
 		if to-t.From >= DropBytes || to == t.size {
-			due = append(due, Extent[S]{t.Segment, Span{t.From, to}})
+			due = append(due, Extent{t.Segment, Span{t.From, to}})
 			t.From = to
 		}
 	}

@@ -8,11 +8,11 @@ import (
 // TestDropBehind moves readers through a segment of 100 MiB.
 func TestDropBehind(t *testing.T) {
 	const size = 100 << 20
-	in := func(from, to int64) Extent[int] { return Extent[int]{0, Span{from, to}} }
-	type step func(w *DropBehind[int])
+	in := func(from, to int64) Extent { return Extent{0, Span{from, to}} }
+	type step func(w *DropBehind)
 	// read is a range in MiB that a reader has sent.
 	read := func(from, to int64, verified, absent bool) step {
-		return func(w *DropBehind[int]) {
+		return func(w *DropBehind) {
 			r := in(from<<20, to<<20)
 			if tracked, _ := w.Begin(r, size, verified, absent); tracked {
 				w.End(r)
@@ -23,14 +23,14 @@ func TestDropBehind(t *testing.T) {
 	ahead := func(from, to int64) step { return read(from, to, false, false) } // read ahead, not verified
 	warm := func(from, to int64) step { return read(from, to, true, false) }
 	enter := func(from, to int64) step {
-		return func(w *DropBehind[int]) { w.Begin(in(from<<20, to<<20), size, true, false) }
+		return func(w *DropBehind) { w.Begin(in(from<<20, to<<20), size, true, false) }
 	}
 	pass := func(from, to int64) step {
-		return func(w *DropBehind[int]) { w.End(in(from<<20, to<<20)) }
+		return func(w *DropBehind) { w.End(in(from<<20, to<<20)) }
 	}
 	f := func(story string, steps []step, want ...[2]int64) {
 		t.Helper()
-		var w DropBehind[int]
+		var w DropBehind
 		var got [][2]int64
 		for _, do := range steps {
 			do(&w)
@@ -60,7 +60,7 @@ func TestDropBehind(t *testing.T) {
 	f("no folio is cut", steps{cold(10, 15), ahead(15, 19)}, [2]int64{10, 14}, [2]int64{14, 18})
 	f("two places", steps{cold(10, 13), cold(60, 63), ahead(13, 14), ahead(63, 64)}, [2]int64{10, 14}, [2]int64{60, 64})
 
-	var w DropBehind[int]
+	var w DropBehind
 	if tracked, loaded := w.Begin(in(0, 10), size, false, true); !tracked || loaded != 10 {
 		t.Errorf("from the disk: %v, %d bytes", tracked, loaded)
 	}

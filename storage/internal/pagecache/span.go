@@ -17,8 +17,8 @@ func AppendSpan(spans []Span, s Span) []Span {
 	return append(spans, s)
 }
 
-// An Extent is a span of one segment. S identifies segments.
-type Extent[S comparable] struct {
-	Segment S
+// An Extent is a span of one segment.
+type Extent struct {
+	Segment any // identifies it to the caller; comparable
 	Span
 }

@@ -2,9 +2,9 @@ package health
 
 import (
 	"fmt"
-	"sync"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/syncmap"
 )
 
 // nearPercent is the use of a limit from which health warns.
@@ -47,7 +47,7 @@ type Usage struct {
 
 // ShardUsage carries counts from a coordinator's shards to its probe, which may not read
 // their state. The zero value is ready, and it is safe for concurrent use.
-type ShardUsage struct{ byMachine sync.Map }
+type ShardUsage struct{ byMachine syncmap.Map }
 
 // Publish replaces the counts of a shard's state machine.
 func (s *ShardUsage) Publish(machine any, all ...Usage) { s.byMachine.Store(machine, all) }

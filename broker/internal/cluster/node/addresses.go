@@ -5,11 +5,11 @@ import (
 	"log/slog"
 	"net"
 	"slices"
-	"sync"
 
 	"github.com/teralog/teralog/broker/internal/base/host"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,9 +18,9 @@ import (
 type addresses struct {
 	config *Config
 	log    *slog.Logger
-	own    sync.Map   // listener name → advertised address
-	seed   Peer       // the member that Join reached, if any
-	book   *peer.Book // peer addresses that survive a restart
+	own    syncmap.Map // listener name → advertised address
+	seed   Peer        // the member that Join reached, if any
+	book   *peer.Book  // peer addresses that survive a restart
 }
 
 // advertise stores and returns the address of one of this node's listeners. A wildcard

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -78,7 +79,7 @@ type Config struct {
 // concurrent use.
 type Network struct {
 	config Config
-	open   sync.Map // a copy of links until Close, read without mu
+	open   syncmap.Map // a copy of links until Close, read without mu
 
 	mu     sync.Mutex
 	links  map[wire.NodeID]*[channels]link

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
@@ -61,7 +61,7 @@ type Guard struct {
 	jobs     *work.Set
 	metadata atomic.Pointer[Metadata] // nil before Watch
 	ending   atomic.Bool
-	unaware  sync.Map // by node, the monotonic time at which it last refused the exchange
+	unaware  syncmap.Map // by node, the monotonic time at which it last refused the exchange
 }
 
 // NewGuard reads the generation of the metadata's directory. fail ends the process.

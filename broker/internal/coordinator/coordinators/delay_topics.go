@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,8 +29,8 @@ type delayTopics struct {
 
 	routes   atomic.Pointer[map[int32][]delay.Route]      // by shard
 	claimed  atomic.Pointer[map[int32][]wire.PartitionID] // likewise
-	creating sync.Map                                     // names of the topics being created or grown
-	failures sync.Map                                     // name to why the last such attempt failed
+	creating syncmap.Map                                  // names of the topics being created or grown
+	failures syncmap.Map                                  // name to why the last such attempt failed
 }
 
 var errRouteEnded = errors.New("the topic no longer has this target")

@@ -1,13 +1,13 @@
 package delay
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -57,10 +57,10 @@ type Coordinator struct {
 	pending, scheduled, released, cancelled, invalid atomic.Int64
 
 	cached  atomic.Int64 // bytes of pages
-	overdue sync.Map     // *machine to how late its first record is
-	intakes sync.Map     // *machine to its intakeStatus
-	denied  sync.Map     // *machine to its []DeniedTarget
-	sizes   sync.Map     // *topicSizes to the number of its shard
+	overdue syncmap.Map  // *machine to how late its first record is
+	intakes syncmap.Map  // *machine to its intakeStatus
+	denied  syncmap.Map  // *machine to its []DeniedTarget
+	sizes   syncmap.Map  // *topicSizes to the number of its shard
 	usage   health.ShardUsage
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -15,7 +16,7 @@ type stats struct {
 	rebalances, timeouts, commits        atomic.Int64
 	releaseTimeouts, fenced, conversions atomic.Int64
 	rebalanceTime                        mem.Latency
-	blocked                              sync.Map // *machine to the result of its checkBlocked
+	blocked                              syncmap.Map // *machine to the result of its checkBlocked
 	usage                                health.ShardUsage
 
 	mu     sync.Mutex

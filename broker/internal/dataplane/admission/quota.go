@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
 
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -109,7 +109,7 @@ func (q *Quota) LimitResponse(bytes int64) int64 {
 }
 
 // quotas holds the shared quotas of one scope.
-type quotas[K comparable] struct{ byKey sync.Map }
+type quotas[K comparable] struct{ byKey syncmap.Map }
 
 // get returns the quota of key, replacing it if its rates have changed.
 func (m *quotas[K]) get(key K, s *scope, name string, r Rates) *Quota {

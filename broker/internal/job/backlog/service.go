@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -32,7 +33,7 @@ type Config struct {
 // concurrent use and do not block.
 type Service struct {
 	Config
-	watchers sync.Map // *watcher by wire.TopicID
+	watchers syncmap.Map // *watcher by wire.TopicID
 	loops    func() *task.Group
 }
 

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"sync"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,8 +19,8 @@ const offsetsTopic = "__consumer_offsets"
 // Topics gives native ids to the topics that metadata has shown. An id is a digest of the
 // name and of Kafka's id, so all brokers agree on it. The zero value is ready.
 type Topics struct {
-	byID   sync.Map // wire.TopicID to topic
-	byName sync.Map // string to the newest wire.TopicID
+	byID   syncmap.Map // wire.TopicID to topic
+	byName syncmap.Map // string to the newest wire.TopicID
 }
 
 type topic struct {

@@ -6,7 +6,6 @@ import (
 	"math"
 	"runtime"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -87,7 +87,7 @@ type Service struct {
 	closed       atomic.Bool
 	stats        atomic.Pointer[[]stats]
 
-	bounds sync.Map // a mirror's id to its map[wire.PartitionID]bound
+	bounds syncmap.Map // a mirror's id to its map[wire.PartitionID]bound
 
 	keepers keepers
 	checks  int // being served

@@ -3,13 +3,13 @@ package tier
 import (
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,8 +25,8 @@ type janitor struct {
 	retryAt  map[wire.PartitionID]time.Duration // for those
 
 	submitting atomic.Bool // a command of catchUp is in flight
-	examined   sync.Map    // the ids of the topics that need no more of missedChange
-	postponed  sync.Map    // by topic id, the monotonic time at which to repeat a change that failed
+	examined   syncmap.Map // the ids of the topics that need no more of missedChange
+	postponed  syncmap.Map // by topic id, the monotonic time at which to repeat a change that failed
 }
 
 const purgeEvery = time.Second
