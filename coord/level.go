@@ -19,6 +19,7 @@ const (
 	Level2 Level = 2 // replication and everything built on it
 	Level3 Level = 3 // brokers act on partial failures
 	Level4 Level = 4 // protection against wrong clocks, copied disks and superseded clusters
+	Level5 Level = 5 // binary messages between brokers for share groups, backlogs and sizes
 
 	MaxLevel Level = feature.MaxLevel
 )

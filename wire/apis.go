@@ -25,6 +25,19 @@ func fresh[T any, P interface {
 	return P(new(T))
 }
 
+// An opaqueMessage stands for a message whose type is in package internal/api/brokerapi.
+// It keeps the encoded body, which aliases the input.
+type opaqueMessage struct {
+	api  API
+	body []byte
+}
+
+func opaque(a API) func() Message { return func() Message { return &opaqueMessage{api: a} } }
+
+func (m *opaqueMessage) API() API                              { return m.api }
+func (m *opaqueMessage) AppendTo(dst []byte, _ Version) []byte { return append(dst, m.body...) }
+func (m *opaqueMessage) Decode(r *Reader, _ Version)           { m.body = r.Raw(r.Left()) }
+
 // Known reports whether this build speaks the API in any version.
 func (a API) Known() bool { return a > 0 && int(a) < len(apis) }
 
@@ -41,7 +54,8 @@ func (a API) String() string {
 	return fmt.Sprintf("API %d", uint16(a))
 }
 
-// NewRequest returns an empty request of the API, which must be known.
+// NewRequest returns an empty request of the API, which must be known. If this package has no
+// type for it, the message only holds its bytes.
 func (a API) NewRequest() Message { return apis[a].request() }
 
 // NewResponse returns an empty response of the API, which must be known.

@@ -2,7 +2,6 @@ package wire
 
 import (
 	"encoding/binary"
-	"math"
 	"unicode/utf8"
 )
 
@@ -70,24 +69,6 @@ func AppendBytes(dst, b []byte) []byte {
 // AppendVarint appends v as a minimal zigzag varint, the integer of records.
 func AppendVarint(dst []byte, v int64) []byte { return binary.AppendVarint(dst, v) }
 
-// appendSlice appends a counted array.
-func appendSlice[T any, P element[T]](dst []byte, s []T) []byte {
-	dst = AppendCount(dst, len(s))
-	for i := range s {
-		dst = P(&s[i]).append(dst)
-	}
-	return dst
-}
-
-// appendStrings appends a counted array of strings.
-func appendStrings(dst []byte, s []string) []byte {
-	dst = AppendCount(dst, len(s))
-	for _, v := range s {
-		dst = AppendString(dst, v)
-	}
-	return dst
-}
-
 // append32s appends a counted array of integers.
 func append32s[T ~int32](dst []byte, s []T) []byte {
 	dst = AppendCount(dst, len(s))
@@ -96,5 +77,3 @@ func append32s[T ~int32](dst []byte, s []T) []byte {
 	}
 	return dst
 }
-
-func appendFloat(dst []byte, v float64) []byte { return Append64(dst, math.Float64bits(v)) }

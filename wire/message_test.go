@@ -96,7 +96,7 @@ func messages(t testing.TB) []Message {
 	all = append(all, storageMessages()...)
 	all = append(all, mirrorMessages()...)
 	all = append(all, securityMessages()...)
-	for _, r := range APIs() {
+	for _, r := range exportedAPIs() {
 		if !slices.ContainsFunc(all, func(m Message) bool { return m.API() == r.API }) {
 			all = append(all, derivedSample(t, r.API.NewRequest()), derivedSample(t, r.API.NewResponse()))
 		}
@@ -124,7 +124,7 @@ func TestEveryMessageHasASample(t *testing.T) {
 	for _, m := range messages(t) {
 		samples = append(samples, nameOf(m))
 	}
-	for _, r := range APIs() {
+	for _, r := range exportedAPIs() {
 		for _, m := range []Message{r.API.NewRequest(), r.API.NewResponse()} {
 			if m.API() != r.API {
 				t.Errorf("%s stands in the row of %s", nameOf(m), r.API)

@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"slices"
-	"unsafe"
 )
 
 // MaxCount is the greatest number of elements of one array in a message,
@@ -290,78 +288,6 @@ func (r *Reader) NullBytes() []byte {
 	return r.Raw(n)
 }
 
-// An element of an array in a message encodes and decodes itself.
-type element[T any] interface {
-	*T
-	append(dst []byte) []byte
-	decode(r *Reader)
-	least() int // bytes the smallest element takes, 1 or more; called on nil
-}
-
-// arrayLen reads the number of elements of an array in a message, as Count does
-// and at most MaxCount.
-func arrayLen(r *Reader, least int) int {
-	n := r.Count(least)
-	if n > MaxCount {
-		r.Failf("array of %d elements, the limit is %d", n, MaxCount)
-		return 0
-	}
-	return n
-}
-
-// readSlice reads a counted array into the memory of s, whose content is lost.
-func readSlice[T any, P element[T]](r *Reader, s []T) []T {
-	n := arrayLen(r, P(nil).least())
-	s = s[:0]
-	for range n {
-		s = extend(s, n, r.Left())
-		P(&s[len(s)-1]).decode(r)
-		if r.err != nil {
-			return s[:0]
-		}
-	}
-	return s
-}
-
-// readStrings reads a counted array of strings, as readSlice does.
-func readStrings(r *Reader, s []string) []string {
-	n := arrayLen(r, 1)
-	s = s[:0]
-	for range n {
-		s = extend(s, n, r.Left())
-		s[len(s)-1] = r.String()
-		if r.err != nil {
-			return s[:0]
-		}
-	}
-	return s
-}
-
-// extend appends a zero element to s, which is to hold n in the end. Capacities
-// follow the series …, n/64, n/8, n, so together they cost about 8/7 of the last.
-// The count alone is not trusted: a capacity needs as many bytes left in the
-// input as it takes in memory, or an eighth of its elements decoded.
-func extend[T any](s []T, n, left int) []T {
-	const growth = 8
-	var zero T
-	if len(s) == cap(s) {
-		for limit := max(growth*len(s), left/int(unsafe.Sizeof(zero)), 1); n > limit; {
-			n = (n + growth - 1) / growth
-		}
-		s = slices.Grow(s, n-len(s))
-	}
-	return append(s, zero)
-}
-
-// resize returns n elements for the caller to overwrite, in the memory of s if they
-// fit. n must come from Count or arrayLen.
-func resize[T any](s []T, n int) []T {
-	if n > cap(s) {
-		return make([]T, n)
-	}
-	return s[:n]
-}
-
 // read32s reads a counted array of integers into the memory of s.
 func read32s[T ~int32](r *Reader, s []T) []T {
 	s = resize(s, arrayLen(r, 4))
@@ -369,18 +295,4 @@ func read32s[T ~int32](r *Reader, s []T) []T {
 		s[i] = T(r.I32())
 	}
 	return s
-}
-
-func readFloat(r *Reader) float64 { return math.Float64frombits(r.U64()) }
-
-// readClone reads bytes that outlive the input.
-func readClone(r *Reader) []byte { return slices.Clone(r.Bytes()) }
-
-// readBatch reads bytes that hold at least the header of a batch. They alias the input.
-func readBatch(r *Reader) Batch {
-	b := r.Bytes()
-	if len(b) < HeaderSize {
-		r.Failf("batch of %d bytes", len(b))
-	}
-	return b
 }

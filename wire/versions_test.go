@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -66,9 +67,17 @@ func fillValue(v reflect.Value, path string) {
 	}
 }
 
+// exportedAPIs leaves out the APIs whose messages package brokerapi declares and tests.
+func exportedAPIs() []APIRange {
+	return slices.DeleteFunc(APIs(), func(r APIRange) bool {
+		_, ok := r.API.NewRequest().(*opaqueMessage)
+		return ok
+	})
+}
+
 // eachVersion calls f with an empty message of each type, for each of its versions.
 func eachVersion(f func(name string, m Message, v Version)) {
-	for _, r := range APIs() {
+	for _, r := range exportedAPIs() {
 		for v := r.Min; v <= r.Max; v++ {
 			for _, m := range []Message{r.API.NewRequest(), r.API.NewResponse()} {
 				f(fmt.Sprintf("%s/v%d", nameOf(m), v), m, v)

@@ -11,7 +11,7 @@ import (
 // and what one accepts it encodes to the same bytes again.
 func FuzzMessage(f *testing.F) {
 	var all []Message
-	for _, r := range APIs() {
+	for _, r := range exportedAPIs() {
 		all = append(all, r.API.NewRequest(), r.API.NewResponse())
 	}
 	for i, m := range messages(f) {

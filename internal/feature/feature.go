@@ -10,7 +10,7 @@ package feature
 
 // MaxLevel is the highest level that this build supports. It supports all from 1, at which a
 // partition has one replica and brokers do not register.
-const MaxLevel = 4
+const MaxLevel = 5
 
 // Level 2.
 const (
@@ -193,4 +193,11 @@ const (
 
 	// A copy of Kafka can leave out a record, and is checked for missed tombstones.
 	KafkaCopyChecks = 4
+)
+
+// Level 5.
+const (
+	// Share states, backlogs, sizes and final partitions travel between brokers as messages
+	// of their own, instead of as JSON in a Manage request.
+	PeerMessages = 5
 )

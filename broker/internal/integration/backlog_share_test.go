@@ -5,7 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -17,22 +17,16 @@ func (r *backlogRig) saveShare(st state.State) {
 	coordinator := must(r.c.DescribeGroup(r.ctx, "payments")).Coordinator
 	conn := must(wire.Dial(r.ctx, r.Net, testcluster.PeerAddr(int(coordinator)), wire.DialOptions{}))
 	defer conn.Close()
-	call := func(action string, body any) {
-		r.Helper()
-		var resp wire.ManageResponse
-		var shares manageapi.SharesResponse
-		r.ok(conn.Do(r.ctx, manageapi.Request(action, body), &resp))
-		r.ok(manageapi.Decode(resp.Body, &shares))
-		if code := shares.Results[0].Code; code != wire.CodeOK {
-			r.Fatalf("%s: got %v, want OK", action, code)
-		}
-	}
 	t := r.Broker(1).Image().Topic("hot")
-	saved := manageapi.ShareState{ID: wire.PartitionID{Topic: t.ID}, Token: 1, Sequence: 1}
+	saved := brokerapi.ShareState{ID: wire.PartitionID{Topic: t.ID}, Token: 1, Sequence: 1}
 	saved.Offset, saved.Metadata = st.Encode()
-	led := []manageapi.ShareOfLeader{{ID: saved.ID, Epoch: t.States[0].LeaderEpoch}}
-	call(manageapi.LoadShares, manageapi.LoadSharesRequest{Group: "payments", Token: saved.Token, Partitions: led})
-	call(manageapi.SaveShares, manageapi.SaveSharesRequest{Group: "payments", States: []manageapi.ShareState{saved}})
+	led := []brokerapi.ShareOfLeader{{ID: saved.ID, Epoch: t.States[0].LeaderEpoch}}
+	load, save := new(brokerapi.LoadSharesResponse), new(brokerapi.SaveSharesResponse)
+	r.ok(conn.Do(r.ctx, &brokerapi.LoadSharesRequest{Group: "payments", Token: saved.Token, Partitions: led}, load))
+	r.ok(conn.Do(r.ctx, &brokerapi.SaveSharesRequest{Group: "payments", States: []brokerapi.ShareState{saved}}, save))
+	if load.Results[0].Code != wire.CodeOK || save.Results[0].Code != wire.CodeOK {
+		r.Fatalf("got %+v and %+v, want OK", load, save)
+	}
 }
 
 func TestShareGroupKeepsItsFirstUnfinishedRecord(t *testing.T) {

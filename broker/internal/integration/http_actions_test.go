@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -178,7 +178,7 @@ func TestActionGuards(t *testing.T) {
 		crossSite(s.web(1, "admin"))
 		conn, err := s.dial(wire.Credentials{User: "admin", Password: canary})
 		s.want(nil, err)
-		s.want(wire.CodeUnsupported, conn.Do(ctx, &wire.ManageRequest{Action: relay.Action}, &wire.ManageResponse{})) // only brokers name a caller
+		s.want(wire.CodeUnsupported, conn.Do(ctx, &wire.ManageRequest{Action: manageapi.Relay}, &wire.ManageResponse{})) // only brokers name a caller
 	})
 	testenv.Bubble(t, func(t *testing.T) {
 		open := func(setting string, level coord.Level) webUser {

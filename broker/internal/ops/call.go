@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
@@ -12,13 +13,13 @@ import (
 
 // A Call is one request of the Kafka or HTTP listener. Besides Serve, its methods are the
 // handlers for the forms of operations that no native request carries. Each checks its
-// row's rights and blocks until it has the result. Kafka denies topics one by one, so
+// row's rights and level, and blocks until it has the result. Kafka denies topics one by one, so
 // lists of partitions come from the listener, which has called Authorize for each.
 type Call struct {
 	services  *Services
 	ctx       context.Context
 	who       *admission.Caller
-	needs     Rights
+	op        *Operation
 	confirmed bool // it has passed a metadata barrier, or tried to
 	staleErr  error
 	revealed  []dataplane.OffsetRange // within ReadTopic
@@ -26,12 +27,12 @@ type Call struct {
 
 // A Gate is all that a listener needs of Services.
 type Gate interface {
-	Begin(ctx context.Context, who *admission.Caller, needs Rights) Call
+	Begin(ctx context.Context, who *admission.Caller, op *Operation) Call
 }
 
-// Begin starts a request with the rights from ForKafka or ForRoute. ctx ends its waits.
-func (s *Services) Begin(ctx context.Context, who *admission.Caller, needs Rights) Call {
-	return Call{services: s, ctx: ctx, who: who, needs: needs}
+// Begin starts a request with the row from ForKafka or ForRoute. ctx ends its waits.
+func (s *Services) Begin(ctx context.Context, who *admission.Caller, op *Operation) Call {
+	return Call{services: s, ctx: ctx, who: who, op: op}
 }
 
 // ErrStopped ends a wait whose context has ended.
@@ -51,9 +52,23 @@ func with[In, Done any](in In, method func(In, Done)) func(Done) {
 	return func(done Done) { method(in, done) }
 }
 
-// need checks the right of a row on a resource.
+// need checks the right of a row on a resource, and the row's feature level.
 func (c *Call) need(row string, kind wire.ResourceType, name string) error {
-	return Named(row).Needs.Authorize(c.who, kind, name)
+	return c.permit(Named(row), kind, name)
+}
+
+func (c *Call) permit(op *Operation, kind wire.ResourceType, name string) error {
+	if err := op.Needs.Authorize(c.who, kind, name); err != nil {
+		return err
+	}
+	return c.checkLevel(op)
+}
+
+func (c *Call) checkLevel(op *Operation) error {
+	if op.Level == 0 || c.image().Level() >= op.Level {
+		return nil
+	}
+	return cmp.Or(c.Confirm(), op.requireLevel(c.image())) // the refusal is final, so it must not be stale
 }
 
 // run is need and then await.
@@ -89,10 +104,13 @@ func (c *Call) Serve(req wire.Message) (wire.Message, error) {
 	return await(c, func(done Reply) { c.services.Serve(c.who, req, done) })
 }
 
-// Authorize checks the right that the request needs on a resource.
+// Authorize checks the right that the request needs on a resource, and its feature level.
 func (c *Call) Authorize(kind wire.ResourceType, name string) error {
-	return c.needs.Authorize(c.who, kind, name)
+	return c.permit(c.op, kind, name)
 }
+
+// CheckLevel checks the feature level that the request needs.
+func (c *Call) CheckLevel() error { return c.checkLevel(c.op) }
 
 // Confirm brings the metadata up to date, once. It is not safe for concurrent use.
 func (c *Call) Confirm() error {

@@ -31,7 +31,7 @@ func TestEveryHandlerChecksItsRowFirst(t *testing.T) {
 	exempt := map[string]string{
 		"Serve": "the native row checks", "TrimAll": "the native row checks", "AskShard": "the native row checks",
 		"Topics": "it filters", "DescribeTopics": "it filters", "ListGroups": "it filters", "LocalReplica": "it filters",
-		"ReadTopic": "the data plane checks", "Confirm": "it returns nothing", "Reveal": "it returns nothing",
+		"ReadTopic": "the data plane checks", "Confirm": "it returns nothing", "CheckLevel": "it returns nothing", "Reveal": "it returns nothing",
 		"ReturnShares": "it takes what ServeShare returned", "EndShareSession": "it takes what ServeShare returned",
 	}
 	s := &Services{
@@ -44,7 +44,7 @@ func TestEveryHandlerChecksItsRowFirst(t *testing.T) {
 		}
 		t.Run(method.Name, func(t *testing.T) {
 			guard := new(denyAll)
-			c := s.Begin(t.Context(), &admission.Caller{Guard: guard}, Rights{Cluster: describe})
+			c := s.Begin(t.Context(), &admission.Caller{Guard: guard}, &Operation{Needs: Rights{Cluster: describe}})
 			args := []reflect.Value{reflect.ValueOf(&c)}
 			for i := 1; i < method.Type.NumIn(); i++ {
 				args = append(args, argumentOf(method.Type.In(i)))
@@ -78,10 +78,10 @@ func argumentOf(t reflect.Type) reflect.Value {
 func TestCallAllocatesOnlyForItsWait(t *testing.T) {
 	ctx, s, member := t.Context(), new(Services), wire.GroupMember{Group: "g"}
 	heartbeat := func(_ wire.GroupMember, done func(error)) { done(nil) }
-	c := s.Begin(ctx, nil, Rights{})
+	c := s.Begin(ctx, nil, Named("group.heartbeat"))
 	want := testing.AllocsPerRun(100, func() { c.wait(func(done func(error)) { heartbeat(member, done) }) })
 	got := testing.AllocsPerRun(100, func() {
-		c = s.Begin(ctx, nil, Rights{})
+		c = s.Begin(ctx, nil, Named("group.heartbeat"))
 		c.do("group.heartbeat", groupID, member.Group, with(member, heartbeat))
 	})
 	if got > want {
@@ -91,7 +91,7 @@ func TestCallAllocatesOnlyForItsWait(t *testing.T) {
 
 func TestWaitForVotersOutlastsTheRight(t *testing.T) {
 	s, who := &Services{Node: nodetest.New(t).Node}, new(admission.Caller)
-	c := s.Begin(t.Context(), who, Rights{})
+	c := s.Begin(t.Context(), who, new(Operation))
 	c.confirmed = true
 	list, err := c.Voters()
 	if err != nil {

@@ -33,7 +33,7 @@ func (c *Call) Brokers() (Brokers, error) {
 			return
 		}
 		req := manageapi.Request(manageapi.Overview, struct{}{})
-		admin.AskAll(c.services.Cluster, req, 0, func(each []monitor.Overview, missing []wire.NodeID) {
+		admin.AskAllJSON(c.services.Cluster, req, 0, func(each []monitor.Overview, missing []wire.NodeID) {
 			all.Brokers, all.Missing = append(all.Brokers, each...), missing
 			done(all, nil)
 		})

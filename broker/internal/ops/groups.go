@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
@@ -23,9 +24,9 @@ var groupOps = []*Operation{
 		native: via(groups, groupHandlers.join), check: on(checkJoinGroup)},
 	{Name: "group.join-classic", Needs: Rights{Group: read}, Kafka: keys{protocol.JoinGroup}},
 	{Name: "group.join-consumer", Needs: Rights{Group: read, Topic: describe}, Level: feature.ConsumerProtocol,
-		Kafka: keys{protocol.ConsumerGroupHeartbeat}},
+		Kafka: keys{protocol.ConsumerGroupHeartbeat}, subject: "group.protocol=consumer"},
 	{Name: "group.join-share", Needs: Rights{Group: read, Topic: describe}, Level: feature.ShareGroups,
-		Kafka: keys{protocol.ShareGroupHeartbeat}},
+		Kafka: keys{protocol.ShareGroupHeartbeat}, subject: "a share group"},
 	{Name: "group.sync", Needs: Rights{Group: read}, Kafka: keys{protocol.SyncGroup},
 		native: via(groups, groupHandlers.sync),
 		check:  on(func(c *check, r *wire.SyncGroupRequest) { c.need(groupID, r.Group) })},
@@ -212,6 +213,6 @@ func (h groupHandlers) delete(_ *admission.Caller, req *wire.DeleteGroupRequest,
 	}
 }
 
-func (h groupHandlers) exchangeBacklog(_ *admission.Caller, req manageapi.BacklogRequest, done func(*manageapi.BacklogResponse, error)) {
-	h.groups.ExchangeBacklog(&req, done)
+func (h groupHandlers) exchangeBacklog(req *brokerapi.BacklogRequest, reply Reply) {
+	h.groups.ExchangeBacklog(req, func(resp *brokerapi.BacklogResponse, err error) { reply(resp, err) })
 }

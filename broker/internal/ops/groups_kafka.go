@@ -48,13 +48,10 @@ func (c *Call) LeaveGroup(m wire.GroupMember) error {
 // request once it is authorized.
 func (c *Call) HeartbeatConsumer(req kafkagroup.Heartbeat,
 	validate func() error) (none kafkagroup.HeartbeatResult, _ error) {
-	op := Named("group.join-consumer")
-	err := op.Needs.Authorize(c.who, groupID, req.Group)
-	if err == nil && c.image().Level() < op.Level { // the refusal is final, so it must not be stale
-		err = cmp.Or(c.Confirm(), c.image().Require(op.Level, "group.protocol=consumer"))
-	}
+	const row = "group.join-consumer"
+	err := c.need(row, groupID, req.Group)
 	for i := 0; i < len(req.Topics) && err == nil; i++ {
-		err = op.Needs.Authorize(c.who, topic, req.Topics[i])
+		err = c.need(row, topic, req.Topics[i])
 	}
 	if err == nil {
 		err = validate()

@@ -1,162 +1,134 @@
 package ops
 
 import (
+	"cmp"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/broker/internal/job/backup"
+	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/ops/activity"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
+	"github.com/teralog/teralog/broker/internal/ops/monitor"
+	"github.com/teralog/teralog/broker/internal/ops/overrides"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
-// A PeerHandler serves a request of another broker, to which no quota or ACL applies.
-type PeerHandler func(wire.Message, Reply)
+// PeerTable holds the services' operations on the peer listener, to which no quota or ACL
+// applies. Package node serves consensus and replication, which begin before any service exists.
+var PeerTable = withLegacyActions([]*Operation{
+	{Name: "peer.fetch", native: byListener(wire.APIFetch)},
+	{Name: "peer.offsets", native: byListener(wire.APIListOffsets)},
+	{Name: "peer.lag", native: byListener(wire.APIPartitionLag)},
+	{Name: "peer.flush-audit", native: byListener(wire.APIReadAudit)},
+	{Name: "peer.backlog", Level: feature.Backlogs, native: viaPeer(groups, groupHandlers.exchangeBacklog)},
+	{Name: "peer.sizes", Level: feature.StorageQuotas, native: handle(serveSizes)},
 
-func forPeer[R wire.Message](serve func(R, Reply)) PeerHandler {
-	return func(req wire.Message, reply Reply) { serve(req.(R), reply) }
-}
+	// Transactions and delays.
+	{Name: "peer.txn.join", native: viaPeer(txns, txnHandlers.join)},
+	{Name: "peer.txn.markers", native: viaPeer(txns, txnHandlers.writeMarkers)},
+	{Name: "peer.txn.resolve", native: viaPeer(txns, txnHandlers.resolve)},
+	{Name: "peer.txn.abort", native: via(txns, txnHandlers.abort)},
+	{Name: "peer.delay.release", native: viaPeer(delays, (*coordinators.Delays).Release)},
+	{Name: "peer.delay.cancel", native: viaPeer(delays, (*coordinators.Delays).CancelHere)},
 
-// asBroker lets other brokers call a client's handler, with the broker's own rights.
-func asBroker[R wire.Message](serve func(*admission.Caller, R, Reply)) PeerHandler {
-	return func(req wire.Message, reply Reply) { serve(nil, req.(R), reply) }
-}
+	// Mirrors.
+	{Name: "peer.mirror.offsets", native: handle(commitMirrored)},
+	{Name: "peer.mirror.delays", native: viaPeer(delays, (*coordinators.Delays).Import)},
+	{Name: "peer.mirror.cut", native: viaPeer(itself, (*Services).cutForPeer)},
+	{Name: "peer.mirror.describe", native: viaPeer(itself, (*Services).describeLocalMirrors)},
+	{Name: "peer.mirror.final", Level: feature.SealedFailback, native: viaPeer(mirrored, mirror.Source.ServeFinal)},
 
-// afterBarrier serves with current metadata. Offsets that are stored with a leader epoch from
-// before a failback would be taken for void ones.
-func (s *Services) afterBarrier(serve PeerHandler) PeerHandler {
-	return func(req wire.Message, reply Reply) {
-		s.Node.Barrier(func(err error) { s.resume(err, reply, func() { serve(req, reply) }) })
-	}
-}
+	// The states and dead letters of share groups.
+	{Name: "peer.share.load", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).Load)},
+	{Name: "peer.share.save", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).Save)},
+	{Name: "peer.share.resume", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).ServeResume)},
+	{Name: "peer.share.letters", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).AppendLetters)},
+	{Name: "peer.share.trim", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).TrimRetries)},
+	{Name: "peer.txn.init", native: via(txns, txnHandlers.init)},
+	{Name: "peer.txn.end", native: via(txns, txnHandlers.end)},
 
-// PeerHandlers lists the services' requests on the peer listener. Package node serves
-// those of consensus and replication.
-func (s *Services) PeerHandlers() map[wire.API]PeerHandler {
-	groups, txns, delays := groups(s), txns(s), delays(s)
-	return map[wire.API]PeerHandler{
-		wire.APIOffsetCommit: s.afterBarrier(forPeer(groups.commitMirrored)),
-		wire.APIJoinTxn:      forPeer(txns.join),
-		wire.APIWriteMarkers: forPeer(txns.writeMarkers),
-		wire.APIResolveTxn:   forPeer(txns.resolve),
-		wire.APIAbortTxn:     asBroker(txns.abort),
-		wire.APIRelease:      forPeer(delays.Release),
-		wire.APIImportDelays: forPeer(delays.Import),
-		wire.APIMirrorCut:    forPeer(s.cutForPeer),
-		wire.APICancelDelay:  forPeer(delays.CancelHere),
+	// This broker's part of an administrative request.
+	{Name: "peer.status", native: viaPeer(local, (*admin.Local).Status)},
+	{Name: "peer.health", native: viaPeer(local, (*admin.Local).Health)},
+	{Name: "peer.events", native: viaPeer(local, (*admin.Local).Events)},
+	{Name: "peer.compact", native: viaPeer(logs, (*admin.Logs).CompactFollower)},
+	{Name: "peer.purge", native: viaPeer(logs, (*admin.Logs).PurgeReplica)},
+	{Name: "peer.backup", native: viaPeer(backups, (*backup.Service).ServePeer)},
+	{Name: "peer.measure", native: viaJSON(traffic, (*activity.Service).MeasureLocal), actions: []any{manageapi.Measure}},
+	{Name: "peer.settings", native: viaJSON(settings, (*overrides.Service).ListLocal), actions: []any{manageapi.ListSettings}},
 
-		// For the dead letters of share groups.
-		wire.APIInitTxn: asBroker(txns.init),
-		wire.APIProduce: forPeer(s.Coordinators.Shares.AppendLetters),
-		wire.APIEndTxn:  asBroker(txns.end),
-		wire.APITrim:    forPeer(s.Coordinators.Shares.TrimRetries),
+	// For the console of another broker.
+	{Name: "peer.relay", native: byListener(wire.APIManage), actions: []any{manageapi.Relay}},
+	{Name: "peer.overview", native: viaJSON(reporter, (*monitor.Reporter).ServeOverview), actions: []any{manageapi.Overview}},
+	{Name: "peer.group.list", native: via(groups, groupHandlers.list)},
+	{Name: "peer.group.describe", native: via(groups, groupHandlers.describe)},
+	{Name: "peer.group.details", native: viaJSON(groups, groupHandlers.details), actions: []any{manageapi.GroupDetails}},
+	{Name: "peer.txn.list", native: viaPeer(txns, txnHandlers.listForPeer)},
+})
 
-		// This broker's part of an administrative request.
-		wire.APINodeStatus:      forPeer(s.Local.Status),
-		wire.APIHealth:          forPeer(s.Local.Health),
-		wire.APIEvents:          forPeer(s.Local.Events),
-		wire.APICompact:         forPeer(s.Logs.CompactFollower),
-		wire.APIPurge:           forPeer(s.Logs.PurgeReplica),
-		wire.APIBackup:          forPeer(s.Backups.ServePeer),
-		wire.APIManage:          forPeer(s.manageLocal),
-		wire.APIDescribeMirrors: forPeer(s.describeLocalMirrors),
+var byPeerRequest = indexRequests(PeerTable)
 
-		// For the console of another broker.
-		wire.APIListGroups:    asBroker(groups.list),
-		wire.APIDescribeGroup: asBroker(groups.describe),
-		wire.APIListTxns:      forPeer(txns.listForPeer),
-	}
-}
-
-func (s *Services) manageLocal(req *wire.ManageRequest, reply Reply) {
-	switch req.Action {
-	case manageapi.Overview:
-		serveJSON(s.Reporter.ServeOverview, nil, req, reply)
-	case manageapi.FinalPartitions:
-		serveJSON(mirrored(s).ServeFinal, nil, req, reply)
-	case manageapi.Backlog:
-		serveJSON(groups(s).exchangeBacklog, nil, req, reply)
-	case manageapi.LoadShares:
-		serveJSON(s.Coordinators.Shares.Load, nil, req, reply)
-	case manageapi.SaveShares:
-		serveJSON(s.Coordinators.Shares.Save, nil, req, reply)
-	case manageapi.ResumeShares:
-		serveJSON(s.Coordinators.Shares.ServeResume, nil, req, reply)
-	case manageapi.GroupDetails:
-		serveJSON(groups(s).details, nil, req, reply)
-	case manageapi.Sizes:
-		serveJSON(s.Tenants.ServeSizes, nil, req, reply)
-	case manageapi.Measure:
-		serveJSON(s.Activity.MeasureLocal, nil, req, reply)
-	case manageapi.ListSettings:
-		serveJSON(s.Overrides.ListLocal, nil, req, reply)
-	default:
-		reply(nil, unknownAction(req.Action))
-	}
-}
-
-// AuthorizePeer checks that a request on the peer listener speaks only for the node that
-// the connection's certificate names.
-func AuthorizePeer(node wire.NodeID, call *wire.Call) error {
-	if call.API != wire.APIRaft && call.API != wire.APIReplicaFetch && call.API != wire.APICommand {
-		return nil
-	}
-	req := call.API.NewRequest()
-	if err := call.Decode(req); err != nil {
-		return err
-	}
-	for _, claimed := range senders(req) {
-		if claimed != node {
-			return wire.Errorf(wire.CodeDenied, "the certificate of node %d cannot act as node %d", node, claimed)
+// withLegacyActions adds a row for each request that is an action of Manage below feature.PeerMessages.
+// These are served at every level, since the sender may not know yet that it has risen.
+func withLegacyActions(table []*Operation) []*Operation {
+	for _, op := range table {
+		if action := brokerapi.LegacyAction(op.native.api); action != "" {
+			table = append(table, &Operation{Name: op.Name, Level: op.Level, native: asLegacyAction(op.native), actions: []any{action}})
 		}
 	}
-	return nil
+	return table
 }
 
-// senders returns the nodes that a request claims to come from. The handlers
-// refuse whatever does not decode.
-func senders(req wire.Message) (nodes []wire.NodeID) {
-	switch r := req.(type) {
-	case *wire.ReplicaFetchRequest:
-		return append(nodes, r.Replica)
-	case *wire.RaftRequest:
-		for _, b := range r.Messages {
-			if m, err := raft.DecodeMessage(b); err == nil {
-				nodes = append(nodes, wire.NodeID(m.From.ID))
+func asLegacyAction(h handler) handler {
+	return handle(func(s *Services, who *admission.Caller, wrapped *wire.ManageRequest, reply Reply) {
+		req := brokerapi.NewRequest(h.api)
+		if err := manageapi.Decode(wrapped.Body, brokerapi.LegacyBody(req)); err != nil {
+			reply(nil, err)
+			return
+		}
+		h.serve(s, who, req, func(resp wire.Message, err error) {
+			if err == nil {
+				resp = manageapi.Response(brokerapi.LegacyBody(resp))
 			}
-		}
-	case *wire.CommandRequest:
-		cmd, _ := coord.ReadCommand(r.Command)
-		if node := commandSender(cmd); node != wire.NoNode {
-			return append(nodes, node)
-		}
-	}
-	return nodes
+			reply(resp, err)
+		})
+	})
 }
 
-// commandSender returns the node of a command that a broker submits about itself.
-func commandSender(cmd coord.Command) wire.NodeID {
-	switch c := cmd.(type) {
-	case coord.As:
-		return commandSender(c.Command)
-	case coord.RegisterBroker:
-		return c.Node
-	case coord.StopBroker:
-		return c.Node
-	case coord.SetFailedDirs:
-		return c.Node
-	case coord.LeaveISR:
-		return c.Node
-	case coord.AlterISR:
-		return c.Node
-	case coord.ReportLogEnds:
-		return c.Node
-	case coord.OfferLogs:
-		return c.Node
-	case coord.DisputeLeaders:
-		return c.Node
-	case coord.EndDirMove:
-		return c.Node
-	case coord.ConfirmDeleted:
-		return c.Node
+// ServePeer is Serve for a request of another broker.
+func (s *Services) ServePeer(req wire.Message, reply Reply) {
+	key := selector{api: req.API()}
+	if m, ok := req.(*wire.ManageRequest); ok {
+		key.action = m.Action
 	}
-	return wire.NoNode
+	op := byPeerRequest[key]
+	switch {
+	case op == nil:
+		reply(nil, unknownAction(key.action))
+	case op.requireLevel(s.Node.Image()) == nil:
+		op.native.serve(s, nil, req, reply)
+	default: // the sender may have newer metadata
+		s.Node.Barrier(func(err error) {
+			s.resume(cmp.Or(err, op.requireLevel(s.Node.Image())), reply, func() { op.native.serve(s, nil, req, reply) })
+		})
+	}
+}
+
+// viaPeer is via for a method that only brokers call.
+func viaPeer[S any, R wire.Message](service func(*Services) S, method func(S, R, Reply)) handler {
+	return handle(func(s *Services, _ *admission.Caller, req R, reply Reply) { method(service(s), req, reply) })
+}
+
+// commitMirrored needs current metadata. Offsets that are stored with a leader epoch from
+// before a failback would be taken for void ones.
+func commitMirrored(s *Services, _ *admission.Caller, req *wire.OffsetCommitRequest, reply Reply) {
+	s.Node.Barrier(func(err error) { s.resume(err, reply, func() { groups(s).commitMirrored(req, reply) }) })
+}
+
+func serveSizes(s *Services, _ *admission.Caller, req *brokerapi.SizesRequest, reply Reply) {
+	reply(s.Tenants.Sizes(req), nil)
 }

@@ -75,7 +75,7 @@ func (s *Services) serve(op *Operation, who *admission.Caller, req wire.Message,
 	if s.Security.Trail.Enabled { // logins imply the audit trail
 		c = *op.apply(op.check, who, image, req)
 	}
-	denial, tooEarly := c.authorize(), image.Require(op.Level, op.Name)
+	denial, tooEarly := c.authorize(), op.requireLevel(image)
 	switch {
 	case denial != nil:
 		reply(nil, denial)
@@ -125,14 +125,15 @@ func onSuccess(f func(wire.Message), reply Reply) Reply {
 
 // A handler serves one native request.
 type handler struct {
-	api   wire.API
-	serve func(*Services, *admission.Caller, wire.Message, Reply)
+	api        wire.API
+	serve      func(*Services, *admission.Caller, wire.Message, Reply)
+	inListener bool // see byListener
 }
 
 // byListener stands for a handler that needs the state of its connection. The native
 // listener holds it, and Serve refuses the request.
 func byListener(api wire.API) handler {
-	return handler{api, func(_ *Services, _ *admission.Caller, _ wire.Message, reply Reply) {
+	return handler{api: api, inListener: true, serve: func(_ *Services, _ *admission.Caller, _ wire.Message, reply Reply) {
 		reply(nil, wire.Errorf(wire.CodeUnsupported, "%v needs a native connection", api))
 	}}
 }
@@ -140,7 +141,7 @@ func byListener(api wire.API) handler {
 // handle makes a handler of a function.
 func handle[R wire.Message](f func(*Services, *admission.Caller, R, Reply)) handler {
 	var none R
-	return handler{none.API(), func(s *Services, who *admission.Caller, req wire.Message, reply Reply) {
+	return handler{api: none.API(), serve: func(s *Services, who *admission.Caller, req wire.Message, reply Reply) {
 		f(s, who, req.(R), reply)
 	}}
 }
@@ -187,3 +188,7 @@ func traffic(s *Services) *activity.Service    { return s.Activity }
 func storeKeys(s *Services) *storekeys.Service { return s.StoreKeys }
 func settings(s *Services) *overrides.Service  { return s.Overrides }
 func files(s *Services) *clusterfile.Service   { return s.Files }
+func shares(s *Services) *coordinators.Shares  { return s.Coordinators.Shares }
+func local(s *Services) *admin.Local           { return s.Local }
+func reporter(s *Services) *monitor.Reporter   { return s.Reporter }
+func itself(s *Services) *Services             { return s }

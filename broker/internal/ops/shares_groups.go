@@ -1,21 +1,10 @@
 package ops
 
 import (
-	"cmp"
-
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
-
-// requireShareGroups refuses a request that could create a share group too early.
-func (c *Call) requireShareGroups() error {
-	level := Named("group.join-share").Level
-	if c.image().Level() >= level {
-		return nil
-	}
-	return cmp.Or(c.Confirm(), c.image().Require(level, "a share group")) // the refusal is final, so it must not be stale
-}
 
 // HeartbeatShare serves a member of a share group.
 func (c *Call) HeartbeatShare(req kafkagroup.ShareHeartbeat) (none kafkagroup.HeartbeatResult, _ error) {
@@ -23,9 +12,6 @@ func (c *Call) HeartbeatShare(req kafkagroup.ShareHeartbeat) (none kafkagroup.He
 	err := c.need(row, groupID, req.Group)
 	for i := 0; i < len(req.Topics) && err == nil; i++ {
 		err = c.need(row, topic, req.Topics[i])
-	}
-	if err == nil {
-		err = c.requireShareGroups()
 	}
 	if err != nil {
 		return none, err
@@ -56,7 +42,7 @@ func (c *Call) SeekShares(name string, offsets []wire.GroupOffset) error {
 	if err := c.need("group.seek", groupID, name); err != nil {
 		return err
 	}
-	if err := c.requireShareGroups(); err != nil {
+	if err := c.checkLevel(Named("group.join-share")); err != nil { // it may create the group
 		return err
 	}
 	start := func(done func(error)) { c.groups().SeekShares(name, offsets, done) }

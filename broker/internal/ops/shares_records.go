@@ -10,11 +10,11 @@ import (
 
 // The data plane checks the right on each topic.
 var shareFetchOp = &Operation{Name: "share.fetch", Needs: Rights{Group: read, Topic: read}, Level: feature.ShareGroups,
-	Kafka: keys{protocol.ShareFetch, protocol.ShareAcknowledge}}
+	Kafka: keys{protocol.ShareFetch, protocol.ShareAcknowledge}, subject: "a share group"}
 
 // ServeShare acknowledges and fetches records of a share group.
 func (c *Call) ServeShare(req *share.Request) (*share.Response, error) {
-	if err := shareFetchOp.Needs.Authorize(c.who, groupID, req.Group); err != nil {
+	if err := c.permit(shareFetchOp, groupID, req.Group); err != nil {
 		return nil, err
 	}
 	if err := wire.CheckGroupName(req.Group); err != nil {

@@ -17,7 +17,7 @@ import (
 type Operation struct {
 	Name      string
 	Needs     Rights
-	Open      bool        // it needs no right; a row has either this or Needs
+	Open      bool        // it needs no right; a row of Table has either this or Needs
 	Superuser bool        // no ACL suffices; Needs only names the denial in the audit trail
 	Note      string      // for the manual: how the check departs from Needs
 	Audit     string      // the action of its audit record; empty if it has none
@@ -31,6 +31,7 @@ type Operation struct {
 	check   rule     // names the resources of that request; the cluster needs no naming
 	command rule     // the same for its metadata command
 	tables  []string // the metadata tables that it writes by coord.Put
+	subject string   // what a refusal for its level calls it, if not by Name
 }
 
 // Rights gives the ACL operation that is needed on each resource that a request names.
@@ -51,7 +52,7 @@ const (
 	alter, alterConfigs         = wire.OpAlter, wire.OpAlterConfigs
 )
 
-// Table holds every operation.
+// Table holds every operation of clients.
 var Table = slices.Concat(recordOps, groupOps, txnOps, topicOps, clusterOps, securityOps, mirrorOps, backupOps)
 
 // A selector is a native request and its result of actionOf.
@@ -64,18 +65,30 @@ var byRequest, byName = index(Table)
 
 // index maps native requests and names to their rows. It panics if an omission would leave a row unguarded.
 func index(table []*Operation) (map[selector]*Operation, map[string]*Operation) {
-	rows, named := map[selector]*Operation{}, map[string]*Operation{}
+	named := map[string]*Operation{}
 	for _, op := range table {
 		named[op.Name] = op
+		switch _, offered := op.API(); {
+		case op.Open != (op.Needs == Rights{}):
+			panic("BUG: operation " + op.Name + " must have either Needs or Open")
+		case offered && op.check.run == nil && op.Needs != Rights{Cluster: op.Needs.Cluster}:
+			panic("BUG: operation " + op.Name + " has no check that names its resources")
+		}
+	}
+	return indexRequests(table), named
+}
+
+// indexRequests maps the native requests of one listener to their rows.
+func indexRequests(table []*Operation) map[selector]*Operation {
+	rows := map[selector]*Operation{}
+	for _, op := range table {
 		api, offered := op.API()
 		actions := op.actions
 		switch {
-		case op.Open != (op.Needs == Rights{}):
-			panic("BUG: operation " + op.Name + " must have either Needs or Open")
 		case !offered:
 			continue
-		case op.check.run == nil && op.Needs != Rights{Cluster: op.Needs.Cluster}:
-			panic("BUG: operation " + op.Name + " has no check that names its resources")
+		case op.native.inListener && op.Level != 0:
+			panic("BUG: operation " + op.Name + " has a level, but its listener bypasses the check")
 		case actions == nil:
 			actions = []any{nil}
 		}
@@ -86,7 +99,12 @@ func index(table []*Operation) (map[selector]*Operation, map[string]*Operation) 
 			rows[selector{api, action}] = op
 		}
 	}
-	return rows, named
+	return rows
+}
+
+// requireLevel returns UNSUPPORTED if the cluster is below the row's feature level.
+func (op *Operation) requireLevel(image *coord.Image) error {
+	return image.Require(op.Level, cmp.Or(op.subject, op.Name))
 }
 
 // find returns the first row that matches, or nil.
@@ -162,17 +180,24 @@ type (
 	addsACLs   bool
 )
 
-// ForKafka returns the rights of a Kafka request, and whether it has a row. A request
-// that serves several kinds of resources may have a row for each.
-func ForKafka(key protocol.Key) (r Rights, ok bool) {
+// ForKafka returns the rights and the level of a Kafka request, or nil if it has no row. A
+// request that serves several kinds of resources may have a row for each. The result then
+// has all their rights and the lowest level, and the handler of each kind checks its own.
+func ForKafka(key protocol.Key) *Operation {
+	var merged *Operation
 	for _, op := range Table {
-		if n := op.Needs; slices.Contains(op.Kafka, key) {
-			r.Cluster, r.TxnID = cmp.Or(r.Cluster, n.Cluster), cmp.Or(r.TxnID, n.TxnID)
-			r.Group, r.Topic = cmp.Or(r.Group, n.Group), cmp.Or(r.Topic, n.Topic)
-			ok = true
+		if !slices.Contains(op.Kafka, key) {
+			continue
 		}
+		if merged == nil {
+			merged = &Operation{Name: op.Name, Level: op.Level, subject: op.subject}
+		}
+		r, n := &merged.Needs, op.Needs
+		r.Cluster, r.TxnID = cmp.Or(r.Cluster, n.Cluster), cmp.Or(r.TxnID, n.TxnID)
+		r.Group, r.Topic = cmp.Or(r.Group, n.Group), cmp.Or(r.Topic, n.Topic)
+		merged.Level = min(merged.Level, op.Level)
 	}
-	return r, ok
+	return merged
 }
 
 // ForRoute returns the row of an HTTP route, if who has its right on the cluster. The

@@ -1,12 +1,15 @@
 package ops
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/audit"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -33,6 +36,7 @@ func TestIncompleteRowStopsTheProgram(t *testing.T) {
 		"unchecked topic":       {{Needs: Rights{Topic: read}, native: native}},
 		"unchecked group":       {{Needs: Rights{Cluster: describe, Group: read}, native: native}},
 		"unchecked txn id":      {{Needs: Rights{TxnID: write}, native: native}},
+		"unchecked level":       {{Open: true, Level: feature.ShareGroups, native: byListener(wire.APIFetch)}},
 		"one request, two rows": {{Open: true, native: native}, {Needs: Rights{Cluster: alter}, native: native}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -44,4 +48,26 @@ func TestIncompleteRowStopsTheProgram(t *testing.T) {
 			index(table)
 		})
 	}
+}
+
+// These actions were released. A new request gets a message in package brokerapi instead.
+func TestManageHasNoNewActions(t *testing.T) {
+	f := func(listener string, rows map[selector]*Operation, want string) {
+		t.Helper()
+		var got []string
+		for key := range rows {
+			if key.api == wire.APIManage {
+				got = append(got, key.action.(string))
+			}
+		}
+		slices.Sort(got)
+		if !slices.Equal(got, strings.Fields(want)) {
+			t.Errorf("the %s listener has the actions %v, want %s", listener, got, want)
+		}
+	}
+
+	f("client", byRequest, `alter-group alter-settings apply audit-heads dlq.discard dlq.redrive export fault group-details
+		group-settings keys measure mirror-access mirror-group-settings mirror-handlers plan settings`)
+	f("peer", byPeerRequest, `backlog final-partitions group-details measure overview relay settings
+		share-load share-resume share-save sizes`)
 }

@@ -1,5 +1,7 @@
 // Package manageapi defines the JSON bodies of wire.ManageRequest and wire.ManageResponse.
 // Package client documents the fields that it passes on.
+//
+// The list of actions is closed. Declare a new request in package brokerapi.
 package manageapi
 
 import (
@@ -22,6 +24,7 @@ const (
 	Discard       = "dlq.discard"    // likewise
 	AuditHeads    = "audit-heads"    // the number of a page, from 0; []wire.AuditChain, which is empty after the last
 	Overview      = "overview"       // between brokers: an empty object, that of /api/overview
+	Relay         = "relay"          // between brokers, and not JSON: a relay.Request, a whole response frame
 )
 
 // MaxFileBytes bounds a cluster file, so that it fits a request together with its approvals.
@@ -105,6 +108,13 @@ type ClientRow struct {
 	Connections int           `json:"connections"`
 	Nodes       []wire.NodeID `json:"nodes"`
 	Rates
+}
+
+// A TenantRow is what a tenant stores.
+type TenantRow struct {
+	Tenant      string `json:"tenant"`
+	StoredBytes int64  `json:"stored_bytes"`
+	LimitBytes  int64  `json:"limit_bytes"`
 }
 
 // Activity is the traffic of a broker or a cluster.

@@ -9,10 +9,6 @@ const (
 	MirrorHandlers      = "mirror-handlers"       // the names of groups, a list of HiddenTopic
 )
 
-// FinalPartitions is an action between brokers, from feature level 4. It takes the id of a sealed
-// topic, and returns the leader epochs of the partitions led there that will not grow, by number.
-const FinalPartitions = "final-partitions"
-
 // An EntriesRequest asks for a page of metadata entries.
 type EntriesRequest struct {
 	Cluster     wire.UUID `json:"cluster"` // of the mirror

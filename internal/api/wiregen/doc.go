@@ -1,5 +1,5 @@
-// Wiregen writes the codecs of package wire, its table of APIs and the layouts in
-// docs/reference/protocol.md. Run it with
+// Wiregen writes the codecs of packages wire and brokerapi, the table of APIs and the
+// layouts in docs/reference/protocol.md. Run it with
 //
 //	go generate ./wire
 //
@@ -32,6 +32,13 @@
 // width, float64, bool, string, []byte, UUID, Batch, structs of the package, and
 // slices. A message inside another has the form of its version 0. If a struct has a
 // method check(*Reader), its decoder calls that last, to reject invalid values.
+//
+// # Messages that are not exported
+//
+// Declare a request in internal/api/brokerapi unless users need its types. Both packages
+// share the keys, and wire's table lists all of them, so versions are negotiated as usual.
+// Such a message may also have maps, and those structs of wire whose fields are plain values.
+// A sample in that package's test freezes its layout.
 //
 // # Directives
 //

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"go/ast"
 	"go/types"
@@ -17,6 +18,7 @@ type form struct {
 
 	nested  *structure // if the type is a struct
 	element *structure // if it is a slice of structs
+	mapped  *structure // if it is a map of structs
 }
 
 // A primitive is a form that one expression writes and one reads.
@@ -69,12 +71,18 @@ func (l *loader) fieldForm(f *field) (*form, error) {
 }
 
 func (l *loader) form(typ ast.Expr, option string) (*form, error) {
-	name := types.ExprString(typ)
+	name := typeName(typ)
 	if p, ok := l.primitive(name, option); ok {
 		return p.form(), nil
 	}
 	if slice, ok := typ.(*ast.ArrayType); ok && slice.Len == nil {
 		return l.sliceForm(slice.Elt, option)
+	}
+	if m, ok := typ.(*ast.MapType); ok && option == "" {
+		return l.mapForm(m)
+	}
+	if m, ok := l.decls[name].typ.(*ast.MapType); ok {
+		return l.form(m, option)
 	}
 	if !l.isStruct(name) || option != "" {
 		return nil, errNoForm(name, option)
@@ -86,9 +94,61 @@ func (l *loader) form(typ ast.Expr, option string) (*form, error) {
 	f := &form{layout: name, zero: name + "{}", encode: "dst = $.append(dst)", decode: "$.decode(r)", nested: s}
 	if s.api != nil {
 		f.encode, f.decode = "dst = $.AppendTo(dst, 0)", "$.Decode(r, 0)"
+	} else if isImported(typ) {
+		return f, f.inline()
 	}
 	return f, nil
 }
+
+// typeName spells a type as the generated code does, which needs no qualifier for package wire.
+func typeName(typ ast.Expr) string { return strings.ReplaceAll(types.ExprString(typ), "wire.", "") }
+
+func isImported(typ ast.Expr) bool {
+	_, ok := typ.(*ast.SelectorExpr)
+	return ok
+}
+
+// inline makes f encode its struct field by field, since another package cannot call its methods.
+func (f *form) inline() error {
+	var encode, decode []string
+	for _, x := range f.nested.fields {
+		if f.nested.checked || x.option != "" || x.ifField != "" || x.form.nested != nil || x.form.zero == "nil" {
+			return fmt.Errorf("wire.%s cannot be used outside its package: it has a check or a field that is not plain", f.nested.name)
+		}
+		encode = append(encode, bind(x.form.encode, "$."+x.name))
+		decode = append(decode, bind(x.form.decode, "$."+x.name))
+	}
+	f.encode, f.decode = strings.Join(encode, "\n"), strings.Join(decode, "\n")
+	return nil
+}
+
+// size returns the length of the shortest encoding.
+func (f *form) size() int {
+	if f.nested != nil {
+		return f.nested.minSize()
+	}
+	return f.minSize
+}
+
+// mapForm is a counted array of keys and values. Only package brokerapi has the functions for it.
+func (l *loader) mapForm(m *ast.MapType) (*form, error) {
+	key, keyErr := l.form(m.Key, "")
+	value, valueErr := l.form(m.Value, "")
+	if err := cmp.Or(keyErr, valueErr); err != nil {
+		return nil, err
+	}
+	entry := fmt.Sprintf("key %s, value %s", typeName(m.Key), typeName(m.Value))
+	return &form{
+		layout: fmt.Sprintf("map[%s]%s", key.layout, value.layout), minSize: 1, zero: "nil", mapped: value.structure(),
+		encode: fmt.Sprintf("dst = appendMap(dst, $, func(dst []byte, %s) []byte {\n%s\n%s\nreturn dst\n})",
+			entry, bind(key.encode, "key"), bind(value.encode, "value")),
+		decode: fmt.Sprintf("$ = readMap(r, %d, func() (%s) {\n%s\n%s\nreturn key, value\n})",
+			key.size()+value.size(), entry, bind(key.decode, "key"), bind(value.decode, "value")),
+	}, nil
+}
+
+// structure returns the struct that the layout names, or nil.
+func (f *form) structure() *structure { return cmp.Or(f.nested, f.element, f.mapped) }
 
 // primitive looks up a type that is in the table, or is defined as one that is.
 func (l *loader) primitive(name, option string) (primitive, bool) {
@@ -113,18 +173,18 @@ func (l *loader) sliceForm(element ast.Expr, option string) (*form, error) {
 		return nil, err
 	}
 	f := primitive{"[]" + e.layout, 1, "nil", "appendSlice(dst, $)", "readSlice(r, $)"}.form()
-	if e.nested != nil && e.nested.api == nil && option == "" {
+	f.element = e.nested
+	if e.nested != nil && e.nested.api == nil && option == "" && !isImported(element) {
 		e.nested.inArray = true
-		f.element = e.nested
 		return f, nil
 	}
 	count, ok := map[string]string{"": "arrayLen(r, %d)", "long": "r.Count(%d)"}[option]
-	if !ok || e.nested != nil || strings.HasPrefix(e.layout, "[]") {
+	if !ok || e.nested != nil && !isImported(element) || strings.HasPrefix(e.layout, "[]") {
 		return nil, errNoForm("[]"+types.ExprString(element), option)
 	}
 	const loop = "\nfor j := range $ {\n%s\n}"
 	f.encode = fmt.Sprintf("dst = AppendCount(dst, len($))"+loop, bind(e.encode, "$[j]"))
-	f.decode = fmt.Sprintf("$ = resize($, "+count+")"+loop, e.minSize, bind(e.decode, "$[j]"))
+	f.decode = fmt.Sprintf("$ = resize($, "+count+")"+loop, e.size(), bind(e.decode, "$[j]"))
 	return f, nil
 }
 

@@ -17,7 +17,7 @@ import (
 // A loader builds a schema from source files.
 type loader struct {
 	schema
-	decls    map[string]decl       // every type of the package
+	decls    map[string]decl       // every type of both packages
 	checked  map[string]bool       // the types with a check method
 	messages map[string]*api       // by the name of the request and of the response
 	loaded   map[string]*structure // nil while its fields are being loaded
@@ -28,6 +28,7 @@ type decl struct {
 	typ        ast.Expr
 	doc        string
 	directives []directive
+	internal   bool // it is in package brokerapi
 }
 
 func load(root fs.FS) (*schema, error) {
@@ -37,8 +38,10 @@ func load(root fs.FS) (*schema, error) {
 		messages: map[string]*api{},
 		loaded:   map[string]*structure{},
 	}
-	if err := l.parseFiles(root); err != nil {
-		return nil, err
+	for _, dir := range []string{wireDir, internalDir} {
+		if err := l.parseFiles(root, dir); err != nil {
+			return nil, err
+		}
 	}
 	if err := l.findAPIs(); err != nil {
 		return nil, err
@@ -63,13 +66,13 @@ func load(root fs.FS) (*schema, error) {
 	return &l.schema, nil
 }
 
-func (l *loader) parseFiles(root fs.FS) error {
-	names, err := fs.Glob(root, sourceFiles)
+func (l *loader) parseFiles(root fs.FS, dir string) error {
+	names, err := fs.Glob(root, dir+"/*.go")
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		if name == tableFile || name == codecFile || strings.HasSuffix(name, "_test.go") {
+		if strings.HasSuffix(name, "_gen.go") || strings.HasSuffix(name, "_test.go") {
 			continue
 		}
 		text, err := fs.ReadFile(root, name)
@@ -82,7 +85,9 @@ func (l *loader) parseFiles(root fs.FS) error {
 		}
 		before := l.countDirectives()
 		for _, d := range file.Decls {
-			l.declare(d)
+			if err := l.declare(d, dir == internalDir); err != nil {
+				return err
+			}
 		}
 		if l.countDirectives()-before != len(directives(file.Comments...)) {
 			return fmt.Errorf("%s has a directive outside the doc comment of a type", name)
@@ -98,7 +103,7 @@ func (l *loader) countDirectives() (n int) {
 	return n
 }
 
-func (l *loader) declare(d ast.Decl) {
+func (l *loader) declare(d ast.Decl, internal bool) error {
 	switch d := d.(type) {
 	case *ast.FuncDecl:
 		if d.Recv != nil && d.Name.Name == "check" {
@@ -107,11 +112,15 @@ func (l *loader) declare(d ast.Decl) {
 	case *ast.GenDecl:
 		for _, spec := range d.Specs {
 			if t, ok := spec.(*ast.TypeSpec); ok {
+				if other, taken := l.decls[t.Name.Name]; taken && other.internal != internal {
+					return fmt.Errorf("both packages declare %s", t.Name.Name)
+				}
 				doc := cmp.Or(t.Doc, d.Doc, new(ast.CommentGroup))
-				l.decls[t.Name.Name] = decl{t.Type, doc.Text(), directives(doc)}
+				l.decls[t.Name.Name] = decl{t.Type, doc.Text(), directives(doc), internal}
 			}
 		}
 	}
+	return nil
 }
 
 func (l *loader) findAPIs() error {
@@ -154,7 +163,7 @@ func (l *loader) structure(name string) (*structure, error) {
 		return nil, fmt.Errorf("there is no struct %s", name)
 	}
 	l.loaded[name] = nil
-	s := &structure{name: name, api: l.messages[name], checked: l.checked[name]}
+	s := &structure{name: name, api: l.messages[name], checked: l.checked[name], internal: l.decls[name].internal}
 	l.structs = append(l.structs, s)
 	if err := l.fill(s, l.decls[name]); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -166,7 +175,7 @@ func (l *loader) structure(name string) (*structure, error) {
 func (l *loader) fill(s *structure, from decl) (err error) {
 	for _, f := range from.typ.(*ast.StructType).Fields.List {
 		if f.Names == nil { // embedded
-			s.fields = append(s.fields, &field{name: types.ExprString(f.Type), declared: f.Type})
+			s.fields = append(s.fields, &field{name: typeName(f.Type), declared: f.Type})
 		}
 		for _, name := range f.Names {
 			s.fields = append(s.fields, &field{name: name.Name, declared: f.Type})

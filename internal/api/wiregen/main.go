@@ -9,10 +9,15 @@ import (
 
 // Paths from the root of the module.
 const (
-	sourceFiles = "wire/*.go"
+	wireDir     = "wire"
+	supportFile = "wire/codec_support.go"
 	tableFile   = "wire/apis_gen.go"
 	codecFile   = "wire/codec_gen.go"
 	manualFile  = "docs/reference/protocol.md"
+
+	internalDir         = "internal/api/brokerapi"
+	internalCodecFile   = internalDir + "/codec_gen.go"
+	internalSupportFile = internalDir + "/support_gen.go"
 )
 
 func main() {
@@ -49,7 +54,17 @@ func generate(root fs.FS) (map[string][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	support, err := fs.ReadFile(root, supportFile)
+	if err != nil {
+		return nil, err
+	}
 	files := map[string][]byte{}
+	if files[internalSupportFile], err = copySupport(support); err != nil {
+		return nil, fmt.Errorf("%s: %w", internalSupportFile, err)
+	}
+	if files[internalCodecFile], err = writeInternalCodecs(s); err != nil {
+		return nil, fmt.Errorf("%s: %w", internalCodecFile, err)
+	}
 	if files[tableFile], err = writeTable(s); err != nil {
 		return nil, fmt.Errorf("%s: %w", tableFile, err)
 	}

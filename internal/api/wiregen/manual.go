@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -97,7 +96,7 @@ func describe(s *structure, version int) (lines []string, uses []*structure) {
 				text += fmt.Sprintf(" (only if %s is %s)", lowerPath(f.ifField), f.ifValue)
 			}
 			fields = append(fields, text)
-			if used := cmp.Or(f.form.nested, f.form.element); used != nil {
+			if used := f.form.structure(); used != nil {
 				uses = append(uses, used)
 			}
 		}

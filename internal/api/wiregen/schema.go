@@ -2,7 +2,7 @@ package main
 
 import "go/ast"
 
-// A schema is everything that package wire declares about its messages.
+// A schema is everything that packages wire and brokerapi declare about their messages.
 type schema struct {
 	apis    []*api       // ascending by key
 	structs []*structure // the messages and all that they contain
@@ -26,6 +26,7 @@ type structure struct {
 	sections []section    // from its since directives
 	manual   []string     // the layout of a hand-written codec
 	uses     []*structure // those that manual names
+	internal bool         // package brokerapi declares it
 	checked  bool         // it has a check method
 	inArray  bool         // it is the element of some array
 }
@@ -77,10 +78,7 @@ func (s *structure) minSize() (size int) {
 			if sec.since > 0 || sec.each != "" || f.ifField != "" {
 				continue
 			}
-			if f.form.nested != nil {
-				size += f.form.nested.minSize()
-			}
-			size += f.form.minSize
+			size += f.form.size()
 		}
 	}
 	return size

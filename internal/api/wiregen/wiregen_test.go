@@ -38,6 +38,7 @@ func ping(directives, fields, more string) fstest.MapFS {
 		` + more
 	return fstest.MapFS{
 		"wire/ping.go": {Data: []byte(source)},
+		supportFile:    {Data: []byte("package wire\n")},
 		codecFile:      {Data: []byte("<<<<<<< a conflict")},
 		manualFile:     {Data: []byte("# P\n\n## Requests\n\nIntro.\n\n## Codes\n")},
 	}
@@ -126,4 +127,38 @@ func TestManualKeepsProse(t *testing.T) {
 	if _, err := generate(root); err == nil {
 		t.Error("got no error, want one for prose that would be lost")
 	}
+}
+
+func TestUnexportedMessages(t *testing.T) {
+	generateWith := func(fields, more string) (map[string][]byte, error) {
+		root := ping("", "X Item", "type Deep struct{ X []Item }")
+		root[internalDir+"/pong.go"] = &fstest.MapFile{Data: []byte(
+			"package brokerapi\n//wire:api 2\ntype PongRequest struct{" + fields + "}\ntype PongResponse struct{}\n" + more)}
+		return generate(root)
+	}
+	files, err := generateWith("X []wire.Item; Y map[wire.ID]bool", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	contains := func(file, text string, want bool) {
+		t.Helper()
+		if got := string(files[file]); strings.Contains(strings.Join(strings.Fields(got), " "), text) != want {
+			t.Errorf("%s:\n%s\nwant %q: %v", file, got, text, want)
+		}
+	}
+	contains(tableFile, `2: {"Pong", 0, 0, opaque(2), opaque(2), 40},`, true)
+	contains(tableFile, "APIPong", false)
+	contains(codecFile, "Pong", false)
+	contains(internalCodecFile, "m.X = resize(m.X, arrayLen(r, 10)) for j := range m.X { m.X[j].A = r.I64()", true)
+	contains(internalCodecFile, "m.Y = readMap(r, 5, func() (key ID, value bool) {", true)
+	contains(manualFile, "request x []Item, y map[i32]bool", true)
+
+	refuses := func(fields, more, want string) {
+		t.Helper()
+		if _, err := generateWith(fields, more); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got error %v, want %q", err, want)
+		}
+	}
+	refuses("X wire.Deep", "", "cannot be used outside its package")
+	refuses("", "type Item struct{}", "both packages declare Item")
 }

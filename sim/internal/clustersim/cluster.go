@@ -81,7 +81,7 @@ var Rare = []string{
 	"slow broker demoted", "faults with a demoted slow broker",
 	"sites cut", "site lost after a cut", "site isolated", "sites under random faults",
 	"look-up by key checked",
-	"disk rolled back", "clone refused",
+	"disk rolled back", "clone refused", "level raised under load",
 	"group offsets deleted", "commit after a failback", "standby took over", "mirrored topic grown", "lookup by time checked",
 	"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka",
 	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",
@@ -223,6 +223,7 @@ func (c *cluster) play(script func()) (r world.Report) {
 // found starts the brokers and, once all serve, the workloads.
 func (c *cluster) found(nodes, voters int) {
 	c.voters = voters
+	c.maybeFoundOlder()
 	for range nodes {
 		c.addNode()
 	}

@@ -223,6 +223,9 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 		done(nil, wire.ErrNotSent)
 		return
 	}
+	if k.owner != nil {
+		k.owner.checkUnderstood(req.API())
+	}
 	var delay time.Duration
 	if hold := k.up.c.net.hold; hold != nil {
 		delay = hold(k.up.from, k.up.to, req)

@@ -9,6 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -60,7 +64,7 @@ type Dialer func(to wire.NodeID, addr string, done func(Conn, error))
 // once, within about a second.
 type Prober func(addr string, done func(error))
 
-// Config holds what a Network needs. All fields but Foreign are required.
+// Config holds what a Network needs. All fields but Foreign and Level are required.
 type Config struct {
 	Self    wire.NodeID
 	Cluster wire.UUID
@@ -73,6 +77,8 @@ type Config struct {
 	Now     func() mem.Now
 	// Foreign takes over a connection whose peer greeted with another Cluster.
 	Foreign func(to wire.NodeID, conn Conn)
+	// Level returns the cluster's feature level. Only the messages of package brokerapi need it.
+	Level func() coord.Level
 }
 
 // A Network is one broker's connections to the others. It is safe for
@@ -118,9 +124,23 @@ func (n *Network) CallBuf(to wire.NodeID, ch Channel, req, resp wire.Message, do
 		done(nil, notSent(to, net.ErrClosed))
 	case to == n.config.Self:
 		wire.CallLocal(n.config.Local, req, resp, done)
+	case ch == Service && brokerapi.LegacyAction(req.API()) != "" && n.config.Level() < feature.PeerMessages:
+		n.callLegacy(to, req, resp, done)
 	default:
 		links[ch].enqueue(newCall(req, resp, done))
 	}
+}
+
+// callLegacy sends a request as the action of Manage that older brokers expect.
+func (n *Network) callLegacy(to wire.NodeID, req, resp wire.Message, done func(*mem.Buf, error)) {
+	wrapped := manageapi.Request(brokerapi.LegacyAction(req.API()), brokerapi.LegacyBody(req))
+	result := new(wire.ManageResponse)
+	n.CallBuf(to, Service, wrapped, result, func(buf *mem.Buf, err error) {
+		if err == nil {
+			err = manageapi.Decode(result.Body, brokerapi.LegacyBody(resp))
+		}
+		done(buf, err)
+	})
 }
 
 // linksTo returns nil after Close.

@@ -9,7 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,25 +38,25 @@ func newShares(c Config, groups *group.Coordinator, txns *Txns) *Shares {
 	})}
 }
 
-// Load serves manageapi.LoadShares.
-func (s *Shares) Load(_ *admission.Caller, req manageapi.LoadSharesRequest, done func(*manageapi.SharesResponse, error)) {
-	s.groups.LoadShares(&req, done)
+// Load makes the sender the only writer of a share group's state in some partitions.
+func (s *Shares) Load(req *brokerapi.LoadSharesRequest, reply func(wire.Message, error)) {
+	s.groups.LoadShares(req, func(resp *brokerapi.LoadSharesResponse, err error) { reply(resp, err) })
 }
 
-// Save serves manageapi.SaveShares. In a transaction the response has no results.
-func (s *Shares) Save(_ *admission.Caller, req manageapi.SaveSharesRequest, done func(*manageapi.SharesResponse, error)) {
+// Save stores states, or stages them in the request's transaction.
+func (s *Shares) Save(req *brokerapi.SaveSharesRequest, reply func(wire.Message, error)) {
 	if req.Producer.TxnID == "" {
-		s.groups.SaveShares(&req, done)
+		s.groups.SaveShares(req, func(resp *brokerapi.SaveSharesResponse, err error) { reply(resp, err) })
 		return
 	}
 	commit := group.TxnCommit{GroupMember: wire.GroupMember{Group: req.Group}, Shares: req.States}
-	s.txns.StageOffsets(txn.Native(req.Producer), commit, func(err error) { done(new(manageapi.SharesResponse), err) })
+	s.txns.StageOffsets(txn.Native(req.Producer), commit, func(err error) { reply(new(brokerapi.SaveSharesResponse), err) })
 }
 
-// ServeResume serves manageapi.ResumeShares.
-func (s *Shares) ServeResume(_ *admission.Caller, req manageapi.ResumeSharesRequest, done func(struct{}, error)) {
-	s.Resume(req)
-	done(struct{}{}, nil)
+// ServeResume starts to write the dead letters that an earlier leader has left.
+func (s *Shares) ServeResume(req *brokerapi.ResumeSharesRequest, reply func(wire.Message, error)) {
+	s.Resume(*req)
+	reply(new(brokerapi.ResumeSharesResponse), nil)
 }
 
 var errNotHandlerTopic = wire.Errorf(wire.CodeInvalidRequest, "a broker writes only dead letters, and trims only retry topics")

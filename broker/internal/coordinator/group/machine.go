@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,14 +31,14 @@ type machine struct {
 	verifying map[wire.ProducerID]*verification
 	queries   []*lagQuery
 	losses    lossCheck
-	backlogs  map[backlogKey][]manageapi.BacklogSize // by partition; not stored, since the leaders repeat them
+	backlogs  map[backlogKey][]brokerapi.BacklogSize // by partition; not stored, since the leaders repeat them
 	ticking   bool
 }
 
 func (c *Coordinator) newMachine(s *shard.Shard) *machine {
 	return &machine{Shard: s, config: &c.config, stats: &c.stats, groups: map[string]*group{},
 		txnGroups: map[wire.ProducerID]map[string]int{}, verifying: map[wire.ProducerID]*verification{},
-		backlogs: map[backlogKey][]manageapi.BacklogSize{}, losses: lossCheck{asking: map[wire.NodeID]bool{}}}
+		backlogs: map[backlogKey][]brokerapi.BacklogSize{}, losses: lossCheck{asking: map[wire.NodeID]bool{}}}
 }
 
 // Start gives every member a fresh session, so a failover causes no rebalance.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,7 +34,7 @@ func holdsBacklog(image *coord.Image, name string, offsets map[wire.PartitionID]
 
 // ExchangeBacklog takes a broker's report, and returns the group's state in the whole topic.
 // The group need not exist.
-func (c *Coordinator) ExchangeBacklog(req *manageapi.BacklogRequest, done func(*manageapi.BacklogResponse, error)) {
+func (c *Coordinator) ExchangeBacklog(req *brokerapi.BacklogRequest, done func(*brokerapi.BacklogResponse, error)) {
 	image := c.config.Image() // no newer than the one whose rewinds inShard follows
 	c.inShard(req.Group, failure(done), func(s *machine) error {
 		if !(backlogKey{req.Group, req.Topic}).namedIn(image) {
@@ -54,12 +54,12 @@ func (c *Coordinator) ExchangeBacklog(req *manageapi.BacklogRequest, done func(*
 }
 
 // noteBacklog stores the sizes in req, and returns those of all partitions.
-func (s *machine) noteBacklog(image *coord.Image, t *coord.Topic, req *manageapi.BacklogRequest) []manageapi.BacklogSize {
+func (s *machine) noteBacklog(image *coord.Image, t *coord.Topic, req *brokerapi.BacklogRequest) []brokerapi.BacklogSize {
 	key := backlogKey{req.Group, t.ID}
 	if s.backlogs[key] == nil {
-		maps.DeleteFunc(s.backlogs, func(k backlogKey, _ []manageapi.BacklogSize) bool { return !k.namedIn(image) })
+		maps.DeleteFunc(s.backlogs, func(k backlogKey, _ []brokerapi.BacklogSize) bool { return !k.namedIn(image) })
 	}
-	sizes := make([]manageapi.BacklogSize, len(t.States)) // a response may still use the old ones
+	sizes := make([]brokerapi.BacklogSize, len(t.States)) // a response may still use the old ones
 	copy(sizes, s.backlogs[key])
 	for n, p := range t.States {
 		if size, ok := req.Sizes[int32(n)]; ok && p.Leader == req.Node {
@@ -71,9 +71,9 @@ func (s *machine) noteBacklog(image *coord.Image, t *coord.Topic, req *manageapi
 }
 
 // neededOffsets returns a response without sizes.
-func (s *machine) neededOffsets(name string, t *coord.Topic) *manageapi.BacklogResponse {
+func (s *machine) neededOffsets(name string, t *coord.Topic) *brokerapi.BacklogResponse {
 	g := s.groups[name]
-	resp := &manageapi.BacklogResponse{Offsets: make([]wire.Offset, len(t.States)), Exists: g != nil}
+	resp := &brokerapi.BacklogResponse{Offsets: make([]wire.Offset, len(t.States)), Exists: g != nil}
 	if g == nil {
 		return resp
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
-	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -90,12 +90,12 @@ func (sh shares) maxMetadata(metadata string) int {
 }
 
 // LoadShares returns the states of partitions, and fences whoever loaded them before.
-func (c *Coordinator) LoadShares(req *manageapi.LoadSharesRequest, done func(*manageapi.SharesResponse, error)) {
+func (c *Coordinator) LoadShares(req *brokerapi.LoadSharesRequest, done func(*brokerapi.LoadSharesResponse, error)) {
 	c.inGroup(req.Group, failure(done), func(g *group) error {
 		if !g.isShare() {
 			return shares{g}.errOtherKind()
 		}
-		resp := &manageapi.SharesResponse{}
+		resp := &brokerapi.LoadSharesResponse{}
 		for _, p := range req.Partitions {
 			resp.Results = append(resp.Results, shares{g}.load(p, req.Token))
 		}
@@ -104,25 +104,25 @@ func (c *Coordinator) LoadShares(req *manageapi.LoadSharesRequest, done func(*ma
 	})
 }
 
-func (sh shares) load(p manageapi.ShareOfLeader, token uint64) manageapi.ShareResult {
+func (sh shares) load(p brokerapi.ShareOfLeader, token uint64) brokerapi.ShareResult {
 	g := sh.g
 	switch current := g.shard.partitionState(p.ID); {
 	case current == nil || current.LeaderEpoch != p.Epoch: // one of the two may not know of a loss
-		return manageapi.ShareResult{Code: wire.CodeUnknownEpoch}
+		return brokerapi.ShareResult{Code: wire.CodeUnknownEpoch}
 	case len(g.pending[p.ID]) > 0:
-		return manageapi.ShareResult{Code: wire.CodeUnstableOffset, Pending: g.pending[p.ID][0].producer}
+		return brokerapi.ShareResult{Code: wire.CodeUnstableOffset, Pending: g.pending[p.ID][0].producer}
 	case g.suspect(p.ID):
-		return manageapi.ShareResult{Code: wire.CodeCoordinatorLoading}
+		return brokerapi.ShareResult{Code: wire.CodeCoordinatorLoading}
 	}
 	if _, known := g.offsets[p.ID]; !known {
 		if err := sh.addPartitions(p.ID.Topic); err != nil {
-			return manageapi.ShareResult{Code: wire.CodeOf(err)}
+			return brokerapi.ShareResult{Code: wire.CodeOf(err)}
 		}
 	}
 	o := g.offsets[p.ID]
 	o.order = wire.CommitOrder{Sender: token}
 	g.shard.Append(g.store(p.ID, o))
-	return manageapi.ShareResult{Offset: o.next, Metadata: o.metadata}
+	return brokerapi.ShareResult{Offset: o.next, Metadata: o.metadata}
 }
 
 // Once a group has an offset in a topic it has one in each partition, if only -1 for the reset rule.
@@ -202,16 +202,16 @@ func (sh shares) become() error {
 }
 
 // SaveShares stores states, and responds once they are replicated.
-func (c *Coordinator) SaveShares(req *manageapi.SaveSharesRequest, done func(*manageapi.SharesResponse, error)) {
+func (c *Coordinator) SaveShares(req *brokerapi.SaveSharesRequest, done func(*brokerapi.SaveSharesResponse, error)) {
 	c.inShard(req.Group, failure(done), func(s *machine) error {
-		g, resp := s.groups[req.Group], &manageapi.SharesResponse{}
+		g, resp := s.groups[req.Group], &brokerapi.SaveSharesResponse{}
 		for _, st := range req.States {
 			err := shares{g}.checkWriter(st)
 			if err == nil && g.offsets[st.ID].order.Before(shareOrder(st)) {
 				superseded := g.dropPending(st.ID, 0, g.pendingBefore(st.ID, shareOrder(st)))
 				s.appendAll(append([]shard.Record{g.commit(st.ID, s.newShare(st))}, superseded...))
 			}
-			resp.Results = append(resp.Results, manageapi.ShareResult{Code: wire.CodeOf(err)})
+			resp.Results = append(resp.Results, brokerapi.ShareResult{Code: wire.CodeOf(err)})
 		}
 		if mem.Mutant("share state confirmed before replication") {
 			done(resp, nil)
@@ -222,17 +222,17 @@ func (c *Coordinator) SaveShares(req *manageapi.SaveSharesRequest, done func(*ma
 	})
 }
 
-func shareOrder(st manageapi.ShareState) wire.CommitOrder {
+func shareOrder(st brokerapi.ShareState) wire.CommitOrder {
 	return wire.CommitOrder{Sender: st.Token, Sequence: st.Sequence}
 }
 
-func (s *machine) newShare(st manageapi.ShareState) offset {
+func (s *machine) newShare(st brokerapi.ShareState) offset {
 	return s.newOffset(wire.GroupOffset{ID: st.ID, Offset: st.Offset, Epoch: wire.NoEpoch, Metadata: st.Metadata}, shareOrder(st))
 }
 
 // checkWriter fences the writer of a state. It ignores the shard's memory limit, since the
 // acknowledgements that shrink a state need writes too. g may be nil.
-func (sh shares) checkWriter(st manageapi.ShareState) error {
+func (sh shares) checkWriter(st brokerapi.ShareState) error {
 	g := sh.g
 	switch {
 	case g == nil || !g.isShare() || st.Token == 0 || g.offsets[st.ID].order.Sender != st.Token:
@@ -290,8 +290,8 @@ func (sh shares) resume() {
 		}
 	}
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
-		req := manageapi.Request(manageapi.ResumeShares, manageapi.ResumeSharesRequest{Group: g.name, Partitions: byLeader[leader]})
-		config.Cluster.Call(leader, req, new(wire.ManageResponse), func(error) {}) // the next round repeats it
+		req := &brokerapi.ResumeSharesRequest{Group: g.name, Partitions: byLeader[leader]}
+		config.Cluster.Call(leader, req, new(brokerapi.ResumeSharesResponse), func(error) {}) // the next round repeats it
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,7 +17,7 @@ type TxnCommit struct {
 	wire.GroupMember
 	Offsets  []wire.GroupOffset
 	Order    wire.CommitOrder
-	Shares   []manageapi.ShareState // in place of Offsets, from the leader of a share group's partitions
+	Shares   []brokerapi.ShareState // in place of Offsets, from the leader of a share group's partitions
 	Producer wire.ProducerID
 	// Verify makes sure that the transaction includes this partition of the group
 	// topic, and reports the transaction's number, on any goroutine.

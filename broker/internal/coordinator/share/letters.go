@@ -6,7 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -44,7 +44,7 @@ type move struct {
 	instance wire.UUID
 	target   wire.PartitionID
 	batch    wire.Batch
-	states   []manageapi.ShareState // parallel to parts, once those have left their queues
+	states   []brokerapi.ShareState // parallel to parts, once those have left their queues
 }
 
 type movePart struct {
@@ -240,8 +240,8 @@ func (m *machine) stageStates(mv *move, done func(error)) {
 		done(nil)
 		return
 	}
-	req := manageapi.SaveSharesRequest{Group: m.group, Producer: m.mover.producer, States: mv.states}
-	m.askCoordinator(manageapi.SaveShares, req, 0, func(_ []manageapi.ShareResult, err error) { done(err) })
+	req := brokerapi.SaveSharesRequest{Group: m.group, Producer: m.mover.producer, States: mv.states}
+	m.callCoordinator(wire.GroupCoordinator, m.group, &req, new(brokerapi.SaveSharesResponse), done)
 }
 
 var errClosedStream = wire.Errorf(wire.CodeConflict, "a partition was unloaded while its dead letters were written")

@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -127,7 +127,7 @@ func (s *Service) Disconnect(group string, session state.Holder) {
 }
 
 // Resume loads partitions for the sake of their dead letters.
-func (s *Service) Resume(req manageapi.ResumeSharesRequest) {
+func (s *Service) Resume(req brokerapi.ResumeSharesRequest) {
 	s.in(req.Group, true, func(m *machine) {
 		for _, id := range req.Partitions {
 			m.partition(id)

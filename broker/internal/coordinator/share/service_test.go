@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -25,7 +25,7 @@ type rig struct {
 	s *Service
 	p *repl.Partition
 
-	stored  manageapi.ShareState
+	stored  brokerapi.ShareState
 	stalled bool     // the coordinator responds only at resume
 	held    []func() // its responses
 	failing bool
@@ -37,7 +37,7 @@ func newRig(t *testing.T, settings ...string) *rig {
 	r := &rig{Host: nodetest.New(t), t: t, epochs: map[string]int32{}}
 	data := r.NewPlane(admission.Config{})
 	r.s = New(Config{Node: r.Node, Data: data, Work: r.Work, NewID: r.NewID})
-	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{wire.APIManage: r.coordinate, wire.APIFetch: func(c *wire.Call) {
+	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{brokerapi.APILoadShares: r.coordinate, brokerapi.APISaveShares: r.coordinate, wire.APIFetch: func(c *wire.Call) {
 		var req wire.FetchRequest
 		r.Must(c.Decode(&req))
 		f := &dataplane.Fetch{Positions: req.Partitions, MaxBytes: int64(req.MaxBytes), Form: dataplane.Bytes}
@@ -54,31 +54,30 @@ func newRig(t *testing.T, settings ...string) *rig {
 }
 
 func (r *rig) coordinate(c *wire.Call) {
-	var req wire.ManageRequest
-	r.Must(c.Decode(&req))
 	if r.failing {
 		c.ReplyError(wire.CodeCoordinatorUnavailable)
 		return
 	}
-	var result manageapi.ShareResult
-	if req.Action == manageapi.LoadShares {
-		var load manageapi.LoadSharesRequest
-		r.Must(manageapi.Decode(req.Body, &load))
+	var result brokerapi.ShareResult
+	var resp wire.Message
+	if c.API == brokerapi.APILoadShares {
+		var load brokerapi.LoadSharesRequest
+		r.Must(c.Decode(&load))
 		r.stored.Token, r.stored.Sequence = load.Token, 0
 		result.Offset, result.Metadata = r.stored.Offset, r.stored.Metadata
+		resp = &brokerapi.LoadSharesResponse{Results: []brokerapi.ShareResult{result}}
 	} else {
-		var save manageapi.SaveSharesRequest
-		r.Must(manageapi.Decode(req.Body, &save))
+		var save brokerapi.SaveSharesRequest
+		r.Must(c.Decode(&save))
 		if st := save.States[0]; st.Token != r.stored.Token {
 			result.Code = wire.CodeConflict
 		} else if st.Sequence > r.stored.Sequence {
 			r.stored = st
 			r.saves++
 		}
+		resp = &brokerapi.SaveSharesResponse{Results: []brokerapi.ShareResult{result}}
 	}
-	r.held = append(r.held, func() {
-		c.Reply(manageapi.Response(manageapi.SharesResponse{Results: []manageapi.ShareResult{result}}))
-	})
+	r.held = append(r.held, func() { c.Reply(resp) })
 	if !r.stalled {
 		r.resume()
 	}
@@ -171,7 +170,7 @@ func TestFencedLeaderConfirmsAndHandsOutNothingStale(t *testing.T) {
 	r := newRig(t)
 	r.Append(r.p, "a=1", "b=1", "c=1")
 	r.expect(r.send("m", 1), "got 0:1")
-	r.stored = manageapi.ShareState{Offset: 2} // a successor has finished two records
+	r.stored = brokerapi.ShareState{Offset: 2} // a successor has finished two records
 	r.expect(r.send("m", 1, 0), "got; "+errReloading.Error())
 	r.expect(r.send("m", 1), "got 2:1")
 }

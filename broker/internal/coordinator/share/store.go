@@ -5,7 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -28,26 +28,17 @@ type store struct {
 	first     int // the stream at which the next request begins, if the last one was full
 }
 
-// askCoordinator sends a request about some of the group's streams. Without an error there is a result for each.
-func (m *machine) askCoordinator(action string, body any, streams int, done func([]manageapi.ShareResult, error)) {
-	resp := new(wire.ManageResponse)
-	m.callCoordinator(wire.GroupCoordinator, m.group, manageapi.Request(action, body), resp, func(err error) {
-		var out manageapi.SharesResponse
-		if err == nil {
-			err = manageapi.Decode(resp.Body, &out)
-		}
-		if err == nil && len(out.Results) != streams {
-			err = wire.Errorf(wire.CodeInternal, "%d results for %d partitions", len(out.Results), streams)
-		}
-		done(out.Results, err)
-	})
-}
-
-func failureOf(results []manageapi.ShareResult, i int, err error) error {
-	if err == nil && results[i].Code != wire.CodeOK {
+// failureOf returns the outcome of a request to the coordinator for its stream i.
+func failureOf(results []brokerapi.ShareResult, i int, err error) error {
+	switch {
+	case err != nil:
+		return err
+	case i >= len(results):
+		return wire.Errorf(wire.CodeInternal, "the coordinator sent only %d results", len(results))
+	case results[i].Code != wire.CodeOK:
 		return results[i].Code
 	}
-	return err
+	return nil
 }
 
 func (m *machine) load() {
@@ -67,22 +58,23 @@ func (m *machine) load() {
 }
 
 func (m *machine) loadStreams(streams []*stream) {
-	req := manageapi.LoadSharesRequest{Group: m.group, Token: m.random()}
+	req := brokerapi.LoadSharesRequest{Group: m.group, Token: m.random()}
 	for _, s := range streams {
 		s.loading, s.token = true, req.Token
-		req.Partitions = append(req.Partitions, manageapi.ShareOfLeader{ID: s.id, Epoch: m.image.Partition(s.id).LeaderEpoch})
+		req.Partitions = append(req.Partitions, brokerapi.ShareOfLeader{ID: s.id, Epoch: m.image.Partition(s.id).LeaderEpoch})
 	}
-	m.askCoordinator(manageapi.LoadShares, req, len(streams), func(results []manageapi.ShareResult, err error) {
+	resp := new(brokerapi.LoadSharesResponse)
+	m.callCoordinator(wire.GroupCoordinator, m.group, &req, resp, func(err error) {
 		for i, s := range streams {
-			switch err := failureOf(results, i, err); {
+			switch err := failureOf(resp.Results, i, err); {
 			case s.closed != nil:
 			case err == wire.CodeUnstableOffset: // a predecessor's dead letters; their transaction would time out
-				m.Abort(results[i].Pending)
+				m.Abort(resp.Results[i].Pending)
 				m.failLoad(s, err)
 			case err != nil:
 				m.failLoad(s, err)
-			case results[i].Offset >= 0 || s.isRedriven():
-				m.start(s, state.Decode(max(results[i].Offset, 0), results[i].Metadata))
+			case resp.Results[i].Offset >= 0 || s.isRedriven():
+				m.start(s, state.Decode(max(resp.Results[i].Offset, 0), resp.Results[i].Metadata))
 			default:
 				m.reset(s)
 			}
@@ -152,13 +144,13 @@ func (m *machine) restart(old *stream, st state.State) {
 }
 
 // snapshot returns a stream's state for the store.
-func (m *machine) snapshot(s *stream) manageapi.ShareState {
+func (m *machine) snapshot(s *stream) brokerapi.ShareState {
 	st := s.q.Snapshot(m.now)
 	offset, metadata := st.Encode()
-	return manageapi.ShareState{ID: s.id, Token: s.token, Sequence: s.q.Changes(), Offset: offset, Metadata: metadata}
+	return brokerapi.ShareState{ID: s.id, Token: s.token, Sequence: s.q.Changes(), Offset: offset, Metadata: metadata}
 }
 
-func (m *machine) noteSaved(s *stream, st manageapi.ShareState) {
+func (m *machine) noteSaved(s *stream, st brokerapi.ShareState) {
 	if s.checkAt = m.now.Mono + checkInterval; st.Sequence > s.saved {
 		s.saved, s.savedAt, s.savedStart = st.Sequence, m.now.Mono, st.Offset
 	}
@@ -178,11 +170,11 @@ func (m *machine) save() {
 	if len(due) == 0 {
 		return
 	}
-	req := manageapi.SaveSharesRequest{Group: m.group}
+	req := brokerapi.SaveSharesRequest{Group: m.group}
 	var streams []*stream
 	for size := 0; len(streams) < len(due) && size < maxSaveBytes; {
 		s := due[(m.store.first+len(streams))%len(due)]
-		st := manageapi.ShareState{ID: s.id, Token: s.token}
+		st := brokerapi.ShareState{ID: s.id, Token: s.token}
 		if s.q.Changes() > s.saved {
 			st = m.snapshot(s)
 		}
@@ -190,15 +182,16 @@ func (m *machine) save() {
 		size += len(st.Metadata) + saveOverhead
 	}
 	m.store.saving, m.store.first = true, (m.store.first+len(streams))%len(due)
-	m.askCoordinator(manageapi.SaveShares, req, len(streams), func(results []manageapi.ShareResult, err error) {
+	resp := new(brokerapi.SaveSharesResponse)
+	m.callCoordinator(wire.GroupCoordinator, m.group, &req, resp, func(err error) {
 		m.store.saving = false
 		for i, s := range streams {
-			m.finishSave(s, req.States[i], failureOf(results, i, err))
+			m.finishSave(s, req.States[i], failureOf(resp.Results, i, err))
 		}
 	})
 }
 
-func (m *machine) finishSave(s *stream, st manageapi.ShareState, err error) {
+func (m *machine) finishSave(s *stream, st brokerapi.ShareState, err error) {
 	switch s.storing.note(err, m.now.Mono); {
 	case err == nil:
 		m.noteSaved(s, st)

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -19,17 +19,17 @@ type group struct {
 // A position is a group's state in one partition.
 type position struct {
 	offset wire.Offset           // the first that it may need; 0 if that is unknown
-	shared manageapi.BacklogSize // as the coordinator last knew it
+	shared brokerapi.BacklogSize // as the coordinator last knew it
 	local  measurement           // current while this broker leads
 }
 
 // report returns the sizes for the coordinator. Before the offsets are known, they would
 // be those of the whole logs, and would stop the producers on all brokers.
-func (g *group) report(led []replica) map[int32]manageapi.BacklogSize {
+func (g *group) report(led []replica) map[int32]brokerapi.BacklogSize {
 	if !g.heard {
 		return nil
 	}
-	sizes := map[int32]manageapi.BacklogSize{}
+	sizes := map[int32]brokerapi.BacklogSize{}
 	for _, r := range led {
 		sizes[r.n] = g.partitions[r.n].local.BacklogSize
 	}
@@ -38,7 +38,7 @@ func (g *group) report(led []replica) map[int32]manageapi.BacklogSize {
 
 // apply takes a response, which may have more or fewer partitions. Sizes that a new
 // coordinator lacks stay as they were.
-func (g *group) apply(resp *manageapi.BacklogResponse, now time.Duration) {
+func (g *group) apply(resp *brokerapi.BacklogResponse, now time.Duration) {
 	g.heard, g.heardAt = true, now
 	g.confirmed, g.exists, g.reads = resp.Confirmed, resp.Exists, resp.Reads
 	for n := range min(len(g.partitions), len(resp.Offsets), len(resp.Sizes)) {
@@ -51,7 +51,7 @@ func (g *group) apply(resp *manageapi.BacklogResponse, now time.Duration) {
 
 // total returns the group's backlog in the topic, and how much of it the coordinator has not
 // heard of from this broker. Known is false if a partition is missing from it.
-func (g *group) total(led []replica) (sum manageapi.BacklogSize, unreported int64) {
+func (g *group) total(led []replica) (sum brokerapi.BacklogSize, unreported int64) {
 	sum.Known = true
 	for n, p := range g.partitions {
 		size := p.shared

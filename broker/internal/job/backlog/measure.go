@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -16,7 +16,7 @@ const diskTimeout = 500 * time.Millisecond
 
 // A measurement is a group's backlog in a partition that this broker leads.
 type measurement struct {
-	manageapi.BacklogSize
+	brokerapi.BacklogSize
 	of      logState
 	first   wire.Offset // no record that the group can read lies between its offset and this
 	settled bool        // the same state would give the same result

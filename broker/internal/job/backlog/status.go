@@ -29,7 +29,7 @@ type groupStatus struct {
 	heard         bool          // its coordinator has responded
 	heardAt       time.Duration // when it last did, or was first asked
 	err           error         // of the last request
-	exists, reads bool          // as in manageapi.BacklogResponse
+	exists, reads bool          // as in brokerapi.BacklogResponse
 	held          int64         // bytes beyond retention that it has not read, in the partitions led here
 }
 

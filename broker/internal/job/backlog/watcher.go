@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -197,20 +197,15 @@ func (w *watcher) retain(t *coord.Topic, replicas []replica) (released map[int32
 // ask exchanges the backlog of g with its coordinator.
 func (w *watcher) ask(co *task.Coro, g *group, led []replica, confirm wire.Offset) {
 	n := w.s.Node
-	req := manageapi.BacklogRequest{Group: g.name, Topic: w.id, Node: n.ID(), Sizes: g.report(led), Confirm: confirm}
-	resp, err := task.AwaitWithin(co, askTimeout, errNoResponse, func(done func(*manageapi.BacklogResponse, error)) {
+	req := brokerapi.BacklogRequest{Group: g.name, Topic: w.id, Node: n.ID(), Sizes: g.report(led), Confirm: confirm}
+	resp, err := task.AwaitWithin(co, askTimeout, errNoResponse, func(done func(*brokerapi.BacklogResponse, error)) {
 		coordinators.Locator{Node: n}.Find(wire.GroupCoordinator, req.Group, func(to wire.NodeID, _ int32, err error) {
 			if err != nil {
 				done(nil, err)
 				return
 			}
-			raw, resp := new(wire.ManageResponse), new(manageapi.BacklogResponse)
-			n.Net().Call(to, peer.Service, manageapi.Request(manageapi.Backlog, req), raw, func(err error) {
-				if err == nil {
-					err = manageapi.Decode(raw.Body, resp)
-				}
-				done(resp, err)
-			})
+			resp := new(brokerapi.BacklogResponse)
+			n.Net().Call(to, peer.Service, &req, resp, func(err error) { done(resp, err) })
 		})
 	})
 	g.err, g.confirmed = err, false

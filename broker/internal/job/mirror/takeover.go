@@ -8,9 +8,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
-	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
@@ -120,18 +119,18 @@ func (t takeover) checkFinal(co *task.Coro) error {
 	if local == nil {
 		return wire.CodeUnknownTopic
 	}
-	final := map[wire.NodeID]map[int]wire.Epoch{wire.NoNode: nil}
+	final := map[wire.NodeID]map[int32]wire.Epoch{wire.NoNode: nil}
 	for n, state := range local.States {
 		epochs, asked := final[state.Leader]
 		if !asked {
-			var resp wire.ManageResponse
-			err := t.r.callPeer(co, state.Leader, manageapi.Request(manageapi.FinalPartitions, t.topic), &resp)
-			if err = cmp.Or(err, manageapi.Decode(resp.Body, &epochs)); err != nil {
+			var resp brokerapi.FinalPartitionsResponse
+			if err := t.r.callPeer(co, state.Leader, &brokerapi.FinalPartitionsRequest{Topic: t.topic}, &resp); err != nil {
 				return err
 			}
+			epochs = resp.Epochs
 			final[state.Leader] = epochs
 		}
-		if epoch, ok := epochs[n]; !ok || epoch != state.LeaderEpoch {
+		if epoch, ok := epochs[int32(n)]; !ok || epoch != state.LeaderEpoch {
 			return fmt.Errorf("the failback waits until partition %d has a leader here and no open transaction", n)
 		}
 	}
@@ -139,14 +138,14 @@ func (t takeover) checkFinal(co *task.Coro) error {
 }
 
 // ServeFinal returns the leader epochs of a sealed topic's partitions that are led here and will not grow.
-func (s Source) ServeFinal(_ *admission.Caller, topic wire.TopicID, done func(map[int]wire.Epoch, error)) {
-	epochs := map[int]wire.Epoch{}
-	for n, t := 0, s.Image().TopicByID(topic); t != nil && n < len(t.States); n++ {
-		if v, _, err := s.Data.Reader(wire.PartitionID{Topic: topic, Partition: int32(n)}); err == nil && v.Final() {
-			epochs[n] = v.Epoch
+func (s Source) ServeFinal(req *brokerapi.FinalPartitionsRequest, reply func(wire.Message, error)) {
+	epochs := map[int32]wire.Epoch{}
+	for n, t := 0, s.Image().TopicByID(req.Topic); t != nil && n < len(t.States); n++ {
+		if v, _, err := s.Data.Reader(wire.PartitionID{Topic: t.ID, Partition: int32(n)}); err == nil && v.Final() {
+			epochs[int32(n)] = v.Epoch
 		}
 	}
-	done(epochs, nil)
+	reply(&brokerapi.FinalPartitionsResponse{Epochs: epochs}, nil)
 }
 
 // abortTxns spares the failback from waiting for the time-outs of open transactions.

@@ -83,7 +83,7 @@ func (b *Broker) groupOf(topic string) string {
 	if item, ok := b.Image().Get(ownership.Table, topic+"/"); ok {
 		return string(item.Value)
 	}
-	groups, incomplete := b.groupsFor(b.Ops.Begin(context.Background(), nil, ops.Rights{})) // as the broker
+	groups, incomplete := b.groupsFor(b.Ops.Begin(context.Background(), nil, new(ops.Operation))) // as the broker
 	if i := slices.IndexFunc(groups, func(g Group) bool { return wire.DeadLetterTopic(g.Name) == topic }); i >= 0 {
 		return groups[i].Name
 	}

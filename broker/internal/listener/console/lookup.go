@@ -94,7 +94,7 @@ func (b *Broker) serveLookup(serve func(*lookup) error) func(*Query) (any, error
 func (l *lookup) refreshMetadata() {
 	ctx, cancel := context.WithTimeout(l.q.Context(), maxLookupTime/2)
 	defer cancel()
-	call := l.b.Ops.Begin(ctx, l.q.Caller, l.q.Op.Needs)
+	call := l.b.Ops.Begin(ctx, l.q.Caller, l.q.Op)
 	_ = call.Confirm() // reads go on without a controller
 }
 

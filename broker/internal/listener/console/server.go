@@ -67,7 +67,10 @@ func (b *Broker) serve(route Route, w http.ResponseWriter, r *http.Request) (err
 	r, cancel := b.untilExpiry(r, q.Caller)
 	defer cancel()
 	q.request = r
-	q.ops = b.Ops.Begin(r.Context(), q.Caller, q.Op.Needs)
+	q.ops = b.Ops.Begin(r.Context(), q.Caller, q.Op)
+	if err := q.ops.CheckLevel(); err != nil {
+		return err
+	}
 	return route.respond(w, q)
 }
 

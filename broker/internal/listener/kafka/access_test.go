@@ -8,7 +8,7 @@ import (
 
 func TestEveryAPIHasAnAccessRule(t *testing.T) {
 	for key := range newRoutes() {
-		if _, ok := ops.ForKafka(key); !ok {
+		if ops.ForKafka(key) == nil {
 			t.Errorf("API %d has no access rule", key)
 		}
 	}

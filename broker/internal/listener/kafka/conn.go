@@ -166,7 +166,7 @@ func (c *conn) serveRequest() (err error) {
 		}
 		c.chargeQuotas(len(frame))
 	}
-	c.ops, c.confirmed = c.server.Ops.Begin(c.closed, c.caller, r.needs), false
+	c.ops, c.confirmed = c.server.Ops.Begin(c.closed, c.caller, r.op), false
 	c.watch.admitted()
 	return r.serve(c)
 }

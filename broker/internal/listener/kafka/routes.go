@@ -14,7 +14,7 @@ import (
 // A route serves one API, if that has a row in ops.Table. An error closes the connection.
 type route struct {
 	serve    func(c *conn) error
-	needs    ops.Rights
+	op       *ops.Operation
 	requests mem.Counter
 }
 

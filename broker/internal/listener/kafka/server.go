@@ -96,8 +96,7 @@ func NewServer(c Config) *Server {
 		routeFaults(s.routes)
 	}
 	for key, r := range s.routes {
-		var ok bool
-		if r.needs, ok = ops.ForKafka(key); !ok {
+		if r.op = ops.ForKafka(key); r.op == nil {
 			delete(s.routes, key)
 		}
 	}

@@ -3,7 +3,9 @@ package native
 import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/broker/internal/listener/relay"
+	"github.com/teralog/teralog/broker/internal/ops"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,7 +22,7 @@ var connectionHandlers = map[wire.API]func(*Server, *wire.Call){
 
 // serveOperation serves all other requests of clients.
 func (s *Server) serveOperation(c *wire.Call) {
-	req := c.API.NewRequest()
+	req := brokerapi.NewRequest(c.API)
 	if err := c.Decode(req); err != nil {
 		c.ReplyError(err)
 		return
@@ -40,27 +42,37 @@ func (s *Server) serveOperation(c *wire.Call) {
 	s.Services.Serve(who, req, reply)
 }
 
-// PeerHandlers returns the services' handlers for the peer listener.
+// PeerHandlers returns a handler for each request in ops.PeerTable.
 func (s *Server) PeerHandlers() node.Handlers {
-	all := node.Handlers{
+	own := node.Handlers{
 		wire.APIPartitionLag: s.Coordinators.Groups.Backlogs.Serve,
 		wire.APIReadAudit:    s.flushAudit,
 		wire.APIFetch:        func(c *wire.Call) { s.fetchAs(nil, c) },
 		wire.APIListOffsets:  func(c *wire.Call) { s.listOffsetsAs(nil, c) },
 	}
-	for api, serve := range s.Services.PeerHandlers() {
-		all[api] = func(c *wire.Call) {
-			req, reply := api.NewRequest(), func(resp wire.Message, err error) { respond(c, resp, err) }
-			if err := c.Decode(req); err != nil {
-				c.ReplyError(err)
-			} else if m, ok := req.(*wire.ManageRequest); ok && m.Action == relay.Action {
-				s.serveRelayed(m.Body, reply)
-			} else {
-				serve(req, reply)
-			}
+	all := node.Handlers{}
+	for _, op := range ops.PeerTable {
+		api, _ := op.API()
+		all[api] = s.servePeerOperation
+		if serve := own[api]; serve != nil {
+			all[api] = serve
 		}
 	}
 	return all
+}
+
+func (s *Server) servePeerOperation(c *wire.Call) {
+	req := brokerapi.NewRequest(c.API)
+	if err := c.Decode(req); err != nil {
+		c.ReplyError(err)
+		return
+	}
+	reply := func(resp wire.Message, err error) { respond(c, resp, err) }
+	if m, ok := req.(*wire.ManageRequest); ok && m.Action == manageapi.Relay {
+		s.serveRelayed(m.Body, reply)
+		return
+	}
+	s.Services.ServePeer(req, reply)
 }
 
 // flushAudit serves a broker that is about to read the audit trail.

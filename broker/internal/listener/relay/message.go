@@ -4,12 +4,9 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
-
-// Action is the action of the Manage API that carries a Request. The body of its
-// response is a whole response frame. Only the peer listener may serve it.
-const Action = "relay"
 
 // An Identity is a caller that the sending broker has authenticated.
 type Identity struct {
@@ -31,7 +28,7 @@ type Request struct {
 func (r Request) Message() *wire.ManageRequest {
 	b := wire.AppendString(wire.AppendString(nil, r.Principal), r.Addr)
 	b = wire.Append16(wire.Append16(b, r.API), r.Version)
-	return &wire.ManageRequest{Action: Action, Body: string(wire.AppendBytes(b, r.Body))}
+	return &wire.ManageRequest{Action: manageapi.Relay, Body: string(wire.AppendBytes(b, r.Body))}
 }
 
 // Parse decodes the body of a Manage request.

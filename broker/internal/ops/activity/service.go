@@ -63,7 +63,7 @@ func (s *Service) Measure(_ *admission.Caller, req manageapi.MeasureRequest, don
 	}
 	whole := req
 	whole.Limit = maxRows // a row can be small on every broker and large in sum
-	admin.AskAll(s.cluster, manageapi.Request(manageapi.Measure, whole), window, func(parts []manageapi.Activity, missing []wire.NodeID) {
+	admin.AskAllJSON(s.cluster, manageapi.Request(manageapi.Measure, whole), window, func(parts []manageapi.Activity, missing []wire.NodeID) {
 		s.submit(done, func() {
 			sum := merge(req, parts...)
 			sum.Missing = missing

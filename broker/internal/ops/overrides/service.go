@@ -61,7 +61,7 @@ func (s *Service) Health(r *health.Report) {
 
 // List calls done with the settings in force on every broker.
 func (s *Service) List(_ *admission.Caller, req struct{}, done func(manageapi.Settings, error)) {
-	admin.AskAll(s.Cluster, manageapi.Request(manageapi.ListSettings, req), 0, func(parts [][]manageapi.Setting, missing []wire.NodeID) {
+	admin.AskAllJSON(s.Cluster, manageapi.Request(manageapi.ListSettings, req), 0, func(parts [][]manageapi.Setting, missing []wire.NodeID) {
 		done(manageapi.Settings{Settings: slices.Concat(parts...), Missing: missing}, nil)
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -32,7 +32,7 @@ type Service struct {
 	work    *work.Set
 
 	directory atomic.Pointer[directory]
-	known     atomic.Pointer[manageapi.TopicSizes] // immutable; as of the last round
+	known     atomic.Pointer[brokerapi.TopicSizes] // immutable; as of the last round
 	started   bool                                 // belongs to Changed
 }
 
@@ -40,7 +40,7 @@ type Service struct {
 func New(cluster *admin.Service, delays *delay.Coordinator, purger *purge.Service, work *work.Set) *Service {
 	s := &Service{cluster: cluster, node: cluster.Node, delays: delays, purger: purger, work: work}
 	s.directory.Store(new(directory).next(s.node.Image()))
-	s.known.Store(new(manageapi.TopicSizes))
+	s.known.Store(new(brokerapi.TopicSizes))
 	return s
 }
 
@@ -102,12 +102,12 @@ func (s *Service) run(co *task.Coro) error {
 // round gives each account a new reading, and returns the pause that pays for it.
 func (s *Service) round(co *task.Coro) time.Duration {
 	d, image := s.directory.Load(), s.node.Image()
-	old, known := *s.known.Load(), manageapi.TopicSizes{}
+	old, known := *s.known.Load(), brokerapi.TopicSizes{}
 	if len(d.accounts) == 0 {
 		s.known.Store(&known)
 		return 0
 	}
-	var req manageapi.SizesRequest
+	var req brokerapi.SizesRequest
 	var pause time.Duration
 	for t := range image.AllTopics() {
 		if d.account(t) == nil {
@@ -164,16 +164,20 @@ func (s *Service) purgeFull(d *directory, image *coord.Image, topics []wire.Topi
 }
 
 // ask returns the brokers' responses, and how many that may lead gave none.
-func (s *Service) ask(co *task.Coro, req manageapi.SizesRequest) (responses []manageapi.SizesResponse, silent int64) {
+func (s *Service) ask(co *task.Coro, req brokerapi.SizesRequest) (responses []brokerapi.SizesResponse, silent int64) {
 	var missing []wire.NodeID
+	take := func(resp wire.Message) error {
+		responses = append(responses, *resp.(*brokerapi.SizesResponse))
+		return nil
+	}
 	co.Wait(func(done func(error)) {
-		admin.AskAll(s.cluster, manageapi.Request(manageapi.Sizes, req), 0, func(r []manageapi.SizesResponse, m []wire.NodeID) {
-			responses, missing = r, m
+		s.cluster.AskAll(&req, 0, take, func(nodes []wire.NodeID) {
+			missing = nodes
 			done(nil)
 		})
 	})
 	if slices.Contains(missing, s.node.ID()) { // the reading must cover this broker's own writes
-		s.ServeSizes(nil, req, func(r manageapi.SizesResponse, _ error) { responses = append(responses, r) })
+		responses = append(responses, *s.Sizes(&req))
 	}
 	for _, id := range missing {
 		if b := s.node.Image().Broker(id); id != s.node.ID() && b != nil && !b.Fenced && !b.Witness() {

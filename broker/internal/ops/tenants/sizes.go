@@ -3,15 +3,14 @@ package tenants
 import (
 	"maps"
 
-	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
-// ServeSizes responds to a broker's round.
-func (s *Service) ServeSizes(_ *admission.Caller, req manageapi.SizesRequest, done func(manageapi.SizesResponse, error)) {
-	resp := manageapi.SizesResponse{Led: manageapi.TopicSizes{}, Recalled: manageapi.TopicSizes{}}
+// Sizes returns the sizes of the parts that this broker leads, and those that it has heard of.
+func (s *Service) Sizes(req *brokerapi.SizesRequest) *brokerapi.SizesResponse {
+	resp := brokerapi.SizesResponse{Led: brokerapi.TopicSizes{}, Recalled: brokerapi.TopicSizes{}}
 	image, delayed, known := s.node.Image(), s.delays.Sizes(), *s.known.Load()
 	for _, id := range req.Topics {
 		if t := image.TopicByID(id); t != nil {
@@ -21,7 +20,7 @@ func (s *Service) ServeSizes(_ *admission.Caller, req manageapi.SizesRequest, do
 	for _, id := range req.Recall {
 		resp.Recalled[id] = known[id]
 	}
-	done(resp, nil)
+	return &resp
 }
 
 // led returns the sizes of the parts of t that this broker leads.
@@ -44,7 +43,7 @@ func (s *Service) led(t *coord.Topic, delayed map[int32]map[wire.TopicID]int64) 
 }
 
 // merge returns the sizes of a topic after a round. During a failover, a part can have two reports or none.
-func merge(id wire.TopicID, old map[int32]int64, responses []manageapi.SizesResponse) map[int32]int64 {
+func merge(id wire.TopicID, old map[int32]int64, responses []brokerapi.SizesResponse) map[int32]int64 {
 	sizes, led := map[int32]int64{}, map[int32]int64{}
 	for _, r := range responses {
 		for part, bytes := range r.Recalled[id] {

@@ -1,15 +1,10 @@
-package manageapi
+package brokerapi
 
 import "github.com/teralog/teralog/wire"
 
-// The actions between brokers for share groups, from feature level 4.
-const (
-	LoadShares   = "share-load"   // LoadSharesRequest, SharesResponse
-	SaveShares   = "share-save"   // SaveSharesRequest, SharesResponse
-	ResumeShares = "share-resume" // ResumeSharesRequest, an empty object
-)
-
 // A LoadSharesRequest makes a broker the only writer of a share group's state in some partitions.
+//
+//wire:api 76 memory=4
 type LoadSharesRequest struct {
 	Group      string          `json:"group"`
 	Token      uint64          `json:"token"` // random, and not 0
@@ -23,6 +18,8 @@ type ShareOfLeader struct {
 }
 
 // A SaveSharesRequest stores states. With a Producer they are all part of its transaction, or none is.
+//
+//wire:api 77 memory=4
 type SaveSharesRequest struct {
 	Group    string           `json:"group"`
 	Producer wire.TxnProducer `json:"producer,omitzero"`
@@ -30,6 +27,8 @@ type SaveSharesRequest struct {
 }
 
 // A ShareState is a committed offset with its metadata.
+//
+//wire:long Metadata
 type ShareState struct {
 	ID       wire.PartitionID `json:"id"`
 	Token    uint64           `json:"token"`    // of the load
@@ -38,12 +37,19 @@ type ShareState struct {
 	Metadata string           `json:"metadata,omitempty"`
 }
 
-// A SharesResponse has one result per partition, in the order of the request.
-type SharesResponse struct {
+// A LoadSharesResponse has one result per partition, in the order of the request.
+type LoadSharesResponse struct {
+	Results []ShareResult `json:"results"`
+}
+
+// A SaveSharesResponse has one result per state, in the order of the request. In a transaction it has none.
+type SaveSharesResponse struct {
 	Results []ShareResult `json:"results"`
 }
 
 // A ShareResult is the outcome for one partition. CONFLICT says that the token is no longer valid.
+//
+//wire:long Metadata
 type ShareResult struct {
 	Code     wire.Code       `json:"code,omitempty"`
 	Offset   wire.Offset     `json:"offset,omitempty"` // of a load; negative: none
@@ -52,7 +58,13 @@ type ShareResult struct {
 }
 
 // A ResumeSharesRequest asks a leader to write the dead letters that a predecessor has left.
+//
+//wire:api 78 memory=4
+//wire:long Partitions
 type ResumeSharesRequest struct {
 	Group      string             `json:"group"`
 	Partitions []wire.PartitionID `json:"partitions"`
 }
+
+// A ResumeSharesResponse is empty.
+type ResumeSharesResponse struct{}

@@ -1,9 +1,6 @@
-package manageapi
+package brokerapi
 
 import "github.com/teralog/teralog/wire"
-
-// Backlog is an action between brokers, from feature level 4: BacklogRequest, BacklogResponse.
-const Backlog = "backlog"
 
 // A BacklogSize is what a group has not committed in one partition.
 type BacklogSize struct {
@@ -13,6 +10,8 @@ type BacklogSize struct {
 }
 
 // A BacklogRequest tells a group's coordinator of the backlog in the partitions that Node leads.
+//
+//wire:api 79 memory=8
 type BacklogRequest struct {
 	Group string                `json:"group"`
 	Topic wire.TopicID          `json:"topic"`

@@ -1,15 +1,15 @@
-package manageapi
+package brokerapi
 
 import "github.com/teralog/teralog/wire"
-
-// Sizes is an action between brokers, from feature level 4: SizesRequest, SizesResponse.
-const Sizes = "sizes"
 
 // TopicSizes holds the bytes of one replica, by topic and part. A part is a partition's number,
 // or -1-n for the topic's pending records in delay shard n.
 type TopicSizes map[wire.TopicID]map[int32]int64
 
 // A SizesRequest asks a broker for the sizes of the parts that it leads.
+//
+//wire:api 80 memory=2
+//wire:long Topics Recall
 type SizesRequest struct {
 	Topics []wire.TopicID `json:"topics"`
 	Recall []wire.TopicID `json:"recall"` // of these, also for what it last heard from others
@@ -19,11 +19,4 @@ type SizesRequest struct {
 type SizesResponse struct {
 	Led      TopicSizes `json:"led"`
 	Recalled TopicSizes `json:"recalled"`
-}
-
-// A TenantRow is what a tenant stores.
-type TenantRow struct {
-	Tenant      string `json:"tenant"`
-	StoredBytes int64  `json:"stored_bytes"`
-	LimitBytes  int64  `json:"limit_bytes"`
 }

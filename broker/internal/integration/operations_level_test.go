@@ -1,0 +1,60 @@
+package integration
+
+import (
+	"context"
+	"regexp"
+	"testing"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/ops"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/wire"
+)
+
+// Each row in turn needs a level that no cluster has, so no check in a service can stand in for the table's.
+func TestEveryListenerChecksTheLevelOfARow(t *testing.T) {
+	refusal := regexp.MustCompile(`feature level \d+ is required|"Code":35\b`)
+	for _, op := range ops.Table {
+		level := op.Level
+		if level == 0 {
+			continue
+		}
+		withLogins(t, 1, func(_ context.Context, s *secured) {
+			m := &matrix{secured: s}
+			m.root = m.connect("admin")
+			requests := operationCases(m.newSubject())[op.Name].requests
+			s.Stop(1) // the Kafka listener reads the rows at its start
+			op.Level = coord.MaxLevel + 1
+			s.Restart()
+			m.root = m.connect("admin")
+			for _, request := range requests {
+				if _, response := m.root.send(request); !refusal.MatchString(response) {
+					s.t.Errorf("%s by %s: got %.300s, want a refusal for the level", op.Name, routeOf(request), response)
+				}
+			}
+		}, withKafka)
+		op.Level = level
+	}
+}
+
+func TestPeerRowsHaveLevels(t *testing.T) {
+	withCluster(t, 1, func(r clusterRig) {
+		f := func(want wire.Code) {
+			r.t.Helper()
+			for _, req := range []wire.Message{new(brokerapi.SizesRequest), manageapi.Request("sizes", struct{}{})} {
+				if err := callAsPeer(r.Broker(1), req, brokerapi.NewResponse(req.API())); wire.CodeOf(err) != want {
+					r.t.Errorf("%v: got %v, want %v", req.API(), err, want)
+				}
+			}
+		}
+		f(wire.CodeUnsupported)
+		r.ok(r.client.UpgradeCluster(r.t.Context(), false))
+		f(wire.CodeOK)
+		if err := r.Call(1, new(brokerapi.SizesRequest), new(brokerapi.SizesResponse)); wire.CodeOf(err) != wire.CodeUnsupported {
+			r.t.Errorf("a client got %v, want UNSUPPORTED", err)
+		}
+	}, func(_ *broker.Config, env *broker.Env) { env.Level = feature.StorageQuotas - 1 })
+}

@@ -1,0 +1,131 @@
+package brokerapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// samples returns a message of each type, with every field set.
+func samples() []wire.Message {
+	id := wire.PartitionID{Topic: 1 << 60, Partition: 3}
+	results := []ShareResult{{Code: wire.CodeConflict, Offset: -1, Metadata: "m", Pending: 9}, {}}
+	size := BacklogSize{Known: true, Bytes: 10, Unstable: 4}
+	return []wire.Message{
+		&LoadSharesRequest{Group: "g", Token: 1 << 63, Partitions: []ShareOfLeader{{ID: id, Epoch: 2}}},
+		&LoadSharesResponse{Results: results},
+		&SaveSharesRequest{Group: "g", Producer: wire.TxnProducer{TxnID: "t", ID: 5, Epoch: 6},
+			States: []ShareState{{ID: id, Token: 7, Sequence: 8, Offset: 9, Metadata: "m"}}},
+		&SaveSharesResponse{Results: results},
+		&ResumeSharesRequest{Group: "g", Partitions: []wire.PartitionID{id}},
+		&ResumeSharesResponse{},
+		&BacklogRequest{Group: "g", Topic: id.Topic, Node: 2, Sizes: map[int32]BacklogSize{0: {}, 3: size}, Confirm: 11},
+		&BacklogResponse{Offsets: []wire.Offset{1, 2}, Sizes: []BacklogSize{size}, Confirmed: true, Exists: true, Reads: true},
+		&SizesRequest{Topics: []wire.TopicID{1024, 1025}, Recall: []wire.TopicID{1025}},
+		&SizesResponse{Led: TopicSizes{1024: {-1: 5, 0: 6}, 1025: {}}, Recalled: TopicSizes{1025: {1: 7}}},
+		&FinalPartitionsRequest{Topic: id.Topic},
+		&FinalPartitionsResponse{Epochs: map[int32]wire.Epoch{0: 4, 2: 5}},
+	}
+}
+
+func nameOf(m wire.Message) string { return reflect.TypeOf(m).Elem().Name() }
+
+func blank(m wire.Message) wire.Message {
+	return reflect.New(reflect.TypeOf(m).Elem()).Interface().(wire.Message)
+}
+
+func wantLine(t *testing.T, file, line string) {
+	t.Helper()
+	frozen, err := os.ReadFile("../../../testdata/wire/" + file)
+	if !slices.Contains(strings.Split(string(frozen), "\n"), line) {
+		t.Errorf("testdata/wire/%s lacks this line (error: %v). Add it only if the message or its version is new.\n%s", file, err, line)
+	}
+}
+
+func TestEveryMessageHasASample(t *testing.T) {
+	for _, r := range wire.APIs() {
+		if reflect.TypeOf(NewRequest(r.API)) == reflect.TypeOf(r.API.NewRequest()) {
+			continue
+		}
+		for _, m := range []wire.Message{NewRequest(r.API), NewResponse(r.API)} {
+			if !slices.ContainsFunc(samples(), func(s wire.Message) bool { return nameOf(s) == nameOf(m) }) {
+				t.Errorf("%s has no sample", nameOf(m))
+			}
+		}
+	}
+}
+
+func TestFrozenLayouts(t *testing.T) {
+	for _, m := range samples() {
+		latest := m.API().MaxVersion()
+		for v := range latest + 1 {
+			wantLine(t, "brokerapi.txt", fmt.Sprintf("%s %d/v%d [%x]", nameOf(m), m.API(), v, m.AppendTo(nil, v)))
+		}
+		body, got := m.AppendTo(nil, latest), blank(m)
+		if err := wire.DecodeBody(new(wire.Reader), got, latest, body); err != nil || !reflect.DeepEqual(got, m) {
+			t.Errorf("got %+v, %v; want %+v", got, err, m)
+		}
+		for n := range body {
+			if wire.DecodeBody(new(wire.Reader), blank(m), latest, body[:n]) == nil {
+				t.Errorf("%s accepts %d of its %d bytes", nameOf(m), n, len(body))
+			}
+		}
+		opaque := m.API().NewRequest()
+		if err := wire.DecodeBody(new(wire.Reader), opaque, latest, body); err != nil || !slices.Equal(opaque.AppendTo(nil, latest), body) {
+			t.Errorf("package wire does not keep the bytes of %s: %v", nameOf(m), err)
+		}
+	}
+}
+
+// The release of level 4 wrote the file.
+func TestLegacyBodies(t *testing.T) {
+	for _, m := range samples() {
+		action := LegacyAction(m.API())
+		if action == "" {
+			continue
+		}
+		body, _ := json.Marshal(LegacyBody(m))
+		wantLine(t, "manage-level4.txt", action+" "+string(body))
+		got := blank(m)
+		if err := json.Unmarshal(body, LegacyBody(got)); err != nil || !reflect.DeepEqual(got, m) {
+			t.Errorf("got %+v, %v; want %+v", got, err, m)
+		}
+	}
+}
+
+func TestLargeValuesPassTheUsualLimits(t *testing.T) {
+	metadata := strings.Repeat("m", wire.MaxString+1)
+	for _, m := range []wire.Message{
+		&SaveSharesRequest{States: []ShareState{{Metadata: metadata}}},
+		&LoadSharesResponse{Results: []ShareResult{{Metadata: metadata}}},
+		&ResumeSharesRequest{Partitions: make([]wire.PartitionID, wire.MaxCount+1)},
+		&SizesRequest{Topics: make([]wire.TopicID, wire.MaxCount+1)},
+	} {
+		if err := wire.DecodeBody(new(wire.Reader), blank(m), 0, m.AppendTo(nil, 0)); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func FuzzBrokerMessages(f *testing.F) {
+	all := samples()
+	for i, m := range all {
+		f.Add(uint8(i), m.AppendTo(nil, 0))
+	}
+	f.Fuzz(func(t *testing.T, kind uint8, body []byte) {
+		m := blank(all[int(kind)%len(all)])
+		if wire.DecodeBody(new(wire.Reader), m, 0, body) != nil {
+			return
+		}
+		again := blank(m)
+		if err := wire.DecodeBody(new(wire.Reader), again, 0, m.AppendTo(nil, 0)); err != nil || !reflect.DeepEqual(again, m) {
+			t.Fatalf("got %+v, %v; want %+v", again, err, m)
+		}
+	})
+}

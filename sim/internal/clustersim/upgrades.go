@@ -1,0 +1,36 @@
+package clustersim
+
+import (
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/wire"
+)
+
+// previousLevel is that of the last release. It has every feature that the workloads use.
+const previousLevel = feature.PeerMessages - 1
+
+// maybeFoundOlder founds some clusters at previousLevel, and upgrades them while the workloads run.
+func (c *cluster) maybeFoundOlder() {
+	if !c.OneIn("plan upgrade", 6) {
+		return
+	}
+	c.configure = append(c.configure, func(_ *broker.Config, env *broker.Env) { env.Level = previousLevel })
+	c.After(c.Between("upgrade", 2*time.Second, 2*faultTime), func() {
+		req := &wire.AlterClusterRequest{Request: c.newID(), Action: wire.ClusterUpgrade}
+		c.newClient().callAny(req, new(wire.AlterClusterResponse), func(err error) {
+			if err == nil {
+				c.Count("level raised under load")
+			}
+		})
+	})
+}
+
+// checkUnderstood reports a request that a broker of the cluster's level might not know.
+func (p *process) checkUnderstood(api wire.API) {
+	if brokerapi.LegacyAction(api) != "" && p.b.Image().Level() < feature.PeerMessages {
+		p.c.Violate("node %d sent %v at feature level %d", p.id, api, p.b.Image().Level())
+	}
+}
