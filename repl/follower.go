@@ -150,7 +150,7 @@ func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 
 // replicate appends the result's batches and adopts its watermarks.
 func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) (complete bool) {
-	switch err := f.log.appendReplicated(r.Data, f.role.epoch, now); {
+	switch err := f.append(r, now); {
 	case err == nil:
 		f.corrupt, complete = 0, true
 	case errors.Is(err, storage.ErrMisaligned) && f.log.offsets.start == f.log.flush.End():
@@ -178,6 +178,18 @@ func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) (complete bool)
 	return complete
 }
 
+// append stores the result's batches.
+func (f *follower) append(r *wire.ReplicaResult, now mem.Now) error {
+	// Only committed records are compacted. Outside the ISR the high watermark does not
+	// show which those are, since that of a new leader may lag.
+	if !f.role.inSync() || f.log.flush.End() < r.HighWatermark {
+		if err := f.log.storage.PrepareCopy(r.Data, f.role.epoch); err != nil {
+			return err
+		}
+	}
+	return f.log.appendReplicated(r.Data, f.role.epoch, now)
+}
+
 // refetch handles batches that failed verification. The network may have
 // changed them, so only the second failure is reported.
 func (f *follower) refetch(err error, now mem.Now) {
@@ -192,8 +204,15 @@ func (f *follower) refetch(err error, now mem.Now) {
 
 // truncate removes the records from to on, which the leader does not have.
 func (f *follower) truncate(to wire.Offset) {
+	restart := func() error { return f.log.dir.storage.RestartLog(f.log.storage, 0, nil) }
 	if to < f.log.offsets.start {
-		f.editLog(f.log.offsets.start, func() error { return f.log.dir.storage.RestartLog(f.log.storage, 0, nil) })
+		f.editLog(f.log.offsets.start, restart)
+		return
+	}
+	// An unclean election takes back committed records. The leader has the values that those replaced.
+	unclean := f.role.current.UncleanEpoch
+	if unclean > f.log.view().EpochBefore(to+1) && !f.role.inSync() && f.log.storage.SupersededFrom(to, unclean) {
+		f.editLog(to, restart)
 		return
 	}
 	f.editLog(to, func() error { return f.log.dir.storage.TruncateLog(f.log.storage, to) })

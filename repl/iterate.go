@@ -94,6 +94,9 @@ func (p *Partition) advance(now mem.Now) {
 	o := &p.log.offsets
 	oldStart := o.start
 	p.repairer.Plan(p.follower.paused || p.loop.Closing(), now)
+	if p.role.leading || p.follower.near && p.role.inSync() {
+		p.log.settleCopies()
+	}
 	p.moveOffsets(now)
 	p.publish()
 

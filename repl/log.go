@@ -104,6 +104,13 @@ func (l *localLog) appendReplicated(data []byte, epoch wire.Epoch, now mem.Now) 
 	return nil
 }
 
+// settleCopies is for a replica that has every committed record. After a shortage the next iteration tries again.
+func (l *localLog) settleCopies() {
+	if err := l.storage.SettleCopies(); err != nil && !storage.Shortage(err) {
+		l.dir.disk.Fail(fmt.Errorf("compaction marker of %v: %w", l.name, err))
+	}
+}
+
 // maybeRequireFlush keeps an appended batch from counting as replicated before it is
 // flushed, if a coordinator acts on its acknowledgement: it commits a transaction, forgets
 // an outcome, or deletes a delayed record. Each replica applies this rule by itself.

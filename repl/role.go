@@ -155,11 +155,15 @@ func (p *Partition) stepDown(epoch wire.Epoch) {
 	p.publisher.emit(Event{Kind: SteppedDown, Epoch: epoch})
 }
 
-// ensureRewound reports whether the log has none of the records that a voids. If it
-// has, the replica gives up its role until they are in quarantine.
+// ensureRewound reports whether the log has none of the records that a voids, and lacks
+// none because of them. Otherwise the replica gives up its role until they are in quarantine.
 func (p *Partition) ensureRewound(a *Assignment) bool {
 	v, to := p.log.view(), a.RewindOffset
-	if last := v.EpochBefore(v.End()); v.End() <= to || last == wire.NoEpoch || last >= a.RewindEpoch {
+	if last := v.EpochBefore(v.End()); last == wire.NoEpoch || last >= a.RewindEpoch {
+		return true
+	}
+	incomplete := a.RewindRestart < to && p.log.storage.SupersededFrom(to, a.RewindEpoch)
+	if v.End() <= to && !incomplete {
 		return true
 	}
 	if p.role.current == rewinding && p.log.editor.Scheduled() {
@@ -172,12 +176,12 @@ func (p *Partition) ensureRewound(a *Assignment) bool {
 	}
 	p.setRole(rewinding)
 	work := func() error { return p.dir.storage.RewindOrRestartLog(p.log.storage, to, a.RewindRestart) }
-	if p.configured.Load().Held != nil && to < v.Cleaned() { // the restart would drop the earlier records
+	if p.configured.Load().Held != nil && (incomplete || to < v.Cleaned()) { // the restart would drop the earlier records
 		work = p.log.quarantineFirst(v.Start(), a.LeaderEpoch, work)
 	}
 	p.follower.pauseFor(repair.Edit{
 		Work: work,
-		Done: func() { p.publisher.emitInEpoch(Event{Kind: LogTruncated, From: to, To: v.End()}) },
+		Done: func() { p.publisher.emitInEpoch(Event{Kind: LogTruncated, From: min(to, v.End()), To: v.End()}) },
 	})
 	return false
 }

@@ -202,6 +202,9 @@ func (c *Compaction) Apply(now mem.Now) (done bool, err error) {
 	if c.out == nil {
 		return true, l.saveCleaned(cleanedState{l.cleaned.with(cleanedPass{f.to, now.Wall}, c.expired), f.expiring})
 	}
+	if err := l.markSuperseded(c.view.EpochBefore(f.to), max(f.to, l.superseded.end)); err != nil {
+		return false, err
+	}
 	before := l.sums.bytes
 	if err := l.Swap(c.out); err != nil {
 		return false, err

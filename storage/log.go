@@ -87,14 +87,15 @@ func orDefault[T int | int64 | time.Duration](v, otherwise T) T {
 // anywhere, and so may Flush and Checkpoint.Run, each by one goroutine at a
 // time. Everything readers need they find in the View.
 type Log struct {
-	home      *home
-	topic     string
-	o         Options
-	producers *producer.State
-	epochs    epochs
-	report    RecoveryReport
-	replica   replicaState
-	cleaned   cleanedState
+	home       *home
+	topic      string
+	o          Options
+	producers  *producer.State
+	epochs     epochs
+	report     RecoveryReport
+	replica    replicaState
+	cleaned    cleanedState
+	superseded supersededMarker
 
 	view   atomic.Pointer[View]
 	place  func() *View // where the next view is written

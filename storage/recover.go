@@ -91,6 +91,7 @@ func (r *recovery) list() error {
 		return err
 	}
 	h.newest.load(es)
+	r.log.superseded.load(es)
 	for _, e := range es {
 		r.has[e.Name] = e.Size
 		if base, ok := parseName(e, logSuffix); ok {

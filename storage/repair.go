@@ -17,6 +17,7 @@ type Repair struct {
 	*Rewrite
 	missing   CorruptRange
 	producers bool // a supplied batch has a producer
+	compacted bool // one lacks records
 }
 
 // Repair starts the repair of the damage at offset at, which lies in [Start, ActiveBase).
@@ -95,6 +96,7 @@ func (r *Repair) Supply(data []byte) error {
 		}
 		id, _, _ := b.Producer()
 		r.producers = r.producers || id != wire.NoProducer || b.Count() == 0
+		r.compacted = r.compacted || lacksRecords(b)
 	}
 	return nil
 }

@@ -53,6 +53,7 @@ func (d *Dir) restartOpen(l *Log, at wire.Offset, producers []byte) error {
 	if err := l.Reset(at); err != nil {
 		return err
 	}
+	l.superseded = supersededMarker{}
 	l.flush.removed.Store(0)
 	l.Checkpointed(p)
 	return l.restoreProducers(at)

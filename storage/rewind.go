@@ -20,7 +20,8 @@ func (d *Dir) RewindOrRestartLog(l *Log, to, restart wire.Offset) error {
 	if err := d.copyBatches(v, from, path.Join(d.in(quarantineName), folder)); err != nil {
 		return fmt.Errorf("quarantine from offset %d: %w", to, err)
 	}
-	if to < max(v.start, v.Cleaned()) {
+	// The marker may overstate, so it counts only if the records will be copied again.
+	if to < max(v.start, v.Cleaned()) || restart < to && to < l.superseded.end {
 		return d.RestartLog(l, restart, nil)
 	}
 	return d.TruncateLog(l, to)

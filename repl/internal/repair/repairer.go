@@ -201,6 +201,9 @@ func (r *Repairer) apply(j *job, err error) {
 		err = t.Log.MarkReplay()
 	}
 	if err == nil {
+		err = j.segment.Prepare(t.Log, r.assignment.LeaderEpoch)
+	}
+	if err == nil {
 		err = t.Log.Swap(j.segment.Rewrite)
 	}
 	switch r.next = j.damage.To; {
