@@ -26,6 +26,8 @@ type symptom struct {
 	delay, others time.Duration
 	// These say that the bytes which the broker sends, or receives, could explain it.
 	bySending, byReceiving bool
+	// onBrokenLink says that it was measured on one link that also misses heartbeats.
+	onBrokenLink bool
 }
 
 func (y symptom) marked() bool {
@@ -143,6 +145,7 @@ func (c comparison) asFollower() (found symptom) {
 			continue
 		}
 		y.what = fmt.Sprintf("records of node %d reach it after", p.Node)
+		y.onBrokenLink = p.lacksLink(c.suspect)
 		if y.others < minDelay {
 			return y
 		}
@@ -163,14 +166,31 @@ func (c comparison) onlyDisk() bool {
 // peersCouldCarry reports whether the peers have shown that they would cope with the load that could explain y.
 func (c comparison) peersCouldCarry(y symptom) bool {
 	var sent, received int64
+	congested := c.peersCongested()
 	for _, p := range c.peers {
 		d := p.delays()
-		sent, received = max(sent, d.Sent, d.Bandwidth/slowFactor), max(received, d.Received, d.Bandwidth/slowFactor)
+		sent, received = max(sent, d.Bandwidth/slowFactor), max(received, d.Bandwidth/slowFactor)
+		if !congested {
+			sent, received = max(sent, d.Sent), max(received, d.Received)
+		}
 	}
 	load := c.suspect.delays()
 	// Two followers of the same partitions never report quite the same rate.
 	enough := (!y.bySending || sent >= load.Sent) && (!y.byReceiving || received >= load.Received*9/10)
 	return enough || mem.Mutant("busy broker taken for slow")
+}
+
+// peersCongested reports whether records are steadily late between two of the peers. Their traffic is
+// then no proof that they cope with it, and only a trial shows spare bandwidth.
+func (c comparison) peersCongested() bool {
+	for _, a := range c.peers {
+		for _, b := range c.peers {
+			if l := a.delayTo(b); c.beyond(l.Copy, l, copyRoundTrips) > 0 {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // beyond returns the level of d, or 0 if it is short or the distance of link l explains it.

@@ -65,6 +65,9 @@ func (v *view) judgeSpeeds(r roles, missed int) {
 	if v.ticks%compareTicks == 0 || missed >= compareTicks {
 		for _, s := range v.sessions {
 			v.compare(s)
+			if s.slow.evidence == "" {
+				s.slow.found = 0 // before this tick's verdict
+			}
 		}
 	}
 	count(&v.hindered, v.controller == v.self && (v.metadataHung() || v.tooSlowToControl(r)))
@@ -99,7 +102,9 @@ func (v *view) compare(s *session) {
 	if len(found) == 0 {
 		return
 	}
-	w.suspected, w.failsDials = true, !c.onlyDisk()
+	// A broken link delays records both ways, which says nothing about the end that is at fault.
+	w.suspected = slices.ContainsFunc(found, func(y symptom) bool { return !y.onBrokenLink })
+	w.failsDials = !c.onlyDisk()
 	if w.demoted || s.drained() || mem.Mutant("burst taken for slowness") {
 		w.evidence = found[0].String()
 		return

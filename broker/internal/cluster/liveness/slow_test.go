@@ -348,3 +348,42 @@ func TestReplacedOnlyOnceALeaderHasMoved(t *testing.T) {
 	f(3, []wire.UUID{{2}}, false)
 	f(2, []wire.UUID{{2}}, true)
 }
+
+// All links are equally narrow, and the load is uneven.
+func TestCongestedPeersProveNoCapacity(t *testing.T) {
+	f := func(name string, amongPeers time.Duration, bandwidth int64, want string) {
+		t.Run(name, func(t *testing.T) {
+			m := measured(t, 5)
+			for i := range m.delays {
+				m.delays[i].Sent, m.delays[i].Received, m.delays[i].Bandwidth = 2000, 2000, bandwidth
+			}
+			m.copies(2, time.Second, 3)
+			m.copies(2, ms, 1)
+			m.copies(4, amongPeers, 5)
+			m.expect(time.Minute, want)
+		})
+	}
+
+	f("the peers keep up", ms, 0, "slow 3")
+	f("they are late too", 400*ms, 1000, "")
+	f("they are late, but have bandwidth to spare", 400*ms, 1e6, "slow 3")
+}
+
+func TestNoDemotionAsTheEvidenceEnds(t *testing.T) {
+	m := measured(t, 3)
+	v := m.views[0]
+	v.ticks = compareTicks - 1
+	v.session(3).slow = slowness{evidence: "late", found: settleTicks - 1}
+	m.expect(time.Minute, "")
+}
+
+// The last records across a link are late before it counts as broken, in either direction.
+func TestDelayOnABrokenLinkPicksNoEnd(t *testing.T) {
+	for _, late := range both(2, 3) {
+		m := measured(t, 3)
+		m.copies(late.from, ms, 1)
+		m.delays[late.from-1].Peers[1].Copy.PeakMicros = micros(time.Second)
+		m.cut = both(2, 3)
+		m.expect(time.Minute, "demote 3 [2]")
+	}
+}
