@@ -362,3 +362,14 @@ func TestTrashIsConfirmedBeforeItIsFinal(t *testing.T) {
 		}
 	})
 }
+
+func TestClientLeavesABrokerThatCannotDial(t *testing.T) {
+	withFirewall(t, 3, func(r firewalledRig) {
+		r.drop(func(from int, _ string) bool { return from == 1 })
+		time.Sleep(6 * time.Second)
+		ctx, cancel := context.WithTimeout(r.t.Context(), 9*time.Second)
+		defer cancel()
+		_, err := r.connect(r.Addrs()...).CreateTopic(ctx, client.TopicSpec{Name: "t", Partitions: 1})
+		r.ok(err)
+	})
+}

@@ -24,7 +24,7 @@ type client struct {
 	routeTime time.Duration // for which it keeps a route
 	conns     [maxNodes + 1]*conn
 	leaders   map[wire.PartitionID]route
-	silent    wire.NodeID // where callAny last timed out
+	failed    wire.NodeID // where callAny last got a retriable error
 
 	rack     string                           // of its fetches, if any
 	referred map[wire.PartitionID]wire.NodeID // the followers that it reads from
@@ -76,12 +76,12 @@ func (cl *client) connect(to wire.NodeID) *conn {
 // callAny sends a request to a random broker.
 func (cl *client) callAny(req, resp wire.Message, done func(error)) {
 	to := cl.c.anyNode("bootstrap").id
-	if cl.c.lasting && to == cl.silent { // else bad luck alone could exceed maxStall
+	if cl.c.lasting && to == cl.failed { // the Go client moves on too; else bad luck alone could exceed maxStall
 		to = to%wire.NodeID(len(cl.c.nodes)) + 1
 	}
 	cl.call(to, req, resp, func(err error) {
-		if wire.CodeOf(err) == wire.CodeTimeout {
-			cl.silent = to
+		if wire.CodeOf(err).Retriable() {
+			cl.failed = to
 		}
 		done(err)
 	})

@@ -51,3 +51,18 @@ func TestObserversLeaveAStaleVoter(t *testing.T) {
 		}
 	}
 }
+
+// Such a broker refuses each change only after its dial has timed out.
+func TestChangesAvoidABrokerThatCannotDial(t *testing.T) {
+	quiet(t, nil, func(s scenario) {
+		s.lasting = true
+		s.net.blocks = func(d dial) bool { return d.from == 1 }
+		defer s.faults.endLasting()
+		s.pass(reactionTime)
+		for range 30 {
+			created := false
+			s.createTopic(s.newID().String(), 1, nil, func(wire.TopicID) { created = true })
+			s.within(dialTimeout*3/2, "a topic after at most one refusal", func() bool { return created })
+		}
+	})
+}
