@@ -542,6 +542,7 @@ func (c TopicConfig) Storage() storage.Options {
 		RetentionAge:      c.RetentionAge,
 		ProducerRetention: c.ProducerRetention,
 		AppendTime:        c.TimeType == AppendTime,
+		Compacted:         c.Cleanup.Compacts(),
 	}
 }
 

@@ -37,6 +37,7 @@ type followerState struct {
 	highWatermark wire.Offset // the leader's, capped at the local log end
 	leaderStart   wire.Offset // the leader's log start
 	near          bool        // the last result reached the leader's high watermark
+	behind        bool        // it did not; both are false before the first result
 	caughtUp      bool        // near has been true
 	backlog       wire.Offset // the log end when it first was
 	corrupt       int         // consecutive results that failed their CRC
@@ -133,6 +134,9 @@ func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 	}
 	switch r.Code {
 	case wire.CodeOK:
+		if f.maybeCopyAfresh(f.log.flush.End()) {
+			return false
+		}
 		// A result sent ahead may continue another session's result for the same token.
 		return (r.Offset == 0 || r.Offset == f.log.flush.End()) && f.replicate(r, now)
 	case wire.CodeTruncated:
@@ -169,6 +173,7 @@ func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) (complete bool)
 	f.leaderStart = r.Start
 	f.log.cleanedByAll = r.CleanedByAll
 	f.near = end >= r.HighWatermark
+	f.behind = !f.near
 	if f.near && !f.caughtUp {
 		f.caughtUp, f.backlog = true, end
 	}
@@ -204,18 +209,25 @@ func (f *follower) refetch(err error, now mem.Now) {
 
 // truncate removes the records from to on, which the leader does not have.
 func (f *follower) truncate(to wire.Offset) {
-	restart := func() error { return f.log.dir.storage.RestartLog(f.log.storage, 0, nil) }
 	if to < f.log.offsets.start {
-		f.editLog(f.log.offsets.start, restart)
-		return
+		f.editLog(f.log.offsets.start, f.emptyLog)
+	} else if !f.maybeCopyAfresh(to) {
+		f.editLog(to, func() error { return f.log.dir.storage.TruncateLog(f.log.storage, to) })
 	}
-	// An unclean election takes back committed records. The leader has the values that those replaced.
+}
+
+func (f *follower) emptyLog() error { return f.log.dir.storage.RestartLog(f.log.storage, 0, nil) }
+
+// maybeCopyAfresh empties a log that agrees with the leader's up to an offset, if an unclean election
+// may have taken back records that replaced some below it. All of it goes to quarantine, since
+// the leader's copy is then the only one.
+func (f *follower) maybeCopyAfresh(agreed wire.Offset) bool {
 	unclean := f.role.current.UncleanEpoch
-	if unclean > f.log.view().EpochBefore(to+1) && !f.role.inSync() && f.log.storage.SupersededFrom(to, unclean) {
-		f.editLog(to, restart)
-		return
+	if !f.log.storage.SupersededFrom(agreed, unclean) || f.role.inSync() || f.log.view().EpochBefore(agreed+1) >= unclean {
+		return false
 	}
-	f.editLog(to, func() error { return f.log.dir.storage.TruncateLog(f.log.storage, to) })
+	f.editLogKeeping(agreed, f.log.offsets.start, f.emptyLog)
+	return true
 }
 
 // restart replaces the log by an empty one at the leader's first batch.

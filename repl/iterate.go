@@ -94,7 +94,7 @@ func (p *Partition) advance(now mem.Now) {
 	o := &p.log.offsets
 	oldStart := o.start
 	p.repairer.Plan(p.follower.paused || p.loop.Closing(), now)
-	if p.role.leading || p.follower.near && p.role.inSync() {
+	if p.role.leading || !p.follower.behind && p.role.inSync() {
 		p.log.settleCopies()
 	}
 	p.moveOffsets(now)

@@ -125,6 +125,7 @@ func (p *Partition) setRole(a *Assignment) {
 		Self:           p.role.self,
 		Leader:         a.Leader,
 		LeaderEpoch:    a.LeaderEpoch,
+		RewindEpoch:    a.RewindEpoch,
 		PartitionEpoch: a.PartitionEpoch,
 		Replicas:       a.Replicas,
 		ISR:            a.ISR,
@@ -162,8 +163,8 @@ func (p *Partition) ensureRewound(a *Assignment) bool {
 	if last := v.EpochBefore(v.End()); last == wire.NoEpoch || last >= a.RewindEpoch {
 		return true
 	}
-	incomplete := a.RewindRestart < to && p.log.storage.SupersededFrom(to, a.RewindEpoch)
-	if v.End() <= to && !incomplete {
+	incomplete := func() bool { return a.RewindRestart < to && p.log.storage.SupersededFrom(to, a.RewindEpoch) }
+	if v.End() <= to && !incomplete() {
 		return true
 	}
 	if p.role.current == rewinding && p.log.editor.Scheduled() {
@@ -175,9 +176,12 @@ func (p *Partition) ensureRewound(a *Assignment) bool {
 		p.stepDown(p.role.epoch)
 	}
 	p.setRole(rewinding)
-	work := func() error { return p.dir.storage.RewindOrRestartLog(p.log.storage, to, a.RewindRestart) }
-	if p.configured.Load().Held != nil && (incomplete || to < v.Cleaned()) { // the restart would drop the earlier records
-		work = p.log.quarantineFirst(v.Start(), a.LeaderEpoch, work)
+	rewind := func() error { return p.dir.storage.RewindOrRestartLog(p.log.storage, to, a.RewindRestart) }
+	work := func() error { // a pass may advance before this runs
+		if p.configured.Load().Held != nil && (incomplete() || to < p.log.storage.View().Cleaned()) {
+			return p.log.quarantineFirst(v.Start(), a.LeaderEpoch, rewind)() // the restart would drop the earlier records
+		}
+		return rewind()
 	}
 	p.follower.pauseFor(repair.Edit{
 		Work: work,

@@ -2,6 +2,7 @@ package repl
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/teralog/teralog/internal/feature"
@@ -12,7 +13,7 @@ import (
 
 // overwritten returns a cluster whose log has a=1 and b=1, and from offset 2 on a=2.
 func overwritten(t *testing.T, beforeOverwrite func(*cluster)) *cluster {
-	c := newCluster(t, Settings{})
+	c := newCluster(t, Settings{Log: storage.Options{Compacted: true}})
 	for _, n := range c.nodes[1:] {
 		c.must(n.dir.RaiseLevel(feature.SegmentRewrites))
 	}
@@ -80,9 +81,33 @@ func (c *cluster) rewind(to wire.Offset, leader wire.NodeID) {
 // copyFromLeader replaces the disk of node 2.
 func (c *cluster) copyFromLeader() {
 	c.wipe(2)
-	c.setISR(1, 3)
+	c.setISR(slices.DeleteFunc(slices.Clone(c.state.ISR), func(n wire.NodeID) bool { return n == 2 })...)
 	c.start(2)
 	c.run(8000)
+}
+
+// loseFirstSegment makes node 2 repair its log.
+func (c *cluster) loseFirstSegment() {
+	c.seal(2)
+	c.kill(2)
+	c.must(c.nodes[2].fs.Remove(partitionPath + "/00000000000000000000.log"))
+	c.start(2)
+	c.run(15_000)
+}
+
+// copyFirstBatch is copyFromLeader, but leaves node 2 isolated with one batch.
+func (c *cluster) copyFirstBatch() {
+	c.tamper = func(resp *wire.ReplicaFetchResponse) {
+		for i := range resp.Results {
+			if r := &resp.Results[i]; len(r.Data) > 0 {
+				r.Data = r.Data[:wire.Batch(r.Data).Len()]
+				c.held[2] = [4]bool{1: true, 3: true}
+			}
+		}
+	}
+	c.copyFromLeader()
+	c.tamper = nil
+	c.want("the end of the copy", c.view(2).End, 1)
 }
 
 // waysToLoseAValue make node 2 drop a=1 in favour of a=2. Node 3 keeps both.
@@ -101,11 +126,7 @@ var waysToLoseAValue = map[string]func(*cluster){
 	},
 	"a repair from a compacted log": func(c *cluster) {
 		c.compact(1, true)
-		c.seal(2)
-		c.kill(2)
-		c.must(c.nodes[2].fs.Remove(partitionPath + "/00000000000000000000.log"))
-		c.start(2)
-		c.run(15_000)
+		c.loseFirstSegment()
 	},
 }
 
@@ -130,31 +151,44 @@ func TestVoidedRecordsGiveBackTheValuesTheyReplaced(t *testing.T) {
 func TestFailbackDuringTheCopyOfACompactedLog(t *testing.T) {
 	c := overwritten(t, nil)
 	c.compact(1, true)
-	c.tamper = func(resp *wire.ReplicaFetchResponse) { // node 2 gets only the first batch
-		for i := range resp.Results {
-			if r := &resp.Results[i]; len(r.Data) > 0 {
-				r.Data = r.Data[:wire.Batch(r.Data).Len()]
-				c.isolate(2)
-			}
-		}
-	}
-	c.copyFromLeader()
-	c.want("the end of the copy", c.view(2).End, 1)
-	c.tamper = nil
+	c.copyFirstBatch()
 	c.heal()
 	c.rewind(2, 3)
 	c.want("after", c.records(2), "[a=1 b=1]")
 }
 
-func TestUncleanElectionGivesBackReplacedValues(t *testing.T) {
-	c := overwritten(t, func(c *cluster) {
-		c.kill(3)
-		c.setISR(1, 2)
-	})
+func TestNoRepairFromAReplicaThatMissedTheFailback(t *testing.T) {
+	c := overwritten(t, nil)
 	c.compact(1, true)
-	c.compact(2, false)
-	c.start(3)
-	c.electUnclean(3)
-	c.converge()
+	c.nodes[1].stale = true
+	c.rewind(2, 3)
+	c.setISR(1, 2, 3) // so that node 1 is asked first
+	c.loseFirstSegment()
 	c.want("after", c.records(2), "[a=1 b=1]")
+}
+
+// Mirrors, restores and salvage fill gaps with empty batches.
+func TestGapsInAPlainLogAreNoCompaction(t *testing.T) {
+	c := overwritten(t, nil)
+	c.compact(1, true)
+	c.settings = Settings{}
+	c.copyFromLeader()
+	c.rewind(2, 2)
+	c.want("after", c.records(2), "[b=1]")
+}
+
+func TestUncleanElectionGivesBackReplacedValues(t *testing.T) {
+	for _, lose := range []func(*cluster){waysToLoseAValue["an abandoned pass"], (*cluster).copyFirstBatch} {
+		c := overwritten(t, func(c *cluster) {
+			c.kill(3)
+			c.setISR(1, 2)
+		})
+		c.compact(1, true)
+		lose(c)
+		c.start(3)
+		c.electUnclean(3)
+		c.converge()
+		c.want("after", c.records(2), "[a=1 b=1]")
+		c.want("in quarantine", c.ranges(1, LogQuarantined), "0-3")
+	}
 }

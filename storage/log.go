@@ -57,6 +57,7 @@ type Options struct {
 	ProducerRetention time.Duration // how long an idle producer is known; default 24 h
 	MaxProducers      int           // producers known at once; default 100,000
 	AppendTime        bool          // records' time is the leader's append time
+	Compacted         bool          // replicas of this log are compacted
 
 	// Synced says that nothing ever depended on this log's bytes before they
 	// were flushed. Bad bytes followed by a valid, contiguous batch were then

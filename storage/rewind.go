@@ -21,7 +21,7 @@ func (d *Dir) RewindOrRestartLog(l *Log, to, restart wire.Offset) error {
 		return fmt.Errorf("quarantine from offset %d: %w", to, err)
 	}
 	// The marker may overstate, so it counts only if the records will be copied again.
-	if to < max(v.start, v.Cleaned()) || restart < to && to < l.superseded.end {
+	if to < max(v.start, v.Cleaned()) || restart < to && to < l.supersededEnd() {
 		return d.RestartLog(l, restart, nil)
 	}
 	return d.TruncateLog(l, to)

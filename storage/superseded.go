@@ -33,10 +33,10 @@ type supersededMarker struct {
 // load takes in the marker among the entries of a log's folder.
 func (m *supersededMarker) load(entries []Entry) {
 	for _, e := range entries {
-		var found supersededMarker
 		if !strings.HasPrefix(e.Name, supersededPrefix) {
 			continue
 		}
+		var found supersededMarker
 		if _, err := fmt.Sscanf(e.Name, supersededFormat, &found.epoch, &found.end); err == nil {
 			*m = supersededMarker{max(m.epoch, found.epoch), max(m.end, found.end), e.Name}
 		}
@@ -72,9 +72,15 @@ func (l *Log) markSuperseded(epoch wire.Epoch, end wire.Offset) error {
 // lacksRecords reports whether b has fewer records than offsets, as compaction leaves it.
 func lacksRecords(b wire.Batch) bool { return b.Count() <= int(b.LastOffsetDelta()) }
 
+// mayBeCompacted is false for a log whose batches lack records only because they fill gaps.
+func (l *Log) mayBeCompacted() bool { return l.o.Compacted || l.superseded.end > 0 }
+
 // PrepareCopy precedes an AppendReplicated of batches that the leader may have compacted.
 // The owner calls it. Errors are those of Append.
 func (l *Log) PrepareCopy(data []byte, leader wire.Epoch) error {
+	if !l.mayBeCompacted() {
+		return nil
+	}
 	for b, err := range wire.Batches(data) {
 		if err == nil && lacksRecords(b) {
 			return l.markSuperseded(leader, unknownEnd)
@@ -85,7 +91,7 @@ func (l *Log) PrepareCopy(data []byte, leader wire.Epoch) error {
 
 // Prepare precedes the swap of a repaired segment into l, in the given leader epoch. The owner calls it.
 func (r *Repair) Prepare(l *Log, leader wire.Epoch) error {
-	if !r.compacted {
+	if !r.compacted || !l.mayBeCompacted() {
 		return nil
 	}
 	return l.markSuperseded(leader, unknownEnd)
@@ -103,5 +109,13 @@ func (l *Log) SettleCopies() error {
 // SupersededFrom reports whether the log may lack records because of later ones that lie at
 // or beyond an offset and precede a leader epoch. The owner calls it.
 func (l *Log) SupersededFrom(offset wire.Offset, before wire.Epoch) bool {
-	return offset < l.superseded.end && l.superseded.epoch < before
+	return offset < l.supersededEnd() && l.superseded.epoch < before
+}
+
+// supersededEnd leaves out what an ordinary truncation has removed, which was never committed.
+func (l *Log) supersededEnd() wire.Offset {
+	if l.superseded.end == unknownEnd {
+		return unknownEnd
+	}
+	return min(l.superseded.end, l.tail.End())
 }

@@ -1851,6 +1851,9 @@ func (m *ReplicaReadRequest) AppendTo(dst []byte, v Version) []byte {
 	if v >= 1 {
 		dst = AppendBool(dst, m.Salvage)
 	}
+	if v >= 2 {
+		dst = Append32(dst, m.RewindEpoch)
+	}
 	return dst
 }
 
@@ -1864,6 +1867,10 @@ func (m *ReplicaReadRequest) Decode(r *Reader, v Version) {
 	m.Salvage = false
 	if v >= 1 {
 		m.Salvage = r.Bool()
+	}
+	m.RewindEpoch = 0
+	if v >= 2 {
+		m.RewindEpoch = Epoch(r.I32())
 	}
 }
 

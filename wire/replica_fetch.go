@@ -95,14 +95,19 @@ type ReplicaResult struct {
 // repair damage. The donor must have the batch at From under the same leader
 // epoch, which proves that both logs hold the same records there.
 //
-//wire:api 30 versions=0-1 memory=1
+//wire:api 30 versions=0-2 memory=1
 //wire:since 1 Salvage
+//wire:since 2 RewindEpoch
 type ReplicaReadRequest struct {
 	ID       PartitionID
 	From, To Offset // To is exclusive; the range lies within Epoch
 	Epoch    Epoch
 	Cleaned  Offset // the donor must have compacted at least so far
 	Salvage  bool   // from version 1: also look for intact batches inside a damaged range
+
+	// From version 2: the leader epoch of the last failback, which the donor must have reached.
+	// Until then it may lack records that void ones have replaced.
+	RewindEpoch Epoch
 }
 
 // ReplicaReadResponse holds whole batches, starting with the one that contains

@@ -78,6 +78,8 @@ func (d *Donor) read(req *wire.ReplicaReadRequest) (resp wire.ReplicaReadRespons
 	switch {
 	case v.Err != nil:
 		return resp, v.Err
+	case req.RewindEpoch > max(v.Epoch, v.Log.EpochBefore(v.End), 0):
+		return resp, wire.Errorf(wire.CodeBusy, "this replica has not followed the failback of epoch %d yet", req.RewindEpoch)
 	case req.From < v.Start:
 		return wire.ReplicaReadResponse{Next: min(v.Start, req.To)}, nil
 	case req.From >= v.End || v.Log.EpochBefore(req.From+1) < req.Epoch:

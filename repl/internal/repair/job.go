@@ -67,7 +67,7 @@ func (j *job) advance() error {
 	if missing.From == missing.To {
 		return j.finish()
 	}
-	j.request = wire.ReplicaReadRequest{ID: j.target.Name.ID, From: missing.From, To: missing.To, Epoch: epoch}
+	j.request = wire.ReplicaReadRequest{ID: j.target.Name.ID, From: missing.From, To: missing.To, Epoch: epoch, RewindEpoch: j.assignment.RewindEpoch}
 	if cleaned := j.view.Cleaned(); cleaned > missing.From {
 		j.request.Cleaned = cleaned
 	}
