@@ -166,11 +166,10 @@ func (c comparison) onlyDisk() bool {
 // peersCouldCarry reports whether the peers have shown that they would cope with the load that could explain y.
 func (c comparison) peersCouldCarry(y symptom) bool {
 	var sent, received int64
-	congested := c.peersCongested()
 	for _, p := range c.peers {
 		d := p.delays()
 		sent, received = max(sent, d.Bandwidth/slowFactor), max(received, d.Bandwidth/slowFactor)
-		if !congested {
+		if !c.congested(p) {
 			sent, received = max(sent, d.Sent), max(received, d.Received)
 		}
 	}
@@ -180,17 +179,22 @@ func (c comparison) peersCouldCarry(y symptom) bool {
 	return enough || mem.Mutant("busy broker taken for slow")
 }
 
-// peersCongested reports whether records are steadily late between two of the peers. Their traffic is
-// then no proof that they cope with it, and only a trial shows spare bandwidth.
-func (c comparison) peersCongested() bool {
-	for _, a := range c.peers {
-		for _, b := range c.peers {
-			if l := a.delayTo(b); c.beyond(l.Copy, l, copyRoundTrips) > 0 {
-				return true
+// congested reports whether records are late on at least half of p's links with the other peers. Its
+// traffic is then no proof that it copes, and only a trial shows spare bandwidth.
+func (c comparison) congested(p *session) bool {
+	c.level = peak
+	measured, late := 0, 0
+	for _, other := range c.peers {
+		for _, l := range [...]wire.PeerDelay{p.delayTo(other), other.delayTo(p)} {
+			if peak(l.Copy) > 0 {
+				measured++
+			}
+			if c.beyond(l.Copy, l, copyRoundTrips) > 0 {
+				late++
 			}
 		}
 	}
-	return false
+	return late > 0 && 2*late >= measured
 }
 
 // beyond returns the level of d, or 0 if it is short or the distance of link l explains it.

@@ -360,6 +360,7 @@ func TestCongestedPeersProveNoCapacity(t *testing.T) {
 			m.copies(2, time.Second, 3)
 			m.copies(2, ms, 1)
 			m.copies(4, amongPeers, 5)
+			m.copies(1, amongPeers, 2)
 			m.expect(time.Minute, want)
 		})
 	}
@@ -367,6 +368,19 @@ func TestCongestedPeersProveNoCapacity(t *testing.T) {
 	f("the peers keep up", ms, 0, "slow 3")
 	f("they are late too", 400*ms, 1000, "")
 	f("they are late, but have bandwidth to spare", 400*ms, 1e6, "slow 3")
+}
+
+func TestTwoSlowBrokersDoNotHideEachOther(t *testing.T) {
+	m := measured(t, 6)
+	for i, b := range m.brokers {
+		m.delays[i].Sent, m.delays[i].Received = 2000, 2000
+		m.copies(b.Node, ms, 1, 2, 3, 4)
+		m.copies(b.Node, time.Second, 5, 6)
+	}
+	m.copies(5, time.Second, 1, 2, 3, 4)
+	m.copies(6, time.Second, 1, 2, 3, 4)
+	m.delays[4].Pause, m.delays[5].Pause = delayOf(time.Second), delayOf(time.Second)
+	m.expect(time.Minute, "slow 5; slow 6")
 }
 
 func TestNoDemotionAsTheEvidenceEnds(t *testing.T) {
