@@ -74,7 +74,7 @@ func TestHugeBody(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer r.b.HTTPHandler().Start(ln)()
+	defer r.b.HTTPHandler().(*console.Server).Start(ln)()
 	for _, head := range []string{"Content-Length: 1073741824", "Transfer-Encoding: chunked"} {
 		c, err := net.Dial("tcp", ln.Addr().String())
 		if err != nil {
@@ -116,7 +116,7 @@ func TestFront(t *testing.T) {
 	ask("/metrics", 200, "teralog_build")
 	ask("/debug/pprof/", 404, "")
 	r.b.config.HTTPPprof = true
-	f = r.b.HTTPHandler()
+	f = r.b.HTTPHandler().(*console.Server)
 	ask("/debug/pprof/", 200, "goroutine")
 	ask("/debug/pprof/heap?debug=1", 200, "heap profile")
 }

@@ -26,7 +26,7 @@ func newTxnClient(c *kafkaClient) *txnClient {
 	p := call[protocol.InitProducerIDResponse](c, protocol.InitProducerID,
 		&protocol.InitProducerIDRequest{TransactionalID: new("x"), TimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1})
 	c.expect(p.Code, protocol.OK)
-	return &txnClient{client: c, id: p.ProducerID, epoch: p.ProducerEpoch}
+	return &txnClient{kafkaClient: c, id: p.ProducerID, epoch: p.ProducerEpoch}
 }
 
 func (c *txnClient) begin() {
@@ -35,7 +35,7 @@ func (c *txnClient) begin() {
 		return
 	}
 	req := &protocol.AddPartitionsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Topics: inTopic(int32(0))}
-	c.expect(call[protocol.TxnPartitionsResponse](c.client, protocol.AddPartitionsToTxn, req).Topics[0].Partitions[0].Code, protocol.OK)
+	c.expect(call[protocol.TxnPartitionsResponse](c.kafkaClient, protocol.AddPartitionsToTxn, req).Topics[0].Partitions[0].Code, protocol.OK)
 }
 
 func (c *txnClient) write(offset int) {
@@ -65,7 +65,7 @@ func (c *txnClient) tryEnd(commit bool) protocol.Code {
 	c.Helper()
 	h := c.header(protocol.EndTxn, 5)
 	c.send(h, &protocol.EndTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Commit: commit})
-	resp := receive[protocol.TxnResponse](c.client, h)
+	resp := receive[protocol.TxnResponse](c.kafkaClient, h)
 	if c.v2 && resp.Code == protocol.OK {
 		c.id, c.epoch, c.sequence = resp.ProducerID, resp.ProducerEpoch, 0
 	}
@@ -92,7 +92,7 @@ func (c *txnClient) markLog(cluster *testcluster.Cluster) (lose func()) {
 		c.expect(storage.ReplaceFile(cluster.Disk(1), name, kept), nil)
 		cluster.Restart(1)
 		time.Sleep(time.Second)
-		c.client = dialKafka(c.T, cluster, 1)
+		c.kafkaClient = dialKafka(c.T, cluster, 1)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestPowerCutKeepsTransactionInRarelyUsedPartition(t *testing.T) {
 		c := newTxnClient(plain)
 		for range 70 {
 			req := &protocol.AddOffsetsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Group: "g"}
-			c.expect(call[protocol.TxnResponse](c.client, protocol.AddOffsetsToTxn, req).Code, protocol.OK)
+			c.expect(call[protocol.TxnResponse](c.kafkaClient, protocol.AddOffsetsToTxn, req).Code, protocol.OK)
 			c.end(true)
 		}
 		c.begin()

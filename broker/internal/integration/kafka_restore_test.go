@@ -27,7 +27,7 @@ func TestRestoreFencesEveryInstance(t *testing.T) {
 			c.write(0)
 			for _, old := range earlier {
 				req := &protocol.EndTxnRequest{TransactionalID: "x", ProducerID: old.id, ProducerEpoch: old.epoch, Commit: true}
-				c.expect(call[protocol.TxnResponse](c.client, protocol.EndTxn, req).Code, protocol.ProducerFenced)
+				c.expect(call[protocol.TxnResponse](c.kafkaClient, protocol.EndTxn, req).Code, protocol.ProducerFenced)
 			}
 			c.end(true)
 			earlier = append(earlier, c)
@@ -52,10 +52,10 @@ func TestRestoreMergesNoTransactions(t *testing.T) {
 		}
 		c := newTxnClient(coordinator())
 		c.begin()
-		c.client = dialKafka(plain.T, cluster, leader)
+		c.kafkaClient = dialKafka(plain.T, cluster, leader)
 		c.write(0)
 		cluster.Stop(leader)
-		c.client = coordinator()
+		c.kafkaClient = coordinator()
 		c.end(true)
 		cluster.Stop(second)
 		cluster.Stop(third)
@@ -66,7 +66,7 @@ func TestRestoreMergesNoTransactions(t *testing.T) {
 		cluster.Disk(third).Fail("open:/@transactions/", 0, syscall.EMFILE)
 		cluster.Restart() // the coordinator's election waits for the third's log
 		time.Sleep(2 * time.Second)
-		c.client = dialKafka(plain.T, cluster, leader)
+		c.kafkaClient = dialKafka(plain.T, cluster, leader)
 		c.sendRecord()
 		time.Sleep(time.Second)
 		cluster.Kill(third)

@@ -117,7 +117,7 @@ func plainAndTLS(t *testing.T, f func(*costRig)) {
 		}
 		t.Run(name, func(t *testing.T) {
 			onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
-				r.client, r.reader = c, dialKafka(c.T, cluster, 1)
+				r.kafkaClient, r.reader = c, dialKafka(c.T, cluster, 1)
 				if secure {
 					config := &tls.Config{RootCAs: ca.Pool(), ServerName: "node1", DynamicRecordSizingDisabled: true}
 					r.conn, r.reader.conn = tls.Client(r.conn, config), tls.Client(r.reader.conn, config)

@@ -35,7 +35,7 @@ func newWorkQueue(cluster *testcluster.Cluster, c *kafkaClient, login *wire.Cred
 	c.create()
 	const groupResource = 32
 	c.expect(c.configure(groupResource, "g", append(settings, "share.auto.offset.reset=earliest")...), protocol.OK)
-	return &workQueue{client: c, cluster: cluster, admin: admin, topicID: c.describe().ID}
+	return &workQueue{kafkaClient: c, cluster: cluster, admin: admin, topicID: c.describe().ID}
 }
 
 // put writes records, given as "key=value", in one compressed batch.
@@ -82,12 +82,12 @@ func (q *workQueue) connect(node int32) *kafkaClient {
 
 func (q *workQueue) worker(name string) *queueWorker {
 	q.cluster.Await("the member has joined", func() bool {
-		found := call[protocol.FindCoordinatorResponse](q.client, protocol.FindCoordinator, &protocol.FindCoordinatorRequest{Key: "g"})
+		found := call[protocol.FindCoordinatorResponse](q.kafkaClient, protocol.FindCoordinator, &protocol.FindCoordinatorRequest{Key: "g"})
 		join := &protocol.ShareGroupHeartbeatRequest{Group: "g", Member: name, Topics: []string{"t"}}
 		return found.Code == protocol.OK &&
 			call[protocol.ConsumerGroupHeartbeatResponse](q.connect(found.Node), protocol.ShareGroupHeartbeat, join).Code == protocol.OK
 	})
-	return &queueWorker{client: q.connect(q.describe().Partitions[0].Leader), q: q, name: name}
+	return &queueWorker{kafkaClient: q.connect(q.describe().Partitions[0].Leader), q: q, name: name}
 }
 
 func (w *queueWorker) topics(batches ...protocol.AcknowledgementBatch) []protocol.ShareTopic[protocol.ShareAcknowledgements] {
@@ -140,7 +140,7 @@ func (w *queueWorker) settle(ackType int8, first, last int64) {
 	req := &protocol.ShareAcknowledgeRequest{Group: "g", Member: w.name, SessionEpoch: w.epoch,
 		Topics: w.topics(protocol.AcknowledgementBatch{First: first, Last: last, Types: []int8{ackType}})}
 	w.epoch++
-	resp := call[protocol.ShareAcknowledgeResponse](w.client, protocol.ShareAcknowledge, req)
+	resp := call[protocol.ShareAcknowledgeResponse](w.kafkaClient, protocol.ShareAcknowledge, req)
 	w.expect(resp.Code, protocol.OK)
 	w.expect(resp.Topics[0].Partitions[0].Code, protocol.OK)
 }
@@ -410,7 +410,7 @@ func TestShareFetchFollowsRightsAndIsAudited(t *testing.T) {
 		})
 		q.expect(err, nil)
 		defer ann.Close()
-		q.expect(len((&workQueue{client: c, admin: ann}).letters()), 2)
+		q.expect(len((&workQueue{kafkaClient: c, admin: ann}).letters()), 2)
 
 		rule(topic, "t", deny)
 		w.expect(w.take(9), protocol.TopicAuthorizationFailed)

@@ -40,7 +40,7 @@ func joinShareGroup(cluster *testcluster.Cluster, c *kafkaClient, id string) *sh
 	c.Helper()
 	resp := c.shareHeartbeat(id, 0, "t")
 	c.expect(resp.Code, protocol.OK)
-	return &shareMember{client: dialKafka(c.T, cluster, 1), id: id, topic: resp.Assignment.Topics[0].ID}
+	return &shareMember{kafkaClient: dialKafka(c.T, cluster, 1), id: id, topic: resp.Assignment.Topics[0].ID}
 }
 
 func (c *kafkaClient) shareHeartbeat(member string, epoch int32, topics ...string) *protocol.ConsumerGroupHeartbeatResponse {
@@ -62,7 +62,7 @@ func (m *shareMember) request(epoch int32, acks ...protocol.AcknowledgementBatch
 
 // outcome returns the first error code of a fetch, and each acquired offset with its delivery count.
 func (m *shareMember) outcome(req *protocol.ShareFetchRequest) (code protocol.Code, acquired string) {
-	resp := call[protocol.ShareFetchResponse](m.client, protocol.ShareFetch, req)
+	resp := call[protocol.ShareFetchResponse](m.kafkaClient, protocol.ShareFetch, req)
 	if resp.Code != protocol.OK {
 		return resp.Code, ""
 	}
@@ -107,7 +107,7 @@ func (m *shareMember) fetchFails(req *protocol.ShareFetchRequest, want protocol.
 // acknowledgeIn returns the code of the request, or else that of its partition.
 func (m *shareMember) acknowledgeIn(epoch int32, renews bool, acks ...protocol.AcknowledgementBatch) protocol.Code {
 	req := &protocol.ShareAcknowledgeRequest{Group: "g", Member: m.id, SessionEpoch: epoch, Renews: renews, Topics: m.topics(acks)}
-	resp := call[protocol.ShareAcknowledgeResponse](m.client, protocol.ShareAcknowledge, req)
+	resp := call[protocol.ShareAcknowledgeResponse](m.kafkaClient, protocol.ShareAcknowledge, req)
 	if resp.Code != protocol.OK {
 		return resp.Code
 	}

@@ -19,7 +19,7 @@ func TestOperatorFindsAndAbortsATransaction(t *testing.T) {
 		c.createOn(cluster, []wire.NodeID{wire.NodeID(node%3 + 1)})
 		p := newTxnClient(coordinator)
 		p.begin()
-		p.client = leader
+		p.kafkaClient = leader
 		p.write(0)
 		time.Sleep(time.Second)
 

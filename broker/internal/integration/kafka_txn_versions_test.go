@@ -25,13 +25,13 @@ func weakOnlyInVersion1(t *testing.T, scenario func(*testcluster.Cluster, *txnCl
 
 func (c *txnClient) tryWrite() (stored bool) {
 	c.sendRecord()
-	return receive[protocol.ProduceResponse](c.client, newest(protocol.Produce)).Topics[0].Partitions[0].Code == protocol.OK
+	return receive[protocol.ProduceResponse](c.kafkaClient, newest(protocol.Produce)).Topics[0].Partitions[0].Code == protocol.OK
 }
 
 func (c *txnClient) fetchCommitted() protocol.FetchResult {
 	req := fetchFrom(0)
 	req.ReadCommitted = true
-	return call[protocol.FetchResponse](c.client, protocol.Fetch, req).Topics[0].Partitions[0]
+	return call[protocol.FetchResponse](c.kafkaClient, protocol.Fetch, req).Topics[0].Partitions[0]
 }
 
 func TestDelayedWrite(t *testing.T) {

@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/teralog/teralog/broker"
@@ -14,30 +15,32 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Each row in turn needs a level that no cluster has, so no check in a service can stand in for the table's.
+// The rows get a level that no cluster has, so no check in a service can stand in for the table's.
 func TestEveryListenerChecksTheLevelOfARow(t *testing.T) {
 	refusal := regexp.MustCompile(`feature level \d+ is required|"Code":35\b`)
-	for _, op := range ops.Table {
+	levelled := slices.DeleteFunc(slices.Clone(ops.Table), func(op *ops.Operation) bool { return op.Level == 0 })
+	for _, op := range levelled {
 		level := op.Level
-		if level == 0 {
-			continue
-		}
-		withLogins(t, 1, func(_ context.Context, s *secured) {
-			m := &matrix{secured: s}
-			m.root = m.connect("admin")
-			requests := operationCases(m.newSubject())[op.Name].requests
-			s.Stop(1) // the Kafka listener reads the rows at its start
+		t.Cleanup(func() { op.Level = level })
+	}
+	withLogins(t, 1, func(_ context.Context, s *secured) {
+		m := &matrix{secured: s}
+		m.root = m.connect("admin")
+		cases := operationCases(m.newSubject())
+		s.Stop(1) // the Kafka listener reads the rows at its start
+		for _, op := range levelled {
 			op.Level = coord.MaxLevel + 1
-			s.Restart()
-			m.root = m.connect("admin")
-			for _, request := range requests {
+		}
+		s.Restart()
+		m.root = m.connect("admin")
+		for _, op := range levelled {
+			for _, request := range cases[op.Name].requests {
 				if _, response := m.root.send(request); !refusal.MatchString(response) {
 					s.t.Errorf("%s by %s: got %.300s, want a refusal for the level", op.Name, routeOf(request), response)
 				}
 			}
-		}, withKafka)
-		op.Level = level
-	}
+		}
+	}, withKafka)
 }
 
 func TestPeerRowsHaveLevels(t *testing.T) {

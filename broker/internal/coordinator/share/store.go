@@ -28,15 +28,16 @@ type store struct {
 	first     int // the stream at which the next request begins, if the last one was full
 }
 
-// failureOf returns the outcome of a request to the coordinator for its stream i.
-func failureOf(results []brokerapi.ShareResult, i int, err error) error {
+// failureOf returns the outcome of a request to the coordinator for its stream i. After
+// an error it leaves the results alone, since a late response may still be written there.
+func failureOf(results *[]brokerapi.ShareResult, i int, err error) error {
 	switch {
 	case err != nil:
 		return err
-	case i >= len(results):
-		return wire.Errorf(wire.CodeInternal, "the coordinator sent only %d results", len(results))
-	case results[i].Code != wire.CodeOK:
-		return results[i].Code
+	case i >= len(*results):
+		return wire.Errorf(wire.CodeInternal, "the coordinator sent only %d results", len(*results))
+	case (*results)[i].Code != wire.CodeOK:
+		return (*results)[i].Code
 	}
 	return nil
 }
@@ -66,7 +67,7 @@ func (m *machine) loadStreams(streams []*stream) {
 	resp := new(brokerapi.LoadSharesResponse)
 	m.callCoordinator(wire.GroupCoordinator, m.group, &req, resp, func(err error) {
 		for i, s := range streams {
-			switch err := failureOf(resp.Results, i, err); {
+			switch err := failureOf(&resp.Results, i, err); {
 			case s.closed != nil:
 			case err == wire.CodeUnstableOffset: // a predecessor's dead letters; their transaction would time out
 				m.Abort(resp.Results[i].Pending)
@@ -186,7 +187,7 @@ func (m *machine) save() {
 	m.callCoordinator(wire.GroupCoordinator, m.group, &req, resp, func(err error) {
 		m.store.saving = false
 		for i, s := range streams {
-			m.finishSave(s, req.States[i], failureOf(resp.Results, i, err))
+			m.finishSave(s, req.States[i], failureOf(&resp.Results, i, err))
 		}
 	})
 }

@@ -81,7 +81,7 @@ func TestChangesOfProduce(t *testing.T) {
 
 func TestParseRefusesDamage(t *testing.T) {
 	body := Request{Identity{"a", "b"}, wire.APIProduce, 0, []byte("body")}.Message().Body
-	bad := []string{body + "x", Request{API: 9999}.Message().Body, Request{API: wire.APIProduce, Version: 99}.message().Body}
+	bad := []string{body + "x", Request{API: 9999}.Message().Body, Request{API: wire.APIProduce, Version: 99}.Message().Body}
 	for n := range len(body) {
 		bad = append(bad, body[:n])
 	}
