@@ -14,8 +14,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// TestRollingUpgrade takes three real nodes from the binary in TERALOG_RELEASE,
-// which has only feature level 1, to this build. No write may fail or be lost.
+// TestRollingUpgrade takes three real nodes from the binary in TERALOG_RELEASE
+// to this build. No write may fail or be lost.
 func TestRollingUpgrade(t *testing.T) {
 	release := os.Getenv("TERALOG_RELEASE")
 	if release == "" {
@@ -54,7 +54,7 @@ func TestRollingUpgrade(t *testing.T) {
 	must(err)
 	topics, err := admin.ListTopics(ctx)
 	must(err)
-	holder := int(topics[0].Partitions[0].Leader) // the release serves a topic only through that node
+	holder := int(topics[0].Partitions[0].Leader) // feature level 1 serves a topic only through that node
 	c := connect(nodes.Servers()[holder-1])
 
 	written, _, err := scored.WriteThrough(ctx, c, l, func() error {
@@ -80,6 +80,6 @@ func TestRollingUpgrade(t *testing.T) {
 	must(nodes.Kill(holder))
 	must(scored.CheckCounters(ctx, connect(nodes.Servers()...), l.Topic, written))
 	if binary = release; nodes.Restart(holder) == nil {
-		t.Error("the release opened a directory of feature level 2")
+		t.Error("the release opened a directory of a newer feature level")
 	}
 }

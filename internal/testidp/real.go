@@ -27,7 +27,7 @@ type Real struct {
 func StartReal(t testing.TB, lifetime time.Duration, callback string) *Real {
 	dir := os.Getenv("TESTIDP_DIR")
 	if dir == "" {
-		t.Skip("TESTIDP_DIR is not set; see the step \"single sign-on\" in .ci/run")
+		t.Skip("TESTIDP_DIR is not set; see the suite \"services\" of .ci/full")
 	}
 	cmd := exec.Command("node", "provider.mjs", fmt.Sprint(lifetime.Seconds()), Audience, Secret, callback)
 	cmd.Dir, cmd.Stderr = dir, t.Output()

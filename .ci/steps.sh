@@ -1,0 +1,69 @@
+# What .ci/run and .ci/full share. Every step prints its name and how long it took.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+only=${STEPS:-.} # a pattern for the names of the steps to run
+simulator=./sim/internal/clustersim
+integration=./broker/internal/integration
+bin=$(mktemp -d)
+trap 'rm -rf "$bin"' EXIT
+
+# Compiling is half of a run. Leave out debug data, and share the cache between checkouts.
+plain_flags=$(go env GOFLAGS)
+export GOFLAGS="$plain_flags -trimpath -gcflags=all=-dwarf=false -ldflags=-w"
+export GORACE=atexit_sleep_ms=0
+
+# Compilers, linters and simulators run faster with fewer collections. Other tests keep the default.
+compile() { GOGC=400 "$@"; }
+
+step() {
+	local name=$1 start=$SECONDS
+	shift
+	[[ $name == build || $name =~ $only ]] || return 0
+	echo "== $name"
+	"$@"
+	echo "== $name: $((SECONDS - start)) s"
+}
+
+# overlap runs a step in the background, one for each processor, and prints its output when it
+# has ended. It is only for steps that compile or use a simulated clock, which load cannot fail.
+overlap() {
+	[[ $1 =~ $only ]] || return 0
+	while (($(jobs -pr | wc -l) >= $(nproc))); do sleep 0.2; done
+	[[ ! -e $bin/failed ]] || return 0
+	(
+		log=$bin/$BASHPID.log
+		step "$@" >"$log" 2>&1 & # in a condition, the step would go on after an error
+		wait $! || echo "== FAILED $1" >>"$bin/failed"
+		cat "$log"
+	) &
+}
+
+await_overlapped() {
+	wait
+	[[ ! -e $bin/failed ]] || { cat "$bin/failed"; return 1; }
+}
+
+# Side modules hold other people's clients and systems; their quick tests need only Go.
+in_side_modules() {
+	for file in $(git ls-files '*/go.mod'); do
+		(
+			cd "$(dirname "$file")"
+			"$@"
+		)
+	done
+}
+
+build() { compile go build -o "$bin/teralog" .; }
+
+# race also poisons released buffers.
+race() {
+	compile go build -race -tags checked ./broker
+	TEST_LONG=${RACE_LONG:-} go test -vet=off -race -tags checked -short -timeout 20m "$@"
+}
+
+# The packages whose own tests run goroutines against each other. The others step state machines.
+concurrent=(
+	./mem ./wire ./raft ./repl ./client ./client/internal/sender ./internal/{task,transport,syncmap}
+	./broker ./broker/internal/{base/work,base/events,cluster/peer}
+)
