@@ -134,9 +134,6 @@ func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 	}
 	switch r.Code {
 	case wire.CodeOK:
-		if f.maybeCopyAfresh(f.log.flush.End()) {
-			return false
-		}
 		// A result sent ahead may continue another session's result for the same token.
 		return (r.Offset == 0 || r.Offset == f.log.flush.End()) && f.replicate(r, now)
 	case wire.CodeTruncated:
@@ -210,24 +207,10 @@ func (f *follower) refetch(err error, now mem.Now) {
 // truncate removes the records from to on, which the leader does not have.
 func (f *follower) truncate(to wire.Offset) {
 	if to < f.log.offsets.start {
-		f.editLog(f.log.offsets.start, f.emptyLog)
-	} else if !f.maybeCopyAfresh(to) {
-		f.editLog(to, func() error { return f.log.dir.storage.TruncateLog(f.log.storage, to) })
+		f.editLog(f.log.offsets.start, func() error { return f.log.dir.storage.RestartLog(f.log.storage, 0, nil) })
+		return
 	}
-}
-
-func (f *follower) emptyLog() error { return f.log.dir.storage.RestartLog(f.log.storage, 0, nil) }
-
-// maybeCopyAfresh empties a log that agrees with the leader's up to an offset, if an unclean election
-// may have taken back records that replaced some below it. All of it goes to quarantine, since
-// the leader's copy is then the only one.
-func (f *follower) maybeCopyAfresh(agreed wire.Offset) bool {
-	unclean := f.role.current.UncleanEpoch
-	if !f.log.storage.SupersededFrom(agreed, unclean) || f.role.inSync() || f.log.view().EpochBefore(agreed+1) >= unclean {
-		return false
-	}
-	f.editLogKeeping(agreed, f.log.offsets.start, f.emptyLog)
-	return true
+	f.editLog(to, func() error { return f.log.dir.storage.TruncateLog(f.log.storage, to) })
 }
 
 // restart replaces the log by an empty one at the leader's first batch.

@@ -121,11 +121,15 @@ func (p *Partition) applyAssignment(now mem.Now) {
 // setRole makes a the current assignment.
 func (p *Partition) setRole(a *Assignment) {
 	p.role.current = a
+	var rewound wire.Epoch
+	if p.configured.Load().Log.Compacted { // in other logs, void records replace none
+		rewound = a.RewindEpoch
+	}
 	p.repairer.Assign(repair.Assignment{
 		Self:           p.role.self,
 		Leader:         a.Leader,
 		LeaderEpoch:    a.LeaderEpoch,
-		RewindEpoch:    a.RewindEpoch,
+		RewindEpoch:    rewound,
 		PartitionEpoch: a.PartitionEpoch,
 		Replicas:       a.Replicas,
 		ISR:            a.ISR,

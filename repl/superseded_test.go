@@ -2,7 +2,6 @@ package repl
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/teralog/teralog/internal/feature"
@@ -12,16 +11,13 @@ import (
 )
 
 // overwritten returns a cluster whose log has a=1 and b=1, and from offset 2 on a=2.
-func overwritten(t *testing.T, beforeOverwrite func(*cluster)) *cluster {
+func overwritten(t *testing.T) *cluster {
 	c := newCluster(t, Settings{Log: storage.Options{Compacted: true}})
 	for _, n := range c.nodes[1:] {
 		c.must(n.dir.RaiseLevel(feature.SegmentRewrites))
 	}
 	c.put("a", "1")
 	c.put("b", "1")
-	if beforeOverwrite != nil {
-		beforeOverwrite(c)
-	}
 	c.put("a", "2")
 	return c
 }
@@ -81,7 +77,7 @@ func (c *cluster) rewind(to wire.Offset, leader wire.NodeID) {
 // copyFromLeader replaces the disk of node 2.
 func (c *cluster) copyFromLeader() {
 	c.wipe(2)
-	c.setISR(slices.DeleteFunc(slices.Clone(c.state.ISR), func(n wire.NodeID) bool { return n == 2 })...)
+	c.setISR(1, 3)
 	c.start(2)
 	c.run(8000)
 }
@@ -133,14 +129,14 @@ var waysToLoseAValue = map[string]func(*cluster){
 func TestVoidedRecordsGiveBackTheValuesTheyReplaced(t *testing.T) {
 	for name, lose := range waysToLoseAValue {
 		t.Run("failback after "+name, func(t *testing.T) {
-			c := overwritten(t, nil)
+			c := overwritten(t)
 			lose(c)
 			c.want("before", c.records(2), "[b=1 a=2]")
 			c.rewind(2, 3)
 			c.want("after", c.records(2), "[a=1 b=1]")
 		})
 		t.Run("planned switch after "+name, func(t *testing.T) { // it voids nothing, so nothing is copied again
-			c := overwritten(t, nil)
+			c := overwritten(t)
 			lose(c)
 			c.rewind(3, 2)
 			c.want("after", c.records(2), "[b=1 a=2]")
@@ -149,7 +145,7 @@ func TestVoidedRecordsGiveBackTheValuesTheyReplaced(t *testing.T) {
 }
 
 func TestFailbackDuringTheCopyOfACompactedLog(t *testing.T) {
-	c := overwritten(t, nil)
+	c := overwritten(t)
 	c.compact(1, true)
 	c.copyFirstBatch()
 	c.heal()
@@ -158,7 +154,7 @@ func TestFailbackDuringTheCopyOfACompactedLog(t *testing.T) {
 }
 
 func TestNoRepairFromAReplicaThatMissedTheFailback(t *testing.T) {
-	c := overwritten(t, nil)
+	c := overwritten(t)
 	c.compact(1, true)
 	c.nodes[1].stale = true
 	c.rewind(2, 3)
@@ -169,26 +165,10 @@ func TestNoRepairFromAReplicaThatMissedTheFailback(t *testing.T) {
 
 // Mirrors, restores and salvage fill gaps with empty batches.
 func TestGapsInAPlainLogAreNoCompaction(t *testing.T) {
-	c := overwritten(t, nil)
+	c := overwritten(t)
 	c.compact(1, true)
 	c.settings = Settings{}
 	c.copyFromLeader()
 	c.rewind(2, 2)
 	c.want("after", c.records(2), "[b=1]")
-}
-
-func TestUncleanElectionGivesBackReplacedValues(t *testing.T) {
-	for _, lose := range []func(*cluster){waysToLoseAValue["an abandoned pass"], (*cluster).copyFirstBatch} {
-		c := overwritten(t, func(c *cluster) {
-			c.kill(3)
-			c.setISR(1, 2)
-		})
-		c.compact(1, true)
-		lose(c)
-		c.start(3)
-		c.electUnclean(3)
-		c.converge()
-		c.want("after", c.records(2), "[a=1 b=1]")
-		c.want("in quarantine", c.ranges(1, LogQuarantined), "0-3")
-	}
 }

@@ -112,7 +112,7 @@ func (l *Log) SupersededFrom(offset wire.Offset, before wire.Epoch) bool {
 	return offset < l.supersededEnd() && l.superseded.epoch < before
 }
 
-// supersededEnd leaves out what an ordinary truncation has removed, which was never committed.
+// supersededEnd leaves out what a truncation has removed.
 func (l *Log) supersededEnd() wire.Offset {
 	if l.superseded.end == unknownEnd {
 		return unknownEnd

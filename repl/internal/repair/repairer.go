@@ -27,7 +27,7 @@ const (
 type Assignment struct {
 	Self, Leader   wire.NodeID
 	LeaderEpoch    wire.Epoch
-	RewindEpoch    wire.Epoch // of the last failback; 0: none
+	RewindEpoch    wire.Epoch // of a failback that donors must have followed; 0: none
 	PartitionEpoch int32
 	Replicas, ISR  []wire.NodeID
 }
