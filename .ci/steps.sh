@@ -20,6 +20,7 @@ step() {
 	local name=$1 start=$SECONDS
 	shift
 	[[ $name == build || $name =~ $only ]] || return 0
+	[[ ! $name =~ $only ]] || touch "$bin/matched"
 	echo "== $name"
 	"$@"
 	echo "== $name: $((SECONDS - start)) s"
@@ -54,6 +55,8 @@ in_side_modules() {
 	done
 }
 
+require_match() { [[ -e $bin/matched ]] || { echo "no step matches $only; see .ci/full --list" >&2; return 2; }; }
+
 build() { compile go build -o "$bin/teralog" .; }
 
 # race also poisons released buffers.
@@ -62,8 +65,8 @@ race() {
 	TEST_LONG=${RACE_LONG:-} go test -vet=off -race -tags checked -short -timeout 20m "$@"
 }
 
-# The packages whose own tests run goroutines against each other. The others step state machines.
+# The packages in which goroutines share the most state.
 concurrent=(
-	./mem ./wire ./raft ./repl ./client ./client/internal/sender ./internal/{task,transport,syncmap}
-	./broker ./broker/internal/{base/work,base/events,cluster/peer}
+	./mem ./wire ./storage ./raft ./coord ./repl ./repl/internal/pending ./client ./client/internal/sender ./internal/{task,transport,syncmap}
+	./broker ./broker/internal/{base/work,base/events,cluster/peer,listener/kafka}
 )

@@ -36,13 +36,13 @@ const (
 	// The metadata holds users, ACLs and quotas, and @audit holds the trail.
 	AccessControl = 2
 
-	// Logs may hold batches in Kafka's codecs.
+	// The Kafka listener serves, so logs may hold batches in Kafka's codecs.
 	KafkaListener = 2
 )
 
 // Level 3.
 const (
-	// A broker with a broken link, port or disk gives up its leaderships and its place in ISRs.
+	// A broker that is demoted for a broken link or disk stays out of ISRs.
 	Demotions = 3
 
 	// A cluster that has lost its quorum continues in a new generation.
@@ -87,7 +87,7 @@ const (
 	// Partitions join a Kafka transaction without being declared.
 	TransactionsV2 = 3
 
-	// Offsets and delayed records are discarded if their transaction is lost.
+	// Staged offsets and delayed records that get no marker are resolved by asking for the outcome.
 	StagedSweep = 3
 
 	// A promotion freezes pending delayed records and moves them to the new source.
@@ -137,7 +137,7 @@ const (
 	// controller picks one side of a broken link between two sites.
 	Racks = 4
 
-	// Group offsets return to the point of a loss or a failback.
+	// Group offsets carry a leader epoch, and return to the point of a loss or a failback.
 	OffsetRewinds = 4
 
 	// Offsets carry the state of work queues, and groups have share settings.
@@ -149,7 +149,7 @@ const (
 	// A delay shard claims a partition of a delay topic, so that delay.target can change safely.
 	DelayClaims = 4
 
-	// Fetches and listings of delayed records take filters, which key indexes serve.
+	// The console searches by key index, and looks up delayed records on other brokers.
 	Lookups = 4
 
 	// Topics keep the settings without effect that are new in Kafka 4.4.
@@ -170,7 +170,7 @@ const (
 	// The audit trail can be tiered, and its heads go to the object store.
 	AuditArchive = 4
 
-	// Objects in a store are encrypted.
+	// With a key file, objects in a store and the secrets of mirrors are encrypted.
 	Encryption = 4
 
 	// Backups have format 2, with roles, the origins of dead letters and skipped damage.

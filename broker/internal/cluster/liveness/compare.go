@@ -169,7 +169,7 @@ func (c comparison) peersCouldCarry(y symptom) bool {
 	for _, p := range c.peers {
 		d := p.delays()
 		sent, received = max(sent, d.Bandwidth/slowFactor), max(received, d.Bandwidth/slowFactor)
-		if !c.congested(p) {
+		if !c.congested(p, y.delay/(slowFactor*slowFactor)) {
 			sent, received = max(sent, d.Sent), max(received, d.Received)
 		}
 	}
@@ -179,9 +179,9 @@ func (c comparison) peersCouldCarry(y symptom) bool {
 	return enough || mem.Mutant("busy broker taken for slow")
 }
 
-// congested reports whether records are late on at least half of p's links with the other peers. Its
-// traffic is then no proof that it copes, and only a trial shows spare bandwidth.
-func (c comparison) congested(p *session) bool {
+// congested reports whether records are late by over least on half of p's links with the other peers.
+// Its traffic is then no proof that it copes, and only a trial shows spare bandwidth.
+func (c comparison) congested(p *session, least time.Duration) bool {
 	c.level = peak
 	measured, late := 0, 0
 	for _, other := range c.peers {
@@ -189,7 +189,7 @@ func (c comparison) congested(p *session) bool {
 			if peak(l.Copy) > 0 {
 				measured++
 			}
-			if c.beyond(l.Copy, l, copyRoundTrips) > 0 {
+			if c.beyond(l.Copy, l, copyRoundTrips) > least {
 				late++
 			}
 		}

@@ -366,6 +366,7 @@ func TestCongestedPeersProveNoCapacity(t *testing.T) {
 	}
 
 	f("the peers keep up", ms, 0, "slow 3")
+	f("they are only a little late", 40*ms, 0, "slow 3")
 	f("they are late too", 400*ms, 1000, "")
 	f("they are late, but have bandwidth to spare", 400*ms, 1e6, "slow 3")
 }
