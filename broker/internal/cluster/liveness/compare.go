@@ -26,7 +26,7 @@ type symptom struct {
 	delay, others time.Duration
 	// These say that the bytes which the broker sends, or receives, could explain it.
 	bySending, byReceiving bool
-	// onBrokenLink says that it was measured on one link that also misses heartbeats.
+	// onBrokenLink says that it was measured on one link that carries heartbeats in neither direction.
 	onBrokenLink bool
 }
 
@@ -145,7 +145,7 @@ func (c comparison) asFollower() (found symptom) {
 			continue
 		}
 		y.what = fmt.Sprintf("records of node %d reach it after", p.Node)
-		y.onBrokenLink = p.lacksLink(c.suspect)
+		y.onBrokenLink = p.misses(c.suspect.Node) && c.suspect.misses(p.Node)
 		if y.others < minDelay {
 			return y
 		}

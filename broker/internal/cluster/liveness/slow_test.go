@@ -402,3 +402,12 @@ func TestDelayOnABrokenLinkPicksNoEnd(t *testing.T) {
 		m.expect(time.Minute, "demote 3 [2]")
 	}
 }
+
+// Under packet loss single connections stall, and the late copies are the first sign of the cause.
+func TestLateFollowerIsBlamedForAStalledConnection(t *testing.T) {
+	m := measured(t, 3)
+	m.copies(2, ms, 1)
+	m.delays[1].Peers[1].Copy.PeakMicros = micros(time.Second)
+	m.cut = []link{{3, 2}}
+	m.expect(time.Minute, "demote 3 [2]")
+}
