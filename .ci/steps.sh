@@ -3,6 +3,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 only=${STEPS:-.} # a pattern for the names of the steps to run
+latest_release=5c403bf
 simulator=./sim/internal/clustersim
 integration=./broker/internal/integration
 bin=$(mktemp -d)
@@ -46,14 +47,29 @@ await_overlapped() {
 }
 
 # Side modules hold other people's clients and systems; their quick tests need only Go.
-in_side_modules() {
-	for file in $(git ls-files '*/go.mod'); do
+side_modules() { git ls-files '*/go.mod' | xargs -n 1 dirname; }
+
+# in_workspaces runs a function in each of some side modules. A workspace lets them share this
+# module's compiled packages, provided that they use its version of compress.
+in_workspaces() {
+	local run=$1 compress=github.com/klauspost/compress dir work theirs
+	shift
+	for dir; do
+		work=$(mktemp -d -p "$bin")
+		printf 'module versions\ngo 1.26.0\n' >"$work/go.mod"
+		theirs=$(grep -o "$compress v[^ ]*" "$dir/go.mod" || true)
+		grep -qF "$theirs" go.mod || echo "exclude $theirs" >>"$work/go.mod"
 		(
-			cd "$(dirname "$file")"
-			"$@"
+			export GOWORK=$work/go.work
+			go work init "$PWD" "$PWD/$dir" "$work"
+			cd "$dir"
+			"$run"
 		)
 	done
 }
+
+vet() { compile go vet ./...; }
+lint() { compile go run honnef.co/go/tools/cmd/staticcheck@v0.8.2 ./...; }
 
 require_match() { [[ -e $bin/matched ]] || { echo "no step matches $only; see .ci/full --list" >&2; return 2; }; }
 

@@ -17,7 +17,7 @@ import (
 
 // The rows get a level that no cluster has, so no check in a service can stand in for the table's.
 func TestEveryListenerChecksTheLevelOfARow(t *testing.T) {
-	refusal := regexp.MustCompile(`feature level \d+ is required|"Code":35\b`)
+	refusal := regexp.MustCompile(`feature level \d+ is required|"Code":35\b|"Code":42}`) // the last for a response without a message
 	levelled := slices.DeleteFunc(slices.Clone(ops.Table), func(op *ops.Operation) bool { return op.Level == 0 })
 	for _, op := range levelled {
 		level := op.Level
