@@ -9,8 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // A counter counts what is written, and how often.
@@ -39,16 +37,13 @@ func TestManyPartitionsMetrics(t *testing.T) {
 			c.counter = counter{}
 			r.b.writeMetrics(&c.counter)
 		}
-		// The count includes other goroutines and emptied pools, which only ever add to it.
-		c.allocs = testing.AllocsPerRun(1, scrape)
-		for range 10 {
-			c.allocs = min(c.allocs, testing.AllocsPerRun(1, scrape))
-		}
+		// The race detector drops a quarter of fmt's pooled buffers at random, so single scrapes
+		// differ by tens of allocations. Their mean is steady. Other goroutines only ever add to it.
+		c.allocs = min(testing.AllocsPerRun(40, scrape), testing.AllocsPerRun(40, scrape))
 		return c
 	}
 	few, many := measure(1), measure(1001)
-	// Under the race detector the count varies from run to run, even as a minimum.
-	if grown := many.allocs - few.allocs; grown > 20 && !testenv.Race {
+	if grown := many.allocs - few.allocs; grown > 20 {
 		t.Errorf("%v allocations for a thousand partitions", grown)
 	}
 	if each := (many.bytes - few.bytes) / 1000; each > 400 {
