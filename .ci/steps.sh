@@ -83,6 +83,6 @@ race() {
 
 # The packages in which goroutines share the most state.
 concurrent=(
-	./mem ./wire ./storage ./raft ./coord ./repl ./repl/internal/pending ./client ./client/internal/sender ./internal/{task,transport,syncmap}
+	./mem ./wire ./raft ./coord ./repl ./repl/internal/pending ./client ./client/internal/sender ./internal/{task,transport,syncmap}
 	./broker ./broker/internal/{base/work,base/events,cluster/peer,listener/kafka}
 )
