@@ -25,7 +25,13 @@ func (s *Service) Sizes(req *brokerapi.SizesRequest) *brokerapi.SizesResponse {
 
 // led returns the sizes of the parts of t that this broker leads.
 func (s *Service) led(t *coord.Topic, delayed map[int32]map[wire.TopicID]int64) map[int32]int64 {
-	sizes := map[int32]int64{}
+	leaders := 0
+	for _, state := range t.States {
+		if state.Leader == s.node.ID() {
+			leaders++
+		}
+	}
+	sizes := make(map[int32]int64, leaders) // every scrape builds it
 	for n, state := range t.States {
 		if state.Leader != s.node.ID() {
 			continue
