@@ -59,7 +59,8 @@ func TestRollingUpgrade(t *testing.T) {
 
 	written, _, err := scored.WriteThrough(ctx, c, l, func() error {
 		restart(holder, this)
-		if err := c.UpgradeCluster(ctx, false); !errors.Is(err, wire.CodeUnsupported) {
+		// c may have moved to an old node, which is at its own highest level.
+		if err := connect(nodes.Servers()[holder-1]).UpgradeCluster(ctx, false); !errors.Is(err, wire.CodeUnsupported) {
 			t.Errorf("an upgrade with old nodes: %v", err)
 		}
 		restart(holder%3+1, this)
