@@ -4,14 +4,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
 // quiet plays a scenario on three brokers with one idle partition.
-func quiet(t *testing.T, settings []string, f func(s scenario)) {
+func quiet(t *testing.T, settings []string, f func(s scenario), configure ...func(*broker.Config, *broker.Env)) {
 	t.Helper()
 	c := newCluster(1, nil)
+	c.configure = append(c.configure, configure...)
 	r := c.play(func() {
 		c.found(3, 3)
 		h := &history{c: c, refused: map[batchID]bool{}}

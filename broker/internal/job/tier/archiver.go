@@ -59,6 +59,7 @@ func newArchiver(t *Tier, id wire.PartitionID, epoch wire.Epoch, restores int64)
 func (a *archiver) run() {
 	if !a.leads(a.Image()) {
 		a.stop()
+		a.sweepAfterEpoch()
 		return
 	}
 	var next edit
@@ -156,7 +157,7 @@ func (a *archiver) step() (edit, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.sweep(ptr, now)
+	a.sweep(ptr, a.epoch, now)
 	if a.unflushed.edit != nil {
 		return a.unflushed.release(v), nil
 	}

@@ -13,6 +13,11 @@ const (
 	sweepEvery = 2 * time.Second
 	// sweepObjects bounds the deletions between two uploads.
 	sweepObjects = 256
+	// lateWrites is for how long after a write to the store a leader may learn that its epoch had ended.
+	// One that is cut off for longer fails its commits.
+	lateWrites = time.Minute
+	// maxLateSweeps bounds the attempts of a deposed leader.
+	maxLateSweeps = 16
 )
 
 // A sweepState says when a partition's unreferenced objects are deleted next.
@@ -21,11 +26,12 @@ type sweepState struct {
 	full   bool // a failed upload may have left objects at any offset
 	failed bool
 	next   time.Duration
+	late   int // attempts since the epoch has ended
 }
 
 // sweep deletes what ptr, whose head is written, no longer needs. A failure does
-// not hold up the uploads.
-func (a *archiver) sweep(ptr pointer, now mem.Now) {
+// not hold up the uploads. epoch is the partition's leader epoch in the image of ptr.
+func (a *archiver) sweep(ptr pointer, epoch wire.Epoch, now mem.Now) {
 	s := &a.sweeping
 	if !s.due || now.Mono < s.next {
 		return
@@ -34,12 +40,13 @@ func (a *archiver) sweep(ptr pointer, now mem.Now) {
 	var more, undecided bool
 	err := a.fence(ptr.topic, a.id, a.restores).Check(a.ctx)
 	if err == nil {
-		more, undecided, err = a.sweepData(ptr)
+		more, undecided, err = a.sweepData(ptr, epoch)
 	}
 	if err == nil {
 		err = a.deleteAll(a.headPrefix(ptr.topic, a.id), func(key string) bool { return hasSuffix(key, headSuffix) && key < a.headKey }, s.full)
 	}
 	switch {
+	case err != nil && epoch > a.epoch: // the successor may have deleted ptr's manifest
 	case err != nil:
 		s.failed, s.next = true, now.Mono+maxBackoff
 		a.failure.Store(&err)
@@ -50,13 +57,36 @@ func (a *archiver) sweep(ptr pointer, now mem.Now) {
 	}
 }
 
+// sweepAfterEpoch deletes what a deposed leader may have written after its successor's sweep.
+func (a *archiver) sweepAfterEpoch() {
+	s, image, now := &a.sweeping, a.Image(), a.Now()
+	p := image.Partition(a.id)
+	_, restores := image.Imported(a.id.Topic)
+	s.full = s.full || a.unflushed.edit != nil
+	s.due = s.due || s.full || now.Mono < s.next+lateWrites
+	if !s.due || !a.checked || p == nil || restores != a.restores || a.ctx.Err() != nil {
+		return
+	}
+	ptr, _ := lookup(image, a.id)
+	newest, err := a.newestHead(ptr.topic, a.id)
+	written := a.keyOfHead(ptr.topic, ptr.generation, 0) <= newest.Key && newest.Key < a.keyOfHead(ptr.topic, ptr.generation+1, 0)
+	if err == nil && written && p.LeaderEpoch > a.epoch {
+		a.headKey = newest.Key
+		a.sweep(ptr, p.LeaderEpoch, now)
+	}
+	s.late++
+	if s.due && s.late < maxLateSweeps {
+		a.task.WakeAt(now.Mono + time.Duration(s.late)*sweepEvery)
+	}
+}
+
 // sweepData deletes the data objects that neither ptr nor any later pointer refers
 // to. An object enters the tree with the generation in its name or never, and only
 // during the epoch in its name. So this is safe even on a deposed leader.
-func (a *archiver) sweepData(ptr pointer) (more, undecided bool, err error) {
+func (a *archiver) sweepData(ptr pointer, epoch wire.Epoch) (more, undecided bool, err error) {
 	decided := func(key string) bool {
 		n, ok := parseKey(key)
-		open := ok && n.generation > ptr.generation && n.epoch >= a.epoch
+		open := ok && n.generation > ptr.generation && n.epoch >= epoch
 		undecided = undecided || open
 		return ok && !open
 	}
