@@ -63,6 +63,11 @@ func (w *delayTopics) write() {
 	if c.OneIn("delay topics", 10) {
 		table, due, header = &w.invalid, 0, "soon"
 	}
+	w.send(id, table, due, header)
+}
+
+func (w *delayTopics) send(id wire.PartitionID, table *ledger.Timetable, due int64, header string) {
+	c := w.c
 	n, value := table.Add(due)
 	builder := wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition})
 	_, err := builder.Add(c.Now.Wall, nil, value, []wire.Header{{Key: []byte("deliver-at"), Value: []byte(header)}})

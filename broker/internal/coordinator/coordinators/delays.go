@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
@@ -58,6 +59,9 @@ func newDelays(c Config, txns *Txns) *Delays {
 			}
 			if n.Image().ImportEpoch(id.Topic) > max(acknowledged, 0) && l.lossEpoch(id) <= acknowledged {
 				return // a restored log knows only the producers that have records in it
+			}
+			if t := n.Image().TopicByID(id.Topic); t != nil && strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix) && l.lossEpoch(id) <= acknowledged {
+				return // the shard of another delay.target has released there
 			}
 			c.Events.Record(events.DelaysLost, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)))
 		},

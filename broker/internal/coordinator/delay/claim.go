@@ -13,7 +13,8 @@ import (
 // ClaimTable holds a Claim for each partition of a delay topic, from feature level 4.
 const ClaimTable = "delay.claims"
 
-var errUnclaimed = errors.New("it waits for the controller, or for the coordinator of its previous target")
+var errUnclaimed = errors.New("it waits for the controller, or for the coordinator of its previous target, " +
+	"which first delivers the bad records that it has taken")
 
 // A Claim names the one route that may take the records of a partition. Each target has its
 // own shard, so when delay.target changes, the position passes through the metadata:
@@ -140,7 +141,7 @@ func (s *intakes) giveUp(c Claim, image *coord.Image) (op coord.Op, due bool) {
 		return coord.Op{Table: ClaimTable, Key: c.Source.String(), Delete: true, Expect: c.version}, true
 	case c.phase == claimOpen && !s.m.c.config.Topics.Current(c.Route):
 		c.phase = claimClosing
-	case c.phase == claimClosing:
+	case c.phase == claimClosing && !s.holdsInvalid(c.Source, image):
 		c.phase = claimFree
 		if in := s.all[c.Route]; in != nil {
 			c.position = in.stored
@@ -149,4 +150,15 @@ func (s *intakes) giveUp(c Claim, image *coord.Image) (op coord.Op, due bool) {
 		return op, false
 	}
 	return c.op(), true
+}
+
+// holdsInvalid reports whether undeliverable records of a source are pending in this shard. The next shard
+// releases into the same partition under the same producer id, and would hide whether they have arrived.
+func (s *intakes) holdsInvalid(source wire.PartitionID, image *coord.Image) bool {
+	invalid := image.Topic(image.TopicByID(source.Topic).Name + coord.InvalidDelaysSuffix)
+	if invalid == nil {
+		return false
+	}
+	i, ok := s.m.search(wire.PartitionID{Topic: invalid.ID, Partition: source.Partition})
+	return ok && s.m.targets[i].pending > 0
 }

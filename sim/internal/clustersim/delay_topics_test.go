@@ -1,0 +1,41 @@
+package clustersim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// Each target's shard releases bad records under the same producer id, so only one may hold any.
+func TestNewTargetWaitsForBadRecords(t *testing.T) {
+	quiet(t, nil, func(s scenario) {
+		create := func(name string, settings ...string) (id wire.TopicID) {
+			s.await("a topic", func(done func()) {
+				s.createTopic(name, delayPartitions, settings, func(created wire.TopicID) { id = created; done() })
+			})
+			return id
+		}
+		alter := func(name, key, value string) {
+			req := &wire.AlterTopicRequest{Request: s.newID(), Name: name, Set: []wire.Setting{{Key: key, Value: value}}}
+			s.newClient().insist(req, new(wire.AlterTopicResponse), s.expect)
+			s.pass(3 * time.Second)
+		}
+		w := &delayTopics{c: s.cluster, client: s.newClient(), target: create("alarms"), other: create("bells")}
+		w.source = create("later", "delay.target=alarms")
+		create("later.invalid")
+		alter("later.invalid", coord.KeyMirrorRole, "sealed")
+		taken := func() bool { return w.unsettled() == "" }
+
+		w.send(wire.PartitionID{Topic: w.source}, &w.invalid, 0, "soon")
+		s.within(10*time.Second, "the first shard takes a record", taken)
+		alter("later", "delay.target", "bells")
+		w.send(wire.PartitionID{Topic: w.source}, &w.invalid, 0, "soon")
+		s.pass(10 * time.Second)
+		s.within(0, "the second shard waits", func() bool { return !taken() })
+		alter("later.invalid", coord.KeyMirrorRole, "none")
+		s.within(10*time.Second, "it goes on", taken)
+		w.check()
+	})
+}
