@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/storage"
@@ -211,20 +212,11 @@ func mirrorShares(c *cluster, how shareCopy) {
 func failSharesBack(w *shares, source *cluster) *shares {
 	c := w.c
 	w.awaitCoordinators(wire.TxnCoordinator)
-	for _, t := range source.image.Topics() {
-		if c.image.Topic(t.Name) == nil { // it was created after the cut, and the failback would refuse it
-			source.await("a topic is being deleted", func(done func()) {
-				req := &wire.DeleteTopicRequest{Request: c.newID(), ID: t.ID}
-				source.newClient().insist(req, req.API().NewResponse(), func(err error) {
-					c.expect(err)
-					done()
-				})
-			})
-		}
-	}
+	stopDeleting := deleteLeftovers(source, c.image)
 	c.healed, source.severed = false, nil
 	w.run()
 	shareMirror{source}.create(w)
+	stopDeleting()
 	c.Run(c.Now.Mono + c.Between("share copy", 0, time.Second))
 	c.faults.heal()
 	w.stopMembers((*shareMember).crash)
@@ -233,6 +225,28 @@ func failSharesBack(w *shares, source *cluster) *shares {
 	c.settle(healTime, source.unsettled)
 	c.Count("share groups after a failback")
 	return w.inherit(source, from, c.Now.Mono)
+}
+
+// deleteLeftovers deletes the topics that the old source has created after the cut, as a refused failback
+// demands. Until that has begun, each lock that runs out there can bring them back.
+func deleteLeftovers(source *cluster, promoted *coord.Image) (stop func()) {
+	stopped, deleted := false, map[wire.TopicID]bool{}
+	var look func()
+	look = func() {
+		if stopped {
+			return
+		}
+		for _, t := range source.image.Topics() {
+			if promoted.Topic(t.Name) == nil && t.Config.Mirror == coord.MirrorNone && !deleted[t.ID] {
+				deleted[t.ID] = true
+				req := &wire.DeleteTopicRequest{Request: source.newID(), ID: t.ID}
+				source.newClient().insist(req, req.API().NewResponse(), source.expect)
+			}
+		}
+		source.After(200*time.Millisecond, look)
+	}
+	look()
+	return func() { stopped = true }
 }
 
 // A shareMirror is the operator of a cluster that copies the share groups of the other site.

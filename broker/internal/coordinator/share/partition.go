@@ -45,6 +45,7 @@ type stream struct {
 	closed    error
 
 	token      uint64
+	wanted     bool // by a request; see mayLoad
 	loading    bool
 	loadAfter  time.Duration
 	moving     bool   // a transaction is storing its state
@@ -79,6 +80,14 @@ func (m *machine) partition(id wire.PartitionID) *partition {
 	}
 	p.usedAt = m.now.Mono
 	return p
+}
+
+func (p *partition) want() {
+	for _, s := range p.streams {
+		if s != nil {
+			s.wanted = true
+		}
+	}
 }
 
 var errReloading = wire.Errorf(wire.CodeNotLeader, "the share group's state in the partition is being loaded again")

@@ -230,6 +230,9 @@ func (m *machine) take(r *request) {
 			continue
 		}
 		p := e.partition
+		if p != nil {
+			p.want()
+		}
 		if p == nil || !p.loaded() || p.dry && e.settled == p.streams {
 			continue
 		}

@@ -270,3 +270,16 @@ func TestCloseFailsWaitingRequests(t *testing.T) {
 	r.expect(waiting, wire.CodeShuttingDown.Error())
 	r.expect(r.send("other", 1), wire.CodeShuttingDown.Error())
 }
+
+func TestCopyIsLoadedOnlyForARequest(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a=1", "b=1")
+	r.expect(r.send("m", 1), "got 0:1")
+	before := r.stored
+	r.Must(r.Submit(coord.MirrorTopic{ID: r.p.ID().Topic, Rewind: []wire.Offset{2}, Link: coord.Op{Table: "links", Key: "t"}}))
+	r.Advance(time.Minute) // beyond the lock
+	if r.stored.Token != before.Token || r.stored.Sequence != before.Sequence {
+		t.Fatalf("a session from before the failback has changed the state from %+v to %+v", before, r.stored)
+	}
+	r.expect(r.send("other", 1), "got 1:1")
+}

@@ -157,6 +157,7 @@ func (m *machine) forget(s *session, ids []wire.PartitionID) {
 
 func (m *machine) attach(e *entry) {
 	e.partition = m.partition(e.id)
+	e.partition.want()
 	e.partition.sessions++
 	for _, s := range e.partition.streams {
 		if s != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
@@ -46,7 +47,7 @@ func (m *machine) load() {
 	var streams []*stream
 	for _, p := range m.partitions {
 		for _, s := range p.streams {
-			if s != nil && s.q == nil && !s.loading && m.due(s.loadAfter) {
+			if s != nil && s.q == nil && !s.loading && m.mayLoad(s) && m.due(s.loadAfter) {
 				streams = append(streams, s)
 			}
 		}
@@ -56,6 +57,13 @@ func (m *machine) load() {
 		m.loadStreams(streams[:n])
 		streams = streams[n:]
 	}
+}
+
+// mayLoad reports whether a stream's stored state is this broker's to continue. In a mirror's copy that
+// takes a member's request. Otherwise the sessions left from before a failback would let the locks of
+// the other cluster run out here.
+func (m *machine) mayLoad(s *stream) bool {
+	return s.wanted || m.image.TopicByID(s.partition.id.Topic).Config.Mirror != coord.MirrorTarget
 }
 
 func (m *machine) loadStreams(streams []*stream) {

@@ -18,6 +18,8 @@ const (
 
 	// lockSlack exceeds the time from storing a lock to sending its record, and any skew of cluster time.
 	lockSlack = time.Minute
+	// maxTimeSkew is how far the cluster times of two brokers can differ.
+	maxTimeSkew = 2 * time.Second
 )
 
 // Rules are the group's settings.
@@ -90,7 +92,7 @@ func Restore(s state.State, rules Rules, now mem.Now) *Queue {
 		case r.kind == state.Locked:
 			q.wait(&r, now.Mono+lock)
 		case r.kind == state.BackingOff:
-			q.wait(&r, now.Mono+time.Duration(run.WaitMillis)*time.Millisecond-age)
+			q.wait(&r, now.Mono+time.Duration(run.WaitMillis)*time.Millisecond-max(age-maxTimeSkew, 0))
 		case r.kind.Dead():
 			q.dead += int(run.Length)
 		}

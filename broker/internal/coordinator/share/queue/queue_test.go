@@ -250,6 +250,28 @@ func TestKeysWhoseLocksAreRenewedAreParked(t *testing.T) {
 	r.expect(member(2), 1, "300")
 }
 
+func TestBackoffAcrossClocks(t *testing.T) {
+	f := func(skew, downtime time.Duration) {
+		t.Helper()
+		r := newRig(t, func(r *Rules) { r.Backoff = []time.Duration{time.Minute} })
+		r.append("a")
+		r.expect(member(1), 1, "0")
+		r.ack(member(1), Release, 0, 0)
+		stored := r.q.Snapshot(r.now)
+		r.pass(downtime)
+		r.now.Wall += skew.Milliseconds()
+		r.q = Restore(stored, r.rules, r.now)
+		r.pass(time.Minute - downtime - time.Millisecond)
+		r.expect(member(1), 1, "")
+		r.pass(2*maxTimeSkew + 2*time.Millisecond)
+		r.expect(member(1), 1, "0:2")
+	}
+
+	f(time.Second/2, 0) // the successor's clock is ahead
+	f(maxTimeSkew, 30*time.Second)
+	f(-maxTimeSkew, 30*time.Second)
+}
+
 func TestBackoffAndDeadLetters(t *testing.T) {
 	r := newRig(t, func(r *Rules) { r.ByKey, r.Backoff = true, []time.Duration{time.Second, time.Minute} })
 	r.append("a", "a", "a")
