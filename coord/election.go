@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -72,6 +73,7 @@ func eachListed[T any](d *decision, items []T, id func(T) wire.PartitionID, chan
 // finish settles the state and records it if it changed.
 func (x *transition) finish() {
 	x.dropUnhealthy()
+	x.voidOffers()
 	x.maybeCompleteMove()
 	x.dropVoidDirMoves()
 	x.elect()
@@ -184,6 +186,9 @@ func (x *transition) elect() {
 }
 
 func (x *transition) lead(node wire.NodeID) {
+	if len(x.offers) > 0 && !slices.Contains(x.ELR, node) && x.d.image.level >= feature.RepeatedElections {
+		x.unverified = with(x.unverified, node) // it was only compared with replicas that may be stale
+	}
 	x.setISR(with(x.ISR, node))
 	x.Leader, x.LeaderEpoch = node, x.old.LeaderEpoch+1
 	// After a restore the metadata may still name a leader, but every restarted

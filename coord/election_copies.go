@@ -39,6 +39,18 @@ func (p *Partition) AwaitsOffer(node wire.NodeID) bool {
 		!slices.ContainsFunc(p.offers, func(o offer) bool { return o.node == node })
 }
 
+// LeaderUnverified reports whether the leader may be a stale copy, and has been unable to commit since its election.
+func (p *Partition) LeaderUnverified() bool { return slices.Contains(p.unverified, p.Leader) }
+
+// voidOffers starts the comparison over when a broker drops out of it. The others have made their
+// offers at once because it took part, and must now give the absent replicas time.
+func (x *transition) voidOffers() {
+	left := func(n wire.NodeID) bool { return x.healthyOn(x.d.image.Broker(n)) && !x.healthy(n) }
+	if len(x.offers) > 0 && slices.ContainsFunc(x.Replicas, left) {
+		x.offers = nil
+	}
+}
+
 // bestOffer returns the longest log that the nodes have offered, and all that have it.
 func (p *Partition) bestOffer(nodes []wire.NodeID) (best LogRange, by []wire.NodeID) {
 	best = LogRange{LastEpoch: wire.NoEpoch, End: -1}
@@ -122,7 +134,8 @@ type DisputeLeaders struct {
 	Disputes []Dispute
 }
 
-// A Dispute is one replica's part of DisputeLeaders.
+// A Dispute is one replica's part of DisputeLeaders. From feature level 5, the offset -1 says that the
+// replica cannot tell whether its records are committed. That repeats the election of an unverified leader.
 type Dispute struct {
 	ID          wire.PartitionID
 	LeaderEpoch wire.Epoch
@@ -142,15 +155,24 @@ func (c DisputeLeaders) decide(d *decision) error {
 		eligible := x.InSync(c.Node) || slices.Contains(x.ELR, c.Node)
 		switch {
 		case x.Leader == wire.NoNode || x.LeaderEpoch != s.LeaderEpoch || !x.healthy(c.Node):
-		case eligible, s.Diverged && slices.Contains(x.unverified, x.Leader):
+		case s.Offset < 0:
+			if x.LeaderUnverified() {
+				x.repeatElection()
+			}
+		case eligible, s.Diverged && x.LeaderUnverified():
 			x.leave(x.Leader, false) // it has committed nothing
 		case s.Diverged:
 			x.lead(x.Leader)
 			x.LossEpoch, x.LossOffset = x.LeaderEpoch, s.Offset
 		default:
-			x.setISR(nil)
-			x.unverified = x.ELR
+			x.repeatElection()
 		}
 		return nil
 	})
+}
+
+// repeatElection ends the leader epoch, and has the logs compared.
+func (x *transition) repeatElection() {
+	x.setISR(nil)
+	x.unverified = x.ELR
 }

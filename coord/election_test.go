@@ -358,7 +358,7 @@ func (s *scene) randomCommand(rng *rand.Rand, n wire.NodeID) Command {
 			log.End = wire.Offset(rng.IntN(3))
 		}
 		offer := OfferLogs{n, epoch, []LogOffer{{p0, p.LeaderEpoch, log}}}
-		dispute := DisputeLeaders{n, epoch, []Dispute{{ID: p0, LeaderEpoch: p.LeaderEpoch}}}
+		dispute := DisputeLeaders{n, epoch, []Dispute{{ID: p0, LeaderEpoch: p.LeaderEpoch, Offset: wire.Offset(-rng.IntN(2))}}}
 		cmds = append(cmds, crashed, drained, drained, offer, offer, offer, offer, dispute)
 	}
 	return cmds[rng.IntN(len(cmds))]
@@ -406,5 +406,28 @@ func TestDirectoryMoveEndsWithItsTarget(t *testing.T) {
 		if s.do(restart); s.Partition(p0).Moving() != (lost == "") {
 			t.Errorf("lost %q: %+v", lost, *s.Partition(p0))
 		}
+	}
+}
+
+// A lone candidate must get the chance to wait for the absent replicas.
+func TestOffersEndWhenACandidateLeaves(t *testing.T) {
+	s := replicated(t)
+	s.do(RaiseLevel{Level: MaxLevel})
+	s.fence(3, 2, 1)
+	for _, n := range (nodes{1, 2}) {
+		crashed := s.registration(n, true)
+		crashed.Unclean = true
+		s.do(crashed)
+		s.do(UnfenceBroker{Node: n, Epoch: s.epoch(n)})
+	}
+	offer := OfferLogs{1, s.epoch(1), []LogOffer{{ID: p0, LeaderEpoch: s.Partition(p0).LeaderEpoch}}}
+	s.do(offer)
+	s.fence(2)
+	if p := s.Partition(p0); !p.AwaitsOffer(1) {
+		t.Fatalf("the earlier offer has counted: %+v", *p)
+	}
+	s.do(offer)
+	if p := s.Partition(p0); p.Leader != 1 || !p.LeaderUnverified() {
+		t.Fatalf("want node 1 as an unverified leader: %+v", *p)
 	}
 }

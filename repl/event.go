@@ -29,12 +29,13 @@ const (
 	LeaderUnfit                           // another replica should lead, for the reason Err
 	LogQuarantined                        // the records From to To, perhaps committed, were copied to quarantine/
 	LeaderStale                           // the leader in Epoch lacks the committed records From to To, which this follower keeps
+	LeaderDoubted                         // the leader in Epoch lacks the records From to To, which may be committed; see Assignment.DoubtsLeader
 )
 
 // String returns the name used in logs.
 func (k EventKind) String() string {
 	return [...]string{"none", "slow", "failed", "offline", "rolled", "trimmed", "held", "damaged",
-		"leader", "ready", "stepped-down", "isr", "truncated", "repaired", "fetch-failed", "unfit", "quarantined", "stale-leader"}[k]
+		"leader", "ready", "stepped-down", "isr", "truncated", "repaired", "fetch-failed", "unfit", "quarantined", "stale-leader", "doubted-leader"}[k]
 }
 
 // An Event is something an operator or the broker acts on.

@@ -41,7 +41,7 @@ type followerState struct {
 	caughtUp      bool        // near has been true
 	backlog       wire.Offset // the log end when it first was
 	corrupt       int         // consecutive results that failed their CRC
-	disputed      bool        // the leader lacks committed records; no position is reported
+	disputed      bool        // the leader lacks records that are or may be committed; no position is reported
 	paused        bool        // a log edit is scheduled or running; no position is reported
 }
 
@@ -240,8 +240,14 @@ func (f *follower) editLog(from wire.Offset, work func() error) { f.editLogKeepi
 // editLogKeeping is editLog with the offset from which records go to quarantine after an unclean election.
 func (f *follower) editLogKeeping(from, keep wire.Offset, work func() error) {
 	o := f.log.offsets
-	if from < o.highWatermark && f.role.current.rewriteEpoch() <= f.log.view().EpochBefore(from+1) {
+	switch {
+	case f.role.current.rewriteEpoch() > f.log.view().EpochBefore(from+1):
+	case from < o.highWatermark:
 		f.dispute(from)
+		return
+	case from < o.end && f.role.current.DoubtsLeader:
+		f.disputed = true
+		f.events.emitInEpoch(Event{Kind: LeaderDoubted, From: from, To: o.end})
 		return
 	}
 	// The high watermark may lag, so all that an unclean election or a stale copy gave up is kept.

@@ -41,6 +41,9 @@ type Assignment struct {
 	HandOver bool
 	// Disputes makes a follower report LeaderStale and wait, instead of going offline.
 	Disputes bool
+	// DoubtsLeader says that the leader may be a stale copy, has committed nothing, and has not been compared
+	// with this log. A follower then reports LeaderDoubted and waits, instead of truncating.
+	DoubtsLeader bool
 	// TooFewRacks says that the ISR spans fewer racks than min.insync.racks, and so commits
 	// nothing. RacksNeedLeader says that it would without the leader.
 	TooFewRacks, RacksNeedLeader bool
@@ -110,6 +113,8 @@ func (p *Partition) applyAssignment(now mem.Now) {
 		}
 	} else if leads && !slices.Equal(a.ISR, old.ISR) {
 		p.leader.reportISR(old.ISR, a.ISR)
+	} else if p.follower.disputed && old.DoubtsLeader && !a.DoubtsLeader {
+		p.follower.stop() // it starts over
 	}
 	if leads {
 		p.leader.assignFollowers(now)
@@ -133,6 +138,7 @@ func (p *Partition) setRole(a *Assignment) {
 		PartitionEpoch: a.PartitionEpoch,
 		Replicas:       a.Replicas,
 		ISR:            a.ISR,
+		BelowMinimum:   len(a.ISR) < min(a.MinISR, len(a.Replicas)),
 	})
 }
 

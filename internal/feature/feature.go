@@ -200,4 +200,7 @@ const (
 	// Share states, backlogs, sizes and final partitions travel between brokers as messages
 	// of their own, instead of as JSON in a Manage request.
 	PeerMessages = 5
+
+	// A replica that missed the election of an unverified leader, and has more records, has it repeated.
+	RepeatedElections = 5
 )

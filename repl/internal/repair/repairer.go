@@ -30,6 +30,7 @@ type Assignment struct {
 	RewindEpoch    wire.Epoch // of a failback that donors must have followed; 0: none
 	PartitionEpoch int32
 	Replicas, ISR  []wire.NodeID
+	BelowMinimum   bool // the ISR is too small to commit, so an eligible replica outside it has every committed record
 }
 
 // A Follower says, in the event loop, how far replication has come.
@@ -138,7 +139,9 @@ func (r *Repairer) continuePass(now mem.Now) {
 	default:
 		if !r.inconclusive {
 			r.lost = slices.DeleteFunc(damage, func(d storage.CorruptRange) bool { return !Covers(r.pass, d) })
-			r.publishedLost.Store(new(r.lost))
+			if !r.assignment.BelowMinimum { // readers wait, but followers must skip for the ISR to grow
+				r.publishedLost.Store(new(r.lost))
+			}
 		}
 		r.backOff(now)
 	}

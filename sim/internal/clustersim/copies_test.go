@@ -135,7 +135,7 @@ func TestIntactReplicaReturnsToAStaleLeader(t *testing.T) {
 
 // No saved high watermark covers the last record, so the intact replica cannot dispute.
 func TestRecordsThatAStaleLeaderLacksAreQuarantined(t *testing.T) {
-	for name, minISR := range map[string]string{"follows": "1", "is needed": "2", "was moved away": "1"} {
+	for name, minISR := range map[string]string{"follows": "1", "was overwritten": "2", "was moved away": "1"} {
 		t.Run(name, func(t *testing.T) {
 			quiet(t, []string{"min.insync.replicas=" + minISR}, func(s scenario) {
 				stale, intact := s.node(1), s.addNode()
@@ -154,12 +154,46 @@ func TestRecordsThatAStaleLeaderLacksAreQuarantined(t *testing.T) {
 				if name == "was moved away" {
 					s.move(stale.id, 2)
 				}
+				batches := 1
+				if name == "was overwritten" {
+					s.pass(100 * time.Millisecond)
+					s.write(3, wire.AcksLeader)
+					batches++
+				}
 				intact.start()
 				s.within(15*time.Second, "it serves again", intact.serving)
-				s.expectBatches(1)
+				s.expectBatches(batches)
 				if kept, _ := intact.fs.ReadDir(dataDir + "/quarantine"); len(kept) != 1 {
 					s.Violate("the quarantine has %v, want one folder", kept)
 				}
+			})
+		})
+	}
+}
+
+// No saved high watermark covers the last record, and the copy is elected while it runs alone.
+func TestLateReplicaRepeatsTheElection(t *testing.T) {
+	for i, name := range []string{"not eligible", "eligible"} {
+		t.Run(name, func(t *testing.T) {
+			quiet(t, nil, func(s scenario) {
+				stale, intact := s.node(1), []*node{s.addNode(), s.addNode()}
+				s.within(5*time.Second, "they serve", func() bool { return intact[0].serving() && intact[1].serving() })
+				s.move(stale.id, intact[0].id, intact[1].id)
+				s.write(1, wire.AcksAll)
+				snapshot := stale.fs.Clone()
+				s.write(2, wire.AcksAll)
+				intact[1].process.pause(time.Minute, false)
+				for _, n := range append(intact, stale) {
+					n.crash(false)
+					s.pass(500 * time.Millisecond)
+				}
+				stale.rollBack(snapshot, false)
+				stale.start()
+				s.within(15*time.Second, "the copy leads", func() bool { return s.state().Leader == stale.id })
+				intact[i].start()
+				s.within(15*time.Second, "two replicas are in sync", func() bool { return len(s.state().ISR) == 2 })
+				intact[1-i].start()
+				s.expectBatches(2)
 			})
 		})
 	}

@@ -140,8 +140,8 @@ func (inv *invariants) checkCandidates(id wire.PartitionID) {
 	}
 	p := c.image.Partition(id)
 	for _, n := range slices.Concat(p.ISR, p.ELR) {
-		if c.node(n).rolledBack && !p.InSync(n) {
-			continue // only an election can tell that it is stale
+		if c.node(n).rolledBack && (!p.InSync(n) || p.UnverifiedEpoch == p.LeaderEpoch && len(p.ELR) > 0) {
+			continue // only a running replica can tell that it is stale, and nothing is committed while there is an ELR
 		}
 		if v := c.node(n).view(id); v != nil && c.node(n).registered() && v.End < want.end {
 			c.Violate("%s: node %d may be elected, but its log ends at %d and offsets below %d are committed", c.name(id), n, v.End, want.end)

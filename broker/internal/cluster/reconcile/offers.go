@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -38,7 +39,7 @@ func (r *Reconciler) offer(rep *replica, state *coord.Partition) (coord.LogOffer
 	if needed && !abandoned && contains(v, longest, rep.topic.Config.Flush == coord.FlushSync) {
 		o.Log = own
 	} else {
-		rep.diverged = rep.dispute != nil
+		rep.diverged = rep.dispute != nil && rep.dispute.Offset >= 0
 	}
 	return o, true
 }
@@ -76,7 +77,15 @@ func (r *Reconciler) countActive(nodes []wire.NodeID) (count int) {
 	return count
 }
 
-// disputes reports whether the replica has committed records that the current leader lacks.
+// disputes reports whether the replica has records that the current leader lacks and should have.
 func (rep *replica) disputes(state *coord.Partition) bool {
-	return rep.dispute != nil && state.Leader != wire.NoNode && rep.dispute.LeaderEpoch == state.LeaderEpoch
+	return rep.dispute != nil && state.Leader != wire.NoNode && rep.dispute.LeaderEpoch == state.LeaderEpoch &&
+		(rep.dispute.Offset >= 0 || state.LeaderUnverified())
+}
+
+// doubtsLeader computes repl.Assignment.DoubtsLeader. A replica cannot tell whether an earlier offer
+// has counted, so it gives way only after an election that it has asked for.
+func (r *Reconciler) doubtsLeader(rep *replica, state *coord.Partition) bool {
+	heard := rep.offered && r.image.Broker(r.self).Active()
+	return state.LeaderUnverified() && !heard && r.image.Level() >= feature.RepeatedElections
 }

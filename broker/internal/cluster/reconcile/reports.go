@@ -141,7 +141,7 @@ func (r *Reconciler) reportReplicas() {
 			}
 		case state.AwaitsOffer(r.self):
 			if offer, ok := r.offer(rep, state); ok {
-				offers = append(offers, offer)
+				offers, rep.offered = append(offers, offer), rep.dispute != nil && !rep.broken()
 			}
 		case rep.disputes(state) && !rep.broken():
 			disputes = append(disputes, *rep.dispute)

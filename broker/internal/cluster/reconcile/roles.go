@@ -32,6 +32,7 @@ type replica struct {
 
 	dispute  *coord.Dispute // the last one since it was in sync, or nil
 	diverged bool           // see coord.Dispute
+	offered  bool           // it has taken part in an election since that dispute
 
 	interrupted bool // closed after a shortage, which the controller has yet to learn
 }
@@ -124,7 +125,7 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 		r.stepDown(rep)
 	}
 	if state.InSync(r.self) && !rep.disputes(state) {
-		rep.dispute, rep.diverged = nil, false
+		rep.dispute, rep.diverged, rep.offered = nil, false, false
 	}
 	rep.assigned, rep.reassign = state, false
 	rewindEpoch, rewindOffset := r.image.Rewind(rep.id)
@@ -143,6 +144,7 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, RewindRestart: r.image.RewindRestart(rep.id),
 		Adding:   slices.Contains(state.Adding, r.self),
 		HandOver: state.HandingOver(), Disputes: r.image.Level() >= feature.StaleCopies, UnverifiedEpoch: state.UnverifiedEpoch,
+		DoubtsLeader: r.doubtsLeader(rep, state),
 	})
 	r.changing[rep.id] = true
 }
@@ -183,10 +185,13 @@ func (r *Reconciler) Observe(e repl.Event) {
 	switch e.Kind {
 	case repl.BecameLeader, repl.SteppedDown, repl.DirectoryFailed:
 		r.Wake()
-	case repl.LeaderStale:
+	case repl.LeaderStale, repl.LeaderDoubted:
 		r.post(func() {
 			if rep := r.replicas[e.ID]; rep != nil {
 				rep.dispute = &coord.Dispute{ID: e.ID, LeaderEpoch: e.Epoch, Offset: e.From, Diverged: rep.diverged}
+				if e.Kind == repl.LeaderDoubted {
+					rep.dispute.Offset = -1
+				}
 				r.reporting[e.ID] = true
 			}
 		})
