@@ -67,14 +67,15 @@ func (p *Partition) bestOffer(nodes []wire.NodeID) (best LogRange, by []wire.Nod
 }
 
 // EligibleOffer returns the longest log of p's running eligible replicas, and how many
-// they are. The count is 0 until all of them have made their offers.
+// of them could open their logs, but at least one. The count is 0 until all have made their offers.
 func (i *Image) EligibleOffer(p *Partition) (longest LogRange, count int) {
 	running := filter(p.ELR, func(n wire.NodeID) bool { return p.healthyOn(i.Broker(n)) })
 	if slices.ContainsFunc(running, p.AwaitsOffer) {
 		return longest, 0
 	}
 	longest, _ = p.bestOffer(running)
-	return longest, len(running)
+	readable := filter(p.offers, func(o offer) bool { return o.End >= 0 && slices.Contains(running, o.node) })
+	return longest, min(max(len(readable), 1), len(running))
 }
 
 // electable returns the replicas that may lead when the ISR is empty.

@@ -431,3 +431,22 @@ func TestOffersEndWhenACandidateLeaves(t *testing.T) {
 		t.Fatalf("want node 1 as an unverified leader: %+v", *p)
 	}
 }
+
+func TestUnreadableReplicaVouchesForNoOther(t *testing.T) {
+	for end, want := range map[wire.Offset]int{5: 2, -1: 1} {
+		s := replicated(t)
+		s.do(RaiseLevel{Level: MaxLevel})
+		s.fence(3, 2, 1)
+		for _, n := range (nodes{1, 2, 3}) {
+			crashed := s.registration(n, true)
+			crashed.Unclean = true
+			s.do(crashed)
+			s.do(UnfenceBroker{Node: n, Epoch: s.epoch(n)})
+		}
+		epoch := s.Partition(p0).LeaderEpoch
+		s.do(OfferLogs{1, s.epoch(1), []LogOffer{{p0, epoch, LogRange{End: 5}}}}, OfferLogs{2, s.epoch(2), []LogOffer{{p0, epoch, LogRange{End: end}}}})
+		if _, got := s.EligibleOffer(s.Partition(p0)); got != want {
+			t.Errorf("with a second log that ends at %d, %d replicas count; want %d", end, got, want)
+		}
+	}
+}
