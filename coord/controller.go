@@ -47,7 +47,10 @@ func (e env) handle(i *Image, cmd Command) (*decision, error) {
 	if i.level < feature.Replication {
 		cmd = unwrap(cmd)
 	}
-	return d, d.run(cmd)
+	if err := d.run(cmd); err != nil {
+		return d, err
+	}
+	return d, d.checkSize(cmd)
 }
 
 func (d *decision) run(cmd Command) error {

@@ -92,6 +92,8 @@ type Coord struct {
 		held      []heldPull
 		puller    puller
 		upkeep    upkeep
+		snapshot  *snapshotJob  // the latest
+		spawn     func(func())  // starts a goroutine; nil outside Run
 		resignAt  time.Duration // before which a full disk causes no further resignation
 		leaves    bool          // leadership was offered to others
 		block     producerBlock // ids to give out

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"sync"
@@ -82,13 +83,14 @@ type Image struct {
 	requests     []request       // oldest first
 
 	// Derived from the fields above.
-	names      cow.Map[string, wire.TopicID]
-	partitions int                        // of topics and deleted
-	hosted     cow.Map[string, int]       // replicas by directory id
-	loads      cow.Map[wire.NodeID, Load] // by broker
-	listed     *topicList
-	defaults   []wire.Setting           // of defaultsTable
-	demotions  map[wire.NodeID]Demotion // of demotionTable; replaced as a whole
+	names           cow.Map[string, wire.TopicID]
+	partitions      int                        // of topics and deleted
+	hosted          cow.Map[string, int]       // replicas by directory id
+	loads           cow.Map[wire.NodeID, Load] // by broker
+	definitionBytes int                        // of topics and deleted, without their partitions; in a draft, as of its origin
+	listed          *topicList
+	defaults        []wire.Setting           // of defaultsTable
+	demotions       map[wire.NodeID]Demotion // of demotionTable; replaced as a whole
 }
 
 // A topicList caches the result of Topics.
@@ -237,6 +239,12 @@ func (i *Image) Changes(old *Image) iter.Seq[PartitionChange] {
 			}
 		}
 	}
+}
+
+// TopicChanges yields the old and the new form of each topic that differs between old, which may be
+// nil, and i, ordered by id. One of the two is nil if the topic was created or deleted.
+func (i *Image) TopicChanges(old *Image) iter.Seq2[*Topic, *Topic] {
+	return cow.Diff(i.topics, cmp.Or(old, emptyImage).topics)
 }
 
 // Applied reports whether one of the last MaxRequests commands had this request

@@ -56,6 +56,7 @@ func (c *Coord) publish() {
 
 func (c *Coord) show(i *Image) {
 	c.loop.next = nil
+	i.countDefinitions(c.image.Load())
 	if old := c.image.Swap(i); c.o.OnImage != nil {
 		c.o.OnImage(old, i)
 	}
@@ -69,6 +70,58 @@ func (m machine) Snapshot() ([]byte, error) {
 	i := m.Image()
 	return appendState(wire.Append64(nil, i.version), i), nil
 }
+
+// backgroundBytes is the size from which a snapshot would hold up the loop for several milliseconds.
+const backgroundBytes = 1 << 20
+
+// A snapshotJob is a snapshot that is written beside the loop.
+type snapshotJob struct {
+	done     chan struct{} // closed once the other fields are final
+	store    *raftstore.Store
+	snapshot raft.Snapshot
+	err      error
+}
+
+// BeginSnapshot and the next three methods let the Raft driver take a snapshot in the background.
+func (m machine) BeginSnapshot(s raft.Snapshot) bool {
+	m.publish()
+	i, driver := m.Image(), m.loop.driver
+	store, onDisk := m.loop.log.(levelGuard)
+	if !onDisk || i.Bytes() < backgroundBytes {
+		return false
+	}
+	job := &snapshotJob{store: store.Store, done: make(chan struct{}), snapshot: s}
+	m.loop.snapshot = job
+	write := func() {
+		state := appendState(wire.Append64(make([]byte, 0, i.Bytes()), i.version), i)
+		job.snapshot.Size = uint64(len(state))
+		job.err = store.Prepare(job.snapshot, state)
+		close(job.done)
+		driver.Wake()
+	}
+	if m.loop.spawn == nil {
+		write()
+	} else {
+		m.loop.spawn(write)
+	}
+	return true
+}
+
+func (m machine) SnapshotReady() bool {
+	select {
+	case <-m.loop.snapshot.done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (m machine) FinishSnapshot(keepAfter raft.Index) (raft.Snapshot, error) {
+	job := m.loop.snapshot
+	return job.snapshot, job.store.SavePrepared(job.snapshot, job.err, keepAfter)
+}
+
+func (m machine) DiscardSnapshot() { m.loop.snapshot.store.DiscardPrepared() }
 
 // Restore implements raft.Machine.
 func (m machine) Restore(state []byte) error {

@@ -2,6 +2,7 @@ package coord
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -21,6 +22,12 @@ const (
 // An error wraps ErrFailed: the process must end.
 func (c *Coord) Run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, c.stop)()
+	var jobs sync.WaitGroup
+	c.loop.spawn = jobs.Go
+	defer func() {
+		c.loop.spawn = nil
+		jobs.Wait()
+	}()
 	tick := loneTick
 	if c.o.Cluster != nil {
 		tick = TickInterval

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -116,6 +117,17 @@ func (i *Image) Items(table, prefix string) iter.Seq[Item] {
 	return func(yield func(Item) bool) {
 		for key, it := range cow.From(i.table(table).items, prefix) {
 			if !strings.HasPrefix(key, prefix) || !yield(*it) {
+				return
+			}
+		}
+	}
+}
+
+// ChangedKeys yields the keys of a table that were written or deleted between old, which may be nil, and i.
+func (i *Image) ChangedKeys(old *Image, table string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for before, after := range cow.Diff(i.table(table).items, cmp.Or(old, emptyImage).table(table).items) {
+			if !yield(cmp.Or(after, before).Key) {
 				return
 			}
 		}

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -36,6 +37,9 @@ type upkeep struct {
 	last    time.Duration // when that was
 	next    time.Duration // when a timer expires
 
+	seen      *Image         // in the last pass
+	unsettled []wire.TopicID // need the next pass even if they do not change
+
 	inSyncSince map[wire.PartitionID]time.Duration // of preferred leaders that do not lead
 	returns     map[wire.NodeID]comeback
 }
@@ -59,19 +63,26 @@ func (u *upkeep) decide(d *decision) error {
 	leaving := d.removeDecommissioned()
 	recovered := d.image.TableVersion(ArchiveCheckTable) > 0
 	anyDemoted := cow.Len(d.image.table(demotionTable).items) > 0 // new partitions start without regard to that
-	for t := range d.image.AllTopics() {
-		if len(d.records) < MaxBatch && u.tendTopic(d, t) {
+	for _, t := range u.candidates(d.image) {
+		before := len(d.records)
+		if before >= MaxBatch || t.Trashed() || t.Internal() || t.Config.HoldUntil != 0 || t.dueMinISR() != t.Config.MinISR {
+			u.revisit(t)
+		}
+		if before < MaxBatch && u.tendTopic(d, t) {
 			continue
 		}
 		for n, p := range t.States {
-			if recovered && p.comparesLogs() && len(d.records) < MaxBatch {
-				d.begin(t, n).finish() // it may have left ArchiveCheckTable
+			if recovered && p.comparesLogs() {
+				if u.revisit(t); len(d.records) < MaxBatch {
+					d.begin(t, n).finish() // it may have left ArchiveCheckTable
+				}
 			}
 			settled := p.Leader == d.preferred(t, p.Replicas) && len(p.ISR) == len(p.Replicas) && !anyDemoted
 			evacuate := slices.ContainsFunc(leaving, func(n wire.NodeID) bool { return slices.Contains(p.Assigned(), n) })
 			if p.Leader == wire.NoNode || settled && !evacuate {
 				continue
 			}
+			u.revisit(t)
 			x := d.begin(t, n)
 			u.preferLeader(x, waiting)
 			if len(d.records) < MaxBatch { // the rest follows in the next pass
@@ -84,6 +95,33 @@ func (u *upkeep) decide(d *decision) error {
 		}
 	}
 	return nil
+}
+
+// candidates returns the topics that a pass must look at, in order of id: those that have changed or are
+// unsettled, and all after a change of a broker. i is a published image, since a pass is the first of its entry.
+func (u *upkeep) candidates(i *Image) (topics []*Topic) {
+	old, ids := u.seen, u.unsettled
+	u.seen, u.unsettled = i, nil
+	if old == nil || old.level != i.level || !slices.Equal(old.Brokers(), i.Brokers()) ||
+		old.TableVersion(demotionTable) != i.TableVersion(demotionTable) {
+		return slices.Collect(i.AllTopics())
+	}
+	for before, after := range i.TopicChanges(old) {
+		ids = append(ids, cmp.Or(after, before).ID)
+	}
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		if t := i.TopicByID(id); t != nil {
+			topics = append(topics, t)
+		}
+	}
+	return topics
+}
+
+func (u *upkeep) revisit(t *Topic) {
+	if n := len(u.unsettled); n == 0 || u.unsettled[n-1] != t.ID {
+		u.unsettled = append(u.unsettled, t.ID)
+	}
 }
 
 // removeDecommissioned removes the leaving brokers that have neither replicas

@@ -82,7 +82,8 @@ type Driver struct {
 	reads     []waitingRead // confirmed, not yet applied that far
 	err       error         // why it stopped
 
-	unreadable bool // the newest snapshot could not be sent: another one is due
+	unreadable bool  // the newest snapshot could not be sent: another one is due
+	preparing  Index // of the snapshot that a backgroundMachine is writing, or 0
 }
 
 type proposal struct {
@@ -384,37 +385,6 @@ func (d *Driver) giveUp() {
 		}
 	}
 	d.proposals = kept
-}
-
-// maybeSnapshot keeps the machine's state when the log has grown enough, and
-// drops the entries that the snapshot before stood for: those since then help
-// a follower that is a little behind.
-func (d *Driver) maybeSnapshot() error {
-	last := d.node.log.snapshot
-	bytes := max(d.o.SnapshotBytes, int(last.Size/4))
-	due := d.unsaved >= bytes || d.unreadable ||
-		d.o.SnapshotEntries > 0 && d.applied-max(last.Index, d.passed) >= Index(d.o.SnapshotEntries)
-	// A member that takes for ever must not let the log grow for ever.
-	if !due || d.node.Streaming() && d.unsaved < 4*bytes {
-		return nil
-	}
-	state, err := d.machine.Snapshot()
-	if err != nil {
-		return fmt.Errorf("snapshot at entry %d: %w", d.applied, err)
-	}
-	s, keepAfter := d.node.SnapshotAt(d.applied, uint64(len(state))), last.Index
-	if s.Index == last.Index { // in place of one that cannot be read
-		keepAfter = d.node.log.base.index
-	}
-	d.unsaved, d.passed, d.unreadable = 0, d.applied, false
-	switch err := d.store.SaveSnapshot(s, state, keepAfter); {
-	case errors.Is(err, ErrNoRoom):
-		return nil // the log still has everything; the next one may do
-	case err != nil:
-		return err
-	}
-	d.node.Compact(s, keepAfter)
-	return nil
 }
 
 // Close answers everybody and takes part no more. Nothing follows it.

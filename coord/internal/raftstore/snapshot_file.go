@@ -28,10 +28,10 @@ type snapshotFile struct {
 const (
 	snapshotMagic  = "TLS\x02"
 	snapshotSuffix = ".snapshot"
+	preparedName   = "prepared.tmp"
 	stagedName     = "incoming.tmp" // a start removes what ends like that
 
-	// maxSnapshot bounds the bytes of a snapshot: MaxPartitions topics with
-	// long names and every setting take less.
+	// maxSnapshot bounds the bytes of a snapshot. The controller refuses growth well before that.
 	maxSnapshot = 256 << 20
 	snapshotMin = 4 + 8 + 4 + 4 + 4 + 4
 )

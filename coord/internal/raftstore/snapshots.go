@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"path"
 	"slices"
 
@@ -99,15 +100,77 @@ func (m *Store) Chunk(i raft.Index, offset uint64, max int) ([]byte, error) {
 func (m *Store) SaveSnapshot(s raft.Snapshot, state []byte, keepAfter raft.Index) error {
 	b := appendSnapshot(nil, s, state)
 	if len(b) > maxSnapshot {
-		panic(fmt.Sprintf("BUG: metadata snapshot of %d bytes, at most %d are read back", len(b), maxSnapshot))
+		return m.tooLarge(len(b))
 	}
+	return m.save(s, keepAfter, func() error { return storage.ReplaceFile(m.dir.FS(), m.snapshotPath(s.Index), b) })
+}
+
+// tooLarge leaves the state to the log, since no broker would read such a snapshot.
+func (m *Store) tooLarge(bytes int) error {
+	m.logger.Error("the metadata is too large for a snapshot, so its log grows; delete topics or settings", "bytes", bytes, "limit", maxSnapshot)
+	return raft.ErrNoRoom
+}
+
+// prepareBytes is how much of a snapshot is flushed at a time, which bounds the delay of the log's flushes.
+const prepareBytes = 4 << 20
+
+// Prepare writes a snapshot to a temporary file. Unlike the other methods, it may run on another
+// goroutine. SavePrepared or DiscardPrepared follows.
+func (m *Store) Prepare(s raft.Snapshot, state []byte) error {
+	head := appendSnapshotHead(nil, s)
+	if size := len(head) + len(state) + crc32.Size; size > maxSnapshot {
+		return m.tooLarge(size)
+	}
+	m.DiscardPrepared()
+	f, err := m.dir.FS().Open(path.Join(m.path(), preparedName), storage.Create)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	sum := wire.Append32(nil, crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, state))
+	var at int64
+	for _, piece := range append(slices.AppendSeq([][]byte{head}, slices.Chunk(state, prepareBytes)), sum) {
+		if _, err := f.WriteAt(piece, at); err != nil {
+			return fmt.Errorf("write %s: %w", f.Name(), err)
+		}
+		if err := f.Sync(); err != nil {
+			return fmt.Errorf("%s: %w: %w", f.Name(), storage.ErrSync, err)
+		}
+		at += int64(len(piece))
+	}
+	return nil
+}
+
+// DiscardPrepared removes the file of Prepare. If that fails, the next start does.
+func (m *Store) DiscardPrepared() { m.dir.FS().Remove(path.Join(m.path(), preparedName)) }
+
+// SavePrepared is SaveSnapshot after a Prepare that has returned outcome.
+func (m *Store) SavePrepared(s raft.Snapshot, outcome error, keepAfter raft.Index) error {
+	defer m.DiscardPrepared()
+	if outcome != nil {
+		return m.classify(outcome)
+	}
+	return m.save(s, keepAfter, func() error {
+		if err := m.dir.FS().Rename(path.Join(m.path(), preparedName), m.snapshotPath(s.Index)); err != nil {
+			return err
+		}
+		err := m.dir.FS().SyncDir(m.path())
+		if err != nil && !noFiles(err) {
+			return fmt.Errorf("%s: %w: %w", m.path(), storage.ErrSync, err)
+		}
+		return err
+	})
+}
+
+// save calls write to make the file of s durable, and drops what it replaces.
+func (m *Store) save(s raft.Snapshot, keepAfter raft.Index, write func() error) error {
 	again := len(m.snapshots) > 0 && m.snapshots[len(m.snapshots)-1].Index == s.Index // that one cannot be read
 	if !again {
 		if err := m.dropSnapshots(keptSnapshots - 1); err != nil {
 			return err
 		}
 	}
-	if err := m.classify(storage.ReplaceFile(m.dir.FS(), m.snapshotPath(s.Index), b)); err != nil {
+	if err := m.classify(write()); err != nil {
 		return err
 	}
 	if again {

@@ -1,0 +1,88 @@
+package coord
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+func TestBytesCoversTheSnapshot(t *testing.T) {
+	s := newScene(t, 3)
+	var old *Image
+	for _, cmd := range []Command{
+		CreateTopic{Name: "t", Partitions: 2000, Replication: 3},
+		AddPartitions{ID: p0.Topic, Total: 3000},
+		Put{Ops: []Op{{Table: "x", Key: "k", Value: make([]byte, MaxValueBytes)}}},
+		DeleteTopic{ID: p0.Topic},
+	} {
+		s.do(cmd)
+		s.countDefinitions(old)
+		old = s.Image
+		if got, actual := s.Bytes(), len(appendState(nil, s.Image)); got < actual || got > 2*actual {
+			t.Errorf("after %T: an estimate of %d bytes for %d", cmd, got, actual)
+		}
+	}
+}
+
+func TestFullMetadataRefusesOnlyGrowth(t *testing.T) {
+	f := func(excess int, cmd Command, want wire.Code) {
+		t.Helper()
+		s := replicated(t)
+		s.do(RaiseLevel{MaxLevel}, Put{Ops: []Op{{Table: "x", Key: "old", Value: []byte("1")}}})
+		s.definitionBytes = MaxMetadataBytes + excess
+		if err := s.try(As{Principal: "ann", Audit: []byte("record"), Command: cmd}); wire.CodeOf(err) != want {
+			t.Errorf("%T: got %v, want %v", cmd, err, want)
+		}
+	}
+	put := func(key string) Command { return Put{Ops: []Op{{Table: "x", Key: key, Value: []byte("2")}}} }
+
+	f(0, CreateTopic{Name: "u", Partitions: 1}, wire.CodeQuota)
+	f(0, AddPartitions{ID: p0.Topic, Total: 2}, wire.CodeQuota)
+	f(0, AlterTopic{ID: p0.Topic, Set: set("backlog.groups=" + strings.Repeat("g", 200))}, wire.CodeQuota)
+	f(0, put("new"), wire.CodeOK)
+	f(tableReserve, put("new"), wire.CodeQuota)
+	f(tableReserve, put("old"), wire.CodeOK)
+	f(tableReserve, AlterTopic{ID: p0.Topic, Set: set("retention.age=1h")}, wire.CodeOK)
+	f(tableReserve, TransferLeader{ID: p0, To: wire.NoNode}, wire.CodeOK)
+	f(tableReserve, DeleteTopic{ID: p0.Topic}, wire.CodeOK)
+}
+
+func TestCommandsPassALargeSnapshot(t *testing.T) {
+	disk := storage.NewMemFS(1)
+	n := mustStart(t, disk, "one", Options{SnapshotEvery: 2})
+	var jobs []func()
+	n.coord.loop.spawn = func(f func()) { jobs = append(jobs, f) }
+	for at := range 6 {
+		if _, err := n.do(create(fmt.Sprint("t", at), MaxTopicPartitions)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	before, want := metadataFiles(t, disk, snapshotSuffix), state(n.coord.Image())
+	if len(jobs) != 1 {
+		t.Fatalf("%d snapshots are being written, want one", len(jobs))
+	}
+	for when, step := range []func(){func() {}, jobs[0], func() { turn(t, n.coord) }} {
+		step()
+		if got := state(mustStart(t, disk.Clone(), "one", Options{}).coord.Image()); !reflect.DeepEqual(got, want) {
+			t.Errorf("a crash after step %d changes the metadata", when)
+		}
+	}
+	if after := metadataFiles(t, disk, snapshotSuffix); slices.Equal(after, before) || len(metadataFiles(t, disk, ".tmp")) > 0 {
+		t.Errorf("the snapshots were %q and are %q", before, after)
+	}
+}
+
+func TestOversizedSnapshotIsSkipped(t *testing.T) {
+	store := mustStart(t, storage.NewMemFS(1), "one", Options{}).coord.loop.log.(levelGuard)
+	s := raft.Snapshot{Index: 1, Term: 1, Size: 256 << 20}
+	if err := store.SavePrepared(s, store.Prepare(s, make([]byte, s.Size)), 0); !errors.Is(err, raft.ErrNoRoom) {
+		t.Errorf("got %v, want the error with which the log is kept", err)
+	}
+}
