@@ -39,6 +39,10 @@ type SetConfig struct {
 	ScrubRate   int64         // bytes a second that each directory's scrub reads; none
 	ScrubEvery  time.Duration // its passes begin at most this often; 24 h
 
+	// MaxProducers is the budget for the producers of all replicas together; 1,048,576. Above it
+	// they are remembered only for as long as they may retry.
+	MaxProducers int64
+
 	Log     *slog.Logger // none: discarded
 	OnEvent func(Event)  // called from any goroutine, also in event loops: it must only record the event
 
@@ -63,6 +67,7 @@ type SetConfig struct {
 }
 
 func (c SetConfig) withDefaults() SetConfig {
+	c.MaxProducers = cmp.Or(c.MaxProducers, 1<<20)
 	c.QueueLimit = cmp.Or(c.QueueLimit, 1024)
 	c.QueueBytes = cmp.Or(c.QueueBytes, 64<<20)
 	c.MaxUnacked = cmp.Or(c.MaxUnacked, 1<<14)

@@ -37,7 +37,7 @@ func (s *Set) TakeDiskDelays(dir *storage.Dir, now mem.Now) (flush, busy, stalle
 	d := s.directory(dir)
 	busy, stalled = d.disk.Waits(now, d.busySince(now))
 	appending := time.Duration(d.appendAge.Load())
-	if appending > 0 { // otherwise the periodic check is often enough to scan all partitions
+	if appending > 0 { // otherwise the periodic check is often enough
 		appending = d.oldestAppend(now)
 	}
 	return d.flusher.TakeAwaited(), max(busy, appending), max(stalled, appending)

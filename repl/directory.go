@@ -31,11 +31,13 @@ type directory struct {
 	loops      sync.WaitGroup // the goroutines of checkpointer, write-back, journal and scrubber
 	slowWrites mem.Breaker    // refuses writes while disk.Delay is too long
 
+	hosted        atomic.Int64 // replicas
 	retentionHeld atomic.Bool
 	stalled       atomic.Bool // see Set.SetStalled
 
 	// The cached result of oldestAppend, and when it was computed.
 	appendAge, appendAgeAt atomic.Int64
+	scanning               sync.Mutex
 }
 
 func newDirectory(s *Set, dir *storage.Dir) *directory {
@@ -58,9 +60,14 @@ func newDirectory(s *Set, dir *storage.Dir) *directory {
 func (d *directory) checkpointConfig() checkpoint.Config {
 	c := &d.set.config
 	return checkpoint.Config{
-		Runtime:     d.set.rt,
-		Disk:        d.disk,
-		Logs:        func() []*checkpoint.Log { return d.set.list().logs },
+		Runtime: d.set.rt,
+		Disk:    d.disk,
+		Logs:    func() []*checkpoint.Log { return d.set.list().logs },
+		BeforeRound: func(now mem.Now) {
+			for _, p := range d.set.aging.Take(d.storage, now) {
+				p.log.checkpoints.WantRetain()
+			}
+		},
 		PointEvery:  c.PointEvery,
 		RetainEvery: c.TidyEvery,
 		ScrubEvery:  c.ScrubEvery,
@@ -111,15 +118,17 @@ func (d *directory) busySince(now mem.Now) time.Duration {
 }
 
 // oldestAppend returns the age of the oldest running append, which reveals a slow
-// disk as well as a flush does. It scans all partitions and may be called a thousand
+// disk as well as a flush does. It scans the written partitions and may be called a thousand
 // times a second, so the result is cached for a sixteenth of RefuseAfter.
 func (d *directory) oldestAppend(now mem.Now) time.Duration {
-	if now.Mono-time.Duration(d.appendAgeAt.Load()) < d.set.config.RefuseAfter/16 {
+	if now.Mono-time.Duration(d.appendAgeAt.Load()) < d.set.config.RefuseAfter/16 || !d.scanning.TryLock() {
 		return time.Duration(d.appendAge.Load())
 	}
+	defer d.scanning.Unlock()
 	var age time.Duration
-	for _, p := range d.set.Partitions() {
-		if start := time.Duration(p.log.appendStart.Load()); start != 0 && p.dir == d {
+	for _, p := range d.set.appending.Take(d.storage, now) {
+		if start := time.Duration(p.log.appendStart.Load()); start != 0 {
+			d.set.appending.Add(p)
 			age = max(age, now.Mono-start)
 		}
 	}

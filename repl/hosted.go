@@ -92,9 +92,14 @@ func (s *Set) put(p *Partition) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closed {
+		p.hosted.Store(true)
 		s.change(p.name.ID, func(m shard) { m[p.name.ID] = p })
 		s.hostedCount++
+		p.dir.hosted.Add(1)
 		delete(s.opening, p.name.ID) // or it would count twice against the limit
+		s.Notify(p)
+		s.queued.Add(p)
+		p.log.checkpoints.MarkChanged()
 	}
 	return !s.closed
 }
@@ -102,9 +107,14 @@ func (s *Set) put(p *Partition) bool {
 func (s *Set) remove(id wire.PartitionID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.get(id) != nil {
+	if p := s.get(id); p != nil {
 		s.change(id, func(m shard) { delete(m, id) })
 		s.hostedCount--
+		p.dir.hosted.Add(-1)
+		p.hosted.Store(false)
+		for _, w := range s.watches.all[:s.watches.count] {
+			w.forget(p)
+		}
 	}
 }
 

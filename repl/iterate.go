@@ -43,16 +43,14 @@ func (p *Partition) handleRequests(now mem.Now) {
 		switch {
 		case r.trim != nil:
 			p.leader.addTrim(*r.trim, p.configured.Load(), now)
-		case !p.log.usable():
 		case r.message.Kind == checkpoint.Retain:
-			if p.role.leading { // followers take their log start from the leader
-				p.log.applyRetention(now)
-			}
-			p.log.maintainIdle(now)
+			p.ager.run(now)
+		case !p.log.usable():
 		case r.message.Kind == checkpoint.Capture:
 			p.log.capture(p.role.replicated, p.set.config.PointEvery, now)
 		case r.message.Kind == checkpoint.Saved:
 			p.log.checkpoints.Saved(r.message)
+			p.set.Notify(p) // compaction and purges wait for recovery points
 		}
 	}
 }

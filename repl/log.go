@@ -30,6 +30,7 @@ type localLog struct {
 	checkpoints *checkpoint.Log
 	editor      *repair.Editor
 	mayRetain   func(mem.Now) bool // Partition.mayRetain
+	onAppend    func()             // shows appendStart to the directory
 
 	settings       *Settings   // in effect; may lag behind Partition.configured
 	markedSync     bool        // a marker on disk promises that every counted record is flushed
@@ -54,7 +55,10 @@ func (l *localLog) canAppendInline(n int64) bool {
 	return n <= maxInlineAppend && !l.editor.OwnsLog() && l.storage.Steady(n) && !l.dir.disk.Slow()
 }
 
-func (l *localLog) beginAppend(now mem.Now) { l.appendStart.Store(max(int64(now.Mono), 1)) }
+func (l *localLog) beginAppend(now mem.Now) {
+	l.appendStart.Store(max(int64(now.Mono), 1))
+	l.onAppend()
+}
 
 func (l *localLog) endAppend() { l.appendStart.Store(0) }
 
@@ -194,6 +198,10 @@ func (l *localLog) edited(incomplete bool) {
 	l.restoreOffsets(l.offsets.highWatermark, incomplete)
 }
 
+// maxReplayBytes bounds what a start reads below the recovery points of a directory to rebuild
+// the state of producers.
+const maxReplayBytes = 128 << 20
+
 // capture leaves a checkpoint for the checkpointer, which asks once per interval.
 // That of a replicated log includes the high watermark.
 func (l *localLog) capture(replicated bool, interval time.Duration, now mem.Now) {
@@ -203,6 +211,7 @@ func (l *localLog) capture(replicated bool, interval time.Duration, now mem.Now)
 	if replicated {
 		l.checkpoints.SetHighWatermark(l.offsets.highWatermark, l.flush.End())
 	}
+	l.storage.SnapshotAfter(maxReplayBytes / max(l.dir.hosted.Load(), 1))
 	l.checkpoints.Capture(now)
 }
 

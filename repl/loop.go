@@ -46,6 +46,7 @@ type eventLoop struct {
 	handler handler
 	guard   *sched.Guard // for the partition's work outside the loop
 	flush   *flush.Log   // started after an iteration that planned it
+	onPush  func()       // set in a manual set
 
 	queue       taskQueue
 	queuedBytes *mem.Budget // of the batches in queue
@@ -79,6 +80,9 @@ func (l *eventLoop) init(rt *sched.Runtime, c *SetConfig, h handler, guard *sche
 // iterate or hand it off. In a manual set, only step owns the loop.
 func (l *eventLoop) push(t task) (ok, owner bool) {
 	ok, owner = l.queue.Push(t)
+	if l.onPush != nil {
+		l.onPush()
+	}
 	if owner && l.rt.Manual() {
 		l.queue.Free()
 		return ok, false

@@ -46,16 +46,3 @@ func (p *Partition) Evict(epoch wire.Epoch, before wire.Offset, done func()) {
 		return nil
 	}, func(error) { done() })
 }
-
-// maintainIdle releases an idle log's preallocated space, and rolls its segment if that is due.
-func (l *localLog) maintainIdle(now mem.Now) {
-	l.storage.Rest()
-	rolled, err := l.storage.RollIdle(now)
-	if err != nil && !storage.Shortage(err) {
-		l.dir.disk.Fail(fmt.Errorf("roll of %v: %w", l.name, err))
-	}
-	if rolled {
-		l.reportRoll()
-		l.checkpoints.MarkChanged()
-	}
-}

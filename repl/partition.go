@@ -30,6 +30,8 @@ type Partition struct {
 	configured  atomic.Pointer[Settings] // the newest settings, never nil: Configure stores, the loop applies
 	untrusted   atomic.Bool              // replicated records may be missing: set on opening, cleared by Set.Registered
 	interrupted atomic.Bool              // offline only because of a shortage: the loop sets it before publishing the error
+	hosted      atomic.Bool              // it is in the set's table
+	due         atomic.Uint64            // a bit for each Watch that holds it: set and cleared under that one's lock
 	audience    Audience                 // deprecated; belongs to callers and is never read here
 
 	// Owned by the event loop. None of these parts calls the Partition directly.
@@ -39,6 +41,7 @@ type Partition struct {
 	follower follower         // copies the leader's log; reset with each leader epoch
 	repairer *repair.Repairer // restores damaged records in any role; setRole keeps its assignment current
 	tasks    []task           // of the running iteration; handled work is removed, so a panic fails only the rest
+	ager     ager             // retention and expiry
 	readable bool             // the flushed records can still be read; false unless offline
 
 	// Written by the loop as it ends, and read only after that.
@@ -88,15 +91,21 @@ func (p *Partition) connect(log *storage.Log, st *Settings) {
 	editor := repair.NewEditor(target, d.editWorkers)
 	p.repairer = repair.NewRepairer(editor, &p.follower, s.fetchClient, d.repairWorkers, s.rt.Log)
 	p.donor = repair.NewDonor(target, d.readWorkers)
+	p.donor.OnWanted = func() { s.Notify(p) }
+	log.OnTrouble(p.donor.OnWanted)
+	p.ager.p = p
 	p.source = fetch.NewSource(pub, loop, &p.leader, guard, d.readWorkers)
 
 	loop.init(s.rt, &s.config, p, guard, flushes)
+	if s.rt.Manual() {
+		loop.onPush = func() { s.queued.Add(p) }
+	}
 	*pub = publisher{id: id, dir: d.storage, config: &s.config, count: &s.count, role: role, loop: loop}
 	pub.attach(log)
 	p.log = localLog{
 		name: p.name, dir: d, loop: loop, events: pub, count: &s.count,
 		storage: log, flush: flushes, checkpoints: checkpoints, editor: editor,
-		mayRetain: p.mayRetain, settings: st,
+		mayRetain: p.mayRetain, onAppend: func() { s.appending.Add(p) }, settings: st,
 	}
 	p.writer.init(s.rt, &p.log, s.config.MaxUnacked, &s.times)
 	p.leader = leader{

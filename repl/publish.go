@@ -53,6 +53,7 @@ func (p *Partition) publish() {
 	v.sealed, v.contested, v.incomplete = sealed, contested, incomplete
 	v.rewriteEpoch = p.role.current.rewriteEpoch()
 	pub.view.Store(v)
+	p.set.Notify(p)
 	if p.source.Fetched() {
 		p.source.Announce(old.forFetch(), v.forFetch())
 	}

@@ -126,6 +126,7 @@ func (p *Partition) applyAssignment(now mem.Now) {
 // setRole makes a the current assignment.
 func (p *Partition) setRole(a *Assignment) {
 	p.role.current = a
+	p.set.Notify(p)
 	var rewound wire.Epoch
 	if p.configured.Load().Log.Compacted { // in other logs, void records replace none
 		rewound = a.RewindEpoch

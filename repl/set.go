@@ -38,6 +38,12 @@ type Set struct {
 	directories atomic.Pointer[[]*directory] // grows under mu
 	running     context.Context              // of Run; guarded by mu
 
+	watches   watches
+	aging     *Watch // need retention or expiry
+	appending *Watch // may be inside an append
+	queued    *Watch // in a manual set, may have tasks
+	producers producerBudget
+
 	stale     atomic.Bool  // see SetStale
 	deleteBy  atomic.Int64 // see PermitDeletion
 	scrubRate atomic.Int64 // see SetScrubRate
@@ -57,6 +63,7 @@ func NewSet(c SetConfig) *Set {
 	s.rt = sched.NewRuntime(c.Clock, s.config.Log)
 	s.fetchClient = fetch.NewClient(s.rt, c.Self, transport{&s.config}, nil)
 	s.directories.Store(new([]*directory))
+	s.aging, s.appending, s.queued = s.Watch(), s.newWatch(), s.newWatch()
 	s.SetScrubRate(s.config.ScrubRate)
 	for _, dir := range c.Dirs {
 		s.AddDir(dir)
@@ -156,6 +163,7 @@ func (s *Set) Drop(id wire.PartitionID) error {
 	s.remove(id)
 	s.fetchServer.Rebind(id)
 	err := p.close(errDropped)
+	p.ager.countProducers(0)
 	p.log.checkpoints.Invalidate() // a recovery point of this log must not be saved for a later replica
 	return err
 }

@@ -82,6 +82,7 @@ func (p *Partition) Configure(st Settings) {
 func (p *Partition) applySettings() {
 	if p.loop.Err() == nil && p.log.maybeConfigure(p.configured.Load()) {
 		p.source.MarkChanged() // the flush mode decides how positions count
+		p.set.Notify(p)
 	}
 	switch {
 	case !p.log.usable():

@@ -1,7 +1,10 @@
 package repl
 
 import (
+	"slices"
+
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -35,8 +38,11 @@ func (k StepKind) String() string {
 // nothing but the set's history.
 func (s *Set) Steps(dst []Step, now mem.Now) []Step {
 	s.advance(now)
-	for _, p := range s.Partitions() {
+	queued := s.queued.Take(nil, now)
+	slices.SortFunc(queued, func(a, b *Partition) int { return sched.CompareIDs(a.name.ID, b.name.ID) })
+	for _, p := range queued {
 		if p.loop.queue.Len() > 0 {
+			s.queued.Add(p)
 			dst = append(dst, Step{Kind: StepTurn, ID: p.name.ID})
 		}
 	}

@@ -84,15 +84,6 @@ func (p *Partition) mayRetain(now mem.Now) bool {
 	return p.leader.mayDelete(now) && newest.Log == applied.Log && newest.ManualRetention == applied.ManualRetention
 }
 
-// applyRetention drops the segments that exceed the topic's limits.
-func (l *localLog) applyRetention(now mem.Now) {
-	bound := l.retentionBound()
-	if l.settings.ManualRetention || !l.mayRetain(now) {
-		bound = 0 // producers still expire
-	}
-	l.retainBelow(bound, now)
-}
-
 // Retain applies retention to the segments below bound, if the replica leads in epoch;
 // see Settings.ManualRetention. It does not wait.
 func (p *Partition) Retain(epoch wire.Epoch, bound wire.Offset) {
@@ -108,7 +99,6 @@ func (l *localLog) retainBelow(bound wire.Offset, now mem.Now) {
 	if !l.dir.retentionHeld.Load() && l.storage.Retain(now, bound) {
 		l.checkpoints.MarkChanged()
 	}
-	l.stats.unfinishedProducers.Store(int64(l.storage.Producers().Unfinished(now)))
 	if held := l.storage.Withheld(); l.stats.withheld.Swap(held) == 0 && held > 0 {
 		l.events.emit(Event{Kind: RetentionHeld, Bytes: held})
 	}
@@ -118,7 +108,9 @@ func (l *localLog) retainBelow(bound wire.Offset, now mem.Now) {
 func (s *Set) HoldRetention(dir *storage.Dir, hold bool) {
 	for _, d := range s.dirs() {
 		if d.storage == dir {
-			d.retentionHeld.Store(hold)
+			if d.retentionHeld.Swap(hold) && !hold {
+				s.ageAll()
+			}
 		}
 	}
 }

@@ -48,6 +48,15 @@ func (l *Log) Checkpoint(now mem.Now) *Checkpoint {
 	return l.checkpoint(l.unsnapped >= l.o.SnapshotBytes)
 }
 
+// SnapshotAfter makes the next Checkpoint write a producer snapshot if recovery would otherwise replay
+// so many bytes, unless the snapshot would be about as large.
+func (l *Log) SnapshotAfter(bytes int64) {
+	const replayPerProducer = 512 // four times its size in a snapshot
+	if l.unsnapped >= max(bytes, int64(l.producers.Len())*replayPerProducer) {
+		l.unsnapped = max(l.unsnapped, l.o.SnapshotBytes)
+	}
+}
+
 func (l *Log) checkpoint(snapshot bool) *Checkpoint {
 	c := &Checkpoint{log: l, point: Point{
 		ID: l.home.id, Start: l.start, Offset: l.tail.End(), Committed: l.committed(),

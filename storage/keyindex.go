@@ -151,6 +151,7 @@ func (v *View) KeyCandidates(f *wire.Filter, from wire.Offset) keyindex.Candidat
 	}
 	if err != nil && !Shortage(err) {
 		s.keys.CompareAndSwap(k, s.noKeys(true))
+		s.home.damage.trouble.report()
 	}
 	return found
 }

@@ -103,7 +103,7 @@ func (r *recovery) list() error {
 	for _, e := range es {
 		for _, suffix := range []string{offsetSuffix, timeSuffix, keysSuffix} {
 			base, ok := parseName(e, suffix)
-			if ok && !slices.ContainsFunc(r.found, func(f foundLog) bool { return f.base == base }) {
+			if _, hasLog := r.has[strings.TrimSuffix(e.Name, suffix)+logSuffix]; ok && !hasLog {
 				if err := h.fs.Remove(segmentName(h.path, base, suffix)); err != nil {
 					return err
 				}

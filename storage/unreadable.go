@@ -20,6 +20,7 @@ func (s *segment) opened(err error) error {
 	failure := fmt.Errorf("%w: the segment at offset %d cannot be read: %w", wire.CodeStorageError, s.base, err)
 	s.unreadable.Store(&failure)
 	s.home.unreadable.Store(true)
+	s.home.damage.trouble.report()
 	return failure
 }
 
@@ -48,4 +49,16 @@ func (v *View) RetryUnreadable() error {
 		}
 	}
 	return v.Unreadable()
+}
+
+// OnTrouble has f called whenever a read meets damage, a segment that cannot be opened or a bad key
+// index, since none of those makes a new View. f must not block. Call it before the log is shared.
+func (l *Log) OnTrouble(f func()) { l.home.damage.trouble = f }
+
+type troubleFunc func()
+
+func (f troubleFunc) report() {
+	if f != nil {
+		f()
+	}
 }

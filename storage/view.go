@@ -388,8 +388,9 @@ func clamp(n int64) uint32 { return uint32(min(max(n, 0), math.MaxUint32)) }
 // damages are the ranges of a log known to be bad, ascending and apart. Anybody
 // may add one; a truncation or a swap removes them.
 type damages struct {
-	mu   sync.Mutex
-	list atomic.Pointer[[]CorruptRange]
+	mu      sync.Mutex
+	list    atomic.Pointer[[]CorruptRange]
+	trouble troubleFunc
 }
 
 func (d *damages) all() []CorruptRange {
@@ -401,6 +402,7 @@ func (d *damages) all() []CorruptRange {
 
 // add remembers from to to and returns it.
 func (d *damages) add(from, to wire.Offset) *CorruptRange {
+	defer d.trouble.report()
 	bad := &CorruptRange{from, to}
 	if from >= to {
 		return bad

@@ -28,12 +28,13 @@ const (
 type Config struct {
 	Runtime *sched.Runtime
 	Disk    *disk.Monitor
-	// Logs returns the logs of all directories, ordered by ID. It returns the same
-	// slice until they change.
+	// Logs returns the logs of all directories, ordered by ID, for the scrub.
 	Logs func() []*Log
+	// BeforeRound, unless nil, calls Log.WantRetain.
+	BeforeRound func(mem.Now)
 
 	PointEvery  time.Duration // the least time between a log's recovery points
-	RetainEvery time.Duration // between its Retain messages
+	RetainEvery time.Duration // and between its Retain messages
 	ScrubEvery  time.Duration // between the starts of scrub passes
 	ScrubRate   int64         // bytes per second; 0: no scrub
 }
@@ -51,7 +52,7 @@ type Checkpointer struct {
 	points    []point // fsynced and not yet delivered
 	savedOnce bool    // recovery points have been written since the start
 	anyDue    bool    // some Log.due may be set
-	// Where each round-robin scan of Config.Logs continues.
+	// Where each round-robin scan of the schedule continues.
 	captureCursor, trimCursor, syncCursor int
 
 	// Event loops set these when they leave work, so that idle logs need no scan.
@@ -88,19 +89,22 @@ func (c *Checkpointer) Round(now mem.Now) {
 	defer c.config.Disk.FailOnPanic("checkpointer")
 	rt, every, last := c.config.Runtime, c.config.PointEvery, c.lastRound
 	c.lastRound = now.Mono
-	all := c.config.Logs()
-	c.sendDue(all, last, now.Mono)
+	if c.config.BeforeRound != nil {
+		c.config.BeforeRound(now)
+	}
+	c.schedule.prune()
+	c.sendDue(c.schedule.update(), last, now.Mono)
 
 	began := rt.Mono()
-	c.syncTrimmed(all)
-	c.scan(all, &c.anyCaptured, &c.syncCursor, every/rounds/4, (*Log).Captured, c.sync)
+	c.syncTrimmed()
+	c.scan(&c.anyCaptured, &c.syncCursor, every/rounds/4, (*Log).Captured, c.sync)
 	// Save early after a start, or a node that keeps crashing has ever more to recover.
 	if !c.savedOnce || sched.Phase(0).Passed(last, now.Mono, every) {
 		c.save()
 	}
 
 	saved := rt.Mono()
-	c.startUnlinking(all)
+	c.startUnlinking()
 	if sched.Phase(0).Passed(last, now.Mono, c.config.RetainEvery) {
 		c.purge()
 	}
@@ -126,10 +130,11 @@ func roundPause(pointEvery, checkpoints time.Duration) time.Duration {
 
 // sendDue sends Retain and Capture to the logs whose phase lies in (last, now].
 func (c *Checkpointer) sendDue(all []*Log, last, now time.Duration) {
-	c.schedule.update(all, c)
 	for l := range c.schedule.passed(last, now, c.config.RetainEvery) {
-		l.publisher.ReportDamage()
-		l.loop.Send(Message{Kind: Retain})
+		if l.retain {
+			l.publisher.ReportDamage()
+			l.retain = !l.loop.Send(Message{Kind: Retain})
+		}
 	}
 	// Stay one round behind the log's flush, which then need not be repeated.
 	lag := c.config.PointEvery / rounds
@@ -156,13 +161,13 @@ func (c *Checkpointer) sendDue(all []*Log, last, now time.Duration) {
 func (c *Checkpointer) requestCaptures(all []*Log) {
 	free := MaxCaptured
 	for _, l := range all {
-		if l.owner == c && l.Captured() && !l.trimmed.Load() {
+		if l.Captured() && !l.trimmed.Load() {
 			free--
 		}
 	}
 	for n := len(all); n > 0 && free > 0; n-- {
 		c.captureCursor = (c.captureCursor + 1) % len(all)
-		if l := all[c.captureCursor]; l.owner == c && l.due {
+		if l := all[c.captureCursor]; l.due {
 			l.due = false
 			l.loop.Send(Message{Kind: Capture})
 			free--
@@ -174,23 +179,23 @@ func (c *Checkpointer) requestCaptures(all []*Log) {
 // syncTrimmed lets logs with a new start go first. A trim completes, and a follower
 // joins the ISR, only once that start is durable, while one pass over all busy
 // logs can take minutes.
-func (c *Checkpointer) syncTrimmed(all []*Log) {
+func (c *Checkpointer) syncTrimmed() {
 	var pending atomic.Bool
 	pending.Store(c.anyCaptured.Load())
 	urgent := func(l *Log) bool { return l.trimmed.Load() && l.Captured() }
-	c.scan(all, &pending, &c.trimCursor, c.config.PointEvery/4, urgent, c.sync)
+	c.scan(&pending, &c.trimCursor, c.config.PointEvery/4, urgent, c.sync)
 }
 
 // scan calls work for the directory's logs that have some, from cursor on, until the
 // time budget is spent. pending stays set while work may remain.
-func (c *Checkpointer) scan(all []*Log, pending *atomic.Bool, cursor *int, budget time.Duration, hasWork func(*Log) bool, work func(*Log)) {
+func (c *Checkpointer) scan(pending *atomic.Bool, cursor *int, budget time.Duration, hasWork func(*Log) bool, work func(*Log)) {
 	if !pending.Swap(false) {
 		return
 	}
-	until := c.config.Runtime.Mono() + budget
+	all, until := c.schedule.update(), c.config.Runtime.Mono()+budget
 	for range all {
 		*cursor = (*cursor + 1) % len(all)
-		if l := all[*cursor]; l.owner == c && hasWork(l) {
+		if l := all[*cursor]; hasWork(l) {
 			work(l)
 			late := c.config.Runtime.Mono() > until
 			if late || hasWork(l) {

@@ -26,6 +26,7 @@ func newRig(t *testing.T) *rig {
 	var logs []*Log
 	r.c = New(Config{Runtime: r.Runtime, Disk: r.Disk, Logs: func() []*Log { return logs }, PointEvery: time.Second, RetainEvery: time.Hour})
 	r.l = r.c.NewLog(logtest.Name, r.Log, r.Guard, r, r)
+	r.l.MarkChanged()
 	logs = append(logs, r.l)
 	r.Append(0)
 	want(t, "roll", r.Log.Roll(), nil)
@@ -127,6 +128,7 @@ func TestSlowUnlinkKeepsUpWithWriters(t *testing.T) {
 	for n := range int32(8) {
 		r := &rig{Fixture: f.Sibling(n + 1), c: c}
 		r.l = c.NewLog(r.Name, r.Log, r.Guard, r, r)
+		r.l.MarkChanged()
 		rigs, logs = append(rigs, r), append(logs, r.l)
 	}
 	backlog := 0

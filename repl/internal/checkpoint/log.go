@@ -66,6 +66,7 @@ type Log struct {
 	trimmed    atomic.Bool                        // the log start is ahead of durableStart
 	quiescing  atomic.Bool                        // an edit waits for the checkpointer, which must wake the loop
 	generation atomic.Int64                       // recovery points of earlier generations are void
+	listed     atomic.Bool                        // it is in the schedule
 	progress   progress
 
 	// Guarded by Checkpointer.mu.
@@ -73,6 +74,7 @@ type Log struct {
 	queued bool // the log is in Checkpointer.unlinkQueue
 
 	// Owned by the checkpointer.
+	retain      bool  // a Retain message is to be sent
 	due         bool  // a Capture message is to be sent
 	credit      int64 // towards its turn in dueByVolume
 	undelivered bool  // the log has an entry in Checkpointer.points
@@ -86,16 +88,24 @@ type Log struct {
 	reclaimed    *storage.Checkpoint // taken back from captured while closing
 }
 
-// NewLog returns the state of a log that was just opened in c's directory.
+// NewLog returns the state of a log that was just opened in c's directory. It gets no message before MarkChanged.
 func (c *Checkpointer) NewLog(name sched.Name, log *storage.Log, guard *sched.Guard, loop Loop, p Publisher) *Log {
 	l := &Log{name: name, log: log, owner: c, guard: guard, loop: loop, publisher: p, durableStart: log.View().Start()}
 	l.credit = int64(sched.PhaseOf(name.ID)) * maxBehindPeriods >> 32 // spreads the turns
-	l.MarkChanged()
 	return l
 }
 
 // MarkChanged asks for another checkpoint. Any goroutine may call it.
-func (l *Log) MarkChanged() { l.changed.Store(true) }
+func (l *Log) MarkChanged() {
+	l.changed.Store(true)
+	l.enlist()
+}
+
+// WantRetain asks for a Retain message at the log's next phase. It is for Config.BeforeRound.
+func (l *Log) WantRetain() {
+	l.retain = true
+	l.enlist()
+}
 
 // MarkTrimmed asks for a checkpoint with priority, because the log start has moved.
 func (l *Log) MarkTrimmed() {
@@ -142,6 +152,7 @@ func (l *Log) Capture(now mem.Now) {
 	l.changed.Store(false)
 	l.catchUp()
 	l.captured.Store(l.log.Checkpoint(now))
+	l.enlist()
 	l.owner.anyCaptured.Store(true)
 }
 
@@ -165,6 +176,7 @@ func (l *Log) Saved(m Message) {
 	if segments := l.log.TakeDoomed(maxUnlinkBytes); len(segments) > 0 {
 		l.MarkChanged()
 		l.obsolete.Store(&segments)
+		l.enlist()
 		l.owner.anyObsolete.Store(true)
 	}
 }

@@ -36,6 +36,7 @@ func (l *Log) forgetProgress() {
 // markProgress has the next write include the log's progress.
 func (l *Log) markProgress() {
 	if !l.progress.unsaved.Swap(true) {
+		l.enlist()
 		l.owner.anyProgress.Store(true)
 	}
 }
@@ -56,8 +57,8 @@ func (c *Checkpointer) takeProgress() (logs []*Log, all []storage.Progress) {
 	if !c.anyProgress.Swap(false) {
 		return nil, nil
 	}
-	for _, l := range c.config.Logs() {
-		if l.owner == c && l.progress.unsaved.Swap(false) {
+	for _, l := range c.schedule.update() {
+		if l.progress.unsaved.Swap(false) && !l.loop.Closing() {
 			logs, all = append(logs, l), append(all, l.currentProgress())
 		}
 	}

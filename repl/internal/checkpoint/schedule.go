@@ -2,35 +2,54 @@ package checkpoint
 
 import (
 	"iter"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/teralog/teralog/repl/internal/sched"
 )
 
-// A schedule finds the logs of one directory whose periodic work is due.
-// It does not touch the others: with thousands of them, the cache misses would
-// be most of an idle broker's CPU time.
+// A schedule holds the logs of one directory that have work, so that a round does not touch the others.
 type schedule struct {
-	source  []*Log // the result of Config.Logs that entries stem from
-	entries []scheduleEntry
+	mu    sync.Mutex
+	added []*Log // since the last update
+
+	logs []*Log // owned by the goroutine that calls Round
 }
 
-type scheduleEntry struct {
-	log   *Log
-	phase sched.Phase
-}
-
-// update takes the logs of owner from all, a result of Config.Logs.
-func (s *schedule) update(all []*Log, owner *Checkpointer) {
-	if len(all) == len(s.source) && (len(all) == 0 || &all[0] == &s.source[0]) {
-		return
+// enlist puts l in the schedule. It follows each change that makes hasWork true. Any goroutine may call it.
+func (l *Log) enlist() {
+	if s := &l.owner.schedule; !l.listed.Load() && !l.listed.Swap(true) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.added = append(s.added, l)
 	}
-	s.source, s.entries = all, nil
-	for _, l := range all {
-		if l.owner == owner {
-			s.entries = append(s.entries, scheduleEntry{l, sched.PhaseOf(l.name.ID)})
+}
+
+func (l *Log) hasWork() bool {
+	return !l.loop.Closing() && (l.retain || l.due || l.changed.Load() || l.behind.Load() > 0 ||
+		l.progress.unsaved.Load() || l.Captured() || l.hasObsolete())
+}
+
+// prune drops the logs without work.
+func (s *schedule) prune() {
+	s.logs = slices.DeleteFunc(s.logs, func(l *Log) bool {
+		if l.hasWork() {
+			return false
 		}
-	}
+		if l.listed.Store(false); l.hasWork() {
+			l.enlist()
+		}
+		return true
+	})
+}
+
+// update returns the logs, with all that were enlisted before the call.
+func (s *schedule) update() []*Log {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.logs, s.added = append(s.logs, s.added...), nil
+	return s.logs
 }
 
 // passed yields the logs whose phase in period lies after from, up to now.
@@ -39,8 +58,8 @@ func (s *schedule) passed(from, now, period time.Duration) iter.Seq[*Log] {
 	return func(yield func(*Log) bool) {
 		end := sched.PhaseAt(now, period)
 		width, all := end-sched.PhaseAt(from, period), now-from >= period
-		for _, e := range s.entries {
-			if (all || end-e.phase < width) && !yield(e.log) {
+		for _, l := range s.logs {
+			if (all || end-sched.PhaseOf(l.name.ID) < width) && !yield(l) {
 				return
 			}
 		}

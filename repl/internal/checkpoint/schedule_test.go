@@ -12,10 +12,11 @@ import (
 func TestScheduleYieldsOncePerPeriod(t *testing.T) {
 	dirs, random := make([]Checkpointer, 2), rand.New(rand.NewPCG(1, 1))
 	var all []*Log
-	var s schedule
+	s := &dirs[1].schedule
 	for i := range int32(100) {
 		all = append(all, &Log{name: sched.Name{ID: wire.PartitionID{Partition: i}}, owner: &dirs[i%2]})
-		s.update(all, &dirs[1])
+		all[i].enlist()
+		s.update()
 	}
 	visits := map[*Log]int{}
 	for from, end := -time.Second, 9*time.Second; from < end; {

@@ -10,14 +10,14 @@ const maxUnlinkers = 4
 // startUnlinking queues the logs that have old segments, and starts workers for them.
 // Dropping a segment's pages takes 10 ms of CPU time or more, which is too long for an
 // event loop.
-func (c *Checkpointer) startUnlinking(all []*Log) {
+func (c *Checkpointer) startUnlinking() {
 	if !c.anyObsolete.Swap(false) {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, l := range all {
-		if l.owner != c || l.queued || !l.hasObsolete() {
+	for _, l := range c.schedule.update() {
+		if l.queued || !l.hasObsolete() {
 			continue
 		}
 		l.queued, c.unlinkQueue = true, append(c.unlinkQueue, l)

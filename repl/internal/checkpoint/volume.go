@@ -41,6 +41,7 @@ func (l *Log) fallBehind(bytes int64) {
 	bytes = max(bytes, 1)
 	if l.behind.Add(bytes) == bytes {
 		l.owner.logsBehind.Add(1)
+		l.enlist()
 	}
 }
 

@@ -56,6 +56,8 @@ func (s *Server) Serve(c *wire.Call, req *wire.ReplicaReadRequest, d *Donor) err
 // A Donor reads one log for other replicas. It uses only published views, and is
 // safe for concurrent use.
 type Donor struct {
+	OnWanted func() // if set before use, follows a change of WantedCompaction
+
 	publisher Publisher
 	guard     *sched.Guard
 	readers   *sched.Pool
@@ -113,7 +115,9 @@ func (d *Donor) requestCompaction(v fetch.View, end wire.Offset) error {
 		end = r.Next // a pass cannot end inside a batch
 		r.Done()
 	}
-	d.compactTo.Store(int64(end))
+	if d.compactTo.Store(int64(end)); d.OnWanted != nil {
+		d.OnWanted()
+	}
 	if v.End < end || slices.ContainsFunc(retainedDamage(v.Log), func(r storage.CorruptRange) bool { return r.From < end }) {
 		return wire.Errorf(wire.CodeOffsetNotAvailable, "this replica lacks records that it needs to compact up to offset %d", end)
 	}
@@ -123,7 +127,7 @@ func (d *Donor) requestCompaction(v fetch.View, end wire.Offset) error {
 // WantedCompaction returns the offset up to which a repair needs this log compacted, or -1.
 func (d *Donor) WantedCompaction() wire.Offset {
 	end := wire.Offset(d.compactTo.Load())
-	if end == 0 { // spares a scan of idle partitions the cache misses on their views
+	if end == 0 {
 		return -1
 	}
 	if v := d.publisher.FetchView(); end > v.Start && end > v.Log.Cleaned() {

@@ -36,6 +36,7 @@ func newReplica(t *testing.T) *replica {
 		Logs: func() []*checkpoint.Log { return []*checkpoint.Log{r.checkpoints} },
 	})
 	r.checkpoints = r.checkpointer.NewLog(logtest.Name, r.Log, r.Guard, r, r)
+	r.checkpoints.MarkChanged()
 	target := &Target{Name: logtest.Name, Log: r.Log, Disk: r.Disk, Checkpoints: r.checkpoints, Guard: r.Guard, Loop: r, Publisher: r}
 	workers, nodes := sched.NewPool(r.Runtime), []wire.NodeID{1, 2}
 	r.editor, r.donor = NewEditor(target, workers), NewDonor(target, workers)

@@ -1,6 +1,8 @@
 package producer
 
 import (
+	"maps"
+	"math"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -14,8 +16,44 @@ const (
 	retentionPerWindow = 100
 )
 
+func (p *State) retryWindow() int64 {
+	return max(minRetryWindow.Milliseconds(), p.retention/retentionPerWindow)
+}
+
 func (p *State) mayRetry(x *producer, now mem.Now) bool {
-	return now.Age(x.lastAppend) <= max(minRetryWindow.Milliseconds(), p.retention/retentionPerWindow)
+	return now.Age(x.lastAppend) <= p.retryWindow()
+}
+
+// followerGrace exceeds the difference between two brokers' times and a follower's lag in the ISR.
+const followerGrace = 30 * time.Second
+
+// ExpireAs implements storage.Producers.Expire.
+func (p *State) ExpireAs(now mem.Now, follower, early bool) (next int64) {
+	retention := p.retention
+	if early {
+		retention = min(retention, p.retryWindow())
+	}
+	if follower {
+		retention += followerGrace.Milliseconds()
+	}
+	defer p.maybeShrink()
+	for x := p.oldest; x != nil; x = x.newer {
+		switch left := retention - now.Age(x.lastAppend); {
+		case x.pinned():
+		case left >= 0 || p.staged(x):
+			return now.Wall + left + 1
+		default:
+			p.remove(x)
+		}
+	}
+	return math.MaxInt64
+}
+
+// maybeShrink frees the memory that a map keeps after deletions.
+func (p *State) maybeShrink() {
+	if len(p.byID) < p.peak/4 {
+		p.byID, p.peak = maps.Collect(maps.All(p.byID)), len(p.byID)
+	}
 }
 
 // victim reports whether the unknown producer of b needs the place of another, and returns

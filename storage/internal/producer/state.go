@@ -21,6 +21,7 @@ type State struct {
 	max       int
 
 	byID           map[wire.ProducerID]*producer
+	peak           int          // the largest size of that map
 	oldest, newest *producer    // ends of a list of the same producers, by last append
 	undo           []undoRecord // one for each staged batch, in order
 	txns           transactions
@@ -148,6 +149,7 @@ func (p *State) forgetAll() {
 
 func (p *State) insert(x *producer) {
 	p.byID[x.id] = x
+	p.peak = max(p.peak, len(p.byID))
 	p.link(x)
 }
 

@@ -1,0 +1,114 @@
+package repl
+
+import (
+	"fmt"
+	"sync/atomic"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// An ager does what the age of one replica's records and producers calls for.
+type ager struct {
+	p       *Partition
+	end     wire.Offset  // of the log, at the last run
+	counted atomic.Int64 // producers in the set's budget; Set.Drop gives them back
+}
+
+// run applies retention, expires producers and rolls an old segment. It then asks for
+// the next call, which an unchanged log needs only when something reaches its age limit.
+func (a *ager) run(now mem.Now) {
+	p := a.p
+	l, aging := &p.log, p.set.aging
+	if !l.usable() {
+		if p.loop.Err() == nil { // an edit has the log
+			aging.Add(p)
+		}
+		return
+	}
+	again := a.end != l.offsets.end // the second call finds the log idle
+	a.end = l.offsets.end
+	if p.role.leading { // followers take their log start from the leader
+		again = !l.applyRetention(now) || again
+	}
+	next := a.expireProducers(now)
+	if done := l.maintainIdle(now); again || !done {
+		aging.Add(p)
+		return
+	}
+	aging.AddAt(p, min(next, l.storage.NextRetention(now)))
+}
+
+// applyRetention drops the segments that exceed the topic's limits. It returns false if it may not do so now.
+func (l *localLog) applyRetention(now mem.Now) bool {
+	bound, permitted := l.retentionBound(), l.mayRetain(now)
+	if l.settings.ManualRetention || !permitted {
+		bound = 0
+	}
+	l.retainBelow(bound, now)
+	return permitted
+}
+
+// maintainIdle releases an idle log's preallocated space, and rolls its segment if that is due.
+// It returns false if that has to be tried again.
+func (l *localLog) maintainIdle(now mem.Now) bool {
+	l.storage.Rest()
+	rolled, err := l.storage.RollIdle(now)
+	if err != nil && !storage.Shortage(err) {
+		l.dir.disk.Fail(fmt.Errorf("roll of %v: %w", l.name, err))
+	}
+	if rolled {
+		l.reportRoll()
+		l.checkpoints.MarkChanged()
+	}
+	return err == nil
+}
+
+// expireProducers returns the wall time at which it is next due.
+func (a *ager) expireProducers(now mem.Now) (next int64) {
+	p := a.p
+	producers, budget := p.log.storage.Producers(), &p.set.producers
+	over := budget.count.Load() > p.set.config.MaxProducers
+	next = now.Wall
+	if !p.follower.behind { // otherwise the rest of the log may continue them
+		next = producers.Expire(now, !p.role.leading, over)
+	}
+	a.countProducers(producers.Len())
+	if p.role.leading {
+		unfinished := producers.Unfinished(now)
+		if p.log.stats.unfinishedProducers.Store(int64(unfinished)); unfinished > 0 {
+			next = now.Wall
+		}
+	}
+	return next
+}
+
+// A producerBudget counts the producers that a set's replicas remember.
+type producerBudget struct {
+	count atomic.Int64
+	over  atomic.Bool // every replica has been told of an excess
+}
+
+func (a *ager) countProducers(n int) {
+	s := a.p.set
+	total := s.producers.count.Add(int64(n) - a.counted.Swap(int64(n)))
+	switch {
+	case total <= s.config.MaxProducers:
+		s.producers.over.Store(false)
+	case !s.producers.over.Swap(true):
+		s.ageAll()
+	}
+}
+
+func (s *Set) ageAll() {
+	for _, p := range s.Partitions() {
+		s.aging.Add(p)
+	}
+}
+
+// Producers returns the sum of the producers that each replica remembers, as of its last
+// check of retention, and SetConfig.MaxProducers.
+func (s *Set) Producers() (count, budget int64) {
+	return s.producers.count.Load(), s.config.MaxProducers
+}
