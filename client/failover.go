@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
@@ -74,6 +75,29 @@ func hedge[T any](ctx context.Context, addrs []string, f func(context.Context, s
 	return value, "", err
 }
 
+// A hedgeLimit lets at most three brokers work on a costly request, so that slowness does not multiply
+// the load. The third place is for a broker that has passed a cheap probe, however many others hang.
+type hedgeLimit struct {
+	unprobed atomic.Int32
+	last     chan struct{} // holds a token while the third place is taken
+}
+
+func (l *hedgeLimit) enter(ctx context.Context, probe func() error) (leave func(), _ error) {
+	if l.unprobed.Add(1) <= 2 {
+		return func() { l.unprobed.Add(-1) }, nil
+	}
+	l.unprobed.Add(-1)
+	if err := probe(); err != nil {
+		return nil, err
+	}
+	select {
+	case l.last <- struct{}{}:
+		return func() { <-l.last }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
 // fetch returns metadata that is at least as new as the cache. With rotate it
 // starts at another broker than last time: one that is cut off from the
 // cluster would name itself the leader for ever.
@@ -84,8 +108,17 @@ func (m *metadata) fetch(ctx context.Context, req *wire.MetadataRequest, rotate 
 			addrs = m.rotate(addrs)
 		}
 		var addr string
+		limit := hedgeLimit{last: make(chan struct{}, 1)}
 		resp, addr, err = hedge(ctx, addrs, func(ctx context.Context, addr string) (*wire.MetadataResponse, error) {
 			defer m.c.watch(ctx, addr, 0, nil)()
+			if req.All || len(req.Topics) > 0 {
+				probe := func() error { return m.exchange(ctx, addr, new(wire.MetadataRequest), new(wire.MetadataResponse)) }
+				leave, err := limit.enter(ctx, probe)
+				if err != nil {
+					return nil, err
+				}
+				defer leave()
+			}
 			r := new(wire.MetadataResponse)
 			if err := m.exchange(ctx, addr, req, r); err != nil {
 				return nil, err

@@ -181,13 +181,13 @@ func (s *groupSession) leave(ctx context.Context) {
 func (g *GroupConsumer) subscription(ctx context.Context) ([]string, error) {
 	topics := slices.Clone(g.o.Topics)
 	if g.o.Pattern != nil {
-		resp, err := g.c.meta.fetch(ctx, &wire.MetadataRequest{All: true}, false)
+		names, err := g.c.meta.names(ctx)
 		if err != nil {
 			return nil, err
 		}
-		for _, t := range resp.Topics {
-			if g.o.Pattern.MatchString(t.Name) && !wire.IsRetryTopic(t.Name) && !wire.IsDeadLetterTopic(t.Name) {
-				topics = append(topics, t.Name)
+		for _, name := range names {
+			if g.o.Pattern.MatchString(name) && !wire.IsRetryTopic(name) && !wire.IsDeadLetterTopic(name) {
+				topics = append(topics, name)
 			}
 		}
 	}

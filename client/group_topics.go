@@ -26,7 +26,7 @@ func (s *groupSession) checkTopics() error {
 	if len(unassigned) == 0 {
 		return nil
 	}
-	resp, err := g.c.meta.fetch(s.ctx, &wire.MetadataRequest{Topics: unassigned}, false)
+	resp, err := g.c.meta.fetch(s.ctx, &wire.MetadataRequest{Topics: unassigned, NamesOnly: true}, false)
 	if err != nil {
 		return nil // the next check tries again
 	}

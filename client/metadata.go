@@ -23,6 +23,7 @@ type topic struct {
 	id      wire.TopicID
 	parts   []part // by partition number
 	growths []wire.Growth
+	digest  uint64        // 0 from an older broker
 	round   uint64        // of the question it answers
 	at      time.Duration // when it was fetched
 }
@@ -55,6 +56,9 @@ type metadata struct {
 	good       string      // address that responded last
 	index      wire.Offset // metadata index of the cache
 	oldSince   time.Time   // since when every response was older than the cache
+
+	listing       []string // the last result of names
+	listingDigest uint64
 }
 
 func newMetadata(c *Client) *metadata {
@@ -134,11 +138,17 @@ func (m *metadata) update(ctx context.Context, names []string, rotate bool) erro
 		return nil
 	}
 	round := m.rounds(1)
-	resp, err := m.fetch(ctx, &wire.MetadataRequest{Topics: names}, rotate)
+	req, known := &wire.MetadataRequest{Topics: names, Known: make([]uint64, len(names))}, make([]*topic, len(names))
+	for i, name := range names {
+		if known[i] = m.cached(name); known[i] != nil {
+			req.Known[i] = known[i].digest
+		}
+	}
+	resp, err := m.fetch(ctx, req, rotate)
 	if err != nil {
 		return fmt.Errorf("metadata: %w", err)
 	}
-	return m.take(resp, names, round)
+	return m.take(resp, names, known, round)
 }
 
 func (m *metadata) rounds(more uint64) uint64 {
@@ -159,8 +169,8 @@ func (m *metadata) answeredSince(round uint64, names []string) bool {
 	})
 }
 
-// take puts an answer into the cache.
-func (m *metadata) take(resp *wire.MetadataResponse, names []string, round uint64) error {
+// take puts an answer into the cache. known has what that held for each name when it was asked.
+func (m *metadata) take(resp *wire.MetadataResponse, names []string, known []*topic, round uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.controller, m.index, m.oldSince = resp.Controller, resp.Index, time.Time{}
@@ -169,13 +179,16 @@ func (m *metadata) take(resp *wire.MetadataResponse, names []string, round uint6
 		m.nodes[n.ID] = n.Addr
 	}
 	var first error
-	for _, name := range names {
-		i := slices.IndexFunc(resp.Topics, func(t wire.TopicMeta) bool { return t.Name == name })
+	for n, name := range names {
+		i := n
+		if i >= len(resp.Topics) || resp.Topics[i].Name != name {
+			i = slices.IndexFunc(resp.Topics, func(t wire.TopicMeta) bool { return t.Name == name })
+		}
 		if i < 0 || resp.Topics[i].Code == wire.CodeUnknownTopic {
 			delete(m.topics, name)
 			continue
 		}
-		t, err := topicOf(&resp.Topics[i])
+		t, err := known[n].updated(&resp.Topics[i])
 		if err != nil {
 			first = cmp.Or(first, err)
 			continue
@@ -184,6 +197,33 @@ func (m *metadata) take(resp *wire.MetadataResponse, names []string, round uint6
 		m.topics[name] = t
 	}
 	return first
+}
+
+// updated returns the successor of t, which may be nil.
+func (t *topic) updated(tm *wire.TopicMeta) (*topic, error) {
+	if t != nil && t.digest != 0 && t.digest == tm.Digest {
+		return new(*t), nil
+	}
+	return topicOf(tm)
+}
+
+// names returns the names of all topics that the client may see. The caller must not change them.
+func (m *metadata) names(ctx context.Context) ([]string, error) {
+	m.mu.Lock()
+	names, digest := m.listing, m.listingDigest
+	m.mu.Unlock()
+	resp, err := m.fetch(ctx, &wire.MetadataRequest{All: true, NamesOnly: true, Known: []uint64{digest}}, false)
+	if err != nil || digest != 0 && resp.Digest == digest {
+		return names, err
+	}
+	names = make([]string, len(resp.Topics))
+	for i, t := range resp.Topics {
+		names[i] = t.Name
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.listing, m.listingDigest = names, resp.Digest
+	return names, nil
 }
 
 // topicOf checks what was said about a topic: partitions are numbered from 0
@@ -195,7 +235,7 @@ func topicOf(tm *wire.TopicMeta) (*topic, error) {
 	if tm.ID == 0 || len(tm.Partitions) == 0 {
 		return nil, fmt.Errorf("metadata of topic %q: id %d with %d partitions: %w", tm.Name, tm.ID, len(tm.Partitions), wire.ErrCorrupt)
 	}
-	t := &topic{name: tm.Name, id: tm.ID, growths: tm.Growths, parts: make([]part, len(tm.Partitions))}
+	t := &topic{name: tm.Name, id: tm.ID, growths: tm.Growths, digest: tm.Digest, parts: make([]part, len(tm.Partitions))}
 	seen := make([]bool, len(tm.Partitions))
 	for _, p := range tm.Partitions {
 		if p.Partition < 0 || int(p.Partition) >= len(seen) || seen[p.Partition] {

@@ -83,7 +83,7 @@ const (
 
 var apis = [...]apiRow{
 	APIHello:            {"Hello", 0, 0, fresh[HelloRequest], fresh[HelloResponse], 2},
-	APIMetadata:         {"Metadata", 0, 1, fresh[MetadataRequest], fresh[MetadataResponse], 40},
+	APIMetadata:         {"Metadata", 0, 2, fresh[MetadataRequest], fresh[MetadataResponse], 40},
 	APIProduce:          {"Produce", 0, 1, fresh[ProduceRequest], fresh[ProduceResponse], 1},
 	APIFetch:            {"Fetch", 0, 3, fresh[FetchRequest], fresh[FetchResponse], 4},
 	APIListOffsets:      {"ListOffsets", 0, 1, fresh[ListOffsetsRequest], fresh[ListOffsetsResponse], 4},
@@ -163,4 +163,5 @@ var apis = [...]apiRow{
 	79:                  {"Backlog", 0, 0, opaque(79), opaque(79), 8},
 	80:                  {"Sizes", 0, 0, opaque(80), opaque(80), 2},
 	81:                  {"FinalPartitions", 0, 0, opaque(81), opaque(81), 2},
+	82:                  {"Changes", 0, 0, opaque(82), opaque(82), 1},
 }

@@ -66,6 +66,13 @@ func (*MetadataRequest) API() API { return APIMetadata }
 func (m *MetadataRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendBool(dst, m.All)
 	dst = appendStrings(dst, m.Topics)
+	if v >= 2 {
+		dst = AppendBool(dst, m.NamesOnly)
+		dst = AppendCount(dst, len(m.Known))
+		for j := range m.Known {
+			dst = Append64(dst, m.Known[j])
+		}
+	}
 	return dst
 }
 
@@ -73,6 +80,15 @@ func (m *MetadataRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *MetadataRequest) Decode(r *Reader, v Version) {
 	m.All = r.Bool()
 	m.Topics = readStrings(r, m.Topics)
+	m.NamesOnly = false
+	m.Known = nil
+	if v >= 2 {
+		m.NamesOnly = r.Bool()
+		m.Known = resize(m.Known, arrayLen(r, 8))
+		for j := range m.Known {
+			m.Known[j] = r.U64()
+		}
+	}
 }
 
 // API implements Message.
@@ -92,6 +108,14 @@ func (m *MetadataResponse) AppendTo(dst []byte, v Version) []byte {
 	if v >= 1 {
 		dst = Append64(dst, m.Index)
 	}
+	if v >= 2 {
+		for i := range m.Topics {
+			dst = Append64(dst, m.Topics[i].Digest)
+		}
+	}
+	if v >= 2 {
+		dst = Append64(dst, m.Digest)
+	}
 	return dst
 }
 
@@ -109,6 +133,15 @@ func (m *MetadataResponse) Decode(r *Reader, v Version) {
 	m.Index = -1
 	if v >= 1 {
 		m.Index = Offset(r.I64())
+	}
+	if v >= 2 {
+		for i := range m.Topics {
+			m.Topics[i].Digest = r.U64()
+		}
+	}
+	m.Digest = 0
+	if v >= 2 {
+		m.Digest = r.U64()
 	}
 	m.check(r)
 }

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/seek"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -124,14 +126,19 @@ func groupList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer
 			return missing
 		}
 		t, all := newGroupTable(), []groupJSON{}
-		for _, g := range groups {
-			if wire.IsDeadLetterTopic(g.Name) { // the progress of redrives; see dlq ls
-				continue
-			}
-			if d, err := c.DescribeGroup(ctx, g.Name); err == nil {
-				all = append(all, summarizeGroup(t, d))
-			} else if !errors.Is(err, wire.CodeUnknownGroup) {
+		isRedrive := func(g wire.GroupSummary) bool { return wire.IsDeadLetterTopic(g.Name) } // see dlq ls
+		var described [64]*wire.GroupDescription
+		for some := range slices.Chunk(slices.DeleteFunc(groups, isRedrive), len(described)) {
+			errs := task.Parallel(len(some), func(i int) (err error) {
+				described[i], err = c.DescribeGroup(ctx, some[i].Name)
 				return err
+			})
+			for i, err := range errs {
+				if err == nil {
+					all = append(all, summarizeGroup(t, described[i]))
+				} else if !errors.Is(err, wire.CodeUnknownGroup) {
+					return err
+				}
 			}
 		}
 		return cmp.Or(f.print(all, t), missing)

@@ -12,6 +12,7 @@ const (
 	APIBacklog         API = 79
 	APISizes           API = 80
 	APIFinalPartitions API = 81
+	APIChanges         API = 82
 )
 
 // NewRequest is API.NewRequest with the types of this package too.
@@ -29,6 +30,8 @@ func NewRequest(a API) Message {
 		return new(SizesRequest)
 	case APIFinalPartitions:
 		return new(FinalPartitionsRequest)
+	case APIChanges:
+		return new(ChangesRequest)
 	}
 	return a.NewRequest()
 }
@@ -48,6 +51,8 @@ func NewResponse(a API) Message {
 		return new(SizesResponse)
 	case APIFinalPartitions:
 		return new(FinalPartitionsResponse)
+	case APIChanges:
+		return new(ChangesResponse)
 	}
 	return a.NewResponse()
 }
@@ -392,4 +397,44 @@ func (m *FinalPartitionsResponse) Decode(r *Reader, v Version) {
 		value = Epoch(r.I32())
 		return key, value
 	})
+}
+
+// API implements Message.
+func (*ChangesRequest) API() API { return APIChanges }
+
+// AppendTo implements Message.
+func (m *ChangesRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = append(dst, m.Feed[:]...)
+	dst = Append64(dst, m.Position)
+	return dst
+}
+
+// Decode implements Message.
+func (m *ChangesRequest) Decode(r *Reader, v Version) {
+	m.Feed = r.UUID()
+	m.Position = r.I64()
+}
+
+// API implements Message.
+func (*ChangesResponse) API() API { return APIChanges }
+
+// AppendTo implements Message.
+func (m *ChangesResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = append(dst, m.Feed[:]...)
+	dst = Append64(dst, m.Position)
+	dst = AppendCount(dst, len(m.Topics))
+	for j := range m.Topics {
+		dst = Append64(dst, m.Topics[j])
+	}
+	return dst
+}
+
+// Decode implements Message.
+func (m *ChangesResponse) Decode(r *Reader, v Version) {
+	m.Feed = r.UUID()
+	m.Position = r.I64()
+	m.Topics = resize(m.Topics, r.Count(8))
+	for j := range m.Topics {
+		m.Topics[j] = TopicID(r.U64())
+	}
 }

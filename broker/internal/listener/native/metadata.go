@@ -2,6 +2,7 @@ package native
 
 import (
 	"cmp"
+	"hash/crc32"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/listener/relay"
@@ -25,7 +26,11 @@ func (s *Server) metadata(c *wire.Call) {
 	mayBeStale := c.Version == 0 && len(req.Topics) > 0 && s.Node.Image().Level() >= feature.Replication
 	reply := func(err error) {
 		resp := s.metadataFor(c, &req)
-		respond(c, resp, cmp.Or(err, ops.Withhold(s.caller(c), s.Node.Image(), &req, resp)))
+		err = cmp.Or(err, ops.Withhold(s.caller(c), s.Node.Image(), &req, resp))
+		if req.All && req.NamesOnly {
+			omitKnownListing(&req, resp)
+		}
+		respond(c, resp, err)
 	}
 	if req.All || !mayBeStale && !admin.LacksTopic(s.Node.Image(), req.Topics) {
 		reply(nil)
@@ -48,15 +53,57 @@ func (s *Server) metadataFor(c *wire.Call, req *wire.MetadataRequest) *wire.Meta
 	for name, t := range admin.SelectTopics(image, req.Topics, req.All) {
 		m := wire.TopicMeta{Name: name, Code: wire.CodeUnknownTopic}
 		if t != nil {
-			m.Code, m.ID, m.Replicas, m.Growths = wire.CodeOK, t.ID, admin.ReplicaSets(t), t.Growths
-			for n, p := range t.States {
+			m.Code, m.ID = wire.CodeOK, t.ID
+		}
+		if t != nil && !req.NamesOnly {
+			m.Partitions = make([]wire.PartitionMeta, len(t.States))
+			for n, p := range t.Partitions {
 				id := wire.PartitionID{Topic: t.ID, Partition: int32(n)}
-				m.Partitions = append(m.Partitions, wire.PartitionMeta{Partition: id.Partition, Code: s.reachable(id, p.Leader, resp.Nodes), Leader: p.Leader, Epoch: p.LeaderEpoch})
+				m.Partitions[n] = wire.PartitionMeta{Partition: id.Partition, Code: s.reachable(id, p.Leader, resp.Nodes), Leader: p.Leader, Epoch: p.Epoch}
+			}
+			m.Digest = topicDigest(t, m.Partitions)
+			if i := len(resp.Topics); !req.All && i < len(req.Known) && req.Known[i] == m.Digest {
+				m.Partitions = nil
+			} else {
+				m.Replicas, m.Growths = admin.ReplicaSets(t), t.Growths
 			}
 		}
 		resp.Topics = append(resp.Topics, m)
 	}
 	return resp
+}
+
+// A digest is a hash that every broker computes alike. It is never 0.
+type digest uint64
+
+func (d digest) add(n uint64) digest {
+	mixed := (uint64(d) ^ n) * 0x9e3779b97f4a7c15
+	return digest(max(mixed^mixed>>32, 1))
+}
+
+func topicDigest(t *coord.Topic, partitions []wire.PartitionMeta) uint64 {
+	d := digest(1).add(uint64(t.ID))
+	for _, p := range partitions {
+		d = d.add(uint64(p.Code)).add(uint64(p.Leader)).add(uint64(p.Epoch))
+	}
+	for _, g := range t.Growths {
+		d = d.add(uint64(len(g.Epochs)))
+		for _, epoch := range g.Epochs {
+			d = d.add(uint64(epoch))
+		}
+	}
+	return uint64(d)
+}
+
+// omitKnownListing follows the access rules, so that the digest tells nothing of hidden topics.
+func omitKnownListing(req *wire.MetadataRequest, resp *wire.MetadataResponse) {
+	d := digest(1)
+	for _, t := range resp.Topics {
+		d = d.add(uint64(t.ID)).add(uint64(crc32.ChecksumIEEE([]byte(t.Name))))
+	}
+	if resp.Digest = uint64(d); slices.Contains(req.Known, resp.Digest) {
+		resp.Topics = nil
+	}
 }
 
 // reachable says whether a client that knows nodes can at least read a partition.

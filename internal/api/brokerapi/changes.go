@@ -1,0 +1,20 @@
+package brokerapi
+
+import "github.com/teralog/teralog/wire"
+
+// A ChangesRequest asks a broker in which topics it has seen activity since an earlier response.
+//
+//wire:api 82 memory=1
+type ChangesRequest struct {
+	Feed     wire.UUID // of that response; with another, the broker starts from the beginning
+	Position int64
+}
+
+// A ChangesResponse lists each topic once.
+//
+//wire:long Topics
+type ChangesResponse struct {
+	Feed     wire.UUID // new at each start of the broker
+	Position int64
+	Topics   []wire.TopicID
+}
