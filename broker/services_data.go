@@ -28,7 +28,7 @@ import (
 )
 
 const (
-	maxDelayedFetches = 1 << 14
+	minDelayedFetches = 1 << 14
 	// defaultReadWorkers lets one worker verify while another waits for the disk.
 	defaultReadWorkers = 2
 )
@@ -40,8 +40,9 @@ func (b *Broker) dataService() (service, error) {
 		Rights: ops.ForDataPlane(),
 		Node:   b.node.ID(), Replicas: b.node.Set(),
 		Image: b.node.Image, Resolve: b.node.Barriers().Resolve, Partition: b.node.Leader, Dirs: b.node.Dirs().Open(), Admission: b.admission, Memory: b.server.Budget, Work: b.work, Now: b.env.Now,
-		Parallelism: 1, IOWorkers: cmp.Or(b.config.ReadWorkers, defaultReadWorkers), MaxDelayed: maxDelayedFetches, CatchUpRate: b.config.CatchUpRate,
-		MaxFiles: b.env.MaxFiles,
+		Parallelism: 1, IOWorkers: cmp.Or(b.config.ReadWorkers, defaultReadWorkers), CatchUpRate: b.config.CatchUpRate,
+		MaxFiles:   b.env.MaxFiles,
+		MaxDelayed: max(minDelayedFetches, 2*b.config.MaxConnections), // one for each connection of both protocols
 	}
 	if !b.env.Manual {
 		c.Parallelism, c.Sleep = runtime.GOMAXPROCS(0), time.Sleep
@@ -194,7 +195,7 @@ func (b *Broker) mirrorService() (service, error) {
 
 // backlogService keeps topics from outrunning their backlog.groups.
 func (b *Broker) backlogService() (service, error) {
-	s := backlog.New(backlog.Config{Node: b.node, Data: b.data, Tier: b.tier, Work: b.work})
+	s := backlog.New(backlog.Config{Node: b.node, Data: b.data, Tier: b.tier, Work: b.work, Changes: b.coordinators.Changes})
 	b.data.CheckBacklog, b.tier.Committed = s.Admit, s.Committed
 	b.compactor.Hold = func(id wire.PartitionID) wire.Offset { return min(b.mirrors.Held(id), s.Position(id)) }
 	return service{health: s.Health, metrics: s.WriteMetrics, changed: s.Changed}, nil

@@ -129,6 +129,10 @@ func (b *Broker) statusMetrics(w *metrics.Writer) {
 	w.Gauge("teralog_ready", "1 while /readyz reports ready.", metrics.Bool(monitor.Readiness(b.node, b.admission).Ready))
 	w.Gauge("teralog_metadata_leader_known", "1 while this broker knows the controller.", metrics.Bool(!b.node.Leaderless()))
 	w.Gauge("teralog_topics", "Topics in the cluster.", float64(len(b.node.Image().Topics())))
+	w.Gauge("teralog_metadata_bytes", "Estimated size of the metadata; topics cannot be added from 192 MiB.", float64(b.node.Image().Bytes()))
+	producers, budget := b.node.Set().Producers()
+	w.Gauge("teralog_producers_remembered", "Idempotent producers that this broker remembers, counted once for each replica.", float64(producers))
+	w.Gauge("teralog_producers_budget", "Above so many, producers are remembered only for their retry window.", float64(budget))
 	w.Gauge("teralog_partitions_expected", "Partitions assigned to this broker, online or not.", float64(b.node.Assigned()))
 	w.Family("teralog_directory_up", metrics.Gauge, "1 while the data directory is online.", "dir")
 	for _, d := range b.node.Dirs().Status() {
@@ -147,7 +151,7 @@ func (b *Broker) statusMetrics(w *metrics.Writer) {
 
 // usageService measures traffic and what the tenants store, and limits the latter.
 func (b *Broker) usageService() (service, error) {
-	s := tenants.New(b.admin, b.coordinators.Delays.Coordinator(), b.purger, b.work)
+	s := tenants.New(b.admin, b.coordinators.Changes, b.coordinators.Delays.Coordinator(), b.purger, b.work)
 	b.tenantUsage, b.data.Tenants = s, s
 	b.activity = activity.New(b.admin, b.data, s)
 	return service{health: s.Health, metrics: s.WriteMetrics, changed: s.Changed}, nil

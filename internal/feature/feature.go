@@ -203,4 +203,7 @@ const (
 
 	// A replica that missed the election of an unverified leader, and has more records, has it repeated.
 	RepeatedElections = 5
+
+	// Brokers ask each other which topics have changed, instead of measuring the idle ones again.
+	ChangeFeed = 5
 )

@@ -81,7 +81,7 @@ func (c *txnClient) end(commit bool) {
 // lacks what "t" has got in between, although that was flushed.
 func (c *txnClient) markLog(cluster *testcluster.Cluster) (lose func()) {
 	const name = "data/topics/t/partition-0000/00000000000000000000.log"
-	time.Sleep(10 * time.Second) // for the recovery point
+	time.Sleep(10*time.Second + 7*time.Millisecond) // for the recovery point, and not to coincide with the next
 	file, err := cluster.Disk(1).Open(name, storage.Read)
 	c.expect(err, nil)
 	defer file.Close()

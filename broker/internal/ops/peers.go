@@ -26,6 +26,7 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.flush-audit", native: byListener(wire.APIReadAudit)},
 	{Name: "peer.backlog", Level: feature.Backlogs, native: viaPeer(groups, groupHandlers.exchangeBacklog)},
 	{Name: "peer.sizes", Level: feature.StorageQuotas, native: handle(serveSizes)},
+	{Name: "peer.changes", Level: feature.ChangeFeed, native: handle(serveChanges)},
 
 	// Transactions and delays.
 	{Name: "peer.txn.join", native: viaPeer(txns, txnHandlers.join)},
@@ -131,4 +132,8 @@ func commitMirrored(s *Services, _ *admission.Caller, req *wire.OffsetCommitRequ
 
 func serveSizes(s *Services, _ *admission.Caller, req *brokerapi.SizesRequest, reply Reply) {
 	reply(s.Tenants.Sizes(req), nil)
+}
+
+func serveChanges(s *Services, _ *admission.Caller, req *brokerapi.ChangesRequest, reply Reply) {
+	reply(s.Coordinators.Changes.Serve(req), nil)
 }

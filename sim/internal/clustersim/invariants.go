@@ -19,6 +19,7 @@ type invariants struct {
 	misplaced map[replicaID]bool      // it was then moved back, into another directory
 	relocated []replicaID             // had a move between their broker's directories
 
+	off        bool // the checks would count as work of the brokers
 	onTwoRacks bool // min.insync.racks has been 2 since the first record
 }
 
@@ -44,7 +45,7 @@ func (inv *invariants) observe(image *coord.Image) {
 	if old != nil && image.Version() <= old.Version() {
 		return
 	}
-	if c.image = image; old == nil {
+	if c.image = image; old == nil || inv.off {
 		return
 	}
 	for _, b := range image.Brokers() {

@@ -179,9 +179,10 @@ func TestLastReplicaStandingLosesPower(t *testing.T) {
 			s.within(3*time.Second, "it serves", follower.serving)
 		}
 		s.within(0, "an ISR of one", func() bool { return len(s.state().ISR) == 1 })
+		epoch := s.state().LeaderEpoch
 		n.crash(true)
-		n.start()
-		s.leadershipLeaves(n, 3*time.Second)
+		n.start() // it may lead again if its log has kept all that the eligible replica has
+		s.within(3*time.Second, "an election", func() bool { return s.state().Leader != wire.NoNode && s.state().LeaderEpoch > epoch })
 		s.within(0, "a lossless election", func() bool { return s.state().LossEpoch == 0 })
 	})
 }

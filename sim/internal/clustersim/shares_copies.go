@@ -212,7 +212,7 @@ func mirrorShares(c *cluster, how shareCopy) {
 func failSharesBack(w *shares, source *cluster) *shares {
 	c := w.c
 	w.awaitCoordinators(wire.TxnCoordinator)
-	stopDeleting := deleteLeftovers(source, c.image)
+	stopDeleting := shareMirror{source}.deleteLeftovers(c.image)
 	c.healed, source.severed = false, nil
 	w.run()
 	shareMirror{source}.create(w)
@@ -229,7 +229,8 @@ func failSharesBack(w *shares, source *cluster) *shares {
 
 // deleteLeftovers deletes the topics that the old source has created after the cut, as a refused failback
 // demands. Until that has begun, each lock that runs out there can bring them back.
-func deleteLeftovers(source *cluster, promoted *coord.Image) (stop func()) {
+func (o shareMirror) deleteLeftovers(promoted *coord.Image) (stop func()) {
+	source := o.c
 	stopped, deleted := false, map[wire.TopicID]bool{}
 	var look func()
 	look = func() {

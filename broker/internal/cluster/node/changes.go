@@ -24,6 +24,9 @@ func (n *Node) imageApplied(old, image *coord.Image, s Subscriber) {
 				s.TopicDeleted(c.ID.Topic)
 			}
 			reporter{n.env.Events}.partitionChanged(c)
+			if p := n.Set().Replica(c.ID); p != nil {
+				n.Set().Notify(p)
+			}
 		}
 		if image.Level() != old.Level() {
 			n.env.Events.Record(events.LevelRaised, slog.Int("feature_level", int(image.Level())))

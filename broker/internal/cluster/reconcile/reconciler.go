@@ -77,10 +77,12 @@ type Reconciler struct {
 	disks        work.PerDir[*disk]            // others may read the list
 	added        []coord.BrokerDir             // since the start
 	replicas     map[wire.PartitionID]*replica
-	dirty        idSet // to reconcile in this pass
-	changing     idSet // assigned a role that their view does not show yet
-	reporting    idSet // may owe the controller a report
-	handingOver  idSet // of the whole cluster
+	dirty        idSet       // to reconcile in this pass
+	changing     idSet       // assigned a role that their view does not show yet
+	unchecked    idSet       // may be broken
+	watch        *repl.Watch // nil before the first sweep
+	reporting    idSet       // may owe the controller a report
+	handingOver  idSet       // of the whole cluster
 	waiters      []waiter
 	proposals    []proposal
 	ready        func() // nil once called
@@ -119,7 +121,7 @@ func New(c Config) *Reconciler {
 	r := &Reconciler{
 		Config: c, self: c.Registration.Node, places: mem.NewBudget(maxWaiters),
 		failures: map[wire.PartitionID]error{}, replicas: map[wire.PartitionID]*replica{},
-		dirty: idSet{}, changing: idSet{}, reporting: idSet{}, handingOver: idSet{},
+		dirty: idSet{}, changing: idSet{}, reporting: idSet{}, unchecked: idSet{}, handingOver: idSet{},
 	}
 	r.applied.Store(-1)
 	r.initMover()

@@ -40,6 +40,9 @@ type replica struct {
 // reconcile takes one replica a step towards what the image says.
 func (r *Reconciler) reconcile(id wire.PartitionID) {
 	rep := r.replicas[id]
+	if rep != nil {
+		r.unchecked[id] = true
+	}
 	if rep == nil || rep.busy {
 		return // the end of its job marks it again
 	}

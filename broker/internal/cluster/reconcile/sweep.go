@@ -20,8 +20,16 @@ func (r *Reconciler) sweep() {
 	}
 	r.nextSweep = now + sweepEvery
 	interrupted := map[wire.PartitionID]*replica{}
-	for id, rep := range r.replicas {
-		if !rep.busy && rep.broken() {
+	if r.watch == nil {
+		r.watch = r.Set.Watch()
+	}
+	for _, p := range r.watch.Take(nil, r.Now()) {
+		r.unchecked[p.ID()] = true
+	}
+	for id := range r.unchecked {
+		if rep := r.replicas[id]; rep == nil || !rep.busy && !rep.broken() {
+			delete(r.unchecked, id)
+		} else if !rep.busy {
 			r.dirty[id], rep.resigned = true, false
 			if curable(rep.err) {
 				rep.err = nil

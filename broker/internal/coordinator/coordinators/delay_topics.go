@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
@@ -25,7 +26,8 @@ type delayTopics struct {
 	node        *node.Node
 	admission   *admission.Controller
 	coordinator *delay.Coordinator
-	refresh     *work.Task // runs findRoutes
+	refresh     *work.Task        // runs findRoutes
+	sources     changes.Selection // belongs to refresh
 
 	routes   atomic.Pointer[map[int32][]delay.Route]      // by shard
 	claimed  atomic.Pointer[map[int32][]wire.PartitionID] // likewise
@@ -49,10 +51,10 @@ func delayTarget(image *coord.Image, t *coord.Topic, n int) (*coord.Topic, error
 	}
 }
 
-// delayPartitions yields the partitions of all delay topics.
-func delayPartitions(image *coord.Image) iter.Seq2[*coord.Topic, int] {
+// delayPartitions yields the partitions of the delay topics among topics.
+func delayPartitions(topics iter.Seq[*coord.Topic]) iter.Seq2[*coord.Topic, int] {
 	return func(yield func(*coord.Topic, int) bool) {
-		for t := range image.AllTopics() {
+		for t := range topics {
 			for n := 0; t.Config.DelayTarget != "" && !t.Trashed() && n < len(t.States); n++ {
 				if !yield(t, n) {
 					return
@@ -66,7 +68,7 @@ func delayPartitions(image *coord.Image) iter.Seq2[*coord.Topic, int] {
 // except for empty ones and those without a target.
 func (d *Delays) TopicEnds() (map[wire.PartitionID]wire.Offset, error) {
 	image, ends := d.node.Image(), map[wire.PartitionID]wire.Offset{}
-	for t, n := range delayPartitions(image) {
+	for t, n := range delayPartitions(image.AllTopics()) {
 		if _, err := delayTarget(image, t, n); err != nil || t.States[n].Leader != d.node.ID() {
 			continue
 		}
@@ -84,8 +86,10 @@ func (d *Delays) TopicEnds() (map[wire.PartitionID]wire.Offset, error) {
 }
 
 // DelayRoutes lists the routes of all delay topics.
-func DelayRoutes(image *coord.Image) (routes []delay.Route) {
-	for t, n := range delayPartitions(image) {
+func DelayRoutes(image *coord.Image) []delay.Route { return routesOf(image, image.AllTopics()) }
+
+func routesOf(image *coord.Image, topics iter.Seq[*coord.Topic]) (routes []delay.Route) {
+	for t, n := range delayPartitions(topics) {
 		if target, err := delayTarget(image, t, n); err == nil {
 			routes = append(routes, delay.Route{Source: wire.PartitionID{Topic: t.ID, Partition: int32(n)}, Target: target.ID})
 		}
@@ -95,7 +99,8 @@ func DelayRoutes(image *coord.Image) (routes []delay.Route) {
 
 func (d *delayTopics) findRoutes() {
 	image, routes := d.node.Image(), map[int32][]delay.Route{}
-	for _, r := range DelayRoutes(image) {
+	sources := d.sources.Update(image, func(t *coord.Topic) bool { return t.Config.DelayTarget != "" })
+	for _, r := range routesOf(image, slices.Values(sources)) {
 		shard := d.coordinator.Shard(r.TargetPartition())
 		routes[shard] = append(routes[shard], r)
 	}
@@ -235,7 +240,7 @@ func (d *delayTopics) health(r *health.Report) {
 	report := func(t *coord.Topic, n int, why error) {
 		r.Problem("delay_topic_blocked", fmt.Sprintf("records stay in the delay topic %s/%d: %v", t.Name, n, why), "teralog topic describe "+health.Quote(t.Name))
 	}
-	for t, n := range delayPartitions(image) {
+	for t, n := range delayPartitions(image.AllTopics()) {
 		d.reportUndeliverable(r, image.Topic(t.Name+coord.InvalidDelaysSuffix), n)
 		switch target, err := delayTarget(image, t, n); {
 		case t.States[n].Leader != r.Node:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
@@ -22,7 +23,7 @@ type Groups struct {
 	node *node.Node
 }
 
-func newGroups(c Config) *Groups {
+func newGroups(c Config, feed *changes.Feed) *Groups {
 	g := &Groups{node: c.Node}
 	g.Coordinator = group.New(group.Config{
 		Shard: c.shardConfig(wire.GroupCoordinator), Node: c.Node.ID(), Cluster: groupCluster{c.Node},
@@ -31,6 +32,7 @@ func newGroups(c Config) *Groups {
 			return at
 		},
 		Image: c.Node.Image, NewID: c.NewID, Retention: c.GroupRetention,
+		Follow: func() group.Poll { return feed.NewCursor().Poll }, OnBacklog: feed.Note,
 		OnRebalance: func(g wire.GroupSummary, r wire.GroupRebalance) {
 			c.Events.Record(events.GroupRebalanced, slog.String("group", g.Name), slog.String("cause", r.Cause), slog.Int("members", int(g.MemberCount)),
 				slog.Int("generation", int(r.Generation)), slog.Duration("took", time.Duration(r.DurationMillis)*time.Millisecond))

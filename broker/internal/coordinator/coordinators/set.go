@@ -2,13 +2,16 @@ package coordinators
 
 import (
 	"log/slog"
+	"maps"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane"
@@ -47,6 +50,8 @@ type Set struct {
 	Txns    *Txns
 	Delays  *Delays
 	Shares  *Shares
+	// Changes has the activity of the leaders and the coordinators.
+	Changes *changes.Feed
 	// MirrorStore is for the runtime of @mirrors, which the mirrors run themselves.
 	MirrorStore shard.Config
 }
@@ -55,7 +60,17 @@ type Set struct {
 // c.Data verify transactional writes.
 func New(c Config) *Set {
 	s := &Set{Locator: Locator{c.Node}, MirrorStore: c.shardConfig(wire.MirrorCoordinator)}
-	s.Groups = newGroups(c)
+	s.Changes = changes.NewFeed(changes.Config{
+		ID: c.NewID(), Set: c.Node.Set(), Image: c.Node.Image, Now: c.Node.Now, Wheel: c.Work.Wheel(), Net: c.Node.Net(),
+		Delayed: func() (topics []wire.TopicID) {
+			for _, sizes := range s.Delays.coordinator.Sizes() {
+				topics = slices.AppendSeq(topics, maps.Keys(sizes))
+			}
+			slices.Sort(topics)
+			return slices.Compact(topics)
+		},
+	})
+	s.Groups = newGroups(c, s.Changes)
 	s.Txns = newTxns(c, s.Groups.Coordinator)
 	s.Delays = newDelays(c, s.Txns)
 	s.Shares = newShares(c, s.Groups.Coordinator, s.Txns)

@@ -2,6 +2,7 @@ package coordinators
 
 import (
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
@@ -48,7 +49,8 @@ func newTxns(c Config, groups *group.Coordinator) *Txns {
 		},
 	}
 	c.Data.Transactional = x.intercept
-	c.Work.Every(c.Work.NewQueue("txn", 1, 1), txn.SweepInterval, func() { x.Participant.Sweep(x.openPartitions) })
+	watch := n.Set().Watch()
+	c.Work.Every(c.Work.NewQueue("txn", 1, 1), txn.SweepInterval, func() { x.sweep(watch) })
 	x.enlist(c, coord.GroupsTopic, groups.EndTxn, groups.ListStaged)
 	return x
 }
@@ -76,13 +78,29 @@ func (x *Txns) enlist(c Config, topic wire.TopicID, end txn.EndFunc, list txn.Li
 	})
 }
 
+func (x *Txns) sweep(watch *repl.Watch) {
+	if x.locator.txnShards() == 0 {
+		return
+	}
+	open := slices.DeleteFunc(watch.Take(nil, x.node.Now()), func(p *repl.Partition) bool { return !leadsOpenTxn(p) })
+	for _, p := range open {
+		watch.Add(p)
+	}
+	x.Participant.Sweep(slices.Values(open))
+}
+
+func leadsOpenTxn(p *repl.Partition) bool {
+	v := p.View()
+	return v.Err == nil && v.Ready() && len(v.Log.OpenTxns()) > 0
+}
+
 // openPartitions yields the partitions led here that have an open transaction.
 func (x *Txns) openPartitions(yield func(*repl.Partition) bool) {
 	if x.locator.txnShards() == 0 {
 		return
 	}
 	for _, p := range x.node.Set().Partitions() {
-		if v := p.View(); v.Err == nil && v.Ready() && len(v.Log.OpenTxns()) > 0 && !yield(p) {
+		if leadsOpenTxn(p) && !yield(p) {
 			return
 		}
 	}

@@ -25,6 +25,8 @@ type Backlogs struct {
 	RemoteGaps func(id wire.PartitionID, v *repl.View, from wire.Offset) int64
 	Now        func() mem.Now
 	Queue      *work.Queue // may wait for the disk
+
+	cache lagCache
 }
 
 // Serve handles a coordinator's PartitionLag request.
@@ -58,7 +60,8 @@ func (b *Backlogs) measure(id wire.PartitionID, offset wire.Offset) wire.Partiti
 	if name := partition.Topic(); v.Bound()-offset <= smallBacklog || wire.IsRetryTopic(name) || wire.IsDeadLetterTopic(name) {
 		exact = maxExactBatches
 	}
-	backlog, err := v.Log.Backlog(max(offset, v.Start, v.Log.Start()), v.Bound(), exact)
+	now := b.Now()
+	backlog, err := b.cache.backlog(id, v, max(offset, v.Start, v.Log.Start()), exact, now.Mono)
 	if err != nil {
 		return wire.PartitionLag{Code: wire.CodeOf(err)}
 	}
@@ -72,7 +75,7 @@ func (b *Backlogs) measure(id wire.PartitionID, offset wire.Offset) wire.Partiti
 	}
 	p := wire.PartitionLag{Start: v.Start, Stable: v.Stable, End: v.Bound()}
 	if backlog.Records > 0 {
-		p.Lag = wire.Lag{Records: backlog.Records, Bytes: backlog.Bytes, Millis: max(b.Now().Wall-backlog.Oldest, 0)}
+		p.Lag = wire.Lag{Records: backlog.Records, Bytes: backlog.Bytes, Millis: max(now.Wall-backlog.Oldest, 0)}
 	}
 	return p
 }

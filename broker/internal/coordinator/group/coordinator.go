@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -44,6 +45,10 @@ type Config struct {
 	OnRebalance func(wire.GroupSummary, wire.GroupRebalance)
 	OnExpire    func(group string)
 	OnRewind    func(Rewind) // must not block either
+	// OnBacklog, unless nil, reports that ExchangeBacklog may respond differently for a topic.
+	OnBacklog func(wire.TopicID)
+	// Follow returns a new Poll. If it is nil, every group is sampled all the time.
+	Follow func() Poll
 }
 
 // A Coordinator serves the groups of the shards that this broker leads.
@@ -61,8 +66,11 @@ func New(config Config) *Coordinator {
 	if config.Retention == 0 {
 		config.Retention = DefaultRetention
 	}
+	if config.Follow == nil {
+		config.Follow = func() Poll { return func(done func(changes.Topics)) { done(changes.Topics{All: true}) } }
+	}
 	c := &Coordinator{config: config}
-	c.stats.groups = map[string]status{}
+	c.stats.groups, c.stats.now = map[string]status{}, config.Shard.Now
 	c.runtime = shard.New(config.Shard, c.newMachine)
 	return c
 }

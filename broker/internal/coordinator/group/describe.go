@@ -56,6 +56,7 @@ func (c *Coordinator) DescribeLag(name string, done func(*wire.GroupDescription,
 }
 
 func (g *group) describe() *wire.GroupDescription {
+	g.shard.sampler.fillIn(g)
 	d := &wire.GroupDescription{GroupSummary: g.summary(), Rebalances: slices.Clone(g.rebalances), History: slices.Clone(g.history)}
 	for _, m := range g.sortedMembers() {
 		silent := g.shard.Now().Mono - m.lastSeen

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -20,7 +21,7 @@ type group struct {
 	protocol     string
 	temporary    bool
 	lastUsed     int64         // when it last had a member or a commit, in stamp-clock milliseconds
-	overdue      time.Duration // for how long it has looked expired
+	overdue      time.Duration // since when it has looked expired, or 0
 	suspectFor   time.Duration // for how long it has had suspect offsets
 
 	members   map[string]*member
@@ -33,6 +34,7 @@ type group struct {
 	rebalances []wire.GroupRebalance
 	history    []wire.LagSample
 	forecast   forecast
+	rest       rest
 
 	// Native groups.
 	retries uint64                       // by handlers, under this coordinator
@@ -164,23 +166,29 @@ func (g *group) expire() {
 	}
 	g.shard.appendAll(g.deleteOffsets(sortedIDs(gone)))
 
-	retention, valuable := config.Retention, !g.temporary && len(g.offsets) > 0
-	if !valuable {
-		retention = min(retention, shortRetention)
-	}
+	retention, valuable := config.retentionOf(g)
 	inUse := len(g.members)+len(g.pending)+len(g.reservedIDs) > 0
 	if inUse || g.shard.Now().Age(g.lastUsed) < retention.Milliseconds() || holdsBacklog(config.Image(), g.name, g.offsets) {
 		g.overdue = 0
 		return
 	}
 	// A wall clock that is wrong for a while must not cost the offsets.
-	if g.overdue += expiryInterval; g.overdue < retention/30 {
+	now := g.shard.Now().Mono
+	g.overdue = cmp.Or(g.overdue, now)
+	if now-g.overdue+expiryInterval < retention/30 {
 		return
 	}
 	g.delete()
 	if valuable {
 		config.OnExpire(g.name)
 	}
+}
+
+func (c *Config) retentionOf(g *group) (retention time.Duration, valuable bool) {
+	if g.temporary || len(g.offsets) == 0 {
+		return min(c.Retention, shortRetention), false
+	}
+	return c.Retention, true
 }
 
 // delete removes a group that has neither members nor pending offsets.
@@ -192,6 +200,8 @@ func (g *group) delete() {
 	g.state = wire.GroupDead
 	delete(g.shard.groups, g.name)
 	g.shard.stats.remove(g.name)
+	g.shard.sampler.forget(g)
+	g.shard.noteMembership(g.name)
 }
 
 // Delete removes an empty group with its offsets.

@@ -39,7 +39,7 @@ func (g *group) blockage() (b blockage) {
 // checkBlocked publishes the blockages by group.
 func (s *machine) checkBlocked() {
 	blocked := map[string]blockage{}
-	for name, g := range s.groups {
+	for name, g := range s.sampler.awake {
 		if b := g.blockage(); b != (blockage{}) {
 			blocked[name] = b
 		}
@@ -88,7 +88,7 @@ func (s *machine) publishUsage() {
 			all = append(all, health.Usage{Limit: limit, Owner: fmt.Sprintf("group %q", g.name), Count: count})
 		}
 	}
-	for _, g := range s.groups {
+	for _, g := range s.sampler.awake {
 		add(g, memberLimit, len(g.members)+len(g.reservedIDs))
 		add(g, offsetLimit, len(g.offsets))
 	}

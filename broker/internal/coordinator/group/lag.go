@@ -43,33 +43,38 @@ func (s *machine) queryLag(partitions []wire.GroupPartition, done func(error)) {
 }
 
 // queryLag is that of the machine, but counts only the unfinished records of a share group.
-// For those it also measures each partition from the offset at which its state ends.
 func (sh shares) queryLag(partitions []wire.GroupPartition, done func(error)) {
-	g := sh.g
-	if !g.isShare() {
-		g.shard.queryLag(partitions, done)
-		return
-	}
+	all, finish := sh.appendQueries(nil, partitions)
+	sh.g.shard.queryLag(all, func(err error) {
+		finish(all)
+		done(err)
+	})
+}
+
+// appendQueries appends what to ask for partitions: for a share group, also the offset at which each state
+// ends. finish fills them in from the whole list, once that is measured.
+func (sh shares) appendQueries(all, partitions []wire.GroupPartition) (_ []wire.GroupPartition, finish func(all []wire.GroupPartition)) {
+	g, first := sh.g, len(all)
 	type window struct {
 		partition  int
 		unfinished int64
 	}
 	var windows []window
-	all := slices.Clone(partitions)
-	for i, p := range partitions {
+	all = append(all, partitions...)
+	for i := 0; g.isShare() && i < len(partitions); i++ {
+		p := partitions[i]
 		if st := g.offsets[p.ID].shareState(); p.Offset >= 0 && st.Next > p.Offset {
 			windows = append(windows, window{i, st.Undelivered()})
 			all = append(all, wire.GroupPartition{ID: p.ID, Offset: st.Next})
 		}
 	}
-	g.shard.queryLag(all, func(err error) {
-		copy(partitions, all)
+	return all, func(all []wire.GroupPartition) {
+		copy(partitions, all[first:])
 		for i, w := range windows {
 			p := &partitions[w.partition]
-			p.PartitionLag = shareLag(p.PartitionLag, all[len(partitions)+i].PartitionLag, w.unfinished)
+			p.PartitionLag = shareLag(p.PartitionLag, all[first+len(partitions)+i].PartitionLag, w.unfinished)
 		}
-		done(err)
-	})
+	}
 }
 
 // shareLag combines the lag from a share group's first unfinished record with the lag beyond
@@ -137,38 +142,4 @@ func (s *machine) finishQuery(q *lagQuery) {
 	q.timer.Stop()
 	s.queries = slices.DeleteFunc(s.queries, func(other *lagQuery) bool { return other == q })
 	q.done(nil)
-}
-
-func (s *machine) scheduleSampling(after time.Duration) {
-	isRedrive := func(g *group) bool { return wire.IsDeadLetterTopic(g.name) }
-	s.NewTimer(func() { s.sample(slices.DeleteFunc(sortedValues(s.groups), isRedrive)) }).Reset(after)
-}
-
-// sample measures one group at a time, which bounds the load on the leaders.
-func (s *machine) sample(groups []*group) {
-	if len(groups) == 0 {
-		s.scheduleSampling(sampleInterval)
-		return
-	}
-	g := groups[0]
-	d := wire.GroupDescription{Partitions: g.partitions(nil)}
-	all := d.Partitions
-	if t := s.config.Cluster.Topic(wire.DeadLetterTopic(g.name)); t.ID != 0 { // a redrive trims what it has moved
-		all = append(all, wire.GroupPartition{ID: wire.PartitionID{Topic: t.ID}, Offset: -1})
-		d.Partitions = all[:len(all)-1]
-	}
-	shares{g}.queryLag(all, func(err error) {
-		if err != nil {
-			return
-		}
-		if total, complete := d.Lag(); complete {
-			g.history = appendBounded(g.history, wire.LagSample{Time: s.Now().Wall, Lag: total}, keptSamples)
-		}
-		if g.state != wire.GroupDead {
-			g.followLogStarts(d.Partitions)
-			shares{g}.sampleProgress(d.Partitions)
-			s.stats.set(g.summary(), g.retries, d.Partitions, all[len(d.Partitions):])
-		}
-		s.sample(groups[1:])
-	})
 }

@@ -35,8 +35,9 @@ type Rewind struct {
 
 // lossCheck is a machine's progress in checking suspect offsets.
 type lossCheck struct {
-	clean  *coord.Image         // no offset is suspect in it; nil: unknown
-	asking map[wire.NodeID]bool // leaders with a request in flight
+	seen      *coord.Image         // in the last check
+	unchecked map[string]*group    // the others have no suspect offset in that
+	asking    map[wire.NodeID]bool // leaders with a request in flight
 
 	rewinds int64 // the version of coord.RewindTable that all offsets reflect
 }
@@ -96,16 +97,20 @@ func (s *machine) checkLosses() {
 	s.NewTimer(s.checkLosses).Reset(lossCheckInterval)
 	s.followRewinds()
 	image := s.config.Image()
-	if image == s.losses.clean || image.Level() < feature.OffsetRewinds {
+	if image.Level() < feature.OffsetRewinds {
 		return
 	}
 	byLeader := map[wire.NodeID][]suspectOffset{}
-	clean := true
-	for _, g := range sortedValues(s.groups) {
-		clean = !g.collectSuspects(image, byLeader) && clean
+	if s.losses.seen == nil || mayMakeSuspects(s.losses.seen, image) {
+		maps.Copy(s.losses.unchecked, s.groups)
 	}
-	if clean {
-		s.losses.clean = image
+	s.losses.seen = image
+	for _, g := range sortedValues(s.losses.unchecked) {
+		if g.collectSuspects(image, byLeader) {
+			s.sampler.wake(g)
+		} else {
+			delete(s.losses.unchecked, g.name)
+		}
 	}
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
 		if all := byLeader[leader]; !s.losses.asking[leader] {
@@ -114,13 +119,30 @@ func (s *machine) checkLosses() {
 	}
 }
 
+// mayMakeSuspects reports whether a change of the metadata can affect offsets that have passed a check.
+func mayMakeSuspects(old, image *coord.Image) bool {
+	for c := range image.Changes(old) {
+		switch {
+		case c.New == nil:
+		case c.Old == nil:
+			if _, restores := image.Imported(c.ID.Topic); restores > 0 || c.New.LossEpoch > 0 {
+				return true
+			}
+		case c.New.LossEpoch != c.Old.LossEpoch, c.New.LeaderEpoch < c.Old.LeaderEpoch, c.New.LossEpoch > 0 && c.Old.Leader == wire.NoNode:
+			return true
+		}
+	}
+	return false
+}
+
 // collectSuspects also gives an epoch to the offsets from before feature level 4, and to
 // those with a foreign one. It returns whether the group needs another check.
 func (g *group) collectSuspects(image *coord.Image, byLeader map[wire.NodeID][]suspectOffset) (again bool) {
 	due := map[wire.PartitionID]*coord.Partition{}
 	for id, o := range g.offsets {
 		switch p := image.Partition(id); {
-		case p == nil:
+		case p == nil: // until it appears, or the offset is dropped
+			again = true
 		case o.undatedIn(p) && o.asOf != wire.NoEpoch && g.shard.Now().Wall-o.time < maxEpochLead.Milliseconds():
 			again = true
 		case o.undatedIn(p) || o.suspectIn(p):

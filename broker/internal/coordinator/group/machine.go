@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,19 +25,22 @@ type machine struct {
 	stats  *stats
 
 	groups    map[string]*group
+	sampler   sampler
 	bytes     int                                // counted against maxShardBytes
 	txnGroups map[wire.ProducerID]map[string]int // number of pending offsets by producer and group
 	verifying map[wire.ProducerID]*verification
 	queries   []*lagQuery
 	losses    lossCheck
-	backlogs  map[backlogKey][]brokerapi.BacklogSize // by partition; not stored, since the leaders repeat them
+	backlogs  map[string]topicBacklogs // by group; not stored, since the leaders repeat them
 	ticking   bool
 }
 
 func (c *Coordinator) newMachine(s *shard.Shard) *machine {
-	return &machine{Shard: s, config: &c.config, stats: &c.stats, groups: map[string]*group{},
+	m := &machine{Shard: s, config: &c.config, stats: &c.stats, groups: map[string]*group{},
 		txnGroups: map[wire.ProducerID]map[string]int{}, verifying: map[wire.ProducerID]*verification{},
-		backlogs: map[backlogKey][]brokerapi.BacklogSize{}, losses: lossCheck{asking: map[wire.NodeID]bool{}}}
+		backlogs: map[string]topicBacklogs{}, losses: lossCheck{asking: map[wire.NodeID]bool{}, unchecked: map[string]*group{}}}
+	m.sampler = sampler{shard: m, poll: c.config.Follow(), awake: map[string]*group{}, readers: map[wire.TopicID]map[*group]bool{}}
+	return m
 }
 
 // Start gives every member a fresh session, so a failover causes no rebalance.
@@ -98,17 +100,21 @@ func (s *machine) startTicking() {
 		return
 	}
 	s.ticking = true
+	for _, g := range s.groups {
+		s.sampler.wake(g)
+	}
 	s.checkBlocked()
 	s.Post(s.checkLosses)
 	s.everyGroup(topicCheckInterval, (*group).checkTopics)
 	s.everyGroup(resumeAfter, func(g *group) { shares{g}.resume() })
 	s.everyGroup(expiryInterval, (*group).expire)
-	s.scheduleSampling(time.Second)
+	s.sampler.schedule(time.Second)
 }
 
+// everyGroup leaves out the groups that rest.
 func (s *machine) everyGroup(interval time.Duration, f func(*group)) {
 	s.NewTimer(func() {
-		for _, g := range sortedValues(s.groups) {
+		for _, g := range sortedValues(s.sampler.awake) {
 			f(g)
 		}
 		s.everyGroup(interval, f)

@@ -108,6 +108,7 @@ func compareMembers(a, b *member) int {
 // attach indexes a member and starts its session.
 func (g *group) attach(m *member) {
 	g.members[m.id] = m
+	g.shard.sampler.wake(g)
 	if m.instance != "" {
 		g.instances[m.instance] = m
 	}

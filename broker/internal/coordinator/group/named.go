@@ -55,19 +55,56 @@ func (c *Coordinator) ExchangeBacklog(req *brokerapi.BacklogRequest, done func(*
 
 // noteBacklog stores the sizes in req, and returns those of all partitions.
 func (s *machine) noteBacklog(image *coord.Image, t *coord.Topic, req *brokerapi.BacklogRequest) []brokerapi.BacklogSize {
-	key := backlogKey{req.Group, t.ID}
-	if s.backlogs[key] == nil {
-		maps.DeleteFunc(s.backlogs, func(k backlogKey, _ []brokerapi.BacklogSize) bool { return !k.namedIn(image) })
+	old := s.backlogs[req.Group][t.ID]
+	if old == nil {
+		s.forgetUnnamed(image)
+	}
+	if s.backlogs[req.Group] == nil {
+		s.backlogs[req.Group] = topicBacklogs{}
 	}
 	sizes := make([]brokerapi.BacklogSize, len(t.States)) // a response may still use the old ones
-	copy(sizes, s.backlogs[key])
+	copy(sizes, old)
 	for n, p := range t.States {
 		if size, ok := req.Sizes[int32(n)]; ok && p.Leader == req.Node {
 			sizes[n] = size
 		}
 	}
-	s.backlogs[key] = sizes
+	s.backlogs[req.Group][t.ID] = sizes
+	if !slices.Equal(sizes, old) {
+		s.announce(t.ID)
+	}
 	return sizes
+}
+
+// topicBacklogs holds a group's sizes by topic and partition.
+type topicBacklogs map[wire.TopicID][]brokerapi.BacklogSize
+
+func (s *machine) forgetUnnamed(image *coord.Image) {
+	maps.DeleteFunc(s.backlogs, func(name string, topics topicBacklogs) bool {
+		maps.DeleteFunc(topics, func(id wire.TopicID, _ []brokerapi.BacklogSize) bool { return !backlogKey{name, id}.namedIn(image) })
+		return len(topics) == 0
+	})
+}
+
+func (s *machine) announce(topic wire.TopicID) {
+	if s.config.OnBacklog != nil {
+		s.config.OnBacklog(topic)
+	}
+}
+
+// noteOffset follows each change of a committed or a pending offset.
+func (s *machine) noteOffset(g *group, id wire.PartitionID) {
+	s.sampler.wake(g)
+	if s.backlogs[g.name][id.Topic] != nil {
+		s.announce(id.Topic)
+	}
+}
+
+// noteMembership follows a group's creation, rebalance or deletion.
+func (s *machine) noteMembership(name string) {
+	for _, topic := range slices.Sorted(maps.Keys(s.backlogs[name])) {
+		s.announce(topic)
+	}
 }
 
 // neededOffsets returns a response without sizes.

@@ -178,7 +178,7 @@ func (g *group) commit(id wire.PartitionID, o offset) shard.Record {
 		o = o.replacing(old, p)
 	}
 	if o.undatedIn(p) || o.suspectIn(p) { // a staged offset may be suspect by now
-		g.shard.losses.clean = nil
+		g.shard.losses.unchecked[g.name] = g
 	}
 	if p != nil && o.asOf < p.LeaderEpoch {
 		if epoch, _ := g.shard.config.Image().Rewind(id); o.asOf < epoch { // or lie beyond a fork
@@ -202,6 +202,7 @@ func (g *group) setOffset(id wire.PartitionID, o offset) {
 }
 
 func (g *group) unsetOffset(id wire.PartitionID) (existed bool) {
+	g.shard.noteOffset(g, id)
 	old, existed := g.offsets[id]
 	if existed {
 		delete(g.offsets, id)

@@ -55,6 +55,8 @@ func (g *group) create() {
 func (g *group) save() {
 	g.shard.groups[g.name] = g
 	g.shard.startTicking()
+	g.shard.sampler.wake(g)
+	g.shard.noteMembership(g.name)
 	g.shard.Append(g.record())
 }
 

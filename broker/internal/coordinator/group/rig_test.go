@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -25,12 +26,23 @@ type rig struct {
 	rebalances []wire.GroupRebalance
 	expired    []string
 	ids        uint64
+	changed    []wire.TopicID // for the next poll
+	lagQueries int
 }
 
 func newRig(t *testing.T, partitions int) *rig {
 	r := &rig{Host: shardtest.New(1), t: t, orders: Topic{"orders", ordersID, partitions}}
 	r.c = New(Config{Shard: r.Config(), Cluster: r, Retention: 2 * time.Minute,
 		Image: func() *coord.Image { return new(coord.Image) },
+		Follow: func() Poll {
+			return func(done func(changes.Topics)) {
+				if r.orders.ID != ordersID {
+					r.changed = append(r.changed, ordersID)
+				}
+				done(changes.Topics{IDs: r.changed})
+				r.changed = nil
+			}
+		},
 		NewID: func() (id wire.UUID) {
 			r.ids++
 			binary.BigEndian.PutUint64(id[:], r.ids)
@@ -48,6 +60,7 @@ func (r *rig) TopicByID(id wire.TopicID) Topic {
 func (r *rig) Leader(wire.PartitionID) wire.NodeID { return 0 }
 
 func (r *rig) Call(_ wire.NodeID, req, resp wire.Message, done func(error)) {
+	r.lagQueries++
 	lags := &resp.(*wire.PartitionLagResponse).Partitions
 	for _, o := range req.(*wire.PartitionLagRequest).Offsets {
 		*lags = append(*lags, wire.PartitionLag{End: 100, Lag: wire.Lag{Records: int64(100 - max(o.Offset, 0))}})

@@ -283,6 +283,7 @@ func (sh shares) resume() {
 		if !slices.ContainsFunc(o.shareState().Runs, nearsLetter) {
 			continue
 		}
+		g.shard.sampler.wake(g)
 		id = sh.sourceOf(id)
 		t, leader := config.Image().TopicByID(id.Topic), config.Cluster.Leader(id)
 		if t != nil && t.Config.Mirror < coord.MirrorTarget && leader != wire.NoNode { // a copy's state is its mirror's

@@ -1,8 +1,10 @@
 package group
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
@@ -19,6 +21,8 @@ type stats struct {
 	blocked                              syncmap.Map // *machine to the result of its checkBlocked
 	usage                                health.ShardUsage
 
+	now func() mem.Now
+
 	mu     sync.Mutex
 	groups map[string]status
 }
@@ -29,6 +33,7 @@ type status struct {
 	topics      []topicLag
 	retries     int64 // waiting
 	retried     uint64
+	restsSince  time.Duration // 0 while it is sampled
 	deadLetters int64
 	unmeasured  int // partitions whose leader did not respond
 	overtaken   int // partitions whose committed offset is below the log start
@@ -62,6 +67,16 @@ func (s *stats) set(group wire.GroupSummary, retried uint64, partitions, deadLet
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.groups[group.Name] = st
+}
+
+// rest makes the group's lag age until its next sample.
+func (s *stats) rest(group string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if st, ok := s.groups[group]; ok {
+		st.restsSince = s.now().Mono
+		s.groups[group] = st
+	}
 }
 
 func (s *stats) remove(group string) {
@@ -120,11 +135,12 @@ func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
 		w.Sample(float64(g.retried), g.Name)
 	}
 
+	now := s.now().Mono
 	byTopic := func(name, help string, value func(wire.Lag) float64) {
 		w.Family(name, metrics.Gauge, help, "group", "topic")
 		for _, g := range groups {
 			for _, t := range g.topics {
-				w.Sample(value(t.Lag), g.Name, t.name)
+				w.Sample(value(aged(t.Lag, (now-cmp.Or(g.restsSince, now)).Milliseconds())), g.Name, t.name)
 			}
 		}
 	}

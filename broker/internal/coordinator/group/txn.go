@@ -123,6 +123,7 @@ func (g *group) pendingBefore(id wire.PartitionID, order wire.CommitOrder) int {
 func (g *group) setPending(id wire.PartitionID, p pendingOffset) {
 	g.unsetPending(id, p.producer)
 	g.pending[id] = append(g.pending[id], p)
+	g.shard.noteOffset(g, id)
 	g.shard.bytes += p.size()
 	if g.shard.txnGroups[p.producer] == nil {
 		g.shard.txnGroups[p.producer] = map[string]int{}
@@ -136,6 +137,7 @@ func (g *group) unsetPending(id wire.PartitionID, producer wire.ProducerID) {
 		return
 	}
 	g.shard.bytes -= g.pending[id][i].size()
+	g.shard.noteOffset(g, id)
 	if g.pending[id] = slices.Delete(g.pending[id], i, i+1); len(g.pending[id]) == 0 {
 		delete(g.pending, id)
 	}

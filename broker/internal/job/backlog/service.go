@@ -6,9 +6,11 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/tier"
@@ -23,24 +25,33 @@ import (
 
 // Config connects a Service to its broker.
 type Config struct {
-	Node *node.Node
-	Data *dataplane.Plane
-	Tier *tier.Tier
-	Work *work.Set
+	Node    *node.Node
+	Data    *dataplane.Plane
+	Tier    *tier.Tier
+	Work    *work.Set
+	Changes *changes.Feed
 }
 
 // A Service watches the topics with backlog.groups or a hold on one broker. Its methods are safe for
 // concurrent use and do not block.
 type Service struct {
 	Config
-	watchers syncmap.Map // *watcher by wire.TopicID
+	watchers syncmap.Map  // *watcher by wire.TopicID
+	count    atomic.Int64 // of watchers
+	watch    *repl.Watch
 	loops    func() *task.Group
+	seen     *coord.Image // by Changed
 }
 
 // New returns a service that starts its work at the first call of Changed.
 func New(c Config) *Service {
-	loops := func() *task.Group { return c.Work.NewQueue("a backlog round", 1, 1).NewGroup() }
-	return &Service{Config: c, loops: sync.OnceValue(loops)}
+	s := &Service{Config: c, watch: c.Node.Set().Watch()}
+	s.loops = sync.OnceValue(func() *task.Group {
+		loops := c.Work.NewQueue("a backlog round", 1, 1).NewGroup()
+		loops.Go(s.dispatch, func(error) {})
+		return loops
+	})
+	return s
 }
 
 // watched reports whether t, which may be nil, needs a watcher. Without one, retention deletes
@@ -57,22 +68,45 @@ func heldLocally(t *coord.Topic) bool {
 
 // Changed starts and stops watchers. Calls must not overlap.
 func (s *Service) Changed(image *coord.Image) {
+	for before, after := range image.TopicChanges(s.seen) {
+		id := cmp.Or(after, before).ID
+		switch w := s.watcher(id); {
+		case id == coord.GroupsTopic: // a new coordinator lacks the sizes
+			s.wakeAll()
+		case watched(after) && w == nil:
+			s.watchers.Store(id, &watcher{s: s, id: id, expiredRemote: map[int32]wire.Offset{}})
+			s.count.Add(1)
+		case !watched(after) && w != nil:
+			s.watchers.Delete(id)
+			s.count.Add(-1)
+		}
+		s.watcher(id).wake()
+	}
+	s.seen = image
+}
+
+// dispatch wakes the watchers whose topics are active here, on another leader or at a coordinator.
+func (s *Service) dispatch(co *task.Coro) error {
+	for cursor := s.Changes.NewCursor(); ; co.Sleep(plainRound) {
+		if s.count.Load() == 0 {
+			continue
+		}
+		for _, p := range s.watch.Take(nil, s.Node.Now()) {
+			s.watcher(p.ID().Topic).wake()
+		}
+		changed := cursor.Await(co)
+		if changed.All {
+			s.wakeAll()
+		}
+		for _, id := range changed.IDs {
+			s.watcher(id).wake()
+		}
+	}
+}
+
+func (s *Service) wakeAll() {
 	for _, w := range s.all() {
-		if !watched(image.TopicByID(w.id)) {
-			s.watchers.Delete(w.id)
-		}
-	}
-	var added []wire.TopicID
-	for t := range image.AllTopics() {
-		if watched(t) && s.watcher(t.ID) == nil {
-			added = append(added, t.ID)
-		}
-	}
-	slices.Sort(added)
-	for _, id := range added {
-		w := &watcher{s: s, id: id, expiredRemote: map[int32]wire.Offset{}}
-		s.watchers.Store(id, w)
-		s.loops().Go(w.run, func(error) {})
+		w.wake()
 	}
 }
 
@@ -119,6 +153,7 @@ func (w *watcher) admit(o offer, limit int64, now time.Duration) (v verdict, dec
 	if w == nil {
 		return v, false
 	}
+	w.wake()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.gate.leaders == 0 {
@@ -142,7 +177,10 @@ func (s *Service) Committed(t *coord.Topic, partition int32, expired wire.Offset
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.expiredRemote[partition] = expired
+	if w.expiredRemote[partition] != expired {
+		w.expiredRemote[partition] = expired
+		w.wake()
+	}
 	st := w.status.Load()
 	if st == nil || st.topic.Config != t.Config || st.released[partition] != expired ||
 		st.topic.States[partition].LeaderEpoch != t.States[partition].LeaderEpoch {

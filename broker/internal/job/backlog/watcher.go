@@ -21,6 +21,8 @@ const (
 	limitedRound = 250 * time.Millisecond // between the rounds of a topic with backlog.bytes
 	plainRound   = time.Second
 	askTimeout   = 2 * time.Second
+	// restAfter is for how long the rounds go on without a change. The rate of growth is 0 by then.
+	restAfter = 3 * growthWindow
 )
 
 var errNoResponse = wire.Errorf(wire.CodeTimeout, "no response")
@@ -30,7 +32,8 @@ type watcher struct {
 	s  *Service
 	id wire.TopicID
 
-	status atomic.Pointer[status] // of the last round; nil if this broker has no replica
+	running, woken atomic.Bool
+	status         atomic.Pointer[status] // of the last round; nil if this broker has no replica
 
 	mu              sync.Mutex
 	gate            gate
@@ -50,8 +53,23 @@ type replica struct {
 	expired wire.Offset // where retention alone would then have started the log
 }
 
+// wake makes the rounds go on for restAfter. w may be nil.
+func (w *watcher) wake() {
+	if w != nil && !w.woken.Load() && !w.woken.Swap(true) && !w.running.Swap(true) {
+		w.s.loops().Go(w.run, func(error) {})
+	}
+}
+
 func (w *watcher) run(co *task.Coro) error {
-	for w.s.watcher(w.id) == w {
+	for restAt := time.Duration(0); w.s.watcher(w.id) == w; {
+		now := w.s.Node.Now().Mono
+		if w.woken.Swap(false) {
+			restAt = now + restAfter
+		} else if now >= restAt {
+			if w.running.Store(false); !w.woken.Load() || w.running.Swap(true) {
+				return nil
+			}
+		}
 		pause := limitedRound
 		image := w.s.Node.Image()
 		if t := image.TopicByID(w.id); watched(t) {
@@ -96,8 +114,19 @@ func (w *watcher) round(co *task.Coro, t *coord.Topic, version wire.Offset) {
 	admitted := w.gate.admitted
 	w.mu.Unlock()
 	w.measure(co, led, t.Config.BacklogBytes)
-	w.setReading(read(t, w.groups, led), admitted)
+	reading := read(t, w.groups, led)
+	w.setReading(reading, admitted)
 	w.status.Store(w.describe(t, replicas, released, now.Mono))
+
+	for _, r := range deletable {
+		w.s.Node.Set().Notify(r.Partition) // for tiered storage
+	}
+	for _, r := range led {
+		w.s.watch.AddAt(r.Partition, r.view.Log.NextAge(now, t.Config.RetentionAge))
+	}
+	if reading.partial || len(deletable) > 0 || slices.ContainsFunc(w.groups, func(g *group) bool { return g.err != nil }) {
+		w.wake()
+	}
 }
 
 func (w *watcher) setReading(r reading, measured int64) {
@@ -208,6 +237,9 @@ func (w *watcher) ask(co *task.Coro, g *group, led []replica, confirm wire.Offse
 			n.Net().Call(to, peer.Service, &req, resp, func(err error) { done(resp, err) })
 		})
 	})
+	if g.err == nil { // it may have rested
+		g.heardAt = max(g.heardAt, n.Now().Mono-askTimeout)
+	}
 	g.err, g.confirmed = err, false
 	if err == nil {
 		g.apply(resp, n.Now().Mono)

@@ -33,7 +33,7 @@ type Config struct {
 	MaxDelaysLag time.Duration
 }
 
-// A Compactor runs one pass at a time in each data directory. It is safe for
+// A Compactor runs one pass at a time in each data directory and lane. It is safe for
 // concurrent use.
 type Compactor struct {
 	Config
@@ -45,8 +45,9 @@ type Compactor struct {
 	// Paused, likewise, reports that only a repair may start a pass.
 	Paused func() bool
 
-	workers  work.PerDir[*worker]
-	rate     atomic.Int64 // the Rate in force
+	dirs     work.PerDir[*directory]
+	watches  [2]*repl.Watch // by lane
+	rate     atomic.Int64   // the Rate in force
 	requests requests
 
 	passes, failures, read, written, freed, removed atomic.Int64
@@ -54,7 +55,7 @@ type Compactor struct {
 
 // New starts a compactor on c.Work.
 func New(config Config) *Compactor {
-	c := &Compactor{Config: config}
+	c := &Compactor{Config: config, watches: [...]*repl.Watch{config.Set.Watch(), config.Set.Watch()}}
 	c.SetRate(c.Rate)
 	c.requests.byPartition = map[*repl.Partition]*request{}
 	for _, dir := range c.Dirs {
@@ -68,13 +69,28 @@ func (c *Compactor) SetRate(rate int64) { c.rate.Store(rate) }
 
 // AddDir adds a data directory to those of the Config. Calls must not overlap.
 func (c *Compactor) AddDir(dir *storage.Dir) {
-	c.workers.Add(dir, newWorker(c, dir))
+	d := new(directory)
+	for lane := range d.workers {
+		d.workers[lane] = newWorker(c, dir, lane, &d.throttle)
+	}
+	c.dirs.Add(dir, d)
+}
+
+// revisit has the next round look at p.
+func (c *Compactor) revisit(p *repl.Partition) { c.watches[laneOf(p)].Add(p) }
+
+// wake starts that round now.
+func (c *Compactor) wake(p *repl.Partition) {
+	c.revisit(p)
+	c.dirs.Get(p.Dir()).workers[laneOf(p)].task.Wake()
 }
 
 // Close abandons the passes that are waiting for their next step.
 func (c *Compactor) Close() {
-	for _, w := range c.workers.Values() {
-		w.close()
+	for _, d := range c.dirs.Values() {
+		for _, w := range d.workers {
+			w.close()
+		}
 	}
 }
 
@@ -107,6 +123,9 @@ func (c *Compactor) plan(p *repl.Partition, s *coord.TopicConfig, l *storage.Log
 	}
 	o := storage.CompactOptions{Stable: v.Stable, CleanedByAll: v.CleanedByAll, MinLag: s.CompactionLag,
 		MaxLag: s.MaxCompactionLag, TombstoneRetention: s.TombstoneRetention, DirtyRatio: s.DirtyRatio, MapBytes: c.MapBytes}
+	if laneOf(p) == coordinatorLane {
+		o.MapBytes /= 4
+	}
 	if c.Hold != nil {
 		o.CleanedByAll = min(o.CleanedByAll, c.Hold(p.ID()))
 	}
@@ -117,7 +136,11 @@ func (c *Compactor) plan(p *repl.Partition, s *coord.TopicConfig, l *storage.Log
 		o.Stable = min(o.Stable, max(c.Settled(p.ID()), p.WantedCompaction())) // another replica got that far
 	}
 	target := max(c.requests.target(p), p.WantedCompaction())
-	if held(s) || c.Paused != nil && c.Paused() {
+	paused := c.Paused != nil && c.Paused()
+	if paused || target >= 0 || o.Stable < v.Stable || o.CleanedByAll < v.CleanedByAll { // no event tells when these end
+		c.revisit(p)
+	}
+	if held(s) || paused {
 		if target = p.WantedCompaction(); max(l.View().Cleaned(), v.Start) >= target {
 			return nil, nil
 		}
@@ -133,6 +156,7 @@ func (c *Compactor) plan(p *repl.Partition, s *coord.TopicConfig, l *storage.Log
 	pass := l.PlanCompaction(o, now)
 	if pass == nil {
 		c.requests.settle(p, max(l.View().Cleaned(), v.Start), nil)
+		c.watches[laneOf(p)].AddAt(p, l.NextCompaction(o, now))
 	}
 	return pass, nil
 }

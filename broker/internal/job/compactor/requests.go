@@ -102,7 +102,7 @@ func (c *Compactor) Request(p *repl.Partition, target wire.Offset, done func(*wi
 		for _, r := range p.Progress() {
 			resp.Done = resp.Done && (!r.InSync || max(r.Cleaned, r.Start) >= resp.Target)
 		}
-		c.workers.Get(p.Dir()).task.Wake()
+		c.wake(p)
 		done(resp, err)
 	})
 }
@@ -110,5 +110,5 @@ func (c *Compactor) Request(p *repl.Partition, target wire.Offset, done func(*wi
 // Follow compacts a follower's log up to the target that its leader has chosen.
 func (c *Compactor) Follow(p *repl.Partition, target wire.Offset) {
 	c.requests.poll(p, target, p.View().Log.Cleaned() < target, c.Now())
-	c.workers.Get(p.Dir()).task.Wake()
+	c.wake(p)
 }

@@ -22,13 +22,33 @@ const (
 	stepBytes  = 1 << 20
 )
 
-// A worker compacts the partitions of one directory in turn. Its fields belong to
+// A directory has two workers, so that a long pass over users' records does not let the
+// coordinators' logs grow, which would lengthen their failover.
+type directory struct {
+	workers  [2]*worker // by lane
+	throttle ratelimit.Limiter
+}
+
+const (
+	recordLane = iota
+	coordinatorLane
+)
+
+func laneOf(p *repl.Partition) int {
+	if topic := p.ID().Topic; topic == coord.GroupsTopic || topic == coord.TransactionsTopic {
+		return coordinatorLane
+	}
+	return recordLane
+}
+
+// A worker compacts the partitions of one directory and lane in turn. Its fields belong to
 // its task, or to a barrier's callback and the partition's turn while lent is set.
 type worker struct {
 	*Compactor
 	dir      *storage.Dir
 	task     *work.Task
-	throttle ratelimit.Limiter
+	lane     int
+	throttle *ratelimit.Limiter
 	lent     atomic.Bool
 	closed   atomic.Bool
 	running  sync.Mutex // keeps close from releasing a pass in mid-step
@@ -46,8 +66,8 @@ type worker struct {
 	err     error
 }
 
-func newWorker(c *Compactor, dir *storage.Dir) *worker {
-	w := &worker{Compactor: c, dir: dir, retryAt: map[*repl.Partition]time.Duration{}}
+func newWorker(c *Compactor, dir *storage.Dir, lane int, throttle *ratelimit.Limiter) *worker {
+	w := &worker{Compactor: c, dir: dir, lane: lane, throttle: throttle, retryAt: map[*repl.Partition]time.Duration{}}
 	w.task = c.Work.NewDetachedQueue("compaction", 1, 1).NewTask(w.run)
 	w.task.WakeOnTick(scanEvery)
 	return w
@@ -81,7 +101,7 @@ func (w *worker) planNext(now mem.Now) {
 	if !w.inRound {
 		w.requests.expire(now)
 		maps.DeleteFunc(w.retryAt, func(_ *repl.Partition, at time.Duration) bool { return at <= now.Mono })
-		w.todo, w.inRound, w.again = w.Set.Partitions(), true, false
+		w.todo, w.inRound, w.again = w.watches[w.lane].Take(w.dir, now), true, false
 	}
 	for len(w.todo) > 0 {
 		if w.p, w.todo = w.todo[0], w.todo[1:]; w.mayBeDue(w.p, now) {
@@ -102,10 +122,17 @@ func (w *worker) planNext(now mem.Now) {
 
 // mayBeDue spares most partitions a turn.
 func (w *worker) mayBeDue(p *repl.Partition, now mem.Now) bool {
-	s, v := w.settings(p), p.View()
-	if p.Dir() != w.dir || s == nil || v.Err != nil {
+	if laneOf(p) != w.lane {
 		return false
 	}
+	s, v := w.settings(p), p.View()
+	if s == nil || v.Err != nil {
+		return false
+	}
+	if w.retryAt[p] != 0 {
+		w.revisit(p)
+	}
+	w.watches[w.lane].AddAt(p, v.Log.NextAge(now, s.MaxCompactionLag))
 	due := p.WantedCompaction() >= 0 || v.Log.ActiveBase() > v.Start || v.Log.ActiveOlder(s.MaxCompactionLag, now)
 	return w.requests.target(p) >= 0 || w.retryAt[p] == 0 && due
 }
@@ -178,6 +205,7 @@ func (w *worker) finish(now mem.Now) {
 		w.Failed(w.p, w.err)
 	}
 	w.release()
+	w.revisit(w.p)
 	w.task.Wake()
 }
 

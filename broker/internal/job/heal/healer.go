@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
@@ -38,6 +39,7 @@ type Healer struct {
 	started  atomic.Int64
 
 	uptimes        uptimes
+	displaced      changes.Selection
 	nextSpread     time.Duration
 	spreadFindings atomic.Pointer[[]finding]
 }
@@ -93,7 +95,8 @@ func (h *Healer) spread(image *coord.Image, voters []wire.NodeID, now time.Durat
 		h.setVoters(p, next, h.finish)
 	case now >= h.nextSpread:
 		h.nextSpread = now + spreadInterval
-		h.measure(newPlan(image, wire.NoNode, h.uptimes.since(now-replicaDelay)))
+		topics := h.displaced.Update(image, mayNeedSpreading)
+		h.measure(planTopics(image, slices.Values(topics), wire.NoNode, h.uptimes.since(now-replicaDelay)))
 	default:
 		h.busy.Store(false)
 	}

@@ -3,6 +3,7 @@ package heal
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/teralog/teralog/coord"
@@ -41,8 +42,17 @@ func available(image *coord.Image) []*coord.Broker {
 }
 
 func newPlan(image *coord.Image, gone wire.NodeID, hosts []*coord.Broker) *plan {
+	return planTopics(image, image.AllTopics(), gone, hosts)
+}
+
+// mayNeedSpreading reports whether a round without a broker to replace must look at t.
+func mayNeedSpreading(t *coord.Topic) bool {
+	return slices.ContainsFunc(t.States, func(p *coord.Partition) bool { return p.Displaced || len(p.Adding) > 0 })
+}
+
+func planTopics(image *coord.Image, topics iter.Seq[*coord.Topic], gone wire.NodeID, hosts []*coord.Broker) *plan {
 	p := &plan{image: image, gone: gone, hosts: hosts, bytes: map[wire.PartitionID]int64{}, space: map[wire.NodeID]int64{}, added: map[wire.NodeID]int{}}
-	for t := range image.AllTopics() {
+	for t := range topics {
 		for n, state := range t.States {
 			p.classify(wire.PartitionID{Topic: t.ID, Partition: int32(n)}, state)
 		}

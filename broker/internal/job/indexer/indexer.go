@@ -38,13 +38,14 @@ type Indexer struct {
 	Config
 	workers  work.PerDir[*worker]
 	rate     atomic.Int64 // the Rate in force
+	watch    *repl.Watch
 	failures atomic.Int64
 	closed   atomic.Bool
 }
 
 // New starts an indexer on c.Work.
 func New(c Config) *Indexer {
-	x := &Indexer{Config: c}
+	x := &Indexer{Config: c, watch: c.Set.Watch()}
 	x.SetRate(c.Rate)
 	for _, dir := range c.Dirs {
 		x.AddDir(dir)

@@ -54,7 +54,7 @@ func (w *worker) run() {
 	now, rate := w.Now(), w.rate.Load()
 	w.throttle.Set(rate, max(rate, 1))
 	if now.Mono >= w.listAt {
-		w.list(now.Mono)
+		w.list(now)
 	}
 	switch {
 	case len(w.turns) == 0:
@@ -68,19 +68,18 @@ func (w *worker) run() {
 }
 
 // list renews the turns. Replicas that are waiting keep their places.
-func (w *worker) list(now time.Duration) {
-	w.listAt = now.Truncate(pollEvery) + pollEvery
+func (w *worker) list(now mem.Now) {
+	w.listAt = now.Mono.Truncate(pollEvery) + pollEvery
 	places := map[*repl.Partition]int{}
 	for i, t := range w.turns {
 		places[t.p] = i
+		w.watch.Add(t.p)
 	}
+	due := w.watch.Take(w.dir, now)
 	image, listed := w.Image(), map[*repl.Partition]bool{}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, p := range w.Set.Partitions() {
-		if p.Dir() != w.dir {
-			continue
-		}
+	for _, p := range due {
 		v := p.View()
 		spec, known := spec(image, p)
 		if !known || v.Err != nil || spec.IsZero() && !v.Log.HasKeyIndex() {
@@ -89,8 +88,10 @@ func (w *worker) list(now time.Duration) {
 		listed[p] = true
 		if i, waiting := places[p]; waiting {
 			w.turns[i] = turn{p, v.Log, spec}
-		} else if now >= w.delays[p].retryAt {
+		} else if now.Mono >= w.delays[p].retryAt {
 			w.turns = append(w.turns, turn{p, v.Log, spec})
+		} else {
+			w.watch.Add(p)
 		}
 	}
 	w.turns = slices.DeleteFunc(w.turns, func(t turn) bool { return !listed[t.p] })
@@ -131,6 +132,7 @@ func (w *worker) note(p *repl.Partition, behind bool, err error, now time.Durati
 	d.err = err
 	if err != nil {
 		w.failures.Add(1)
+		w.watch.Add(p)
 		d.retryAt = now + retryAfter
 	}
 	w.delays[p] = d

@@ -9,14 +9,20 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-const listEvery = time.Minute
+const (
+	listEvery = time.Minute
+	// A directory's quarantine is reported from that size, or from so many folders.
+	largeQuarantineBytes   = 1 << 30
+	largeQuarantineFolders = 1000
+)
 
 // A quarantined is a folder of records that a partition has given up. It may be their
 // only copy, so only an operator deletes it.
 type quarantined struct {
-	path string
-	id   wire.PartitionID
-	from wire.Offset // 0 if the name does not tell
+	path  string
+	id    wire.PartitionID
+	from  wire.Offset // 0 if the name does not tell
+	bytes int64
 }
 
 // listQuarantine waits for the disk. The names are those of storage.Dir.QuarantineTail and its kin.
@@ -27,16 +33,34 @@ func (w *worker) listQuarantine() {
 	for _, e := range entries {
 		q := quarantined{path: path.Join(dir, e.Name)}
 		if n, _ := fmt.Sscanf(e.Name, "%d-%d-lost-%d", &q.id.Topic, &q.id.Partition, &q.from); n >= 2 && e.Dir {
+			files, _ := w.dir.FS().ReadDir(q.path)
+			for _, f := range files {
+				q.bytes += f.Size
+			}
 			copies = append(copies, q)
 		}
 	}
 	w.copies.Store(&copies)
 }
 
+func (w *worker) quarantineBytes() (bytes int64) {
+	if copies := w.copies.Load(); copies != nil {
+		for _, q := range *copies {
+			bytes += q.bytes
+		}
+	}
+	return bytes
+}
+
 func (w *worker) reportQuarantine(r *health.Report) {
 	copies := w.copies.Load()
 	if copies == nil {
 		return
+	}
+	if bytes := w.quarantineBytes(); bytes >= largeQuarantineBytes || len(*copies) >= largeQuarantineFolders {
+		cause := fmt.Sprintf("%s/quarantine holds %d MiB in %d folders, which no broker deletes; save the records that you need, and remove them",
+			w.dir.Path(), bytes>>20, len(*copies))
+		r.Warning("quarantine_large", cause, "teralog log dump --records "+health.Quote((*copies)[0].path))
 	}
 	image := w.Image()
 	for _, q := range *copies {

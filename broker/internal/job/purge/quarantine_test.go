@@ -1,6 +1,7 @@
 package purge
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -42,5 +43,22 @@ func TestHealthNamesQuarantinedCopiesOfDeletedRecords(t *testing.T) {
 				t.Fatal("the warning outlasts the copy")
 			}
 		})
+	}
+}
+
+func TestLargeQuarantineIsReportedAndKept(t *testing.T) {
+	h, p := trimmed(t)
+	s, dir := newService(h, 0), p.Dir().Path()+"/quarantine"
+	h.Must(p.Dir().QuarantineTail(p.View().Log, 1))
+	for n := range largeQuarantineFolders {
+		h.Must(h.FS.Mkdir(fmt.Sprintf("%s/%v-lost-1-2-%d", dir, p.ID(), n+100)))
+	}
+	h.Advance(62 * time.Second)
+	r := health.Report{Now: h.Now()}
+	s.Health(&r)
+	kept, _ := h.FS.ReadDir(dir)
+	bytes := s.workers.Get(p.Dir()).quarantineBytes()
+	if found := r.Findings(); len(found) != 1 || found[0].Kind != "quarantine_large" || len(kept) <= largeQuarantineFolders || bytes == 0 {
+		t.Fatalf("findings %v for %d bytes in %d folders", found, bytes, len(kept))
 	}
 }

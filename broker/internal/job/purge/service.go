@@ -129,6 +129,9 @@ func (s *Service) aim(id wire.PartitionID, before wire.Offset, now time.Duration
 	if !known || t.done {
 		t = target{since: now}
 	}
+	if p := s.Set.Replica(id); p != nil && t.before != before {
+		s.Set.Notify(p) // for tiered storage, which calls Due
+	}
 	t.before = before
 	s.targets[id] = t
 }
@@ -203,5 +206,9 @@ func (s *Service) Metrics(w *metrics.Writer) {
 	}
 	s.mu.Unlock()
 	w.Gauge("teralog_purge_pending_replicas", "Replicas whose trimmed records are due for removal from their files.", pending)
+	w.Family("teralog_quarantine_bytes", metrics.Gauge, "Size of the records in quarantine, which only an operator deletes.", "dir")
+	for _, worker := range s.workers.Values() {
+		w.Sample(float64(worker.quarantineBytes()), worker.dir.Path())
+	}
 	w.Counter("teralog_purge_segments_total", "Segments cleared of trimmed records.", float64(s.rewrites.Load()))
 }

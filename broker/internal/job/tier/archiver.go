@@ -15,8 +15,8 @@ import (
 )
 
 // An archiver does a leader's tiering for one partition in one epoch. Each run of
-// its task takes the next step. Its plain fields belong to the task; a commit wakes
-// the task only when it has ended.
+// its task takes the next step. Its plain fields belong to the task or, while
+// committing is set, to the commit.
 type archiver struct {
 	*Tier
 	id       wire.PartitionID
@@ -34,11 +34,15 @@ type archiver struct {
 	purging      purgeState
 	indexing     indexState
 	backoff      time.Duration
+	notBefore    time.Duration // after a failure
+	retaining    bool          // the last step has found a roll or an eviction due
+	resting      bool          // the last step has arranged for the next
+	described    *coord.Topic  // whose settings the head has
 
-	lost                      atomic.Pointer[storage.CorruptRange] // the last local damage that no replica could supply
-	failure                   atomic.Pointer[error]                // the latest; valid while failing
-	maintaining, failing      atomic.Bool
-	remoteBytes, pendingBytes atomic.Int64
+	lost                             atomic.Pointer[storage.CorruptRange] // the last local damage that no replica could supply
+	failure                          atomic.Pointer[error]                // the latest; valid while failing
+	maintaining, failing, committing atomic.Bool
+	remoteBytes, pendingBytes        atomic.Int64
 }
 
 // An edit changes a pointer for a commit.
@@ -57,23 +61,32 @@ func newArchiver(t *Tier, id wire.PartitionID, epoch wire.Epoch, restores int64)
 }
 
 func (a *archiver) run() {
+	if a.committing.Load() {
+		return
+	}
 	if !a.leads(a.Image()) {
 		a.stop()
 		a.sweepAfterEpoch()
 		return
 	}
+	if a.Now().Mono < a.notBefore {
+		a.task.WakeAt(a.notBefore)
+		return
+	}
 	var next edit
 	err := errPanic
+	a.resting = false
 	a.Work.Guard("tiering", func() { next, err = a.step() })
 	if next == nil || err != nil {
 		a.pause(err)
 		return
 	}
+	a.committing.Store(true)
 	a.update(a.p, a.epoch, next, func(err error) {
 		if err != nil {
 			a.pause(err)
-			return
 		}
+		a.committing.Store(false)
 		a.task.Wake()
 	})
 }
@@ -110,6 +123,7 @@ func (a *archiver) pause(err error) {
 		a.backoff = pollEvery
 	} else {
 		a.backoff = task.Backoff(a.backoff, 2*pollEvery, maxBackoff)
+		a.notBefore = a.Now().Mono + a.backoff
 		a.sweeping.due, a.sweeping.full = true, true
 		if a.leads(a.Image()) && err != errOvertaken && !errors.Is(err, wire.CodeFencedEpoch) && !errors.Is(err, wire.CodeOutOfRange) {
 			a.failure.Store(&err)
@@ -117,7 +131,9 @@ func (a *archiver) pause(err error) {
 			a.fail(a.id, err)
 		}
 	}
-	a.task.WakeAt(a.Now().Mono + a.backoff)
+	if !a.resting {
+		a.task.WakeAt(a.Now().Mono + a.backoff)
+	}
 }
 
 func (a *archiver) recovered() {
@@ -176,6 +192,7 @@ func (a *archiver) step() (edit, error) {
 	}
 	if next == nil && err == nil {
 		a.indexObjects(ptr, now)
+		a.maybeRest(v, &topic.Config, ptr, now)
 	}
 	if err == nil && !a.sweeping.failed {
 		a.recovered()
@@ -186,7 +203,8 @@ func (a *archiver) step() (edit, error) {
 // retainLocally rolls the active segment when it is too old to stay local, and
 // trims the segments that the store has taken over.
 func (a *archiver) retainLocally(v *repl.View, c *coord.TopicConfig, ptr pointer, now mem.Now) {
-	if v.Log.ActiveOlder(c.LocalRetentionAge, now) || v.Log.ActiveOlder(c.RetentionAge, now) {
+	rolls := v.Log.ActiveOlder(c.LocalRetentionAge, now) || v.Log.ActiveOlder(c.RetentionAge, now)
+	if rolls {
 		if a.maintaining.CompareAndSwap(false, true) {
 			a.p.Maintain(func(l *storage.Log, _ mem.Now) error { return l.Roll() }, func(error) { a.maintaining.Store(false) })
 		}
@@ -196,6 +214,7 @@ func (a *archiver) retainLocally(v *repl.View, c *coord.TopicConfig, ptr pointer
 		safe = v.Stable
 	}
 	before := max(ptr.start, v.Log.Expired(now, safe, c.LocalRetentionBytes, c.LocalRetentionAge))
+	a.retaining = rolls || before > v.Start
 	if before > v.Start && a.maintaining.CompareAndSwap(false, true) {
 		a.p.Evict(a.epoch, before, func() { a.maintaining.Store(false) })
 	}

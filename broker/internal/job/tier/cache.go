@@ -13,19 +13,40 @@ import (
 const (
 	// failureLifetime is how long a failed load answers for the store.
 	failureLifetime = time.Second
-	// claimLifetime is how long an entry is safe from eviction before its first use.
+	// claimLifetime is how long an entry is safe from eviction before its first use, and after that of a starting reader.
 	claimLifetime = 2 * time.Second
+	// replayLifetime is how long a block waits for a continuing reader to return.
+	replayLifetime = 5 * time.Second
+	maxQueued      = 1 << 14 // entries that wait for room
 	// prefetchLifetime is how long an entry that no reader asks for can keep others from being prefetched.
 	prefetchLifetime = 10 * time.Second
 	maxWaiters       = 4096 // of one entry
 	entryBytes       = 512  // charged for each entry beside its contents
 )
 
+// An access says how an entry is going to be used.
+type access uint8
+
+const (
+	once       access = iota // by a seek or a look-up
+	starting                 // by a reader at its beginning
+	continuing               // by a reader that has read what precedes
+	ahead                    // by a prefetch
+)
+
+// claim returns for how long other sequential readers must leave the entry alone.
+func (a access) claim() time.Duration {
+	return [...]time.Duration{starting: claimLifetime, continuing: replayLifetime, ahead: replayLifetime}[a]
+}
+
 var errBusy = &wire.Error{Code: wire.CodeBusy, Message: "too many requests are waiting for the object store", RetryAfter: 50 * time.Millisecond, Limit: wire.LimitWork}
 
 // A cache holds immutable values up to a size, least recently used first, and loads
 // each missing one once, on a queue. Loads in flight count against the size. Its
 // methods never block.
+//
+// Clients take a part of a block from each partition in turn. If they read more partitions than fit,
+// the later ones wait in line until a block is finished, or each block would be loaded several times.
 type cache[V any] struct {
 	capacity int64
 	queue    *work.Queue
@@ -40,6 +61,10 @@ type cache[V any] struct {
 	order   list.List // of *entry[V]
 	size    int64
 	ahead   int64 // of size, prefetched and not yet asked for
+
+	line     []*entry[V]            // wait for room, oldest first
+	queued   map[cacheKey]*entry[V] // the same
+	admitter *work.Task             // serves the line when claims run out
 }
 
 type cacheKey struct {
@@ -61,10 +86,14 @@ type entry[V any] struct {
 	err                 error
 	loaded              time.Duration
 	used                bool
+	load                func()        // nil once it has begun
+	asked, claimed      time.Duration // when it was last asked for; until when a reader will return
 }
 
 func newCache[V any](capacity int64, q *work.Queue, now func() mem.Now, judge func(wire.PartitionID, ref, error, func(error))) *cache[V] {
-	return &cache[V]{capacity: capacity, queue: q, now: now, judge: judge, entries: map[cacheKey]*list.Element{}}
+	c := &cache[V]{capacity: capacity, queue: q, now: now, judge: judge, entries: map[cacheKey]*list.Element{}, queued: map[cacheKey]*entry[V]{}}
+	c.admitter = q.NewTask(c.admit)
+	return c
 }
 
 func (*entry[V]) Error() string { return "the object store is being read" }
@@ -90,26 +119,69 @@ func (c *cache[V]) used() int64 {
 
 // get returns what load returned for r, or an error with a Notify method while it
 // runs. A prefetch is refused once prefetched entries fill half the cache.
-func (c *cache[V]) get(id wire.PartitionID, r ref, prefetch bool, load func() (V, error)) (none V, err error) {
+func (c *cache[V]) get(id wire.PartitionID, r ref, how access, load func() (V, error)) (none V, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key, now := cacheKey{id, r.key, r.pos, r.end}, c.now().Mono
 	if at := c.entries[key]; at != nil {
 		if e := at.Value.(*entry[V]); e.err == nil || now < e.loaded+failureLifetime || !e.used && now < e.loaded+maxBackoff {
-			return c.use(at, prefetch)
+			e.claimed = max(e.claimed, now+how.claim())
+			return c.use(at, how == ahead)
 		}
 		c.remove(at)
 	}
-	e := &entry[V]{cache: c, key: key, size: r.size + entryBytes, loading: true, prefetched: prefetch}
-	run := func() {
+	if e := c.queued[key]; e != nil {
+		if e.asked = now; len(e.waiters) >= maxWaiters {
+			return none, errBusy
+		}
+		return none, e
+	}
+	e := &entry[V]{cache: c, key: key, size: r.size + entryBytes, loading: true, prefetched: how == ahead, asked: now, claimed: now + how.claim()}
+	e.load = func() {
 		v, err := load()
 		c.judge(id, r, err, func(err error) { e.finish(v, err) })
 	}
-	if prefetch && !c.mayPrefetch(e.size, now) || !c.makeRoom(e.size, now) || !c.queue.Submit(run, func() { e.finish(*new(V), errPanic) }) {
+	switch {
+	case how == ahead && !c.mayPrefetch(e.size, now):
 		return none, errBusy
+	case (how == once || len(c.line) == 0) && c.begin(e, now, false), how == once && c.begin(e, now, true):
+	case how == ahead || len(c.line) == maxQueued:
+		return none, errBusy
+	default:
+		c.line, c.queued[key] = append(c.line, e), e
+		c.admitter.Wake()
 	}
-	c.insert(e)
 	return none, e
+}
+
+// begin starts to load e, if there is room.
+func (c *cache[V]) begin(e *entry[V], now time.Duration, breakClaims bool) bool {
+	if !c.makeRoom(e.size, now, breakClaims) || !c.queue.Submit(e.load, func() { e.finish(*new(V), errPanic) }) {
+		return false
+	}
+	e.load = nil
+	c.insert(e)
+	return true
+}
+
+// admit starts the loads of the line as far as there is room. Readers that have not asked for long must ask again.
+func (c *cache[V]) admit() {
+	var abandoned []*entry[V]
+	c.mu.Lock()
+	for now := c.now().Mono; len(c.line) > 0; c.line[0], c.line = nil, c.line[1:] {
+		e := c.line[0]
+		if now-e.asked > replayLifetime {
+			abandoned = append(abandoned, e)
+		} else if !c.begin(e, now, false) {
+			c.admitter.WakeAt(now + errBusy.RetryAfter)
+			break
+		}
+		delete(c.queued, e.key)
+	}
+	c.mu.Unlock()
+	for _, e := range abandoned {
+		e.finish(*new(V), errBusy)
+	}
 }
 
 // mayPrefetch stops counting the entries of readers that have paused or left. Those may never be
@@ -147,7 +219,7 @@ func (c *cache[V]) add(id wire.PartitionID, r ref, v V) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := &entry[V]{cache: c, key: cacheKey{id, r.key, r.pos, r.end}, size: r.size + entryBytes, value: v, used: true}
-	if c.entries[e.key] == nil && c.makeRoom(e.size, c.now().Mono) {
+	if c.entries[e.key] == nil && c.makeRoom(e.size, c.now().Mono, false) {
 		c.insert(e)
 	}
 }
@@ -158,6 +230,10 @@ func (c *cache[V]) demote(id wire.PartitionID, r ref) {
 	defer c.mu.Unlock()
 	if at := c.entries[cacheKey{id, r.key, r.pos, r.end}]; at != nil {
 		c.order.MoveToFront(at)
+		at.Value.(*entry[V]).claimed = 0
+	}
+	if len(c.line) > 0 {
+		c.admitter.Wake()
 	}
 }
 
@@ -173,10 +249,10 @@ func (e *entry[V]) finish(v V, err error) {
 }
 
 // makeRoom evicts entries until size more bytes fit. An empty cache takes any size.
-func (c *cache[V]) makeRoom(size int64, now time.Duration) bool {
+func (c *cache[V]) makeRoom(size int64, now time.Duration, breakClaims bool) bool {
 	for at := c.order.Front(); at != nil && c.size+size > c.capacity; {
 		e, next := at.Value.(*entry[V]), at.Next()
-		if !e.loading && (e.used || now >= e.loaded+claimLifetime) {
+		if !e.loading && (e.used || now >= e.loaded+claimLifetime) && (now >= e.claimed || breakClaims || e.err != nil) {
 			c.remove(at)
 		}
 		at = next

@@ -99,9 +99,13 @@ func portableSettings(t *coord.Topic) (settings []wire.Setting) {
 
 // writeHead writes a head unless the last one says the same, and has the current encryption key.
 func (a *archiver) writeHead(image *coord.Image, t *coord.Topic, ptr pointer) error {
-	h := head{ptr, image.Version(), len(t.Partitions), portableSettings(t)}
+	h := head{ptr, image.Version(), len(t.Partitions), a.head.settings}
+	if t != a.described {
+		h.settings = portableSettings(t)
+	}
 	rotated := objstore.KeyOf(a.headKey) != a.Keys.Current() && h.version > a.head.version
 	if h.pointer == a.head.pointer && h.partitions == a.head.partitions && slices.Equal(h.settings, a.head.settings) && !rotated {
+		a.described = t
 		return nil
 	}
 	if err := a.fence(ptr.topic, a.id, a.restores).Check(a.ctx); err != nil {
@@ -111,7 +115,7 @@ func (a *archiver) writeHead(image *coord.Image, t *coord.Topic, ptr pointer) er
 	if err := a.Store.Put(a.ctx, key, bytes.NewReader(h.encode())); err != nil {
 		return err
 	}
-	a.head, a.headKey, a.sweeping.due = h, key, true
+	a.head, a.headKey, a.described, a.sweeping.due = h, key, t, true
 	return nil
 }
 

@@ -3,6 +3,7 @@ package tier
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -18,8 +19,9 @@ import (
 type janitor struct {
 	tier    *Tier
 	task    *work.Task
-	reached bool        // the store has answered
-	purged  wire.Offset // a metadata version that had nothing to purge
+	reached bool           // the store has answered
+	seen    *coord.Image   // nil unless this broker is the controller
+	orphans []wire.TopicID // are deleted, and may have pointers
 
 	retained atomic.Pointer[error]              // why the bucket keeps objects of a deleted topic; nil if it does not
 	retryAt  map[wire.PartitionID]time.Duration // for those
@@ -46,9 +48,11 @@ func (j *janitor) run() {
 	defer func() { j.task.WakeAt(t.Now().Mono + pause) }()
 	err := j.probe()
 	if image := t.Image(); err == nil && t.IsController() {
-		if err = j.catchUp(); t.Store != nil && image.Version() != j.purged {
+		if err = j.catchUp(); t.Store != nil {
 			err = errors.Join(err, j.purgeDeleted(image))
 		}
+	} else {
+		j.seen = nil
 	}
 	if err != nil {
 		pause = maxBackoff
@@ -69,15 +73,31 @@ func (j *janitor) probe() error {
 	return nil
 }
 
+// orphanedPointers returns those of deleted topics.
+func (j *janitor) orphanedPointers(image *coord.Image) (items []coord.Item) {
+	for key := range image.ChangedKeys(j.seen, table) {
+		j.orphans = append(j.orphans, partitionOf(key).Topic)
+	}
+	for before, after := range image.TopicChanges(j.seen) {
+		if after == nil {
+			j.orphans = append(j.orphans, before.ID)
+		}
+	}
+	slices.Sort(j.orphans)
+	j.orphans = slices.DeleteFunc(slices.Compact(j.orphans), func(id wire.TopicID) bool { return image.TopicByID(id) != nil || !HasObjects(image, id) })
+	j.seen = image
+	for _, id := range j.orphans {
+		items = slices.AppendSeq(items, image.Items(table, fmt.Sprintf("%d-", id)))
+	}
+	return items
+}
+
 func (j *janitor) purgeDeleted(image *coord.Image) (err error) {
 	var put coord.Put
 	now, waiting := j.tier.Now().Mono, j.retryAt
 	j.retryAt = map[wire.PartitionID]time.Duration{}
-	for item := range image.Items(table, "") {
-		var id wire.PartitionID
-		if _, err := fmt.Sscanf(item.Key, "%d-%d", &id.Topic, &id.Partition); err != nil || image.TopicByID(id.Topic) != nil {
-			continue
-		}
+	for _, item := range j.orphanedPointers(image) {
+		id := partitionOf(item.Key)
 		ptr, _ := lookup(image, id)
 		if at := waiting[id]; now < at {
 			j.retryAt[id] = at
@@ -101,7 +121,6 @@ func (j *janitor) purgeDeleted(image *coord.Image) (err error) {
 		j.tier.Submit(put, func(coord.Result, error) {}) // the next run repeats it if need be
 	} else if err == nil && len(j.retryAt) == 0 {
 		j.retained.Store(nil)
-		j.purged = image.Version()
 	}
 	return err
 }

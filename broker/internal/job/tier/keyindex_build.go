@@ -42,6 +42,7 @@ func (t *Tier) reindex(id wire.PartitionID, object ref) {
 	a := t.archivers[id]
 	if a != nil && a.owns(object) && len(a.indexing.wanted) < maxWanted && !slices.Contains(a.indexing.wanted, object) {
 		a.indexing.wanted = append(a.indexing.wanted, object)
+		a.task.Wake()
 	}
 }
 

@@ -2,6 +2,8 @@ package tier
 
 import (
 	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -9,6 +11,14 @@ import (
 
 // table is the metadata table of pointers, keyed by PartitionID.String.
 const table = "tier"
+
+// partitionOf returns the partition of a key of the table.
+func partitionOf(key string) wire.PartitionID {
+	before, after, _ := strings.Cut(key, "-")
+	topic, _ := strconv.ParseUint(before, 10, 64)
+	n, _ := strconv.ParseInt(after, 10, 32)
+	return wire.PartitionID{Topic: wire.TopicID(topic), Partition: int32(n)}
+}
 
 // A pointer is the committed state of a partition's remote data.
 type pointer struct {

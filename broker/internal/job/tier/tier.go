@@ -34,13 +34,14 @@ type Config struct {
 	// RetentionHeld, if set before the broker serves, reports that no object may expire now.
 	RetentionHeld func() bool
 	// Committed, likewise, returns the offset below which a topic's backlog.groups need no record.
-	// It is asked again and again while an object that ends at expired is due for deletion.
+	// It is asked while an object that ends at expired is due for deletion, and again after repl.Set.Notify.
 	Committed func(t *coord.Topic, partition int32, expired wire.Offset) wire.Offset
 	// Settled, likewise, returns the offset from which records may still be taken back.
 	Settled func(wire.PartitionID) wire.Offset
 
 	Image        func() *coord.Image
 	Replica      func(wire.PartitionID) *repl.Partition
+	Watch        *repl.Watch
 	Submit       func(coord.Command, func(coord.Result, error))
 	Barrier      func(func(error))
 	IsController func() bool
@@ -64,9 +65,10 @@ type limits struct {
 }
 
 const (
-	pollEvery   = 250 * time.Millisecond
-	maxBackoff  = 8 * time.Second
-	readWorkers = 16
+	pollEvery  = 250 * time.Millisecond
+	maxBackoff = 8 * time.Second
+	// Within these bounds, half of the cache can be downloading.
+	minReaders, maxReaders = 16, 256
 )
 
 // A Tier is one broker's access to tiered storage. It is safe for concurrent use.
@@ -81,7 +83,8 @@ type Tier struct {
 	blocks         *cache[*block]
 	queries        *cache[keyindex.Candidates]
 	buffers        *mem.Pool // of blocks
-	frontiers      [1021]atomic.Int64
+	frontiers      [8191]atomic.Int64
+	dispatcher     dispatcher // starts with the first archiver
 	janitor        janitor
 	monitor        monitor
 	seen           *coord.Image // by Changed
@@ -97,7 +100,7 @@ func New(c Config) *Tier {
 	t := &Tier{Config: c, limits: limits{objectBytes: 128 << 20, blockBytes: 4 << 20, pageObjects: 256},
 		buffers: mem.NewPool("tier"), archivers: map[wire.PartitionID]*archiver{}}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	readers := readWorkers
+	readers := min(max(int(c.CacheBytes/(2*t.blockBytes)), minReaders), maxReaders)
 	if c.Store == nil {
 		c.Uploads, readers = 1, 1 // they only report ErrNoStore
 	}
@@ -123,7 +126,12 @@ func (t *Tier) Changed(self wire.NodeID, image *coord.Image) {
 	for c := range image.Changes(t.seen) {
 		if c.New != nil && c.Topic.Config.Tiered && c.New.Leader == self {
 			t.Lead(c.ID, c.New.LeaderEpoch)
+		} else if c.Old != nil && c.Old.Leader == self {
+			t.wake(c.ID)
 		}
+	}
+	for key := range image.ChangedKeys(t.seen, table) {
+		t.wake(partitionOf(key))
 	}
 	if awaitsCatchUp(image) {
 		t.janitor.task.Wake()
@@ -137,7 +145,15 @@ func (t *Tier) Lead(id wire.PartitionID, epoch wire.Epoch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	_, restores := t.Image().Imported(id.Topic)
-	if old := t.archivers[id]; old == nil || old.epoch != epoch || old.restores != restores {
+	if t.dispatcher.tier == nil {
+		t.dispatcher.tier = t
+		t.Work.Every(t.Work.NewQueue("the dispatch of uploads", 1, 1), pollEvery, t.dispatcher.run)
+	}
+	old := t.archivers[id]
+	if old != nil {
+		old.task.Wake()
+	}
+	if old == nil || old.epoch != epoch || old.restores != restores {
 		t.archivers[id] = newArchiver(t, id, epoch, restores)
 	}
 }

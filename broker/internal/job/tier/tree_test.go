@@ -68,7 +68,7 @@ func (r *treeRig) advance() {
 		}
 		noError(r.t, next(&r.ptr))
 	}
-	_, _, err := r.sweepData(r.ptr)
+	_, _, err := r.sweepData(r.ptr, r.epoch)
 	noError(r.t, err)
 }
 

@@ -93,7 +93,7 @@ func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 	c.produce = produceHandler{
 		responder: rs, in: c.in, sequencesReused: &s.stats.sequencesReused,
 		pipeline: s.newPipeline(socket), buffers: s.buffers, memory: s.Memory, data: s.Data,
-		decoders: s.decoders, spare: &s.produces, postpone: c.produce.round.postpone,
+		decoders: s.decoders, spare: &s.produces, postpone: c.produce.round.postpone, sequences: firstSequences{budget: s.sequences},
 	}
 	c.fetch = fetchHandler{
 		responder: rs, fetches: fetchsession.Session{Data: s.Data, Budget: s.sessions}, data: s.Data,

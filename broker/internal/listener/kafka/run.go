@@ -69,6 +69,7 @@ func (s *Server) ServeConn(socket net.Conn) {
 	if err == nil {
 		defer c.login.auth.Close()
 		defer c.fetch.fetches.Close()
+		defer c.produce.sequences.close()
 		defer c.shares.close()
 		defer c.produce.pipeline.results.close()
 		cut, cancel := context.WithCancel(s.closed)

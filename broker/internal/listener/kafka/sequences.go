@@ -5,6 +5,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,8 +20,12 @@ import (
 // producer and partition that is unanswered or failed. If that one succeeds, the
 // producer is known anyway. It is safe for concurrent use.
 type firstSequences struct {
-	mu   sync.Mutex
-	open map[sequenceKey]int32
+	budget *mem.Budget // of the broker, in entries
+
+	mu     sync.Mutex
+	open   map[sequenceKey]int32
+	taken  int64 // of budget
+	strict bool  // entries were given up, so no later batch is lenient
 }
 
 type sequenceKey struct {
@@ -36,9 +41,13 @@ type sequence struct {
 	first int32
 }
 
-// maxOpenSequences bounds firstSequences; failed batches that are never sent
-// again would stay forever.
-const maxOpenSequences = 1 << 16
+// Failed batches that are never sent again stay for as long as their connection. That has one
+// block of entries for free.
+const (
+	sequenceBlock      = 32
+	maxOpenSequences   = 1 << 16 // of one connection
+	maxBrokerSequences = 1 << 20
+)
 
 // begin notes a Kafka batch, which may be malformed.
 func (f *firstSequences) begin(topic string, partition int32, batch []byte) (s sequence, lenient bool) {
@@ -53,10 +62,19 @@ func (f *firstSequences) begin(topic string, partition int32, batch []byte) (s s
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if first, ok := f.open[s.sequenceKey]; ok && (first-s.first)&math.MaxInt32 > math.MaxInt32/2 { // sequences wrap
+	first, known := f.open[s.sequenceKey]
+	if f.strict || known && (first-s.first)&math.MaxInt32 > math.MaxInt32/2 { // sequences wrap
 		return s, false
 	}
-	if f.open == nil || len(f.open) >= maxOpenSequences {
+	if !known && int64(len(f.open)) == f.taken+sequenceBlock {
+		if len(f.open) == maxOpenSequences || !f.budget.TryTake(sequenceBlock) {
+			f.strict = true
+			f.release()
+			return s, false
+		}
+		f.taken += sequenceBlock
+	}
+	if f.open == nil {
 		f.open = map[sequenceKey]int32{}
 	}
 	f.open[s.sequenceKey] = s.first
@@ -68,4 +86,19 @@ func (f *firstSequences) stored(s sequence) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.open, s.sequenceKey)
+	if len(f.open) == 0 && f.taken > 0 && f.budget.Used() > f.budget.Max()/2 { // otherwise the next request may need them
+		f.release()
+	}
+}
+
+func (f *firstSequences) release() {
+	f.budget.Give(f.taken)
+	f.open, f.taken = nil, 0
+}
+
+// close follows the connection's last request.
+func (f *firstSequences) close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.release()
 }

@@ -64,14 +64,15 @@ type Server struct {
 	lifetime
 	clusterID string
 
-	routes   map[protocol.Key]*route
-	buffers  *mem.Pool
-	sessions *mem.Budget        // partitions in fetch sessions
-	decoders chan *wire.Decoder // bounds the batches being decompressed
-	stats    struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
-	unserved notices
-	lastWarn atomic.Int64               // Unix seconds
-	current  atomic.Pointer[generation] // of new connections; it ends with closed at the latest
+	sequences *mem.Budget // see firstSequences
+	routes    map[protocol.Key]*route
+	buffers   *mem.Pool
+	sessions  *mem.Budget        // partitions in fetch sessions
+	decoders  chan *wire.Decoder // bounds the batches being decompressed
+	stats     struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
+	unserved  notices
+	lastWarn  atomic.Int64               // Unix seconds
+	current   atomic.Pointer[generation] // of new connections; it ends with closed at the latest
 
 	produces  sync.Pool // of *produce
 	sendStats transport.Stats
@@ -100,7 +101,7 @@ func NewServer(c Config) *Server {
 			delete(s.routes, key)
 		}
 	}
-	s.sessions = mem.NewBudget(maxSessionPartitions)
+	s.sessions, s.sequences = mem.NewBudget(maxSessionPartitions), mem.NewBudget(maxBrokerSequences)
 	if c.Memory != nil { // nil in a server that only lists its metrics
 		s.largeFrames = mem.NewBudget(c.Memory.Max() / 4 * 3)
 	}
@@ -118,6 +119,7 @@ func (s *Server) Metrics(w *metrics.Writer) {
 	w.Gauge("teralog_kafka_connections", "Open connections of Kafka clients.", float64(s.stats.connections.Load()))
 	w.Counter("teralog_kafka_connections_rejected_total", "Kafka connections closed because of max-connections or too many pending logins.", float64(s.stats.rejected.Load()))
 	w.Counter("teralog_kafka_protocol_errors_total", "Kafka connections closed for a malformed or unsupported request.", float64(s.stats.violations.Load()))
+	w.Gauge("teralog_kafka_sequences_held", "Places that connections hold for the sequences of unanswered and refused batches; at most 1,048,576.", float64(s.sequences.Used()))
 	w.Counter("teralog_kafka_sequences_reused_total", "Batches refused because a producer sent other records under a sequence it had used.", float64(s.stats.sequencesReused.Load()))
 	w.Gauge("teralog_kafka_fetch_session_partitions", "Partitions in the fetch sessions of Kafka clients.", float64(s.sessions.Used()))
 	w.Family("teralog_kafka_requests_total", metrics.Counter, "Requests of Kafka clients.", "api")

@@ -34,6 +34,8 @@ func CheckMetadataLimits(r *health.Report, image *coord.Image) {
 		replicas := health.Limit{Unit: "replicas", Max: most, Command: "teralog node ls"}
 		replicas.Check(r, fmt.Sprint("node ", b.Node), image.Load(b.Node).Replicas)
 	}
+	whole := health.Limit{Unit: "bytes of metadata", Max: coord.MaxMetadataBytes, Command: "teralog topic ls"}
+	whole.Check(r, "the cluster", image.Bytes())
 	size := health.Limit{Unit: "bytes", Max: coord.MaxTableBytes, Command: "teralog events"}
 	for table, bytes := range image.TableSizes {
 		size.Check(r, "the metadata table "+table, bytes)

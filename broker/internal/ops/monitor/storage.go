@@ -21,6 +21,7 @@ type Storage struct {
 	Events    *events.Recorder
 	Log       *slog.Logger
 
+	watch    *repl.Watch              // nil before the first Check
 	logged   int                      // how many of storage.Fallbacks
 	reported map[*repl.Partition]bool // unreadable at the last Check
 	replicas health.Replicas
@@ -35,8 +36,8 @@ func (m *Storage) Check() {
 		m.Log.Info("working without a system call", "call", f.Call, "cause", f.Cause, "effect", f.Effect, "fix", f.Fix)
 		m.logged++
 	}
-	failing := map[*repl.Partition]bool{}
-	for _, p := range m.unreadable() {
+	troubled, failing := m.troubled(), map[*repl.Partition]bool{}
+	for _, p := range unreadable(troubled) {
 		err := p.View().Log.RetryUnreadable()
 		if failing[p] = err != nil; failing[p] && !m.reported[p] {
 			m.Events.Record(events.SegmentUnreadable, slog.String("topic", p.Topic()), slog.Int("part", int(p.ID().Partition)), slog.Any("err", err))
@@ -46,8 +47,23 @@ func (m *Storage) Check() {
 	for _, d := range m.Node.Dirs().Open() {
 		m.journals.Observe(d.Path(), d.Journal().Stats(), m.Node.Now().Mono)
 	}
-	m.replicas.Observe(m.Node.Set().Partitions(), m.Node.Now().Mono)
-	m.transfers.Observe(m.Node.Image(), m.Node.Set().Partitions(), m.Node.Now().Mono)
+	m.replicas.Observe(troubled, m.Node.Now().Mono)
+	m.transfers.Observe(m.Node.Image(), troubled, m.Node.Now().Mono)
+}
+
+// troubled returns the replicas that are unreadable, damaged or handing over.
+func (m *Storage) troubled() (all []*repl.Partition) {
+	if m.watch == nil {
+		m.watch = m.Node.Set().Watch()
+	}
+	for _, p := range m.watch.Take(nil, m.Node.Now()) {
+		v, state := p.View(), m.Node.Image().Partition(p.ID())
+		if v.Log.Unreadable() != nil || len(health.Damage(v)) > 0 || state != nil && state.HandingOver() {
+			m.watch.Add(p)
+			all = append(all, p)
+		}
+	}
+	return all
 }
 
 // Health reports troubled disks and replicas.
@@ -81,11 +97,11 @@ func (m *Storage) Health(r *health.Report) {
 
 // WriteMetrics writes the number of unreadable replicas.
 func (m *Storage) WriteMetrics(w *metrics.Writer) {
-	w.Gauge("teralog_partitions_unreadable", "Replicas with a segment file that cannot be opened.", float64(len(m.unreadable())))
+	w.Gauge("teralog_partitions_unreadable", "Replicas with a segment file that cannot be opened.", float64(len(unreadable(m.Node.Set().Partitions()))))
 }
 
-func (m *Storage) unreadable() (all []*repl.Partition) {
-	for _, p := range m.Node.Set().Partitions() {
+func unreadable(replicas []*repl.Partition) (all []*repl.Partition) {
+	for _, p := range replicas {
 		if p.View().Log.Unreadable() != nil {
 			all = append(all, p)
 		}

@@ -1,17 +1,20 @@
 package tenants
 
 import (
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -30,17 +33,18 @@ type Service struct {
 	delays  *delay.Coordinator
 	purger  *purge.Service
 	work    *work.Set
+	cursor  *changes.Cursor
 
 	directory atomic.Pointer[directory]
-	known     atomic.Pointer[brokerapi.TopicSizes] // immutable; as of the last round
-	started   bool                                 // belongs to Changed
+	known     syncmap.Map // immutable sizes by part, by wire.TopicID; as of the last round
+	ledger    ledger      // belongs to run
+	started   bool        // belongs to Changed
 }
 
 // New returns a service whose rounds begin when Changed finds a quota.
-func New(cluster *admin.Service, delays *delay.Coordinator, purger *purge.Service, work *work.Set) *Service {
-	s := &Service{cluster: cluster, node: cluster.Node, delays: delays, purger: purger, work: work}
+func New(cluster *admin.Service, feed *changes.Feed, delays *delay.Coordinator, purger *purge.Service, work *work.Set) *Service {
+	s := &Service{cluster: cluster, node: cluster.Node, delays: delays, purger: purger, work: work, cursor: feed.NewCursor()}
 	s.directory.Store(new(directory).next(s.node.Image()))
-	s.known.Store(new(brokerapi.TopicSizes))
 	return s
 }
 
@@ -101,58 +105,87 @@ func (s *Service) run(co *task.Coro) error {
 
 // round gives each account a new reading, and returns the pause that pays for it.
 func (s *Service) round(co *task.Coro) time.Duration {
-	d, image := s.directory.Load(), s.node.Image()
-	old, known := *s.known.Load(), brokerapi.TopicSizes{}
+	d := s.directory.Load()
 	if len(d.accounts) == 0 {
-		s.known.Store(&known)
+		for id := range s.ledger.topics {
+			s.known.Delete(id)
+		}
+		s.ledger = ledger{}
 		return 0
-	}
-	var req brokerapi.SizesRequest
-	var pause time.Duration
-	for t := range image.AllTopics() {
-		if d.account(t) == nil {
-			continue
-		}
-		pause += time.Duration(parts(image, t)) * roundPerPart
-		req.Topics = append(req.Topics, t.ID)
-		if len(old[t.ID]) < parts(image, t) {
-			req.Recall = append(req.Recall, t.ID)
-		}
 	}
 	covered := map[*account]int64{}
 	for _, a := range d.accounts {
 		covered[a] = a.status().charged
 	}
-	responses, silent := s.ask(co, req)
-
-	readings := map[*account]reading{}
-	for _, id := range req.Topics {
-		t := image.TopicByID(id)
-		known[id] = merge(id, old[id], responses)
-		r := readings[d.account(t)]
-		r.used += total(image, t, known[id])
-		r.topics++
-		r.partial = r.partial || len(known[id]) < parts(image, t)
-		readings[d.account(t)] = r
+	changed := changes.Topics{All: true}
+	if s.ledger.silent == 0 { // otherwise it would only delay the round
+		changed = s.cursor.Await(co)
 	}
-	s.known.Store(&known)
-	brokers := int64(len(responses)) + silent
+	image := s.node.Image()
+	pause := s.measure(co, d, image, s.ledger.due(d, image, changed))
+	full := map[*account]bool{}
 	for _, a := range d.accounts {
-		r := readings[a]
-		r.brokers, r.silent = brokers, silent
 		a.mu.Lock()
-		a.gate.update(r, covered[a], s.node.Now().Mono)
+		a.gate.update(s.ledger.reading(a), covered[a], s.node.Now().Mono)
 		a.mu.Unlock()
+		if a.status().share() >= 1 {
+			full[a] = true
+		}
 	}
-	s.purgeFull(d, image, req.Topics)
-	return max(pause, time.Duration(brokers)*roundPerBroker)
+	if len(full) > 0 {
+		s.purgeFull(full, image)
+	}
+	return max(pause, time.Duration(s.ledger.brokers)*roundPerBroker)
+}
+
+// sizesOf returns nil for a topic that has not been measured.
+func (s *Service) sizesOf(id wire.TopicID) map[int32]int64 {
+	value, _ := s.known.Load(id)
+	sizes, _ := value.(map[int32]int64)
+	return sizes
+}
+
+// measure brings topics up to date in the ledger, and returns the pause that pays for it.
+func (s *Service) measure(co *task.Coro, d *directory, image *coord.Image, topics []wire.TopicID) (pause time.Duration) {
+	l := &s.ledger
+	var req brokerapi.SizesRequest
+	for _, id := range topics {
+		t := image.TopicByID(id)
+		if d.account(t) == nil {
+			l.set(id, posting{})
+			s.known.Delete(id)
+			continue
+		}
+		pause += time.Duration(parts(image, t)) * roundPerPart
+		req.Topics = append(req.Topics, id)
+		if len(s.sizesOf(id)) < parts(image, t) {
+			req.Recall = append(req.Recall, id)
+		}
+	}
+	if len(req.Topics) == 0 && l.silent == 0 && l.brokers > 0 {
+		return 0
+	}
+	responses, silent := s.ask(co, req)
+	l.brokers, l.silent = int64(len(responses))+silent, silent
+	for _, id := range req.Topics {
+		t, sizes, reported := image.TopicByID(id), merge(id, s.sizesOf(id), responses), 0
+		s.known.Store(id, sizes)
+		l.set(id, posting{d.account(t), total(image, t, sizes), len(sizes) < parts(image, t)})
+		for _, r := range responses {
+			reported += len(r.Led[id])
+		}
+		if reported != parts(image, t) { // a failover is under way
+			l.again = append(l.again, id)
+		}
+	}
+	return pause
 }
 
 // purgeFull frees the space of trimmed records for the tenants at their limit.
-func (s *Service) purgeFull(d *directory, image *coord.Image, topics []wire.TopicID) {
-	for _, id := range topics {
+func (s *Service) purgeFull(full map[*account]bool, image *coord.Image) {
+	for _, id := range slices.Sorted(maps.Keys(s.ledger.topics)) {
 		t := image.TopicByID(id)
-		if d.account(t).status().share() < 1 {
+		if t == nil || !full[s.ledger.topics[id].account] {
 			continue
 		}
 		for n := range int32(len(t.States)) {

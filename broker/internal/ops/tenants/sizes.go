@@ -11,14 +11,14 @@ import (
 // Sizes returns the sizes of the parts that this broker leads, and those that it has heard of.
 func (s *Service) Sizes(req *brokerapi.SizesRequest) *brokerapi.SizesResponse {
 	resp := brokerapi.SizesResponse{Led: brokerapi.TopicSizes{}, Recalled: brokerapi.TopicSizes{}}
-	image, delayed, known := s.node.Image(), s.delays.Sizes(), *s.known.Load()
+	image, delayed := s.node.Image(), s.delays.Sizes()
 	for _, id := range req.Topics {
 		if t := image.TopicByID(id); t != nil {
 			resp.Led[id] = s.led(t, delayed)
 		}
 	}
 	for _, id := range req.Recall {
-		resp.Recalled[id] = known[id]
+		resp.Recalled[id] = s.sizesOf(id)
 	}
 	return &resp
 }

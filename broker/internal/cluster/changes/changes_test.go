@@ -1,0 +1,94 @@
+package changes
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// A link serves requests from its feed, or never responds without one.
+type link struct{ feed *Feed }
+
+func (l *link) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+	if l.feed != nil {
+		*resp.(*brokerapi.ChangesResponse) = *l.feed.Serve(req.(*brokerapi.ChangesRequest))
+		done(nil)
+	}
+}
+
+func newFeed(h *nodetest.Host, l *link) *Feed {
+	l.feed = NewFeed(Config{ID: h.NewID(), Set: h.Node.Set(), Image: h.Node.Image, Now: h.Now, Wheel: h.Work.Wheel(), Net: l})
+	return l.feed
+}
+
+func TestCursor(t *testing.T) {
+	h, l := nodetest.New(t), new(link)
+	a, b := h.Create("a"), h.Create("b")
+	feed := newFeed(h, l)
+	cursor := feed.NewCursor()
+	f := func(when string, all bool, want ...*repl.Partition) {
+		t.Helper()
+		h.Advance(5 * time.Second)
+		var got Topics
+		cursor.Poll(func(found Topics) { got = found })
+		h.Advance(time.Second)
+		if got.All != all || !slices.EqualFunc(got.IDs, want, func(id wire.TopicID, p *repl.Partition) bool { return id == p.ID().Topic }) {
+			t.Errorf("%s: got %+v, want %d topics and all: %v", when, got, len(want), all)
+		}
+	}
+	if b.ID().Topic < a.ID().Topic {
+		a, b = b, a
+	}
+
+	f("at first", false, a, b)
+	f("while idle", false)
+	h.Append(a, "k=v")
+	f("after a write", false, a)
+	feed.Note(b.ID().Topic)
+	l.feed = nil
+	f("without a response", true)
+	l.feed = feed
+	f("with the next one", false, b)
+	newFeed(h, l)
+	f("after a restart", false, a, b)
+	h.Must(h.Submit(coord.DeleteTopic{ID: a.ID().Topic}))
+	f("after a deletion", false, a)
+}
+
+func TestFeedForgetsDeletedTopics(t *testing.T) {
+	feed := newFeed(nodetest.New(t), new(link))
+	for n := range wire.TopicID(100) {
+		feed.Note(wire.FirstUserTopic + n)
+	}
+	if len(feed.entries) > 1 || feed.order.Len() > 1 {
+		t.Errorf("%d entries remain", len(feed.entries))
+	}
+}
+
+func TestSelection(t *testing.T) {
+	h := nodetest.New(t)
+	var s Selection
+	f := func(want, wantLooks int) {
+		t.Helper()
+		looks := 0
+		got := s.Update(h.Node.Image(), func(t *coord.Topic) bool { looks++; return t.Config.RetentionAge == time.Hour })
+		if len(got) != want || looks != wantLooks {
+			t.Errorf("%d topics after %d looks, want %d after %d", len(got), looks, want, wantLooks)
+		}
+	}
+
+	a, b := h.Create("a", "retention.age=1h"), h.Create("b")
+	f(1, 2)
+	f(1, 0)
+	h.Must(h.Submit(coord.AlterTopic{ID: b.ID().Topic, Set: nodetest.Settings("retention.age=1h")}))
+	f(2, 1)
+	h.Must(h.Submit(coord.DeleteTopic{ID: a.ID().Topic}))
+	f(1, 0)
+}

@@ -1,0 +1,110 @@
+package changes
+
+import (
+	"container/list"
+	"sync"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// Config connects a Feed to its broker. No function may block.
+type Config struct {
+	ID    wire.UUID // random
+	Set   *repl.Set
+	Image func() *coord.Image
+	Now   func() mem.Now
+	Wheel *mem.Wheel
+	Net   peer.Caller
+	// Delayed returns the topics that have records in the delay shards led here.
+	Delayed func() []wire.TopicID
+}
+
+// A Feed records in which topics this broker has seen activity. It holds each existing topic at most once,
+// and works only when it is asked. It is safe for concurrent use.
+type Feed struct {
+	config Config
+	watch  *repl.Watch
+
+	mu       sync.Mutex
+	position int64
+	order    list.List // of *entry, the latest last
+	entries  map[wire.TopicID]*list.Element
+	pruneAt  int            // the number of entries at which those of deleted topics are dropped
+	delayed  []wire.TopicID // the last result of Config.Delayed
+}
+
+type entry struct {
+	topic    wire.TopicID
+	position int64
+}
+
+// NewFeed returns a feed in which every topic with a leader here counts as changed.
+func NewFeed(c Config) *Feed {
+	return &Feed{config: c, watch: c.Set.Watch(), entries: map[wire.TopicID]*list.Element{}}
+}
+
+// Note records a change that is not one of the topic's logs.
+func (f *Feed) Note(topic wire.TopicID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.note(topic)
+}
+
+func (f *Feed) note(topic wire.TopicID) {
+	f.position++
+	if at := f.entries[topic]; at != nil {
+		at.Value.(*entry).position = f.position
+		f.order.MoveToBack(at)
+		return
+	}
+	if len(f.entries) >= f.pruneAt {
+		f.prune()
+	}
+	f.entries[topic] = f.order.PushBack(&entry{topic, f.position})
+}
+
+func (f *Feed) prune() {
+	image := f.config.Image()
+	for topic, at := range f.entries {
+		if image.TopicByID(topic) == nil {
+			f.order.Remove(at)
+			delete(f.entries, topic)
+		}
+	}
+	f.pruneAt = 2 * len(f.entries)
+}
+
+// Serve responds to a Cursor.
+func (f *Feed) Serve(req *brokerapi.ChangesRequest) *brokerapi.ChangesResponse {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.collect()
+	resp := &brokerapi.ChangesResponse{Feed: f.config.ID, Position: f.position}
+	for at := f.order.Back(); at != nil && (req.Feed != resp.Feed || at.Value.(*entry).position > req.Position); at = at.Prev() {
+		resp.Topics = append(resp.Topics, at.Value.(*entry).topic)
+	}
+	return resp
+}
+
+func (f *Feed) collect() {
+	delays := false
+	for _, p := range f.watch.Take(nil, f.config.Now()) {
+		if topic, v := p.ID().Topic, p.View(); topic == coord.DelaysTopic {
+			delays = true
+		} else if topic >= wire.FirstUserTopic && (v.Leading || v.Err != nil) {
+			f.note(topic)
+		}
+	}
+	if delays {
+		before := f.delayed
+		f.delayed = f.config.Delayed()
+		for _, topic := range append(before, f.delayed...) {
+			f.note(topic)
+		}
+	}
+}

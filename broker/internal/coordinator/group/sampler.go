@@ -1,0 +1,215 @@
+package group
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// sampleOffsets is from how many offsets on a query takes no further group, which bounds the load on the leaders.
+	sampleOffsets = 1024
+	// restAfter is how many samples in a row must follow no change.
+	restAfter = 2
+)
+
+// A Poll is changes.Cursor.Poll.
+type Poll func(done func(changes.Topics))
+
+// A sampler measures the lag of a shard's groups. A group without members rests while neither it nor
+// its topics change: no periodic work looks at it, and its last sample stays true but for its age.
+type sampler struct {
+	shard   *machine
+	poll    Poll
+	awake   map[string]*group
+	readers map[wire.TopicID]map[*group]bool // by their last samples
+}
+
+// rest is the sampler's part of a group.
+type rest struct {
+	awake  bool
+	quiet  int            // samples since the last change
+	topics []wire.TopicID // in sampler.readers
+	expiry *shard.Timer   // set while it rests
+}
+
+// wake ignores a group that is not part of the shard, or that is still being loaded.
+func (s *sampler) wake(g *group) {
+	if g.rest.quiet = 0; !g.rest.awake && s.shard.ticking && s.shard.groups[g.name] == g {
+		s.fillIn(g)
+		g.rest.awake, s.awake[g.name] = true, g
+		if g.rest.expiry != nil {
+			g.rest.expiry.Stop()
+		}
+	}
+}
+
+// fillIn adds the samples that a resting group would have had.
+func (s *sampler) fillIn(g *group) {
+	if g.rest.awake || len(g.history) == 0 {
+		return
+	}
+	now, last, step := s.shard.Now(), g.history[len(g.history)-1], sampleInterval.Milliseconds()
+	missed := (now.Wall - last.Time) / step
+	for n := max(missed-keptSamples, 0) + 1; n <= missed; n++ {
+		g.history = appendBounded(g.history, wire.LagSample{Time: last.Time + n*step, Lag: aged(last.Lag, n*step)}, keptSamples)
+	}
+	for _, p := range g.forecast.progress {
+		if p != nil && last.Records == 0 {
+			p.waitingSince = now.Mono
+		}
+	}
+}
+
+// aged returns what an unchanged lag is so many milliseconds later.
+func aged(lag wire.Lag, millis int64) wire.Lag {
+	if lag.Records > 0 {
+		lag.Millis += millis
+	}
+	return lag
+}
+
+// forget follows a group's deletion.
+func (s *sampler) forget(g *group) {
+	delete(s.awake, g.name)
+	s.setTopics(g, nil)
+	if g.rest.expiry != nil {
+		g.rest.expiry.Stop()
+	}
+}
+
+func (s *sampler) setTopics(g *group, partitions []wire.GroupPartition) {
+	var topics []wire.TopicID
+	for i, p := range partitions {
+		if i == 0 || p.ID.Topic != partitions[i-1].ID.Topic {
+			topics = append(topics, p.ID.Topic)
+		}
+	}
+	if slices.Equal(topics, g.rest.topics) {
+		return
+	}
+	for _, id := range g.rest.topics {
+		if delete(s.readers[id], g); len(s.readers[id]) == 0 {
+			delete(s.readers, id)
+		}
+	}
+	for _, id := range topics {
+		if s.readers[id] == nil {
+			s.readers[id] = map[*group]bool{}
+		}
+		s.readers[id][g] = true
+	}
+	g.rest.topics = topics
+}
+
+func (s *sampler) schedule(after time.Duration) {
+	s.shard.NewTimer(func() {
+		s.poll(func(changed changes.Topics) { s.shard.Post(func() { s.round(changed) }) })
+	}).Reset(after)
+}
+
+func (s *sampler) round(changed changes.Topics) {
+	if changed.All {
+		for _, g := range s.shard.groups {
+			s.wake(g)
+		}
+	}
+	for _, id := range changed.IDs {
+		for g := range s.readers[id] {
+			s.wake(g)
+		}
+		name, _ := strings.CutPrefix(s.shard.config.Cluster.TopicByID(id).Name, wire.DeadLetterTopic(""))
+		if g := s.shard.groups[name]; g != nil { // its dead-letter topic may be new
+			s.wake(g)
+		}
+	}
+	s.sample(sortedValues(s.awake))
+}
+
+// sample measures groups, one query at a time.
+func (s *sampler) sample(groups []*group) {
+	if len(groups) == 0 {
+		s.schedule(sampleInterval)
+		return
+	}
+	var queries []wire.GroupPartition
+	var results []func()
+	for ; len(groups) > 0 && len(queries) < sampleOffsets; groups = groups[1:] {
+		g := groups[0]
+		g.rest.quiet++
+		all := g.partitions(nil)
+		own := len(all)
+		if t := s.shard.config.Cluster.Topic(wire.DeadLetterTopic(g.name)); t.ID != 0 { // a redrive trims what it has moved
+			all = append(all, wire.GroupPartition{ID: wire.PartitionID{Topic: t.ID}, Offset: -1})
+		}
+		if wire.IsDeadLetterTopic(g.name) { // the progress of redrives has no lag of its own
+			s.maybeRest(g, all)
+			continue
+		}
+		var finish func([]wire.GroupPartition)
+		queries, finish = shares{g}.appendQueries(queries, all)
+		results = append(results, func() {
+			finish(queries)
+			s.record(g, all[:own], all[own:])
+			s.maybeRest(g, all)
+		})
+	}
+	s.shard.queryLag(queries, func(err error) {
+		if err != nil {
+			return
+		}
+		for _, result := range results {
+			result()
+		}
+		s.sample(groups)
+	})
+}
+
+func (s *sampler) record(g *group, partitions, deadLetters []wire.GroupPartition) {
+	if g.state == wire.GroupDead {
+		return
+	}
+	d := wire.GroupDescription{Partitions: partitions}
+	if total, complete := d.Lag(); complete {
+		g.history = appendBounded(g.history, wire.LagSample{Time: s.shard.Now().Wall, Lag: total}, keptSamples)
+	}
+	g.followLogStarts(partitions)
+	shares{g}.sampleProgress(partitions)
+	s.shard.stats.set(g.summary(), g.retries, partitions, deadLetters)
+}
+
+func (s *sampler) maybeRest(g *group, sample []wire.GroupPartition) {
+	if g.state == wire.GroupDead {
+		return
+	}
+	s.setTopics(g, sample)
+	inUse := len(g.members)+len(g.pending)+len(g.reservedIDs) > 0
+	unmeasured := slices.ContainsFunc(sample, func(p wire.GroupPartition) bool { return p.Code != wire.CodeOK })
+	if g.rest.quiet < restAfter || inUse || unmeasured || offsetLimit.Near(len(g.offsets)) {
+		return
+	}
+	g.rest.awake = false
+	delete(s.awake, g.name)
+	s.shard.stats.rest(g.name)
+	if g.rest.expiry == nil {
+		g.rest.expiry = s.shard.NewTimer(func() { s.expire(g) })
+	}
+	s.expire(g)
+}
+
+// expire checks a resting group at the end of its retention, and in between as often as expiry may be late.
+func (s *sampler) expire(g *group) {
+	if g.expire(); g.state == wire.GroupDead || g.rest.awake {
+		return
+	}
+	retention, _ := s.shard.config.retentionOf(g)
+	wait := retention / 30
+	if left := retention.Milliseconds() - s.shard.Now().Age(g.lastUsed); left > 0 && left < wait.Milliseconds() {
+		wait = time.Duration(left) * time.Millisecond
+	}
+	g.rest.expiry.Reset(max(wait, expiryInterval))
+}

@@ -1,0 +1,82 @@
+package tier
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/base/objstore"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+// A dispatcher wakes the archivers whose replicas have changed or have reached a deadline.
+type dispatcher struct {
+	tier *Tier
+	seen conditions
+}
+
+// conditions is what concerns every archiver.
+type conditions struct {
+	key   objstore.KeyID
+	level coord.Level
+	held  bool
+}
+
+func (d *dispatcher) run() {
+	t := d.tier
+	due := t.Watch.Take(nil, t.Now())
+	now := conditions{t.Keys.Current(), t.Image().Level(), t.RetentionHeld != nil && t.RetentionHeld()}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if now != d.seen {
+		d.seen = now
+		byID := func(a, b wire.PartitionID) int {
+			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+		}
+		for _, id := range slices.SortedFunc(maps.Keys(t.archivers), byID) {
+			t.archivers[id].task.Wake()
+		}
+	}
+	for _, p := range due {
+		if a := t.archivers[p.ID()]; a != nil {
+			a.task.Wake()
+		}
+	}
+}
+
+func (t *Tier) wake(id wire.PartitionID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if a := t.archivers[id]; a != nil {
+		a.task.Wake()
+	}
+}
+
+// maybeRest follows a step that has found nothing to commit. Unless the archiver waits for something that
+// causes no event, it stops polling until the next deadline.
+func (a *archiver) maybeRest(v *repl.View, c *coord.TopicConfig, ptr pointer, now mem.Now) {
+	unsettled := max(ptr.next(), v.Start) < min(v.Stable, v.Log.ActiveBase())
+	rotating := objstore.KeyOf(a.headKey) != a.Keys.Current()
+	if unsettled || rotating || a.retaining || a.sweeping.due || a.indexingDue(ptr) || a.purging.failure.Load() != nil {
+		return
+	}
+	next := v.Log.NextAge(now, c.LocalRetentionAge, c.RetentionAge)
+	if left := c.RetentionAge.Milliseconds() - now.Age(ptr.oldest.maxAppend); ptr.manifest.key != "" && c.RetentionAge > 0 && left > 0 {
+		next = min(next, now.Wall+left)
+	}
+	a.Watch.AddAt(a.p, next)
+	if a.deletesVersions() && a.purging.swept <= ptr.generation {
+		a.task.WakeAt(max(a.purging.next, now.Mono+pollEvery))
+	}
+	a.resting = true
+}
+
+func (a *archiver) indexingDue(ptr pointer) bool {
+	s := &a.indexing
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return !s.spec.IsZero() && (s.next < ptr.manifest.end || len(s.wanted) > 0)
+}
