@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math/bits"
 	"sort"
 	"strings"
 
@@ -42,11 +43,60 @@ type batchBound struct {
 // block and an error.
 func (t *Tier) getBlock(id wire.PartitionID, r ref) (*block, error) {
 	buf := t.buffers.Get(int(r.size))
-	data, err := buf.B, t.getInto(r, buf.B)
+	err := t.getInto(r, buf.B)
 	if err != nil && !errors.Is(err, objstore.ErrAltered) { // the authentic batches are still served
 		buf.Release()
 		return nil, err
 	}
+	return t.checkBlock(id, r, buf, err)
+}
+
+// getPart downloads the batches that begin in the first window bytes of r. If anything is
+// wrong with them, it leaves the matter to getBlock.
+func (t *Tier) getPart(id wire.PartitionID, r ref, window int64) (*block, error) {
+	if window >= r.size {
+		return t.getBlock(id, r)
+	}
+	head, part := t.buffers.Get(int(window)), r
+	defer head.Release()
+	part.size = window
+	err := t.getInto(part, head.B)
+	if err != nil && !errors.Is(err, objstore.ErrAltered) {
+		return nil, err
+	}
+	for part.size = 0; part.size+wire.HeaderSize <= window; {
+		b := wire.Batch(head.B[part.size:])
+		part.size, part.end = part.size+max(int64(b.Len()), wire.HeaderSize), b.NextOffset()
+	}
+	if err != nil || part.size > r.size || part.end <= r.base || part.end > r.end {
+		return t.getBlock(id, r)
+	}
+	buf := t.buffers.Get(int(part.size))
+	if n := int64(copy(buf.B, head.B)); n < part.size {
+		tail := part
+		tail.pos, tail.size = part.pos+n, part.size-n
+		err = t.getInto(tail, buf.B[n:])
+	}
+	k, err := t.checkBlock(id, part, buf, err)
+	if err != nil {
+		k.release()
+		return t.getBlock(id, r)
+	}
+	return k, nil
+}
+
+func bufferSize(bytes int64) int64 { return 1 << bits.Len64(uint64(bytes-1)) }
+
+func (k *block) end() wire.Offset { return k.bounds[len(k.bounds)-1].offset }
+
+// position returns where the batch at an offset begins, which find has returned.
+func (k *block) position(at wire.Offset) int64 {
+	return int64(k.bounds[sort.Search(len(k.bounds), func(i int) bool { return k.bounds[i].offset >= at })].pos)
+}
+
+// checkBlock finds the batches in a download that has ended with err.
+func (t *Tier) checkBlock(id wire.PartitionID, r ref, buf *mem.Buf, err error) (*block, error) {
+	data := buf.B
 	restored := !strings.HasPrefix(r.key, t.dataPrefix(id))
 	belongs := func(b wire.Batch) bool {
 		ofTopic := b.Topic() == id.Topic || restored && strings.Contains(r.key, fmt.Sprintf("-%d/", b.Topic()))

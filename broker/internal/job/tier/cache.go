@@ -13,40 +13,20 @@ import (
 const (
 	// failureLifetime is how long a failed load answers for the store.
 	failureLifetime = time.Second
-	// claimLifetime is how long an entry is safe from eviction before its first use, and after that of a starting reader.
+	// claimLifetime is how long an entry is safe from eviction before its first use.
 	claimLifetime = 2 * time.Second
-	// replayLifetime is how long a block waits for a continuing reader to return.
-	replayLifetime = 5 * time.Second
-	maxQueued      = 1 << 14 // entries that wait for room
 	// prefetchLifetime is how long an entry that no reader asks for can keep others from being prefetched.
 	prefetchLifetime = 10 * time.Second
-	maxWaiters       = 4096 // of one entry
-	entryBytes       = 512  // charged for each entry beside its contents
+	maxWaiters       = 4096    // of one entry
+	maxQueued        = 1 << 14 // entries that wait for room
+	entryBytes       = 512     // charged for each entry beside its contents
 )
-
-// An access says how an entry is going to be used.
-type access uint8
-
-const (
-	once       access = iota // by a seek or a look-up
-	starting                 // by a reader at its beginning
-	continuing               // by a reader that has read what precedes
-	ahead                    // by a prefetch
-)
-
-// claim returns for how long other sequential readers must leave the entry alone.
-func (a access) claim() time.Duration {
-	return [...]time.Duration{starting: claimLifetime, continuing: replayLifetime, ahead: replayLifetime}[a]
-}
 
 var errBusy = &wire.Error{Code: wire.CodeBusy, Message: "too many requests are waiting for the object store", RetryAfter: 50 * time.Millisecond, Limit: wire.LimitWork}
 
 // A cache holds immutable values up to a size, least recently used first, and loads
 // each missing one once, on a queue. Loads in flight count against the size. Its
-// methods never block.
-//
-// Clients take a part of a block from each partition in turn. If they read more partitions than fit,
-// the later ones wait in line until a block is finished, or each block would be loaded several times.
+// methods never block. Loads for which there is no room wait in line.
 type cache[V any] struct {
 	capacity int64
 	queue    *work.Queue
@@ -55,6 +35,8 @@ type cache[V any] struct {
 	// retain and release, if set, count references: the cache has one to each value,
 	// and get returns another.
 	retain, release func(V)
+	// sizeOf, if set, corrects the size of a loaded value.
+	sizeOf func(V) int64
 
 	mu      sync.Mutex
 	entries map[cacheKey]*list.Element
@@ -64,14 +46,15 @@ type cache[V any] struct {
 
 	line     []*entry[V]            // wait for room, oldest first
 	queued   map[cacheKey]*entry[V] // the same
-	admitter *work.Task             // serves the line when claims run out
+	admitter *work.Task             // serves the line
 }
 
 type cacheKey struct {
-	id  wire.PartitionID
-	key string
-	pos int64
-	end wire.Offset // tells a block from a part of it
+	id   wire.PartitionID
+	key  string
+	pos  int64
+	end  wire.Offset // tells a block from a candidate in it
+	kind kind
 }
 
 // An entry that is loading is also the error that says so.
@@ -87,7 +70,7 @@ type entry[V any] struct {
 	loaded              time.Duration
 	used                bool
 	load                func()        // nil once it has begun
-	asked, claimed      time.Duration // when it was last asked for; until when a reader will return
+	asked               time.Duration // when it last was, while it is in line
 }
 
 func newCache[V any](capacity int64, q *work.Queue, now func() mem.Now, judge func(wire.PartitionID, ref, error, func(error))) *cache[V] {
@@ -119,14 +102,13 @@ func (c *cache[V]) used() int64 {
 
 // get returns what load returned for r, or an error with a Notify method while it
 // runs. A prefetch is refused once prefetched entries fill half the cache.
-func (c *cache[V]) get(id wire.PartitionID, r ref, how access, load func() (V, error)) (none V, err error) {
+func (c *cache[V]) get(id wire.PartitionID, r ref, prefetch bool, load func() (V, error)) (none V, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key, now := cacheKey{id, r.key, r.pos, r.end}, c.now().Mono
+	key, now := cacheKey{id, r.key, r.pos, r.end, r.kind}, c.now().Mono
 	if at := c.entries[key]; at != nil {
 		if e := at.Value.(*entry[V]); e.err == nil || now < e.loaded+failureLifetime || !e.used && now < e.loaded+maxBackoff {
-			e.claimed = max(e.claimed, now+how.claim())
-			return c.use(at, how == ahead)
+			return c.use(at, prefetch)
 		}
 		c.remove(at)
 	}
@@ -136,16 +118,14 @@ func (c *cache[V]) get(id wire.PartitionID, r ref, how access, load func() (V, e
 		}
 		return none, e
 	}
-	e := &entry[V]{cache: c, key: key, size: r.size + entryBytes, loading: true, prefetched: how == ahead, asked: now, claimed: now + how.claim()}
+	e := &entry[V]{cache: c, key: key, size: r.size + entryBytes, loading: true, prefetched: prefetch, asked: now}
 	e.load = func() {
 		v, err := load()
 		c.judge(id, r, err, func(err error) { e.finish(v, err) })
 	}
 	switch {
-	case how == ahead && !c.mayPrefetch(e.size, now):
-		return none, errBusy
-	case (how == once || len(c.line) == 0) && c.begin(e, now, false), how == once && c.begin(e, now, true):
-	case how == ahead || len(c.line) == maxQueued:
+	case len(c.line) == 0 && (!prefetch || c.mayPrefetch(e.size, now)) && c.begin(e, now):
+	case prefetch || len(c.line) == maxQueued:
 		return none, errBusy
 	default:
 		c.line, c.queued[key] = append(c.line, e), e
@@ -154,9 +134,17 @@ func (c *cache[V]) get(id wire.PartitionID, r ref, how access, load func() (V, e
 	return none, e
 }
 
+// has reports whether r is cached or on its way.
+func (c *cache[V]) has(id wire.PartitionID, r ref) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := cacheKey{id, r.key, r.pos, r.end, r.kind}
+	return c.entries[key] != nil || c.queued[key] != nil
+}
+
 // begin starts to load e, if there is room.
-func (c *cache[V]) begin(e *entry[V], now time.Duration, breakClaims bool) bool {
-	if !c.makeRoom(e.size, now, breakClaims) || !c.queue.Submit(e.load, func() { e.finish(*new(V), errPanic) }) {
+func (c *cache[V]) begin(e *entry[V], now time.Duration) bool {
+	if !c.makeRoom(e.size, now) || !c.queue.Submit(e.load, func() { e.finish(*new(V), errPanic) }) {
 		return false
 	}
 	e.load = nil
@@ -170,9 +158,9 @@ func (c *cache[V]) admit() {
 	c.mu.Lock()
 	for now := c.now().Mono; len(c.line) > 0; c.line[0], c.line = nil, c.line[1:] {
 		e := c.line[0]
-		if now-e.asked > replayLifetime {
+		if now-e.asked > prefetchLifetime {
 			abandoned = append(abandoned, e)
-		} else if !c.begin(e, now, false) {
+		} else if !c.begin(e, now) {
 			c.admitter.WakeAt(now + errBusy.RetryAfter)
 			break
 		}
@@ -218,8 +206,8 @@ func (c *cache[V]) use(at *list.Element, prefetch bool) (V, error) {
 func (c *cache[V]) add(id wire.PartitionID, r ref, v V) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e := &entry[V]{cache: c, key: cacheKey{id, r.key, r.pos, r.end}, size: r.size + entryBytes, value: v, used: true}
-	if c.entries[e.key] == nil && c.makeRoom(e.size, c.now().Mono, false) {
+	e := &entry[V]{cache: c, key: cacheKey{id, r.key, r.pos, r.end, r.kind}, size: r.size + entryBytes, value: v, used: true}
+	if c.entries[e.key] == nil && c.queued[e.key] == nil && c.makeRoom(e.size, c.now().Mono) {
 		c.insert(e)
 	}
 }
@@ -228,18 +216,23 @@ func (c *cache[V]) add(id wire.PartitionID, r ref, v V) {
 func (c *cache[V]) demote(id wire.PartitionID, r ref) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if at := c.entries[cacheKey{id, r.key, r.pos, r.end}]; at != nil {
+	if at := c.entries[cacheKey{id, r.key, r.pos, r.end, r.kind}]; at != nil {
 		c.order.MoveToFront(at)
-		at.Value.(*entry[V]).claimed = 0
-	}
-	if len(c.line) > 0 {
-		c.admitter.Wake()
 	}
 }
 
 func (e *entry[V]) finish(v V, err error) {
 	c := e.cache
 	c.mu.Lock()
+	if c.sizeOf != nil && err == nil {
+		more := c.sizeOf(v) + entryBytes - e.size
+		if e.size, c.size = e.size+more, c.size+more; e.prefetched {
+			c.ahead += more
+		}
+	}
+	if len(c.line) > 0 {
+		c.admitter.Wake()
+	}
 	waiters := e.waiters
 	e.value, e.err, e.loading, e.loaded, e.waiters = v, err, false, c.now().Mono, nil
 	c.mu.Unlock()
@@ -249,10 +242,10 @@ func (e *entry[V]) finish(v V, err error) {
 }
 
 // makeRoom evicts entries until size more bytes fit. An empty cache takes any size.
-func (c *cache[V]) makeRoom(size int64, now time.Duration, breakClaims bool) bool {
+func (c *cache[V]) makeRoom(size int64, now time.Duration) bool {
 	for at := c.order.Front(); at != nil && c.size+size > c.capacity; {
 		e, next := at.Value.(*entry[V]), at.Next()
-		if !e.loading && (e.used || now >= e.loaded+claimLifetime) && (now >= e.claimed || breakClaims || e.err != nil) {
+		if !e.loading && (e.used || now >= e.loaded+claimLifetime) {
 			c.remove(at)
 		}
 		at = next

@@ -62,13 +62,13 @@ func (t *Tier) Candidates(id wire.PartitionID, f *wire.Filter, from wire.Offset)
 	if err != nil {
 		return keyindex.Candidates{}, err
 	}
-	found, err := t.query(id, object, f, once)
+	found, err := t.query(id, object, f, false)
 	for n := 0; n < prefetchQueries && object.end < ptr.manifest.end; n++ {
 		var unknown error
 		if object, _, unknown = t.descend(id, ptr.manifest, object.end, kindObject); unknown != nil {
 			break
 		}
-		t.query(id, object, f, ahead)
+		t.query(id, object, f, true)
 	}
 	return found, err
 }
@@ -87,7 +87,7 @@ func (t *Tier) narrow(id wire.PartitionID, root, block ref, f *wire.Filter, at w
 	if err != nil {
 		return block, err
 	}
-	found, err := t.query(id, object, f, once)
+	found, err := t.query(id, object, f, false)
 	if s := found.Next(at); s != nil && s.From <= at {
 		end := min(block.pos+block.size, s.Pos+s.Len)
 		block.base, block.end, block.pos = max(block.base, s.From), min(block.end, s.To), max(block.pos, s.Pos)
@@ -97,11 +97,11 @@ func (t *Tier) narrow(id wire.PartitionID, root, block ref, f *wire.Filter, at w
 }
 
 // query returns the candidates in a whole object.
-func (t *Tier) query(id wire.PartitionID, object ref, f *wire.Filter, how access) (keyindex.Candidates, error) {
+func (t *Tier) query(id wire.PartitionID, object ref, f *wire.Filter, prefetch bool) (keyindex.Candidates, error) {
 	filter := *f // the load may outlive the fetch
 	entry := ref{key: fmt.Sprintf("%s %#v", object.key, filter)}
 	entry.size = queryBytes + int64(len(entry.key))
-	found, err := t.queries.get(id, entry, how, func() (keyindex.Candidates, error) {
+	found, err := t.queries.get(id, entry, prefetch, func() (keyindex.Candidates, error) {
 		found, err := keyindex.Query(indexReader{t, object.key}, object.base, object.end, &filter, object.base)
 		switch {
 		case err != nil && !errors.Is(err, wire.ErrCorrupt):

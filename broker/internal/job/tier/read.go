@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/bits"
 	"sort"
-	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/storage"
@@ -49,15 +47,11 @@ func (t *Tier) readPart(id wire.PartitionID, ptr pointer, f *wire.Filter, from, 
 	if err != nil {
 		return wire.FileRange{}, from, from, nil, err
 	}
-	how := once
-	switch {
-	case f != nil:
-	case t.frontier(id, from).Load() == int64(from)+1:
-		how = continuing
-	case from == r.base:
-		how = starting
+	visit := visit{Tier: t, id: id, whole: r, entry: r}
+	if f == nil {
+		visit.plan(from)
 	}
-	k, err := t.block(id, r, how)
+	k, err := visit.load(from)
 	if k == nil {
 		return wire.FileRange{}, from, from, nil, err
 	}
@@ -66,21 +60,14 @@ func (t *Tier) readPart(id wire.PartitionID, ptr pointer, f *wire.Filter, from, 
 		k.release()
 		return wire.FileRange{}, from, from, nil, t.countDamage(err)
 	}
-	if how == continuing && from == r.base {
-		t.prefetch(id, ptr.manifest, r.end)
+	if next == k.end() {
+		t.blocks.demote(id, visit.entry)
 	}
-	t.frontier(id, next).Store(int64(next) + 1)
-	if next == r.end {
-		t.blocks.demote(id, r)
+	if f == nil {
+		visit.advance(ptr.manifest, k, from, next)
 	}
 	data := wire.FileRange{R: bytes.NewReader(batches), Len: int64(len(batches)), Done: k.release}
 	return data, wire.Batch(batches).BaseOffset(), next, abortedIn(root, index, from, next), nil
-}
-
-// frontier returns the slot that holds at+1 if a reader has lately stopped
-// before at. That tells a sequential read from a seek; a collision costs one prefetch.
-func (t *Tier) frontier(id wire.PartitionID, at wire.Offset) *atomic.Int64 {
-	return &t.frontiers[(uint64(id.Topic)+uint64(id.Partition)*0x9e3779b9+uint64(at))%uint64(len(t.frontiers))]
 }
 
 // locate descends from r, which ends after the offset, to its block and that block's index.
@@ -102,29 +89,29 @@ func (t *Tier) descend(id wire.PartitionID, r ref, at wire.Offset, to kind) (_ r
 	return r, parent, nil
 }
 
-func (t *Tier) prefetch(id wire.PartitionID, root ref, from wire.Offset) {
-	for n := 0; n < prefetchBlocks && from < root.end; n++ {
+func (t *Tier) prefetch(id wire.PartitionID, root ref, from wire.Offset, blocks int64) {
+	for n := int64(0); n < min(blocks, prefetchBlocks) && from < root.end; n++ {
 		r, _, err := t.locate(id, root, from)
 		if err != nil {
 			return
 		}
-		k, _ := t.block(id, r, ahead)
+		k, _ := t.block(id, r, true)
 		k.release()
 		from = r.end
 	}
 }
 
 func (t *Tier) node(id wire.PartitionID, r ref) (*node, error) {
-	n, err := t.nodes.get(id, r, once, func() (*node, error) { return t.getNode(r) })
+	n, err := t.nodes.get(id, r, false, func() (*node, error) { return t.getNode(r) })
 	return n, t.countDamage(err)
 }
 
 // block returns nil only with an error. A block's own damage is left to its find.
 // The caller releases the block.
-func (t *Tier) block(id wire.PartitionID, r ref, how access) (*block, error) {
+func (t *Tier) block(id wire.PartitionID, r ref, prefetch bool) (*block, error) {
 	charged := r
-	charged.size = 1 << bits.Len64(uint64(r.size-1)) // the size of its buffer
-	k, err := t.blocks.get(id, charged, how, func() (*block, error) { return t.getBlock(id, r) })
+	charged.size = bufferSize(r.size)
+	k, err := t.blocks.get(id, charged, prefetch, func() (*block, error) { return t.getBlock(id, r) })
 	if k != nil {
 		return k, nil
 	}

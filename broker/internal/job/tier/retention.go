@@ -26,7 +26,11 @@ func (k *retention) expires(r ref) bool {
 // retention applies a topic's limits, counting each offset once.
 func (a *archiver) retention(v *repl.View, t *coord.Topic, ptr pointer, now mem.Now) retention {
 	k, c := retention{start: ptr.start, before: math.MinInt64}, &t.Config
-	if t.Trashed() || c.Held() || a.RetentionHeld != nil && a.RetentionHeld() {
+	if a.RetentionHeld != nil && a.RetentionHeld() {
+		a.dispatcher.sawHold.Store(true)
+		return k
+	}
+	if t.Trashed() || c.Held() {
 		return k
 	}
 	if c.RetentionAge > 0 {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/coord"
@@ -14,24 +15,25 @@ import (
 
 // A dispatcher wakes the archivers whose replicas have changed or have reached a deadline.
 type dispatcher struct {
-	tier *Tier
-	seen conditions
+	tier    *Tier
+	seen    conditions
+	sawHold atomic.Bool // an archiver has found RetentionHeld
 }
 
 // conditions is what concerns every archiver.
 type conditions struct {
 	key   objstore.KeyID
 	level coord.Level
-	held  bool
 }
 
 func (d *dispatcher) run() {
 	t := d.tier
 	due := t.Watch.Take(nil, t.Now())
-	now := conditions{t.Keys.Current(), t.Image().Level(), t.RetentionHeld != nil && t.RetentionHeld()}
+	now := conditions{t.Keys.Current(), t.Image().Level()}
+	released := d.sawHold.Load() && !t.RetentionHeld() && d.sawHold.Swap(false)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if now != d.seen {
+	if now != d.seen || released {
 		d.seen = now
 		byID := func(a, b wire.PartitionID) int {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))

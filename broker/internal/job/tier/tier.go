@@ -67,7 +67,7 @@ type limits struct {
 const (
 	pollEvery  = 250 * time.Millisecond
 	maxBackoff = 8 * time.Second
-	// Within these bounds, half of the cache can be downloading.
+	// The downloads at once grow with the cache.
 	minReaders, maxReaders = 16, 256
 )
 
@@ -83,7 +83,7 @@ type Tier struct {
 	blocks         *cache[*block]
 	queries        *cache[keyindex.Candidates]
 	buffers        *mem.Pool // of blocks
-	frontiers      [8191]atomic.Int64
+	bookmarks      bookmarks
 	dispatcher     dispatcher // starts with the first archiver
 	janitor        janitor
 	monitor        monitor
@@ -100,7 +100,7 @@ func New(c Config) *Tier {
 	t := &Tier{Config: c, limits: limits{objectBytes: 128 << 20, blockBytes: 4 << 20, pageObjects: 256},
 		buffers: mem.NewPool("tier"), archivers: map[wire.PartitionID]*archiver{}}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
-	readers := min(max(int(c.CacheBytes/(2*t.blockBytes)), minReaders), maxReaders)
+	readers := min(max(int(c.CacheBytes/(t.blockBytes/2)), minReaders), maxReaders)
 	if c.Store == nil {
 		c.Uploads, readers = 1, 1 // they only report ErrNoStore
 	}
@@ -112,6 +112,7 @@ func New(c Config) *Tier {
 		func(_ wire.PartitionID, _ ref, err error, done func(error)) { done(err) })
 	t.blocks = newCache[*block](c.CacheBytes-t.nodes.capacity-t.queries.capacity, reads, c.Now, t.judge)
 	t.blocks.retain, t.blocks.release = (*block).retain, (*block).release
+	t.blocks.sizeOf = func(k *block) int64 { return bufferSize(int64(len(k.buf.B))) }
 	t.janitor.start(t)
 	t.monitor.start(t)
 	return t

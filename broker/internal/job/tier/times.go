@@ -76,7 +76,7 @@ func (s *search) walk(r ref) error {
 }
 
 func (s *search) walkBlock(r ref) error {
-	k, err := s.block(s.id, r, once)
+	k, err := s.block(s.id, r, false)
 	if err != nil {
 		return err
 	}

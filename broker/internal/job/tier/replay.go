@@ -1,0 +1,153 @@
+package tier
+
+import (
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// Clients take a little from each partition in turn. If the cache cannot hold a block for each, every block
+// would be downloaded several times. So the sequential readers are counted, and each downloads
+// parts of blocks that fit its share of the cache.
+
+const (
+	// A generation of bookmarks ends at that age or size.
+	bookmarkLifetime = 30 * time.Second
+	maxBookmarks     = 1 << 13
+	minPartBytes     = 64 << 10
+	// kindPart marks a cache entry with the first batches of its ref. It is never stored.
+	kindPart kind = 127
+)
+
+type place struct {
+	id wire.PartitionID
+	at wire.Offset
+}
+
+// A bookmark is where a read has ended. The refs are zero at the end of a block.
+type bookmark struct {
+	reader place // where the first of its consecutive reads began
+	entry  ref   // has the next batch, if it is still cached
+	rest   ref   // of the block, from that batch on
+}
+
+// bookmarks remembers the recent reads. The zero value is ready, and it is safe for concurrent use.
+type bookmarks struct {
+	mu      sync.Mutex
+	marks   [2]map[place]bookmark // the newer generation first
+	readers [2]map[place]bool
+	began   time.Duration
+}
+
+// find returns the bookmark at a place or a new one, and the number of sequential readers. A seek
+// into a block does not count as one yet.
+func (b *bookmarks) find(at place, startsBlock bool, now time.Duration) (m bookmark, found bool, readers int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.marks[0] == nil || now-b.began > bookmarkLifetime || len(b.marks[0])+len(b.readers[0]) >= maxBookmarks {
+		if now-b.began > 2*bookmarkLifetime {
+			b.readers[0] = nil
+		}
+		b.marks, b.readers, b.began = [...]map[place]bookmark{{}, b.marks[0]}, [...]map[place]bool{{}, b.readers[0]}, now
+	}
+	for _, marks := range b.marks {
+		if m, found = marks[at]; found {
+			break
+		}
+	}
+	if !found {
+		m.reader = at
+	}
+	if found || startsBlock {
+		b.readers[0][m.reader] = true
+	}
+	return m, found, max(len(b.readers[0]), len(b.readers[1]), 1)
+}
+
+func (b *bookmarks) put(at place, m bookmark) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.marks[0][at] = m
+}
+
+// A visit is one read in a block.
+type visit struct {
+	*Tier
+	id           wire.PartitionID
+	whole, entry ref // the block, and what of it is read
+
+	reader    place
+	continues bool
+	share     int64 // of the cache
+}
+
+func asPart(r ref) ref {
+	r.kind = kindPart
+	return r
+}
+
+func (v *visit) crowded() bool { return v.share < 2*v.whole.size }
+
+// plan chooses the entry for a read without a filter.
+func (v *visit) plan(from wire.Offset) {
+	m, found, readers := v.bookmarks.find(place{v.id, from}, from == v.whole.base, v.Now().Mono)
+	v.reader, v.continues, v.share = m.reader, found, v.blocks.capacity/int64(readers)
+	if from == v.whole.base {
+		m.rest = asPart(v.whole)
+	}
+	switch {
+	case m.rest.key != v.whole.key || v.blocks.has(v.id, v.whole):
+	case m.entry.key == v.whole.key && v.blocks.has(v.id, m.entry):
+		v.entry = m.entry
+	case v.crowded() || from > v.whole.base || v.blocks.has(v.id, m.rest):
+		v.entry = m.rest
+	}
+}
+
+// load is Tier.block for the entry.
+func (v *visit) load(from wire.Offset) (*block, error) {
+	if v.entry.kind == kindPart {
+		k, err := v.part(v.entry, false)
+		if k == nil {
+			return nil, v.countDamage(err)
+		}
+		if from < k.end() {
+			return k, nil
+		}
+		k.release() // another reader has loaded it again, and less of it
+		v.entry = v.whole
+	}
+	return v.block(v.id, v.entry, false)
+}
+
+// part leaves a quarter of its buffer for the batch that the window cuts. That may be of any size, so
+// all the rest of the block is charged during the download.
+func (v *visit) part(r ref, prefetch bool) (*block, error) {
+	t, id, charged := v.Tier, v.id, r
+	window := max(bufferSize(v.share/3+1)/4*3, min(minPartBytes, v.whole.size/4), wire.HeaderSize)
+	charged.size = bufferSize(r.size)
+	return t.blocks.get(id, charged, prefetch, func() (*block, error) { return t.getPart(id, r, window) })
+}
+
+// advance follows a read of k. It leaves a bookmark, and starts the next downloads of a sequential reader.
+func (v *visit) advance(root ref, k *block, from, next wire.Offset) {
+	m := bookmark{reader: v.reader}
+	if next < v.whole.end {
+		read := k.position(next)
+		m.rest = asPart(v.entry)
+		m.rest.base, m.rest.pos, m.rest.size = next, v.entry.pos+read, v.entry.size-read
+	}
+	if next < k.end() {
+		m.entry = v.entry
+	}
+	v.bookmarks.put(place{v.id, next}, m)
+	switch {
+	case !v.continues:
+	case !v.crowded() && from == v.whole.base:
+		v.prefetch(v.id, root, v.whole.end, v.share/bufferSize(v.whole.size)-1)
+	case next == k.end() && next < v.whole.end:
+		ahead, _ := v.part(m.rest, true)
+		ahead.release()
+	}
+}
