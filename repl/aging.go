@@ -2,7 +2,9 @@ package repl
 
 import (
 	"fmt"
+	"math"
 	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
@@ -11,9 +13,10 @@ import (
 
 // An ager does what the age of one replica's records and producers calls for.
 type ager struct {
-	p       *Partition
-	end     wire.Offset  // of the log, at the last run
-	counted atomic.Int64 // producers in the set's budget; Set.Drop gives them back
+	p         *Partition
+	end       wire.Offset   // of the log, at the last run
+	earlyFrom time.Duration // before then, the budget shortens no retention
+	counted   atomic.Int64  // producers in the set's budget; Set.Drop gives them back
 }
 
 // run applies retention, expires producers and rolls an old segment. It then asks for
@@ -65,14 +68,23 @@ func (l *localLog) maintainIdle(now mem.Now) bool {
 	return err == nil
 }
 
+// retryAfterOutage is how long producers have to retry once a partition is back, even beyond the budget.
+const retryAfterOutage = 2 * time.Minute
+
 // expireProducers returns the wall time at which it is next due.
 func (a *ager) expireProducers(now mem.Now) (next int64) {
 	p := a.p
 	producers, budget := p.log.storage.Producers(), &p.set.producers
-	over := budget.count.Load() > p.set.config.MaxProducers
 	next = now.Wall
-	if !p.follower.behind { // otherwise the rest of the log may continue them
-		next = producers.Expire(now, !p.role.leading, over)
+	switch {
+	case producers.Len() == 0:
+		next = math.MaxInt64
+	case !p.role.leading && !p.follower.near: // the rest of the log may continue them, or they cannot retry
+		a.earlyFrom = now.Mono + retryAfterOutage
+	case budget.over.Load() && now.Mono < a.earlyFrom:
+		producers.Expire(now, !p.role.leading, false)
+	default:
+		next = producers.Expire(now, !p.role.leading, budget.over.Load())
 	}
 	a.countProducers(producers.Len())
 	if p.role.leading {
@@ -94,9 +106,9 @@ func (a *ager) countProducers(n int) {
 	s := a.p.set
 	total := s.producers.count.Add(int64(n) - a.counted.Swap(int64(n)))
 	switch {
-	case total <= s.config.MaxProducers:
+	case total <= s.config.MaxProducers*9/10:
 		s.producers.over.Store(false)
-	case !s.producers.over.Swap(true):
+	case total > s.config.MaxProducers && !s.producers.over.Swap(true):
 		s.ageAll()
 	}
 }

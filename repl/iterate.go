@@ -92,8 +92,8 @@ func (p *Partition) advance(now mem.Now) {
 	o := &p.log.offsets
 	oldStart := o.start
 	p.repairer.Plan(p.follower.paused || p.loop.Closing(), now)
-	if p.role.leading || !p.follower.behind && p.role.inSync() {
-		p.log.settleCopies()
+	if (p.role.leading || !p.follower.behind && p.role.inSync()) && !p.log.settleCopies() {
+		p.set.aging.Add(p)
 	}
 	p.moveOffsets(now)
 	p.publish()

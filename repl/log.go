@@ -108,11 +108,13 @@ func (l *localLog) appendReplicated(data []byte, epoch wire.Epoch, now mem.Now) 
 	return nil
 }
 
-// settleCopies is for a replica that has every committed record. After a shortage the next iteration tries again.
-func (l *localLog) settleCopies() {
-	if err := l.storage.SettleCopies(); err != nil && !storage.Shortage(err) {
+// settleCopies is for a replica that has every committed record. It returns false if a later iteration must try again.
+func (l *localLog) settleCopies() bool {
+	err := l.storage.SettleCopies()
+	if err != nil && !storage.Shortage(err) {
 		l.dir.disk.Fail(fmt.Errorf("compaction marker of %v: %w", l.name, err))
 	}
+	return err == nil
 }
 
 // maybeRequireFlush keeps an appended batch from counting as replicated before it is

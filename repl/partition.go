@@ -93,7 +93,7 @@ func (p *Partition) connect(log *storage.Log, st *Settings) {
 	p.donor = repair.NewDonor(target, d.readWorkers)
 	p.donor.OnWanted = func() { s.Notify(p) }
 	log.OnTrouble(p.donor.OnWanted)
-	p.ager.p = p
+	p.ager.p, p.ager.earlyFrom = p, s.rt.Mono()+retryAfterOutage
 	p.source = fetch.NewSource(pub, loop, &p.leader, guard, d.readWorkers)
 
 	loop.init(s.rt, &s.config, p, guard, flushes)

@@ -35,8 +35,8 @@ const DefaultMaxProducers = 100_000
 func (p *Producers) Unfinished(now mem.Now) int { return p.state().Unfinished(now) }
 
 // Expire forgets the idle producers, and returns the wall time at which the next one expires, or
-// math.MaxInt64. A follower keeps them a little longer than its leader. With early, they are kept
-// only for as long as they may retry.
+// math.MaxInt64. A follower keeps them a little longer than its leader. With early, those without
+// transactions are kept only for as long as they may retry.
 func (p *Producers) Expire(now mem.Now, follower, early bool) (next int64) {
 	return p.state().ExpireAs(now, follower, early)
 }

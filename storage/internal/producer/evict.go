@@ -29,24 +29,27 @@ const followerGrace = 30 * time.Second
 
 // ExpireAs implements storage.Producers.Expire.
 func (p *State) ExpireAs(now mem.Now, follower, early bool) (next int64) {
-	retention := p.retention
-	if early {
-		retention = min(retention, p.retryWindow())
-	}
+	var grace, sooner int64
 	if follower {
-		retention += followerGrace.Milliseconds()
+		grace = followerGrace.Milliseconds()
 	}
+	if early {
+		sooner = max(p.retention-p.retryWindow(), 0)
+	}
+	next = math.MaxInt64
 	defer p.maybeShrink()
 	for x := p.oldest; x != nil; x = x.newer {
-		switch left := retention - now.Age(x.lastAppend); {
+		switch left := p.retention + grace - now.Age(x.lastAppend); {
 		case x.pinned():
-		case left >= 0 || p.staged(x):
-			return now.Wall + left + 1
+		case left >= sooner || p.staged(x):
+			return min(next, now.Wall+left-sooner+1)
+		case left >= 0 && x.txn.number > 0: // its last marker identifies its next transaction after a loss
+			next = min(next, now.Wall+left+1)
 		default:
 			p.remove(x)
 		}
 	}
-	return math.MaxInt64
+	return next
 }
 
 // maybeShrink frees the memory that a map keeps after deletions.
