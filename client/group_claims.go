@@ -249,7 +249,16 @@ func (g *GroupConsumer) resolveAll(ctx context.Context, claims []*claim, offsets
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	errs := make([]error, len(claims))
-	inParallel(len(claims), func(i int) { errs[i] = g.resolve(ctx, claims[i], offsets[i]) })
+	inParallel(len(claims), func(i int) {
+		g.mu.Lock()
+		revoked := g.claims[claims[i].TopicPartition] != claims[i] // the first members of a large group soon lose most
+		g.mu.Unlock()
+		if !revoked && ctx.Err() == nil {
+			errs[i] = g.resolve(ctx, claims[i], offsets[i])
+		} else {
+			errs[i] = wire.CodeTimeout
+		}
+	})
 	return errs
 }
 

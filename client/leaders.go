@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/teralog/teralog/client/internal/retry"
@@ -16,11 +17,9 @@ func (x *Consumer) refresh() {
 		return
 	}
 	x.refreshing, x.doubtful = true, false
-	var names []string
+	names := map[string]bool{}
 	for _, c := range x.cursors {
-		if !slices.Contains(names, c.topic) {
-			names = append(names, c.topic)
-		}
+		names[c.topic] = true
 	}
 	x.loops.Add(1)
 	go x.refreshNow(names)
@@ -29,11 +28,11 @@ func (x *Consumer) refresh() {
 // refreshNow fetches metadata once and points cursors at their leaders. It
 // ends not before a back-off has passed, which spaces the questions: longer
 // each time the answer helps nothing.
-func (x *Consumer) refreshNow(names []string) {
+func (x *Consumer) refreshNow(names map[string]bool) {
 	defer x.loops.Done()
 	ctx, cancel := x.c.bounded(x.ctx)
 	index, _ := x.c.meta.version()
-	err := x.c.meta.poll(ctx, names...)
+	err := x.c.meta.poll(ctx, slices.Sorted(maps.Keys(names))...)
 	cancel()
 
 	x.mu.Lock()
@@ -41,7 +40,7 @@ func (x *Consumer) refreshNow(names []string) {
 	x.futile++
 	lost := err != nil
 	for _, c := range x.cursors {
-		if slices.Contains(names, c.topic) {
+		if names[c.topic] {
 			x.redirect(c, x.c.meta.cached(c.topic))
 		}
 		lost = lost || c.leader == wire.NoNode || c.live() && c.cause != nil && retry.Judge(c.cause).Stale

@@ -20,7 +20,7 @@ func (i *Image) edit() *draft {
 	d := &draft{Image: *i, ownTopics: map[*Topic]bool{}, ownTables: map[*table]bool{}}
 	d.topics, d.deleted, d.names = cow.Fork(i.topics), cow.Fork(i.deleted), cow.Fork(i.names)
 	d.brokers, d.hosted, d.loads = cow.Fork(i.brokers), cow.Fork(i.hosted), cow.Fork(i.loads)
-	d.tables = cow.Fork(i.tables)
+	d.tables, d.redefined = cow.Fork(i.tables), 0
 	d.requests = slices.Clip(i.requests) // so that the first append copies
 	return d
 }

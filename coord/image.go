@@ -88,6 +88,7 @@ type Image struct {
 	hosted          cow.Map[string, int]       // replicas by directory id
 	loads           cow.Map[wire.NodeID, Load] // by broker
 	definitionBytes int                        // of topics and deleted, without their partitions; in a draft, as of its origin
+	redefined       wire.Offset                // see DefinitionsVersion
 	listed          *topicList
 	defaults        []wire.Setting           // of defaultsTable
 	demotions       map[wire.NodeID]Demotion // of demotionTable; replaced as a whole
@@ -120,6 +121,10 @@ var emptyImage = &Image{version: -1, level: Level1, nextProducer: 1}
 // Version returns the offset of the last metadata entry in the image, -1 if
 // there is none.
 func (i *Image) Version() wire.Offset { return i.version }
+
+// DefinitionsVersion returns a number that changes when a topic is created, deleted, altered or grown,
+// but not with its leaders and replicas. It can be compared only among the images of one Coord.
+func (i *Image) DefinitionsVersion() wire.Offset { return cmp.Or(i.redefined, i.version+1) }
 
 // Topics returns the topics that clients see, ascending by name.
 func (i *Image) Topics() []*Topic {

@@ -38,8 +38,13 @@ func (i *Image) Bytes() int {
 func (i *Image) countDefinitions(old *Image) {
 	old = cmp.Or(old, emptyImage)
 	bytes := old.definitionBytes
+	i.redefined = old.DefinitionsVersion()
 	for before, after := range i.TopicChanges(old) {
 		bytes += after.definitionBytes() - before.definitionBytes()
+		if before == nil || after == nil || before.Name != after.Name || before.Config != after.Config || before.PurgeAt != after.PurgeAt ||
+			len(before.States) != len(after.States) {
+			i.redefined = i.version + 1
+		}
 	}
 	for before, after := range cow.Diff(i.deleted, old.deleted) {
 		bytes += after.deletedBytes() - before.deletedBytes()

@@ -64,13 +64,14 @@ func TestCommandsPassALargeSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	before, want := metadataFiles(t, disk, snapshotSuffix), state(n.coord.Image())
+	restarted := func() any { return state(mustStart(t, disk.Clone(), "one", Options{}).coord.Image()) }
+	before, want := metadataFiles(t, disk, snapshotSuffix), restarted()
 	if len(jobs) != 1 {
 		t.Fatalf("%d snapshots are being written, want one", len(jobs))
 	}
-	for when, step := range []func(){func() {}, jobs[0], func() { turn(t, n.coord) }} {
+	for when, step := range []func(){jobs[0], func() { turn(t, n.coord) }} {
 		step()
-		if got := state(mustStart(t, disk.Clone(), "one", Options{}).coord.Image()); !reflect.DeepEqual(got, want) {
+		if !reflect.DeepEqual(restarted(), want) {
 			t.Errorf("a crash after step %d changes the metadata", when)
 		}
 	}

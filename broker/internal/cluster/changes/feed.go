@@ -20,8 +20,6 @@ type Config struct {
 	Now   func() mem.Now
 	Wheel *mem.Wheel
 	Net   peer.Caller
-	// Delayed returns the topics that have records in the delay shards led here.
-	Delayed func() []wire.TopicID
 }
 
 // A Feed records in which topics this broker has seen activity. It holds each existing topic at most once,
@@ -34,8 +32,7 @@ type Feed struct {
 	position int64
 	order    list.List // of *entry, the latest last
 	entries  map[wire.TopicID]*list.Element
-	pruneAt  int            // the number of entries at which those of deleted topics are dropped
-	delayed  []wire.TopicID // the last result of Config.Delayed
+	pruneAt  int // the number of entries at which those of deleted topics are dropped
 }
 
 type entry struct {
@@ -83,28 +80,14 @@ func (f *Feed) prune() {
 func (f *Feed) Serve(req *brokerapi.ChangesRequest) *brokerapi.ChangesResponse {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.collect()
+	for _, p := range f.watch.Take(nil, f.config.Now()) {
+		if v := p.View(); p.ID().Topic >= wire.FirstUserTopic && (v.Leading || v.Err != nil) {
+			f.note(p.ID().Topic)
+		}
+	}
 	resp := &brokerapi.ChangesResponse{Feed: f.config.ID, Position: f.position}
 	for at := f.order.Back(); at != nil && (req.Feed != resp.Feed || at.Value.(*entry).position > req.Position); at = at.Prev() {
 		resp.Topics = append(resp.Topics, at.Value.(*entry).topic)
 	}
 	return resp
-}
-
-func (f *Feed) collect() {
-	delays := false
-	for _, p := range f.watch.Take(nil, f.config.Now()) {
-		if topic, v := p.ID().Topic, p.View(); topic == coord.DelaysTopic {
-			delays = true
-		} else if topic >= wire.FirstUserTopic && (v.Leading || v.Err != nil) {
-			f.note(topic)
-		}
-	}
-	if delays {
-		before := f.delayed
-		f.delayed = f.config.Delayed()
-		for _, topic := range append(before, f.delayed...) {
-			f.note(topic)
-		}
-	}
 }

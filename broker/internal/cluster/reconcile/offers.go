@@ -44,6 +44,15 @@ func (r *Reconciler) offer(rep *replica, state *coord.Partition) (coord.LogOffer
 	return o, true
 }
 
+func (r *Reconciler) sendOffers(offers []coord.LogOffer) {
+	for _, o := range offers {
+		if rep, self := r.replicas[o.ID], r.image.Broker(r.self); rep.dispute != nil && !rep.broken() && self.Active() {
+			rep.offeredAs = self
+		}
+	}
+	r.send(&r.senders.replicas, coord.OfferLogs{Node: r.self, Epoch: r.Epoch(), Offers: offers}, nil)
+}
+
 // contains reports whether an undamaged log has all records of another, and none that
 // the other has deleted.
 func contains(v *repl.View, other coord.LogRange, flushedOnly bool) bool {
@@ -84,8 +93,9 @@ func (rep *replica) disputes(state *coord.Partition) bool {
 }
 
 // doubtsLeader computes repl.Assignment.DoubtsLeader. A replica cannot tell whether an earlier offer
-// has counted, so it gives way only after an election that it has asked for.
+// has counted, so it gives way only after an election that it has asked for, and during which its
+// broker has not been fenced or changed otherwise.
 func (r *Reconciler) doubtsLeader(rep *replica, state *coord.Partition) bool {
-	heard := rep.offered && r.image.Broker(r.self).Active()
+	heard := rep.offeredAs != nil && rep.offeredAs == r.image.Broker(r.self)
 	return state.LeaderUnverified() && !heard && r.image.Level() >= feature.RepeatedElections
 }

@@ -141,7 +141,7 @@ func (r *Reconciler) reportReplicas() {
 			}
 		case state.AwaitsOffer(r.self):
 			if offer, ok := r.offer(rep, state); ok {
-				offers, rep.offered = append(offers, offer), rep.dispute != nil && !rep.broken()
+				offers = append(offers, offer)
 			}
 		case rep.disputes(state) && !rep.broken():
 			disputes = append(disputes, *rep.dispute)
@@ -159,7 +159,7 @@ func (r *Reconciler) reportReplicas() {
 	case len(ends) > 0:
 		r.send(&r.senders.replicas, coord.ReportLogEnds{Node: r.self, Epoch: r.Epoch(), Ends: ends}, nil)
 	case len(offers) > 0:
-		r.send(&r.senders.replicas, coord.OfferLogs{Node: r.self, Epoch: r.Epoch(), Offers: offers}, nil)
+		r.sendOffers(offers)
 	case len(leave) > 0:
 		r.leaveISR(leave)
 	case len(disputes) > 0:

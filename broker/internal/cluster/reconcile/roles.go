@@ -30,9 +30,9 @@ type replica struct {
 	resigned bool // since the last sweep it has asked to leave an ISR of one
 	gaveWay  bool // it has asked that since its log was last open
 
-	dispute  *coord.Dispute // the last one since it was in sync, or nil
-	diverged bool           // see coord.Dispute
-	offered  bool           // it has taken part in an election since that dispute
+	dispute   *coord.Dispute // the last one since it was in sync, or nil
+	diverged  bool           // see coord.Dispute
+	offeredAs *coord.Broker  // this one, when it took part in an election after that dispute; or nil
 
 	interrupted bool // closed after a shortage, which the controller has yet to learn
 }
@@ -128,7 +128,7 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 		r.stepDown(rep)
 	}
 	if state.InSync(r.self) && !rep.disputes(state) {
-		rep.dispute, rep.diverged, rep.offered = nil, false, false
+		rep.dispute, rep.diverged, rep.offeredAs = nil, false, nil
 	}
 	rep.assigned, rep.reassign = state, false
 	rewindEpoch, rewindOffset := r.image.Rewind(rep.id)

@@ -33,12 +33,12 @@ type Delays struct {
 	mirrors     Mirrors
 }
 
-func newDelays(c Config, txns *Txns) *Delays {
+func newDelays(c Config, txns *Txns, resized func(wire.TopicID)) *Delays {
 	n, l := c.Node, Locator{c.Node}
 	d := &Delays{node: n, data: c.Data, mirrors: c.Mirrors, topics: &delayTopics{node: n, admission: c.Data.Admission}}
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
-		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays, Delivered: d.noteDelivery,
+		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays, Delivered: d.noteDelivery, Resized: resized,
 		Authorize: func(w delay.Writer, id wire.TopicID) error {
 			t := n.Image().TopicByID(id)
 			if t == nil || c.CheckDelivery == nil {

@@ -2,9 +2,7 @@ package coordinators
 
 import (
 	"log/slog"
-	"maps"
 	"runtime"
-	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
@@ -62,17 +60,10 @@ func New(c Config) *Set {
 	s := &Set{Locator: Locator{c.Node}, MirrorStore: c.shardConfig(wire.MirrorCoordinator)}
 	s.Changes = changes.NewFeed(changes.Config{
 		ID: c.NewID(), Set: c.Node.Set(), Image: c.Node.Image, Now: c.Node.Now, Wheel: c.Work.Wheel(), Net: c.Node.Net(),
-		Delayed: func() (topics []wire.TopicID) {
-			for _, sizes := range s.Delays.coordinator.Sizes() {
-				topics = slices.AppendSeq(topics, maps.Keys(sizes))
-			}
-			slices.Sort(topics)
-			return slices.Compact(topics)
-		},
 	})
 	s.Groups = newGroups(c, s.Changes)
 	s.Txns = newTxns(c, s.Groups.Coordinator)
-	s.Delays = newDelays(c, s.Txns)
+	s.Delays = newDelays(c, s.Txns, s.Changes.Note)
 	s.Shares = newShares(c, s.Groups.Coordinator, s.Txns)
 	return s
 }

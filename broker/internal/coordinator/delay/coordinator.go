@@ -40,6 +40,8 @@ type Config struct {
 	Delivered func(target wire.PartitionID, base wire.Offset, runs []Run)
 	// Quarantine durably stores batches beside a shard's log. Unlike the others, it waits for the disk.
 	Quarantine func(shard int32, target wire.PartitionID, name string, batches []byte, records int) error
+	// Resized, unless nil, follows each change of a topic in Sizes.
+	Resized func(wire.TopicID)
 	// Rewound reports that a delay topic has lost records that were taken.
 	Rewound func(source wire.PartitionID, from, to wire.Offset)
 }

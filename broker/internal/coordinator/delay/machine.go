@@ -80,6 +80,7 @@ type session struct {
 func newMachine(c *Coordinator, s *shard.Shard) *machine {
 	m := &machine{c: c, shard: s, pages: map[wire.Offset]*page{}, sessions: map[wire.UUID]session{},
 		staged: map[wire.ProducerID][]stagedPage{}, replayedTxns: map[wire.Offset]transaction{}}
+	m.sizes.changed = c.config.Resized
 	m.ticker = s.NewTimer(m.tick)
 	m.pauses = mem.NewBucket(maxPausePerSecond.Microseconds(), maxPauseBurst.Microseconds())
 	m.intakes.init(m)

@@ -9,11 +9,16 @@ import (
 
 // topicSizes is the size of a shard's pages by target topic. Only its machine writes it.
 type topicSizes struct {
+	changed func(wire.TopicID) // may be nil
+
 	mu    sync.Mutex
 	bytes map[wire.TopicID]int64
 }
 
 func (s *topicSizes) add(topic wire.TopicID, bytes int32) {
+	if s.changed != nil {
+		defer s.changed(topic)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.bytes == nil {

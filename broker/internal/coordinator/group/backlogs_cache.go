@@ -36,6 +36,8 @@ type cachedLag struct {
 	storage.Backlog
 	bound, stable wire.Offset
 	logBytes      int64 // below bound
+	allBytes      int64 // of the log; they fall when tombstones expire
+	at            time.Duration
 }
 
 func (c *lagCache) get(key lagKey) (cachedLag, bool) {
@@ -64,6 +66,7 @@ func (c *lagCache) backlog(id wire.PartitionID, v *repl.View, from wire.Offset, 
 		return storage.Backlog{}, nil
 	}
 	old, known := c.get(key)
+	known = known && now-old.at < 2*lagCacheLifetime && v.Log.Bytes() >= old.allBytes
 	if known && old.bound == bound && old.stable == v.Stable {
 		return old.Backlog, nil
 	}
@@ -77,7 +80,7 @@ func (c *lagCache) backlog(id wire.PartitionID, v *repl.View, from wire.Offset, 
 	}
 	backlog, err := v.Log.Backlog(from, bound, exact)
 	if err == nil && tailErr == nil {
-		c.put(key, cachedLag{backlog, bound, v.Stable, logBytes}, now)
+		c.put(key, cachedLag{backlog, bound, v.Stable, logBytes, v.Log.Bytes(), now}, now)
 	}
 	return backlog, err
 }

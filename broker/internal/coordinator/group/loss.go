@@ -128,7 +128,8 @@ func mayMakeSuspects(old, image *coord.Image) bool {
 			if _, restores := image.Imported(c.ID.Topic); restores > 0 || c.New.LossEpoch > 0 {
 				return true
 			}
-		case c.New.LossEpoch != c.Old.LossEpoch, c.New.LeaderEpoch < c.Old.LeaderEpoch, c.New.LossEpoch > 0 && c.Old.Leader == wire.NoNode:
+		case c.New.LossEpoch != c.Old.LossEpoch, c.New.LeaderEpoch < c.Old.LeaderEpoch,
+			c.New.LossEpoch > 0 && (c.Old.Leader == wire.NoNode || c.New.LeaderEpoch != c.Old.LeaderEpoch):
 			return true
 		}
 	}

@@ -78,6 +78,9 @@ func (s *machine) Start() {
 func (s *machine) Close(err error) {
 	s.stats.blocked.Delete(s)
 	s.stats.usage.Delete(s)
+	for _, name := range slices.Sorted(maps.Keys(s.backlogs)) { // a reload within the epoch shows nowhere else
+		s.noteMembership(name)
+	}
 	for _, g := range sortedValues(s.groups) {
 		s.stats.remove(g.name)
 		for _, m := range g.sortedMembers() {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,6 +26,7 @@ type Poll func(done func(changes.Topics))
 type sampler struct {
 	shard   *machine
 	poll    Poll
+	seen    *coord.Image // in the last round
 	awake   map[string]*group
 	readers map[wire.TopicID]map[*group]bool // by their last samples
 }
@@ -113,6 +115,13 @@ func (s *sampler) schedule(after time.Duration) {
 }
 
 func (s *sampler) round(changed changes.Topics) {
+	image := s.shard.config.Image()
+	for name := range image.ChangedKeys(s.seen, SettingsTable) {
+		if g := s.shard.groups[name]; g != nil {
+			s.wake(g)
+		}
+	}
+	s.seen = image
 	if changed.All {
 		for _, g := range s.shard.groups {
 			s.wake(g)

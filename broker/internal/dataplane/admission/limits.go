@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -124,6 +125,7 @@ type connections struct {
 	mu      sync.Mutex
 	open    map[owner]int64
 	callers map[*Caller]struct{}
+	closed  int // since forgetAbsentUsers
 }
 
 func (who *Caller) owners() [2]owner {
@@ -156,6 +158,27 @@ func (c *Controller) Disconnect(who *Caller) {
 	for _, o := range who.owners() {
 		if c.connections.open[o]--; c.connections.open[o] == 0 {
 			delete(c.connections.open, o)
+		}
+	}
+	if c.connections.closed++; c.connections.closed > len(c.connections.open) { // which pays for the scan
+		c.connections.closed = 0
+		c.forgetAbsentUsers()
+	}
+}
+
+// forgetAbsentUsers drops the quotas of users without a connection or a debt, since the subjects of tokens come and go.
+func (c *Controller) forgetAbsentUsers() {
+	now := c.config.Now()
+	paid := func(b *mem.Bucket) bool { return b == nil || b.Wait(now) == 0 }
+	for name, value := range c.users.byKey.Range {
+		q := value.(*Quota)
+		switch {
+		case c.connections.open[owner{wire.QuotaUser, name.(string)}] > 0 || !paid(q.bytes) || !paid(q.requests):
+			q.absentSince = 0
+		case q.absentSince == 0:
+			q.absentSince = now.Mono
+		case now.Mono-q.absentSince > time.Minute: // a new quota grants a burst
+			c.users.byKey.Delete(name)
 		}
 	}
 }

@@ -45,13 +45,14 @@ type Quota struct {
 	rates           Rates
 	bytes, requests *mem.Bucket   // nil: unlimited
 	maxWait         time.Duration // that a debt of bytes asks for; 0: no limit
+	absentSince     time.Duration // of a user; guarded by the mutex of the connections
 }
 
 func newQuota(s *scope, name string, r Rates) *Quota {
 	if r == (Rates{}) {
 		return nil
 	}
-	return &Quota{s, s.describe(name), r, newBucket(r.Bytes), newBucket(int64(r.Requests)), 0}
+	return &Quota{s, s.describe(name), r, newBucket(r.Bytes), newBucket(int64(r.Requests)), 0, 0}
 }
 
 func newBucket(rate int64) *mem.Bucket {

@@ -76,6 +76,8 @@ func (s *Service) Changed(image *coord.Image) {
 		case watched(after) && w == nil:
 			s.watchers.Store(id, &watcher{s: s, id: id, expiredRemote: map[int32]wire.Offset{}})
 			s.count.Add(1)
+		case watched(after) && before.Config != after.Config: // tiered storage says again what has expired
+			w.forgetExpired()
 		case !watched(after) && w != nil:
 			s.watchers.Delete(id)
 			s.count.Add(-1)

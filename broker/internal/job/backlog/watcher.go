@@ -1,6 +1,7 @@
 package backlog
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -126,6 +127,17 @@ func (w *watcher) round(co *task.Coro, t *coord.Topic, version wire.Offset) {
 	}
 	if reading.partial || len(deletable) > 0 || slices.ContainsFunc(w.groups, func(g *group) bool { return g.err != nil }) {
 		w.wake()
+	}
+}
+
+func (w *watcher) forgetExpired() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, n := range slices.Sorted(maps.Keys(w.expiredRemote)) {
+		delete(w.expiredRemote, n)
+		if p := w.s.Node.Set().Replica(wire.PartitionID{Topic: w.id, Partition: n}); p != nil {
+			w.s.Node.Set().Notify(p)
+		}
 	}
 }
 

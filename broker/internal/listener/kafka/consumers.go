@@ -130,8 +130,8 @@ func (m *topicMatcher) use(pattern string) error {
 
 // topics returns the matching names in order. The caller must not change the slice.
 func (m *topicMatcher) topics(image *coord.Image) []string {
-	if m.version != image.Version() {
-		m.version, m.matched = image.Version(), nil
+	if m.version != image.DefinitionsVersion() {
+		m.version, m.matched = image.DefinitionsVersion(), nil
 		for _, t := range image.Topics() {
 			if m.compiled.MatchString(t.Name) {
 				m.matched = append(m.matched, t.Name)
