@@ -14,6 +14,7 @@ func TestReadersTakeTurns(t *testing.T) {
 		r := newTreeRig(t)
 		var now mem.Now
 		r.blocks.capacity, r.blocks.now = 8<<10, func() mem.Now { return now }
+		r.nodes.capacity = 1 << 20
 		span := 600 / readers
 		for step := wire.Offset(0); step < span; step += 3 {
 			for reader := range readers {
@@ -23,6 +24,7 @@ func TestReadersTakeTurns(t *testing.T) {
 					data, _, _, _, err = r.read(r.id, r.ptr, at, 600, 1)
 					if len(r.blocks.line) > 0 { // others' prefetched parts fill the cache
 						now.Mono += claimLifetime
+						r.blocks.admitter.Wake()
 					}
 					return err
 				})
