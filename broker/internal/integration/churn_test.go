@@ -23,7 +23,6 @@ const churnRetention = time.Minute
 // filling has the reason for each field or type that levels off later than this test ends.
 var filling = map[string]string{
 	"coord.Image.requests":     "the last 4,096",
-	"coord.Topic.Settings":     "several for each topic of a retained image; the topics are counted",
 	"raft.raftLog.entries":     "until a snapshot",
 	"index.Index.pending":      "a page for each log",
 	"index.Recent.newer":       "a page for each log",

@@ -2,6 +2,8 @@ package tier
 
 import (
 	"bytes"
+	"maps"
+	"slices"
 	"testing"
 
 	"github.com/teralog/teralog/mem"
@@ -39,6 +41,20 @@ func TestReadersTakeTurns(t *testing.T) {
 					t.Fatalf("%d readers: %d buffers for %d entries of %d bytes", readers, live, len(r.blocks.entries), r.blocks.used())
 				}
 			}
+		}
+	}
+}
+
+func TestCrowdedReaderLoadsPartOfABlock(t *testing.T) {
+	for others, want := range map[wire.Offset]kind{0: kindBlock, 1000: kindPart} {
+		r := newTreeRig(t)
+		for at := range others {
+			r.bookmarks.find(place{at: at}, true, 0)
+		}
+		r.finish(func() error { _, _, _, _, err := r.read(r.id, r.ptr, 0, 600, 1); return err })
+		keys := slices.Collect(maps.Keys(r.blocks.entries))
+		if len(keys) != 1 || keys[0].kind != want {
+			t.Errorf("beside %d readers, the cache has %+v, want one entry of kind %d", others, keys, want)
 		}
 	}
 }
