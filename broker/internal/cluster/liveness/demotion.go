@@ -111,7 +111,7 @@ func (v *view) blame(links []link, r roles) (peers map[wire.NodeID][]wire.NodeID
 		for n := range total {
 			if cmp.Or(
 				cmp.Compare(total[n], total[node]),
-				cmp.Compare(v.suspicion(n), v.suspicion(node)),
+				cmp.Compare(v.suspicion(n, r), v.suspicion(node, r)),
 				cmp.Compare(len(r.Demotion(n).Peers), len(r.Demotion(node).Peers)),   // keep an earlier choice
 				cmp.Compare(min(r.Load(node).Leaders, 1), min(r.Load(n).Leaders, 1)), // move no leader
 				cmp.Compare(inbound[n], inbound[node]),                               // a broker that cannot be dialled can still follow

@@ -117,10 +117,13 @@ func (v *view) compare(s *session) {
 	w.unproven = len(found) > 0 && w.evidence == ""
 }
 
-// suspicion ranks a broker as the cause of missed heartbeats, from 0.
-func (v *view) suspicion(node wire.NodeID) int {
+// suspicion ranks a broker as the cause of missed heartbeats, from 0. One that is blamed already
+// ranks above one that only seems slow, as the other end of a broken link may for a while.
+func (v *view) suspicion(node wire.NodeID, r roles) int {
 	switch w := v.session(node).slow; {
 	case w.demoted:
+		return 3
+	case len(r.Demotion(node).Peers) > 0:
 		return 2
 	case w.suspected:
 		return 1
