@@ -271,6 +271,8 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 		return ""
 	case next.count > d.count+1: // the same may have happened, and the response was never written
 		return ""
+	case sameMember && next.count == g.limit && next.leaderEpoch > d.leaderEpoch+1: // likewise under a leader in between; the count stops at the limit
+		return ""
 	}
 	// A deposed leader may respond at any time, so otherwise only the request bounds the lock.
 	from := d.askedAt

@@ -191,6 +191,20 @@ func TestLastDeliveryIsRepeatedOnceAfterAFailover(t *testing.T) {
 	r.expect(state.Holder{Member: 1, Session: 3}, 9, "")
 }
 
+// A session outlasts its broker's leadership, so a lock may return to it by way of another broker.
+func TestLockReturnsToASessionWithItsLeader(t *testing.T) {
+	r := newRig(t, func(r *Rules) { r.MaxDeliveries = 2 })
+	r.append("a")
+	r.expect(member(1), 9, "0")
+	r.failOver()
+	r.expect(member(1), 9, "")
+	r.expect(state.Holder{Member: 1, Session: 2}, 9, "0:2")
+	r.failOver()
+	r.expect(member(2), 9, "")
+	r.expect(member(1), 9, "0:2")
+	r.expect(member(1), 9, "")
+}
+
 func TestShorterSettingCutsNoLockShort(t *testing.T) {
 	r := newRig(t, func(r *Rules) { r.Lock = time.Hour })
 	r.append("a")
