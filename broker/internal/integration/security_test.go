@@ -5,12 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
@@ -42,6 +44,14 @@ func withLogins(t *testing.T, nodes int, f func(context.Context, *secured), adap
 		id, err := s.admin.CreateTopic(t.Context(), client.TopicSpec{Name: "orders"})
 		s.want(nil, err)
 		s.orders = id
+		s.Await("all replicas are in sync", func() bool { // the audit topic may be older than some brokers
+			for topic := range s.Broker(1).Image().AllTopics() {
+				if slices.ContainsFunc(topic.States, func(p *coord.Partition) bool { return len(p.ISR) < len(p.Replicas) }) {
+					return false
+				}
+			}
+			return true
+		})
 		f(t.Context(), s)
 	})
 }
