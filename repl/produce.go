@@ -19,6 +19,8 @@ type Write struct {
 	Epoch  wire.Epoch
 	// Rules adjust the checks of producer and transaction state.
 	Rules storage.Rules
+	// MinTime is the earliest append time that the batch may get, in Unix milliseconds.
+	MinTime int64
 	// Since is when the write arrived, on the monotonic clock; 0: not known.
 	Since time.Duration
 	// Times, if not nil, is filled in by the partition. Only Done may read it.

@@ -123,6 +123,9 @@ func (wr *writer) appendStaged(epoch wire.Epoch, now mem.Now) {
 
 // appendBatches appends, and records the duration if the iteration is sampled.
 func (wr *writer) appendBatches(epoch wire.Epoch, now mem.Now) (storage.Appended, error) {
+	for i := range wr.staged {
+		now.Wall = max(now.Wall, wr.staged[i].write.MinTime)
+	}
 	if wr.sampledAt == 0 {
 		return wr.log.append(wr.batches, wr.next, epoch, now)
 	}

@@ -29,6 +29,7 @@ type Produce struct {
 	Body    *mem.Buf      // holds Batches and is retained as needed; may be nil
 
 	Routing []int32 // as in wire.ProduceRequest
+	MinTime int64   // as in repl.Write
 
 	Rules storage.Rules // apply to every batch
 	TxnID string        // of transactional batches
@@ -216,7 +217,7 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 		e.at.First = -1
 		p.writes = append(p.writes, repl.Write{
 			Batch: p.Batches[e.index], Acks: p.Acks, Rules: rules, Deadline: deadline, Since: p.began.Mono, Body: p.retain(),
-			At: &e.at, Done: e.done,
+			MinTime: p.MinTime, At: &e.at, Done: e.done,
 		})
 		e.fence.applyTo(&p.writes[len(p.writes)-1])
 	}

@@ -166,14 +166,16 @@ func (d *Delays) noteDelivery(id wire.PartitionID, base wire.Offset, runs []dela
 // Release appends due records to a partition that this broker leads.
 func (d *Delays) Release(req *wire.ReleaseRequest, reply func(wire.Message, error)) {
 	partition, err := d.node.Leader(wire.PartitionID{Topic: req.Batch.Topic(), Partition: req.Batch.Partition()})
+	now := d.node.Now()
 	if err == nil {
-		err = cmp.Or(req.Batch.Verify(), delay.CheckRelease(req, partition.View().Epoch, d.coordinator.Now()), d.checkRelease(partition.ID(), req))
+		err = cmp.Or(req.Batch.Verify(), delay.CheckRelease(req, partition.View().Epoch, d.coordinator.At(now)), d.checkRelease(partition.ID(), req))
 	}
 	if err != nil {
 		reply(nil, err)
 		return
 	}
 	p := &dataplane.Produce{Acks: wire.AcksAll, Timeout: releaseAckTimeout, Batches: []wire.Batch{req.Batch}, Validated: true}
+	p.MinTime = min(req.Due, now.Wall) // the clock may be set back before the append
 	p.Done = func(err error) {
 		switch r := p.Results[0]; {
 		case err != nil:

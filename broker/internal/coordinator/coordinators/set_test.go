@@ -92,3 +92,17 @@ func TestOffsetsAreNotStagedWithoutTheirCoordinator(t *testing.T) {
 	commit := group.TxnCommit{GroupMember: wire.GroupMember{Group: "g", Generation: -1}, Offsets: []wire.GroupOffset{{ID: r.p.ID()}}}
 	r.Want(wire.CodeConcurrentTxn, r.Wait(func(done func(error)) { r.s.Txns.StageOffsets(p, commit, done) }))
 }
+
+func TestReleaseIsNotEarlyIfTheClockIsSetBackBeforeItsAppend(t *testing.T) {
+	for _, step := range []time.Duration{time.Millisecond, 300 * time.Millisecond, time.Hour} {
+		r := newRig(t)
+		req := &wire.ReleaseRequest{Due: r.Now().Wall, Batch: r.Batch(r.p.ID(), "k=v")}
+		r.Must(r.Wait(func(done func(error)) {
+			r.s.Delays.Release(req, func(_ wire.Message, err error) { done(err) })
+			r.StepClock(-step)
+		}))
+		if early := req.Due - r.p.View().Log.LastAppendTime(); early != 0 {
+			t.Errorf("after a step of %v the record is %d ms early", step, early)
+		}
+	}
+}

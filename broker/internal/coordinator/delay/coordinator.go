@@ -75,8 +75,10 @@ func NewCoordinator(config Config) *Coordinator {
 }
 
 // Now returns the time by which records fall due.
-func (c *Coordinator) Now() mem.Now {
-	now := c.config.Shards.Now()
+func (c *Coordinator) Now() mem.Now { return c.At(c.config.Shards.Now()) }
+
+// At returns what Now returns when the broker's time is now.
+func (c *Coordinator) At(now mem.Now) mem.Now {
 	if c.config.Clock != nil {
 		now.Wall = c.config.Clock(now.Wall)
 	}

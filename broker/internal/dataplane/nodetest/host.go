@@ -191,3 +191,6 @@ func (emptyArchive) End(*coord.Image, wire.PartitionID) (wire.Offset, wire.Epoch
 func (emptyArchive) Start(_ *coord.Image, _ wire.PartitionID, local wire.Offset) wire.Offset {
 	return local
 }
+
+// StepClock moves the wall clock alone.
+func (h *Host) StepClock(d time.Duration) { h.now.Wall += d.Milliseconds() }
