@@ -72,6 +72,10 @@ func (c groupCluster) TopicByID(id wire.TopicID) group.Topic {
 	return groupTopic(c.node.Image().TopicByID(id))
 }
 
+func (groupCluster) ChangedTopics(old, image *coord.Image) []string {
+	return changes.TopicNames(old, image)
+}
+
 func groupTopic(t *coord.Topic) group.Topic {
 	if t == nil || t.Internal() {
 		return group.Topic{}

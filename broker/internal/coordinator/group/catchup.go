@@ -43,6 +43,7 @@ type progress struct {
 	interval     time.Duration // the longest recent wait for a commit; 0: unknown
 	waitingSince time.Duration // the last commit, or sample without lag
 	current      bool          // the group had then reached earlierEnd
+	drained      bool          // the last sample had no lag
 	byMember     bool          // the last commit
 }
 
@@ -52,8 +53,17 @@ func newProgress(offset, end wire.Offset, now time.Duration) *progress {
 
 func (p *progress) sampled(lag wire.PartitionLag, now time.Duration) {
 	p.earlierEnd, p.end = p.end.offset, point{lag.End, now}
-	if lag.Records == 0 {
+	p.drained = lag.Records == 0
+	if p.drained {
 		p.waitingSince, p.current = now, true
+	}
+}
+
+// sampledAgain stands for a sample like the last one.
+func (p *progress) sampledAgain(now time.Duration) {
+	p.earlierEnd, p.end.at = p.end.offset, now
+	if p.drained {
+		p.waitingSince = now
 	}
 }
 

@@ -89,6 +89,7 @@ func (g *group) checkClassic(req *kafkagroup.ClassicJoin, self *member) error {
 func (g *group) reserveID(m *member) {
 	id := m.id
 	g.create()
+	g.shard.sampler.wake(g)
 	g.shard.bytes += memberOverhead
 	g.reservedIDs[id] = g.shard.NewTimer(func() {
 		g.releaseID(id)

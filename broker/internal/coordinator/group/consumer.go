@@ -241,7 +241,11 @@ func (m *member) errEpoch(epoch int32) error {
 // the member reports it back, since a client may retry without knowing what it missed.
 func (g *group) advance(m *member, req *kafkagroup.Heartbeat) kafkagroup.HeartbeatResult {
 	m.previousEpoch = req.Generation
-	g.reconcile(m, req.Owned)
+	// In a stable group no member holds more than its target, so the counts suffice.
+	settled := g.state == wire.GroupStable && m.complete && m.generation == g.generation && len(m.grants) == len(m.target)
+	if !settled {
+		g.reconcile(m, req.Owned)
+	}
 	if req.Owned != nil {
 		m.complete = !m.releasing && len(req.Owned) == len(m.grants) && m.holdsAll(req.Owned)
 	}

@@ -39,7 +39,8 @@ func (c *Coordinator) newMachine(s *shard.Shard) *machine {
 	m := &machine{Shard: s, config: &c.config, stats: &c.stats, groups: map[string]*group{},
 		txnGroups: map[wire.ProducerID]map[string]int{}, verifying: map[wire.ProducerID]*verification{},
 		backlogs: map[string]topicBacklogs{}, losses: lossCheck{asking: map[wire.NodeID]bool{}, unchecked: map[string]*group{}}}
-	m.sampler = sampler{shard: m, poll: c.config.Follow(), awake: map[string]*group{}, readers: map[wire.TopicID]map[*group]bool{}}
+	m.sampler = sampler{shard: m, poll: c.config.Follow(), awake: map[string]*group{},
+		readers: groupIndex[wire.TopicID]{}, subscribers: groupIndex[string]{}}
 	return m
 }
 
@@ -108,7 +109,8 @@ func (s *machine) startTicking() {
 	}
 	s.checkBlocked()
 	s.Post(s.checkLosses)
-	s.everyGroup(topicCheckInterval, (*group).checkTopics)
+	s.sampler.checked = s.config.Image()
+	s.NewTimer(s.sampler.checkTopics).Reset(topicCheckInterval)
 	s.everyGroup(resumeAfter, func(g *group) { shares{g}.resume() })
 	s.everyGroup(expiryInterval, (*group).expire)
 	s.sampler.schedule(time.Second)

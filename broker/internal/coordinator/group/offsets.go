@@ -23,6 +23,11 @@ type offset struct {
 
 func (o offset) size() int { return offsetOverhead + len(o.metadata) }
 
+// samePosition reports whether o only repeats old, as idle Kafka consumers do every few seconds.
+func (o offset) samePosition(old offset) bool {
+	return o.next == old.next && o.asOf == old.asOf && o.metadata == old.metadata
+}
+
 // Commit stores all of the offsets or none, and responds once they are
 // replicated. Without a member id the group must be empty.
 func (c *Coordinator) Commit(who wire.GroupMember, offsets []wire.GroupOffset, done func(error)) {
@@ -170,12 +175,18 @@ func (g *group) checkOffsets(offsets []wire.GroupOffset, transactional bool) err
 // commit sets an offset and returns the record to append.
 func (g *group) commit(id wire.PartitionID, o offset) shard.Record {
 	g.shard.stats.commits.Add(1)
+	p := g.shard.partitionState(id)
+	old, known := g.offsets[id]
+	if known {
+		o = o.replacing(old, p)
+	}
+	if known && o.samePosition(old) {
+		o.emptyUntil = old.emptyUntil // no sample may follow to renew it
+	} else {
+		g.shard.sampler.wake(g) // brings the forecast up to date
+	}
 	if !g.isShare() { // see sampleProgress
 		g.forecast.noteCommit(id, o.next, len(g.members) > 0, g.shard.Now().Mono)
-	}
-	p := g.shard.partitionState(id)
-	if old, ok := g.offsets[id]; ok {
-		o = o.replacing(old, p)
 	}
 	if o.undatedIn(p) || o.suspectIn(p) { // a staged offset may be suspect by now
 		g.shard.losses.unchecked[g.name] = g
@@ -195,9 +206,11 @@ func (g *group) store(id wire.PartitionID, o offset) shard.Record {
 }
 
 func (g *group) setOffset(id wire.PartitionID, o offset) {
-	g.unsetOffset(id)
+	if old, known := g.offsets[id]; !known || !o.samePosition(old) {
+		g.unsetOffset(id)
+		g.shard.bytes += o.size()
+	}
 	g.offsets[id] = o
-	g.shard.bytes += o.size()
 	g.lastUsed = max(g.lastUsed, o.time)
 }
 

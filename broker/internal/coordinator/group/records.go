@@ -62,6 +62,7 @@ func (g *group) save() {
 
 func (g *group) saveMember(m *member) {
 	g.charge(m, m.size())
+	g.shard.sampler.wake(g)
 	g.shard.Append(g.memberRecord(m))
 }
 

@@ -28,6 +28,8 @@ type rig struct {
 	ids        uint64
 	changed    []wire.TopicID // for the next poll
 	lagQueries int
+	lookups    int   // of topics by name
+	announced  Topic // by ChangedTopics
 }
 
 func newRig(t *testing.T, partitions int) *rig {
@@ -53,7 +55,19 @@ func newRig(t *testing.T, partitions int) *rig {
 	return r
 }
 
-func (r *rig) Topic(name string) Topic { return map[string]Topic{"orders": r.orders}[name] }
+func (r *rig) Topic(name string) Topic {
+	r.lookups++
+	return map[string]Topic{"orders": r.orders}[name]
+}
+
+func (r *rig) ChangedTopics(_, _ *coord.Image) []string {
+	if r.announced == r.orders {
+		return []string{"unrelated"}
+	}
+	r.announced = r.orders
+	return []string{"orders"}
+}
+
 func (r *rig) TopicByID(id wire.TopicID) Topic {
 	return map[wire.TopicID]Topic{r.orders.ID: r.orders}[id]
 }

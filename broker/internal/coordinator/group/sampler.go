@@ -21,14 +21,18 @@ const (
 // A Poll is changes.Cursor.Poll.
 type Poll func(done func(changes.Topics))
 
-// A sampler measures the lag of a shard's groups. A group without members rests while neither it nor
+// A sampler measures the lag of a shard's groups. A stable or empty group rests while neither it nor
 // its topics change: no periodic work looks at it, and its last sample stays true but for its age.
 type sampler struct {
-	shard   *machine
-	poll    Poll
-	seen    *coord.Image // in the last round
-	awake   map[string]*group
-	readers map[wire.TopicID]map[*group]bool // by their last samples
+	shard *machine
+	poll  Poll
+	seen  *coord.Image // in the last round
+	awake map[string]*group
+
+	// These list the groups as of their last samples.
+	readers     groupIndex[wire.TopicID]
+	subscribers groupIndex[string] // a topic need not exist
+	checked     *coord.Image       // by checkTopics
 }
 
 // rest is the sampler's part of a group.
@@ -36,7 +40,8 @@ type rest struct {
 	awake  bool
 	quiet  int            // samples since the last change
 	topics []wire.TopicID // in sampler.readers
-	expiry *shard.Timer   // set while it rests
+	names  []string       // in sampler.subscribers
+	expiry *shard.Timer   // set while it rests without members
 }
 
 // wake ignores a group that is not part of the shard, or that is still being loaded.
@@ -61,8 +66,8 @@ func (s *sampler) fillIn(g *group) {
 		g.history = appendBounded(g.history, wire.LagSample{Time: last.Time + n*step, Lag: aged(last.Lag, n*step)}, keptSamples)
 	}
 	for _, p := range g.forecast.progress {
-		if p != nil && last.Records == 0 {
-			p.waitingSince = now.Mono
+		if p != nil {
+			p.sampledAgain(now.Mono)
 		}
 	}
 }
@@ -91,21 +96,51 @@ func (s *sampler) setTopics(g *group, partitions []wire.GroupPartition) {
 			topics = append(topics, p.ID.Topic)
 		}
 	}
-	if slices.Equal(topics, g.rest.topics) {
+	var names []string
+	for _, m := range g.members {
+		if !slices.Equal(names, m.topics) {
+			names = append(names, m.topics...)
+		}
+	}
+	names = sortedSet(names)
+	s.readers.move(g, g.rest.topics, topics)
+	s.subscribers.move(g, g.rest.names, names)
+	g.rest.topics, g.rest.names = topics, names
+}
+
+// A groupIndex finds the groups that a topic concerns.
+type groupIndex[K comparable] map[K]map[*group]bool
+
+func (x groupIndex[K]) move(g *group, from, to []K) {
+	if slices.Equal(from, to) {
 		return
 	}
-	for _, id := range g.rest.topics {
-		if delete(s.readers[id], g); len(s.readers[id]) == 0 {
-			delete(s.readers, id)
+	for _, key := range from {
+		if delete(x[key], g); len(x[key]) == 0 {
+			delete(x, key)
 		}
 	}
-	for _, id := range topics {
-		if s.readers[id] == nil {
-			s.readers[id] = map[*group]bool{}
+	for _, key := range to {
+		if x[key] == nil {
+			x[key] = map[*group]bool{}
 		}
-		s.readers[id][g] = true
+		x[key][g] = true
 	}
-	g.rest.topics = topics
+}
+
+// checkTopics starts the rebalances that changed topics call for, and sets its own timer.
+func (s *sampler) checkTopics() {
+	image := s.shard.config.Image()
+	for _, name := range s.shard.config.Cluster.ChangedTopics(s.checked, image) {
+		for g := range s.subscribers[name] {
+			s.wake(g)
+		}
+	}
+	s.checked = image
+	for _, g := range sortedValues(s.awake) {
+		g.checkTopics()
+	}
+	s.shard.NewTimer(s.checkTopics).Reset(topicCheckInterval)
 }
 
 func (s *sampler) schedule(after time.Duration) {
@@ -196,9 +231,10 @@ func (s *sampler) maybeRest(g *group, sample []wire.GroupPartition) {
 		return
 	}
 	s.setTopics(g, sample)
-	inUse := len(g.members)+len(g.pending)+len(g.reservedIDs) > 0
+	busy := rebalancing(g.state) || len(g.pending)+len(g.reservedIDs) > 0
+	nearLimit := offsetLimit.Near(len(g.offsets)) || memberLimit.Near(len(g.members))
 	unmeasured := slices.ContainsFunc(sample, func(p wire.GroupPartition) bool { return p.Code != wire.CodeOK })
-	if g.rest.quiet < restAfter || inUse || unmeasured || offsetLimit.Near(len(g.offsets)) {
+	if g.rest.quiet < restAfter || busy || unmeasured || nearLimit {
 		return
 	}
 	g.rest.awake = false
@@ -212,7 +248,7 @@ func (s *sampler) maybeRest(g *group, sample []wire.GroupPartition) {
 
 // expire checks a resting group at the end of its retention, and in between as often as expiry may be late.
 func (s *sampler) expire(g *group) {
-	if g.expire(); g.state == wire.GroupDead || g.rest.awake {
+	if g.expire(); g.state == wire.GroupDead || g.rest.awake || len(g.members) > 0 {
 		return
 	}
 	retention, _ := s.shard.config.retentionOf(g)

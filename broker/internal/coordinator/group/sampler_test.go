@@ -44,3 +44,62 @@ func TestStoppedGroupsRest(t *testing.T) {
 	r.Advance(4 * time.Minute)
 	equal(t, "groups expired while they rest", len(r.expired), 2)
 }
+
+// workInAMinute lets a group come to rest, and then counts its lag queries and topic look-ups.
+func (r *rig) workInAMinute(heartbeat func()) int {
+	for second := range 80 {
+		if second == 20 {
+			r.lagQueries, r.lookups = 0, 0
+		}
+		heartbeat()
+		r.Advance(time.Second)
+	}
+	return r.lagQueries + r.lookups
+}
+
+func TestGroupsWithIdleMembersRest(t *testing.T) {
+	r := newRig(t, 2)
+	r.c.config.Retention = time.Hour
+	orders := r.orders
+	r.orders = Topic{}
+	c := r.join("a")
+	equal(t, "work while the topic is missing", r.workInAMinute(func() {}), 0)
+	r.orders = orders
+	r.Advance(topicCheckInterval + 2*nativeQuietPeriod)
+	equal(t, "partitions of the new topic", len(c.owned), 2)
+
+	repeat := func() { r.commit(c.GroupMember, append(at(0, 100), at(1, 40)...)).ok() }
+	equal(t, "work while commits repeat", r.workInAMinute(repeat), 0)
+	r.Advance(firstStall)
+	equal(t, "the lagging partition", r.describe().ok().Partitions[1].CatchUp.State, wire.CatchUpStalled)
+	r.c.runtime.Do("g", func(s *machine) {
+		drained := s.groups["g"].forecast.progress[at(0, 0)[0].ID]
+		equal(t, "a new record in the other one looks stalled", drained.stalled(s.Now().Mono), false)
+	}, func(err error) { t.Error(err) })
+
+	r.c.CountRetries(c.GroupMember, 3)
+	r.Advance(sampleInterval)
+	equal(t, "published retries", r.c.stats.sampled()[0].retried, 3)
+	equal(t, "work after that", r.workInAMinute(func() {}), 0)
+	c.paused = true
+	r.Advance(testSession + sampleInterval)
+	equal(t, "published members", r.c.stats.sampled()[0].MemberCount, 0)
+	r.Advance(2 * time.Hour)
+	equal(t, "expired groups", len(r.expired), 1)
+}
+
+func TestIdleKafkaGroupsRest(t *testing.T) {
+	r := newRig(t, 2)
+	joining := r.newClassic("range")
+	r.Advance(time.Second)
+	r.syncClassic(joining.ok()).ok()
+	equal(t, "work for a classic group", r.workInAMinute(func() { r.heartbeat(sender(joining.ok())).ok() }), 0)
+
+	r = newRig(t, 2)
+	h := r.joinHeartbeater("a", "")
+	h.gets(2, 0, 1)
+	equal(t, "work for a consumer group", r.workInAMinute(func() { h.owning(0, 1).gets(2, 0, 1) }), 0)
+	r.orders.Partitions++
+	r.Advance(topicCheckInterval + 2*nativeQuietPeriod)
+	h.gets(3, 0, 1, 2)
+}

@@ -97,6 +97,7 @@ func (c *Coordinator) CountRetries(who wire.GroupMember, total uint64) {
 	c.asMember(who, true, func(error) {}, func(g *group, m *member) error {
 		if total > m.retries && !m.inherited {
 			g.retries += total - m.retries
+			g.shard.sampler.wake(g)
 		}
 		m.retries, m.inherited = max(m.retries, total), false
 		return nil
