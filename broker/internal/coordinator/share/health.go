@@ -98,6 +98,7 @@ func (m *machine) publish() {
 		st.letters = m.mover.trouble.err.Error()
 	}
 	m.status.Store(st)
+	m.stirred = m.stirred || *st != status{} // the next tick may have to withdraw it
 }
 
 func (m *machine) nameOf(id wire.PartitionID) string {

@@ -37,6 +37,9 @@ type machine struct {
 	version  int64 // of the stored settings
 	settings group.ShareSettings
 	rules    queue.Rules
+	watched  map[string]bool // its topics in Service.watchers
+	tickedAt time.Duration
+	stirred  bool // it has had more to do than wait since then
 	tickAt   time.Duration
 	wakeAt   time.Duration // the earliest time that a step of this turn waits for
 
@@ -52,7 +55,7 @@ type machine struct {
 }
 
 func (s *Service) newMachine(name string) *machine {
-	m := &machine{Service: s, group: name, sessions: map[uint64]*session{}, byID: map[wire.PartitionID]*partition{}}
+	m := &machine{Service: s, group: name, sessions: map[uint64]*session{}, byID: map[wire.PartitionID]*partition{}, watched: map[string]bool{}}
 	m.task = s.queue.NewTask(m.turn)
 	return m
 }
@@ -86,6 +89,7 @@ func (m *machine) turn() {
 	if idle := len(m.sessions)+len(m.partitions)+len(m.requests)+len(m.calls) == 0 && m.mover.move == nil; idle && m.retire(m) {
 		return
 	}
+	m.tickAt = m.nextTick()
 	m.task.WakeAt(min(m.wakeAt, m.tickAt))
 }
 
@@ -108,6 +112,7 @@ func (m *machine) abandon(err error) {
 	}
 	m.requests, m.partitions = nil, nil
 	clear(m.byID)
+	m.unwatch()
 }
 
 // advance takes every step that is possible now. Requests come before the store, so
@@ -160,11 +165,13 @@ func (m *machine) follow() {
 	if image == m.image && !ticks {
 		return
 	}
-	first := m.image == nil
+	old, version := m.image, m.version
 	m.image = image
-	m.followSettings(first)
-	for _, p := range m.partitions {
-		m.followPartition(p)
+	m.followSettings(old == nil)
+	changed := m.version != version || m.concerned(old)
+	m.stirred = changed || m.stirred && !ticks // the local replicas may lag behind the image
+	if changed || ticks {
+		m.followPartitions()
 	}
 	for _, c := range slices.Clone(m.calls) {
 		if m.leaderOf(c.about) != c.node {
@@ -172,7 +179,7 @@ func (m *machine) follow() {
 		}
 	}
 	if ticks {
-		m.tickAt = m.now.Mono + tickInterval
+		m.tickedAt = m.now.Mono
 		m.expireSessions()
 		m.eachStream(m.maintain)
 		m.dropIdlePartitions()

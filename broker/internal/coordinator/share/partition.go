@@ -92,12 +92,21 @@ func (p *partition) want() {
 
 var errReloading = wire.Errorf(wire.CodeNotLeader, "the share group's state in the partition is being loaded again")
 
+func (m *machine) followPartitions() {
+	for _, p := range m.partitions {
+		m.followPartition(p)
+	}
+}
+
 // followPartition opens and closes the streams that the metadata calls for.
 func (m *machine) followPartition(p *partition) {
 	p.dry = false
 	t, err := m.image.Resolve(p.id)
 	var v *repl.View
+	var retryTopic string
 	if err == nil {
+		retryTopic = wire.RetryTopic(m.group, t.Name)
+		m.watch(t.Name, retryTopic)
 		v, _, err = m.Data.Reader(p.id)
 	}
 	if p.err = err; err != nil {
@@ -105,7 +114,7 @@ func (m *machine) followPartition(p *partition) {
 		return
 	}
 	ids := [2]wire.PartitionID{source: p.id}
-	if retries := m.image.Topic(wire.RetryTopic(m.group, t.Name)); retries != nil && int(p.id.Partition) < len(retries.States) {
+	if retries := m.image.Topic(retryTopic); retries != nil && int(p.id.Partition) < len(retries.States) {
 		ids[redriven] = wire.PartitionID{Topic: retries.ID, Partition: p.id.Partition}
 	}
 	for i, id := range ids {
@@ -164,6 +173,7 @@ func (m *machine) dropIdlePartitions() {
 		return s != nil && (s.loading || s.q != nil &&
 			(s.moving || s.q.Dead() > 0 || s.q.Changes() > s.saved || s.q.Holds(func(state.Holder) bool { return true })))
 	}
+	before := len(m.partitions)
 	m.partitions = slices.DeleteFunc(m.partitions, func(p *partition) bool {
 		if p.sessions > 0 || m.now.Mono-p.usedAt < idleAfter || slices.ContainsFunc(p.streams[:], busy) {
 			return false
@@ -172,6 +182,10 @@ func (m *machine) dropIdlePartitions() {
 		delete(m.byID, p.id)
 		return true
 	})
+	if len(m.partitions) < before {
+		m.unwatch()
+		m.followPartitions()
+	}
 }
 
 // maintain is the periodic work for a stream. A retry topic has no retention, so it is trimmed.

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -53,8 +54,10 @@ type Service struct {
 	stats                                    stats
 	closed                                   atomic.Bool
 
-	mu       sync.RWMutex
-	machines map[string]*machine
+	mu        sync.RWMutex
+	machines  map[string]*machine
+	watchers  map[string]map[string]*machine // by topic and group
+	refreshed *coord.Image
 }
 
 // New adds a queue to c.Work.
@@ -62,7 +65,7 @@ func New(c Config) *Service {
 	return &Service{
 		Config: c, queue: c.Work.NewDetachedQueue("a share group", max(runtime.GOMAXPROCS(0), 4), 0),
 		sessions: mem.NewBudget(maxSessions), entries: mem.NewBudget(maxSessionPartitions), machines: map[string]*machine{},
-		refusedEntries: mem.NewBudget(maxRefusedPartitions), reads: mem.NewBudget(maxReads),
+		refusedEntries: mem.NewBudget(maxRefusedPartitions), reads: mem.NewBudget(maxReads), watchers: map[string]map[string]*machine{},
 	}
 }
 
@@ -135,15 +138,10 @@ func (s *Service) Resume(req brokerapi.ResumeSharesRequest) {
 	})
 }
 
-// Refresh follows a change of the metadata.
-func (s *Service) Refresh() {
-	for _, m := range s.all() {
-		m.task.Wake()
-	}
-}
-
 // Close fails waiting requests and refuses new ones.
 func (s *Service) Close() {
 	s.closed.Store(true)
-	s.Refresh()
+	for _, m := range s.all() {
+		m.task.Wake()
+	}
 }
