@@ -82,19 +82,20 @@ func (s *groupSession) ask(ctx context.Context, longPoll time.Duration, req, res
 // run joins and sends heartbeats until the membership ends.
 func (s *groupSession) run() error {
 	g := s.g
-	topics, err := g.subscription(s.ctx)
+	sub := newSubscription(g.o.Topics, g.o.Pattern)
+	err := sub.update(s.ctx, g.c.meta)
 	if err == nil {
-		err = g.noteOriginalPartitions(s.ctx, topics)
+		err = g.noteOriginalPartitions(s.ctx, sub.topics)
 	}
 	if err == nil {
-		err = s.join(topics)
+		err = s.join(sub.topics)
 	}
 	if err == nil {
 		g.loops.Go(s.watchCoordinator)
 		g.loops.Go(s.watchTopics)
 	}
 	if err == nil && g.o.Pattern != nil {
-		g.loops.Go(func() { s.end(s.followPattern(topics)) })
+		g.loops.Go(func() { s.end(s.followPattern(sub)) })
 	}
 	for err == nil {
 		if since := g.idleSince.Load(); since >= 0 && g.c.now()-time.Duration(since) > g.o.ProcessTimeout {
@@ -173,39 +174,6 @@ func (s *groupSession) leave(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, min(g.o.SessionTimeout, 3*time.Second))
 	defer cancel()
 	s.ask(ctx, 0, &wire.LeaveGroupRequest{GroupMember: s.who, Retries: s.retries.Load()}, new(wire.LeaveGroupResponse))
-}
-
-// subscription returns the named topics and those that match the pattern now.
-// Matching here keeps patterns off the coordinator, and only finds topics that
-// the client may see.
-func (g *GroupConsumer) subscription(ctx context.Context) ([]string, error) {
-	topics := slices.Clone(g.o.Topics)
-	if g.o.Pattern != nil {
-		names, err := g.c.meta.names(ctx)
-		if err != nil {
-			return nil, err
-		}
-		for _, name := range names {
-			if g.o.Pattern.MatchString(name) && !wire.IsRetryTopic(name) && !wire.IsDeadLetterTopic(name) {
-				topics = append(topics, name)
-			}
-		}
-	}
-	slices.Sort(topics)
-	return slices.Compact(topics), nil
-}
-
-func (s *groupSession) followPattern(current []string) error {
-	for task.Sleep(s.ctx, patternInterval) {
-		topics, err := s.g.subscription(s.ctx)
-		if err == nil && !slices.Equal(topics, current) {
-			current, err = topics, s.join(topics)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return s.ctx.Err()
 }
 
 // noteOriginalPartitions records which partitions exist before the first join, or

@@ -56,9 +56,6 @@ type metadata struct {
 	good       string      // address that responded last
 	index      wire.Offset // metadata index of the cache
 	oldSince   time.Time   // since when every response was older than the cache
-
-	listing       []string // the last result of names
-	listingDigest uint64
 }
 
 func newMetadata(c *Client) *metadata {
@@ -138,7 +135,7 @@ func (m *metadata) update(ctx context.Context, names []string, rotate bool) erro
 		return nil
 	}
 	round := m.rounds(1)
-	req, known := &wire.MetadataRequest{Topics: names, Known: make([]uint64, len(names))}, make([]*topic, len(names))
+	req, known := &wire.MetadataRequest{Topics: names, Known: make([]uint64, len(names)), NoReplicas: true}, make([]*topic, len(names))
 	for i, name := range names {
 		if known[i] = m.cached(name); known[i] != nil {
 			req.Known[i] = known[i].digest
@@ -205,25 +202,6 @@ func (t *topic) updated(tm *wire.TopicMeta) (*topic, error) {
 		return new(*t), nil
 	}
 	return topicOf(tm)
-}
-
-// names returns the names of all topics that the client may see. The caller must not change them.
-func (m *metadata) names(ctx context.Context) ([]string, error) {
-	m.mu.Lock()
-	names, digest := m.listing, m.listingDigest
-	m.mu.Unlock()
-	resp, err := m.fetch(ctx, &wire.MetadataRequest{All: true, NamesOnly: true, Known: []uint64{digest}}, false)
-	if err != nil || digest != 0 && resp.Digest == digest {
-		return names, err
-	}
-	names = make([]string, len(resp.Topics))
-	for i, t := range resp.Topics {
-		names[i] = t.Name
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.listing, m.listingDigest = names, resp.Digest
-	return names, nil
 }
 
 // topicOf checks what was said about a topic: partitions are numbered from 0

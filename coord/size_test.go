@@ -87,3 +87,22 @@ func TestOversizedSnapshotIsSkipped(t *testing.T) {
 		t.Errorf("got %v, want the error with which the log is kept", err)
 	}
 }
+
+func TestDefinitionsVersion(t *testing.T) {
+	s := newScene(t, 3)
+	s.countDefinitions(nil)
+	f := func(cmd Command, want bool) {
+		t.Helper()
+		old := s.Image
+		s.do(cmd)
+		s.countDefinitions(old)
+		if got := s.DefinitionsVersion() != old.DefinitionsVersion(); got != want {
+			t.Errorf("after %T: changed is %t", cmd, got)
+		}
+	}
+
+	f(CreateTopic{Name: "t", Partitions: 3, Replication: 3}, true)
+	f(Put{Ops: []Op{{Table: "x", Key: "k"}}}, false)
+	f(AddPartitions{ID: p0.Topic, Total: 4}, true)
+	f(DeleteTopic{ID: p0.Topic}, true)
+}

@@ -73,6 +73,10 @@ func (m *MetadataRequest) AppendTo(dst []byte, v Version) []byte {
 			dst = Append64(dst, m.Known[j])
 		}
 	}
+	if v >= 3 {
+		dst = AppendBool(dst, m.NoReplicas)
+		dst = AppendString(dst, m.Containing)
+	}
 	return dst
 }
 
@@ -88,6 +92,12 @@ func (m *MetadataRequest) Decode(r *Reader, v Version) {
 		for j := range m.Known {
 			m.Known[j] = r.U64()
 		}
+	}
+	m.NoReplicas = false
+	m.Containing = ""
+	if v >= 3 {
+		m.NoReplicas = r.Bool()
+		m.Containing = r.String()
 	}
 }
 

@@ -2,8 +2,9 @@ package wire
 
 // MetadataRequest asks where partitions are.
 //
-//wire:api 2 versions=0-2
+//wire:api 2 versions=0-3
 //wire:since 2 NamesOnly Known
+//wire:since 3 NoReplicas Containing
 type MetadataRequest struct {
 	All    bool // every topic; Topics is then ignored
 	Topics []string
@@ -12,6 +13,10 @@ type MetadataRequest struct {
 	// Known has, for each of Topics, the Digest that the client holds, or 0. A topic that still has it
 	// is listed as with NamesOnly. With All and NamesOnly, it has the Digest of the last response instead.
 	Known []uint64
+	// NoReplicas leaves out the Replicas of topics.
+	NoReplicas bool
+	// Containing limits All to the topics whose names contain it.
+	Containing string
 }
 
 // MetadataResponse lists brokers, and the topics asked for in the order asked,

@@ -5,9 +5,28 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
+
+// A Visibility is what decides which topics Withhold lets a caller see.
+type Visibility struct {
+	definitions wire.Offset
+	rules       security.Revision
+	caller      *admission.Caller
+	roles       []string
+}
+
+// VisibilityFor must precede the Withhold that it describes.
+func (s *Services) VisibilityFor(who *admission.Caller, image *coord.Image) Visibility {
+	return Visibility{image.DefinitionsVersion(), s.Security.Revision(), who, who.Roles()}
+}
+
+// Equal reports whether both are certain to show the same topics.
+func (v Visibility) Equal(other Visibility) bool {
+	return v.definitions == other.definitions && v.rules == other.rules && v.caller == other.caller && slices.Equal(v.roles, other.roles)
+}
 
 // Withhold applies the rule of a listing request to a response that the broker has
 // obtained with its own rights.

@@ -2,8 +2,8 @@ package native
 
 import (
 	"cmp"
-	"hash/crc32"
 	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/broker/internal/ops"
@@ -24,12 +24,16 @@ func (s *Server) metadata(c *wire.Call) {
 	// Version 0 has no index by which a client could ignore a stale response, and
 	// it takes one with too few partitions for a recreated topic.
 	mayBeStale := c.Version == 0 && len(req.Topics) > 0 && s.Node.Image().Level() >= feature.Replication
+	if req.All && req.NamesOnly {
+		resp, err := s.listNames(c, s.Node.Image(), &req)
+		respond(c, resp, err)
+		return
+	}
 	reply := func(err error) {
-		resp := s.metadataFor(c, &req)
-		err = cmp.Or(err, ops.Withhold(s.caller(c), s.Node.Image(), &req, resp))
-		if req.All && req.NamesOnly {
-			omitKnownListing(&req, resp)
-		}
+		image := s.Node.Image()
+		resp := s.listNodes(c, image)
+		s.addTopics(resp, image, &req)
+		err = cmp.Or(err, ops.Withhold(s.caller(c), image, &req, resp))
 		respond(c, resp, err)
 	}
 	if req.All || !mayBeStale && !admin.LacksTopic(s.Node.Image(), req.Topics) {
@@ -39,8 +43,7 @@ func (s *Server) metadata(c *wire.Call) {
 	s.Node.Barrier(reply)
 }
 
-func (s *Server) metadataFor(c *wire.Call, req *wire.MetadataRequest) *wire.MetadataResponse {
-	image := s.Node.Image()
+func (s *Server) listNodes(c *wire.Call, image *coord.Image) *wire.MetadataResponse {
 	resp := &wire.MetadataResponse{Controller: s.Node.Coord().Controller(), Index: image.Version()}
 	if s.Node.Detector().Stale() {
 		resp.Controller = wire.NoNode // so that clients prefer another broker's response
@@ -50,60 +53,56 @@ func (s *Server) metadataFor(c *wire.Call, req *wire.MetadataRequest) *wire.Meta
 			resp.Nodes = append(resp.Nodes, wire.NodeAddr{ID: node, Addr: addr})
 		}
 	}
+	return resp
+}
+
+func (s *Server) addTopics(resp *wire.MetadataResponse, image *coord.Image, req *wire.MetadataRequest) {
 	for name, t := range admin.SelectTopics(image, req.Topics, req.All) {
+		if req.All && !strings.Contains(name, req.Containing) {
+			continue
+		}
 		m := wire.TopicMeta{Name: name, Code: wire.CodeUnknownTopic}
 		if t != nil {
 			m.Code, m.ID = wire.CodeOK, t.ID
 		}
 		if t != nil && !req.NamesOnly {
-			m.Partitions = make([]wire.PartitionMeta, len(t.States))
-			for n, p := range t.Partitions {
-				id := wire.PartitionID{Topic: t.ID, Partition: int32(n)}
-				m.Partitions[n] = wire.PartitionMeta{Partition: id.Partition, Code: s.reachable(id, p.Leader, resp.Nodes), Leader: p.Leader, Epoch: p.Epoch}
+			var known uint64
+			if i := len(resp.Topics); !req.All && i < len(req.Known) {
+				known = req.Known[i]
 			}
-			m.Digest = topicDigest(t, m.Partitions)
-			if i := len(resp.Topics); !req.All && i < len(req.Known) && req.Known[i] == m.Digest {
-				m.Partitions = nil
-			} else {
-				m.Replicas, m.Growths = admin.ReplicaSets(t), t.Growths
-			}
+			m.Partitions, m.Digest = s.partitionsUnless(known, image, t, resp.Nodes)
+		}
+		if m.Partitions != nil {
+			m.Growths = t.Growths
+		}
+		if m.Partitions != nil && !req.NoReplicas {
+			m.Replicas = admin.ReplicaSets(t)
 		}
 		resp.Topics = append(resp.Topics, m)
 	}
-	return resp
 }
 
-// A digest is a hash that every broker computes alike. It is never 0.
-type digest uint64
-
-func (d digest) add(n uint64) digest {
-	mixed := (uint64(d) ^ n) * 0x9e3779b97f4a7c15
-	return digest(max(mixed^mixed>>32, 1))
-}
-
-func topicDigest(t *coord.Topic, partitions []wire.PartitionMeta) uint64 {
-	d := digest(1).add(uint64(t.ID))
-	for _, p := range partitions {
-		d = d.add(uint64(p.Code)).add(uint64(p.Leader)).add(uint64(p.Epoch))
+// partitionsUnless returns a topic's digest, and its partitions unless that is the known one.
+func (s *Server) partitionsUnless(known uint64, image *coord.Image, t *coord.Topic, nodes []wire.NodeAddr) ([]wire.PartitionMeta, uint64) {
+	code := func(n int32) wire.Code {
+		return s.reachable(wire.PartitionID{Topic: t.ID, Partition: n}, t.Partitions[n].Leader, nodes)
 	}
-	for _, g := range t.Growths {
-		d = d.add(uint64(len(g.Epochs)))
-		for _, epoch := range g.Epochs {
-			d = d.add(uint64(epoch))
-		}
+	cached := known != 0 && len(t.Partitions) >= minCachedPartitions
+	if cached && s.digests.get(image, t).holds(known, code, s.Node.Now().Mono) {
+		return nil, known
 	}
-	return uint64(d)
-}
-
-// omitKnownListing follows the access rules, so that the digest tells nothing of hidden topics.
-func omitKnownListing(req *wire.MetadataRequest, resp *wire.MetadataResponse) {
-	d := digest(1)
-	for _, t := range resp.Topics {
-		d = d.add(uint64(t.ID)).add(uint64(crc32.ChecksumIEEE([]byte(t.Name))))
+	partitions := make([]wire.PartitionMeta, len(t.Partitions))
+	for n, p := range t.Partitions {
+		partitions[n] = wire.PartitionMeta{Partition: int32(n), Code: code(int32(n)), Leader: p.Leader, Epoch: p.Epoch}
 	}
-	if resp.Digest = uint64(d); slices.Contains(req.Known, resp.Digest) {
-		resp.Topics = nil
+	d := topicDigest(t, partitions)
+	if cached {
+		s.digests.put(newCachedDigest(t, d, partitions, s.Node.ID(), s.Node.Now().Mono))
 	}
+	if d == known {
+		return nil, d
+	}
+	return partitions, d
 }
 
 // reachable says whether a client that knows nodes can at least read a partition.

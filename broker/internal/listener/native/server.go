@@ -39,6 +39,7 @@ type Server struct {
 	conns      *wire.Server
 	routes     map[wire.API]*route // fixed after NewServer
 	socketless session             // shared by calls without a connection
+	digests    digestCache
 
 	refusesRelayed atomic.Bool
 }

@@ -18,6 +18,7 @@ type session struct {
 	stream  dataplane.Stream                 // keeps its produce requests in order
 	fetches *dataplane.Session               // used only by the reader
 
+	listings  atomic.Pointer[listings]
 	referrals dataplane.Referrals
 	relayed   bool        // see serveRelayed
 	produced  atomic.Bool // a produce request has arrived

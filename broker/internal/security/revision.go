@@ -1,0 +1,20 @@
+package security
+
+import (
+	"weak"
+
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/broker/internal/security/ownership"
+)
+
+// A Revision identifies what Allows decides by. Equal values give a caller equal decisions.
+type Revision struct {
+	policy weak.Pointer[acl.Policy]
+	owners weak.Pointer[ownership.Index]
+}
+
+// Revision returns the current one. It keeps no policy in memory.
+func (s *Service) Revision() Revision {
+	g := s.guard.Load()
+	return Revision{weak.Make(g.policy), weak.Make(g.owners)}
+}
