@@ -115,6 +115,7 @@ func (h *produceHandler) addBatches(p *produce) {
 	p.body, p.Body = body, body.pooled
 	p.results = slices.Grow(p.results, p.decoder.Partitions()) // so that pointers into it stay valid
 	strict := p.TxnID != "" && !p.TxnV1                        // every transaction begins at sequence 0
+	h.sequences.beginRequest(h.data.Now)
 	for _, topic := range req.Topics {
 		first := len(p.results)
 		var t *coord.Topic // once the request is authorized for it

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 	"sync"
+	"time"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -18,14 +19,17 @@ import (
 //
 // So a batch is lenient only if the connection has no earlier one of its
 // producer and partition that is unanswered or failed. If that one succeeds, the
-// producer is known anyway. It is safe for concurrent use.
+// producer is known anyway. Only stored may be called beside the goroutine that reads requests.
 type firstSequences struct {
 	budget *mem.Budget // of the broker, in entries
 
-	mu     sync.Mutex
-	open   map[sequenceKey]int32
-	taken  int64 // of budget
-	strict bool  // entries were given up, so no later batch is lenient
+	mu    sync.Mutex
+	open  map[sequenceKey]int32
+	taken int64 // of budget
+
+	strict         bool // entries were given up, so for a while no batch is lenient
+	strictRequests int  // begun since then
+	strictUntil    time.Duration
 }
 
 type sequenceKey struct {
@@ -49,6 +53,25 @@ const (
 	maxBrokerSequences = 1 << 20
 )
 
+// A client that has seen a refusal starts again with the refused batch, so a forgotten entry matters
+// only to the requests that were sent meanwhile. Idempotent producers have five in flight.
+const (
+	strictForRequests = maxPipelined
+	strictFor         = 2 * time.Minute
+)
+
+// beginRequest precedes the calls of begin for one request.
+func (f *firstSequences) beginRequest(now func() mem.Now) {
+	if !f.strict {
+		return
+	}
+	if f.strictRequests == 0 {
+		f.strictUntil = now().Mono + strictFor
+	}
+	f.strictRequests++
+	f.strict = f.strictRequests < strictForRequests || now().Mono < f.strictUntil
+}
+
 // begin notes a Kafka batch, which may be malformed.
 func (f *firstSequences) begin(topic string, partition int32, batch []byte) (s sequence, lenient bool) {
 	if len(batch) < wire.KafkaHeaderSize || len(topic) > wire.MaxName {
@@ -63,12 +86,12 @@ func (f *firstSequences) begin(topic string, partition int32, batch []byte) (s s
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	first, known := f.open[s.sequenceKey]
-	if f.strict || known && (first-s.first)&math.MaxInt32 > math.MaxInt32/2 { // sequences wrap
+	if known && (first-s.first)&math.MaxInt32 > math.MaxInt32/2 { // sequences wrap
 		return s, false
 	}
 	if !known && int64(len(f.open)) == f.taken+sequenceBlock {
 		if len(f.open) == maxOpenSequences || !f.budget.TryTake(sequenceBlock) {
-			f.strict = true
+			f.strict, f.strictRequests = true, 0
 			f.release()
 			return s, false
 		}
@@ -78,7 +101,7 @@ func (f *firstSequences) begin(topic string, partition int32, batch []byte) (s s
 		f.open = map[sequenceKey]int32{}
 	}
 	f.open[s.sequenceKey] = s.first
-	return s, true
+	return s, !f.strict
 }
 
 // stored notes that the partition knows the producer of s.

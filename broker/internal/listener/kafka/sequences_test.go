@@ -26,6 +26,22 @@ func TestRefusedSequencesShareABudget(t *testing.T) {
 	if lenient(b, 1000, 0) || lenient(b, 0, 10) {
 		t.Error("beyond the budget, a batch may overtake a refused one")
 	}
+	var clock mem.Now
+	now := func() mem.Now { return clock }
+	for range strictForRequests - 1 {
+		b.beginRequest(now)
+		clock.Mono += strictFor
+	}
+	if lenient(b, 1, 10) {
+		t.Error("a request that has waited in the socket may overtake a refused one")
+	}
+	b.beginRequest(now)
+	if !lenient(b, 2000, 50) {
+		t.Error("the connection stays strict")
+	}
+	if lenient(b, 1, 20) {
+		t.Error("a batch may overtake one that was refused while the connection was strict")
+	}
 	if a.close(); budget.Used() != 0 {
 		t.Errorf("%d places are still held", budget.Used())
 	}
