@@ -48,6 +48,7 @@ type OriginRecorder struct {
 	task    *work.Task
 	busy    atomic.Bool
 	letters letterReader
+	owners  ownerSweep
 }
 
 // NewOriginRecorder returns a recorder that is idle until Refresh.
@@ -56,6 +57,7 @@ func NewOriginRecorder(s *Service, n *node.Node, w *work.Set) *OriginRecorder {
 	queue := w.NewQueue("topic origins", 1, 1)
 	r.task = queue.NewTask(r.record)
 	r.letters.service, r.letters.node, r.letters.task = s, n, queue.NewTask(r.letters.step)
+	r.owners.node, r.owners.task = n, queue.NewTask(r.owners.step)
 	return r
 }
 
@@ -64,6 +66,9 @@ func (r *OriginRecorder) Refresh() {
 	// Once origins are stored, they must stay complete through a period without logins.
 	if r.service.Enforced || r.node.Image().TableVersion(ownership.OriginTable) != 0 {
 		r.task.Wake()
+	}
+	if r.node.Image().TableVersion(ownership.Table) != 0 {
+		r.owners.task.Wake()
 	}
 	if r.service.Enforced {
 		r.letters.task.Wake()

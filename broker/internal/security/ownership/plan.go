@@ -24,7 +24,7 @@ func Next(image *coord.Image, group, source string) (coord.Command, error) {
 		return nil, wire.Errorf(wire.CodeUnsupported, "the name of group %q ends like a generated one, so its handlers need ACLs on their topics", group)
 	}
 	if image.AnyTopic(deadLetters) == nil {
-		if ops := garbage(image); len(ops) > 0 { // first, or the new topic would inherit old sources
+		if ops := Garbage(image); len(ops) > 0 { // first, or the new topic would inherit old sources
 			return coord.Put{Ops: ops}, nil
 		}
 	}
@@ -79,8 +79,8 @@ func NextForBroker(image *coord.Image, group, source string, enforced bool) (coo
 	return coord.CreateTopic{Name: deadLetters, Partitions: 1, Settings: handlertopic.Settings()}, nil
 }
 
-// garbage returns deletions of the records whose dead-letter topic is gone.
-func garbage(image *coord.Image) (ops []coord.Op) {
+// Garbage returns deletions of the records whose dead-letter topic is gone.
+func Garbage(image *coord.Image) (ops []coord.Op) {
 	for item := range image.Items(Table, "") {
 		if name, _, _ := strings.Cut(item.Key, "/"); image.AnyTopic(name) == nil && len(ops) < maxOps {
 			ops = append(ops, coord.Op{Table: Table, Key: item.Key, Delete: true, Expect: item.Version})

@@ -1,0 +1,47 @@
+package security
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
+	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/security/ownership"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// An ownerSweep has the controller remove the ownership of deleted dead-letter topics.
+type ownerSweep struct {
+	node *node.Node
+	task *work.Task
+	busy atomic.Bool
+
+	// These belong to step.
+	clean     *coord.Image // the last one without garbage
+	restoring changes.Selection
+}
+
+func (s *ownerSweep) step() {
+	image := s.node.Image()
+	restoring := s.restoring.Update(image, func(t *coord.Topic) bool { return t.Config.Mirror == coord.MirrorRestoring })
+	if len(restoring) > 0 { // the restore would write the records again
+		return
+	}
+	gone := func(name string) bool { return wire.IsDeadLetterTopic(name) && image.AnyTopic(name) == nil }
+	var ops []coord.Op
+	if s.clean == nil || slices.ContainsFunc(changes.TopicNames(s.clean, image), gone) ||
+		s.clean.TableVersion(ownership.Table) != image.TableVersion(ownership.Table) {
+		ops = ownership.Garbage(image)
+	}
+	if len(ops) == 0 {
+		s.clean = image
+		return
+	}
+	s.task.WakeAt(s.node.Now().Mono + time.Second) // the write may fail, or this node become the controller
+	if s.node.Coord().Controller() == s.node.ID() && s.busy.CompareAndSwap(false, true) {
+		s.node.Submit(coord.Put{Ops: ops}, func(coord.Result, error) { s.busy.Store(false) })
+	}
+}
