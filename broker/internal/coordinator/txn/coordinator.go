@@ -15,7 +15,7 @@ import (
 
 // Limits, all inclusive.
 const (
-	MaxPartitions  = 4096               // per transaction
+	MaxPartitions  = 1 << 14            // per transaction; the widest topic fits
 	MaxIDsPerShard = 1 << 16            // transactional ids
 	IDRetention    = 7 * 24 * time.Hour // an idle id is forgotten after this
 )

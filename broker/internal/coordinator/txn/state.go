@@ -148,7 +148,13 @@ func comparePartitions(a, b wire.PartitionID) int {
 	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
+// union returns a new sorted list. a must be sorted.
 func union(a, b []wire.PartitionID) []wire.PartitionID {
+	if len(b) == 1 { // leaders add their partitions one by one
+		if i, found := slices.BinarySearchFunc(a, b[0], comparePartitions); !found {
+			return slices.Concat(a[:i], b, a[i:])
+		}
+	}
 	all := slices.Concat(a, b)
 	slices.SortFunc(all, comparePartitions)
 	return slices.Compact(all)
