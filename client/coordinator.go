@@ -26,6 +26,8 @@ const (
 	distrustAfter = 20
 	// After verifyAfter failures of any kind another broker is asked who coordinates.
 	verifyAfter = 5
+	// maxChecks is how many waiting calls may ask about one shard within maxCoordinatorBackoff.
+	maxChecks = 4
 )
 
 var errCoordinatorMoved = wire.Errorf(wire.CodeCoordinatorUnavailable, "the coordinator was replaced before it responded")
@@ -39,6 +41,25 @@ type coordinators struct {
 	shards [wire.MirrorCoordinator + 1][]wire.ShardLeader // each is immutable
 	commit wire.CommitOrder                               // the latest
 	silent map[string]time.Duration                       // until when to avoid the addresses at which a lookup timed out
+
+	checks    map[shardName]int // begun in the period that ends at checksEnd
+	checksEnd time.Duration
+}
+
+type shardName struct {
+	kind  wire.CoordinatorKind
+	shard int32
+}
+
+// takeCheck reports whether a call is within maxChecks.
+func (k *coordinators) takeCheck(name shardName) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if now := k.c.now(); now >= k.checksEnd {
+		k.checks, k.checksEnd = map[shardName]int{}, now+maxCoordinatorBackoff
+	}
+	k.checks[name]++
+	return k.checks[name] <= maxChecks
 }
 
 func (k *coordinators) nextCommit() wire.CommitOrder {
@@ -171,7 +192,7 @@ func (s shardCall) attempt(parent context.Context, leader wire.ShardLeader, req,
 		cause := s.c.noResponse(leader.Addr)
 		s.c.causes.set(&cause, cause)
 		defer s.c.causes.set(&cause, nil)
-		for !s.moved(ctx, leader) && task.Sleep(ctx, maxCoordinatorBackoff) {
+		for !s.check(ctx, leader) && task.Sleep(ctx, maxCoordinatorBackoff) {
 		}
 		cancel()
 	})
@@ -189,6 +210,15 @@ func (s shardCall) attempt(parent context.Context, leader wire.ShardLeader, req,
 		return errCoordinatorMoved
 	}
 	return err
+}
+
+// check is moved for a call that has not failed. Beyond maxChecks it relies on what the
+// others find, so that a slow coordinator does not multiply the client's requests.
+func (s shardCall) check(ctx context.Context, old wire.ShardLeader) bool {
+	if s.c.coordinators.takeCheck(shardName{s.kind, s.shard}) {
+		return s.moved(ctx, old)
+	}
+	return s.leader().Epoch > old.Epoch
 }
 
 // moved asks a random broker, if possible not old, whether the shard has a newer leader.

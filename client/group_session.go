@@ -112,7 +112,7 @@ func (s *groupSession) watchCoordinator() {
 	call := shardCall{c: s.g.c, kind: wire.GroupCoordinator}
 	call.shard = wire.ShardOf(s.who.Group, len(call.c.coordinators.get(call.kind)))
 	for task.Sleep(s.ctx, s.g.o.SessionTimeout/3) {
-		call.moved(s.ctx, call.leader())
+		call.check(s.ctx, call.leader())
 	}
 }
 
@@ -198,7 +198,7 @@ func (g *GroupConsumer) noteOriginalPartitions(ctx context.Context, topics []str
 			}
 		}
 	}
-	committed, stopped, err := g.committedPartitions(ctx, len(firstAdded) > 0)
+	committed, stopped, err := g.committedPartitions(ctx, counts, len(firstAdded) > 0)
 	if err != nil {
 		return err
 	}
@@ -216,8 +216,11 @@ func (g *GroupConsumer) noteOriginalPartitions(ctx context.Context, topics []str
 }
 
 // committedPartitions returns, by topic, the partition after the last one with an
-// offset. It skips a group that still has members, unless evenIfActive is set.
-func (g *GroupConsumer) committedPartitions(ctx context.Context, evenIfActive bool) (counts map[wire.TopicID]int32, stopped bool, err error) {
+// offset. It skips a group that still has members, unless evenIfActive is set,
+// and one whose offsets reach the given widths of the topics.
+func (g *GroupConsumer) committedPartitions(
+	ctx context.Context, widths map[wire.TopicID]int32, evenIfActive bool,
+) (counts map[wire.TopicID]int32, stopped bool, err error) {
 	n, err := g.c.coordinators.shardCount(ctx, wire.GroupCoordinator, true)
 	if err != nil {
 		return nil, false, err
@@ -229,13 +232,29 @@ func (g *GroupConsumer) committedPartitions(ctx context.Context, evenIfActive bo
 	if err != nil || i < 0 {
 		return nil, false, err
 	}
-	var stored wire.OffsetFetchResponse
-	if stopped = list.Groups[i].State == wire.GroupEmpty; stopped || evenIfActive {
-		err = g.c.coordinators.askShard(ctx, wire.GroupCoordinator, shard, &wire.OffsetFetchRequest{Group: g.o.Group}, &stored)
+	stopped = list.Groups[i].State == wire.GroupEmpty
+	if !stopped && !evenIfActive || g.committedToLast(ctx, widths) {
+		return nil, stopped, nil
 	}
+	var stored wire.OffsetFetchResponse
+	err = g.c.coordinators.askShard(ctx, wire.GroupCoordinator, shard, &wire.OffsetFetchRequest{Group: g.o.Group}, &stored)
 	counts = map[wire.TopicID]int32{}
 	for _, o := range stored.Offsets { // ascending
 		counts[o.ID.Topic] = o.ID.Partition + 1
 	}
 	return counts, stopped, err
+}
+
+// committedToLast reports whether the last partition of each topic is known to have an offset.
+// That is the usual case, and spares each member a download of all the group's offsets.
+func (g *GroupConsumer) committedToLast(ctx context.Context, widths map[wire.TopicID]int32) bool {
+	if len(widths) == 0 {
+		return false
+	}
+	var last []wire.PartitionID
+	for id, n := range widths {
+		last = append(last, wire.PartitionID{Topic: id, Partition: n - 1})
+	}
+	offsets, err := g.c.fetchOffsets(ctx, g.conns, g.o.Group, last)
+	return err == nil && !slices.ContainsFunc(offsets, func(o wire.FetchedOffset) bool { return o.Offset < 0 })
 }
