@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -30,6 +31,11 @@ type slot struct {
 	err        error         // why the last dial failed
 	failures   int           // dials that failed in a row
 	until      time.Duration // no further dial before this
+}
+
+// abandoned reports whether k has no connection, and no recent failure to remember.
+func (k *slot) abandoned(now time.Duration) bool {
+	return k.dialing == nil && (k.conn == nil || k.conn.Err() != nil) && now-k.until > evictInterval
 }
 
 func newConns(c *Client) *conns {
@@ -76,6 +82,7 @@ func (s *conns) look(addr string) (k *slot, dialing <-chan struct{}, conn *wire.
 		return nil, nil, nil, fmt.Errorf("%w: %w", wire.ErrNotSent, ErrClosed)
 	}
 	if k = s.slots[addr]; k == nil {
+		maps.DeleteFunc(s.slots, func(_ string, old *slot) bool { return old.abandoned(s.c.now()) })
 		k = &slot{}
 		s.slots[addr] = k
 	}

@@ -67,3 +67,18 @@ func TestConns(t *testing.T) {
 		}
 	})
 }
+
+func TestOldAddressesAreForgotten(t *testing.T) {
+	bubble(t, nil, func(t *testing.T, b *fake) {
+		s := newConns(b.client(t, func(*Options) {}))
+		defer s.close()
+		s.get(t.Context(), "replaced:1")
+		time.Sleep(2 * evictInterval)
+		for _, addr := range []string{fakeAddr, "down:1", "new:1"} {
+			s.get(t.Context(), addr)
+		}
+		if len(s.slots) != 3 || s.slots["replaced:1"] != nil {
+			t.Errorf("got the slots %v, want all but the oldest", s.slots)
+		}
+	})
+}

@@ -157,6 +157,9 @@ func (p *Producer) delayTopic(ctx context.Context, name string) (*topic, error) 
 	stale := !ok || now-checked.(time.Duration) > p.c.o.MetadataMaxAge
 	t, err := p.c.meta.topic(ctx, name, stale)
 	if stale && err == nil {
+		if period := int64(now / evictInterval); p.delayPeriod.Swap(period) != period {
+			p.delayTopics.Clear()
+		}
 		p.delayTopics.Store(name, now)
 	}
 	return t, err

@@ -43,8 +43,9 @@ type part struct {
 
 // metadata caches the addresses of brokers and the leaders of partitions.
 type metadata struct {
-	c    *Client
-	turn chan struct{} // holds a token while nobody asks
+	c         *Client
+	turn      chan struct{} // holds a token while nobody asks
+	evictedAt time.Duration // belongs to the holder of turn
 
 	cluster atomic.Pointer[wire.UUID] // of the first broker reached
 
@@ -145,6 +146,7 @@ func (m *metadata) update(ctx context.Context, names []string, rotate bool) erro
 	if err != nil {
 		return fmt.Errorf("metadata: %w", err)
 	}
+	defer m.evict()
 	return m.take(resp, names, known, round)
 }
 

@@ -130,3 +130,24 @@ func TestTopicOf(t *testing.T) {
 	f(false, 2000, 0, 0)
 	f(false, 2000, -1, 0)
 }
+
+func TestUnusedTopicsLeaveTheCache(t *testing.T) {
+	bubble(t, map[string]int{"once": 1, "written": 1, "paused": 1, "new": 1}, func(t *testing.T, b *fake) {
+		c := b.client(t, func(*Options) {})
+		p, x := newProducer(t, c, ProducerOptions{}), newConsumer(t, c, ConsumerOptions{})
+		_, lookupErr := c.Partitions(t.Context(), "once")
+		_, produceErr := p.Produce(t.Context(), Record{Topic: "written"})
+		if err := errors.Join(lookupErr, produceErr, x.Assign(t.Context(), "paused", 0, Range{}), x.Pause("paused", 0)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * evictInterval)
+		if _, err := c.Partitions(t.Context(), "new"); err != nil {
+			t.Fatal(err)
+		}
+		for name, want := range map[string]bool{"once": false, "written": true, "paused": true, "new": true} {
+			if got := c.meta.cached(name) != nil; got != want {
+				t.Errorf("topic %s is cached: got %t", name, got)
+			}
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/client/internal/sender"
@@ -123,7 +124,8 @@ type Producer struct {
 	ctx         context.Context // ends with Close
 	cancel      context.CancelFunc
 	appenders   appenders
-	delayTopics syncmap.Map // topic name to when Schedule last fetched its metadata
+	delayTopics syncmap.Map  // topic name to when Schedule last fetched its metadata
+	delayPeriod atomic.Int64 // the evictInterval in which that was last cleared
 }
 
 // NewProducer returns a producer with its own connections. Call Flush and then Close when

@@ -3,6 +3,7 @@ package sender
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -10,6 +11,10 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
+
+// forgetAfter is how long a topic without records is kept. Returning to it may take a new
+// producer id, which its partitions then remember for days.
+const forgetAfter = 30 * time.Minute
 
 // A refreshState paces the metadata requests.
 type refreshState struct {
@@ -33,6 +38,7 @@ func (s *Sender) resolve(ctx context.Context, name string) error {
 		out = &topic{name: name, id: t.ID, pool: s.config.Pool, batchBytes: s.config.BatchBytes, partitioner: s.config.Partitioner}
 		s.topics[name] = out
 	}
+	out.usedAt = s.now()
 	s.applyMetadata(out, cmp.Or(s.cluster.Cached(name), t)) // a refresh may have overtaken t
 	s.deliverSoon()
 	return nil
@@ -45,7 +51,7 @@ func (s *Sender) refresh(names []string) {
 
 	s.lockBoth()
 	for _, name := range names { // an error may concern only some topics
-		if out := s.topics[name]; out != nil {
+		if out := s.topics[name]; out != nil && !s.maybeForget(out) {
 			s.applyMetadata(out, s.cluster.Cached(name))
 		}
 	}
@@ -75,6 +81,31 @@ func (s *Sender) refresh(names []string) {
 	s.metadata.wanted = s.metadata.wanted || err != nil
 	s.mu.Unlock()
 	s.wakeUp()
+}
+
+// maybeForget drops a topic that has long been idle; both locks are held.
+func (s *Sender) maybeForget(t *topic) bool {
+	if s.now()-t.usedAt < forgetAfter || slices.ContainsFunc(t.queues, func(q *queue) bool { return !q.idle() }) {
+		return false
+	}
+	// New queues must not count from 0 under an id that these have used.
+	if s.config.TxnID != "" {
+		if slices.ContainsFunc(t.queues, func(q *queue) bool { return q.nextSeq > 0 }) {
+			return false // until the next transaction
+		}
+	} else if slices.ContainsFunc(t.queues, func(q *queue) bool { return q.producer == s.identity.producer }) {
+		s.identity.producer = wire.NoProducer
+	}
+	delete(s.topics, t.name)
+	s.recent = nil
+	return true
+}
+
+// Topics returns the topics that Cluster.Cached must not forget.
+func (s *Sender) Topics() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.topics))
 }
 
 // applyMetadata assigns a topic's queues to their leaders' links; both locks are held. If

@@ -53,6 +53,7 @@ func (s *Sender) queueFor(t *topic, r *Record, n int64) (*queue, error) {
 func (s *Sender) placeFirst(q *queue, r *Record, n, at int64) (*batch, error) {
 	b := s.newBatch(q)
 	b.created = s.now()
+	q.topic.usedAt = b.created
 	_, err := b.builder.Add(at, r.Key, r.Value, r.Headers)
 	if wire.CodeOf(err) == wire.CodeTooLarge {
 		q.putBuilder(b.builder)

@@ -1,6 +1,8 @@
 package sender
 
 import (
+	"time"
+
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -12,9 +14,10 @@ type topic struct {
 	pool        *mem.Pool
 	batchBytes  int // limit for batches of several records; lowered by each split
 	sticky      sticky
-	partitioner Partitioner // or nil
-	buffered    int64       // its part of buffer.used
-	refused     bool        // it is in buffer.refused
+	partitioner Partitioner   // or nil
+	buffered    int64         // its part of buffer.used
+	refused     bool          // it is in buffer.refused
+	usedAt      time.Duration // when it was resolved, or last began a batch
 
 	// These change under both locks, so either is enough to read them.
 	queues  []*queue // by partition
