@@ -22,14 +22,22 @@ const churnRetention = time.Minute
 
 // filling has the reason for each field or type that levels off later than this test ends.
 var filling = map[string]string{
-	"coord.Image.requests":     "the last 4,096",
 	"raft.raftLog.entries":     "until a snapshot",
 	"index.Index.pending":      "a page for each log",
-	"index.Recent.newer":       "a page for each log",
 	"producer.TxnView.aborted": "they are dropped in chunks",
-	"group.group.history":      "120 for each group",
 	"group.lagCache.newer":     "two generations of five minutes",
 	"group.lagCache.older":     "likewise",
+}
+
+// rings has the capacity of each field that keeps its newest entries, and the type that has one such field.
+var rings = map[string]struct {
+	capacity int
+	owner    string
+}{
+	"coord.Image.requests": {4096, "*coord.Coord"},
+	"index.Recent.newer":   {256, "*storage.Log"},
+	"index.Recent.older":   {256, "*storage.Log"},
+	"group.group.history":  {120, "*group.group"},
 }
 
 // pooled matches the free buffers and the counters per core, which follow the peaks of the load.
@@ -67,25 +75,39 @@ func (r signOnRig) churn(ctx context.Context, n int) {
 	r.purgeTopic(name)
 }
 
+// lowest lowers floor, which may be nil, to a census. Work in progress raises some censuses, but a leak raises all.
+func lowest(floor, counts map[string]int) map[string]int {
+	if floor == nil {
+		return counts
+	}
+	for what, n := range floor {
+		floor[what] = min(n, counts[what])
+	}
+	return floor
+}
+
 func TestStateLevelsOff(t *testing.T) {
 	testenv.Long(t)
 	const perPeriod = 8
 	withSignOn(t, 3, func(ctx context.Context, r signOnRig) {
 		r.want(nil, r.alter("orders", "producer.retention=1m", "retention.age=1m", "segment.age=1m"))
-		var counts [2][3]map[string]int
-		for half := range counts {
-			for n := range 5 * perPeriod {
-				next := time.Now().Add(churnRetention / perPeriod)
-				r.churn(ctx, half*5*perPeriod+n)
-				time.Sleep(time.Until(next))
-			}
-			synctest.Wait()
-			for i := range counts[half] {
-				counts[half][i] = takeCensus(r.Broker(i + 1))
+		var counts [2][3]map[string]int // after five periods, and the lowest from ten on
+		for n := 1; n <= 10*perPeriod+3; n++ {
+			next := time.Now().Add(churnRetention / perPeriod)
+			r.churn(ctx, n)
+			time.Sleep(time.Until(next))
+			if half := n / (10 * perPeriod); half == 1 || n == 5*perPeriod {
+				synctest.Wait()
+				for i, floor := range counts[half] {
+					counts[half][i] = lowest(floor, takeCensus(r.Broker(i+1)))
+				}
 			}
 		}
 		for i, late := range counts[1] {
 			for _, what := range slices.Sorted(maps.Keys(late)) {
+				if ring := rings[what]; late[what] <= ring.capacity*late[ring.owner] {
+					continue
+				}
 				// A leak on leaders alone would add a third of five periods' churn.
 				if early := counts[0][i][what]; late[what]-early > max(perPeriod, early/4) && filling[what] == "" && !pooled.MatchString(what) {
 					r.t.Errorf("node %d: %s has grown from %d to %d", i+1, what, early, late[what])

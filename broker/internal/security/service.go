@@ -47,6 +47,7 @@ func (s *Service) Update(image *coord.Image) {
 	if s.Enforced {
 		g.owners = ownership.NewIndex(image, g.owners)
 		g.image, g.deliveries = image, new(syncmap.Map)
+		s.indexed.Store(nil) // or it would keep an old image for good
 	}
 	s.guard.Store(&g)
 }

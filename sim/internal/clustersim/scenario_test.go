@@ -171,6 +171,7 @@ func TestFencedFollowerStopsCounting(t *testing.T) {
 func TestLastReplicaStandingLosesPower(t *testing.T) {
 	script(t, "async", func(s scenario) {
 		n := s.leader()
+		flushed := n.fs.Clone().Crash(storage.CrashNone) // taken early, since an idle log is soon flushed
 		s.net.hold = holdReplication(n, 7*time.Second)
 		for _, i := range []int{1, 2} {
 			follower := s.after(n, i)
@@ -179,10 +180,10 @@ func TestLastReplicaStandingLosesPower(t *testing.T) {
 			s.within(3*time.Second, "it serves", follower.serving)
 		}
 		s.within(0, "an ISR of one", func() bool { return len(s.state().ISR) == 1 })
-		epoch := s.state().LeaderEpoch
 		n.crash(true)
-		n.start() // it may lead again if its log has kept all that the eligible replica has
-		s.within(3*time.Second, "an election", func() bool { return s.state().Leader != wire.NoNode && s.state().LeaderEpoch > epoch })
+		n.fs = flushed
+		n.start()
+		s.leadershipLeaves(n, 3*time.Second)
 		s.within(0, "a lossless election", func() bool { return s.state().LossEpoch == 0 })
 	})
 }

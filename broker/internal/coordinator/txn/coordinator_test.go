@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -204,6 +205,22 @@ func TestTimeoutAndExpiry(t *testing.T) {
 	}
 	if r.init(p, ok).ID == p.ID {
 		t.Fatal("the producer id was given out twice")
+	}
+}
+
+func TestChurnOfIDsLevelsOff(t *testing.T) {
+	r := newRig(t)
+	const perPeriod = 7
+	for n := range 10 * perPeriod {
+		p := r.init(Producer{TxnID: fmt.Sprint(n), ID: wire.NoProducer, Protocol: V2}, ok)
+		r.add(p, ok, a)
+		if n%3 > 0 { // the others time out
+			r.end(p, n%3 == 1, ok)
+		}
+		r.Advance(IDRetention / perPeriod)
+		if live, want := r.Compact(), min(n+1, perPeriod); live != want {
+			t.Fatalf("after %d ids, %d are stored, want %d", n+1, live, want)
+		}
 	}
 }
 
