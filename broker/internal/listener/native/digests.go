@@ -1,7 +1,6 @@
 package native
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,6 +16,8 @@ const (
 	// localCheckInterval bounds for how long a cached digest hides a change of a local replica
 	// that the metadata does not show. Other brokers never know of one.
 	localCheckInterval = 250 * time.Millisecond
+	// digestLifetime keeps deleted topics from piling up in the cache.
+	digestLifetime = 5 * time.Minute
 )
 
 // A digest is a hash that every broker computes alike. It is never 0.
@@ -87,32 +88,28 @@ func (d *cachedDigest) holds(known uint64, code func(partition int32) wire.Code,
 	return true
 }
 
-// A digestCache has at most one entry for each topic of the last image that it was given.
-// The zero value is empty. It is safe for concurrent use.
+// A digestCache has at most one entry for each topic. The zero value is empty. It is safe for concurrent use.
 type digestCache struct {
-	mu     sync.Mutex
-	image  *coord.Image
-	topics map[wire.TopicID]*cachedDigest
+	mu      sync.Mutex
+	topics  map[wire.TopicID]*cachedDigest
+	clearAt time.Duration
 }
 
-func (c *digestCache) get(image *coord.Image, t *coord.Topic) *cachedDigest {
+func (c *digestCache) get(t *coord.Topic, now time.Duration) *cachedDigest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.image == nil {
-		c.image, c.topics = image, map[wire.TopicID]*cachedDigest{}
+	if c.topics == nil || now >= c.clearAt {
+		c.topics, c.clearAt = map[wire.TopicID]*cachedDigest{}, now+digestLifetime
 	}
-	for before, after := range image.TopicChanges(c.image) {
-		delete(c.topics, cmp.Or(before, after).ID)
+	if d := c.topics[t.ID]; d != nil && d.topic == t {
+		return d
 	}
-	c.image = image
-	return c.topics[t.ID]
+	return nil
 }
 
 // put follows get.
 func (c *digestCache) put(d *cachedDigest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.image.TopicByID(d.topic.ID) == d.topic {
-		c.topics[d.topic.ID] = d
-	}
+	c.topics[d.topic.ID] = d
 }

@@ -70,7 +70,7 @@ func (s *Server) addTopics(resp *wire.MetadataResponse, image *coord.Image, req 
 			if i := len(resp.Topics); !req.All && i < len(req.Known) {
 				known = req.Known[i]
 			}
-			m.Partitions, m.Digest = s.partitionsUnless(known, image, t, resp.Nodes)
+			m.Partitions, m.Digest = s.partitionsUnless(known, t, resp.Nodes)
 		}
 		if m.Partitions != nil {
 			m.Growths = t.Growths
@@ -83,12 +83,12 @@ func (s *Server) addTopics(resp *wire.MetadataResponse, image *coord.Image, req 
 }
 
 // partitionsUnless returns a topic's digest, and its partitions unless that is the known one.
-func (s *Server) partitionsUnless(known uint64, image *coord.Image, t *coord.Topic, nodes []wire.NodeAddr) ([]wire.PartitionMeta, uint64) {
+func (s *Server) partitionsUnless(known uint64, t *coord.Topic, nodes []wire.NodeAddr) ([]wire.PartitionMeta, uint64) {
 	code := func(n int32) wire.Code {
 		return s.reachable(wire.PartitionID{Topic: t.ID, Partition: n}, t.Partitions[n].Leader, nodes)
 	}
 	cached := known != 0 && len(t.Partitions) >= minCachedPartitions
-	if cached && s.digests.get(image, t).holds(known, code, s.Node.Now().Mono) {
+	if cached && s.digests.get(t, s.Node.Now().Mono).holds(known, code, s.Node.Now().Mono) {
 		return nil, known
 	}
 	partitions := make([]wire.PartitionMeta, len(t.Partitions))

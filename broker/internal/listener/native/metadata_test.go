@@ -53,6 +53,10 @@ func TestKnownTopicIsNotWalkedForEachRequest(t *testing.T) {
 	f("as soon as it is back", minCachedPartitions)
 	r.Must(r.Submit(coord.AddPartitions{ID: r.Node.Image().Topic("wide").ID, Total: minCachedPartitions + 1}))
 	f("after a growth", minCachedPartitions+1)
+	r.s.digests.get(r.Node.Image().Topic("t"), r.Now().Mono+digestLifetime)
+	if len(r.s.digests.topics) > 0 {
+		t.Error("an unused digest is kept")
+	}
 }
 
 func TestCachedDigestFollowsOtherLeaders(t *testing.T) {
