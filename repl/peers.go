@@ -75,6 +75,19 @@ func (s *Set) SetCatchUpRate(rate int64) { s.fetchClient.SetCatchUpRate(rate) }
 // timeout even to fetches that ask for no records.
 func (s *Set) SilentLeaders() (nodes []wire.NodeID) { return s.fetchClient.SilentLeaders() }
 
+// SetParking says whether idle fetches, of this node and of its followers, may wait for seconds.
+// A leader is then slower to notice that a follower has gone, so turn it off at the first sign
+// of what may lead to SetStale. It is off at first.
+func (s *Set) SetParking(on bool) {
+	s.fetchClient.SetParking(on)
+	s.fetchServer.SetParking(on)
+}
+
+// ReplicatesWith reports whether this node and peer exchange more than parked fetches, or fail to.
+func (s *Set) ReplicatesWith(peer wire.NodeID) bool {
+	return s.fetchServer.Active(peer) || s.fetchClient.Active(peer)
+}
+
 // WantedCompaction returns the offset up to which this replica must be compacted
 // before it can serve another one's repair, or -1. Any goroutine may call it.
 func (p *Partition) WantedCompaction() wire.Offset { return p.donor.WantedCompaction() }

@@ -27,6 +27,7 @@ type Client struct {
 	brokerEpoch atomic.Int64             // 0 until the broker is registered
 	tokens      atomic.Uint64            // the highest number given to a session or a token
 	catchUp     atomic.Pointer[throttle] // nil: unlimited
+	parking     atomic.Bool              // see SetParking
 	bytesIn     mem.Counter
 
 	mu       sync.Mutex
@@ -58,7 +59,7 @@ func (c *Client) fetcherFor(leader wire.NodeID, lane Lane) *fetcher {
 	r := route{leader, lane}
 	if c.fetchers[r] == nil {
 		f := &fetcher{client: c, route: r, pending: map[*disk.Monitor]int{}, links: map[wire.PartitionID]*link{}}
-		f.retry.F = f.release
+		f.retry.F, f.resume.F = f.release, f.send
 		c.fetchers[r] = f
 	}
 	return c.fetchers[r]

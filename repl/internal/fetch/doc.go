@@ -8,7 +8,8 @@
 //	per partition  Cursor                              Source
 //
 // A route is a peer and a lane. Both ends remember the positions, so a request
-// carries only those that changed, and an idle partition costs nothing.
+// carries only those that changed, and an idle partition costs nothing. An idle
+// route costs one parked request every two seconds.
 //
 // Invariants:
 //   - Each position has a token, and a session sends at most one result per token.

@@ -35,7 +35,8 @@ func (x *exchange) finish(body *mem.Buf, err error) {
 	f := x.fetcher
 	took := f.client.rt.Mono() - x.sent
 	if err != nil {
-		f.failed(x.req.Session, took, err)
+		parked := max(time.Duration(x.req.MaxWaitMillis)*time.Millisecond-fetchWait, 0)
+		f.failed(x.req.Session, took-parked, err)
 		return
 	}
 	f.received(x.req.Session, took, &x.resp, body)

@@ -25,6 +25,9 @@ type pair struct {
 	network  []func()
 	requests []wire.ReplicaFetchRequest
 	results  []wire.Code
+
+	highWatermark wire.Offset
+	lastDone      func(*mem.Buf, error) // ends the newest request
 }
 
 func newPair(t *testing.T) *pair {
@@ -38,7 +41,7 @@ func newPair(t *testing.T) *pair {
 
 func (p *pair) FetchView() View {
 	v := p.Log.View()
-	return View{Log: v, End: v.End(), Epoch: p.epoch, Leading: true}
+	return View{Log: v, End: v.End(), HighWatermark: p.highWatermark, Epoch: p.epoch, Leading: true}
 }
 
 func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
@@ -47,6 +50,7 @@ func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*me
 			c.ReplyError(err)
 		}
 	}
+	p.lastDone = done
 	p.requests = append(p.requests, *req.(*wire.ReplicaFetchRequest))
 	p.network = append(p.network, func() { wire.CallLocal(serve, req, resp, done) })
 }

@@ -31,7 +31,8 @@ const (
 type fetcher struct {
 	client *Client
 	route
-	retry mem.Timer // ends the hold after a failure
+	retry  mem.Timer // ends the hold after a failure
+	resume mem.Timer // sends the request that ends the parking
 
 	mu          sync.Mutex
 	links       map[wire.PartitionID]*link
@@ -48,6 +49,8 @@ type fetcher struct {
 	backoff     time.Duration         // after the last failure; 0 after a success
 	limit       fetchLimit
 	silentSince time.Duration // when a request timed out, unless the leader has responded since; else 0
+	idle        int           // requests in a row without positions
+	parkedUntil time.Duration // when the response to a parked request is late; 0: none is parked
 }
 
 // A link is one partition of a fetcher, whose mutex guards it.
@@ -83,6 +86,7 @@ func (f *fetcher) remove(c *Cursor) {
 }
 
 func (f *fetcher) enqueue(l *link) {
+	f.unpark()
 	if !l.queued {
 		l.queued = true
 		f.changed = append(f.changed, l)
@@ -129,6 +133,9 @@ func (f *fetcher) nextRequest() *exchange {
 	n := min(len(f.changed), maxPositions)
 	if f.silentSince != 0 { // a small exchange tells a broken link from a slow one
 		wait, bytes, n = 0, 0, min(n, probePositions)
+	}
+	if f.maybePark(n, bytes) {
+		wait = parkedWait
 	}
 	_, most := f.credits()
 	f.keep = most - 1
@@ -207,7 +214,7 @@ func (f *fetcher) failed(session uint64, took time.Duration, err error) {
 	if f.backoff == 0 {
 		f.client.rt.Log.Debug("replica fetch failed", "leader", f.node, "err", err)
 	}
-	f.session, f.inFlight = 0, 0
+	f.session, f.inFlight, f.parkedUntil = 0, 0, 0
 	f.limit.failed(took)
 	if _, responded := err.(*wire.Error); responded {
 		f.silentSince = 0
@@ -228,16 +235,17 @@ func (f *fetcher) received(session uint64, took time.Duration, resp *wire.Replic
 		bytes += len(results[i].Data)
 	}
 	f.client.Charge(f.lane, bytes)
+	held := time.Duration(resp.HeldMicros) * time.Microsecond
 	inline := bytes <= maxInlineBytes && len(*f.client.disks.Load()) == 1
 	f.mu.Lock()
 	if session == f.session {
 		f.inFlight--
 		f.backoff, f.silentSince = 0, 0
 		if resp.Credits {
-			f.window.received(took-time.Duration(resp.HeldMicros)*time.Microsecond, len(results))
+			f.window.received(took-held, len(results))
 		}
 	}
-	f.limit.received(bytes, took)
+	f.limit.received(bytes, took-max(held-fetchWait, 0)) // parking says nothing about bandwidth
 	f.holds++
 	f.mu.Unlock()
 	for i := range results {

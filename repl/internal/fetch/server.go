@@ -24,6 +24,7 @@ type Server struct {
 	rt                 *sched.Runtime
 	source             func(wire.PartitionID) *Source
 	requests, bytesOut mem.Counter
+	parking            atomic.Bool // see SetParking
 
 	mu       sync.Mutex
 	sessions atomic.Pointer[sessionTable] // stored under mu

@@ -27,6 +27,7 @@ type session struct {
 	collecting  atomic.Bool // a goroutine in respond is building or sending a response
 
 	throttledUntil atomic.Int64 // see Server.Throttled
+	parkedUntil    atomic.Int64 // when the request after a parked one is late; 0: not parked; written under mu
 
 	urgent feedQueue // feeds with changes worth a response
 	lazy   feedQueue // feeds of which only watermarks changed
@@ -47,6 +48,7 @@ type credit struct {
 	call              *wire.Call
 	maxBytes          int
 	arrived, deadline time.Duration
+	parked            bool // when it arrived
 }
 
 // accept makes c a waiting request and records its positions.
@@ -69,9 +71,10 @@ func (s *session) accept(c *wire.Call, req *request) error {
 		req.displaced = append(req.displaced, s.credits[0].call)
 		s.credits = slices.Delete(s.credits, 0, 1)
 	}
-	now, wait := s.server.rt.Mono(), min(time.Duration(req.MaxWaitMillis)*time.Millisecond, sessionTimeout)
+	now := s.server.rt.Mono()
+	wait := s.grantWait(time.Duration(req.MaxWaitMillis)*time.Millisecond, now)
 	s.ahead = uint64(req.Ahead)
-	s.setCredits(append(s.credits, credit{c, int(min(req.MaxBytes, maxFetchBytes)), now, now + wait}), now)
+	s.setCredits(append(s.credits, credit{c, int(min(req.MaxBytes, maxFetchBytes)), now, now + wait, wait > fetchWait}), now)
 	return nil
 }
 
@@ -160,6 +163,9 @@ func (s *session) respond() {
 		}
 		once()
 	}
+	if s.parkedUntil.Load() != 0 && s.lazy.length.Load() > 0 {
+		s.wake()
+	}
 }
 
 // expire completes a request whose deadline has passed. Should its results overtake
@@ -204,6 +210,13 @@ func (s *session) collect() (c *wire.Call, r *response) {
 	}
 	r.Credits, r.HeldMicros = true, uint32((now - oldest.arrived).Microseconds())
 	s.setCredits(slices.Delete(s.credits, 0, 1), now)
+	switch {
+	case !oldest.parked:
+	case len(r.Results) > 0:
+		s.unpark()
+	case len(s.credits) == 0:
+		s.setDeadline(now + parkedTimeout)
+	}
 	return oldest.call, r
 }
 
