@@ -201,6 +201,9 @@ const (
 	// of their own, instead of as JSON in a Manage request.
 	PeerMessages = 5
 
+	// Idle links between non-voters carry no heartbeats and are left out of delay reports. Idle replica fetches wait longer.
+	RestingLinks = 5
+
 	// A replica that missed the election of an unverified leader, and has more records, has it repeated.
 	RepeatedElections = 5
 

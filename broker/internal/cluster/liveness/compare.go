@@ -43,6 +43,7 @@ func (y symptom) String() string {
 type comparison struct {
 	suspect *session
 	peers   []*session
+	survey  *survey
 	level   func(wire.Delay) time.Duration // of the suspect: steady or peak
 }
 
@@ -83,19 +84,24 @@ func (c comparison) disk() symptom {
 	return y
 }
 
-// link needs most of the suspect's links to be slow, as measured from either end.
+// link needs most of the suspect's links to be slow, as measured from either end. Resting links do not count.
 func (c comparison) link() symptom {
 	var slow []time.Duration
+	awake := 0
 	for _, p := range c.peers {
-		in, out := p.delayTo(c.suspect), c.suspect.delayTo(p)
+		in, polled := findLink(p.delays().Peers, c.suspect.Node)
+		out, polls := findLink(c.suspect.delays().Peers, p.Node)
+		if polled || polls {
+			awake++
+		}
 		if d := max(c.beyond(in.RoundTrip, in, heartbeatRoundTrips), c.beyond(out.RoundTrip, out, heartbeatRoundTrips)); d > 0 {
 			slow = append(slow, d)
 		}
 	}
-	if 2*len(slow) <= len(c.peers) {
+	if 2*len(slow) <= awake {
 		return symptom{}
 	}
-	others := median(c.amongPeers(c.peers, func(l wire.PeerDelay) wire.Delay { return l.RoundTrip }))
+	others, _ := c.survey.medians(c.suspect)
 	return symptom{what: "a round trip to it takes", delay: slices.Min(slow), others: others, bySending: true, byReceiving: true}
 }
 
@@ -118,8 +124,8 @@ func (c comparison) asLeader() symptom {
 		return symptom{}
 	}
 	y.delay = slices.Min(slow)
-	links := c.amongPeers(c.peers, func(l wire.PeerDelay) wire.Delay { return l.RoundTrip })
-	y.others = max(y.others, median(links), median(c.amongPeers(c.peers, copyDelay)))
+	roundTrip, copying := c.survey.medians(c.suspect)
+	y.others = max(y.others, roundTrip, copying)
 	return y
 }
 
@@ -127,7 +133,7 @@ func (c comparison) asLeader() symptom {
 // too, that leader may be the cause, and most leaders must agree.
 func (c comparison) asFollower() (found symptom) {
 	leaders, agree := 0, 0
-	for i, p := range c.peers {
+	for _, p := range c.peers {
 		l := p.delayTo(c.suspect)
 		if peak(l.Copy) > 0 {
 			leaders++
@@ -136,11 +142,11 @@ func (c comparison) asFollower() (found symptom) {
 		if y.delay == 0 {
 			continue
 		}
-		others := c.amongPeers(c.peers[i:i+1], copyDelay)
-		if len(others) == 0 {
+		others := c.survey.slowestFollower(p, c.suspect)
+		if others == 0 {
 			continue
 		}
-		y.others = max(slices.Max(others), peak(p.delays().Flush))
+		y.others = max(others, peak(p.delays().Flush))
 		if !y.marked() {
 			continue
 		}
@@ -169,7 +175,7 @@ func (c comparison) peersCouldCarry(y symptom) bool {
 	for _, p := range c.peers {
 		d := p.delays()
 		sent, received = max(sent, d.Bandwidth/slowFactor), max(received, d.Bandwidth/slowFactor)
-		if !c.congested(p, y.delay/(slowFactor*slowFactor)) {
+		if !c.survey.congested(p, c.suspect, y.delay/(slowFactor*slowFactor)) {
 			sent, received = max(sent, d.Sent), max(received, d.Received)
 		}
 	}
@@ -177,24 +183,6 @@ func (c comparison) peersCouldCarry(y symptom) bool {
 	// Two followers of the same partitions never report quite the same rate.
 	enough := (!y.bySending || sent >= load.Sent) && (!y.byReceiving || received >= load.Received*9/10)
 	return enough || mem.Mutant("busy broker taken for slow")
-}
-
-// congested reports whether records are late by over least on half of p's links with the other peers.
-// Its traffic is then no proof that it copes, and only a trial shows spare bandwidth.
-func (c comparison) congested(p *session, least time.Duration) bool {
-	c.level = peak
-	measured, late := 0, 0
-	for _, other := range c.peers {
-		for _, l := range [...]wire.PeerDelay{p.delayTo(other), other.delayTo(p)} {
-			if peak(l.Copy) > 0 {
-				measured++
-			}
-			if c.beyond(l.Copy, l, copyRoundTrips) > least {
-				late++
-			}
-		}
-	}
-	return late > 0 && 2*late >= measured
 }
 
 // beyond returns the level of d, or 0 if it is short or the distance of link l explains it.
@@ -207,20 +195,6 @@ func (c comparison) beyond(d wire.Delay, l wire.PeerDelay, roundTrips time.Durat
 	}
 	return c.level(d)
 }
-
-// amongPeers returns the peaks of one kind of delay, wherever one of from has measured it on a peer.
-func (c comparison) amongPeers(from []*session, kind func(wire.PeerDelay) wire.Delay) (peaks []time.Duration) {
-	for _, a := range from {
-		for _, b := range c.peers {
-			if d := peak(kind(a.delayTo(b))); d > 0 {
-				peaks = append(peaks, d)
-			}
-		}
-	}
-	return peaks
-}
-
-func copyDelay(l wire.PeerDelay) wire.Delay { return l.Copy }
 
 // median sorts all, and returns the higher median or 0.
 func median(all []time.Duration) time.Duration {
@@ -247,9 +221,13 @@ func (s *session) ownDelay() time.Duration {
 }
 
 func (s *session) delayTo(other *session) wire.PeerDelay {
-	all := s.delays().Peers
-	if i, ok := slices.BinarySearchFunc(all, other.Node, func(l wire.PeerDelay, n wire.NodeID) int { return cmp.Compare(l.Node, n) }); ok {
-		return all[i]
+	l, _ := findLink(s.delays().Peers, other.Node)
+	return l
+}
+
+func findLink(all []wire.PeerDelay, to wire.NodeID) (_ wire.PeerDelay, ok bool) {
+	if i, ok := slices.BinarySearchFunc(all, to, func(l wire.PeerDelay, n wire.NodeID) int { return cmp.Compare(l.Node, n) }); ok {
+		return all[i], true
 	}
-	return wire.PeerDelay{}
+	return wire.PeerDelay{}, false
 }

@@ -90,6 +90,7 @@ func (d *Detector) tick() (actions []func()) {
 	v.tick(image.Brokers(), image.Version())
 	v.comparesDelays = image.Level() >= feature.SlowBrokers && len(v.sessions) > 1
 	v.judgeSpeeds(image, v.meters.tick(d.clock.Now().Mono))
+	v.ageRest(image, image.Level() >= feature.RestingLinks)
 	d.judges.Store(v.judges())
 	d.stale.Store(v.stale())
 	actions = d.appendTrial(actions)
@@ -112,7 +113,7 @@ func (d *Detector) tick() (actions []func()) {
 // appendPolls adds the checks of a broker that are due.
 func (d *Detector) appendPolls(actions []func(), s *session) []func() {
 	node, v := s.Node, &d.view
-	if !s.heartbeat.busy {
+	if !s.heartbeat.busy && !s.resting {
 		s.heartbeat.busy = true
 		actions = append(actions, func() { d.poll(s, node, 0) })
 	}
@@ -122,7 +123,7 @@ func (d *Detector) appendPolls(actions []func(), s *session) []func() {
 	if s.heartbeat.silence == v.timeout { // or its calls would wait out their long timeout
 		actions = append(actions, func() { d.peers.Reset(node, peer.Service) })
 	}
-	if !s.replicaPort.busy && s.Addr(coord.ListenerReplica) != "" {
+	if !s.replicaPort.busy && !s.portRests() && s.Addr(coord.ListenerReplica) != "" {
 		s.replicaPort.busy = true
 		actions = append(actions, func() { d.pollReplicaPort(s, node) })
 	}

@@ -74,9 +74,13 @@ func (d *Detector) WriteMetrics(w *metrics.Writer) {
 		metrics.Bool(d.metadata.Image().Demotion(d.view.self).Slow))
 	w.Family("teralog_peer_delay_seconds", metrics.Gauge,
 		"Steady delay of another broker: the round_trip of heartbeats, or its time to copy this broker's records.", "peer", "kind")
-	for _, l := range d.Delays().Peers {
-		w.Sample(steady(l.RoundTrip).Seconds(), fmt.Sprint(l.Node), "round_trip")
-		w.Sample(steady(l.Copy).Seconds(), fmt.Sprint(l.Node), "copy")
+	delays := d.Delays()
+	for _, b := range d.metadata.Image().Brokers() {
+		if b.Node != d.view.self {
+			l, _ := findLink(delays.Peers, b.Node)
+			w.Sample(steady(l.RoundTrip).Seconds(), fmt.Sprint(b.Node), "round_trip")
+			w.Sample(steady(l.Copy).Seconds(), fmt.Sprint(b.Node), "copy")
+		}
 	}
 }
 

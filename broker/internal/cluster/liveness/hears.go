@@ -7,5 +7,5 @@ func (d *Detector) Hears(node wire.NodeID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := d.view.session(node)
-	return s != nil && s.recent() && s.report.Incarnation == s.Incarnation
+	return s != nil && (s.recent() || s.resting) && s.report.Incarnation == s.Incarnation
 }

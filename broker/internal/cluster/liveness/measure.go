@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -94,6 +95,7 @@ func (d *Detector) Measure(set *repl.Set, dirs []*storage.Dir, now mem.Now) {
 	m.received.advance(stats.BytesIn, now.Mono)
 
 	for _, s := range v.sessions {
+		s.inUse = d.peers.TakeTrouble(s.Node, peer.Service, TickInterval) || set.ReplicatesWith(s.Node)
 		inSync, outside := set.TakeFollowerDelays(s.Node)
 		s.copying.add(inSync)
 		if outside > 0 && v.countsOutsideISR(s, outside, image) {
@@ -196,7 +198,7 @@ func (v *view) metadataHung() bool {
 	return s != nil && len(s.Dirs) > 0 && slices.Contains(v.meters.hung, s.Dirs[0].ID)
 }
 
-// Delays returns this broker's measurements, for a heartbeat response.
+// Delays returns this broker's measurements, for a heartbeat response. It omits the resting links.
 func (d *Detector) Delays() wire.DelayReport {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -206,7 +208,7 @@ func (d *Detector) Delays() wire.DelayReport {
 		Sent: m.sent.perSecond, Received: m.received.perSecond, Bandwidth: d.view.trial.result(m.now),
 	}
 	for _, s := range d.view.sessions {
-		if s.Node != d.view.self {
+		if s.Node != d.view.self && s.unneeded < restTicks {
 			r.Peers = append(r.Peers, wire.PeerDelay{
 				Node: s.Node, DistanceMicros: micros(s.distance.longest()), RoundTrip: s.roundTrip.summary, Copy: s.copying.summary,
 			})

@@ -20,6 +20,10 @@ type session struct {
 	replicaPort probe // unused without a replica listener
 	clientPorts []*clientPort
 
+	inUse    bool // the link carried records or a late request at the last measurement
+	unneeded int  // for which nothing has depended on the link
+	resting  bool // no heartbeat is outstanding or due, and the evidence does not age
+
 	refusals int                          // consecutive
 	report   wire.BrokerHeartbeatResponse // the last one
 	stalled  int                          // for which report.Applied has been behind and unchanged
@@ -66,7 +70,9 @@ func newSession(b *coord.Broker, timeout int) *session {
 func (s *session) silent() bool { return s.heartbeat.silence >= s.timeout }
 
 // recent reports whether the broker's report describes the present.
-func (s *session) recent() bool { return s.heartbeat.open && s.heartbeat.silence <= recentTicks }
+func (s *session) recent() bool {
+	return !s.resting && s.heartbeat.open && s.heartbeat.silence <= recentTicks
+}
 
 // serving reports whether the broker is in service and in contact with this one.
 func (s *session) serving() bool { return s.Active() && s.recent() }
@@ -81,7 +87,7 @@ func (s *session) lacksLink(other *session) bool {
 
 // record notes the outcome of a heartbeat. It returns whether to poll again at once.
 func (s *session) record(resp *wire.BrokerHeartbeatResponse, err error) (again bool) {
-	again = err == nil || s.heartbeat.open // dial at once when a working connection breaks
+	again = s.heartbeat.open // dial at once when a working connection breaks
 	s.heartbeat.finish(err)
 	if s.refusals++; !errors.Is(err, syscall.ECONNREFUSED) {
 		s.refusals = 0
@@ -91,6 +97,7 @@ func (s *session) record(resp *wire.BrokerHeartbeatResponse, err error) (again b
 			s.stalled = 0
 		}
 		s.report = *resp
+		again = !s.maybeRest()
 	}
 	return again
 }

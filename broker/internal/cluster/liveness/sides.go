@@ -13,7 +13,7 @@ import (
 // for yet. Every broker keeps track of them, so that a new controller knows them at once.
 func (v *view) suspects(r roles) (nodes []wire.NodeID) {
 	for _, s := range v.sessions {
-		if s.Fenced {
+		if s.Fenced || s.resting {
 			continue
 		}
 		restoring := v.controller == v.self && s.recovered > 0 && len(r.Demotion(s.Node).Peers) > 0

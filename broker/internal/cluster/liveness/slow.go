@@ -63,8 +63,9 @@ func (v *view) judgeSpeeds(r roles, missed int) {
 	}
 	v.ticks++
 	if v.ticks%compareTicks == 0 || missed >= compareTicks {
+		links := &survey{brokers: v.peersOf(nil)}
 		for _, s := range v.sessions {
-			v.compare(s)
+			v.compare(s, links)
 			if s.slow.evidence == "" {
 				s.slow.found = 0 // before this tick's verdict
 			}
@@ -91,13 +92,13 @@ func (v *view) judges() bool { return v.comparesDelays && slices.Contains(v.vote
 
 // compare looks for evidence that s is slow. A suspicion is enough to keep a broker demoted,
 // or if the operator has drained it.
-func (v *view) compare(s *session) {
+func (v *view) compare(s *session, links *survey) {
 	w := &s.slow
 	w.evidence, w.unproven, w.suspected, w.failsDials = "", false, false, false
 	if !v.judges() {
 		return
 	}
-	c := comparison{suspect: s, peers: v.peersOf(s), level: peak}
+	c := comparison{suspect: s, peers: v.peersOf(s), survey: links, level: peak}
 	found := c.symptoms()
 	if len(found) == 0 {
 		return

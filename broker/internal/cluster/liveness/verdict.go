@@ -37,6 +37,7 @@ type view struct {
 	side          side
 	undecided     undecided
 
+	calm      int // ticks for which this broker has had no doubts
 	adrift    int // ticks for which this broker may have missed metadata
 	outranked int // ticks for which another voter has had better links
 	grace     int // ticks for which broken links still count as this broker's own fault
@@ -70,9 +71,9 @@ func (v *view) tick(brokers []*coord.Broker, version wire.Offset) {
 		v.sessions = next
 	}
 	for _, s := range v.sessions {
-		s.heartbeat.silence++
-		count(&s.replicaPort.silence, s.Node != v.self && s.Addr(coord.ListenerReplica) != "")
-		if s.report.Applied < version {
+		count(&s.heartbeat.silence, !s.resting)
+		count(&s.replicaPort.silence, s.Node != v.self && !s.portRests() && s.Addr(coord.ListenerReplica) != "")
+		if !s.resting && s.report.Applied < version {
 			s.stalled++
 		}
 		count(&s.deaf, s.recent() && s.Node != v.self && s.misses(v.self))

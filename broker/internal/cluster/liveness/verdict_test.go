@@ -25,11 +25,15 @@ type model struct {
 	paused    wire.NodeID
 	ticks     int
 	leaders   int // of each broker
+	mayRest   bool
+	clocks    []wire.ClockReading
+	polls     []int // that each broker has completed
 }
 
 func newModel(t *testing.T, size int) *model {
 	m := &model{t: t, leaders: 1, demotions: map[wire.NodeID]coord.Demotion{}, versions: make([]wire.Offset, size)}
 	m.delays = make([]wire.DelayReport, size)
+	m.clocks, m.polls = make([]wire.ClockReading, size), make([]int, size)
 	for n := range wire.NodeID(size) {
 		m.views = append(m.views, &view{self: n + 1, controller: 1, timeout: int(MinTimeout / TickInterval), voters: []wire.NodeID{1, 2, 3}})
 		m.brokers = append(m.brokers, &coord.Broker{Registration: coord.Registration{Node: n + 1, Dirs: []coord.BrokerDir{{ID: wire.UUID{1}}}}, Epoch: 1})
@@ -53,6 +57,7 @@ func (m *model) expect(d time.Duration, want string) {
 			if v.self != m.paused {
 				v.tick(slices.Clone(m.brokers), m.versions[i])
 				v.judgeSpeeds(m, 0)
+				v.ageRest(m, m.mayRest)
 				got = append(got, m.apply(v.decide(m))...)
 				v.ageSuspects(m)
 				m.poll(v)
@@ -67,8 +72,9 @@ func (m *model) expect(d time.Duration, want string) {
 func (m *model) poll(v *view) {
 	for i, s := range v.sessions {
 		due := (m.ticks+i+2*int(v.self))%int(v.pollWait(s)/TickInterval) == 0
-		if due && s.Node != m.paused && !slices.Contains(m.cut, link{v.self, s.Node}) {
-			resp := &wire.BrokerHeartbeatResponse{Applied: m.versions[i], Delays: m.delays[i]}
+		if due && !s.resting && s.Node != m.paused && !slices.Contains(m.cut, link{v.self, s.Node}) {
+			resp := &wire.BrokerHeartbeatResponse{Applied: m.versions[i], Delays: m.delays[i], Clock: m.clocks[i]}
+			m.polls[v.self-1]++
 			m.views[i].report(resp)
 			s.record(resp, nil)
 		}

@@ -73,6 +73,7 @@ type link struct {
 	dialing  bool
 	sending  bool // a goroutine is in send's loop, which keeps calls in order
 	armed    bool // expiry is set
+	failed   bool // since takeTrouble
 	closed   bool
 }
 
@@ -165,7 +166,7 @@ func (l *link) connected(conn Conn, err error) {
 	l.dialing, l.nextDial = false, now+dialGap
 	closed := l.closed
 	if err != nil {
-		failed, l.queued = l.queued, nil
+		failed, l.queued, l.failed = l.queued, nil, true
 	} else if !closed {
 		// Half, since a connection may free a call's slot after its callback.
 		l.conn, l.window = conn, max(min(int(conn.Hello().MaxInFlight), MaxInFlight)/2, 1)
@@ -211,13 +212,26 @@ func classify(to wire.NodeID, err error) (broken bool, _ error) {
 	return true, &transportError{wire.CodeTimeout, to, fmt.Errorf("%w: %w", wire.ErrConnLost, err)}
 }
 
+// oldest returns the list that begins with the oldest call, if there is one.
+func (l *link) oldest() []*call {
+	if len(l.sent) > 0 {
+		return l.sent
+	}
+	return l.queued
+}
+
+func (l *link) takeTrouble(patience time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	failed, oldest := l.failed, l.oldest()
+	l.failed = false
+	return failed || len(oldest) > 0 && oldest[0].deadline-timeouts[l.channel]+patience < l.config.Now().Mono
+}
+
 func (l *link) expire() {
 	now := l.config.Now().Mono
 	l.mu.Lock()
-	oldest := l.sent
-	if len(oldest) == 0 {
-		oldest = l.queued
-	}
+	oldest := l.oldest()
 	if len(oldest) > 0 && l.receiving() {
 		oldest[0].deadline = max(oldest[0].deadline, now+time.Second)
 	}
@@ -242,7 +256,7 @@ func (l *link) receiving() bool {
 func (l *link) reset(cause error) {
 	l.mu.Lock()
 	conn, queued := l.conn, l.queued
-	l.conn, l.queued, l.sent = nil, nil, nil
+	l.conn, l.queued, l.sent, l.failed = nil, nil, nil, true
 	l.mu.Unlock()
 	if conn != nil {
 		conn.Close()

@@ -165,6 +165,13 @@ func (n *Network) linksTo(to wire.NodeID) *[channels]link {
 	return links
 }
 
+// TakeTrouble reports whether a call to a node has been waiting for longer than patience,
+// or the connection or a dial has failed since the last time that it was asked.
+func (n *Network) TakeTrouble(to wire.NodeID, ch Channel, patience time.Duration) bool {
+	links := n.linksTo(to)
+	return links != nil && links[ch].takeTrouble(patience)
+}
+
 var errReset = errors.New("connection reset by this broker")
 
 // Reset drops one connection and fails its calls. The next call dials again.

@@ -141,3 +141,30 @@ func TestCatchUpTimesOutOnlyWithoutProgress(t *testing.T) {
 		t.Fatal("a stalled call did not end")
 	}
 }
+
+func TestTrouble(t *testing.T) {
+	f := newFixture()
+	check := func(when string, want bool) {
+		t.Helper()
+		if got := f.TakeTrouble(2, Command, time.Second); got != want {
+			t.Errorf("%s: trouble is %v", when, got)
+		}
+	}
+
+	f.call(1)
+	check("with a new call", false)
+	f.dials[0](nil, syscall.ECONNREFUSED)
+	check("after a failed dial", true)
+	check("once that is known", false)
+	f.call(2)
+	f.pass(2 * time.Second)
+	check("during a long dial", true)
+	f.connect()
+	f.answer(nil)
+	check("without a response", true)
+	f.answer(wire.Errorf(wire.CodeConflict, "refused"))
+	check("after a refusal", false)
+	f.call(1)
+	f.answer(wire.ErrConnLost)
+	check("after a lost connection", true)
+}

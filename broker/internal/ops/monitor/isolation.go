@@ -33,6 +33,7 @@ func (m *Isolation) Check() {
 	detector, set := m.Node.Detector(), m.Node.Set()
 	detector.Measure(set, m.Node.Dirs().Open(), m.Node.Now())
 	detector.Observe(m.unwritableDirs(), set.SilentLeaders())
+	set.SetParking(detector.Calm())
 	stale := detector.Stale()
 	set.SetStale(stale)
 	m.permitDeletion(m.Node.Now().Mono)
