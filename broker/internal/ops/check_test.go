@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
@@ -115,6 +116,7 @@ func TestWhatHasNoRuleIsDenied(t *testing.T) {
 		}
 	}
 	for _, req := range []wire.Message{
+		&brokerapi.ChangesRequest{}, &brokerapi.ChangesRequest{Relay: true},
 		&wire.IntroduceRequest{}, &wire.ManageRequest{Action: "new"}, &wire.ManageRequest{Action: manageapi.Overview},
 		backupapi.Request{Action: "new"}.Message(), &wire.AlterMirrorRequest{Action: 99},
 		&wire.AlterTopicRequest{Action: 99}, &wire.AlterClusterRequest{Action: 99}, &wire.AlterUserRequest{Action: 99},

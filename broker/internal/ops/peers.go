@@ -135,5 +135,5 @@ func serveSizes(s *Services, _ *admission.Caller, req *brokerapi.SizesRequest, r
 }
 
 func serveChanges(s *Services, _ *admission.Caller, req *brokerapi.ChangesRequest, reply Reply) {
-	reply(s.Coordinators.Changes.Serve(req), nil)
+	s.Coordinators.Changes.Serve(req, func(resp *brokerapi.ChangesResponse) { reply(resp, nil) })
 }

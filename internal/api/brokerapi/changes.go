@@ -8,6 +8,7 @@ import "github.com/teralog/teralog/wire"
 type ChangesRequest struct {
 	Feed     wire.UUID // of that response; with another, the broker starts from the beginning
 	Position int64
+	Relay    bool // asks only for Feeds
 }
 
 // A ChangesResponse lists each topic once.
@@ -17,4 +18,11 @@ type ChangesResponse struct {
 	Feed     wire.UUID // new at each start of the broker
 	Position int64
 	Topics   []wire.TopicID
+	Feeds    []FeedPosition // of the brokers in service, by node; empty if one did not respond
+}
+
+// A FeedPosition is how far a broker's feed has come.
+type FeedPosition struct {
+	Feed     wire.UUID
+	Position int64
 }

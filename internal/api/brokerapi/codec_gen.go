@@ -406,6 +406,7 @@ func (*ChangesRequest) API() API { return APIChanges }
 func (m *ChangesRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = append(dst, m.Feed[:]...)
 	dst = Append64(dst, m.Position)
+	dst = AppendBool(dst, m.Relay)
 	return dst
 }
 
@@ -413,6 +414,7 @@ func (m *ChangesRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *ChangesRequest) Decode(r *Reader, v Version) {
 	m.Feed = r.UUID()
 	m.Position = r.I64()
+	m.Relay = r.Bool()
 }
 
 // API implements Message.
@@ -426,6 +428,7 @@ func (m *ChangesResponse) AppendTo(dst []byte, v Version) []byte {
 	for j := range m.Topics {
 		dst = Append64(dst, m.Topics[j])
 	}
+	dst = appendSlice(dst, m.Feeds)
 	return dst
 }
 
@@ -437,4 +440,18 @@ func (m *ChangesResponse) Decode(r *Reader, v Version) {
 	for j := range m.Topics {
 		m.Topics[j] = TopicID(r.U64())
 	}
+	m.Feeds = readSlice(r, m.Feeds)
+}
+
+func (*FeedPosition) least() int { return 24 }
+
+func (m *FeedPosition) append(dst []byte) []byte {
+	dst = append(dst, m.Feed[:]...)
+	dst = Append64(dst, m.Position)
+	return dst
+}
+
+func (m *FeedPosition) decode(r *Reader) {
+	m.Feed = r.UUID()
+	m.Position = r.I64()
 }

@@ -21,8 +21,10 @@ const pollTimeout = 500 * time.Millisecond
 // A Cursor follows the feeds of all brokers for one service.
 type Cursor struct {
 	config    *Config
+	outages   *outages
 	seen      *coord.Image
-	positions map[wire.NodeID]brokerapi.ChangesRequest
+	positions map[wire.NodeID]brokerapi.FeedPosition
+	quiet     bool // the last poll found no change of a log
 }
 
 // Topics is the outcome of a poll.
@@ -32,7 +34,7 @@ type Topics struct {
 }
 
 // NewCursor returns a cursor whose first poll names every topic.
-func (f *Feed) NewCursor() *Cursor { return &Cursor{config: &f.config} }
+func (f *Feed) NewCursor() *Cursor { return &Cursor{config: &f.config, outages: &f.outages} }
 
 // Poll finds the topics whose metadata or logs have changed since the last call, which must
 // have ended. done runs on any goroutine.
@@ -43,30 +45,73 @@ func (c *Cursor) Poll(done func(Topics)) {
 		found.IDs = append(found.IDs, cmp.Or(after, before).ID)
 	}
 	c.seen = image
-	brokers := slices.DeleteFunc(image.Brokers(), func(b *coord.Broker) bool { return b.Fenced || b.Witness() && image.Load(b.Node).Replicas == 0 })
-	if image.Level() < feature.ChangeFeed || len(brokers) == 0 {
+	brokers := sources(image)
+	if image.Level() < feature.ChangeFeed {
 		done(Topics{found.IDs, true})
+		return
+	}
+	finish := func(logs Topics) {
+		c.quiet = len(logs.IDs) == 0 && !logs.All
+		ids := append(found.IDs, logs.IDs...)
+		slices.Sort(ids)
+		done(Topics{slices.Compact(ids), logs.All})
+	}
+	if !c.quiet || len(brokers) < minBrokersToRelay {
+		c.askAll(brokers, nil, finish)
+		return
+	}
+	// The last broker is the least likely to have a voter's work as well.
+	c.ask(brokers[len(brokers)-1], brokerapi.ChangesRequest{Relay: true}, func(resp *brokerapi.ChangesResponse) {
+		if resp == nil {
+			resp = new(brokerapi.ChangesResponse)
+		}
+		c.askAll(brokers, resp.Feeds, finish)
+	})
+}
+
+// sources returns the brokers that may lead a partition, in order.
+func sources(image *coord.Image) (nodes []wire.NodeID) {
+	for _, b := range image.Brokers() {
+		if !b.Fenced && (!b.Witness() || image.Load(b.Node).Replicas > 0) {
+			nodes = append(nodes, b.Node)
+		}
+	}
+	return nodes
+}
+
+// askAll advances the positions, and passes on the topics in no order. It skips the brokers whose
+// place in current holds the position that the cursor has already.
+func (c *Cursor) askAll(brokers []wire.NodeID, current []brokerapi.FeedPosition, done func(Topics)) {
+	if len(brokers) == 0 {
+		done(Topics{All: true})
 		return
 	}
 	old, responses := c.positions, make([]*brokerapi.ChangesResponse, len(brokers))
 	finished := work.Countdown(len(brokers), func() {
-		c.positions = make(map[wire.NodeID]brokerapi.ChangesRequest, len(brokers))
+		var found Topics
+		c.positions = make(map[wire.NodeID]brokerapi.FeedPosition, len(brokers))
 		for i, resp := range responses {
-			if node := brokers[i].Node; resp == nil {
+			node := brokers[i]
+			c.outages.note(node, resp == nil, c.config.Now().Mono)
+			if resp == nil {
 				c.positions[node], found.All = old[node], true
 			} else {
-				c.positions[node] = brokerapi.ChangesRequest{Feed: resp.Feed, Position: resp.Position}
+				c.positions[node] = brokerapi.FeedPosition{Feed: resp.Feed, Position: resp.Position}
 				found.IDs = append(found.IDs, resp.Topics...)
 			}
 		}
-		slices.Sort(found.IDs)
-		done(Topics{slices.Compact(found.IDs), found.All})
+		done(found)
 	})
-	for i, b := range brokers {
-		c.ask(b.Node, old[b.Node], func(resp *brokerapi.ChangesResponse) {
+	for i, node := range brokers {
+		take := func(resp *brokerapi.ChangesResponse) {
 			responses[i] = resp
 			finished()
-		})
+		}
+		if at := old[node]; i < len(current) && current[i] == at {
+			take(&brokerapi.ChangesResponse{Feed: at.Feed, Position: at.Position})
+		} else {
+			c.ask(node, brokerapi.ChangesRequest{Feed: at.Feed, Position: at.Position}, take)
+		}
 	}
 }
 

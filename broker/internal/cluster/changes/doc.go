@@ -7,4 +7,7 @@
 //
 // A Cursor may name a topic that has not changed. It never omits one that has, since it
 // says so when a broker could not be asked.
+//
+// While nothing changes, a Cursor asks only one broker, whose relay asks the others on behalf of all
+// cursors. If that fails, the Cursor asks them itself.
 package changes

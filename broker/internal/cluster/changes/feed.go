@@ -25,8 +25,10 @@ type Config struct {
 // A Feed records in which topics this broker has seen activity. It holds each existing topic at most once,
 // and works only when it is asked. It is safe for concurrent use.
 type Feed struct {
-	config Config
-	watch  *repl.Watch
+	config  Config
+	watch   *repl.Watch
+	relay   relay
+	outages outages
 
 	mu       sync.Mutex
 	position int64
@@ -42,7 +44,9 @@ type entry struct {
 
 // NewFeed returns a feed in which every topic with a leader here counts as changed.
 func NewFeed(c Config) *Feed {
-	return &Feed{config: c, watch: c.Set.Watch(), entries: map[wire.TopicID]*list.Element{}}
+	f := &Feed{config: c, watch: c.Set.Watch(), entries: map[wire.TopicID]*list.Element{}}
+	f.relay.cursor, f.outages.byNode = f.NewCursor(), map[wire.NodeID]outage{}
+	return f
 }
 
 // Note records a change that is not one of the topic's logs.
@@ -76,8 +80,16 @@ func (f *Feed) prune() {
 	f.pruneAt = 2 * len(f.entries)
 }
 
-// Serve responds to a Cursor.
-func (f *Feed) Serve(req *brokerapi.ChangesRequest) *brokerapi.ChangesResponse {
+// Serve responds to a Cursor. done runs on any goroutine, and must not change the response.
+func (f *Feed) Serve(req *brokerapi.ChangesRequest, done func(*brokerapi.ChangesResponse)) {
+	if req.Relay {
+		f.relay.serve(done)
+	} else {
+		done(f.since(req))
+	}
+}
+
+func (f *Feed) since(req *brokerapi.ChangesRequest) *brokerapi.ChangesResponse {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, p := range f.watch.Take(nil, f.config.Now()) {

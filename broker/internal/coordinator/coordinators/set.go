@@ -108,6 +108,7 @@ func (s *Set) Close() {
 
 // Health reports shards that are not served, and work that is stuck.
 func (s *Set) Health(r *health.Report) {
+	s.Changes.Health(r)
 	s.Groups.Health(r)
 	s.Txns.Health(r)
 	s.Txns.PartitionHealth(r, s.Txns.openPartitions)
