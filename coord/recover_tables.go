@@ -72,6 +72,26 @@ func (d *draft) noteRecovery(lost []wire.NodeID) {
 	}
 }
 
+// forgetRecoveries deletes what recoveries noted about t. Tiered storage empties ArchiveCheckTable.
+func (d *decision) forgetRecoveries(t *Topic) {
+	recoveries := slices.Collect(d.image.Items(recoveriesTable, ""))
+	if len(recoveries) == 0 {
+		return
+	}
+	for _, item := range recoveries {
+		d.forgetItem(recoveredTopicsTable, fmt.Sprintf("%d/%d", wire.NewReader(item.Value).I64(), t.ID))
+	}
+	for n := range t.States {
+		d.forgetItem(baselineTable, t.partitionID(n).String())
+	}
+}
+
+func (d *decision) forgetItem(table, key string) {
+	if _, ok := d.image.Get(table, key); ok {
+		d.emit(itemSet{Op{Table: table, Key: key, Delete: true}})
+	}
+}
+
 // MissedRecovery returns nil unless the quorum was recovered since node last registered.
 // The function reports whether the first such recovery knew a partition.
 func (i *Image) MissedRecovery(node wire.NodeID) (knew func(wire.PartitionID) bool) {
@@ -115,8 +135,6 @@ func (x *transition) awaitsArchive() bool {
 // endRecovery deletes the items that were for the election.
 func (x *transition) endRecovery() {
 	for _, table := range []string{baselineTable, ArchiveCheckTable} {
-		if item, ok := x.d.image.Get(table, x.id.String()); ok {
-			x.d.emit(itemSet{Op{Table: table, Key: item.Key, Delete: true}})
-		}
+		x.d.forgetItem(table, x.id.String())
 	}
 }

@@ -43,9 +43,15 @@ func (c DeleteTopic) decide(d *decision) error {
 	case t.Config.TrashPeriod > 0:
 		d.emit(alteration(t, d.now.Wall+t.Config.TrashPeriod.Milliseconds()))
 	default:
-		d.emit(topicDeleted{t.ID})
+		d.deleteTopic(t)
 	}
 	return nil
+}
+
+// deleteTopic deletes t for good.
+func (d *decision) deleteTopic(t *Topic) {
+	d.emit(topicDeleted{t.ID})
+	d.forgetRecoveries(t)
 }
 
 func (d *decision) trashedTopic(name string) (*Topic, error) {
@@ -84,7 +90,7 @@ func (c PurgeTopic) requestID() wire.UUID { return c.Request }
 func (c PurgeTopic) decide(d *decision) error {
 	t, err := d.trashedTopic(c.Name)
 	if err == nil {
-		d.emit(topicDeleted{t.ID})
+		d.deleteTopic(t)
 	}
 	return err
 }

@@ -90,7 +90,7 @@ func (c ImportTopic) clear(d *decision) error {
 			return invalid("the cluster is not empty: it has the topic %s", t.Name)
 		}
 	}
-	d.emit(topicDeleted{c.ID})
+	d.deleteTopic(d.image.TopicByID(c.ID))
 	return nil
 }
 
@@ -99,7 +99,7 @@ func (c ImportTopic) discard(d *decision, t *Topic) error {
 	if item, _ := d.image.Get(importTable, fmt.Sprint(c.ID)); item.Version < d.image.TableVersion(recoveriesTable) {
 		return d.endImport(*t, !t.Internal())
 	}
-	d.emit(topicDeleted{t.ID})
+	d.deleteTopic(t)
 	if _, repeats := d.image.Imported(c.ID); t.Config.Tiered || repeats > 0 {
 		return nil // the next restore counts on from it
 	}

@@ -164,7 +164,7 @@ func (u *upkeep) tendTopic(d *decision, t *Topic) bool {
 		period := t.Config.TrashPeriod
 		left := period - time.Duration(d.now.Age(t.PurgeAt-period.Milliseconds()))*time.Millisecond
 		if left <= 0 {
-			d.emit(topicDeleted{t.ID})
+			d.deleteTopic(t)
 			return true
 		}
 		u.next = min(u.next, d.now.Mono+left)
