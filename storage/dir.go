@@ -29,8 +29,9 @@ type Dir struct {
 	path     string
 	boot     string
 	lock     io.Closer
-	volume   Volume      // nil: its Sync cannot be believed
-	doubted  atomic.Bool // it said once that a file had failed, and not which
+	volume   Volume        // nil: its Sync cannot be believed
+	doubted  atomic.Bool   // it said once that a file had failed, and not which
+	syncing  chan struct{} // holds a token from the start of its Sync until doubted has the outcome
 	reserve  reserve
 	files    *openFiles
 	start    DirStart
@@ -82,7 +83,7 @@ func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	files := newOpenFiles(o.Files)
 	births, _ := fsys.(birthTimes)
 	fsys = watchedFS{evictingFS{fsys, files}, w}
-	d := &Dir{fs: fsys, waits: w, path: path.Clean(name), files: files, saving: make(chan struct{}, 1),
+	d := &Dir{fs: fsys, waits: w, path: path.Clean(name), files: files, saving: make(chan struct{}, 1), syncing: make(chan struct{}, 1),
 		open: map[wire.PartitionID]bool{}}
 	if o.Reserve == 0 {
 		o.Reserve = reserveBytes

@@ -85,16 +85,12 @@ func (l *Log) Flushed() wire.Offset { return wire.Offset(l.flush.flushed.Load())
 // system tells an error once. The file it stands for may be of a log that is not
 // among these, and whose lost pages a later call would call durable.
 func (d *Dir) FlushLogs(logs []*Log) (ends []wire.Offset, ok bool) {
-	if d.volume == nil || d.doubted.Load() || d.Failed() != nil {
-		return nil, false
-	}
 	views, cuts := make([]*View, len(logs)), make([]int64, len(logs))
 	for i, l := range logs {
 		cuts[i] = l.flush.cuts.Load()
 		views[i] = l.View()
 	}
-	if err := d.volume.Sync(); err != nil {
-		d.doubted.Store(true)
+	if !d.syncVolume() {
 		return nil, false
 	}
 	ends = make([]wire.Offset, len(logs))
@@ -109,6 +105,22 @@ func (d *Dir) FlushLogs(logs []*Log) (ends []wire.Offset, ok bool) {
 		}
 	}
 	return ends, true
+}
+
+// syncVolume reports whether it has made the whole file system durable; see FlushLogs. Calls take
+// turns, since of two that overlap only one would get an error that concerns both.
+func (d *Dir) syncVolume() bool {
+	if d.volume == nil {
+		return false
+	}
+	d.syncing <- struct{}{}
+	defer func() { <-d.syncing }()
+	if d.doubted.Load() || d.Failed() != nil {
+		return false
+	}
+	err := d.volume.Sync()
+	d.doubted.Store(err != nil)
+	return err == nil
 }
 
 // unsynced returns the segments that may not be durable yet, the oldest first.

@@ -2,14 +2,20 @@ package storage
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
 	"github.com/teralog/teralog/wire"
 )
 
+// minSegmentsForSyncfs is how many fsyncs a syncfs must replace. It also waits for all
+// other writes to the file system.
+const minSegmentsForSyncfs = 256
+
 // A journalFile is one of a Journal's two files. The holder of its token owns it.
 type journalFile struct {
+	dir  *Dir
 	name string
 	file File // nil before it is created; set under Journal.mu
 
@@ -88,9 +94,30 @@ func (f *journalFile) retire(size int64) error {
 	return syncFile(f.file)
 }
 
-// syncSegments starts all writes before it waits for any, so that the file system can
-// commit them together.
+// syncSegments makes the segments durable without the journal, and forgets them.
 func (f *journalFile) syncSegments() error {
+	if !f.maybeSyncTogether() {
+		if err := f.syncEach(); err != nil {
+			return err
+		}
+	}
+	f.segments, f.tracked = nil, map[*segment]bool{}
+	return nil
+}
+
+// maybeSyncTogether reports whether one syncfs has made all segments durable.
+func (f *journalFile) maybeSyncTogether() bool {
+	due := slices.DeleteFunc(slices.Clone(f.segments), func(s *segment) bool { return !s.needsJournal() })
+	if len(due) < minSegmentsForSyncfs || !f.dir.syncVolume() {
+		return false
+	}
+	// A log whose own fsync has failed may have lost pages that now count as clean.
+	return !slices.ContainsFunc(due, func(s *segment) bool { return s.home.syncs.do(func() error { return nil }) != nil })
+}
+
+// syncEach starts all writes before it waits for any, so that the file system can
+// commit them together.
+func (f *journalFile) syncEach() error {
 	for _, s := range f.segments {
 		if !s.needsJournal() {
 			continue
@@ -105,7 +132,6 @@ func (f *journalFile) syncSegments() error {
 			return err
 		}
 	}
-	f.segments, f.tracked = nil, map[*segment]bool{}
 	return nil
 }
 

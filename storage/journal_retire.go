@@ -82,7 +82,7 @@ func (j *Journal) create() error {
 			return err
 		}
 		j.mu.Lock()
-		*f = journalFile{name: f.name, file: file, oldest: f.oldest}
+		*f = journalFile{dir: f.dir, name: f.name, file: file, oldest: f.oldest}
 		j.mu.Unlock()
 		if err := f.retire(size); err != nil {
 			return err

@@ -1,0 +1,65 @@
+package storage
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+
+	"github.com/teralog/teralog/internal/feature"
+)
+
+func TestJournalRetiresManySegmentsTogether(t *testing.T) {
+	f := func(name string, fault func(*journalRig), wantErr error, wantSyncs int) {
+		t.Run(name, func(t *testing.T) {
+			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+			o := testDir("boot")
+			o.Level = feature.Journal
+			var err error
+			r.dir, err = OpenDir(r.fs, "/data", o)
+			r.must(err)
+			for n := range minSegmentsForSyncfs {
+				r.logs = append(r.logs, r.create(n))
+			}
+			j := r.dir.Journal()
+			for range 3 { // the first flushes, the creation of the journal, and a round
+				for n := range r.logs {
+					r.append(n, 20)
+				}
+				r.commit()
+				r.must(j.Maintain())
+			}
+			j.swapFiles()
+			fault(r)
+			r.fs.ResetCounts()
+			err = j.Maintain()
+			const ownSyncs = 2 // of the journal's file, as it grows and gets a new header
+			if syncs := int(r.fs.Count(OpSync)) - ownSyncs; !errors.Is(err, wantErr) || err == nil && syncs != wantSyncs {
+				t.Errorf("got %v after %d fsyncs of segments, want %v after %d", err, syncs, wantErr, wantSyncs)
+			}
+			d, err := openJournalDir(r.fs.Crash(CrashNone), "/data", "next")
+			r.must(err)
+			for n, before := range r.logs {
+				l, err := d.OpenReplica("orders", journalID(n), Options{}, true, dirNow)
+				r.must(err)
+				if got, want := l.View().End(), before.View().End(); got != want {
+					t.Fatalf("log %d ends at %d after a power cut, want %d", n, got, want)
+				}
+			}
+		})
+	}
+
+	f("no fault", func(*journalRig) {}, nil, 0)
+	f("no syncfs", func(r *journalRig) { r.dir.volume = nil }, nil, minSegmentsForSyncfs)
+	f("another program's error", func(r *journalRig) { r.fs.Fail(OpSyncVolume, 1, ErrElsewhere) }, nil, minSegmentsForSyncfs)
+	f("lost pages", func(r *journalRig) { r.fs.Fail(OpSyncVolume, 1, syscall.EIO) }, ErrSync, 0)
+	f("an error that an earlier syncfs took", func(r *journalRig) {
+		r.fs.Fail(OpSyncVolume, 1, syscall.EIO)
+		r.dir.FlushLogs(nil)
+	}, ErrSync, 0)
+	f("an error that a flush took", func(r *journalRig) {
+		r.fs.Fail(OpSync, 1, syscall.EIO)
+		if _, err := r.logs[7].Flush(); err == nil {
+			r.t.Fatal("the flush succeeded")
+		}
+	}, ErrSync, 0)
+}
