@@ -220,6 +220,21 @@ func TestFetchAtOnce(t *testing.T) {
 	}
 }
 
+func TestEveryConnectionMayHaveAWaitingFetch(t *testing.T) {
+	const connections = 10_000 // of each protocol
+	r := newRig(t, func(c *Config) { c.MaxConnections = connections })
+	id := r.create("t", 2)
+	for n := range int32(2 * connections) {
+		req := fetchOf(id, n%2, 0)
+		req.MaxWaitMillis = 5000
+		r.begin(req, new(wire.FetchResponse))
+	}
+	r.settle()
+	if got := r.b.data.Delayed(); got != 2*connections {
+		t.Errorf("%d fetches wait, want %d", got, 2*connections)
+	}
+}
+
 // TestFetchFull checks that one fetch too many is refused, with a time to come
 // again, and that the places of answered ones are free again.
 func TestFetchFull(t *testing.T) {
