@@ -48,11 +48,12 @@ func (b *Broker) dataService() (service, error) {
 		c.Parallelism, c.Sleep = runtime.GOMAXPROCS(0), time.Sleep
 	}
 	b.data = dataplane.New(c)
+	racks := new(monitor.Racks)
 	return service{
 		health: func(r *health.Report) {
 			monitor.CheckLeaderRacks(r, b.node.Image())
 			if metadata := b.node.Coord(); metadata.Controller() == r.Node {
-				monitor.CheckRacks(r, metadata.Image(), metadata.Voters())
+				racks.Check(r, metadata.Image(), metadata.Voters())
 			}
 			b.data.Health(r)
 		},

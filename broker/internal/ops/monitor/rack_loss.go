@@ -4,15 +4,25 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
-// CheckRacks reports what the loss of one rack would cost, and what keeps min.insync.racks from
+// Racks is the probe of the placement over racks. It looks again only at topics that have changed or
+// have a finding. The zero value is ready, and it is safe for concurrent use.
+type Racks struct {
+	mu      sync.Mutex
+	brokers []*coord.Broker // by whose racks the topics were selected
+	atRisk  changes.Selection
+}
+
+// Check reports what the loss of one rack would cost, and what keeps min.insync.racks from
 // being met. The findings are about the cluster, so only the controller should call it.
-func CheckRacks(r *health.Report, image *coord.Image, voters []wire.NodeID) {
+func (m *Racks) Check(r *health.Report, image *coord.Image, voters []wire.NodeID) {
 	c := rackCheck{report: r, image: image}
 	var all []wire.NodeID
 	for _, b := range image.Brokers() {
@@ -23,14 +33,19 @@ func CheckRacks(r *health.Report, image *coord.Image, voters []wire.NodeID) {
 		c.checkBrokers()
 		c.checkQuorum(voters)
 	}
-	for t := range image.AllTopics() {
-		if t.Trashed() {
-			continue
-		}
-		c.checkCommits(t)
-		if several {
-			c.checkRecords(t)
-		}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	sameRack := func(a, b *coord.Broker) bool { return a.Node == b.Node && a.Rack == b.Rack }
+	if brokers := image.Brokers(); !slices.EqualFunc(brokers, m.brokers, sameRack) {
+		m.brokers, m.atRisk = brokers, changes.Selection{}
+	}
+	hasFinding := func(t *coord.Topic) bool {
+		trial := rackCheck{report: new(health.Report), image: image}
+		trial.checkTopic(t, several)
+		return len(trial.report.Findings()) > 0
+	}
+	for _, t := range m.atRisk.Update(image, hasFinding) {
+		c.checkTopic(t, several)
 	}
 }
 
@@ -84,6 +99,16 @@ func (c rackCheck) checkQuorum(voters []wire.NodeID) {
 			c.add(wire.SeverityWarning, "rack_quorum", "teralog cluster voters",
 				"the loss of rack %q would lose the quorum: %d of %d voters run elsewhere", rack, left, len(voters))
 		}
+	}
+}
+
+func (c rackCheck) checkTopic(t *coord.Topic, severalRacks bool) {
+	if t.Trashed() {
+		return
+	}
+	c.checkCommits(t)
+	if severalRacks {
+		c.checkRecords(t)
 	}
 }
 
