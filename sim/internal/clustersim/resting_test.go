@@ -41,6 +41,11 @@ func rested(t *testing.T, f func(s scenario, id wire.PartitionID)) {
 	}
 }
 
+func (s scenario) oneRecord(id wire.PartitionID, acks int8) *wire.ProduceRequest {
+	batch := s.keyedBatch(wire.BuilderOptions{Topic: id.Topic, Producer: wire.NoProducer}, nil)
+	return &wire.ProduceRequest{Acks: acks, TimeoutMillis: 5000, Batches: []wire.Batch{batch}}
+}
+
 func TestIdleLinksRest(t *testing.T) {
 	rested(t, func(s scenario, _ wire.PartitionID) {
 		requests := 0
@@ -64,9 +69,7 @@ func TestCutOfRestingLink(t *testing.T) {
 			s.net.cut(4, 5, 6*time.Second)
 			s.net.cut(5, 4, 6*time.Second)
 			if write {
-				batch := s.keyedBatch(wire.BuilderOptions{Topic: id.Topic, Producer: wire.NoProducer}, nil)
-				req := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 5000, Batches: []wire.Batch{batch}}
-				s.newClient().callLeader(id, req, new(wire.ProduceResponse), func(error) {})
+				s.newClient().callLeader(id, s.oneRecord(id, wire.AcksAll), new(wire.ProduceResponse), func(error) {})
 			}
 			s.within(limit, "a demotion", func() bool { return len(s.image.Demotion(4).Peers)+len(s.image.Demotion(5).Peers) > 0 })
 		})
@@ -74,4 +77,16 @@ func TestCutOfRestingLink(t *testing.T) {
 
 	f(2100*time.Millisecond, true)
 	f(4500*time.Millisecond, false)
+}
+
+// Parked fetches must not keep a leader in service beyond node.IsolationDelay.
+func TestRestingLeaderNoticesItsIsolation(t *testing.T) {
+	rested(t, func(s scenario, id wire.PartitionID) {
+		s.net.blocks = func(d dial) bool { return d.from != clientHost && (d.from == 4 || d.to == 4) }
+		defer s.faults.endLasting()
+		s.pass(2800 * time.Millisecond)
+		resp := new(wire.ProduceResponse)
+		s.newClient().call(4, s.oneRecord(id, wire.AcksLeader), resp, s.expect)
+		s.within(100*time.Millisecond, "NOT_LEADER", func() bool { return len(resp.Results) == 1 && resp.Results[0].Code == wire.CodeNotLeader })
+	})
 }
