@@ -21,6 +21,7 @@ type located struct {
 	pending    []pendingRead // downloads that positions wait for
 	total      int64         // bytes in spans
 	urgent     bool          // waiting is pointless: there is an error, or more than fits
+	full       bool          // a batch has not fitted
 	lastErr    error         // of any partition
 	needs      blocking      // what a complete pass has to wait for,
 	queue      *work.Queue   // and where it may
@@ -160,7 +161,7 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 	}
 	if f.total > 0 && s.Len > space {
 		closeRange(&s.FileRange) // the next fetch takes it
-		f.urgent = true
+		f.urgent, f.full = true, true
 		return nil
 	}
 	f.urgent = f.urgent || s.Next < bound || v.Err != nil

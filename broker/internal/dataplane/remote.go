@@ -49,6 +49,9 @@ func (d *Plane) View(p *repl.Partition) *repl.View {
 
 // findRemote is find for an offset that has left the local log.
 func (f *Fetch) findRemote(s *span, bound wire.Offset, maxBytes int) error {
+	if f.full { // the download might leave the cache before a response has space for it
+		return nil
+	}
 	batches, first, next, aborted, err := f.plane.Remote.Read(f.partitions[s.index].ID(), f.Positions[s.index].Offset, bound, maxBytes)
 	if pending, ok := errors.AsType[pendingRead](err); ok {
 		f.pending = append(f.pending, pending)

@@ -39,6 +39,8 @@ type archiver struct {
 	resting      bool          // the last step has arranged for the next
 	described    *coord.Topic  // whose settings the head has
 
+	awaitsTurn, hasTurn bool // in the scanLine
+
 	lost                             atomic.Pointer[storage.CorruptRange] // the last local damage that no replica could supply
 	failure                          atomic.Pointer[error]                // the latest; valid while failing
 	maintaining, failing, committing atomic.Bool
@@ -63,6 +65,11 @@ func newArchiver(t *Tier, id wire.PartitionID, epoch wire.Epoch, restores int64)
 func (a *archiver) run() {
 	if a.committing.Load() {
 		return
+	}
+	a.hasTurn = a.awaitsTurn && a.scans.isFirst(a)
+	if a.hasTurn {
+		a.awaitsTurn = false
+		defer a.scans.advance()
 	}
 	if !a.leads(a.Image()) {
 		a.stop()
@@ -173,7 +180,9 @@ func (a *archiver) step() (edit, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.sweep(ptr, a.epoch, now)
+	if !a.sweepWaits(ptr, now) {
+		a.sweep(ptr, a.epoch, now)
+	}
 	if a.unflushed.edit != nil {
 		return a.unflushed.release(v), nil
 	}

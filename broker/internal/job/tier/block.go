@@ -18,6 +18,8 @@ import (
 type block struct {
 	buf    *mem.Buf
 	bounds []batchBound // where each batch begins, then where the last ends
+
+	maxBatchBytes int64 // of a part, including the batch that did not fit
 }
 
 // retain and release count the references to the buffer. k may be nil.
@@ -51,9 +53,9 @@ func (t *Tier) getBlock(id wire.PartitionID, r ref) (*block, error) {
 	return t.checkBlock(id, r, buf, err)
 }
 
-// getPart downloads the batches that begin in the first window bytes of r. If anything is
-// wrong with them, it leaves the matter to getBlock.
-func (t *Tier) getPart(id wire.PartitionID, r ref, window int64) (*block, error) {
+// getPart downloads the batches that begin in the first window bytes of r and end within limit, which
+// may be none. If anything is wrong with them, it leaves the matter to getBlock.
+func (t *Tier) getPart(id wire.PartitionID, r ref, window, limit int64) (*block, error) {
 	if window >= r.size {
 		return t.getBlock(id, r)
 	}
@@ -64,11 +66,16 @@ func (t *Tier) getPart(id wire.PartitionID, r ref, window int64) (*block, error)
 	if err != nil && !errors.Is(err, objstore.ErrAltered) {
 		return nil, err
 	}
-	for part.size = 0; part.size+wire.HeaderSize <= window; {
+	var last int64 // bytes of a batch
+	for part.size, part.end = 0, r.base; part.size+wire.HeaderSize <= window; {
 		b := wire.Batch(head.B[part.size:])
-		part.size, part.end = part.size+max(int64(b.Len()), wire.HeaderSize), b.NextOffset()
+		last = max(int64(b.Len()), wire.HeaderSize)
+		if part.size+last > limit {
+			break
+		}
+		part.size, part.end = part.size+last, b.NextOffset()
 	}
-	if err != nil || part.size > r.size || part.end <= r.base || part.end > r.end {
+	if err != nil || part.size > r.size || part.end < r.base || part.end > r.end {
 		return t.getBlock(id, r)
 	}
 	buf := t.buffers.Get(int(part.size))
@@ -82,6 +89,7 @@ func (t *Tier) getPart(id wire.PartitionID, r ref, window int64) (*block, error)
 		k.release()
 		return t.getBlock(id, r)
 	}
+	k.maxBatchBytes = max(k.maxBatchBytes, last)
 	return k, nil
 }
 
@@ -117,6 +125,7 @@ func (t *Tier) checkBlock(id wire.PartitionID, r ref, buf *mem.Buf, err error) (
 			b.SetTopic(id.Topic)
 			b.Stamp(at.offset, 0, b.AppendTime(), b.AppendTimeType())
 		}
+		k.maxBatchBytes = max(k.maxBatchBytes, int64(len(b)))
 		at = batchBound{offset: b.NextOffset(), pos: at.pos + int32(len(b))}
 	}
 	k.bounds = append(k.bounds, batchBound{offset: r.end, pos: int32(len(data))})

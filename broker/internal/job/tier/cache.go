@@ -71,6 +71,7 @@ type entry[V any] struct {
 	used                bool
 	load                func()        // nil once it has begun
 	asked               time.Duration // when it last was, while it is in line
+	created             time.Duration
 }
 
 func newCache[V any](capacity int64, q *work.Queue, now func() mem.Now, judge func(wire.PartitionID, ref, error, func(error))) *cache[V] {
@@ -100,6 +101,24 @@ func (c *cache[V]) used() int64 {
 	return c.size
 }
 
+// overdue counts the loads that have been in line or running for longer than limit.
+func (c *cache[V]) overdue(limit time.Duration) (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	before := c.now().Mono - limit
+	for at := c.order.Front(); at != nil; at = at.Next() {
+		if e := at.Value.(*entry[V]); e.loading && e.created < before {
+			n++
+		}
+	}
+	for _, e := range c.line {
+		if e.created < before {
+			n++
+		}
+	}
+	return n
+}
+
 // get returns what load returned for r, or an error with a Notify method while it
 // runs. A prefetch is refused once prefetched entries fill half the cache.
 func (c *cache[V]) get(id wire.PartitionID, r ref, prefetch bool, load func() (V, error)) (none V, err error) {
@@ -118,7 +137,7 @@ func (c *cache[V]) get(id wire.PartitionID, r ref, prefetch bool, load func() (V
 		}
 		return none, e
 	}
-	e := &entry[V]{cache: c, key: key, size: r.size + entryBytes, loading: true, prefetched: prefetch, asked: now}
+	e := &entry[V]{cache: c, key: key, size: r.size + entryBytes, loading: true, prefetched: prefetch, asked: now, created: now}
 	e.load = func() {
 		v, err := load()
 		c.judge(id, r, err, func(err error) { e.finish(v, err) })

@@ -15,6 +15,7 @@ import (
 const (
 	checkEvery   = 30 * time.Second
 	checkTimeout = 10 * time.Second
+	slowRead     = 15 * time.Second
 	// minFailures checks in a row must fail, since an upload may replace the manifest
 	// that one of them reads.
 	minFailures = 3
@@ -115,10 +116,19 @@ func (m *monitor) report(r *health.Report, image *coord.Image) {
 	}
 }
 
-// Health reports a store that cannot be read, damaged objects and failing uploads.
+func (m *monitor) reportSlowReads(r *health.Report) {
+	t := m.tier
+	if n := t.nodes.overdue(slowRead) + t.queries.overdue(slowRead) + t.blocks.overdue(slowRead); n > 0 {
+		r.Warning("tier_slow", fmt.Sprintf("readers have waited over %v for %d of their downloads; "+
+			"the object store is slow, or tier-cache is too small", slowRead, n), "")
+	}
+}
+
+// Health reports a store that cannot be read, stuck readers, damaged objects and failing uploads.
 func (t *Tier) Health(r *health.Report) {
 	image := t.Image()
 	t.monitor.report(r, image)
+	t.monitor.reportSlowReads(r)
 	if t.IsController() && awaitsCatchUp(image) {
 		r.Problem("tier_unavailable", "after the recovery of the quorum, partitions stay offline "+
 			"until the object store has shown their last uploads", "teralog events")

@@ -55,6 +55,10 @@ func (r indexReader) ReadAt(p []byte, pos int64) (int, error) {
 // it does not block.
 func (t *Tier) Candidates(id wire.PartitionID, f *wire.Filter, from wire.Offset) (keyindex.Candidates, error) {
 	ptr, _ := lookup(t.Image(), id)
+	return t.candidates(id, ptr, f, from)
+}
+
+func (t *Tier) candidates(id wire.PartitionID, ptr pointer, f *wire.Filter, from wire.Offset) (keyindex.Candidates, error) {
 	if from < ptr.start || from >= ptr.manifest.end {
 		return keyindex.Candidates{End: from}, nil // Read tells why
 	}

@@ -98,7 +98,7 @@ func (a *archiver) indexNext(ptr pointer) error {
 		return err
 	}
 	for range indexChecks {
-		if s.next >= ptr.manifest.end {
+		if s.next >= ptr.manifest.end || !a.mayScan() {
 			break
 		}
 		object, err := tree.find(s.next, "")

@@ -16,6 +16,7 @@ const (
 	bookmarkLifetime = 30 * time.Second
 	maxBookmarks     = 1 << 13
 	minPartBytes     = 64 << 10
+	minBatchSpace    = 1 << 10
 	// kindPart marks a cache entry with the first batches of its ref. It is never stored.
 	kindPart kind = 127
 )
@@ -30,6 +31,7 @@ type bookmark struct {
 	reader place // where the first of its consecutive reads began
 	entry  ref   // has the next batch, if it is still cached
 	rest   ref   // of the block, from that batch on
+	batch  int64 // bytes of the largest batch in the entry that was read
 }
 
 // bookmarks remembers the recent reads. The zero value is ready, and it is safe for concurrent use.
@@ -80,6 +82,7 @@ type visit struct {
 	reader    place
 	continues bool
 	share     int64 // of the cache
+	batch     int64 // see bookmark; 0: unknown
 }
 
 func asPart(r ref) ref {
@@ -93,6 +96,7 @@ func (v *visit) crowded() bool { return v.share < 2*v.whole.size }
 func (v *visit) plan(from wire.Offset) {
 	m, found, readers := v.bookmarks.find(place{v.id, from}, from == v.whole.base, v.Now().Mono)
 	v.reader, v.continues, v.share = m.reader, found, v.blocks.capacity/int64(readers)
+	v.batch = m.batch
 	if from == v.whole.base {
 		m.rest = asPart(v.whole)
 	}
@@ -115,24 +119,25 @@ func (v *visit) load(from wire.Offset) (*block, error) {
 		if from < k.end() {
 			return k, nil
 		}
-		k.release() // another reader has loaded it again, and less of it
+		k.release() // the first batch is too large, or another reader has loaded less of it
 		v.entry = v.whole
 	}
 	return v.block(v.id, v.entry, false)
 }
 
-// part leaves a quarter of its buffer for the batch that the window cuts. That may be of any size, so
-// all the rest of the block is charged during the download.
+// part leaves a quarter of its buffer for the batch that the window cuts, or more if the reader has met
+// larger ones. To allow for any size would evict what others are reading.
 func (v *visit) part(r ref, prefetch bool) (*block, error) {
 	t, id, charged := v.Tier, v.id, r
 	window := max(bufferSize(v.share/3+1)/4*3, min(minPartBytes, v.whole.size/4), wire.HeaderSize)
-	charged.size = bufferSize(r.size)
-	return t.blocks.get(id, charged, prefetch, func() (*block, error) { return t.getPart(id, r, window) })
+	charged.size = bufferSize(min(r.size, window+max(v.batch, minBatchSpace)))
+	return t.blocks.get(id, charged, prefetch, func() (*block, error) { return t.getPart(id, r, window, charged.size) })
 }
 
 // advance follows a read of k. It leaves a bookmark, and starts the next downloads of a sequential reader.
 func (v *visit) advance(root ref, k *block, from, next wire.Offset) {
-	m := bookmark{reader: v.reader}
+	v.batch = k.maxBatchBytes
+	m := bookmark{reader: v.reader, batch: v.batch}
 	if next < v.whole.end {
 		read := k.position(next)
 		m.rest = asPart(v.entry)

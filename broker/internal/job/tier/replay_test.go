@@ -5,7 +5,9 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/teralog/teralog/internal/keyindex"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -55,6 +57,79 @@ func TestCrowdedReaderLoadsPartOfABlock(t *testing.T) {
 		keys := slices.Collect(maps.Keys(r.blocks.entries))
 		if len(keys) != 1 || keys[0].kind != want {
 			t.Errorf("beside %d readers, the cache has %+v, want one entry of kind %d", others, keys, want)
+		}
+	}
+}
+
+// The cache holds 27 blocks, like the default one, and a block has 64 batches.
+func TestWideReadersDownloadEachByteOnce(t *testing.T) {
+	const blockBatches, span = 64, 9 * 64 * 3 // a reader leaves out its last block, which parts it from the next
+	batch, _ := newTreeRig(t).log.Scan(0, 3).Next()
+	blockBytes := int64(blockBatches*len(batch) + len(batch)/2)
+	f := func(name string, readers, fetchBatches, perResponse int, rotates bool) {
+		t.Helper()
+		r := newSizedRig(t, int64(readers*span/3), limits{1 << 30, blockBytes, 256}, keyindex.Spec{})
+		var now mem.Now
+		r.blocks.capacity, r.blocks.now = 27*bufferSize(blockBytes)+int64(readers)*entryBytes, func() mem.Now { return now }
+		r.nodes.capacity = 1 << 30
+		var positions []wire.Offset
+		for n := range readers {
+			positions = append(positions, wire.Offset(n*span))
+		}
+		for at := wire.Offset(0); at < r.log.End(); at += blockBatches { // beside such small blocks, the indexes would count
+			r.finish(func() error { _, _, err := r.locate(r.id, r.ptr.manifest, at); return err })
+		}
+		before := r.count.downloaded.Load()
+		for len(positions) > 0 {
+			var ahead, behind []wire.Offset
+			for _, at := range positions {
+				if len(behind) == perResponse {
+					ahead = append(ahead, at)
+					continue
+				}
+				end := at/span*span + span - 3*blockBatches
+				data, _, next, _, err := r.read(r.id, r.ptr, at, end, fetchBatches*len(batch))
+				if _, waits := err.(interface{ Notify(func()) }); waits {
+					ahead = append(ahead, at)
+					continue
+				}
+				noError(t, err)
+				data.Done()
+				if next < end {
+					behind = append(behind, next)
+				}
+			}
+			positions = append(ahead, behind...)
+			if !rotates {
+				slices.Sort(positions)
+			}
+			now.Mono += 200 * time.Millisecond
+			r.blocks.admitter.Wake()
+			r.Work.Drain()
+		}
+		ratio := float64(r.count.downloaded.Load()-before) / float64(r.ptr.manifest.bytes*8/9)
+		t.Logf("%s: %.2f bytes downloaded for each", name, ratio)
+		if ratio > 1.04 {
+			t.Errorf("%s: want at most 1.04", name)
+		}
+	}
+	f("in a fixed order, like kcat", 48, 16, 16, false)
+	f("in rotation", 48, 16, 16, true)
+	f("a little from each", 48, 3, 48, true)
+	f("a little from some", 48, 5, 20, true)
+}
+
+func TestPartStaysWithinItsCharge(t *testing.T) {
+	r := newTreeRig(t)
+	var whole ref
+	r.finish(func() (err error) { whole, _, err = r.locate(r.id, r.ptr.manifest, 0); return err })
+	batch, _ := r.log.Scan(0, 3).Next()
+	size := int64(len(batch))
+	for limit, want := range map[int64]wire.Offset{size - 1: 0, size: 3} {
+		k, err := r.getPart(r.id, whole, wire.HeaderSize, limit)
+		noError(t, err)
+		if k.end() != want || k.maxBatchBytes != size {
+			t.Errorf("limit %d: the part ends at %d and expects %d bytes, want %d and %d", limit, k.end(), k.maxBatchBytes, want, size)
 		}
 	}
 }

@@ -62,7 +62,8 @@ func (t *Tier) wake(id wire.PartitionID) {
 func (a *archiver) maybeRest(v *repl.View, c *coord.TopicConfig, ptr pointer, now mem.Now) {
 	unsettled := max(ptr.next(), v.Start) < min(v.Stable, v.Log.ActiveBase())
 	rotating := objstore.KeyOf(a.headKey) != a.Keys.Current()
-	if unsettled || rotating || a.retaining || a.sweeping.due || a.indexingDue(ptr) || a.purging.failure.Load() != nil {
+	scanning := !a.awaitsTurn && (a.sweeping.due || a.indexingDue(ptr))
+	if unsettled || rotating || a.retaining || scanning || a.purging.failure.Load() != nil {
 		return
 	}
 	next := v.Log.NextAge(now, c.LocalRetentionAge, c.RetentionAge)
@@ -70,7 +71,7 @@ func (a *archiver) maybeRest(v *repl.View, c *coord.TopicConfig, ptr pointer, no
 		next = min(next, now.Wall+left)
 	}
 	a.Watch.AddAt(a.p, next)
-	if a.deletesVersions() && a.purging.swept <= ptr.generation {
+	if a.deletesVersions() && a.purging.swept <= ptr.generation && !a.awaitsTurn {
 		a.task.WakeAt(max(a.purging.next, now.Mono+pollEvery))
 	}
 	a.resting = true

@@ -29,6 +29,15 @@ type sweepState struct {
 	late   int // attempts since the epoch has ended
 }
 
+// sweepWaits puts a sweep of all objects in line, unless a purge or the end of a failure depends on it.
+func (a *archiver) sweepWaits(ptr pointer, now mem.Now) bool {
+	s := &a.sweeping
+	if !s.due || !s.full || s.failed || now.Mono < s.next {
+		return false
+	}
+	return int64(min(a.PurgeDue(a.id), ptr.start)) <= a.purging.before.Load() && !a.mayScan()
+}
+
 // sweep deletes what ptr, whose head is written, no longer needs. A failure does
 // not hold up the uploads. epoch is the partition's leader epoch in the image of ptr.
 func (a *archiver) sweep(ptr pointer, epoch wire.Epoch, now mem.Now) {
@@ -64,7 +73,7 @@ func (a *archiver) sweepAfterEpoch() {
 	_, restores := image.Imported(a.id.Topic)
 	s.full = s.full || a.unflushed.edit != nil
 	s.due = s.due || s.full || now.Mono < s.next+lateWrites
-	if !s.due || !a.checked || p == nil || restores != a.restores || a.ctx.Err() != nil {
+	if !s.due || !a.checked || p == nil || restores != a.restores || a.ctx.Err() != nil || s.full && !a.mayScan() {
 		return
 	}
 	ptr, _ := lookup(image, a.id)

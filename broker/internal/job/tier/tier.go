@@ -85,6 +85,7 @@ type Tier struct {
 	buffers        *mem.Pool // of blocks
 	bookmarks      bookmarks
 	dispatcher     dispatcher // starts with the first archiver
+	scans          scanLine
 	janitor        janitor
 	monitor        monitor
 	seen           *coord.Image // by Changed

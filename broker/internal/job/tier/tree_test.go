@@ -2,6 +2,7 @@ package tier
 
 import (
 	"bytes"
+	"fmt"
 	"log/slog"
 	"math"
 	"math/rand/v2"
@@ -9,6 +10,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/keyindex"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -30,17 +33,30 @@ type treeRig struct {
 	ptr pointer
 }
 
+// A failingWriter fails a test that logs, as a queue does after a panic.
+type failingWriter struct{ t *testing.T }
+
+func (w failingWriter) Write(p []byte) (int, error) {
+	w.t.Errorf("%s", p)
+	return len(p), nil
+}
+
 func newTreeRig(t *testing.T) *treeRig {
+	return newSizedRig(t, 200, limits{objectBytes: 2000, blockBytes: 500, pageObjects: 3}, keyindex.Spec{})
+}
+
+// newSizedRig is newTreeRig for any number of batches, of three records each.
+func newSizedRig(t *testing.T, batches int64, sizes limits, index keyindex.Spec) *treeRig {
 	fs, rnd, id := storage.NewMemFS(1), rand.New(rand.NewPCG(1, 2)), wire.PartitionID{Topic: 2000}
 	now, newID := func() mem.Now { return mem.Now{} }, func() wire.UUID { return wire.UUID{byte(rnd.Int())} }
 	dir, err := storage.OpenDir(fs, "data", storage.DirOptions{Format: true, Reserve: -1, NewID: newID})
 	noError(t, err)
 	l, err := dir.Create("t", id, storage.Options{}, now())
 	noError(t, err)
-	for i := range int64(200) {
+	for i := range batches {
 		b := wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic})
 		for range 3 {
-			b.Add(i*5+rnd.Int64N(100), nil, make([]byte, 30), nil)
+			b.Add(i*5+rnd.Int64N(100), fmt.Appendf(nil, "%05d", i), make([]byte, 25), nil)
 		}
 		buf, err := b.Build()
 		noError(t, err)
@@ -49,11 +65,15 @@ func newTreeRig(t *testing.T) *treeRig {
 		buf.Release()
 	}
 	noError(t, l.Roll())
-	tier := New(Config{Work: work.NewSet(now, slog.Default()), Now: now, NewID: newID, CacheBytes: 64 << 10})
-	tier.limits = limits{objectBytes: 2000, blockBytes: 500, pageObjects: 3}
+	tier := New(Config{
+		Work: work.NewSet(now, slog.New(slog.NewTextHandler(failingWriter{t}, nil))), Now: now, NewID: newID, CacheBytes: 64 << 10,
+		Image: func() *coord.Image { return new(coord.Image) }, Barrier: func(done func(error)) { done(nil) },
+	})
+	tier.limits = sizes
 	tier.Store, err = objstore.Open(objstore.Config{URL: "file:///tier", FS: fs})
 	noError(t, err)
 	r := &treeRig{archiver: &archiver{Tier: tier, id: id}, t: t, log: l.View()}
+	r.indexing.spec = index
 	r.advance()
 	return r
 }
@@ -62,7 +82,7 @@ func newTreeRig(t *testing.T) *treeRig {
 func (r *treeRig) advance() {
 	for {
 		keep := retention{start: r.ptr.start, before: math.MinInt64}
-		next, err := r.nextManifest(&repl.View{Log: r.log, Stable: 600}, r.ptr, keep, storage.Options{})
+		next, err := r.nextManifest(&repl.View{Log: r.log, Stable: r.log.End()}, r.ptr, keep, storage.Options{})
 		if noError(r.t, err); next == nil {
 			break
 		}

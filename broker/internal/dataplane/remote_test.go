@@ -1,0 +1,49 @@
+package dataplane_test
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/wire"
+)
+
+// A countingStore has one batch for every read.
+type countingStore struct {
+	dataplane.Remote
+	batch wire.Batch
+	reads int
+}
+
+func (*countingStore) Holds(wire.TopicID) bool { return true }
+
+func (*countingStore) Start(wire.PartitionID, wire.Offset) wire.Offset { return 0 }
+
+func (s *countingStore) Read(wire.PartitionID, wire.Offset, wire.Offset, int) (wire.FileRange, wire.Offset, wire.Offset, []wire.AbortedTxn, error) {
+	s.reads++
+	return wire.FileRange{R: bytes.NewReader(s.batch), Len: int64(len(s.batch)), Done: func() {}}, 0, 1, nil, nil
+}
+
+func TestFullResponseStartsNoDownloads(t *testing.T) {
+	h := nodetest.New(t)
+	plane, store := h.NewPlane(admission.Config{}), &countingStore{batch: h.Batch(wire.PartitionID{}, "k=v")}
+	plane.Remote = store
+	f := &dataplane.Fetch{MaxBytes: int64(len(store.batch)) + 1, Form: dataplane.Files}
+	for n := range 10 {
+		p := h.Create(fmt.Sprint("t", n))
+		h.Append(p, "k=v")
+		h.Must(h.Wait(func(done func(error)) { p.Trim(1, func(_ wire.Offset, err error) { done(err) }) }))
+		f.Positions = append(f.Positions, wire.FetchPartition{Topic: p.ID().Topic, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20})
+	}
+	h.Must(h.Wait(func(done func(error)) {
+		f.Done = done
+		plane.Fetch(f)
+	}))
+	f.Release()
+	if store.reads != 2 {
+		t.Errorf("%d reads, want one that fits and one that does not", store.reads)
+	}
+}
