@@ -2,7 +2,6 @@ package ownership
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/coord"
@@ -25,26 +24,8 @@ type holder struct {
 	restored     bool // perhaps under another name
 }
 
-func holdersOf(image *coord.Image) (all []holder) {
-	restores := image.TableVersion(importTable) != 0
-	recorded := map[string]bool{}
-	for item := range image.Items(OriginTable, "") {
-		name, _, _ := strings.Cut(item.Key, "/")
-		recorded[name] = true
-	}
-	for t := range image.AllTopics() {
-		h := holder{id: t.ID, name: t.Name, target: t.Config.DelayTarget, role: t.Config.Mirror}
-		invalid := strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix)
-		if h.role != coord.MirrorRestoring {
-			h.orphan = invalid && t.Config.RetentionAge <= 0
-			h.restored = restores && MayBeRenamed(t.Name, t.ID) && image.ImportEpoch(t.ID) != 0
-		}
-		if invalid || recorded[t.Name] || h.restored || h.target != "" || wire.IsDeadLetterTopic(t.Name) {
-			all = append(all, h)
-		}
-	}
-	return all
-}
+// unexplained reports whether the origins of a restored topic have to be guessed.
+func (h holder) unexplained(image *coord.Image) bool { return h.restored && !complete(image, h.name) }
 
 // findCopies requires the owners and the holders.
 func (x *Index) findCopies(image *coord.Image) {
@@ -134,15 +115,19 @@ func (x *Index) Closures(p *acl.Policy, acls []wire.ACL, users []string, roles R
 // Unrecorded returns the next writes that bring OriginTable up to date with x, which is
 // the index of image.
 func (x *Index) Unrecorded(image *coord.Image) (ops []coord.Op) {
+	if x.stored.Load() {
+		return nil
+	}
 	for item := range image.Items(OriginTable, "") {
 		if void(image, item) {
 			ops = append(ops, coord.Op{Table: OriginTable, Key: item.Key, Delete: true, Expect: item.Version})
 		}
 	}
-	if len(ops) > 0 {
-		return ops
+	if len(ops) == 0 {
+		ops = x.missing(image)
 	}
-	return x.missing(image)
+	x.stored.Store(len(ops) == 0)
+	return ops
 }
 
 func (x *Index) missing(image *coord.Image) (ops []coord.Op) {

@@ -3,6 +3,7 @@ package ownership
 import (
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/handlertopic"
@@ -27,9 +28,10 @@ type Index struct {
 	copies  map[string]copied
 	letters []wire.TopicID
 
-	versions [2]int64 // of Table and OriginTable
-	holders  []holder
-	names    []string // of the retry and dead-letter topics
+	holders []holder
+	names   []string // of the retry and dead-letter topics
+	inputs  inputs
+	stored  *atomic.Bool // Unrecorded has found nothing, for these inputs
 }
 
 // topicNames lists the topics in order.
@@ -45,20 +47,18 @@ func (all topicNames) withPrefix(prefix string) (names []string) {
 
 const retryPrefix, deadLetterPrefix = "_retry.", "_dlq."
 
-// NewIndex returns the index of an image. That is old, which may be nil, if nothing
-// relevant has changed.
+// NewIndex returns the index of an image. old may be nil, or of any image. Unless something
+// relevant differs between the two, the work follows only their differences.
 func NewIndex(image *coord.Image, old *Index) *Index {
+	if old != nil && old.inputs.sameIn(image) {
+		x := *old
+		x.inputs.image = image
+		return &x
+	}
 	all := topicNames(image.Topics())
 	deadLetters := all.withPrefix(deadLetterPrefix)
-	x := &Index{
-		versions: [2]int64{image.TableVersion(Table), image.TableVersion(OriginTable)},
-		holders:  holdersOf(image),
-		names:    slices.Concat(deadLetters, all.withPrefix(retryPrefix)),
-	}
-	if old != nil && old.versions == x.versions && slices.Equal(old.holders, x.holders) &&
-		slices.Equal(old.names, x.names) {
-		return old
-	}
+	x := &Index{names: slices.Concat(deadLetters, all.withPrefix(retryPrefix)), stored: new(atomic.Bool)}
+	x.inputs, x.holders = readInputs(image)
 	x.topics, x.txnIDs = map[string]*owner{}, map[string][]*owner{}
 	for _, name := range deadLetters {
 		o := &owner{group: strings.TrimPrefix(name, deadLetterPrefix)}

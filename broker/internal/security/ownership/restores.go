@@ -39,7 +39,7 @@ func MayBeRenamed(name string, id wire.TopicID) bool {
 // its original's time of creation, and an id that proves the link while the job is remembered.
 func (l Lineage) addOldRestores(image *coord.Image, holders []holder) {
 	holders = slices.DeleteFunc(slices.Clone(holders), func(h holder) bool {
-		return !h.restored || complete(image, h.name)
+		return !h.unexplained(image)
 	})
 	if len(holders) == 0 {
 		return
