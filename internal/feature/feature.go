@@ -209,4 +209,7 @@ const (
 
 	// Brokers ask each other which topics have changed, instead of measuring the idle ones again.
 	ChangeFeed = 5
+
+	// A standby stores a cut in several appends, and renews an unchanged one with a small record.
+	LargeCuts = 5
 )

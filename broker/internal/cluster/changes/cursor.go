@@ -20,6 +20,9 @@ const pollTimeout = 500 * time.Millisecond
 
 // A Cursor follows the feeds of all brokers for one service.
 type Cursor struct {
+	// Internal, if set before the first poll, includes the logs of @groups and @delays.
+	Internal bool
+
 	config    *Config
 	outages   *outages
 	seen      *coord.Image
@@ -97,7 +100,7 @@ func (c *Cursor) askAll(brokers []wire.NodeID, current []brokerapi.FeedPosition,
 				c.positions[node], found.All = old[node], true
 			} else {
 				c.positions[node] = brokerapi.FeedPosition{Feed: resp.Feed, Position: resp.Position}
-				found.IDs = append(found.IDs, resp.Topics...)
+				found.IDs = append(found.IDs, slices.DeleteFunc(resp.Topics, c.ignores)...)
 			}
 		}
 		done(found)
@@ -114,6 +117,8 @@ func (c *Cursor) askAll(brokers []wire.NodeID, current []brokerapi.FeedPosition,
 		}
 	}
 }
+
+func (c *Cursor) ignores(id wire.TopicID) bool { return id < wire.FirstUserTopic && !c.Internal }
 
 // ask passes nil after a failure.
 func (c *Cursor) ask(node wire.NodeID, req brokerapi.ChangesRequest, done func(*brokerapi.ChangesResponse)) {

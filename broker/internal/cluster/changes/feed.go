@@ -89,11 +89,16 @@ func (f *Feed) Serve(req *brokerapi.ChangesRequest, done func(*brokerapi.Changes
 	}
 }
 
+// followed leaves out the internal topics that no cursor needs. Some grow in an idle cluster.
+func followed(id wire.TopicID) bool {
+	return id >= wire.FirstUserTopic || id == coord.GroupsTopic || id == coord.DelaysTopic
+}
+
 func (f *Feed) since(req *brokerapi.ChangesRequest) *brokerapi.ChangesResponse {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, p := range f.watch.Take(nil, f.config.Now()) {
-		if v := p.View(); p.ID().Topic >= wire.FirstUserTopic && (v.Leading || v.Err != nil) {
+		if v := p.View(); followed(p.ID().Topic) && (v.Leading || v.Err != nil) {
 			f.note(p.ID().Topic)
 		}
 	}

@@ -17,4 +17,7 @@
 //
 // A barrier then shows that none of the leaders was deposed. No step relies on a clock, and
 // the source stores nothing. A cut is a set of parts (part.go), of which only the changed ones travel.
+//
+// The driver remembers its last cut in a session (session.go), which it may lose at any time. A Follower
+// uses that to get a cut of many responses, and to learn without any round that nothing has changed (check.go).
 package cut

@@ -1,6 +1,7 @@
 package cut
 
 import (
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -31,20 +32,27 @@ type leadership struct {
 	epoch  wire.Epoch
 }
 
-func (s scope) leaderships(image *coord.Image) (all []leadership) {
+// logs returns the topics that a cut reads, in order.
+func (s scope) logs() []wire.TopicID {
 	ids := slices.Concat([]wire.TopicID{coord.GroupsTopic, coord.TransactionsTopic, coord.DelaysTopic}, s.Topics)
 	for _, r := range s.Routes {
 		ids = append(ids, r.Source.Topic)
 	}
 	slices.Sort(ids)
-	for _, id := range slices.Compact(ids) {
-		if t := image.TopicByID(id); t != nil {
-			for n, p := range t.States {
-				all = append(all, leadership{wire.PartitionID{Topic: id, Partition: int32(n)}, p.Leader, p.LeaderEpoch})
+	return slices.Compact(ids)
+}
+
+func (s scope) leaderships(image *coord.Image) iter.Seq[leadership] {
+	return func(yield func(leadership) bool) {
+		for _, id := range s.logs() {
+			t := image.TopicByID(id)
+			for n := 0; t != nil && n < len(t.States); n++ {
+				if !yield(leadership{wire.PartitionID{Topic: id, Partition: int32(n)}, t.States[n].Leader, t.States[n].LeaderEpoch}) {
+					return
+				}
 			}
 		}
 	}
-	return all
 }
 
 // A driver takes one cut for a caller.
@@ -91,7 +99,12 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 	d.time, d.token = d.s.Node.Now().Wall, d.s.NewID()
 	before := d.s.Node.Image()
 	covered := d.scope(before)
-	leaders := covered.leaderships(before)
+	leaders := slices.Collect(covered.leaderships(before))
+	next := &session{id: d.token, user: userOf(d.who), basis: newBasis(before, covered, d.req.Topics, d.s.Node.Now().Mono)}
+	old := d.s.sessions.use(d.req.Since, d.who, d.s.Node.Now().Mono)
+	if old != nil {
+		next.basis.inherit(&old.basis)
+	}
 	for _, l := range leaders {
 		if l.leader == wire.NoNode {
 			return nil, busy("a partition or a coordinator has no leader; see `teralog cluster health` there")
@@ -107,7 +120,7 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 		return nil, err
 	}
 	after := d.s.Node.Image()
-	if now := d.scope(after); !slices.Equal(now.leaderships(after), leaders) || !slices.Equal(now.Routes, covered.Routes) {
+	if now := d.scope(after); !slices.Equal(slices.Collect(now.leaderships(after)), leaders) || !slices.Equal(now.Routes, covered.Routes) {
 		return nil, busy("a topic or a leader changed during the cut")
 	}
 	resp := Response{Time: d.time}
@@ -120,7 +133,13 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 			resp.Copies = append(resp.Copies, t.ID)
 		}
 	}
-	return d.respond(resp, d.permittedParts(before, covered))
+	parts := d.permittedParts(before, covered)
+	if !d.req.Paged || len(covered.Topics) == 0 {
+		return d.respond(resp, parts)
+	}
+	defer d.s.expireSessions()
+	next.usedAt = d.s.Node.Now().Mono
+	return d.respondPaged(resp, parts, old, next)
 }
 
 func (d *driver) runRounds(co *task.Coro, first order) error {
@@ -195,25 +214,89 @@ func Losses(t *coord.Topic) (sum int64) {
 // PartOverhead is what a part counts towards MaxBytes besides its bytes.
 const PartOverhead = 72
 
-var errTooLarge = wire.Errorf(wire.CodeTooLarge, "a cut would exceed %s; divide the topics among several mirrors", wire.FormatSize(MaxBytes))
-
-func (d *driver) respond(resp Response, parts [][]byte) (*wire.MirrorCutResponse, error) {
-	have := map[Hash]int{}
-	for h := range slices.Chunk(d.req.Have, len(Hash{})) {
-		have[Hash(h)], resp.Kept = len(resp.Kept), append(resp.Kept, 0)
-	}
-	var changed [][]byte
-	size := 0
+func sizeOf(parts [][]byte) (n int) {
 	for _, p := range parts {
-		size += len(p) + PartOverhead
-		if i, kept := have[HashOf(p)]; kept {
-			resp.Kept[i] = 1
+		n += len(p) + PartOverhead
+	}
+	return n
+}
+
+func tooLarge(what string, limit int64) error {
+	return wire.Errorf(wire.CodeTooLarge, "%s would exceed %s; divide the topics among several mirrors", what, wire.FormatSize(limit))
+}
+
+var errTooLarge = tooLarge("a cut", MaxBytes)
+
+// A delta leads from the caller's parts to those of a cut.
+type delta struct {
+	kept    []byte // see Response
+	changed [][]byte
+	hashes  []Hash // of the kept parts, then of the changed ones
+}
+
+func newDelta(have []Hash, parts [][]byte) delta {
+	index := make(map[Hash]int, len(have))
+	for i, h := range have {
+		index[h] = i
+	}
+	d := delta{kept: make([]byte, len(have)), hashes: make([]Hash, 0, len(parts))}
+	var added []Hash
+	for _, p := range parts {
+		h := HashOf(p)
+		if i, ok := index[h]; ok {
+			d.kept[i] = 1
 		} else {
-			changed = append(changed, p)
+			d.changed, added = append(d.changed, p), append(added, h)
 		}
 	}
-	if size > MaxBytes {
+	for i, h := range have {
+		if d.kept[i] == 1 {
+			d.hashes = append(d.hashes, h)
+		}
+	}
+	d.hashes = append(d.hashes, added...)
+	return d
+}
+
+func (r *Request) hashes() (all []Hash) {
+	for h := range slices.Chunk(r.Have, len(Hash{})) {
+		all = append(all, Hash(h))
+	}
+	return all
+}
+
+func (d *driver) respond(resp Response, parts [][]byte) (*wire.MirrorCutResponse, error) {
+	if sizeOf(parts) > MaxBytes {
 		return nil, errTooLarge
 	}
-	return NewResponse(resp, changed...), nil
+	delta := newDelta(d.req.hashes(), parts)
+	resp.Kept = delta.kept
+	return NewResponse(resp, delta.changed...), nil
+}
+
+// respondPaged replaces the session old, which may be nil, by next.
+func (d *driver) respondPaged(resp Response, parts [][]byte, old, next *session) (*wire.MirrorCutResponse, error) {
+	size, have := sizeOf(parts), d.req.hashes()
+	if size > maxPagedBytes {
+		return nil, tooLarge("a cut", maxPagedBytes)
+	}
+	if old != nil {
+		have = old.hashes
+	}
+	delta := newDelta(have, parts)
+	next.hashes, next.unsent = delta.hashes, delta.changed
+	page := next.nextPage()
+	if !d.s.sessions.replace(old, next) {
+		if size > MaxBytes {
+			return nil, errTooMany
+		}
+		return d.respond(resp, parts)
+	}
+	resp.Session, resp.Compared, resp.Changed = next.id, len(have), len(delta.changed)
+	for i, kept := range delta.kept {
+		if kept == 0 {
+			resp.Dropped = wire.AppendVarint(resp.Dropped, int64(i))
+		}
+	}
+	return NewResponse(resp, page...), nil
 }

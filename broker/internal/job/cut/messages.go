@@ -18,6 +18,10 @@ const (
 	// ReadPages has ascending delay.PageIDs of one shard, and returns the first few pages as data.
 	ReadPages
 	step // between the source's brokers
+	// readMore has a session's id, and returns the next of the changed parts as data.
+	readMore
+	// check has a session's id. It returns a time at which the source was still as in that cut, or 0.
+	check
 
 	FirstStandbyAction uint8 = 16
 )
@@ -30,6 +34,10 @@ type Request struct {
 	Patterns []string
 	Groups   []string // patterns
 	Have     []byte   // the hashes of the caller's parts
+
+	// Paged asks for a session. Since names that of the caller's parts, which replaces Have if the broker knows it.
+	Paged bool      `json:",omitzero"`
+	Since wire.UUID `json:",omitzero"`
 }
 
 // A Response completes the parts that it comes with.
@@ -39,6 +47,12 @@ type Response struct {
 	Others TopicSet // that existed, and are not in the cut
 	// Copies are the requested topics that are copies themselves. They grow without cuts.
 	Copies []wire.TopicID `json:",omitempty"`
+
+	// With a session, the cut has the caller's first Compared parts except for Dropped, and Kept is empty.
+	Session  wire.UUID `json:",omitzero"`
+	Compared int       `json:",omitzero"`
+	Dropped  []byte    `json:",omitempty"` // indexes, as varints
+	Changed  int       `json:",omitzero"`  // parts in this response and those to readMore
 }
 
 // A TopicSet holds half of each topic's id, which suffices to tell a new topic and reveals no hidden one.
@@ -47,14 +61,13 @@ type TopicSet []byte
 // Add is like append.
 func (s TopicSet) Add(id wire.TopicID) TopicSet { return wire.Append32(s, uint32(id)) }
 
-// MayHave reports true for every topic that was added.
-func (s TopicSet) MayHave(id wire.TopicID) bool {
+// Index returns a function that reports true for every topic that has been added.
+func (s TopicSet) Index() (mayHave func(wire.TopicID) bool) {
+	halves := make(map[uint32]bool, len(s)/4)
 	for r := wire.NewReader(s); r.Left() >= 4; {
-		if r.U32() == uint32(id) {
-			return true
-		}
+		halves[r.U32()] = true
 	}
-	return false
+	return func(id wire.TopicID) bool { return halves[uint32(id)] }
 }
 
 // NewRequest encodes a request.

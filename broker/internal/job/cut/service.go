@@ -24,8 +24,12 @@ const (
 	maxRequests     = 64 // of mirrors, on one broker; likewise its shares of cuts
 	maxRequestBytes = 4 << 20
 	maxPatterns     = 256
-	// MaxBytes bounds the parts of a cut, so that they fit one response and one append.
+	// MaxBytes bounds the parts of a cut without a session, so that they fit one response and one append.
 	MaxBytes = 10 << 20
+	// maxPagedBytes bounds those of any cut, so that their hashes fit one append.
+	maxPagedBytes = 80 << 20
+	// maxShareBytes bounds one broker's parts as they are sent.
+	maxShareBytes = wire.MaxFrame - 1<<20
 	// MaxPages bounds the ids of a ReadPages request.
 	MaxPages = 1024
 
@@ -45,10 +49,12 @@ type Config struct {
 // for concurrent use and do not block.
 type Service struct {
 	Config
-	coroutines      *task.Group // they own shares
+	coroutines      *task.Group // they own shares and sessions
 	disk            *work.Queue // each share has one job at a time
 	requests, steps *mem.Budget
 	shares          map[wire.UUID]*share
+	sessions        sessions
+	expiring        bool         // a coroutine waits to expire sessions
 	paused          atomic.Int64 // nanoseconds
 }
 
@@ -65,6 +71,7 @@ func busy(format string, args ...any) error { return wire.Errorf(wire.CodeBusy, 
 
 var (
 	errTooMany = busy("too many cuts are under way")
+	errMovedOn = busy("the cut has moved on")
 	errRequest = wire.Errorf(wire.CodeInvalidRequest, "the request for a cut has an unknown action, or is too large")
 )
 
@@ -89,10 +96,12 @@ func (s *Service) Serve(who *admission.Caller, req *wire.MirrorCutRequest, reply
 		switch err := s.Node.Image().Require(feature.MirrorCuts, "the cuts of mirrors"); {
 		case err != nil:
 			return nil, err
-		case len(req.Body) > maxRequestBytes || len(req.Data) > 0 || req.Action > ReadPages:
+		case len(req.Body) > maxRequestBytes || len(req.Data) > 0 || req.Action == step || req.Action > check:
 			return nil, errRequest
 		case req.Action == ReadPages:
 			return s.forwardRead(co, who, req)
+		case req.Action != Take:
+			return s.resume(co, who, req)
 		}
 		d := &driver{s: s, who: who}
 		if _, err := Decode(req.Body, nil, &d.req); err != nil {
@@ -100,6 +109,40 @@ func (s *Service) Serve(who *admission.Caller, req *wire.MirrorCutRequest, reply
 		}
 		return d.take(co)
 	})
+}
+
+// resume serves the requests that name a session.
+func (s *Service) resume(co *task.Coro, who *admission.Caller, req *wire.MirrorCutRequest) (*wire.MirrorCutResponse, error) {
+	var id wire.UUID
+	if _, err := Decode(req.Body, nil, &id); err != nil {
+		return nil, err
+	}
+	now := s.Node.Now()
+	x := s.sessions.use(id, who, now.Mono)
+	switch {
+	case req.Action == check && x != nil && x.basis.holds(co, s):
+		return NewResponse(now.Wall), nil
+	case req.Action == check:
+		return NewResponse(0), nil
+	case x == nil:
+		return nil, errMovedOn
+	}
+	return NewResponse(nil, x.nextPage()...), nil
+}
+
+func (s *Service) expireSessions() {
+	if s.expiring {
+		return
+	}
+	s.expiring = true
+	s.coroutines.Go(func(co *task.Coro) error {
+		for len(s.sessions) > 0 {
+			co.Sleep(sessionLifetime)
+			s.sessions.expire(s.Node.Now().Mono)
+		}
+		s.expiring = false
+		return nil
+	}, func(error) {})
 }
 
 // ServePeer answers the broker that a mirror has asked.

@@ -97,7 +97,7 @@ func (s *Service) step(co *task.Coro, req *wire.MirrorCutRequest) (*wire.MirrorC
 	}
 	h := s.shares[o.Token]
 	if h == nil || o.Round != h.next && o.Round != cancel {
-		return nil, busy("the cut has moved on")
+		return nil, errMovedOn
 	}
 	h.next++
 	switch o.Round {
@@ -136,7 +136,7 @@ func (s *Service) survey(co *task.Coro, o order) error {
 	for _, id := range o.Scope.Topics {
 		h.topics[id] = true
 	}
-	for _, l := range o.Scope.leaderships(h.image) {
+	for l := range o.Scope.leaderships(h.image) {
 		if l.leader != s.Node.ID() {
 			continue
 		}
@@ -306,8 +306,9 @@ func (h *share) finish(co *task.Coro, backlogs []delay.Backlog) (*wire.MirrorCut
 	encoded, size := make([][]byte, len(h.parts)), 0
 	for i, p := range h.parts {
 		encoded[i] = p.Encode()
-		if size += len(encoded[i]) + PartOverhead; size > MaxBytes {
-			return nil, errTooLarge
+		size += len(encoded[i]) + binary.MaxVarintLen32
+		if size > maxShareBytes {
+			return nil, tooLarge("one broker's share of a cut", maxShareBytes)
 		}
 	}
 	return NewResponse(nil, encoded...), nil

@@ -104,6 +104,11 @@ func (c entryCopier) copy(co *task.Coro, action string, tables []string, l *list
 	if l.merged == entriesVersion(c.r.Image()) && !c.r.refresh && !c.r.dryRun {
 		return nil
 	}
+	if c.r.unlisted {
+		if err := c.r.listSource(co); err != nil {
+			return err
+		}
+	}
 	m, err := c.merge(co, tables, l)
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ func (r *round) runKafka(co *task.Coro) error {
 	case wire.MirrorRunning:
 		return co.Steps(r.confirm, r.observe, r.recordFailures, r.listSource,
 			r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(acls.sync),
-			r.tolerate(doubtResolver{r}.resolve), r.collectGarbage)
+			r.tolerate(doubtResolver{r}.resolve))
 	case wire.MirrorDraining:
 		if err := co.Steps(d.pause, r.confirm); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
@@ -95,6 +96,7 @@ type keeper struct {
 	r       *runner // the current one
 	epoch   wire.Epoch
 	stopped bool
+	linked  linkCache
 
 	base     *standby.Cut // nil until it is loaded
 	saving   *standby.Cut // the next base, while it is being stored
@@ -159,7 +161,7 @@ func (k *keeper) step(co *task.Coro) {
 		k.problem = landing{k, r}.run(co)
 	case k.endedIn == r.version: // the manager's offsets replace the base's only under a later version
 		k.problem = k.s.commit(co, k.s.Submit, coord.Put{Ops: []coord.Op{r.record.op()}})
-	case len(k.queue.Cuts()) > 0 || k.s.Now().Mono >= k.boundsAt:
+	case len(k.queue.Cuts()) > 0 || k.s.Now().Mono >= k.boundsAt && !k.taker.renewed:
 		unknown := k.poll(co, r) // the other brokers' figures may suffice
 		k.problem = cmp.Or(k.advance(co), k.sendBounds(co, r), unknown)
 	}
@@ -175,9 +177,18 @@ func (k *keeper) inherit(base *standby.Cut) {
 	k.base, k.noted = base, base.Number
 }
 
-// links returns the topics that the mirror writes.
-func (k *keeper) links() []link {
-	return slices.DeleteFunc(linksOf(k.s.Image(), k.r.Name), link.promoted)
+// links returns the topics that the mirror writes. The caller must not change them.
+func (k *keeper) links() []link { return k.linked.update(k.s.Image(), k.r.Name).links }
+
+// A setup identifies what a keeper's work depends on in this cluster's metadata.
+type setup struct {
+	record, delayLosses int64
+	links               int
+}
+
+func (k *keeper) setup() setup {
+	image := k.s.Image()
+	return setup{k.r.version, cut.Losses(image.TopicByID(coord.DelaysTopic)), k.linked.update(image, k.r.Name).version}
 }
 
 func (k *keeper) copies() standby.Copies {
@@ -224,7 +235,7 @@ func (k *keeper) advance(co *task.Coro) error {
 		return nil
 	}
 	k.saving = k.base.Then(reached, copies.Local)
-	err := co.Wait(func(done func(error)) { k.s.keepers.store.Save(k.epoch, k.r.id, k.saving, done) })
+	err := co.Wait(func(done func(error)) { k.s.keepers.store.Save(k.epoch, k.s.Image().Level(), k.r.id, k.saving, done) })
 	if err != nil {
 		k.stop() // a successor loads whichever is stored
 		return err
@@ -243,12 +254,13 @@ func (k *keeper) awaits(l link) bool {
 	return !failed && !k.lagging[l.topic.ID] && !k.taker.omitted[l.source] && !k.taker.failing()
 }
 
-// sendBounds tells all brokers how far they may compact, upload and trim the copies.
+// sendBounds tells each broker how far it may compact, upload and trim its replicas.
 func (k *keeper) sendBounds(co *task.Coro, r *runner) error {
 	if k.stopped || k.s.Now().Mono < k.boundsAt {
 		return nil
 	}
 	k.boundsAt = k.s.Now().Mono + boundsEvery
+	byNode := map[wire.NodeID][]byte{}
 	var data []byte
 	observed, progress := false, k.progress
 	if k.taker.before != nil {
@@ -258,11 +270,15 @@ func (k *keeper) sendBounds(co *task.Coro, r *runner) error {
 		t := k.base.For(l.source, l.topic.ID)
 		for n := range int32(len(l.topic.States)) {
 			id := wire.PartitionID{Topic: l.topic.ID, Partition: n}
+			data = data[:0]
 			if t != nil {
 				data = appendBound(data, id, bound{t.End(n).Start, t.End(n).Stable})
 			} else if !k.awaits(l) { // any cut that it joins is queued, or later than progress
 				trim, settled := k.queue.Floor(l.source, id, progress[id].Stable)
 				data, observed = appendBound(data, id, bound{trim, settled}), true
+			}
+			for _, node := range l.topic.States[n].Replicas {
+				byNode[node] = append(byNode[node], data...)
 			}
 		}
 	}
@@ -271,7 +287,12 @@ func (k *keeper) sendBounds(co *task.Coro, r *runner) error {
 			return err
 		}
 	}
-	k.s.NotifyAll(cut.NewRequest(actBounds, k.order(r), data), func() {})
+	for _, b := range k.s.Image().Brokers() {
+		if !b.Fenced {
+			req := cut.NewRequest(actBounds, k.order(r), byNode[b.Node])
+			k.s.Net.Call(b.Node, peer.Service, req, new(wire.MirrorCutResponse), func(error) {})
+		}
+	}
 	return nil
 }
 
@@ -308,7 +329,7 @@ func (k *keeper) status() wire.MirrorCut {
 	for _, l := range k.links() {
 		topic := wire.MirrorCutTopic{Name: l.topic.Name}
 		if t := k.base.For(l.source, l.topic.ID); t != nil {
-			topic.Time, topic.Delays, topic.Sealed = t.Time, t.Delays(), t.Final() && t.Version == k.r.version
+			topic.Time, topic.Delays, topic.Sealed = k.base.TimeOf(t), t.Delays(), t.Final() && t.Version == k.r.version
 			c.Time, c.AgeMillis = k.base.Time, k.age().Milliseconds()
 		} else if !k.awaits(l) {
 			continue

@@ -21,7 +21,10 @@ type offsetCopier struct {
 	copied                    map[string][]wire.GroupOffset // by group
 	version                   int64                         // of the record, for copied
 	dueAt, recopyAt, copiedAt time.Duration
-	problem                   error
+	// All offsets of that base were committed under that setup; zero: some are missing.
+	doneBase  int64
+	doneUnder setup
+	problem   error
 }
 
 func (c *offsetCopier) step(co *task.Coro) {
@@ -36,11 +39,19 @@ func (c *offsetCopier) step(co *task.Coro) {
 		c.copied, c.version, c.recopyAt = nil, r.version, now+recopyEvery
 	}
 	c.dueAt = now + time.Second
+	base, under := k.base.Number, k.setup()
+	if c.copied != nil && base == c.doneBase && under == c.doneUnder {
+		return
+	}
 	offsets := k.groupOffsets()
+	groups := len(offsets)
 	if c.problem = commitOffsets(co, r, k.base.Number, offsets, c.copied); c.problem != nil {
 		offsets = nil // some may have been stored
 	}
-	c.copied = offsets
+	c.copied, c.doneUnder = offsets, setup{}
+	if len(offsets) == groups {
+		c.doneBase, c.doneUnder = base, under
+	}
 }
 
 // groupOffsets returns the base's offsets in the copies, by group.

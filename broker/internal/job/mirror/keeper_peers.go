@@ -24,6 +24,7 @@ const (
 	actActivate                                   // likewise, with a cut.Part of spans; returns whether more remains
 	actQuarantine                                 // likewise; returns whether more remains
 	actCount                                      // likewise; returns a delay.Count
+	actQuiet                                      // to all brokers, from feature.LargeCuts; returns a quiet
 )
 
 // An order is refused unless the receiver has the same version of the mirror's record.
@@ -42,7 +43,7 @@ var errOtherVersion = wire.Errorf(wire.CodeBusy, "a broker has another version o
 
 func (s *Service) askPeer(co *task.Coro, node wire.NodeID, action uint8, o order, result any, data ...[]byte) ([][]byte, error) {
 	limit := appendTimeout
-	if action == actProgress {
+	if action == actProgress || action == actQuiet {
 		limit = time.Second
 	}
 	return cut.Call(co, s.Net, node, limit, cut.NewRequest(action, o, data...), result)
@@ -70,7 +71,7 @@ func (s *Service) ServePeer(req *wire.MirrorCutRequest, reply func(wire.Message,
 	switch {
 	case err != nil:
 		reply(nil, err)
-	case req.Action >= actCopies:
+	case req.Action >= actCopies && req.Action != actQuiet:
 		o.serveDelays(s, req.Action, data, reply)
 	case !s.requests.TryTake(1):
 		reply(nil, errBusy)
@@ -96,6 +97,8 @@ func (o *order) serve(co *task.Coro, s *Service, action uint8, data [][]byte) (*
 	case action == actBounds && len(data) == 1:
 		s.bounds.Store(r.id, readBounds(data[0]))
 		return cut.NewResponse(nil), nil
+	case action == actQuiet:
+		return cut.NewResponse(quietOf(r, k)), nil
 	case action == actScan:
 		err := scanTails(co, r, o.Tails)
 		return cut.NewResponse(o.Tails), err

@@ -3,11 +3,11 @@ package mirror
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/standby"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -16,6 +16,10 @@ const (
 	cutEvery     = 500 * time.Millisecond
 	cutSilence   = 4 * time.Second // after which another broker of the source is asked
 	failingAfter = 3 * time.Second // without a cut, topics stop waiting for their first
+	// partInterval spaces the cuts of more than 100,000 parts, since both clusters go through all parts of each.
+	partInterval = 5 * time.Microsecond
+	// quietAfter gives the bounds and the pages time to follow the last change.
+	quietAfter = 2*dropEvery + boundsEvery
 )
 
 var errOldSource = errors.New("the source takes no cuts before feature level 4")
@@ -26,9 +30,15 @@ type taker struct {
 	source *remote
 	pages  pageCopier
 
-	last    []*cut.Part           // of the latest response
-	omitted map[wire.TopicID]bool // by that, although asked for
+	last    cut.Follower
+	omitted map[wire.TopicID]bool // by the latest cut, although asked for
 	before  *standby.Copies       // as they were when the cut under way was asked for; nil: none is
+
+	// Since changedAt, all cuts have been alike and of all topics that are being copied.
+	changedAt time.Duration
+	under     setup // of the latest cut
+	latest    int64 // its time
+	renewed   bool  // by the last step, in place of a cut
 
 	dueAt, locateAt time.Duration
 	tried           int64 // the version of the record under which the last attempt began
@@ -44,6 +54,8 @@ func (t *taker) reconnect() {
 		t.source.close()
 	}
 	t.source, t.dueAt = next, 0
+	t.renewed = false
+	t.last.Redirected()
 }
 
 func (t *taker) failing() bool {
@@ -56,9 +68,13 @@ func (t *taker) step(co *task.Coro) {
 		return
 	}
 	if r.state != wire.MirrorDraining { // else clients are waiting
-		t.dueAt = now + cutEvery - keeperStep/2
+		t.dueAt = now + max(cutEvery, time.Duration(len(t.last.Parts))*partInterval) - keeperStep/2
 	}
-	err := t.take(co, r)
+	renewed, err := t.maybeRenew(co, r)
+	t.renewed = renewed && r == k.r
+	if !renewed && err == nil && r == k.r {
+		err = t.take(co, r)
+	}
 	if t.tried = r.version; r != k.r {
 		return // its connection was closed
 	}
@@ -88,20 +104,52 @@ func (t *taker) ask(co *task.Coro, action uint8, body, result any) (data [][]byt
 		return nil
 	})
 	if err != nil {
-		source.next++
+		passing := errors.Is(err, wire.CodeQuota) || errors.Is(err, wire.CodeBusy)
+		if !passing || !t.last.NeedsSession() || t.failing() {
+			source.next++
+			t.last.Redirected()
+		}
 		return nil, err
 	}
 	return cut.Decode(resp.Body, resp.Data, result)
 }
 
+func (t *taker) asker(co *task.Coro) cut.Ask {
+	return func(action uint8, body, result any) ([][]byte, error) { return t.ask(co, action, body, result) }
+}
+
+// maybeRenew gives the base a later time if the source has not changed since. A promotion always takes a cut.
+func (t *taker) maybeRenew(co *task.Coro, r *runner) (bool, error) {
+	k, now := t.k, t.k.s.Now()
+	quiet := now.Mono-t.changedAt >= quietAfter && t.under == k.setup() && t.problem == nil && k.problem == nil
+	reached := k.base.Time == t.latest && len(k.queue.Cuts()) == 0 && k.saving == nil
+	if !quiet || !reached || r.state != wire.MirrorRunning || k.s.Image().Level() < feature.LargeCuts {
+		return false, nil
+	}
+	at, err := t.last.Check(t.asker(co))
+	if err != nil || at == 0 || k.stopped || r != k.r {
+		return false, err
+	}
+	base := k.base.Renewed(at, now.Wall) // only this coroutine could have queued another
+	if err := co.Wait(func(done func(error)) { k.s.keepers.store.Renew(k.epoch, r.id, base, done) }); err != nil {
+		return false, err
+	}
+	k.base, k.baseAt, t.latest = base, k.s.Now().Mono, at
+	return true, nil
+}
+
 func (t *taker) take(co *task.Coro, r *runner) error {
 	k := t.k
-	if now := k.s.Now().Mono; now >= t.locateAt && t.problem == nil && t.last != nil { // the seeds may be few
+	if now := k.s.Now().Mono; now >= t.locateAt && t.problem == nil && len(t.last.Parts) > 0 { // the seeds may be few
 		t.locateAt = now + refreshEvery
-		t.source.metadata(co, []string{})
+		source, driver := t.source, t.source.next
+		source.metadata(co, []string{})
+		source.next = driver // it has the session
 	}
-	req := cut.Request{Patterns: r.Topics, Groups: r.Groups}
-	links := k.links()
+	req := cut.Request{Patterns: r.Topics, Groups: r.Groups, Paged: k.s.Image().Level() >= feature.LargeCuts}
+	under, links := k.setup(), k.links()
+	changed := under != t.under
+	t.under = setup{} // until the cut is queued
 	for _, l := range links {
 		failed := r.failureOf(wire.PartitionID{Topic: l.topic.ID}) != nil
 		if !failed && (!k.lagging[l.topic.ID] || k.base.For(l.source, l.topic.ID) != nil) {
@@ -122,6 +170,7 @@ func (t *taker) take(co *task.Coro, r *runner) error {
 	for _, l := range links {
 		if c.Find(l.source) == nil { // the source may have deleted it
 			c.Others = c.Others.Add(l.source)
+			changed = changed || r.failureOf(wire.PartitionID{Topic: l.topic.ID}) == nil
 		}
 	}
 	if err := t.keepMirrored(c, r); err != nil {
@@ -130,35 +179,21 @@ func (t *taker) take(co *task.Coro, r *runner) error {
 	if err := t.pages.sync(co, k, r, c); err != nil {
 		return fmt.Errorf("delayed records: %w", err)
 	}
+	if changed || !t.last.Same || len(k.queue.Cuts()) > 0 {
+		t.changedAt = k.s.Now().Mono
+	}
+	t.under, t.latest = under, c.Time
 	k.queue.Add(c, before)
 	return nil
 }
 
 func (t *taker) request(co *task.Coro, req cut.Request) (*standby.Cut, error) {
-	for _, p := range t.last {
-		req.Have = append(req.Have, p.Hash[:]...)
-	}
-	var resp cut.Response
 	asked := t.k.s.Now().Wall
-	changed, err := t.ask(co, cut.Take, req, &resp)
+	resp, err := t.last.Take(t.asker(co), req)
 	if err != nil {
 		return nil, err
 	}
-	var parts []*cut.Part
-	for i, kept := range resp.Kept[:min(len(resp.Kept), len(t.last))] {
-		if kept == 1 {
-			parts = append(parts, t.last[i])
-		}
-	}
-	for _, encoded := range changed {
-		p, err := cut.ParsePart(slices.Clone(encoded)) // it may outlast the rest of the response
-		if err != nil {
-			return nil, err
-		}
-		parts = append(parts, p)
-	}
-	t.last = parts
-	topics, err := standby.Topics(parts)
+	topics, err := standby.Topics(t.last.Parts)
 	return &standby.Cut{Time: resp.Time, TakenAt: asked, Others: resp.Others, Topics: topics, Ended: resp.Copies}, err
 }
 

@@ -87,7 +87,7 @@ func (x landing) record(co *task.Coro) error {
 		if _, done := landedOf(s.Image(), x.r.id, t.topic); done {
 			return nil
 		}
-		on := landed{MirrorCutTopic: wire.MirrorCutTopic{Time: t.at.Time, Delays: t.at.Delays()}, age: x.k.age()}
+		on := landed{MirrorCutTopic: wire.MirrorCutTopic{Time: x.k.base.TimeOf(t.at), Delays: t.at.Delays()}, age: x.k.age()}
 		own, boundaries, err := x.countPending(co, t)
 		if err != nil {
 			return err

@@ -27,6 +27,7 @@ type manager struct {
 	unreadable                 []string                      // the handlers' topics that are left out
 	hidden                     []string                      // those that the source does not even list
 	access, settings           listing                       // of a Teralog source
+	quietBase                  int64                         // before the last whole round, if that succeeded
 	cleared                    int                           // topics; see uncopiedOffsets
 	drains                     map[wire.TopicID]bool         // the findings of unselectedDelayTopics
 	inquiry                    inquiry                       // of a Kafka source
@@ -45,6 +46,7 @@ type round struct {
 	status  wire.MirrorStatus
 	problem error // of a step that does not end the round
 
+	unlisted    bool     // the round has skipped listSource
 	hasDelays   bool     // the sealed source has delayed records
 	sourceNames []string // of all topics that a native source lists
 }
@@ -92,8 +94,7 @@ func (r *round) run(co *task.Coro) error {
 	}
 	switch r.state {
 	case wire.MirrorRunning:
-		return co.Steps(r.confirm, r.observe, r.recordFailures, r.tolerate(handover{r}.voidDelays), r.listSource,
-			r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(entryCopier{r}.sync), r.renewHolds, r.collectGarbage)
+		return r.manager.followSource(co, r)
 	case wire.MirrorDraining:
 		if err := r.confirm(co); err != nil {
 			return err
@@ -108,6 +109,22 @@ func (r *round) run(co *task.Coro) error {
 			r.tolerate(r.releaseHolds), r.confirm, r.forget)
 	}
 	return nil
+}
+
+// followSource leaves out the topics and groups if the last round has seen them as they are.
+func (m *manager) followSource(co *task.Coro, r *round) error {
+	base := quietBase(co, r.instance)
+	if base != 0 && base == m.quietBase && !r.refresh {
+		r.unlisted = true
+		return co.Steps(r.confirm, entryCopier{r}.sync)
+	}
+	m.quietBase = 0
+	err := co.Steps(r.confirm, r.observe, r.recordFailures, r.tolerate(handover{r}.voidDelays), r.listSource,
+		r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(entryCopier{r}.sync), r.renewHolds)
+	if err == nil && r.problem == nil {
+		m.quietBase = base
+	}
+	return err
 }
 
 // drainSource is the part of a planned promotion that can be cancelled.
@@ -264,13 +281,6 @@ func (r *round) promoteTopics(co *task.Coro) error {
 func (r *round) changeTopic(co *task.Coro, cmd coord.MirrorTopic) error {
 	cmd.If = append(cmd.If, coord.Op{Table: mirrorsTable, Key: r.Name, Expect: r.version})
 	return r.commit(co, r.Submit, cmd)
-}
-
-func (r *round) collectGarbage(co *task.Coro) error {
-	if !r.refresh {
-		return nil
-	}
-	return r.putAll(co, r.Submit, garbage(r.Image()))
 }
 
 // forget deletes the gaps, the links and the notes of copied ACLs, and then the record.

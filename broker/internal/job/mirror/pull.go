@@ -51,8 +51,24 @@ func (r *runner) abandonDeposed() {
 	}
 }
 
-// pull starts a fetch on each idle route.
+// pull divides the partitions among the routes, and starts a fetch on each idle one.
 func (r *runner) pull() {
+	var routes []route
+	count := map[string]int{}
+	r.routes = map[route][]*partition{}
+	for _, p := range r.partitions {
+		to := route{p.addr, count[p.addr] % connectionsPerBroker}
+		count[p.addr]++
+		if r.routes[to] == nil {
+			routes = append(routes, to)
+		}
+		r.routes[to] = append(r.routes[to], p)
+	}
+	r.pullOn(routes...)
+}
+
+// pullOn starts a fetch on those of the routes that are idle.
+func (r *runner) pullOn(routes ...route) {
 	now := r.Now()
 	if r.stopped || r.forks() {
 		return
@@ -61,17 +77,18 @@ func (r *runner) pull() {
 		r.Wheel.Set(&r.wake, now.Mono+r.limit.Wait(now))
 		return
 	}
-	var routes []route
-	due, count := map[route][]*partition{}, map[string]int{}
-	for _, p := range r.partitions {
-		to := route{p.addr, count[p.addr] % connectionsPerBroker}
-		count[p.addr]++
-		if p.addr != "" && p.replica != nil && p.due(now.Mono) && r.fetching[to] == nil {
-			if due[to] = append(due[to], p); len(due[to]) == 1 {
-				routes = append(routes, to)
+	due := map[route][]*partition{}
+	for _, to := range routes {
+		if to.addr == "" || r.fetching[to] != nil {
+			continue
+		}
+		for _, p := range r.routes[to] {
+			if p.addr == to.addr && p.replica != nil && p.due(now.Mono) {
+				due[to] = append(due[to], p)
 			}
 		}
 	}
+	routes = slices.DeleteFunc(routes, func(to route) bool { return due[to] == nil })
 	active := int64(max(len(routes)+len(r.fetching), 1))
 	maxBytes := min(maxFetchBytes, maxInFlightBytes/active)
 	if r.limit != nil {
@@ -92,6 +109,7 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 		p.busy, p.fence = true, nextFence(r.image, p.ID, p.sourceMeta)
 	}
 	r.fetching[to] = &flight{r.Now().Mono, partitions}
+	members := r.routes[to]
 	finish := func(err error) {
 		for _, p := range partitions {
 			if p.busy = false; err != nil {
@@ -100,7 +118,11 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 			}
 		}
 		delete(r.fetching, to)
-		r.pull()
+		if slices.Equal(members, r.routes[to]) {
+			r.pullOn(to)
+		} else { // other routes may have been waiting for these partitions
+			r.pull()
+		}
 	}
 	if r.FromKafka() {
 		fetchKafka(r, to, partitions, maxBytes, finish)

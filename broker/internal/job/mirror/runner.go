@@ -43,10 +43,12 @@ func (in *instance) close() {
 type runner struct {
 	instance
 
+	linked     linkCache
 	partitions []*partition // that this broker leads, by topic name and number
 	earlier    []*partition // of the previous runner, for their last known lag
 	fetching   map[route]*flight
-	limit      *mem.Bucket // this broker's share of the rate; nil: none
+	routes     map[route][]*partition // as of the last pull
+	limit      *mem.Bucket            // this broker's share of the rate; nil: none
 	share      int64
 	wake       mem.Timer
 	locating   int           // requests in flight
@@ -67,6 +69,18 @@ func newRunner(s *Service, rec record, previous *runner) *runner {
 	return r
 }
 
+// refresh follows a change of the metadata.
+func (r *runner) refresh() {
+	old := r.linked
+	changed := r.linked.update(r.image, r.Name).version != old.version || old.seen == nil
+	if changed {
+		r.assign()
+	}
+	if r.FromKafka() && (changed || old.seen.TableVersion(gapsTable) != r.image.TableVersion(gapsTable)) {
+		r.gap = firstGap(r.image, r.Name, nil)
+	}
+}
+
 // assign finds the partitions that this broker leads.
 func (r *runner) assign() {
 	old := map[wire.PartitionID]*partition{}
@@ -74,7 +88,7 @@ func (r *runner) assign() {
 		old[p.ID] = p
 	}
 	r.partitions, r.total = nil, 0
-	for _, l := range slices.DeleteFunc(linksOf(r.image, r.Name), link.promoted) {
+	for _, l := range r.linked.links {
 		r.total += len(l.topic.States)
 		for n, state := range l.topic.States {
 			if state.Leader != r.Node {
@@ -92,9 +106,7 @@ func (r *runner) assign() {
 			r.partitions = append(r.partitions, p)
 		}
 	}
-	if r.earlier = nil; r.FromKafka() {
-		r.gap = firstGap(r.image, r.Name, nil)
-	}
+	r.earlier, r.routes = nil, nil
 	if share := max(r.Rate*int64(len(r.partitions))/int64(max(r.total, 1)), 1); r.Rate > 0 && share != r.share {
 		// Bytes are paid for when they arrive, so the bucket must hold what accrues during
 		// a fetch. It starts empty, or every change of leaders would grant a burst.

@@ -45,8 +45,6 @@ type Config struct {
 
 	Coordinators *coordinators.Set
 	Store        shard.Config // of @mirrors
-	// NotifyAll sends a request to the live brokers.
-	NotifyAll func(req wire.Message, done func())
 
 	Image      func() *coord.Image
 	Controller func() wire.NodeID
@@ -90,6 +88,7 @@ type Service struct {
 	bounds syncmap.Map // a mirror's id to its map[wire.PartitionID]bound
 
 	keepers keepers
+	garbage collector
 	checks  int // being served
 	runners map[string]*runner
 	image   *coord.Image // that the runners reflect
@@ -102,6 +101,7 @@ func New(c Config) *Service {
 	s.pool = c.Work.NewDetachedQueue("mirror data", min(runtime.GOMAXPROCS(0), 16), math.MaxInt32)
 	s.task = s.serial.NewTask(s.tick)
 	s.keepers = keepers{s: s, store: standby.NewStore(c.Store)}
+	s.garbage = collector{s: s, task: s.serial.NewTask(s.garbage.run), orphans: map[itemKey]bool{}}
 	s.coroutines = s.serial.NewGroup()
 	return s
 }
@@ -136,6 +136,7 @@ func (s *Service) tick() {
 	if image := s.Image(); image != s.image || s.closed.Load() {
 		s.image = image
 		s.replaceRunners()
+		s.garbage.follow(image)
 	}
 	if len(s.runners) > 0 {
 		s.task.WakeAt(s.Now().Mono + tickEvery)
@@ -161,7 +162,7 @@ func (s *Service) replaceRunners() {
 		if r == nil || r.version != item.Version {
 			r = newRunner(s, readRecord(item), r)
 		}
-		r.assign()
+		r.refresh()
 		next[item.Key] = r
 	}
 	for _, name := range s.names() {

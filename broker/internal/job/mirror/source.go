@@ -86,7 +86,7 @@ func (s Source) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
 		case !held && len(slices.Collect(image.Items(holdsTable, topicPrefix(req.Topic)))) >= maxHolds:
 			return invalid("%d mirrors copy %s already; remove unused ones with `teralog mirror delete`", maxHolds, t.Name)
 		default:
-			return s.commit(co, s.Submit, coord.Put{Ops: append(garbage(image), op)})
+			return s.commit(co, s.Submit, coord.Put{Ops: []coord.Op{op}})
 		}
 	})
 }
@@ -125,24 +125,4 @@ func remoteMirrors(image *coord.Image, name string) (all []wire.MirrorStatus) {
 		}
 	}
 	return all
-}
-
-// maxDeletes bounds the items that one command deletes.
-const maxDeletes = 1000
-
-// garbage returns deletions of the items whose topics are gone for good.
-func garbage(image *coord.Image) (ops []coord.Op) {
-	ids, names := map[wire.TopicID]bool{}, map[string]bool{}
-	for _, t := range slices.AppendSeq(image.DeletedTopics(), image.AllTopics()) {
-		ids[t.ID], names[t.Name] = true, true
-	}
-	for _, table := range []string{holdsTable, gapsTable, coord.DoubtTable, splitsTable, coord.RewindTable, coord.CutTable, coord.OverridesTable, linksTable} {
-		for item := range image.Items(table, "") {
-			id, _ := splitKey(item.Key)
-			if live := table == linksTable && names[item.Key] || table != linksTable && ids[id]; !live && len(ops) < maxDeletes {
-				ops = append(ops, coord.Op{Table: table, Key: item.Key, Delete: true, Expect: item.Version})
-			}
-		}
-	}
-	return ops
 }

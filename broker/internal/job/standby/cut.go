@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
@@ -21,13 +22,16 @@ type Cut struct {
 	Others  cut.TopicSet // any topic in neither was empty, or did not exist yet
 
 	Ended []wire.TopicID // those of Others whose earlier cuts are void; nil in a base
+
+	renewedFrom int64                   // the Time before any renewal, or 0
+	isOther     func(wire.TopicID) bool // built by For
 }
 
 // A Topic is one topic of a Cut.
 type Topic struct {
 	*cut.Part              // its TopicPart
 	Local     wire.TopicID // the copy; 0: none yet
-	Time      int64        // of its cut
+	Time      int64        // of its cut; but see Cut.TimeOf
 	Version   int64        // of the mirror's record, when that was taken
 	Ends      []cut.End    // by partition
 	Parts     []*cut.Part
@@ -35,13 +39,26 @@ type Topic struct {
 
 var errIncomplete = errors.New("a cut lacks one of its parts")
 
+// sorted orders each topic's parts on their own, which takes far fewer comparisons in a large cut.
+func sorted(parts []*cut.Part) []*cut.Part {
+	byTopic := map[wire.TopicID][]*cut.Part{}
+	for _, p := range parts {
+		byTopic[p.Topic] = append(byTopic[p.Topic], p)
+	}
+	all := make([]*cut.Part, 0, len(parts))
+	for _, id := range slices.Sorted(maps.Keys(byTopic)) {
+		slices.SortFunc(byTopic[id], func(a, b *cut.Part) int {
+			return cmp.Or(cmp.Compare(a.Kind, b.Kind), bytes.Compare(a.Hash[:], b.Hash[:]))
+		})
+		all = append(all, byTopic[id]...)
+	}
+	return all
+}
+
 // Topics sorts parts into topics, which are in the order of their ids in the source.
 func Topics(parts []*cut.Part) (topics []*Topic, _ error) {
-	parts = slices.SortedFunc(slices.Values(parts), func(a, b *cut.Part) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Kind, b.Kind), bytes.Compare(a.Hash[:], b.Hash[:]))
-	})
 	var t *Topic
-	for _, p := range parts {
+	for _, p := range sorted(parts) {
 		if first := t == nil || t.Topic != p.Topic; first != (p.Kind == cut.TopicPart) {
 			return nil, errIncomplete
 		} else if first {
@@ -74,14 +91,33 @@ func (c *Cut) Find(source wire.TopicID) *Topic {
 }
 
 // For returns the state to which a copy returns, or nil if the cut says nothing about it.
+// Others must be complete, and calls must not be concurrent.
 func (c *Cut) For(source, local wire.TopicID) *Topic {
+	if c.isOther == nil {
+		c.isOther = c.Others.Index()
+	}
 	switch t := c.Find(source); {
 	case t != nil && t.Local == local:
 		return t
-	case t != nil || c.Time == 0 || c.Others.MayHave(source):
+	case t != nil || c.Time == 0 || c.isOther(source):
 		return nil
 	}
 	return &Topic{Part: &cut.Part{Topic: source}, Local: local, Time: c.Time}
+}
+
+// Renewed returns the base for a later time at which the source was the same.
+func (c *Cut) Renewed(time, takenAt int64) *Cut {
+	next := *c
+	next.Time, next.TakenAt, next.renewedFrom = time, takenAt, cmp.Or(c.renewedFrom, c.Time)
+	return &next
+}
+
+// TimeOf returns the last time at which the source is known to have had one of c's topics in that state.
+func (c *Cut) TimeOf(t *Topic) int64 {
+	if t.Time == c.renewedFrom {
+		return c.Time
+	}
+	return t.Time
 }
 
 // Parts yields the parts of all topics.
@@ -100,7 +136,13 @@ func (c *Cut) Parts() iter.Seq2[*Topic, *cut.Part] {
 // Then returns the base that follows c, with those topics that have the given copies.
 func (c *Cut) Then(next *Cut, copies map[wire.TopicID]wire.TopicID) *Cut {
 	base := &Cut{Time: next.Time, TakenAt: next.TakenAt, Number: c.Number + 1, Others: next.Others}
-	base.Topics = slices.DeleteFunc(slices.Concat(next.Topics, c.Topics), func(t *Topic) bool {
+	base.Topics = slices.Clone(next.Topics)
+	for _, t := range c.Topics {
+		old := *t
+		old.Time = c.TimeOf(t)
+		base.Topics = append(base.Topics, &old)
+	}
+	base.Topics = slices.DeleteFunc(base.Topics, func(t *Topic) bool {
 		replaced := t.Local != 0 && copies[t.Topic] != t.Local
 		if replaced {
 			base.Others = base.Others.Add(t.Topic)

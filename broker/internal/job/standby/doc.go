@@ -2,7 +2,7 @@
 //
 // A cut is taken ahead of the copy, and waits in a Queue until the copy has all its records. It then
 // becomes the base: the state on which a forced promotion lands. The Store keeps each mirror's base in
-// the internal topic @mirrors, and replaces it in one atomic append. The queue is not stored, since
+// the internal topic @mirrors, and replaces it atomically. The queue is not stored, since
 // a successor takes new cuts.
 //
 // A topic that a later cut lacks, because it has failed or the source no longer shows it, keeps

@@ -7,6 +7,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -14,6 +16,17 @@ import (
 //
 //	mirror id         | time | taken at | number | other topics | XOR of the parts' hashes | per topic: copy, age, version |
 //	mirror id, hash   | a part, as package cut encodes it |
+//
+// From feature.LargeCuts:
+//
+//	mirror id, 'r'    | number | time | taken at |    renews the base with that number
+//	mirror id, 's'    | hashes |                      strays: parts that may be stored, but are not of the base
+const (
+	renewalKey = 'r'
+	straysKey  = 's'
+)
+
+var errTooLarge = wire.Errorf(wire.CodeTooLarge, "a cut is too large to store; divide the topics among several mirrors")
 
 // A Store keeps the base of each mirror. Only the leader of @mirrors can use it. Its methods
 // may be called from any goroutine and do not block.
@@ -30,8 +43,8 @@ type machine struct {
 }
 
 type stored struct {
-	header []byte
-	parts  map[cut.Hash][]byte
+	header, renewal, strays []byte
+	parts                   map[cut.Hash][]byte
 }
 
 func (m *machine) Start()      {}
@@ -53,6 +66,15 @@ func (m *machine) apply(r shard.Record) error {
 	switch s := m.of(key.UUID()); {
 	case key.Left() == 0:
 		s.header = r.Value
+	case key.Left() == 1:
+		switch kind := key.U8(); kind {
+		case renewalKey:
+			s.renewal = r.Value
+		case straysKey:
+			s.strays = r.Value
+		default:
+			key.Failf("the kind %d", kind)
+		}
 	case r.Value == nil:
 		delete(s.parts, cut.Hash(key.UUID()))
 	default:
@@ -90,6 +112,7 @@ func (s Store) Confirm(epoch wire.Epoch, done func(error)) {
 func (s Store) Load(epoch wire.Epoch, mirror wire.UUID, done func(*Cut, error)) {
 	var base *Cut
 	s.in(epoch, func(err error) { done(base, err) }, func(m *machine) error {
+		m.dropStrays(mirror)
 		base = m.of(mirror).decode()
 		return nil
 	})
@@ -112,6 +135,9 @@ func (s *stored) decode() *Cut {
 	if r.Err() != nil || c.checksum() != want {
 		return &Cut{Number: c.Number}
 	}
+	if r := wire.NewReader(s.renewal); s.renewal != nil && r.Varint() == c.Number {
+		return c.Renewed(r.Varint(), r.Varint())
+	}
 	return c
 }
 
@@ -129,31 +155,81 @@ func (c *Cut) header() []byte {
 	b := wire.AppendVarint(wire.AppendVarint(wire.AppendVarint(nil, c.Time), c.TakenAt), c.Number)
 	b = append(wire.AppendBytes(b, c.Others), sum[:]...)
 	for _, t := range c.Topics {
-		b = wire.AppendVarint(wire.AppendVarint(wire.AppendVarint(b, int64(t.Local)), c.Time-t.Time), t.Version)
+		b = wire.AppendVarint(wire.AppendVarint(wire.AppendVarint(b, int64(t.Local)), c.Time-c.TimeOf(t)), t.Version)
 	}
 	return b
 }
 
-// Save replaces a mirror's base. After an error either of the two may be stored.
-func (s Store) Save(epoch wire.Epoch, mirror wire.UUID, base *Cut, done func(error)) {
+// Save replaces a mirror's base, in a cluster of the given level. After an error either of the two may be stored.
+func (s Store) Save(epoch wire.Epoch, level coord.Level, mirror wire.UUID, base *Cut, done func(error)) {
 	s.in(epoch, done, func(m *machine) error {
+		m.dropStrays(mirror)
 		unused := maps.Clone(m.of(mirror).parts)
-		records := []shard.Record{{Key: mirror[:], Value: base.header()}}
+		var added []shard.Record
 		for _, p := range base.Parts() {
 			if unused[p.Hash] == nil {
-				records = append(records, shard.Record{Key: slices.Concat(mirror[:], p.Hash[:]), Value: p.Encoded})
+				added = append(added, shard.Record{Key: slices.Concat(mirror[:], p.Hash[:]), Value: p.Encoded})
 			}
 			delete(unused, p.Hash)
 		}
-		records = append(records, tombstones(mirror, unused)...)
-		size := 0
-		for _, r := range records {
-			size += r.Size()
+		header, removed := []shard.Record{{Key: mirror[:], Value: base.header()}}, tombstones(mirror, unused)
+		if m.of(mirror).renewal != nil {
+			header = append(header, shard.Record{Key: append(mirror[:], renewalKey)})
 		}
-		if size > shard.MaxAppendBytes {
-			return wire.Errorf(wire.CodeTooLarge, "a cut is too large to store; divide the topics among several mirrors")
+		if all := slices.Concat(header, added, removed); fits(all...) {
+			m.write(all...)
+			return nil
 		}
-		m.write(records...)
+		// The log may end after any of these appends.
+		begin, commit := straysOf(mirror, added), append(header, straysOf(mirror, removed))
+		oversized := func(r shard.Record) bool { return !fits(r) }
+		if level < feature.LargeCuts || !fits(begin) || !fits(commit...) || slices.ContainsFunc(added, oversized) {
+			return errTooLarge
+		}
+		m.write(begin)
+		for _, r := range added {
+			m.write(r)
+		}
+		m.write(commit...)
+		m.dropStrays(mirror)
+		return nil
+	})
+}
+
+func fits(records ...shard.Record) bool {
+	size := 0
+	for _, r := range records {
+		size += r.Size()
+	}
+	return size <= shard.MaxAppendBytes
+}
+
+func straysOf(mirror wire.UUID, parts []shard.Record) shard.Record {
+	strays := shard.Record{Key: append(mirror[:], straysKey)}
+	for _, r := range parts {
+		strays.Value = append(strays.Value, r.Key[len(mirror):]...)
+	}
+	return strays
+}
+
+func (m *machine) dropStrays(mirror wire.UUID) {
+	s := m.of(mirror)
+	if s.strays == nil {
+		return
+	}
+	for r := wire.NewReader(s.strays); r.Left() >= len(cut.Hash{}); {
+		if h := cut.Hash(r.UUID()); s.parts[h] != nil {
+			m.write(shard.Record{Key: slices.Concat(mirror[:], h[:])})
+		}
+	}
+	m.write(straysOf(mirror, nil))
+}
+
+// Renew is Save for a result of the stored base's Renewed. It needs feature.LargeCuts.
+func (s Store) Renew(epoch wire.Epoch, mirror wire.UUID, base *Cut, done func(error)) {
+	s.in(epoch, done, func(m *machine) error {
+		value := wire.AppendVarint(wire.AppendVarint(wire.AppendVarint(nil, base.Number), base.Time), base.TakenAt)
+		m.write(shard.Record{Key: append(mirror[:], renewalKey), Value: value})
 		return nil
 	})
 }
@@ -176,6 +252,10 @@ func (s Store) Retain(live func() []wire.UUID, done func(error)) {
 		for _, mirror := range sortedKeys(m.mirrors) {
 			if slices.Contains(keep, mirror) {
 				continue
+			}
+			m.dropStrays(mirror)
+			if m.of(mirror).renewal != nil {
+				m.write(shard.Record{Key: append(mirror[:], renewalKey)})
 			}
 			for _, r := range tombstones(mirror, m.of(mirror).parts) {
 				m.write(r)

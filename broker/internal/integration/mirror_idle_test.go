@@ -1,0 +1,158 @@
+package integration
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/wire"
+)
+
+func (s *site) call(n int, req, resp wire.Message) error {
+	conn := value(wire.Dial(s.ctx, s.Net, s.addrs[n-1], wire.DialOptions{}))(s)
+	defer conn.Close()
+	return conn.Do(s.ctx, req, resp)
+}
+
+func TestIdleSourceIsNotCutAgain(t *testing.T) {
+	twoSites(t, 3, func(a, b *site) {
+		a.commit(0)
+		value(a.schedule("first", time.Hour))(a)
+		a.create("other", 1)
+		a.must(a.write("other", "x"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		var f cut.Follower
+		ask := func(action uint8, body, result any) ([][]byte, error) {
+			var resp wire.MirrorCutResponse
+			a.must(a.call(1, cut.NewRequest(action, body), &resp))
+			return cut.Decode(resp.Body, resp.Data, result)
+		}
+		req := cut.Request{Topics: []wire.TopicID{a.Broker(1).Image().Topic("orders").ID}, Groups: []string{"*"}, Paged: true}
+		noticed := func(change func()) bool {
+			time.Sleep(7 * time.Second)
+			for range 2 {
+				value(f.Check(ask))(a)
+				value(f.Take(ask, req))(a)
+			}
+			change()
+			time.Sleep(2500 * time.Millisecond)
+			b.want("the cut is fresh", b.status("dr").Cut.AgeMillis < 1000, true)
+			return value(f.Check(ask))(a) == 0
+		}
+		a.want("another topic's record", noticed(func() { a.must(a.write("other", "y")) }), false)
+		a.want("a record", noticed(func() { a.must(a.write("orders", "x")) }), true)
+		a.want("an offset", noticed(func() { a.commit(1) }), true)
+		b.want("its copy", b.committed(), 1)
+		a.want("a delay", noticed(func() { value(a.schedule("second", time.Hour))(a) }), true)
+		b.want("its copy", b.status("dr").Cut.Topics[0].Delays, 2)
+		a.want("a new topic", noticed(func() { a.create("orders-new", 1) }), true)
+		b.want("its copy", b.Broker(1).Image().Topic("orders-new") != nil, true)
+	})
+}
+
+func TestIdleMirrorStoresNoMoreForMoreTopics(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		stored := func() int64 {
+			return b.Broker(1).Set().Replica(wire.PartitionID{Topic: coord.MirrorsTopic}).View().Log.Bytes()
+		}
+		growth := func() int64 {
+			time.Sleep(15 * time.Second)
+			before := stored()
+			time.Sleep(10 * time.Second)
+			return stored() - before
+		}
+		few := growth()
+		for n := range 30 {
+			a.create(fmt.Sprint("orders-", n), 1)
+		}
+		if many := growth(); many > few*11/10 {
+			t.Errorf("@mirrors has grown by %d bytes for 31 topics, and by %d for one", many, few)
+		}
+		shown := b.status("dr").Cut.Time
+		a.Kill(1)
+		b.Kill(1)
+		b.Restart()
+		b.want("it lands on the time that was shown", b.force("dr").Cut.Time >= shown, true)
+	})
+}
+
+func TestIdleMirrorRarelyListsTheSource(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.commit(0)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		listings := func() string {
+			w := httptest.NewRecorder()
+			a.Broker(1).HTTPHandler().ServeHTTP(w, httptest.NewRequest("GET", "http://localhost/metrics", nil))
+			return regexp.MustCompile(`teralog_requests_total{api="ListGroups"} \d+`).FindString(w.Body.String())
+		}
+		time.Sleep(15 * time.Second)
+		before := listings()
+		time.Sleep(10 * time.Second)
+		if after := listings(); after != before || before == "" {
+			t.Errorf("%q has become %q", before, after)
+		}
+	})
+}
+
+func TestIdleMirrorKeepsTheRulesOfDelayTopics(t *testing.T) {
+	securedSites(t, func(a, b *site) {
+		target := wire.Setting{Key: "delay.target", Value: "orders"}
+		rule := wire.ACL{Principal: "shop", Host: "*", Op: wire.OpWrite, Type: wire.ResourceTopic, Name: "orders-later"}
+		a.addUsers("password", "shop")
+		a.create(rule.Name, 1, target)
+		a.must(a.CreateACLs(a.ctx, rule))
+		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+		time.Sleep(3 * time.Second)
+		b.create(rule.Name, 1, target)
+		time.Sleep(15 * time.Second)
+		a.addUsers("password", "late")
+		time.Sleep(3 * time.Second)
+		b.wantLogin("late", "password", true)
+		b.wantRules(rule)
+	})
+}
+
+// Large metadata stands in for many offsets.
+func TestLargeCutThroughARollingRestart(t *testing.T) {
+	testenv.Long(t)
+	twoSites(t, 3, func(a, b *site) {
+		const partitions, groups = 50, 90
+		id := a.create("orders-wide", partitions)
+		a.commit(0)
+		for g := range groups {
+			req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: fmt.Sprint("g", g), Generation: -1}}
+			for n := range int32(partitions) {
+				req.Offsets = append(req.Offsets, wire.GroupOffset{ID: wire.PartitionID{Topic: id, Partition: n}, Epoch: wire.NoEpoch, Metadata: strings.Repeat("m", 4000)})
+			}
+			shards := a.Broker(1).Image().TopicByID(coord.GroupsTopic).States
+			leader := int(shards[wire.ShardOf(req.Group, len(shards))].Leader)
+			a.Await("the offsets are committed", func() bool { return a.call(leader, req, req.API().NewResponse()) == nil })
+		}
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		for n := 1; n <= 3; n++ {
+			a.Stop(n)
+			a.must(a.write("orders", "x"))
+			a.commit(wire.Offset(n))
+			since := time.Now().UnixMilli()
+			b.Await("a cut is stored", func() bool { return b.status("dr").Cut.Time > since })
+			a.Restart(n)
+			time.Sleep(3 * time.Second)
+		}
+		for n := 1; n <= 3; n++ {
+			a.Kill(n)
+			b.Kill(n)
+		}
+		b.Restart()
+		b.want("topics in the cut", len(b.force("dr").Cut.Topics), 2)
+		b.want("offset", b.committed(), 3)
+		b.want("offsets of a large group", len(value(b.GroupOffsets(b.ctx, "g7", "orders-wide"))(b)), partitions)
+	})
+}

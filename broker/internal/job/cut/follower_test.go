@@ -1,0 +1,121 @@
+package cut
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/wire"
+)
+
+// A fakeSource is a driver's broker whose rounds have yielded parts.
+type fakeSource struct {
+	Service
+	t           *testing.T
+	parts       [][]byte
+	old         bool // it knows no sessions
+	loses       int  // the number of the call whose response is lost
+	calls, cuts int
+	bytes       int // in both directions
+}
+
+func (s *fakeSource) ask(action uint8, body, result any) (_ [][]byte, err error) {
+	req, d := NewRequest(action, body), driver{s: &s.Service}
+	var resp *wire.MirrorCutResponse
+	Decode(req.Body, nil, &d.req)
+	switch {
+	case action == readMore:
+		resp = NewResponse(nil, s.sessions.use(body.(wire.UUID), nil, 0).nextPage()...)
+	case s.old || !d.req.Paged:
+		resp, err = d.respond(Response{}, s.parts)
+	default:
+		s.cuts++
+		next := &session{id: wire.UUID(HashOf(fmt.Append(nil, s.cuts)))}
+		resp, err = d.respondPaged(Response{}, s.parts, s.sessions.use(d.req.Since, nil, 0), next)
+	}
+	s.calls++
+	if err != nil || s.calls == s.loses {
+		return nil, cmp.Or[error](err, wire.CodeTimeout)
+	}
+	size := len(resp.Body) + len(resp.Data)
+	if len(req.Body) > maxRequestBytes || size > wire.MaxFrame {
+		s.t.Fatalf("a request of %d bytes, and a response of %d", len(req.Body), size)
+	}
+	s.bytes += len(req.Body) + size
+	return Decode(resp.Body, resp.Data, result)
+}
+
+// take expects f to get the source's parts, and returns the traffic.
+func (s *fakeSource) take(f *Follower, req Request) int {
+	s.t.Helper()
+	before := s.bytes
+	_, err := f.Take(s.ask, req)
+	if err == wire.CodeTimeout {
+		_, err = f.Take(s.ask, req)
+	}
+	got := map[string]bool{}
+	for _, p := range f.Parts {
+		got[string(p.Encoded)] = true
+	}
+	if err != nil || len(f.Parts) != len(s.parts) || slices.ContainsFunc(s.parts, func(p []byte) bool { return !got[string(p)] }) {
+		s.t.Fatalf("%v; the %d parts differ from the source's %d", err, len(f.Parts), len(s.parts))
+	}
+	return s.bytes - before
+}
+
+func TestFollowerSurvivesLostResponsesAndSessions(t *testing.T) {
+	s, f, rnd := &fakeSource{t: t}, new(Follower), rand.New(rand.NewPCG(1, 2))
+	for n := range 3000 { // lost responses fill the sessions
+		s.parts = slices.DeleteFunc(s.parts, func([]byte) bool { return rnd.IntN(10) == 0 })
+		s.parts = slices.Insert(s.parts, rnd.IntN(len(s.parts)+1), (&Part{Lineage: int64(n)}).Encode())
+		s.old, s.loses = rnd.IntN(10) == 0, s.calls+rnd.IntN(5)
+		if rnd.IntN(300) == 0 {
+			s.sessions.expire(sessionLifetime)
+		}
+		s.take(f, Request{Paged: rnd.IntN(10) > 0})
+		if len(s.sessions) > maxRequests {
+			t.Fatalf("%d sessions", len(s.sessions))
+		}
+	}
+}
+
+func TestCutOf100000PartitionsAndAMillionOffsets(t *testing.T) {
+	testenv.Long(t)
+	s, f, req := &fakeSource{t: t}, new(Follower), Request{Paged: true}
+	for n := range wire.TopicID(20000) {
+		id := 1<<62 + n
+		req.Topics = append(req.Topics, id)
+		s.parts = append(s.parts, (&Part{Topic: id, Name: fmt.Sprint("shop.orders.events-", n)}).Encode())
+		var offsets []wire.GroupOffset
+		for p := range int32(5) { // each has another leader
+			s.parts = append(s.parts, (&Part{Kind: EndsPart, Topic: id, Ends: []End{{p, 1 << 30, 1 << 31, 1 << 31, false, false}}}).Encode())
+			offsets = append(offsets, wire.GroupOffset{ID: wire.PartitionID{Partition: p}, Offset: 1 << 31})
+		}
+		for g := range 10 {
+			s.parts = append(s.parts, (&Part{Kind: GroupPart, Topic: id, Name: fmt.Sprint("billing-service-", g), Offsets: offsets}).Encode())
+		}
+	}
+	first, calls := s.take(f, req), s.calls
+	s.parts[1] = (&Part{Kind: EndsPart}).Encode()
+	second := s.take(f, req)
+	t.Logf("the cut counts as %d bytes; %d bytes in %d calls, then %d for one change", sizeOf(s.parts), first, calls, second)
+	if extra := second - len(NewRequest(Take, req).Body); extra > 512 {
+		t.Errorf("one change took %d bytes beside the list of topics", extra)
+	}
+	s.sessions, s.loses = nil, s.calls+2
+	f.Redirected()
+	s.take(f, req)
+}
+
+func TestSessionBelongsToItsUser(t *testing.T) {
+	all := sessions{{id: wire.UUID{1}, user: "dr"}}
+	for user, want := range map[string]*session{"dr": all[0], "other": nil} {
+		if got := all.use(wire.UUID{1}, &admission.Caller{Principal: user}, 0); got != want {
+			t.Errorf("%s got %v, want %v", user, got, want)
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package mirror
+
+import (
+	"testing"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
+	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+func TestItemsEndWithTheirTopicWithoutAMirror(t *testing.T) {
+	h := nodetest.New(t)
+	ids := map[string]wire.TopicID{"earlier": 5000}
+	for name, settings := range map[string][]string{"kept": nil, "deleted": nil, "trashed": {"trash.period=1h"}} {
+		ids[name] = h.Create(name, settings...).ID().Topic
+	}
+	keyOf := func(table, name string) string {
+		if table == linksTable {
+			return name
+		}
+		return topicPrefix(ids[name]) + "0"
+	}
+	for _, table := range topicTables {
+		for name := range ids {
+			h.Must(h.Submit(coord.Put{Ops: []coord.Op{{Table: table, Key: keyOf(table, name)}}}))
+		}
+	}
+	s := New(Config{Node: h.Node.ID(), Work: h.Work, Now: h.Now, Image: h.Node.Image, Controller: h.Node.ID, Submit: h.Node.Submit, Store: shardtest.New(0).Config()})
+	h.Attach(func(*coord.Image) { s.Refresh() }, nil)
+	s.Refresh()
+	h.Advance(3 * collectEvery)
+	h.Must(h.Submit(coord.DeleteTopic{ID: ids["deleted"]}))
+	h.Must(h.Submit(coord.DeleteTopic{ID: ids["trashed"]}))
+	h.Advance(3 * collectEvery)
+	for _, table := range topicTables {
+		for name := range ids {
+			if _, got := h.Node.Image().Get(table, keyOf(table, name)); got != (name == "kept" || name == "trashed") {
+				t.Errorf("%s has an item of the %s topic: %t", table, name, got)
+			}
+		}
+	}
+	if len(s.garbage.orphans) != 0 {
+		t.Errorf("the collector remembers %v", s.garbage.orphans)
+	}
+}

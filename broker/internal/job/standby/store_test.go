@@ -1,0 +1,118 @@
+package standby
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/wire"
+)
+
+// A storeRig fails the appends once it has made a number of them.
+type storeRig struct {
+	*shardtest.Host
+	t       *testing.T
+	store   Store
+	allowed int // negative: all
+}
+
+var mirrorID = wire.UUID{1}
+
+func newStoreRig(t *testing.T) *storeRig {
+	r := &storeRig{Host: shardtest.New(1), t: t, allowed: -1}
+	config := r.Config()
+	config.Topic = r
+	r.store = NewStore(config)
+	r.reload()
+	return r
+}
+
+func (r *storeRig) Append(p int32, epoch wire.Epoch, b wire.Batch, done func(wire.Offset, error)) {
+	if r.allowed == 0 {
+		done(-1, wire.CodeNotLeader)
+		return
+	}
+	r.allowed--
+	r.Host.Append(p, epoch, b, done)
+}
+
+// reload returns the base that a successor finds.
+func (r *storeRig) reload() (base *Cut) {
+	r.allowed = -1
+	r.Elect()
+	r.store.Refresh()
+	r.Advance(5 * time.Second)
+	r.store.Load(r.State(0).Epoch, mirrorID, func(c *Cut, err error) {
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		base = c
+	})
+	r.Settle()
+	return base
+}
+
+func (r *storeRig) save(level coord.Level, base *Cut) (err error) {
+	err = wire.CodeTimeout
+	r.store.Save(r.State(0).Epoch, level, mirrorID, base, func(outcome error) { err = outcome })
+	r.Settle()
+	return err
+}
+
+func TestLargeBaseIsReplacedAtomically(t *testing.T) {
+	old, large := newCut(t, 1, 10, 20), newCut(t, 2, 11, 20)
+	for n := range int64(3) {
+		p, _ := cut.ParsePart((&cut.Part{Kind: cut.GroupPart, Topic: 1, Lineage: n, Name: "g",
+			Offsets: []wire.GroupOffset{{Metadata: strings.Repeat("m", 6<<20)}}}).Encode())
+		large.Topics[0].Parts = append(large.Topics[0].Parts, p)
+	}
+	if err := newStoreRig(t).save(feature.LargeCuts-1, large); err != errTooLarge {
+		t.Errorf("at an earlier level: got %v, want %v", err, errTooLarge)
+	}
+	for allowed, saved := 0, false; !saved; allowed++ {
+		r := newStoreRig(t)
+		r.save(feature.LargeCuts, old)
+		r.allowed = allowed
+		saved = r.save(feature.LargeCuts, large) == nil
+		want, keys := old, 5
+		if saved {
+			want, keys = large, 8
+		}
+		if got := r.reload(); got.checksum() != want.checksum() || r.Compact() != keys || allowed > 10 {
+			t.Fatalf("after %d appends: cut %d in %d keys, want cut %d in %d", allowed, got.Time, r.Compact(), want.Time, keys)
+		}
+	}
+}
+
+func TestRenewal(t *testing.T) {
+	r, copies := newStoreRig(t), copiedTo(0, 0, 0, 0).Local
+	f := func(name, want string) {
+		t.Helper()
+		c := r.reload()
+		if got := fmt.Sprint(c.TimeOf(c.Find(1)), c.TimeOf(c.Find(2)), c.TimeOf(c.Find(3))); got != want {
+			t.Errorf("%s: the topics have the times %s, want %s", name, got, want)
+		}
+	}
+	renew := func(at int64) {
+		base := r.reload().Renewed(at, at)
+		r.store.Renew(r.State(0).Epoch, mirrorID, base, func(error) {})
+		r.Settle()
+	}
+	r.save(feature.LargeCuts, newCut(t, 1, 10, 20, 30).Then(newCut(t, 2, 10, 20), copies))
+	renew(3)
+	renew(4)
+	f("the third was not in the cut", "4 4 1")
+	r.save(feature.LargeCuts, r.reload().Then(newCut(t, 5, 10), copies))
+	f("the second keeps its renewal", "5 4 1")
+	renew(6)
+	r.store.Retain(func() []wire.UUID { return nil }, func(error) {})
+	r.Settle()
+	if keys := r.Compact(); keys != 0 {
+		t.Errorf("%d keys outlast the mirror", keys)
+	}
+}
