@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/wire"
 )
@@ -23,8 +24,10 @@ var idleFeatures = [][]string{
 
 // A population fills a cluster through its clients' requests.
 type population struct {
-	c      *cluster
-	client *client
+	c       *cluster
+	client  *client
+	shares  *shares
+	standby *cluster
 }
 
 // found starts a cluster with the brokers' features turned on.
@@ -34,16 +37,18 @@ func (p population) found() {
 	c.addObjectStore()
 	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
 		config.Audit, config.TierCache, config.HealAfter = true, 1<<20, time.Hour
-		config.PurgeWithin = time.Minute
+		config.PurgeWithin, config.BackupRoot = time.Minute, backupURL
 		config.DataDirs = []string{dataDir, dataDir + "2"}
 		env.SnapshotEvery, env.TidyEvery = 0, 0
 	})
-	c.listenForKafka()
+	p.standby.evenClocks, p.standby.healed, p.standby.invariants.off = true, true, true
+	p.standby.configure = append(p.standby.configure, func(_ *broker.Config, env *broker.Env) { env.SnapshotEvery, env.TidyEvery = 0, 0 })
 	c.found(3, 3)
 	c.await("the coordinators are being created", func(done func()) {
 		p.client.createCoordinators([]wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator, wire.DelayCoordinator}, done)
 	})
 	p.ask(&wire.SetQuotaRequest{Request: c.newID(), Quota: wire.Quota{Scope: wire.QuotaTenant, Name: "default", StoredBytes: 1 << 40}})
+	p.shares.topic = p.createTopic(shareTopic, nil).Topic
 }
 
 func (p population) await(req wire.Message, send func(resp wire.Message, done func(error))) wire.Message {
@@ -107,11 +112,66 @@ func (p population) commit(group string, id wire.PartitionID) {
 	p.askShard(coord.GroupsTopic, group, &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: group}, Offsets: offsets})
 }
 
-// add creates a topic with records, and a transactional id and a stopped group of the same name.
+// addUser creates a user with a quota, who may read the topic of the same name.
+func (p population) addUser(name string) {
+	p.ask(&wire.AlterUserRequest{Request: p.c.newID(), Action: wire.UserCreate, User: wire.User{Name: name}})
+	p.ask(&wire.AlterACLsRequest{Add: []wire.ACL{{Principal: name, Type: wire.ResourceTopic, Name: name, Op: wire.OpRead}}})
+	p.ask(&wire.SetQuotaRequest{Request: p.c.newID(), Quota: wire.Quota{Scope: wire.QuotaUser, Name: name, Bytes: 1 << 20}})
+}
+
+// addShareGroup creates a share group whose member closes after a second.
+func (p population) addShareGroup(name string) {
+	g := &shareGroup{shareRules: p.shares.groups[0].shareRules, name: name}
+	p.shares.configureGroup(name, g.settings(), func() {})
+	m := p.shares.startMember(g)
+	p.c.After(time.Second, func() { m.closing = true })
+}
+
+// subscribe starts a group whose member reads nothing, but stays.
+func (p population) subscribe(group string, topics []string) {
+	who := wire.GroupMember{Group: group, Member: "member"}
+	join := &wire.JoinGroupRequest{GroupMember: who, Topics: topics, SessionMillis: 30_000, RebalanceMillis: 30_000}
+	who.Generation = p.askShard(coord.GroupsTopic, group, join).(*wire.JoinGroupResponse).Generation
+	var heartbeat func()
+	heartbeat = func() {
+		resp := new(wire.GroupHeartbeatResponse)
+		p.client.askShard(coord.GroupsTopic, group, &wire.GroupHeartbeatRequest{GroupMember: who}, resp, func(err error) {
+			p.c.expect(err)
+			if resp.Generation > who.Generation {
+				who.Generation = resp.Generation
+				p.client.askShard(coord.GroupsTopic, group, &wire.SyncGroupRequest{GroupMember: who}, new(wire.SyncGroupResponse), p.c.expect)
+			}
+			p.c.After(time.Second, heartbeat)
+		})
+	}
+	heartbeat()
+}
+
+// backUp takes a backup and schedules more.
+func (p population) backUp() {
+	p.c.await("a backup is being taken", func(done func()) {
+		p.client.runJob(backupapi.Request{Action: backupapi.Create}, func(backupapi.Job) { done() })
+	})
+	p.ask(backupapi.Request{Action: backupapi.Schedule, URL: backupURL, Every: (24 * time.Hour).Milliseconds(), Keep: 2}.Message())
+}
+
+// mirror copies everything to the standby.
+func (p population) mirror() {
+	all := []string{"*"}
+	spec := wire.MirrorSpec{Name: mirroredTopic, Source: []string{address(1, clientPort)}, Topics: all, Groups: all, ACLs: true}
+	p.c.await("the mirror has no cut", func(done func()) {
+		p.standby.steerMirror(&wire.AlterMirrorRequest{Request: p.c.newID(), Action: wire.MirrorCreate, Spec: spec},
+			func(m *wire.MirrorStatus) bool { return m.Cut.Time != 0 }, func(*wire.MirrorStatus) { done() })
+	})
+}
+
+// add creates a topic with records, and for it a transactional id, a user and two stopped groups.
 func (p population) add(name string, features []string) wire.PartitionID {
 	id := p.createTopic(name, features)
 	p.write(id, name)
 	p.commit(name, id)
+	p.addUser(name)
+	p.addShareGroup(name + "-queue")
 	return id
 }
 
@@ -122,12 +182,16 @@ func (p population) pass(d time.Duration) { p.c.Run(p.c.Now.Mono + d) }
 func RunPopulated(size int, measure func(phase string, run func())) world.Report {
 	c := newCluster(1, nil)
 	return c.play(func() {
-		p := population{c, c.newClient()}
+		p := population{c, c.newClient(), newShares(c).(*shares), c.newSite()}
 		p.found()
 		busy := p.add("busy", idleFeatures[0])
+		var idle []string
 		for n := 0; n < size && c.Violation == ""; n++ {
-			p.add(fmt.Sprint("idle-", n), idleFeatures[n%len(idleFeatures)])
+			idle = append(idle, fmt.Sprint("idle-", n))
+			p.add(idle[n], idleFeatures[n%len(idleFeatures)])
 		}
+		p.subscribe("readers", idle)
+		p.backUp()
 		p.pass(3 * time.Minute)
 		measure("an idle minute", func() { p.pass(time.Minute) })
 		repeat := func(phase string, change func(n int)) {
@@ -151,5 +215,9 @@ func RunPopulated(size int, measure func(phase string, run func())) world.Report
 		var created []wire.PartitionID
 		repeat("creations of a topic", func(n int) { created = append(created, p.createTopic(fmt.Sprint("new-", n), idleFeatures[0])) })
 		repeat("deletions of a topic", func(n int) { p.ask(&wire.DeleteTopicRequest{Request: c.newID(), ID: created[n].Topic}) })
+
+		p.mirror()
+		p.pass(time.Minute)
+		measure("an idle minute with a standby", func() { p.pass(time.Minute) })
 	})
 }
