@@ -30,7 +30,9 @@ func (s *ownerSweep) step() {
 	if len(restoring) > 0 { // the restore would write the records again
 		return
 	}
-	gone := func(name string) bool { return wire.IsDeadLetterTopic(name) && image.AnyTopic(name) == nil }
+	gone := func(name string) bool {
+		return (wire.IsDeadLetterTopic(name) || wire.IsRetryTopic(name)) && image.AnyTopic(name) == nil
+	}
 	var ops []coord.Op
 	if s.clean == nil || slices.ContainsFunc(changes.TopicNames(s.clean, image), gone) ||
 		s.clean.TableVersion(ownership.Table) != image.TableVersion(ownership.Table) {

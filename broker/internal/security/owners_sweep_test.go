@@ -22,13 +22,21 @@ func TestOwnershipEndsWithItsTopic(t *testing.T) {
 			h.Must(h.Submit(cmd))
 		}
 	}
-	h.Must(h.Submit(coord.DeleteTopic{ID: h.Node.Image().Topic(wire.DeadLetterTopic("gone")).ID}))
-	h.Advance(time.Second)
-	got := ""
-	for item := range h.Node.Image().Items(ownership.Table, "") {
-		got += item.Key + " "
+	f := func(deleted, want string) {
+		t.Helper()
+		h.Must(h.Submit(coord.DeleteTopic{ID: h.Node.Image().Topic(deleted).ID}))
+		h.Advance(time.Second)
+		got := ""
+		for item := range h.Node.Image().Items(ownership.Table, "") {
+			got += item.Key + " "
+		}
+		if got != want {
+			t.Errorf("without %s: got the records %q, want %q", deleted, got, want)
+		}
 	}
-	if want := "_dlq.kept/ _dlq.kept/orders "; got != want {
-		t.Errorf("got the records %q, want %q", got, want)
-	}
+
+	f(wire.DeadLetterTopic("gone"), "_dlq.gone/orders _dlq.kept/ _dlq.kept/orders ") // a failback must find the retries
+	f(wire.RetryTopic("gone", "orders"), "_dlq.kept/ _dlq.kept/orders ")
+	f(wire.RetryTopic("kept", "orders"), "_dlq.kept/ _dlq.kept/orders ") // letters outlive it
+	f(wire.DeadLetterTopic("kept"), "")
 }

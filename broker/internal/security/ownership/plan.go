@@ -24,7 +24,7 @@ func Next(image *coord.Image, group, source string) (coord.Command, error) {
 		return nil, wire.Errorf(wire.CodeUnsupported, "the name of group %q ends like a generated one, so its handlers need ACLs on their topics", group)
 	}
 	if image.AnyTopic(deadLetters) == nil {
-		if ops := Garbage(image); len(ops) > 0 { // first, or the new topic would inherit old sources
+		if ops := garbage(image, func(coord.Item) bool { return false }); len(ops) > 0 { // first, or the new topic would inherit old sources
 			return coord.Put{Ops: ops}, nil
 		}
 	}
@@ -79,10 +79,19 @@ func NextForBroker(image *coord.Image, group, source string, enforced bool) (coo
 	return coord.CreateTopic{Name: deadLetters, Partitions: 1, Settings: handlertopic.Settings()}, nil
 }
 
-// Garbage returns deletions of the records whose dead-letter topic is gone.
-func Garbage(image *coord.Image) (ops []coord.Op) {
+// Garbage returns deletions of the records whose topics are gone. A failback finds a remaining
+// retry topic by its record, and would otherwise repeat the retries.
+func Garbage(image *coord.Image) []coord.Op {
+	return garbage(image, func(item coord.Item) bool {
+		_, source, _ := strings.Cut(item.Key, "/")
+		return image.AnyTopic(wire.RetryTopic(string(item.Value), source)) != nil
+	})
+}
+
+// garbage returns deletions of the records whose dead-letter topic is gone, but for those to keep.
+func garbage(image *coord.Image, keep func(coord.Item) bool) (ops []coord.Op) {
 	for item := range image.Items(Table, "") {
-		if name, _, _ := strings.Cut(item.Key, "/"); image.AnyTopic(name) == nil && len(ops) < maxOps {
+		if name, _, _ := strings.Cut(item.Key, "/"); image.AnyTopic(name) == nil && len(ops) < maxOps && !keep(item) {
 			ops = append(ops, coord.Op{Table: Table, Key: item.Key, Delete: true, Expect: item.Version})
 		}
 	}
