@@ -89,8 +89,8 @@ func (r journalRange) size() int64 { return r.view.tail.Size() - r.from }
 
 func newJournal(d *Dir, bytes int64) *Journal {
 	j := &Journal{dir: d, maintaining: make(chan struct{}, 1), writing: make(chan struct{}, 1)}
-	j.active = &journalFile{dir: d, name: d.in(journalNames[0]), oldest: map[wire.PartitionID]wire.Offset{}}
-	j.spare = &journalFile{dir: d, name: d.in(journalNames[1]), oldest: map[wire.PartitionID]wire.Offset{}}
+	j.active = &journalFile{name: d.in(journalNames[0]), oldest: map[wire.PartitionID]wire.Offset{}}
+	j.spare = &journalFile{name: d.in(journalNames[1]), oldest: map[wire.PartitionID]wire.Offset{}}
 	if bytes >= 0 {
 		pages := min(orDefault(bytes, defaultJournalBytes), maxJournalBytes) / 2 / journal.PageSize
 		j.maxBytes = max(pages, 2) * journal.PageSize

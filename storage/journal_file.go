@@ -9,13 +9,15 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// minSegmentsForSyncfs is how many fsyncs a syncfs must replace. It also waits for all
-// other writes to the file system.
-const minSegmentsForSyncfs = 256
+// A syncfs also waits for all other writes to the file system. It must replace many
+// fsyncs, and add little to write for each.
+const (
+	minSegmentsForSyncfs  = 256
+	maxDirtyBytesPerFsync = maxJournalEntry
+)
 
 // A journalFile is one of a Journal's two files. The holder of its token owns it.
 type journalFile struct {
-	dir  *Dir
 	name string
 	file File // nil before it is created; set under Journal.mu
 
@@ -94,30 +96,23 @@ func (f *journalFile) retire(size int64) error {
 	return syncFile(f.file)
 }
 
-// syncSegments makes the segments durable without the journal, and forgets them.
-func (f *journalFile) syncSegments() error {
-	if !f.maybeSyncTogether() {
-		if err := f.syncEach(); err != nil {
-			return err
-		}
-	}
-	f.segments, f.tracked = nil, map[*segment]bool{}
-	return nil
-}
-
-// maybeSyncTogether reports whether one syncfs has made all segments durable.
-func (f *journalFile) maybeSyncTogether() bool {
+// syncTogether is Journal.SyncTogether for the holder of f's token.
+func (f *journalFile) syncTogether(d *Dir, dirtyBytes int64) (segments int) {
 	due := slices.DeleteFunc(slices.Clone(f.segments), func(s *segment) bool { return !s.needsJournal() })
-	if len(due) < minSegmentsForSyncfs || !f.dir.syncVolume() {
-		return false
+	if len(due) < minSegmentsForSyncfs || dirtyBytes > int64(len(due))*maxDirtyBytesPerFsync || !d.syncVolume() {
+		return 0
 	}
 	// A log whose own fsync has failed may have lost pages that now count as clean.
-	return !slices.ContainsFunc(due, func(s *segment) bool { return s.home.syncs.do(func() error { return nil }) != nil })
+	if slices.ContainsFunc(due, func(s *segment) bool { return s.home.syncs.do(func() error { return nil }) != nil }) {
+		return 0
+	}
+	f.segments, f.tracked = nil, map[*segment]bool{}
+	return len(due)
 }
 
-// syncEach starts all writes before it waits for any, so that the file system can
+// syncSegments starts all writes before it waits for any, so that the file system can
 // commit them together.
-func (f *journalFile) syncEach() error {
+func (f *journalFile) syncSegments() error {
 	for _, s := range f.segments {
 		if !s.needsJournal() {
 			continue
@@ -132,6 +127,7 @@ func (f *journalFile) syncEach() error {
 			return err
 		}
 	}
+	f.segments, f.tracked = nil, map[*segment]bool{}
 	return nil
 }
 

@@ -31,6 +31,7 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 			j.swapFiles()
 			fault(r)
 			r.fs.ResetCounts()
+			j.SyncTogether(0)
 			err = j.Maintain()
 			const ownSyncs = 2 // of the journal's file, as it grows and gets a new header
 			if syncs := int(r.fs.Count(OpSync)) - ownSyncs; !errors.Is(err, wantErr) || err == nil && syncs != wantSyncs {

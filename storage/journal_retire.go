@@ -47,6 +47,17 @@ func (j *Journal) Maintain() error {
 	})
 }
 
+// SyncTogether may precede Maintain, and replaces its fsyncs of many segments by one syncfs. It returns
+// their number, or 0 if that failed or is not worth waiting for the directory's other dirtyBytes.
+func (j *Journal) SyncTogether(dirtyBytes int64) (segments int) {
+	j.maintaining <- struct{}{}
+	defer func() { <-j.maintaining }()
+	if state, spareFree := j.status(); state != journalOpen || spareFree || j.dir.usable() != nil {
+		return 0
+	}
+	return j.spare.syncTogether(j.dir, dirtyBytes)
+}
+
 // exclusively runs work with the maintaining token. On a full disk it gives up the files.
 func (j *Journal) exclusively(work func() error) error {
 	j.maintaining <- struct{}{}
@@ -82,7 +93,7 @@ func (j *Journal) create() error {
 			return err
 		}
 		j.mu.Lock()
-		*f = journalFile{dir: f.dir, name: f.name, file: file, oldest: f.oldest}
+		*f = journalFile{name: f.name, file: file, oldest: f.oldest}
 		j.mu.Unlock()
 		if err := f.retire(size); err != nil {
 			return err

@@ -33,6 +33,7 @@ type roundQueue struct {
 	since      time.Duration // when that began
 	waiting    []*Log        // empty unless running
 	maintainAt time.Duration // no maintenance starts before
+	syncfsAt   time.Duration // nor does one use syncfs before
 }
 
 // usesJournal reports whether the planned flush should join a round. One that nothing
@@ -139,6 +140,7 @@ func (s *Scheduler) requestMaintenance(now time.Duration) {
 
 func (s *Scheduler) maintain() {
 	defer s.disk.FailOnPanic("journal")
+	s.syncJournaled()
 	if err := s.journal.Maintain(); err != nil && !storage.Shortage(err) {
 		s.disk.Fail(err)
 	}
@@ -146,5 +148,23 @@ func (s *Scheduler) maintain() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.rounds.maintainAt = s.rt.Mono() + recreateEvery
+	}
+}
+
+// syncJournaled offers the journal a syncfs. A slow one has waited for writers that
+// DirtyBytes does not count, while the journal's other file filled up.
+func (s *Scheduler) syncJournaled() {
+	began := s.rt.Mono()
+	s.mu.Lock()
+	paused := began < max(s.rounds.syncfsAt, s.merger.pausedUntil)
+	s.mu.Unlock()
+	if paused {
+		return
+	}
+	segments := s.journal.SyncTogether(s.DirtyBytes())
+	if now := s.rt.Mono(); segments > 0 && now-began > maxMergedTime(segments) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.rounds.syncfsAt = now + mergePause
 	}
 }

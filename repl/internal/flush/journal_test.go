@@ -1,0 +1,84 @@
+package flush
+
+import (
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/repl/internal/logtest"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A wideJournal has enough logs for a syncfs.
+type wideJournal struct {
+	*logtest.Fixture
+	t         *testing.T
+	scheduler *Scheduler
+	logs      []*logtest.Fixture
+}
+
+func newWideJournal(t *testing.T) *wideJournal {
+	f := logtest.New(t)
+	want(t, "level", f.Disk.Dir().RaiseLevel(feature.Journal), nil)
+	w := &wideJournal{Fixture: f, t: t, scheduler: NewScheduler(f.Runtime, f.Disk, 1, 0)}
+	for n := range int32(300) {
+		l := f.Sibling(n + 1)
+		l.Append(0)
+		_, err := l.Log.Flush()
+		want(t, "first flush", err, nil)
+		w.logs = append(w.logs, l)
+	}
+	w.cycle() // creates the files
+	return w
+}
+
+// fill commits rounds until the journal needs maintenance.
+func (w *wideJournal) fill() {
+	for j := w.scheduler.journal; !j.MaintenanceDue(); {
+		var stored []*storage.Log
+		for _, l := range w.logs {
+			l.Append(0)
+			stored = append(stored, l.Log)
+		}
+		want(w.t, "commit", j.Commit(stored, make([]wire.Offset, len(stored))), nil)
+	}
+	w.FS.ResetCounts()
+}
+
+// cycle returns the syncfs calls of the next maintenance.
+func (w *wideJournal) cycle() int {
+	w.fill()
+	w.scheduler.maintain()
+	want(w.t, "still due", w.scheduler.journal.MaintenanceDue(), false)
+	return w.FS.Count(storage.OpSyncVolume)
+}
+
+func TestJournalAwaitsNoBulkOfOtherLogs(t *testing.T) {
+	w := newWideJournal(t)
+	want(t, "syncfs calls alone", w.cycle(), 1)
+	w.scheduler.NewLog(w.Name.ID, w.Log, Policy{}, w.Guard, w).Appended(1, 1<<30, at(0))
+	want(t, "syncfs calls beside a dirty GiB", w.cycle(), 0)
+}
+
+func TestJournalPausesSlowSyncfs(t *testing.T) {
+	w := newWideJournal(t)
+	w.FS.BeforeOp(func(op storage.Op) error {
+		if op.Kind == storage.OpSyncVolume {
+			w.Pass(2 * time.Second)
+		}
+		return nil
+	})
+	want(t, "syncfs calls at first", w.cycle(), 1)
+	want(t, "after a slow one", w.cycle(), 0)
+	w.Pass(mergePause)
+	want(t, "after the pause", w.cycle(), 1)
+}
+
+// A follower truncates during a failover.
+func TestTruncationAwaitsNoSyncfs(t *testing.T) {
+	w := newWideJournal(t)
+	w.fill()
+	want(t, "truncate", w.logs[0].Log.Truncate(1), nil)
+	want(t, "syncfs calls", w.FS.Count(storage.OpSyncVolume), 0)
+}
