@@ -20,7 +20,7 @@ func (i *Image) edit() *draft {
 	d := &draft{Image: *i, ownTopics: map[*Topic]bool{}, ownTables: map[*table]bool{}}
 	d.topics, d.deleted, d.names = cow.Fork(i.topics), cow.Fork(i.deleted), cow.Fork(i.names)
 	d.brokers, d.hosted, d.loads = cow.Fork(i.brokers), cow.Fork(i.hosted), cow.Fork(i.loads)
-	d.tables, d.redefined = cow.Fork(i.tables), 0
+	d.tables, d.requestIDs, d.redefined = cow.Fork(i.tables), cow.Fork(i.requestIDs), 0
 	d.requests = slices.Clip(i.requests) // so that the first append copies
 	return d
 }
@@ -130,7 +130,11 @@ func (d *draft) remember(r request) {
 		return
 	}
 	if len(d.requests) == MaxRequests {
+		if oldest := d.requests[0]; d.request(oldest.id) == oldest {
+			cow.Set(&d.requestIDs, string(oldest.id[:]), nil)
+		}
 		d.requests = d.requests[1:]
 	}
-	d.requests = append(d.requests, r)
+	d.requests = append(d.requests, &r)
+	cow.Set(&d.requestIDs, string(r.id[:]), &r)
 }

@@ -80,10 +80,11 @@ type Image struct {
 	tables       cow.Map[string, *table]
 	itemVersion  int64           // the newest Item.Version
 	nextProducer wire.ProducerID // the first id no block holds
-	requests     []request       // oldest first
+	requests     []*request      // oldest first
 
 	// Derived from the fields above.
 	names           cow.Map[string, wire.TopicID]
+	requestIDs      cow.Map[string, *request]
 	partitions      int                        // of topics and deleted
 	hosted          cow.Map[string, int]       // replicas by directory id
 	loads           cow.Map[wire.NodeID, Load] // by broker
@@ -257,14 +258,4 @@ func (i *Image) TopicChanges(old *Image) iter.Seq2[*Topic, *Topic] {
 // its retry would be a different command.
 func (i *Image) Applied(request wire.UUID) bool { return i.request(request) != nil }
 
-func (i *Image) request(id wire.UUID) *request {
-	if id == (wire.UUID{}) {
-		return nil
-	}
-	for at := len(i.requests) - 1; at >= 0; at-- {
-		if i.requests[at].id == id {
-			return &i.requests[at]
-		}
-	}
-	return nil
-}
+func (i *Image) request(id wire.UUID) *request { return cow.Get(i.requestIDs, string(id[:])) }

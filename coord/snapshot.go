@@ -58,7 +58,11 @@ func readState(r *wire.Reader, version wire.Offset) (*Image, error) {
 		r.Failf("%d requests, the limit is %d", n, MaxRequests)
 	}
 	for range n {
-		d.requests = append(d.requests, request{r.UUID(), r.U32(), wire.TopicID(r.U64()), wire.Offset(r.I64())})
+		req := request{r.UUID(), r.U32(), wire.TopicID(r.U64()), wire.Offset(r.I64())}
+		if req.id == (wire.UUID{}) {
+			r.Failf("a request has no id")
+		}
+		d.remember(req)
 	}
 	return &d.Image, r.Err()
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/testidp"
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -29,15 +30,20 @@ var filling = map[string]string{
 	"group.lagCache.older":     "likewise",
 }
 
+const requestIndex = "cow.chunk[string,*github.com/teralog/teralog/coord.request]"
+
 // rings has the capacity of each field that keeps its newest entries, and the type that has one such field.
 var rings = map[string]struct {
 	capacity int
 	owner    string
 }{
-	"coord.Image.requests": {4096, "*coord.Coord"},
-	"index.Recent.newer":   {256, "*storage.Log"},
-	"index.Recent.older":   {256, "*storage.Log"},
-	"group.group.history":  {120, "*group.group"},
+	"coord.Image.requests":   {coord.MaxRequests, "*coord.Coord"},
+	"*coord.request":         {coord.MaxRequests, "*coord.Coord"},
+	requestIndex + ".keys":   {coord.MaxRequests, "*coord.Coord"},
+	requestIndex + ".values": {coord.MaxRequests, "*coord.Coord"},
+	"index.Recent.newer":     {256, "*storage.Log"},
+	"index.Recent.older":     {256, "*storage.Log"},
+	"group.group.history":    {120, "*group.group"},
 }
 
 // pooled matches the free buffers and the counters per core, which follow the peaks of the load.
