@@ -65,6 +65,7 @@ type entry[V any] struct {
 
 	loading, prefetched bool
 	waiters             []func()
+	restore             func() // see Tier.keepPath
 	value               V
 	err                 error
 	loaded              time.Duration
@@ -92,6 +93,15 @@ func (e *entry[V]) Notify(f func()) {
 	e.cache.mu.Unlock()
 	if !loading {
 		f()
+	}
+}
+
+// setRestore sets what runs at the end of the load, before the waiters.
+func (e *entry[V]) setRestore(f func()) {
+	e.cache.mu.Lock()
+	defer e.cache.mu.Unlock()
+	if e.loading {
+		e.restore = f
 	}
 }
 
@@ -177,7 +187,7 @@ func (c *cache[V]) admit() {
 	c.mu.Lock()
 	for now := c.now().Mono; len(c.line) > 0; c.line[0], c.line = nil, c.line[1:] {
 		e := c.line[0]
-		if now-e.asked > prefetchLifetime {
+		if now-e.asked > prefetchLifetime || c.entries[e.key] != nil { // see claim
 			abandoned = append(abandoned, e)
 		} else if !c.begin(e, now) {
 			c.admitter.WakeAt(now + errBusy.RetryAfter)
@@ -231,6 +241,21 @@ func (c *cache[V]) add(id wire.PartitionID, r ref, v V) {
 	}
 }
 
+// claim caches a value as if it had just been loaded. If there is no room, later loads wait for the excess too.
+func (c *cache[V]) claim(id wire.PartitionID, r ref, v V) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key, now := cacheKey{id, r.key, r.pos, r.end, r.kind}, c.now().Mono
+	if at := c.entries[key]; at != nil {
+		if e := at.Value.(*entry[V]); e.err == nil {
+			e.used, e.loaded = false, now
+		}
+		return
+	}
+	c.makeRoom(r.size+entryBytes, now)
+	c.insert(&entry[V]{cache: c, key: key, size: r.size + entryBytes, value: v, loaded: now})
+}
+
 // demote makes r the next entry to be evicted.
 func (c *cache[V]) demote(id wire.PartitionID, r ref) {
 	c.mu.Lock()
@@ -252,9 +277,13 @@ func (e *entry[V]) finish(v V, err error) {
 	if len(c.line) > 0 {
 		c.admitter.Wake()
 	}
-	waiters := e.waiters
+	waiters, restore := e.waiters, e.restore
+	e.restore = nil
 	e.value, e.err, e.loading, e.loaded, e.waiters = v, err, false, c.now().Mono, nil
 	c.mu.Unlock()
+	if restore != nil {
+		restore()
+	}
 	for _, wake := range waiters {
 		wake()
 	}

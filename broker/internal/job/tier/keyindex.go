@@ -62,11 +62,12 @@ func (t *Tier) candidates(id wire.PartitionID, ptr pointer, f *wire.Filter, from
 	if from < ptr.start || from >= ptr.manifest.end {
 		return keyindex.Candidates{End: from}, nil // Read tells why
 	}
-	object, _, err := t.descend(id, ptr.manifest, from, kindObject)
+	object, path, err := t.descend(id, ptr.manifest, from, kindObject)
 	if err != nil {
 		return keyindex.Candidates{}, err
 	}
 	found, err := t.query(id, object, f, false)
+	t.keepPath(id, path, err)
 	for n := 0; n < prefetchQueries && object.end < ptr.manifest.end; n++ {
 		var unknown error
 		if object, _, unknown = t.descend(id, ptr.manifest, object.end, kindObject); unknown != nil {

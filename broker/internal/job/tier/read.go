@@ -36,11 +36,8 @@ func (t *Tier) readPart(id wire.PartitionID, ptr pointer, f *wire.Filter, from, 
 	if from >= ptr.manifest.end {
 		return wire.FileRange{}, from, from, nil, wire.Errorf(wire.CodeStorageError, "offset %d is in neither the local log nor the manifest", from)
 	}
-	root, err := t.node(id, ptr.manifest)
-	if err != nil {
-		return wire.FileRange{}, from, from, nil, err
-	}
-	r, index, err := t.locate(id, ptr.manifest, from)
+	r, path, err := t.descend(id, ptr.manifest, from, kindBlock)
+	defer func() { t.keepPath(id, path, err) }()
 	if err == nil && f != nil {
 		r, err = t.narrow(id, ptr.manifest, r, f, from)
 	}
@@ -67,26 +64,51 @@ func (t *Tier) readPart(id wire.PartitionID, ptr pointer, f *wire.Filter, from, 
 		visit.advance(ptr.manifest, k, from, next)
 	}
 	data := wire.FileRange{R: bytes.NewReader(batches), Len: int64(len(batches)), Done: k.release}
-	return data, wire.Batch(batches).BaseOffset(), next, abortedIn(root, index, from, next), nil
+	return data, wire.Batch(batches).BaseOffset(), next, abortedIn(path[0].node, path[len(path)-1].node, from, next), nil
 }
 
 // locate descends from r, which ends after the offset, to its block and that block's index.
 func (t *Tier) locate(id wire.PartitionID, r ref, at wire.Offset) (_ ref, parent *node, err error) {
-	return t.descend(id, r, at, kindBlock)
+	r, path, err := t.descend(id, r, at, kindBlock)
+	if err != nil || len(path) == 0 {
+		return r, nil, err
+	}
+	return r, path[len(path)-1].node, nil
+}
+
+// An ancestor is a node on the path from a manifest to an element.
+type ancestor struct {
+	ref  ref
+	node *node
 }
 
 // descend is locate for an element of any kind.
-func (t *Tier) descend(id wire.PartitionID, r ref, at wire.Offset, to kind) (_ ref, parent *node, err error) {
+func (t *Tier) descend(id wire.PartitionID, r ref, at wire.Offset, to kind) (_ ref, path []ancestor, _ error) {
 	for r.kind != to {
-		if parent, err = t.node(id, r); err != nil {
+		parent, err := t.node(id, r)
+		if err != nil {
+			t.keepPath(id, path, err)
 			return r, nil, err
 		}
+		path = append(path, ancestor{r, parent})
 		list := parent.children
 		if r = list[sort.Search(len(list)-1, func(i int) bool { return list[i].end > at })]; r.base > at {
 			return r, nil, &storage.CorruptRange{From: at, To: r.base}
 		}
 	}
-	return r, parent, nil
+	return r, path, nil
+}
+
+// keepPath has path in the cache at the end of the load that err stands for, if any. A reader starts at
+// the manifest again, so readers that evict each other's ancestors would never get to what they have loaded.
+func (t *Tier) keepPath(id wire.PartitionID, path []ancestor, err error) {
+	if load, ok := err.(interface{ setRestore(func()) }); ok && len(path) > 0 {
+		load.setRestore(func() {
+			for _, a := range path {
+				t.nodes.claim(id, a.ref, a.node)
+			}
+		})
+	}
 }
 
 func (t *Tier) prefetch(id wire.PartitionID, root ref, from wire.Offset, blocks int64) {

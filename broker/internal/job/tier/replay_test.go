@@ -133,3 +133,36 @@ func TestPartStaysWithinItsCharge(t *testing.T) {
 		}
 	}
 }
+
+func TestReadersAdvanceWhenTheirPathsDoNotFit(t *testing.T) {
+	for _, capacity := range []int64{1, 2 << 10, 4 << 10, 16 << 10} {
+		for _, readers := range []int32{1, 3, 40} {
+			r := newTreeRig(t)
+			var now mem.Now
+			r.nodes = newCache[*node](capacity, r.nodes.queue, func() mem.Now { return now }, r.judge)
+			var waiting []wire.Offset
+			for n := range readers {
+				waiting = append(waiting, wire.Offset(n*600/readers/3*3))
+			}
+			for range 50 * readers {
+				waiting = slices.DeleteFunc(waiting, func(at wire.Offset) bool {
+					if at%2 == 1 {
+						_, _, err := r.findGreatest(r.id, r.ptr, at+1)
+						return err == nil
+					}
+					data, _, _, _, err := r.read(r.id, r.ptr, at, 600, 1)
+					if err == nil {
+						data.Done()
+					}
+					return err == nil
+				})
+				now.Mono += claimLifetime / 4
+				r.nodes.admitter.Wake()
+				r.Work.Drain()
+			}
+			if len(waiting) > 0 {
+				t.Errorf("with %d bytes for nodes, %d of %d readers are stuck", capacity, len(waiting), readers)
+			}
+		}
+	}
+}

@@ -15,15 +15,20 @@ func (t *Tier) FindTime(id wire.PartitionID, c storage.Clock, at int64, bound wi
 }
 
 func (t *Tier) findTime(id wire.PartitionID, ptr pointer, c storage.Clock, at int64, bound wire.Offset) (offset wire.Offset, time int64, err error) {
-	offset = -1
 	s := search{Tier: t, id: id, clock: c, from: ptr.start, to: bound}
-	s.enter = func(r ref) bool { return offset < 0 && r.time(c) >= at }
+	return s.findFirst(ptr.manifest, at)
+}
+
+func (s *search) findFirst(root ref, at int64) (offset wire.Offset, time int64, err error) {
+	offset = -1
+	s.enter = func(r ref) bool { return offset < 0 && r.time(s.clock) >= at }
 	s.visit = func(o wire.Offset, when int64) {
 		if offset < 0 && when >= at {
 			offset, time = o, when
 		}
 	}
-	err = s.walk(ptr.manifest)
+	err = s.walk(root)
+	s.keepPath(s.id, s.entered, err)
 	return offset, time, err
 }
 
@@ -44,9 +49,10 @@ func (t *Tier) findGreatest(id wire.PartitionID, ptr pointer, bound wire.Offset)
 	}
 	s.visit = func(_ wire.Offset, when int64) { best = max(best, when) }
 	if err := s.walk(ptr.manifest); err != nil {
+		s.keepPath(id, s.entered, err)
 		return -1, 0, err
 	}
-	return t.findTime(id, ptr, storage.EventTime, best, bound)
+	return s.findFirst(ptr.manifest, best)
 }
 
 // A search visits, in order, the records in [from, to) under the refs that it enters.
@@ -57,6 +63,7 @@ type search struct {
 	from, to wire.Offset
 	enter    func(ref) bool
 	visit    func(offset wire.Offset, time int64)
+	entered  []ancestor
 }
 
 func (s *search) wants(r ref) bool { return max(r.base, s.from) < min(r.end, s.to) && s.enter(r) }
@@ -69,6 +76,9 @@ func (s *search) walk(r ref) error {
 		return s.walkBlock(r)
 	}
 	n, err := s.node(s.id, r)
+	if err == nil {
+		s.entered = append(s.entered, ancestor{r, n})
+	}
 	for i := 0; err == nil && i < len(n.children); i++ {
 		err = s.walk(n.children[i])
 	}
