@@ -138,13 +138,12 @@ func (h handlerTopics) checkLeftovers() error {
 	if !r.Failback {
 		return nil
 	}
-	for item := range image.Items(ownership.Table, "") {
-		deadLetters, source, _ := strings.Cut(item.Key, "/")
-		group := string(item.Value)
+	for _, x := range handlersIn(image) {
+		group, source := x.group, x.source
 		if !r.matchesGroup(group) || !slices.ContainsFunc(r.topics, func(t wire.TopicMeta) bool { return t.Name == source }) {
 			continue
 		}
-		left := slices.DeleteFunc([]string{wire.RetryTopic(group, source), deadLetters}, func(name string) bool {
+		left := slices.DeleteFunc([]string{wire.RetryTopic(group, source), wire.DeadLetterTopic(group)}, func(name string) bool {
 			_, linked := r.activeLink(name)
 			return linked || image.Topic(name) == nil || slices.Contains(r.sourceNames, name)
 		})
@@ -155,6 +154,30 @@ func (h handlerTopics) checkLeftovers() error {
 		}
 	}
 	return nil
+}
+
+// A handler is a group with retries or dead letters of a source topic.
+type handler struct{ group, source string }
+
+// handlersIn may repeat one. A retry topic can lack a record of its owner, so its name is read too.
+func handlersIn(image *coord.Image) (all []handler) {
+	for item := range image.Items(ownership.Table, "") {
+		_, source, _ := strings.Cut(item.Key, "/")
+		all = append(all, handler{string(item.Value), source})
+	}
+	for t := range image.AllTopics() {
+		if !wire.IsRetryTopic(t.Name) {
+			continue
+		}
+		words := strings.Split(t.Name, ".")
+		for i := 2; i < len(words)-1; i++ {
+			h := handler{strings.Join(words[1:i], "."), strings.Join(words[i:len(words)-1], ".")}
+			if wire.RetryTopic(h.group, h.source) == t.Name {
+				all = append(all, h)
+			}
+		}
+	}
+	return all
 }
 
 // checkVisible keeps a promotion from leaving topics behind that an access rule hides.

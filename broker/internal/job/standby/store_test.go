@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
@@ -114,5 +115,20 @@ func TestRenewal(t *testing.T) {
 	r.Settle()
 	if keys := r.Compact(); keys != 0 {
 		t.Errorf("%d keys outlast the mirror", keys)
+	}
+}
+
+// The records are those of feature.LargeCuts. They must never change.
+func TestFrozenRenewalAndStrays(t *testing.T) {
+	r, base := newStoreRig(t), newCut(t, 1, 10)
+	base.Number = 7
+	r.save(feature.LargeCuts, base)
+	keys := r.Compact()
+	const stray = "0123456789abcdef"
+	for i, record := range [][2]string{{"r", "\x0e\xd0\x0f\xa0\x1f"}, {"s", stray}, {stray, "a part"}} {
+		r.Replicate(0, wire.Offset(100+i), shard.Record{Key: append(mirrorID[:], record[0]...), Value: []byte(record[1])})
+	}
+	if c := r.reload(); c.Time != 1000 || c.TakenAt != 2000 || r.Compact() != keys+1 {
+		t.Errorf("got the times %d and %d in %d keys, want 1000 and 2000 in %d", c.Time, c.TakenAt, r.Compact(), keys+1)
 	}
 }
