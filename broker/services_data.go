@@ -174,7 +174,7 @@ func (b *Broker) mirrorService() (service, error) {
 		Dial: b.env.mirrorDialer(ctx), Image: n.Image, Controller: n.Coord().Controller, Barrier: n.Barrier, Submit: n.Submit,
 		CallCoordinator: b.coordinators.Locator.Call, Tiered: b.config.TierURL != "", StateChanged: b.reportMirror,
 		DialKafka: b.env.kafkaDialer(ctx), AlterACLs: b.security.AlterACLs, Trail: b.security.Trail, Tier: b.tier, Keys: b.keys,
-		Coordinators: b.coordinators, Store: b.coordinators.MirrorStore, Tokens: tokens,
+		Coordinators: b.coordinators, Store: b.coordinators.MirrorStore, Tokens: tokens, Stale: func() bool { return n.Detector().Stale() },
 		Logins: mirror.Logins{
 			Required: b.logins.Required, Passwords: b.logins.Passwords, Subjects: b.logins.CertificateField == "subject",
 			CertificateField: certificateField, Issuer: b.config.OIDCIssuer,

@@ -3299,6 +3299,10 @@ func (m *MirrorFetchRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.MaxWaitMillis)
 	dst = Append32(dst, m.MaxBytes)
 	dst = appendSlice(dst, m.Partitions)
+	if v >= 1 {
+		dst = Append64(dst, m.Session)
+		dst = Append32(dst, m.Sequence)
+	}
 	return dst
 }
 
@@ -3308,6 +3312,12 @@ func (m *MirrorFetchRequest) Decode(r *Reader, v Version) {
 	m.MaxWaitMillis = r.U32()
 	m.MaxBytes = r.U32()
 	m.Partitions = readSlice(r, m.Partitions)
+	m.Session = 0
+	m.Sequence = 0
+	if v >= 1 {
+		m.Session = r.U64()
+		m.Sequence = r.U32()
+	}
 	m.check(r)
 }
 
@@ -3323,6 +3333,11 @@ func (m *MirrorFetchResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = Append8(dst, m.Codec)
 	dst = Append32(dst, m.Length)
 	dst = AppendBytes(dst, m.Body)
+	if v >= 1 {
+		dst = Append64(dst, m.Session)
+		dst = Append64(dst, m.Index)
+		dst = appendSlice(dst, m.Woken)
+	}
 	return dst
 }
 
@@ -3335,6 +3350,14 @@ func (m *MirrorFetchResponse) Decode(r *Reader, v Version) {
 	m.Codec = Codec(r.U8())
 	m.Length = r.U32()
 	m.Body = r.Bytes()
+	m.Session = 0
+	m.Index = 0
+	m.Woken = nil
+	if v >= 1 {
+		m.Session = r.U64()
+		m.Index = Offset(r.I64())
+		m.Woken = readSlice(r, m.Woken)
+	}
 }
 
 // API implements Message.

@@ -10,12 +10,18 @@ import (
 
 // MirrorFetchRequest is a consumer's fetch with a compressed response.
 //
-//wire:api 53 memory=4
+//wire:api 53 versions=0-1 memory=4
+//wire:since 1 Session Sequence
 type MirrorFetchRequest struct {
 	Codec         Codec
 	MaxWaitMillis uint32
 	MaxBytes      uint32 // before compression
 	Partitions    []FetchPartition
+
+	// Sequence counts the requests of a session, in which the broker goes on watching the partitions
+	// that have caught up. 0 asks for none, and 1 for a new one in place of Session.
+	Session  uint64
+	Sequence uint32
 }
 
 func (m *MirrorFetchRequest) check(r *Reader) {
@@ -25,14 +31,20 @@ func (m *MirrorFetchRequest) check(r *Reader) {
 }
 
 // MirrorFetchResponse carries a FetchResponse of version 0.
+//
+//wire:since 1 Session Index Woken
 type MirrorFetchResponse struct {
-	// Final has, for each partition of the request, the end of a log that is sealed,
+	// Final has, for each result, the end of a log that is sealed,
 	// committed and without open transactions; else -1.
 	Final []Offset
 
 	Codec  Codec
 	Length uint32 // of Body before compression
 	Body   []byte // aliases the frame
+
+	Session uint64           // 0: there is none, or it has ended
+	Index   Offset           // of the broker's metadata
+	Woken   []FetchPartition // watched positions, whose results follow those of the request
 }
 
 const maxMirrorBody = 32 << 20

@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -117,6 +118,13 @@ func (s *Session) collect(f *Fetch, now time.Duration) (mayWait bool) {
 	s.spare = append(s.spare, s.changed[:n]...)
 	s.changed = slices.Delete(s.changed, 0, n)
 	return !s.closed && len(s.changed) == 0
+}
+
+// StopRechecks is for a caller that reads only from leaders, and closes s when one changes or the metadata is stale.
+func (s *Session) StopRechecks() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recheckAt = math.MaxInt64
 }
 
 // recheck counts the partitions as changed whose replica no longer serves.

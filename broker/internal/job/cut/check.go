@@ -5,20 +5,26 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/changes"
-	"github.com/teralog/teralog/broker/internal/security/acl"
-	"github.com/teralog/teralog/broker/internal/security/ownership"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
-// maxRenewal is for how long checks can stand in for cuts. They do not see a token's roles change,
-// a tiered log's start move, or a topic cease to be new.
+// maxRenewal is for how long checks can stand in for a cut that has a topic only because that is new,
+// or after which a tiered log's start may have moved.
 const maxRenewal = time.Minute
+
+// HoldsTable has the tombstones and markers that a source keeps for its mirrors. A mirror must learn that one is gone.
+const HoldsTable = "mirror.holds"
 
 // A basis is what a cut was made from.
 type basis struct {
 	image   *coord.Image
+	seen    *coord.Image // by the last check
+	rights  Rights
+	expires bool           // see maxRenewal
 	topics  []wire.TopicID // ascending
 	takenAt time.Duration
 
@@ -27,10 +33,15 @@ type basis struct {
 	checked, changed bool
 }
 
-func newBasis(image *coord.Image, covered scope, asked []wire.TopicID, now time.Duration) basis {
+// newBasis needs asked in ascending order.
+func newBasis(who *admission.Caller, image *coord.Image, covered scope, asked []wire.TopicID, now time.Duration) basis {
 	topics := append(covered.logs(), asked...)
 	slices.Sort(topics)
-	return basis{image: image, topics: slices.Compact(topics), takenAt: now}
+	unasked := slices.ContainsFunc(covered.Topics, func(id wire.TopicID) bool {
+		_, in := slices.BinarySearch(asked, id)
+		return !in
+	})
+	return basis{image: image, seen: image, rights: RightsOf(who, image), expires: unasked, topics: slices.Compact(topics), takenAt: now}
 }
 
 // inherit must precede the cut's first round. An unused cursor would only keep an old image alive.
@@ -42,9 +53,9 @@ func (b *basis) inherit(old *basis) {
 
 // holds reports whether nothing in the cut had changed when it was called. The work follows the
 // number of brokers and of changed topics.
-func (b *basis) holds(co *task.Coro, s *Service) bool {
+func (b *basis) holds(co *task.Coro, s *Service, who *admission.Caller) bool {
 	b.checked = true
-	if b.changed || s.Node.Now().Mono-b.takenAt > maxRenewal || co.Wait(s.Node.Barrier) != nil {
+	if b.changed || b.expires && s.Node.Now().Mono-b.takenAt > maxRenewal || co.Wait(s.Node.Barrier) != nil {
 		return false
 	}
 	cursor := b.cursor
@@ -55,17 +66,31 @@ func (b *basis) holds(co *task.Coro, s *Service) bool {
 	b.cursor = nil
 	found := cursor.Await(co)
 	b.cursor = cursor
-	b.changed = b.changed || b.affectedBy(found, s.Node.Image())
+	image := s.Node.Image()
+	b.changed = b.changed || RightsOf(who, image) != b.rights || b.affectedBy(found, image)
+	for id := range tier.Changed(b.seen, image) {
+		b.expires = b.expires || b.has(id.Topic)
+	}
+	b.seen = image
 	return !b.changed
 }
 
+func (b *basis) has(id wire.TopicID) bool {
+	_, in := slices.BinarySearch(b.topics, id)
+	return in
+}
+
 func (b *basis) affectedBy(found changes.Topics, image *coord.Image) bool {
-	written := func(table string) bool { return image.TableVersion(table) != b.image.TableVersion(table) }
-	if found.All || written(acl.Table) || written(ownership.Table) || written(ownership.OriginTable) {
+	if found.All || image.Level() != b.image.Level() {
 		return true
 	}
+	for key := range image.ChangedKeys(b.seen, HoldsTable) {
+		if _, held := image.Get(HoldsTable, key); !held {
+			return true
+		}
+	}
 	return slices.ContainsFunc(found.IDs, func(id wire.TopicID) bool {
-		if _, in := slices.BinarySearch(b.topics, id); in {
+		if b.has(id) {
 			return true
 		}
 		// A cut implies that a topic which it does not know was empty.

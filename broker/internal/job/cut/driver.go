@@ -100,7 +100,7 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 	before := d.s.Node.Image()
 	covered := d.scope(before)
 	leaders := slices.Collect(covered.leaderships(before))
-	next := &session{id: d.token, user: userOf(d.who), basis: newBasis(before, covered, d.req.Topics, d.s.Node.Now().Mono)}
+	next := &session{id: d.token, user: userOf(d.who), basis: newBasis(d.who, before, covered, d.req.Topics, d.s.Node.Now().Mono)}
 	old := d.s.sessions.use(d.req.Since, d.who, d.s.Node.Now().Mono)
 	if old != nil {
 		next.basis.inherit(&old.basis)

@@ -120,7 +120,7 @@ func (s *Service) resume(co *task.Coro, who *admission.Caller, req *wire.MirrorC
 	now := s.Node.Now()
 	x := s.sessions.use(id, who, now.Mono)
 	switch {
-	case req.Action == check && x != nil && x.basis.holds(co, s):
+	case req.Action == check && x != nil && x.basis.holds(co, s, who):
 		return NewResponse(now.Wall), nil
 	case req.Action == check:
 		return NewResponse(0), nil

@@ -10,7 +10,7 @@
 //
 // No progress is stored apart from the log. A new leader fetches its own last batch
 // again and compares the two; from then on the source's leader epochs reveal a
-// truncation.
+// truncation. A partition that has caught up rests in a fetch session (session.go).
 //
 // On the leader of @mirrors, a keeper (keeper*.go) takes consistent cuts of the source, copies their
 // delayed records and group offsets, and stores the newest that the copy has reached. A forced

@@ -188,8 +188,9 @@ func (c entryCopier) merge(co *task.Coro, tables []string, l *listing) (m *merge
 	}
 	// Each cluster has its own delay topics, for the same writers.
 	for _, t := range c.r.topics {
-		if local := image.Topic(t.Name); local != nil && slices.Contains(scope.mirrored, local.Config.DelayTarget) {
-			scope.mirrored = append(scope.mirrored, t.Name)
+		if local := image.Topic(t.Name); local != nil && scope.mirrors(local.Config.DelayTarget) {
+			i, _ := slices.BinarySearch(scope.mirrored, t.Name)
+			scope.mirrored = slices.Insert(scope.mirrored, i, t.Name)
 			scope.own = slices.DeleteFunc(scope.own, func(name string) bool { return name == t.Name })
 		}
 	}

@@ -114,7 +114,7 @@ func (m *merge) inScope(id entryID) bool {
 		return m.scope.matchesGroup(id.key)
 	case admission.QuotaTable:
 		q := admission.DecodeQuota(coord.Item{Key: id.key})
-		return q.Scope != wire.QuotaTopic || slices.Contains(m.scope.mirrored, q.Name)
+		return q.Scope != wire.QuotaTopic || m.scope.mirrors(q.Name)
 	case acl.Table:
 		a, scope := acl.FromKey(id.key), m.scope
 		scope.own = nil

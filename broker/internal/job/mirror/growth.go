@@ -17,7 +17,7 @@ type fence struct {
 // nextFence returns the oldest fence of the source that a local partition lacks.
 func nextFence(image *coord.Image, id wire.PartitionID, source wire.TopicMeta) fence {
 	local := image.TopicByID(id.Topic)
-	if image.Level() < feature.MirroredGrowth {
+	if local == nil || image.Level() < feature.MirroredGrowth {
 		return fence{}
 	}
 	for _, g := range source.Growths {

@@ -42,7 +42,7 @@ func (r *runner) updateTrouble() trouble {
 			t.leftOut = slices.Min(names)
 		}
 	}
-	for _, p := range r.partitions {
+	for _, p := range r.awake {
 		if t.cause == "" && p.problem() != "" && r.state != wire.MirrorFailed && r.failureOf(p.ID) == nil {
 			t.cause = fmt.Sprintf("%s/%d: %s", p.Topic, p.ID.Partition, p.problem())
 		}

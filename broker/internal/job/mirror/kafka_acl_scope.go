@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/security/acl"
@@ -13,7 +14,7 @@ import (
 type aclScope struct {
 	record
 	logins        Logins
-	mirrored, own []string          // topics
+	mirrored, own []string          // topics, sorted
 	added         map[wire.ACL]bool // by the mirror, earlier
 }
 
@@ -31,6 +32,8 @@ func newACLScope(r *round) aclScope {
 			s.mirrored = append(s.mirrored, t.Name)
 		}
 	}
+	slices.Sort(s.mirrored)
+	slices.Sort(s.own)
 	for _, a := range addedACLs(image, r.Name) {
 		s.added[a] = true
 	}
@@ -49,8 +52,8 @@ func (s aclScope) narrow(a wire.ACL) (all []wire.ACL) {
 	// A rule that is in force stays, or a client would lose the topics that it creates here.
 	all = slices.DeleteFunc(intersect(a, s.Topics, s.matchesTopic), func(b wire.ACL) bool { return !s.added[b] && s.coversOwn(b) })
 	broad := all
-	for _, name := range s.mirrored {
-		if covers(a, name) && !slices.ContainsFunc(broad, func(b wire.ACL) bool { return covers(b, name) }) {
+	for _, name := range coveredBy(a, s.mirrored) {
+		if !slices.ContainsFunc(broad, func(b wire.ACL) bool { return covers(b, name) }) {
 			all = append(all, withName(a, name, false))
 		}
 	}
@@ -58,7 +61,22 @@ func (s aclScope) narrow(a wire.ACL) (all []wire.ACL) {
 }
 
 func (s aclScope) coversOwn(a wire.ACL) bool {
-	return a.Type == wire.ResourceTopic && slices.ContainsFunc(s.own, func(name string) bool { return covers(a, name) })
+	return a.Type == wire.ResourceTopic && len(coveredBy(a, s.own)) > 0
+}
+
+// coveredBy returns those of the sorted names that a covers.
+func coveredBy(a wire.ACL, names []string) []string {
+	if a.Name == wire.Wildcard {
+		return names
+	}
+	from, _ := slices.BinarySearch(names, a.Name)
+	names = names[from:]
+	return names[:sort.Search(len(names), func(i int) bool { return !covers(a, names[i]) })]
+}
+
+func (s aclScope) mirrors(topic string) bool {
+	_, found := slices.BinarySearch(s.mirrored, topic)
+	return found
 }
 
 // intersect limits a to the patterns. A rule can only have a prefix, so for one that does,

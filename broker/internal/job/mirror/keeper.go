@@ -100,6 +100,7 @@ type keeper struct {
 
 	base     *standby.Cut // nil until it is loaded
 	saving   *standby.Cut // the next base, while it is being stored
+	hidden   string       // a topic of the base whose delayed records the source hides
 	baseAt   time.Duration
 	queue    standby.Queue
 	progress map[wire.PartitionID]standby.Progress // replaced by each poll
@@ -174,7 +175,14 @@ func (k *keeper) inherit(base *standby.Cut) {
 	if base.Number != k.noted && k.r.state == wire.MirrorRunning && slices.ContainsFunc(k.links(), uncovered) {
 		k.endedIn = k.r.version
 	}
-	k.base, k.noted = base, base.Number
+	k.setBase(base)
+}
+
+func (k *keeper) setBase(base *standby.Cut) {
+	k.base, k.noted, k.hidden = base, base.Number, ""
+	if i := slices.IndexFunc(base.Topics, func(t *standby.Topic) bool { return t.Hidden }); i >= 0 {
+		k.hidden = base.Topics[i].Name
+	}
 }
 
 // links returns the topics that the mirror writes. The caller must not change them.
@@ -243,8 +251,8 @@ func (k *keeper) advance(co *task.Coro) error {
 	if slices.ContainsFunc(reached.Ended, func(id wire.TopicID) bool { return k.base.Find(id) != nil }) {
 		k.endedIn = k.r.version
 	}
-	k.base, k.saving, k.baseAt = k.saving, nil, k.s.Now().Mono
-	k.noted = k.base.Number
+	k.setBase(k.saving)
+	k.saving, k.baseAt = nil, k.s.Now().Mono
 	return nil
 }
 
@@ -290,7 +298,11 @@ func (k *keeper) sendBounds(co *task.Coro, r *runner) error {
 	for _, b := range k.s.Image().Brokers() {
 		if !b.Fenced {
 			req := cut.NewRequest(actBounds, k.order(r), byNode[b.Node])
-			k.s.Net.Call(b.Node, peer.Service, req, new(wire.MirrorCutResponse), func(error) {})
+			k.s.Net.Call(b.Node, peer.Service, req, new(wire.MirrorCutResponse), k.s.then(func(err error) {
+				if err != nil && len(byNode[b.Node]) > 0 { // none are sent while the base is only renewed
+					k.taker.changedAt = k.s.Now().Mono
+				}
+			}))
 		}
 	}
 	return nil
@@ -348,11 +360,8 @@ func (k *keeper) trouble() string {
 		return "has had no new cut for over " + stalledAfter.String() + ": " + cmp.Or(k.why(), "it is copying delayed records")
 	case k.offsets.problem != nil && k.s.Now().Mono-k.offsets.copiedAt > stalledAfter:
 		return "cannot copy the " + k.offsets.problem.Error()
-	case k.base == nil:
-		return ""
-	}
-	if i := slices.IndexFunc(k.base.Topics, func(t *standby.Topic) bool { return t.Hidden }); i >= 0 {
-		return "does not copy " + hiddenDelays(k.base.Topics[i].Name)
+	case k.hidden != "":
+		return "does not copy " + hiddenDelays(k.hidden)
 	}
 	return ""
 }

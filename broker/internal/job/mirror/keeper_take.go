@@ -70,6 +70,7 @@ func (t *taker) step(co *task.Coro) {
 	if r.state != wire.MirrorDraining { // else clients are waiting
 		t.dueAt = now + max(cutEvery, time.Duration(len(t.last.Parts))*partInterval) - keeperStep/2
 	}
+	t.locate(co)
 	renewed, err := t.maybeRenew(co, r)
 	t.renewed = renewed && r == k.r
 	if !renewed && err == nil && r == k.r {
@@ -123,7 +124,8 @@ func (t *taker) maybeRenew(co *task.Coro, r *runner) (bool, error) {
 	k, now := t.k, t.k.s.Now()
 	quiet := now.Mono-t.changedAt >= quietAfter && t.under == k.setup() && t.problem == nil && k.problem == nil
 	reached := k.base.Time == t.latest && len(k.queue.Cuts()) == 0 && k.saving == nil
-	if !quiet || !reached || r.state != wire.MirrorRunning || k.s.Image().Level() < feature.LargeCuts {
+	relist := len(t.pages.held) > 0 && now.Mono >= t.pages.relistAt
+	if !quiet || relist || !reached || r.state != wire.MirrorRunning || k.s.Image().Level() < feature.LargeCuts {
 		return false, nil
 	}
 	at, err := t.last.Check(t.asker(co))
@@ -138,14 +140,17 @@ func (t *taker) maybeRenew(co *task.Coro, r *runner) (bool, error) {
 	return true, nil
 }
 
-func (t *taker) take(co *task.Coro, r *runner) error {
-	k := t.k
-	if now := k.s.Now().Mono; now >= t.locateAt && t.problem == nil && len(t.last.Parts) > 0 { // the seeds may be few
+func (t *taker) locate(co *task.Coro) {
+	if now := t.k.s.Now().Mono; now >= t.locateAt && t.problem == nil && len(t.last.Parts) > 0 { // the seeds may be few
 		t.locateAt = now + refreshEvery
 		source, driver := t.source, t.source.next
 		source.metadata(co, []string{})
 		source.next = driver // it has the session
 	}
+}
+
+func (t *taker) take(co *task.Coro, r *runner) error {
+	k := t.k
 	req := cut.Request{Patterns: r.Topics, Groups: r.Groups, Paged: k.s.Image().Level() >= feature.LargeCuts}
 	under, links := k.setup(), k.links()
 	changed := under != t.under

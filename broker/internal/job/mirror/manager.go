@@ -28,10 +28,11 @@ type manager struct {
 	hidden                     []string                      // those that the source does not even list
 	access, settings           listing                       // of a Teralog source
 	quietBase                  int64                         // before the last whole round, if that succeeded
-	cleared                    int                           // topics; see uncopiedOffsets
-	drains                     map[wire.TopicID]bool         // the findings of unselectedDelayTopics
-	inquiry                    inquiry                       // of a Kafka source
-	still                      standstill                    // of a Kafka source that is being drained
+	refreshed                  refreshed
+	cleared                    int                   // topics; see uncopiedOffsets
+	drains                     map[wire.TopicID]bool // the findings of unselectedDelayTopics
+	inquiry                    inquiry               // of a Kafka source
+	still                      standstill            // of a Kafka source that is being drained
 }
 
 // A round is one pass of the manager. Its steps can be repeated, so a new
@@ -46,6 +47,7 @@ type round struct {
 	status  wire.MirrorStatus
 	problem error // of a step that does not end the round
 
+	lasting     bool     // the refresh is not repeated until something changes
 	unlisted    bool     // the round has skipped listSource
 	hasDelays   bool     // the sealed source has delayed records
 	sourceNames []string // of all topics that a native source lists
@@ -113,16 +115,25 @@ func (r *round) run(co *task.Coro) error {
 
 // followSource leaves out the topics and groups if the last round has seen them as they are.
 func (m *manager) followSource(co *task.Coro, r *round) error {
-	base := quietBase(co, r.instance)
+	base, image := quietBase(co, r.instance), r.Image()
+	if m.refreshed.holds(base, image) {
+		r.refresh = false
+	}
+	r.lasting = r.refresh && base != 0 && len(r.failed) == 0 // cuts leave out the failed topics
 	if base != 0 && base == m.quietBase && !r.refresh {
 		r.unlisted = true
 		return co.Steps(r.confirm, entryCopier{r}.sync)
 	}
 	m.quietBase = 0
+	stale := r.source.stale
 	err := co.Steps(r.confirm, r.observe, r.recordFailures, r.tolerate(handover{r}.voidDelays), r.listSource,
 		r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(entryCopier{r}.sync), r.renewHolds)
 	if err == nil && r.problem == nil {
 		m.quietBase = base
+		unknown := func(p wire.MirrorPartition) bool { return p.End < 0 }
+		if r.lasting && r.source.stale == stale && !slices.ContainsFunc(r.status.Partitions, unknown) {
+			m.refreshed = refreshed{base, image}
+		}
 	}
 	return err
 }

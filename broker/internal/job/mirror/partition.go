@@ -22,6 +22,9 @@ type partition struct {
 	sourceStart wire.Offset // when the topic was linked
 
 	addr         string // of the source's leader; "": unknown
+	routeNumber  int
+	restsIn      *session // nil: it is awake
+	listed       bool     // in runner.awake
 	sourceEpoch  wire.Epoch
 	sourceMeta   wire.TopicMeta // from which sourceEpoch was taken
 	fence        fence          // at which the current fetch is cut
@@ -41,6 +44,12 @@ func (p *partition) problem() string { return cmp.Or(p.Error, p.txn.problem()) }
 
 func (p *partition) due(now time.Duration) bool {
 	return !p.busy && !p.Fatal && p.suspicion == nil && p.retryAt <= now
+}
+
+func (p *partition) route() route { return route{p.addr, p.routeNumber} }
+
+func (p *partition) fetchPosition(maxBytes uint32) wire.FetchPartition {
+	return wire.FetchPartition{Topic: p.SourceTopic, Partition: p.ID.Partition, Offset: p.from, Epoch: p.sourceEpoch, LastEpoch: p.lastEpoch, MaxBytes: maxBytes}
 }
 
 // load reads the position from the log, once all of it is committed.

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -27,6 +28,10 @@ type route struct {
 	number int
 }
 
+func (r route) compare(other route) int {
+	return cmp.Or(cmp.Compare(r.addr, other.addr), cmp.Compare(r.number, other.number))
+}
+
 // The numbers of the routes that do not copy.
 const (
 	adminRoute = -1
@@ -42,8 +47,7 @@ type flight struct {
 // abandonDeposed fails the overdue fetches from brokers that no longer lead one of
 // their partitions. A hung broker would hold them for maxSilence.
 func (r *runner) abandonDeposed() {
-	byName := func(a, b route) int { return cmp.Or(cmp.Compare(a.addr, b.addr), cmp.Compare(a.number, b.number)) }
-	for _, to := range slices.SortedFunc(maps.Keys(r.fetching), byName) {
+	for _, to := range slices.SortedFunc(maps.Keys(r.fetching), route.compare) {
 		moved := func(p *partition) bool { return p.addr != "" && p.addr != to.addr }
 		if f := r.fetching[to]; r.Now().Mono-f.sent >= overdueAfter && slices.ContainsFunc(f.partitions, moved) {
 			r.source.disconnect(to)
@@ -51,20 +55,40 @@ func (r *runner) abandonDeposed() {
 	}
 }
 
-// pull divides the partitions among the routes, and starts a fetch on each idle one.
-func (r *runner) pull() {
-	var routes []route
+// divide spreads each source broker's partitions over its routes.
+func (r *runner) divide() {
 	count := map[string]int{}
-	r.routes = map[route][]*partition{}
 	for _, p := range r.partitions {
-		to := route{p.addr, count[p.addr] % connectionsPerBroker}
+		if n := count[p.addr] % connectionsPerBroker; n != p.routeNumber {
+			p.routeNumber = n
+			r.rouse(p)
+		}
 		count[p.addr]++
-		if r.routes[to] == nil {
+	}
+}
+
+// pull starts a fetch on each idle route.
+func (r *runner) pull() {
+	clear(r.routes)
+	r.awake = slices.DeleteFunc(r.awake, func(p *partition) bool {
+		p.listed = p.restsIn == nil
+		return !p.listed
+	})
+	for _, p := range r.awake {
+		r.routes[p.route()] = append(r.routes[p.route()], p)
+	}
+	routes := slices.Collect(maps.Keys(r.routes))
+	for to := range r.sessions {
+		if r.watches(to) && r.routes[to] == nil {
 			routes = append(routes, to)
 		}
-		r.routes[to] = append(r.routes[to], p)
 	}
+	slices.SortFunc(routes, route.compare)
 	r.pullOn(routes...)
+}
+
+func (r *runner) watches(to route) bool {
+	return r.sessions[to] != nil && len(r.sessions[to].resting) > 0
 }
 
 // pullOn starts a fetch on those of the routes that are idle.
@@ -83,19 +107,21 @@ func (r *runner) pullOn(routes ...route) {
 			continue
 		}
 		for _, p := range r.routes[to] {
-			if p.addr == to.addr && p.replica != nil && p.due(now.Mono) {
+			if p.route() == to && p.restsIn == nil && p.replica != nil && p.due(now.Mono) {
 				due[to] = append(due[to], p)
 			}
 		}
 	}
-	routes = slices.DeleteFunc(routes, func(to route) bool { return due[to] == nil })
+	routes = slices.DeleteFunc(routes, func(to route) bool { return r.fetching[to] != nil || due[to] == nil && !r.watches(to) })
 	active := int64(max(len(routes)+len(r.fetching), 1))
 	maxBytes := min(maxFetchBytes, maxInFlightBytes/active)
 	if r.limit != nil {
 		maxBytes = min(maxBytes, max(r.share/active/2, 16<<10))
 	}
 	for _, to := range routes {
-		r.fetch(to, due[to], maxBytes)
+		if due[to] != nil || r.watches(to) { // unless it has just been merged
+			r.fetch(to, append(due[to], r.maybeMerge(to)...), maxBytes)
+		}
 	}
 }
 
@@ -106,49 +132,84 @@ const pollEvery = 2 * time.Second
 func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 	slices.SortStableFunc(partitions, func(a, b *partition) int { return cmp.Compare(a.servedAt, b.servedAt) })
 	for _, p := range partitions {
-		p.busy, p.fence = true, nextFence(r.image, p.ID, p.sourceMeta)
+		r.occupy(p)
 	}
-	r.fetching[to] = &flight{r.Now().Mono, partitions}
-	members := r.routes[to]
-	finish := func(err error) {
-		for _, p := range partitions {
-			if p.busy = false; err != nil {
-				p.addr = ""
-				r.fail(p, err)
-			}
-		}
-		delete(r.fetching, to)
-		if slices.Equal(members, r.routes[to]) {
-			r.pullOn(to)
-		} else { // other routes may have been waiting for these partitions
-			r.pull()
-		}
-	}
+	f := &flight{r.Now().Mono, partitions}
+	r.fetching[to] = f
 	if r.FromKafka() {
-		fetchKafka(r, to, partitions, maxBytes, finish)
+		r.located = false
+		fetchKafka(r, to, partitions, maxBytes, func(err error) { r.finish(to, nil, err) })
 		return
 	}
-	req := &wire.MirrorFetchRequest{Codec: r.Codec, MaxWaitMillis: uint32(fetchWait.Milliseconds()), MaxBytes: uint32(maxBytes)}
+	if r.sessions[to] == nil {
+		r.sessions[to] = &session{resting: map[wire.PartitionID]*partition{}}
+	}
+	s := r.sessions[to]
+	if r.state == wire.MirrorRunning { // a drain also waits for logs to become final
+		s.sequence++
+	}
+	r.located = r.located && s.sequence > 1
+	req := &wire.MirrorFetchRequest{
+		Codec: r.Codec, MaxWaitMillis: uint32(fetchWait.Milliseconds()), MaxBytes: uint32(maxBytes), Session: s.id, Sequence: s.sequence,
+	}
 	for _, p := range partitions {
-		q := wire.FetchPartition{Topic: p.SourceTopic, Partition: p.ID.Partition, Offset: p.from, Epoch: p.sourceEpoch, LastEpoch: p.lastEpoch, MaxBytes: req.MaxBytes}
+		q := p.fetchPosition(req.MaxBytes)
 		if !r.copies(p) {
 			q.Offset = -1 // refused, with the source's offsets
 		}
 		req.Partitions = append(req.Partitions, q)
 	}
-	resp, sent := new(wire.MirrorFetchResponse), r.Now().Wall
+	resp, sent, unused := new(wire.MirrorFetchResponse), r.Now().Wall, r.unused[to]
+	delete(r.unused, to)
+	fail := func(err error) {
+		if unused && (errors.Is(err, wire.ErrNotSent) || errors.Is(err, wire.ErrConnLost)) {
+			err = nil // dial again at once
+		}
+		delete(r.sessions, to)
+		r.finish(to, r.endSession(s), err)
+	}
 	r.source.goBuf(to, req, resp, func(frame *mem.Buf, err error) {
 		if err != nil {
-			finish(err)
+			fail(err)
 			return
 		}
 		r.charge(len(resp.Body))
+		answered := slices.Concat(partitions, r.claim(s, resp, sent))
+		f.partitions = slices.DeleteFunc(slices.Clone(answered), func(p *partition) bool { return p == nil })
 		r.pool.Submit(func() {
 			defer frame.Release()
-			copies, buf, err := unpack(resp, partitions, sent)
-			r.then(onSuccess(finish, func() { r.applyAll(copies, func() { buf.Release(); finish(nil) }) }))(err)
+			copies, buf, err := unpack(resp, answered, sent)
+			r.then(onSuccess(fail, func() {
+				r.applyAll(copies, func() {
+					buf.Release()
+					r.finish(to, r.rest(to, s, copies), nil)
+				})
+			}))(err)
 		}, nil)
+		if s.merged && len(resp.Woken) > 0 {
+			r.split(s, f.partitions)
+		}
 	})
+}
+
+func (r *runner) occupy(p *partition) { p.busy, p.fence = true, nextFence(r.image, p.ID, p.sourceMeta) }
+
+// finish ends the flight on a route. roused has the partitions of a session that has ended with it.
+func (r *runner) finish(to route, roused []*partition, err error) {
+	moved := false
+	for _, p := range slices.Concat(r.fetching[to].partitions, roused) {
+		p.busy, moved = false, moved || p.route() != to
+		if err != nil {
+			p.addr = ""
+			r.fail(p, err)
+		}
+	}
+	delete(r.fetching, to)
+	if moved { // other routes may have been waiting for these partitions
+		r.pull()
+	} else {
+		r.pullOn(to)
+	}
 }
 
 // charge counts received bytes against the rate.
@@ -174,7 +235,7 @@ type fetched struct {
 	thinnedTo wire.Offset // the end of the last batch in data that lacks records
 }
 
-// unpack runs on the pool. The positions of busy partitions do not change.
+// unpack runs on the pool. The positions of busy partitions do not change. It skips the results of nil partitions.
 func unpack(resp *wire.MirrorFetchResponse, partitions []*partition, sent int64) ([]fetched, *mem.Buf, error) {
 	results, buf, err := resp.Unpack()
 	if err != nil {
@@ -184,8 +245,11 @@ func unpack(resp *wire.MirrorFetchResponse, partitions []*partition, sent int64)
 		buf.Release()
 		return nil, nil, errOtherPartitions
 	}
-	all := make([]fetched, len(partitions))
+	all := make([]fetched, 0, len(partitions))
 	for i, p := range partitions {
+		if p == nil {
+			continue
+		}
 		f := fetched{partition: p, result: &results[i], final: resp.Final[i], sent: sent}
 		at := p.position
 		if at.lastTime = p.replica.View().Log.LastAppendTime(); isHandlerTopic(p.Topic) {
@@ -198,7 +262,7 @@ func unpack(resp *wire.MirrorFetchResponse, partitions []*partition, sent int64)
 				f.thinnedTo = b.NextOffset()
 			}
 		}
-		all[i] = f
+		all = append(all, f)
 	}
 	return all, buf, nil
 }
@@ -206,6 +270,9 @@ func unpack(resp *wire.MirrorFetchResponse, partitions []*partition, sent int64)
 // applyAll appends to all partitions at once, and calls done when all are committed.
 func (r *runner) applyAll(all []fetched, done func()) {
 	left := len(all)
+	if left == 0 {
+		done()
+	}
 	for _, f := range all {
 		r.apply(f, func(err error) {
 			if err != nil {

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
@@ -44,4 +45,23 @@ func quietBase(co *task.Coro, in *instance) int64 {
 		return nil
 	})
 	return base
+}
+
+// A refreshed is the state of both clusters before the manager last copied settings and holds. The zero value is none.
+type refreshed struct {
+	base  int64 // see quietBase
+	image *coord.Image
+}
+
+// holds reports whether another refresh would find the same.
+func (r *refreshed) holds(base int64, image *coord.Image) bool {
+	same := base != 0 && base == r.base && image.Level() == r.image.Level() && !topicsDiffer(r.image, image)
+	for _, table := range []string{coord.OverridesTable, ownership.Table, ownership.OriginTable} {
+		same = same && image.TableVersion(table) == r.image.TableVersion(table)
+	}
+	*r = refreshed{}
+	if same {
+		*r = refreshed{base, image}
+	}
+	return same
 }

@@ -14,7 +14,7 @@ import (
 const (
 	mirrorsTable = "mirrors"       // records by mirror name
 	linksTable   = "mirror.topics" // links by topic name
-	holdsTable   = "mirror.holds"  // on a source: offsets by "topic id/mirror"
+	holdsTable   = cut.HoldsTable  // on a source: offsets by "topic id/mirror"
 	aclsTable    = "mirror.acls"   // the rules that mirrors have added, by "mirror/rule"
 	splitsTable  = "mirror.splits" // by "topic id/partition": the offsets of batches that may be split; level 4
 	gapsTable    = "mirror.gaps"   // gaps by "topic id/partition"

@@ -40,6 +40,7 @@ type remote struct {
 	kafka   *kafkasource.Topics // nil for a native source
 
 	oldUntil time.Duration // see ifSupported
+	stale    int           // descriptions from a broker without a controller
 }
 
 // A connection is being dialled while Conn is nil.
@@ -276,6 +277,9 @@ func (m *remote) describe(co *task.Coro, t wire.TopicMeta) (none wire.TopicDescr
 	}
 	if len(resp.Topics) != 1 || resp.Topics[0].Code != wire.CodeOK || resp.Topics[0].ID != t.ID {
 		return none, errNotDescribed
+	}
+	if resp.Stale {
+		m.stale++
 	}
 	return resp.Topics[0], nil
 }

@@ -46,13 +46,17 @@ type runner struct {
 	linked     linkCache
 	partitions []*partition // that this broker leads, by topic name and number
 	earlier    []*partition // of the previous runner, for their last known lag
+	awake      []*partition // all that do not rest, and those that have begun to since the last pull
+	sessions   map[route]*session
+	unused     map[route]bool // since a merge, so the source may have closed their connections
 	fetching   map[route]*flight
-	routes     map[route][]*partition // as of the last pull
+	routes     map[route][]*partition // divides awake
 	limit      *mem.Bucket            // this broker's share of the rate; nil: none
 	share      int64
 	wake       mem.Timer
 	locating   int           // requests in flight
 	locatedAt  time.Duration // when one last began or ended
+	located    bool          // all fetches since the last one have continued a session
 	received   int64         // bytes
 	skipped    int64         // offsets in the gaps that this broker has stored
 	gap        string        // see firstGap
@@ -62,6 +66,7 @@ type runner struct {
 
 func newRunner(s *Service, rec record, previous *runner) *runner {
 	r := &runner{instance: newInstance(s, rec), fetching: map[route]*flight{}, locatedAt: -locateEvery}
+	r.sessions, r.unused = map[route]*session{}, map[route]bool{}
 	r.wake.F = func() { s.post(r.pull) }
 	if previous != nil {
 		r.earlier, r.received, r.skipped = previous.partitions, previous.received, previous.skipped
@@ -83,6 +88,9 @@ func (r *runner) refresh() {
 
 // assign finds the partitions that this broker leads.
 func (r *runner) assign() {
+	for _, s := range r.sessions {
+		r.endSession(s)
+	}
 	old := map[wire.PartitionID]*partition{}
 	for _, p := range slices.Concat(r.earlier, r.partitions) {
 		old[p.ID] = p
@@ -101,12 +109,14 @@ func (r *runner) assign() {
 			if was := old[p.ID]; was != nil && was.epoch == p.epoch && r.earlier == nil {
 				p = was
 			} else if was != nil {
-				p.SourceEnd, p.syncedAt = was.SourceEnd, was.syncedAt
+				p.SourceEnd, p.syncedAt = was.SourceEnd, was.lastSynced()
 			}
+			p.listed = true
 			r.partitions = append(r.partitions, p)
 		}
 	}
-	r.earlier, r.routes = nil, nil
+	r.earlier, r.awake, r.routes = nil, slices.Clone(r.partitions), map[route][]*partition{}
+	r.divide()
 	if share := max(r.Rate*int64(len(r.partitions))/int64(max(r.total, 1)), 1); r.Rate > 0 && share != r.share {
 		// Bytes are paid for when they arrive, so the bucket must hold what accrues during
 		// a fetch. It starts empty, or every change of leaders would grant a burst.
@@ -117,7 +127,7 @@ func (r *runner) assign() {
 
 func (r *runner) tick() {
 	now, lost := r.Now().Mono, false
-	for _, p := range r.partitions {
+	for _, p := range r.awake {
 		lost = lost || p.addr == "" && !p.Fatal
 		switch {
 		case !p.due(now):
@@ -133,6 +143,7 @@ func (r *runner) tick() {
 	since := now - r.locatedAt
 	free := r.locating == 0 || r.locating < maxLocating && since >= overdueAfter // the broker that was asked may hang too
 	if len(r.partitions) > 0 && !r.forks() && free && (since >= locateEvery || lost && since >= retryDelay) {
+		r.located = r.located && !lost
 		r.locate()
 	}
 	r.confirmVerdicts()
@@ -146,13 +157,18 @@ var errSourceGone = errors.New("the source does not have this partition; the cop
 
 // locate asks the source who leads the partitions.
 func (r *runner) locate() {
-	var names []string
-	for _, p := range r.partitions {
-		names = append(names, p.Topic)
-	}
 	r.locating, r.locatedAt = r.locating+1, r.Now().Mono
 	r.coroutines.Go(func(co *task.Coro) error {
+		if r.located && r.sameLeaders(co) {
+			return nil
+		}
+		var names []string
+		for _, p := range r.partitions {
+			names = append(names, p.Topic)
+		}
+		r.located = true
 		topics, err := r.source.metadata(co, slices.Compact(names))
+		r.located = r.located && err == nil
 		byName := map[string]wire.TopicMeta{}
 		for _, t := range topics {
 			byName[t.Name] = t
@@ -164,13 +180,22 @@ func (r *runner) locate() {
 				r.fail(p, err)
 			}
 		}
+		r.divide()
 		r.abandonDeposed()
 		r.pull()
 		return nil
 	}, func(error) { r.locating, r.locatedAt = r.locating-1, r.Now().Mono })
 }
 
+// sameLeaders finds out without naming a topic.
+func (r *runner) sameLeaders(co *task.Coro) bool {
+	var resp wire.MetadataResponse
+	r.source.next++ // as in metadata
+	return r.source.ask(co, new(wire.MetadataRequest), &resp) == nil && r.leadersKnow(resp.Index)
+}
+
 func (r *runner) route(p *partition, t wire.TopicMeta) {
+	addr, epoch := p.addr, p.sourceEpoch
 	switch p.addr = ""; {
 	case t.Code == wire.CodeOK && t.ID != p.SourceTopic:
 		r.fail(p, errRecreated)
@@ -183,6 +208,9 @@ func (r *runner) route(p *partition, t wire.TopicMeta) {
 		p.sourceMeta = t
 		if p.addr, p.sourceEpoch = r.source.addr(leader.Leader), leader.Epoch; p.addr == "" {
 			r.fail(p, errors.New("the source partition has no leader"))
+		}
+		if p.restsIn != nil && (p.addr != addr || p.sourceEpoch != epoch || nextFence(r.image, p.ID, t) != fence{}) {
+			r.rouse(p)
 		}
 	}
 }

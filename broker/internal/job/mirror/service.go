@@ -47,6 +47,7 @@ type Config struct {
 	Store        shard.Config // of @mirrors
 
 	Image      func() *coord.Image
+	Stale      func() bool // the broker has lost touch with the controller
 	Controller func() wire.NodeID
 	Barrier    func(done func(error))
 	Submit     Submit
@@ -86,6 +87,7 @@ type Service struct {
 	stats        atomic.Pointer[[]stats]
 
 	bounds syncmap.Map // a mirror's id to its map[wire.PartitionID]bound
+	served sourceSessions
 
 	keepers keepers
 	garbage collector
@@ -102,6 +104,7 @@ func New(c Config) *Service {
 	s.task = s.serial.NewTask(s.tick)
 	s.keepers = keepers{s: s, store: standby.NewStore(c.Store)}
 	s.garbage = collector{s: s, task: s.serial.NewTask(s.garbage.run), orphans: map[itemKey]bool{}}
+	s.served = sourceSessions{s: s, expiry: s.serial.NewTask(s.served.expire), byKey: map[sessionKey]*sourceSession{}}
 	s.coroutines = s.serial.NewGroup()
 	return s
 }

@@ -26,12 +26,17 @@ type Source struct{ *Service }
 func (s Source) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest, reply func(wire.Message, error)) {
 	f := &dataplane.Fetch{Caller: who, Positions: req.Partitions, MinBytes: 1, MaxBytes: int64(req.MaxBytes),
 		MaxWait: min(time.Duration(req.MaxWaitMillis)*time.Millisecond, fetchWait), Form: dataplane.Bytes}
+	image := s.Image()
+	resp := wire.MirrorFetchResponse{Session: s.served.attach(f, req, image), Index: image.Version()}
+	if resp.Session == 0 && req.Sequence > 1 {
+		f.MaxWait = 0 // the resting partitions are no longer watched
+	}
 	fail := func(err error) {
 		f.Release()
 		reply(nil, err)
 	}
 	respond := func() {
-		var resp wire.MirrorFetchResponse
+		resp.Woken = f.Positions[len(req.Partitions):]
 		for _, r := range f.Results {
 			resp.Final = append(resp.Final, s.finalEnd(&r))
 		}

@@ -15,12 +15,14 @@ func (l link) unknownProgress(n int) wire.MirrorPartition {
 		End: -1, SourceEnd: -1, LagMillis: -1}
 }
 
-// progress has no lag while recent fetches find nothing more.
+// currentFor is for how long a partition has no lag after a fetch that found nothing more.
+const currentFor = 2 * pollEvery
+
 func (p *partition) progress(now int64) wire.MirrorPartition {
 	s := p.MirrorPartition
 	s.Error = p.problem()
-	switch since := max(now-p.syncedAt, 0); {
-	case p.current && since <= 2*pollEvery.Milliseconds():
+	switch since := max(now-p.lastSynced(), 0); {
+	case p.current && since <= currentFor.Milliseconds():
 		s.LagMillis = 0
 	case p.syncedAt > 0:
 		s.LagMillis = since
@@ -140,7 +142,12 @@ func (r *runner) stats() stats {
 		s.cutAge, s.cutTrouble = k.age().Seconds(), k.trouble()
 	}
 	now := r.Now().Wall
-	for _, p := range r.partitions {
+	for _, x := range r.sessions {
+		if since := now - x.syncedAt; len(x.resting) > 0 && since > currentFor.Milliseconds() {
+			s.lagSeconds = max(s.lagSeconds, float64(since)/1000)
+		}
+	}
+	for _, p := range r.awake {
 		if p.End >= 0 {
 			s.lagRecords += float64(max(p.SourceEnd-p.End, 0))
 		}

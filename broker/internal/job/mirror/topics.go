@@ -27,7 +27,7 @@ func (r *round) activeLink(name string) (link, bool) {
 
 func (r *round) listSource(co *task.Coro) (err error) {
 	var topics []wire.TopicMeta
-	if r.state == wire.MirrorDraining && len(r.links) > 0 { // a topic that the last listing lacks is left behind
+	if (r.state == wire.MirrorDraining || r.lasting) && len(r.links) > 0 { // a topic that the last listing lacks is left behind
 		topics, err = r.source.currentMetadata(co, r.links[0].topic.Name, nil)
 	} else {
 		topics, err = r.source.metadata(co, nil)

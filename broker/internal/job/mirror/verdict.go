@@ -22,6 +22,7 @@ var (
 // fail pauses p. A fatal error is only a suspicion until confirmVerdicts: a broker
 // that is cut off from the source's controller shows an old log and old topics.
 func (r *runner) fail(p *partition, err error) {
+	r.rouse(p)
 	if p.Fatal {
 		return
 	}
@@ -36,7 +37,7 @@ func (r *runner) fail(p *partition, err error) {
 // stands if the leader that responded is still in office afterwards.
 func (r *runner) confirmVerdicts() {
 	var suspects []*partition
-	for _, p := range r.partitions {
+	for _, p := range r.awake {
 		if p.suspicion != nil && !p.busy && !r.confirming && (suspects == nil || p.Topic == suspects[0].Topic) {
 			suspects = append(suspects, p)
 		}

@@ -78,9 +78,10 @@ func (m *monitor) check() error {
 
 // anyManifest returns the key of a current manifest, or "".
 func anyManifest(image *coord.Image) string {
-	for topic := range image.AllTopics() {
-		for n := 0; topic.Config.Tiered && !topic.Trashed() && n < len(topic.States); n++ {
-			if ptr, _ := lookup(image, wire.PartitionID{Topic: topic.ID, Partition: int32(n)}); ptr.manifest.key != "" {
+	for item := range image.Items(table, "") {
+		id := partitionOf(item.Key)
+		if topic := image.TopicByID(id.Topic); topic != nil && topic.Config.Tiered && !topic.Trashed() {
+			if ptr, _ := lookup(image, id); ptr.manifest.key != "" {
 				return ptr.manifest.key
 			}
 		}

@@ -2,6 +2,7 @@ package tier
 
 import (
 	"fmt"
+	"iter"
 	"strconv"
 	"strings"
 
@@ -52,6 +53,17 @@ func (p pointer) encode() []byte {
 func readPointer(in *wire.Reader) pointer {
 	return pointer{start: wire.Offset(in.Varint()), end: wire.Offset(in.Varint()), generation: in.Varint(),
 		epoch: wire.Epoch(in.Varint()), topic: in.String(), manifest: readRef(in), oldest: readRef(in)}
+}
+
+// Changed yields the partitions whose pointers differ between two images.
+func Changed(old, image *coord.Image) iter.Seq[wire.PartitionID] {
+	return func(yield func(wire.PartitionID) bool) {
+		for key := range image.ChangedKeys(old, table) {
+			if !yield(partitionOf(key)) {
+				return
+			}
+		}
+	}
 }
 
 // lookup returns a partition's pointer and its version, or coord.Absent.
