@@ -65,7 +65,7 @@ type entry[V any] struct {
 
 	loading, prefetched bool
 	waiters             []func()
-	restore             func() // see Tier.keepPath
+	restore             func() // see keepPath
 	value               V
 	err                 error
 	loaded              time.Duration

@@ -67,7 +67,7 @@ func (t *Tier) candidates(id wire.PartitionID, ptr pointer, f *wire.Filter, from
 		return keyindex.Candidates{}, err
 	}
 	found, err := t.query(id, object, f, false)
-	t.keepPath(id, path, err)
+	keepPath(t.nodes, id, path, err)
 	for n := 0; n < prefetchQueries && object.end < ptr.manifest.end; n++ {
 		var unknown error
 		if object, _, unknown = t.descend(id, ptr.manifest, object.end, kindObject); unknown != nil {

@@ -37,7 +37,7 @@ func (t *Tier) readPart(id wire.PartitionID, ptr pointer, f *wire.Filter, from, 
 		return wire.FileRange{}, from, from, nil, wire.Errorf(wire.CodeStorageError, "offset %d is in neither the local log nor the manifest", from)
 	}
 	r, path, err := t.descend(id, ptr.manifest, from, kindBlock)
-	defer func() { t.keepPath(id, path, err) }()
+	defer func() { keepPath(t.nodes, id, path, err) }()
 	if err == nil && f != nil {
 		r, err = t.narrow(id, ptr.manifest, r, f, from)
 	}
@@ -87,7 +87,7 @@ func (t *Tier) descend(id wire.PartitionID, r ref, at wire.Offset, to kind) (_ r
 	for r.kind != to {
 		parent, err := t.node(id, r)
 		if err != nil {
-			t.keepPath(id, path, err)
+			keepPath(t.nodes, id, path, err)
 			return r, nil, err
 		}
 		path = append(path, ancestor{r, parent})
@@ -101,11 +101,11 @@ func (t *Tier) descend(id wire.PartitionID, r ref, at wire.Offset, to kind) (_ r
 
 // keepPath has path in the cache at the end of the load that err stands for, if any. A reader starts at
 // the manifest again, so readers that evict each other's ancestors would never get to what they have loaded.
-func (t *Tier) keepPath(id wire.PartitionID, path []ancestor, err error) {
+func keepPath(nodes *cache[*node], id wire.PartitionID, path []ancestor, err error) {
 	if load, ok := err.(interface{ setRestore(func()) }); ok && len(path) > 0 {
 		load.setRestore(func() {
 			for _, a := range path {
-				t.nodes.claim(id, a.ref, a.node)
+				nodes.claim(id, a.ref, a.node)
 			}
 		})
 	}

@@ -28,7 +28,7 @@ func (s *search) findFirst(root ref, at int64) (offset wire.Offset, time int64, 
 		}
 	}
 	err = s.walk(root)
-	s.keepPath(s.id, s.entered, err)
+	keepPath(s.nodes, s.id, s.entered, err)
 	return offset, time, err
 }
 
@@ -49,7 +49,7 @@ func (t *Tier) findGreatest(id wire.PartitionID, ptr pointer, bound wire.Offset)
 	}
 	s.visit = func(_ wire.Offset, when int64) { best = max(best, when) }
 	if err := s.walk(ptr.manifest); err != nil {
-		s.keepPath(id, s.entered, err)
+		keepPath(s.nodes, id, s.entered, err)
 		return -1, 0, err
 	}
 	return s.findFirst(ptr.manifest, best)
