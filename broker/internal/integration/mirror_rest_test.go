@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -86,4 +87,35 @@ func TestFailbackFindsRetriesWithoutAnOwner(t *testing.T) {
 		a.drop(retries)
 		a.failBackFrom(b)
 	})
+}
+
+func TestFailbackFindsRetriesWithLossyNames(t *testing.T) {
+	long := "orders-" + strings.Repeat("x", 130)
+	for name, c := range map[string]struct{ pattern, group, source string }{
+		"unsafe group": {"team b*", "team billing.eu", "orders"},
+		"named group":  {"team billing", "team billing", "orders"},
+		"long group":   {long + "*", long, "orders"},
+		"long source":  {"bill*", "billing", long},
+		"both":         {"team ?*", "team " + long, long},
+	} {
+		t.Run(name, func(t *testing.T) {
+			twoSites(t, 1, func(a, b *site) {
+				a.create(long, 1)
+				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+				b.settle("dr")
+				b.force("dr")
+				retries, letters := wire.RetryTopic(c.group, c.source), wire.DeadLetterTopic(c.group)
+				unrelated := []string{wire.RetryTopic("other team", c.source), wire.RetryTopic("team_billing", c.source), wire.RetryTopic(c.group, "local")}
+				for _, topic := range append(unrelated, retries, letters) {
+					a.create(topic, 1)
+				}
+				spec := b.spec("back")
+				spec.Failback, spec.Groups = true, []string{c.pattern}
+				a.fails(a.CreateMirror(a.ctx, spec), retries+" and "+letters)
+				a.drop(retries)
+				a.drop(letters)
+				a.must(a.CreateMirror(a.ctx, spec))
+			})
+		})
+	}
 }

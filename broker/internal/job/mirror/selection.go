@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
-	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -129,55 +128,6 @@ func (h handlerTopics) awaitNew(co *task.Coro) error {
 		}
 	}
 	return nil
-}
-
-// checkLeftovers refuses a failback while a mirrored group has topics here that were created after
-// the cut. The failback voids the group's work but not those, so their records would be repeated.
-func (h handlerTopics) checkLeftovers() error {
-	r, image := h.r, h.r.Image()
-	if !r.Failback {
-		return nil
-	}
-	for _, x := range handlersIn(image) {
-		group, source := x.group, x.source
-		if !r.matchesGroup(group) || !slices.ContainsFunc(r.topics, func(t wire.TopicMeta) bool { return t.Name == source }) {
-			continue
-		}
-		left := slices.DeleteFunc([]string{wire.RetryTopic(group, source), wire.DeadLetterTopic(group)}, func(name string) bool {
-			_, linked := r.activeLink(name)
-			return linked || image.Topic(name) == nil || slices.Contains(r.sourceNames, name)
-		})
-		if len(left) > 0 {
-			const format = "the source does not show %s, so the retries and dead letters of group %q in this cluster would outlast " +
-				"the failback; delete them here, let the mirror's user describe them there, or narrow --groups"
-			return refusef(format, strings.Join(left, " and "), group)
-		}
-	}
-	return nil
-}
-
-// A handler is a group with retries or dead letters of a source topic.
-type handler struct{ group, source string }
-
-// handlersIn may repeat one. A retry topic can lack a record of its owner, so its name is read too.
-func handlersIn(image *coord.Image) (all []handler) {
-	for item := range image.Items(ownership.Table, "") {
-		_, source, _ := strings.Cut(item.Key, "/")
-		all = append(all, handler{string(item.Value), source})
-	}
-	for t := range image.AllTopics() {
-		if !wire.IsRetryTopic(t.Name) {
-			continue
-		}
-		words := strings.Split(t.Name, ".")
-		for i := 2; i < len(words)-1; i++ {
-			h := handler{strings.Join(words[1:i], "."), strings.Join(words[i:len(words)-1], ".")}
-			if wire.RetryTopic(h.group, h.source) == t.Name {
-				all = append(all, h)
-			}
-		}
-	}
-	return all
 }
 
 // checkVisible keeps a promotion from leaving topics behind that an access rule hides.
