@@ -4,11 +4,16 @@ import (
 	"fmt"
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -118,4 +123,54 @@ func TestFailbackFindsRetriesWithLossyNames(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRestingMirrorWakes(t *testing.T) {
+	twoSites(t, 3, func(a, b *site) {
+		a.create("orders-keys", 1, wire.Setting{Key: "cleanup.policy", Value: "compact"})
+		a.must(a.write("orders", "one"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		afterRest := func(change func()) {
+			time.Sleep(50 * time.Second)
+			change()
+			time.Sleep(15 * time.Second)
+		}
+
+		afterRest(func() { a.commit(1) })
+		b.want("offset", b.committed(), 1)
+
+		holds := func() []coord.Item { return slices.Collect(a.Broker(1).Image().Items(cut.HoldsTable, "")) }
+		afterRest(func() {
+			a.must(a.submit(coord.Put{Ops: []coord.Op{{Table: cut.HoldsTable, Key: holds()[0].Key, Delete: true}}}))
+		})
+		a.want("holds", len(holds()), 1)
+
+		afterRest(func() {
+			a.create("orders-new", 1)
+			a.must(a.write("orders-new", "new"))
+		})
+		b.want("the new topic", b.values("orders-new"), a.values("orders-new"))
+
+		afterRest(func() { a.must(a.AddPartitions(a.ctx, "orders", 3, false)) })
+		b.want("a fence is missing", b.Broker(1).Image().Topic("orders").NeedsFence(0, 2), false)
+
+		afterRest(func() {
+			a.cutOffLeader()
+			a.must(a.write("orders", "two"))
+		})
+		b.want("records", b.values("orders"), a.values("orders"))
+	})
+}
+
+func TestRestingMirrorCopiesFencesAfterAnUpgrade(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		c := newSite(a.t, a.Net, storage.NewMemFS(1), "c", 1, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level2 })
+		a.must(a.write("orders", "before"))
+		a.must(a.AddPartitions(a.ctx, "orders", 3, false))
+		c.must(c.CreateMirror(c.ctx, a.spec("dr")))
+		time.Sleep(40 * time.Second)
+		c.must(c.submit(coord.RaiseLevel{Level: coord.Level3}))
+		time.Sleep(15 * time.Second)
+		c.want("a fence is missing", c.Broker(1).Image().Topic("orders").NeedsFence(0, 2), false)
+	})
 }

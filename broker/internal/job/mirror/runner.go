@@ -78,7 +78,7 @@ func newRunner(s *Service, rec record, previous *runner) *runner {
 func (r *runner) refresh() {
 	old := r.linked
 	changed := r.linked.update(r.image, r.Name).version != old.version || old.seen == nil
-	if changed {
+	if changed || old.seen.Level() != r.image.Level() { // a resting partition may now need a fence
 		r.assign()
 	}
 	if r.FromKafka() && (changed || old.seen.TableVersion(gapsTable) != r.image.TableVersion(gapsTable)) {
