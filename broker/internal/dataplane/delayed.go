@@ -135,7 +135,12 @@ func (f *Fetch) wait(now mem.Now) {
 	f.dropSpans()
 	deadline := f.deadline
 	for _, download := range f.pending {
-		download.Notify(f.timer.F)
+		use := f.uses.Load()
+		download.Notify(func() {
+			if f.uses.Load() == use { // a download may outlast its request
+				f.wake()
+			}
+		})
 	}
 	if len(f.pending) > 0 && deadline <= now.Mono {
 		deadline = f.began + minRemoteWait

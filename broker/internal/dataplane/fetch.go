@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
@@ -65,6 +66,7 @@ type Fetch struct {
 	RetryAfter time.Duration      // the longest wait that a refused partition asks for
 
 	plane        *Plane
+	uses         atomic.Uint64 // counts the requests
 	began        time.Duration
 	deadline     time.Duration
 	resumed      time.Duration // arrival, or the end of the last wait for records
@@ -89,6 +91,7 @@ const (
 // Fetch reads from the positions of f, waiting up to MaxWait for MinBytes.
 func (d *Plane) Fetch(f *Fetch) {
 	f.plane, f.finished, f.allowed = d, false, nonBlocking
+	f.uses.Add(1)
 	f.state.Store(awake) // a wake-up of its last use would cost a pass
 	f.began = d.Now().Mono
 	f.deadline = f.began + min(f.MaxWait, maxFetchWait)

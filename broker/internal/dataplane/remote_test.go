@@ -47,3 +47,45 @@ func TestFullResponseStartsNoDownloads(t *testing.T) {
 		t.Errorf("%d reads, want one that fits and one that does not", store.reads)
 	}
 }
+
+// A slowStore ends no download by itself.
+type slowStore struct {
+	countingStore
+	waiters []func()
+}
+
+func (*slowStore) Error() string { return "loading" }
+
+func (s *slowStore) Notify(f func()) { s.waiters = append(s.waiters, f) }
+
+func (s *slowStore) Read(wire.PartitionID, wire.Offset, wire.Offset, int) (wire.FileRange, wire.Offset, wire.Offset, []wire.AbortedTxn, error) {
+	s.reads++
+	return wire.FileRange{}, 0, 0, nil, s
+}
+
+// Otherwise a simulation would depend on which Fetch a pool hands out.
+func TestDownloadWakesOnlyItsOwnRequest(t *testing.T) {
+	h := nodetest.New(t)
+	plane, store, p := h.NewPlane(admission.Config{}), new(slowStore), h.Create("t")
+	plane.Remote = store
+	h.Append(p, "k=v")
+	h.Must(h.Wait(func(done func(error)) { p.Trim(1, func(_ wire.Offset, err error) { done(err) }) }))
+	f := &dataplane.Fetch{MaxBytes: 1 << 20, Form: dataplane.Files}
+	fetch := func(done func(error)) {
+		f.Done = done
+		f.Positions = []wire.FetchPartition{{Topic: p.ID().Topic, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}}
+		plane.Fetch(f)
+	}
+	h.Must(h.Wait(fetch))
+	f.Release()
+	fetch(func(error) {})
+	h.Settle()
+	for want, wake := range []func(){store.waiters[0], store.waiters[len(store.waiters)-1]} {
+		store.reads = 0
+		wake()
+		h.Settle()
+		if store.reads != want {
+			t.Errorf("the download of request %d caused %d reads, want %d", want+1, store.reads, want)
+		}
+	}
+}
