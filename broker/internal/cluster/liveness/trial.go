@@ -14,7 +14,10 @@ const (
 	minPadding = 1 << 10
 
 	trialLife                    = 5 * time.Second
-	minTrialPause, maxTrialPause = time.Second, 30 * time.Second
+	minTrialPause, maxTrialPause = trialLag, 30 * time.Second
+	// trialLag is how long a higher result is withheld. When the whole network has just recovered, the
+	// suspect's delays still count as steady for about that long and the time that a verdict takes.
+	trialLag = 5 * HeartbeatInterval
 	// rampRoundTrips is what an idle connection takes to reach its speed.
 	rampRoundTrips = 8
 )
@@ -26,11 +29,15 @@ type trial struct {
 	endedAt   time.Duration
 	pause     time.Duration // from then until the next one
 	bandwidth int64         // bytes per second
+	previous  int64         // the result before it
 }
 
 func (t *trial) result(now time.Duration) int64 {
 	if now-t.endedAt > trialLife {
 		return 0
+	}
+	if now-t.endedAt < trialLag {
+		return min(t.previous, t.bandwidth)
 	}
 	return t.bandwidth
 }
@@ -49,6 +56,7 @@ func (t *trial) begin(now time.Duration) bool {
 
 func (t *trial) end(bytes int, took, distance, now time.Duration) {
 	took = max(took-rampRoundTrips*distance, took/rampRoundTrips, time.Microsecond)
+	t.previous = t.result(now)
 	t.busy, t.endedAt, t.bandwidth = false, now, int64(bytes)*int64(time.Second)/int64(took)
 }
 
