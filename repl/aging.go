@@ -79,8 +79,9 @@ func (a *ager) expireProducers(now mem.Now) (next int64) {
 	switch {
 	case producers.Len() == 0:
 		next = math.MaxInt64
-	case !p.role.leading && !p.follower.near: // the rest of the log may continue them, or they cannot retry
-		a.earlyFrom = now.Mono + retryAfterOutage
+	case !p.role.leading && !(p.follower.aged && p.follower.upToDate()):
+		// The rest of the log may continue them, or they could not retry before this leader came.
+		p.follower.aged, a.earlyFrom = true, now.Mono+retryAfterOutage
 	case budget.over.Load() && now.Mono < a.earlyFrom:
 		producers.Expire(now, !p.role.leading, false)
 	default:

@@ -31,6 +31,27 @@ func TestFollowersForgetProducersAfterTheirLeader(t *testing.T) {
 	c.want("later", c.producerCounts(), "[0 0 0]")
 }
 
+// An idle leader sends its followers nothing.
+func TestIdleFollowersForgetProducers(t *testing.T) {
+	f := func(what, want string, disturb func(*cluster)) {
+		c := newCluster(t, Settings{Log: storage.Options{ProducerRetention: 2 * time.Minute}})
+		c.send(1, 0)
+		c.run(20_000)
+		disturb(c)
+		c.run(180_000)
+		c.want("after "+what, c.producerCounts(), want)
+	}
+	f("an election", "[0 0 0]", func(c *cluster) { c.elect(2, 1, 3) })
+	f("a restart", "[0 0 0]", func(c *cluster) {
+		c.kill(3)
+		c.start(3)
+	})
+	f("an election that left one out", "[0 0 1]", func(c *cluster) {
+		c.isolate(3)
+		c.elect(2, 1)
+	})
+}
+
 func TestProducersBeyondTheBudgetStayForTheirRetryWindow(t *testing.T) {
 	c := newCluster(t, Settings{Log: storage.Options{ProducerRetention: 24 * time.Hour}})
 	c.nodes[2].set.config.MaxProducers = 1

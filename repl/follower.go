@@ -40,6 +40,7 @@ type followerState struct {
 	behind        bool        // it did not; both are false before the first result
 	caughtUp      bool        // near has been true
 	backlog       wire.Offset // the log end when it first was
+	aged          bool        // the ager has run
 	corrupt       int         // consecutive results that failed their CRC
 	disputed      bool        // the leader lacks records that are or may be committed; no position is reported
 	paused        bool        // a log edit is scheduled or running; no position is reported
@@ -56,6 +57,12 @@ func (f *follower) stop() {
 	f.cursor.Stop()
 	f.log.editor.Cancel()
 	f.followerState = followerState{}
+}
+
+// upToDate reports whether the replica has its leader's committed records, as far as it knows.
+// The leader of an idle partition sends no result, so until the first one the ISR has to tell.
+func (f *follower) upToDate() bool {
+	return f.near || !f.behind && f.role.inSync() && f.role.current.Leader != wire.NoNode
 }
 
 // leftISR moves the follower to the catch-up lane.
