@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
 	"path"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -36,26 +36,31 @@ type Dir struct {
 	files    *openFiles
 	start    DirStart
 	found    []FoundPartition
-	alive    int64         // the newest append time that the last start left, ms; 0: not known
-	saving   chan struct{} // holds a token while recovery-points, inventory, identity or running is written
-	making   sync.Mutex    // held while the folder of a topic is made
+	unfit    []FoundPartition // those with an Err
+	alive    int64            // the newest append time that the last start left, ms; 0: not known
+	saving   chan struct{}    // holds a token while recovery-points, inventory, identity or running is written
+	making   sync.Mutex       // held while the folder of a topic is made
 	origin   origin
 
 	mu        sync.Mutex // a leaf: never held during I/O
 	report    []string
 	failed    error
 	closed    bool
-	suspect   bool // Recovered is owed
-	journaled bool // the running marker may say that a journal is in use; guarded by saving
-	noPoints  bool // the start found no usable recovery points
-	paths     map[wire.PartitionID]string
-	open      map[wire.PartitionID]bool               // opened or created by this start
-	points    map[wire.PartitionID]statefile.Point    // as recovery-points has them, but for
-	gone      int                                     // those removed from the map since this start,
-	saved     int                                     // of which so many are removed from the file
+	suspect   bool                                 // Recovered is owed
+	journaled bool                                 // the running marker may say that a journal is in use; guarded by saving
+	noPoints  bool                                 // the start found no usable recovery points
+	paths     map[wire.PartitionID]string          // changed by setPath
+	topics    map[wire.TopicID]int                 // how many paths each has
+	open      map[wire.PartitionID]bool            // opened or created by this start
+	points    map[wire.PartitionID]statefile.Point // as recovery-points has them, except for those in forgotten
+	forgotten []wire.PartitionID
 	ends      map[wire.PartitionID]statefile.CleanEnd // of the last stop, until opened
 
-	inventory statefile.Inventory // as on disk; nil: there is none
+	inventory statefile.Inventory       // as on disk; nil: there is none
+	moved     map[wire.PartitionID]bool // where paths may differ from inventory
+
+	// The bodies of two files, so that a save encodes only what has changed. They are guarded by saving.
+	pointsBody, inventoryBody []byte
 }
 
 // DirOptions say whose a data directory is to be.
@@ -132,7 +137,13 @@ func (d *Dir) load(o DirOptions) error {
 	if err := scan.run(); err != nil {
 		return err
 	}
-	d.found, d.paths = scan.found, scan.paths
+	d.found = scan.found
+	for _, p := range d.found {
+		if p.Err != nil {
+			d.unfit = append(d.unfit, p)
+		}
+	}
+	d.loadPaths(scan.paths)
 	for _, dir := range scan.partial {
 		d.say("%s was only partly created", dir)
 	}
@@ -170,7 +181,7 @@ func (d *Dir) loadPoints() error {
 	for _, p := range points {
 		d.alive = max(d.alive, p.AppendTime)
 	}
-	d.points = points
+	d.points, d.pointsBody = points, statefile.EncodePoints(points)
 	return nil
 }
 
@@ -250,44 +261,47 @@ func (d *Dir) SavePoints(ps []Point) error {
 }
 
 func (d *Dir) savePoints(ps []Point) error {
-	next, gone := d.changedPoints(ps)
-	if next == nil {
+	changes, forgotten := d.changedPoints(ps)
+	if len(changes) == 0 {
 		return nil
 	}
-	if err := d.writeState(statefile.PointsFile, pointsName, statefile.EncodePoints(next)); err != nil {
+	body := statefile.PatchPoints(d.pointsBody, changes)
+	if err := d.writeState(statefile.PointsFile, pointsName, body); err != nil {
 		return err
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, p := range ps {
-		if _, here := d.paths[p.ID]; here {
-			d.points[p.ID] = statefile.Point(p)
+	d.pointsBody, d.forgotten = body, slices.Delete(d.forgotten, 0, forgotten)
+	for id, p := range changes {
+		switch _, here := d.paths[id]; {
+		case p == statefile.Point{}:
+		case here:
+			d.points[id] = p
+		default: // it was deleted during the write
+			d.forgotten = append(d.forgotten, id)
 		}
 	}
-	d.saved = gone
 	return nil
 }
 
-// changedPoints returns all points with ps among them, nil if the file says the
-// same, and how many were removed until now.
-func (d *Dir) changedPoints(ps []Point) (next map[wire.PartitionID]statefile.Point, gone int) {
+// changedPoints returns what the file needs for ps and for deletions, and how many of d.forgotten that covers.
+func (d *Dir) changedPoints(ps []Point) (changes map[wire.PartitionID]statefile.Point, forgotten int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next = maps.Clone(d.points)
-	changed := d.gone != d.saved
+	changes = make(map[wire.PartitionID]statefile.Point, len(ps))
+	for _, id := range d.forgotten {
+		changes[id] = d.points[id]
+	}
 	for _, p := range ps {
 		p := statefile.Point(p)
 		if !p.Valid() {
 			panic(fmt.Sprintf("BUG: impossible recovery point %+v", p))
 		}
 		if _, here := d.paths[p.ID]; here && d.points[p.ID] != p {
-			next[p.ID], changed = p, true
+			changes[p.ID] = p
 		}
 	}
-	if !changed {
-		return nil, d.gone
-	}
-	return next, d.gone
+	return changes, len(d.forgotten)
 }
 
 // LastAppendTime returns the newest append time among the recovery points that the

@@ -73,6 +73,7 @@ func BenchmarkSavePoints(b *testing.B) {
 		p := somePoint(5000, i)
 		d.paths[p.ID], d.points[p.ID] = "", statefile.Point(p)
 	}
+	d.pointsBody = statefile.EncodePoints(d.points)
 	p := somePoint(5000, 7)
 	for b.Loop() {
 		p.Offset++

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"maps"
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage/internal/statefile"
@@ -18,6 +19,34 @@ func (d *Dir) loadInventory() (err error) {
 		return err
 	}
 	return nil
+}
+
+// loadPaths takes the folders that the start has found. It follows loadInventory.
+func (d *Dir) loadPaths(paths map[wire.PartitionID]string) {
+	d.paths, d.topics, d.moved = map[wire.PartitionID]string{}, map[wire.TopicID]int{}, map[wire.PartitionID]bool{}
+	for id, folder := range paths {
+		d.setPath(id, folder)
+	}
+	maps.Copy(d.moved, d.inventory)
+	d.inventoryBody = d.inventory.Encode()
+}
+
+// setPath records the folder of a log, or with "" that it is gone. It needs d.mu.
+func (d *Dir) setPath(id wire.PartitionID, folder string) {
+	if _, here := d.paths[id]; here {
+		delete(d.paths, id)
+		d.topics[id.Topic]--
+	}
+	if folder != "" {
+		d.paths[id] = folder
+		d.topics[id.Topic]++
+	}
+	if d.topics[id.Topic] == 0 {
+		delete(d.topics, id.Topic)
+	}
+	if d.inventory != nil || d.Level() >= feature.Replication {
+		d.moved[id] = true
+	}
 }
 
 // NeverUsed reports whether it is certain that this directory has lost no record of a
@@ -39,30 +68,62 @@ func (d *Dir) SaveInventory() error {
 	}
 	d.saving <- struct{}{}
 	defer func() { <-d.saving }()
-	next, grown := d.nextInventory()
-	if !grown {
+	changes := d.takeInventoryChanges()
+	if changes == nil {
 		return nil
 	}
-	err := writeState(statefile.InventoryFile, d.fs, d.in(inventoryName), next.Encode())
+	d.inventoryBody = statefile.PatchInventory(d.inventoryBody, changes)
+	err := writeState(statefile.InventoryFile, d.fs, d.in(inventoryName), d.inventoryBody)
 	if Shortage(err) {
-		// An outdated list would hide a loss; no list only risks a false alarm.
-		if next, err = nil, removeSynced(d.fs, d.path, inventoryName); Shortage(err) {
-			err = nil // the next save of recovery points syncs the removal
-		}
+		return d.settle(d.dropInventory())
 	}
 	d.mu.Lock()
-	d.inventory = next
+	if d.inventory == nil {
+		d.inventory = statefile.Inventory{}
+	}
+	for id, exists := range changes {
+		if exists {
+			d.inventory[id] = true
+		} else {
+			delete(d.inventory, id)
+		}
+	}
 	d.mu.Unlock()
 	return d.settle(err)
 }
 
-// nextInventory lists the existing logs, and reports whether the file lacks any.
-func (d *Dir) nextInventory() (next statefile.Inventory, grown bool) {
+// dropInventory removes the file. An outdated list would hide a loss; no list only risks a false alarm.
+func (d *Dir) dropInventory() error {
+	err := removeSynced(d.fs, d.path, inventoryName)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next, grown = make(statefile.Inventory, len(d.paths)), d.inventory == nil
-	for id := range d.paths {
-		next[id], grown = true, grown || !d.inventory[id]
+	d.inventory, d.inventoryBody = nil, nil
+	if Shortage(err) {
+		return nil // the next save of recovery points syncs the removal
 	}
-	return next, grown
+	return err
+}
+
+// takeInventoryChanges returns what turns the file into a list of the existing logs, or nil if it lacks none.
+func (d *Dir) takeInventoryChanges() statefile.Inventory {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	changes, grown := statefile.Inventory{}, d.inventory == nil
+	if d.inventory == nil {
+		for id := range d.paths {
+			changes[id] = true
+		}
+	}
+	for id := range d.moved {
+		if _, exists := d.paths[id]; exists != d.inventory[id] {
+			changes[id], grown = exists, grown || exists
+		} else {
+			delete(d.moved, id)
+		}
+	}
+	if !grown {
+		return nil
+	}
+	d.moved = map[wire.PartitionID]bool{}
+	return changes
 }

@@ -69,7 +69,8 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []str
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.paths[id], d.open[id] = dir, true
+	d.setPath(id, dir)
+	d.open[id] = true
 	return l, nil
 }
 
@@ -77,7 +78,7 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []str
 // replica can be created again, and its old point would describe the new log.
 func (d *Dir) forgetDeleted() error {
 	d.mu.Lock()
-	stale := d.gone != d.saved
+	stale := len(d.forgotten) > 0
 	d.mu.Unlock()
 	if !stale {
 		return nil
@@ -300,12 +301,12 @@ func (d *Dir) move(moves ...move) (n int, err error) {
 func (d *Dir) forget(id wire.PartitionID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	delete(d.paths, id)
+	d.setPath(id, "")
 	delete(d.open, id)
 	delete(d.ends, id)
 	if _, known := d.points[id]; known {
 		delete(d.points, id)
-		d.gone++
+		d.forgotten = append(d.forgotten, id)
 	}
 }
 
@@ -315,8 +316,8 @@ func (d *Dir) Holds(topic wire.TopicID) (bool, error) {
 	if d.uses(topic) {
 		return true, nil
 	}
-	for _, p := range d.found {
-		if p.Err == nil || p.ID.Topic != topic {
+	for _, p := range d.unfit {
+		if p.ID.Topic != topic {
 			continue
 		}
 		if _, err := d.fs.Stat(p.Path); !notExist(err) {
@@ -335,12 +336,7 @@ func (d *Dir) Holds(topic wire.TopicID) (bool, error) {
 func (d *Dir) uses(topic wire.TopicID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for id := range d.paths {
-		if id.Topic == topic {
-			return true
-		}
-	}
-	return false
+	return d.topics[topic] > 0
 }
 
 // Orphan moves a folder found by OpenDir into orphans/, durably: one that no

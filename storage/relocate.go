@@ -263,7 +263,8 @@ func (d *Dir) noteClosed(folder string, end CleanEnd) error {
 	if d.ends == nil {
 		d.ends = map[wire.PartitionID]statefile.CleanEnd{}
 	}
-	d.paths[id], d.ends[id] = folder, end.stored()
+	d.setPath(id, folder)
+	d.ends[id] = end.stored()
 	delete(d.open, id)
 	d.mu.Unlock()
 	return d.SavePoints([]Point{end.Point})

@@ -55,12 +55,7 @@ func IsInternal(topic string, id wire.TopicID) bool {
 type Inventory map[wire.PartitionID]bool
 
 // Encode returns | topicID u64 | partition u32 | for each log, sorted.
-func (v Inventory) Encode() (b []byte) {
-	for _, id := range SortedPartitions(v) {
-		b = wire.Append32(wire.Append64(b, uint64(id.Topic)), id.Partition)
-	}
-	return b
-}
+func (v Inventory) Encode() []byte { return PatchInventory(nil, v) }
 
 // DecodeInventory reverses Inventory.Encode.
 func DecodeInventory(b []byte) (Inventory, error) {

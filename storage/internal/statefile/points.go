@@ -64,13 +64,7 @@ func (p Point) Valid() bool {
 }
 
 // EncodePoints returns the points sorted by partition.
-func EncodePoints(points map[wire.PartitionID]Point) []byte {
-	b := make([]byte, 0, len(points)*PointSize)
-	for _, id := range SortedPartitions(points) {
-		b = points[id].append(b)
-	}
-	return b
-}
+func EncodePoints(points map[wire.PartitionID]Point) []byte { return PatchPoints(nil, points) }
 
 // DecodePoints reverses EncodePoints and rejects invalid or unsorted points.
 func DecodePoints(b []byte) (map[wire.PartitionID]Point, error) {
