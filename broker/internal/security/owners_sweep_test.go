@@ -1,6 +1,7 @@
 package security
 
 import (
+	"reflect"
 	"testing"
 	"time"
 
@@ -36,6 +37,9 @@ func TestOwnershipEndsWithItsTopic(t *testing.T) {
 	}
 
 	f(wire.DeadLetterTopic("gone"), "_dlq.gone/orders _dlq.kept/ _dlq.kept/orders ") // a failback must find the retries
+	if cmd, _ := ownership.Next(h.Node.Image(), "new", "orders"); reflect.TypeOf(cmd) != reflect.TypeFor[coord.CreateTopic]() {
+		t.Errorf("another group begins with %+v, want its retry topic", cmd)
+	}
 	f(wire.RetryTopic("gone", "orders"), "_dlq.kept/ _dlq.kept/orders ")
 	f(wire.RetryTopic("kept", "orders"), "_dlq.kept/ _dlq.kept/orders ") // letters outlive it
 	f(wire.DeadLetterTopic("kept"), "")

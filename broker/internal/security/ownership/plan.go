@@ -24,7 +24,7 @@ func Next(image *coord.Image, group, source string) (coord.Command, error) {
 		return nil, wire.Errorf(wire.CodeUnsupported, "the name of group %q ends like a generated one, so its handlers need ACLs on their topics", group)
 	}
 	if image.AnyTopic(deadLetters) == nil {
-		if ops := garbage(image, func(coord.Item) bool { return false }); len(ops) > 0 { // first, or the new topic would inherit old sources
+		if ops := garbage(image, deadLetters); len(ops) > 0 { // first, or the new topic would inherit old sources
 			return coord.Put{Ops: ops}, nil
 		}
 	}
@@ -81,17 +81,16 @@ func NextForBroker(image *coord.Image, group, source string, enforced bool) (coo
 
 // Garbage returns deletions of the records whose topics are gone. A failback finds a remaining
 // retry topic by its record, and would otherwise repeat the retries.
-func Garbage(image *coord.Image) []coord.Op {
-	return garbage(image, func(item coord.Item) bool {
-		_, source, _ := strings.Cut(item.Key, "/")
-		return image.AnyTopic(wire.RetryTopic(string(item.Value), source)) != nil
-	})
-}
+func Garbage(image *coord.Image) []coord.Op { return garbage(image, "") }
 
-// garbage returns deletions of the records whose dead-letter topic is gone, but for those to keep.
-func garbage(image *coord.Image, keep func(coord.Item) bool) (ops []coord.Op) {
+// garbage is Garbage with all records of a dead-letter topic that is about to be created.
+func garbage(image *coord.Image, created string) (ops []coord.Op) {
 	for item := range image.Items(Table, "") {
-		if name, _, _ := strings.Cut(item.Key, "/"); image.AnyTopic(name) == nil && len(ops) < maxOps && !keep(item) {
+		name, source, _ := strings.Cut(item.Key, "/")
+		if image.AnyTopic(name) != nil || len(ops) == maxOps {
+			continue
+		}
+		if name == created || image.AnyTopic(wire.RetryTopic(string(item.Value), source)) == nil {
 			ops = append(ops, coord.Op{Table: Table, Key: item.Key, Delete: true, Expect: item.Version})
 		}
 	}
