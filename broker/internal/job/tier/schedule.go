@@ -62,7 +62,8 @@ func (t *Tier) wake(id wire.PartitionID) {
 func (a *archiver) maybeRest(v *repl.View, c *coord.TopicConfig, ptr pointer, now mem.Now) {
 	unsettled := max(ptr.next(), v.Start) < min(v.Stable, v.Log.ActiveBase())
 	rotating := objstore.KeyOf(a.headKey) != a.Keys.Current()
-	scanning := !a.awaitsTurn && (a.sweeping.due || a.indexingDue(ptr))
+	sweepWaits := a.sweepWaits(ptr, now)
+	scanning := a.sweeping.due && !sweepWaits || a.indexingDue(ptr)
 	if unsettled || rotating || a.retaining || scanning || a.purging.failure.Load() != nil {
 		return
 	}
@@ -71,7 +72,7 @@ func (a *archiver) maybeRest(v *repl.View, c *coord.TopicConfig, ptr pointer, no
 		next = min(next, now.Wall+left)
 	}
 	a.Watch.AddAt(a.p, next)
-	if a.deletesVersions() && a.purging.swept <= ptr.generation && !a.awaitsTurn {
+	if a.deletesVersions() && a.purging.swept <= ptr.generation && !sweepWaits {
 		a.task.WakeAt(max(a.purging.next, now.Mono+pollEvery))
 	}
 	a.resting = true
@@ -81,5 +82,5 @@ func (a *archiver) indexingDue(ptr pointer) bool {
 	s := &a.indexing
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return !s.spec.IsZero() && (s.next < ptr.manifest.end || len(s.wanted) > 0)
+	return !s.spec.IsZero() && (s.next < ptr.manifest.end && !a.awaitsTurn || len(s.wanted) > 0)
 }
