@@ -18,6 +18,7 @@ type Remote interface {
 	Read(id wire.PartitionID, from, bound wire.Offset, maxBytes int) (batches wire.FileRange, first, next wire.Offset, aborted []wire.AbortedTxn, err error)
 	Candidates(id wire.PartitionID, f *wire.Filter, from wire.Offset) (keyindex.Candidates, error)
 	ReadCandidate(id wire.PartitionID, f *wire.Filter, from, bound wire.Offset, maxBytes int) (wire.FileRange, []wire.AbortedTxn, error)
+	LookAhead(id wire.PartitionID, f *wire.Filter, from, stop wire.Offset)
 	FindTime(id wire.PartitionID, c storage.Clock, at int64, bound wire.Offset) (wire.Offset, int64, error)
 	FindGreatest(id wire.PartitionID, bound wire.Offset) (wire.Offset, int64, error)
 	Trim(p *repl.Partition, before wire.Offset, done func(start wire.Offset, err error))

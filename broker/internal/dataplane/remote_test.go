@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/internal/keyindex"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -87,5 +88,44 @@ func TestDownloadWakesOnlyItsOwnRequest(t *testing.T) {
 		if store.reads != want {
 			t.Errorf("the download of request %d caused %d reads, want %d", want+1, store.reads, want)
 		}
+	}
+}
+
+// A waitingStore rules out offset 0, and is downloading the next index.
+type waitingStore struct {
+	countingStore
+	ahead []wire.Offset
+}
+
+type endlessDownload struct{ error }
+
+func (endlessDownload) Notify(func()) {}
+
+func (*waitingStore) Candidates(_ wire.PartitionID, _ *wire.Filter, from wire.Offset) (keyindex.Candidates, error) {
+	if from > 0 {
+		return keyindex.Candidates{}, endlessDownload{}
+	}
+	return keyindex.Candidates{End: 1}, nil
+}
+
+func (s *waitingStore) LookAhead(_ wire.PartitionID, _ *wire.Filter, from, stop wire.Offset) {
+	s.ahead = append(s.ahead, from, stop)
+}
+
+func TestWaitingSearchLooksAheadAndReportsProgress(t *testing.T) {
+	h, store := nodetest.New(t), new(waitingStore)
+	plane, p := h.NewPlane(admission.Config{}), h.Create("t", "index.keys=on")
+	plane.Remote = store
+	h.Append(p, "a=v", "b=v", "c=v", "d=v")
+	h.Must(h.Wait(func(done func(error)) { p.Trim(4, func(_ wire.Offset, err error) { done(err) }) }))
+	f := &dataplane.Fetch{MaxBytes: 1 << 20, Filter: &wire.Filter{Key: []byte("c")}, Stops: []wire.Offset{3}}
+	f.Positions = []wire.FetchPartition{{Topic: p.ID().Topic, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}}
+	h.Must(h.Wait(func(done func(error)) {
+		f.Done = done
+		plane.Fetch(f)
+	}))
+	defer f.Release()
+	if next := f.Results[0].Next; next != 1 || fmt.Sprint(store.ahead) != "[1 3]" {
+		t.Errorf("reached offset %d and looked ahead over %v, want 1 and [1 3]", next, store.ahead)
 	}
 }

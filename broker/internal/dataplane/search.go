@@ -122,6 +122,11 @@ func (x *search) advance(s *span, from wire.Offset) (at wire.Offset, err error) 
 		stop = min(stop, x.Stops[s.index])
 	}
 	quota, indexed := s.quota.LimitResponse(math.MaxInt64), s.topic.Config.KeyIndex().Serves(x.Filter)
+	defer func() {
+		if _, waits := errors.AsType[pendingRead](err); waits && indexed {
+			x.plane.Remote.LookAhead(x.partitions[s.index].ID(), x.Filter, at, min(stop, s.view.Log.Start()))
+		}
+	}()
 	var known keyindex.Candidates
 	for at = from; at < stop && (at == from || s.searched < quota && !x.full(s)); {
 		if indexed && at >= known.End {

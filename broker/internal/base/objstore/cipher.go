@@ -183,6 +183,7 @@ func (d *decrypter) readRange(r io.Reader, frame []byte, off int64, p []byte) (f
 				clear(p)
 				return failure
 			}
+			copy(part, data[min(skip, len(data)):])
 			return ErrMissing
 		case !whole:
 			copy(part, data[skip:])

@@ -63,7 +63,7 @@ func checkEncrypted(t *testing.T, s Store, key KeyID, sizes ...int) {
 				}
 				got := make([]byte, to-from)
 				err := s.Get(t.Context(), key.Name(fmt.Sprint(dir, i%2)), int64(from), got)
-				if to > size && !errors.Is(err, ErrMissing) || to <= size && (err != nil || !bytes.Equal(got, data[from:to])) {
+				if to > size && !errors.Is(err, ErrMissing) || to <= size && err != nil || !bytes.HasPrefix(got, data[from:min(to, size)]) {
 					t.Fatalf("bytes %d to %d of %d: %v, or wrong ones", from, to, size, err)
 				}
 			}

@@ -31,7 +31,7 @@ func newHTTPClient() *http.Client {
 			TLSHandshakeTimeout:   5 * time.Second,
 			ResponseHeaderTimeout: 15 * time.Second,
 			IdleConnTimeout:       15 * time.Second,
-			MaxIdleConnsPerHost:   32,
+			MaxIdleConnsPerHost:   128, // the tier's downloads at once, by default
 			DisableCompression:    true,
 		},
 	}

@@ -31,7 +31,8 @@ type Store interface {
 	Put(ctx context.Context, key string, r io.Reader) error
 	// Get fills p, which is not empty, with the object's bytes from off on. With ErrAltered,
 	// p holds those that are authentic, and zeros for the others. A key that the broker
-	// lacks is a wire.CodeStoreKey.
+	// lacks is a wire.CodeStoreKey. If the object ends sooner, p begins with the bytes that
+	// it has, and the error is ErrMissing.
 	Get(ctx context.Context, key string, off int64, p []byte) error
 	// Delete succeeds if the object is already gone.
 	Delete(ctx context.Context, key string) error

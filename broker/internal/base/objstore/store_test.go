@@ -82,6 +82,9 @@ func checkStore(t *testing.T, s Store, size int) {
 			t.Errorf("missing or short object: %v", err)
 		}
 	}
+	if !bytes.HasPrefix(got, []byte("mall")) {
+		t.Errorf("a read beyond the end begins with %q", got[:4])
+	}
 }
 
 func TestDir(t *testing.T) {

@@ -1,9 +1,10 @@
 package tier
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/internal/keyindex"
@@ -16,9 +17,11 @@ import (
 const keysSuffix = ".keys"
 
 const (
-	// prefetchQueries is how many further objects a search queries at once.
-	prefetchQueries = 8
-	// queryBytes is charged to the cache for the candidates of one object.
+	// A request for an index reads ahead by a share of its object's bytes, within limits. The upper
+	// one holds the head and the table of a full chunk.
+	indexReadShare             = 64
+	minIndexRead, maxIndexRead = 1 << 10, 16 << 10
+	// queryBytes is charged to the cache for the candidates of one object, until they are known.
 	queryBytes = 4 << 10
 )
 
@@ -35,20 +38,28 @@ func owningKey(key string) string {
 	return key
 }
 
-// An indexReader reads the key index of an object. A missing one is empty.
+// An indexReader reads the key index of an object, and reads ahead.
+// The index's size is unknown, so missing bytes read as zeros, which its checksums reject.
 type indexReader struct {
 	tier   *Tier
-	object string
+	object ref
+
+	pos  int64
+	last []byte // the last download, from pos on
 }
 
-func (r indexReader) ReadAt(p []byte, pos int64) (int, error) {
-	switch err := r.tier.getInto(ref{key: indexKey(r.object), pos: pos, size: int64(len(p))}, p); {
-	case errors.Is(err, objstore.ErrMissing):
-		return 0, io.EOF
-	case err != nil:
-		return 0, err
+func (r *indexReader) ReadAt(p []byte, pos int64) (int, error) {
+	if pos < r.pos || pos+int64(len(p)) > r.pos+int64(len(r.last)) {
+		size := max(int64(len(p)), minIndexRead, min(r.object.bytes/indexReadShare, maxIndexRead))
+		b, err := r.tier.get(ref{key: indexKey(r.object.key), pos: pos, size: size})
+		if errors.Is(err, objstore.ErrMissing) {
+			r.tier.count.downloaded.Add(int64(len(bytes.TrimRight(b, "\x00"))))
+		} else if err != nil {
+			return 0, err
+		}
+		r.pos, r.last = pos, b
 	}
-	return len(p), nil
+	return copy(p, r.last[pos-r.pos:]), nil
 }
 
 // Candidates is like storage.View.KeyCandidates for the object that holds from. Like Read,
@@ -66,15 +77,8 @@ func (t *Tier) candidates(id wire.PartitionID, ptr pointer, f *wire.Filter, from
 	if err != nil {
 		return keyindex.Candidates{}, err
 	}
-	found, err := t.query(id, object, f, false)
+	found, err := newQuery(t, id, f).candidates(object, false)
 	keepPath(t.nodes, id, path, err)
-	for n := 0; n < prefetchQueries && object.end < ptr.manifest.end; n++ {
-		var unknown error
-		if object, _, unknown = t.descend(id, ptr.manifest, object.end, kindObject); unknown != nil {
-			break
-		}
-		t.query(id, object, f, true)
-	}
 	return found, err
 }
 
@@ -87,27 +91,51 @@ func (t *Tier) ReadCandidate(id wire.PartitionID, f *wire.Filter, from, bound wi
 }
 
 // narrow returns the part of a block that holds the candidate at an offset.
-func (t *Tier) narrow(id wire.PartitionID, root, block ref, f *wire.Filter, at wire.Offset) (ref, error) {
-	object, _, err := t.descend(id, root, at, kindObject)
+func (q *query) narrow(root, block ref, at wire.Offset) (ref, error) {
+	object, _, err := q.tier.descend(q.id, root, at, kindObject)
 	if err != nil {
 		return block, err
 	}
-	found, err := t.query(id, object, f, false)
+	found, err := q.candidates(object, false)
 	if s := found.Next(at); s != nil && s.From <= at {
-		end := min(block.pos+block.size, s.Pos+s.Len)
-		block.base, block.end, block.pos = max(block.base, s.From), min(block.end, s.To), max(block.pos, s.Pos)
-		block.size = end - block.pos
+		block = clip(block, *s)
 	}
 	return block, err
 }
 
-// query returns the candidates in a whole object.
-func (t *Tier) query(id wire.PartitionID, object ref, f *wire.Filter, prefetch bool) (keyindex.Candidates, error) {
-	filter := *f // the load may outlive the fetch
-	entry := ref{key: fmt.Sprintf("%s %#v", object.key, filter)}
-	entry.size = queryBytes + int64(len(entry.key))
+// clip returns what a block has of a span.
+func clip(block ref, s keyindex.Span) ref {
+	end := min(block.pos+block.size, s.Pos+s.Len)
+	block.base, block.end, block.pos = max(block.base, s.From), min(block.end, s.To), max(block.pos, s.Pos)
+	block.size = end - block.pos
+	return block
+}
+
+// A query is a search of one partition's key indexes.
+type query struct {
+	tier   *Tier
+	id     wire.PartitionID
+	filter wire.Filter       // a copy, since a load may outlive the fetch
+	digest [sha256.Size]byte // names the filter in the cache
+	size   int64             // charged to the cache while a load holds the filter
+}
+
+func newQuery(t *Tier, id wire.PartitionID, f *wire.Filter) *query {
+	text := fmt.Appendf(nil, "%#v", *f)
+	return &query{t, id, *f, sha256.Sum256(text), queryBytes + int64(len(text))}
+}
+
+func sizeOfCandidates(c keyindex.Candidates) int64 {
+	const keyBytes, spanBytes = 192, 32
+	return keyBytes + spanBytes*int64(cap(c.Spans))
+}
+
+// candidates returns those in a whole object.
+func (q *query) candidates(object ref, prefetch bool) (keyindex.Candidates, error) {
+	t, id := q.tier, q.id
+	entry := ref{key: object.key + string(q.digest[:]), size: q.size}
 	found, err := t.queries.get(id, entry, prefetch, func() (keyindex.Candidates, error) {
-		found, err := keyindex.Query(indexReader{t, object.key}, object.base, object.end, &filter, object.base)
+		found, err := keyindex.Query(&indexReader{tier: t, object: object}, object.base, object.end, &q.filter, object.base)
 		switch {
 		case err != nil && !errors.Is(err, wire.ErrCorrupt):
 			t.fail(id, err)

@@ -125,7 +125,7 @@ func (a *archiver) lacksIndex(object ref) (bool, error) {
 		return false, nil
 	}
 	var spec keyindex.Spec
-	r := indexReader{a.Tier, object.key}
+	r := &indexReader{tier: a.Tier, object: object}
 	c, err := keyindex.ReadChunk(r, 0, object.base)
 	if err == nil {
 		spec, err = c.Spec(r)

@@ -39,7 +39,7 @@ func (t *Tier) readPart(id wire.PartitionID, ptr pointer, f *wire.Filter, from, 
 	r, path, err := t.descend(id, ptr.manifest, from, kindBlock)
 	defer func() { keepPath(t.nodes, id, path, err) }()
 	if err == nil && f != nil {
-		r, err = t.narrow(id, ptr.manifest, r, f, from)
+		r, err = newQuery(t, id, f).narrow(ptr.manifest, r, from)
 	}
 	if err != nil {
 		return wire.FileRange{}, from, from, nil, err

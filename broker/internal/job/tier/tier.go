@@ -109,8 +109,10 @@ func New(c Config) *Tier {
 	t.admin = c.Work.NewDetachedQueue("tier administration", 2, 16)
 	reads := c.Work.NewDetachedQueue("a remote read", readers, 1024)
 	t.nodes = newCache[*node](c.CacheBytes/8, reads, c.Now, t.judge)
-	t.queries = newCache[keyindex.Candidates](c.CacheBytes/32, reads, c.Now,
+	indexReads := c.Work.NewDetachedQueue("a remote index read", readers, 1024) // so that look-ups hold up no replay
+	t.queries = newCache[keyindex.Candidates](c.CacheBytes/32, indexReads, c.Now,
 		func(_ wire.PartitionID, _ ref, err error, done func(error)) { done(err) })
+	t.queries.sizeOf = sizeOfCandidates
 	t.blocks = newCache[*block](c.CacheBytes-t.nodes.capacity-t.queries.capacity, reads, c.Now, t.judge)
 	t.blocks.retain, t.blocks.release = (*block).retain, (*block).release
 	t.blocks.sizeOf = func(k *block) int64 { return bufferSize(int64(len(k.buf.B))) }
