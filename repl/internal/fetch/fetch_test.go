@@ -28,6 +28,8 @@ type pair struct {
 
 	highWatermark wire.Offset
 	lastDone      func(*mem.Buf, error) // ends the newest request
+	deaf          bool                  // the follower reads no responses
+	unread        int
 }
 
 func newPair(t *testing.T) *pair {
@@ -52,7 +54,14 @@ func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*me
 	}
 	p.lastDone = done
 	p.requests = append(p.requests, *req.(*wire.ReplicaFetchRequest))
-	p.network = append(p.network, func() { wire.CallLocal(serve, req, resp, done) })
+	read := func(body *mem.Buf, err error) {
+		if p.deaf {
+			p.unread++
+			return
+		}
+		done(body, err)
+	}
+	p.network = append(p.network, func() { wire.CallLocal(serve, req, resp, read) })
 }
 
 func (p *pair) Deliver(apply func(mem.Now), _ int, _ bool) bool { return p.Post(apply) }

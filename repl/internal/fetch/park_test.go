@@ -94,3 +94,59 @@ func TestResetOfParkedRequestIsNoSilence(t *testing.T) {
 	want(t, "silent since", f.silentSince, "0s")
 	want(t, "limit", f.limit.bytes(), maxFetchBytes)
 }
+
+func TestParkingIgnoresTheWallClock(t *testing.T) {
+	for _, step := range []time.Duration{24 * time.Hour, -24 * time.Hour} {
+		p := parkedPair(t)
+		session := p.requests[0].Session
+		p.ClockError = step
+		want(t, "requests after the step", p.idle(fetchWait), 0)
+		want(t, "active ends", p.active(), "[false false]")
+		want(t, "requests in a minute", p.idle(time.Minute), 30)
+		want(t, "session", p.requests[len(p.requests)-1].Session, session)
+
+		p.ClockError, p.deaf = 2*step, true
+		p.idle(parkedWait)
+		want(t, "active ends without responses", p.active(), "[true true]")
+		p.idle(parkedTimeout)
+		want(t, "sessions", p.server.Sessions(), 0)
+	}
+}
+
+func TestParkedFollowerStopsReading(t *testing.T) {
+	p := parkedPair(t)
+	p.deaf = true
+	for range 100 {
+		p.produce()
+	}
+	want(t, "the leader is active", p.server.Active(2), true)
+	want(t, "requests", p.idle(sessionTimeout), 0)
+	want(t, "unread responses", p.unread, 1)
+	want(t, "sessions", p.server.Sessions(), 0)
+	want(t, "fetched", p.source.Fetched(), false)
+
+	p.deaf = false
+	p.lastDone(nil, wire.ErrConnLost)
+	p.idle(maxBackoff)
+	want(t, "results on a new connection", p.results, "[OK]")
+}
+
+func TestParkedLeaderStopsReading(t *testing.T) {
+	p := parkedPair(t)
+	client := p.cursor.client
+	p.Pass(parkedWait)
+	for range 2 { // the parked request, then a probe
+		p.Pass(parkedWait + sessionTimeout)
+		want(t, "unread requests", len(p.network), 1)
+		want(t, "the follower is active", client.Active(1), true)
+		p.network = nil
+		p.lastDone(nil, wire.ErrConnLost) // the transport gives up
+		p.Pass(maxBackoff)
+		want(t, "wait of the next request", p.requests[len(p.requests)-1].MaxWaitMillis, 0)
+	}
+	want(t, "silent leaders", client.SilentLeaders(), "[1]")
+
+	p.idle((parkAfter + 2) * fetchWait)
+	want(t, "silent leaders once it reads", client.SilentLeaders(), "[]")
+	want(t, "active ends", p.active(), "[false false]")
+}

@@ -38,6 +38,8 @@ type Fixture struct {
 	Log     *storage.Log
 	Guard   *sched.Guard
 
+	ClockError time.Duration // of the wall clock, from the next Pass on
+
 	Events []string // of Disk
 	Wakes  int      // calls of Wake and Poll
 
@@ -91,6 +93,7 @@ func (f *Fixture) Append(epoch wire.Epoch) storage.Appended {
 // Pass advances the clock and runs the background work.
 func (f *Fixture) Pass(d time.Duration) mem.Now {
 	now := At(int((f.Runtime.Mono() + d).Milliseconds()))
+	now.Wall += f.ClockError.Milliseconds()
 	f.Runtime.Advance(now)
 	f.Runtime.RunSpawned()
 	return now
