@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -88,4 +90,98 @@ func TestSlowLinksAreCountedAmongThoseAwake(t *testing.T) {
 	m.expect(10*time.Second, "")
 	m.delays[8].Peers[1].RoundTrip = delayOf(200 * ms)
 	m.expect(2*time.Second, "slow 9")
+}
+
+// A clockModel is a model whose heartbeats carry the readings of real clocks.
+type clockModel struct {
+	*model
+	times  []*clustertime.Clock
+	errors map[wire.NodeID]time.Duration // of the machines' clocks
+}
+
+func restedWithClocks(t *testing.T, size int) *clockModel {
+	m := &clockModel{model: rested(t, size), errors: map[wire.NodeID]time.Duration{}}
+	for _, v := range m.views {
+		c := clustertime.New(func() mem.Now {
+			return mem.Now{Mono: elapsed(m.ticks), Wall: m.trueTime() + m.errors[v.self].Milliseconds()}
+		})
+		c.TrySettle(0)
+		m.times = append(m.times, c)
+	}
+	m.observe = func(poller, polled wire.NodeID) {
+		if poller != polled {
+			m.times[poller-1].Observe(polled, m.clocks[polled-1], 0)
+		}
+	}
+	m.pass(5 * time.Second)
+	return m
+}
+
+func (m *clockModel) trueTime() int64 { return 1_800_000_000_000 + elapsed(m.ticks).Milliseconds() }
+
+// pass expects no verdict during d, and returns for how long some broker had a wrong time.
+func (m *clockModel) pass(d time.Duration) (wrong time.Duration) {
+	for range d / TickInterval {
+		var worst int64
+		for i, c := range m.times {
+			if (m.ticks+i)%compareTicks == 0 {
+				c.Tick(len(m.times) - 1)
+			}
+			m.clocks[i] = c.Reading()
+			off := c.Now().Wall - m.trueTime()
+			worst = max(worst, off, -off)
+		}
+		if worst > time.Second.Milliseconds() {
+			wrong += TickInterval
+		}
+		m.expect(TickInterval, "")
+	}
+	return wrong
+}
+
+func TestClockStepsAmongRestingLinks(t *testing.T) {
+	const size = 12
+	f := func(nodes ...wire.NodeID) {
+		t.Helper()
+		for _, step := range []time.Duration{time.Hour, -time.Hour} {
+			m := restedWithClocks(t, size)
+			for _, node := range nodes {
+				m.errors[node] = step
+			}
+			wrong := m.pass(5 * time.Second)
+			clear(m.errors)
+			wrong += m.pass(10 * time.Second)
+			if awake := m.views[8].awake(); wrong > 0 || awake > 5 {
+				t.Errorf("a step of %v on %v: a wrong time for %v, and %d links stay awake", step, nodes, wrong, awake)
+			}
+		}
+	}
+
+	f(9)
+	f(1)
+	f(1, 9)
+	f(7, 8, 9, 10, 11)
+	f(1, 2)
+	f(1, 2, 9) // most of those that broker 9 hears
+	f(1, 2, 3)
+}
+
+// The heartbeats of node 4 are accepted, and get neither a response nor an error.
+func TestRestingPeerStopsReading(t *testing.T) {
+	m := rested(t, 10)
+	v := m.views[3]
+	m.cut = []link{{4, 5}}
+	v.session(5).inUse = true // one late request
+	m.expect(HeartbeatInterval, "")
+	v.session(5).inUse = false
+	m.expect(1600*ms, "demote 5 [4]")
+	m.expect(time.Minute, "")
+	if v.session(5).resting || v.calm > 0 {
+		t.Errorf("the link rests: %t; its broker has been calm for %d ticks", v.session(5).resting, v.calm)
+	}
+	m.cut = nil
+	m.expect(15*time.Second, "demote 5 []")
+	if n := v.awake(); n > 5 {
+		t.Errorf("%d links stay awake", n)
+	}
 }

@@ -27,7 +27,8 @@ type model struct {
 	leaders   int // of each broker
 	mayRest   bool
 	clocks    []wire.ClockReading
-	polls     []int // that each broker has completed
+	polls     []int                            // that each broker has completed
+	observe   func(poller, polled wire.NodeID) // if set, follows each poll
 }
 
 func newModel(t *testing.T, size int) *model {
@@ -77,6 +78,9 @@ func (m *model) poll(v *view) {
 			m.polls[v.self-1]++
 			m.views[i].report(resp)
 			s.record(resp, nil)
+			if m.observe != nil {
+				m.observe(v.self, s.Node)
+			}
 		}
 	}
 }
