@@ -124,7 +124,7 @@ func (d *draft) applyDefaults() error {
 	d.defaults = d.TopicDefaults()
 	for _, t := range slices.Collect(d.AllTopics()) {
 		if inherited := d.defaultsFor(t, t.Settings); !slices.Equal(inherited, t.inherited) {
-			if err := d.editTopic(t.ID).configure(t.Settings, inherited...); err != nil {
+			if err := d.reconfigure(d.editTopic(t.ID), t.Settings, inherited); err != nil {
 				return fmt.Errorf("topic defaults: %w", err)
 			}
 		}

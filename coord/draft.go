@@ -3,7 +3,7 @@ package coord
 import (
 	"slices"
 
-	"github.com/teralog/teralog/coord/internal/cow"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,6 +21,7 @@ func (i *Image) edit() *draft {
 	d.topics, d.deleted, d.names = cow.Fork(i.topics), cow.Fork(i.deleted), cow.Fork(i.names)
 	d.brokers, d.hosted, d.loads = cow.Fork(i.brokers), cow.Fork(i.hosted), cow.Fork(i.loads)
 	d.tables, d.requestIDs, d.redefined = cow.Fork(i.tables), cow.Fork(i.requestIDs), 0
+	d.owned = cow.Fork(i.owned)
 	d.requests = slices.Clip(i.requests) // so that the first append copies
 	return d
 }
@@ -48,6 +49,7 @@ func (d *draft) addTopic(t *Topic) {
 	d.putTopic(t.ID, t)
 	cow.Set(&d.names, t.Name, t.ID)
 	d.partitions += len(t.States)
+	d.countOwned(t, len(t.States))
 	for _, p := range t.States {
 		d.countReplicas(p, 1)
 		d.countLeader(p, 1)
@@ -57,6 +59,7 @@ func (d *draft) addTopic(t *Topic) {
 func (d *draft) deleteTopic(t *Topic) {
 	d.putTopic(t.ID, nil)
 	cow.Set(&d.names, t.Name, 0)
+	d.countOwned(t, -len(t.States))
 	gone := *t
 	gone.Holders = nil
 	for _, p := range t.States {
@@ -91,6 +94,7 @@ func (d *draft) setPartition(t *Topic, n int, p *Partition) {
 	if old == nil {
 		t.States, t.Partitions = append(t.States, p), append(t.Partitions, p.place())
 		d.partitions++
+		d.countOwned(t, 1)
 		d.countReplicas(p, 1)
 		d.countLeader(p, 1)
 		return
@@ -104,6 +108,18 @@ func (d *draft) setPartition(t *Topic, n int, p *Partition) {
 		d.countLeader(old, -1)
 		d.countLeader(p, 1)
 	}
+}
+
+// reconfigure replaces the settings of t, which editTopic returned.
+func (d *draft) reconfigure(t *Topic, settings, inherited []wire.Setting) error {
+	d.countOwned(t, -len(t.States))
+	err := t.configure(settings, inherited...)
+	d.countOwned(t, len(t.States))
+	return err
+}
+
+func (d *draft) countOwned(t *Topic, by int) {
+	cow.Set(&d.owned, t.Config.Owner, cow.Get(d.owned, t.Config.Owner)+by)
 }
 
 func (d *draft) countReplicas(p *Partition, by int) {

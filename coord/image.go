@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/teralog/teralog/coord/internal/cow"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -88,6 +88,7 @@ type Image struct {
 	partitions      int                        // of topics and deleted
 	hosted          cow.Map[string, int]       // replicas by directory id
 	loads           cow.Map[wire.NodeID, Load] // by broker
+	owned           cow.Map[string, int]       // partitions by owner
 	definitionBytes int                        // of topics and deleted, without their partitions; in a draft, as of its origin
 	redefined       wire.Offset                // see DefinitionsVersion
 	listed          *topicList
@@ -122,6 +123,12 @@ var emptyImage = &Image{version: -1, level: Level1, nextProducer: 1}
 // Version returns the offset of the last metadata entry in the image, -1 if
 // there is none.
 func (i *Image) Version() wire.Offset { return i.version }
+
+// OwnedPartitions counts the partitions of a user's topics, including those in the trash.
+func (i *Image) OwnedPartitions(user string) int { return cow.Get(i.owned, user) }
+
+// Owners yields each user who owns a topic, with its OwnedPartitions. The empty name stands for no owner.
+func (i *Image) Owners() iter.Seq2[string, int] { return cow.From(i.owned, "") }
 
 // DefinitionsVersion returns a number that changes when a topic is created, deleted, altered or grown,
 // but not with its leaders and replicas. It can be compared only among the images of one Coord.

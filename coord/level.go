@@ -1,8 +1,8 @@
 package coord
 
 import (
-	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/coord/internal/raftstore"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"

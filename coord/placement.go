@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/teralog/teralog/coord/internal/cow"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/coord/internal/cow"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -217,7 +217,7 @@ func (r topicAltered) replay(d *draft) error {
 	}
 	t.PurgeAt, t.chosenMinISR, t.chosenReplicas = r.purgeAt, r.chosenMinISR, r.chosenReplicas
 	d.putTopic(t.ID, t)
-	return t.configure(r.settings, d.defaultsFor(t, r.settings)...)
+	return d.reconfigure(t, r.settings, d.defaultsFor(t, r.settings))
 }
 
 func (r partitionSet) code(c *codec) record {

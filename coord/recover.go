@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/teralog/teralog/coord/internal/cow"
 	"github.com/teralog/teralog/coord/internal/raftstore"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/mem"
@@ -153,7 +153,7 @@ func (d *draft) recover(self wire.NodeID, lost []wire.NodeID, now mem.Now) error
 			t.PurgeAt = max(t.PurgeAt, now.Wall+trashGrace.Milliseconds())
 		}
 		if minISR := old.MinISRWithout(lost); minISR != t.Config.MinISR {
-			if err := t.configure(withMinISR(t.Settings, minISR), t.inherited...); err != nil {
+			if err := d.reconfigure(t, withMinISR(t.Settings, minISR), t.inherited); err != nil {
 				return err
 			}
 		}

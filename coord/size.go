@@ -3,7 +3,7 @@ package coord
 import (
 	"cmp"
 
-	"github.com/teralog/teralog/coord/internal/cow"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 

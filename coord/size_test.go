@@ -3,6 +3,7 @@ package coord
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -105,4 +106,26 @@ func TestDefinitionsVersion(t *testing.T) {
 	f(Put{Ops: []Op{{Table: "x", Key: "k"}}}, false)
 	f(AddPartitions{ID: p0.Topic, Total: 4}, true)
 	f(DeleteTopic{ID: p0.Topic}, true)
+}
+
+func TestOwnedPartitions(t *testing.T) {
+	s := replicated(t)
+	s.do(RaiseLevel{MaxLevel})
+	f := func(cmd Command, ann, bob int) {
+		t.Helper()
+		s.do(cmd)
+		want := map[string]int{}
+		for topic := range s.AllTopics() {
+			want[topic.Config.Owner] += len(topic.States)
+		}
+		if got := maps.Collect(s.Owners()); !maps.Equal(got, want) || s.OwnedPartitions("ann") != ann || s.OwnedPartitions("bob") != bob {
+			t.Errorf("%T: got %v, want %v", cmd, got, want)
+		}
+	}
+	f(CreateTopic{Name: "u", Partitions: 2, Settings: []wire.Setting{{Key: "owner", Value: "user:ann"}}}, 2, 0)
+	id := s.Topic("u").ID
+	f(AddPartitions{ID: id, Total: 3}, 3, 0)
+	f(AlterTopic{ID: id, Set: []wire.Setting{{Key: "owner", Value: "user:bob"}, {Key: "trash.period", Value: "1h"}}}, 0, 3)
+	f(DeleteTopic{ID: id}, 0, 3)
+	f(PurgeTopic{Name: "u"}, 0, 0)
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/coord/internal/cow"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"

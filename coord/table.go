@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/coord/internal/cow"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -133,6 +133,9 @@ func (i *Image) ChangedKeys(old *Image, table string) iter.Seq[string] {
 		}
 	}
 }
+
+// TableLen returns the number of items in a table.
+func (i *Image) TableLen(table string) int { return cow.Len(i.table(table).items) }
 
 // TableVersion returns a number that rises with every write to the table.
 func (i *Image) TableVersion(table string) int64 { return i.table(table).version }

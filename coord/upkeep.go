@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/coord/internal/cow"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )

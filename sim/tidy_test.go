@@ -58,6 +58,7 @@ var arrows = map[string][]string{
 	"internal/build":          {}, // any package may import it
 	"internal/feature":        {}, // likewise
 	"internal/syncmap":        {}, // likewise
+	"internal/cow":            {}, // likewise
 
 	"sim/teralogtest": {"broker", "client", "storage", "wire", "internal/fault", "internal/harness/inproc"},
 	"sim/testcluster": {"broker", "storage", "wire", "internal/harness/inproc"},
@@ -174,7 +175,7 @@ func allowed(room, imp string, test bool) bool {
 		return imp != "net/http" && imp != "net/http/pprof" || test || slices.Contains(httpRooms, room)
 	}
 	if target, ours := strings.CutPrefix(imp, module+"/"); ours {
-		if imp = parent(target); imp == room || imp == "internal/build" || imp == "internal/feature" || imp == "internal/syncmap" {
+		if imp = parent(target); imp == room || imp == "internal/build" || imp == "internal/feature" || imp == "internal/syncmap" || imp == "internal/cow" {
 			return true
 		}
 	}

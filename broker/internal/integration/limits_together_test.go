@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
@@ -42,6 +43,40 @@ func TestLimitsHoldTogether(t *testing.T) {
 				quotas = append(quotas, wire.ClientQuota{User: name, Limit: wire.ProduceRate, Value: 1 << 20})
 			}
 			return s.admin.Operator().SetClientQuotas(ctx, quotas...)
+		})
+
+		conn, err := s.dial(wire.Credentials{User: "admin", Password: canary})
+		s.want(nil, err)
+		defer conn.Close()
+		fillBy := func(limit int, refusal wire.Code, request func(name string) wire.Message) {
+			ask := func(n int) error {
+				req := request(fmt.Sprint("user-", n))
+				return conn.Do(ctx, req, req.API().NewResponse())
+			}
+			const inFlight = 100
+			var all sync.WaitGroup
+			for first := range inFlight {
+				all.Go(func() {
+					for n := first; n < limit; n += inFlight {
+						if err := ask(n); err != nil {
+							s.t.Errorf("%v %d: %v", request("").API(), n, err)
+							return
+						}
+					}
+				})
+			}
+			all.Wait()
+			s.want(refusal, ask(limit))
+		}
+		fillBy(50_000-2, wire.CodeTooLarge, func(name string) wire.Message { // beside admin and alice
+			return &wire.AlterUserRequest{Action: wire.UserCreate, User: wire.User{Name: name}}
+		})
+		fillBy(50_000, wire.CodeTooLarge, func(name string) wire.Message {
+			return &wire.SetQuotaRequest{Quota: wire.Quota{Scope: wire.QuotaUser, Name: name, Bytes: 1 << 20}}
+		})
+		s.want(nil, s.alter("orders", "cleanup.policy=compact"))
+		fillBy(32, wire.CodeInvalidRequest, func(name string) wire.Message {
+			return &wire.MirrorHoldRequest{Mirror: name + "@standby", Topic: s.orders, Offsets: []wire.Offset{0}}
 		})
 
 		record := client.Record{Topic: strings.Repeat("t", wire.MaxName), Key: []byte("k"), Value: make([]byte, 16200<<10)}

@@ -1,18 +1,46 @@
 package security
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 
-// auditedCopies lists the topics of one image that hold records of audited topics. It is immutable.
+// auditedCopies caches which topics of one image hold records of audited topics.
 type auditedCopies struct {
 	image  *coord.Image
-	topics map[wire.TopicID]inheritedAudit
+	byMode [(coord.AuditReads | coord.AuditWrites) + 1]int // the number of topics
+	topics syncmap.Map                                     // inheritedAudit by wire.TopicID
+}
+
+// next returns an empty cache for image. c may be nil.
+func (c *auditedCopies) next(image *coord.Image) *auditedCopies {
+	c = cmp.Or(c, new(auditedCopies))
+	next := &auditedCopies{image: image, byMode: c.byMode}
+	for before, after := range image.TopicChanges(c.image) {
+		if before != nil {
+			next.byMode[before.Config.Audit]--
+		}
+		if after != nil {
+			next.byMode[after.Config.Audit]++
+		}
+	}
+	return next
+}
+
+// strictest combines the audit settings of all topics.
+func (c *auditedCopies) strictest() (all coord.AuditMode) {
+	for mode, topics := range c.byMode {
+		if topics > 0 {
+			all |= coord.AuditMode(mode)
+		}
+	}
+	return all
 }
 
 type inheritedAudit struct {
@@ -26,43 +54,41 @@ func (s *Service) InheritedAudit(id wire.TopicID) (mode coord.AuditMode, origins
 	// Update runs after an image is in use, so it would miss the first access to a new copy.
 	image, copies := s.Image(), s.auditedCopies.Load()
 	if copies == nil || copies.image != image {
-		copies = s.findAuditedCopies(image)
+		copies = copies.next(image)
 		s.auditedCopies.Store(copies)
 	}
-	found := copies.topics[id]
+	strictest := copies.strictest()
+	if strictest == 0 {
+		return 0, ""
+	}
+	cached, ok := copies.topics.Load(id)
+	if !ok {
+		cached = s.findInheritedAudit(image, id, strictest)
+		copies.topics.Store(id, cached)
+	}
+	found := cached.(inheritedAudit)
 	return found.mode, found.origins
 }
 
-func (s *Service) findAuditedCopies(image *coord.Image) *auditedCopies {
-	copies := &auditedCopies{image, map[wire.TopicID]inheritedAudit{}}
-	var strictest coord.AuditMode
-	for t := range image.AllTopics() {
-		strictest |= t.Config.Audit
+func (s *Service) findInheritedAudit(image *coord.Image, id wire.TopicID, strictest coord.AuditMode) inheritedAudit {
+	t := image.TopicByID(id)
+	if t == nil || !dataplane.MayHoldCopies(t) {
+		return inheritedAudit{}
 	}
-	if strictest == 0 {
-		return copies
+	var mode coord.AuditMode
+	origins := s.ownersIn(image).Origins(t.Name)
+	if n := len(origins) - 1; n > 0 && origins[n] == wire.Wildcard && !s.Enforced {
+		origins = origins[:n] // without logins no broker confirms that the known ones are all
 	}
-	owners := s.ownersIn(image)
-	for t := range image.AllTopics() {
-		if !dataplane.MayHoldCopies(t) {
-			continue
+	origins = slices.DeleteFunc(origins, func(name string) bool {
+		var own coord.AuditMode
+		if name == wire.Wildcard { // it may hold the records of any topic
+			own = strictest
+		} else if origin := image.AnyTopic(name); origin != nil {
+			own = origin.Config.Audit
 		}
-		var mode coord.AuditMode
-		origins := owners.Origins(t.Name)
-		if n := len(origins) - 1; n > 0 && origins[n] == wire.Wildcard && !s.Enforced {
-			origins = origins[:n] // without logins no broker confirms that the known ones are all
-		}
-		origins = slices.DeleteFunc(origins, func(name string) bool {
-			var own coord.AuditMode
-			if name == wire.Wildcard { // it may hold the records of any topic
-				own = strictest
-			} else if origin := image.AnyTopic(name); origin != nil {
-				own = origin.Config.Audit
-			}
-			mode |= own
-			return own == 0
-		})
-		copies.topics[t.ID] = inheritedAudit{mode, strings.Join(origins, " ")}
-	}
-	return copies
+		mode |= own
+		return own == 0
+	})
+	return inheritedAudit{mode, strings.Join(origins, " ")}
 }

@@ -50,7 +50,7 @@ func checkClientQuotas(image *coord.Image, quotas []wire.ClientQuota) error {
 	if len(quotas) > maxClientQuotaChanges {
 		return invalid("one request sets at most %d client quotas", maxClientQuotaChanges)
 	}
-	count := len(admission.ClientQuotas(image))
+	count := image.TableLen(admission.ClientQuotaTable)
 	for _, q := range quotas {
 		if err := checkClientQuota(q); err != nil {
 			return err

@@ -123,31 +123,41 @@ func mayBeDerived(p Permission) bool {
 
 // checkPartitions applies the partition quotas to a topic that is to have total partitions.
 func checkPartitions(image *coord.Image, name, owner string, total int64) error {
-	check := func(scope wire.QuotaScope, of string, counts func(owner string) bool) error {
+	var present int
+	if t := image.AnyTopic(name); t != nil {
+		present = len(t.States)
+	}
+	check := func(scope wire.QuotaScope, of string, count func() int) error {
 		item, _ := image.Get(admission.QuotaTable, admission.QuotaKey(scope, of))
-		limit, used := admission.DecodeQuota(item).Partitions, total
+		limit := admission.DecodeQuota(item).Partitions
 		if limit == 0 {
 			return nil
 		}
-		for t := range image.AllTopics() {
-			if t.Name != name && counts(t.Config.Owner) {
-				used += int64(len(t.Partitions))
-			}
-		}
-		if used > limit {
+		if used := total + int64(count()-present); used > limit {
 			return wire.Errorf(wire.CodePartitionQuota, "%s %s would have %d partitions; its quota is %d", scope, of, used, limit)
 		}
 		return nil
 	}
-	tenants := map[string]string{"": ""}
-	tenantOf := func(user string) string {
-		if _, ok := tenants[user]; !ok {
-			tenants[user] = cmp.Or(auth.Lookup(image, user).Tenant, admission.DefaultTenant)
-		}
-		return tenants[user]
-	}
+	tenant := tenantOf(image, owner)
 	return cmp.Or(
-		check(wire.QuotaTopic, name, func(string) bool { return false }),
-		check(wire.QuotaUser, owner, func(other string) bool { return other == owner }),
-		check(wire.QuotaTenant, tenantOf(owner), func(other string) bool { return tenantOf(other) == tenantOf(owner) }))
+		check(wire.QuotaTopic, name, func() int { return present }),
+		check(wire.QuotaUser, owner, func() int { return image.OwnedPartitions(owner) }),
+		check(wire.QuotaTenant, tenant, func() int { return tenantPartitions(image, tenant) }))
+}
+
+// tenantOf returns "" for a topic without an owner.
+func tenantOf(image *coord.Image, owner string) string {
+	if owner == "" {
+		return ""
+	}
+	return cmp.Or(auth.Lookup(image, owner).Tenant, admission.DefaultTenant)
+}
+
+func tenantPartitions(image *coord.Image, tenant string) (total int) {
+	for owner, partitions := range image.Owners() {
+		if tenantOf(image, owner) == tenant {
+			total += partitions
+		}
+	}
+	return total
 }

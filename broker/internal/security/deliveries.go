@@ -2,7 +2,6 @@ package security
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 	"sync"
 
@@ -25,9 +24,9 @@ type deliveryRules struct {
 	writers []wire.ACL // the allowances to write that name a user or a role, and a topic or a prefix
 }
 
-func lazyDeliveryRules(all []wire.ACL) func() deliveryRules {
+func lazyDeliveryRules(policy *acl.Policy) func() deliveryRules {
 	return sync.OnceValue(func() deliveryRules {
-		rules := fromAnyHost(slices.Clone(all))
+		rules := fromAnyHost(policy.Rules())
 		r := deliveryRules{policy: acl.NewPolicy(rules)}
 		for _, a := range rules {
 			writes := !a.Deny && a.Type == wire.ResourceTopic && (a.Op == wire.OpWrite || a.Op == wire.OpAll)

@@ -41,6 +41,7 @@ type letterReader struct {
 	// These belong to the task.
 	scans   map[wire.TopicID]*letterScan
 	waiting *letterScan // for the request
+	settled *guard      // the last one with nothing left to read, or nil
 }
 
 // A letterScan is the progress in one topic.
@@ -54,6 +55,11 @@ type letterScan struct {
 
 func (r *letterReader) step() {
 	now, g := r.node.Now().Mono, r.service.guard.Load()
+	if r.settled != nil && sameDeadLetters(r.settled, g) {
+		r.settled = g
+		return
+	}
+	r.settled = nil
 	if s := r.waiting; s != nil {
 		outcome := r.outcome.Swap(nil)
 		if outcome == nil {
@@ -86,9 +92,21 @@ func (r *letterReader) step() {
 			r.request(g.image, t, s)
 		}
 	}
-	if r.waiting == nil && unfinished {
+	if !unfinished {
+		r.settled = g
+	} else if r.waiting == nil {
 		r.task.WakeAt(wakeAt)
 	}
+}
+
+// sameDeadLetters reports whether the dead-letter topics, their leaders and their origins are unchanged.
+func sameDeadLetters(old, g *guard) bool {
+	for before, after := range g.image.TopicChanges(old.image) {
+		if wire.IsDeadLetterTopic(cmp.Or(after, before).Name) {
+			return false
+		}
+	}
+	return old.owners.Revision() == g.owners.Revision()
 }
 
 func (r *letterReader) finish(outcome func() error) {

@@ -31,7 +31,7 @@ type Service struct {
 
 	guard   atomic.Pointer[guard]
 	indexed atomic.Pointer[guard] // the last image and result of ownersIn
-	version int64                 // of the policy's table
+	seen    *coord.Image          // by Update
 	denials atomic.Int64
 
 	auditedCopies atomic.Pointer[auditedCopies] // of the last image that InheritedAudit has seen
@@ -40,10 +40,10 @@ type Service struct {
 // Update indexes the ACLs of image. Call it before the first request, and never concurrently.
 func (s *Service) Update(image *coord.Image) {
 	g := *cmp.Or(s.guard.Load(), new(guard))
-	if version := image.TableVersion(acl.Table); version != s.version || g.policy == nil {
-		rules := acl.All(image)
-		s.version, g.policy, g.deliveryRules = version, acl.NewPolicy(rules), lazyDeliveryRules(rules)
+	if policy := g.policy.Update(s.seen, image); policy != g.policy {
+		g.policy, g.deliveryRules = policy, lazyDeliveryRules(policy)
 	}
+	s.seen = image
 	if s.Enforced {
 		g.owners = ownership.NewIndex(image, g.owners)
 		g.image, g.deliveries = image, new(syncmap.Map)
@@ -117,11 +117,7 @@ func (s *Service) answer(reply func(wire.Message, error), f func(*coord.Image) (
 const maxItems = 50_000
 
 func checkCapacity(image *coord.Image, table string, adding int) error {
-	n := adding
-	for range image.Items(table, "") {
-		n++
-	}
-	if adding > 0 && n > maxItems {
+	if adding > 0 && image.TableLen(table)+adding > maxItems {
 		return wire.Errorf(wire.CodeTooLarge, "a cluster holds at most %d %s", maxItems, table)
 	}
 	return nil

@@ -1,11 +1,13 @@
 package security
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
@@ -139,4 +141,41 @@ type creations struct{}
 func (creations) Judge(_ *coord.Image, _ string, cmd coord.Command) (Permissions, wire.AuditRecord) {
 	name := cmd.(coord.CreateTopic).Name
 	return Permissions{{wire.OpCreate, wire.ResourceTopic, name}}, wire.AuditRecord{Action: "topic.create", Resource: name}
+}
+
+func TestRevisionFollowsOnlyWhatDecides(t *testing.T) {
+	r := newRig(t)
+	f := func(what string, want bool, change func()) {
+		t.Helper()
+		before := r.s.Revision()
+		change()
+		r.s.Update(r.s.Image())
+		if changed := r.s.Revision() != before; changed != want {
+			t.Errorf("%s: changed is %v", what, changed)
+		}
+	}
+	f("a topic", false, func() { r.Create("orders") })
+	f("a dead-letter topic", true, func() { r.Create("_dlq.g") })
+	f("a rule", true, func() { r.Must(r.alterACLs(nil, []wire.ACL{createRule("orders", "*", false)}, nil)) })
+}
+
+func TestPolicyAgreesWithARebuild(t *testing.T) {
+	r, rnd := newRig(t), rand.New(rand.NewPCG(1, 0))
+	some := func() (rules []wire.ACL) {
+		for range rnd.IntN(4) {
+			a := createRule("orders", "*", rnd.IntN(2) == 0)
+			a.Principal = []string{"*", "an", "ann", "bob"}[rnd.IntN(4)]
+			rules = append(rules, a)
+		}
+		return rules
+	}
+	for step := range 200 {
+		old := r.s.guard.Load()
+		r.Must(r.alterACLs(nil, some(), some()))
+		for _, g := range []*guard{old, r.s.guard.Load()} {
+			if got, want := g.policy.Rules(), acl.All(g.image); !slices.Equal(got, want) {
+				t.Fatalf("step %d: got %v, want %v", step, got, want)
+			}
+		}
+	}
 }

@@ -47,7 +47,7 @@ func (p population) found() {
 	c.await("the coordinators are being created", func(done func()) {
 		p.client.createCoordinators([]wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator, wire.DelayCoordinator}, done)
 	})
-	p.ask(&wire.SetQuotaRequest{Request: c.newID(), Quota: wire.Quota{Scope: wire.QuotaTenant, Name: "default", StoredBytes: 1 << 40}})
+	p.ask(&wire.SetQuotaRequest{Request: c.newID(), Quota: wire.Quota{Scope: wire.QuotaTenant, Name: "default", StoredBytes: 1 << 40, Partitions: 1 << 20}})
 	p.shares.topic = p.createTopic(shareTopic, nil).Topic
 }
 
@@ -114,9 +114,28 @@ func (p population) commit(group string, id wire.PartitionID) {
 
 // addUser creates a user with a quota, who may read the topic of the same name.
 func (p population) addUser(name string) {
-	p.ask(&wire.AlterUserRequest{Request: p.c.newID(), Action: wire.UserCreate, User: wire.User{Name: name}})
+	p.ask(&wire.AlterUserRequest{Request: p.c.newID(), Action: wire.UserCreate, User: wire.User{Name: name, Tenant: "default"}})
 	p.ask(&wire.AlterACLsRequest{Add: []wire.ACL{{Principal: name, Type: wire.ResourceTopic, Name: name, Op: wire.OpRead}}})
 	p.ask(&wire.SetQuotaRequest{Request: p.c.newID(), Quota: wire.Quota{Scope: wire.QuotaUser, Name: name, Bytes: 1 << 20}})
+	p.ask(&wire.SetClientQuotasRequest{Request: p.c.newID(), Quotas: []wire.ClientQuota{{Client: name, Limit: wire.FetchRate, Value: 1 << 20}}})
+}
+
+// addHandler gives a topic's group a retry and a dead-letter topic, and returns the latter.
+func (p population) addHandler(name string) wire.PartitionID {
+	p.ask(&wire.PrepareHandlerRequest{Group: name, Topic: name})
+	p.pass(100 * time.Millisecond) // for the metadata
+	return wire.PartitionID{Topic: p.c.node(1).process.b.Image().Topic(wire.DeadLetterTopic(name)).ID}
+}
+
+// requireLogins restarts the brokers with access control. Only the Kafka listener then refuses the simulator's clients.
+func (p population) requireLogins() {
+	c := p.c
+	c.configure = append(c.configure, func(config *broker.Config, _ *broker.Env) { config.Auth, config.AllowInsecureAuth = "scram", true })
+	for _, n := range c.nodes {
+		n.crash(false)
+		n.start()
+		c.settle(healTime, c.unhealthy)
+	}
 }
 
 // addShareGroup creates a share group whose member closes after a second.
@@ -177,6 +196,37 @@ func (p population) add(name string, features []string) wire.PartitionID {
 
 func (p population) pass(d time.Duration) { p.c.Run(p.c.Now.Mono + d) }
 
+// exercise measures an idle minute, and then each kind of change. suffix ends the names of the phases.
+func (p population) exercise(busy, letters wire.PartitionID, suffix string, measure func(phase string, run func())) {
+	p.write(letters, "busy") // the first access indexes the origins of all copies
+	p.pass(3 * time.Minute)
+	measure("an idle minute"+suffix, func() { p.pass(time.Minute) })
+	name := func(n int) string { return fmt.Sprint("new-", n, strings.ReplaceAll(suffix, " ", "-")) }
+	repeat := func(phase string, change func(n int)) {
+		measure(phase+suffix, func() {
+			for n := range 5 {
+				change(n)
+				p.pass(3 * time.Second)
+			}
+		})
+	}
+	repeat("writes, uploads and commits", func(int) {
+		p.write(busy, "busy")
+		p.write(letters, "busy")
+		p.commit("busy", busy)
+	})
+	repeat("changes of a setting", func(n int) {
+		p.ask(&wire.AlterTopicRequest{Request: p.c.newID(), Name: "busy", Set: []wire.Setting{{Key: "retention.age", Value: fmt.Sprint(n+10, "d")}}})
+	})
+	repeat("changes of a leader", func(int) {
+		p.ask(&wire.AlterClusterRequest{Request: p.c.newID(), Action: wire.ClusterTransferLeader, Partition: busy, Node: wire.NoNode})
+	})
+	repeat("creations of a user with a rule and quotas", func(n int) { p.addUser(name(n)) })
+	var created []wire.PartitionID
+	repeat("creations of a topic", func(n int) { created = append(created, p.createTopic(name(n), idleFeatures[0])) })
+	repeat("deletions of a topic", func(n int) { p.ask(&wire.DeleteTopicRequest{Request: p.c.newID(), ID: created[n].Topic}) })
+}
+
 // RunPopulated fills a cluster with so many idle topics, groups and transactional ids. It then
 // passes each phase of a fixed workload to measure, which must run it.
 func RunPopulated(size int, measure func(phase string, run func())) world.Report {
@@ -185,36 +235,21 @@ func RunPopulated(size int, measure func(phase string, run func())) world.Report
 		p := population{c, c.newClient(), newShares(c).(*shares), c.newSite()}
 		p.found()
 		busy := p.add("busy", idleFeatures[0])
+		letters := p.addHandler("busy")
+		p.createTopic("later", []string{"delay.target=busy"})
 		var idle []string
 		for n := 0; n < size && c.Violation == ""; n++ {
 			idle = append(idle, fmt.Sprint("idle-", n))
 			p.add(idle[n], idleFeatures[n%len(idleFeatures)])
+			if n%10 == 0 {
+				p.write(p.addHandler(idle[n]), idle[n])
+			}
 		}
 		p.subscribe("readers", idle)
 		p.backUp()
-		p.pass(3 * time.Minute)
-		measure("an idle minute", func() { p.pass(time.Minute) })
-		repeat := func(phase string, change func(n int)) {
-			measure(phase, func() {
-				for n := range 5 {
-					change(n)
-					p.pass(3 * time.Second)
-				}
-			})
-		}
-		repeat("writes, uploads and commits", func(int) {
-			p.write(busy, "busy")
-			p.commit("busy", busy)
-		})
-		repeat("changes of a setting", func(n int) {
-			p.ask(&wire.AlterTopicRequest{Request: c.newID(), Name: "busy", Set: []wire.Setting{{Key: "retention.age", Value: fmt.Sprint(n+10, "d")}}})
-		})
-		repeat("changes of a leader", func(int) {
-			p.ask(&wire.AlterClusterRequest{Request: c.newID(), Action: wire.ClusterTransferLeader, Partition: busy, Node: wire.NoNode})
-		})
-		var created []wire.PartitionID
-		repeat("creations of a topic", func(n int) { created = append(created, p.createTopic(fmt.Sprint("new-", n), idleFeatures[0])) })
-		repeat("deletions of a topic", func(n int) { p.ask(&wire.DeleteTopicRequest{Request: c.newID(), ID: created[n].Topic}) })
+		p.exercise(busy, letters, "", measure)
+		p.requireLogins()
+		p.exercise(busy, letters, " with logins", measure)
 
 		p.mirror()
 		p.pass(time.Minute)

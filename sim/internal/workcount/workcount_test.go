@@ -28,13 +28,9 @@ var simulated = regexp.MustCompile(`^sim/|/steps\.go:|^storage/memfs`)
 
 // exempt gives the reason for each file or folder whose work may grow.
 var exempt = map[string]string{
-	"coord/internal/cow/":     "it works on chunks of up to 256 entries",
+	"internal/cow/":           "it works on chunks of up to 256 entries",
 	"storage/internal/index/": "it works on a page of entries, which is fuller in the longer internal logs",
 	"wire/append.go":          "its callers are counted",
-
-	"storage/internal/statefile/": "while anything is written, a directory's recovery points are rewritten once a second",
-	"storage/inventory.go":        "a new replica rewrites its directory's inventory",
-	"storage/partitions.go":       "a deletion goes through the ids in a directory",
 }
 
 func isExempt(file string) bool { return exempt[file] != "" || exempt[path.Dir(file)+"/"] != "" }

@@ -31,11 +31,7 @@ func (l Limit) Check(r *Report, owner string, count int) {
 
 // CheckTable is Check for the items of a metadata table.
 func (l Limit) CheckTable(r *Report, image *coord.Image, table string) {
-	count := 0
-	for range image.Items(table, "") {
-		count++
-	}
-	l.Check(r, "the cluster", count)
+	l.Check(r, "the cluster", image.TableLen(table))
 }
 
 // A Usage holds the arguments of a later Check.

@@ -49,7 +49,7 @@ func (w *slowness) tick(demoted bool, missed int) {
 	switch {
 	case demoted && !w.demoted:
 		w.demotions++
-	case !demoted && elapsed(w.since) > relapseWindow:
+	case !demoted && w.demotions > 0 && elapsed(w.since) > relapseWindow:
 		w.demotions = 0
 	}
 	w.demoted = demoted

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -83,15 +84,47 @@ type allowance struct {
 	user, client string
 }
 
+// clientRates holds bytes per second by user and then by client. It is immutable.
+type clientRates struct {
+	users cow.Map[string, *cow.Map[string, trafficRates]]
+}
+
+// trafficRates is indexed by Traffic; 0 sets no limit.
+type trafficRates [max(Writes, Reads) + 1]int64
+
+// with returns r after changes. A Value of 0 removes a quota.
+func (r clientRates) with(changes []wire.ClientQuota) clientRates {
+	next, traffic := cow.Fork(r.users), map[string]Traffic{wire.ProduceRate: Writes, wire.FetchRate: Reads}
+	for _, q := range changes {
+		t, enforced := traffic[q.Limit]
+		if !enforced {
+			continue
+		}
+		clients := cow.Get(next, q.User)
+		if clients == nil {
+			clients = new(cow.Map[string, trafficRates])
+		} else if clients == cow.Get(r.users, q.User) {
+			clients = new(cow.Fork(*clients))
+		}
+		rates := cow.Get(*clients, q.Client)
+		rates[t] = int64(min(q.Value, maxClientRate))
+		cow.Set(clients, q.Client, rates)
+		if cow.Len(*clients) == 0 {
+			clients = nil
+		}
+		cow.Set(&next, q.User, clients)
+	}
+	return clientRates{next}
+}
+
 // clientQuotas enforces the client quotas.
 type clientQuotas struct {
-	version int64                               // of the table; belongs to Update
-	rates   atomic.Pointer[map[clientKey]int64] // nil: there are none
+	rates atomic.Pointer[clientRates] // nil: there are none
 
 	mu         sync.Mutex
 	allowances map[allowance]*Quota
 	nextSweep  time.Duration
-	stored     []wire.ClientQuota
+	stored     clientRates
 	throttle   int64 // see ThrottleClients
 }
 
@@ -104,25 +137,21 @@ func (c *Controller) ThrottleClients(rate int64) {
 	c.clients.publish()
 }
 
+// set applies changed quotas. A Value of 0 removes one.
 func (c *clientQuotas) set(quotas []wire.ClientQuota) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stored = quotas
+	c.stored = c.stored.with(quotas)
 	c.publish()
 }
 
 func (c *clientQuotas) publish() {
-	quotas := c.stored
+	rates := c.stored
 	if rate := float64(c.throttle); rate > 0 {
-		quotas = []wire.ClientQuota{{Client: wire.Wildcard, Limit: wire.ProduceRate, Value: rate}, {Client: wire.Wildcard, Limit: wire.FetchRate, Value: rate}}
+		rates = clientRates{}.with([]wire.ClientQuota{
+			{Client: wire.Wildcard, Limit: wire.ProduceRate, Value: rate}, {Client: wire.Wildcard, Limit: wire.FetchRate, Value: rate}})
 	}
-	rates, traffic := map[clientKey]int64{}, map[string]Traffic{wire.ProduceRate: Writes, wire.FetchRate: Reads}
-	for _, q := range quotas {
-		if t, ok := traffic[q.Limit]; ok {
-			rates[clientKey{q.User, q.Client, t}] = int64(min(q.Value, maxClientRate))
-		}
-	}
-	if len(rates) == 0 {
+	if cow.Len(rates.users) == 0 {
 		c.rates.Store(nil)
 	} else {
 		c.rates.Store(&rates)
@@ -137,10 +166,13 @@ func (c *Controller) clientQuota(who *Caller, t Traffic) *Quota {
 	}
 	user, client := cmp.Or(who.Principal, anonymousUser), who.ClientName()
 	for _, u := range [...]string{user, wire.Wildcard, ""} {
+		clients := cow.Get(rates.users, u)
+		if clients == nil {
+			continue
+		}
 		for _, name := range [...]string{cmp.Or(client, wire.Wildcard), wire.Wildcard, ""} {
-			rule := clientKey{u, name, t}
-			if rate, ok := (*rates)[rule]; ok {
-				return c.clients.get(rule.allowanceOf(user, client), rate, c.config.Now())
+			if rate := cow.Get(*clients, name)[t]; rate > 0 {
+				return c.clients.get(clientKey{u, name, t}.allowanceOf(user, client), rate, c.config.Now())
 			}
 		}
 	}

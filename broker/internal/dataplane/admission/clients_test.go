@@ -1,7 +1,9 @@
 package admission
 
 import (
+	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -44,5 +46,30 @@ func TestClientNamesAreBounded(t *testing.T) {
 	now.Mono = time.Minute
 	if err := c.Admit(named("", "new"), 1, Writes); err != nil || len(c.clients.allowances) != 1 {
 		t.Fatalf("%d allowances: %v", len(c.clients.allowances), err)
+	}
+}
+
+func TestClientQuotasChangeOneByOne(t *testing.T) {
+	c, rnd := New(Config{Now: func() mem.Now { return mem.Now{} }}), rand.New(rand.NewPCG(1, 0))
+	want := map[clientKey]int64{}
+	for step := range 500 {
+		var changes []wire.ClientQuota
+		for range 3 {
+			k := clientKey{fmt.Sprint(rnd.IntN(2)), fmt.Sprint(rnd.IntN(2)), Writes + Traffic(rnd.IntN(2))}
+			want[k] = max(0, rnd.Int64N(8)-5)
+			limit := map[Traffic]string{Writes: wire.ProduceRate, Reads: wire.FetchRate}[k.traffic]
+			changes = append(changes, wire.ClientQuota{User: k.user, Client: k.client, Limit: limit, Value: float64(want[k])})
+		}
+		c.clients.set(changes)
+		none := true
+		for k, rate := range want {
+			if got := cmp.Or(c.clientQuota(named(k.user, k.client), k.traffic), new(Quota)).rates.Bytes; got != rate {
+				t.Fatalf("step %d: %v has %d, want %d", step, k, got, rate)
+			}
+			none = none && rate == 0
+		}
+		if none && c.clients.rates.Load() != nil {
+			t.Fatalf("step %d: removed quotas have left entries", step)
+		}
 	}
 }

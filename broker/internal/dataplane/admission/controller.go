@@ -48,7 +48,8 @@ type Controller struct {
 	users       quotas[string]
 	clients     clientQuotas
 	limits      atomic.Pointer[limits]
-	updating    sync.Mutex // held to replace limits
+	updating    sync.Mutex   // held to replace limits
+	seen        *coord.Image // by Update
 	connections connections
 	shedder     shedder
 	topics      quotas[wire.TopicID]

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -49,19 +50,27 @@ func DecodeQuota(item coord.Item) wire.Quota {
 type limits struct {
 	Defaults
 	version int64
-	quotas  map[owner]wire.Quota
+	quotas  cow.Map[string, wire.Quota] // by QuotaKey
 }
 
+func (l *limits) quota(o owner) wire.Quota { return cow.Get(l.quotas, QuotaKey(o.scope, o.name)) }
+
 func (l *limits) rates(scope wire.QuotaScope, name string) Rates {
-	q := l.quotas[owner{scope, name}]
+	q := l.quota(owner{scope, name})
 	return Rates{q.Bytes, int(q.Requests)}
 }
 
 // Update applies the quotas in image, also to open connections. Calls must not overlap.
 func (c *Controller) Update(image *coord.Image) {
-	if version := image.TableVersion(ClientQuotaTable); version != c.clients.version {
-		c.clients.version = version
-		c.clients.set(ClientQuotas(image))
+	old := c.seen
+	c.seen = image
+	var changed []wire.ClientQuota
+	for key := range image.ChangedKeys(old, ClientQuotaTable) {
+		item, _ := image.Get(ClientQuotaTable, key)
+		changed = append(changed, DecodeClientQuota(coord.Item{Key: key, Value: item.Value}))
+	}
+	if len(changed) > 0 {
+		c.clients.set(changed)
 	}
 	c.updating.Lock()
 	defer c.updating.Unlock()
@@ -69,10 +78,10 @@ func (c *Controller) Update(image *coord.Image) {
 	if version == c.limits.Load().version {
 		return
 	}
-	l := &limits{c.Defaults(), version, map[owner]wire.Quota{}}
-	for item := range image.Items(QuotaTable, "") {
-		q := DecodeQuota(item)
-		l.quotas[owner{q.Scope, q.Name}] = q
+	l := &limits{c.Defaults(), version, cow.Fork(c.limits.Load().quotas)}
+	for key := range image.ChangedKeys(old, QuotaTable) {
+		item, _ := image.Get(QuotaTable, key)
+		cow.Set(&l.quotas, key, DecodeQuota(item))
 	}
 	c.limits.Store(l)
 }
@@ -138,7 +147,7 @@ func (c *Controller) Connect(who *Caller) error {
 	c.connections.mu.Lock()
 	defer c.connections.mu.Unlock()
 	for _, o := range who.owners() {
-		if limit := c.limits.Load().quotas[o].Connections; limit > 0 && c.connections.open[o] >= limit && !who.Superuser {
+		if limit := c.limits.Load().quota(o).Connections; limit > 0 && c.connections.open[o] >= limit && !who.Superuser {
 			c.CountRefusal(wire.LimitConnections, who.Addr)
 			return overQuota(wire.NoLimit, time.Second, "%s %s may have %d connections to each broker", o.scope, o.name, limit)
 		}

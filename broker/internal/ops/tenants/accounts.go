@@ -3,11 +3,14 @@ package tenants
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"strings"
 	"sync"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
@@ -58,45 +61,70 @@ func (a *account) status() status {
 	return status{a.gate, a.name, a.refused}
 }
 
-// A directory is one version of the quotas and the users. It is immutable.
+// A directory holds the quotas and the users of one image. It is immutable.
 type directory struct {
-	version  int64
+	image    *coord.Image
 	accounts map[string]*account
-	users    map[string]membership // empty without accounts
+	users    cow.Map[string, membership] // of those that name a tenant; empty without accounts
 }
 
-type membership struct {
-	version int64
-	tenant  string
-}
+type membership struct{ user, tenant string }
 
 // next returns the directory of image. It keeps the accounts that remain, and sets their limits.
 func (d *directory) next(image *coord.Image) *directory {
-	version := max(image.TableVersion(admission.QuotaTable), image.TableVersion(auth.UserTable))
-	if version == d.version || image.Level() < feature.StorageQuotas {
+	if image.Level() < feature.StorageQuotas {
 		return d
 	}
-	next := &directory{version, map[string]*account{}, map[string]membership{}}
-	for item := range image.Items(admission.QuotaTable, admission.QuotaKey(wire.QuotaTenant, "")) {
+	next := &directory{image: image, accounts: d.accountsIn(image)}
+	if len(next.accounts) == 0 {
+		return next
+	}
+	var since *coord.Image
+	if len(d.accounts) > 0 {
+		since, next.users = d.image, cow.Fork(d.users)
+	}
+	for user := range image.ChangedKeys(since, auth.UserTable) {
+		var m membership
+		if tenant := auth.Lookup(image, user).Tenant; tenant != "" {
+			m = membership{user, tenant}
+		}
+		cow.Set(&next.users, user, m)
+	}
+	return next
+}
+
+func (d *directory) accountsIn(image *coord.Image) map[string]*account {
+	prefix, changed := admission.QuotaKey(wire.QuotaTenant, ""), false
+	for key := range image.ChangedKeys(d.image, admission.QuotaTable) {
+		changed = changed || strings.HasPrefix(key, prefix)
+	}
+	if !changed {
+		return d.accounts
+	}
+	accounts := map[string]*account{}
+	for item := range image.Items(admission.QuotaTable, prefix) {
 		if q := admission.DecodeQuota(item); q.StoredBytes > 0 {
 			a := cmp.Or(d.accounts[q.Name], &account{name: q.Name})
 			a.mu.Lock()
 			a.gate.limit = q.StoredBytes
 			a.mu.Unlock()
-			next.accounts[q.Name] = a
+			accounts[q.Name] = a
 		}
 	}
-	if len(next.accounts) == 0 {
-		return next
+	return accounts
+}
+
+// reassigns reports whether a topic of image may count for another account than in old, which may be nil.
+func (d *directory) reassigns(old *directory, image *coord.Image) bool {
+	if old == nil || !maps.Equal(old.accounts, d.accounts) {
+		return true
 	}
-	for item := range image.Items(auth.UserTable, "") {
-		m := d.users[item.Key]
-		if m.version != item.Version {
-			m = membership{item.Version, auth.Lookup(image, item.Key).Tenant}
+	for before, after := range cow.Diff(d.users, old.users) {
+		if image.OwnedPartitions(cmp.Or(after, before).user) > 0 {
+			return true
 		}
-		next.users[item.Key] = m
 	}
-	return next
+	return false
 }
 
 // account returns the one that a topic counts for, or nil. t may be nil.
@@ -104,5 +132,5 @@ func (d *directory) account(t *coord.Topic) *account {
 	if len(d.accounts) == 0 || t == nil || t.Config.Owner == "" || t.Internal() {
 		return nil
 	}
-	return d.accounts[cmp.Or(d.users[t.Config.Owner].tenant, admission.DefaultTenant)]
+	return d.accounts[cmp.Or(cow.Get(d.users, t.Config.Owner).tenant, admission.DefaultTenant)]
 }

@@ -33,7 +33,7 @@ type sum struct {
 // due returns the topics to measure or to forget, in order.
 func (l *ledger) due(d *directory, image *coord.Image, changed changes.Topics) []wire.TopicID {
 	ids := append(l.again, changed.IDs...)
-	if changed.All || d != l.directory || slices.Contains(ids, coord.DelaysTopic) {
+	if changed.All || d.reassigns(l.directory, image) || slices.Contains(ids, coord.DelaysTopic) {
 		ids = slices.Collect(maps.Keys(l.topics))
 		for t := range image.AllTopics() {
 			ids = append(ids, t.ID)

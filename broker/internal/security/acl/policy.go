@@ -4,16 +4,19 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 
 // A Policy is an immutable index of ACLs. A decision allocates nothing, and
-// its cost does not depend on the number of rules for other resources.
-type Policy struct{ indexes map[scope]*index }
+// its cost hardly depends on the number of rules for other resources.
+type Policy struct{ principals cow.Map[string, *ruleSet] }
 
-type scope struct {
-	principal string
-	resource  wire.ResourceType
+// A ruleSet holds the rules of one principal.
+type ruleSet struct {
+	acls    []wire.ACL
+	indexes map[wire.ResourceType]*index
 }
 
 type index struct {
@@ -73,17 +76,67 @@ func (d Decision) String() string {
 	return "rule: " + d.Rule.String()
 }
 
-// NewPolicy indexes canonical ACLs and keeps the slice.
+// NewPolicy indexes canonical ACLs.
 func NewPolicy(acls []wire.ACL) *Policy {
-	p := &Policy{map[scope]*index{}}
-	for i := range acls {
-		s := scope{acls[i].Principal, acls[i].Type}
-		if p.indexes[s] == nil {
-			p.indexes[s] = &index{literal: map[string][]rule{}, prefixed: map[string][]rule{}}
-		}
-		p.indexes[s].add(&acls[i])
+	byPrincipal := map[string][]wire.ACL{}
+	for _, a := range acls {
+		byPrincipal[a.Principal] = append(byPrincipal[a.Principal], a)
+	}
+	p := new(Policy)
+	for principal, own := range byPrincipal {
+		cow.Set(&p.principals, principal, newRuleSet(own))
 	}
 	return p
+}
+
+// Update returns the policy of image, given that p is nil or the policy of old. It indexes only the
+// principals whose rules have changed, and returns p if there are none.
+func (p *Policy) Update(old, image *coord.Image) *Policy {
+	if p == nil {
+		return NewPolicy(All(image))
+	}
+	if old.TableVersion(Table) == image.TableVersion(Table) {
+		return p
+	}
+	next, last := &Policy{cow.Fork(p.principals)}, ""
+	for key := range image.ChangedKeys(old, Table) {
+		if principal := FromKey(key).Principal; principal != last {
+			cow.Set(&next.principals, principal, newRuleSet(load(nil, image, principal+"\x00")))
+			last = principal
+		}
+	}
+	return next
+}
+
+// Rules returns a new list of all ACLs, ordered by principal.
+func (p *Policy) Rules() (all []wire.ACL) {
+	for set := range cow.Values(p.principals) {
+		all = append(all, set.acls...)
+	}
+	return all
+}
+
+// newRuleSet keeps the slice, and returns nil if it is empty.
+func newRuleSet(acls []wire.ACL) *ruleSet {
+	if len(acls) == 0 {
+		return nil
+	}
+	set := &ruleSet{acls, map[wire.ResourceType]*index{}}
+	for i, a := range acls {
+		if set.indexes[a.Type] == nil {
+			set.indexes[a.Type] = &index{literal: map[string][]rule{}, prefixed: map[string][]rule{}}
+		}
+		set.indexes[a.Type].add(&acls[i])
+	}
+	return set
+}
+
+// index returns nil if the principal has no rule for the type.
+func (p *Policy) index(principal string, t wire.ResourceType) *index {
+	if set := cow.Get(p.principals, principal); set != nil {
+		return set.indexes[t]
+	}
+	return nil
 }
 
 func (x *index) add(a *wire.ACL) {
@@ -130,7 +183,7 @@ func (p *Policy) AnyDenial(q Request) *wire.ACL {
 
 func (p *Policy) among(q Request, rules func(*index) []rule) (d Decision) {
 	for principal, allows := range q.principals {
-		if x := p.indexes[scope{principal, q.Type}]; x != nil {
+		if x := p.index(principal, q.Type); x != nil {
 			d.apply(rules(x), &q, allows)
 		}
 	}
@@ -139,7 +192,7 @@ func (p *Policy) among(q Request, rules func(*index) []rule) (d Decision) {
 
 func (p *Policy) match(q Request) (d Decision) {
 	for principal, allows := range q.principals {
-		x := p.indexes[scope{principal, q.Type}]
+		x := p.index(principal, q.Type)
 		if x == nil {
 			continue
 		}

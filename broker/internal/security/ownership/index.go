@@ -34,6 +34,17 @@ type Index struct {
 	stored  *atomic.Bool // Unrecorded has found nothing, for these inputs
 }
 
+// A Revision is equal for indexes that NewIndex has derived from each other without a change.
+type Revision struct{ build *atomic.Bool }
+
+// Revision keeps no index in memory. x may be nil.
+func (x *Index) Revision() Revision {
+	if x == nil {
+		return Revision{}
+	}
+	return Revision{x.stored}
+}
+
 // topicNames lists the topics in order.
 type topicNames []*coord.Topic
 
