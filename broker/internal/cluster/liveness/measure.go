@@ -34,18 +34,20 @@ type meters struct {
 	led         int                         // the most partitions that this broker has led since no disk was hung
 }
 
-// A rate is the growth of a total per second, over the last part of a series.
+// A rate is the growth of a total per second, over a series or over its last part, whichever is higher.
+// Bytes are counted by whole responses, and one response can fill a narrow link for longer than a part.
 type rate struct {
-	totals    [partSlots]int64
-	times     [partSlots]time.Duration
+	totals    [parts * partSlots]int64
+	times     [parts * partSlots]time.Duration
 	oldest    int
 	perSecond int64
 }
 
 func (r *rate) advance(total int64, now time.Duration) {
-	i := r.oldest
-	r.perSecond = (total - r.totals[i]) * 1000 / max((now-r.times[i]).Milliseconds(), 1)
-	r.totals[i], r.times[i], r.oldest = total, now, (i+1)%partSlots
+	since := func(i int) int64 { return (total - r.totals[i]) * 1000 / max((now-r.times[i]).Milliseconds(), 1) }
+	i, slots := r.oldest, len(r.totals)
+	r.perSecond = max(since(i), since((i+slots-partSlots)%slots))
+	r.totals[i], r.times[i], r.oldest = total, now, (i+1)%slots
 }
 
 // tick returns how many ticks were missed before this one.

@@ -411,3 +411,17 @@ func TestLateFollowerIsBlamedForAStalledConnection(t *testing.T) {
 	m.cut = []link{{3, 2}}
 	m.expect(time.Minute, "demote 3 [2]")
 }
+
+// A broker that seemed idle while its link is full would be demoted for its load.
+func TestFullLinkNeverSeemsIdle(t *testing.T) {
+	const perSecond = 8000
+	for transfer := HeartbeatInterval; transfer <= 5*time.Second; transfer += HeartbeatInterval { // up to a fetch's time-out
+		var r rate
+		for now := HeartbeatInterval; now < time.Minute; now += HeartbeatInterval {
+			r.advance((now.Truncate(transfer)+transfer).Milliseconds()*perSecond/1000, now)
+			if r.perSecond < perSecond/2 {
+				t.Fatalf("with responses that take %v, the rate at %v is %d", transfer, now, r.perSecond)
+			}
+		}
+	}
+}
