@@ -50,10 +50,10 @@ func DecodeQuota(item coord.Item) wire.Quota {
 type limits struct {
 	Defaults
 	version int64
-	quotas  cow.Map[string, wire.Quota] // by QuotaKey
+	quotas  map[wire.QuotaScope]cow.Map[string, wire.Quota] // by name, since a QuotaKey would allocate
 }
 
-func (l *limits) quota(o owner) wire.Quota { return cow.Get(l.quotas, QuotaKey(o.scope, o.name)) }
+func (l *limits) quota(o owner) wire.Quota { return cow.Get(l.quotas[o.scope], o.name) }
 
 func (l *limits) rates(scope wire.QuotaScope, name string) Rates {
 	q := l.quota(owner{scope, name})
@@ -78,10 +78,16 @@ func (c *Controller) Update(image *coord.Image) {
 	if version == c.limits.Load().version {
 		return
 	}
-	l := &limits{c.Defaults(), version, cow.Fork(c.limits.Load().quotas)}
+	l := &limits{c.Defaults(), version, map[wire.QuotaScope]cow.Map[string, wire.Quota]{}}
+	for scope, byName := range c.limits.Load().quotas {
+		l.quotas[scope] = cow.Fork(byName)
+	}
 	for key := range image.ChangedKeys(old, QuotaTable) {
 		item, _ := image.Get(QuotaTable, key)
-		cow.Set(&l.quotas, key, DecodeQuota(item))
+		scope, name, _ := strings.Cut(key, "/")
+		byName := l.quotas[wire.QuotaScope(scope)]
+		cow.Set(&byName, name, DecodeQuota(item))
+		l.quotas[wire.QuotaScope(scope)] = byName
 	}
 	c.limits.Store(l)
 }

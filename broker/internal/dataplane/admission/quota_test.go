@@ -21,3 +21,12 @@ func TestTopicQuotaFollowsSettings(t *testing.T) {
 		t.Fatalf("limit %d after the change", got)
 	}
 }
+
+// Every produce and fetch looks it up. Go joins short strings on the stack, so the name is long.
+func TestTopicQuotaDoesNotAllocate(t *testing.T) {
+	c, who, topic := New(Config{}), new(Caller), &coord.Topic{ID: 7000, Name: "payments.europe.orders.confirmed.v2"}
+	topic.Config.QuotaBytes = 100
+	if n := testing.AllocsPerRun(100, func() { c.TopicQuota(who, topic) }); n != 0 {
+		t.Fatalf("%v allocations, want none", n)
+	}
+}
