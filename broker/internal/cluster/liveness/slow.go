@@ -26,6 +26,7 @@ const (
 type slowness struct {
 	evidence   string // of the last comparison; "" if it found nothing
 	unproven   bool   // it found only delays that the broker's load may explain
+	loaded     bool   // likewise, but they need not be steady yet
 	suspected  bool   // it found delays, steady or not
 	failsDials bool   // it found delays that could make the broker miss a healthy port
 	found      int    // for which there has been evidence
@@ -94,7 +95,7 @@ func (v *view) judges() bool { return v.comparesDelays && slices.Contains(v.vote
 // or if the operator has drained it.
 func (v *view) compare(s *session, links *survey) {
 	w := &s.slow
-	w.evidence, w.unproven, w.suspected, w.failsDials = "", false, false, false
+	w.evidence, w.unproven, w.loaded, w.suspected, w.failsDials = "", false, false, false, false
 	if !v.judges() {
 		return
 	}
@@ -110,6 +111,7 @@ func (v *view) compare(s *session, links *survey) {
 		w.evidence = found[0].String()
 		return
 	}
+	w.loaded = !slices.ContainsFunc(found, c.peersCouldCarry)
 	c.level = steady
 	found = c.symptoms()
 	if i := slices.IndexFunc(found, c.peersCouldCarry); i >= 0 {

@@ -425,3 +425,20 @@ func TestFullLinkNeverSeemsIdle(t *testing.T) {
 		}
 	}
 }
+
+func TestOneTrialPrecedesSteadyDelays(t *testing.T) {
+	m := measured(t, 3)
+	m.delays[1].Pause.PeakMicros, m.delays[1].Sent = micros(100*ms), 1e6
+	m.expect(time.Second, "")
+	var x trial
+	var begun []time.Duration
+	for now := time.Second; now < time.Minute; now += time.Second {
+		if x.wantedFor(&m.views[0].session(2).slow, now) && x.begin(now) {
+			x.end(1e6, ms, 0, now)
+			begun = append(begun, now)
+		}
+	}
+	if want := []time.Duration{time.Second, 32 * time.Second}; !slices.Equal(begun, want) {
+		t.Errorf("trials began at %v, want %v", begun, want)
+	}
+}

@@ -42,6 +42,12 @@ func (t *trial) result(now time.Duration) int64 {
 	return t.bandwidth
 }
 
+// wantedFor reports whether a verdict needs a trial. One trial may precede steady delays, so that
+// its trialLag is over by then. Bursts alone thus cause one per maxTrialPause at most.
+func (t *trial) wantedFor(w *slowness, now time.Duration) bool {
+	return w.unproven || w.loaded && (t.endedAt == 0 || now > t.endedAt+maxTrialPause)
+}
+
 // begin reports whether a trial is due, and counts it as running.
 func (t *trial) begin(now time.Duration) bool {
 	if t.busy || now < t.endedAt+t.pause {
@@ -65,7 +71,7 @@ func (t *trial) end(bytes int, took, distance, now time.Duration) {
 func (d *Detector) appendTrial(actions []func()) []func() {
 	v := &d.view
 	for _, suspect := range v.sessions {
-		if !suspect.slow.unproven || suspect.Node == v.self {
+		if !v.trial.wantedFor(&suspect.slow, v.meters.now) || suspect.Node == v.self {
 			continue
 		}
 		for _, from := range v.peersOf(suspect) {
