@@ -89,3 +89,31 @@ func TestFailbackRefusesLettersFromAfterTheCut(t *testing.T) {
 		a.must(a.CreateMirror(a.ctx, back))
 	})
 }
+
+// A group whose name ends like a hash gets no record of ownership.
+func TestFailbackRefusesLettersWithoutOwnerOrRetries(t *testing.T) {
+	for _, c := range []struct{ pattern, group string }{
+		{"pay*", "pay.0123456789ab"},
+		{"pay e*", "pay eu.0123456789ab"},
+		{"pay eu.0123456789ab", "pay eu.0123456789ab"},
+	} {
+		twoSites(t, 1, func(a, b *site) {
+			a.must(a.write("orders", "bad"))
+			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+			b.settle("dr")
+			b.force("dr")
+			a.handle(c.group, "orders", client.RetryOrdered, 6*time.Second, true)
+			letters := wire.DeadLetterTopic(c.group)
+			a.want("letters", a.values(letters), "bad")
+			a.drop(wire.RetryTopic(c.group, "orders"))
+			for _, unrelated := range []string{wire.DeadLetterTopic("other"), wire.RetryTopic("payroll", "local"), wire.DeadLetterTopic("payroll")} {
+				a.create(unrelated, 1)
+			}
+			back := b.spec("back")
+			back.Groups, back.Failback = []string{c.pattern}, true
+			a.fails(a.CreateMirror(a.ctx, back), letters)
+			a.drop(letters)
+			a.must(a.CreateMirror(a.ctx, back))
+		})
+	}
+}

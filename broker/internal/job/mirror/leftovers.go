@@ -86,6 +86,28 @@ func (h handlerTopics) mirroredHandlers(image *coord.Image) (all []handler) {
 			}
 		}
 	}
+	return append(all, h.orphanedLetters(image, names)...)
+}
+
+// orphanedLetters returns the mirrored groups with a dead-letter topic among names whose sources
+// neither a record of ownership nor a retry topic shows. Its letters may come from any topic.
+func (h handlerTopics) orphanedLetters(image *coord.Image, names []string) (all []handler) {
+	lineage := ownership.LineageOf(names)
+	for item := range image.Items(ownership.Table, "") {
+		lineage.AddItem(ownership.Table, item.Key)
+	}
+	for _, name := range names {
+		group, isLetters := strings.CutPrefix(name, wire.DeadLetterTopic(""))
+		t := image.Topic(name)
+		if !isLetters || len(lineage[name]) > 0 || t == nil || t.Config.Mirror == coord.MirrorTarget {
+			continue
+		}
+		named := slices.ContainsFunc(h.r.Groups, func(g string) bool { return wire.DeadLetterTopic(g) == name })
+		beforeHash := group[:max(strings.LastIndexByte(group, '.'), 0)]
+		if named || h.r.matchesGroup(group) || mayHideMatch(beforeHash, h.r.Groups) {
+			all = append(all, handler{group, []string{name}})
+		}
+	}
 	return all
 }
 
