@@ -24,6 +24,10 @@ const (
 	relapseWindow  = 10 * time.Minute
 	maxRelapses    = 5
 
+	// returnGap is the least time between two passes that return leadership. A broker catches up partition
+	// by partition, and a steady stream of new leaders would void every cut that a mirror takes meanwhile.
+	returnGap = 5 * time.Second
+
 	never = time.Duration(math.MaxInt64)
 )
 
@@ -42,6 +46,7 @@ type upkeep struct {
 
 	inSyncSince map[wire.PartitionID]time.Duration // of preferred leaders that do not lead
 	returns     map[wire.NodeID]comeback
+	returnedAt  time.Duration // of the last pass that returned leadership
 }
 
 // A comeback is the last time a broker got leadership back.
@@ -221,13 +226,17 @@ func (u *upkeep) preferLeader(x *transition, waiting map[wire.PartitionID]time.D
 	}
 	u.inSyncSince[x.id] = since
 	relapses := u.returns[node].relapses
-	if due := since + preferredDelay<<relapses; now < due {
+	due := since + preferredDelay<<relapses
+	if now != u.returnedAt {
+		due = max(due, u.returnedAt+returnGap)
+	}
+	if now < due {
 		u.next = min(u.next, due)
 		return
 	}
 	if u.returns == nil {
 		u.returns = map[wire.NodeID]comeback{}
 	}
-	u.returns[node] = comeback{now, x.id, relapses}
+	u.returns[node], u.returnedAt = comeback{now, x.id, relapses}, now
 	x.handOver(node)
 }
