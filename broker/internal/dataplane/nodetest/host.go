@@ -35,14 +35,14 @@ type Host struct {
 	Work       *work.Set // for the service under test
 	Log        *slog.Logger
 
-	t     *testing.T
+	t     testing.TB
 	now   mem.Now
 	ids   uint64
 	boots int
 }
 
 // New returns a started host with empty directories.
-func New(t *testing.T) *Host {
+func New(t testing.TB) *Host {
 	h := &Host{t: t, now: mem.Now{Wall: 1_800_000_000_000}, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
 	h.Restart(storage.NewMemFS(1))
 	return h

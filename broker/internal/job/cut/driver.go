@@ -173,6 +173,7 @@ func (d *driver) broadcast(co *task.Coro, o order) error {
 
 // permittedParts returns what the caller may see of the brokers' parts, and those of the topics.
 func (d *driver) permittedParts(image *coord.Image, covered scope) (parts [][]byte) {
+	parts = make([][]byte, 0, len(d.parts)+len(covered.Topics))
 	hidden := map[wire.TopicID]bool{}
 	for _, encoded := range d.parts {
 		p := readHeading(wire.NewReader(encoded))

@@ -1,6 +1,7 @@
 package cut
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"path"
@@ -82,7 +83,11 @@ func NewResponse(body any, data ...[]byte) *wire.MirrorCutResponse {
 	if err != nil {
 		panic(fmt.Sprintf("BUG: encode %T: %v", body, err))
 	}
-	r := &wire.MirrorCutResponse{Body: text}
+	size := 0
+	for _, b := range data {
+		size += len(b) + binary.MaxVarintLen32
+	}
+	r := &wire.MirrorCutResponse{Body: text, Data: slices.Grow([]byte(nil), size)}
 	for _, b := range data {
 		r.Data = wire.AppendBytes(r.Data, b)
 	}

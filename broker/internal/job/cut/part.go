@@ -86,7 +86,8 @@ func readList[T any](r *wire.Reader, readItem func() T) (items []T) {
 
 // Encode returns the bytes of p.
 func (p *Part) Encode() []byte {
-	b := wire.AppendString(appendInts(nil, int64(p.Kind), int64(p.Topic)), p.Name)
+	b := make([]byte, 0, 32+len(p.Name)+20*len(p.Ends)+8*len(p.Offsets)) // usually enough
+	b = wire.AppendString(appendInts(b, int64(p.Kind), int64(p.Topic)), p.Name)
 	for _, flag := range []bool{p.Volatile, p.Hidden, p.Sealed, p.Routed, p.Staged, p.Undrainable} {
 		b = wire.AppendBool(b, flag)
 	}

@@ -293,6 +293,10 @@ func (h *share) finish(co *task.Coro, backlogs []delay.Backlog) (*wire.MirrorCut
 			return nil, busy("a delay topic: %v; see `teralog cluster health` there", err)
 		}
 	}
+	return h.respond()
+}
+
+func (h *share) respond() (*wire.MirrorCutResponse, error) {
 	for i, p := range h.partitions {
 		if !h.topics[p.id.Topic] {
 			continue

@@ -31,6 +31,7 @@ type taker struct {
 	pages  pageCopier
 
 	last    cut.Follower
+	sorter  standby.Sorter
 	omitted map[wire.TopicID]bool // by the latest cut, although asked for
 	before  *standby.Copies       // as they were when the cut under way was asked for; nil: none is
 
@@ -198,7 +199,7 @@ func (t *taker) request(co *task.Coro, req cut.Request) (*standby.Cut, error) {
 	if err != nil {
 		return nil, err
 	}
-	topics, err := standby.Topics(t.last.Parts)
+	topics, err := t.sorter.Topics(t.last.Parts)
 	return &standby.Cut{Time: resp.Time, TakenAt: asked, Others: resp.Others, Topics: topics, Ended: resp.Copies}, err
 }
 

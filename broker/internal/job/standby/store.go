@@ -45,6 +45,7 @@ type machine struct {
 type stored struct {
 	header, renewal, strays []byte
 	parts                   map[cut.Hash][]byte
+	saved                   *Cut // has exactly those parts; nil until this machine has saved one
 }
 
 func (m *machine) Start()      {}
@@ -164,20 +165,14 @@ func (c *Cut) header() []byte {
 func (s Store) Save(epoch wire.Epoch, level coord.Level, mirror wire.UUID, base *Cut, done func(error)) {
 	s.in(epoch, done, func(m *machine) error {
 		m.dropStrays(mirror)
-		unused := maps.Clone(m.of(mirror).parts)
-		var added []shard.Record
-		for _, p := range base.Parts() {
-			if unused[p.Hash] == nil {
-				added = append(added, shard.Record{Key: slices.Concat(mirror[:], p.Hash[:]), Value: p.Encoded})
-			}
-			delete(unused, p.Hash)
-		}
+		added, unused := m.of(mirror).changesTo(mirror, base)
 		header, removed := []shard.Record{{Key: mirror[:], Value: base.header()}}, tombstones(mirror, unused)
 		if m.of(mirror).renewal != nil {
 			header = append(header, shard.Record{Key: append(mirror[:], renewalKey)})
 		}
 		if all := slices.Concat(header, added, removed); fits(all...) {
 			m.write(all...)
+			m.of(mirror).saved = base
 			return nil
 		}
 		// The log may end after any of these appends.
@@ -192,8 +187,37 @@ func (s Store) Save(epoch wire.Epoch, level coord.Level, mirror wire.UUID, base 
 		}
 		m.write(commit...)
 		m.dropStrays(mirror)
+		m.of(mirror).saved = base
 		return nil
 	})
+}
+
+// changesTo returns the parts that only base has, and those that only s has.
+func (s *stored) changesTo(mirror wire.UUID, base *Cut) (added []shard.Record, unused map[cut.Hash][]byte) {
+	if s.saved == nil {
+		unused = maps.Clone(s.parts)
+	} else {
+		unused = map[cut.Hash][]byte{}
+		for _, p := range s.saved.without(base).Parts() {
+			unused[p.Hash] = p.Encoded
+		}
+		base = base.without(s.saved)
+	}
+	for _, p := range base.Parts() {
+		if unused[p.Hash] == nil {
+			added = append(added, shard.Record{Key: slices.Concat(mirror[:], p.Hash[:]), Value: p.Encoded})
+		}
+		delete(unused, p.Hash)
+	}
+	return added, unused
+}
+
+// without returns the topics of c whose parts other does not share.
+func (c *Cut) without(other *Cut) *Cut {
+	return &Cut{Topics: slices.DeleteFunc(slices.Clone(c.Topics), func(t *Topic) bool {
+		same := other.Find(t.Topic)
+		return same != nil && slices.Equal(same.Parts, t.Parts)
+	})}
 }
 
 func fits(records ...shard.Record) bool {
