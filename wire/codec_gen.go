@@ -3338,6 +3338,9 @@ func (m *MirrorFetchResponse) AppendTo(dst []byte, v Version) []byte {
 		dst = Append64(dst, m.Index)
 		dst = appendSlice(dst, m.Woken)
 	}
+	if v >= 2 {
+		dst = AppendString(dst, m.Quota)
+	}
 	return dst
 }
 
@@ -3357,6 +3360,10 @@ func (m *MirrorFetchResponse) Decode(r *Reader, v Version) {
 		m.Session = r.U64()
 		m.Index = Offset(r.I64())
 		m.Woken = readSlice(r, m.Woken)
+	}
+	m.Quota = ""
+	if v >= 2 {
+		m.Quota = r.String()
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 
 // MirrorFetchRequest is a consumer's fetch with a compressed response.
 //
-//wire:api 53 versions=0-1 memory=4
+//wire:api 53 versions=0-2 memory=4
 //wire:since 1 Session Sequence
 type MirrorFetchRequest struct {
 	Codec         Codec
@@ -33,6 +33,7 @@ func (m *MirrorFetchRequest) check(r *Reader) {
 // MirrorFetchResponse carries a FetchResponse of version 0.
 //
 //wire:since 1 Session Index Woken
+//wire:since 2 Quota
 type MirrorFetchResponse struct {
 	// Final has, for each result, the end of a log that is sealed,
 	// committed and without open transactions; else -1.
@@ -45,6 +46,7 @@ type MirrorFetchResponse struct {
 	Session uint64           // 0: there is none, or it has ended
 	Index   Offset           // of the broker's metadata
 	Woken   []FetchPartition // watched positions, whose results follow those of the request
+	Quota   string           // describes a quota that has refused one of the results
 }
 
 const maxMirrorBody = 32 << 20

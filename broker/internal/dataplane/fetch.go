@@ -1,6 +1,7 @@
 package dataplane
 
 import (
+	"errors"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -138,6 +139,14 @@ func (f *Fetch) continueOn(q *work.Queue, allowed blocking, step func()) {
 // overQuota reports whether a quota refused every partition.
 func (f *Fetch) overQuota() bool {
 	return f.lastErr != nil && !slices.ContainsFunc(f.Results, func(r wire.FetchResult) bool { return r.Code != wire.CodeQuota })
+}
+
+// QuotaMessage describes the quota that is behind the last failed result, if one is.
+func (f *Fetch) QuotaMessage() string {
+	if refusal, ok := errors.AsType[*wire.Error](f.lastErr); ok && refusal.Code == wire.CodeQuota {
+		return refusal.Message
+	}
+	return ""
 }
 
 func (f *Fetch) cancelled() bool {

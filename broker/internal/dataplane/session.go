@@ -83,6 +83,13 @@ func (s *Session) Attach(f *Fetch, sequence uint32) error {
 	return nil
 }
 
+// Watches reports whether s holds a position in a partition.
+func (s *Session) Watches(id wire.PartitionID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.watches[id] != nil
+}
+
 // Forget stops watching a partition.
 func (s *Session) Forget(id wire.PartitionID) {
 	s.mu.Lock()

@@ -90,6 +90,10 @@ func TestAbandonedLandingLeavesDelaysWithOneCluster(t *testing.T) {
 func losePage(a, b *site) {
 	value(a.schedule("one", time.Hour))(a)
 	value(a.schedule("two", time.Hour))(a)
+	mirrorAndLosePage(a, b)
+}
+
+func mirrorAndLosePage(a, b *site) {
 	b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 	b.settle("dr")
 	image := b.Broker(1).Image()

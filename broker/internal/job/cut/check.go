@@ -95,8 +95,11 @@ func (b *basis) affectedBy(found changes.Topics, image *coord.Image) bool {
 		}
 		// A cut implies that a topic which it does not know was empty.
 		before, after := b.image.TopicByID(id), image.TopicByID(id)
-		if before == nil || after == nil {
+		if before == nil {
 			return true
+		}
+		if after == nil || after.Trashed() && !before.Trashed() {
+			return before.Config.DelayTarget != "" || isHandlerTopic(before.Name) // a mirror warns of those that it leaves out
 		}
 		return before != after && (after.Config.DelayTarget != "" || before.Config.DelayTarget != "" || before.Trashed() != after.Trashed())
 	})

@@ -192,11 +192,18 @@ func (k *keeper) links() []link { return k.linked.update(k.s.Image(), k.r.Name).
 type setup struct {
 	record, delayLosses int64
 	links               int
+	brokers             int64 // changes when one that may lack the bounds enters service
 }
 
 func (k *keeper) setup() setup {
 	image := k.s.Image()
-	return setup{k.r.version, cut.Losses(image.TopicByID(coord.DelaysTopic)), k.linked.update(image, k.r.Name).version}
+	s := setup{record: k.r.version, delayLosses: cut.Losses(image.TopicByID(coord.DelaysTopic)), links: k.linked.update(image, k.r.Name).layout}
+	for _, b := range image.Brokers() {
+		if !b.Fenced {
+			s.brokers += b.Epoch
+		}
+	}
+	return s
 }
 
 func (k *keeper) copies() standby.Copies {

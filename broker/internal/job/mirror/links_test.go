@@ -35,6 +35,9 @@ func TestLinkCacheAgreesWithAScan(t *testing.T) {
 		if got := c.update(image, "m0").links; fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Fatalf("step %d: got %v, want %v", step, got, want)
 		}
+		if c.partitions != len(want) {
+			t.Fatalf("step %d: %d partitions, want %d", step, c.partitions, len(want))
+		}
 	}
 	version := c.update(image, "m0").version
 	image, err := image.Preview(coord.CreateTopic{Name: "other", Partitions: 1}, h.Now())

@@ -116,7 +116,7 @@ func (r *round) run(co *task.Coro) error {
 // followSource leaves out the topics and groups if the last round has seen them as they are.
 func (m *manager) followSource(co *task.Coro, r *round) error {
 	base, image := quietBase(co, r.instance), r.Image()
-	if m.refreshed.holds(base, image) {
+	if m.refreshed.renew(co, r, base, image) {
 		r.refresh = false
 	}
 	r.lasting = r.refresh && base != 0 && len(r.failed) == 0 // cuts leave out the failed topics

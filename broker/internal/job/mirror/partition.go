@@ -25,6 +25,7 @@ type partition struct {
 	routeNumber  int
 	restsIn      *session // nil: it is awake
 	listed       bool     // in runner.awake
+	retired      bool     // no longer in runner.partitions, though a fetch may still have it
 	sourceEpoch  wire.Epoch
 	sourceMeta   wire.TopicMeta // from which sourceEpoch was taken
 	fence        fence          // at which the current fetch is cut

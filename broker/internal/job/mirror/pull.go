@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -137,7 +138,6 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 	f := &flight{r.Now().Mono, partitions}
 	r.fetching[to] = f
 	if r.FromKafka() {
-		r.located = false
 		fetchKafka(r, to, partitions, maxBytes, func(err error) { r.finish(to, nil, err) })
 		return
 	}
@@ -148,7 +148,6 @@ func (r *runner) fetch(to route, partitions []*partition, maxBytes int64) {
 	if r.state == wire.MirrorRunning { // a drain also waits for logs to become final
 		s.sequence++
 	}
-	r.located = r.located && s.sequence > 1
 	req := &wire.MirrorFetchRequest{
 		Codec: r.Codec, MaxWaitMillis: uint32(fetchWait.Milliseconds()), MaxBytes: uint32(maxBytes), Session: s.id, Sequence: s.sequence,
 	}
@@ -257,6 +256,9 @@ func unpack(resp *wire.MirrorFetchResponse, partitions []*partition, sent int64)
 		}
 		f.atFence = p.fence.cut(f.result, at.end)
 		f.data, f.next, f.err = at.follow(f.result, p.ID, p.epoch)
+		if f.result.Code == wire.CodeQuota && resp.Quota != "" {
+			f.err = fmt.Errorf("%w: %s", f.err, resp.Quota)
+		}
 		for b, err := range wire.Batches(f.data) {
 			if err == nil && b.Count() <= int(b.LastOffsetDelta()) {
 				f.thinnedTo = b.NextOffset()
@@ -352,6 +354,6 @@ func (f fetched) advance() {
 
 func (f fetched) noteContact() {
 	if f.Error, f.current = "", f.End >= f.SourceEnd; f.current {
-		f.syncedAt = max(f.syncedAt, f.sent)
+		f.syncedAt = f.sent // a later time from a wrong clock would hide the lag
 	}
 }

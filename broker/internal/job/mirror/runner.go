@@ -1,8 +1,10 @@
 package mirror
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -54,12 +56,15 @@ type runner struct {
 	limit      *mem.Bucket            // this broker's share of the rate; nil: none
 	share      int64
 	wake       mem.Timer
-	locating   int           // requests in flight
-	locatedAt  time.Duration // when one last began or ended
-	located    bool          // all fetches since the last one have continued a session
-	received   int64         // bytes
-	skipped    int64         // offsets in the gaps that this broker has stored
-	gap        string        // see firstGap
+	locating   int             // requests in flight
+	locatedAt  time.Duration   // when one last began or ended
+	unlocated  map[string]bool // topics that the next one includes, even if they rest
+	locateAll  bool            // the leaders of resting partitions are in doubt
+	checkedAt  time.Duration   // when checkLeaders last began
+	placed     map[string]int  // by address, the turn among its routes for a new partition
+	received   int64           // bytes
+	skipped    int64           // offsets in the gaps that this broker has stored
+	gap        string          // see firstGap
 	confirming bool
 	trouble    trouble
 }
@@ -67,6 +72,7 @@ type runner struct {
 func newRunner(s *Service, rec record, previous *runner) *runner {
 	r := &runner{instance: newInstance(s, rec), fetching: map[route]*flight{}, locatedAt: -locateEvery}
 	r.sessions, r.unused = map[route]*session{}, map[route]bool{}
+	r.unlocated, r.placed = map[string]bool{}, map[string]int{}
 	r.wake.F = func() { s.post(r.pull) }
 	if previous != nil {
 		r.earlier, r.received, r.skipped = previous.partitions, previous.received, previous.skipped
@@ -78,51 +84,87 @@ func newRunner(s *Service, rec record, previous *runner) *runner {
 func (r *runner) refresh() {
 	old := r.linked
 	changed := r.linked.update(r.image, r.Name).version != old.version || old.seen == nil
-	if changed || old.seen.Level() != r.image.Level() { // a resting partition may now need a fence
-		r.assign()
+	if changed {
+		r.assign(r.linked.changed)
+	}
+	if old.seen != nil && old.seen.Level() != r.image.Level() { // a resting partition may now need a fence
+		for _, p := range r.partitions {
+			r.rouse(p)
+		}
 	}
 	if r.FromKafka() && (changed || old.seen.TableVersion(gapsTable) != r.image.TableVersion(gapsTable)) {
 		r.gap = firstGap(r.image, r.Name, nil)
 	}
 }
 
-// assign finds the partitions that this broker leads.
-func (r *runner) assign() {
-	for _, s := range r.sessions {
-		r.endSession(s)
+// splitByTopic divides partitions, which are in the order of their topics.
+func splitByTopic(partitions []*partition, topic string) (before, of, after []*partition) {
+	from, _ := slices.BinarySearchFunc(partitions, topic, func(p *partition, name string) int { return cmp.Compare(p.Topic, name) })
+	to := from
+	for to < len(partitions) && partitions[to].Topic == topic {
+		to++
 	}
-	old := map[wire.PartitionID]*partition{}
-	for _, p := range slices.Concat(r.earlier, r.partitions) {
-		old[p.ID] = p
-	}
-	r.partitions, r.total = nil, 0
-	for _, l := range r.linked.links {
-		r.total += len(l.topic.States)
-		for n, state := range l.topic.States {
-			if state.Leader != r.Node {
-				continue
+	return partitions[:from], partitions[from:to], partitions[to:]
+}
+
+// assign finds the partitions that this broker leads in some topics, which are in order.
+func (r *runner) assign(topics []string) {
+	var next []*partition
+	rest := r.partitions
+	for _, name := range topics {
+		before, old, after := splitByTopic(rest, name)
+		next, rest = append(next, before...), after
+		for _, p := range old {
+			p.retired = true
+		}
+		if i, linked := searchLinks(r.linked.links, name); linked {
+			_, earlier, _ := splitByTopic(r.earlier, name)
+			led, added := r.linked.links[i].ledBy(r.Node, earlier, old)
+			next, r.awake = append(next, led...), append(r.awake, added...)
+		}
+		for _, p := range old {
+			if p.retired || nextFence(r.image, p.ID, p.sourceMeta) != (fence{}) {
+				r.rouse(p)
 			}
-			p := &partition{MirrorPartition: l.unknownProgress(n), epoch: state.LeaderEpoch}
-			if n < len(l.starts) {
-				p.sourceStart = l.starts[n]
-			}
-			if was := old[p.ID]; was != nil && was.epoch == p.epoch && r.earlier == nil {
-				p = was
-			} else if was != nil {
-				p.SourceEnd, p.syncedAt = was.SourceEnd, was.lastSynced()
-			}
-			p.listed = true
-			r.partitions = append(r.partitions, p)
 		}
 	}
-	r.earlier, r.awake, r.routes = nil, slices.Clone(r.partitions), map[route][]*partition{}
-	r.divide()
+	r.earlier, r.partitions, r.total = nil, append(next, rest...), r.linked.partitions
+	r.awake = slices.DeleteFunc(r.awake, func(p *partition) bool { return p.retired })
+	r.routes = map[route][]*partition{} // until the next pull
 	if share := max(r.Rate*int64(len(r.partitions))/int64(max(r.total, 1)), 1); r.Rate > 0 && share != r.share {
 		// Bytes are paid for when they arrive, so the bucket must hold what accrues during
 		// a fetch. It starts empty, or every change of leaders would grant a burst.
 		r.share, r.limit = share, mem.NewBucket(share, share)
 		r.limit.Take(r.Now(), share)
 	}
+}
+
+// ledBy returns the partitions that node leads. It keeps those of old whose epoch lasts, and adds the
+// others. A new runner has earlier in place of old.
+func (l link) ledBy(node wire.NodeID, earlier, old []*partition) (led, added []*partition) {
+	known := map[wire.PartitionID]*partition{}
+	for _, p := range slices.Concat(earlier, old) {
+		known[p.ID] = p
+	}
+	for n, state := range l.topic.States {
+		if state.Leader != node {
+			continue
+		}
+		p := &partition{MirrorPartition: l.unknownProgress(n), epoch: state.LeaderEpoch, listed: true}
+		was := known[p.ID]
+		if was != nil && was.epoch == p.epoch && len(earlier) == 0 {
+			was.retired, led = false, append(led, was)
+			continue
+		}
+		if was != nil {
+			p.SourceEnd, p.syncedAt = was.SourceEnd, was.lastSynced()
+		}
+		if n < len(l.starts) {
+			p.sourceStart = l.starts[n]
+		}
+		led, added = append(led, p), append(added, p)
+	}
+	return led, added
 }
 
 func (r *runner) tick() {
@@ -138,13 +180,16 @@ func (r *runner) tick() {
 		}
 	}
 	for _, f := range r.fetching {
-		lost = lost || now-f.sent >= overdueAfter
+		r.locateAll = r.locateAll || now-f.sent >= overdueAfter
 	}
+	lost = lost || r.locateAll
 	since := now - r.locatedAt
 	free := r.locating == 0 || r.locating < maxLocating && since >= overdueAfter // the broker that was asked may hang too
 	if len(r.partitions) > 0 && !r.forks() && free && (since >= locateEvery || lost && since >= retryDelay) {
-		r.located = r.located && !lost
 		r.locate()
+	}
+	if len(r.awake) < len(r.partitions) && now-r.checkedAt >= locateEvery-overdueAfter {
+		r.checkLeaders()
 	}
 	r.confirmVerdicts()
 	r.pull()
@@ -155,43 +200,79 @@ func (r *runner) tick() {
 
 var errSourceGone = errors.New("the source does not have this partition; the copy is kept")
 
-// locate asks the source who leads the partitions.
+// locate asks the source who leads the partitions. It leaves to checkLeaders those that have rested since the last call.
 func (r *runner) locate() {
-	r.locating, r.locatedAt = r.locating+1, r.Now().Mono
+	wanted := r.awake
+	if r.locateAll {
+		wanted = r.partitions
+	}
+	for _, p := range wanted {
+		r.unlocated[p.Topic] = true
+	}
+	names := slices.Sorted(maps.Keys(r.unlocated))
+	r.unlocated, r.locateAll, r.locatedAt = map[string]bool{}, false, r.Now().Mono
+	if len(names) == 0 {
+		return
+	}
+	r.locating++
 	r.coroutines.Go(func(co *task.Coro) error {
-		if r.located && r.sameLeaders(co) {
-			return nil
-		}
-		var names []string
-		for _, p := range r.partitions {
-			names = append(names, p.Topic)
-		}
-		r.located = true
-		topics, err := r.source.metadata(co, slices.Compact(names))
-		r.located = r.located && err == nil
-		byName := map[string]wire.TopicMeta{}
-		for _, t := range topics {
-			byName[t.Name] = t
-		}
-		for _, p := range r.partitions {
-			if t, asked := byName[p.Topic]; asked && err == nil {
-				r.route(p, t)
-			} else if err != nil && p.addr == "" {
-				r.fail(p, err)
+		topics, err := r.source.metadata(co, names)
+		if err == nil {
+			r.routeAll(topics)
+		} else {
+			for _, name := range names {
+				r.unlocated[name] = true
+			}
+			for _, p := range r.awake {
+				if p.addr == "" {
+					r.fail(p, err)
+				}
 			}
 		}
-		r.divide()
 		r.abandonDeposed()
 		r.pull()
 		return nil
 	}, func(error) { r.locating, r.locatedAt = r.locating-1, r.Now().Mono })
 }
 
-// sameLeaders finds out without naming a topic.
-func (r *runner) sameLeaders(co *task.Coro) bool {
-	var resp wire.MetadataResponse
-	r.source.next++ // as in metadata
-	return r.source.ask(co, new(wire.MetadataRequest), &resp) == nil && r.leadersKnow(resp.Index)
+// checkLeaders finds out, without naming a topic, whether partitions may rest on a deposed leader.
+func (r *runner) checkLeaders() {
+	r.checkedAt = r.Now().Mono
+	r.coroutines.Go(func(co *task.Coro) error {
+		var resp wire.MetadataResponse
+		r.source.next++ // as in metadata
+		err := r.source.ask(co, new(wire.MetadataRequest), &resp)
+		if err == nil {
+			r.source.brokers = resp.Nodes
+			co.Sleep(overdueAfter) // each session gets a newer response
+		}
+		r.locateAll = r.locateAll || err != nil || !r.leadersKnow(resp.Index)
+		return nil
+	}, func(error) {})
+}
+
+func (r *runner) routeAll(topics []wire.TopicMeta) {
+	routed := 0
+	for _, t := range topics {
+		_, partitions, _ := splitByTopic(r.partitions, t.Name)
+		routed += len(partitions)
+		for _, p := range partitions {
+			isNew := p.sourceMeta.ID == 0
+			r.route(p, t)
+			if !isNew {
+				continue
+			}
+			next := r.sessions[route{p.addr, r.placed[p.addr] % connectionsPerBroker}]
+			if next != nil && next.merged { // the first fetch would end it
+				r.placed[p.addr]++
+			}
+			p.routeNumber = r.placed[p.addr] % connectionsPerBroker
+			r.placed[p.addr]++
+		}
+	}
+	if 2*routed >= len(r.partitions) { // it may wake all
+		r.divide()
+	}
 }
 
 func (r *runner) route(p *partition, t wire.TopicMeta) {

@@ -31,19 +31,19 @@ func (p *partition) sourceID() wire.PartitionID {
 
 func (p *partition) lastSynced() int64 {
 	if p.restsIn != nil {
-		return max(p.syncedAt, p.restsIn.syncedAt)
+		return p.restsIn.syncedAt
 	}
 	return p.syncedAt
 }
 
-// mayRest reports whether the source watches f's position, and nothing else is left to do. The
-// trims of a handler's topic must be followed, and a watch can miss one.
+// mayRest reports whether the source watches f's position, and nothing else is left to do. A
+// handler's topic must first follow the source's trim, which waits for a cut.
 func (f fetched) mayRest() bool {
 	unmoved := f.result.CaughtUp(false) && f.result.Next == f.from && f.from == f.end && f.overlap == nil
 	if !unmoved || f.Error != "" || f.suspicion != nil || !f.current || f.fence != (fence{}) {
 		return false
 	}
-	return !isHandlerTopic(f.Topic) || f.replica.View().Log.Start() >= f.end
+	return !isHandlerTopic(f.Topic) || f.replica.View().Log.Start() >= f.result.LogStart
 }
 
 // rest follows a fetch whose results have been applied. If the session ends, it returns the partitions that rested in it.
@@ -53,10 +53,14 @@ func (r *runner) rest(to route, s *session, results []fetched) (roused []*partit
 	}
 	for _, f := range results {
 		s.activeAt = r.Now().Mono
+		if f.retired {
+			continue
+		}
 		// A locate may have ended during the fetch.
 		routed := f.addr == to.addr && f.sourceEpoch == f.fetchedEpoch && (s.merged || f.route() == to)
 		if routed && f.mayRest() && nextFence(r.image, f.ID, f.sourceMeta) == (fence{}) {
 			f.restsIn, s.resting[f.sourceID()] = s, f.partition
+			r.unlocated[f.Topic] = true // it may have changed before the source began to watch
 		} else if s.merged {
 			return r.endSession(s)
 		}
@@ -113,32 +117,33 @@ func (r *runner) claim(s *session, resp *wire.MirrorFetchResponse, sent int64) [
 	return claimed
 }
 
-// maybeMerge returns the partitions that a broker's first route takes over with the fetch that it is
+// maybeMerge returns the partitions that a broker's fullest route takes over with the fetch that it is
 // about to start, so that an idle broker gets one request at a time. Any change divides them again.
 func (r *runner) maybeMerge(to route) (taken []*partition) {
-	first := r.sessions[to]
-	if to.number != 0 || first == nil || first.merged || first.sequence == 0 {
+	own := r.sessions[to]
+	if own == nil || own.sequence == 0 {
 		return nil
 	}
-	var all []route
-	count := 0
-	for ; to.number < connectionsPerBroker; to.number++ {
-		s := r.sessions[to]
-		if len(r.routes[to]) > 0 || s != nil && r.Now().Mono-s.activeAt < mergeAfter {
+	var others []route
+	count := len(own.resting)
+	for n := range connectionsPerBroker {
+		other := route{to.addr, n}
+		s := r.sessions[other]
+		if len(r.routes[other]) > 0 || s != nil && (r.Now().Mono-s.activeAt < mergeAfter || len(s.resting) > len(own.resting)) {
 			return nil
 		}
-		if s != nil {
-			all, count = append(all, to), count+len(s.resting)
+		if s != nil && s != own {
+			others, count = append(others, other), count+len(s.resting)
 		}
 	}
 	if count > wire.MaxCount/2 {
 		return nil
 	}
-	for _, other := range all[1:] {
+	for _, other := range others {
 		taken, r.unused[other] = append(taken, r.endSession(r.sessions[other])...), true
 		delete(r.sessions, other)
 	}
-	first.merged = len(taken) > 0
+	own.merged = own.merged || len(taken) > 0
 	return taken
 }
 
@@ -158,13 +163,13 @@ func (r *runner) split(s *session, busy []*partition) {
 	r.pull()
 }
 
-// leadersKnow reports whether the source's leaders have its metadata up to index, and have ended
-// no session since the last locate. None of them was then deposed.
+// leadersKnow reports whether the source's leaders have its metadata up to index. They have then
+// ended the sessions of the partitions that they no longer led.
 func (r *runner) leadersKnow(index wire.Offset) bool {
-	for to, s := range r.sessions {
-		if s.index < index && (len(s.resting) > 0 || len(r.routes[to]) > 0) {
+	for _, s := range r.sessions {
+		if s.index < index && len(s.resting) > 0 {
 			return false
 		}
 	}
-	return r.located
+	return true
 }

@@ -36,9 +36,10 @@ func (s Source) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest, 
 		reply(nil, err)
 	}
 	respond := func() {
-		resp.Woken = f.Positions[len(req.Partitions):]
-		for _, r := range f.Results {
-			resp.Final = append(resp.Final, s.finalEnd(&r))
+		resp.Woken, resp.Quota = f.Positions[len(req.Partitions):], f.QuotaMessage()
+		for i := range f.Results {
+			s.rereadStart(&f.Results[i])
+			resp.Final = append(resp.Final, s.finalEnd(&f.Results[i]))
 		}
 		buf := resp.Pack(f.Results, req.Codec)
 		defer buf.Release()
@@ -51,6 +52,17 @@ func (s Source) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest, 
 		}
 	})
 	s.Data.Fetch(f)
+}
+
+// rereadStart adds a trim that came after r was read, but before the session began to watch.
+func (s Source) rereadStart(r *wire.FetchResult) {
+	if !r.CaughtUp(false) {
+		return
+	}
+	v, _, err := s.Data.Reader(wire.PartitionID{Topic: r.Topic, Partition: r.Partition})
+	if err == nil && v.Epoch == r.Epoch {
+		r.LogStart = max(r.LogStart, min(v.Start, r.Committed))
+	}
 }
 
 // finalEnd returns the end of a log that will not grow, or -1. Every later leader

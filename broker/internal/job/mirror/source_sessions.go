@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -21,13 +23,14 @@ const (
 	replicasFollowIn = 5 * time.Second
 )
 
-// A sourceSession is the source's side of a session. It ends with any change of a topic or of
-// the caller's rights, so only a change of a log has to wake a partition.
+// A sourceSession is the source's side of a session. It ends with any change of the metadata of its partitions
+// or of the caller's rights, so only a change of a log has to wake a partition.
 type sourceSession struct {
 	*dataplane.Session
 	rights          cut.Rights
 	seen            *coord.Image
 	beganAt, usedAt time.Duration
+	changedAt       map[wire.TopicID]time.Duration // of other topics, for replicasFollowIn
 }
 
 // sourceSessions holds the fetch sessions of other clusters' mirrors. It is safe for concurrent use.
@@ -60,25 +63,41 @@ func (all *sourceSessions) attach(f *dataplane.Fetch, req *wire.MirrorFetchReque
 		}
 		all.lastID++
 		key.id = all.lastID
-		all.byKey[key] = &sourceSession{Session: all.s.Data.NewSession(), rights: rights, seen: image, beganAt: now}
+		all.byKey[key] = &sourceSession{
+			Session: all.s.Data.NewSession(), rights: rights, seen: image, beganAt: now, changedAt: map[wire.TopicID]time.Duration{},
+		}
 	}
 	x := all.byKey[key]
-	if x == nil || all.s.Stale() || x.rights != rights || topicsDiffer(x.seen, image) || x.Attach(f, req.Sequence) != nil {
+	if x == nil || all.s.Stale() || x.rights != rights || !x.follow(image, req.Partitions, now) || x.Attach(f, req.Sequence) != nil {
 		all.remove(key)
 		return 0
 	}
-	x.seen, x.usedAt = image, now
+	x.usedAt = now
 	if now-x.beganAt > replicasFollowIn {
 		x.StopRechecks()
 	}
 	return key.id
 }
 
-func topicsDiffer(old, image *coord.Image) bool {
-	for range image.TopicChanges(old) {
-		return true
+// follow moves x to image, and reports whether it can go on with a request for the named positions.
+func (x *sourceSession) follow(image *coord.Image, named []wire.FetchPartition, now time.Duration) bool {
+	maps.DeleteFunc(x.changedAt, func(_ wire.TopicID, at time.Duration) bool { return now-at > replicasFollowIn })
+	for c := range image.Changes(x.seen) {
+		if x.Watches(c.ID) {
+			return false
+		}
+		x.changedAt[c.ID.Topic] = now
 	}
-	return false
+	for id := range tier.Changed(x.seen, image) { // a trim of tiered records wakes no watch
+		if t := image.TopicByID(id.Topic); t != nil && isHandlerTopic(t.Name) && x.Watches(id) {
+			return false
+		}
+	}
+	x.seen = image
+	return !slices.ContainsFunc(named, func(q wire.FetchPartition) bool {
+		_, changed := x.changedAt[q.Topic]
+		return changed
+	})
 }
 
 func (all *sourceSessions) remove(key sessionKey) {

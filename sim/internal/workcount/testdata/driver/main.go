@@ -15,7 +15,11 @@ import (
 func main() {
 	size, err := strconv.Atoi(os.Args[1])
 	must(err)
-	report := clustersim.RunPopulated(size, func(phase string, run func()) {
+	workload := clustersim.RunPopulated
+	if os.Getenv("WORKLOAD") == "mirrored" {
+		workload = clustersim.RunMirrored
+	}
+	report := workload(size, func(phase string, run func()) {
 		dir := filepath.Join(os.Args[2], phase)
 		must(os.Mkdir(dir, 0o700))
 		must(coverage.ClearCounters())
