@@ -210,7 +210,7 @@ func (g *group) setOffset(id wire.PartitionID, o offset) {
 		g.unsetOffset(id)
 		g.shard.bytes += o.size()
 	}
-	g.offsets[id] = o
+	g.offsets[id], g.snapshot = o, nil
 	g.lastUsed = max(g.lastUsed, o.time)
 }
 
@@ -219,6 +219,7 @@ func (g *group) unsetOffset(id wire.PartitionID) (existed bool) {
 	old, existed := g.offsets[id]
 	if existed {
 		delete(g.offsets, id)
+		g.snapshot = nil
 		g.shard.bytes -= old.size()
 	}
 	return existed

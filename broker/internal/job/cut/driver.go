@@ -1,6 +1,7 @@
 package cut
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -65,6 +67,7 @@ type driver struct {
 	nodes []wire.NodeID
 	found findings // of all brokers
 	parts [][]byte
+	reuse reuse
 }
 
 func (d *driver) scope(image *coord.Image) scope {
@@ -99,13 +102,15 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 	d.time, d.token = d.s.Node.Now().Wall, d.s.NewID()
 	before := d.s.Node.Image()
 	covered := d.scope(before)
-	leaders := slices.Collect(covered.leaderships(before))
 	next := &session{id: d.token, user: userOf(d.who), basis: newBasis(d.who, before, covered, d.req.Topics, d.s.Node.Now().Mono)}
 	old := d.s.sessions.use(d.req.Since, d.who, d.s.Node.Now().Mono)
 	if old != nil {
 		next.basis.inherit(&old.basis)
 	}
-	for _, l := range leaders {
+	if old != nil && d.req.Paged && old.basis.rights == next.basis.rights && before.Level() >= feature.LargeCuts {
+		d.reuse = newReuse(old)
+	}
+	for l := range covered.leaderships(before) {
 		if l.leader == wire.NoNode {
 			return nil, busy("a partition or a coordinator has no leader; see `teralog cluster health` there")
 		}
@@ -120,7 +125,7 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 		return nil, err
 	}
 	after := d.s.Node.Image()
-	if now := d.scope(after); !slices.Equal(slices.Collect(now.leaderships(after)), leaders) || !slices.Equal(now.Routes, covered.Routes) {
+	if d.overtaken(covered, before, after) {
 		return nil, busy("a topic or a leader changed during the cut")
 	}
 	resp := Response{Time: d.time}
@@ -140,6 +145,22 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 	defer d.s.expireSessions()
 	next.usedAt = d.s.Node.Now().Mono
 	return d.respondPaged(resp, parts, old, next)
+}
+
+// overtaken reports whether a cut that began in before would have another scope or other leaders in after.
+func (d *driver) overtaken(covered scope, before, after *coord.Image) bool {
+	if now := d.scope(after); !slices.Equal(now.Topics, covered.Topics) || !slices.Equal(now.Routes, covered.Routes) {
+		return true
+	}
+	logs := covered.logs()
+	sameLeader := func(a, b *coord.Partition) bool { return a.Leader == b.Leader && a.LeaderEpoch == b.LeaderEpoch }
+	for old, t := range after.TopicChanges(before) {
+		_, read := slices.BinarySearch(logs, cmp.Or(t, old).ID)
+		if read && (old == nil || t == nil || !slices.EqualFunc(old.States, t.States, sameLeader)) {
+			return true
+		}
+	}
+	return false
 }
 
 func (d *driver) runRounds(co *task.Coro, first order) error {
@@ -162,8 +183,15 @@ func (d *driver) broadcast(co *task.Coro, o order) error {
 		limit = callTimeout
 	}
 	return task.Each(co, len(d.nodes), d.nodes, func(co *task.Coro, node wire.NodeID) error {
+		req := req
+		if o.Round == finish && d.reuse.old != nil {
+			req = NewRequest(step, o, d.reuse.offer(node))
+		}
 		var found findings
 		parts, err := Call(co, d.s.Node.Net(), node, limit, req, &found)
+		if o.Round == finish {
+			d.reuse.received(node, found.Kept, parts)
+		}
 		d.found.Releases = append(d.found.Releases, found.Releases...)
 		d.found.Backlogs = append(d.found.Backlogs, found.Backlogs...)
 		d.parts = append(d.parts, parts...)
@@ -188,13 +216,14 @@ func (d *driver) permittedParts(image *coord.Image, covered scope) (parts [][]by
 			parts = append(parts, encoded)
 		}
 	}
+	undrainable := map[wire.TopicID]bool{} // has every routed topic
+	for _, r := range covered.Routes {
+		undrainable[r.Target] = undrainable[r.Target] || !d.who.May(wire.OpAlterConfigs, wire.ResourceTopic, image.TopicByID(r.Source.Topic).Name)
+	}
 	for _, id := range covered.Topics {
 		t := image.TopicByID(id)
 		p := Part{Kind: TopicPart, Topic: id, Name: t.Name, Hidden: hidden[id], Sealed: t.Config.Mirror == coord.MirrorSealed}
-		p.Routed = slices.ContainsFunc(covered.Routes, func(r delay.Route) bool { return r.Target == id })
-		p.Undrainable = slices.ContainsFunc(covered.Routes, func(r delay.Route) bool {
-			return r.Target == id && !d.who.May(wire.OpAlterConfigs, wire.ResourceTopic, image.TopicByID(r.Source.Topic).Name)
-		})
+		p.Undrainable, p.Routed = undrainable[id]
 		p.Lineage = Losses(t)
 		p.Volatile = t.Config.Cleanup.Compacts() || isHandlerTopic(t.Name)
 		parts = append(parts, p.Encode())
@@ -228,67 +257,29 @@ func tooLarge(what string, limit int64) error {
 
 var errTooLarge = tooLarge("a cut", MaxBytes)
 
-// A delta leads from the caller's parts to those of a cut.
-type delta struct {
-	kept    []byte // see Response
-	changed [][]byte
-	hashes  []Hash // of the kept parts, then of the changed ones
-}
-
-func newDelta(have []Hash, parts [][]byte) delta {
-	index := make(map[Hash]int, len(have))
-	for i, h := range have {
-		index[h] = i
-	}
-	d := delta{kept: make([]byte, len(have)), hashes: make([]Hash, 0, len(parts))}
-	var added []Hash
-	for _, p := range parts {
-		h := HashOf(p)
-		if i, ok := index[h]; ok {
-			d.kept[i] = 1
-		} else {
-			d.changed, added = append(d.changed, p), append(added, h)
-		}
-	}
-	for i, h := range have {
-		if d.kept[i] == 1 {
-			d.hashes = append(d.hashes, h)
-		}
-	}
-	d.hashes = append(d.hashes, added...)
-	return d
-}
-
-func (r *Request) hashes() (all []Hash) {
-	for h := range slices.Chunk(r.Have, len(Hash{})) {
-		all = append(all, Hash(h))
-	}
-	return all
-}
-
 func (d *driver) respond(resp Response, parts [][]byte) (*wire.MirrorCutResponse, error) {
 	if sizeOf(parts) > MaxBytes {
 		return nil, errTooLarge
 	}
-	delta := newDelta(d.req.hashes(), parts)
+	delta := newDelta(splitHashes(d.req.Have), nil, parts)
 	resp.Kept = delta.kept
 	return NewResponse(resp, delta.changed...), nil
 }
 
 // respondPaged replaces the session old, which may be nil, by next.
 func (d *driver) respondPaged(resp Response, parts [][]byte, old, next *session) (*wire.MirrorCutResponse, error) {
-	size, have := sizeOf(parts), d.req.hashes()
+	size, have := sizeOf(parts)+d.reuse.size, splitHashes(d.req.Have)
 	if size > maxPagedBytes {
 		return nil, tooLarge("a cut", maxPagedBytes)
 	}
 	if old != nil {
 		have = old.hashes
 	}
-	delta := newDelta(have, parts)
-	next.hashes, next.unsent = delta.hashes, delta.changed
+	delta := newDelta(have, d.reuse.kept, parts)
+	next.hashes, next.senders, next.unsent = delta.hashes, d.reuse.senders(delta), delta.changed
 	page := next.nextPage()
 	if !d.s.sessions.replace(old, next) {
-		if size > MaxBytes {
+		if size > MaxBytes || d.reuse.size > 0 {
 			return nil, errTooMany
 		}
 		return d.respond(resp, parts)

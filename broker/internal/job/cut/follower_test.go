@@ -20,6 +20,7 @@ type fakeSource struct {
 	old         bool // it knows no sessions
 	loses       int  // the number of the call whose response is lost
 	calls, cuts int
+	collected   int // parts that the leaders sent for the last cut
 	bytes       int // in both directions
 }
 
@@ -35,7 +36,9 @@ func (s *fakeSource) ask(action uint8, body, result any) (_ [][]byte, err error)
 	default:
 		s.cuts++
 		next := &session{id: wire.UUID(HashOf(fmt.Append(nil, s.cuts)))}
-		resp, err = d.respondPaged(Response{}, s.parts, s.sessions.use(d.req.Since, nil, 0), next)
+		old := s.sessions.use(d.req.Since, nil, 0)
+		s.collect(&d, old)
+		resp, err = d.respondPaged(Response{}, d.parts, old, next)
 	}
 	s.calls++
 	if err != nil || s.calls == s.loses {
@@ -47,6 +50,27 @@ func (s *fakeSource) ask(action uint8, body, result any) (_ [][]byte, err error)
 	}
 	s.bytes += len(req.Body) + size
 	return Decode(resp.Body, resp.Data, result)
+}
+
+// collect does the last round with three leaders, which swap their parts at every tenth cut.
+func (s *fakeSource) collect(d *driver, old *session) {
+	if old != nil {
+		d.reuse = newReuse(old)
+	}
+	var shares [3][][]byte
+	for _, p := range s.parts {
+		node := (int(HashOf(p)[0]) + s.cuts/10) % len(shares)
+		shares[node] = append(shares[node], p)
+	}
+	for node, parts := range shares {
+		share := newDelta(splitHashes(d.reuse.offer(wire.NodeID(node))), nil, parts)
+		d.reuse.received(wire.NodeID(node), share.kept, share.changed)
+		d.parts = append(d.parts, share.changed...)
+	}
+	s.collected = len(d.parts)
+	if got, want := sizeOf(d.parts)+d.reuse.size, sizeOf(s.parts); got != want {
+		s.t.Fatalf("the cut counts as %d bytes, want %d", got, want)
+	}
 }
 
 // take expects f to get the source's parts, and returns the traffic.
@@ -71,7 +95,7 @@ func TestFollowerSurvivesLostResponsesAndSessions(t *testing.T) {
 	s, f, rnd := &fakeSource{t: t}, new(Follower), rand.New(rand.NewPCG(1, 2))
 	for n := range 3000 { // lost responses fill the sessions
 		s.parts = slices.DeleteFunc(s.parts, func([]byte) bool { return rnd.IntN(10) == 0 })
-		s.parts = slices.Insert(s.parts, rnd.IntN(len(s.parts)+1), (&Part{Lineage: int64(n)}).Encode())
+		s.parts = slices.Insert(s.parts, rnd.IntN(len(s.parts)+1), (&Part{Kind: Kind(n % 5), Lineage: int64(n)}).Encode())
 		s.old, s.loses = rnd.IntN(10) == 0, s.calls+rnd.IntN(5)
 		if rnd.IntN(300) == 0 {
 			s.sessions.expire(sessionLifetime)
@@ -79,6 +103,21 @@ func TestFollowerSurvivesLostResponsesAndSessions(t *testing.T) {
 		s.take(f, Request{Paged: rnd.IntN(10) > 0})
 		if len(s.sessions) > maxRequests {
 			t.Fatalf("%d sessions", len(s.sessions))
+		}
+	}
+}
+
+func TestLeadersSendOnlyChangesAndDelays(t *testing.T) {
+	s, f := &fakeSource{t: t}, new(Follower)
+	for n := range 300 {
+		s.parts = append(s.parts, (&Part{Kind: EndsPart + Kind(n%2), Lineage: int64(n)}).Encode())
+	}
+	s.parts = append(s.parts, (&Part{Kind: DelaysPart}).Encode(), (&Part{Kind: UntakenPart}).Encode())
+	for n := 1; n < 20; n++ {
+		s.parts[n] = (&Part{Kind: EndsPart, Topic: wire.TopicID(n)}).Encode()
+		s.take(f, Request{Paged: true})
+		if whole := n == 1 || n == 10; !whole && s.collected != 3 {
+			t.Errorf("cut %d: the leaders sent %d parts, want 3", n, s.collected)
 		}
 	}
 }

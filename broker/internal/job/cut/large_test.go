@@ -22,8 +22,10 @@ type LargeSource struct {
 	h       *nodetest.Host
 	image   *coord.Image
 	service Service
+	reuse   reuse
 	survey  *wire.MirrorCutRequest
-	groups  [LargeBrokers][]Part
+	groups  [LargeBrokers][]groupSnapshot
+	offers  [LargeBrokers][]byte
 	shares  [LargeBrokers]*wire.MirrorCutResponse
 	written map[wire.PartitionID]wire.Offset
 }
@@ -53,7 +55,7 @@ func NewLargeSource(t testing.TB) *LargeSource {
 		for i := range 10 {
 			group := n/20*10 + i
 			shard := &s.groups[group%16]
-			*shard = append(*shard, Part{Kind: GroupPart, Topic: id, Name: fmt.Sprint("billing-service-", group), Offsets: offsets})
+			*shard = append(*shard, groupSnapshot{fmt.Sprint("billing-service-", group), offsets})
 		}
 	}
 	s.survey = NewRequest(step, order{Scope: scope{Topics: slices.Sorted(slices.Values(s.Request.Topics))}})
@@ -73,7 +75,7 @@ func (s *LargeSource) Lead() {
 		var o order
 		_, err := Decode(s.survey.Body, nil, &o)
 		s.h.Must(err)
-		h := &share{topics: map[wire.TopicID]bool{}, parts: slices.Clone(s.groups[i])}
+		h := &share{topics: map[wire.TopicID]bool{}, groups: s.groups[i]}
 		for _, id := range o.Scope.Topics {
 			h.topics[id] = true
 		}
@@ -83,9 +85,9 @@ func (s *LargeSource) Lead() {
 				h.partitions = append(h.partitions, &partition{leadership: l, at: End{Partition: l.id.Partition, Start: 1 << 30, Stable: end, End: end}})
 			}
 		}
-		s.shares[i], err = h.respond()
+		s.shares[i], err = h.respond(splitHashes(s.offers[i]))
 		s.h.Must(err)
-		s.PeerBytes += len(s.survey.Body) + len(s.shares[i].Data)
+		s.PeerBytes += len(s.survey.Body) + len(s.offers[i]) + len(s.shares[i].Body) + len(s.shares[i].Data)
 	}
 }
 
@@ -94,23 +96,31 @@ func (s *LargeSource) Drive(req *wire.MirrorCutRequest) *wire.MirrorCutResponse 
 	if req.Action == readMore {
 		return NewResponse(nil, s.service.sessions[0].nextPage()...)
 	}
-	d := &driver{s: &s.service}
+	d := &driver{s: &s.service, reuse: s.reuse}
 	_, err := Decode(req.Body, nil, &d.req)
 	s.h.Must(err)
 	slices.Sort(d.req.Topics)
-	var covered scope
-	for range 2 { // before and after the rounds
-		covered = d.scope(s.image)
-		_ = slices.Collect(covered.leaderships(s.image))
+	covered := d.scope(s.image)
+	for l := range covered.leaderships(s.image) {
+		if !slices.Contains(d.nodes, l.leader) {
+			d.nodes = append(d.nodes, l.leader)
+		}
 	}
+	d.overtaken(covered, s.image, s.image)
 	next := &session{id: s.h.NewID(), basis: newBasis(nil, s.image, covered, d.req.Topics, 0)}
 	s.survey = NewRequest(step, order{Scope: covered})
-	for _, share := range s.shares {
-		parts, err := Decode(share.Body, share.Data, nil)
+	for i, share := range s.shares {
+		var found findings
+		parts, err := Decode(share.Body, share.Data, &found)
 		s.h.Must(err)
+		d.reuse.received(wire.NodeID(i+1), found.Kept, parts)
 		d.parts = append(d.parts, parts...)
 	}
 	resp, err := d.respondPaged(Response{}, d.permittedParts(s.image, covered), s.service.sessions.use(d.req.Since, nil, 0), next)
 	s.h.Must(err)
+	s.reuse = newReuse(next) // for the next cut
+	for i := range s.offers {
+		s.offers[i] = s.reuse.offer(wire.NodeID(i + 1))
+	}
 	return resp
 }

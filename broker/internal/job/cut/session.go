@@ -15,12 +15,13 @@ const (
 
 // A session is what a broker remembers of the last cut that it has taken for a mirror.
 type session struct {
-	id     wire.UUID
-	user   string
-	usedAt time.Duration
-	hashes []Hash // in the order of the Follower's parts
-	unsent [][]byte
-	basis  basis
+	id      wire.UUID
+	user    string
+	usedAt  time.Duration
+	hashes  []Hash   // in the order of the Follower's parts
+	senders []sender // likewise
+	unsent  [][]byte
+	basis   basis
 }
 
 func userOf(who *admission.Caller) string {
@@ -45,7 +46,7 @@ func (x *session) nextPage() [][]byte {
 }
 
 func (x *session) bytes() int {
-	return len(x.hashes)*len(Hash{}) + 8*len(x.basis.topics) + sizeOf(x.unsent)
+	return len(x.hashes)*len(Hash{}) + 8*(len(x.senders)+len(x.basis.topics)) + sizeOf(x.unsent)
 }
 
 type sessions []*session

@@ -50,6 +50,8 @@ type order struct {
 type findings struct {
 	Releases []wire.Batch    `json:",omitempty"` // headers
 	Backlogs []delay.Backlog `json:",omitempty"`
+
+	Kept []byte `json:",omitempty"` // only to the driver; see reuse
 }
 
 // A share is one broker's work on one cut.
@@ -67,9 +69,15 @@ type share struct {
 	partitions []*partition             // likewise, of users' topics; in order
 	byID       map[wire.PartitionID]*partition
 
-	parts        []Part
+	groups       []groupSnapshot
+	parts        []Part // of delays
 	found        findings
 	unreplicated atomic.Int32 // snapshots of delay shards
+}
+
+type groupSnapshot struct {
+	name    string
+	offsets []wire.GroupOffset
 }
 
 type partition struct {
@@ -89,7 +97,8 @@ func (p *partition) check(v *repl.View) error {
 
 func (s *Service) step(co *task.Coro, req *wire.MirrorCutRequest) (*wire.MirrorCutResponse, error) {
 	var o order
-	if _, err := Decode(req.Body, nil, &o); err != nil {
+	data, err := Decode(req.Body, req.Data, &o)
+	if err != nil {
 		return nil, err
 	}
 	if o.Round == survey {
@@ -115,7 +124,7 @@ func (s *Service) step(co *task.Coro, req *wire.MirrorCutRequest) (*wire.MirrorC
 	if err := h.release(co); err != nil || o.Round == cancel {
 		return NewResponse(nil), err
 	}
-	return h.finish(co, o.Found.Backlogs)
+	return h.finish(co, o.Found.Backlogs, splitHashes(slices.Concat(data...)))
 }
 
 // survey notes the log starts before the cut, so no trim that rests on a later commit has moved them.
@@ -196,21 +205,10 @@ func (h *share) noteGroups(co *task.Coro, n int32) error {
 		t := h.image.Topic(group) // redrives keep their progress under the topic's name
 		return len(h.scope.Groups) > 0 && wire.IsDeadLetterTopic(group) && t != nil && h.topics[t.ID]
 	}
-	var parts []Part
-	visit := func(group string, offsets []wire.GroupOffset) {
-		for len(offsets) > 0 {
-			topic, n := offsets[0].ID.Topic, 1
-			for n < len(offsets) && offsets[n].ID.Topic == topic {
-				n++
-			}
-			if h.topics[topic] {
-				parts = append(parts, Part{Kind: GroupPart, Topic: topic, Name: group, Offsets: offsets[:n]})
-			}
-			offsets = offsets[n:]
-		}
-	}
+	var groups []groupSnapshot
+	visit := func(group string, offsets []wire.GroupOffset) { groups = append(groups, groupSnapshot{group, offsets}) }
 	err := co.Wait(func(done func(error)) { h.s.Coordinators.Groups.Snapshot(n, wanted, visit, done) })
-	h.parts = append(h.parts, parts...)
+	h.groups = append(h.groups, groups...)
 	return err
 }
 
@@ -284,7 +282,7 @@ func (h *share) release(co *task.Coro) error {
 	return cmp.Or(commits, releases)
 }
 
-func (h *share) finish(co *task.Coro, backlogs []delay.Backlog) (*wire.MirrorCutResponse, error) {
+func (h *share) finish(co *task.Coro, backlogs []delay.Backlog, have []Hash) (*wire.MirrorCutResponse, error) {
 	if err := h.awaitReplication(co); err != nil {
 		return nil, err
 	}
@@ -293,29 +291,56 @@ func (h *share) finish(co *task.Coro, backlogs []delay.Backlog) (*wire.MirrorCut
 			return nil, busy("a delay topic: %v; see `teralog cluster health` there", err)
 		}
 	}
-	return h.respond()
+	return h.respond(have)
 }
 
-func (h *share) respond() (*wire.MirrorCutResponse, error) {
-	for i, p := range h.partitions {
-		if !h.topics[p.id.Topic] {
-			continue
+// allParts yields the share's parts. Each is valid until the next.
+func (h *share) allParts(yield func(*Part) bool) {
+	var p Part
+	for _, g := range h.groups {
+		for rest := g.offsets; len(rest) > 0; rest = rest[len(p.Offsets):] {
+			topic, n := rest[0].ID.Topic, 1
+			for n < len(rest) && rest[n].ID.Topic == topic {
+				n++
+			}
+			p = Part{Kind: GroupPart, Topic: topic, Name: g.name, Offsets: rest[:n]}
+			if h.topics[topic] && !yield(&p) {
+				return
+			}
 		}
-		if i == 0 || h.partitions[i-1].id.Topic != p.id.Topic {
-			h.parts = append(h.parts, Part{Kind: EndsPart, Topic: p.id.Topic})
-		}
-		last := &h.parts[len(h.parts)-1]
-		last.Ends = append(last.Ends, p.at)
 	}
-	encoded, size := make([][]byte, len(h.parts)), 0
-	for i, p := range h.parts {
-		encoded[i] = p.Encode()
-		size += len(encoded[i]) + binary.MaxVarintLen32
+	for i := range h.parts {
+		if !yield(&h.parts[i]) {
+			return
+		}
+	}
+	for rest := h.partitions; len(rest) > 0; {
+		p = Part{Kind: EndsPart, Topic: rest[0].id.Topic, Ends: p.Ends[:0]}
+		for ; len(rest) > 0 && rest[0].id.Topic == p.Topic; rest = rest[1:] {
+			p.Ends = append(p.Ends, rest[0].at)
+		}
+		if h.topics[p.Topic] && !yield(&p) {
+			return
+		}
+	}
+}
+
+// respond leaves out the parts that the driver has. The limit includes them, since it may lose them.
+func (h *share) respond(have []Hash) (*wire.MirrorCutResponse, error) {
+	var encoded [][]byte
+	size := 0
+	for p := range h.allParts {
+		b := p.Encode()
+		encoded, size = append(encoded, b), size+len(b)+binary.MaxVarintLen32
 		if size > maxShareBytes {
 			return nil, tooLarge("one broker's share of a cut", maxShareBytes)
 		}
 	}
-	return NewResponse(nil, encoded...), nil
+	if len(have) == 0 {
+		return NewResponse(nil, encoded...), nil
+	}
+	d := newDelta(have, nil, encoded)
+	return NewResponse(findings{Kept: d.kept}, d.changed...), nil
 }
 
 func (h *share) awaitReplication(co *task.Coro) error {
