@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -19,6 +20,8 @@ import (
 type offsetCopier struct {
 	k                         *keeper
 	copied                    map[string][]wire.GroupOffset // by group
+	topics                    map[wire.TopicID]copiedTopic  // by local id; those that copied is made of
+	refused                   []string                      // groups
 	version                   int64                         // of the record, for copied
 	dueAt, recopyAt, copiedAt time.Duration
 	// All offsets of that base were committed under that setup; zero: some are missing.
@@ -43,22 +46,75 @@ func (c *offsetCopier) step(co *task.Coro) {
 	if c.copied != nil && base == c.doneBase && under == c.doneUnder {
 		return
 	}
-	offsets := k.groupOffsets()
-	groups := len(offsets)
-	if c.problem = commitOffsets(co, r, k.base.Number, offsets, c.copied); c.problem != nil {
-		offsets = nil // some may have been stored
+	due := c.dueGroups(k.covered())
+	offsets := offsetsOf(k.covered(), func(group string) bool { return due[group] })
+	tried := slices.Collect(maps.Keys(offsets))
+	c.doneUnder = setup{}
+	if c.problem = commitOffsets(co, r, base, offsets, c.copied); c.problem != nil {
+		c.copied = nil // some may have been stored
+		return
 	}
-	c.copied, c.doneUnder = offsets, setup{}
-	if len(offsets) == groups {
+	for group := range due {
+		delete(c.copied, group)
+	}
+	maps.Copy(c.copied, offsets)
+	c.refused = slices.DeleteFunc(tried, func(group string) bool { return offsets[group] != nil })
+	if len(c.refused) == 0 {
 		c.doneBase, c.doneUnder = base, under
 	}
 }
 
+// A copiedTopic is all that the offsets in one copy depend on.
+type copiedTopic struct {
+	parts      []*cut.Part
+	partitions int
+}
+
+// dueGroups returns the groups whose offsets may differ from the copied ones. The caller must
+// bring those up to date, or set copied to nil.
+func (c *offsetCopier) dueGroups(covered iter.Seq2[link, *standby.Topic]) map[string]bool {
+	if c.copied == nil {
+		c.copied, c.topics = map[string][]wire.GroupOffset{}, nil
+	}
+	due, outdated := map[string]bool{}, c.topics
+	add := func(t copiedTopic) {
+		for _, p := range t.parts {
+			if p.Kind == cut.GroupPart {
+				due[p.Name] = true
+			}
+		}
+	}
+	c.topics = make(map[wire.TopicID]copiedTopic, len(outdated))
+	for l, t := range covered {
+		old, now := outdated[t.Local], copiedTopic{t.Parts, len(l.topic.States)}
+		c.topics[t.Local] = now
+		if old.partitions == now.partitions && slices.Equal(old.parts, now.parts) {
+			delete(outdated, t.Local)
+		} else {
+			add(now)
+		}
+	}
+	for _, t := range outdated {
+		add(t)
+	}
+	for _, group := range c.refused {
+		due[group] = true
+	}
+	return due
+}
+
 // groupOffsets returns the base's offsets in the copies, by group.
 func (k *keeper) groupOffsets() map[string][]wire.GroupOffset {
+	return offsetsOf(k.covered(), func(string) bool { return true })
+}
+
+func offsetsOf(covered iter.Seq2[link, *standby.Topic], wanted func(group string) bool) map[string][]wire.GroupOffset {
 	all := map[string][]wire.GroupOffset{}
-	for l, t := range k.covered() {
+	for l, t := range covered {
 		for _, p := range t.Parts {
+			if p.Kind != cut.GroupPart || !wanted(p.Name) {
+				continue
+			}
 			for _, o := range p.Offsets {
 				if n := o.ID.Partition; int(n) < len(l.topic.States) {
 					o.ID, o.Epoch = t.Copy(n), wire.NoEpoch

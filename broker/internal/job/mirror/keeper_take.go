@@ -3,6 +3,7 @@ package mirror
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
@@ -227,9 +228,15 @@ func (t *taker) keepMirrored(c *standby.Cut, r *runner) error {
 
 // servesGroupOf reports whether a topic holds retries or dead letters of a group in the cut.
 func servesGroupOf(c *standby.Cut, name string) bool {
-	for t, p := range c.Parts() {
-		if p.Kind == cut.GroupPart && (name == wire.DeadLetterTopic(p.Name) || name == wire.RetryTopic(p.Name, t.Name)) {
-			return true
+	letters := wire.IsDeadLetterTopic(name)
+	for _, t := range c.Topics {
+		if !letters && !strings.Contains(name, sourcePart(t.Name)) { // saves a hash for each group
+			continue
+		}
+		for _, p := range t.Parts {
+			if p.Kind == cut.GroupPart && (name == wire.DeadLetterTopic(p.Name) || !letters && name == wire.RetryTopic(p.Name, t.Name)) {
+				return true
+			}
 		}
 	}
 	return false

@@ -66,9 +66,10 @@ func (h handlerTopics) mirroredHandlers(image *coord.Image) (all []handler) {
 	}
 	for _, name := range names {
 		var guesses []string
-		words := strings.Split(name, ".")
-		for i := 2; i < len(words)-1 && wire.IsRetryTopic(name) && !proven[name]; i++ {
-			part, rest := strings.Join(words[1:i], "."), strings.Join(words[i:len(words)-1], ".")
+		for part, rest := range readings(name) {
+			if proven[name] {
+				break
+			}
 			for _, source := range append([]string{rest}, sources[rest]...) {
 				for _, group := range append([]string{part}, r.Groups...) {
 					if wire.RetryTopic(group, source) == name {

@@ -53,7 +53,7 @@ func (r *round) copyOrigins(co *task.Coro, t wire.TopicMeta, local *coord.Topic)
 // originsToCopy leaves out invalid names. A retry topic whose source is mirrored inherits an unknown
 // origin from there, so that an allowance with the source's name suffices for a handler.
 func originsToCopy(d wire.TopicDescription, mirrored []wire.TopicMeta) []string {
-	inherits := wire.IsRetryTopic(d.Name) && slices.ContainsFunc(mirrored, func(t wire.TopicMeta) bool {
+	inherits := wire.IsRetryTopic(d.Name) && slices.Contains(d.Origins, wire.Wildcard) && slices.ContainsFunc(mirrored, func(t wire.TopicMeta) bool {
 		return slices.Contains(d.Origins, t.Name) && strings.Contains(d.Name, "."+t.Name+".")
 	})
 	return slices.DeleteFunc(d.Origins, func(origin string) bool {

@@ -111,5 +111,6 @@ func alteredCopies(rec record, old, image *coord.Image) (altered []link, ok bool
 			}
 		}
 	}
+	// The origins of a retry topic need a listing of the source.
 	return altered, !slices.ContainsFunc(altered, func(l link) bool { return wire.IsRetryTopic(l.topic.Name) })
 }

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -69,21 +70,12 @@ type handlerTopics struct{ r *round }
 // dead-letter topics that all lacks. The hash in a retry topic's name proves whose it is.
 func (h handlerTopics) addHandlerTopics(groups []string, all []wire.TopicMeta, others map[string]wire.TopicMeta) (missing []string) {
 	r := h.r
-	listed, prefixes := map[string]bool{}, map[string]bool{}
+	listed, readers := map[string]bool{}, possibleReaders(groups, all)
 	for _, t := range all {
 		listed[t.Name] = true
-		for i, c := range t.Name {
-			if c == '.' && wire.IsRetryTopic(t.Name) {
-				prefixes[t.Name[:i+1]] = true
-			}
-		}
 	}
-	groups = slices.DeleteFunc(groups, func(group string) bool { // saves a hash for each topic
-		name := wire.RetryTopic(group, "")
-		return !prefixes[name[:strings.LastIndexByte(name, '.')]]
-	})
 	for i := 0; i < len(r.topics); i++ { // it grows, and a handler may consume dead letters
-		for _, group := range groups {
+		for _, group := range readers[sourcePart(r.topics[i].Name)] {
 			retries := wire.RetryTopic(group, r.topics[i].Name)
 			if !listed[retries] {
 				continue
@@ -99,6 +91,41 @@ func (h handlerTopics) addHandlerTopics(groups []string, all []wire.TopicMeta, o
 		}
 	}
 	return missing
+}
+
+// possibleReaders returns, by sourcePart and in order, those of the groups that a retry topic's name may
+// pair with it. Trying the hash of every group and topic would take minutes in a large cluster.
+func possibleReaders(groups []string, all []wire.TopicMeta) map[string][]string {
+	byPart, readers := map[string][]string{}, map[string][]string{}
+	for _, group := range groups {
+		part := groupPart(group)
+		byPart[part] = append(byPart[part], group)
+	}
+	for _, t := range all {
+		for group, source := range readings(t.Name) {
+			readers[source] = append(readers[source], byPart[group]...)
+		}
+	}
+	for source, some := range readers {
+		slices.Sort(some)
+		readers[source] = slices.Compact(some)
+	}
+	return readers
+}
+
+// readings yields each groupPart and sourcePart that the name of a retry topic can stand for.
+func readings(name string) iter.Seq2[string, string] {
+	return func(yield func(string, string) bool) {
+		if !wire.IsRetryTopic(name) {
+			return
+		}
+		words := strings.Split(name, ".")
+		for i := 2; i < len(words)-1; i++ {
+			if !yield(strings.Join(words[1:i], "."), strings.Join(words[i:len(words)-1], ".")) {
+				return
+			}
+		}
+	}
 }
 
 // copiedElsewhere reports whether t is left to another mirror, which has other topics
