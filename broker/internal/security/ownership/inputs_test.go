@@ -3,6 +3,7 @@ package ownership
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"strings"
@@ -82,5 +83,31 @@ func TestOrdinaryChangesKeepTheIndex(t *testing.T) {
 	h.Must(h.Submit(coord.Put{Ops: []coord.Op{{Table: backupTable, Key: stateKey}}}))
 	if NewIndex(h.Node.Image(), old).stored != old.stored {
 		t.Error("the index was built again")
+	}
+}
+
+// BenchmarkRebuild is what each step of a new handler costs a broker, among 20,000 topics and 1,000 other handlers.
+func BenchmarkRebuild(b *testing.B) {
+	h := nodetest.New(b)
+	image := h.Node.Image()
+	apply := func(cmd coord.Command) {
+		next, err := image.Preview(cmd, h.Now())
+		h.Must(err)
+		image = next
+	}
+	for n := range 18_000 {
+		name := fmt.Sprint("orders-", n)
+		apply(coord.CreateTopic{Name: name, Partitions: 1})
+		for n < 1000 {
+			cmd, err := Next(image, name, name)
+			h.Must(err)
+			if cmd == nil {
+				break
+			}
+			apply(cmd)
+		}
+	}
+	for b.Loop() {
+		NewIndex(image, nil)
 	}
 }
