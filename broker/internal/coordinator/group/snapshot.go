@@ -10,22 +10,23 @@ func (c *Coordinator) Snapshot(
 ) {
 	c.runtime.DoAt(n, func(s *machine) {
 		for _, g := range sortedValues(s.groups) {
-			if !g.temporary && wanted(g.name) {
-				visit(g.name, snapshotOf(g))
+			if g.temporary || !wanted(g.name) {
+				continue
 			}
+			if g.snapshot == nil { // it is kept, since transactions wait for a cut's snapshot
+				g.snapshot = sortedOffsets(g.offsets)
+			}
+			visit(g.name, g.snapshot)
 		}
 		done(nil)
 	}, done)
 }
 
-// snapshotOf sorts only after a change, since transactions wait while a cut takes its snapshot.
-func snapshotOf(g *group) []wire.GroupOffset {
-	if g.snapshot == nil {
-		g.snapshot = make([]wire.GroupOffset, 0, len(g.offsets))
-		for _, id := range sortedIDs(g.offsets) {
-			o := g.offsets[id]
-			g.snapshot = append(g.snapshot, wire.GroupOffset{ID: id, Offset: max(o.next, -1), Metadata: o.metadata})
-		}
+func sortedOffsets(offsets map[wire.PartitionID]offset) []wire.GroupOffset {
+	all := make([]wire.GroupOffset, 0, len(offsets))
+	for _, id := range sortedIDs(offsets) {
+		o := offsets[id]
+		all = append(all, wire.GroupOffset{ID: id, Offset: max(o.next, -1), Metadata: o.metadata})
 	}
-	return g.snapshot
+	return all
 }

@@ -1,6 +1,10 @@
 package cut
 
-import "github.com/teralog/teralog/wire"
+import (
+	"unique"
+
+	"github.com/teralog/teralog/wire"
+)
 
 // A delta leads from the caller's parts to those of a cut.
 type delta struct {
@@ -48,8 +52,9 @@ func splitHashes(b []byte) []Hash {
 
 // A sender says where one of a session's parts came from. The zero value marks a part that is never reused.
 type sender struct {
-	node wire.NodeID
-	size int32 // with PartOverhead
+	node  wire.NodeID
+	size  int32                 // with PartOverhead
+	group unique.Handle[string] // empty for ends
 }
 
 // A reuse spares the driver the ends and offsets that have not changed. In the last round it offers each
@@ -63,11 +68,11 @@ type reuse struct {
 	sent    map[Hash]sender
 }
 
-// newReuse needs a session in which the caller had the same Rights.
-func newReuse(old *session) reuse {
+// newReuse offers no part of a group that the caller may no longer see.
+func newReuse(old *session, visible func(group string) bool) reuse {
 	r := reuse{old: old, offered: map[wire.NodeID][]int32{}, kept: make([]byte, len(old.hashes))}
 	for i, from := range old.senders {
-		if from != (sender{}) {
+		if from != (sender{}) && (from.group.Value() == "" || visible(from.group.Value())) {
 			r.offered[from.node] = append(r.offered[from.node], int32(i))
 		}
 	}
@@ -95,8 +100,8 @@ func (r *reuse) received(node wire.NodeID, kept []byte, parts [][]byte) {
 		r.sent = map[Hash]sender{}
 	}
 	for _, p := range parts {
-		if kind := readHeading(wire.NewReader(p)).Kind; kind == EndsPart || kind == GroupPart {
-			r.sent[HashOf(p)] = sender{node, int32(len(p) + PartOverhead)}
+		if h := readHeading(wire.NewReader(p)); h.Kind == EndsPart || h.Kind == GroupPart {
+			r.sent[HashOf(p)] = sender{node, int32(len(p) + PartOverhead), unique.Make(h.Name)}
 		}
 	}
 }

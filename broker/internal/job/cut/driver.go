@@ -107,8 +107,8 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 	if old != nil {
 		next.basis.inherit(&old.basis)
 	}
-	if old != nil && d.req.Paged && old.basis.rights == next.basis.rights && before.Level() >= feature.LargeCuts {
-		d.reuse = newReuse(old)
+	if old != nil && d.req.Paged && before.Level() >= feature.LargeCuts {
+		d.reuse = newReuse(old, d.seesGroup)
 	}
 	for l := range covered.leaderships(before) {
 		if l.leader == wire.NoNode {
@@ -199,6 +199,10 @@ func (d *driver) broadcast(co *task.Coro, o order) error {
 	})
 }
 
+func (d *driver) seesGroup(name string) bool {
+	return d.who.May(wire.OpDescribe, wire.ResourceGroup, name)
+}
+
 // permittedParts returns what the caller may see of the brokers' parts, and those of the topics.
 func (d *driver) permittedParts(image *coord.Image, covered scope) (parts [][]byte) {
 	parts = make([][]byte, 0, len(d.parts)+len(covered.Topics))
@@ -206,7 +210,7 @@ func (d *driver) permittedParts(image *coord.Image, covered scope) (parts [][]by
 	for _, encoded := range d.parts {
 		p := readHeading(wire.NewReader(encoded))
 		switch t := image.TopicByID(p.Topic); {
-		case p.Kind == GroupPart && !d.who.May(wire.OpDescribe, wire.ResourceGroup, p.Name):
+		case p.Kind == GroupPart && !d.seesGroup(p.Name):
 		case p.Kind >= DelaysPart && !d.who.May(delayRight, wire.ResourceTopic, t.Name):
 			hidden[p.Topic] = true
 		case p.Kind == UntakenPart:

@@ -55,7 +55,7 @@ func (s *fakeSource) ask(action uint8, body, result any) (_ [][]byte, err error)
 // collect does the last round with three leaders, which swap their parts at every tenth cut.
 func (s *fakeSource) collect(d *driver, old *session) {
 	if old != nil {
-		d.reuse = newReuse(old)
+		d.reuse = newReuse(old, d.seesGroup)
 	}
 	var shares [3][][]byte
 	for _, p := range s.parts {
@@ -118,6 +118,16 @@ func TestLeadersSendOnlyChangesAndDelays(t *testing.T) {
 		s.take(f, Request{Paged: true})
 		if whole := n == 1 || n == 10; !whole && s.collected != 3 {
 			t.Errorf("cut %d: the leaders sent %d parts, want 3", n, s.collected)
+		}
+	}
+}
+
+func TestPartsOfHiddenGroupsAreNotReused(t *testing.T) {
+	s := &fakeSource{t: t, parts: [][]byte{(&Part{Kind: GroupPart, Name: "billing"}).Encode()}}
+	s.take(new(Follower), Request{Paged: true})
+	for visible, want := range map[string]int{"billing": 1, "other": 0} {
+		if r := newReuse(s.sessions[0], func(group string) bool { return group == visible }); len(r.offered) != want {
+			t.Errorf("a caller who sees %s is offered %v", visible, r.offered)
 		}
 	}
 }

@@ -118,7 +118,7 @@ func (s *LargeSource) Drive(req *wire.MirrorCutRequest) *wire.MirrorCutResponse 
 	}
 	resp, err := d.respondPaged(Response{}, d.permittedParts(s.image, covered), s.service.sessions.use(d.req.Since, nil, 0), next)
 	s.h.Must(err)
-	s.reuse = newReuse(next) // for the next cut
+	s.reuse = newReuse(next, d.seesGroup) // for the next cut
 	for i := range s.offers {
 		s.offers[i] = s.reuse.offer(wire.NodeID(i + 1))
 	}

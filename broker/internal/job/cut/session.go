@@ -46,7 +46,7 @@ func (x *session) nextPage() [][]byte {
 }
 
 func (x *session) bytes() int {
-	return len(x.hashes)*len(Hash{}) + 8*(len(x.senders)+len(x.basis.topics)) + sizeOf(x.unsent)
+	return len(x.hashes)*len(Hash{}) + 16*len(x.senders) + 8*len(x.basis.topics) + sizeOf(x.unsent)
 }
 
 type sessions []*session
