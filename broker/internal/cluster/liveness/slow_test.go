@@ -442,3 +442,21 @@ func TestOneTrialPrecedesSteadyDelays(t *testing.T) {
 		t.Errorf("trials began at %v, want %v", begun, want)
 	}
 }
+
+func TestEarlyTrialOnlyVouchesForTheNext(t *testing.T) {
+	f := func(first, second int, want int64) {
+		t.Helper()
+		x := trial{early: true}
+		x.end(first, time.Second, 0, time.Second)
+		alone := x.result(5 * time.Second)
+		x.end(second, time.Second, 0, 5*time.Second)
+		x.early = false
+		if got := x.result(5 * time.Second); alone != 0 || got != want {
+			t.Errorf("got %d and then %d, want 0 and %d", alone, got, want)
+		}
+	}
+
+	f(1e6, 1e6, 1e6)
+	f(1e6, 1e3, 1e3) // the network has become congested
+	f(1e3, 1e6, 1e3) // it has just recovered
+}

@@ -30,9 +30,18 @@ type trial struct {
 	pause     time.Duration // from then until the next one
 	bandwidth int64         // bytes per second
 	previous  int64         // the result before it
+	early     bool          // the last one began before the delays were steady
 }
 
+// result returns the bandwidth to report. An early trial may precede a congestion, so it only vouches for the next.
 func (t *trial) result(now time.Duration) int64 {
+	if t.early {
+		return 0
+	}
+	return t.aged(now)
+}
+
+func (t *trial) aged(now time.Duration) int64 {
 	if now-t.endedAt > trialLife {
 		return 0
 	}
@@ -43,7 +52,7 @@ func (t *trial) result(now time.Duration) int64 {
 }
 
 // wantedFor reports whether a verdict needs a trial. One trial may precede steady delays, so that
-// its trialLag is over by then. Bursts alone thus cause one per maxTrialPause at most.
+// the next need not wait for trialLag. Bursts alone thus cause one per maxTrialPause at most.
 func (t *trial) wantedFor(w *slowness, now time.Duration) bool {
 	return w.unproven || w.loaded && (t.endedAt == 0 || now > t.endedAt+maxTrialPause)
 }
@@ -62,7 +71,7 @@ func (t *trial) begin(now time.Duration) bool {
 
 func (t *trial) end(bytes int, took, distance, now time.Duration) {
 	took = max(took-rampRoundTrips*distance, took/rampRoundTrips, time.Microsecond)
-	t.previous = t.result(now)
+	t.previous = t.aged(now)
 	t.busy, t.endedAt, t.bandwidth = false, now, int64(bytes)*int64(time.Second)/int64(took)
 }
 
@@ -77,19 +86,21 @@ func (d *Detector) appendTrial(actions []func()) []func() {
 		for _, from := range v.peersOf(suspect) {
 			if from.Node != v.self && v.trial.begin(v.meters.now) {
 				node, load := from.Node, max(suspect.report.Delays.Sent, suspect.report.Delays.Received)
-				return append(actions, func() { d.runTrial(from, node, min(max(load/2, minPadding), MaxPadding)) })
+				early := !suspect.slow.unproven
+				return append(actions, func() { d.runTrial(from, node, min(max(load/2, minPadding), MaxPadding), early) })
 			}
 		}
 	}
 	return actions
 }
 
-func (d *Detector) runTrial(from *session, node wire.NodeID, bytes int64) {
+func (d *Detector) runTrial(from *session, node wire.NodeID, bytes int64, early bool) {
 	began, resp := d.clock.Now().Mono, new(wire.BrokerHeartbeatResponse)
 	d.peers.Call(node, peer.CatchUp, &wire.BrokerHeartbeatRequest{Padding: uint32(bytes)}, resp, func(error) {
 		now := d.clock.Now().Mono
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.view.trial.end(len(resp.Padding), now-began-duration(resp.HeldMicros), from.distance.estimate, now)
+		d.view.trial.early = early
 	})
 }
