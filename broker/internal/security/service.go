@@ -34,7 +34,7 @@ type Service struct {
 	seen    *coord.Image          // by Update
 	denials atomic.Int64
 
-	auditedCopies atomic.Pointer[auditedCopies] // of the last image that InheritedAudit has seen
+	auditedCopies atomic.Pointer[auditedCopies] // of the last image that Update or InheritedAudit has seen
 }
 
 // Update indexes the ACLs of image. Call it before the first request, and never concurrently.
@@ -44,6 +44,7 @@ func (s *Service) Update(image *coord.Image) {
 		g.policy, g.deliveryRules = policy, lazyDeliveryRules(policy)
 	}
 	s.seen = image
+	s.auditedCopies.Store(s.auditedCopies.Load().next(image)) // or it would keep an old image until the next access
 	if s.Enforced {
 		g.owners = ownership.NewIndex(image, g.owners)
 		g.image, g.deliveries = image, new(syncmap.Map)
