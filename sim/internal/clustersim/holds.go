@@ -25,6 +25,7 @@ type heldTopic struct {
 	hold     wire.Setting
 
 	confirmed, released bool
+	deletions           int         // whose outcome is unknown
 	until               int64       // of a dated hold, in Unix milliseconds
 	start, cleaned      wire.Offset // the most that a replica may have, once the hold is confirmed
 }
@@ -119,7 +120,12 @@ func (w *holds) attack(t *heldTopic) {
 	ignore := func(error) {} // watch sees the effects
 	switch v := n.view(id); c.Rand("holds").IntN(4) {
 	case 0:
-		w.admin.call(n.id, &wire.DeleteTopicRequest{Request: c.newID(), ID: id.Topic}, new(wire.DeleteTopicResponse), ignore)
+		t.deletions++
+		w.admin.call(n.id, &wire.DeleteTopicRequest{Request: c.newID(), ID: id.Topic}, new(wire.DeleteTopicResponse), func(err error) {
+			if err != nil && wire.CodeOf(err).Definite() {
+				t.deletions--
+			}
+		})
 	case 1:
 		if t.until != 0 {
 			w.alter(t, holdUntil(min(c.Now.Wall+2000, t.until-1000)), ignore)
@@ -167,11 +173,21 @@ func (w *holds) unsettled() string {
 	return ""
 }
 
+// deleted reports whether t is gone. A request that the network has delayed may rightly delete it after its hold.
+func (w *holds) deleted(t *heldTopic) bool {
+	gone := w.c.image.TopicByID(t.producer.id.Topic) == nil
+	if gone && (t.deletions == 0 || w.inForce(t)) {
+		w.c.Violate("%s was deleted during its hold, or by a request that was refused", t.name)
+	}
+	return gone
+}
+
 // check ends the open holds, and waits for the dated ones to end by themselves.
 func (w *holds) check() {
 	c := w.c
 	for _, t := range w.topics {
 		if t.until == 0 {
+			w.deleted(t) // since the last watch
 			t.released = true
 			c.await("the release of "+t.name, func(done func()) {
 				w.alter(t, wire.Setting{Key: coord.KeyHold, Value: "off"}, func(error) { done() })
@@ -180,6 +196,9 @@ func (w *holds) check() {
 	}
 	c.settle(healTime, func() string {
 		for _, t := range w.topics {
+			if w.deleted(t) {
+				continue
+			}
 			id := t.producer.id
 			leader := c.image.Partition(id).Leader
 			if leader == wire.NoNode || c.node(leader).view(id) == nil {
@@ -191,7 +210,7 @@ func (w *holds) check() {
 		}
 		return c.unsettled()
 	})
-	if p := w.topics[0].producer; c.Violation == "" {
+	if p := w.topics[0].producer; c.Violation == "" && !w.deleted(w.topics[0]) {
 		p.checkLog(c.node(c.image.Partition(p.id).Leader).view(p.id).Log.Start(), c.logs.readLog(p.id))
 	}
 }

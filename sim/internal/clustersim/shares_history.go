@@ -256,10 +256,12 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 		pause = 0
 	}
 	sameMember := next.session.member == d.session.member
+	// The member's session on a leader in between may have taken the lock, which a count at the limit cannot show.
+	viaOtherLeader := sameMember && next.count == g.limit && next.leaderEpoch > d.leaderEpoch+1
 	switch release := d.confirmed(ackRelease); {
 	case d.confirmed(ackAccept) != nil || d.confirmed(ackReject) != nil:
 		return "was delivered after it was finished"
-	case next.count == d.count && (d.count < g.limit || !sameMember || next.session == d.session || release != nil):
+	case next.count == d.count && (d.count < g.limit || !sameMember || next.session == d.session && !viaOtherLeader || release != nil):
 		return "has two holders with one delivery count"
 	case release != nil && next.sentAt < release.sentAt+pause:
 		return fmt.Sprintf("had its back-off from %v cut short", release.sentAt)
@@ -271,7 +273,7 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 		return ""
 	case next.count > d.count+1: // the same may have happened, and the response was never written
 		return ""
-	case sameMember && next.count == g.limit && next.leaderEpoch > d.leaderEpoch+1: // likewise under a leader in between; the count stops at the limit
+	case viaOtherLeader:
 		return ""
 	}
 	// A deposed leader may respond at any time, so otherwise only the request bounds the lock.
