@@ -200,7 +200,7 @@ func mirrorShares(c *cluster, how shareCopy) {
 	heir := w.inherit(c, from, until)
 	heir.mayRepeat = how == withoutCut
 	if how == byForcedPromotion && c.OneIn("plan share failback", 2) {
-		heir = failSharesBack(heir, source)
+		heir = failSharesBack(heir, source, promoted)
 	}
 	if c.Violation == "" {
 		heir.check()
@@ -209,10 +209,10 @@ func mirrorShares(c *cluster, how shareCopy) {
 
 // failSharesBack lets the groups work in the promoted cluster, and then returns them to the source,
 // which must forget what it did after the cut.
-func failSharesBack(w *shares, source *cluster) *shares {
+func failSharesBack(w *shares, source *cluster, promoted *wire.MirrorStatus) *shares {
 	c := w.c
 	w.awaitCoordinators(wire.TxnCoordinator)
-	stopDeleting := shareMirror{source}.deleteLeftovers(c.image)
+	stopDeleting := shareMirror{source}.deleteLeftovers(promoted)
 	c.healed, source.severed = false, nil
 	w.run()
 	shareMirror{source}.create(w)
@@ -229,7 +229,7 @@ func failSharesBack(w *shares, source *cluster) *shares {
 
 // deleteLeftovers deletes the topics that the old source has created after the cut, as a refused failback
 // demands. Until that has begun, each lock that runs out there can bring them back.
-func (o shareMirror) deleteLeftovers(promoted *coord.Image) (stop func()) {
+func (o shareMirror) deleteLeftovers(promoted *wire.MirrorStatus) (stop func()) {
 	source := o.c
 	stopped, deleted := false, map[wire.TopicID]bool{}
 	var look func()
@@ -238,7 +238,8 @@ func (o shareMirror) deleteLeftovers(promoted *coord.Image) (stop func()) {
 			return
 		}
 		for _, t := range source.image.Topics() {
-			if promoted.Topic(t.Name) == nil && t.Config.Mirror == coord.MirrorNone && !deleted[t.ID] {
+			copied := slices.ContainsFunc(promoted.Partitions, func(p wire.MirrorPartition) bool { return p.Topic == t.Name })
+			if !copied && t.Config.Mirror == coord.MirrorNone && !deleted[t.ID] {
 				deleted[t.ID] = true
 				req := &wire.DeleteTopicRequest{Request: source.newID(), ID: t.ID}
 				source.newClient().insist(req, req.API().NewResponse(), source.expect)
