@@ -220,6 +220,7 @@ func (p population) exercise(busy, letters wire.PartitionID, suffix string, meas
 	})
 	repeat("changes of a leader", func(int) {
 		p.ask(&wire.AlterClusterRequest{Request: p.c.newID(), Action: wire.ClusterTransferLeader, Partition: busy, Node: wire.NoNode})
+		p.ask(&wire.ListPartitionsRequest{Topic: "busy"})
 	})
 	repeat("creations of a user with a rule and quotas", func(n int) { p.addUser(name(n)) })
 	var created []wire.PartitionID

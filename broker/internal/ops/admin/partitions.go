@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
@@ -32,9 +33,12 @@ func (s *Service) ListPartitions(_ *admission.Caller, req *wire.ListPartitionsRe
 }
 
 func page(image *coord.Image, req *wire.ListPartitionsRequest) *wire.ListPartitionsResponse {
-	resp := new(wire.ListPartitionsResponse)
-	for t := range image.AllTopics() {
-		if t.ID < req.From.Topic || req.Topic != "" && t.Name != req.Topic {
+	resp, topics := new(wire.ListPartitionsResponse), image.AllTopics()
+	if req.Topic != "" {
+		topics = slices.Values([]*coord.Topic{image.AnyTopic(req.Topic)})
+	}
+	for t := range topics {
+		if t == nil || t.ID < req.From.Topic {
 			continue
 		}
 		for n, p := range t.States {
