@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"testing"
@@ -53,5 +54,22 @@ func TestInventoryAndPointsFollowTheLogs(t *testing.T) {
 		if d.uses(id.Topic) != (len(logs) > 0) {
 			t.Fatalf("step %d: the topics are %v with the logs %v", step, d.topics, logs)
 		}
+	}
+}
+
+func TestInventoryForgetsALogDeletedBeforeARestart(t *testing.T) {
+	m := NewMemFS(1)
+	d := mustOpenDir(t, m, "boot")
+	mustCreate(t, d, ordersID).release()
+	if err := errors.Join(d.RaiseLevel(MaxLevel), d.SaveInventory(), d.Delete(ordersID)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := d.Purge(); err != nil { // or the start would learn of the deletion from its folder
+		t.Fatal(err)
+	}
+	d = mustOpenDir(t, m.Clone(), "boot")
+	mustCreate(t, d, wire.PartitionID{Topic: ordersID.Topic}).release()
+	if err := d.SaveInventory(); err != nil || !d.NeverUsed(ordersID) {
+		t.Errorf("got %v, with the inventory %v", err, d.inventory)
 	}
 }
