@@ -2,8 +2,6 @@ package integration
 
 import (
 	"fmt"
-	"net/http/httptest"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -88,17 +86,49 @@ func TestIdleMirrorRarelyListsTheSource(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
 		a.commit(0)
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
-		listings := func() string {
-			w := httptest.NewRecorder()
-			a.Broker(1).HTTPHandler().ServeHTTP(w, httptest.NewRequest("GET", "http://localhost/metrics", nil))
-			return regexp.MustCompile(`teralog_requests_total{api="ListGroups"} \d+`).FindString(w.Body.String())
-		}
 		time.Sleep(15 * time.Second)
-		before := listings()
+		before := a.served("ListGroups")
 		time.Sleep(10 * time.Second)
-		if after := listings(); after != before || before == "" {
-			t.Errorf("%q has become %q", before, after)
+		a.want("listings", a.served("ListGroups"), before)
+	})
+}
+
+func TestBusyMirrorFollowsOnlyChangedTopics(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.commit(0)
+		for n := range 2 * 16 {
+			a.create(fmt.Sprint("orders-", n), 1)
 		}
+		busy := func(d time.Duration) {
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
+				a.must(a.write("orders", "x"))
+			}
+		}
+		copyOf := func(name string) *coord.Topic { return b.Broker(1).Image().Topic(name) }
+		retain := func(age string) {
+			req := &wire.AlterTopicRequest{Name: "orders-7", Set: []wire.Setting{{Key: "retention.age", Value: age}}}
+			a.must(a.call(1, req, new(wire.AlterTopicResponse)))
+		}
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		a.want("the check has described the topics together", a.served("DescribeTopics") <= 2, true)
+		busy(40 * time.Second)
+		listed, described := a.served("ListGroups"), a.served("DescribeTopics")
+		retain("5h")
+		busy(10 * time.Second)
+		a.want("listings between two refreshes", a.served("ListGroups"), listed)
+		b.want("retention", copyOf("orders-7").Config.RetentionAge, 5*time.Hour)
+		busy(20 * time.Second)
+		a.want("descriptions, after the change and after its copy", a.served("DescribeTopics")-described, 2)
+
+		a.must(a.AddPartitions(a.ctx, "orders-7", 2, false))
+		busy(3 * time.Second)
+		b.want("partitions", len(copyOf("orders-7").States), 2)
+
+		retain("6h")
+		a.Kill(1) // with the session that would tell of it
+		a.Restart()
+		busy(35 * time.Second)
+		b.want("retention after a restart", copyOf("orders-7").Config.RetentionAge, 6*time.Hour)
 	})
 }
 

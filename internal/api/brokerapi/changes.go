@@ -9,6 +9,7 @@ type ChangesRequest struct {
 	Feed     wire.UUID // of that response; with another, the broker starts from the beginning
 	Position int64
 	Relay    bool // asks only for Feeds
+	Records  bool // leaves out the topics whose logs have kept their epochs and offsets
 }
 
 // A ChangesResponse lists each topic once.

@@ -407,6 +407,7 @@ func (m *ChangesRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = append(dst, m.Feed[:]...)
 	dst = Append64(dst, m.Position)
 	dst = AppendBool(dst, m.Relay)
+	dst = AppendBool(dst, m.Records)
 	return dst
 }
 
@@ -415,6 +416,7 @@ func (m *ChangesRequest) Decode(r *Reader, v Version) {
 	m.Feed = r.UUID()
 	m.Position = r.I64()
 	m.Relay = r.Bool()
+	m.Records = r.Bool()
 }
 
 // API implements Message.

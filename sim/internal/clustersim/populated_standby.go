@@ -58,6 +58,7 @@ func RunMirrored(size int, measure func(phase string, run func())) world.Report 
 		repeat("no change", func(int) {})
 		repeat("changes of a copy's setting", func(n int) { alter(standby, copied.Topic, n) })
 		repeat("changes of a copy's leader", func(int) { transfer(standby, copied.ID) })
+		repeat("changes of a source topic's setting", func(n int) { alter(source, "idle-0", n) })
 		repeat("changes of the standby's own topics", func(n int) {
 			id := standby.createTopic(fmt.Sprint("own-", n), nil)
 			standby.pass(3 * time.Second)

@@ -92,3 +92,30 @@ func TestSelection(t *testing.T) {
 	h.Must(h.Submit(coord.DeleteTopic{ID: a.ID().Topic}))
 	f(1, 0)
 }
+
+func TestCursorOfRecordsPassesOverSettings(t *testing.T) {
+	h := nodetest.New(t)
+	a, feed := h.Create("a"), newFeed(h, new(link))
+	cursor, other := feed.NewCursor(), feed.NewCursor()
+	cursor.Records = true
+	f := func(setting string, want int) {
+		t.Helper()
+		other.Poll(func(Topics) {}) // the change of the setting must not hide an earlier one
+		h.Must(h.Submit(coord.AlterTopic{ID: a.ID().Topic, Set: nodetest.Settings(setting)}))
+		h.Advance(time.Minute)
+		got := Topics{All: true}
+		cursor.Poll(func(found Topics) { got = found })
+		if got.All || len(got.IDs) != want {
+			t.Errorf("%s: got %+v, want %d topics", setting, got, want)
+		}
+	}
+
+	f("retention.age=1h", 1)
+	f("retention.age=2h", 0)
+	h.Append(a, "k=v")
+	f("retention.age=3h", 1)
+	feed.Note(a.ID().Topic)
+	f("retention.age=4h", 1)
+	f("retention.age=5h", 0)
+	f("mirror.role=sealed", 1)
+}

@@ -20,8 +20,9 @@ const pollTimeout = 500 * time.Millisecond
 
 // A Cursor follows the feeds of all brokers for one service.
 type Cursor struct {
-	// Internal, if set before the first poll, includes the logs of @groups and @delays.
-	Internal bool
+	// Records, if set before the first poll, leaves out changes of the metadata and of how a log is
+	// stored. It adds the logs of @groups and @delays.
+	Records bool
 
 	config    *Config
 	outages   *outages
@@ -44,10 +45,12 @@ func (f *Feed) NewCursor() *Cursor { return &Cursor{config: &f.config, outages: 
 func (c *Cursor) Poll(done func(Topics)) {
 	image := c.config.Image()
 	var found Topics
-	for before, after := range image.TopicChanges(c.seen) {
-		found.IDs = append(found.IDs, cmp.Or(after, before).ID)
+	if !c.Records {
+		for before, after := range image.TopicChanges(c.seen) {
+			found.IDs = append(found.IDs, cmp.Or(after, before).ID)
+		}
+		c.seen = image
 	}
-	c.seen = image
 	brokers := sources(image)
 	if image.Level() < feature.ChangeFeed {
 		done(Topics{found.IDs, true})
@@ -113,12 +116,12 @@ func (c *Cursor) askAll(brokers []wire.NodeID, current []brokerapi.FeedPosition,
 		if at := old[node]; i < len(current) && current[i] == at {
 			take(&brokerapi.ChangesResponse{Feed: at.Feed, Position: at.Position})
 		} else {
-			c.ask(node, brokerapi.ChangesRequest{Feed: at.Feed, Position: at.Position}, take)
+			c.ask(node, brokerapi.ChangesRequest{Feed: at.Feed, Position: at.Position, Records: c.Records}, take)
 		}
 	}
 }
 
-func (c *Cursor) ignores(id wire.TopicID) bool { return id < wire.FirstUserTopic && !c.Internal }
+func (c *Cursor) ignores(id wire.TopicID) bool { return id < wire.FirstUserTopic && !c.Records }
 
 // ask passes nil after a failure.
 func (c *Cursor) ask(node wire.NodeID, req brokerapi.ChangesRequest, done func(*brokerapi.ChangesResponse)) {

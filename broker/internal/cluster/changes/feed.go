@@ -40,6 +40,15 @@ type Feed struct {
 type entry struct {
 	topic    wire.TopicID
 	position int64
+	moved    int64            // the position of the last change that may concern its records
+	logs     map[int32]extent // by partition, as last seen here
+}
+
+// An extent says which records a leader's log has.
+type extent struct {
+	epoch                         wire.Epoch
+	start, stable, committed, end wire.Offset
+	ready, final                  bool
 }
 
 // NewFeed returns a feed in which every topic with a leader here counts as changed.
@@ -53,20 +62,30 @@ func NewFeed(c Config) *Feed {
 func (f *Feed) Note(topic wire.TopicID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.note(topic)
+	e := f.note(topic)
+	e.moved = e.position
 }
 
-func (f *Feed) note(topic wire.TopicID) {
+func (f *Feed) note(topic wire.TopicID) *entry {
 	f.position++
 	if at := f.entries[topic]; at != nil {
 		at.Value.(*entry).position = f.position
 		f.order.MoveToBack(at)
-		return
+		return at.Value.(*entry)
 	}
 	if len(f.entries) >= f.pruneAt {
 		f.prune()
 	}
-	f.entries[topic] = f.order.PushBack(&entry{topic, f.position})
+	e := &entry{topic: topic, position: f.position, logs: map[int32]extent{}}
+	f.entries[topic] = f.order.PushBack(e)
+	return e
+}
+
+func (f *Feed) noteLog(id wire.PartitionID, v *repl.View) {
+	e, now := f.note(id.Topic), extent{v.Epoch, v.Start, v.Stable, v.Committed, v.End, v.Err == nil && v.Ready(), v.Final()}
+	if !now.ready || e.logs[id.Partition] != now {
+		e.logs[id.Partition], e.moved = now, e.position
+	}
 }
 
 func (f *Feed) prune() {
@@ -99,12 +118,14 @@ func (f *Feed) since(req *brokerapi.ChangesRequest) *brokerapi.ChangesResponse {
 	defer f.mu.Unlock()
 	for _, p := range f.watch.Take(nil, f.config.Now()) {
 		if v := p.View(); followed(p.ID().Topic) && (v.Leading || v.Err != nil) {
-			f.note(p.ID().Topic)
+			f.noteLog(p.ID(), v)
 		}
 	}
 	resp := &brokerapi.ChangesResponse{Feed: f.config.ID, Position: f.position}
 	for at := f.order.Back(); at != nil && (req.Feed != resp.Feed || at.Value.(*entry).position > req.Position); at = at.Prev() {
-		resp.Topics = append(resp.Topics, at.Value.(*entry).topic)
+		if e := at.Value.(*entry); !req.Records || req.Feed != resp.Feed || e.moved > req.Position {
+			resp.Topics = append(resp.Topics, e.topic)
+		}
 	}
 	return resp
 }

@@ -29,8 +29,8 @@ type basis struct {
 	takenAt time.Duration
 
 	// Any poll since the cut began belongs to this basis. A poll takes the cursor away, and a new one names every topic.
-	cursor           *changes.Cursor
-	checked, changed bool
+	cursor  *changes.Cursor
+	changed bool
 }
 
 // newBasis needs asked in ascending order.
@@ -44,24 +44,19 @@ func newBasis(who *admission.Caller, image *coord.Image, covered scope, asked []
 	return basis{image: image, seen: image, rights: RightsOf(who, image), expires: unasked, topics: slices.Compact(topics), takenAt: now}
 }
 
-// inherit must precede the cut's first round. An unused cursor would only keep an old image alive.
-func (b *basis) inherit(old *basis) {
-	if old.checked {
-		b.cursor, old.cursor = old.cursor, nil
-	}
-}
+// inherit must precede the cut's first round.
+func (b *basis) inherit(old *basis) { b.cursor, old.cursor = old.cursor, nil }
 
 // holds reports whether nothing in the cut had changed when it was called. The work follows the
 // number of brokers and of changed topics.
 func (b *basis) holds(co *task.Coro, s *Service, who *admission.Caller) bool {
-	b.checked = true
 	if b.changed || b.expires && s.Node.Now().Mono-b.takenAt > maxRenewal || co.Wait(s.Node.Barrier) != nil {
 		return false
 	}
 	cursor := b.cursor
 	if cursor == nil {
 		cursor = s.Coordinators.Changes.NewCursor()
-		cursor.Internal = true
+		cursor.Records = true
 	}
 	b.cursor = nil
 	found := cursor.Await(co)
@@ -81,26 +76,39 @@ func (b *basis) has(id wire.TopicID) bool {
 }
 
 func (b *basis) affectedBy(found changes.Topics, image *coord.Image) bool {
-	if found.All || image.Level() != b.image.Level() {
+	if found.All || image.Level() != b.image.Level() || lostHold(b.seen, image) {
 		return true
 	}
-	for key := range image.ChangedKeys(b.seen, HoldsTable) {
+	for before, after := range image.TopicChanges(b.seen) {
+		switch {
+		case before == nil: // a cut implies that a topic which it does not know was empty
+			return true
+		case after == nil || after.Trashed() && !before.Trashed():
+			if b.has(before.ID) || isDependent(before) { // a mirror warns of those that it leaves out
+				return true
+			}
+		case before.Trashed() != after.Trashed(), after.Config.DelayTarget != "", before.Config.DelayTarget != "":
+			return true
+		case b.has(before.ID) && !sameParts(before, after):
+			return true
+		}
+	}
+	return slices.ContainsFunc(found.IDs, func(id wire.TopicID) bool { return b.has(id) || b.image.TopicByID(id) == nil })
+}
+
+// sameParts reports whether the change of a topic from a to b leaves its parts of a cut as they are.
+func sameParts(a, b *coord.Topic) bool {
+	return a.Config.Mirror == b.Config.Mirror && a.Config.Cleanup == b.Config.Cleanup && slices.EqualFunc(a.States, b.States, sameLeader)
+}
+
+// isDependent reports whether a topic holds records for another.
+func isDependent(t *coord.Topic) bool { return t.Config.DelayTarget != "" || isHandlerTopic(t.Name) }
+
+func lostHold(old, image *coord.Image) bool {
+	for key := range image.ChangedKeys(old, HoldsTable) {
 		if _, held := image.Get(HoldsTable, key); !held {
 			return true
 		}
 	}
-	return slices.ContainsFunc(found.IDs, func(id wire.TopicID) bool {
-		if b.has(id) {
-			return true
-		}
-		// A cut implies that a topic which it does not know was empty.
-		before, after := b.image.TopicByID(id), image.TopicByID(id)
-		if before == nil {
-			return true
-		}
-		if after == nil || after.Trashed() && !before.Trashed() {
-			return before.Config.DelayTarget != "" || isHandlerTopic(before.Name) // a mirror warns of those that it leaves out
-		}
-		return before != after && (after.Config.DelayTarget != "" || before.Config.DelayTarget != "" || before.Trashed() != after.Trashed())
-	})
+	return false
 }

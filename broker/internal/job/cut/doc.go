@@ -20,4 +20,5 @@
 //
 // The driver remembers its last cut in a session (session.go), which it may lose at any time. A Follower
 // uses that to get a cut of many responses, and to learn without any round that nothing has changed (check.go).
+// A session of the same kind tells a mirror which topics have other settings (watch.go).
 package cut

@@ -153,7 +153,6 @@ func (d *driver) overtaken(covered scope, before, after *coord.Image) bool {
 		return true
 	}
 	logs := covered.logs()
-	sameLeader := func(a, b *coord.Partition) bool { return a.Leader == b.Leader && a.LeaderEpoch == b.LeaderEpoch }
 	for old, t := range after.TopicChanges(before) {
 		_, read := slices.BinarySearch(logs, cmp.Or(t, old).ID)
 		if read && (old == nil || t == nil || !slices.EqualFunc(old.States, t.States, sameLeader)) {
@@ -161,6 +160,10 @@ func (d *driver) overtaken(covered scope, before, after *coord.Image) bool {
 		}
 	}
 	return false
+}
+
+func sameLeader(a, b *coord.Partition) bool {
+	return a.Leader == b.Leader && a.LeaderEpoch == b.LeaderEpoch
 }
 
 func (d *driver) runRounds(co *task.Coro, first order) error {

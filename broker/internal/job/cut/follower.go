@@ -28,6 +28,9 @@ type Follower struct {
 // NeedsSession reports whether another broker would have to send unchanged parts.
 func (f *Follower) NeedsSession() bool { return len(f.Parts) > maxHave }
 
+// HasSession reports whether the source kept one for the latest cut. Only such a source serves Watch.
+func (f *Follower) HasSession() bool { return f.session != wire.UUID{} }
+
 // Redirected says that the next request may reach another broker.
 func (f *Follower) Redirected() { f.current = false }
 

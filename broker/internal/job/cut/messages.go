@@ -23,6 +23,8 @@ const (
 	readMore
 	// check has a session's id. It returns a time at which the source was still as in that cut, or 0.
 	check
+	// Watch has the Session of the last TopicChanges, if any, and returns the next.
+	Watch
 
 	FirstStandbyAction uint8 = 16
 )

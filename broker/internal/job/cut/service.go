@@ -54,6 +54,7 @@ type Service struct {
 	requests, steps *mem.Budget
 	shares          map[wire.UUID]*share
 	sessions        sessions
+	watches         sessions     // apart, so that they crowd out no cut
 	expiring        bool         // a coroutine waits to expire sessions
 	paused          atomic.Int64 // nanoseconds
 }
@@ -96,7 +97,7 @@ func (s *Service) Serve(who *admission.Caller, req *wire.MirrorCutRequest, reply
 		switch err := s.Node.Image().Require(feature.MirrorCuts, "the cuts of mirrors"); {
 		case err != nil:
 			return nil, err
-		case len(req.Body) > maxRequestBytes || len(req.Data) > 0 || req.Action == step || req.Action > check:
+		case len(req.Body) > maxRequestBytes || len(req.Data) > 0 || req.Action == step || req.Action > Watch:
 			return nil, errRequest
 		case req.Action == ReadPages:
 			return s.forwardRead(co, who, req)
@@ -117,6 +118,9 @@ func (s *Service) resume(co *task.Coro, who *admission.Caller, req *wire.MirrorC
 	if _, err := Decode(req.Body, nil, &id); err != nil {
 		return nil, err
 	}
+	if req.Action == Watch {
+		return s.watch(co, who, id)
+	}
 	now := s.Node.Now()
 	x := s.sessions.use(id, who, now.Mono)
 	switch {
@@ -136,9 +140,10 @@ func (s *Service) expireSessions() {
 	}
 	s.expiring = true
 	s.coroutines.Go(func(co *task.Coro) error {
-		for len(s.sessions) > 0 {
+		for len(s.sessions)+len(s.watches) > 0 {
 			co.Sleep(sessionLifetime)
 			s.sessions.expire(s.Node.Now().Mono)
+			s.watches.expire(s.Node.Now().Mono)
 		}
 		s.expiring = false
 		return nil

@@ -15,7 +15,7 @@
 // On the leader of @mirrors, a keeper (keeper*.go) takes consistent cuts of the source, copies their
 // delayed records and group offsets, and stores the newest that the copy has reached. A forced
 // promotion returns to that cut (landing*.go). While the source is idle the keeper only renews its
-// cut, and the manager skips topics and groups (quiet.go).
+// cut. While the cuts cover all topics, the manager follows only the changes of the metadata (quiet.go).
 //
 // A planned promotion seals the source, drains it and waits for its last cut. Once it can no longer be
 // cancelled it takes over the delayed records, and only then makes the copies writable.

@@ -3,6 +3,7 @@ package mirror
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -41,6 +42,7 @@ type taker struct {
 	under     setup // of the latest cut
 	latest    int64 // its time
 	renewed   bool  // by the last step, in place of a cut
+	complete  bool  // the latest cut and the base have all linked topics, and that cut has no other
 
 	dueAt, locateAt time.Duration
 	tried           int64 // the version of the record under which the last attempt began
@@ -56,7 +58,7 @@ func (t *taker) reconnect() {
 		t.source.close()
 	}
 	t.source, t.dueAt = next, 0
-	t.renewed = false
+	t.renewed, t.complete = false, false
 	t.last.Redirected()
 }
 
@@ -180,9 +182,12 @@ func (t *taker) take(co *task.Coro, r *runner) error {
 			changed = changed || r.failureOf(wire.PartitionID{Topic: l.topic.ID}) == nil
 		}
 	}
+	t.complete = false
 	if err := t.keepMirrored(c, r); err != nil {
 		return err
 	}
+	uncovered := func(l link) bool { return c.Find(l.source) == nil || k.base.For(l.source, l.topic.ID) == nil }
+	t.complete = len(c.Topics) == len(links) && !slices.ContainsFunc(links, uncovered)
 	if err := t.pages.sync(co, k, r, c); err != nil {
 		return fmt.Errorf("delayed records: %w", err)
 	}

@@ -27,8 +27,7 @@ type manager struct {
 	unreadable                 []string                      // the handlers' topics that are left out
 	hidden                     []string                      // those that the source does not even list
 	access, settings           listing                       // of a Teralog source
-	quietBase                  int64                         // before the last whole round, if that succeeded
-	refreshed                  refreshed
+	changes                    changeTracker
 	cleared                    int                   // topics; see uncopiedOffsets
 	drains                     map[wire.TopicID]bool // the findings of unselectedDelayTopics
 	inquiry                    inquiry               // of a Kafka source
@@ -47,15 +46,19 @@ type round struct {
 	status  wire.MirrorStatus
 	problem error // of a step that does not end the round
 
-	lasting     bool     // the refresh is not repeated until something changes
+	lasting     bool     // the listing is not repeated until something changes
+	described   bool     // the copies have their settings already
 	unlisted    bool     // the round has skipped listSource
 	hasDelays   bool     // the sealed source has delayed records
 	sourceNames []string // of all topics that a native source lists
+
+	descriptions map[wire.TopicID]wire.TopicDescription // see eachDescribed
+	validated    map[string]bool                        // the partition counts and settings that the controller has accepted in a dry run
 }
 
 // newDryRun returns a round that the caller must close.
 func newDryRun(s *Service, rec record) *round {
-	return &round{instance: new(newInstance(s, rec)), dryRun: true}
+	return &round{instance: new(newInstance(s, rec)), dryRun: true, validated: map[string]bool{}}
 }
 
 // errWait ends a round that must wait for the leaders.
@@ -113,29 +116,32 @@ func (r *round) run(co *task.Coro) error {
 	return nil
 }
 
-// followSource leaves out the topics and groups if the last round has seen them as they are.
+// followSource leaves out the topics and groups if an earlier round has seen them as they are.
 func (m *manager) followSource(co *task.Coro, r *round) error {
-	base, image := quietBase(co, r.instance), r.Image()
-	if m.refreshed.renew(co, r, base, image) {
+	q, c := askQuiet(co, r.instance), &m.changes
+	c.update(co, r, q)
+	r.lasting, r.described = c.session != wire.UUID{}, c.described
+	if c.described && q.Base != 0 && q.Base == c.refreshed {
 		r.refresh = false
 	}
-	r.lasting = r.refresh && base != 0 && len(r.failed) == 0 // cuts leave out the failed topics
-	if base != 0 && base == m.quietBase && !r.refresh {
+	if c.listingHolds(q) && !r.refresh {
 		r.unlisted = true
 		return co.Steps(r.confirm, entryCopier{r}.sync)
 	}
-	m.quietBase = 0
+	c.forgetListing()
 	stale := r.source.stale
 	err := co.Steps(r.confirm, r.observe, r.recordFailures, r.tolerate(handover{r}.voidDelays), r.listSource,
 		r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(entryCopier{r}.sync), r.renewHolds)
-	if err == nil && r.problem == nil {
-		m.quietBase = base
-		unknown := func(p wire.MirrorPartition) bool { return p.End < 0 }
-		if r.lasting && r.source.stale == stale && !slices.ContainsFunc(r.status.Partitions, unknown) {
-			m.refreshed = refreshed{base, image}
-		}
+	if err != nil || r.problem != nil || len(r.links) == 0 { // without a link, the listing may be stale
+		return err
 	}
-	return err
+	c.listed = q
+	c.described = c.described || r.refresh && r.source.stale == stale
+	unknown := func(p wire.MirrorPartition) bool { return p.End < 0 }
+	if r.refresh && len(r.failed) == 0 && !slices.ContainsFunc(r.status.Partitions, unknown) { // cuts leave out the failed topics
+		c.refreshed = q.Base
+	}
+	return nil
 }
 
 // drainSource is the part of a planned promotion that can be cancelled.
@@ -253,8 +259,8 @@ func (r *round) unsealSource(co *task.Coro) error {
 // setSourceRole seals or unseals the source's topics.
 func (r *round) setSourceRole(co *task.Coro, topics []wire.TopicMeta, role string) error {
 	set := []wire.Setting{{Key: coord.KeyMirrorRole, Value: role}}
-	return each(co, topics, func(co *task.Coro, t wire.TopicMeta) error {
-		d, err := r.source.describe(co, t)
+	return r.eachDescribed(co, topics, func(co *task.Coro, t wire.TopicMeta) error {
+		d, err := r.describe(co, t)
 		if err == nil && slices.Contains(d.Settings, sealed) != (role == sealed.Value) {
 			req := &wire.AlterTopicRequest{Name: t.Name, Set: set, ValidateOnly: r.dryRun}
 			err = r.source.ask(co, req, new(wire.AlterTopicResponse))

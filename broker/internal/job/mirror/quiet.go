@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
@@ -11,29 +12,36 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A quiet is a broker's view of whether a mirror needs its manager.
+// A quiet is a broker's view of whether a mirror needs its manager. Only the keeper's broker sets more than Trouble.
 type quiet struct {
-	Base    int64 // the number of the base, if this broker's keeper has just renewed it
-	Trouble bool
+	// Base is the number of the base if that has just been renewed, and else 0. It lasts while no
+	// log or group of the mirror changes in the source, and the keeper's setup stays.
+	Base      int64
+	Complete  bool // the cuts succeed, and have exactly the topics that are being copied
+	Watchable bool // the source serves cut.Watch
+	Trouble   bool
 }
 
 // quietOf takes a nil keeper on the other brokers.
 func quietOf(r *runner, k *keeper) quiet {
 	lasting := r.Now().Mono-r.trouble.since >= 2*retryDelay // unlike that of a new leader which waits for its replicas
 	q := quiet{Trouble: r.trouble.cause != "" && (lasting || slices.ContainsFunc(r.awake, func(p *partition) bool { return p.Fatal }))}
-	if k != nil && k.taker.renewed && k.taker.under == k.setup() {
+	if k == nil {
+		return q
+	}
+	q.Watchable, q.Complete = k.taker.last.HasSession(), k.taker.complete && !k.taker.failing()
+	if k.taker.renewed && k.taker.under == k.setup() {
 		q.Base = k.base.Number
 	}
 	return q
 }
 
-// quietBase returns a number that lasts while no topic or group of the mirror changes in the source,
-// the keeper's setup stays, and nothing fails. Otherwise it returns 0.
-func quietBase(co *task.Coro, in *instance) int64 {
+// askQuiet returns the keeper's view, without Base and Complete if any broker has trouble.
+func askQuiet(co *task.Coro, in *instance) quiet {
 	image := in.Image()
 	store := image.Partition(storePartition)
 	if image.Level() < feature.LargeCuts || store == nil || store.Leader == wire.NoNode {
-		return 0
+		return quiet{}
 	}
 	ask := func(co *task.Coro, node wire.NodeID) (q quiet) {
 		if _, err := in.askPeer(co, node, actQuiet, order{Mirror: in.Name, Version: in.version}, &q); err != nil {
@@ -41,76 +49,127 @@ func quietBase(co *task.Coro, in *instance) int64 {
 		}
 		return q
 	}
-	base := ask(co, store.Leader).Base
+	q := ask(co, store.Leader)
 	each(co, image.Brokers(), func(co *task.Coro, b *coord.Broker) error {
-		if base != 0 && !b.Fenced && image.Load(b.Node).Replicas > 0 && ask(co, b.Node).Trouble {
-			base = 0
+		if (q.Base != 0 || q.Complete) && !b.Fenced && image.Load(b.Node).Replicas > 0 && ask(co, b.Node).Trouble {
+			q.Base, q.Complete = 0, false
 		}
 		return nil
 	})
-	return base
+	return q
 }
 
-// A refreshed is the state of both clusters before the manager last copied settings and holds. The zero value is none.
-type refreshed struct {
-	base  int64 // see quietBase
-	image *coord.Image
+// A changeTracker follows the metadata of both clusters from round to round, and knows which of
+// the manager's work still holds. With the zero value, none does.
+type changeTracker struct {
+	image   *coord.Image // of this cluster
+	addr    string       // of the source's broker that has session
+	session wire.UUID
+
+	listed    quiet // before the last round that listed the source
+	refreshed int64 // quiet.Base before the last refresh
+	described bool  // the copies have the settings and origins of the source
 }
 
-// renew refreshes the copies whose settings have changed here, and reports whether a whole refresh would find no more.
-func (last *refreshed) renew(co *task.Coro, r *round, base int64, image *coord.Image) bool {
-	old, stale := *last, r.source.stale
-	*last = refreshed{}
-	same := base != 0 && base == old.base && image.Level() == old.image.Level()
-	for _, table := range []string{ownership.Table, ownership.OriginTable} {
-		same = same && image.TableVersion(table) == old.image.TableVersion(table)
+func (c *changeTracker) forgetListing() { c.listed, c.refreshed = quiet{}, 0 }
+
+// listingHolds reports whether a round would find no new topic, partition or failure, and no offsets to copy.
+func (c *changeTracker) listingHolds(q quiet) bool {
+	return q.Base != 0 && q.Base == c.listed.Base || q.Complete && c.listed.Complete
+}
+
+// update copies the settings of the topics that have changed in either cluster, and forgets what else that outdates.
+func (c *changeTracker) update(co *task.Coro, r *round, q quiet) {
+	there, old := c.watch(co, r.source, q), c.image
+	c.image = r.Image()
+	if there.All || old == nil || old.Level() != c.image.Level() || originsVersion(old) != originsVersion(c.image) {
+		c.forgetListing()
+		c.described = false
+		return
 	}
-	if !same {
+	names, relist := changedCopies(r.record, old, c.image)
+	mirrored := func(name string) bool {
+		_, linked := r.activeLink(name)
+		return linked || r.matchesTopic(name)
+	}
+	if relist || there.Grown || slices.ContainsFunc(there.Deleted, mirrored) {
+		c.forgetListing()
+	}
+	if !followSettingsOf(co, r, append(names, there.Altered...)) {
+		c.described = false
+	}
+}
+
+func originsVersion(image *coord.Image) int64 {
+	return image.TableVersion(ownership.Table) + image.TableVersion(ownership.OriginTable)
+}
+
+// watch makes one attempt, since a listing follows a failure.
+func (c *changeTracker) watch(co *task.Coro, source *remote, q quiet) (found cut.TopicChanges) {
+	addr, req := c.addr, cut.NewRequest(cut.Watch, c.session)
+	c.addr, c.session = "", wire.UUID{}
+	if !q.Watchable {
+		return cut.TopicChanges{All: true}
+	}
+	source.tryBrokers(func(next string) error {
+		addr = cmp.Or(addr, next)
+		return nil
+	})
+	var resp wire.MirrorCutResponse
+	err := source.call(co, addr, req, &resp)
+	if err == nil {
+		_, err = cut.Decode(resp.Body, nil, &found)
+	}
+	if err != nil {
+		return cut.TopicChanges{All: true}
+	}
+	c.addr, c.session = addr, found.Session
+	return found
+}
+
+// followSettingsOf reports whether the copies among some topics now have their current settings and origins.
+func followSettingsOf(co *task.Coro, r *round, names []string) bool {
+	var links []link
+	complete, stale := true, r.source.stale
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		l, linked := r.activeLink(name)
+		if linked && wire.IsRetryTopic(name) { // its origins need a listing of the source
+			complete = false
+		} else if linked {
+			links = append(links, l)
+		}
+	}
+	if len(links) > 0 && r.confirm(co) != nil {
 		return false
 	}
-	altered, ok := alteredCopies(r.record, old.image, image)
-	if !ok || len(altered) > 0 && r.confirm(co) != nil {
-		return false
-	}
-	err := each(co, altered, func(co *task.Coro, l link) error {
+	err := each(co, links, func(co *task.Coro, l link) error {
 		return r.followSettings(co, wire.TopicMeta{Name: l.topic.Name, ID: l.source}, l.topic)
 	})
-	if err != nil || r.source.stale != stale {
-		return false
-	}
-	*last = refreshed{base, image}
-	return true
+	return complete && err == nil && r.source.stale == stale
 }
 
-// alteredCopies returns the mirror's topics whose settings or overrides differ between two images.
-// ok is false if a change concerns the selection of topics, the scope of ACLs, holds or origins.
-func alteredCopies(rec record, old, image *coord.Image) (altered []link, ok bool) {
-	var ids []wire.TopicID
+// changedCopies returns the topics that are new or have other settings or overrides in image.
+// relist says that a change concerns the selection of topics, the scope of ACLs or the holds.
+func changedCopies(rec record, old, image *coord.Image) (names []string, relist bool) {
+	relist = old.TableVersion(linksTable) != image.TableVersion(linksTable)
 	for before, after := range image.TopicChanges(old) {
 		t := cmp.Or(after, before)
 		switch {
 		case before == nil || after == nil || before.Trashed() != after.Trashed():
-			if rec.ACLs || rec.matchesTopic(t.Name) || isHandlerTopic(t.Name) {
-				return nil, false
-			}
+			relist = relist || rec.ACLs || rec.matchesTopic(t.Name) || isHandlerTopic(t.Name)
 		case before.Config.Cleanup != t.Config.Cleanup || before.Config.Mirror != t.Config.Mirror || before.Config.DelayTarget != t.Config.DelayTarget:
-			return nil, false
-		case before.Config != t.Config:
-			ids = append(ids, t.ID)
+			relist = true
+		case before.Config == t.Config && len(before.States) == len(t.States): // a round that adds partitions copies no settings
+			continue
 		}
+		names = append(names, t.Name)
 	}
 	for key := range image.ChangedKeys(old, coord.OverridesTable) {
 		id, _ := splitKey(key)
-		ids = append(ids, id)
-	}
-	slices.Sort(ids)
-	for _, id := range slices.Compact(ids) {
 		if t := image.TopicByID(id); t != nil {
-			if l, linked := linkOf(image, rec.Name, t.Name); linked && !l.promoted() {
-				altered = append(altered, l)
-			}
+			names = append(names, t.Name)
 		}
 	}
-	// The origins of a retry topic need a listing of the source.
-	return altered, !slices.ContainsFunc(altered, func(l link) bool { return wire.IsRetryTopic(l.topic.Name) })
+	return names, relist
 }

@@ -270,20 +270,6 @@ func (m *remote) currentMetadata(co *task.Coro, someTopic string, names []string
 	return resp.Topics, err
 }
 
-func (m *remote) describe(co *task.Coro, t wire.TopicMeta) (none wire.TopicDescription, _ error) {
-	var resp wire.DescribeTopicsResponse
-	if err := m.ask(co, &wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp); err != nil {
-		return none, err
-	}
-	if len(resp.Topics) != 1 || resp.Topics[0].Code != wire.CodeOK || resp.Topics[0].ID != t.ID {
-		return none, errNotDescribed
-	}
-	if resp.Stale {
-		m.stale++
-	}
-	return resp.Topics[0], nil
-}
-
 // offsetsByTopic holds an offset for each partition of some source topics.
 type offsetsByTopic map[wire.TopicID][]wire.Offset
 

@@ -52,7 +52,11 @@ func (r *round) syncTopics(co *task.Coro) error {
 		_, linked := r.activeLink(name)
 		return linked || !slices.ContainsFunc(r.topics, func(t wire.TopicMeta) bool { return t.Name == name })
 	})
-	failure := each(co, r.topics, func(co *task.Coro, t wire.TopicMeta) error {
+	due := slices.DeleteFunc(slices.Clone(r.topics), func(t wire.TopicMeta) bool {
+		l, linked := r.activeLink(t.Name)
+		return linked && len(t.Partitions) <= len(l.topic.States) && (!r.refresh || r.described)
+	})
+	failure := r.eachDescribed(co, due, func(co *task.Coro, t wire.TopicMeta) error {
 		if _, linked := r.activeLink(t.Name); !linked && !r.matchesTopic(t.Name) {
 			if readable, err := (handlerTopics{r}).checkReadable(co, t); !readable {
 				return about("topic "+t.Name, err)
@@ -124,8 +128,15 @@ func (r *round) validateTopic(co *task.Coro, cmd coord.CreateTopic) error {
 	if kafkaconfig.IsInternalTopic(cmd.Name) && r.Image().AnyTopic(cmd.Name) == nil {
 		probe.Name += ".dry-run" // a mirror may use a reserved name, which CreateTopic refuses
 	}
+	shape := fmt.Sprint(cmd.Partitions, cmd.Settings)
+	if r.validated[shape] { // only the name is left to check
+		if _, err := r.Image().Preview(probe, r.Now()); err == nil {
+			return nil
+		}
+	}
 	refused := r.commit(co, r.Submit, probe)
 	if refused == nil {
+		r.validated[shape] = true
 		return nil
 	}
 	if err := co.Wait(r.Barrier); err != nil {
