@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/events"
@@ -14,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/storekeys"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/task"
@@ -38,6 +40,8 @@ type Broker struct {
 	services serviceList    // in start order
 	work     *work.Set      // their queues and timers
 	loops    sync.WaitGroup // their goroutines
+
+	guard atomic.Pointer[security.Service] // for the controller, which starts before the services
 
 	server      *wire.Server // the connections of native clients
 	tlsListener net.Listener
@@ -68,7 +72,9 @@ func New(c Config, e Env) (*Broker, error) {
 	if err := c.loadStoreKeys(b.keys, e.ReadStoreKeys); err != nil {
 		return nil, err
 	}
-	b.node = node.New(c.nodeConfig(&e, b.certs), b.nodeEnv())
+	nc := c.nodeConfig(&e, b.certs)
+	nc.AuthorizeCommand = b.recheck
+	b.node = node.New(nc, b.nodeEnv())
 	b.server = b.newServer()
 	if err := b.node.Open(); err != nil {
 		return nil, err

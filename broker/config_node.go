@@ -62,7 +62,7 @@ func (c *Config) nodeConfig(e *Env, store *certs.Store) node.Config {
 		FailureTimeout: c.FailureTimeout, KeepSlowBrokers: c.KeepSlowBrokers,
 		Listeners: c.advertised(), Certs: store,
 		HostHints: []string{c.PeerAdvertise, c.listedAddr(c.Node), c.PeerListen, c.Advertise, c.TLSAdvertise},
-		Level:     cmp.Or(e.Level, coord.MaxLevel), SnapshotEvery: e.SnapshotEvery, AuthorizeCommand: ops.Recheck,
+		Level:     cmp.Or(e.Level, coord.MaxLevel), SnapshotEvery: e.SnapshotEvery,
 		Replicas: repl.SetConfig{
 			Flushers: c.Flushers, SlowAfter: c.FlushSlow, FailAfter: c.FlushLost, RefuseAfter: c.DiskSlow,
 			DirtyLimit: c.DirtyLimit, ScrubRate: c.ScrubRate, ScrubEvery: c.ScrubEvery, TidyEvery: e.TidyEvery,

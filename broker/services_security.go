@@ -20,6 +20,11 @@ import (
 	"github.com/teralog/teralog/internal/feature"
 )
 
+// recheck is the controller's check of a command.
+func (b *Broker) recheck(image *coord.Image, principal string, cmd coord.Command) error {
+	return security.Recheck(b.guard.Load(), ops.Commands{}, image, principal, cmd)
+}
+
 // securityService provides logins, ACLs, run-time quotas and the audit trail.
 func (b *Broker) securityService() (service, error) {
 	c := &b.config
@@ -33,6 +38,7 @@ func (b *Broker) securityService() (service, error) {
 		Rules: ops.Commands{}, ChangeTopic: b.topics.Change, AdmitPartitions: b.topics.AdmitPartitions}
 	s.Update(b.node.Image())
 	b.security, b.topics.Security = s, s
+	b.guard.Store(s)
 	b.data.Audit, b.data.InheritedAudit = trail.Access, s.InheritedAudit
 	var tokens *oidc.Provider
 	if c.OIDCIssuer != "" {

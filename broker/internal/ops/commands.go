@@ -18,11 +18,6 @@ import (
 // Commands implements security.Rules by the table.
 type Commands struct{}
 
-// Recheck is the controller's check of a command.
-func Recheck(image *coord.Image, principal string, cmd coord.Command) error {
-	return security.Recheck(Commands{}, image, principal, cmd)
-}
-
 // Judge implements security.Rules. A command without a row needs what no ACL grants.
 func (Commands) Judge(image *coord.Image, principal string,
 	cmd coord.Command) (security.Permissions, wire.AuditRecord) {

@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/auth"
-	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
@@ -39,7 +38,7 @@ func (s *Service) CheckACL(caller *admission.Caller, req *wire.CheckACLRequest, 
 		if who.Superuser {
 			return &wire.CheckACLResponse{Allowed: true, Reason: who.Principal + " is a superuser", Enforced: s.Enforced}, nil
 		}
-		owners := ownership.NewIndex(image, s.guard.Load().owners)
+		owners := s.OwnersIn(image)
 		g := guard{policy: acl.NewPolicy(acl.Of(image, who.Principal, who.Roles()...)), owners: owners}
 		who.Host = host.Unmap().WithZone("")
 		if req.Op == wire.OpAlterOnly { // no request needs it under that name

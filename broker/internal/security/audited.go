@@ -76,7 +76,7 @@ func (s *Service) findInheritedAudit(image *coord.Image, id wire.TopicID, strict
 		return inheritedAudit{}
 	}
 	var mode coord.AuditMode
-	origins := s.ownersIn(image).Origins(t.Name)
+	origins := s.OwnersIn(image).Origins(t.Name)
 	if n := len(origins) - 1; n > 0 && origins[n] == wire.Wildcard && !s.Enforced {
 		origins = origins[:n] // without logins no broker confirms that the known ones are all
 	}

@@ -75,13 +75,14 @@ func keepOwner(who *admission.Caller, cmd coord.Command) coord.Command {
 // Recheck is the controller's check of a command, against the metadata that the
 // command will change. The client's address is known only to the broker that
 // checked it first, so rules for specific hosts count in the client's favour.
-func Recheck(rules Rules, image *coord.Image, identity string, cmd coord.Command) error {
+// s may be nil; it only saves work.
+func Recheck(s *Service, rules Rules, image *coord.Image, identity string, cmd coord.Command) error {
 	if identity != audit.Broker && identity != audit.Anonymous {
 		who := auth.Resolve(image, identity)
 		needs, _ := rules.Judge(image, who.Principal, cmd)
 		g := guard{policy: acl.NewPolicy(fromAnyHost(acl.Of(image, who.Principal, who.Roles()...)))}
 		if slices.ContainsFunc(needs, mayBeDerived) {
-			g.owners = ownership.NewIndex(image, nil)
+			g.owners = ownership.NewIndex(image, s.lastOwners()) // OwnersIn would keep the image, which is a draft
 		}
 		who.Guard = g
 		if err := needs.Check(who); err != nil {

@@ -73,10 +73,7 @@ func (g *guard) checkDelivery(d delivery) error {
 		return nil
 	}
 	// The records may have come by any route.
-	for _, t := range g.image.Topics() {
-		if t.Config.DelayTarget != d.target {
-			continue
-		}
+	for _, t := range g.owners.DelayTopics(d.target) {
 		if err := g.checkDelivery(delivery{t.Config.Owner, t.Name, d.target, false}); err != nil {
 			return err
 		}

@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/audit"
-	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -23,7 +22,7 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 	done := func(err error) { reply(&wire.PrepareHandlerResponse{}, err) }
 	s.withCurrent(done, func(image *coord.Image) {
 		var wrapped coord.Command
-		cmd, err := ownership.Next(image, req.Group, req.Topic)
+		cmd, err := s.OwnersIn(image).Next(req.Group, req.Topic)
 		if err = cmp.Or(wire.CheckGroupName(req.Group), err); err == nil && cmd != nil {
 			wrapped, err = s.onBehalfOf(who, image, cmd, req.Group)
 		}
@@ -36,7 +35,7 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 			s.ChangeTopic(wrapped, func(_ coord.Result, err error) {
 				s.withCurrent(done, func(image *coord.Image) {
 					// After a failure, go on only if another member has taken the same step.
-					if next, _ := ownership.Next(image, req.Group, req.Topic); err != nil && reflect.DeepEqual(next, cmd) {
+					if next, _ := s.OwnersIn(image).Next(req.Group, req.Topic); err != nil && reflect.DeepEqual(next, cmd) {
 						done(err)
 						return
 					}
@@ -51,7 +50,7 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 // get the owner of the source. Topics that the group cannot own serve only if an operator has made both.
 func (s *Service) PrepareLetters(group, source string, done func(error)) {
 	s.withCurrent(done, func(image *coord.Image) {
-		cmd, err := ownership.NextForBroker(image, group, source, s.Enforced)
+		cmd, err := s.OwnersIn(image).NextForBroker(group, source, s.Enforced)
 		switch c := cmd.(type) {
 		case coord.CreateTopic:
 			if owner := image.Topic(source).Config.Owner; owner != "" {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -40,8 +42,9 @@ type letterReader struct {
 
 	// These belong to the task.
 	scans   map[wire.TopicID]*letterScan
-	waiting *letterScan // for the request
-	settled *guard      // the last one with nothing left to read, or nil
+	waiting *letterScan                 // for the request
+	unread  cow.Map[wire.TopicID, bool] // the scans that are not recorded
+	seen    *coord.Image                // by follow
 }
 
 // A letterScan is the progress in one topic.
@@ -54,12 +57,7 @@ type letterScan struct {
 }
 
 func (r *letterReader) step() {
-	now, g := r.node.Now().Mono, r.service.guard.Load()
-	if r.settled != nil && sameDeadLetters(r.settled, g) {
-		r.settled = g
-		return
-	}
-	r.settled = nil
+	now, image := r.node.Now().Mono, r.service.guard.Load().image
 	if s := r.waiting; s != nil {
 		outcome := r.outcome.Swap(nil)
 		if outcome == nil {
@@ -71,42 +69,53 @@ func (r *letterReader) step() {
 			s.retryAt = now + s.pause
 		}
 	}
-	old, wakeAt, unfinished := r.scans, now+maxLetterPause, false
-	r.scans = map[wire.TopicID]*letterScan{}
-	for _, id := range g.owners.DeadLetters() {
-		t := g.image.TopicByID(id)
-		if t.Trashed() || t.States[0].Leader != r.node.ID() {
-			continue
-		}
-		s := old[id]
-		if s == nil || s.recorded && len(ownership.RecordComplete(g.image, t)) > 0 { // it has been a mirror since
-			s = &letterScan{origins: map[string]bool{}}
-		}
-		r.scans[id] = s
-		if s.recorded {
-			continue
-		}
-		wakeAt, unfinished = min(wakeAt, s.retryAt), true
-		if r.waiting == nil && s.retryAt <= now {
+	r.follow(image)
+	wakeAt := now + maxLetterPause
+	for id := range cow.From(r.unread, 0) {
+		s := r.scans[id]
+		if s.retryAt <= now {
 			r.waiting = s
-			r.request(g.image, t, s)
+			r.request(image, image.TopicByID(id), s)
+			return
 		}
+		wakeAt = min(wakeAt, s.retryAt)
 	}
-	if !unfinished {
-		r.settled = g
-	} else if r.waiting == nil {
+	if cow.Len(r.unread) > 0 {
 		r.task.WakeAt(wakeAt)
 	}
 }
 
-// sameDeadLetters reports whether the dead-letter topics, their leaders and their origins are unchanged.
-func sameDeadLetters(old, g *guard) bool {
-	for before, after := range g.image.TopicChanges(old.image) {
-		if wire.IsDeadLetterTopic(cmp.Or(after, before).Name) {
-			return false
+// follow reviews the topics that have changed, or whose recorded origins have.
+func (r *letterReader) follow(image *coord.Image) {
+	for before, after := range image.TopicChanges(r.seen) {
+		r.review(image, cmp.Or(after, before).ID)
+	}
+	for key := range image.ChangedKeys(r.seen, ownership.OriginTable) {
+		name, _, _ := strings.Cut(key, "/")
+		if t := image.AnyTopic(name); t != nil {
+			r.review(image, t.ID)
 		}
 	}
-	return old.owners.Revision() == g.owners.Revision()
+	r.seen = image
+}
+
+// review starts or drops the scan of a topic.
+func (r *letterReader) review(image *coord.Image, id wire.TopicID) {
+	switch t, s := image.TopicByID(id), r.scans[id]; {
+	case !r.reads(t):
+		delete(r.scans, id)
+		cow.Set(&r.unread, id, false)
+	case s == nil, s.recorded && len(ownership.RecordComplete(image, t)) > 0: // it has been a mirror since
+		r.scans[id] = &letterScan{origins: map[string]bool{}}
+		cow.Set(&r.unread, id, true)
+	}
+}
+
+// reads reports whether t, which may be nil, is a dead-letter topic that this broker
+// leads, and that neither a mirror nor a restore is filling.
+func (r *letterReader) reads(t *coord.Topic) bool {
+	return t != nil && wire.IsDeadLetterTopic(t.Name) && !t.Trashed() && t.States[0].Leader == r.node.ID() &&
+		t.Config.Mirror != coord.MirrorTarget && t.Config.Mirror != coord.MirrorRestoring
 }
 
 func (r *letterReader) finish(outcome func() error) {
@@ -121,6 +130,7 @@ func (r *letterReader) request(image *coord.Image, t *coord.Topic, s *letterScan
 		ops = append(ops, ownership.RecordComplete(image, t)...)
 		if len(ops) == 0 {
 			s.recorded, s.origins = true, nil
+			cow.Set(&r.unread, t.ID, false)
 			done(nil)
 			return
 		}

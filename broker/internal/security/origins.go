@@ -16,7 +16,7 @@ import (
 
 // Origins returns wire.TopicDescription.Origins for a caller.
 func (s *Service) Origins(who *admission.Caller, image *coord.Image, topic string) []string {
-	origins := s.ownersIn(image).Origins(topic)
+	origins := s.OwnersIn(image).Origins(topic)
 	for i, origin := range origins {
 		if !who.May(wire.OpDescribe, wire.ResourceTopic, origin) {
 			origins[i] = wire.Wildcard
@@ -26,9 +26,9 @@ func (s *Service) Origins(who *admission.Caller, image *coord.Image, topic strin
 	return slices.Compact(origins)
 }
 
-// ownersIn returns the index of an image, with or without logins.
-func (s *Service) ownersIn(image *coord.Image) *ownership.Index {
-	g := s.guard.Load()
+// OwnersIn returns the index of an image, with or without logins.
+func (s *Service) OwnersIn(image *coord.Image) *ownership.Index {
+	g := cmp.Or(s.guard.Load(), new(guard))
 	if g.image != image {
 		g = cmp.Or(s.indexed.Load(), g)
 	}
@@ -37,6 +37,14 @@ func (s *Service) ownersIn(image *coord.Image) *ownership.Index {
 		s.indexed.Store(g)
 	}
 	return g.owners
+}
+
+// lastOwners returns the index that s decides by, or nil. s may be nil.
+func (s *Service) lastOwners() *ownership.Index {
+	if s == nil {
+		return nil
+	}
+	return s.guard.Load().owners
 }
 
 // An OriginRecorder stores whose records a topic holds, so that denials still cover them
@@ -57,7 +65,8 @@ func NewOriginRecorder(s *Service, n *node.Node, w *work.Set) *OriginRecorder {
 	queue := w.NewQueue("topic origins", 1, 1)
 	r.task = queue.NewTask(r.record)
 	r.letters.service, r.letters.node, r.letters.task = s, n, queue.NewTask(r.letters.step)
-	r.owners.node, r.owners.task = n, queue.NewTask(r.owners.step)
+	r.letters.scans = map[wire.TopicID]*letterScan{}
+	r.owners.service, r.owners.node, r.owners.task = s, n, queue.NewTask(r.owners.step)
 	return r
 }
 
@@ -76,8 +85,7 @@ func (r *OriginRecorder) Refresh() {
 }
 
 func (r *OriginRecorder) record() {
-	image := r.node.Image()
-	ops := r.service.ownersIn(image).Unrecorded(image)
+	ops := r.service.OwnersIn(r.node.Image()).Unrecorded()
 	if len(ops) == 0 {
 		return
 	}

@@ -1,7 +1,6 @@
 package security
 
 import (
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -10,36 +9,33 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/wire"
 )
 
 // An ownerSweep has the controller remove the ownership of deleted dead-letter topics.
 type ownerSweep struct {
-	node *node.Node
-	task *work.Task
-	busy atomic.Bool
+	service *Service
+	node    *node.Node
+	task    *work.Task
+	busy    atomic.Bool
 
 	// These belong to step.
-	clean     *coord.Image // the last one without garbage
+	clean     ownership.Revision // the last one without garbage
 	restoring changes.Selection
 }
 
 func (s *ownerSweep) step() {
 	image := s.node.Image()
+	owners := s.service.OwnersIn(image)
 	restoring := s.restoring.Update(image, func(t *coord.Topic) bool { return t.Config.Mirror == coord.MirrorRestoring })
 	if len(restoring) > 0 { // the restore would write the records again
 		return
 	}
-	gone := func(name string) bool {
-		return (wire.IsDeadLetterTopic(name) || wire.IsRetryTopic(name)) && image.AnyTopic(name) == nil
+	if owners.Revision() == s.clean {
+		return
 	}
-	var ops []coord.Op
-	if s.clean == nil || slices.ContainsFunc(changes.TopicNames(s.clean, image), gone) ||
-		s.clean.TableVersion(ownership.Table) != image.TableVersion(ownership.Table) {
-		ops = ownership.Garbage(image)
-	}
+	ops := owners.Garbage()
 	if len(ops) == 0 {
-		s.clean = image
+		s.clean = owners.Revision()
 		return
 	}
 	s.task.WakeAt(s.node.Now().Mono + time.Second) // the write may fail, or this node become the controller

@@ -18,7 +18,7 @@ func TestOwnershipEndsWithItsTopic(t *testing.T) {
 	h.Create("orders")
 	for _, group := range []string{"gone", "kept"} {
 		for range 3 { // two topics, and their owner
-			cmd, err := ownership.Next(h.Node.Image(), group, "orders")
+			cmd, err := ownership.NewIndex(h.Node.Image(), nil).Next(group, "orders")
 			h.Must(err)
 			h.Must(h.Submit(cmd))
 		}
@@ -37,7 +37,7 @@ func TestOwnershipEndsWithItsTopic(t *testing.T) {
 	}
 
 	f(wire.DeadLetterTopic("gone"), "_dlq.gone/orders _dlq.kept/ _dlq.kept/orders ") // a failback must find the retries
-	if cmd, _ := ownership.Next(h.Node.Image(), "new", "orders"); reflect.TypeOf(cmd) != reflect.TypeFor[coord.CreateTopic]() {
+	if cmd, _ := ownership.NewIndex(h.Node.Image(), nil).Next("new", "orders"); reflect.TypeOf(cmd) != reflect.TypeFor[coord.CreateTopic]() {
 		t.Errorf("another group begins with %+v, want its retry topic", cmd)
 	}
 	f(wire.RetryTopic("gone", "orders"), "_dlq.kept/ _dlq.kept/orders ")

@@ -30,7 +30,7 @@ func (p *Preview) Command(cmd coord.Command) error {
 		return err
 	}
 	next, err := p.Image.Preview(cmd, p.Now)
-	if err = cmp.Or(err, Recheck(p.Rules, p.Image, audit.Broker, cmd)); err == nil {
+	if err = cmp.Or(err, Recheck(nil, p.Rules, p.Image, audit.Broker, cmd)); err == nil {
 		p.Image = next
 	}
 	return err

@@ -30,7 +30,7 @@ type Service struct {
 	AdmitPartitions func(n int32, dryRun bool) error
 
 	guard   atomic.Pointer[guard]
-	indexed atomic.Pointer[guard] // the last image and result of ownersIn
+	indexed atomic.Pointer[guard] // the last image and result of OwnersIn
 	seen    *coord.Image          // by Update
 	denials atomic.Int64
 
@@ -49,6 +49,8 @@ func (s *Service) Update(image *coord.Image) {
 		g.owners = ownership.NewIndex(image, g.owners)
 		g.image, g.deliveries = image, new(syncmap.Map)
 		s.indexed.Store(nil) // or it would keep an old image for good
+	} else if s.indexed.Load() != nil {
+		s.OwnersIn(image) // likewise
 	}
 	s.guard.Store(&g)
 }

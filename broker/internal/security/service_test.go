@@ -63,16 +63,16 @@ func TestCommandIsCheckedByBrokerAndController(t *testing.T) {
 	if got := prepared.Command.(coord.CreateTopic).Settings; !slices.Equal(got, nodetest.Settings("owner=user:ann")) || len(prepared.Audit) == 0 {
 		t.Fatalf("prepared %+v", prepared)
 	}
-	r.Must(Recheck(creations{}, r.s.Image(), prepared.Principal, prepared.Command))
+	r.Must(Recheck(r.s, creations{}, r.s.Image(), prepared.Principal, prepared.Command))
 	r.Must(r.alterACLs(nil, nil, rules))
-	r.Want(wire.CodeDenied, Recheck(creations{}, r.s.Image(), prepared.Principal, prepared.Command))
+	r.Want(wire.CodeDenied, Recheck(r.s, creations{}, r.s.Image(), prepared.Principal, prepared.Command))
 }
 
 func TestRecheckLeavesHostsToTheBroker(t *testing.T) {
 	r := newRig(t)
 	r.Must(r.alterACLs(nil, []wire.ACL{createRule("*", "192.0.2.1", false), createRule("t", "192.0.2.2", true), createRule("u", "", true)}, nil))
-	r.Must(Recheck(creations{}, r.s.Image(), "ann", coord.CreateTopic{Name: "t"}))
-	r.Want(wire.CodeDenied, Recheck(creations{}, r.s.Image(), "ann", coord.CreateTopic{Name: "u"}))
+	r.Must(Recheck(r.s, creations{}, r.s.Image(), "ann", coord.CreateTopic{Name: "t"}))
+	r.Want(wire.CodeDenied, Recheck(r.s, creations{}, r.s.Image(), "ann", coord.CreateTopic{Name: "u"}))
 }
 
 func TestRestrictionsCommitFirst(t *testing.T) {
@@ -119,7 +119,7 @@ func TestPartitionQuota(t *testing.T) {
 			return serve(r, r.s.SetQuota, &wire.SetQuotaRequest{Quota: wire.Quota{Scope: scope, Name: name, Partitions: limit}})
 		}
 		create := func(n int32) error {
-			return Recheck(creations{}, r.s.Image(), audit.Broker, coord.CreateTopic{Name: "t", Partitions: n, Settings: nodetest.Settings("owner=user:ann")})
+			return Recheck(r.s, creations{}, r.s.Image(), audit.Broker, coord.CreateTopic{Name: "t", Partitions: n, Settings: nodetest.Settings("owner=user:ann")})
 		}
 		r.Must(set(5))
 		r.Must(set(wire.KeepQuota))

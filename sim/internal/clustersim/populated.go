@@ -226,6 +226,11 @@ func (p population) exercise(busy, letters wire.PartitionID, suffix string, meas
 	var created []wire.PartitionID
 	repeat("creations of a topic", func(n int) { created = append(created, p.createTopic(name(n), idleFeatures[0])) })
 	repeat("deletions of a topic", func(n int) { p.ask(&wire.DeleteTopicRequest{Request: p.c.newID(), ID: created[n].Topic}) })
+	repeat("a new handler", func(n int) {
+		p.createTopic(name(n)+"-handled", nil)
+		p.addHandler(name(n) + "-handled")
+	})
+	repeat("a new delay topic", func(n int) { p.createTopic(name(n)+"-later", []string{"delay.target=busy"}) })
 }
 
 // RunPopulated fills a cluster with so many idle topics, groups and transactional ids. It then

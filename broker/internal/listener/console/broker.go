@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -32,6 +33,7 @@ type Broker struct {
 	Events http.Handler
 
 	Image     func() *coord.Image
+	Owners    func(*coord.Image) *ownership.Index
 	Now       func() mem.Now
 	Readiness func() health.Readiness
 	LogIn     func(*http.Request) (*admission.Caller, error)

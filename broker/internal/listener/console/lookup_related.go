@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -51,7 +50,7 @@ func (b *Broker) listRelated(q *Query) (any, error) {
 		return nil, err
 	}
 	page := &Related{Groups: []relatedGroup{}}
-	page.Topics = slices.DeleteFunc(relatedTopics(b.Image(), t.Name), func(t relatedTopic) bool {
+	page.Topics = slices.DeleteFunc(b.relatedTopics(b.Image(), t.Name), func(t relatedTopic) bool {
 		return !q.Caller.May(wire.OpDescribe, wire.ResourceTopic, t.Name) || !q.Caller.May(wire.OpRead, wire.ResourceTopic, t.Name)
 	})
 	if len(partitions) > 0 {
@@ -62,8 +61,8 @@ func (b *Broker) listRelated(q *Query) (any, error) {
 
 // relatedTopics goes by names and origins, since a handler's topics outlive its group and each other.
 // Both can be uncertain, so only a record's history says for sure where it came from.
-func relatedTopics(image *coord.Image, source string) []relatedTopic {
-	related, owners := []relatedTopic{}, ownership.NewIndex(image, nil)
+func (b *Broker) relatedTopics(image *coord.Image, source string) []relatedTopic {
+	related, owners := []relatedTopic{}, b.Owners(image)
 	for _, t := range image.Topics() {
 		_, rest, _ := strings.Cut(t.Name, ".")
 		switch {

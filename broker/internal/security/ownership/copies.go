@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -27,55 +28,28 @@ type holder struct {
 // unexplained reports whether the origins of a restored topic have to be guessed.
 func (h holder) unexplained(image *coord.Image) bool { return h.restored && !complete(image, h.name) }
 
-// findCopies requires the owners and the holders.
-func (x *Index) findCopies(image *coord.Image) {
-	l := Lineage{}
-	for _, name := range x.names {
-		if o := x.topics[name]; o != nil {
-			l.add(name, o.sources...)
-		} else if wire.IsRetryTopic(name) {
-			l.addRetryTopic(name, image.Topics())
-		}
+// copyOf returns the zero value for a topic without origins.
+func (x *Index) copyOf(topic string) copied {
+	if c := cow.Get(x.copies, topic); c != nil {
+		return *c
 	}
-	for item := range image.Items(OriginTable, "") {
-		if !void(image, item) {
-			l.AddItem(OriginTable, item.Key)
-		}
-	}
-	for _, h := range x.holders {
-		if h.target != "" {
-			l.AddDelayTopic(h.name, h.target)
-		}
-	}
-	l.addOldRestores(image, x.holders)
-	for _, h := range x.holders {
-		letters := wire.IsDeadLetterTopic(h.name)
-		unread := letters && !complete(image, h.name)
-		if letters && h.role != coord.MirrorTarget && h.role != coord.MirrorRestoring {
-			x.letters = append(x.letters, h.id)
-		}
-		if unread || len(l[h.name]) == 0 && (h.orphan || letters) {
-			l.add(h.name, unknownOrigin)
-		}
-	}
-	x.copies = map[string]copied{}
-	for name, direct := range l {
-		c := copied{unknown: slices.Contains(direct, unknownOrigin)}
-		c.origins = slices.DeleteFunc(l.Origins(name), func(origin string) bool { return origin == unknownOrigin })
-		if t := image.AnyTopic(name); t != nil {
-			c.target = t.Config.DelayTarget
-		}
-		x.copies[name] = c
-	}
+	return copied{}
 }
 
-// DeadLetters returns the dead-letter topics that neither a mirror nor a restore is filling.
-func (x *Index) DeadLetters() []wire.TopicID { return x.letters }
+// DelayTopics returns the visible delay topics of a target, ascending by name.
+func (x *Index) DelayTopics(target string) (topics []*coord.Topic) {
+	for name := range x.direct.to(target) {
+		if t := x.image.Topic(name); t != nil && t.Config.DelayTarget == target {
+			topics = append(topics, t)
+		}
+	}
+	return topics
+}
 
 // Origins returns a new list of a topic's direct and indirect origins, with wire.Wildcard if some are unknown.
 func (x *Index) Origins(topic string) []string {
-	origins := slices.Clone(x.copies[topic].origins)
-	unknown := func(name string) bool { return x.copies[name].unknown }
+	origins := slices.Clone(x.copyOf(topic).origins)
+	unknown := func(name string) bool { return x.copyOf(name).unknown }
 	if unknown(topic) || slices.ContainsFunc(origins, unknown) {
 		origins = append(origins, unknownOrigin)
 	}
@@ -98,8 +72,8 @@ func (x *Index) Closures(p *acl.Policy, acls []wire.ACL, users []string, roles R
 	users = slices.DeleteFunc(slices.Compact(users), func(user string) bool {
 		return p.AnyDenial(reads(user, "")) == nil
 	})
-	for _, h := range x.holders {
-		c := x.copies[h.name]
+	for h := range cow.Values(x.holders) {
+		c := x.copyOf(h.name)
 		for i := 0; c.unknown && i < len(users); i++ {
 			q := reads(users[i], h.name)
 			denied := func(origin string) bool { return p.Decide(reads(q.Principal, origin)).Denial() != nil }
@@ -112,42 +86,44 @@ func (x *Index) Closures(p *acl.Policy, acls []wire.ACL, users []string, roles R
 	return found
 }
 
-// Unrecorded returns the next writes that bring OriginTable up to date with x, which is
-// the index of image.
-func (x *Index) Unrecorded(image *coord.Image) (ops []coord.Op) {
-	if x.stored.Load() {
-		return nil
-	}
-	for item := range image.Items(OriginTable, "") {
-		if void(image, item) {
-			ops = append(ops, coord.Op{Table: OriginTable, Key: item.Key, Delete: true, Expect: item.Version})
+// Unrecorded returns the next writes that bring OriginTable up to date.
+func (x *Index) Unrecorded() (ops []coord.Op) {
+	for prefix := range cow.From(x.voided, "") {
+		for item := range x.image.Items(OriginTable, prefix) {
+			if void(x.image, item) {
+				ops = append(ops, coord.Op{Table: OriginTable, Key: item.Key, Delete: true, Expect: item.Version})
+			}
 		}
 	}
 	if len(ops) == 0 {
-		ops = x.missing(image)
+		return x.missing()
 	}
-	x.stored.Store(len(ops) == 0)
 	return ops
 }
 
-func (x *Index) missing(image *coord.Image) (ops []coord.Op) {
-	for _, h := range x.holders {
-		t, c := image.AnyTopic(h.name), x.copies[h.name]
-		ops = append(ops, RecordOrigins(image, t, c.origins)...)
-		if c.unknown {
-			ops = append(ops, RecordOrigins(image, t, []string{unknownOrigin})...)
-		}
-		if h.restored {
-			ops = append(ops, RecordComplete(image, t)...)
-		}
+func (x *Index) missing() (ops []coord.Op) {
+	for id := range cow.From(x.incomplete, 0) {
+		ops = append(ops, x.missingOf(cow.Get(x.holders, id))...)
+	}
+	return ops
+}
+
+func (x *Index) missingOf(h holder) []coord.Op {
+	t, c := x.image.TopicByID(h.id), x.copyOf(h.name)
+	ops := RecordOrigins(x.image, t, c.origins)
+	if c.unknown {
+		ops = append(ops, RecordOrigins(x.image, t, []string{unknownOrigin})...)
+	}
+	if h.restored {
+		ops = append(ops, RecordComplete(x.image, t)...)
 	}
 	return ops
 }
 
 // inheritedDenial returns the denial on another topic that covers q, or nil.
 func (x *Index) inheritedDenial(p *acl.Policy, q acl.Request) *wire.ACL {
-	c, ok := x.copies[q.Name]
-	if !ok || q.Op == wire.OpCreate {
+	c := cow.Get(x.copies, q.Name)
+	if c == nil || q.Op == wire.OpCreate {
 		return nil
 	}
 	on := func(op wire.Op, topic string) acl.Request {
@@ -170,7 +146,7 @@ func (x *Index) inheritedDenial(p *acl.Policy, q acl.Request) *wire.ACL {
 				return rule
 			}
 		}
-		unknown = unknown || x.copies[origin].unknown && !p.Names(on(wire.OpRead, origin))
+		unknown = unknown || x.copyOf(origin).unknown && !p.Names(on(wire.OpRead, origin))
 	}
 	if unknown && q.Op == wire.OpRead && !p.Names(q) {
 		return p.AnyDenial(q)

@@ -3,9 +3,9 @@ package ownership
 import (
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
@@ -23,26 +23,37 @@ type owner struct {
 
 // An Index is the ownership in one image. It is immutable.
 type Index struct {
-	topics  map[string]*owner
-	txnIDs  map[string][]*owner // by prefix, which very long names can share
-	copies  map[string]copied
-	letters []wire.TopicID
+	image    *coord.Image
+	revision Revision
 
-	holders []holder
-	names   []string // of the retry and dead-letter topics
-	inputs  inputs
-	stored  *atomic.Bool // Unrecorded has found nothing, for these inputs
+	names   cow.Map[string, bool] // the visible topics that are searchable
+	holders cow.Map[wire.TopicID, holder]
+	owned   relation[*owner]   // from a dead-letter topic to its group's topics
+	txnIDs  relation[*owner]   // likewise to the prefix of its ids, which very long names can share
+	shown   relation[[]string] // from a retry or delay topic to the topics whose origins it shows
+	direct  relation[bool]     // from a topic to its direct origins
+	copies  cow.Map[string, *copied]
+
+	// What a topic's entries depend on, besides itself, its items and the relations above.
+	searched relation[bool] // prefixes of names
+	watched  relation[bool] // whole tables, and a creationKey
+	tables   []string       // all that have been watched
+
+	// Where the tables are out of date.
+	abandoned  cow.Map[string, bool]       // "topic/" for records in Table without that topic
+	voided     cow.Map[string, bool]       // "topic/" for void items in OriginTable
+	incomplete cow.Map[wire.TopicID, bool] // holders that lack items there
 }
 
 // A Revision is equal for indexes that NewIndex has derived from each other without a change.
-type Revision struct{ build *atomic.Bool }
+type Revision struct{ build *byte }
 
 // Revision keeps no index in memory. x may be nil.
 func (x *Index) Revision() Revision {
 	if x == nil {
 		return Revision{}
 	}
-	return Revision{x.stored}
+	return x.revision
 }
 
 // topicNames lists the topics in order.
@@ -58,59 +69,81 @@ func (all topicNames) withPrefix(prefix string) (names []string) {
 
 const retryPrefix, deadLetterPrefix = "_retry.", "_dlq."
 
-// NewIndex returns the index of an image. old may be nil, or of any image. Unless something
-// relevant differs between the two, the work follows only their differences.
-func NewIndex(image *coord.Image, old *Index) *Index {
-	if old != nil && old.inputs.sameIn(image) {
-		x := *old
-		x.inputs.image = image
-		return &x
-	}
-	all := topicNames(image.Topics())
-	deadLetters := all.withPrefix(deadLetterPrefix)
-	x := &Index{names: slices.Concat(deadLetters, all.withPrefix(retryPrefix)), stored: new(atomic.Bool)}
-	x.inputs, x.holders = readInputs(image)
-	x.topics, x.txnIDs = map[string]*owner{}, map[string][]*owner{}
-	for _, name := range deadLetters {
-		o := &owner{group: strings.TrimPrefix(name, deadLetterPrefix)}
-		for item := range image.Items(Table, name+"/") {
-			if o.group, o.recorded = string(item.Value), true; item.Key != name+"/" {
-				o.sources = append(o.sources, item.Key[len(name)+1:])
-			}
-		}
-		o.sources = append(o.sources, all.sourcesOf(o.group)...) // older clients record nothing
-		slices.Sort(o.sources)
-		o.sources = slices.Compact(o.sources)
-		x.add(o)
-	}
-	x.findCopies(image)
-	return x
+// A search returns the visible topics with a prefix, in order. It may omit those that are not searchable.
+type search func(prefix string) []string
+
+// searchable holds for a handler's topics, and for names so long that a retry topic has only their start.
+func searchable(name string) bool {
+	return wire.IsRetryTopic(name) || wire.IsDeadLetterTopic(name) || len(name) >= maxSourcePart
 }
 
-func (x *Index) add(o *owner) {
-	prefix := handlertopic.TxnPrefix(o.group)
-	x.topics[wire.DeadLetterTopic(o.group)], x.txnIDs[prefix] = o, append(x.txnIDs[prefix], o)
-	for _, source := range o.sources {
-		x.topics[wire.RetryTopic(o.group, source)] = &owner{o.group, []string{source}, o.recorded}
+func (x *Index) withPrefix(prefix string) (names []string) {
+	for name := range cow.From(x.names, prefix) {
+		if !strings.HasPrefix(name, prefix) {
+			break
+		}
+		names = append(names, name)
 	}
+	return names
+}
+
+// ownerOf returns the owner of a retry or dead-letter topic, or nil.
+func (x *Index) ownerOf(topic string) (last *owner) {
+	for _, o := range x.owned.to(topic) {
+		last = o
+	}
+	return last
+}
+
+// readOwner returns the owner of a dead-letter topic, or nil if clients see no such topic.
+func readOwner(image *coord.Image, name string, find search) *owner {
+	if image.Topic(name) == nil {
+		return nil
+	}
+	o := &owner{group: strings.TrimPrefix(name, deadLetterPrefix)}
+	for item := range image.Items(Table, name+"/") {
+		if o.group, o.recorded = string(item.Value), true; item.Key != name+"/" {
+			o.sources = append(o.sources, item.Key[len(name)+1:])
+		}
+	}
+	o.sources = append(o.sources, sourcesOf(o.group, find)...) // older clients record nothing
+	slices.Sort(o.sources)
+	o.sources = slices.Compact(o.sources)
+	return o
+}
+
+// setOwner returns the topics whose owner may have changed. o may be nil.
+func (x *Index) setOwner(deadLetters string, o *owner) []string {
+	topics, txnIDs := map[string]*owner{}, map[string]*owner{}
+	if o != nil {
+		topics[wire.DeadLetterTopic(o.group)], txnIDs[handlertopic.TxnPrefix(o.group)] = o, o
+		for _, source := range o.sources {
+			topics[wire.RetryTopic(o.group, source)] = &owner{o.group, []string{source}, o.recorded}
+		}
+	}
+	x.txnIDs.set(deadLetters, txnIDs)
+	return x.owned.set(deadLetters, topics)
 }
 
 // SourcesOf returns the topics for which a group has a retry topic. topics is sorted by name.
 func SourcesOf(topics []*coord.Topic, group string) []string {
-	return topicNames(topics).sourcesOf(group)
+	return sourcesOf(group, topicNames(topics).withPrefix)
 }
 
 // sourcesOf returns the topics for which a group has a retry topic. The hash that ends
 // its name is the proof.
-func (all topicNames) sourcesOf(group string) (sources []string) {
+func sourcesOf(group string, find search) (sources []string) {
 	prefix := withoutHash(wire.RetryTopic(group, ""))
-	for _, name := range all.withPrefix(prefix) {
+	for _, name := range find(prefix) {
 		start := withoutHash(name[len(prefix):])
 		owns := func(source string) bool { return wire.RetryTopic(group, source) == name }
 		if owns(start) {
 			sources = append(sources, start)
-		} else if longer := all.withPrefix(start); slices.ContainsFunc(longer, owns) { // the name was cut
-			sources = append(sources, longer[slices.IndexFunc(longer, owns)])
+		} else if len(start) == maxSourcePart { // the name may have been cut
+			longer := find(start)
+			if i := slices.IndexFunc(longer, owns); i >= 0 {
+				sources = append(sources, longer[i])
+			}
 		}
 	}
 	return sources

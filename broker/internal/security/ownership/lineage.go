@@ -33,22 +33,27 @@ func LineageOf(names []string) Lineage {
 	}
 	l := Lineage{}
 	for _, name := range all.withPrefix(retryPrefix) {
-		l.addRetryTopic(name, all)
+		l.addRetryTopic(name, all.withPrefix)
 	}
 	return l
 }
 
 // addRetryTopic adds the source of a retry topic to it and to its group's dead-letter topic.
 // If the name has lost a part of either, so that the hash proves no reading, each counts.
-func (l Lineage) addRetryTopic(name string, all topicNames) {
-	guesses, body := Lineage{}, withoutHash(name[len(retryPrefix):])
+func (l Lineage) addRetryTopic(name string, find search) {
+	type reading struct {
+		group   string
+		sources []string
+	}
+	var guesses []reading
+	body := withoutHash(name[len(retryPrefix):])
 	for i, c := range body {
 		if c != '.' {
 			continue
 		}
 		group, sources := body[:i], []string{body[i+1:]}
 		if len(sources[0]) == maxSourcePart {
-			sources = append(sources, all.withPrefix(sources[0])...)
+			sources = append(sources, find(sources[0])...)
 		}
 		for _, source := range sources {
 			if wire.RetryTopic(group, source) == name {
@@ -57,18 +62,19 @@ func (l Lineage) addRetryTopic(name string, all topicNames) {
 				return
 			}
 		}
-		guesses.add(name, sources...)
-		for _, letters := range all.withPrefix(deadLetterPrefix + group) {
+		guesses = append(guesses, reading{group, sources})
+	}
+	for _, guess := range guesses {
+		group, sources := guess.group, guess.sources
+		l.add(name, sources...)
+		for _, letters := range find(deadLetterPrefix + group) {
 			rest := letters[len(deadLetterPrefix+group):]
 			sourceCut := rest == "" && len(sources[0]) == maxSourcePart
 			groupHashed := hashed.MatchString(rest) && withoutHash(rest) == ""
 			if sourceCut || groupHashed || len(group) == maxGroupPart {
-				guesses.add(letters, sources...)
+				l.add(letters, sources...)
 			}
 		}
-	}
-	for topic, origins := range guesses {
-		l.add(topic, origins...)
 	}
 }
 
@@ -91,20 +97,30 @@ func (l Lineage) AddItem(table, key string) {
 
 // Origins returns the direct and indirect origins of a topic, in order.
 func (l Lineage) Origins(topic string) []string {
-	found, seen := []string{topic}, map[string]bool{topic: true}
-	for i := 0; i < len(found); i++ {
-		for _, origin := range l[found[i]] {
-			if !seen[origin] {
-				seen[origin] = true
-				found = append(found, origin)
+	found := reachable([]string{topic}, func(name string) []string { return l[name] })[1:]
+	if len(found) == 0 && wire.IsDeadLetterTopic(topic) {
+		return []string{unknownOrigin}
+	}
+	slices.Sort(found)
+	return found
+}
+
+// reachable returns the given names and then all that next leads to, each once.
+func reachable(from []string, next func(string) []string) (found []string) {
+	seen := map[string]bool{}
+	visit := func(names []string) {
+		for _, name := range names {
+			if !seen[name] {
+				seen[name] = true
+				found = append(found, name)
 			}
 		}
 	}
-	if len(found) == 1 && wire.IsDeadLetterTopic(topic) {
-		return []string{unknownOrigin}
+	visit(from)
+	for i := 0; i < len(found); i++ {
+		visit(next(found[i]))
 	}
-	slices.Sort(found[1:])
-	return found[1:]
+	return found
 }
 
 // RecordOrigins returns the writes for those origins of a topic that the image lacks.

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
@@ -18,17 +19,18 @@ const maxOps = 1000 // in one command
 // Next returns the next command towards a group having and owning its dead-letter topic
 // and the retry topic of source, or nil if there is none. Without a source it only
 // records the topics that exist.
-func Next(image *coord.Image, group, source string) (coord.Command, error) {
+func (x *Index) Next(group, source string) (coord.Command, error) {
+	image := x.image
 	deadLetters, retries := wire.DeadLetterTopic(group), wire.RetryTopic(group, source)
 	if hashed.MatchString(group) {
 		return nil, wire.Errorf(wire.CodeUnsupported, "the name of group %q ends like a generated one, so its handlers need ACLs on their topics", group)
 	}
 	if image.AnyTopic(deadLetters) == nil {
-		if ops := garbage(image, deadLetters); len(ops) > 0 { // first, or the new topic would inherit old sources
+		if ops := x.garbage(deadLetters); len(ops) > 0 { // first, or the new topic would inherit old sources
 			return coord.Put{Ops: ops}, nil
 		}
 	}
-	sources := topicNames(image.Topics()).sourcesOf(group)
+	sources := sourcesOf(group, x.withPrefix)
 	if item, ok := image.Get(Table, deadLetters+"/"); ok && string(item.Value) != group {
 		return nil, wire.Errorf(wire.CodeDenied, "topic %s belongs to another group", deadLetters)
 	} else if !ok && len(sources) == 0 && image.AnyTopic(deadLetters) != nil {
@@ -62,8 +64,9 @@ func Next(image *coord.Image, group, source string) (coord.Command, error) {
 
 // NextForBroker is Next for dead letters that a broker writes. Where the group cannot own its topics,
 // they are used if both exist and no other group owns them. Unless ACLs are enforced they are also created.
-func NextForBroker(image *coord.Image, group, source string, enforced bool) (coord.Command, error) {
-	cmd, err := Next(image, group, source)
+func (x *Index) NextForBroker(group, source string, enforced bool) (coord.Command, error) {
+	image := x.image
+	cmd, err := x.Next(group, source)
 	deadLetters, retries, from := wire.DeadLetterTopic(group), wire.RetryTopic(group, source), image.Topic(source)
 	if _, owned := image.Get(Table, deadLetters+"/"); err == nil || owned || from == nil {
 		return cmd, err
@@ -81,17 +84,19 @@ func NextForBroker(image *coord.Image, group, source string, enforced bool) (coo
 
 // Garbage returns deletions of the records whose topics are gone. A failback finds a remaining
 // retry topic by its record, and would otherwise repeat the retries.
-func Garbage(image *coord.Image) []coord.Op { return garbage(image, "") }
+func (x *Index) Garbage() []coord.Op { return x.garbage("") }
 
 // garbage is Garbage with all records of a dead-letter topic that is about to be created.
-func garbage(image *coord.Image, created string) (ops []coord.Op) {
-	for item := range image.Items(Table, "") {
-		name, source, _ := strings.Cut(item.Key, "/")
-		if image.AnyTopic(name) != nil || len(ops) == maxOps {
-			continue
-		}
-		if name == created || image.AnyTopic(wire.RetryTopic(string(item.Value), source)) == nil {
-			ops = append(ops, coord.Op{Table: Table, Key: item.Key, Delete: true, Expect: item.Version})
+func (x *Index) garbage(created string) (ops []coord.Op) {
+	for prefix := range cow.From(x.abandoned, "") {
+		for item := range x.image.Items(Table, prefix) {
+			if len(ops) == maxOps {
+				return ops
+			}
+			name, source, _ := strings.Cut(item.Key, "/")
+			if name == created || x.image.AnyTopic(wire.RetryTopic(string(item.Value), source)) == nil {
+				ops = append(ops, coord.Op{Table: Table, Key: item.Key, Delete: true, Expect: item.Version})
+			}
 		}
 	}
 	return ops

@@ -92,7 +92,7 @@ func ForBackup(image *coord.Image) (all []coord.Op) {
 			all = append(all, coord.Op{Table: OriginTable, Key: item.Key, Value: item.Value})
 		}
 	}
-	all = append(all, NewIndex(image, nil).missing(image)...)
+	all = append(all, NewIndex(image, nil).missing()...)
 	for t := range image.AllTopics() {
 		if MayBeRenamed(t.Name, t.ID) && image.ImportEpoch(t.ID) == 0 {
 			all = append(all, RecordComplete(image, t)...)

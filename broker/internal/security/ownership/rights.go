@@ -2,8 +2,6 @@ package ownership
 
 import (
 	"cmp"
-	"slices"
-	"strings"
 
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/internal/handlertopic"
@@ -29,14 +27,14 @@ func (x *Index) decide(p *acl.Policy, q acl.Request, chain int) acl.Decision {
 	if d.Rule != nil || x == nil || chain == 0 {
 		return d
 	}
-	o, deadLetters := x.topics[q.Name], wire.IsDeadLetterTopic(q.Name)
+	o, deadLetters := x.ownerOf(q.Name), wire.IsDeadLetterTopic(q.Name)
 	switch {
 	case o != nil && (q.Type == wire.ResourceTopic || deadLetters): // a redrive's group and id have the topic's name
 		// A member may add letters without being able to read those of other sources.
 		adds := q.Type == wire.ResourceTopic && deadLetters && (q.Op == wire.OpWrite || q.Op == wire.OpDescribe)
 		return x.derive(p, q, o, !adds, chain)
 	case q.Type == wire.ResourceTxnID:
-		for _, o := range x.txnIDs[handlertopic.PrefixOf(q.Name)] {
+		for _, o := range x.txnIDs.to(handlertopic.PrefixOf(q.Name)) {
 			if d = x.derive(p, q, o, false, chain); d.Allowed() {
 				break
 			}
@@ -95,14 +93,14 @@ func (x *Index) Overreaches(acls []wire.ACL, roles Roles) (found []Overreach) {
 		if a.Deny || !a.Prefixed || !generated || a.Name == retryPrefix || a.Name == deadLetterPrefix {
 			continue
 		}
-		for i, _ := slices.BinarySearch(x.names, a.Name); i < len(x.names) && strings.HasPrefix(x.names[i], a.Name); i++ {
-			o := x.topics[x.names[i]]
+		for _, name := range x.withPrefix(a.Name) {
+			o := x.ownerOf(name)
 			if o == nil || !o.recorded && hashed.MatchString(o.group) { // its real name is unknown
 				continue
 			}
 			q := acl.Request{Principal: a.Principal, Roles: roles(a.Principal), Op: wire.OpRead, Type: wire.ResourceGroup, Name: o.group}
 			if !policy.Decide(q).Allowed() {
-				found = append(found, Overreach{a, x.names[i], o.group})
+				found = append(found, Overreach{a, name, o.group})
 				break
 			}
 		}

@@ -14,7 +14,7 @@ import (
 
 func TestDerivedRights(t *testing.T) {
 	const topic, group, txnID = wire.ResourceTopic, wire.ResourceGroup, wire.ResourceTxnID
-	x := &Index{topics: map[string]*owner{}, txnIDs: map[string][]*owner{}}
+	x := new(Index)
 	for _, o := range []*owner{
 		{"pay", []string{"orders"}, true},
 		{"pay.eu", []string{"orders"}, true},
@@ -25,7 +25,7 @@ func TestDerivedRights(t *testing.T) {
 		{"my-chained", []string{"_dlq.pay"}, true},
 		{"my-cycle", []string{"_dlq.my-cycle"}, true},
 	} {
-		x.add(o)
+		x.setOwner(wire.DeadLetterTopic(o.group), o)
 	}
 	policy := acl.NewPolicy([]wire.ACL{
 		{Principal: "alice", Host: "*", Op: wire.OpRead, Type: topic, Name: "orders"},
@@ -75,7 +75,7 @@ func TestSourcesAreProvenByTheirHash(t *testing.T) {
 		all = append(all, &coord.Topic{Name: name})
 	}
 	for group, want := range map[string]string{"a": "b.c", "a.b": "c", "a/b": long + "2", "a_b": "d"} {
-		if got := all.sourcesOf(group); !slices.Equal(got, []string{want}) {
+		if got := SourcesOf(all, group); !slices.Equal(got, []string{want}) {
 			t.Errorf("group %s: %q, want %q", group, got, want)
 		}
 	}
