@@ -136,6 +136,9 @@ func TestDenialCoversTheMirrorOfACopy(t *testing.T) {
 		}
 		spec := a.spec("dr")
 		spec.Topics = []string{"of-pay", "of-hidden", "plain"}
+		for n := range 20 { // a description of several topics has no origins
+			spec.Topics = append(spec.Topics, fmt.Sprint("more-", n))
+		}
 		spec.Access = wire.MirrorAccess{User: "mirror", Password: "secret"}
 		a.must(a.CreateUser(a.ctx, wire.User{Name: "mirror"}, "secret"))
 		for _, topic := range append([]string{"pay"}, spec.Topics...) {
@@ -158,5 +161,22 @@ func TestDenialCoversTheMirrorOfACopy(t *testing.T) {
 		wantReaders("plain", "bob")
 		value(b.PromoteMirror(b.ctx, "dr", true))(b)
 		wantReaders("of-pay", "bob")
+	})
+}
+
+func TestDeniedTopicDoesNotStopTheOthers(t *testing.T) {
+	securedSites(t, func(a, b *site) {
+		spec := a.spec("dr")
+		spec.Access = wire.MirrorAccess{User: "mirror", Password: "secret"}
+		a.addUsers("secret", "mirror")
+		a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "mirror", Type: wire.ResourceTopic, Name: "*", Op: wire.OpRead}))
+		a.create("orders-old", 1)
+		b.must(b.CreateMirror(b.ctx, spec))
+		time.Sleep(10 * time.Second)
+		a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "mirror", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpAll, Deny: true}))
+		time.Sleep(10 * time.Second)
+		a.create("orders-new", 1)
+		time.Sleep(3 * time.Second)
+		b.want("the new topic has a copy", b.Broker(1).Image().Topic("orders-new") != nil, true)
 	})
 }

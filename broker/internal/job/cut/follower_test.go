@@ -98,7 +98,7 @@ func TestFollowerSurvivesLostResponsesAndSessions(t *testing.T) {
 		s.parts = slices.Insert(s.parts, rnd.IntN(len(s.parts)+1), (&Part{Kind: Kind(n % 5), Lineage: int64(n)}).Encode())
 		s.old, s.loses = rnd.IntN(10) == 0, s.calls+rnd.IntN(5)
 		if rnd.IntN(300) == 0 {
-			s.sessions.expire(sessionLifetime)
+			s.sessions.expire(0, 0)
 		}
 		s.take(f, Request{Paged: rnd.IntN(10) > 0})
 		if len(s.sessions) > maxRequests {

@@ -142,8 +142,8 @@ func (s *Service) expireSessions() {
 	s.coroutines.Go(func(co *task.Coro) error {
 		for len(s.sessions)+len(s.watches) > 0 {
 			co.Sleep(sessionLifetime)
-			s.sessions.expire(s.Node.Now().Mono)
-			s.watches.expire(s.Node.Now().Mono)
+			s.sessions.expire(s.Node.Now().Mono, sessionLifetime)
+			s.watches.expire(s.Node.Now().Mono, watchLifetime)
 		}
 		s.expiring = false
 		return nil

@@ -76,6 +76,6 @@ func (all *sessions) replace(old, next *session) bool {
 	return true
 }
 
-func (all *sessions) expire(now time.Duration) {
-	*all = slices.DeleteFunc(*all, func(x *session) bool { return now-x.usedAt >= sessionLifetime })
+func (all *sessions) expire(now, lifetime time.Duration) {
+	*all = slices.DeleteFunc(*all, func(x *session) bool { return now-x.usedAt >= lifetime })
 }

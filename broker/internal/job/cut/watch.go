@@ -2,7 +2,7 @@ package cut
 
 import (
 	"cmp"
-	"slices"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
@@ -10,8 +10,10 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// maxWatchedNames bounds the names in one TopicChanges.
-const maxWatchedNames = 1024
+const (
+	maxWatchedNames = 1024             // in one TopicChanges
+	watchLifetime   = 10 * time.Minute // a mirror may describe all topics between two requests
+)
 
 // TopicChanges says how the topics that a mirror may describe have changed between two Watch
 // requests to one broker. It includes every change that was made before the second.
@@ -19,7 +21,7 @@ type TopicChanges struct {
 	Session wire.UUID
 	All     bool     `json:",omitzero"`  // any topic's description may have changed
 	Grown   bool     `json:",omitzero"`  // a topic or a partition was added
-	Altered []string `json:",omitempty"` // these have other settings
+	Altered []string `json:",omitempty"` // these may have other settings
 	Deleted []string `json:",omitempty"`
 }
 
@@ -34,12 +36,26 @@ func (s *Service) watch(co *task.Coro, who *admission.Caller, id wire.UUID) (*wi
 	found := TopicChanges{All: true}
 	if old != nil && old.basis.rights == next.basis.rights {
 		found = topicChanges(old.basis.image, image, func(name string) bool { return who.May(wire.OpDescribe, wire.ResourceTopic, name) })
+	} else if !readsAny(who, image) {
+		return NewResponse(found), nil
+	}
+	if old == nil && len(s.watches) == maxRequests {
+		old = s.watches[0] // unused for longest
 	}
 	if s.watches.replace(old, next) {
 		found.Session = next.id
 		s.expireSessions()
 	}
 	return NewResponse(found), nil
+}
+
+func readsAny(who *admission.Caller, image *coord.Image) bool {
+	for t := range image.AllTopics() {
+		if !t.Internal() && who.May(wire.OpRead, wire.ResourceTopic, t.Name) {
+			return true
+		}
+	}
+	return false
 }
 
 func topicChanges(old, image *coord.Image, visible func(name string) bool) (c TopicChanges) {
@@ -58,9 +74,7 @@ func topicChanges(old, image *coord.Image, visible func(name string) bool) (c To
 			c.Deleted = append(c.Deleted, t.Name)
 		case is:
 			c.Grown = c.Grown || !was || len(t.States) != len(before.States)
-			if !was || before.Config != t.Config || !slices.Equal(before.Settings, t.Settings) {
-				c.Altered = append(c.Altered, t.Name)
-			}
+			c.Altered = append(c.Altered, t.Name) // also with equal settings: the mirror may have seen others in between
 		}
 		if len(c.Altered)+len(c.Deleted) > maxWatchedNames {
 			return TopicChanges{All: true}

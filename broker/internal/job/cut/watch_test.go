@@ -34,10 +34,18 @@ func TestChangesOfTheMetadata(t *testing.T) {
 	f(alter(a, "cleanup.policy=compact"), true, TopicChanges{Altered: []string{"a"}})
 	f(alter(a, "mirror.role=sealed"), true, TopicChanges{All: true})
 	f(alter(secret, "retention.age=1h"), false, TopicChanges{})
-	f(coord.AddPartitions{ID: a, Total: 2}, true, TopicChanges{Grown: true})
+	f(coord.AddPartitions{ID: a, Total: 2}, true, TopicChanges{Grown: true, Altered: []string{"a"}})
 	f(coord.CreateTopic{Name: "b", Partitions: 1}, true, TopicChanges{Grown: true, Altered: []string{"b"}})
 	f(coord.CreateTopic{Name: wire.RetryTopic("g", "a"), Partitions: 1}, true, TopicChanges{All: true})
 	f(coord.DeleteTopic{ID: a}, true, TopicChanges{Deleted: []string{"a"}})
 	f(coord.DeleteTopic{ID: other}, false, TopicChanges{Deleted: []string{"other"}})
 	f(coord.DeleteTopic{ID: secret}, false, TopicChanges{})
+
+	h.Must(h.Submit(alter(a, "retention.age=1h")))
+	old := h.Node.Image()
+	h.Must(h.Submit(alter(a, "retention.age=2h")))
+	h.Must(h.Submit(alter(a, "retention.age=1h")))
+	if got := topicChanges(old, h.Node.Image(), func(string) bool { return true }); len(got.Altered) != 1 {
+		t.Errorf("a setting that has changed and returned: got %+v", got)
+	}
 }

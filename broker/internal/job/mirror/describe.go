@@ -11,26 +11,18 @@ import (
 // describeBatch is how many topics one request describes.
 const describeBatch = 128
 
-// eachDescribed is each for an f that calls describe. It saves a round trip to the source for each topic.
-func (r *round) eachDescribed(co *task.Coro, topics []wire.TopicMeta, f func(*task.Coro, wire.TopicMeta) error) (err error) {
-	if r.FromKafka() {
+// eachDescribed is each for an f that calls describe. It saves a round trip to the source for each topic,
+// but the descriptions may lack their origins.
+func (m *remote) eachDescribed(co *task.Coro, topics []wire.TopicMeta, f func(*task.Coro, wire.TopicMeta) error) (err error) {
+	if m.kafka != nil {
 		return each(co, topics, f)
 	}
 	for batch := range slices.Chunk(topics, describeBatch) {
-		r.descriptions = r.source.describeAll(co, batch)
+		m.descriptions = m.describeAll(co, batch)
 		err = cmp.Or(err, each(co, batch, f))
 	}
-	r.descriptions = nil
+	m.descriptions = nil
 	return err
-}
-
-// describe returns a description that the caller may change.
-func (r *round) describe(co *task.Coro, t wire.TopicMeta) (wire.TopicDescription, error) {
-	if d, ok := r.descriptions[t.ID]; ok {
-		delete(r.descriptions, t.ID)
-		return d, nil
-	}
-	return r.source.describe(co, t)
 }
 
 // describeAll leaves out what fails, since a request for one topic gives the better error.
@@ -53,6 +45,10 @@ func (m *remote) describeAll(co *task.Coro, topics []wire.TopicMeta) map[wire.To
 }
 
 func (m *remote) describe(co *task.Coro, t wire.TopicMeta) (none wire.TopicDescription, _ error) {
+	if d, ok := m.descriptions[t.ID]; ok {
+		delete(m.descriptions, t.ID) // the caller may change it
+		return d, nil
+	}
 	var resp wire.DescribeTopicsResponse
 	if err := m.ask(co, &wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp); err != nil {
 		return none, err

@@ -46,14 +46,12 @@ type round struct {
 	status  wire.MirrorStatus
 	problem error // of a step that does not end the round
 
-	lasting     bool     // the listing is not repeated until something changes
 	described   bool     // the copies have their settings already
 	unlisted    bool     // the round has skipped listSource
 	hasDelays   bool     // the sealed source has delayed records
 	sourceNames []string // of all topics that a native source lists
 
-	descriptions map[wire.TopicID]wire.TopicDescription // see eachDescribed
-	validated    map[string]bool                        // the partition counts and settings that the controller has accepted in a dry run
+	validated map[string]bool // the partition counts and settings that the controller has accepted in a dry run
 }
 
 // newDryRun returns a round that the caller must close.
@@ -120,7 +118,7 @@ func (r *round) run(co *task.Coro) error {
 func (m *manager) followSource(co *task.Coro, r *round) error {
 	q, c := askQuiet(co, r.instance), &m.changes
 	c.update(co, r, q)
-	r.lasting, r.described = c.session != wire.UUID{}, c.described
+	r.described = c.described
 	if c.described && q.Base != 0 && q.Base == c.refreshed {
 		r.refresh = false
 	}
@@ -132,7 +130,7 @@ func (m *manager) followSource(co *task.Coro, r *round) error {
 	stale := r.source.stale
 	err := co.Steps(r.confirm, r.observe, r.recordFailures, r.tolerate(handover{r}.voidDelays), r.listSource,
 		r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(entryCopier{r}.sync), r.renewHolds)
-	if err != nil || r.problem != nil || len(r.links) == 0 { // without a link, the listing may be stale
+	if err != nil || r.problem != nil {
 		return err
 	}
 	c.listed = q
@@ -259,8 +257,8 @@ func (r *round) unsealSource(co *task.Coro) error {
 // setSourceRole seals or unseals the source's topics.
 func (r *round) setSourceRole(co *task.Coro, topics []wire.TopicMeta, role string) error {
 	set := []wire.Setting{{Key: coord.KeyMirrorRole, Value: role}}
-	return r.eachDescribed(co, topics, func(co *task.Coro, t wire.TopicMeta) error {
-		d, err := r.describe(co, t)
+	return r.source.eachDescribed(co, topics, func(co *task.Coro, t wire.TopicMeta) error {
+		d, err := r.source.describe(co, t)
 		if err == nil && slices.Contains(d.Settings, sealed) != (role == sealed.Value) {
 			req := &wire.AlterTopicRequest{Name: t.Name, Set: set, ValidateOnly: r.dryRun}
 			err = r.source.ask(co, req, new(wire.AlterTopicResponse))

@@ -33,7 +33,7 @@ func (r *round) recordOrigins(co *task.Coro) error {
 // copyOrigins stores the origins that the source reports for t, and returns t's
 // settings. local is nil if the topic is yet to be created.
 func (r *round) copyOrigins(co *task.Coro, t wire.TopicMeta, local *coord.Topic) ([]wire.Setting, error) {
-	d, err := r.describe(co, t)
+	d, err := r.source.describe(co, t)
 	image, origins := r.Image(), originsToCopy(d, r.topics)
 	switch {
 	case err != nil, r.dryRun, local == nil && isDelayTopic(d.Settings):

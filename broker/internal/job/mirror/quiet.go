@@ -95,9 +95,7 @@ func (c *changeTracker) update(co *task.Coro, r *round, q quiet) {
 	if relist || there.Grown || slices.ContainsFunc(there.Deleted, mirrored) {
 		c.forgetListing()
 	}
-	if !followSettingsOf(co, r, append(names, there.Altered...)) {
-		c.described = false
-	}
+	c.followSettings(co, r, append(names, there.Altered...))
 }
 
 func originsVersion(image *coord.Image) int64 {
@@ -120,33 +118,34 @@ func (c *changeTracker) watch(co *task.Coro, source *remote, q quiet) (found cut
 	if err == nil {
 		_, err = cut.Decode(resp.Body, nil, &found)
 	}
-	if err != nil {
+	if err != nil || found.Session == (wire.UUID{}) {
 		return cut.TopicChanges{All: true}
 	}
 	c.addr, c.session = addr, found.Session
 	return found
 }
 
-// followSettingsOf reports whether the copies among some topics now have their current settings and origins.
-func followSettingsOf(co *task.Coro, r *round, names []string) bool {
+// followSettings leaves to the next refresh what it cannot do for the copies among some topics.
+func (c *changeTracker) followSettings(co *task.Coro, r *round, names []string) {
 	var links []link
-	complete, stale := true, r.source.stale
+	stale := r.source.stale
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		l, linked := r.activeLink(name)
 		if linked && wire.IsRetryTopic(name) { // its origins need a listing of the source
-			complete = false
+			c.described = false
 		} else if linked {
 			links = append(links, l)
 		}
 	}
 	if len(links) > 0 && r.confirm(co) != nil {
-		return false
+		c.described = false
+		return
 	}
 	err := each(co, links, func(co *task.Coro, l link) error {
 		return r.followSettings(co, wire.TopicMeta{Name: l.topic.Name, ID: l.source}, l.topic)
 	})
-	return complete && err == nil && r.source.stale == stale
+	c.described = c.described && err == nil && r.source.stale == stale
 }
 
 // changedCopies returns the topics that are new or have other settings or overrides in image.

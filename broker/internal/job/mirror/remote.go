@@ -41,6 +41,8 @@ type remote struct {
 
 	oldUntil time.Duration // see ifSupported
 	stale    int           // descriptions from a broker without a controller
+
+	descriptions map[wire.TopicID]wire.TopicDescription // during eachDescribed
 }
 
 // A connection is being dialled while Conn is nil.
@@ -237,10 +239,18 @@ func (m *remote) tryBrokers(attempt func(addr string) error) (err error) {
 }
 
 // metadata returns the named topics, or all.
-func (m *remote) metadata(co *task.Coro, names []string) ([]wire.TopicMeta, error) {
-	var resp wire.MetadataResponse
+func (m *remote) metadata(co *task.Coro, names []string) (topics []wire.TopicMeta, err error) {
 	m.next++ // a broker that is cut off from its cluster has stale metadata
-	err := m.ask(co, &wire.MetadataRequest{All: names == nil, Topics: names}, &resp)
+	err = m.tryBrokers(func(addr string) error {
+		topics, err = m.metadataAt(co, addr, names)
+		return err
+	})
+	return topics, err
+}
+
+func (m *remote) metadataAt(co *task.Coro, addr string, names []string) ([]wire.TopicMeta, error) {
+	var resp wire.MetadataResponse
+	err := m.call(co, addr, &wire.MetadataRequest{All: names == nil, Topics: names}, &resp)
 	if err == nil {
 		m.brokers = resp.Nodes
 	}

@@ -27,9 +27,12 @@ func (r *round) activeLink(name string) (link, bool) {
 
 func (r *round) listSource(co *task.Coro) (err error) {
 	var topics []wire.TopicMeta
-	if (r.state == wire.MirrorDraining || r.lasting) && len(r.links) > 0 { // a topic that the last listing lacks is left behind
+	switch {
+	case r.state == wire.MirrorDraining && len(r.links) > 0: // a topic that the last listing lacks is left behind
 		topics, err = r.source.currentMetadata(co, r.links[0].topic.Name, nil)
-	} else {
+	case r.manager.changes.addr != "": // the listing must not be older than the changes that were reported
+		topics, err = r.source.metadataAt(co, r.manager.changes.addr, nil)
+	default:
 		topics, err = r.source.metadata(co, nil)
 	}
 	// Two clusters with the same peer addresses have the same id, but no topic id in common.
@@ -56,7 +59,11 @@ func (r *round) syncTopics(co *task.Coro) error {
 		l, linked := r.activeLink(t.Name)
 		return linked && len(t.Partitions) <= len(l.topic.States) && (!r.refresh || r.described)
 	})
-	failure := r.eachDescribed(co, due, func(co *task.Coro, t wire.TopicMeta) error {
+	visit := each[wire.TopicMeta]
+	if r.dryRun { // it copies no origins
+		visit = r.source.eachDescribed
+	}
+	failure := visit(co, due, func(co *task.Coro, t wire.TopicMeta) error {
 		if _, linked := r.activeLink(t.Name); !linked && !r.matchesTopic(t.Name) {
 			if readable, err := (handlerTopics{r}).checkReadable(co, t); !readable {
 				return about("topic "+t.Name, err)
