@@ -99,8 +99,14 @@ func (w *Watch) AddAt(p *Partition, wall int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a := &w.queueOf(p).alarms
-	if a.remove(p); wall < math.MaxInt64 && p.hosted.Load() {
+	switch i, set := a.index[p]; {
+	case wall == math.MaxInt64 || !p.hosted.Load():
+		a.remove(p)
+	case !set:
 		heap.Push(a, alarm{p, wall})
+	case a.heap[i].wall != wall:
+		a.heap[i].wall = wall
+		heap.Fix(a, i)
 	}
 }
 

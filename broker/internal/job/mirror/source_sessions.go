@@ -23,7 +23,7 @@ const (
 	replicasFollowIn = 5 * time.Second
 )
 
-// A sourceSession is the source's side of a session. It ends with any change of the metadata of its partitions
+// A sourceSession is the source's side of a session. It ends with any change of how its partitions are served
 // or of the caller's rights, so only a change of a log has to wake a partition.
 type sourceSession struct {
 	*dataplane.Session
@@ -83,6 +83,9 @@ func (all *sourceSessions) attach(f *dataplane.Fetch, req *wire.MirrorFetchReque
 func (x *sourceSession) follow(image *coord.Image, named []wire.FetchPartition, now time.Duration) bool {
 	maps.DeleteFunc(x.changedAt, func(_ wire.TopicID, at time.Duration) bool { return now-at > replicasFollowIn })
 	for c := range image.Changes(x.seen) {
+		if c.Old == c.New && servedAlike(x.seen.TopicByID(c.ID.Topic), c.Topic) {
+			continue
+		}
 		if x.Watches(c.ID) {
 			return false
 		}
@@ -98,6 +101,11 @@ func (x *sourceSession) follow(image *coord.Image, named []wire.FetchPartition, 
 		_, changed := x.changedAt[q.Topic]
 		return changed
 	})
+}
+
+// servedAlike reports whether a mirror that has caught up can ignore a topic's change from a to b.
+func servedAlike(a, b *coord.Topic) bool {
+	return a.Config.Mirror == b.Config.Mirror && a.Config.Cleanup == b.Config.Cleanup && a.PurgeAt == b.PurgeAt && len(a.States) == len(b.States)
 }
 
 func (all *sourceSessions) remove(key sessionKey) {
