@@ -30,7 +30,7 @@ const (
 )
 
 // Cleaned returns the durable offset below which the log holds at most one record
-// of each key, and no aborted ones.
+// of each key, and no aborted ones. CompactOptions.Incremental may leave earlier tombstones too.
 func (v *View) Cleaned() wire.Offset { return v.cleaned }
 
 func (s cleanedState) end() wire.Offset {

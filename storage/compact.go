@@ -16,14 +16,15 @@ import (
 // A worker calls Step until it is ready, then the log's owner calls Apply; they
 // take turns until Apply is done or either fails. Then the worker calls Close.
 type Compaction struct {
-	log      *Log // for Apply only
-	view     *View
-	cuts     int64
-	options  Options
-	expired  int64 // tombstones first compacted by this time, in ms, have expired
-	mapBytes int
-	filter   *recordFilter
-	stats    CompactionStats
+	log         *Log // for Apply only
+	view        *View
+	cuts        int64
+	options     Options
+	expired     int64 // tombstones first compacted by this time, in ms, have expired
+	mapBytes    int
+	incremental bool
+	filter      *recordFilter
+	stats       CompactionStats
 
 	mapping bool       // keys are still being read
 	scanner *Scanner   // nil between groups
@@ -108,7 +109,11 @@ func (c *Compaction) allocateKeys(b wire.Batch) {
 	if b != nil {
 		keys = max(keys, b.Count()) // every pass makes progress
 	}
-	f.latest = keymap.New(keys)
+	if c.incremental {
+		f.latest = keymap.NewComparable(keys)
+	} else {
+		f.latest = keymap.New(keys)
+	}
 }
 
 // startGroup picks the next segments to merge, or reports that none are left.
@@ -118,7 +123,16 @@ func (c *Compaction) startGroup() (done bool, err error) {
 		return true, nil
 	}
 	n := mergeable(c.todo, c.options)
+	if c.incremental {
+		n = worthMerging(c.todo[:n], c.options)
+	}
 	c.group, c.todo = c.todo[:n], c.todo[n:]
+	if c.incremental {
+		if n == 1 && c.filter.maybeSkip(c.group[0]) {
+			return false, nil
+		}
+		c.filter.kept = newSummarizer(c.group)
+	}
 	c.scanner = c.view.Scan(c.group[0].base, c.group[n-1].final.End())
 	if n > 1 {
 		err = c.startRewrite(c.group[0].base)
@@ -148,8 +162,12 @@ func (c *Compaction) filterBatch() (ready bool, err error) {
 	b, err := c.scanner.Next()
 	if err == io.EOF {
 		c.scanner = nil
-		if err := c.writeEmpty(); err != nil || c.out == nil {
+		if err := c.writeEmpty(); err != nil {
 			return false, err
+		}
+		if c.out == nil {
+			c.filter.kept.attach(c.group[0])
+			return false, nil
 		}
 		return true, c.out.Finish()
 	}
@@ -209,6 +227,8 @@ func (c *Compaction) Apply(now mem.Now) (done bool, err error) {
 	if err := l.Swap(c.out); err != nil {
 		return false, err
 	}
+	i, _ := overlapping(l.sealed, c.out.from, c.out.to)
+	f.kept.attach(l.sealed[i])
 	c.stats.FreedBytes += max(before-l.sums.bytes, 0)
 	c.stats.RemovedRecords = f.removed
 	return false, nil

@@ -26,6 +26,7 @@ type recordFilter struct {
 
 	expiring wire.Offset // the first tombstone or marker kept for being at or above horizon
 	removed  int64       // records
+	kept     summarizer  // of the current group
 
 	// Scratch space for one batch.
 	decoder wire.Decoder
@@ -91,6 +92,7 @@ func (f *recordFilter) decode(b wire.Batch) bool {
 // apply returns what replaces b, valid until the next call; b itself if it stays.
 func (f *recordFilter) apply(b wire.Batch) (wire.Batch, error) {
 	if b.NextOffset() > f.to || b.Control() && f.keepsControl(b) {
+		f.kept.abandon() // a later pass must judge b
 		return b, nil
 	}
 	kept := 0
@@ -103,7 +105,11 @@ func (f *recordFilter) apply(b wire.Batch) (wire.Batch, error) {
 	case kept == 0:
 		id, _, _ := b.RestoreProducer().Producer()
 		p, live := f.producers[id]
-		f.out = b.AppendEmpty(f.out[:0], live && !b.Control() && b.BaseOffset() >= p.BatchesFrom)
+		keepProducer := live && !b.Control() && b.BaseOffset() >= p.BatchesFrom
+		if keepProducer {
+			f.kept.abandon() // a later pass drops the producer
+		}
+		f.out = b.AppendEmpty(f.out[:0], keepProducer)
 	case kept == b.Count() && !b.Transactional():
 		return b, nil
 	default:
@@ -125,9 +131,12 @@ func (f *recordFilter) choose(b wire.Batch) int {
 	}
 	f.latest.Prefetch(f.keys)
 	for i, r := range f.keyed {
-		if f.latest.Superseded(f.keys[i]) || r.tombstone && f.hasExpired(b.BaseOffset()+wire.Offset(r.delta)) {
+		at := b.BaseOffset() + wire.Offset(r.delta)
+		if f.latest.Superseded(f.keys[i]) || r.tombstone && f.hasExpired(at) {
 			f.keep[r.index] = false
 			kept--
+		} else {
+			f.kept.addRecord(f.keys[i], at, r.tombstone)
 		}
 	}
 	return kept

@@ -22,6 +22,11 @@ type CompactOptions struct {
 	TombstoneRetention time.Duration // counted from the first pass over a tombstone
 	DirtyRatio         float64       // a pass is due once this share of the bytes is uncompacted
 	MapBytes           int           // memory for keys; default 64 MiB. More keys take more passes.
+
+	// Incremental suits frequent passes over a log of large values. A pass skips the segments that
+	// it knows to hold no garbage, and merges only those of similar size. That takes memory, up to
+	// 1/160 of the log's size, and a superseded tombstone may stay until it expires.
+	Incremental bool
 }
 
 // CompactableEnd returns the end of the sealed segments that are at least minLag old.
@@ -70,7 +75,7 @@ func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
 		f.markerHorizon = min(horizon, l.snapshots[0])
 	}
 	return &Compaction{log: l, view: v, cuts: l.flush.cuts.Load(), options: l.o, expired: expired,
-		mapBytes: orDefault(o.MapBytes, 64<<20), filter: f, scanner: v.Scan(from, to), mapping: true}
+		mapBytes: orDefault(o.MapBytes, 64<<20), incremental: o.Incremental, filter: f, scanner: v.Scan(from, to), mapping: true}
 }
 
 // dirtyEnough reports whether the uncompacted offsets [from, to) are worth a pass.
@@ -98,4 +103,19 @@ func mergeable(segments []*segment, o Options) int {
 		}
 	}
 	return len(segments)
+}
+
+// worthMerging returns how many of the mergeable segments, at least one, an incremental pass
+// merges. Unless all are tiny, the largest must grow by half, so that the number of times that
+// a record is copied and the number of small segments are both logarithmic.
+func worthMerging(segments []*segment, o Options) int {
+	n := 1
+	var total, largest int64
+	for i, s := range segments {
+		total, largest = total+s.final.Size(), max(largest, s.final.Size())
+		if total >= largest+largest/2 || total <= o.SegmentBytes/1024 {
+			n = i + 1
+		}
+	}
+	return n
 }

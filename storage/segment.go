@@ -35,23 +35,24 @@ type segment struct {
 	aged              int64       // stamp clock when this node sealed or opened it, ms
 	begunBy, sealedBy pastTime
 
-	replaced    atomic.Bool                  // by a swap: its file names may belong to another segment
-	purged      atomic.Int64                 // it is known to hold no record below this offset
-	shortened   atomic.Bool                  // by a truncation; newer views have another segment for its file
-	named       atomic.Bool                  // its name in the directory is durable
-	synced      atomic.Bool                  // sealed, and every byte of .log is durable
-	written     atomic.Int64                 // up to where the last sync had the disk write .log
-	flushedTo   atomic.Int64                 // .log is durable at least up to this batch boundary
-	journaledTo atomic.Int64                 // likewise, with the help of the journal
-	mustFlushTo atomic.Int64                 // the journal is not used while flushedTo is below
-	evicted     pagecache.EvictMark          // how much of .log evictOld has dropped
-	recent      atomic.Pointer[index.Recent] // recent batches of the segment sealed last
-	rebuilt     atomic.Pointer[index.Index]  // replaces index files that proved bad
-	keys        atomic.Pointer[keyState]     // nil until the key index is first used
-	unreadable  atomic.Pointer[error]        // why the last attempt to open .log failed
-	verified    pagecache.Verified           // the bytes of .log that need no CRC check
-	copies      pagecache.Tail               // of the newest small writes as leader
-	done        func()                       // gives back one take; made once, so that Find allocates nothing
+	replaced    atomic.Bool                    // by a swap: its file names may belong to another segment
+	purged      atomic.Int64                   // it is known to hold no record below this offset
+	shortened   atomic.Bool                    // by a truncation; newer views have another segment for its file
+	named       atomic.Bool                    // its name in the directory is durable
+	synced      atomic.Bool                    // sealed, and every byte of .log is durable
+	written     atomic.Int64                   // up to where the last sync had the disk write .log
+	flushedTo   atomic.Int64                   // .log is durable at least up to this batch boundary
+	journaledTo atomic.Int64                   // likewise, with the help of the journal
+	mustFlushTo atomic.Int64                   // the journal is not used while flushedTo is below
+	evicted     pagecache.EvictMark            // how much of .log evictOld has dropped
+	recent      atomic.Pointer[index.Recent]   // recent batches of the segment sealed last
+	rebuilt     atomic.Pointer[index.Index]    // replaces index files that proved bad
+	keys        atomic.Pointer[keyState]       // nil until the key index is first used
+	unreadable  atomic.Pointer[error]          // why the last attempt to open .log failed
+	verified    pagecache.Verified             // the bytes of .log that need no CRC check
+	copies      pagecache.Tail                 // of the newest small writes as leader
+	done        func()                         // gives back one take; made once, so that Find allocates nothing
+	summary     atomic.Pointer[segmentSummary] // nil unless an incremental compaction pass left one
 
 	idx   [2]File     // the index files while they are written; nil before the first page, and between pages where many logs are open
 	made  bool        // they are there, and the next recovery point syncs their names

@@ -33,6 +33,31 @@ func New(n int) *Map {
 	return m
 }
 
+// A Fingerprint is 64 bits of a Key. It is valid for all Maps from NewComparable in one process.
+type Fingerprint uint64
+
+// Fingerprint returns the fingerprint of k.
+func (k Key) Fingerprint() Fingerprint { return Fingerprint(k.high) }
+
+var fingerprintSeed = maphash.MakeSeed()
+
+// NewComparable is like New, but all such Maps give a key the same Fingerprint.
+func NewComparable(n int) *Map {
+	m := New(n)
+	m.seeds[0] = fingerprintSeed
+	return m
+}
+
+// MayHold reports whether a key with that fingerprint was put.
+func (m *Map) MayHold(f Fingerprint) bool {
+	for i := m.home(Key{high: uint64(f)}); m.slots[i].low != 0; i = (i + 1) % len(m.slots) {
+		if m.slots[i].Fingerprint() == f {
+			return true
+		}
+	}
+	return false
+}
+
 // Close frees the memory.
 func (m *Map) Close() {
 	m.slots = nil

@@ -123,6 +123,7 @@ func (c *Compactor) plan(p *repl.Partition, s *coord.TopicConfig, l *storage.Log
 	}
 	o := storage.CompactOptions{Stable: v.Stable, CleanedByAll: v.CleanedByAll, MinLag: s.CompactionLag,
 		MaxLag: s.MaxCompactionLag, TombstoneRetention: s.TombstoneRetention, DirtyRatio: s.DirtyRatio, MapBytes: c.MapBytes}
+	o.Incremental = p.ID().Topic == coord.DelaysTopic // MaxDelaysLag forces passes however little is new
 	if laneOf(p) == coordinatorLane {
 		o.MapBytes /= 4
 	}
