@@ -51,6 +51,8 @@ func TestUnit(t *testing.T) {
 		}
 	}
 
+	f("After", "network-online.target time-sync.target")
+	f("Wants", "network-online.target") // only a time service may pull in time-sync.target
 	f("Type", "notify")
 	f("RestartPreventExitStatus", strconv.Itoa(exitcode.IO)+" "+strconv.Itoa(exitcode.Config))
 	f("RestrictAddressFamilies", "AF_INET AF_INET6 AF_UNIX AF_NETLINK") // net.InterfaceAddrs needs the last
