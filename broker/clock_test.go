@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -15,8 +16,8 @@ import (
 // A clocked is a rig whose machine's clock people and protocols set.
 type clocked struct {
 	*rig
-	stamp *mem.StampClock
-	wall  int64 // what the machine's clock shows, ms
+	machine func() mem.Now
+	wall    int64 // what the machine's clock shows, ms
 }
 
 // newClocked returns a rig with a topic that keeps a day, and twelve records in
@@ -24,7 +25,7 @@ type clocked struct {
 func newClocked(t *testing.T) (c *clocked, id wire.TopicID, records []string) {
 	c = &clocked{rig: newRig(t)}
 	c.wall = c.now.Wall
-	c.stamp = mem.NewStampClock(c.now.Mono, c.wall)
+	c.boot()
 	id = c.create("t", 1, wire.Setting{Key: "retention.age", Value: "1d"}, wire.Setting{Key: "segment.bytes", Value: "1MiB"})
 	for i := range 12 {
 		records = append(records, strconv.Itoa(i)+strings.Repeat("v", 600_000))
@@ -32,6 +33,10 @@ func newClocked(t *testing.T) (c *clocked, id wire.TopicID, records []string) {
 		c.until(5*time.Minute, 0)
 	}
 	return c, id, records
+}
+
+func (c *clocked) boot() {
+	c.machine = clustertime.Machine(func() time.Duration { return c.now.Mono }, func() time.Time { return time.UnixMilli(c.wall) })
 }
 
 // until lets time pass in steps of five seconds, before each of which the
@@ -45,7 +50,7 @@ func (c *clocked) until(d, jump time.Duration) {
 		}
 		c.now.Mono += 5 * time.Second
 		c.wall += 5000
-		c.now.Wall, _ = c.stamp.Stamp(c.now.Mono, c.wall)
+		c.now.Wall = c.machine().Wall
 		c.settle()
 		d -= 5 * time.Second
 	}
@@ -96,8 +101,8 @@ func TestWallClock(t *testing.T) {
 		if parked.answers != 1 {
 			t.Fatalf("%s: a fetch that waits 20 s was not answered after them", name)
 		}
-		check("at once", false)
-		c.until(15*time.Minute, 0) // the stamp clock follows
+		check("at once", held)
+		c.until(15*time.Minute, 0)
 		check("later", held)
 		c.wall -= jump.Milliseconds()
 		c.until(15*time.Minute, 0)
@@ -126,7 +131,7 @@ func TestStartWithAWrongClock(t *testing.T) {
 	c.stop()
 	c.wall += (400 * 24 * time.Hour).Milliseconds()
 	c.now.Wall = c.wall
-	c.stamp = mem.NewStampClock(c.now.Mono, c.wall)
+	c.boot()
 	c.start()
 	c.until(time.Minute, 0)
 	c.wall -= (400 * 24 * time.Hour).Milliseconds() // somebody has noticed

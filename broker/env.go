@@ -86,8 +86,9 @@ func NewEnv(log *slog.Logger) (Env, error) {
 	notes := cmp.Or(log, slog.New(slog.DiscardHandler))
 	boot := host.BootID(notes)
 	host.CheckMetrics(notes)
-	clock := mem.NewClock()
-	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: clock.Now, Clock: clock, Log: log, MaxFiles: descriptorLimit(),
+	start := time.Now()
+	now := clustertime.Machine(func() time.Duration { return time.Since(start) }, time.Now)
+	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: now, Clock: mem.ClockOf(now), Log: log, MaxFiles: descriptorLimit(),
 		Listen: listenTCP, Dial: &net.Dialer{}}, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -27,6 +28,67 @@ func (w *wrongClock) option(c *broker.Config, e *broker.Env) {
 			now.Wall += w.millis.Load()
 			return now
 		}
+	}
+}
+
+// everywhere makes w the system clock of all brokers.
+func (w *wrongClock) everywhere(_ *broker.Config, e *broker.Env) {
+	start := time.Now()
+	e.TidyEvery = time.Second
+	e.Now = clustertime.Machine(func() time.Duration { return time.Since(start) }, w.now)
+}
+
+func (w *wrongClock) now() time.Time {
+	return time.Now().Add(time.Duration(w.millis.Load()) * time.Millisecond)
+}
+
+func TestDelaysAfterAllClocksStep(t *testing.T) {
+	for size := 1; size <= 3; size++ {
+		var clock wrongClock
+		withCluster(t, size, func(r clusterRig) {
+			due := wire.PartitionID{Topic: r.createEverywhere("due")}
+			r.createEverywhere("later", "delay.target=due", "time.max.ahead=1h")
+			p, err := r.client.NewProducer(client.ProducerOptions{})
+			r.ok(err)
+			defer p.Close()
+			clock.set(8 * time.Hour)
+			time.Sleep(time.Second)
+
+			headers := []wire.Header{{Key: []byte("delay"), Value: []byte("20s")}}
+			_, err = p.ProduceAll(r.t.Context(), []client.Record{{Topic: "later", Headers: headers, Time: clock.now()}}, nil)
+			r.ok(err)
+			record := client.Record{Topic: "due"}
+			_, err = p.ScheduleAll(r.t.Context(), []client.DelayedRecord{{Record: record, After: 20 * time.Second}, {Record: record, At: clock.now()}})
+			r.ok(err)
+			for _, want := range []wire.Offset{1, 3} {
+				time.Sleep(15 * time.Second)
+				if got := r.Broker(1).Set().Replica(due).View().End; got != want {
+					t.Errorf("%d brokers delivered %d records, want %d", size, got, want)
+				}
+			}
+		}, clock.everywhere)
+	}
+}
+
+func TestWrongStepOfAllClocksExpiresNothing(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		var clock wrongClock
+		withCluster(t, size, func(r clusterRig) {
+			r.createEverywhere("orders", "retention.age=1h")
+			held := r.createEverywhere("held", "hold.until="+time.Now().Add(time.Hour).UTC().Format(time.RFC3339))
+			trashed := r.createEverywhere("trashed", "trash.period=1h")
+			r.ok(r.Call(1, &wire.DeleteTopicRequest{ID: trashed}, new(wire.DeleteTopicResponse)))
+			time.Sleep(time.Second) // the controller notes the start of the hold
+			for n, skew := range []time.Duration{eightDays, 0, -eightDays, 0} {
+				r.write("orders", n, n+1)
+				clock.set(skew)
+				time.Sleep(12 * time.Second)
+				r.expect("orders", n+1)
+				if image := r.Broker(1).Image(); image.TopicByID(trashed) == nil || !image.TopicByID(held).Config.Held() {
+					t.Errorf("step %d on %d brokers emptied the trash or ended the hold", n, size)
+				}
+			}
+		}, clock.everywhere)
 	}
 }
 

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -73,7 +72,8 @@ func (n *Node) Launch() bool {
 		sockets: sockets{net: c.Net}, abort: abort, shutDown: shutDown, mute: mute, beforeRun: n.BeforeRun,
 		started: make(chan error, 1), ended: make(chan error, 1),
 	}
-	config, clock := n.Config, mem.NewClock()
+	machine, _ := broker.NewEnv(nil) // it never fails
+	config, clock := n.Config, machine.Clock
 	config.DataDirs = slices.Clone(config.DataDirs) // Adapt may change it
 	env := broker.Env{
 		FS: storage.OS(), Boot: fmt.Sprint("boot", n.Boots), NewID: randomID, Now: clock.Now, Clock: clock,

@@ -41,6 +41,7 @@ type agreement struct {
 
 	origin     int64 // the machine's time at Mono 0, as of the last update
 	correction int64 // cluster time less machine time
+	steps      steps
 }
 
 // A tally is the readings of this broker and its peers at one moment.
@@ -63,6 +64,19 @@ func (a *agreement) continued(now mem.Now) int64 {
 		return a.origin + now.Mono.Milliseconds() + a.correction
 	}
 	return now.Wall + a.correction
+}
+
+// observe replaces a peer's sample.
+func (a *agreement) observe(now mem.Now, peer wire.NodeID, s sample) {
+	last := a.samples[peer]
+	a.samples[peer], a.steps.unheard = s, false
+	if !a.settled || last.Machine == 0 || s.Machine == 0 {
+		return
+	}
+	expected := last.Machine + (s.received - last.received).Milliseconds()
+	if distance(s.Machine, expected) > toleranceMillis+max(s.delay, last.delay).Milliseconds() {
+		a.steps.note(now.Mono, s.Machine, a.continued(now))
+	}
 }
 
 func (a *agreement) tally(now mem.Now) tally {
@@ -165,6 +179,8 @@ func (a *agreement) target(now mem.Now, t *tally) int64 {
 		return now.Wall
 	case t.legacy > 0 && len(t.machines) < 3:
 		return now.Wall // or the first upgraded broker would impose its clock on the second
+	case a.steps.waits(now.Mono, t, a.continued(now)):
+		return a.continued(now)
 	case len(t.machines) > 1:
 		return t.median()
 	case a.peers == 0:
@@ -180,6 +196,10 @@ func (a *agreement) target(now mem.Now, t *tally) int64 {
 func (a *agreement) update(now mem.Now) []mem.Gap {
 	t := a.tally(now)
 	before := a.continued(now)
+	if a.settled && a.peers > 0 && distance(originOf(now), a.origin) > toleranceMillis {
+		a.steps.note(now.Mono, now.Wall, before)
+		a.steps.unheard = a.steps.unheard || a.correction == 0
+	}
 	target, wall := a.target(now, &t), before
 	a.setBack = 0
 	if a.settled && target < a.stored-minGapMillis {
@@ -196,6 +216,7 @@ func (a *agreement) update(now mem.Now) []mem.Gap {
 		wall = target
 	}
 	a.origin, a.correction = originOf(now), wall-now.Wall
+	a.steps.update(now, &t, before, wall)
 
 	if from := a.trusted(&t, before, wall); from > 0 && wall-from > minGapMillis && !mem.Mutant("clock step ages records") {
 		t.gaps = append(t.gaps, mem.Gap{From: from, To: wall})

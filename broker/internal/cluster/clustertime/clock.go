@@ -47,6 +47,17 @@ func (c *Clock) Now() mem.Now {
 	return mem.Now{Mono: now.Mono, Wall: now.Wall + adj.correction, Gaps: &adj.gaps}
 }
 
+// DelayStart returns the time from which a relative delay counts, given the cluster time at
+// which any broker accepted it. That is later if clocks had stepped ahead by then and the
+// cluster time had not. For up to ten seconds after a step the start is not known, and the
+// caller must try again. It takes a lock, so call it once per batch.
+func (c *Clock) DelayStart(accepted int64) (start int64, known bool) {
+	now := c.Now() // notices a step
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.agreement.steps.delayStart(now.Mono, accepted)
+}
+
 // update publishes a new adjustment, and returns the machine's time that it is based on.
 func (c *Clock) update() mem.Now {
 	a, now := &c.agreement, c.machine()
@@ -76,7 +87,8 @@ func (c *Clock) Observe(peer wire.NodeID, r wire.ClockReading, delay time.Durati
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r.Gaps = slices.Clone(r.Gaps[max(len(r.Gaps)-maxGaps, 0):])
-	c.agreement.samples[peer] = sample{r, c.machine().Mono, delay}
+	now := c.machine()
+	c.agreement.observe(now, peer, sample{r, now.Mono, delay})
 	if !c.agreement.settled { // this broker may become the controller at any moment
 		c.update()
 	}

@@ -22,6 +22,7 @@ type rig struct {
 	t        *testing.T
 	elapsed  time.Duration
 	machines []*machine
+	system   bool // the skews are those of system clocks, which Machine reads
 }
 
 type machine struct {
@@ -55,6 +56,9 @@ func (r *rig) start(machines ...*machine) {
 	started := r.elapsed
 	for _, m := range machines {
 		m.Clock = New(func() mem.Now { return mem.Now{Mono: r.elapsed - started, Wall: r.wall() + m.skew.Milliseconds()} })
+		if r.system {
+			m.Clock = New(Machine(func() time.Duration { return r.elapsed - started }, func() time.Time { return time.UnixMilli(r.wall()).Add(m.skew) }))
+		}
 		if err := m.Load([]*storage.Dir{m.dir}); err != nil {
 			r.t.Log(err)
 		}

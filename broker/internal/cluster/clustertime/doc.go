@@ -4,6 +4,7 @@
 // Heartbeats carry the machines' clocks, and the cluster time is their median. A broker
 // whose machine is within a second of it uses that machine's clock unchanged; any other
 // adds a correction. A broker that hears no peer ignores steps of its machine's clock.
+// A step of all clocks that it hears applies at once, and that of a majority after ten minutes.
 //
 // One or two clocks cannot outvote a wrong one, and all may be wrong together. So when
 // the time moves ahead without any broker having seen it pass, that span becomes a
@@ -18,6 +19,8 @@
 // The files, by job:
 //
 //	agreement  the state machine that chooses the time
+//	steps      the time between a step of the clocks and its adoption
+//	machine    this machine's time
 //	gaps       merging and bounding the gaps
 //	clock      the concurrent front
 //	file       what survives a restart

@@ -8,7 +8,7 @@ import (
 )
 
 // Offset returns how far the system clock is ahead of the cluster time. unfollowed is
-// how far it is ahead of the machine's time, which follows a step only after a while.
+// how far it is ahead of the machine's time, which follows a short step back gradually.
 func (c *Clock) Offset(unfollowed time.Duration) time.Duration {
 	c.Now() // notices a step
 	return unfollowed - time.Duration(c.current.Load().correction)*time.Millisecond
@@ -33,6 +33,8 @@ func (c *Clock) Probe(r *health.Report, unfollowed time.Duration) {
 	switch {
 	case peers == 0:
 		r.Warning("clock_offset", cause+" the broker's time, which follows it within ten minutes", command)
+	case distance(t.median(), c.Now().Wall) > minGapMillis && len(t.machines) > 2:
+		r.Problem("clock_offset", cause+" the cluster time, which follows most clocks within ten minutes; check all of them", command)
 	case t.split():
 		r.Problem("clock_offset", cause+" the cluster time, and no majority of the clocks agrees; check all of them", command)
 	default:

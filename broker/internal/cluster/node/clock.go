@@ -19,6 +19,11 @@ const (
 	clockPoll     = 5 * time.Millisecond
 )
 
+// DelayStart returns the time from which a relative delay counts; see clustertime.Clock.DelayStart.
+func (n *Node) DelayStart(accepted int64) (start int64, known bool) {
+	return n.env.Time.DelayStart(accepted)
+}
+
 func (n *Node) loadClock() {
 	if err := n.env.Time.Load(n.dirs.Open()); err != nil {
 		n.env.Log.Warn("cannot read the stored time; unless another broker has it, records age from now on", "err", err)

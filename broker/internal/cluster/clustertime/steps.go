@@ -1,0 +1,90 @@
+package clustertime
+
+import (
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+)
+
+const (
+	// majorityWait is how long a step waits while some clock still shows the cluster time.
+	majorityWait = 10 * time.Minute
+	// maxDoubt is how long relative delays wait for the other clocks to follow a step ahead.
+	maxDoubt = 10 * time.Second
+	// doubtInterval keeps a clock that steps again and again from stopping them for good.
+	doubtInterval = time.Minute
+)
+
+// steps tracks the time between a step of a machine's clock and that of the cluster time.
+type steps struct {
+	// The last step of any machine:
+	origin    int64         // its new time at Mono 0
+	waitUntil time.Duration // when a majority suffices for it
+
+	unheard bool  // this machine's clock has left the cluster time, and no peer was heard since
+	lead    int64 // ms by which the cluster time is expected to step ahead
+
+	// The step ahead that the cluster time has not taken:
+	since      int64 // the cluster time at which it may have begun, or 0
+	doubtUntil time.Duration
+	nextDoubt  time.Duration
+
+	// Timestamps in [from, to) lack the last step that it has taken, of by ms.
+	taken struct{ from, to, by int64 }
+}
+
+// note records that a machine's clock has stepped to machine at the cluster time wall.
+func (s *steps) note(mono time.Duration, machine, wall int64) {
+	s.origin, s.waitUntil = machine-mono.Milliseconds(), mono+majorityWait
+	if machine-wall <= toleranceMillis || mono < s.nextDoubt {
+		return
+	}
+	s.doubtUntil, s.nextDoubt = mono+maxDoubt, mono+doubtInterval
+	if s.lead == 0 {
+		s.since = wall - sampleLifetime.Milliseconds()
+	}
+}
+
+// waits reports whether the cluster time stays at wall although the median has stepped away.
+// Once a broker uses the median, the others follow, so that the cluster has one time.
+func (s *steps) waits(mono time.Duration, t *tally, wall int64) bool {
+	median := t.median()
+	return mono < s.waitUntil && distance(median, s.origin+mono.Milliseconds()) <= minGapMillis && !t.inUse(median) &&
+		slices.ContainsFunc(t.machines, func(at int64) bool { return distance(at, wall) <= minGapMillis/2 })
+}
+
+// update records that the cluster time has gone from before to wall.
+func (s *steps) update(now mem.Now, t *tally, before, wall int64) {
+	switch by := wall - before; {
+	case by > toleranceMillis && s.since != 0:
+		// Other brokers take the step a little later, so their old timestamps go beyond before.
+		s.taken.from, s.taken.to, s.taken.by = s.since, before+by/2, by
+		s.since = 0
+		if s.origin+now.Mono.Milliseconds()-wall <= toleranceMillis {
+			s.doubtUntil, s.nextDoubt = 0, 0
+		} else { // a part of the step is still to come
+			s.since = wall
+		}
+	case by < -toleranceMillis:
+		s.taken.to = 0 // those timestamps will be used again
+	}
+	s.lead = 0
+	if lead := t.median() - wall; lead > toleranceMillis && (len(t.machines) > 1 || s.unheard) {
+		s.lead = lead
+	}
+	if s.lead == 0 && now.Mono >= s.nextDoubt {
+		s.since = 0
+	}
+}
+
+// delayStart implements Clock.DelayStart.
+func (s *steps) delayStart(mono time.Duration, accepted int64) (start int64, known bool) {
+	if s.taken.from <= accepted && accepted < s.taken.to {
+		accepted += s.taken.by
+	}
+	if s.since == 0 || accepted < s.since {
+		return accepted, true
+	}
+	return accepted + s.lead, mono >= s.doubtUntil
+}
