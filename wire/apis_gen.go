@@ -164,4 +164,6 @@ var apis = [...]apiRow{
 	80:                  {"Sizes", 0, 0, opaque(80), opaque(80), 2},
 	81:                  {"FinalPartitions", 0, 0, opaque(81), opaque(81), 2},
 	82:                  {"Changes", 0, 0, opaque(82), opaque(82), 1},
+	83:                  {"CancelKeys", 0, 0, opaque(83), opaque(83), 40},
+	84:                  {"CancelInShard", 0, 0, opaque(84), opaque(84), 40},
 }

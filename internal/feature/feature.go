@@ -212,4 +212,7 @@ const (
 
 	// A standby stores a cut in several appends, and renews an unchanged one with a small record.
 	LargeCuts = 5
+
+	// A delayed record is cancelled by a mark beside its page, also by key, in a transaction and through a delay topic.
+	DelayCancellations = 5
 )

@@ -35,6 +35,7 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.txn.abort", native: via(txns, txnHandlers.abort)},
 	{Name: "peer.delay.release", native: viaPeer(delays, (*coordinators.Delays).Release)},
 	{Name: "peer.delay.cancel", native: viaPeer(delays, (*coordinators.Delays).CancelHere)},
+	{Name: "peer.delay.cancel-keys", Level: feature.DelayCancellations, native: viaPeer(delays, (*coordinators.Delays).CancelInShard)},
 
 	// Mirrors.
 	{Name: "peer.mirror.offsets", native: handle(commitMirrored)},

@@ -13,6 +13,8 @@ const (
 	APISizes           API = 80
 	APIFinalPartitions API = 81
 	APIChanges         API = 82
+	APICancelKeys      API = 83
+	APICancelInShard   API = 84
 )
 
 // NewRequest is API.NewRequest with the types of this package too.
@@ -32,6 +34,10 @@ func NewRequest(a API) Message {
 		return new(FinalPartitionsRequest)
 	case APIChanges:
 		return new(ChangesRequest)
+	case APICancelKeys:
+		return new(CancelKeysRequest)
+	case APICancelInShard:
+		return new(CancelInShardRequest)
 	}
 	return a.NewRequest()
 }
@@ -53,6 +59,10 @@ func NewResponse(a API) Message {
 		return new(FinalPartitionsResponse)
 	case APIChanges:
 		return new(ChangesResponse)
+	case APICancelKeys:
+		return new(CancelKeysResponse)
+	case APICancelInShard:
+		return new(CancelInShardResponse)
 	}
 	return a.NewResponse()
 }
@@ -456,4 +466,119 @@ func (m *FeedPosition) append(dst []byte) []byte {
 func (m *FeedPosition) decode(r *Reader) {
 	m.Feed = r.UUID()
 	m.Position = r.I64()
+}
+
+// API implements Message.
+func (*CancelKeysRequest) API() API { return APICancelKeys }
+
+// AppendTo implements Message.
+func (m *CancelKeysRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = append(dst, m.Session.ID[:]...)
+	dst = Append64(dst, m.Session.Sequence)
+	dst = AppendString(dst, m.Txn.TxnID)
+	dst = Append64(dst, m.Txn.ID)
+	dst = Append16(dst, m.Txn.Epoch)
+	dst = Append64(dst, m.Topic)
+	dst = appendSlice(dst, m.Keys)
+	return dst
+}
+
+// Decode implements Message.
+func (m *CancelKeysRequest) Decode(r *Reader, v Version) {
+	m.Session.ID = r.UUID()
+	m.Session.Sequence = r.I64()
+	m.Txn.TxnID = r.String()
+	m.Txn.ID = ProducerID(r.I64())
+	m.Txn.Epoch = r.I16()
+	m.Topic = TopicID(r.U64())
+	m.Keys = readSlice(r, m.Keys)
+}
+
+func (*CancelledKey) least() int { return 9 }
+
+func (m *CancelledKey) append(dst []byte) []byte {
+	dst = AppendBytes(dst, m.Key)
+	dst = Append64(dst, m.Time)
+	return dst
+}
+
+func (m *CancelledKey) decode(r *Reader) {
+	m.Key = readClone(r)
+	m.Time = r.I64()
+}
+
+// API implements Message.
+func (*CancelKeysResponse) API() API { return APICancelKeys }
+
+// AppendTo implements Message.
+func (m *CancelKeysResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append64(dst, m.Cancelled)
+	dst = AppendBool(dst, m.More)
+	return dst
+}
+
+// Decode implements Message.
+func (m *CancelKeysResponse) Decode(r *Reader, v Version) {
+	m.Cancelled = r.I64()
+	m.More = r.Bool()
+}
+
+// API implements Message.
+func (*CancelInShardRequest) API() API { return APICancelInShard }
+
+// AppendTo implements Message.
+func (m *CancelInShardRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.Shard)
+	dst = append(dst, m.Session.ID[:]...)
+	dst = Append64(dst, m.Session.Sequence)
+	dst = AppendString(dst, m.Txn.TxnID)
+	dst = Append64(dst, m.Txn.ID)
+	dst = Append16(dst, m.Txn.Epoch)
+	dst = Append64(dst, m.Topic)
+	dst = appendSlice(dst, m.Keys)
+	dst = AppendString(dst, m.Via)
+	dst = Append32(dst, m.Partition)
+	dst = Append64(dst, m.Below)
+	dst = AppendBool(dst, m.Grown)
+	return dst
+}
+
+// Decode implements Message.
+func (m *CancelInShardRequest) Decode(r *Reader, v Version) {
+	m.Shard = r.I32()
+	m.Session.ID = r.UUID()
+	m.Session.Sequence = r.I64()
+	m.Txn.TxnID = r.String()
+	m.Txn.ID = ProducerID(r.I64())
+	m.Txn.Epoch = r.I16()
+	m.Topic = TopicID(r.U64())
+	m.Keys = readSlice(r, m.Keys)
+	m.Via = r.String()
+	m.Partition = r.I32()
+	m.Below = r.I64()
+	m.Grown = r.Bool()
+}
+
+// API implements Message.
+func (*CancelInShardResponse) API() API { return APICancelInShard }
+
+// AppendTo implements Message.
+func (m *CancelInShardResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append64(dst, m.Cancelled)
+	dst = AppendBool(dst, m.More)
+	dst = AppendCount(dst, len(m.Found))
+	for j := range m.Found {
+		dst = AppendBool(dst, m.Found[j])
+	}
+	return dst
+}
+
+// Decode implements Message.
+func (m *CancelInShardResponse) Decode(r *Reader, v Version) {
+	m.Cancelled = r.I64()
+	m.More = r.Bool()
+	m.Found = resize(m.Found, arrayLen(r, 1))
+	for j := range m.Found {
+		m.Found[j] = r.Bool()
+	}
 }

@@ -31,6 +31,11 @@ func samples() []wire.Message {
 		&SizesResponse{Led: TopicSizes{1024: {-1: 5, 0: 6}, 1025: {}}, Recalled: TopicSizes{1025: {1: 7}}},
 		&ChangesRequest{Feed: wire.UUID{1}, Position: 2, Relay: true, Records: true},
 		&ChangesResponse{Feed: wire.UUID{1}, Position: 3, Topics: []wire.TopicID{1024}, Feeds: []FeedPosition{{wire.UUID{2}, 4}}},
+		&CancelKeysRequest{Session: wire.DelaySession{ID: wire.UUID{1}, Sequence: 2}, Txn: wire.TxnProducer{TxnID: "t", ID: 3, Epoch: 4},
+			Topic: id.Topic, Keys: []CancelledKey{{Key: []byte("k")}}},
+		&CancelKeysResponse{Cancelled: 1, More: true},
+		&CancelInShardRequest{Shard: 1, Topic: id.Topic, Keys: []CancelledKey{{[]byte("k"), 2}}, Via: "v", Partition: 3, Below: 4, Grown: true},
+		&CancelInShardResponse{Cancelled: 1, More: true, Found: []bool{false, true}},
 		&FinalPartitionsRequest{Topic: id.Topic},
 		&FinalPartitionsResponse{Epochs: map[int32]wire.Epoch{0: 4, 2: 5}},
 	}

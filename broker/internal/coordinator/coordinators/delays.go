@@ -39,6 +39,7 @@ func newDelays(c Config, txns *Txns, resized func(wire.TopicID)) *Delays {
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
 		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays, Delivered: d.noteDelivery, Resized: resized,
+		Level: func() int { return int(n.Image().Level()) }, EraseAfter: c.EraseDelaysAfter,
 		Authorize: func(w delay.Writer, id wire.TopicID) error {
 			t := n.Image().TopicByID(id)
 			if t == nil || c.CheckDelivery == nil {
@@ -211,6 +212,7 @@ func (d *Delays) writeMetrics(w *metrics.Writer) {
 	w.Counter("teralog_delay_scheduled_total", "Delayed records accepted.", float64(s.Scheduled))
 	w.Counter("teralog_delay_released_total", "Delayed records delivered.", float64(s.Released))
 	w.Counter("teralog_delay_cancelled_total", "Delayed records cancelled.", float64(s.Cancelled))
+	w.Counter("teralog_delay_cancel_missed_total", "Cancellations of an id or a key that found no pending record, as when they came too late.", float64(s.Missed))
 	var denied int64
 	for _, t := range d.coordinator.Denied() {
 		denied += t.Records

@@ -34,7 +34,8 @@ type Config struct {
 	// RemoteBacklog measures the records in [from, to) that only the object store holds.
 	RemoteBacklog func(id wire.PartitionID, from, to wire.Offset) storage.Backlog
 
-	DelayTime func(wall int64) int64 // see delay.Config.Clock
+	EraseDelaysAfter time.Duration          // see delay.Config.EraseAfter
+	DelayTime        func(wall int64) int64 // see delay.Config.Clock
 	// CheckDelivery returns why a delay.Writer may not write to a topic now. nil allows everything.
 	CheckDelivery func(user, via, target string, foreign bool) error
 	// PrepareLetters is share.Config.Prepare.

@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -17,6 +18,10 @@ type Config struct {
 	Shards shard.Config
 	Net    peer.Caller
 	Topics Topics // nil: there are no delay topics
+	// Level returns the cluster's feature level.
+	Level func() int
+	// EraseAfter is how long a cancelled record may stay in its page; 0: defaultEraseAfter.
+	EraseAfter time.Duration
 	// Clock converts a real time to the one by which records fall due, in milliseconds. It is
 	// nil except in test clusters.
 	Clock func(wall int64) int64
@@ -56,7 +61,7 @@ type Coordinator struct {
 	config Config
 	shards *shard.Runtime[*machine]
 
-	pending, scheduled, released, cancelled, invalid atomic.Int64
+	pending, scheduled, released, cancelled, missed, invalid atomic.Int64
 
 	cached  atomic.Int64 // bytes of pages
 	overdue syncmap.Map  // *machine to how late its first record is
@@ -83,6 +88,10 @@ func (c *Coordinator) At(now mem.Now) mem.Now {
 		now.Wall = c.config.Clock(now.Wall)
 	}
 	return now
+}
+
+func (c *Coordinator) marksCancellations() bool {
+	return c.config.Level() >= feature.DelayCancellations
 }
 
 // Refresh follows a change of the metadata.
@@ -117,7 +126,9 @@ func (c *Coordinator) Schedule(s Schedule, done func(wire.ScheduleResponse, erro
 	case n != len(s.Times) || n > wire.MaxScheduleRecords:
 		fail(wire.Errorf(wire.CodeInvalidRequest, "%d records with %d due times; want one each, for at most %d", n, len(s.Times), wire.MaxScheduleRecords))
 	case s.Txn.TxnID != "":
-		c.shards.DoAt(c.Shard(s.target()), func(m *machine) { m.scheduleInTxn(s, done) }, fail)
+		c.shards.DoAt(c.Shard(s.target()), func(m *machine) {
+			m.verify(s.Txn, fail, func(txn transaction) { m.schedule(s, txn, done) })
+		}, fail)
 	default:
 		c.shards.DoAt(c.Shard(s.target()), func(m *machine) { m.schedule(s, transaction{}, done) }, fail)
 	}
@@ -146,6 +157,7 @@ func (c *Coordinator) List(req wire.ListDelaysRequest, done func(*wire.ListDelay
 // since its start.
 type Stats struct {
 	Pending, Scheduled, Released, Cancelled int64
+	Missed                                  int64         // cancellations that found no record
 	Invalid                                 int64         // undeliverable records of delay topics
 	Overdue                                 time.Duration // of the latest record not released yet
 }
@@ -153,6 +165,7 @@ type Stats struct {
 // Stats returns the current figures.
 func (c *Coordinator) Stats() Stats {
 	s := Stats{Pending: c.pending.Load(), Scheduled: c.scheduled.Load(), Released: c.released.Load(), Cancelled: c.cancelled.Load(), Invalid: c.invalid.Load()}
+	s.Missed = c.missed.Load()
 	for _, late := range c.overdue.Range {
 		s.Overdue = max(s.Overdue, late.(time.Duration))
 	}

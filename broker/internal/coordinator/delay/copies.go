@@ -7,6 +7,8 @@ import (
 	"unique"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -93,7 +95,7 @@ func (m copies) add(id PageID, stored []byte) error {
 		return errFull
 	}
 	if t := m.target(id.Target); t.copies[id.Number] == nil {
-		m.store(t, m.localWriter(w, t, false), es, finalTier, transaction{copyProducer, id.Number})
+		m.store(t, m.localWriter(w, t, false), es, transaction{copyProducer, id.Number})
 		m.added(t)
 	}
 	return nil
@@ -178,6 +180,20 @@ func (c *Coordinator) Activate(id wire.PartitionID, spans []Span, fence func() e
 	}, func(err error) { done(more, err) })
 }
 
+// CancelCopied applies the tombstones that the source had not taken at its cut, in the shard of one
+// target. req has the source's serial. The caller repeats it while done reports more.
+func (c *Coordinator) CancelCopied(id wire.PartitionID, req brokerapi.CancelInShardRequest, fence func() error, done func(more bool, err error)) {
+	req.Topic, req.Below = id.Topic, req.Below-MoveShift
+	more := false
+	c.forMirror(c.Shard(id), fence, func(m copies) error {
+		k := newKeyCancellation(m.machine, &req)
+		err := k.run()
+		k.write()
+		more = k.resp.More
+		return err
+	}, func(err error) { done(more, err) })
+}
+
 // A Count describes the pending records of a copy.
 type Count struct {
 	Pending int64
@@ -219,7 +235,7 @@ func (m copies) importedEnd(topic wire.TopicID) (end wire.Offset) {
 	return end
 }
 
-// activate writes a page again only if a part of it, or another writer, is wanted.
+// activate writes a page again only if another writer is wanted, or a part that cannot be marked.
 func (m copies) activate(t *target, number int64, spans []Span) (rewritten int, _ error) {
 	p := t.copies[number]
 	if p == nil {
@@ -238,10 +254,11 @@ func (m copies) activate(t *target, number int64, spans []Span) (rewritten int, 
 	}
 	slices.SortFunc(spans, func(a, b Span) int { return cmp.Compare(a.Position, b.Position) })
 	var es []entry
+	wanted := map[int32]bool{}
 	for reader := (page{cursor: p.cursor, entries: p.entries}); reader.count > 0 && len(spans) > 0; {
 		e, next := reader.peek()
-		if reader.position >= spans[0].Position {
-			es = append(es, e)
+		if reader.position >= spans[0].Position && (!spans[0].Holes.has(reader.position) || mem.Mutant("promotion ignores holes")) {
+			es, wanted[reader.position] = append(es, e), true
 			if spans[0].Count--; spans[0].Count <= 0 {
 				spans = spans[1:]
 			}
@@ -250,7 +267,15 @@ func (m copies) activate(t *target, number int64, spans []Span) (rewritten int, 
 	}
 	rewritten = len(p.entries)
 	delete(t.copies, number)
+	if w == p.writer && len(es) < int(p.count) && m.c.marksCancellations() { // most pages may have holes, and clients are waiting
+		m.place(p, transaction{})
+		c := cancellation{m: m.machine}
+		_, err := c.drop(p, func(position int32, _ entry) bool { return !wanted[position] })
+		c.records = 0 // the source has counted them
+		c.write()
+		return rewritten, err
+	}
 	m.erase(p)
-	m.store(t, w, es, finalTier, transaction{})
+	m.store(t, w, es, transaction{})
 	return rewritten, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -28,6 +29,7 @@ type rig struct {
 	verify  func() // runs during a verification
 	deleted bool
 	lost    int
+	level   int
 
 	mirroring Mirroring
 	user      string   // who schedules
@@ -42,12 +44,13 @@ type fakeTarget struct {
 }
 
 func newRig(t *testing.T) *rig {
-	r := &rig{Host: shardtest.New(1), t: t, verify: func() {}}
+	r := &rig{Host: shardtest.New(1), t: t, level: feature.DelayCancellations, verify: func() {}}
 	shards := r.Config()
 	shards.Now = r.now
 	r.c = NewCoordinator(Config{Shards: shards, Net: r, Authorize: r.authorize,
 		Leader:    func(wire.PartitionID) (wire.NodeID, bool) { return 1, !r.deleted },
 		Mirroring: func(wire.PartitionID) Mirroring { return r.mirroring },
+		Level:     func() int { return r.level },
 		Barrier:   func(done func(error)) { done(nil) },
 		Verify: func(p wire.TxnProducer, _ int32, done func(int64, error)) {
 			r.verify()

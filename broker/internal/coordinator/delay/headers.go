@@ -18,6 +18,8 @@ const (
 	offsetHeader    = "delay-offset"
 )
 
+var errNoHeader = errors.New("no deliver-at or delay header")
+
 // dueTime returns when a record that was appended at the given time is due, in ms. Of
 // several headers the latest time counts, so that it is early by none.
 func dueTime(headers []wire.Header, appended int64) (int64, error) {
@@ -43,7 +45,7 @@ func dueTime(headers []wire.Header, appended int64) (int64, error) {
 		due = max(due, at, 0)
 	}
 	if due < 0 {
-		return 0, errors.New("no deliver-at or delay header")
+		return 0, errNoHeader
 	}
 	return due, nil
 }

@@ -71,6 +71,11 @@ type intake struct {
 	retryAt    time.Duration
 	voiding    voiding
 
+	forwarding   bool // its tombstones are on their way to other shards
+	forwarded    forwarding
+	takenUntil   int64         // the append time of the last record that was taken
+	awaitedUntil time.Duration // by the target's records that are due later than that
+
 	lag       int64 // offsets below the last stable one that are not taken
 	blocked   error
 	blockedAt time.Duration
@@ -146,7 +151,7 @@ func (s *intakes) poll() {
 			continue
 		}
 		node, _ := m.c.config.Leader(r.Source)
-		if node == wire.NoNode || s.busy[node] || in.committing || now < in.retryAt || in.fetch != nil && now < in.fetch.sent+intakeTimeout {
+		if node == wire.NoNode || s.busy[node] || in.committing || in.forwarding || now < in.retryAt || in.fetch != nil && now < in.fetch.sent+intakeTimeout {
 			continue
 		}
 		at := slices.IndexFunc(fetches, func(f *intakeFetch) bool { return f.node == node })
@@ -179,6 +184,9 @@ func (f *intakeFetch) add(in *intake) {
 
 func (s *intakes) send(f *intakeFetch) {
 	f.req.MaxWaitMillis, f.req.MinBytes, f.req.MaxBytes, f.req.ReadCommitted = uint32(intakeWait.Milliseconds()), 1, intakeBytes, true
+	if slices.ContainsFunc(f.intakes, func(in *intake) bool { return in.awaitedUntil > f.sent }) {
+		f.req.MaxWaitMillis = 0
+	}
 	if f.req.Replica = wire.NoNode; f.sent >= s.trimAt[f.node] {
 		f.req.Replica, s.trimAt[f.node] = f.node, f.sent+trimInterval // asks the leader to trim
 	}
@@ -209,11 +217,17 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 		if err == nil {
 			err = s.take(in, &step, &results[i])
 		}
+		if err == errUnfinished {
+			s.setBehind(in, in.blocked == nil)
+			continue
+		}
 		in.setBlocked(err, now)
 		if err != nil {
 			in.retryAt = now + maxRetryPause
 			continue
 		}
+		in.takenUntil = cmp.Or(step.appended, in.takenUntil)
+		s.setBehind(in, in.lag > 0)
 		in.committing, taken, size = true, append(taken, in), size+step.bytes
 	}
 	s.m.shard.Commit(func(err error) {
@@ -258,6 +272,10 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 		return errFull
 	}
 	st.clock, st.now = m.c.config.Clock, m.c.Now().Wall
+	st.cancels = m.c.marksCancellations()
+	if in.forwarded.from == in.stored && in.forwarded.until > st.next.offset {
+		st.until = in.forwarded.until
+	}
 	st.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
 	st.maxBatchBytes, st.writer, err = topics.Admit(in.Route)
 	if err = cmp.Or(err, frozen, m.c.config.Authorize(st.writer, in.Target)); err == nil {
@@ -266,6 +284,9 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 	var invalid wire.PartitionID
 	if err == nil && len(st.invalid) > 0 {
 		invalid, err = topics.Invalid(in.Route)
+	}
+	if err == nil && len(st.keys) > 0 {
+		err = s.cancel(in, st)
 	}
 	if err == nil {
 		in.lag = max(int64(r.Stable-st.next.offset), 0)
@@ -277,10 +298,10 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 func (s *intakes) store(in *intake, st *step, invalid wire.PartitionID) {
 	m, w := s.m, unique.Make(st.writer)
 	targets := []*target{m.target(in.TargetPartition())}
-	pages := m.logPages(targets[0], w, st.valid, 0, transaction{})
+	pages := m.logPages(targets[0], w, st.valid, transaction{})
 	if len(st.invalid) > 0 {
 		targets = append(targets, m.target(invalid))
-		pages = append(pages, m.logPages(targets[1], w, st.invalid, 0, transaction{})...)
+		pages = append(pages, m.logPages(targets[1], w, st.invalid, transaction{})...)
 	}
 	s.logPosition(in, st.next)
 	m.writePages(pages)

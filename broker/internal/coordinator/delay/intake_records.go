@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,6 +30,12 @@ type step struct {
 	maxBatchBytes  int               // of the target
 	clock          func(int64) int64 // see Config.Clock
 	now            int64             // by that clock
+	appended       int64             // of the last record, likewise
+
+	cancels bool        // a tombstone is a cancellation, and not undeliverable
+	until   wire.Offset // where the step must end; 0: anywhere
+	keys    []brokerapi.CancelledKey
+	below   []int64 // for each key, the serial of the next record
 }
 
 // read adds the committed records from s.next on, as far as they fit.
@@ -58,7 +65,10 @@ func (s *step) read(r *wire.FetchResult) error {
 
 func (s *step) count() int64 { return int64(len(s.valid) + len(s.invalid)) }
 
-func (s *step) full() bool { return s.bytes >= maxStepBytes || s.count() >= wire.MaxScheduleRecords-1 }
+func (s *step) full() bool {
+	return s.bytes >= maxStepBytes || s.count() >= wire.MaxScheduleRecords-1 || len(s.keys) == brokerapi.MaxCancelledKeys ||
+		s.until > 0 && s.next.offset >= s.until
+}
 
 func (s *step) add(b wire.Batch, rec *wire.Record) error {
 	switch {
@@ -76,9 +86,13 @@ func (s *step) add(b wire.Batch, rec *wire.Record) error {
 		appended = s.now
 	}
 	due, err := dueTime(rec.Headers, appended)
-	if err = cmp.Or(err, Schedule{MaxBatchBytes: min(s.maxBatchBytes, wire.MaxScheduleBytes)}.checkSize(rec, len(body))); err != nil {
-		s.reject(*rec, err)
-	} else {
+	s.appended = appended
+	switch tooLarge := (Schedule{MaxBatchBytes: min(s.maxBatchBytes, wire.MaxScheduleBytes)}).checkSize(rec, len(body)); {
+	case err == errNoHeader && s.cancels && rec.Value == nil && rec.Key != nil && tooLarge == nil:
+		s.addTombstone(rec)
+	case err != nil || tooLarge != nil:
+		s.reject(*rec, cmp.Or(err, tooLarge))
+	default:
 		s.valid = append(s.valid, s.entry(due, body))
 	}
 	s.next = position{rec.Offset + 1, b.LeaderEpoch()}

@@ -41,7 +41,7 @@ type Run struct {
 	Count  wire.Offset
 }
 
-// A source is consecutive entries of one page.
+// A source is consecutive entries of one page, without its holes. No further hole appears among them.
 type source struct {
 	page            wire.Offset
 	position, count int32
@@ -112,6 +112,9 @@ func (m *machine) takeDue(t *target) bool {
 			continue
 		}
 		permitted = p.writer
+		if t.blocked = m.awaitCancellations(t, p.head); t.blocked != nil {
+			break
+		}
 		if t.blocked = m.load(p); t.blocked != nil {
 			break // the next tick tries again
 		}
@@ -128,6 +131,8 @@ func (m *machine) takeDue(t *target) bool {
 	if len(i.sources) == 0 {
 		if t.blocked == nil {
 			m.arm(t)
+		} else if t.blocked == errBehind {
+			t.timer.Reset(maxRetryPause)
 		}
 		return false
 	}
@@ -164,9 +169,7 @@ func (m *machine) intentEntries(i *intent) (es []entry, err error) {
 		if err := m.load(p); err != nil {
 			return nil, err
 		}
-		r := wire.NewReader(p.entries[s.position:])
-		for range s.count {
-			e := readEntry(r)
+		for _, e := range p.holes.scan(p.entries, s.position, s.count) {
 			es = append(es, entry{e.rank, bytes.Clone(e.body)})
 		}
 	}

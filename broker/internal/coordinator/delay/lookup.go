@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,23 +28,25 @@ type undelivered struct {
 func (m *machine) lookup(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
 	resp := &wire.ListDelaysResponse{End: m.nextOffset()}
 	var parts []undelivered
-	parts, resp.Next = m.undeliveredFrom(req.Topic, req.From)
-	reader := pageReader{shard: m.shard}
+	parts, resp.Next = m.undeliveredFrom(req.Topic, req.Search.Key, req.From)
+	size := 0
 	for i, part := range parts {
-		if i > 0 && part.page != parts[i-1].page && (reader.bytes >= lookupBytes || len(resp.Matches) >= max(int(req.Limit), 1)) {
+		if i > 0 && part.page != parts[i-1].page && (size >= lookupBytes || len(resp.Matches) >= max(int(req.Limit), 1)) {
 			resp.Next = part.page
 			break
 		}
 		p := m.pages[part.page]
-		entries := reader.entries(p)
+		var entries []byte
+		if p != nil {
+			entries, _ = m.view(p) // damage is counted below
+		}
+		size += len(entries)
 		if entries == nil {
 			resp.Unreadable += int64(part.count)
 			continue
 		}
 		var rec wire.Record
-		r := wire.NewReader(entries[part.position:])
-		for range part.count {
-			e := readEntry(r)
+		for _, e := range p.holes.scan(entries, part.position, part.count) {
 			e.decode(&rec)
 			if req.Search.Matches(&rec) {
 				id := wire.DelayID{Target: p.target.id, Due: e.due, Serial: e.serial}
@@ -57,7 +58,8 @@ func (m *machine) lookup(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
 }
 
 // undeliveredFrom returns all that a topic has in the pages from one offset up to next, in their order.
-func (m *machine) undeliveredFrom(topic wire.TopicID, from wire.Offset) (parts []undelivered, next wire.Offset) {
+// It may leave out the pages that lack key, unless that is nil.
+func (m *machine) undeliveredFrom(topic wire.TopicID, key []byte, from wire.Offset) (parts []undelivered, next wire.Offset) {
 	next = m.nextOffset()
 	keepFirst := func() {
 		slices.SortFunc(parts, func(a, b undelivered) int {
@@ -76,12 +78,22 @@ func (m *machine) undeliveredFrom(topic wire.TopicID, from wire.Offset) (parts [
 			keepFirst()
 		}
 	}
+	addPending := func(pages []*page) {
+		for _, p := range pages {
+			if p.target.id.Topic == topic && p.isPending() {
+				add(source{p.offset, p.position, p.count}, false)
+			}
+		}
+	}
+	if key != nil {
+		addPending(m.index.find(hashKey(topic, key)))
+	}
 	for _, t := range m.targets {
 		if t.id.Topic != topic {
 			continue
 		}
-		for _, p := range t.pages {
-			add(source{p.offset, p.position, p.count}, false)
+		if key == nil {
+			addPending(t.pages)
 		}
 		for i := 0; t.intent != nil && i < len(t.intent.sources); i++ {
 			add(t.intent.sources[i], false)
@@ -96,35 +108,6 @@ func (m *machine) undeliveredFrom(topic wire.TopicID, from wire.Offset) (parts [
 	}
 	keepFirst()
 	return parts, next
-}
-
-// A pageReader reads pages in the order of the log. It leaves the cache to those that are due soon.
-type pageReader struct {
-	shard *shard.Shard
-	batch map[wire.Offset][]byte // the values of the last one read
-	bytes int                    // read or taken from the cache
-}
-
-// entries returns nil if the page is missing or damaged.
-func (r *pageReader) entries(p *page) []byte {
-	switch {
-	case p == nil:
-		return nil
-	case p.entries != nil:
-		r.bytes += len(p.entries)
-		return p.entries
-	case r.batch[p.offset] == nil:
-		r.batch = map[wire.Offset][]byte{}
-		_, err := r.shard.Read(p.offset, 1, func(offset wire.Offset, rec shard.Record) bool {
-			r.batch[offset] = bytes.Clone(rec.Value)
-			r.bytes += len(rec.Value)
-			return true
-		})
-		if err != nil || r.batch[p.offset] == nil {
-			return nil
-		}
-	}
-	return r.batch[p.offset][pageHeaderBytes:]
 }
 
 func newMatch(id wire.DelayID, staged bool, r *wire.Record) wire.DelayMatch {

@@ -10,7 +10,12 @@ import (
 )
 
 func TestLookupMissesNothing(t *testing.T) {
-	r, wanted := newRig(t), wire.Record{Key: []byte("wanted")}
+	testLookup(t, nil)
+	testLookup(t, []byte("wanted")) // by way of the index
+}
+
+func testLookup(t *testing.T, key []byte) {
+	r, wanted := newRig(t), wire.Record{Key: []byte("wanted"), Headers: []wire.Header{{Key: []byte("h")}}}
 	want := map[wire.DelayID]bool{}       // whether it is staged
 	r.schedule(wire.CodeOK, 0, wanted, 1) // delivered before the search
 	r.targets[1].refuse = wire.CodeNotLeader
@@ -19,7 +24,7 @@ func TestLookupMissesNothing(t *testing.T) {
 	}
 	var doomed []wire.DelayID
 	for i := range int64(100) {
-		r.schedule(wire.CodeOK, 0, wire.Record{Key: []byte("other"), Value: make([]byte, pageBytes/2)}, slices.Repeat([]int64{800_000}, 4)...)
+		r.schedule(wire.CodeOK, 0, wire.Record{Key: wanted.Key, Value: make([]byte, pageBytes/2)}, slices.Repeat([]int64{800_000}, 4)...)
 		ids := r.schedule(wire.CodeOK, 0, wanted, 900_000-i, 900_000)
 		want[ids[0]] = false
 		doomed = append(doomed, ids[1])
@@ -29,7 +34,7 @@ func TestLookupMissesNothing(t *testing.T) {
 	r.Advance(time.Second)
 
 	got, steps := map[wire.DelayID]bool{}, 0
-	req := wire.ListDelaysRequest{Topic: 2000, Limit: 1000, Search: &wire.Filter{Key: wanted.Key}}
+	req := wire.ListDelaysRequest{Topic: 2000, Limit: 1000, Search: &wire.Filter{Key: key, Headers: wanted.Headers}}
 	for more := true; more; steps++ {
 		r.expect(wire.CodeOK, func(done func(error)) {
 			r.c.List(req, func(resp *wire.ListDelaysResponse, err error) {
@@ -42,7 +47,7 @@ func TestLookupMissesNothing(t *testing.T) {
 				done(err)
 			})
 		})
-		r.cancel(doomed[len(doomed)-1-steps], wire.CodeOK) // moves the rest of its page
+		r.cancel(doomed[len(doomed)-1-steps], wire.CodeOK) // the next leader moves the rest of its page
 		r.Compact()
 		r.Elect()
 	}

@@ -26,7 +26,10 @@ type machine struct {
 	targets  []*target // sorted by id
 	pages    map[wire.Offset]*page
 	sessions map[wire.UUID]session
+	index    keyIndex
 	intakes  intakes
+	rewriter rewriter
+	cancels  stagedCancels
 	sizes    topicSizes // from Start
 	hold     shard.Hold
 	pauses   *mem.Bucket // what mirrors may still hold, in microseconds
@@ -39,19 +42,27 @@ type machine struct {
 	cachedPages list.List
 	cachedBytes int64
 	intentBytes int
+	viewed      *page // by view
+	viewedValue []byte
 
 	ticker    *shard.Timer // set while ticking
 	ticking   bool
+	ticks     uint32
 	expiredAt time.Duration
 	checking  bool // for deleted topics
 }
 
 // A target is a partition that records are delayed for.
 type target struct {
-	id    wire.PartitionID
-	pages pageHeap
-	tiers map[tierKey][]*page // those of pages that wait to be merged
-	full  []tierKey           // the tiers that have reached mergeWidth
+	id      wire.PartitionID
+	pages   pageHeap
+	tiers   map[tierKey][]*page // those of pages that wait to be merged
+	full    []tierKey           // the tiers that have reached mergeWidth
+	merging bool                // it is in the rewriter's queue
+	windows windows
+
+	cancelling map[rank][]transaction // the open ones that cancel a record
+	behind     []*intake              // they have yet to take records that may cancel due ones
 
 	denials map[writer]*denial
 	copies  map[int64]*page // of a mirror's source, by number
@@ -84,6 +95,8 @@ func newMachine(c *Coordinator, s *shard.Shard) *machine {
 	m.ticker = s.NewTimer(m.tick)
 	m.pauses = mem.NewBucket(maxPausePerSecond.Microseconds(), maxPauseBurst.Microseconds())
 	m.intakes.init(m)
+	m.rewriter.m = m
+	m.cancels.init(m)
 	return m
 }
 
@@ -97,7 +110,7 @@ func (m *machine) search(id wire.PartitionID) (int, bool) {
 func (m *machine) target(id wire.PartitionID) *target {
 	i, ok := m.search(id)
 	if !ok {
-		t := &target{id: id, tiers: map[tierKey][]*page{}}
+		t := &target{id: id, tiers: map[tierKey][]*page{}, windows: windows{}}
 		t.timer = m.shard.NewTimer(func() { m.onTimer(t) })
 		m.targets = slices.Insert(m.targets, i, t)
 	}
@@ -118,14 +131,18 @@ func (m *machine) Start() {
 		if p.count > 0 { // else only an intent needs it
 			m.place(p, txn)
 		}
+		if p.holes != "" { // of an unknown age
+			m.rewriter.holed = append(m.rewriter.holed, holedPage{offset: offset})
+		}
 	}
+	m.cancels.start()
 	m.replayedTxns = nil
 	m.c.sizes.Store(&m.sizes, m.shard.Partition())
 	for _, t := range m.targets {
 		m.resume(t)
 	}
 	m.tick()
-	m.intakes.poll()
+	m.intakes.start()
 }
 
 func (m *machine) Close(err error) {
@@ -158,13 +175,15 @@ func (m *machine) tick() {
 			if due := t.nextDue(); due != dueAtOnce || t.pause == maxRetryPause {
 				oldest = min(oldest, due)
 			}
-			m.merge(t)
+			m.rewriter.merge(t)
 			m.arm(t)
 		}
 	}
 	m.c.overdue.Store(m, time.Duration(now.Wall-oldest)*time.Millisecond)
 	m.c.denied.Store(m, denied)
 	m.dropDeleted()
+	m.ageCache()
+	m.rewriter.wake()
 	if now.Mono-m.expiredAt >= expiryInterval {
 		m.expireSessions(now.Mono)
 	}
@@ -184,8 +203,12 @@ func (t *target) nextDue() int64 {
 
 // added follows new pending pages of t.
 func (m *machine) added(t *target) {
-	m.merge(t)
+	m.rewriter.merge(t)
 	m.arm(t)
+	m.keepTicking()
+}
+
+func (m *machine) keepTicking() {
 	if !m.ticking {
 		m.ticking = true
 		m.ticker.Reset(tickInterval)
@@ -228,7 +251,7 @@ func (m *machine) dropDeleted() {
 
 func (m *machine) missing(ts []*target) (missing []*target) {
 	for _, t := range ts {
-		if _, exists := m.c.config.Leader(t.id); !exists && t.staged == 0 {
+		if _, exists := m.c.config.Leader(t.id); !exists && !t.inTxn() {
 			missing = append(missing, t)
 		}
 	}

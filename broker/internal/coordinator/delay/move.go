@@ -27,7 +27,7 @@ var (
 	errSealed    = wire.Errorf(wire.CodeReadOnly, "the topic is sealed (mirror.role=sealed); use the cluster that was promoted")
 	errMirrored  = wire.Errorf(wire.CodeReadOnly, "the topic is a mirror; use its source, or run `teralog mirror promote`")
 	errNotSealed = wire.Errorf(wire.CodeBusy, "the topic is not sealed")
-	errStaged    = wire.Errorf(wire.CodeBusy, "a transaction that scheduled records is still open")
+	errStaged    = wire.Errorf(wire.CodeBusy, "a transaction that scheduled or cancelled records is still open")
 	errReleasing = wire.Errorf(wire.CodeBusy, "the outcome of a delivery is not known yet")
 )
 
@@ -70,7 +70,7 @@ func (m *machine) export(req *wire.ExportDelaysRequest) (resp wire.ExportDelaysR
 	}
 	t := m.targets[i]
 	switch {
-	case t.staged > 0:
+	case t.inTxn():
 		err = errStaged
 	case req.CountOnly: // the promotion can still be cancelled, and the rules do not move with the records
 		m.reviewDenials(t)
@@ -160,7 +160,7 @@ func (m *machine) first(t *target) (records []wire.MovedDelay, err error) {
 			open(2*p.index + 1)
 			open(2*p.index + 2)
 		}
-		e, next := (&page{cursor: reader.cursor, entries: p.entries}).peek()
+		e, next := (&page{cursor: reader.cursor, holes: p.holes, entries: p.entries}).peek()
 		w := p.writer.Value()
 		if size += len(e.body) + len(w.User) + len(w.Via); size > maxExportBytes && len(records) > 0 {
 			break
@@ -251,18 +251,4 @@ func (m *machine) addMissing(t *target, es []entry, records []wire.MovedDelay) e
 	m.storeAll(t, missing)
 	m.added(t)
 	return nil
-}
-
-// maxRoundTrips bounds how often a record can leave and return and keep its id.
-const maxRoundTrips = 16
-
-// findReturned is find for a record that may have been to another cluster and back.
-func (m *machine) findReturned(id wire.DelayID) (*page, []entry, error) {
-	for trips := 0; ; trips++ {
-		p, others, err := m.find(id)
-		if err != errUnknown || trips == maxRoundTrips || m.c.config.Mirroring(id.Target).Failback == 0 {
-			return p, others, err
-		}
-		id.Serial -= 2 * MoveShift
-	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"container/list"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -49,6 +50,11 @@ func appendNullable(b, field []byte) []byte {
 	return append(wire.AppendVarint(b, int64(len(field))), field...)
 }
 
+// key returns nil for a record without one.
+func (e entry) key() []byte { return wire.NewReader(e.body[8:]).NullBytes() }
+
+func (e entry) eventTime() int64 { return wire.NewReader(e.body).I64() }
+
 // decode fills rec, whose fields then alias the entry.
 func (e entry) decode(rec *wire.Record) {
 	r := wire.NewReader(e.body)
@@ -59,21 +65,29 @@ func (e entry) decode(rec *wire.Record) {
 }
 
 // A page describes one stored page. The stored entries never change; releases
-// move the cursor, and anything else replaces the page.
+// move the cursor, cancellations leave holes, and anything else replaces the page.
 type page struct {
 	offset wire.Offset // in the shard's log, and its key there
 	cursor
 	last                 rank
 	minSerial, maxSerial int64
 
-	size   int32 // its part of Coordinator.Sizes
-	tier   uint8
-	moved  bool // the log holds a cursor record for it
-	pinned bool // its target's intent has records from it
-	denied bool // its target has a denial of its writer
-	index  int  // in its target's heap
-	target *target
-	writer writer
+	holes    Holes
+	location shard.Location
+
+	stored     int32  // the length of its record
+	size       int32  // its part of Coordinator.Sizes
+	slot, keys int32  // in the keyIndex
+	window     window // since it became pending
+	inWindow   int32  // its index there
+	usedIn     uint32 // the tick in which it was last loaded
+	mergeable  bool   // it is in one of its target's tiers
+	moved      bool   // the log holds a cursor record for it
+	pinned     bool   // its target's intent has records from it
+	denied     bool   // its target has a denial of its writer
+	index      int    // in its target's heap
+	target     *target
+	writer     writer
 
 	entries []byte        // nil unless cached or not committed yet
 	cached  *list.Element // nil while entries must not be evicted
@@ -83,7 +97,7 @@ type page struct {
 type cursor struct {
 	head     rank
 	position int32 // of head, in bytes
-	count    int32
+	count    int32 // without holes
 }
 
 // newPage encodes as many of the sorted entries as fit one page.
@@ -107,17 +121,22 @@ func (p *page) mayHold(r rank) bool {
 
 // pending appends the pending entries of a loaded page.
 func (p *page) pending(es []entry) []entry {
-	r := wire.NewReader(p.entries[p.position:])
-	for range p.count {
-		es = append(es, readEntry(r))
+	for _, e := range p.holes.scan(p.entries, p.position, p.count) {
+		es = append(es, e)
 	}
 	return es
 }
+
+// isPending reports whether p is in its target's heap.
+func (p *page) isPending() bool { return p.index < len(p.target.pages) && p.target.pages[p.index] == p }
 
 // peek returns the first pending entry of a loaded page, and the cursor after it.
 func (p *page) peek() (entry, cursor) {
 	r := wire.NewReader(p.entries[p.position:])
 	e := readEntry(r)
+	for p.count > 1 && r.Err() == nil && p.holes.has(int32(len(p.entries)-r.Left())) {
+		readEntry(r)
+	}
 	next := cursor{position: int32(len(p.entries) - r.Left()), count: p.count - 1}
 	if next.count > 0 {
 		next.head = rank{r.I64(), r.I64()}

@@ -11,10 +11,11 @@ import (
 // The records of a shard's log, by the first byte of the key:
 //
 //	p offset i64   | target | producer i64 | number i64 | tier u8 | cursor | last due, serial | min, max serial | entries |
-//	c offset i64   | due i64 | serial i64 | position i32 | count i32 |
+//	c offset i64   | due i64 | serial i64 | position i32 | count i32 | with holes (feature level 5): size i32, Holes |
 //	t target       | producer epoch i16 | sequence i32 | leader epoch i32 | first, last due | per source: page i64, position i32, count i32 |
 //	s session id   | sequence i64 | now i64 | first serial i64 |
 //	i route        | next offset i64 | leader epoch i32 |   (feature level 3)
+//	x offset i64   | producer i64 | number i64 | per record: target, due i64, serial i64, key hash u32 |   (feature level 5)
 //
 // A page with a producer belongs to a transaction, and counts as committed once
 // it has a cursor record. From feature level 4, one with copyProducer is a mirror's copy.
@@ -26,6 +27,7 @@ const (
 	targetKind  = 't'
 	sessionKind = 's'
 	intakeKind  = 'i'
+	stagedKind  = 'x' // cancellations that wait for their transaction
 
 	pageHeaderBytes = 12 + 16 + 1 + 24 + 32
 	hasWriter       = 0x80
@@ -58,7 +60,8 @@ func (c cursor) append(b []byte) []byte {
 func readCursor(r *wire.Reader) cursor { return cursor{rank{r.I64(), r.I64()}, r.I32(), r.I32()} }
 
 func (p *page) record(txn transaction) shard.Record {
-	tier := p.tier
+	p.setSize(pageHeaderBytes + len(p.entries))
+	tier := p.sizeClass() // for older versions
 	var trailer []byte
 	if p.writer.Value().Foreign {
 		tier |= foreignWriter
@@ -77,7 +80,11 @@ func (p *page) record(txn transaction) shard.Record {
 
 func (p *page) cursorRecord() shard.Record {
 	p.moved = true
-	return shard.Record{Key: p.key(cursorKind), Value: p.cursor.append(make([]byte, 0, 24))}
+	b := p.cursor.append(make([]byte, 0, 28+len(p.holes)))
+	if p.holes != "" {
+		b = wire.AppendString(wire.Append32(b, p.size), string(p.holes))
+	}
+	return shard.Record{Key: p.key(cursorKind), Value: b}
 }
 
 func (t *target) key() []byte { return appendPartition([]byte{targetKind}, t.id) }
@@ -102,7 +109,12 @@ func (m *machine) Replay(_ wire.Offset, rec shard.Record) error {
 	case cursorKind:
 		if p := m.pages[wire.Offset(key.I64())]; p != nil && r.Left() > 0 {
 			p.cursor, p.moved = readCursor(r), true
+			if r.Left() > 0 {
+				p.size, p.holes = r.I32(), Holes(r.String())
+			}
 		}
+	case stagedKind:
+		m.cancels.replay(wire.Offset(key.I64()), r)
 	case targetKind:
 		m.replayTarget(readPartition(key), r)
 	case intakeKind:
@@ -120,6 +132,9 @@ func (m *machine) Replay(_ wire.Offset, rec shard.Record) error {
 }
 
 func (m *machine) replayPage(offset wire.Offset, r *wire.Reader) {
+	if p := m.pages[offset]; p != nil {
+		m.index.remove(p)
+	}
 	if r.Left() == 0 {
 		delete(m.pages, offset)
 		delete(m.replayedTxns, offset)
@@ -131,12 +146,14 @@ func (m *machine) replayPage(offset wire.Offset, r *wire.Reader) {
 		m.replayedTxns[offset] = txn
 	}
 	tier := r.U8()
-	p.tier, p.cursor = min(tier&^(hasWriter|foreignWriter), finalTier), readCursor(r)
+	p.cursor = readCursor(r)
 	p.last, p.minSerial, p.maxSerial = rank{r.I64(), r.I64()}, r.I64(), r.I64()
-	if tier&hasWriter != 0 {
-		for n := p.count; n > 0 && r.Err() == nil; n-- {
-			readEntry(r)
+	for n := p.count; n > 0 && r.Err() == nil; n-- {
+		if e := readEntry(r); r.Err() == nil {
+			m.index.add(p, e)
 		}
+	}
+	if tier&hasWriter != 0 {
 		p.writer = unique.Make(Writer{User: r.String(), Via: r.String(), Foreign: tier&foreignWriter != 0})
 	}
 	p.setSize(stored)

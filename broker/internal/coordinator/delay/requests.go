@@ -44,6 +44,7 @@ func (m *machine) admit(s wire.DelaySession, done func(wire.ScheduleResponse, er
 func (m *machine) logSession(s wire.DelaySession, result wire.ScheduleResponse) {
 	m.sessions[s.ID] = session{s.Sequence, result, m.shard.Now().Mono}
 	m.log(shard.Record{Key: sessionKey(s.ID), Value: appendInts(nil, s.Sequence, result.Now, result.First)})
+	m.keepTicking()
 }
 
 func (m *machine) schedule(s Schedule, txn transaction, done func(wire.ScheduleResponse, error)) {
@@ -67,7 +68,7 @@ func (m *machine) schedule(s Schedule, txn transaction, done func(wire.ScheduleR
 	}
 	t := m.target(s.target())
 	m.logSession(s.Session, result)
-	m.store(t, unique.Make(Writer{User: s.User}), es, 0, txn)
+	m.store(t, unique.Make(Writer{User: s.User}), es, txn)
 	m.shard.Commit(func(err error) {
 		if err == nil {
 			m.c.scheduled.Add(int64(len(s.Times)))
@@ -112,47 +113,6 @@ func (s Schedule) checkSize(r *wire.Record, bodyBytes int) error {
 		return wire.Errorf(wire.CodeTooLarge, "%d headers of %d bytes; the limits are %d and %d", len(r.Headers), size, wire.MaxHeaders, wire.MaxHeaderBytes)
 	}
 	return nil
-}
-
-func (m *machine) cancel(req wire.CancelDelayRequest, done func(error)) {
-	if !m.admit(req.Session, func(_ wire.ScheduleResponse, err error) { done(err) }) {
-		return
-	}
-	p, others, why := m.findReturned(req.ID)
-	if why = cmp.Or(m.frozen(req.ID.Target), why); why != nil {
-		m.shard.Confirm(func(err error) { done(cmp.Or(err, why)) })
-		return
-	}
-	m.logSession(req.Session, wire.ScheduleResponse{})
-	m.remove(p)
-	tier := p.tier
-	if len(others) < mergeWidth {
-		tier = 0 // cancellations must not leave many nearly empty pages
-	}
-	m.store(p.target, p.writer, others, tier, transaction{})
-	m.c.cancelled.Add(1)
-	m.shard.Commit(done)
-}
-
-// find returns the page in which a record is pending, and its other entries.
-func (m *machine) find(id wire.DelayID) (*page, []entry, error) {
-	t, ok := m.search(id.Target)
-	if !ok {
-		return nil, nil, errUnknown
-	}
-	want := rank{id.Due, id.Serial}
-	for _, p := range m.targets[t].pages {
-		if !p.mayHold(want) {
-			continue
-		}
-		if err := m.load(p); err != nil {
-			return nil, nil, err
-		}
-		if others := slices.DeleteFunc(p.pending(nil), func(e entry) bool { return e.rank == want }); len(others) < int(p.count) {
-			return p, others, nil
-		}
-	}
-	return nil, nil, errUnknown
 }
 
 func (m *machine) list(req wire.ListDelaysRequest) *wire.ListDelaysResponse {

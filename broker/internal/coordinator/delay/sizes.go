@@ -32,7 +32,9 @@ func (s *topicSizes) add(topic wire.TopicID, bytes int32) {
 
 // setSize takes the length of a new page's record. Each entry may be released in a batch of its
 // own, and must not grow by that.
-func (p *page) setSize(stored int) { p.size = int32(stored) + p.count*wire.HeaderSize }
+func (p *page) setSize(stored int) {
+	p.stored, p.size = int32(stored), int32(stored)+p.count*wire.HeaderSize
+}
 
 // SizeOf returns about how much the records of b add to Sizes.
 func SizeOf(b wire.Batch) int64 {

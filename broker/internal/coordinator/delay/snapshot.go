@@ -3,10 +3,12 @@ package delay
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -14,14 +16,15 @@ import (
 type Span struct {
 	Page            wire.Offset
 	Position, Count int32
-	Denied          bool // their writer may not write to the target
+	Denied          bool  // their writer may not write to the target
+	Holes           Holes // of the page; Count leaves them out
 }
 
 // Pending is what one target has yet to receive.
 type Pending struct {
 	Target wire.PartitionID
 	Spans  []Span
-	Staged bool // an open transaction may add more
+	Staged bool // an open transaction may change that
 
 	// The records of a release under way are pending unless the target has the batch with this header.
 	Releasing []Span
@@ -36,6 +39,8 @@ type Backlog struct {
 	MaxBatchBytes int
 	Writer        Writer
 	Sealed        bool // the target is, so the backlog only grows
+	Cancels       bool `json:",omitzero"` // its tombstones do
+	Grown         bool `json:",omitzero"` // see Route.grown
 }
 
 // A Snapshot is the state of some topics in one shard.
@@ -53,8 +58,9 @@ const (
 
 // Snapshot describes the topics, and the routes into them, and begins no release until Release or
 // for d. It calls taken at once and, if that got no error, replicated once the state is durable.
+// Unless holes is set, no span has any.
 func (c *Coordinator) Snapshot(
-	n int32, token wire.UUID, d time.Duration, topics map[wire.TopicID]bool, routes []Route,
+	n int32, token wire.UUID, d time.Duration, topics map[wire.TopicID]bool, routes []Route, holes bool,
 	taken func(Snapshot, error), replicated func(error),
 ) {
 	c.shards.DoAt(n, func(m *machine) {
@@ -64,6 +70,9 @@ func (c *Coordinator) Snapshot(
 			return
 		}
 		s, err := m.snapshot(topics, routes)
+		if err == nil && !holes {
+			err = m.splitAtHoles(s.Targets)
+		}
 		if err == nil {
 			m.hold.Begin(m.shard, token, d, func() {
 				now := m.shard.Now()
@@ -100,9 +109,9 @@ func (t *target) describe(pages map[wire.Offset]*page, authorize func(Writer, wi
 		if _, known := denied[p.writer]; !known {
 			denied[p.writer] = authorize(p.writer.Value(), t.id.Topic) != nil
 		}
-		return Span{p.offset, position, count, denied[p.writer]}
+		return Span{p.offset, position, count, denied[p.writer], p.holes}
 	}
-	d := Pending{Target: t.id, Staged: t.staged > 0, Spans: make([]Span, len(t.pages))}
+	d := Pending{Target: t.id, Staged: t.inTxn(), Spans: make([]Span, len(t.pages))}
 	for i, p := range t.pages {
 		d.Spans[i] = span(p, p.position, p.count)
 	}
@@ -113,6 +122,60 @@ func (t *target) describe(pages map[wire.Offset]*page, authorize func(Writer, wi
 		}
 	}
 	return d
+}
+
+// maxSplitPages bounds the pages that one snapshot reads.
+const maxSplitPages = 4096
+
+// splitAtHoles serves a standby below feature.DelayCancellations.
+func (m *machine) splitAtHoles(targets []Pending) (err error) {
+	pages := 0
+	split := func(spans []Span) (whole []Span) {
+		for _, s := range spans {
+			if s.Holes == "" {
+				whole = append(whole, s)
+				continue
+			}
+			m.rewriter.eagerUntil = m.shard.Now().Mono + expiryInterval
+			m.rewriter.wake()
+			pages++
+			if pages > maxSplitPages {
+				err = wire.Errorf(wire.CodeBusy, "many delayed records were cancelled lately; upgrade the standby")
+				return nil
+			}
+			entries, unreadable := m.view(m.pages[s.Page])
+			if unreadable != nil {
+				err = unreadable
+				return nil
+			}
+			whole = s.appendRuns(whole, entries)
+		}
+		return whole
+	}
+	for i := range targets {
+		targets[i].Spans, targets[i].Releasing = split(targets[i].Spans), split(targets[i].Releasing)
+	}
+	return err
+}
+
+// appendRuns appends the spans between the holes of s.
+func (s Span) appendRuns(runs []Span, entries []byte) []Span {
+	left, open := s.Count, false
+	for position := range Holes("").scan(entries, s.Position, math.MaxInt32) {
+		if s.Holes.has(position) {
+			open = false
+			continue
+		}
+		if !open {
+			runs, open = append(runs, Span{Page: s.Page, Position: position, Denied: s.Denied}), true
+		}
+		runs[len(runs)-1].Count++
+		left--
+		if left == 0 {
+			break
+		}
+	}
+	return runs
 }
 
 // backlogs leaves out the routes whose records may not be delivered.
@@ -129,6 +192,7 @@ func (s *intakes) backlogs(routes []Route) (all []Backlog, err error) {
 		if !r.mayTake(config.Topics.Image()) {
 			return nil, wire.Errorf(wire.CodeBusy, "a delay topic is new, or is changing its target")
 		}
+		b.Cancels, b.Grown = m.c.marksCancellations(), r.grown(config.Topics.Image())
 		b.Sealed = m.frozen(r.TargetPartition()) != nil
 		if in := s.all[r]; in != nil {
 			b.From = in.stored.offset
@@ -146,31 +210,42 @@ const maxBacklogBytes = 4 << 20
 // ErrBacklog says that a Backlog is too large for a cut.
 var ErrBacklog = wire.Errorf(wire.CodeBusy, "too many of its records have not been taken")
 
-// Untaken returns the committed, deliverable records of a backlog in pieces that Import accepts.
+// Untaken is what the committed records of a Backlog do.
+type Untaken struct {
+	Records   [][]wire.MovedDelay        // in pieces that Import accepts
+	Cancelled [][]brokerapi.CancelledKey // in pieces for CancelCopied; these concern the serials below FirstSerial
+}
+
+// Untaken leaves out the records that are undeliverable, or cancelled within the backlog.
 // read returns the next batches, and none at the end. It may wait for the disk, and so does Untaken.
-func (c *Coordinator) Untaken(b Backlog, read func() ([]byte, error)) ([][]wire.MovedDelay, error) {
+func (c *Coordinator) Untaken(b Backlog, read func() ([]byte, error)) (u Untaken, _ error) {
 	committed, err := committedBatches(read)
 	if err != nil {
-		return nil, err
+		return u, err
 	}
 	var es []entry
 	for next, size := (position{offset: b.From}), 0; ; {
 		st := step{next: next, firstSerial: b.FirstSerial, maxBatchBytes: b.MaxBatchBytes, clock: c.config.Clock, now: c.Now().Wall}
+		st.cancels = b.Cancels
 		for len(committed) > 0 && !st.full() {
 			if err := st.read(&wire.FetchResult{Data: committed[0]}); err != nil {
-				return nil, err
+				return u, err
 			}
 			if st.next.offset >= committed[0].NextOffset() {
 				committed = committed[1:]
 			}
 		}
-		es, next = append(es, st.valid...), st.next
+		es, next = st.uncancelled(append(es, st.valid...), make([]bool, len(st.keys))), st.next
+		if len(st.keys) > 0 {
+			u.Cancelled = append(u.Cancelled, st.keys)
+		}
 		b.FirstSerial += st.count()
 		if size += st.bytes; size > maxBacklogBytes {
-			return nil, ErrBacklog
+			return u, ErrBacklog
 		}
 		if len(committed) == 0 {
-			return splitForImport(es, b.Writer), nil
+			u.Records = splitForImport(es, b.Writer)
+			return u, nil
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -30,14 +31,15 @@ type verification struct {
 	fail     func(error)
 }
 
-func (m *machine) scheduleInTxn(s Schedule, done func(wire.ScheduleResponse, error)) {
-	v := &verification{producer: s.Txn.ID, fail: func(err error) { done(wire.ScheduleResponse{}, err) }}
+// verify calls then once the shard is part of p's open transaction, or else fail.
+func (m *machine) verify(p wire.TxnProducer, fail func(error), then func(transaction)) {
+	v := &verification{producer: p.ID, fail: fail}
 	if len(m.verifying) >= maxVerifying {
 		v.fail(wire.Errorf(wire.CodeBusy, "too many requests wait for transaction coordinators"))
 		return
 	}
 	m.verifying = append(m.verifying, v)
-	m.c.config.Verify(s.Txn, m.shard.Partition(), func(number int64, err error) {
+	m.c.config.Verify(p, m.shard.Partition(), func(number int64, err error) {
 		m.shard.Post(func() {
 			m.verifying = slices.DeleteFunc(m.verifying, func(other *verification) bool { return other == v })
 			switch {
@@ -46,18 +48,23 @@ func (m *machine) scheduleInTxn(s Schedule, done func(wire.ScheduleResponse, err
 			case number <= v.ended:
 				v.fail(errTxnEnded)
 			default:
-				m.schedule(s, transaction{v.producer, number}, done)
+				then(transaction{v.producer, number})
 			}
 		})
 	})
 }
 
-// ListStaged is a txn.ListFunc for the staged pages.
+// ListStaged is a txn.ListFunc for the staged pages and cancellations.
 func (c *Coordinator) ListStaged(visit func(shard int32, producer wire.ProducerID, number int64), done func()) {
 	c.shards.Each(func(m *machine) {
 		for _, producer := range slices.Sorted(maps.Keys(m.staged)) {
 			for _, p := range m.staged[producer] {
 				visit(m.shard.Partition(), producer, p.number)
+			}
+		}
+		for _, producer := range slices.Sorted(maps.Keys(m.cancels.byProducer)) {
+			for _, s := range m.cancels.byProducer[producer] {
+				visit(m.shard.Partition(), producer, s.txn.number)
 			}
 		}
 	}, func(error) { done() })
@@ -88,7 +95,8 @@ func (m *machine) endTxn(txn transaction, commit bool, done func(error)) {
 		m.write()
 	}
 	for _, p := range pages {
-		m.merge(p.target)
+		m.rewriter.merge(p.target)
 	}
-	m.shard.Confirm(done) // a deposed leader may never have seen the pages
+	why := m.cancels.end(txn, commit)
+	m.shard.Confirm(func(err error) { done(cmp.Or(err, why)) }) // a deposed leader may never have seen the pages
 }

@@ -140,7 +140,7 @@ func (g *byWriter) add(w writer, es ...entry) {
 func (m *machine) storeAll(t *target, g byWriter) {
 	var pages []*page
 	for _, w := range g.writers {
-		pages = append(pages, m.logPages(t, w, g.entries[w], finalTier, transaction{})...)
+		pages = append(pages, m.logPages(t, w, g.entries[w], transaction{})...)
 	}
 	m.writePages(pages)
 }

@@ -35,6 +35,8 @@ type Topic interface {
 	// Read returns whole batches in [from, bound), at least one, and the offset
 	// after them. It may wait for the disk.
 	Read(partition int32, from, bound wire.Offset, maxBytes int) (batches []byte, next wire.Offset, err error)
+	// ReadPart fills buf from a position in the batch that holds an offset, and checks nothing. It may wait for the disk.
+	ReadPart(partition int32, offset wire.Offset, position int64, buf []byte) error
 	// Append writes b with acks=all if this broker leads in exactly that epoch.
 	Append(partition int32, epoch wire.Epoch, b wire.Batch, done func(first wire.Offset, err error))
 }

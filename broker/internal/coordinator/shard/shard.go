@@ -152,6 +152,10 @@ func (s *Shard) flush() {
 		s.slot.unload(err)
 		return
 	}
+	searched := wire.HeaderSize
+	for i, r := range s.queue[0].records {
+		searched = s.locate(buf.B, searched, s.committed+wire.Offset(i), r.Value)
+	}
 	s.sending = true
 	s.slot.appending.Store(true)
 	s.slot.Topic.Append(s.slot.partition, s.epoch, buf.B, func(first wire.Offset, err error) {
@@ -212,8 +216,11 @@ func (s *Shard) Read(from wire.Offset, maxBytes int, f func(wire.Offset, Record)
 	}
 	var decoder wire.Decoder
 	defer decoder.Release()
+	var current wire.Batch
+	var searched int
 	visit := func(r *wire.Record) error {
 		if r.Offset < from || bytes.Equal(r.Key, confirmKey) || f(r.Offset, Record{r.Key, r.Value}) {
+			searched = s.locate(current, searched, r.Offset, r.Value)
 			return nil
 		}
 		next = r.Offset + 1
@@ -224,6 +231,7 @@ func (s *Shard) Read(from wire.Offset, maxBytes int, f func(wire.Offset, Record)
 			err = b.Verify()
 		}
 		if err == nil && !b.Control() {
+			current, searched = b, wire.HeaderSize
 			err = b.Records(&decoder, visit)
 		}
 		if err == io.EOF {

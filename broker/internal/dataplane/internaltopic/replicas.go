@@ -1,7 +1,9 @@
 package internaltopic
 
 import (
+	"cmp"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/teralog/teralog/coord"
@@ -103,6 +105,25 @@ func (r *Replicas) Read(partition int32, from, bound wire.Offset, maxBytes int) 
 		err = found.Check()
 	}
 	return batches, found.Next, err
+}
+
+// ReadPart fills buf from a position in the batch that holds an offset. The caller must verify the bytes.
+// It may wait for the disk.
+func (r *Replicas) ReadPart(partition int32, offset wire.Offset, position int64, buf []byte) error {
+	v := r.view(partition)
+	if v == nil {
+		return wire.CodeOffline
+	}
+	found, err := v.Log.Find(offset, v.End, 1)
+	if err != nil || found.Len == 0 {
+		return cmp.Or(err, io.EOF)
+	}
+	defer found.Done()
+	if position+int64(len(buf)) > found.Len {
+		return io.EOF
+	}
+	_, err = found.R.ReadAt(buf, found.Off+position)
+	return err
 }
 
 func intact(batches []byte) bool {

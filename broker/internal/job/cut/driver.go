@@ -25,6 +25,7 @@ type scope struct {
 	Topics []wire.TopicID // ascending
 	Routes []delay.Route  // into those
 	Groups []string       // patterns
+	Holes  bool           `json:",omitzero"` // the standby has feature.DelayCancellations
 }
 
 // A leadership is a partition that a cut depends on.
@@ -71,7 +72,7 @@ type driver struct {
 }
 
 func (d *driver) scope(image *coord.Image) scope {
-	s := scope{Groups: d.req.Groups}
+	s := scope{Groups: d.req.Groups, Holes: d.req.Holes}
 	for t := range image.AllTopics() {
 		_, wanted := slices.BinarySearch(d.req.Topics, t.ID)
 		if !wanted && max(d.time-t.Created, t.Created-d.time) < newFor.Milliseconds() {

@@ -41,6 +41,8 @@ type Request struct {
 	// Paged asks for a session. Since names that of the caller's parts, which replaces Have if the broker knows it.
 	Paged bool      `json:",omitzero"`
 	Since wire.UUID `json:",omitzero"`
+	// Holes allows parts with the holes of pages, and with cancellations that have not been taken.
+	Holes bool `json:",omitzero"`
 }
 
 // A Response completes the parts that it comes with.

@@ -3,8 +3,10 @@ package cut
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,7 +28,7 @@ const (
 	EndsPart                // Ends, of the partitions with one leader
 	GroupPart               // Name and Offsets
 	DelaysPart              // Partition, Shard, Lineage, Staged, Spans and Releasing
-	UntakenPart             // Partition and Untaken
+	UntakenPart             // Partition, and either Untaken or Cancelled, Below, Grown and the Name of the delay topic
 )
 
 // A Part is a piece of a cut that concerns one topic of the source. Once decoded it is immutable.
@@ -49,6 +51,9 @@ type Part struct {
 	Staged           bool
 	Spans, Releasing []delay.Span
 	Untaken          []wire.MovedDelay
+	Cancelled        []brokerapi.CancelledKey
+	Below            int64 // the serial that the first untaken record would get
+	Grown            bool
 
 	Hash    Hash // set by ParsePart, like Encoded
 	Encoded []byte
@@ -103,9 +108,34 @@ func (p *Part) Encode() []byte {
 		return wire.AppendBool(appendInts(b, int64(s.Page), int64(s.Position), int64(s.Count)), s.Denied)
 	}
 	b = appendList(appendList(b, p.Spans, appendSpan), p.Releasing, appendSpan)
-	return appendList(b, p.Untaken, func(b []byte, d wire.MovedDelay) []byte {
+	b = appendList(b, p.Untaken, func(b []byte, d wire.MovedDelay) []byte {
 		return wire.AppendString(wire.AppendString(wire.AppendBytes(appendInts(b, d.Due, d.Serial), d.Body), d.User), d.Via)
 	})
+	return p.appendCancellations(b)
+}
+
+// appendCancellations appends nothing to a part that has none.
+func (p *Part) appendCancellations(b []byte) []byte {
+	spans := slices.Concat(p.Spans, p.Releasing)
+	if len(p.Cancelled) == 0 && !slices.ContainsFunc(spans, func(s delay.Span) bool { return s.Holes != "" }) {
+		return b
+	}
+	for _, s := range spans {
+		b = wire.AppendString(b, string(s.Holes))
+	}
+	return appendList(wire.AppendBool(appendInts(b, p.Below), p.Grown), p.Cancelled, func(b []byte, k brokerapi.CancelledKey) []byte {
+		return appendInts(wire.AppendBytes(b, k.Key), k.Time)
+	})
+}
+
+func (p *Part) readCancellations(r *wire.Reader) {
+	for _, spans := range [][]delay.Span{p.Spans, p.Releasing} {
+		for i := range spans {
+			spans[i].Holes = delay.Holes(r.String())
+		}
+	}
+	p.Below, p.Grown = r.Varint(), r.Bool()
+	p.Cancelled = readList(r, func() brokerapi.CancelledKey { return brokerapi.CancelledKey{Key: r.Bytes(), Time: r.Varint()} })
 }
 
 // readHeading reads what says whom a part concerns.
@@ -140,6 +170,9 @@ func ParsePart(encoded []byte) (*Part, error) {
 	p.Untaken = readList(r, func() wire.MovedDelay {
 		return wire.MovedDelay{Due: r.Varint(), Serial: r.Varint(), Body: r.Bytes(), User: r.String(), Via: r.String()}
 	})
+	if r.Left() > 0 {
+		p.readCancellations(r)
+	}
 	if r.Err() != nil {
 		return nil, fmt.Errorf("a part of a cut is malformed: %w", r.Err())
 	}

@@ -3,6 +3,7 @@ package cut
 import (
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -215,7 +216,7 @@ func (h *share) noteGroups(co *task.Coro, n int32) error {
 func (h *share) noteDelays(co *task.Coro, n int32) error {
 	h.unreplicated.Add(1)
 	snapshot, err := task.Await(co, func(done func(delay.Snapshot, error)) {
-		h.s.delays().Snapshot(n, h.token, maxHold, h.topics, h.scope.Routes, done, func(err error) {
+		h.s.delays().Snapshot(n, h.token, maxHold, h.topics, h.scope.Routes, h.scope.Holes, done, func(err error) {
 			if err == nil {
 				h.unreplicated.Add(-1)
 			}
@@ -377,13 +378,22 @@ func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
 		}
 		return data, err
 	}
-	pieces, err := task.Await(co, func(done func([][]wire.MovedDelay, error)) {
-		h.s.disk.Submit(func() { done(h.s.delays().Untaken(b, read)) }, func() { done(nil, task.ErrPanic) })
+	untaken, err := task.Await(co, func(done func(delay.Untaken, error)) {
+		h.s.disk.Submit(func() { done(h.s.delays().Untaken(b, read)) }, func() { done(delay.Untaken{}, task.ErrPanic) })
 	})
 	if err == delay.ErrBacklog && b.Sealed {
 		return nil // a planned promotion waits for this cut, and leaves such records in the source
 	}
-	for _, records := range pieces {
+	if len(untaken.Cancelled) > 0 && !h.scope.Holes && !b.Sealed {
+		return errors.New("it has cancellations that are not applied yet; upgrade the standby")
+	}
+	for i := 0; i < len(untaken.Cancelled) && h.scope.Holes && !mem.Mutant("cut ignores untaken tombstones"); i++ {
+		h.parts = append(h.parts, Part{
+			Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Name: b.Writer.Via,
+			Below: b.FirstSerial, Grown: b.Grown, Cancelled: untaken.Cancelled[i],
+		})
+	}
+	for _, records := range untaken.Records {
 		h.parts = append(h.parts, Part{Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Untaken: records})
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -131,6 +132,9 @@ func (o *order) serveDelays(s *Service, action uint8, data [][]byte, reply func(
 	case action == actActivate && len(data) == 1:
 		if p, err := cut.ParsePart(data[0]); err != nil {
 			reply(nil, err)
+		} else if len(p.Cancelled) > 0 {
+			req := brokerapi.CancelInShardRequest{Keys: p.Cancelled, Via: p.Name, Partition: p.Partition, Below: p.Below, Grown: p.Grown}
+			c.CancelCopied(o.Target, req, fence, respond)
 		} else {
 			c.Activate(o.Target, p.Spans, fence, respond)
 		}

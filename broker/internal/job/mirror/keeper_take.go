@@ -156,6 +156,7 @@ func (t *taker) locate(co *task.Coro) {
 func (t *taker) take(co *task.Coro, r *runner) error {
 	k := t.k
 	req := cut.Request{Patterns: r.Topics, Groups: r.Groups, Paged: k.s.Image().Level() >= feature.LargeCuts}
+	req.Holes = k.s.Image().Level() >= feature.DelayCancellations
 	under, links := k.setup(), k.links()
 	changed := under != t.under
 	t.under = setup{} // until the cut is queued

@@ -128,7 +128,7 @@ func (x landing) activate(co *task.Coro) error {
 			return errWait
 		}
 		if !on.activating {
-			return nil
+			return x.cancelUntaken(co, t, on)
 		}
 		err := each(co, t.at.Parts, func(co *task.Coro, p *cut.Part) error {
 			if p.Kind == cut.UntakenPart && on.Sealed { // a planned promotion cannot delete them from the source
@@ -146,7 +146,33 @@ func (x landing) activate(co *task.Coro) error {
 		}
 		taken := min(max(pending-on.own, 0), on.Delays)
 		on.activating, on.Delays, on.lost = false, taken, on.Delays-taken
-		return s.commit(co, s.Submit, coord.Put{Ops: []coord.Op{on.op(x.r.id, t.topic)}})
+		if err := s.commit(co, s.Submit, coord.Put{Ops: []coord.Op{on.op(x.r.id, t.topic)}}); err != nil {
+			return err
+		}
+		return x.cancelUntaken(co, t, on)
+	})
+}
+
+// cancelUntaken applies the tombstones that were still in the source's delay topics. It follows the
+// count, which would take their records for lost, and is repeated until the landing ends.
+func (x landing) cancelUntaken(co *task.Coro, t landingTopic, on landed) error {
+	shards := x.k.s.Image().TopicByID(coord.DelaysTopic)
+	if on.Delays <= 0 || shards == nil {
+		return nil
+	}
+	byShard := map[int32]int32{} // any of its partitions
+	for n := range int32(len(t.topic.States)) {
+		byShard[wire.ShardOf(t.at.Copy(n).String(), len(shards.States))] = n
+	}
+	return each(co, t.at.Parts, func(co *task.Coro, p *cut.Part) error {
+		if len(p.Cancelled) == 0 {
+			return nil
+		}
+		return each(co, slices.Sorted(maps.Values(byShard)), func(co *task.Coro, partition int32) error {
+			o := x.k.order(x.r)
+			o.Target = t.at.Copy(partition)
+			return about("cancelled records of "+t.topic.Name, askDelays(co, x.k.s, actActivate, o, p.Encoded))
+		})
 	})
 }
 

@@ -2,6 +2,7 @@ package shardtest
 
 import (
 	"bytes"
+	"io"
 	"log/slog"
 	"slices"
 	"time"
@@ -24,6 +25,8 @@ type Host struct {
 	// Following makes the host a follower, and Uncommitted keeps a new leader from
 	// committing its log. Call Elect after changing them.
 	Following, Uncommitted bool
+	// These count what the runtime has read and appended.
+	ReadBytes, AppendedBytes int
 
 	now     mem.Now
 	wheel   *mem.Wheel
@@ -39,6 +42,7 @@ type entry struct {
 	offset wire.Offset
 	epoch  wire.Epoch
 	shard.Record
+	batch wire.Batch // as it was appended, until a compaction
 }
 
 // New returns a host with empty logs.
@@ -115,7 +119,8 @@ func (h *Host) finishHeld(err error) {
 func (h *Host) Compact() (live int) {
 	for p, log := range h.logs {
 		end, latest := h.State(int32(p)).End, map[string]wire.Offset{}
-		for _, e := range log {
+		for i, e := range log {
+			log[i].batch = nil
 			latest[string(e.Key)] = e.offset
 		}
 		h.logs[p] = slices.DeleteFunc(log, func(e entry) bool {
@@ -132,7 +137,7 @@ func (h *Host) Compact() (live int) {
 // Replicate stores another leader's record at an offset, and drops those after it.
 func (h *Host) Replicate(p int32, offset wire.Offset, r shard.Record) {
 	kept := slices.DeleteFunc(h.logs[p], func(e entry) bool { return e.offset >= offset })
-	h.logs[p] = append(kept, entry{offset, h.epoch, r})
+	h.logs[p] = append(kept, entry{offset, h.epoch, r, nil})
 }
 
 // Lose drops the records in [from, to), as skipping damage does. Later ones must exist.
@@ -176,9 +181,21 @@ func (h *Host) Read(p int32, from, bound wire.Offset, maxBytes int) (batches []b
 		}
 		wire.Batch(buf.B).Stamp(e.offset, 0, h.now.Wall, false)
 		batches = append(batches, buf.B...)
+		h.ReadBytes += max(len(buf.B), len(e.batch)) // a real log has no smaller unit
 		buf.Release()
 	}
 	return batches, bound, nil
+}
+
+// ReadPart implements shard.Topic.
+func (h *Host) ReadPart(p int32, offset wire.Offset, position int64, buf []byte) error {
+	at, found := slices.BinarySearchFunc(h.logs[p], offset, func(e entry, o wire.Offset) int { return int(e.offset - o) })
+	if h.Damaged || !found {
+		return io.EOF
+	}
+	h.ReadBytes += len(buf)
+	_, err := bytes.NewReader(h.logs[p][at].batch).ReadAt(buf, position)
+	return err
 }
 
 // Append implements shard.Topic.
@@ -187,8 +204,10 @@ func (h *Host) Append(p int32, epoch wire.Epoch, b wire.Batch, done func(wire.Of
 		first := h.State(p).End
 		if err == nil {
 			b.Stamp(first, epoch, h.now.Wall, false)
+			stored := bytes.Clone(b)
+			h.AppendedBytes += len(b)
 			err = b.Records(new(wire.Decoder), func(r *wire.Record) error {
-				h.logs[p] = append(h.logs[p], entry{r.Offset, epoch, shard.Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}})
+				h.logs[p] = append(h.logs[p], entry{r.Offset, epoch, shard.Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}, stored})
 				return nil
 			})
 		}

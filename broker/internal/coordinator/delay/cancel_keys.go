@@ -1,0 +1,204 @@
+package delay
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// Releases wait during a request, so it ends with the page that reaches one of these.
+const (
+	maxCancelledPages = 2 * brokerapi.MaxCancelledKeys
+	maxStagedAtOnce   = 1 << 13 // records
+)
+
+// CancelKeys carries out req in each shard that the topic's partitions use, and adds up the responses.
+// After an error it may have taken effect in some.
+func (c *Coordinator) CancelKeys(req brokerapi.CancelInShardRequest, done func(brokerapi.CancelInShardResponse, error)) {
+	image := c.config.Topics.Image()
+	topic, store := image.TopicByID(req.Topic), image.TopicByID(coord.DelaysTopic)
+	var shards []int32
+	for n := 0; topic != nil && store != nil && n < len(topic.States) && len(shards) < len(store.States); n++ {
+		if s := wire.ShardOf(wire.PartitionID{Topic: req.Topic, Partition: int32(n)}.String(), len(store.States)); !slices.Contains(shards, s) {
+			shards = append(shards, s)
+		}
+	}
+	responses, errs := make([]brokerapi.CancelInShardResponse, len(shards)), make([]error, len(shards))
+	finished := work.Countdown(len(shards)+1, func() {
+		sum, err := addUp(responses, len(req.Keys)), cmp.Or(errs...)
+		if code := wire.CodeOf(err); err != nil && (code.Retriable() || !code.Definite()) {
+			err = wire.Errorf(wire.CodeCoordinatorUnavailable, "%v", err)
+		}
+		if err == nil && req.Via == "" && !sum.More {
+			c.countMisses(sum.Found)
+		}
+		done(sum, err)
+	})
+	for i, s := range shards {
+		part, leader := req, store.States[s].Leader
+		part.Shard = s
+		respond := func(err error) {
+			errs[i] = err
+			finished()
+		}
+		if leader == wire.NoNode {
+			respond(wire.Errorf(wire.CodeCoordinatorUnavailable, "delay coordinator %d has no leader", s))
+		} else {
+			c.config.Net.Call(leader, peer.Service, &part, &responses[i], respond)
+		}
+	}
+	finished()
+}
+
+func addUp(responses []brokerapi.CancelInShardResponse, keys int) (sum brokerapi.CancelInShardResponse) {
+	sum.Found = make([]bool, keys)
+	for _, r := range responses {
+		sum.Cancelled, sum.More = sum.Cancelled+r.Cancelled, sum.More || r.More
+		for i := range sum.Found {
+			sum.Found[i] = sum.Found[i] || len(r.Found) == keys && r.Found[i] || len(r.Found) != keys && r.Cancelled > 0
+		}
+	}
+	return sum
+}
+
+func (c *Coordinator) countMisses(found []bool) {
+	for _, ok := range found {
+		if !ok {
+			c.missed.Add(1)
+		}
+	}
+}
+
+// CancelInShard serves a request of CancelKeys.
+func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done func(brokerapi.CancelInShardResponse, error)) {
+	fail := func(err error) { done(brokerapi.CancelInShardResponse{}, err) }
+	c.shards.DoAt(req.Shard, func(m *machine) {
+		k := newKeyCancellation(m, req)
+		known := func(key brokerapi.CancelledKey) bool { return len(m.index.find(hashKey(req.Topic, key.Key))) > 0 }
+		if req.Txn.TxnID == "" || !slices.ContainsFunc(req.Keys, known) { // most shards need not join the transaction
+			k.serve(done)
+			return
+		}
+		m.verify(req.Txn, fail, func(txn transaction) {
+			k.staged = &stagedCancel{txn: txn}
+			k.serve(done)
+		})
+	}, fail)
+}
+
+// A keyCancellation is one request's work in a shard.
+type keyCancellation struct {
+	cancellation
+	req    *brokerapi.CancelInShardRequest
+	resp   brokerapi.CancelInShardResponse
+	staged *stagedCancel // nil outside a transaction
+	pages  int           // that had a match
+}
+
+func newKeyCancellation(m *machine, req *brokerapi.CancelInShardRequest) *keyCancellation {
+	return &keyCancellation{cancellation: cancellation{m: m}, req: req, resp: brokerapi.CancelInShardResponse{Found: make([]bool, len(req.Keys))}}
+}
+
+// serve stores Cancelled and More in the two numbers of the session's result.
+func (k *keyCancellation) serve(done func(brokerapi.CancelInShardResponse, error)) {
+	m, hasSession := k.m, k.req.Via == ""
+	repeated := func(r wire.ScheduleResponse, err error) {
+		done(brokerapi.CancelInShardResponse{Cancelled: r.Now, More: r.First != 0}, err)
+	}
+	if hasSession && !mem.Mutant("cancellation by key repeated") && !m.admit(k.req.Session, repeated) {
+		return
+	}
+	why := m.frozen(wire.PartitionID{Topic: k.req.Topic})
+	if why == nil && k.staged != nil && m.cancels.records >= maxStagedCancels {
+		why = errTooManyStaged
+	}
+	if why == nil {
+		why = k.run()
+	}
+	if why == nil && hasSession {
+		result := wire.ScheduleResponse{Now: k.resp.Cancelled}
+		if k.resp.More {
+			result.First = 1
+		}
+		m.logSession(k.req.Session, result)
+	}
+	if k.staged != nil {
+		m.cancels.log(k.staged)
+	}
+	k.write()
+	m.shard.Confirm(func(err error) { done(k.resp, cmp.Or(err, why)) })
+}
+
+// run fills in the response. The caller writes the changes.
+func (k *keyCancellation) run() (err error) {
+	for i := 0; i < len(k.req.Keys) && err == nil && !k.resp.More; i++ {
+		before := k.resp.Cancelled
+		err = k.cancelKey(k.req.Keys[i])
+		k.resp.Found[i] = k.resp.Cancelled > before
+	}
+	return err
+}
+
+func (k *keyCancellation) cancelKey(key brokerapi.CancelledKey) error {
+	h := hashKey(k.req.Topic, key.Key)
+	pages := slices.DeleteFunc(k.m.index.find(h), func(p *page) bool { return !k.concerns(p) })
+	// A key that is used again and again must not lead to all the pages that once had it.
+	prunes, emptied := len(pages) > 1 && k.staged == nil, map[*page]bool{}
+	defer k.m.index.prune(h, emptied)
+	for _, p := range pages {
+		if k.pages == maxCancelledPages || k.staged != nil && len(k.staged.records) >= maxStagedAtOnce {
+			k.resp.More = true
+			break
+		}
+		before, needed := k.resp.Cancelled, !prunes
+		_, err := k.drop(p, func(_ int32, e entry) bool {
+			if !k.matches(p, e, key) {
+				needed = needed || hashKey(k.req.Topic, e.key()) == h
+				return false
+			}
+			if k.staged == nil || k.m.cancels.add(k.staged, stagedRecord{p.target.id, e.rank, h}) {
+				k.resp.Cancelled++
+			}
+			return k.staged == nil
+		})
+		if err != nil {
+			return err
+		}
+		if k.resp.Cancelled > before {
+			k.pages++
+		}
+		if !needed {
+			emptied[p] = true
+		}
+	}
+	return nil
+}
+
+// concerns holds for pending pages, and for those of the request's own transaction.
+func (k *keyCancellation) concerns(p *page) bool {
+	if p.target.id.Topic != k.req.Topic || k.req.Via != "" && p.writer.Value().Via != k.req.Via {
+		return false
+	}
+	return p.isPending() || k.staged != nil && slices.Contains(k.m.staged[k.staged.txn.producer], stagedPage{p, k.staged.txn.number})
+}
+
+func (k *keyCancellation) matches(p *page, e entry, key brokerapi.CancelledKey) bool {
+	switch own := e.key(); {
+	case own == nil || !bytes.Equal(own, key.Key):
+		return false
+	case k.req.Via == "":
+		return true
+	case p.target.id.Partition != k.req.Partition: // offsets do not order the records of two partitions
+		return k.req.Grown && e.eventTime() < key.Time
+	case e.serial < 0 && e.eventTime() > key.Time && k.m.c.config.Mirroring(p.target.id).Failback != 0:
+		return false // the tombstone may have waited here while another cluster scheduled the record
+	}
+	return e.serial < k.req.Below
+}

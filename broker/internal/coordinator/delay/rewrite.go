@@ -1,0 +1,177 @@
+package delay
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	mergeWidth = 64 // pages of one tier
+	finalTier  = 3  // the size class of a page that is at least half full
+	// A full page of a lower level is read at most once for each of its few due times.
+	minMergeLevel = 2
+
+	// rewriteBytes ends a step of a rewriter. A release may have to wait for its commit.
+	rewriteBytes      = 256 << 10
+	defaultEraseAfter = 10 * time.Minute
+)
+
+// A tierKey names pages that can be merged with each other. Small pages are merged by size, which keeps
+// them few. Full ones are merged by window: mergeWidth of them cover two windows at most, so most of
+// the sorted result falls to lower levels. That bounds the pages that releases read in turn.
+type tierKey struct {
+	writer writer
+	class  uint8
+	window window
+}
+
+func (p *page) sizeClass() uint8 {
+	switch {
+	case p.stored < pageBytes/mergeWidth:
+		return 0
+	case p.stored < pageBytes/2:
+		return 1
+	}
+	return finalTier
+}
+
+func (p *page) tier() tierKey {
+	key := tierKey{writer: p.writer, class: p.sizeClass()}
+	if key.class == finalTier {
+		key.window = p.window
+	}
+	return key
+}
+
+func (t *target) addToTier(p *page) {
+	key := p.tier()
+	if key.class == finalTier && p.window.level < minMergeLevel {
+		return
+	}
+	p.mergeable, t.tiers[key] = true, append(t.tiers[key], p)
+	if len(t.tiers[key]) == mergeWidth && !slices.Contains(t.full, key) {
+		t.full = append(t.full, key)
+	}
+}
+
+func (t *target) removeFromTier(p *page) {
+	if !p.mergeable {
+		return
+	}
+	key := p.tier()
+	pages := t.tiers[key]
+	i := slices.Index(pages, p)
+	copy(pages[1:], pages[:i]) // the oldest usually go first
+	pages[0], p.mergeable, t.tiers[key] = nil, false, pages[1:]
+	if len(pages) == 1 {
+		delete(t.tiers, key)
+	}
+}
+
+// A rewriter is a machine's part that replaces pages: it merges them, and leaves out cancelled records
+// so that compaction erases those. It takes one step for each commit. The tick drives what has to wait.
+type rewriter struct {
+	m          *machine
+	busy       bool
+	merging    []*target     // each with full tiers, once
+	holed      []holedPage   // oldest first
+	eagerUntil time.Duration // holes are not left to gather
+}
+
+type holedPage struct {
+	offset wire.Offset
+	dueAt  time.Duration
+}
+
+// merge sees to it that the full tiers of a target are merged.
+func (r *rewriter) merge(t *target) {
+	if len(t.full) > 0 && !t.merging {
+		t.merging, r.merging = true, append(r.merging, t)
+		r.wake()
+	}
+}
+
+// eraseLater follows a page's first hole.
+func (r *rewriter) eraseLater(p *page) {
+	after := cmp.Or(r.m.c.config.EraseAfter, defaultEraseAfter)
+	r.holed = append(r.holed, holedPage{p.offset, r.m.shard.Now().Mono + after})
+}
+
+func (r *rewriter) erasureDue() bool {
+	now := r.m.shard.Now().Mono
+	return len(r.holed) > 0 && (r.holed[0].dueAt <= now || now < r.eagerUntil)
+}
+
+func (r *rewriter) wake() {
+	if !r.busy && (len(r.merging) > 0 || r.erasureDue()) {
+		r.busy = true
+		r.m.shard.Post(r.step)
+	}
+}
+
+func (r *rewriter) step() {
+	erased, merged := 0, 0
+	for n := len(r.holed); n > 0 && erased < rewriteBytes && r.erasureDue(); n-- {
+		erased += r.eraseNext()
+	}
+	for merged < rewriteBytes && len(r.merging) > 0 {
+		merged += r.mergeNext()
+	}
+	r.m.shard.Commit(func(err error) {
+		r.busy = false
+		if err == nil && (erased > 0 || len(r.merging) > 0) {
+			r.wake()
+		}
+	})
+}
+
+// eraseNext returns the size of the page that it has replaced.
+func (r *rewriter) eraseNext() int {
+	m := r.m
+	p := m.pages[r.holed[0].offset]
+	r.holed = r.holed[1:]
+	if p == nil || !p.isPending() {
+		return 0
+	}
+	if p.imported() && m.frozen(p.target.id) == errMirrored || m.load(p) != nil { // see Count.Boundary
+		r.eraseLater(p)
+		return 0
+	}
+	return r.replace([]*page{p})
+}
+
+// mergeNext returns the size of the pages that it has replaced. Targets take turns.
+func (r *rewriter) mergeNext() int {
+	t := r.merging[0]
+	t.merging, r.merging = false, r.merging[1:]
+	if r.m.frozen(t.id) == errMirrored { // see Count.Boundary
+		return 0
+	}
+	defer r.merge(t)
+	pages := t.tiers[t.full[0]]
+	if len(pages) < mergeWidth {
+		t.full = t.full[1:]
+		return 0
+	}
+	return r.replace(slices.Clone(pages[:mergeWidth]))
+}
+
+// replace stores the pending records of one writer's pages again.
+func (r *rewriter) replace(pages []*page) (size int) {
+	m, t := r.m, pages[0].target
+	es := make([]entry, 0, len(pages)*int(pages[0].count))
+	for _, p := range pages {
+		if m.load(p) != nil { // it stays as it is, and is reported when it falls due
+			t.removeFromTier(p)
+			continue
+		}
+		es, size = p.pending(es), size+int(p.stored)
+		m.remove(p)
+	}
+	m.store(t, pages[0].writer, es, transaction{})
+	r.merge(t)
+	return size
+}
