@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/internal/kafkaconfig"
@@ -222,6 +223,9 @@ func operationCases(x *subject) map[string]operationCase {
 		"delay.cancel": {prepare: (*subject).schedule, requests: []any{
 			&wire.CancelDelayRequest{Session: wire.DelaySession{ID: wire.UUID{0: 9, 1: byte(x.id), 2: byte(x.id >> 8)}, Sequence: 1}, ID: x.delay},
 			post("delays/cancel", `{"id":"`+x.delay.String()+`"}`),
+		}},
+		"delay.cancel-keys": {requests: []any{
+			&brokerapi.CancelKeysRequest{Txn: x.producer, Topic: x.id, Keys: []brokerapi.CancelledKey{{Key: []byte("k")}}},
 		}},
 		"delay.list": {requests: []any{
 			&wire.ListDelaysRequest{Topic: x.id},

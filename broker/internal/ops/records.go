@@ -8,7 +8,10 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -32,6 +35,8 @@ var recordOps = []*Operation{
 	{Name: "delay.cancel", Needs: Rights{Topic: write}, Audit: "delay.cancel", HTTP: routes{"POST /api/delays/cancel"},
 		native: handle(cancelDelay),
 		check:  on(func(c *check, r *wire.CancelDelayRequest) { c.needTopic(r.ID.Target.Topic) })},
+	{Name: "delay.cancel-keys", Needs: Rights{Topic: write, TxnID: write}, Note: txnNote, Audit: "delay.cancel",
+		Level: feature.DelayCancellations, subject: "cancelling by key", native: handle(cancelKeys), check: on(checkCancelKeys)},
 	{Name: "delay.list", Needs: Rights{Topic: describe}, Note: "`read` to see the records", HTTP: routes{"/api/delays"},
 		native: via(delays, (*coordinators.Delays).List), check: on(checkListDelays)},
 
@@ -60,15 +65,41 @@ func cancelDelay(s *Services, who *admission.Caller, req *wire.CancelDelayReques
 	id, image := req.ID, s.Node.Image()
 	t := cmp.Or(image.TopicByID(id.Target.Topic), mirror.Metadata{}.CopyOf(image, id.Target.Topic))
 	delays(s).Cancel(who, req, func(resp wire.Message, err error) {
-		code := wire.CodeOf(err)
-		if t != nil && !(code.Retriable() && code.Definite()) { // else the client has yet to reach the coordinator
-			if origins, audited := s.Data.Audits(write, t); audited || trail(s).Enabled {
-				event := wire.AuditRecord{Action: "delay.cancel", ResourceType: topic.String(), Resource: t.Name, Origins: origins}
-				trail(s).ObserveID(who, event, err, id.String(), audited)
-			}
-		}
+		auditCancellation(s, who, t, id.String(), err)
 		reply(resp, err)
 	})
+}
+
+// cancelKeys audits the number of records in place of the keys, which only the topic's readers may see.
+func cancelKeys(s *Services, who *admission.Caller, req *brokerapi.CancelKeysRequest, reply Reply) {
+	delays(s).CancelKeys(who, req, func(resp wire.Message, err error) {
+		what := "by-key"
+		if req.Txn.TxnID != "" {
+			what = "by-key-in-txn"
+		}
+		if err == nil {
+			what = fmt.Sprintf("%s:%d", what, resp.(*brokerapi.CancelKeysResponse).Cancelled)
+		}
+		auditCancellation(s, who, s.Node.Image().TopicByID(req.Topic), what, err)
+		reply(resp, err)
+	})
+}
+
+func auditCancellation(s *Services, who *admission.Caller, t *coord.Topic, what string, err error) {
+	if code := wire.CodeOf(err); t == nil || code.Retriable() && code.Definite() { // the client has yet to reach the coordinator
+		return
+	}
+	if origins, audited := s.Data.Audits(write, t); audited || trail(s).Enabled {
+		event := wire.AuditRecord{Action: "delay.cancel", ResourceType: topic.String(), Resource: t.Name, Origins: origins}
+		trail(s).ObserveID(who, event, err, what, audited)
+	}
+}
+
+func checkCancelKeys(c *check, req *brokerapi.CancelKeysRequest) {
+	if req.Txn.TxnID != "" {
+		c.need(txnID, req.Txn.TxnID)
+	}
+	c.needTopic(req.Topic)
 }
 
 func checkLetters(c *check, req *wire.ManageRequest) {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -37,7 +38,8 @@ func (r Relay) Dialer(who *admission.Caller) *Dialer { return &Dialer{relay: r, 
 
 // changingAPIs are the requests by which actions change something.
 var changingAPIs = []wire.API{
-	wire.APIProduce, wire.APISchedule, wire.APICancelDelay, wire.APICreateTopic, wire.APIAlterTopic, wire.APIOffsetCommit, wire.APIEndTxn,
+	wire.APIProduce, wire.APISchedule, wire.APICancelDelay, brokerapi.APICancelKeys,
+	wire.APICreateTopic, wire.APIAlterTopic, wire.APIOffsetCommit, wire.APIEndTxn,
 }
 
 // Changes counts the requests of changingAPIs that have succeeded or may have. The client's
