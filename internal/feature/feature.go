@@ -215,4 +215,7 @@ const (
 
 	// A delayed record is cancelled by a mark beside its page, also by key, in a transaction and through a delay topic.
 	DelayCancellations = 5
+
+	// A delay shard claims the partition for bad records too, since that can outlive its delay topic.
+	InvalidClaims = 5
 )

@@ -10,6 +10,11 @@ import (
 
 // Each target's shard releases bad records under the same producer id, so only one may hold any.
 func TestNewTargetWaitsForBadRecords(t *testing.T) {
+	testNewTarget(t, false)
+	testNewTarget(t, true)
+}
+
+func testNewTarget(t *testing.T, recreate bool) {
 	quiet(t, nil, func(s scenario) {
 		create := func(name string, settings ...string) (id wire.TopicID) {
 			s.await("a topic", func(done func()) {
@@ -30,6 +35,11 @@ func TestNewTargetWaitsForBadRecords(t *testing.T) {
 
 		w.send(wire.PartitionID{Topic: w.source}, &w.invalid, 0, "soon")
 		s.within(10*time.Second, "the first shard takes a record", taken)
+		if recreate {
+			s.newClient().insist(&wire.DeleteTopicRequest{Request: s.newID(), ID: w.source}, new(wire.DeleteTopicResponse), s.expect)
+			s.pass(3 * time.Second)
+			w.source = create("later")
+		}
 		alter("later", "delay.target", "bells")
 		w.send(wire.PartitionID{Topic: w.source}, &w.invalid, 0, "soon")
 		s.pass(10 * time.Second)

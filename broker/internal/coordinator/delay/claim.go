@@ -3,6 +3,7 @@ package delay
 import (
 	"errors"
 	"iter"
+	"strings"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
@@ -22,6 +23,8 @@ var errUnclaimed = errors.New("it waits for the controller, or for the coordinat
 //	open -the route ends-> closing -its shard adds its position-> free -the next shard has stored that-> open
 //
 // Each step is conditional on the version of the one before.
+//
+// A partition of NAME.invalid has a claim as well, without a position; see invalidRoute.
 type Claim struct {
 	Route
 	phase    claimPhase
@@ -79,6 +82,35 @@ func (r Route) mayTake(image *coord.Image) bool {
 		mem.Mutant("delay topic taken without a claim")
 }
 
+func takesInvalid(t *coord.Topic) bool {
+	return t != nil && strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix) && t.Config.DelayTarget == ""
+}
+
+// invalidRoute returns the claim that r needs before it takes bad records, if any. It keeps two
+// shards from releasing there when a delay topic is deleted, and created again with another target.
+func (r Route) invalidRoute(image *coord.Image) (_ Route, needed bool) {
+	source := image.TopicByID(r.Source.Topic)
+	if source == nil || image.Level() < feature.InvalidClaims {
+		return r, false
+	}
+	invalid := image.Topic(source.Name + coord.InvalidDelaysSuffix)
+	if !takesInvalid(invalid) {
+		return r, false
+	}
+	r.Source.Topic = invalid.ID
+	return r, image.Partition(r.Source) != nil
+}
+
+// owner undoes invalidRoute, and returns any other route as it is.
+func (r Route) owner(image *coord.Image) Route {
+	if t := image.TopicByID(r.Source.Topic); takesInvalid(t) {
+		if source := image.Topic(strings.TrimSuffix(t.Name, coord.InvalidDelaysSuffix)); source != nil {
+			r.Source.Topic = source.ID
+		}
+	}
+	return r
+}
+
 // maxClaimSteps bounds the claims that one metadata write changes.
 const maxClaimSteps = 1024
 
@@ -93,6 +125,12 @@ func (s *intakes) advanceClaims(routes []Route) {
 	for _, r := range routes {
 		if c := ClaimOf(image, r.Source); c.phase == claimFree && topics.Current(r) {
 			ops = append(ops, s.open(c, r))
+		}
+		if invalid, ok := r.invalidRoute(image); ok && topics.Current(r) {
+			if c := ClaimOf(image, invalid.Source); c.phase == claimFree {
+				c.Route, c.phase = invalid, claimOpen
+				ops = append(ops, c.op())
+			}
 		}
 	}
 	for _, source := range topics.Claimed(s.m.shard.Partition()) {
@@ -139,7 +177,7 @@ func (s *intakes) giveUp(c Claim, image *coord.Image) (op coord.Op, due bool) {
 		return op, false
 	case image.Partition(c.Source) == nil:
 		return coord.Op{Table: ClaimTable, Key: c.Source.String(), Delete: true, Expect: c.version}, true
-	case c.phase == claimOpen && !s.m.c.config.Topics.Current(c.Route):
+	case c.phase == claimOpen && !s.m.c.config.Topics.Current(c.Route.owner(image)):
 		c.phase = claimClosing
 	case c.phase == claimClosing && !s.holdsInvalid(c.Source, image):
 		c.phase = claimFree
@@ -155,7 +193,10 @@ func (s *intakes) giveUp(c Claim, image *coord.Image) (op coord.Op, due bool) {
 // holdsInvalid reports whether undeliverable records of a source are pending in this shard. The next shard
 // releases into the same partition under the same producer id, and would hide whether they have arrived.
 func (s *intakes) holdsInvalid(source wire.PartitionID, image *coord.Image) bool {
-	invalid := image.Topic(image.TopicByID(source.Topic).Name + coord.InvalidDelaysSuffix)
+	invalid := image.TopicByID(source.Topic)
+	if !takesInvalid(invalid) {
+		invalid = image.Topic(invalid.Name + coord.InvalidDelaysSuffix)
+	}
 	if invalid == nil {
 		return false
 	}

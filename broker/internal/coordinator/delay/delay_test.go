@@ -20,21 +20,25 @@ import (
 // A rig is a coordinator with one shard, and targets that detect duplicates.
 type rig struct {
 	*shardtest.Host
-	t       *testing.T
-	c       *Coordinator
-	step    time.Duration // of the wall clock
-	session wire.DelaySession
-	txn     wire.TxnProducer // its epoch serves as the transaction's number
-	targets [2]fakeTarget
-	verify  func() // runs during a verification
-	deleted bool
-	lost    int
-	level   int
+	t        testing.TB
+	topic    fakeTopic
+	c        *Coordinator
+	step     time.Duration // of the wall clock
+	session  wire.DelaySession
+	txn      wire.TxnProducer // its epoch serves as the transaction's number
+	targets  [2]fakeTarget
+	verify   func() // runs during a verification
+	deleted  bool
+	powerCut bool // takes what the next request appends, before that is repeated
+	lost     int
+	level    int
 
 	mirroring Mirroring
 	user      string   // who schedules
 	denied    []string // users
 }
+
+const eraseAfter = 20 * time.Second
 
 type fakeTarget struct {
 	records     []wire.Record // Offset holds the time of delivery
@@ -43,11 +47,11 @@ type fakeTarget struct {
 	dropReplies bool
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t testing.TB) *rig {
 	r := &rig{Host: shardtest.New(1), t: t, level: feature.DelayCancellations, verify: func() {}}
 	shards := r.Config()
 	shards.Now = r.now
-	r.c = NewCoordinator(Config{Shards: shards, Net: r, Authorize: r.authorize,
+	r.c = NewCoordinator(Config{Shards: shards, Net: r, Topics: &r.topic, EraseAfter: eraseAfter, Authorize: r.authorize,
 		Leader:    func(wire.PartitionID) (wire.NodeID, bool) { return 1, !r.deleted },
 		Mirroring: func(wire.PartitionID) Mirroring { return r.mirroring },
 		Level:     func() int { return r.level },
@@ -66,7 +70,14 @@ func (r *rig) now() mem.Now {
 	return mem.Now{Mono: r.Now().Mono, Wall: r.Now().Wall + r.step.Milliseconds()}
 }
 
-func (r *rig) Call(_ wire.NodeID, _ peer.Channel, req, _ wire.Message, done func(error)) {
+func (r *rig) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+	if fetch, ok := req.(*wire.FetchRequest); ok {
+		r.topic.respond = func() {
+			resp.(*wire.FetchResponse).Partitions = []wire.FetchResult{r.topic.read(fetch.Partitions[0].Offset)}
+			done(nil)
+		}
+		return
+	}
 	b := req.(*wire.ReleaseRequest).Batch
 	t := &r.targets[b.Partition()]
 	_, _, sequence := b.Producer()
@@ -92,6 +103,13 @@ func (r *rig) Call(_ wire.NodeID, _ peer.Channel, req, _ wire.Message, done func
 
 func (r *rig) expect(want wire.Code, call func(done func(error))) {
 	r.t.Helper()
+	if r.powerCut {
+		r.powerCut = false
+		r.Hold()
+		call(func(error) {})
+		r.Settle()
+		r.Elect()
+	}
 	got := fmt.Errorf("no response")
 	call(func(err error) { got = err })
 	if r.Settle(); wire.CodeOf(got) != want {
@@ -102,11 +120,17 @@ func (r *rig) expect(want wire.Code, call func(done func(error))) {
 // schedule sends rec once for each delay in ms.
 func (r *rig) schedule(want wire.Code, partition int32, rec wire.Record, delays ...int64) (ids []wire.DelayID) {
 	r.t.Helper()
+	return r.scheduleAll(want, partition, slices.Repeat([]wire.Record{rec}, len(delays)), delays)
+}
+
+func (r *rig) scheduleAll(want wire.Code, partition int32, records []wire.Record, delays []int64) (ids []wire.DelayID) {
+	r.t.Helper()
 	r.session.Sequence++
 	s := Schedule{ScheduleRequest: &wire.ScheduleRequest{Session: r.session, Txn: r.txn}, MaxBatchBytes: 64 << 10}
 	s.User = r.user
 	builder := wire.NewBuilder(wire.BuilderOptions{Topic: 2000, Partition: partition})
-	for _, d := range delays {
+	for i, d := range delays {
+		rec := records[i]
 		builder.Add(rec.Time, rec.Key, rec.Value, rec.Headers)
 		s.Times = append(s.Times, wire.DelayTime{Millis: d, Relative: true})
 	}
@@ -115,6 +139,7 @@ func (r *rig) schedule(want wire.Code, partition int32, rec wire.Record, delays 
 	s.Batch = buf.B
 	r.expect(want, func(done func(error)) {
 		r.c.Schedule(s, func(resp wire.ScheduleResponse, err error) {
+			ids = nil
 			for i, when := range s.Times {
 				ids = append(ids, wire.DelayID{Target: s.target(), Due: when.Due(resp.Now), Serial: resp.First + int64(i)})
 			}

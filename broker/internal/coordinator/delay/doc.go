@@ -5,8 +5,12 @@
 // Records are stored there in pages: one log record with up to 32 KiB of one
 // target's records, sorted by due time. Memory holds a descriptor per page, in a
 // heap per target, and a bounded cache of contents. Only targets that are due
-// within seconds are on the broker's timing wheel. Small or overlapping pages are
-// merged in tiers, so that memory grows with pages and not with records.
+// within seconds are on the broker's timing wheel. Small pages are merged by size, and
+// overlapping ones by windows of due time (rewrite.go), so a release reads few in turn.
+//
+// A cancellation marks a hole in a page (cancel.go), which is replaced minutes later for all its holes.
+// It finds the page by window (window.go) or by key (keyindex.go). In a transaction it first only
+// keeps its records from being released (cancel_txn.go).
 //
 // A release takes three steps:
 //
@@ -21,7 +25,7 @@
 //
 // A shard also reads the delay topics of its targets (intake.go). It stores their records
 // and its position in one append, and only then lets their leaders trim them. A Claim
-// passes the position on when the target changes.
+// passes the position on when the target changes. A tombstone there cancels by key (intake_cancel.go).
 //
 // A page holds the records of one Writer, whose rights are checked before step 1. The
 // pages of a denied writer wait behind all others (writers.go).

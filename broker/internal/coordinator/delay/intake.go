@@ -284,6 +284,9 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 	var invalid wire.PartitionID
 	if err == nil && len(st.invalid) > 0 {
 		invalid, err = topics.Invalid(in.Route)
+		if claim, needed := in.invalidRoute(topics.Image()); needed && !claim.mayTake(topics.Image()) {
+			err = errUnclaimed
+		}
 	}
 	if err == nil && len(st.keys) > 0 {
 		err = s.cancel(in, st)

@@ -387,7 +387,7 @@ func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
 	if len(untaken.Cancelled) > 0 && !h.scope.Holes && !b.Sealed {
 		return errors.New("it has cancellations that are not applied yet; upgrade the standby")
 	}
-	for i := 0; i < len(untaken.Cancelled) && h.scope.Holes && !mem.Mutant("cut ignores untaken tombstones"); i++ {
+	for i := 0; i < len(untaken.Cancelled) && h.scope.Holes; i++ {
 		h.parts = append(h.parts, Part{
 			Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Name: b.Writer.Via,
 			Below: b.FirstSerial, Grown: b.Grown, Cancelled: untaken.Cancelled[i],

@@ -1,0 +1,149 @@
+package delay
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire"
+)
+
+func (r *rig) keysRequest(keys ...string) *brokerapi.CancelInShardRequest {
+	r.session.Sequence++
+	req := &brokerapi.CancelInShardRequest{Session: r.session, Txn: r.txn, Topic: 2000}
+	for _, key := range keys {
+		req.Keys = append(req.Keys, brokerapi.CancelledKey{Key: []byte(key)})
+	}
+	return req
+}
+
+func (r *rig) cancelKeys(want wire.Code, req *brokerapi.CancelInShardRequest) (resp brokerapi.CancelInShardResponse) {
+	r.t.Helper()
+	r.expect(want, func(done func(error)) {
+		r.c.CancelInShard(req, func(got brokerapi.CancelInShardResponse, err error) {
+			resp = got
+			done(err)
+		})
+	})
+	return resp
+}
+
+// inspect runs f in the machine.
+func (r *rig) inspect(f func(*machine)) {
+	r.c.shards.DoAt(0, f, func(err error) { r.t.Fatal(err) })
+	r.Settle()
+}
+
+func TestKeyWithManyPagesTakesSeveralRequests(t *testing.T) {
+	r := newRig(t)
+	page := []wire.Record{{Key: []byte("hot")}, {Key: []byte("other"), Value: make([]byte, 600)}}
+	for range maxCancelledPages + 10 {
+		r.scheduleAll(wire.CodeOK, 0, page, []int64{100, 100}) // too soon for a merge
+	}
+	r.inspect(func(m *machine) {
+		for _, p := range m.pages {
+			m.evict(p)
+		}
+	})
+	first, read := r.cancelKeys(wire.CodeOK, r.keysRequest("hot")), r.ReadBytes
+	second := r.cancelKeys(wire.CodeOK, r.keysRequest("hot"))
+	if !first.More || first.Cancelled != maxCancelledPages || second.More || second.Cancelled != 10 || r.ReadBytes-read > 10*1000 {
+		t.Errorf("got %+v, and then %+v from %d bytes", first, second, r.ReadBytes-read)
+	}
+}
+
+func TestTombstoneOfAnotherPartitionOrCluster(t *testing.T) {
+	r := newRig(t)
+	for n, value := range []string{"earlier", "same time", "later"} {
+		rec := timeout("k", value, 1000)
+		rec.Time = int64(n)
+		r.produce(rec)
+	}
+	r.takeAll()
+	req := &brokerapi.CancelInShardRequest{Topic: 2000, Via: "later", Partition: 1, Keys: []brokerapi.CancelledKey{{Key: []byte("k"), Time: 3}}}
+	r.cancelKeys(wire.CodeOK, req)
+	req.Grown, req.Keys[0].Time = true, 1
+	r.cancelKeys(wire.CodeOK, req)
+
+	returned := wire.MovedDelay{Due: r.now().Wall + 1500, Via: "later", Body: appendBody(nil, &wire.Record{Time: 1, Key: []byte("r"), Value: []byte("returned")})}
+	r.expect(wire.CodeOK, func(done func(error)) {
+		r.c.Import(&wire.ImportDelaysRequest{Target: laterRoute.TargetPartition(), Records: []wire.MovedDelay{returned}}, unfenced, done)
+	})
+	r.mirroring.Failback = 1
+	r.produce(tombstone("r"))
+	r.takeAll()
+	r.wantAfter(2*time.Second, 0, "same time", "later", "returned")
+}
+
+func TestCancellationThatCannotBeMade(t *testing.T) {
+	r := newRig(t)
+	r.schedule(wire.CodeOK, 0, wire.Record{Key: []byte("k")}, 10_000)
+	r.mirroring.Role = coord.MirrorSealed
+	r.cancelKeys(wire.CodeReadOnly, r.keysRequest("k"))
+	r.mirroring.Role = coord.MirrorNone
+	r.txn = wire.TxnProducer{TxnID: "t", ID: 7, Epoch: 1}
+	r.cancelKeys(wire.CodeOK, r.keysRequest("k"))
+	r.Elect()
+	r.Damaged = true
+	commit := func(done func(error)) { r.c.EndTxn(0, 7, 1, true, done) }
+	r.expect(wire.CodeCoordinatorUnavailable, commit)
+	r.Damaged = false
+	r.wantAfter(time.Minute, 0)
+	r.expect(wire.CodeOK, commit)
+	r.wantAfter(time.Minute, 0)
+	if s := r.c.Stats(); s.Pending != 0 {
+		t.Errorf("%+v", s)
+	}
+}
+
+// TestCostsFollowTheRecords keeps the cache nearly full, as other shards may.
+func TestCostsFollowTheRecords(t *testing.T) {
+	const valueBytes, perRequest, cancels = 1000, 30, 100
+	for _, requests := range []int{200, 2000} {
+		r, rnd, total := newRig(t), rand.New(rand.NewPCG(1, 2)), requests*perRequest
+		r.c.cached.Add(cacheBytes - 3*mergeWidth*pageBytes)
+		var ids []wire.DelayID
+		for range requests {
+			records, delays := make([]wire.Record, perRequest), make([]int64, perRequest)
+			for i := range records {
+				records[i], delays[i] = wire.Record{Key: fmt.Append(nil, len(ids)+i), Value: make([]byte, valueBytes)}, 10_000+rnd.Int64N(5000)
+			}
+			ids = append(ids, r.scheduleAll(wire.CodeOK, 0, records, delays)...)
+		}
+		atMost := func(what string, records, appended, read int) {
+			t.Logf("%d pending: %s appends %d bytes and reads %d", total, what, r.AppendedBytes/records, r.ReadBytes/records)
+			if r.AppendedBytes > records*appended || r.ReadBytes > records*read {
+				t.Errorf("want at most %d and %d", appended, read)
+			}
+			r.AppendedBytes, r.ReadBytes = 0, 0
+		}
+		atMost("scheduling", total, 4*valueBytes, 3*valueBytes)
+		chosen := rnd.Perm(total)
+		for _, n := range chosen[:cancels] {
+			r.cancelKeys(wire.CodeOK, r.keysRequest(fmt.Sprint(n)))
+		}
+		atMost("cancelling a key", cancels, 300, pageBytes*11/10)
+		for _, n := range chosen[cancels:][:cancels] {
+			r.cancel(ids[n], wire.CodeOK)
+		}
+		atMost("cancelling an id", cancels, 300, 2*pageBytes)
+		r.Advance(16 * time.Second)
+		atMost("delivering", total, valueBytes/2, 2*valueBytes)
+		if got := len(r.targets[0].records); got != total-2*cancels {
+			t.Errorf("%d of %d records were delivered", got, total-2*cancels)
+		}
+	}
+}
+
+func TestIdleShardYieldsTheCache(t *testing.T) {
+	r := newRig(t)
+	r.schedule(wire.CodeOK, 0, wire.Record{}, 0, time.Hour.Milliseconds())
+	own := r.c.cached.Add(cacheBytes) - cacheBytes
+	r.Advance(10 * time.Second)
+	if left := r.c.cached.Load() - cacheBytes; own == 0 || left != 0 {
+		t.Errorf("%d of %d bytes are still cached", left, own)
+	}
+}

@@ -1,0 +1,122 @@
+package delay
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+var laterRoute = Route{wire.PartitionID{Topic: 3000}, 2000}
+
+// A fakeTopic is a delay topic for partition 0. It exists once it has a record, and returns one batch at a time.
+type fakeTopic struct {
+	Topics
+	batches []wire.Batch
+	end     wire.Offset
+	asked   wire.Offset // by the last fetch that got a response
+	respond func()      // to the waiting fetch
+}
+
+func (f *fakeTopic) Routes(int32) []Route { return []Route{laterRoute}[:min(f.end, 1)] }
+
+func (*fakeTopic) Image() *coord.Image { return new(coord.Image) }
+
+func (*fakeTopic) Admit(Route) (int, Writer, error) { return 64 << 10, Writer{Via: "later"}, nil }
+
+func (*fakeTopic) Invalid(Route) (wire.PartitionID, error) {
+	return wire.PartitionID{Topic: 2001, Partition: 1}, nil
+}
+
+func (f *fakeTopic) read(from wire.Offset) wire.FetchResult {
+	f.asked = from
+	r := wire.FetchResult{Stable: f.end}
+	if i := slices.IndexFunc(f.batches, func(b wire.Batch) bool { return b.NextOffset() > from }); i >= 0 {
+		r.Data = f.batches[i]
+	}
+	return r
+}
+
+func timeout(key, value string, millis int64) wire.Record {
+	return wire.Record{Key: []byte(key), Value: []byte(value), Headers: []wire.Header{{Key: []byte(delayHeader), Value: fmt.Append(nil, millis)}}}
+}
+
+func tombstone(key string) wire.Record { return wire.Record{Key: []byte(key)} }
+
+// produce appends a batch to the delay topic.
+func (r *rig) produce(records ...wire.Record) {
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: laterRoute.Source.Topic})
+	for _, rec := range records {
+		builder.Add(rec.Time, rec.Key, rec.Value, rec.Headers)
+	}
+	buf, _ := builder.Build()
+	defer buf.Release()
+	b := wire.Batch(bytes.Clone(buf.B))
+	b.Stamp(r.topic.end, 0, r.now().Wall, false)
+	r.topic.batches, r.topic.end = append(r.topic.batches, b), b.NextOffset()
+}
+
+// fetch serves one fetch.
+func (r *rig) fetch() {
+	r.c.RoutesChanged(0, func(error) {})
+	r.Settle()
+	respond := r.topic.respond
+	r.topic.respond = nil
+	respond()
+	r.Settle()
+}
+
+func (r *rig) takeAll() {
+	for r.topic.asked = 0; r.topic.asked < r.topic.end; {
+		r.fetch()
+	}
+}
+
+func TestTombstones(t *testing.T) {
+	r, null := newRig(t), timeout("null", "", 1000)
+	null.Value = nil
+	r.schedule(wire.CodeOK, 0, wire.Record{Key: []byte("a"), Value: []byte("direct")}, 500)
+	r.produce(timeout("a", "stored", 1000), timeout("null", "kept", 1000))
+	r.produce(timeout("a", "same batch", 1000), tombstone("a"), timeout("a", "again", 1000), null, tombstone("unknown"), wire.Record{})
+	r.takeAll()
+	r.wantAfter(2*time.Second, 0, "direct", "kept", "again", "")
+	if s := r.c.Stats(); s.Cancelled != 2 || s.Missed != 1 || s.Invalid != 1 {
+		t.Errorf("%+v", s)
+	}
+}
+
+func TestTombstoneIsUndeliverableBeforeTheUpgrade(t *testing.T) {
+	r := newRig(t)
+	r.level--
+	r.produce(timeout("a", "due", 1000), tombstone("a"))
+	r.takeAll()
+	r.wantAfter(2*time.Second, 0, "due")
+	r.wantAfter(0, 1, "")
+}
+
+func TestTimelyTombstoneSurvivesAnOutage(t *testing.T) {
+	r := newRig(t)
+	r.produce(timeout("a", "taken", 1000))
+	r.takeAll()
+	r.Following = true
+	r.Elect()
+	r.produce(timeout("b", "untaken", 1000), timeout("c", "unpaid", 1000))
+	r.produce(tombstone("a"))
+	r.produce(tombstone("b"))
+	r.Advance(time.Minute)
+	r.Following = false
+	r.Elect()
+	for range 3 {
+		r.wantAfter(maxIntakeSilence/2, 0)
+		r.fetch()
+	}
+	r.wantAfter(5*time.Millisecond, 0, "unpaid")
+
+	r.add(0, "direct", 0)
+	r.Elect() // and the delay topic does not respond
+	r.wantAfter(maxIntakeSilence+maxRetryPause, 0, "unpaid", "direct")
+}
