@@ -203,3 +203,31 @@ func TestDryRunNamesDelayTopicsThatStay(t *testing.T) {
 		})
 	}
 }
+
+func TestForcedPromotionKeepsCancellations(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		timeout := func(key, text string) client.Record {
+			r := delayed(text, "30s")
+			r.Key = []byte(key)
+			return r
+		}
+		tombstone := func(key string) client.Record { return client.Record{Topic: later, Pinned: true, Key: []byte(key)} }
+		a.create(later, 2, toOrders)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		onePage := a.beginDelayed("kept", "20s")
+		a.writeDelayed(timeout("1", "a hole"), timeout("2", "taken"))
+		a.must(onePage.Commit(a.ctx))
+		time.Sleep(time.Second)
+		a.writeDelayed(tombstone("1"))
+		a.beginDelayed("holds back the rest", "0")
+		a.writeDelayed(timeout("3", "untaken"), tombstone("2"), tombstone("3"), timeout("2", "again"))
+		time.Sleep(5 * time.Second)
+		a.want("pending", a.pending(), 2)
+		a.Kill(1)
+		b.force("dr")
+		b.Kill(1)
+		b.Restart()
+		time.Sleep(30 * time.Second)
+		b.holds("orders", "0:kept 1:again")
+	})
+}

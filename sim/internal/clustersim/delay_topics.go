@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
 )
@@ -18,6 +20,7 @@ type delayTopics struct {
 	source, target wire.TopicID
 	calls          int          // in flight
 	other          wire.TopicID // a second target, or 0
+	inDoubt        []func()     // each sends a tombstone again
 }
 
 func newDelayTopics(c *cluster) workload { return &delayTopics{c: c, client: c.newClient()} }
@@ -30,6 +33,8 @@ func (w *delayTopics) start() {
 			c.every("delay topics", 150*time.Millisecond, w.write)
 			if !runs[*backups](c) && c.OneIn("plan delay targets", 2) {
 				w.alternateTargets()
+			} else if !runs[*backups](c) {
+				w.startTombstones()
 			}
 		})
 	})
@@ -67,10 +72,64 @@ func (w *delayTopics) write() {
 }
 
 func (w *delayTopics) send(id wire.PartitionID, table *ledger.Timetable, due int64, header string) {
-	c := w.c
 	n, value := table.Add(due)
+	w.produce(id, wire.Record{Value: value, Headers: []wire.Header{{Key: []byte("deliver-at"), Value: []byte(header)}}}, func(acknowledged bool) {
+		if acknowledged {
+			table.Set(n, ledger.Scheduled)
+		}
+	})
+}
+
+// startTombstones sometimes grows the target, so that each tombstone goes to all its shards.
+func (w *delayTopics) startTombstones() {
+	c := w.c
+	c.repeatPeerCalls(brokerapi.APICancelInShard)
+	c.every("tombstones", 400*time.Millisecond, w.cancelDistant)
+	if c.OneIn("tombstones", 2) {
+		w.calls++
+		w.client.insist(&wire.AlterTopicRequest{Request: c.newID(), Name: "alarms", Partitions: delayPartitions + 1}, new(wire.AlterTopicResponse), func(err error) {
+			w.calls--
+			c.expect(err)
+		})
+	}
+}
+
+// cancelDistant writes a record that stays pending unless its tombstone works, and then one of the same key that must arrive.
+func (w *delayTopics) cancelDistant() {
+	c := w.c
+	if c.image.Level() < feature.DelayCancellations {
+		return
+	}
+	id := wire.PartitionID{Topic: w.source, Partition: c.Rand("tombstones").Int32N(delayPartitions)}
+	distant, key := w.valid.Add(0)
+	w.valid.Set(distant, ledger.Cancelled)
+	delayed := func(value []byte, by string) wire.Record {
+		return wire.Record{Key: key, Value: value, Headers: []wire.Header{{Key: []byte("deliver-at"), Value: []byte(by)}}}
+	}
+	in := func(d time.Duration) string { return time.UnixMilli(c.Now.Wall).Add(d).UTC().Format(time.RFC3339Nano) }
+	var write func(rec wire.Record, then func())
+	write = func(rec wire.Record, then func()) {
+		w.produce(id, rec, func(acknowledged bool) {
+			if acknowledged {
+				then()
+			} else {
+				w.inDoubt = append(w.inDoubt, func() { write(wire.Record{Key: key}, func() {}) })
+			}
+		})
+	}
+	write(delayed(key, in(200*24*time.Hour)), func() {
+		write(wire.Record{Key: key}, func() {
+			c.Count("tombstone of a delayed record")
+			n, value := w.valid.Add(0)
+			write(delayed(value, in(time.Second)), func() { w.valid.Set(n, ledger.Scheduled) })
+		})
+	})
+}
+
+func (w *delayTopics) produce(id wire.PartitionID, rec wire.Record, done func(acknowledged bool)) {
+	c := w.c
 	builder := wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition})
-	_, err := builder.Add(c.Now.Wall, nil, value, []wire.Header{{Key: []byte("deliver-at"), Value: []byte(header)}})
+	_, err := builder.Add(c.Now.Wall, rec.Key, rec.Value, rec.Headers)
 	c.expect(err)
 	buf, err := builder.Build()
 	c.expect(err)
@@ -78,9 +137,8 @@ func (w *delayTopics) send(id wire.PartitionID, table *ledger.Timetable, due int
 	req, resp := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, Batches: []wire.Batch{slices.Clone(buf.B)}}, new(wire.ProduceResponse)
 	w.calls++
 	w.client.callLeader(id, req, resp, func(err error) {
-		if w.calls--; err == nil && resp.Results[0].Code == wire.CodeOK {
-			table.Set(n, ledger.Scheduled)
-		}
+		w.calls--
+		done(err == nil && resp.Results[0].Code == wire.CodeOK)
 	})
 }
 
@@ -98,6 +156,14 @@ func (w *delayTopics) unsettled() string {
 }
 
 func (w *delayTopics) check() {
+	for len(w.inDoubt) > 0 && w.c.Violation == "" {
+		repeats := w.inDoubt
+		w.inDoubt = nil
+		for _, repeat := range repeats {
+			repeat()
+		}
+		w.c.settle(healTime, w.unsettled)
+	}
 	if w.other != 0 {
 		w.client.awaitReleases(w.other, delayPartitions)
 		w.client.readDelivered(w.other, &w.valid)

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
 )
@@ -24,9 +26,9 @@ func newDelays(c *cluster) workload { return &delays{c: c, client: c.newClient()
 
 func (w *delays) start() {
 	w.c.createTopic("reminders", delayPartitions, anyFlushSettings(w.c), func(id wire.TopicID) {
-		w.client.createCoordinators([]wire.CoordinatorKind{wire.DelayCoordinator}, func() {
+		w.client.createCoordinators([]wire.CoordinatorKind{wire.DelayCoordinator, wire.TxnCoordinator}, func() {
 			w.topic = id
-			w.c.repeatPeerCalls(wire.APIRelease)
+			w.c.repeatPeerCalls(wire.APIRelease, brokerapi.APICancelInShard)
 			w.c.every("delays", 150*time.Millisecond, w.schedule)
 		})
 	})
@@ -51,6 +53,8 @@ func (w *delays) schedule() {
 		for i, n := range numbers {
 			if w.Set(n, ledger.Scheduled); c.OneIn("delays", 6) {
 				w.cancel(n, wire.DelayID{Target: id, Due: req.Times[i].Millis, Serial: resp.First + int64(i)})
+			} else if c.OneIn("delay keys", 6) && c.image.Level() >= feature.DelayCancellations {
+				w.cancelKey(n, values[i], req.Times[i].Millis)
 			}
 		}
 	})
@@ -67,6 +71,54 @@ func (w *delays) cancel(n int, id wire.DelayID) {
 				c.Count("delayed record cancelled")
 				w.Set(n, ledger.Cancelled)
 			}
+		})
+	})
+}
+
+// cancelKey is cancel by key, now and then in a transaction that is open at the due time.
+func (w *delays) cancelKey(n int, key []byte, due int64) {
+	c, resp := w.c, new(brokerapi.CancelKeysResponse)
+	req := &brokerapi.CancelKeysRequest{Session: wire.DelaySession{ID: c.newID()}, Topic: w.topic, Keys: []brokerapi.CancelledKey{{Key: key}}}
+	finish := func(outcome ledger.Promise) {
+		w.calls--
+		if resp.Cancelled > 0 {
+			c.Count("delayed record found by key")
+			w.Set(n, outcome)
+		}
+	}
+	w.calls++
+	c.After(max(time.Duration(due-c.Now.Wall)*time.Millisecond-c.Between("delay keys", 0, 150*time.Millisecond), 0), func() {
+		if c.OneIn("delay keys", 3) {
+			w.cancelInTxn(req, resp, finish)
+			return
+		}
+		w.client.insist(req, resp, func(err error) {
+			c.expect(err)
+			finish(ledger.Cancelled)
+		})
+	})
+}
+
+func (w *delays) cancelInTxn(req *brokerapi.CancelKeysRequest, resp wire.Message, done func(ledger.Promise)) {
+	c, name, opened := w.c, "cancel-"+string(req.Keys[0].Key), new(wire.InitTxnResponse)
+	end := func(commit bool) {
+		w.client.askShard(coord.TransactionsTopic, name, &wire.EndTxnRequest{Producer: req.Txn, Commit: commit}, new(wire.EndTxnResponse), func(err error) {
+			switch {
+			case !commit:
+				done(ledger.Scheduled)
+			case err != nil:
+				done(ledger.Unsure)
+			default:
+				done(ledger.Cancelled)
+			}
+		})
+	}
+	open := &wire.InitTxnRequest{Instance: c.newID(), TimeoutMillis: 3000, Producer: wire.TxnProducer{TxnID: name, ID: wire.NoProducer}}
+	w.client.askShard(coord.TransactionsTopic, name, open, opened, func(err error) {
+		c.expect(err)
+		req.Txn = opened.Producer
+		w.client.insist(req, resp, func(err error) {
+			c.After(c.Between("delay keys", 0, 200*time.Millisecond), func() { end(err == nil && !c.OneIn("delay keys", 3)) })
 		})
 	})
 }

@@ -60,6 +60,8 @@ var mutants = map[string][]string{
 		"release acknowledged before its flush",
 		"delayed record released early",
 		"release intent dropped at failover",
+		"aborted cancellation applied",
+		"release overtakes a transaction's cancellation",
 		"release repeated under a new epoch",
 	},
 	"mirroring": {

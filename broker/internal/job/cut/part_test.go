@@ -1,10 +1,12 @@
 package cut
 
 import (
+	"bytes"
 	"reflect"
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -48,5 +50,17 @@ func TestOnlyChangedPartsTravel(t *testing.T) {
 	}
 	if _, err := d.respond(Response{}, [][]byte{make([]byte, MaxBytes)}); err != errTooLarge {
 		t.Errorf("a large cut: got %v, want %v", err, errTooLarge)
+	}
+}
+
+func TestCancellationsFollowWhatOlderVersionsRead(t *testing.T) {
+	want := fullPart
+	want.Releasing = []delay.Span{{Page: 8, Count: 1, Holes: "\x20\x00\xff"}}
+	want.Cancelled, want.Below, want.Grown = []brokerapi.CancelledKey{{Key: []byte("k"), Time: -13}}, 14, true
+	want.Encoded = want.Encode()
+	want.Hash = HashOf(want.Encoded)
+	got, err := ParsePart(want.Encoded)
+	if err != nil || !reflect.DeepEqual(*got, want) || !bytes.HasPrefix(want.Encoded, fullPart.Encode()) {
+		t.Fatalf("got %+v, %v; want %+v", got, err, want)
 	}
 }
