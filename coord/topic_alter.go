@@ -49,6 +49,9 @@ func (c AlterTopic) decide(d *decision) error {
 		}
 	}
 	err = d.alter(t, int(c.Replication))
+	if err == nil && requested && old.Config.HoldUntil == 0 {
+		err = d.startHold(t)
+	}
 	if c.ValidateOnly {
 		d.records = nil
 	}

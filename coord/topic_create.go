@@ -91,6 +91,9 @@ func (c CreateTopic) create(d *decision, by creator) (err error) {
 	t.ID, err = d.freeTopicID()
 	d.emit(created)
 	d.result.Topic = t.ID
+	if err == nil && by == byUser {
+		err = d.startHold(t)
+	}
 	return err
 }
 

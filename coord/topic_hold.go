@@ -106,6 +106,15 @@ func (c AlterTopic) releaseByUnset() AlterTopic {
 	return c
 }
 
+// startHold notes the start of a user's new dated hold, if t has one. Left to tendHold, a clock
+// that jumps before the next pass would end it.
+func (d *decision) startHold(t *Topic) error {
+	if t.Config.HoldUntil == 0 {
+		return nil
+	}
+	return d.put(Op{Table: holdsTable, Key: fmt.Sprint(t.ID), Value: wire.Append64(nil, d.now.Wall)})
+}
+
 // tendHold notes the start of a dated hold, or ends one that is due. It reports whether it did either.
 func (u *upkeep) tendHold(d *decision, t *Topic) bool {
 	if t.Config.HoldUntil == 0 || t.Config.Mirror == MirrorRestoring {

@@ -61,12 +61,11 @@ func TestDatedHoldIsOnlyExtended(t *testing.T) {
 func TestClockJumpEndsNoHold(t *testing.T) {
 	s := replicated(t)
 	s.do(RaiseLevel{Level3}, RaiseLevel{Level4}, s.holdFor(time.Hour))
-	s.pass(time.Minute)
 
 	from := s.env.now.Wall
 	s.env.now.Wall += (365 * day).Milliseconds()
 	s.env.now.Gaps = &[]mem.Gap{{From: from, To: s.env.now.Wall}}
-	s.pass(58 * time.Minute)
+	s.pass(59 * time.Minute)
 	s.equal(s.held(), true)
 	s.pass(2 * time.Minute)
 	s.equal(s.held(), false)

@@ -78,7 +78,6 @@ func TestWrongStepOfAllClocksExpiresNothing(t *testing.T) {
 			held := r.createEverywhere("held", "hold.until="+time.Now().Add(time.Hour).UTC().Format(time.RFC3339))
 			trashed := r.createEverywhere("trashed", "trash.period=1h")
 			r.ok(r.Call(1, &wire.DeleteTopicRequest{ID: trashed}, new(wire.DeleteTopicResponse)))
-			time.Sleep(time.Second) // the controller notes the start of the hold
 			for n, skew := range []time.Duration{eightDays, 0, -eightDays, 0} {
 				r.write("orders", n, n+1)
 				clock.set(skew)
