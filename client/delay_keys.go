@@ -25,7 +25,8 @@ func (c *Client) CancelDelaysByKey(ctx context.Context, topic string, keys ...[]
 }
 
 // CancelDelaysByKey is Client.CancelDelaysByKey within the open transaction: the records are removed
-// only if that commits. It also finds those that the transaction has scheduled so far.
+// only if that commits, and are not released before it ends.
+// It also finds those that the transaction has scheduled so far.
 func (t *TxnProducer) CancelDelaysByKey(ctx context.Context, topic string, keys ...[]byte) (cancelled int64, err error) {
 	if len(keys) == 0 {
 		return 0, nil
@@ -35,6 +36,9 @@ func (t *TxnProducer) CancelDelaysByKey(ctx context.Context, topic string, keys 
 		defer cancel()
 		defer context.AfterFunc(t.p.ctx, cancel)()
 		cancelled, err = t.p.c.cancelKeys(ctx, t.identity, topic, keys)
+		if err == nil && cancelled == 0 {
+			t.effects.Add(-1)
+		}
 		return err
 	})
 	return cancelled, err

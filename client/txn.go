@@ -62,7 +62,8 @@ type TxnProducer struct {
 
 	ctx     context.Context // ends, with the cause, when the producer must stop
 	stop    context.CancelCauseFunc
-	written atomic.Bool // the open transaction may have reached a broker
+	written atomic.Bool  // the open transaction may have reached a broker
+	effects atomic.Int64 // its writes, less the cancellations that found nothing
 
 	mu       sync.RWMutex // writes to a transaction share it; Begin, Commit and Abort hold it
 	phase    txnPhase
@@ -160,6 +161,7 @@ func (t *TxnProducer) Begin() error {
 	}
 	t.phase = txnOpen
 	t.written.Store(false)
+	t.effects.Store(0)
 	t.p.sender.BeginTxn(t.identity)
 	return nil
 }
@@ -186,6 +188,7 @@ func (t *TxnProducer) write(f func() error) error {
 	}
 	if t.p.sender.TxnError() == nil {
 		t.written.Store(true)
+		t.effects.Add(1)
 		err := f()
 		if err == nil {
 			return nil
@@ -271,7 +274,9 @@ func (t *TxnProducer) Commit(ctx context.Context) error {
 		return err
 	}
 	t.phase = txnCommitting
-	err := t.end(ctx, true)
+	// A cancellation that finds nothing may or may not open the transaction at its coordinator.
+	// Only an abort is valid in both cases, and without effects it equals a commit.
+	err := t.end(ctx, t.effects.Load() > 0)
 	if code := wire.CodeOf(err); code == wire.CodeTxnAborted || code == wire.CodeInvalidTxnState {
 		t.phase = txnOpen
 		t.p.sender.FailTxn(err)
@@ -295,11 +300,7 @@ func (t *TxnProducer) Abort(ctx context.Context) error {
 			return t.advise(ErrTxnFatal, err)
 		}
 	}
-	err := t.end(ctx, false)
-	if wire.CodeOf(err) == wire.CodeUnknownTxn { // the id expired while it was idle
-		err = t.init(ctx)
-	}
-	return t.ended(false, err)
+	return t.ended(false, t.end(ctx, false))
 }
 
 func (t *TxnProducer) end(ctx context.Context, commit bool) error {
@@ -307,7 +308,11 @@ func (t *TxnProducer) end(ctx context.Context, commit bool) error {
 		return nil
 	}
 	var resp wire.EndTxnResponse
-	if err := t.ask(ctx, wire.TxnCoordinator, t.identity.TxnID, &wire.EndTxnRequest{Producer: t.identity, Commit: commit}, &resp); err != nil {
+	err := t.ask(ctx, wire.TxnCoordinator, t.identity.TxnID, &wire.EndTxnRequest{Producer: t.identity, Commit: commit}, &resp)
+	if !commit && wire.CodeOf(err) == wire.CodeUnknownTxn { // the id expired while it was idle
+		return t.init(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	if resp.Next == t.identity {
