@@ -27,6 +27,7 @@ type delayJSON struct {
 	DeliverAt  int64  `json:"deliver_at"`
 	Key        string `json:"key"`
 	ValueBytes uint32 `json:"value_bytes"`
+	Staged     bool   `json:"uncommitted,omitempty"` // only with --key
 }
 
 type delayTargetJSON struct {
@@ -42,14 +43,29 @@ func delayList(ctx context.Context, args []string, _ io.Reader, out, notes io.Wr
 	f := newFlags("Usage: teralog delay ls [TOPIC] [flags]\n\nLists pending delayed records, the first due first. Keys are cut to 128 bytes.\n", out)
 	limit := f.Int("n", 1000, "list at most this many records, up to 10000")
 	summary := f.Bool("summary", false, "count by partition instead, and show why delivery is blocked")
+	var keys list
+	f.Var(&keys, "key", "list only the records with this key, in all partitions of TOPIC")
 	f.alias("n", "limit")
+	f.alias("key", "k")
 	return f.run(ctx, args, 0, 1, func(c *client.Client, args []string) error {
-		if *summary {
+		switch {
+		case len(keys) > 0 && (len(args) == 0 || *summary):
+			return usageError("--key requires a topic and excludes --summary")
+		case len(keys) > 1:
+			return usageError("--key is given %d times; list one key at a time", len(keys))
+		case len(keys) == 1:
+			return listDelaysByKey(ctx, f, c, args[0], keys[0], *limit, notes)
+		case *summary:
 			*limit = 0
 		}
 		pending, missing := c.ListDelays(ctx, cmp.Or(args...), *limit)
 		if missing != nil && !incomplete(missing) {
 			return missing
+		}
+		if len(args) > 0 && len(pending.Targets) == 0 {
+			if advice := refuseDelayTopic(ctx, c, args[0]); advice != nil {
+				fmt.Fprintln(notes, advice)
+			}
 		}
 		names, err := listTopicsByID(ctx, c)
 		if err != nil {
@@ -58,11 +74,9 @@ func delayList(ctx context.Context, args []string, _ io.Reader, out, notes io.Wr
 		if *summary {
 			return cmp.Or(f.print(formatDelayTargets(pending.Targets, names)), missing)
 		}
-		all, t := []delayJSON{}, newTable("ID", "TOPIC", "PARTITION", "DELIVER-AT", "BYTES", "KEY")
+		all := []delayJSON{}
 		for _, r := range pending.Records {
-			j := delayJSON{r.ID.String(), names.name(r.ID.Target.Topic), r.ID.Target.Partition, r.ID.Due, string(r.Key), r.ValueBytes}
-			all = append(all, j)
-			t.row(j.ID, j.Topic, j.Partition, formatTime(j.DeliverAt), j.ValueBytes, cmp.Or(j.Key, "-"))
+			all = append(all, delayJSON{r.ID.String(), names.name(r.ID.Target.Topic), r.ID.Target.Partition, r.ID.Due, string(r.Key), r.ValueBytes, false})
 		}
 		var total int64
 		for _, target := range pending.Targets {
@@ -71,8 +85,16 @@ func delayList(ctx context.Context, args []string, _ io.Reader, out, notes io.Wr
 		if total > int64(len(all)) {
 			defer fmt.Fprintf(notes, "listed %d of %d pending records; see -n and --summary\n", len(all), total)
 		}
-		return cmp.Or(f.print(all, t), missing)
+		return cmp.Or(f.print(all, formatDelays(all)), missing)
 	})
+}
+
+func formatDelays(all []delayJSON) *table {
+	t := newTable("ID", "TOPIC", "PARTITION", "DELIVER-AT", "BYTES", "KEY")
+	for _, j := range all {
+		t.row(j.ID, j.Topic, j.Partition, formatTime(j.DeliverAt), j.ValueBytes, cmp.Or(j.Key, "-"))
+	}
+	return t
 }
 
 func formatDelayTargets(targets []wire.DelayTarget, names topicsByID) ([]delayTargetJSON, *table) {
@@ -88,9 +110,33 @@ func formatDelayTargets(targets []wire.DelayTarget, names topicsByID) ([]delayTa
 	return all, t
 }
 
+const delayCancelUsage = `Usage: teralog delay cancel [ID...] [flags]
+
+Cancels delayed records by the ids that produce and delay ls print. It fails for
+a record whose delivery has begun.
+
+With --topic and --key it instead cancels all pending records of that key, and
+prints their number. Finding none is no error. --key '' is the empty key.
+
+  teralog delay cancel --topic timeouts --key order-7
+`
+
 func delayCancel(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags("Usage: teralog delay cancel ID... [flags]\n\nCancels delayed records by the ids that produce and delay ls print. It fails for\na record whose delivery has begun.\n", out)
-	return f.run(ctx, args, 1, wire.MaxListedDelays, func(c *client.Client, args []string) (err error) {
+	f := newFlags(delayCancelUsage, out)
+	topic := f.String("topic", "", "the topic to which the records of --key would be delivered")
+	var keys list
+	f.Var(&keys, "key", "cancel the records with this key; may be repeated")
+	f.alias("topic", "t")
+	f.alias("key", "k")
+	return f.run(ctx, args, 0, wire.MaxListedDelays, func(c *client.Client, args []string) (err error) {
+		switch {
+		case len(args) > 0 && (f.isSet("topic") || len(keys) > 0):
+			return usageError("ids exclude --topic and --key; to cancel by key, use only --topic TOPIC --key KEY")
+		case len(args) == 0 && (*topic == "" || len(keys) == 0):
+			return usageError("give the ids of the records, or both --topic and --key")
+		case len(args) == 0:
+			return cancelDelaysByKey(ctx, f, c, *topic, keys)
+		}
 		ids := make([]client.DelayID, len(args))
 		for i, arg := range args {
 			if ids[i], err = wire.ParseDelayID(wire.Unquote(strings.TrimSpace(arg))); err != nil {

@@ -1,6 +1,7 @@
 package actions
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -9,12 +10,24 @@ import (
 
 func planCancel(r *request) (*plan, error) {
 	var body struct {
-		ID string `json:"id"`
+		ID    *string         `json:"id"`
+		Topic *string         `json:"topic"`
+		Key   json.RawMessage `json:"key"`
 	}
 	if err := r.decode(&body); err != nil {
 		return nil, err
 	}
-	id, err := wire.ParseDelayID(body.ID)
+	switch {
+	case body.ID != nil && body.Topic == nil && body.Key == nil:
+		return planCancelID(r, *body.ID)
+	case body.ID == nil && body.Topic != nil && body.Key != nil:
+		return planCancelKey(r, *body.Topic, body.Key)
+	}
+	return nil, invalid("give either id, or both topic and key")
+}
+
+func planCancelID(r *request, text string) (*plan, error) {
+	id, err := wire.ParseDelayID(text)
 	if err != nil {
 		return nil, invalid("id: %.200v", err)
 	}

@@ -80,7 +80,7 @@ func (b *Broker) Routes() []Route {
 
 func (b *Broker) featureRoutes() []Route {
 	return slices.Concat(b.lookupRoutes(), b.groupRoutes(), []Route{
-		{Path: "/api/delays", Params: []string{"topic"}, Page: "delays", Serve: b.listDelays},
+		{Path: "/api/delays", Params: []string{"topic", "key", "encoding"}, Page: "delays", Serve: b.listDelays},
 		{Path: "/api/transactions", Page: "transactions", Serve: b.listTxns},
 		{Path: "/api/clients", Params: []string{"find"}, Page: "clients", Serve: b.listClients},
 		{Path: "/api/mirrors", Page: "mirrors", Serve: b.listMirrors},

@@ -34,9 +34,13 @@ type shownDelay struct {
 	Due        int64  `json:"due"`
 	Key        *Bytes `json:"key,omitempty"` // absent if null, or hidden by http-records
 	ValueBytes uint32 `json:"value_bytes"`
+	Staged     bool   `json:"staged,omitempty"` // only in the list of a key
 }
 
 func (b *Broker) listDelays(q *Query) (any, error) {
+	if q.values.Has("key") {
+		return b.withLookup(q, listDelaysByKey)
+	}
 	var only wire.TopicID
 	if q.Text("topic") != "" {
 		t, err := b.topic(q)
@@ -92,7 +96,7 @@ func (page *DelayPage) addRecords(image *coord.Image, records []wire.PendingReco
 			r.Key = nil
 		}
 		if t := image.TopicByID(r.ID.Target.Topic); t != nil {
-			page.Records = append(page.Records, shownDelay{r.ID.String(), t.Name, r.ID.Target.Partition, r.ID.Due, preview(r.Key, maxKeyBytes), r.ValueBytes})
+			page.Records = append(page.Records, shownDelay{r.ID.String(), t.Name, r.ID.Target.Partition, r.ID.Due, preview(r.Key, maxKeyBytes), r.ValueBytes, false})
 		}
 	}
 }

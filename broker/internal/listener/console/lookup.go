@@ -69,25 +69,32 @@ type lookup struct {
 
 func (b *Broker) serveLookup(serve func(*lookup) error) func(*Query) (any, error) {
 	return func(q *Query) (any, error) {
-		if why := b.recordsHidden(q.request); why != "" {
-			return nil, &wire.Error{Code: wire.CodeUnsupported, Message: why}
-		}
-		defer b.lookups.Add(-1)
-		if b.lookups.Add(1) > maxLookups {
-			return nil, errLookups
-		}
-		now := b.Now()
-		l := &lookup{b: b, q: q, filter: parseFilter(q), deadline: now.Mono + maxLookupTime,
-			page: LookupPage{Records: []any{}, Now: now.Wall, Damaged: []Unreadable{}, Offline: []node.OfflineReplica{}}}
-		l.refreshMetadata()
-		var err error
-		if l.topic, err = b.topic(q); err != nil {
-			return nil, err
-		}
-		l.lookupCursor = parseLookupCursor(q, lookupSeed(q, l.topic), time.UnixMilli(now.Wall))
-		l.page.From = max(l.from, 0)
-		return &l.page, serve(l)
+		return b.withLookup(q, func(l *lookup) (any, error) {
+			l.lookupCursor = parseLookupCursor(q, lookupSeed(q, l.topic), time.UnixMilli(l.page.Now))
+			l.page.From = max(l.from, 0)
+			return &l.page, serve(l)
+		})
 	}
+}
+
+// withLookup admits a look-up, and calls serve with its topic and filter.
+func (b *Broker) withLookup(q *Query, serve func(*lookup) (any, error)) (any, error) {
+	if why := b.recordsHidden(q.request); why != "" {
+		return nil, &wire.Error{Code: wire.CodeUnsupported, Message: why}
+	}
+	defer b.lookups.Add(-1)
+	if b.lookups.Add(1) > maxLookups {
+		return nil, errLookups
+	}
+	now := b.Now()
+	l := &lookup{b: b, q: q, filter: parseFilter(q), deadline: now.Mono + maxLookupTime,
+		page: LookupPage{Records: []any{}, Now: now.Wall, Damaged: []Unreadable{}, Offline: []node.OfflineReplica{}}}
+	l.refreshMetadata()
+	var err error
+	if l.topic, err = b.topic(q); err != nil {
+		return nil, err
+	}
+	return serve(l)
 }
 
 // refreshMetadata learns of partitions and leaders that other brokers know already.

@@ -19,8 +19,9 @@ import (
 // A Query is a request's caller and parameters. Its getters record the first
 // invalid parameter for Err.
 type Query struct {
-	Caller *admission.Caller
-	Op     *ops.Operation
+	Caller       *admission.Caller
+	Op           *ops.Operation
+	ShowsRecords bool // http-records allows it
 
 	ops     ops.Call
 	request *http.Request

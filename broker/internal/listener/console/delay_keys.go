@@ -1,0 +1,51 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/delaysearch"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// listDelaysByKey serves /api/delays with a key. It is a look-up, since it tells which keys exist.
+func listDelaysByKey(l *lookup) (any, error) {
+	image, page := l.b.Image(), &DelayPage{Topics: []*delayTopic{}, Records: []shownDelay{}}
+	err := cmp.Or(l.q.Caller.Authorize(wire.OpRead, wire.ResourceTopic, l.topic.Name),
+		RefuseDelayTopic(l.q, l.topic), image.Require(feature.Lookups, "look-ups of delayed records"))
+	shards := image.TopicByID(coord.DelaysTopic)
+	if err != nil || shards == nil {
+		return page, err
+	}
+	found := make([][]wire.DelayMatch, len(shards.States))
+	errs := task.Parallel(len(found), func(i int) (err error) {
+		req := wire.ListDelaysRequest{Shard: int32(i), Topic: l.topic.ID, Search: &l.filter}
+		found[i], err = delaysearch.Shard(req, maxShownDelays, func(req, resp wire.Message) error {
+			if l.b.Now().Mono > l.deadline {
+				return wire.CodeTimeout
+			}
+			return l.b.ask(l.q, shards.States[i].Leader, req, resp)
+		})
+		return err
+	})
+	page.Incomplete = cmp.Or(errs...) != nil
+	key := preview(l.filter.Key, maxKeyBytes)
+	for _, m := range delaysearch.Earliest(slices.Concat(found...), maxShownDelays) {
+		page.Records = append(page.Records, shownDelay{m.ID.String(), l.topic.Name, m.ID.Target.Partition, m.ID.Due, key, uint32(max(m.ValueBytes, 0)), m.Staged})
+	}
+	return page, nil
+}
+
+// RefuseDelayTopic fails if t is a delay topic. The error names the target for a caller who may see it.
+func RefuseDelayTopic(q *Query, t *coord.Topic) error {
+	switch target := t.Config.DelayTarget; {
+	case target == "":
+		return nil
+	case q.Caller.May(wire.OpDescribe, wire.ResourceTopic, target):
+		return wire.Errorf(wire.CodeInvalidRequest, "%s is a delay topic; name its target, %s, which has the pending records", t.Name, target)
+	}
+	return wire.Errorf(wire.CodeInvalidRequest, "%s is a delay topic; name its target, which has the pending records", t.Name)
+}
