@@ -21,13 +21,22 @@ import (
 
 const delayHelp = `Usage: teralog bench delay [flags]
 
-Schedules a backlog of 100-byte records at random times within a year, and reports
-the largest broker heap. With the backlog in place it then schedules and consumes
-records at a fixed rate, and once more while a broker is killed. Lateness runs
-from the due time to the arrival at a consumer. A record that is early, repeated
-or missing fails the run. It also compares 64 handler workers with one.
+Measures delayed records of 100 bytes. Lateness runs from the due time to the
+arrival at a consumer. A record that is early, repeated, missing or delivered
+after its cancellation fails the run. The parts, for --only:
+
+  rate    Schedules a backlog at random times within a year, and reports the
+          largest broker heap. It then schedules and consumes records at --rate,
+          and once more while a broker is killed. It also compares 64 handler
+          workers with one.
+  steady  On a new cluster, a backlog of keyed records falls due at random. For
+          a minute, or --duration if given, records are scheduled at --keyed-rate.
+          Nine in ten are cancelled by key, drawn from all that are pending.
+  burst   Beside that backlog, a tenth as many records fall due together.
+  keyed   Both steady and burst.
 
   teralog bench delay --pending 10000000 --rate 200000
+  teralog bench delay --only steady --pending 1000000
 `
 
 const (
@@ -50,19 +59,51 @@ func RunDelay(ctx context.Context, args []string, start loadgen.Start, _ io.Read
 	l.RateFlag(f)
 	f.Var(cmdline.Duration(&l.Duration), "duration", "length of the run at the fixed rate")
 	pending := f.Int64("pending", 10_000_000, "records in the backlog")
+	keyed, only := &keyedBench{rate: 10_000, length: time.Minute}, "all"
+	f.Var(cmdline.OneOf(&only, "all", "rate", "keyed", "steady", "burst"), "only", "run one part; see above")
+	f.Var(cmdline.Var(&keyed.rate, cmdline.ParseRate, cmdline.FormatCount), "keyed-rate", "records scheduled per second in the steady part")
+	f.Int64Var(&keyed.batch, "keyed-batch", 500, "records or keys per call in the steady part")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
 		if l.Rate < 1 || *pending < 1 || l.Duration < 100*time.Millisecond {
 			return nil, cmdline.Usage(errors.New("--rate and --pending must be at least 1, and --duration at least 100ms"))
 		}
-		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
-			b := delayBench{Target: t, topic: l.Topic}
-			if b.p, err = t.Client.NewProducer(client.ProducerOptions{}); err != nil {
-				return nil, err
-			}
-			defer b.p.Close()
-			return b.measure(ctx, l, *pending, loadgen.NewDisplay(notes, l.Quiet))
+		if err := cmp.Or(cmdline.Within("keyed-rate", keyed.rate, 10, 10_000_000), cmdline.Within("keyed-batch", keyed.batch, 1, 100_000)); err != nil {
+			return nil, err
+		}
+		keyed.pending = *pending
+		if f.IsSet("duration") {
+			keyed.length = l.Duration
+		}
+		d := loadgen.NewDisplay(notes, l.Quiet)
+		if only == "all" || only == "rate" {
+			scores, err = withDelayBench(ctx, l, start, func(b delayBench) ([]Score, error) { return b.measure(ctx, l, *pending, d) })
+		}
+		if err != nil || only == "rate" {
+			return scores, err
+		}
+		more, err := withDelayBench(ctx, l, start, func(b delayBench) ([]Score, error) {
+			keyed.delayBench = b
+			return keyed.measure(ctx, only, d)
 		})
+		return append(scores, more...), err
 	})
+}
+
+// withDelayBench calls measure on a new cluster.
+func withDelayBench(ctx context.Context, l *loadgen.Load, start loadgen.Start, measure func(delayBench) ([]Score, error)) ([]Score, error) {
+	return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
+		p, err := t.Client.NewProducer(client.ProducerOptions{})
+		if err != nil {
+			return nil, err
+		}
+		defer p.Close()
+		return measure(delayBench{t, p, l.Topic})
+	})
+}
+
+func latenessScore(name string, h *mem.Hist, targetMillis float64) Score {
+	ms := func(ns int64) float64 { return float64(ns) / 1e6 }
+	return AtMost(name, ms(h.Quantile(0.99)), targetMillis, "ms", fmt.Sprintf("P50 %.1f ms, longest %.1f ms", ms(h.Quantile(0.5)), ms(h.Max())))
 }
 
 func (b delayBench) measure(ctx context.Context, l *loadgen.Load, pending int64, d *loadgen.Display) ([]Score, error) {
@@ -83,13 +124,12 @@ func (b delayBench) measure(ctx context.Context, l *loadgen.Load, pending int64,
 	if err != nil {
 		return nil, err
 	}
-	ms := func(ns int64) float64 { return float64(ns) / 1e6 }
 	scores := []Score{
 		workers,
 		AtMost("heap per broker", heap/(1<<20), 128, "MiB", loadgen.Thousands(pending)+" pending; garbage included"),
 		AtLeast("scheduled", float64(pending)/took.Seconds(), 200_000, "records/s", "at full speed"),
 		AtLeast("scheduled and released", rate, 0.99*float64(l.Rate), "records/s", loadgen.Thousands(l.Rate)+" requested"),
-		AtMost("lateness P99 at that rate", ms(lateness.Quantile(0.99)), 50, "ms", fmt.Sprintf("P50 %.1f ms, longest %.1f ms", ms(lateness.Quantile(0.5)), ms(lateness.Max()))),
+		latenessScore("lateness P99 at that rate", lateness, 50),
 	}
 	if l.Nodes < 3 || l.Replicas == 1 {
 		return scores, nil
@@ -99,7 +139,7 @@ func (b delayBench) measure(ctx context.Context, l *loadgen.Load, pending int64,
 	if err == nil {
 		lateness, _, err = b.flow(ctx, min(l.Rate, 10_000), delayLead, func() error { return b.Local.Kill(victim) })
 	}
-	return append(scores, AtMost("releases resume after SIGKILL", ms(lateness.Max()), 3000, "ms", "longest lateness; the broker with most pending records")), err
+	return append(scores, AtMost("releases resume after SIGKILL", float64(lateness.Max())/1e6, 3000, "ms", "longest lateness; the broker with most pending records")), err
 }
 
 // schedule sends records 0 to n-1 in chunks, each after pace returns. A value
