@@ -65,7 +65,7 @@ func refuseDelayTopic(ctx context.Context, c *client.Client, topic string) error
 	described, _ := c.DescribeTopics(ctx, topic) // only for the advice
 	for _, d := range described {
 		for _, s := range d.Settings {
-			if s.Key == "delay.target" && s.Value != "" {
+			if s.Key == "delay.target" && s.Value != "none" {
 				return usageError("%s is a delay topic; name its target, %s, which has the pending records", topic, s.Value)
 			}
 		}
