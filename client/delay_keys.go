@@ -15,8 +15,8 @@ import (
 var errNullDelayKey = wire.Errorf(wire.CodeInvalidRequest, "a key is nil; delayed records without a key have only their ids")
 
 // CancelDelaysByKey removes the pending records of some keys from all partitions of a topic, and
-// returns their number. Finding none is no error. It leaves records whose release has begun, or
-// whose transaction has not committed. A key may be empty, but not nil. It needs feature level 5.
+// returns their number. Finding none is no error. It leaves records whose release has begun, and
+// takes those of open transactions. A key may be empty, but not nil. It needs feature level 5.
 //
 // The call is not atomic. After an error the number counts the confirmed cancellations,
 // and the error wraps ErrUnanswered if a request had an unknown outcome.
@@ -26,7 +26,7 @@ func (c *Client) CancelDelaysByKey(ctx context.Context, topic string, keys ...[]
 
 // CancelDelaysByKey is Client.CancelDelaysByKey within the open transaction: the records are removed
 // only if that commits, and are not released before it ends.
-// It also finds those that the transaction has scheduled so far.
+// Until it ends they are not delivered.
 func (t *TxnProducer) CancelDelaysByKey(ctx context.Context, topic string, keys ...[]byte) (cancelled int64, err error) {
 	if len(keys) == 0 {
 		return 0, nil

@@ -1,10 +1,13 @@
 package integration
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,5 +35,35 @@ func TestDelayTopicBetweenTargetsRepeatsNothing(t *testing.T) {
 		send(other, 1)
 		time.Sleep(5 * time.Second)
 		other.want("second", 1, 2)
+	})
+}
+
+func TestBackupKeepsCancellations(t *testing.T) {
+	withBackupRig(t, 1, func(r *backupRig) {
+		r.topic("t")
+		var records []client.DelayedRecord
+		for _, key := range []int{0, 9, 1} {
+			records = append(records, client.DelayedRecord{Record: keyed("t", key), After: 30 * time.Second})
+		}
+		must(r.p.ScheduleAll(r.ctx, records))
+		must(r.c.CancelDelaysByKey(r.ctx, "t", records[1].Key))
+		open := must(r.c.NewTxnProducer(r.ctx, "open", client.TxnOptions{Timeout: 20 * time.Second}))
+		defer open.Close()
+		r.ok(open.Begin())
+		must(open.CancelDelaysByKey(r.ctx, "t", records[0].Key))
+		backup := r.backUp()
+
+		old := newBackupRig(r.t, 1, r.store, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level4 })
+		job, err := old.restoreAll(backup.ID)
+		if err == nil {
+			_, err = old.Wait(r.ctx, job, nil)
+		}
+		if err == nil || !strings.Contains(err.Error(), "level 5") {
+			r.t.Errorf("a restore at level 4: got %v", err)
+		}
+		other := newBackupRig(r.t, 1, r.store)
+		other.wait(other.restoreAll(backup.ID))
+		time.Sleep(time.Minute)
+		other.want("t", 0, 2)
 	})
 }

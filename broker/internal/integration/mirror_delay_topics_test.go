@@ -228,6 +228,6 @@ func TestForcedPromotionKeepsCancellations(t *testing.T) {
 		b.Kill(1)
 		b.Restart()
 		time.Sleep(30 * time.Second)
-		b.holds("orders", "0:kept 1:again")
+		b.holds("orders", "1:kept 2:again") // after the promotion's marker
 	})
 }

@@ -87,7 +87,8 @@ func (w *delayTopics) startTombstones() {
 	c.every("tombstones", 400*time.Millisecond, w.cancelDistant)
 	if c.OneIn("tombstones", 2) {
 		w.calls++
-		w.client.insist(&wire.AlterTopicRequest{Request: c.newID(), Name: "alarms", Partitions: delayPartitions + 1}, new(wire.AlterTopicResponse), func(err error) {
+		req := &wire.AlterTopicRequest{Request: c.newID(), Action: wire.TopicAddPartitions, Name: "alarms", Partitions: delayPartitions + 1}
+		w.client.insist(req, new(wire.AlterTopicResponse), func(err error) {
 			w.calls--
 			c.expect(err)
 		})

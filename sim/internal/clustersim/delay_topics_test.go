@@ -41,6 +41,7 @@ func testNewTarget(t *testing.T, recreate bool) {
 			w.source = create("later")
 		}
 		alter("later", "delay.target", "bells")
+		w.client = s.newClient() // it knows the new topic's leader
 		w.send(wire.PartitionID{Topic: w.source}, &w.invalid, 0, "soon")
 		s.pass(10 * time.Second)
 		s.within(0, "the second shard waits", func() bool { return !taken() })

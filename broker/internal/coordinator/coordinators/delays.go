@@ -39,7 +39,7 @@ func newDelays(c Config, txns *Txns, resized func(wire.TopicID)) *Delays {
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
 		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays, Delivered: d.noteDelivery, Resized: resized,
-		Level: func() int { return int(n.Image().Level()) }, EraseAfter: c.EraseDelaysAfter,
+		Level: func() int { return int(n.Image().Level()) }, EraseAfter: c.EraseDelaysAfter, DelayStart: n.DelayStart,
 		Authorize: func(w delay.Writer, id wire.TopicID) error {
 			t := n.Image().TopicByID(id)
 			if t == nil || c.CheckDelivery == nil {

@@ -17,10 +17,10 @@ type cancellation struct {
 	m       *machine
 	records int64
 	changed []*page // perhaps repeatedly
-	stored  []*page // in place of changed ones, below feature.DelayCancellations
+	stored  []*page // in place of changed ones that can have no holes
 }
 
-// drop removes the entries of a pending page that match, and reports whether there were any.
+// drop removes the entries of a cancellable page that match, and reports whether there were any.
 func (c *cancellation) drop(p *page, match func(position int32, e entry) bool) (bool, error) {
 	m, t := c.m, p.target
 	entries, err := m.view(p)
@@ -46,23 +46,18 @@ func (c *cancellation) drop(p *page, match func(position int32, e entry) bool) (
 		return false, nil
 	}
 	c.records, c.changed = c.records+n, append(c.changed, p)
-	if rest.count == 0 {
-		m.remove(p)
-		return true, nil
-	}
 	holes := p.holes
 	if holes == "" {
 		holes = noHoles(entries, last)
 	}
 	holes = holes.with(positions)
-	if !m.c.marksCancellations() {
-		others := (&page{cursor: rest, holes: holes, entries: entries}).pending(nil)
-		m.remove(p)
-		c.stored = append(c.stored, m.logPages(t, p.writer, others, transaction{})...)
+	if rest.count == 0 || p.producer != 0 || !m.c.marksCancellations() { // a cursor record would commit a staged page
+		c.replace(p, (&page{cursor: rest, holes: holes, entries: entries}).pending(nil))
 		return true, nil
 	}
 	if p.holes == "" {
-		m.rewriter.eraseLater(p)
+		p.holedAt = m.shard.Now().Wall
+		m.rewriter.eraseLater(p, 0)
 	}
 	if p.denied {
 		t.denials[p.writer].records -= n
@@ -72,6 +67,30 @@ func (c *cancellation) drop(p *page, match func(position int32, e entry) bool) (
 	m.count(t, -n)
 	m.sizes.add(t.id.Topic, -freed)
 	return true, nil
+}
+
+// cancellable holds for staged pages too, since a commit is acknowledged before it reaches the shard.
+func (p *page) cancellable() bool {
+	return p.isPending() || p.producer != 0 && p.producer != copyProducer
+}
+
+// replace stores the other entries of a page in its place.
+func (c *cancellation) replace(p *page, others []entry) {
+	m, txn := c.m, transaction{}
+	if p.producer == 0 {
+		m.remove(p)
+	} else {
+		staged := m.staged[p.producer]
+		i := slices.IndexFunc(staged, func(s stagedPage) bool { return s.page == p })
+		txn = transaction{p.producer, staged[i].number}
+		m.staged[p.producer] = slices.Delete(staged, i, i+1)
+		if len(staged) == 1 {
+			delete(m.staged, p.producer)
+		}
+		p.target.staged -= int64(p.count)
+		m.erase(p)
+	}
+	c.stored = append(c.stored, m.logPages(p.target, p.writer, others, txn)...)
 }
 
 // write appends the changes with whatever was logged.
@@ -139,13 +158,14 @@ var (
 	errBehind     = wire.Errorf(wire.CodeBusy, "a delay topic is still being read, and may cancel the next record")
 )
 
-// awaitCancellations returns why a due record must wait for a cancellation that may have come in time.
-func (m *machine) awaitCancellations(t *target, next rank) error {
-	if len(t.cancelling[next]) > 0 && !mem.Mutant("release overtakes a transaction's cancellation") {
+// awaitCancellations returns why the due head of a page must wait for a cancellation that may have come in time.
+func (m *machine) awaitCancellations(p *page) error {
+	t := p.target
+	if len(t.cancelling[p.head]) > 0 && !mem.Mutant("release overtakes a transaction's cancellation") {
 		return errCancelling
 	}
 	for _, in := range t.behind {
-		if next.due > in.takenUntil && m.shard.Now().Mono < in.awaitedUntil {
+		if m.intakes.mayCancel(in, p) {
 			return errBehind
 		}
 	}

@@ -100,6 +100,8 @@ type keyCancellation struct {
 	resp   brokerapi.CancelInShardResponse
 	staged *stagedCancel // nil outside a transaction
 	pages  int           // that had a match
+
+	outlasted bool // the tombstones may have waited here while another cluster scheduled records
 }
 
 func newKeyCancellation(m *machine, req *brokerapi.CancelInShardRequest) *keyCancellation {
@@ -153,7 +155,7 @@ func (k *keyCancellation) cancelKey(key brokerapi.CancelledKey) error {
 	prunes, emptied := len(pages) > 1 && k.staged == nil, map[*page]bool{}
 	defer k.m.index.prune(h, emptied)
 	for _, p := range pages {
-		if k.pages == maxCancelledPages || k.staged != nil && len(k.staged.records) >= maxStagedAtOnce {
+		if k.pages == maxCancelledPages || len(k.stored) >= maxRewriteBytes/pageBytes || k.staged != nil && len(k.staged.records) >= maxStagedAtOnce {
 			k.resp.More = true
 			break
 		}
@@ -181,12 +183,19 @@ func (k *keyCancellation) cancelKey(key brokerapi.CancelledKey) error {
 	return nil
 }
 
-// concerns holds for pending pages, and for those of the request's own transaction.
+// concerns saves reading the pages in which nothing can match.
 func (k *keyCancellation) concerns(p *page) bool {
-	if p.target.id.Topic != k.req.Topic || k.req.Via != "" && p.writer.Value().Via != k.req.Via {
+	switch req := k.req; {
+	case p.target.id.Topic != req.Topic || !p.cancellable():
 		return false
+	case req.Via == "":
+		return true
+	case p.writer.Value().Via != req.Via:
+		return false
+	case p.target.id.Partition == req.Partition:
+		return p.minSerial < req.Below
 	}
-	return p.isPending() || k.staged != nil && slices.Contains(k.m.staged[k.staged.txn.producer], stagedPage{p, k.staged.txn.number})
+	return k.req.Grown
 }
 
 func (k *keyCancellation) matches(p *page, e entry, key brokerapi.CancelledKey) bool {
@@ -196,9 +205,9 @@ func (k *keyCancellation) matches(p *page, e entry, key brokerapi.CancelledKey) 
 	case k.req.Via == "":
 		return true
 	case p.target.id.Partition != k.req.Partition: // offsets do not order the records of two partitions
-		return k.req.Grown && e.eventTime() < key.Time
-	case e.serial < 0 && e.eventTime() > key.Time && k.m.c.config.Mirroring(p.target.id).Failback != 0:
-		return false // the tombstone may have waited here while another cluster scheduled the record
+		return e.eventTime() < key.Time
+	case e.serial < 0 && e.eventTime() > key.Time && k.outlasted:
+		return false
 	}
 	return e.serial < k.req.Below
 }

@@ -68,14 +68,15 @@ func TestTombstoneOfAnotherPartitionOrCluster(t *testing.T) {
 	req.Grown, req.Keys[0].Time = true, 1
 	r.cancelKeys(wire.CodeOK, req)
 
-	returned := wire.MovedDelay{Due: r.now().Wall + 1500, Via: "later", Body: appendBody(nil, &wire.Record{Time: 1, Key: []byte("r"), Value: []byte("returned")})}
+	returned := wire.MovedDelay{Due: r.now().Wall + 15_000, Via: "later", Body: appendBody(nil, &wire.Record{Time: 1, Key: []byte("r"), Value: []byte("returned")})}
 	r.expect(wire.CodeOK, func(done func(error)) {
 		r.c.Import(&wire.ImportDelaysRequest{Target: laterRoute.TargetPartition(), Records: []wire.MovedDelay{returned}}, unfenced, done)
 	})
 	r.mirroring.Failback = 1
 	r.produce(tombstone("r"))
+	r.Advance(2 * intakeTimeout)
 	r.takeAll()
-	r.wantAfter(2*time.Second, 0, "same time", "later", "returned")
+	r.wantAfter(10*time.Second, 0, "same time", "later", "returned")
 }
 
 func TestCancellationThatCannotBeMade(t *testing.T) {
@@ -145,5 +146,18 @@ func TestIdleShardYieldsTheCache(t *testing.T) {
 	r.Advance(10 * time.Second)
 	if left := r.c.cached.Load() - cacheBytes; own == 0 || left != 0 {
 		t.Errorf("%d of %d bytes are still cached", left, own)
+	}
+}
+
+func TestFailoversNeitherHastenNorPostponeErasure(t *testing.T) {
+	r := newRig(t)
+	r.cancel(r.schedule(wire.CodeOK, 0, wire.Record{}, 900_000, 900_000)[0], wire.CodeOK)
+	for _, wantErased := range []bool{false, false, true} {
+		r.AppendedBytes = 0
+		r.Elect()
+		r.Advance(eraseAfter * 2 / 5)
+		if erased := r.AppendedBytes > 0; erased != wantErased {
+			t.Errorf("after %v, the page was replaced: %v", r.Now().Mono, erased)
+		}
 	}
 }

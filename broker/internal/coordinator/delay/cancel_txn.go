@@ -123,7 +123,7 @@ func (all *stagedCancels) apply(s *stagedCancel) error {
 			continue
 		}
 		for _, p := range all.m.index.find(r.hash) {
-			if !p.isPending() || len(p.target.cancelling) == 0 {
+			if !p.cancellable() || len(p.target.cancelling) == 0 {
 				continue
 			}
 			c := cancellation{m: all.m}

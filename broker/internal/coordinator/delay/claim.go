@@ -3,6 +3,7 @@ package delay
 import (
 	"errors"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/teralog/teralog/coord"
@@ -156,6 +157,14 @@ func (s *intakes) advanceClaims(routes []Route) {
 				}
 			})
 		})
+	})
+}
+
+// hasClaims reports whether the shard holds one, which it may have to give up.
+func (s *intakes) hasClaims() bool {
+	topics := s.m.c.config.Topics
+	return slices.ContainsFunc(topics.Claimed(s.m.shard.Partition()), func(source wire.PartitionID) bool {
+		return ClaimOf(topics.Image(), source).phase != claimFree
 	})
 }
 

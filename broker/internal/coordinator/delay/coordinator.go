@@ -25,6 +25,9 @@ type Config struct {
 	// Clock converts a real time to the one by which records fall due, in milliseconds. It is
 	// nil except in test clusters.
 	Clock func(wall int64) int64
+	// DelayStart, unless nil, returns the real time from which a delay counts that was accepted at another.
+	// That is not known for some seconds after a clock has stepped ahead.
+	DelayStart func(accepted int64) (start int64, known bool)
 	// Leader looks a partition up in the local metadata.
 	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
 	// Mirroring looks a partition's part in mirrors up in the local metadata.
@@ -92,6 +95,20 @@ func (c *Coordinator) At(now mem.Now) mem.Now {
 
 func (c *Coordinator) marksCancellations() bool {
 	return c.config.Level() >= feature.DelayCancellations
+}
+
+var errClockStep = &wire.Error{Code: wire.CodeBusy, Message: "a broker's clock has stepped, and the others may follow", RetryAfter: maxRetryPause}
+
+// delayLead returns the milliseconds to add to a relative delay that was accepted at a real time.
+func (c *Coordinator) delayLead(accepted int64) (int64, error) {
+	if c.config.DelayStart == nil {
+		return 0, nil
+	}
+	start, known := c.config.DelayStart(min(accepted, c.config.Shards.Now().Wall))
+	if !known {
+		return 0, errClockStep
+	}
+	return max(start-accepted, 0), nil
 }
 
 // Refresh follows a change of the metadata.

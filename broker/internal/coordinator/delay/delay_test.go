@@ -24,6 +24,7 @@ type rig struct {
 	topic    fakeTopic
 	c        *Coordinator
 	step     time.Duration // of the wall clock
+	lead     time.Duration // by which it is about to step; negative: unknown
 	session  wire.DelaySession
 	txn      wire.TxnProducer // its epoch serves as the transaction's number
 	targets  [2]fakeTarget
@@ -52,10 +53,11 @@ func newRig(t testing.TB) *rig {
 	shards := r.Config()
 	shards.Now = r.now
 	r.c = NewCoordinator(Config{Shards: shards, Net: r, Topics: &r.topic, EraseAfter: eraseAfter, Authorize: r.authorize,
-		Leader:    func(wire.PartitionID) (wire.NodeID, bool) { return 1, !r.deleted },
-		Mirroring: func(wire.PartitionID) Mirroring { return r.mirroring },
-		Level:     func() int { return r.level },
-		Barrier:   func(done func(error)) { done(nil) },
+		Leader:     func(wire.PartitionID) (wire.NodeID, bool) { return 1, !r.deleted },
+		Mirroring:  func(wire.PartitionID) Mirroring { return r.mirroring },
+		Level:      func() int { return r.level },
+		DelayStart: func(accepted int64) (int64, bool) { return accepted + r.lead.Milliseconds(), r.lead >= 0 },
+		Barrier:    func(done func(error)) { done(nil) },
 		Verify: func(p wire.TxnProducer, _ int32, done func(int64, error)) {
 			r.verify()
 			done(int64(p.Epoch), nil)

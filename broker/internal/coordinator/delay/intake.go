@@ -75,6 +75,8 @@ type intake struct {
 	forwarded    forwarding
 	takenUntil   int64         // the append time of the last record that was taken
 	awaitedUntil time.Duration // by the target's records that are due later than that
+	writer       Writer        // as of the last step
+	refused      bool          // its records wait for a right, or for a frozen target
 
 	lag       int64 // offsets below the last stable one that are not taken
 	blocked   error
@@ -165,7 +167,7 @@ func (s *intakes) poll() {
 	for _, f := range fetches {
 		s.send(f)
 	}
-	if len(s.all) > 0 {
+	if len(s.all) > 0 || s.hasClaims() {
 		s.timer.Reset(intakeWait)
 		s.sweep(now)
 	}
@@ -218,8 +220,11 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 			err = s.take(in, &step, &results[i])
 		}
 		if err == errUnfinished {
-			s.setBehind(in, in.blocked == nil)
+			s.setBehind(in, true)
 			continue
+		}
+		if err == errClockStep {
+			s.setBehind(in, true)
 		}
 		in.setBlocked(err, now)
 		if err != nil {
@@ -272,13 +277,19 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 		return errFull
 	}
 	st.clock, st.now = m.c.config.Clock, m.c.Now().Wall
-	st.cancels = m.c.marksCancellations()
+	st.cancels, st.delayLead = m.c.marksCancellations(), m.c.delayLead
 	if in.forwarded.from == in.stored && in.forwarded.until > st.next.offset {
 		st.until = in.forwarded.until
 	}
 	st.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
 	st.maxBatchBytes, st.writer, err = topics.Admit(in.Route)
-	if err = cmp.Or(err, frozen, m.c.config.Authorize(st.writer, in.Target)); err == nil {
+	in.writer = st.writer
+	refusal := cmp.Or(frozen, m.c.config.Authorize(st.writer, in.Target))
+	if refusal != nil { // when it ends, releases must not overtake the tombstones
+		s.setBehind(in, true)
+		in.refused, in.awaitedUntil = true, 0
+	}
+	if err = cmp.Or(err, refusal); err == nil {
 		err = st.read(r)
 	}
 	var invalid wire.PartitionID

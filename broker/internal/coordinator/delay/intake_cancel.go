@@ -30,6 +30,7 @@ func (s *step) addTombstone(rec *wire.Record) {
 	key := brokerapi.CancelledKey{Key: bytes.Clone(rec.Key), Time: rec.Time}
 	s.keys, s.below = append(s.keys, key), append(s.below, s.firstSerial+s.count())
 	s.bytes += len(key.Key)
+	s.firstTombstone = cmp.Or(s.firstTombstone, s.appended)
 }
 
 // uncancelled removes from es the records that one of the step's tombstones follows, and marks those tombstones in found.
@@ -74,6 +75,7 @@ func (s *intakes) cancel(in *intake, st *step) error {
 	}
 	req.Below = math.MaxInt64
 	k := newKeyCancellation(m, &req)
+	k.outlasted = st.now-st.firstTombstone > intakeTimeout.Milliseconds() && m.c.config.Mirroring(in.TargetPartition()).Failback != 0
 	err := k.run()
 	k.write()
 	if err != nil || k.resp.More {
@@ -98,6 +100,7 @@ func (s *intakes) forward(in *intake, until wire.Offset, req brokerapi.CancelInS
 			now := s.m.shard.Now().Mono
 			in.forwarding = false
 			in.setBlocked(err, now)
+			s.setBehind(in, true)
 			if err != nil {
 				in.retryAt = now + maxRetryPause
 			} else if !resp.More {
@@ -120,6 +123,18 @@ func (s *intakes) start() {
 	s.poll()
 }
 
+// mayCancel reports whether in is about to take a tombstone that preceded the due time of p's head. The target is not frozen.
+func (s *intakes) mayCancel(in *intake, p *page) bool {
+	via, now := p.writer.Value().Via, s.m.shard.Now().Mono
+	if via == "" || via != cmp.Or(in.writer.Via, via) || p.head.due <= in.takenUntil {
+		return false
+	}
+	if in.refused && s.m.c.config.Authorize(in.writer, in.Target) == nil {
+		in.refused, in.awaitedUntil = false, now+maxIntakeSilence
+	}
+	return in.forwarding || now < in.awaitedUntil
+}
+
 // setBehind says whether in has records to take after in.takenUntil.
 func (s *intakes) setBehind(in *intake, behind bool) {
 	m := s.m
@@ -128,7 +143,8 @@ func (s *intakes) setBehind(in *intake, behind bool) {
 		return
 	}
 	t := m.targets[i]
-	t.behind, in.awaitedUntil = slices.DeleteFunc(t.behind, func(other *intake) bool { return other == in || other.awaitedUntil < m.shard.Now().Mono }), 0
+	t.behind, in.awaitedUntil = slices.DeleteFunc(t.behind, func(other *intake) bool { return other == in || s.all[other.Route] != other }), 0
+	in.refused = false
 	if behind {
 		t.behind, in.awaitedUntil = append(t.behind, in), m.shard.Now().Mono+maxIntakeSilence
 	}

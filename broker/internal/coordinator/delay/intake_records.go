@@ -32,10 +32,15 @@ type step struct {
 	now            int64             // by that clock
 	appended       int64             // of the last record, likewise
 
-	cancels bool        // a tombstone is a cancellation, and not undeliverable
-	until   wire.Offset // where the step must end; 0: anywhere
-	keys    []brokerapi.CancelledKey
-	below   []int64 // for each key, the serial of the next record
+	delayLead   func(accepted int64) (int64, error) // may be nil
+	lead        int64                               // for the current batch
+	leadUnknown error
+
+	cancels        bool        // a tombstone is a cancellation, and not undeliverable
+	until          wire.Offset // where the step must end; 0: anywhere
+	keys           []brokerapi.CancelledKey
+	below          []int64 // for each key, the serial of the next record
+	firstTombstone int64   // its append time
 }
 
 // read adds the committed records from s.next on, as far as they fit.
@@ -49,11 +54,17 @@ func (s *step) read(r *wire.FetchResult) error {
 		if err != nil || s.full() {
 			return err
 		}
+		if s.delayLead != nil {
+			s.lead, s.leadUnknown = s.delayLead(b.AppendTime())
+		}
 		if !b.Control() && !slices.ContainsFunc(r.Aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
 			err = b.Records(&decoder, func(rec *wire.Record) error { return s.add(b, rec) })
 		}
 		if errors.Is(err, errStepFull) {
 			return nil
+		}
+		if err == errClockStep {
+			return err
 		}
 		if err != nil { // only validate=header lets such a batch in
 			s.reject(wire.Record{Offset: s.next.offset, Time: b.AppendTime()}, err)
@@ -76,6 +87,8 @@ func (s *step) add(b wire.Batch, rec *wire.Record) error {
 		return nil
 	case s.full():
 		return errStepFull
+	case s.leadUnknown != nil && slices.ContainsFunc(rec.Headers, func(h wire.Header) bool { return string(h.Key) == delayHeader }):
+		return s.leadUnknown
 	}
 	body := appendBody(nil, rec)
 	appended := b.AppendTime()
@@ -85,7 +98,7 @@ func (s *step) add(b wire.Batch, rec *wire.Record) error {
 	if appended > s.now+maxAppendLead.Milliseconds() {
 		appended = s.now
 	}
-	due, err := dueTime(rec.Headers, appended)
+	due, err := dueTime(rec.Headers, appended+s.lead)
 	s.appended = appended
 	switch tooLarge := (Schedule{MaxBatchBytes: min(s.maxBatchBytes, wire.MaxScheduleBytes)}).checkSize(rec, len(body)); {
 	case err == errNoHeader && s.cancels && rec.Value == nil && rec.Key != nil && tooLarge == nil:

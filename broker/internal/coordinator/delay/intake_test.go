@@ -24,6 +24,8 @@ type fakeTopic struct {
 
 func (f *fakeTopic) Routes(int32) []Route { return []Route{laterRoute}[:min(f.end, 1)] }
 
+func (*fakeTopic) Claimed(int32) []wire.PartitionID { return nil }
+
 func (*fakeTopic) Image() *coord.Image { return new(coord.Image) }
 
 func (*fakeTopic) Admit(Route) (int, Writer, error) { return 64 << 10, Writer{Via: "later"}, nil }
@@ -116,7 +118,37 @@ func TestTimelyTombstoneSurvivesAnOutage(t *testing.T) {
 	}
 	r.wantAfter(5*time.Millisecond, 0, "unpaid")
 
-	r.add(0, "direct", 0)
+	r.produce(timeout("d", "last", 0))
+	r.takeAll()
 	r.Elect() // and the delay topic does not respond
-	r.wantAfter(maxIntakeSilence+maxRetryPause, 0, "unpaid", "direct")
+	r.wantAfter(maxIntakeSilence+maxRetryPause, 0, "unpaid", "last")
+}
+
+func TestTimelyTombstoneSurvivesASeal(t *testing.T) {
+	r := newRig(t)
+	r.produce(timeout("a", "paid", 1000), timeout("b", "unpaid", 1000))
+	r.takeAll()
+	r.mirroring.Role = coord.MirrorSealed
+	r.produce(tombstone("a"))
+	r.fetch()
+	r.Advance(time.Minute + tickInterval/2)
+	r.mirroring.Role = coord.MirrorNone
+	r.wantAfter(tickInterval, 0)
+	r.takeAll()
+	r.wantAfter(5*time.Millisecond, 0, "unpaid")
+}
+
+func TestRelativeDelaysCountFromAComingStep(t *testing.T) {
+	r := newRig(t)
+	r.lead = -1
+	r.schedule(wire.CodeBusy, 0, wire.Record{}, 60_000)
+	r.produce(timeout("a", "header", 60_000))
+	r.fetch()
+	r.Advance(time.Second)
+	r.lead = 8 * time.Hour
+	r.takeAll()
+	r.add(0, "native", time.Minute)
+	r.step, r.lead = r.lead, 0
+	r.wantAfter(58*time.Second, 0)
+	r.wantAfter(3*time.Second, 0, "header", "native")
 }

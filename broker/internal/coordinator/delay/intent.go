@@ -112,7 +112,7 @@ func (m *machine) takeDue(t *target) bool {
 			continue
 		}
 		permitted = p.writer
-		if t.blocked = m.awaitCancellations(t, p.head); t.blocked != nil {
+		if t.blocked = m.awaitCancellations(p); t.blocked != nil {
 			break
 		}
 		if t.blocked = m.load(p); t.blocked != nil {

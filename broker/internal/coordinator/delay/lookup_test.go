@@ -47,7 +47,8 @@ func testLookup(t *testing.T, key []byte) {
 				done(err)
 			})
 		})
-		r.cancel(doomed[len(doomed)-1-steps], wire.CodeOK) // the next leader moves the rest of its page
+		r.cancel(doomed[len(doomed)-1-steps], wire.CodeOK)
+		r.Advance(eraseAfter + tickInterval) // moves the rest of its page
 		r.Compact()
 		r.Elect()
 	}

@@ -122,6 +122,7 @@ func (m *machine) forget(t *target) {
 }
 
 func (m *machine) Start() {
+	var holed []*page
 	for _, offset := range slices.Sorted(maps.Keys(m.pages)) {
 		p, txn := m.pages[offset], m.replayedTxns[offset]
 		m.sizes.add(p.target.id.Topic, p.size)
@@ -131,10 +132,11 @@ func (m *machine) Start() {
 		if p.count > 0 { // else only an intent needs it
 			m.place(p, txn)
 		}
-		if p.holes != "" { // of an unknown age
-			m.rewriter.holed = append(m.rewriter.holed, holedPage{offset: offset})
+		if p.holes != "" {
+			holed = append(holed, p)
 		}
 	}
+	m.rewriter.start(holed)
 	m.cancels.start()
 	m.replayedTxns = nil
 	m.c.sizes.Store(&m.sizes, m.shard.Partition())

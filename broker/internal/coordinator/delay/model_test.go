@@ -100,7 +100,7 @@ func (m *model) cancelByKey() {
 		return
 	}
 	keys, inTxn := []string{m.anyKey(), m.anyKey(), m.anyKey()}, m.maybeInTxn()
-	want := m.drop(func(r *modelRecord) bool { return !inTxn && !r.staged && slices.Contains(keys, r.key) })
+	want := m.drop(func(r *modelRecord) bool { return !inTxn && slices.Contains(keys, r.key) })
 	for _, r := range m.records {
 		if inTxn && !r.cancelling && slices.Contains(keys, r.key) {
 			r.cancelling, want = true, want+1

@@ -73,6 +73,8 @@ type page struct {
 	minSerial, maxSerial int64
 
 	holes    Holes
+	holedAt  int64           // when it got its first hole, in ms
+	producer wire.ProducerID // whose transaction it waits for, or copyProducer; else 0
 	location shard.Location
 
 	stored     int32  // the length of its record

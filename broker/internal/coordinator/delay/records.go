@@ -11,7 +11,7 @@ import (
 // The records of a shard's log, by the first byte of the key:
 //
 //	p offset i64   | target | producer i64 | number i64 | tier u8 | cursor | last due, serial | min, max serial | entries |
-//	c offset i64   | due i64 | serial i64 | position i32 | count i32 | with holes (feature level 5): size i32, Holes |
+//	c offset i64   | due i64 | serial i64 | position i32 | count i32 | with holes (feature level 5): size i32, since i64, Holes |
 //	t target       | producer epoch i16 | sequence i32 | leader epoch i32 | first, last due | per source: page i64, position i32, count i32 |
 //	s session id   | sequence i64 | now i64 | first serial i64 |
 //	i route        | next offset i64 | leader epoch i32 |   (feature level 3)
@@ -80,9 +80,9 @@ func (p *page) record(txn transaction) shard.Record {
 
 func (p *page) cursorRecord() shard.Record {
 	p.moved = true
-	b := p.cursor.append(make([]byte, 0, 28+len(p.holes)))
+	b := p.cursor.append(make([]byte, 0, 40+len(p.holes)))
 	if p.holes != "" {
-		b = wire.AppendString(wire.Append32(b, p.size), string(p.holes))
+		b = wire.AppendString(wire.Append64(wire.Append32(b, p.size), p.holedAt), string(p.holes))
 	}
 	return shard.Record{Key: p.key(cursorKind), Value: b}
 }
@@ -110,7 +110,7 @@ func (m *machine) Replay(_ wire.Offset, rec shard.Record) error {
 		if p := m.pages[wire.Offset(key.I64())]; p != nil && r.Left() > 0 {
 			p.cursor, p.moved = readCursor(r), true
 			if r.Left() > 0 {
-				p.size, p.holes = r.I32(), Holes(r.String())
+				p.size, p.holedAt, p.holes = r.I32(), r.I64(), Holes(r.String())
 			}
 		}
 	case stagedKind:

@@ -56,8 +56,17 @@ func (m *machine) schedule(s Schedule, txn transaction, done func(wire.ScheduleR
 		m.shard.Confirm(func(err error) { done(wire.ScheduleResponse{}, cmp.Or(err, why)) })
 		return
 	}
+	now := m.shard.Now()
+	if slices.ContainsFunc(s.Times, func(t wire.DelayTime) bool { return t.Relative && t.Millis > 0 }) {
+		lead, why := m.c.delayLead(now.Wall)
+		if why != nil {
+			m.shard.Confirm(func(err error) { done(wire.ScheduleResponse{}, cmp.Or(err, why)) })
+			return
+		}
+		now.Wall += lead
+	}
 	// The clock rounds down, so delays count from the next millisecond.
-	result := wire.ScheduleResponse{Now: m.c.Now().Wall + 1, First: int64(m.nextOffset()) * wire.MaxScheduleRecords}
+	result := wire.ScheduleResponse{Now: m.c.At(now).Wall + 1, First: int64(m.nextOffset()) * wire.MaxScheduleRecords}
 	es, err := s.entries(result)
 	if err == nil && len(m.pages) >= maxPages {
 		err = errFull

@@ -94,10 +94,18 @@ func (r *rewriter) merge(t *target) {
 	}
 }
 
-// eraseLater follows a page's first hole.
-func (r *rewriter) eraseLater(p *page) {
+// eraseLater follows a page's first hole, which is so old.
+func (r *rewriter) eraseLater(p *page, age time.Duration) {
 	after := cmp.Or(r.m.c.config.EraseAfter, defaultEraseAfter)
-	r.holed = append(r.holed, holedPage{p.offset, r.m.shard.Now().Mono + after})
+	r.holed = append(r.holed, holedPage{p.offset, r.m.shard.Now().Mono + after - min(max(age, 0), after)})
+}
+
+// start takes over the holes of replayed pages.
+func (r *rewriter) start(holed []*page) {
+	slices.SortStableFunc(holed, func(a, b *page) int { return cmp.Compare(a.holedAt, b.holedAt) })
+	for _, p := range holed {
+		r.eraseLater(p, time.Duration(r.m.shard.Now().Wall-p.holedAt)*time.Millisecond)
+	}
 }
 
 func (r *rewriter) erasureDue() bool {
@@ -137,7 +145,7 @@ func (r *rewriter) eraseNext() int {
 		return 0
 	}
 	if p.imported() && m.frozen(p.target.id) == errMirrored || m.load(p) != nil { // see Count.Boundary
-		r.eraseLater(p)
+		r.eraseLater(p, 0)
 		return 0
 	}
 	return r.replace([]*page{p})

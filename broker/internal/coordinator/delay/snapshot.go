@@ -125,23 +125,30 @@ func (t *target) describe(pages map[wire.Offset]*page, authorize func(Writer, wi
 }
 
 // maxSplitPages bounds the pages that one snapshot reads.
-const maxSplitPages = 4096
+const maxSplitPages = 1024
 
 // splitAtHoles serves a standby below feature.DelayCancellations.
 func (m *machine) splitAtHoles(targets []Pending) (err error) {
-	pages := 0
+	holed := 0
+	for _, t := range targets {
+		for _, s := range t.Spans {
+			if s.Holes != "" {
+				holed++
+			}
+		}
+	}
+	if holed > 0 {
+		m.rewriter.eagerUntil = m.shard.Now().Mono + expiryInterval
+		m.rewriter.wake()
+	}
+	if holed > maxSplitPages {
+		return wire.Errorf(wire.CodeBusy, "many delayed records were cancelled lately; upgrade the standby")
+	}
 	split := func(spans []Span) (whole []Span) {
 		for _, s := range spans {
 			if s.Holes == "" {
 				whole = append(whole, s)
 				continue
-			}
-			m.rewriter.eagerUntil = m.shard.Now().Mono + expiryInterval
-			m.rewriter.wake()
-			pages++
-			if pages > maxSplitPages {
-				err = wire.Errorf(wire.CodeBusy, "many delayed records were cancelled lately; upgrade the standby")
-				return nil
 			}
 			entries, unreadable := m.view(m.pages[s.Page])
 			if unreadable != nil {
@@ -226,7 +233,7 @@ func (c *Coordinator) Untaken(b Backlog, read func() ([]byte, error)) (u Untaken
 	var es []entry
 	for next, size := (position{offset: b.From}), 0; ; {
 		st := step{next: next, firstSerial: b.FirstSerial, maxBatchBytes: b.MaxBatchBytes, clock: c.config.Clock, now: c.Now().Wall}
-		st.cancels = b.Cancels
+		st.cancels, st.delayLead = b.Cancels, c.delayLead
 		for len(committed) > 0 && !st.full() {
 			if err := st.read(&wire.FetchResult{Data: committed[0]}); err != nil {
 				return u, err

@@ -66,6 +66,7 @@ func (m *machine) writePages(pages []*page) {
 // place makes a page pending, or holds it until its transaction ends.
 func (m *machine) place(p *page, txn transaction) {
 	t := p.target
+	p.producer = txn.producer
 	if txn.producer == copyProducer {
 		if t.copies == nil {
 			t.copies = map[int64]*page{}

@@ -66,6 +66,11 @@ func (d *driver) checkTarget() error {
 	if !d.wholeCluster() {
 		return nil
 	}
+	if d.plan.Version3 { // older brokers would deliver cancelled records in place of pending ones
+		if err := image.Require(feature.DelayCancellations, "restoring a whole cluster from this backup"); err != nil {
+			return err
+		}
+	}
 	if d.plan.Version2 { // older brokers would ignore its roles, and their denials
 		if err := image.Require(feature.BackupFormat2, "restoring a whole cluster from this backup"); err != nil {
 			return err

@@ -17,6 +17,7 @@ import (
 // The version also covers what the chunks and the metadata items hold. It must rise
 // when they can have bytes that a broker of feature level 3 cannot read. Version 2 has the
 // flag for holes, the kinds and keys of chunks, and only those settings that a user has set.
+// Version 3 has the same layout, and the cancellations of feature level 5 in @delays.
 const (
 	magic       = "TLBK"
 	headerBytes = 4 + 2 + idBytes + 8 + 1 + 4 + 4 + 8 + 8 + 4 + 4 + 4
@@ -42,7 +43,9 @@ type header struct {
 
 func (h header) encode() []byte {
 	version := uint16(1)
-	if h.Version2 {
+	if h.Version3 {
+		version = 3
+	} else if h.Version2 {
 		version = 2
 	}
 	b := append(wire.Append16([]byte(magic), version), h.ID...)
@@ -59,10 +62,11 @@ func decodeHeader(b *[headerBytes]byte) (h header, _ error) {
 		return h, errors.New("it is not a Teralog backup")
 	}
 	version := r.U16()
-	if version != 1 && version != 2 {
-		return h, fmt.Errorf("it has format version %d, and this broker reads versions 1 and 2", version)
+	if version < 1 || version > 3 {
+		return h, fmt.Errorf("it has format version %d, and this broker reads versions 1 to 3", version)
 	}
-	h.Version2, h.ID, h.Time = version == 2, string(r.Raw(idBytes)), r.I64()
+	h.Version2, h.Version3 = version >= 2, version >= 3
+	h.ID, h.Time = string(r.Raw(idBytes)), r.I64()
 	flags := r.U8()
 	h.Scheduled, h.Holes = flags&flagScheduled != 0, flags&flagHoles != 0
 	h.Topics, h.Partitions, h.Bytes, h.NewBytes = int(r.I32()), int(r.I32()), r.I64(), r.I64()
@@ -105,7 +109,7 @@ func (m *Manifest) encodeBody() []byte {
 func decodeBody(s Summary, body []byte, whole bool) (*Manifest, error) {
 	r := wire.NewReader(body)
 	m := &Manifest{ID: s.ID, Time: s.Time, Scheduled: s.Scheduled, Cluster: r.UUID(), TierURL: r.String()}
-	m.Version2 = s.Version2
+	m.Version2, m.Version3 = s.Version2, s.Version3
 	m.Brokers = readList(r, 4, 1<<16, func(r *wire.Reader) wire.NodeID { return wire.NodeID(r.I32()) })
 	m.Defaults = readSettings(r)
 	m.Items = readList(r, 3, 1<<22, func(r *wire.Reader) Item { return Item{r.String(), string(r.Bytes()), bytes.Clone(r.Bytes())} })

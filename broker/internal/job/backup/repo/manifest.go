@@ -25,13 +25,14 @@ type Summary struct {
 	Scheduled          bool
 	Topics, Partitions int
 	Bytes, NewBytes    int64
-	Version2           bool
+	Version2, Version3 bool
 	Holes              bool // a chunk is Lost
 }
 
 // A Manifest describes a backup.
 type Manifest struct {
 	Version2  bool // of the format; it needs feature level 4
+	Version3  bool // with Version2: its delayed records need feature level 5
 	ID        string
 	Time      int64
 	Scheduled bool
@@ -89,7 +90,7 @@ func (m *Manifest) Partitions() (all []*Partition) {
 
 // Summary returns the manifest's totals.
 func (m *Manifest) Summary() Summary {
-	s := Summary{ID: m.ID, Time: m.Time, Scheduled: m.Scheduled, Version2: m.Version2}
+	s := Summary{ID: m.ID, Time: m.Time, Scheduled: m.Scheduled, Version2: m.Version2, Version3: m.Version3}
 	for _, t := range m.Topics {
 		if t.ID >= wire.FirstUserTopic {
 			s.Topics, s.Partitions = s.Topics+1, s.Partitions+len(t.Partitions)

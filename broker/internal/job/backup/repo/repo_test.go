@@ -51,14 +51,14 @@ func TestEveryByteOfAManifestIsChecked(t *testing.T) {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	for i := range data {
-		data[i] ^= 2
+		data[i] ^= 4
 		if err := store.Put(t.Context(), key, bytes.NewReader(data)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := r.Manifest(m.ID, 1); err == nil || !strings.Contains(err.Error(), key) || i == 4 && !strings.Contains(err.Error(), "format version 3") {
+		if _, err := r.Manifest(m.ID, 1); err == nil || !strings.Contains(err.Error(), key) || i == 4 && !strings.Contains(err.Error(), "format version 5") {
 			t.Fatalf("byte %d: %v", i, err)
 		}
-		data[i] ^= 2
+		data[i] ^= 4
 	}
 }
 
