@@ -10,8 +10,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-func (c *Client) noResponse(addr string) error {
-	return fmt.Errorf("no response from %s", c.meta.describeAddr(addr))
+func (m *metadata) noResponse(addr string) error {
+	return fmt.Errorf("no response from %s", m.describeAddr(addr))
 }
 
 // causes holds the latest failure of each admin call in progress.

@@ -189,7 +189,7 @@ func (s shardCall) attempt(parent context.Context, leader wire.ShardLeader, req,
 	ctx, cancel := context.WithTimeout(parent, s.longPoll+s.c.o.RequestTimeout/2)
 	defer cancel()
 	watch := time.AfterFunc(s.longPoll+coordinatorPatience, func() {
-		cause := s.c.noResponse(leader.Addr)
+		cause := s.c.meta.noResponse(leader.Addr)
 		s.c.causes.set(&cause, cause)
 		defer s.c.causes.set(&cause, nil)
 		for !s.check(ctx, leader) && task.Sleep(ctx, maxCoordinatorBackoff) {

@@ -21,7 +21,7 @@ var errNullDelayKey = wire.Errorf(wire.CodeInvalidRequest, "a key is nil; delaye
 // The call is not atomic. After an error the number counts the confirmed cancellations,
 // and the error wraps ErrUnanswered if a request had an unknown outcome.
 func (c *Client) CancelDelaysByKey(ctx context.Context, topic string, keys ...[]byte) (int64, error) {
-	return c.cancelKeys(ctx, wire.TxnProducer{}, topic, keys)
+	return keyCanceller{c: c, topic: topic}.cancel(ctx, keys)
 }
 
 // CancelDelaysByKey is Client.CancelDelaysByKey within the open transaction: the records are removed
@@ -35,7 +35,7 @@ func (t *TxnProducer) CancelDelaysByKey(ctx context.Context, topic string, keys 
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(t.p.ctx, cancel)()
-		cancelled, err = t.p.c.cancelKeys(ctx, t.identity, topic, keys)
+		cancelled, err = keyCanceller{t.c, topic, t.identity}.cancel(ctx, keys)
 		if err == nil && cancelled == 0 {
 			t.effects.Add(-1)
 		}
@@ -44,15 +44,22 @@ func (t *TxnProducer) CancelDelaysByKey(ctx context.Context, topic string, keys 
 	return cancelled, err
 }
 
-func (c *Client) cancelKeys(ctx context.Context, txn wire.TxnProducer, topic string, keys [][]byte) (cancelled int64, _ error) {
+// A keyCanceller sends the requests of one CancelDelaysByKey.
+type keyCanceller struct {
+	c     *Client
+	topic string
+	txn   wire.TxnProducer // zero outside a transaction
+}
+
+func (k keyCanceller) cancel(ctx context.Context, keys [][]byte) (cancelled int64, _ error) {
 	if slices.ContainsFunc(keys, func(key []byte) bool { return key == nil }) {
 		return 0, errNullDelayKey
 	}
 	for len(keys) > 0 {
-		req := brokerapi.CancelKeysRequest{Txn: txn, Keys: firstKeys(keys)}
-		resp, err := c.sendCancellation(ctx, topic, &req)
+		req := brokerapi.CancelKeysRequest{Txn: k.txn, Keys: firstKeys(keys)}
+		resp, err := k.send(ctx, &req)
 		if err != nil {
-			return cancelled, fmt.Errorf("cancel delayed records of %s by key: %w", topic, err)
+			return cancelled, fmt.Errorf("cancel delayed records of %s by key: %w", k.topic, err)
 		}
 		cancelled += resp.Cancelled
 		if !resp.More {
@@ -76,22 +83,22 @@ func firstKeys(keys [][]byte) []brokerapi.CancelledKey {
 	return first
 }
 
-// sendCancellation completes req with its topic and a session, which all its attempts share.
-func (c *Client) sendCancellation(ctx context.Context, topic string, req *brokerapi.CancelKeysRequest) (resp brokerapi.CancelKeysResponse, err error) {
-	ctx, cancel := c.bounded(ctx)
+// send completes req with its topic and a session, which all its attempts share.
+func (k keyCanceller) send(ctx context.Context, req *brokerapi.CancelKeysRequest) (resp brokerapi.CancelKeysResponse, err error) {
+	ctx, cancel := k.c.bounded(ctx)
 	defer cancel()
-	req.Session = c.delaySessions.take()
-	defer c.delaySessions.put(req.Session)
+	req.Session = k.c.delaySessions.take()
+	defer k.c.delaySessions.put(req.Session)
 	ctx, change := beginChange(ctx, req.API())
 	stale := false
-	err = c.meta.try(ctx, func(ctx context.Context, addr string) error {
+	err = k.c.meta.try(ctx, func(ctx context.Context, addr string) error {
 		for {
-			t, err := c.meta.topic(ctx, topic, stale)
+			t, err := k.c.meta.topic(ctx, k.topic, stale)
 			if err != nil {
 				return retry.Final(err)
 			}
 			req.Topic = t.id
-			err = c.meta.askAt(ctx, addr, req, &resp)
+			err = k.c.meta.askAt(ctx, addr, req, &resp)
 			if stale || !errors.Is(err, wire.CodeUnknownTopic) && !errors.Is(err, wire.CodeTopicRecreated) {
 				return err
 			}

@@ -200,7 +200,7 @@ func (m *metadata) checkIndex(r *wire.MetadataResponse) error {
 func (c *Client) watch(ctx context.Context, addr string, takes time.Duration, replaced func(context.Context) bool) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	timer := time.AfterFunc(takes+retry.OverdueAfter, func() {
-		cause := c.noResponse(addr)
+		cause := c.meta.noResponse(addr)
 		c.causes.set(&cause, cause)
 		defer c.causes.set(&cause, nil)
 		for ctx.Err() == nil {

@@ -29,15 +29,15 @@ func (c *Client) ListGroups(ctx context.Context) ([]wire.GroupSummary, error) {
 }
 
 // askGroup sends an admin request about an existing group.
-func (c *Client) askGroup(ctx context.Context, action, group string, req, resp wire.Message) error {
+func (k *coordinators) askGroup(ctx context.Context, action, group string, req, resp wire.Message) error {
 	if err := wire.CheckGroupName(group); err != nil {
 		return err
 	}
-	ctx, cancel := c.bounded(ctx)
+	ctx, cancel := k.c.bounded(ctx)
 	defer cancel()
-	n, err := c.coordinators.shardCount(ctx, wire.GroupCoordinator, false)
+	n, err := k.shardCount(ctx, wire.GroupCoordinator, false)
 	if n > 0 {
-		err = c.coordinators.ask(ctx, wire.GroupCoordinator, group, req, resp)
+		err = k.ask(ctx, wire.GroupCoordinator, group, req, resp)
 	} else if err == nil {
 		err = wire.Errorf(wire.CodeUnknownGroup, "there is no group %q", group)
 	}
@@ -50,13 +50,13 @@ func (c *Client) askGroup(ctx context.Context, action, group string, req, resp w
 // changeGroup is askGroup for a change.
 func changeGroup(ctx context.Context, c *Client, action, group string, req wire.Message) error {
 	ctx, change := beginChange(ctx, req.API())
-	return change.outcome(c.askGroup(ctx, action, group, req, req.API().NewResponse()))
+	return change.outcome(c.coordinators.askGroup(ctx, action, group, req, req.API().NewResponse()))
 }
 
 // DescribeGroup returns a group's members, offsets and lag, or UNKNOWN_GROUP.
 func (c *Client) DescribeGroup(ctx context.Context, group string) (*wire.GroupDescription, error) {
 	var resp wire.DescribeGroupResponse
-	if err := c.askGroup(ctx, "describe group", group, &wire.DescribeGroupRequest{Group: group}, &resp); err != nil {
+	if err := c.coordinators.askGroup(ctx, "describe group", group, &wire.DescribeGroupRequest{Group: group}, &resp); err != nil {
 		return nil, err
 	}
 	return &resp.GroupDescription, nil

@@ -83,7 +83,7 @@ func (o Operator) GroupDetails(ctx context.Context, group string) (*GroupDetails
 	var resp wire.ManageResponse
 	var reported manageapi.Details
 	req := manageapi.Request(manageapi.GroupDetails, manageapi.GroupRequest{Group: group})
-	err := o.c.askGroup(ctx, "describe group", group, req, &resp)
+	err := o.c.coordinators.askGroup(ctx, "describe group", group, req, &resp)
 	if err == nil {
 		err = manageapi.Decode(resp.Body, &reported)
 	}

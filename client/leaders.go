@@ -127,7 +127,7 @@ func (x *Consumer) suspect(g *fetching) {
 		return
 	}
 	addr, _ := x.c.meta.addr(g.node)
-	cause := x.c.noResponse(cmp.Or(addr, "a fenced broker"))
+	cause := x.c.meta.noResponse(cmp.Or(addr, "a fenced broker"))
 	g.session.setOverdue(cause)
 	for _, a := range g.asked {
 		a.cursor.cause = cause

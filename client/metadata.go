@@ -309,7 +309,7 @@ func (m *metadata) exchange(ctx context.Context, addr string, req, resp wire.Mes
 		conn.Close()
 	}
 	if err != nil && half.Err() == context.DeadlineExceeded {
-		return fmt.Errorf("%w: %w", m.c.noResponse(addr), err)
+		return fmt.Errorf("%w: %w", m.noResponse(addr), err)
 	}
 	return err
 }

@@ -97,7 +97,7 @@ type senderConns struct{ *conns }
 
 func (s senderConns) Ready(addr string) *wire.Conn { return s.ready(addr) }
 func (s senderConns) ClearBackoff(n wire.NodeID)   { s.clearBackoff(n) }
-func (s senderConns) NoResponse(addr string) error { return s.c.noResponse(addr) }
+func (s senderConns) NoResponse(addr string) error { return s.c.meta.noResponse(addr) }
 func (s senderConns) Drop(addr string)             { s.drop(addr) }
 func (s senderConns) Close()                       { s.close() }
 
