@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"hash/crc32"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -127,14 +128,37 @@ func TestManualPartitionerAndMetrics(t *testing.T) {
 }
 
 func TestManualDelay(t *testing.T) {
-	ctx, c, record := t.Context(), oneBroker(t).Client(), client.Record{Topic: "orders"}
+	ctx, c, record := t.Context(), oneBroker(t).Client(), client.Record{Topic: "orders", Key: []byte("o-17")}
 	producer, err := c.NewProducer(client.ProducerOptions{})
 	check(t, err)
 	id, err := producer.Schedule(ctx, record, time.Now().Add(30*time.Minute))
 	check(t, err)
 	// ... the order is paid:
-	err = c.CancelDelay(ctx, id)
+	n, err := c.CancelDelaysByKey(ctx, "orders", record.Key) // or c.CancelDelay(ctx, id)
 	check(t, err)
+	if n != 1 || c.CancelDelay(ctx, id) == nil {
+		t.Errorf("%d records were cancelled, or the id still is pending", n)
+	}
+}
+
+func TestManualLateCancellation(t *testing.T) {
+	for events, want := range map[string]string{"paid expire": "paid", "expire paid": "refunded"} {
+		order := &struct{ State string }{"open"}
+		refund := func(o *struct{ State string }) { o.State = "refunded" }
+		for event := range strings.FieldsSeq(events) {
+			switch {
+			case event == "expire" && order.State == "open":
+				order.State = "expired"
+			case event == "paid" && order.State == "open":
+				order.State = "paid"
+			case event == "paid" && order.State == "expired":
+				refund(order)
+			} // the time-out of a paid order is ignored
+		}
+		if order.State != want {
+			t.Errorf("after %s the order is %s, want %s", events, order.State, want)
+		}
+	}
 }
 
 func TestManualTransaction(t *testing.T) {

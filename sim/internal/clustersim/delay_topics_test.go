@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -27,6 +28,7 @@ func testNewTarget(t *testing.T, recreate bool) {
 			s.newClient().insist(req, new(wire.AlterTopicResponse), s.expect)
 			s.pass(3 * time.Second)
 		}
+		s.within(time.Minute, "the upgrade", func() bool { return !recreate || s.image.Level() >= feature.InvalidClaims })
 		w := &delayTopics{c: s.cluster, client: s.newClient(), target: create("alarms"), other: create("bells")}
 		w.source = create("later", "delay.target=alarms")
 		create("later.invalid")
@@ -41,7 +43,6 @@ func testNewTarget(t *testing.T, recreate bool) {
 			w.source = create("later")
 		}
 		alter("later", "delay.target", "bells")
-		w.client = s.newClient() // it knows the new topic's leader
 		w.send(wire.PartitionID{Topic: w.source}, &w.invalid, 0, "soon")
 		s.pass(10 * time.Second)
 		s.within(0, "the second shard waits", func() bool { return !taken() })

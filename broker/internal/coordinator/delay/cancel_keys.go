@@ -35,6 +35,8 @@ func (c *Coordinator) CancelKeys(req brokerapi.CancelInShardRequest, done func(b
 		sum, err := addUp(responses, len(req.Keys)), cmp.Or(errs...)
 		if code := wire.CodeOf(err); err != nil && (code.Retriable() || !code.Definite()) {
 			err = wire.Errorf(wire.CodeCoordinatorUnavailable, "%v", err)
+		} else if err != nil && sum.Cancelled > 0 && req.Txn.TxnID == "" {
+			err = wire.Errorf(wire.CodeInternal, "%d records were cancelled, but not all: %v", sum.Cancelled, err) // a refusal promises no effect
 		}
 		if err == nil && req.Via == "" && !sum.More {
 			c.countMisses(sum.Found)

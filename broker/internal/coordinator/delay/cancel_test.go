@@ -161,3 +161,16 @@ func TestFailoversNeitherHastenNorPostponeErasure(t *testing.T) {
 		}
 	}
 }
+
+func TestDistantPagesAreMergedInTime(t *testing.T) {
+	r := newRig(t)
+	for range 2 * mergeWidth {
+		r.schedule(wire.CodeOK, 0, wire.Record{Value: make([]byte, pageBytes/3)}, 3_600_000, 3_601_000)
+	}
+	for _, wantMerged := range []bool{false, true} {
+		r.Advance(28 * time.Minute)
+		if merged := r.ReadBytes > 0; merged != wantMerged {
+			t.Errorf("after %v, the pages were merged: %v", r.Now().Mono, merged)
+		}
+	}
+}

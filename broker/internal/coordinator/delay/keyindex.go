@@ -13,11 +13,12 @@ type keyHash uint32
 
 const (
 	bucketBits      = 14
+	chunkBits       = 7 // buckets are allocated in chunks
 	fingerprintBits = 12
 	slotBits        = 32 - fingerprintBits // room for four times maxPages
 	slotMask        = 1<<slotBits - 1
 
-	// A sweep begins with so many retired slots, or with minStale items of theirs that are a fifth of all.
+	// A sweep begins with so many retired slots, or with minStale items of theirs that are a ninth of all.
 	maxRetired = maxPages / 2
 	minStale   = 4096
 )
@@ -34,18 +35,27 @@ func (h keyHash) bucket() uint32 { return uint32(h) >> fingerprintBits }
 
 func (h keyHash) item(slot int32) uint32 { return uint32(h)<<slotBits | uint32(slot) }
 
-// A keyIndex finds the pages that may hold a key, in four bytes for each key of each page. It is built
+// A keyIndex finds the pages that may hold a key, in four bytes for each record. It is built
 // from the pages and not stored. The zero value is empty.
 //
 // A follower deletes a page without reading it, so its items stay until a sweep, and its slot until after that.
 type keyIndex struct {
-	buckets     map[uint32][]uint32 // each item is a fingerprint and a slot
-	slots       []*page             // nil if not in use
-	live, stale int                 // items
+	chunks      [1 << (bucketBits - chunkBits)]*[1 << chunkBits][]uint32 // of buckets; each item is a fingerprint and a slot
+	recent      [64]keyHash                                              // of the page that is being added, plus one
+	slots       []*page                                                  // nil if not in use
+	live, stale int                                                      // items
 
 	free, retired []int32
 	sweeping      []int32 // the slots that the sweep under way will free
 	swept         uint32  // buckets
+}
+
+func (x *keyIndex) bucket(n uint32) *[]uint32 {
+	chunk := &x.chunks[n>>chunkBits]
+	if *chunk == nil {
+		*chunk = new([1 << chunkBits][]uint32)
+	}
+	return &(*chunk)[n%(1<<chunkBits)]
 }
 
 // add must be called for all entries of a page before any of another.
@@ -57,18 +67,19 @@ func (x *keyIndex) add(p *page, e entry) {
 	if p.keys == 0 {
 		p.slot = x.takeSlot()
 		x.slots[p.slot] = p
+		clear(x.recent[:])
 	}
 	h := hashKey(p.target.id.Topic, key)
-	items := x.buckets[h.bucket()]
-	for i := len(items) - 1; i >= 0 && int32(items[i]&slotMask) == p.slot; i-- {
-		if items[i] == h.item(p.slot) {
-			return
-		}
+	recent := &x.recent[int(h)%len(x.recent)]
+	if *recent == h+1 {
+		return
 	}
-	if len(items) == cap(items) {
-		items = withRoom(items)
+	*recent = h + 1
+	items := x.bucket(h.bucket())
+	if len(*items) == cap(*items) {
+		*items = withRoom(*items)
 	}
-	x.buckets[h.bucket()] = append(items, h.item(p.slot))
+	*items = append(*items, h.item(p.slot))
 	p.keys++
 	x.live++
 }
@@ -86,21 +97,18 @@ func (x *keyIndex) takeSlot() (slot int32) {
 	if len(x.slots) > slotMask {
 		panic(fmt.Sprintf("BUG: %d slots of a key index are taken, %d by deleted pages", len(x.slots), len(x.retired)+len(x.sweeping)))
 	}
-	if x.buckets == nil {
-		x.buckets = map[uint32][]uint32{}
-	}
 	x.slots = append(x.slots, nil)
 	return int32(len(x.slots) - 1)
 }
 
 // find returns a new list. Its pages may be in any state, and of any topic.
 func (x *keyIndex) find(h keyHash) (pages []*page) {
-	for _, item := range x.buckets[h.bucket()] {
+	for _, item := range *x.bucket(h.bucket()) {
 		if item&^slotMask == h.item(0) && x.slots[item&slotMask] != nil {
 			pages = append(pages, x.slots[item&slotMask])
 		}
 	}
-	return pages
+	return slices.Compact(pages)
 }
 
 // prune ends the finding of some pages under a hash.
@@ -111,13 +119,10 @@ func (x *keyIndex) prune(h keyHash, pages map[*page]bool) {
 }
 
 func (x *keyIndex) filter(bucket uint32, drop func(item uint32) bool) {
-	switch items := slices.DeleteFunc(x.buckets[bucket], drop); {
-	case len(items) == 0:
-		delete(x.buckets, bucket)
-	case cap(items) > 2*len(items)+8:
-		x.buckets[bucket] = withRoom(items)
-	default:
-		x.buckets[bucket] = items
+	items := x.bucket(bucket)
+	*items = slices.DeleteFunc(*items, drop)
+	if cap(*items) > len(*items)*3/2+8 {
+		*items = withRoom(*items)
 	}
 }
 
@@ -133,11 +138,11 @@ func (x *keyIndex) remove(p *page) {
 		*x = keyIndex{}
 		return
 	}
-	if x.sweeping == nil && (x.stale >= max(x.live/4, minStale) || len(x.retired) >= maxRetired) {
+	if x.sweeping == nil && (x.stale >= max(x.live/8, minStale) || len(x.retired) >= maxRetired) {
 		x.sweeping, x.retired, x.stale, x.swept = x.retired, nil, 0, 0
 	}
-	for budget := 32*n + 1024; x.sweeping != nil && budget > 0; {
-		budget -= len(x.buckets[x.swept]) + 1
+	for budget := 64*n + 1024; x.sweeping != nil && budget > 0; {
+		budget -= len(*x.bucket(x.swept)) + 1
 		x.filter(x.swept, func(item uint32) bool { return x.slots[item&slotMask] == nil })
 		x.swept++
 		if x.swept == 1<<bucketBits {

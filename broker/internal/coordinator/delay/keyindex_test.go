@@ -27,8 +27,8 @@ func TestKeyIndexLevelsOff(t *testing.T) {
 		}
 	}
 	items, candidates := 0, 0
-	for _, bucket := range x.buckets {
-		items += len(bucket)
+	for n := range uint32(1 << bucketBits) {
+		items += len(*x.bucket(n))
 	}
 	for _, p := range live {
 		for n := range keys {

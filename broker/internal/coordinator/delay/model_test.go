@@ -285,7 +285,7 @@ func runModel(t testing.TB, seed uint64) {
 	}
 	m.pass(5 * time.Minute)
 	m.inspect(func(x *machine) {
-		left := len(m.records) + len(x.pages) + len(x.index.buckets) + len(x.cancels.byProducer) + len(x.rewriter.holed) + len(x.sizes.bytes) + int(x.cachedBytes)
+		left := len(m.records) + len(x.pages) + len(x.index.slots) + len(x.cancels.byProducer) + len(x.rewriter.holed) + len(x.sizes.bytes) + int(x.cachedBytes)
 		for _, t := range x.targets {
 			left += len(t.windows) + len(t.tiers) + len(t.cancelling)
 		}

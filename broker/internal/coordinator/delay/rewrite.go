@@ -13,6 +13,8 @@ const (
 	finalTier  = 3  // the size class of a page that is at least half full
 	// A full page of a lower level is read at most once for each of its few due times.
 	minMergeLevel = 2
+	// Full pages are merged from this long before the window that precedes theirs. Many are cancelled by then.
+	mergeLead = 10 * time.Minute
 
 	// rewriteBytes ends a step of a rewriter. A release may have to wait for its commit.
 	rewriteBytes      = 256 << 10
@@ -52,7 +54,7 @@ func (t *target) addToTier(p *page) {
 		return
 	}
 	p.mergeable, t.tiers[key] = true, append(t.tiers[key], p)
-	if len(t.tiers[key]) == mergeWidth && !slices.Contains(t.full, key) {
+	if len(t.tiers[key]) == mergeWidth {
 		t.full = append(t.full, key)
 	}
 }
@@ -66,8 +68,11 @@ func (t *target) removeFromTier(p *page) {
 	i := slices.Index(pages, p)
 	copy(pages[1:], pages[:i]) // the oldest usually go first
 	pages[0], p.mergeable, t.tiers[key] = nil, false, pages[1:]
-	if len(pages) == 1 {
+	switch len(pages) {
+	case 1:
 		delete(t.tiers, key)
+	case mergeWidth:
+		t.full = slices.DeleteFunc(t.full, func(other tierKey) bool { return other == key })
 	}
 }
 
@@ -88,10 +93,19 @@ type holedPage struct {
 
 // merge sees to it that the full tiers of a target are merged.
 func (r *rewriter) merge(t *target) {
-	if len(t.full) > 0 && !t.merging {
+	if !t.merging && r.dueTier(t) >= 0 {
 		t.merging, r.merging = true, append(r.merging, t)
 		r.wake()
 	}
+}
+
+// dueTier returns an index of t.full, or -1.
+func (r *rewriter) dueTier(t *target) int {
+	if len(t.full) == 0 {
+		return -1
+	}
+	soon := r.m.c.Now().Wall + mergeLead.Milliseconds()
+	return slices.IndexFunc(t.full, func(key tierKey) bool { return key.window.number-1 <= soon>>(key.window.level*levelBits) })
 }
 
 // eraseLater follows a page's first hole, which is so old.
@@ -155,16 +169,12 @@ func (r *rewriter) eraseNext() int {
 func (r *rewriter) mergeNext() int {
 	t := r.merging[0]
 	t.merging, r.merging = false, r.merging[1:]
-	if r.m.frozen(t.id) == errMirrored { // see Count.Boundary
+	i := r.dueTier(t)
+	if i < 0 || r.m.frozen(t.id) == errMirrored { // see Count.Boundary
 		return 0
 	}
 	defer r.merge(t)
-	pages := t.tiers[t.full[0]]
-	if len(pages) < mergeWidth {
-		t.full = t.full[1:]
-		return 0
-	}
-	return r.replace(slices.Clone(pages[:mergeWidth]))
+	return r.replace(slices.Clone(t.tiers[t.full[i]][:mergeWidth]))
 }
 
 // replace stores the pending records of one writer's pages again.
