@@ -23,7 +23,7 @@ const (
 // expected offset, fetches, seeks and overviews. It checks that
 //   - an acknowledged append is at its expected offset, once, and no append is anywhere else;
 //   - an append or seek that is reported to have had no effect has none;
-//   - an acknowledged seek holds, unless one with an unknown outcome overtakes it.
+//   - an acknowledged seek holds, unless one with an unknown outcome overtakes it or an unclean election loses it.
 //
 // The HTTP handlers need goroutines, so httpRequest takes their place, and
 // TestHTTPAppendsUnderFaults in package broker covers them. The receiving side is the real one.
@@ -295,8 +295,15 @@ func (w *httpScripts) checkOffset(done func()) {
 	w.router.askShard(coord.GroupsTopic, scriptedGroup, &wire.OffsetFetchRequest{Group: scriptedGroup, Partitions: []wire.PartitionID{w.id}}, resp, func(err error) {
 		if done(); err != nil {
 			w.c.expect(err)
-		} else if n := counterIn(w.c, resp.Offsets[0]); n != w.sought && (n < 0 || w.seeks[n] != wire.CodeTimeout) {
+		} else if n := counterIn(w.c, resp.Offsets[0]); !w.mayHold(n) {
 			w.c.Violate("the group %s is at offset %d, but its last seek was to %d", scriptedGroup, n, w.sought)
 		}
 	})
+}
+
+// mayHold reports whether the group may end at the offset of seek n, or without one if that is -1.
+func (w *httpScripts) mayHold(n wire.Offset) bool {
+	c := w.c
+	unclean := c.faults.forfeited == coord.GroupsTopic && len(c.losses.elections[c.shardOf(coord.GroupsTopic, scriptedGroup)]) > 0
+	return n == w.sought || n >= 0 && w.seeks[n] == wire.CodeTimeout || unclean && (n < 0 || w.seeks[n] == wire.CodeOK)
 }

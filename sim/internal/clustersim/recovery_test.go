@@ -221,3 +221,35 @@ func TestLastReplicaWithDamagedTailHandsOver(t *testing.T) {
 		s.settle(30*time.Second, s.unsettled)
 	})
 }
+
+func TestSeekReturnsOnlyAfterAnUncleanElection(t *testing.T) {
+	quiet(t, nil, func(s scenario) {
+		w := newHTTPScripts(s.cluster).(*httpScripts)
+		w.id = s.producer.id
+		s.await("the coordinators", func(done func()) { w.router.createCoordinators([]wire.CoordinatorKind{wire.GroupCoordinator}, done) })
+		seek := func() wire.Offset {
+			last := w.sought
+			s.within(time.Minute, "a seek", func() bool {
+				if w.sought == last {
+					w.seek()
+				}
+				return w.sought != last
+			})
+			return w.sought
+		}
+		first := seek()
+		s.faults.forfeited = coord.GroupsTopic
+		s.node(1).crash(false)
+		s.pass(3 * time.Second)
+		seek()
+		s.within(0, "the second seek must hold", func() bool { return !w.mayHold(first) })
+		s.node(2).crash(false)
+		s.faults.loseTopic(s.node(3), coord.GroupsTopic)
+		s.node(1).start()
+		s.node(3).start()
+		s.faults.electUnclean(s.newClient())
+		s.within(time.Minute, "the loss is reported", func() bool { return w.mayHold(first) })
+		s.node(2).start()
+		s.await("the offset", w.checkOffset)
+	})
+}
