@@ -212,6 +212,7 @@ func (w *backups) restore(b takenBackup) {
 	if w.encrypted {
 		site.configure = append(site.configure, site.encrypt)
 	}
+	site.minLevel = int(w.c.image.Level())
 	resumed := &bank{c: site, client: site.newClient(), topic: w.bank.topic, delayed: w.bank.delayed, ready: true}
 	site.play(func() {
 		size := []int{1, 1, 3, 3, 4}[site.Rand("restore").IntN(5)]

@@ -138,7 +138,7 @@ func restoreShares(c *cluster) {
 	w.stopMembers((*shareMember).crash)
 
 	site := newCluster(c.Seed, nil)
-	site.World = c.World
+	site.World, site.minLevel = c.World, int(c.image.Level())
 	site.listenForKafka()
 	site.configure = append(site.configure, func(config *broker.Config, env *broker.Env) {
 		config.BackupRoot, env.TierFS, env.Log = backupURL, store, site.Logger("restored "+config.Listen+" ")

@@ -14,7 +14,7 @@ const previousLevel = feature.PeerMessages - 1
 
 // maybeFoundOlder founds some clusters at previousLevel, and upgrades them while the workloads run.
 func (c *cluster) maybeFoundOlder() {
-	if !c.OneIn("plan upgrade", 6) {
+	if !c.OneIn("plan upgrade", 6) || c.minLevel > previousLevel {
 		return
 	}
 	c.configure = append(c.configure, func(_ *broker.Config, env *broker.Env) { env.Level = previousLevel })
