@@ -33,7 +33,7 @@ func listDelaysByKey(ctx context.Context, f *flags, c *client.Client, topic, key
 	}
 	err := f.print(all, formatDelays(all))
 	if staged > 0 {
-		fmt.Fprintf(notes, "open transactions hold %d of them, which cannot be cancelled yet\n", staged)
+		fmt.Fprintf(notes, "open transactions hold %d of them\n", staged)
 	}
 	if len(all) == limit {
 		fmt.Fprintln(notes, "the key may have more records; see -n")

@@ -1,6 +1,7 @@
 package clustertime
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -50,7 +51,7 @@ func (s *steps) note(mono time.Duration, machine, wall int64) {
 // Once a broker uses the median, the others follow, so that the cluster has one time.
 func (s *steps) waits(mono time.Duration, t *tally, wall int64) bool {
 	median := t.median()
-	return mono < s.waitUntil && distance(median, s.origin+mono.Milliseconds()) <= minGapMillis && !t.inUse(median) &&
+	return mono < s.waitUntil && distance(median, wall) > minGapMillis && !t.inUse(median) &&
 		slices.ContainsFunc(t.machines, func(at int64) bool { return distance(at, wall) <= minGapMillis/2 })
 }
 
@@ -72,6 +73,7 @@ func (s *steps) update(now mem.Now, t *tally, before, wall int64) {
 	s.lead = 0
 	if lead := t.median() - wall; lead > toleranceMillis && (len(t.machines) > 1 || s.unheard) {
 		s.lead = lead
+		s.since = cmp.Or(s.since, wall-sampleLifetime.Milliseconds()) // missed heartbeats may have hidden the step
 	}
 	if s.lead == 0 && now.Mono >= s.nextDoubt {
 		s.since = 0

@@ -215,3 +215,18 @@ func TestWrongStepAgesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestMajorityWaitOutlastsOtherEvents(t *testing.T) {
+	r := newSystemRig(t, 3)
+	r.set(night, r.machines[0])
+	r.run(time.Second)
+	r.set(2*night, r.machines[1])
+	r.run(2 * time.Minute)
+	r.wantTrueTime("after two different steps")
+	r.pass(2 * sampleLifetime) // without heartbeats
+	for _, m := range r.machines {
+		m.agreement.steps.since = 0 // as a tally without the others leaves it
+	}
+	r.run(time.Second)
+	r.wantStart("after missed heartbeats", r.wall(), night)
+}

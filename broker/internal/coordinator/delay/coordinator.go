@@ -104,11 +104,12 @@ func (c *Coordinator) delayLead(accepted int64) (int64, error) {
 	if c.config.DelayStart == nil {
 		return 0, nil
 	}
-	start, known := c.config.DelayStart(min(accepted, c.config.Shards.Now().Wall))
+	accepted = min(accepted, c.config.Shards.Now().Wall) // another broker may have taken the step already
+	start, known := c.config.DelayStart(accepted)
 	if !known {
 		return 0, errClockStep
 	}
-	return max(start-accepted, 0), nil
+	return start - accepted, nil
 }
 
 // Refresh follows a change of the metadata.

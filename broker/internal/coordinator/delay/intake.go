@@ -71,12 +71,13 @@ type intake struct {
 	retryAt    time.Duration
 	voiding    voiding
 
-	forwarding   bool // its tombstones are on their way to other shards
-	forwarded    forwarding
-	takenUntil   int64         // the append time of the last record that was taken
-	awaitedUntil time.Duration // by the target's records that are due later than that
-	writer       Writer        // as of the last step
-	refused      bool          // its records wait for a right, or for a frozen target
+	forwarding    bool // its tombstones are on their way to other shards
+	forwardFailed bool // at the last attempt
+	forwarded     forwarding
+	takenUntil    int64         // the append time of the last record that was taken
+	awaitedUntil  time.Duration // by the target's records that are due later than that
+	writer        Writer        // as of the last step
+	refused       bool          // its records wait for a right, or for a frozen target
 
 	lag       int64 // offsets below the last stable one that are not taken
 	blocked   error

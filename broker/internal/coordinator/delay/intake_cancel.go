@@ -17,6 +17,9 @@ import (
 // maxIntakeSilence is for how long due records wait for an intake that is behind and makes no progress.
 const maxIntakeSilence = time.Second
 
+// maxForwardWait is for how long they wait while another shard fails to take its tombstones.
+const maxForwardWait = 10 * time.Second
+
 // errUnfinished ends a step that is fetched again once its cancellations have advanced.
 var errUnfinished = errors.New("cancellations are under way")
 
@@ -98,7 +101,7 @@ func (s *intakes) forward(in *intake, until wire.Offset, req brokerapi.CancelInS
 	s.m.c.CancelKeys(req, func(resp brokerapi.CancelInShardResponse, err error) {
 		s.m.shard.Post(func() {
 			now := s.m.shard.Now().Mono
-			in.forwarding = false
+			in.forwarding, in.forwardFailed = false, err != nil
 			in.setBlocked(err, now)
 			s.setBehind(in, true)
 			if err != nil {
@@ -132,7 +135,8 @@ func (s *intakes) mayCancel(in *intake, p *page) bool {
 	if in.refused && s.m.c.config.Authorize(in.writer, in.Target) == nil {
 		in.refused, in.awaitedUntil = false, now+maxIntakeSilence
 	}
-	return in.forwarding || now < in.awaitedUntil
+	stuck := in.blocked != nil && in.forwardFailed && now-in.blockedAt > maxForwardWait
+	return !stuck && (in.forwarding || now < in.awaitedUntil)
 }
 
 // setBehind says whether in has records to take after in.takenUntil.

@@ -146,9 +146,11 @@ func TestRelativeDelaysCountFromAComingStep(t *testing.T) {
 	r.fetch()
 	r.Advance(time.Second)
 	r.lead = 8 * time.Hour
+	r.produce(timeout("b", "stamped by the new time", 60_000))
+	r.topic.batches[1].Stamp(1, 0, r.now().Wall+r.lead.Milliseconds(), false)
 	r.takeAll()
 	r.add(0, "native", time.Minute)
 	r.step, r.lead = r.lead, 0
 	r.wantAfter(58*time.Second, 0)
-	r.wantAfter(3*time.Second, 0, "header", "native")
+	r.wantAfter(3*time.Second, 0, "header", "stamped by the new time", "native")
 }

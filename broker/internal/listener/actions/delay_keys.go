@@ -3,7 +3,6 @@ package actions
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/internal/feature"
@@ -52,6 +51,6 @@ func previewCancelKey(r *request, p *plan, topic string, key []byte) error {
 	if len(matches) == limit {
 		p.warnings = append(p.warnings, fmt.Sprintf("Only the first %d were counted.", limit))
 	}
-	p.result["cancelled"] = len(slices.DeleteFunc(matches, func(m wire.DelayMatch) bool { return m.Staged }))
+	p.result["cancelled"] = len(matches)
 	return err
 }
