@@ -103,11 +103,12 @@ func (w *delayTopics) cancelDistant() {
 	}
 	id := wire.PartitionID{Topic: w.source, Partition: c.Rand("tombstones").Int32N(delayPartitions)}
 	distant, key := w.valid.Add(0)
-	w.valid.Set(distant, ledger.Cancelled)
-	delayed := func(value []byte, by string) wire.Record {
-		return wire.Record{Key: key, Value: value, Headers: []wire.Header{{Key: []byte("deliver-at"), Value: []byte(by)}}}
+	if !c.standalone() { // a lone clock can jump past the due time before the tombstone
+		w.valid.Set(distant, ledger.Cancelled)
 	}
-	in := func(d time.Duration) string { return time.UnixMilli(c.Now.Wall).Add(d).UTC().Format(time.RFC3339Nano) }
+	delayed := func(value []byte, header, when string) wire.Record {
+		return wire.Record{Key: key, Value: value, Headers: []wire.Header{{Key: []byte(header), Value: []byte(when)}}}
+	}
 	var write func(rec wire.Record, then func())
 	write = func(rec wire.Record, then func()) {
 		w.produce(id, rec, func(acknowledged bool) {
@@ -118,11 +119,11 @@ func (w *delayTopics) cancelDistant() {
 			}
 		})
 	}
-	write(delayed(key, in(200*24*time.Hour)), func() {
+	write(delayed(key, "delay", "200d"), func() {
 		write(wire.Record{Key: key}, func() {
 			c.Count("tombstone of a delayed record")
 			n, value := w.valid.Add(0)
-			write(delayed(value, in(time.Second)), func() { w.valid.Set(n, ledger.Scheduled) })
+			write(delayed(value, "deliver-at", time.UnixMilli(c.Now.Wall+1000).UTC().Format(time.RFC3339Nano)), func() { w.valid.Set(n, ledger.Scheduled) })
 		})
 	})
 }
