@@ -218,4 +218,8 @@ const (
 
 	// A delay shard claims the partition for bad records too, since that can outlive its delay topic.
 	InvalidClaims = 5
+
+	// Queues have share.order=strict and unlimited deliveries. Their states have an extension, whose
+	// table of parked keys is a record of its own in @groups.
+	StrictQueues = 5
 )

@@ -106,12 +106,14 @@ func (*LoadSharesResponse) API() API { return APILoadShares }
 // AppendTo implements Message.
 func (m *LoadSharesResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = appendSlice(dst, m.Results)
+	dst = Append32(dst, m.Leaders)
 	return dst
 }
 
 // Decode implements Message.
 func (m *LoadSharesResponse) Decode(r *Reader, v Version) {
 	m.Results = readSlice(r, m.Results)
+	m.Leaders = r.I32()
 }
 
 func (*ShareResult) least() int { return 19 }
@@ -180,12 +182,14 @@ func (*SaveSharesResponse) API() API { return APISaveShares }
 // AppendTo implements Message.
 func (m *SaveSharesResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = appendSlice(dst, m.Results)
+	dst = Append32(dst, m.Leaders)
 	return dst
 }
 
 // Decode implements Message.
 func (m *SaveSharesResponse) Decode(r *Reader, v Version) {
 	m.Results = readSlice(r, m.Results)
+	m.Leaders = r.I32()
 }
 
 // API implements Message.

@@ -40,11 +40,15 @@ type ShareState struct {
 // A LoadSharesResponse has one result per partition, in the order of the request.
 type LoadSharesResponse struct {
 	Results []ShareResult `json:"results"`
+	// Leaders is the most brokers that one member may be fetching from; 0: unknown.
+	Leaders int32 `json:"-"`
 }
 
 // A SaveSharesResponse has one result per state, in the order of the request. In a transaction it has none.
 type SaveSharesResponse struct {
 	Results []ShareResult `json:"results"`
+	// Leaders is the most brokers that one member may be fetching from; 0: unknown.
+	Leaders int32 `json:"-"`
 }
 
 // A ShareResult is the outcome for one partition. CONFLICT says that the token is no longer valid.

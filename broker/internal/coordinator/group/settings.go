@@ -64,7 +64,10 @@ func DecodeSettings(item coord.Item) Settings {
 
 // Level returns the feature level from which s can be stored.
 func (s Settings) Level() coord.Level {
-	if len(s.share) > 0 {
+	switch {
+	case s.strict() || s.share[deliveriesSetting] != "" && s.Share().MaxDeliveries == 0:
+		return feature.StrictQueues
+	case len(s.share) > 0:
 		return feature.ShareGroups
 	}
 	return feature.GroupSettings
@@ -80,7 +83,7 @@ func (s Settings) Effective() Settings {
 func (s Settings) Share() (share ShareSettings) {
 	for _, row := range shareSettings {
 		if value, set := s.share[row.name]; !set || row.parse(&share, value) != nil { // a mirror may bring any value
-			_ = row.parse(&share, row.byDefault)
+			_ = row.parse(&share, s.defaultOf(row))
 		}
 	}
 	return share
@@ -110,7 +113,7 @@ func (s Settings) List() []Setting {
 	}
 	for _, row := range shareSettings {
 		value, own := s.share[row.name]
-		all = append(all, Setting{row.name, cmp.Or(value, row.byDefault), row.kind, own})
+		all = append(all, Setting{row.name, cmp.Or(value, s.defaultOf(row)), row.kind, own})
 	}
 	return all
 }
@@ -166,7 +169,12 @@ func (s *Settings) setShare(row shareSetting, value *string) error {
 		if len(text) > maxSettingBytes {
 			return fmt.Errorf("want at most %d bytes", maxSettingBytes)
 		}
-		if err := row.parse(new(ShareSettings), text); err != nil {
+		var parsed ShareSettings
+		err := row.parse(&parsed, text)
+		if err == nil && row.name == backoffSetting {
+			text, err = plainBackoff(text, parsed.Backoff)
+		}
+		if err != nil {
 			return err
 		}
 		share[row.name] = text
@@ -200,7 +208,7 @@ func (s Settings) Diff(old Settings) iter.Seq2[Setting, Setting] {
 	return func(yield func(from, to Setting) bool) {
 		before := old.List()
 		for i, after := range s.List() {
-			if after != before[i] && !yield(before[i], after) {
+			if after != before[i] && (after.Own || before[i].Own) && !yield(before[i], after) {
 				return
 			}
 		}
@@ -220,8 +228,11 @@ func DescribeChange(image *coord.Image, op coord.Op) string {
 func (s Settings) Change(image *coord.Image, group string) (coord.Op, error) {
 	op, err := s.Store(group)
 	what := "group settings"
-	if len(s.share) > 0 {
+	switch s.Level() {
+	case feature.ShareGroups:
 		what = "the settings of share groups"
+	case feature.StrictQueues:
+		what = "strict order and unlimited deliveries"
 	}
 	return op, cmp.Or(wire.CheckGroupName(group), err, image.Require(s.Level(), what))
 }
@@ -234,6 +245,9 @@ func (s Settings) Store(group string) (coord.Op, error) {
 	}
 	if e := s.Share(); e.Interval >= e.Session {
 		return coord.Op{}, wire.Errorf(wire.CodeInvalidSetting, format, shareIntervalSetting, e.Interval, shareSessionSetting, e.Session)
+	}
+	if e := s.Share(); e.Strict && !e.DeadLetters {
+		return coord.Op{}, wire.Errorf(wire.CodeInvalidSetting, "share.order=strict needs share.dead.letters=true, since a key waits behind its dead letter")
 	}
 	op := coord.Op{Table: SettingsTable, Key: group, Expect: s.version, Delete: s.Session == 0 && s.Interval == 0 && len(s.share) == 0}
 	if op.Delete {

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"regexp"
@@ -16,11 +17,12 @@ import (
 type ShareSettings struct {
 	Session, Interval time.Duration
 	Lock              time.Duration
-	MaxDeliveries     int16
-	MaxRecords        int // unfinished ones in memory, per partition
+	MaxDeliveries     int16 // 0: no limit
+	MaxRecords        int   // unfinished ones in memory, per partition
 	ReadCommitted     bool
 	Renew             bool
 	ByKey             bool
+	Strict            bool // with ByKey: a key also waits behind its dead letter
 	DeadLetters       bool
 	Backoff           []time.Duration // after the first release, the second and so on; the last repeats
 
@@ -33,6 +35,9 @@ type ShareSettings struct {
 const (
 	shareSessionSetting  = "share.session.timeout.ms"
 	shareIntervalSetting = "share.heartbeat.interval.ms"
+	orderSetting         = "share.order"
+	backoffSetting       = "share.backoff.ms"
+	deliveriesSetting    = "share.delivery.count.limit"
 
 	maxBackoff      = 24 * time.Hour
 	maxBackoffSteps = 32
@@ -54,12 +59,12 @@ var shareSettings = []shareSetting{
 		return parseChoice(new(bool), v, "false", "true")
 	}},
 	{"share.auto.offset.reset", "latest", kafkaconfig.String, parseReset},
-	{"share.backoff.ms", "0", kafkaconfig.List, parseBackoff},
+	{backoffSetting, "0", kafkaconfig.List, parseBackoff},
 	{"share.dead.letters", "true", kafkaconfig.Boolean, func(s *ShareSettings, v string) error {
 		return parseChoice(&s.DeadLetters, v, "false", "true")
 	}},
-	{"share.delivery.count.limit", "5", kafkaconfig.Int, func(s *ShareSettings, v string) error {
-		return parseNumber(&s.MaxDeliveries, v, 1, math.MaxInt16)
+	{deliveriesSetting, "5", kafkaconfig.Int, func(s *ShareSettings, v string) error {
+		return parseNumber(&s.MaxDeliveries, v, 0, math.MaxInt16)
 	}},
 	{shareIntervalSetting, "5000", kafkaconfig.Int, func(s *ShareSettings, v string) error {
 		return parseMillis(&s.Interval, v, minHeartbeatInterval, maxSessionTimeout)
@@ -67,9 +72,7 @@ var shareSettings = []shareSetting{
 	{"share.isolation.level", "read_uncommitted", kafkaconfig.String, func(s *ShareSettings, v string) error {
 		return parseChoice(&s.ReadCommitted, v, "read_uncommitted", "read_committed")
 	}},
-	{"share.order", "none", kafkaconfig.String, func(s *ShareSettings, v string) error {
-		return parseChoice(&s.ByKey, v, "none", "key")
-	}},
+	{orderSetting, "none", kafkaconfig.String, parseOrder},
 	{"share.partition.max.record.locks", "2000", kafkaconfig.Int, func(s *ShareSettings, v string) error {
 		return parseNumber(&s.MaxRecords, v, 100, state.MaxRecords)
 	}},
@@ -82,6 +85,32 @@ var shareSettings = []shareSetting{
 	{shareSessionSetting, "45000", kafkaconfig.Int, func(s *ShareSettings, v string) error {
 		return parseMillis(&s.Session, v, minSessionTimeout, maxSessionTimeout)
 	}},
+}
+
+// strictDefaults replace those of shareSettings under share.order=strict.
+var strictDefaults = map[string]string{
+	"share.auto.offset.reset": "earliest",
+	"share.isolation.level":   "read_committed",
+	backoffSetting:            "100,500,1000,2000,5000,10000,30000",
+	deliveriesSetting:         "0",
+}
+
+func (s Settings) strict() bool { return strings.EqualFold(s.share[orderSetting], "strict") }
+
+func (s Settings) defaultOf(row shareSetting) string {
+	if value, differs := strictDefaults[row.name]; differs && s.strict() {
+		return value
+	}
+	return row.byDefault
+}
+
+func parseOrder(s *ShareSettings, value string) error {
+	s.Strict = strings.EqualFold(value, "strict")
+	s.ByKey = s.Strict || strings.EqualFold(value, "key")
+	if !s.ByKey && !strings.EqualFold(value, "none") {
+		return errors.New("want none, key or strict")
+	}
+	return nil
 }
 
 func parseNumber[N int | int16 | int64](field *N, value string, least, most N) error {
@@ -111,11 +140,34 @@ func parseBackoff(s *ShareSettings, value string) error {
 	steps := strings.SplitN(value, ",", maxBackoffSteps+1)
 	s.Backoff = make([]time.Duration, len(steps))
 	for i, step := range steps {
-		if err := parseMillis(&s.Backoff[i], strings.TrimSpace(step), 0, maxBackoff); err != nil || i == maxBackoffSteps {
-			return fmt.Errorf("want up to %d waits of 0 to %d, separated by commas", maxBackoffSteps, maxBackoff.Milliseconds())
+		step = strings.TrimSpace(step)
+		if d, err := time.ParseDuration(step); err == nil && d%time.Millisecond == 0 {
+			step = fmt.Sprint(d.Milliseconds())
+		}
+		if err := parseMillis(&s.Backoff[i], step, 0, maxBackoff); err != nil || i == maxBackoffSteps {
+			return fmt.Errorf("want up to %d waits of 0 to %d, separated by commas, or with units as in 1s,30s", maxBackoffSteps, maxBackoff.Milliseconds())
 		}
 	}
 	return nil
+}
+
+// digitGroup matches what follows a thousands separator and is no plausible wait of its own.
+var digitGroup = regexp.MustCompile(`\d,\s*0\d\d(\D|$)`)
+
+// plainBackoff returns a valid share.backoff.ms in milliseconds, which every release reads.
+// Only new values are checked for thousands separators: a stored one keeps its meaning.
+func plainBackoff(value string, waits []time.Duration) (string, error) {
+	if digitGroup.MatchString(value) {
+		return "", errors.New("a comma separates waits, not thousands; write 30000, or with units 1s,30s")
+	}
+	if !strings.ContainsAny(value, "hms") {
+		return value, nil
+	}
+	steps := make([]string, len(waits))
+	for i, wait := range waits {
+		steps[i] = fmt.Sprint(wait.Milliseconds())
+	}
+	return strings.Join(steps, ","), nil
 }
 
 // isoDuration matches the durations of ISO 8601 that Kafka accepts.

@@ -274,7 +274,9 @@ func (sh shares) resume() {
 	config, now := g.shard.config, g.shard.Now()
 	byLeader := map[wire.NodeID][]wire.PartitionID{}
 	limit := SettingsOf(config.Image(), g.name).Share().MaxDeliveries
-	nearsLetter := func(r state.Run) bool { return r.Kind.Dead() || r.Kind == state.Locked && r.Deliveries >= limit }
+	nearsLetter := func(r state.Run) bool {
+		return r.Kind.Dead() || r.Kind == state.Locked && limit > 0 && r.Deliveries >= limit
+	}
 	for _, id := range sortedIDs(g.offsets) {
 		o := g.offsets[id]
 		if age := now.Wall - o.time; 0 <= age && age < resumeAfter.Milliseconds() {

@@ -106,7 +106,7 @@ func (r *rig) expect(h state.Holder, records int, want string) {
 }
 
 func (r *rig) tryAck(h state.Holder, ackType int8, first, last wire.Offset) error {
-	acks := []Ack{{first, last, []int8{ackType}}}
+	acks := []Ack{{First: first, Last: last, Types: []int8{ackType}}}
 	err := r.q.Check(h, acks)
 	if err == nil {
 		r.q.Apply(acks, r.now.Mono)

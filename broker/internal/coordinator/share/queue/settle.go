@@ -21,6 +21,7 @@ const (
 type Ack struct {
 	First, Last wire.Offset
 	Types       []int8
+	Reason      string // for their dead letters; at most state.MaxReasonBytes
 }
 
 // TypeAt returns the type for one of its offsets.

@@ -11,12 +11,11 @@
 //	count, and for each run: gap, length - 1, deliveries << 3 | kind, and a holder's index or a wait
 //	count, and for each parked key: key u64, from - start, records
 //	lockMillis, unless it is 0
+//
+// From feature.StrictQueues, further sections may follow; see extension.go.
 package state
 
 import (
-	"encoding/base64"
-	"encoding/binary"
-	"math"
 	"slices"
 	"strings"
 
@@ -26,17 +25,24 @@ import (
 const (
 	prefix = "teralog.share.1:"
 
-	// MaxRecords bounds the records in the runs of a State, and MaxParked its parked keys.
+	// MaxRecords bounds the records in the runs of a State.
 	MaxRecords = 4000
-	MaxParked  = 1000
-	// MaxBytes bounds the metadata of such a State.
-	MaxBytes = 256 << 10
+	// MaxParked bounds the parked keys of a State without an extension, and MaxBytes its metadata.
+	MaxParked = 1000
+	MaxBytes  = 256 << 10
+	// MaxExtendedParked and MaxExtendedBytes are the bounds with one.
+	MaxExtendedParked = 1 << 14
+	MaxExtendedBytes  = 4 << 20
+	// MaxReasonBytes bounds the reason of a run.
+	MaxReasonBytes = 1 << 10
+	// MaxFences exceeds the additions of partitions that a topic remembers.
+	MaxFences = 64
 )
 
 // A Kind says what an unfinished record waits for.
 type Kind uint8
 
-// The kinds. The last three wait only to become dead letters.
+// The kinds. Those from Rejected on wait only to become dead letters.
 const (
 	Available Kind = iota
 	BackingOff
@@ -44,6 +50,7 @@ const (
 	Rejected
 	ReleasedLast // its last delivery was released
 	ExpiredLast  // its last delivery was not acknowledged
+	Deleted      // retention or a trim took it from a strict queue
 )
 
 // Dead reports whether the record will not be delivered again.
@@ -63,14 +70,46 @@ type Run struct {
 	Kind       Kind
 	Holder     Holder // if Locked
 	WaitMillis int64  // after State.SavedAt, if BackingOff
+
+	// Key is the hash of the records' key, or 0. It is given where order depends on it although the
+	// log may not be at hand: for dead records of a strict queue, and before the last fence.
+	Key    uint64
+	Reason string // that the worker gave, if dead
 }
 
 // A ParkedKey stands for all records of a key from an offset up to State.Next. They
-// are unfinished, have not been delivered, and are in no run.
+// are unfinished, and are in no run. Only the first may have been delivered.
 type ParkedKey struct {
 	Key     uint64 // its hash
 	From    wire.Offset
-	Records int64 // for the lag; too high after compaction or retention
+	Records int64       // too high after compaction or retention
+	End     wire.Offset // none lies at or after it; 0: unknown
+	Exact   bool        // the last one is at End-1
+
+	// The record at From has had Deliveries, and backs off until State.Clock reaches Due.
+	Deliveries int16
+	Due        int64
+
+	// Waiting says that the key waits behind the dead letter of its record at Origin. That letter,
+	// or a later one of the key, was written at LetterAt in the dead-letter topic.
+	Waiting  bool
+	Noticed  bool // a letter says that records of the waiting key were deleted
+	Origin   wire.Offset
+	LetterAt wire.Offset
+}
+
+// Empty reports whether p is a waiting key with no record behind its letter. Its From means nothing.
+func (p *ParkedKey) Empty() bool { return p.Waiting && p.Records == 0 }
+
+// clip leaves a waiting key waiting, since its letter is in another log.
+func (p *ParkedKey) clip(end wire.Offset) {
+	p.Origin = min(p.Origin, end)
+	switch {
+	case p.From >= end:
+		p.From, p.End, p.Records, p.Exact, p.Deliveries = 0, 0, 0, false, 0
+	case p.End > end:
+		p.End, p.Exact = end, false
+	}
 }
 
 // A State lists the unfinished records below Next. All records from there on are unfinished.
@@ -83,19 +122,47 @@ type State struct {
 	Parked      []ParkedKey
 	// LockMillis is the longest that a lock may last, whatever the group's setting has become.
 	LockMillis int64
+
+	// Clock is the time of the save, in milliseconds, on a clock of the queue that never steps.
+	Clock int64
+	// Fences ascend. The other partitions have no unfinished record of an era below Cleared.
+	Fences  []Fence
+	Cleared Era
+}
+
+// An Era is the time between two additions of partitions, in which a key has one partition.
+// It is 0 at first, and then the number of partitions before the addition that began it.
+type Era int32
+
+// A Fence is the offset at which an era begins in a partition.
+type Fence struct {
+	Era  Era
+	From wire.Offset
+}
+
+// EraAt returns the era of an offset.
+func EraAt(fences []Fence, offset wire.Offset) Era {
+	for _, f := range slices.Backward(fences) {
+		if f.From <= offset {
+			return f.Era
+		}
+	}
+	return 0
 }
 
 // At returns the state of a group that continues at an offset.
 func At(offset wire.Offset) State { return State{Next: offset, OrderedFrom: -1} }
 
-// Start returns the offset below which all records are finished.
+// Start returns the offset below which all records are finished or have dead letters.
 func (s *State) Start() wire.Offset {
 	start := s.Next
 	if len(s.Runs) > 0 {
 		start = s.Runs[0].First
 	}
 	for _, p := range s.Parked {
-		start = min(start, p.From)
+		if !p.Empty() {
+			start = min(start, p.From)
+		}
 	}
 	return start
 }
@@ -122,7 +189,11 @@ func (s *State) Undelivered() int64 {
 // Clip forgets the offsets from end on, because other records will take them.
 func (s *State) Clip(end wire.Offset) {
 	s.Next, s.OrderedFrom = min(s.Next, end), min(s.OrderedFrom, end)
-	s.Parked = slices.DeleteFunc(s.Parked, func(p ParkedKey) bool { return p.From >= end })
+	s.Fences, s.Cleared = slices.DeleteFunc(s.Fences, func(f Fence) bool { return f.From >= end }), 0
+	s.Parked = slices.DeleteFunc(s.Parked, func(p ParkedKey) bool { return p.From >= end && !p.Waiting })
+	for i := range s.Parked {
+		s.Parked[i].clip(end)
+	}
 	s.Runs = slices.DeleteFunc(s.Runs, func(r Run) bool { return r.First >= end })
 	if n := len(s.Runs); n > 0 {
 		last := &s.Runs[n-1]
@@ -144,125 +215,4 @@ func Clip(offset wire.Offset, metadata string, end wire.Offset) (wire.Offset, st
 	}
 	s.Clip(end)
 	return s.Encode()
-}
-
-func appendNumbers(b []byte, numbers ...int64) []byte {
-	for _, n := range numbers {
-		b = binary.AppendUvarint(b, uint64(n))
-	}
-	return b
-}
-
-// Encode returns the offset and the metadata to commit.
-func (s *State) Encode() (wire.Offset, string) {
-	start := s.Start()
-	var holders []byte
-	indexes := map[Holder]int{}
-	runs, end := make([]byte, 0, 4*len(s.Runs)), start
-	for _, r := range s.Runs {
-		runs = appendNumbers(runs, int64(r.First-end), int64(r.Length-1), int64(r.Deliveries)<<3|int64(r.Kind))
-		end = r.First + wire.Offset(r.Length)
-		switch r.Kind {
-		case BackingOff:
-			runs = appendNumbers(runs, r.WaitMillis)
-		case Locked:
-			i, known := indexes[r.Holder]
-			if !known {
-				i = len(indexes)
-				indexes[r.Holder] = i
-				holders = wire.Append64(wire.Append64(holders, r.Holder.Member), r.Holder.Session)
-			}
-			runs = appendNumbers(runs, int64(i))
-		}
-	}
-	b := make([]byte, 0, 32+len(holders)+len(runs))
-	b = appendNumbers(b, int64(start), int64(s.Next-start), int64(s.OrderedFrom+1), s.SavedAt, int64(len(indexes)))
-	b = appendNumbers(append(b, holders...), int64(len(s.Runs)))
-	b = appendNumbers(append(b, runs...), int64(len(s.Parked)))
-	for _, p := range s.Parked {
-		b = appendNumbers(wire.Append64(b, p.Key), int64(p.From-start), p.Records)
-	}
-	if s.LockMillis > 0 {
-		b = appendNumbers(b, s.LockMillis)
-	}
-	return start, prefix + base64.RawStdEncoding.EncodeToString(b)
-}
-
-// Decode undoes Encode. Metadata that is malformed, or was written with another offset,
-// gives the state At the offset, which repeats records but skips none.
-func Decode(offset wire.Offset, metadata string) State {
-	if !Is(metadata) || len(metadata) > MaxBytes {
-		return At(offset)
-	}
-	b, err := base64.RawStdEncoding.DecodeString(metadata[len(prefix):])
-	d := decoder{rest: b}
-	if s := d.state(); err == nil && !d.failed && len(d.rest) == 0 && s.Start() == offset {
-		return s
-	}
-	return At(offset)
-}
-
-type decoder struct {
-	rest   []byte
-	failed bool
-}
-
-// number reads one that is at most limit. After a failure it returns 0.
-func (d *decoder) number(limit int64) int64 {
-	n, size := binary.Uvarint(d.rest)
-	if d.failed = d.failed || size <= 0 || limit < 0 || n > uint64(limit); d.failed {
-		return 0
-	}
-	d.rest = d.rest[size:]
-	return int64(n)
-}
-
-func (d *decoder) fixed() uint64 {
-	if d.failed = d.failed || len(d.rest) < 8; d.failed {
-		return 0
-	}
-	n := binary.LittleEndian.Uint64(d.rest)
-	d.rest = d.rest[8:]
-	return n
-}
-
-// offset reads the distance from one offset to another, which is at most last.
-func (d *decoder) offset(from, last wire.Offset) wire.Offset {
-	return from + wire.Offset(d.number(int64(last-from)))
-}
-
-func (d *decoder) state() (s State) {
-	start := d.offset(0, math.MaxInt64-1)
-	s.Next = d.offset(start, math.MaxInt64-1)
-	s.OrderedFrom, s.SavedAt = d.offset(-1, s.Next), d.number(math.MaxInt64)
-	holders := make([]Holder, d.number(MaxRecords))
-	for i := range holders {
-		holders[i] = Holder{d.fixed(), d.fixed()}
-	}
-	end, left := start, int64(MaxRecords)
-	for n := d.number(MaxRecords); n > 0 && !d.failed; n-- {
-		r := Run{First: d.offset(end, s.Next-1)}
-		r.Length = int32(d.number(min(left, int64(s.Next-r.First))-1) + 1)
-		history := d.number(math.MaxInt16<<3 | 7)
-		r.Deliveries, r.Kind = int16(history>>3), Kind(history&7)
-		switch {
-		case r.Kind == BackingOff:
-			r.WaitMillis = d.number(math.MaxInt32)
-		case r.Kind == Locked:
-			if i := d.number(int64(len(holders)) - 1); !d.failed {
-				r.Holder = holders[i]
-			}
-		case r.Kind > ExpiredLast:
-			d.failed = true
-		}
-		s.Runs = append(s.Runs, r)
-		end, left = r.First+wire.Offset(r.Length), left-int64(r.Length)
-	}
-	for n := d.number(MaxParked); n > 0 && !d.failed; n-- {
-		s.Parked = append(s.Parked, ParkedKey{d.fixed(), d.offset(start, s.Next-1), d.number(1 << 50)})
-	}
-	if len(d.rest) > 0 {
-		s.LockMillis = d.number(math.MaxInt32)
-	}
-	return s
 }
