@@ -50,6 +50,7 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.share.resume", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).ServeResume)},
 	{Name: "peer.share.letters", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).AppendLetters)},
 	{Name: "peer.share.trim", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).TrimRetries)},
+	{Name: "peer.share.offsets", Level: feature.StrictQueues, native: via(groups, groupHandlers.fetchOffsets)},
 	{Name: "peer.txn.init", native: via(txns, txnHandlers.init)},
 	{Name: "peer.txn.end", native: via(txns, txnHandlers.end)},
 

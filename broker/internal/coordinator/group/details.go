@@ -62,6 +62,6 @@ func summarizeShare(st *state.State, maxRecords int, now int64) manageapi.ShareP
 	for _, key := range st.Parked {
 		p.Parked += key.Records
 	}
-	p.WindowFull = listed+len(st.Parked) >= maxRecords
+	p.WindowFull = listed >= min(maxRecords, state.MaxExtendedParked-len(st.Parked))
 	return p
 }

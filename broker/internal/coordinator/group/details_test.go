@@ -38,9 +38,9 @@ func TestSummarizeShare(t *testing.T) {
 	}}
 	want := manageapi.SharePartition{Locked: 5, BackingOff: 4, Parked: 9, ParkedKeys: 2, DeadLettering: 1,
 		MostDeliveries: 4, MostDelivered: 4, BackoffMillis: 300}
-	equal(t, "the summary", summarizeShare(st, 15, 1500), want)
+	equal(t, "the summary", summarizeShare(st, 13, 1500), want)
 	want.WindowFull = true
-	equal(t, "the summary", summarizeShare(st, 14, 1500), want)
+	equal(t, "the summary", summarizeShare(st, 12, 1500), want)
 }
 
 func TestShareGroupCatchesUpPastAStuckRecord(t *testing.T) {
@@ -53,7 +53,7 @@ func TestShareGroupCatchesUpPastAStuckRecord(t *testing.T) {
 				st := state.State{Next: next, Runs: []state.Run{{First: 0, Length: 1, Deliveries: 1, Kind: state.Locked}}}
 				o := at(0, 0)[0]
 				o.Offset, o.Metadata = st.Encode()
-				g.shard.Append(g.commit(o.ID, g.shard.newOffset(o, wire.CommitOrder{})))
+				g.shard.Append(g.commit(o.ID, g.shard.newOffset(o, wire.CommitOrder{}))...)
 				g.shard.Commit(done)
 				return nil
 			})

@@ -67,7 +67,7 @@ func (g *group) followLogStarts(sample []wire.GroupPartition) {
 			g.offsets[p.ID] = o
 		case o.next < p.Start && p.Start <= o.emptyUntil:
 			o.next, o.epoch = p.Start, wire.NoEpoch
-			g.shard.Append(g.store(p.ID, o))
+			g.shard.Append(g.store(p.ID, o)...)
 		}
 	}
 }

@@ -159,7 +159,7 @@ func (g *group) collectSuspects(image *coord.Image, byLeader map[wire.NodeID][]s
 		o, p := g.offsets[id], due[id]
 		if o.undatedIn(p) {
 			o.asOf = p.LeaderEpoch
-			g.shard.Append(g.store(id, o))
+			g.shard.Append(g.store(id, o)...)
 			continue
 		}
 		query := wire.OffsetQuery{
@@ -214,7 +214,7 @@ func (x suspectOffset) resolve(intactEnd, certain wire.Offset) {
 	} else {
 		o = o.clipped(intactEnd, g.isShare())
 	}
-	g.shard.Append(g.store(x.id, o))
+	g.shard.Append(g.store(x.id, o)...)
 	if lost {
 		g.shard.reportRewind(rewind)
 	}

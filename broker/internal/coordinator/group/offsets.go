@@ -16,16 +16,19 @@ type offset struct {
 	asOf     wire.Epoch  // the leader epoch of the log that next refers to; wire.NoEpoch before feature level 4
 	time     int64       // of the commit, in stamp-clock milliseconds
 	metadata string
+	table    string // the rest of the metadata, if that is a share state whose table has its own record
 	order    wire.CommitOrder
 
 	emptyUntil wire.Offset // no record lies between next and this; not stored, since lag samples renew it
 }
 
-func (o offset) size() int { return offsetOverhead + len(o.metadata) }
+func (o offset) size() int { return offsetOverhead + len(o.metadata) + len(o.table) }
+
+func (o offset) wholeMetadata() string { return o.metadata + o.table }
 
 // samePosition reports whether o only repeats old, as idle Kafka consumers do every few seconds.
 func (o offset) samePosition(old offset) bool {
-	return o.next == old.next && o.asOf == old.asOf && o.metadata == old.metadata
+	return o.next == old.next && o.asOf == old.asOf && o.metadata == old.metadata && o.table == old.table
 }
 
 // Commit stores all of the offsets or none, and responds once they are
@@ -60,7 +63,7 @@ func (s *machine) commitAll(g *group, offsets []wire.GroupOffset, order wire.Com
 		}
 		g.create()
 		shares{g}.adopt(o)
-		records = append(records, g.commit(o.ID, s.newOffset(shares{g}.marked(o), order)))
+		records = append(records, g.commit(o.ID, s.newOffset(shares{g}.marked(o), order))...)
 		superseded = append(superseded, g.dropPending(o.ID, 0, g.pendingBefore(o.ID, order))...)
 	}
 	s.appendAll(append(records, superseded...))
@@ -172,8 +175,9 @@ func (g *group) checkOffsets(offsets []wire.GroupOffset, transactional bool) err
 	return g.shard.checkGrowth(growth)
 }
 
-// commit sets an offset and returns the record to append.
-func (g *group) commit(id wire.PartitionID, o offset) shard.Record {
+// commit sets an offset and returns the records to append.
+func (g *group) commit(id wire.PartitionID, o offset) []shard.Record {
+	o = shares{g}.split(o)
 	g.shard.stats.commits.Add(1)
 	p := g.shard.partitionState(id)
 	old, known := g.offsets[id]
@@ -200,9 +204,11 @@ func (g *group) commit(id wire.PartitionID, o offset) shard.Record {
 }
 
 // store is commit for the coordinator's own changes.
-func (g *group) store(id wire.PartitionID, o offset) shard.Record {
+func (g *group) store(id wire.PartitionID, o offset) []shard.Record {
+	o = shares{g}.split(o)
+	records := shares{g}.tableRecords(id, o.table)
 	g.setOffset(id, o)
-	return shard.Record{Key: g.offsetKey(offsetRecord, id), Value: o.encode()}
+	return append(records, shard.Record{Key: g.offsetKey(offsetRecord, id), Value: o.encode()})
 }
 
 func (g *group) setOffset(id wire.PartitionID, o offset) {
@@ -228,6 +234,7 @@ func (g *group) unsetOffset(id wire.PartitionID) (existed bool) {
 // deleteOffsets removes offsets and returns the tombstones to append.
 func (g *group) deleteOffsets(ids []wire.PartitionID) (tombstones []shard.Record) {
 	for _, id := range ids {
+		tombstones = append(tombstones, shares{g}.tableRecords(id, "")...)
 		if g.unsetOffset(id) {
 			tombstones = append(tombstones, shard.Record{Key: g.offsetKey(offsetRecord, id)})
 		}
@@ -260,7 +267,7 @@ func (s *machine) fetch(name string, ids []wire.PartitionID, stable, withShares 
 		if stable && (len(g.pending[id]) > 0 || g.suspect(id)) {
 			r.Code = wire.CodeUnstableOffset
 		} else if o, ok := g.offsets[id]; ok {
-			r.Offset, r.Epoch, r.Metadata = o.next, o.epoch, o.metadata
+			r.Offset, r.Epoch, r.Metadata = o.next, o.epoch, o.wholeMetadata()
 		}
 	}
 	s.Confirm(result(done, results))

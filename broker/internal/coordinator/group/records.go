@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
@@ -17,6 +18,7 @@ const (
 	memberRecord  uint8 = 2 // member id
 	offsetRecord  uint8 = 3 // topic id, partition
 	pendingRecord uint8 = 4 // topic id, partition, producer id
+	tableRecord   uint8 = 5 // topic id, partition; from feature.StrictQueues
 )
 
 func (g *group) key(kind uint8) []byte {
@@ -34,13 +36,19 @@ func (g *group) pendingKey(id wire.PartitionID, producer wire.ProducerID) []byte
 }
 
 // appendAll appends records atomically, or in pieces if they exceed one batch.
+// A table stays with the offset that follows it.
 func (s *machine) appendAll(records []shard.Record) {
 	from, size := 0, 0
 	for i, r := range records {
-		if size += r.Size(); size > shard.MaxAppendBytes {
-			s.Append(records[from:i]...)
-			from, size = i, r.Size()
+		needed := r.Size()
+		if r.Key[0] == tableRecord {
+			needed += records[i+1].Size()
 		}
+		if size+needed > shard.MaxAppendBytes {
+			s.Append(records[from:i]...)
+			from, size = i, 0
+		}
+		size += r.Size()
 	}
 	s.Append(records[from:]...)
 }
@@ -210,7 +218,16 @@ func (s *machine) Replay(_ wire.Offset, record shard.Record) error {
 	case offsetRecord:
 		o := decodePosition(value)
 		o.decodeOptional(value)
-		g.setOffset(decodePartitionID(key), o)
+		id := decodePartitionID(key)
+		if state.TableOf(o.metadata) != "" {
+			o.table = g.offsets[id].table
+		}
+		g.setOffset(id, o)
+	case tableRecord: // its offset follows
+		id := decodePartitionID(key)
+		o := g.offsets[id]
+		o.table = string(value.Bytes())
+		g.setOffset(id, o)
 	case pendingRecord:
 		id := decodePartitionID(key)
 		p := pendingOffset{decodePosition(value), wire.ProducerID(key.I64()), value.I64()}

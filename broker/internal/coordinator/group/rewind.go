@@ -39,7 +39,7 @@ func (g *group) followRewind(image *coord.Image, id wire.PartitionID) {
 	from := o.shareState().Next
 	o = o.clipped(fork, g.isShare())
 	o.epoch, o.emptyUntil = wire.NoEpoch, 0
-	g.shard.Append(g.store(id, o))
+	g.shard.Append(g.store(id, o)...)
 	if from > fork {
 		g.shard.reportRewind(Rewind{Group: g.name, ID: id, From: from, To: fork})
 	}

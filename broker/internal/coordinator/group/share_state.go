@@ -22,6 +22,9 @@ import (
 // resumeAfter is how long dead letters may wait in a stored state before its leader is reminded.
 const resumeAfter = 2 * time.Second
 
+// maxLoadBytes is the size beyond which a response leaves further states to the next request.
+const maxLoadBytes = 8 << 20
+
 var errFencedShare = wire.Errorf(wire.CodeConflict, "another broker or a seek has replaced the share group's state")
 
 // shares holds the rules of share groups. Those that the paths of all groups call check g's kind themselves.
@@ -30,11 +33,12 @@ type shares struct{ g *group }
 func (g *group) isShare() bool { return g.protocolType == kafkagroup.ShareType }
 
 // shareState returns the state of a share group's offset. For another group it is trivial.
-func (o offset) shareState() state.State { return state.Decode(o.next, o.metadata) }
+func (o offset) shareState() state.State { return state.Decode(o.next, o.wholeMetadata()) }
 
 // clipped returns o for a log whose records from end on are void. It fences a share group's leader.
 func (o offset) clipped(end wire.Offset, share bool) offset {
-	o.next, o.metadata = state.Clip(o.next, o.metadata, end)
+	o.next, o.metadata = state.Clip(o.next, o.wholeMetadata(), end)
+	o.table = ""
 	if share {
 		o.order = wire.CommitOrder{}
 	}
@@ -84,7 +88,7 @@ func (c *Coordinator) CommitMirrored(who wire.GroupMember, offsets []wire.GroupO
 func (sh shares) maxMetadata(metadata string) int {
 	g := sh.g
 	if state.Is(metadata) && (g.isShare() || g.protocolType == "") && g.shard.config.Image().Level() >= feature.ShareGroups {
-		return state.MaxBytes
+		return sh.maxState()
 	}
 	return wire.MaxCommitMetadata
 }
@@ -96,8 +100,13 @@ func (c *Coordinator) LoadShares(req *brokerapi.LoadSharesRequest, done func(*br
 			return shares{g}.errOtherKind()
 		}
 		resp := &brokerapi.LoadSharesResponse{}
+		size := 0
 		for _, p := range req.Partitions {
-			resp.Results = append(resp.Results, shares{g}.load(p, req.Token))
+			r := brokerapi.ShareResult{Code: wire.CodeBusy}
+			if size < maxLoadBytes {
+				r = shares{g}.load(p, req.Token)
+			}
+			resp.Results, size = append(resp.Results, r), size+len(r.Metadata)
 		}
 		g.shard.Commit(result(done, resp))
 		return nil
@@ -121,8 +130,8 @@ func (sh shares) load(p brokerapi.ShareOfLeader, token uint64) brokerapi.ShareRe
 	}
 	o := g.offsets[p.ID]
 	o.order = wire.CommitOrder{Sender: token}
-	g.shard.Append(g.store(p.ID, o))
-	return brokerapi.ShareResult{Offset: o.next, Metadata: o.metadata}
+	g.shard.Append(g.store(p.ID, o)...)
+	return brokerapi.ShareResult{Offset: o.next, Metadata: o.wholeMetadata()}
 }
 
 // Once a group has an offset in a topic it has one in each partition, if only -1 for the reset rule.
@@ -149,7 +158,7 @@ func (sh shares) fill(missing []wire.GroupOffset, at wire.Offset) error {
 	var records []shard.Record
 	for _, o := range missing {
 		o.Offset = at
-		records = append(records, g.store(o.ID, g.shard.newOffset(sh.marked(o), wire.CommitOrder{})))
+		records = append(records, g.store(o.ID, g.shard.newOffset(sh.marked(o), wire.CommitOrder{}))...)
 	}
 	g.shard.appendAll(records)
 	return nil
@@ -209,7 +218,7 @@ func (c *Coordinator) SaveShares(req *brokerapi.SaveSharesRequest, done func(*br
 			err := shares{g}.checkWriter(st)
 			if err == nil && g.offsets[st.ID].order.Before(shareOrder(st)) {
 				superseded := g.dropPending(st.ID, 0, g.pendingBefore(st.ID, shareOrder(st)))
-				s.appendAll(append([]shard.Record{g.commit(st.ID, s.newShare(st))}, superseded...))
+				s.appendAll(append(g.commit(st.ID, shares{g}.newOffset(st)), superseded...))
 			}
 			resp.Results = append(resp.Results, brokerapi.ShareResult{Code: wire.CodeOf(err)})
 		}
@@ -226,10 +235,6 @@ func shareOrder(st brokerapi.ShareState) wire.CommitOrder {
 	return wire.CommitOrder{Sender: st.Token, Sequence: st.Sequence}
 }
 
-func (s *machine) newShare(st brokerapi.ShareState) offset {
-	return s.newOffset(wire.GroupOffset{ID: st.ID, Offset: st.Offset, Epoch: wire.NoEpoch, Metadata: st.Metadata}, shareOrder(st))
-}
-
 // checkWriter fences the writer of a state. It ignores the shard's memory limit, since the
 // acknowledgements that shrink a state need writes too. g may be nil.
 func (sh shares) checkWriter(st brokerapi.ShareState) error {
@@ -239,8 +244,10 @@ func (sh shares) checkWriter(st brokerapi.ShareState) error {
 		return errFencedShare
 	case g.suspect(st.ID):
 		return errSuspect
-	case len(st.Metadata) > state.MaxBytes:
-		return wire.Errorf(wire.CodeTooLarge, "a share state of %d bytes; the limit is %d", len(st.Metadata), state.MaxBytes)
+	case len(st.Metadata) > sh.maxState():
+		return wire.Errorf(wire.CodeTooLarge, "a share state of %d bytes; the limit is %d", len(st.Metadata), sh.maxState())
+	case sh.lacksTable(st):
+		return errFencedShare
 	}
 	return nil
 }
@@ -256,7 +263,8 @@ func (s *machine) stageShares(req *TxnCommit, number int64) error {
 	var records []shard.Record
 	for _, st := range req.Shares {
 		if g.offsets[st.ID].order.Before(shareOrder(st)) {
-			p := pendingOffset{s.newShare(st), req.Producer, number}
+			p := pendingOffset{shares{g}.newOffset(st), req.Producer, number}
+			p.metadata, p.table = p.wholeMetadata(), "" // the stored table may change before the commit
 			g.setPending(st.ID, p)
 			records = append(records, shard.Record{Key: g.pendingKey(st.ID, p.producer), Value: p.encode()})
 		}

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
@@ -40,8 +41,40 @@ func FuzzSettings(f *testing.F) {
 	f.Add(appendStrings(make([]byte, 8), "share.auto.offset.reset", "by_duration:P1DT2.5S", "share.backoff.ms", "1,2"))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		s := DecodeSettings(coord.Item{Value: value}).Share()
-		if s.Lock <= 0 || s.MaxDeliveries < 1 || s.MaxRecords > state.MaxRecords || s.ResetAge < 0 || len(s.Backoff) > maxBackoffSteps {
+		if s.Lock <= 0 || s.MaxDeliveries < 0 || s.MaxRecords > state.MaxRecords || s.ResetAge < 0 || len(s.Backoff) > maxBackoffSteps {
 			t.Fatalf("the settings %+v are out of range", s)
 		}
 	})
+}
+
+func TestBackoffSetting(t *testing.T) {
+	f := func(value, want string) {
+		t.Helper()
+		var s Settings
+		err := s.Set(backoffSetting, &value)
+		equal(t, "the stored value", s.share[backoffSetting], want)
+		equal(t, "whether it is refused", err != nil, want == "")
+	}
+	f("1000,30000", "1000,30000")
+	f("100,500,0", "100,500,0")
+	f("1s, 30s,250,1m30s", "1000,30000,250,90000")
+	for _, bad := range []string{"30,000", "1,000,000", "5, 000ms", "1,050", "-1s", "25h", "1us", "1s,", "30 s"} {
+		f(bad, "")
+	}
+	released := Settings{share: map[string]string{backoffSetting: "30,000"}}
+	equal(t, "a stored value", fmt.Sprint(released.Share().Backoff), "[30ms 0s]")
+}
+
+func TestStrictOrderBringsItsDefaults(t *testing.T) {
+	s := Settings{share: map[string]string{orderSetting: "strict"}}
+	describe := func() string {
+		e := s.Share()
+		return fmt.Sprint(e.ByKey, e.ResetEarliest, e.ReadCommitted, e.MaxDeliveries, e.Backoff[0] < e.Backoff[1], s.Level())
+	}
+	equal(t, "the settings", describe(), "true true true 0 true 5")
+	s.share[deliveriesSetting], s.share["share.auto.offset.reset"] = "7", "latest"
+	equal(t, "the settings", describe(), "true false true 7 true 5")
+	s.share["share.dead.letters"] = "false"
+	_, err := s.Store("g")
+	equal(t, "the refusal", wire.CodeOf(err), wire.CodeInvalidSetting)
 }

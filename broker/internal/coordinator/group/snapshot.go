@@ -26,7 +26,7 @@ func sortedOffsets(offsets map[wire.PartitionID]offset) []wire.GroupOffset {
 	all := make([]wire.GroupOffset, 0, len(offsets))
 	for _, id := range sortedIDs(offsets) {
 		o := offsets[id]
-		all = append(all, wire.GroupOffset{ID: id, Offset: max(o.next, -1), Metadata: o.metadata})
+		all = append(all, wire.GroupOffset{ID: id, Offset: max(o.next, -1), Metadata: o.wholeMetadata()})
 	}
 	return all
 }

@@ -203,7 +203,7 @@ func (g *group) endTxn(producer wire.ProducerID, number int64, commit bool) {
 		}
 		from := i
 		if p := g.pending[id][i]; commit && p.number == number {
-			records = append(records, g.commit(id, p.offset))
+			records = append(records, g.commit(id, p.offset)...)
 			from = 0 // the later offset wins, whichever transaction ends later
 		}
 		records = append(records, g.dropPending(id, from, i+1)...)

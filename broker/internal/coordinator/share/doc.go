@@ -15,4 +15,7 @@
 // Dead letters are written in a transaction together with the state that no longer has their
 // records (letters.go). A redrive puts them into the group's retry topic. That has a second queue
 // on the leader of the source, whose records go out under their original offsets.
+//
+// With strict order, a key waits until its letters have left both topics (waiting.go), and for its
+// earlier records in other partitions (growth.go).
 package share

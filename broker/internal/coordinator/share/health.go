@@ -1,6 +1,7 @@
 package share
 
 import (
+	"cmp"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -70,8 +71,8 @@ func (t *stats) count(s *stream) {
 
 // A status is what a machine has published at its last tick. Each text is of one partition, or empty.
 type status struct {
-	stuck, letters, full string
-	parked               int
+	stuck, letters, full, fenced string
+	parked, waiting              int
 }
 
 func (m *machine) publish() {
@@ -88,6 +89,8 @@ func (m *machine) publish() {
 			}
 			if s.q != nil {
 				st.parked += s.q.Parked()
+				st.waiting += s.q.Waiting()
+				st.fenced = cmp.Or(m.checkFence(s), st.fenced)
 			}
 		}
 		if p.sessions > 0 && p.loaded() && p.fullFrom > 0 && now-p.fullFrom >= fullAfter {
@@ -97,8 +100,24 @@ func (m *machine) publish() {
 	if m.mover.trouble.lasts(now) {
 		st.letters = m.mover.trouble.err.Error()
 	}
+	if m.letters.trouble.lasts(now) {
+		st.stuck = fmt.Sprintf("cannot follow %s, for which keys wait: %v", wire.DeadLetterTopic(m.group), m.letters.trouble.err)
+	}
 	m.status.Store(st)
 	m.stirred = m.stirred || *st != status{} // the next tick may have to withdraw it
+}
+
+// checkFence describes a scan that has long waited for another partition, or returns "".
+func (m *machine) checkFence(s *stream) string {
+	if !s.q.AtFence() || s.partition.sessions == 0 {
+		s.fencedFrom = 0
+		return ""
+	}
+	s.fencedFrom = cmp.Or(s.fencedFrom, m.now.Mono)
+	if m.now.Mono-s.fencedFrom < fullAfter {
+		return ""
+	}
+	return fmt.Sprintf("%s until it has read partition %d", m.nameOf(s.id), s.behind)
 }
 
 func (m *machine) nameOf(id wire.PartitionID) string {
@@ -122,6 +141,10 @@ func (s *Service) Health(r *health.Report) {
 		if st.letters != "" {
 			r.Problem("dead_letters_stuck", fmt.Sprintf("the dead letters of share group %q cannot be written: %s", m.group, st.letters), why)
 		}
+		if st.fenced != "" {
+			const format = "share group %q keeps keys in order, so it holds back %s up to where partitions were added"
+			r.Warning("share_awaits_partition", fmt.Sprintf(format, m.group, st.fenced), why)
+		}
 		if st.full != "" {
 			const format = "share group %q has had no new record from %s for over %v, since share.partition.max.record.locks are unfinished"
 			r.Warning("share_window_full", fmt.Sprintf(format, m.group, st.full, fullAfter), why)
@@ -131,16 +154,18 @@ func (s *Service) Health(r *health.Report) {
 
 // WriteMetrics writes the totals of all share groups on this broker.
 func (s *Service) WriteMetrics(w *metrics.Writer) {
-	parked := 0
+	parked, waiting := 0, 0
 	for _, m := range s.all() {
 		if st := m.status.Load(); st != nil {
 			parked += st.parked
+			waiting += st.waiting
 		}
 	}
 	t := &s.stats
 	w.Gauge("teralog_share_sessions", "Sessions of share group members on this broker.", float64(s.sessions.Used()))
 	w.Gauge("teralog_share_unfinished_records", "Records in the windows of share groups.", float64(t.tracked.Load()))
 	w.Gauge("teralog_share_parked_keys", "Stuck keys whose later records share groups pass over.", float64(parked))
+	w.Gauge("teralog_share_waiting_keys", "Those that wait behind a dead letter, in strict order.", float64(waiting))
 	w.Gauge("teralog_share_cache_bytes", "Memory for batches that share groups are about to get.", float64(t.cached.Load()))
 	w.Counter("teralog_share_deliveries_total", "Records handed to members of share groups.", float64(t.delivered.Load()))
 	w.Counter("teralog_share_redeliveries_total", "Those that had been handed out before.", float64(t.redelivered.Load()))

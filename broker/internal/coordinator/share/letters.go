@@ -2,6 +2,7 @@ package share
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
@@ -15,6 +16,7 @@ import (
 const (
 	moveBytes      = 512 << 10 // of the letters in one transaction, unless there is only one
 	maxMoveStreams = 16
+	maxMoveParked  = 1 << 16 // keys, beyond which their states might not fit one request
 	// movePause lets letters collect, since a partition's responses wait while a transaction stores its state.
 	movePause       = 50 * time.Millisecond
 	maxPreparePause = time.Minute
@@ -42,7 +44,8 @@ type move struct {
 	deadline time.Duration
 
 	instance wire.UUID
-	target   wire.PartitionID
+	target   letterLog
+	base     wire.Offset // there, of the first part that has not been staged
 	batch    wire.Batch
 	states   []brokerapi.ShareState // parallel to parts, once those have left their queues
 }
@@ -70,8 +73,9 @@ func (m *machine) moveLetters() {
 
 func (m *machine) beginMove() {
 	var mv move
+	var parked int
 	size, limit, found := 0, max(moveBytes>>m.mover.halvings, 1), false
-	for n := 0; n < len(m.partitions) && len(mv.parts) < maxMoveStreams && size < limit; n++ {
+	for n := 0; n < len(m.partitions) && len(mv.parts) < maxMoveStreams && size < limit && parked < maxMoveParked; n++ {
 		p := m.partitions[(m.mover.first+n)%len(m.partitions)]
 		for _, s := range p.streams {
 			if s == nil || s.q == nil || s.q.Dead() == 0 {
@@ -90,6 +94,7 @@ func (m *machine) beginMove() {
 			for _, l := range letters {
 				size += l.Size()
 			}
+			parked += s.q.Parked()
 			mv.source, mv.parts = p.id.Topic, append(mv.parts, movePart{s, letters})
 		}
 	}
@@ -152,7 +157,8 @@ func (m *machine) failMove(mv *move, err error) {
 
 func (m *machine) prepareTopics(mv *move, done func(error)) {
 	retries := m.image.Topic(wire.RetryTopic(m.group, mv.topic))
-	if m.mover.prepared[mv.source] && retries != nil && m.image.Topic(wire.DeadLetterTopic(m.group)) != nil {
+	uncovered := func(p movePart) bool { return int(p.stream.id.Partition) >= len(retries.States) }
+	if m.mover.prepared[mv.source] && retries != nil && !slices.ContainsFunc(mv.parts, uncovered) && m.image.Topic(wire.DeadLetterTopic(m.group)) != nil {
 		done(nil)
 		return
 	}
@@ -193,7 +199,7 @@ func (m *machine) buildLetters(mv *move, done func(error)) {
 		m.post(func() { done(wire.Errorf(wire.CodeBusy, "topic %s does not exist", wire.DeadLetterTopic(m.group))) })
 		return
 	}
-	mv.target = wire.PartitionID{Topic: t.ID}
+	mv.target = m.letters.log
 	builder := wire.NewBuilder(wire.BuilderOptions{
 		Topic: t.ID, Producer: m.mover.producer.ID, ProducerEpoch: m.mover.producer.Epoch,
 		Transactional: true, MaxBytes: wire.MaxMovedBatchBytes,
@@ -216,9 +222,11 @@ func (m *machine) appendLetters(mv *move, done func(error)) {
 		Batches: []wire.Batch{mv.batch}, TxnID: m.mover.producer.TxnID,
 	}
 	resp := new(wire.ProduceResponse)
-	m.callLeader(mv.target, req, resp, func(err error) {
+	m.callLeader(mv.target.id, req, resp, func(err error) {
 		if err == nil && resp.Results[0].Code != wire.CodeOK {
 			err = &wire.Error{Code: resp.Results[0].Code, Message: resp.Results[0].Message}
+		} else if err == nil {
+			mv.base = resp.Results[0].Base
 		}
 		done(err)
 	})
@@ -228,10 +236,12 @@ func (m *machine) appendLetters(mv *move, done func(error)) {
 func (m *machine) stageStates(mv *move, done func(error)) {
 	for i := len(mv.states); i < len(mv.parts); i++ {
 		s := mv.parts[i].stream
-		if s.closed != nil {
+		if s.closed != nil || mv.target != m.letters.log || mv.base < 0 {
 			m.post(func() { done(errClosedStream) })
 			return
 		}
+		mv.parts[i].hold(mv.base)
+		mv.base += wire.Offset(len(mv.parts[i].letters))
 		s.q.Moved(mv.parts[i].letters)
 		s.moving, s.partition.dry = true, false
 		mv.states = append(mv.states, m.snapshot(s))
@@ -242,6 +252,18 @@ func (m *machine) stageStates(mv *move, done func(error)) {
 	}
 	req := brokerapi.SaveSharesRequest{Group: m.group, Producer: m.mover.producer, States: mv.states}
 	m.callCoordinator(wire.GroupCoordinator, m.group, &req, new(brokerapi.SaveSharesResponse), done)
+}
+
+// hold makes the keys of p's letters wait, or wait on. They were written from an offset on.
+func (p movePart) hold(at wire.Offset) {
+	switch main := p.stream.partition.streams[source]; {
+	case main == p.stream:
+		main.q.Hold(p.letters, at)
+	case main != nil && main.q != nil:
+		for i, l := range p.letters {
+			main.q.NoteLetter(l.Key, at+wire.Offset(i))
+		}
+	}
 }
 
 var errClosedStream = wire.Errorf(wire.CodeConflict, "a partition was unloaded while its dead letters were written")

@@ -39,7 +39,7 @@ func (p movePart) addTo(builder *wire.Builder, topic string, now int64) error {
 	for _, l := range p.letters {
 		if l.Batch != nil {
 			picks = append(picks, l.Pick)
-		} else if err := add(l, wire.Record{Time: now, Value: p.notice(l, topic)}); err != nil {
+		} else if err := add(l, p.notice(l, topic, now)); err != nil {
 			return err
 		}
 	}
@@ -55,17 +55,73 @@ func (p movePart) addTo(builder *wire.Builder, topic string, now int64) error {
 	})
 }
 
+// waitingHeader names the key that waits behind a notice, in noticeFormat: the topic, partition, offset and hash.
+const (
+	waitingHeader = "teralog.waiting"
+	noticeFormat  = "%s %d %d %x"
+)
+
 // notice stands in for a record that compaction, retention or a trim has deleted. It has no envelope,
 // so a redrive holds it back.
-func (p movePart) notice(l queue.Letter, topic string) []byte {
+func (p movePart) notice(l queue.Letter, topic string, now int64) wire.Record {
+	r, partition := wire.Record{Time: now}, p.stream.id.Partition
+	if l.Key != 0 {
+		r.Headers = []wire.Header{{Key: []byte(waitingHeader), Value: fmt.Appendf(nil, noticeFormat, topic, partition, l.Offset, l.Key)}}
+	}
 	if p.stream.isRedriven() {
 		topic = "the retries of " + topic
 	}
-	const format = "offset %d of %s/%d was deleted before it could become a dead letter: %s"
-	return fmt.Appendf(nil, format, l.Offset, topic, p.stream.id.Partition, reasonOf(l))
+	switch {
+	case l.Range:
+		r.Value = fmt.Appendf(nil, "the records of one key from offset %d of %s/%d on were deleted while they waited", l.Offset, topic, partition)
+	case l.Kind == state.Deleted:
+		r.Value = fmt.Appendf(nil, "offset %d of %s/%d was deleted before a worker had finished it", l.Offset, topic, partition)
+	default:
+		r.Value = fmt.Appendf(nil, "offset %d of %s/%d was deleted before it could become a dead letter: %s", l.Offset, topic, partition, reasonOf(l))
+	}
+	if l.Key != 0 {
+		r.Value = append(r.Value, "; the key waits until this notice is discarded"...)
+	}
+	return r
+}
+
+// A foundLetter is a letter or notice in the dead-letter topic.
+type foundLetter struct {
+	at, origin wire.Offset
+	topic      string
+	partition  int32
+	key        uint64
+}
+
+func findLetters(batches []*queue.Batch) (found []foundLetter, _ error) {
+	decoder := wire.Decoder{MaxRecords: wire.MaxRecordsBytes}
+	defer decoder.Release()
+	visit := func(r *wire.Record) error {
+		if e, ok := handlertopic.Open(*r); ok {
+			found = append(found, foundLetter{r.Offset, e.Offset, e.Topic, e.Partition, queue.Hash(e.Key)})
+		} else if len(r.Headers) == 1 && string(r.Headers[0].Key) == waitingHeader {
+			l := foundLetter{at: r.Offset}
+			if _, err := fmt.Sscanf(string(r.Headers[0].Value), noticeFormat, &l.topic, &l.partition, &l.origin, &l.key); err == nil {
+				found = append(found, l)
+			}
+		}
+		return nil
+	}
+	for _, b := range batches {
+		if b.Stored == nil {
+			continue
+		}
+		if err := b.Stored.Records(&decoder, visit); err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
 }
 
 func reasonOf(l queue.Letter) string {
+	if l.Reason != "" {
+		return l.Reason
+	}
 	switch l.Kind {
 	case state.Rejected:
 		return "rejected by the consumer"

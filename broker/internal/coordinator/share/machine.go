@@ -11,8 +11,10 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -52,6 +54,9 @@ type machine struct {
 	firstRead  int // the partition whose turn it is if they are too many
 	store      store
 	mover      mover
+	letters    letterWatch
+	surveyor   surveyor
+	leaders    int // that a member may be fetching from
 }
 
 func (s *Service) newMachine(name string) *machine {
@@ -126,9 +131,20 @@ func (m *machine) advance() {
 		if s.q.Expire(m.now.Mono) {
 			s.partition.dry = false
 		}
+		for _, h := range s.q.Late {
+			if late := m.sessions[h.Member]; late != nil && late.holder == h {
+				late.pace.timedOut()
+			}
+		}
+		s.q.Late = nil
 	})
+	m.watchLetters()
+	for _, p := range m.partitions {
+		m.endWaits(p)
+	}
 	m.serveRequests()
 	m.moveLetters()
+	m.surveyGrowth()
 	m.startReads()
 	m.eachStream(func(s *stream) {
 		m.account(s)
@@ -173,6 +189,7 @@ func (m *machine) follow() {
 	if changed || ticks {
 		m.followPartitions()
 	}
+	m.followLetterLog()
 	for _, c := range slices.Clone(m.calls) {
 		if m.leaderOf(c.about) != c.node {
 			m.endCall(c, errMoved)
@@ -198,17 +215,29 @@ func (m *machine) followSettings(first bool) {
 	if m.stats.tracked.Load() > maxTracked {
 		window = minWindow
 	}
-	if !changed && window == m.rules.MaxRecords {
+	extended := m.image.Level() >= feature.StrictQueues
+	if !changed && window == m.rules.MaxRecords && extended == m.rules.Extended {
 		return
 	}
 	m.rules = queue.Rules{
-		Lock: s.Lock, MaxDeliveries: s.MaxDeliveries, MaxRecords: window, ByKey: s.ByKey, DeadLetters: s.DeadLetters, Backoff: s.Backoff,
+		Lock: s.Lock, MaxDeliveries: s.MaxDeliveries, MaxRecords: window, Backoff: s.Backoff,
+		ByKey: s.ByKey, Strict: s.Strict, DeadLetters: s.DeadLetters || s.Strict, Extended: extended,
 	}
 	m.eachStream(func(st *stream) {
-		if st.q.SetRules(m.rules); s.ReadCommitted != old.ReadCommitted {
+		st.q.SetRules(m.rulesFor(st))
+		if s.ReadCommitted != old.ReadCommitted {
 			st.q.EvictAll()
 		}
 	})
+}
+
+// rulesFor divides maxTopicParked among a topic's partitions.
+func (m *machine) rulesFor(s *stream) queue.Rules {
+	rules := m.rules
+	if t := m.image.TopicByID(s.id.Topic); t != nil && rules.Extended {
+		rules.MaxParked = min(maxTopicParked/len(t.States), state.MaxExtendedParked-state.MaxRecords)
+	}
+	return rules
 }
 
 func (m *machine) random() uint64 {
@@ -272,4 +301,14 @@ func (m *machine) callCoordinator(kind wire.CoordinatorKind, key string, req, re
 		m.Find(kind, key, func(wire.NodeID, int32, error) {}) // for the next attempt
 	}
 	m.callLeader(shard, req, resp, done)
+}
+
+// fetchOffsets fails unless resp has every offset of req.
+func (m *machine) fetchOffsets(req *wire.OffsetFetchRequest, resp *wire.OffsetFetchResponse, done func(error)) {
+	m.callCoordinator(wire.GroupCoordinator, req.Group, req, resp, func(err error) {
+		if err == nil && len(resp.Offsets) != len(req.Partitions) {
+			err = wire.CodeInternal
+		}
+		done(err)
+	})
 }

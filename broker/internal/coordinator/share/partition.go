@@ -28,6 +28,7 @@ type partition struct {
 	err      error      // why it is not led here
 	sessions int
 	usedAt   time.Duration
+	first    int           // the stream that the next fetch tries first
 	dry      bool          // it has no record for a member without inherited locks
 	fullFrom time.Duration // since when a full window has kept it dry; 0: it does not
 
@@ -50,12 +51,20 @@ type stream struct {
 	loadAfter  time.Duration
 	moving     bool   // a transaction is storing its state
 	saved      uint64 // of q.Changes
+	sent       uint64 // likewise
 	awaited    uint64 // by a request
 	savedAt    time.Duration
 	checkAt    time.Duration // when to ask whether the token is still valid
 	savedStart wire.Offset
 	trimmed    wire.Offset
 	reading    bool
+	savedTable string // the state.TableOf that the coordinator has
+
+	// Strict order.
+	watched    bool // every letter below letterWatch.next has been noted
+	settling   settling
+	behind     int           // the partition that held up the scan at the last survey
+	fencedFrom time.Duration // since when the scan has been held up so; 0: it is not
 
 	tracked, cached    int // as added to the service's totals
 	storing, receiving trouble
@@ -73,7 +82,7 @@ func (s *stream) await() uint64 {
 func (m *machine) partition(id wire.PartitionID) *partition {
 	p := m.byID[id]
 	if p == nil {
-		p = &partition{id: id}
+		p = &partition{id: id, first: redriven}
 		p.waiter.Wake = func() { m.post(func() { p.waiting, p.dry = false, false }) }
 		m.byID[id], m.partitions = p, append(m.partitions, p)
 		m.followPartition(p)
@@ -120,6 +129,9 @@ func (m *machine) followPartition(p *partition) {
 	for i, id := range ids {
 		if s := p.streams[i]; s != nil && (s.id != id || s.lineage != m.lineage(id)) {
 			m.closeStream(s, errReloading)
+			if main := p.streams[source]; main != nil && main.q != nil && main.q.Waiting() > 0 { // it refers to offsets of s
+				m.reload(main)
+			}
 		}
 		if p.streams[i] == nil && id.Topic != 0 {
 			p.streams[i] = &stream{id: id, partition: p, lineage: m.lineage(id)}
@@ -191,6 +203,7 @@ func (m *machine) dropIdlePartitions() {
 // maintain is the periodic work for a stream. A retry topic has no retention, so it is trimmed.
 func (m *machine) maintain(s *stream) {
 	s.q.Evict(m.now.Mono)
+	s.settling.fresh = false
 	if !s.isRedriven() || m.image.TopicByID(s.id.Topic).Config.Mirror != coord.MirrorNone { // a failback may void the progress
 		return
 	}

@@ -23,6 +23,7 @@ type reading struct {
 	purpose       queue.Purpose
 	from          wire.Offset
 	readCommitted bool
+	redriven      bool
 
 	// These are valid after a success.
 	code       wire.Code
@@ -64,18 +65,24 @@ func (m *machine) read(s *stream) bool {
 	if !ok {
 		return false
 	}
-	r := &reading{purpose: purpose, from: from, readCommitted: m.settings.ReadCommitted || s.isRedriven()}
+	r := &reading{purpose: purpose, from: from, readCommitted: m.settings.ReadCommitted || s.isRedriven(), redriven: s.isRedriven()}
 	s.reading = true
-	to, finish := m.begin(s.id, func(err error) { m.finishRead(s, r, err) })
+	m.fetch(s.id, r, nil, func(err error) { m.finishRead(s, r, err) })
+	return true
+}
+
+// fetch fills r from a partition's leader. inspect, if set, runs after that outside the machine.
+func (m *machine) fetch(id wire.PartitionID, r *reading, inspect func() error, done func(error)) {
+	to, finish := m.begin(id, done)
 	if to == wire.NoNode {
-		return true
+		return
 	}
 	at := wire.FetchPartition{
-		Topic: s.id.Topic, Partition: s.id.Partition, Offset: from,
-		Epoch: m.image.Partition(s.id).LeaderEpoch, LastEpoch: wire.NoEpoch, MaxBytes: readBytes,
+		Topic: id.Topic, Partition: id.Partition, Offset: r.from,
+		Epoch: m.image.Partition(id).LeaderEpoch, LastEpoch: wire.NoEpoch, MaxBytes: readBytes,
 	}
 	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: readBytes, ReadCommitted: r.readCommitted, Partitions: []wire.FetchPartition{at}}
-	resp, redriven := new(wire.FetchResponse), s.isRedriven()
+	resp := new(wire.FetchResponse)
 	m.Node.Net().CallBuf(to, peer.Service, req, resp, func(frame *mem.Buf, err error) {
 		if err != nil {
 			finish(err)
@@ -83,17 +90,20 @@ func (m *machine) read(s *stream) bool {
 		}
 		decode := func() {
 			defer frame.Release()
-			finish(r.decode(resp, redriven))
+			err := r.decode(resp)
+			if err == nil && inspect != nil {
+				err = inspect()
+			}
+			finish(err)
 		}
 		if !m.Data.CPU().Submit(decode, func() { finish(dataplane.ErrPanic) }) {
 			frame.Release()
 			finish(wire.CodeBusy)
 		}
 	})
-	return true
 }
 
-func (r *reading) decode(resp *wire.FetchResponse, redriven bool) (err error) {
+func (r *reading) decode(resp *wire.FetchResponse) (err error) {
 	if len(resp.Partitions) != 1 {
 		return wire.CodeInternal
 	}
@@ -102,7 +112,7 @@ func (r *reading) decode(resp *wire.FetchResponse, redriven bool) (err error) {
 	if r.code != wire.CodeOK && r.code != wire.CodeOutOfRange {
 		return r.code
 	}
-	r.batches, err = queue.Decode(r.from, result.Data, result.Aborted, redriven)
+	r.batches, err = queue.Decode(r.from, result.Data, result.Aborted, r.redriven)
 	return err
 }
 
@@ -119,6 +129,9 @@ func (m *machine) awaitRecords(s *stream) bool {
 	}
 	if next := s.q.Next(); next < bound || next > v.End {
 		return false
+	}
+	if s.q.Next() >= v.EpochStart {
+		s.q.Reach(m.eraOf(s, v.Epoch))
 	}
 	if p.waiting { // only now, since a seek may have moved the scan back under the waiter
 		return true
@@ -156,6 +169,11 @@ func (m *machine) finishRead(s *stream, r *reading, err error) {
 		m.restart(s, st)
 		return
 	case len(r.batches) > 0:
+		for _, b := range r.batches {
+			if b.Stored != nil && !s.isRedriven() {
+				b.Era = m.eraOf(s, b.Stored.LeaderEpoch())
+			}
+		}
 		s.q.Add(r.batches, m.now.Mono)
 		return
 	case s.isRedriven():

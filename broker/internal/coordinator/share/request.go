@@ -18,6 +18,8 @@ const (
 	errorWait = 100 * time.Millisecond
 	// storeTimeout is shorter than the time for which clients wait beyond MaxWait.
 	storeTimeout = 8 * time.Second
+	// minAckWait is the least for which a fetch waits while its member works on the records that it waits for.
+	minAckWait = 2 * time.Millisecond
 )
 
 // A Request is a ShareFetch or a ShareAcknowledge.
@@ -71,9 +73,11 @@ type request struct {
 	Response
 	done    func(*Response, error) // nil once it is answered
 	session *session
+	taken   int           // records
 	taking  bool          // it waits for records
 	tried   bool          // in every partition, and the member has no inherited locks
 	until   time.Duration // end of the current wait
+	checkAt time.Duration // when to ask whether it holds up an acknowledgement
 	stores  []ackStore
 	refused []Delivery // partitions that the session could not keep
 }
@@ -119,6 +123,7 @@ func (m *machine) accept(req *Request, done func(*Response, error)) {
 			m.cancel(s.fetch)
 		}
 		s.fetch, r.taking, r.until = r, true, m.now.Mono+min(req.MaxWait, maxWait)
+		r.checkAt = m.nextAckCheck(s)
 	}
 }
 
@@ -147,7 +152,7 @@ func (m *machine) acknowledge(r *request, index int, acks Acks) error {
 	}
 	for i, s := range p.streams {
 		if len(parts[i]) > 0 {
-			s.q.Apply(parts[i], m.now.Mono)
+			r.session.pace.acknowledged(s.q.Apply(parts[i], m.now.Mono), m.rules.Lock)
 			r.stores = append(r.stores, ackStore{index, s, s.await()})
 		}
 	}
@@ -182,7 +187,7 @@ func (m *machine) serveRequests() {
 			m.take(r)
 			wet = m.hasRecords()
 		}
-		if r.taking && (len(r.Deliveries) > 0 || m.due(r.until)) {
+		if r.taking && (len(r.Deliveries) > 0 || m.due(r.until) || m.blocksAck(r)) {
 			r.taking, r.until = false, m.now.Mono+storeTimeout
 			m.addErrors(r)
 		}
@@ -191,6 +196,37 @@ func (m *machine) serveRequests() {
 		}
 	}
 	m.requests = slices.DeleteFunc(m.requests, func(r *request) bool { return r.done == nil })
+}
+
+// nextAckCheck spaces the checks by the time that the member has been working, so that a long job costs few fetches.
+func (m *machine) nextAckCheck(s *session) time.Duration {
+	if s.pace.records == 0 {
+		return queue.Never
+	}
+	return m.now.Mono + max((m.now.Mono-s.pace.sentAt)/4, minAckWait)
+}
+
+// blocksAck reports whether records wait for an acknowledgement of r's member. Clients that fetch
+// ahead send none while a fetch is in flight.
+func (m *machine) blocksAck(r *request) bool {
+	if !m.due(r.checkAt) {
+		return false
+	}
+	r.checkAt = queue.Never
+	own := func(h state.Holder) bool { return h == r.Session }
+	for _, p := range m.partitions { // also those that it has ceased to fetch
+		for i, s := range p.streams {
+			if s == nil || s.q == nil || !s.q.Holds(own) {
+				continue
+			}
+			if s.q.Awaits(r.Session) || i == redriven && m.rules.ByKey {
+				return true
+			}
+			r.checkAt = m.nextAckCheck(r.session)
+		}
+	}
+	m.wakeBy(r.checkAt)
+	return false
 }
 
 func (m *machine) hasRecords() bool {
@@ -221,7 +257,7 @@ func (m *machine) addErrors(r *request) {
 // take fills a fetch from the session's partitions, each of which is first in turn.
 func (m *machine) take(r *request) {
 	s := r.session
-	t := queue.Taker{Holder: s.holder, Records: r.MaxRecords, Bytes: r.MaxBytes}
+	t := queue.Taker{Holder: s.holder, Records: s.pace.limit(r.MaxRecords, m.leaders), Bytes: r.MaxBytes}
 	r.tried = true
 	for n := 0; n < len(s.entries) && t.Records > 0; n++ {
 		e := s.entries[(s.first+n)%len(s.entries)]
@@ -243,20 +279,21 @@ func (m *machine) take(r *request) {
 		}
 		r.tried = r.tried && e.settled == p.streams
 	}
-	if t.Served {
+	if t.Taken > 0 {
+		r.taken = t.Taken
 		s.first = (s.first + 1) % len(s.entries)
 	}
 }
 
 // takeFrom takes redriven records or else new ones, since a response has one ascending list per partition.
 func (m *machine) takeFrom(r *request, e *entry, t *queue.Taker) {
-	p, served := e.partition, t.Served
+	p, served := e.partition, t.Taken > 0
 	for label, offset := range e.labels {
 		if s := p.streams[redriven]; s == nil || !s.q.HoldsAt(t.Holder, offset) {
 			delete(e.labels, label)
 		}
 	}
-	for _, i := range []int{redriven, source} {
+	for _, i := range []int{p.first, 1 - p.first} {
 		s := p.streams[i]
 		if s == nil {
 			continue
@@ -268,7 +305,13 @@ func (m *machine) takeFrom(r *request, e *entry, t *queue.Taker) {
 		}
 		if len(picks) > 0 {
 			r.Deliveries = append(r.Deliveries, Delivery{e.id, nil, picks, i == redriven, s, s.await(), e})
-			p.fullFrom = 0
+			if !s.q.Retried() {
+				p.fullFrom = 0
+			}
+			p.first = redriven
+			if i == redriven && s.q.Retried() { // it may never succeed
+				p.first = source
+			}
 			return
 		}
 	}
@@ -284,7 +327,7 @@ func (m *machine) takeFrom(r *request, e *entry, t *queue.Taker) {
 // is being worked on, and the rest of its key waits for it.
 func (m *machine) exclusion(e *entry, stream int, h state.Holder) func(queue.Pick) bool {
 	main, retries := e.partition.streams[source], e.partition.streams[redriven]
-	if retries == nil || stream == source && retries.q.Len() == 0 {
+	if retries == nil || stream == source && retries.q.Len()+retries.q.Parked() == 0 {
 		return nil
 	}
 	other := [2]*queue.Queue{source: retries.q, redriven: main.q}[stream]
@@ -349,6 +392,7 @@ func (m *machine) respond(r *request) {
 // deliver starts the locks of records that are about to be sent, and accounts for them.
 func (m *machine) deliver(r *request, d Delivery) {
 	d.stream.q.Start(r.Session, d.Picks, m.now.Mono)
+	r.session.pace.records, r.session.pace.sentAt = r.taken, m.now.Mono
 	var bytes, repeated int64
 	var ranges []dataplane.OffsetRange
 	for _, p := range d.Picks {

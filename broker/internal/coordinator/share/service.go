@@ -29,6 +29,10 @@ const (
 	minWindow  = 100
 )
 
+// maxTopicParked bounds a group's parked keys in a topic, apart from those behind dead letters.
+// An outage fills them all, and mirrors and backups copy a group's states whole.
+const maxTopicParked = 1 << 17
+
 // Config connects a Service to its broker.
 type Config struct {
 	Node       *node.Node

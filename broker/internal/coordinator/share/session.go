@@ -36,6 +36,7 @@ type session struct {
 	holder  state.Holder
 	epoch   int32 // of the next request
 	usedAt  time.Duration
+	pace    pace
 	entries []*entry
 	byID    map[wire.PartitionID]*entry
 	first   int      // the entry at which the next fetch begins
@@ -193,7 +194,7 @@ func (m *machine) endSession(s *session, err error) {
 
 func (m *machine) unlock(matches func(state.Holder) bool) {
 	m.eachStream(func(s *stream) {
-		s.q.Unlock(matches)
+		s.q.Unlock(matches, m.now.Mono)
 		s.partition.dry = false
 	})
 }

@@ -16,7 +16,7 @@ const (
 	// checkInterval bounds for how long a seek goes unnoticed while there is nothing to store.
 	checkInterval = 5 * time.Second
 
-	maxLoadStreams = 32      // whose states fit one response
+	maxLoadStreams = 32
 	maxSaveBytes   = 2 << 20 // beyond which a request takes no more states
 	saveOverhead   = 128     // bytes for each of them
 )
@@ -74,6 +74,9 @@ func (m *machine) loadStreams(streams []*stream) {
 	}
 	resp := new(brokerapi.LoadSharesResponse)
 	m.callCoordinator(wire.GroupCoordinator, m.group, &req, resp, func(err error) {
+		if err == nil {
+			m.leaders = int(resp.Leaders)
+		}
 		for i, s := range streams {
 			switch err := failureOf(&resp.Results, i, err); {
 			case s.closed != nil:
@@ -133,7 +136,8 @@ func (m *machine) reset(s *stream) {
 
 func (m *machine) start(s *stream, st state.State) {
 	m.endHolders(st)
-	s.q, s.loading, s.storing = queue.Restore(st, m.rules, m.now), false, trouble{}
+	st = withoutUndoneGrowth(st, m.image.TopicByID(s.id.Topic).Growths)
+	s.q, s.loading, s.storing = queue.Restore(st, m.rulesFor(s), m.now), false, trouble{}
 	s.savedAt, s.checkAt, s.savedStart = m.now.Mono, m.now.Mono+checkInterval, st.Start()
 	s.partition.dry = false
 }
@@ -152,16 +156,26 @@ func (m *machine) restart(old *stream, st state.State) {
 	}
 }
 
-// snapshot returns a stream's state for the store.
+// snapshot returns a stream's state for the store, without the table if that is there already.
 func (m *machine) snapshot(s *stream) brokerapi.ShareState {
-	st := s.q.Snapshot(m.now)
-	offset, metadata := st.Encode()
+	if s.sent == s.q.Changes() { // the coordinator ignores a repeated sequence, which may have another table
+		s.q.Touch()
+	}
+	offset, metadata, table := s.q.Encode(m.now)
+	if state.TableOf(metadata) != s.savedTable {
+		metadata, s.savedTable = metadata+table, "" // either may be stored until the response
+	}
+	s.sent = s.q.Changes()
 	return brokerapi.ShareState{ID: s.id, Token: s.token, Sequence: s.q.Changes(), Offset: offset, Metadata: metadata}
 }
 
 func (m *machine) noteSaved(s *stream, st brokerapi.ShareState) {
 	if s.checkAt = m.now.Mono + checkInterval; st.Sequence > s.saved {
 		s.saved, s.savedAt, s.savedStart = st.Sequence, m.now.Mono, st.Offset
+	}
+	if st.Sequence == s.sent {
+		head, _ := state.Split(st.Metadata)
+		s.savedTable = state.TableOf(head)
 	}
 }
 
@@ -194,6 +208,9 @@ func (m *machine) save() {
 	resp := new(brokerapi.SaveSharesResponse)
 	m.callCoordinator(wire.GroupCoordinator, m.group, &req, resp, func(err error) {
 		m.store.saving = false
+		if err == nil {
+			m.leaders = int(resp.Leaders)
+		}
 		for i, s := range streams {
 			m.finishSave(s, req.States[i], failureOf(&resp.Results, i, err))
 		}

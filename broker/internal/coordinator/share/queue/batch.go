@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
@@ -22,6 +23,7 @@ type Batch struct {
 	Section     []byte     // its uncompressed records
 	Records     []Ref
 	Originals   []wire.Offset // in a retry topic: the offset that each record had in its source
+	Era         state.Era     // of its records; the reader sets it
 }
 
 // A Ref locates a record.

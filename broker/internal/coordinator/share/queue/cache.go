@@ -59,6 +59,19 @@ func (c *cache) find(offset wire.Offset) *Batch {
 	return c.last
 }
 
+// span returns the consecutive batches from the one that covers an offset. It is valid until the cache changes.
+func (c *cache) span(offset wire.Offset) []cached {
+	i := sort.Search(len(c.batches), func(i int) bool { return c.batches[i].Next > offset })
+	if i == len(c.batches) || c.batches[i].First > offset {
+		return nil
+	}
+	j := i + 1
+	for j < len(c.batches) && c.batches[j].First == c.batches[j-1].Next {
+		j++
+	}
+	return c.batches[i:j]
+}
+
 // want asks for a read, unless one from a lower offset is wanted for the same purpose.
 func (c *cache) want(p Purpose, offset wire.Offset) {
 	if w := &c.wants[p]; !w.set || offset < w.offset {
@@ -101,7 +114,12 @@ func (q *Queue) WantsRead() bool {
 }
 
 // Postpone holds back the reads for a purpose, after one has brought nothing.
-func (q *Queue) Postpone(p Purpose, until time.Duration) { q.cache.wants[p].notBefore = until }
+func (q *Queue) Postpone(p Purpose, until time.Duration) {
+	q.cache.wants[p].notBefore = until
+	if p == ToRefill && len(q.ready) > 0 { // the records of other keys may be readable
+		q.ready = append(q.ready[1:], q.ready[0])
+	}
+}
 
 // Add caches a result of Decode.
 func (q *Queue) Add(batches []*Batch, now time.Duration) {
@@ -126,7 +144,7 @@ func (q *Queue) Add(batches []*Batch, now time.Duration) {
 
 // needs reports whether b has a record that may soon be handed out or moved.
 func (q *Queue) needs(b *Batch) bool {
-	if b.Next > q.next || slices.ContainsFunc(q.parked, func(p *parkedKey) bool { return b.First <= p.from && p.from < b.Next }) {
+	if b.Next > q.next || q.advancing() > 0 && b.Next > q.lowest() {
 		return true
 	}
 	for i := q.search(b.First); i < len(q.records) && q.records[i].offset < b.Next; i++ {

@@ -13,7 +13,11 @@
 //
 // With order by key, a record is blocked while an earlier one of its key is neither finished
 // nor dead. The blocked records of a stuck key would fill the window, so that key is parked:
-// they are forgotten, and a second scan finds them when their turn comes (park.go).
+// they are forgotten, and a second scan finds them when their turn comes (park.go, refill.go). Keys that
+// back off are parked whole, if they keep a member idle.
+//
+// With strict order, a dead record blocks its key too, and so do its letter (strict.go) and the
+// key's records from before partitions were added (growth.go).
 //
 // Invariants:
 //   - A record below the scan position is unfinished only if it is tracked, or its key is parked

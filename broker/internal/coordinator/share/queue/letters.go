@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"slices"
+
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/wire"
 )
@@ -10,19 +12,36 @@ type Letter struct {
 	Pick
 	Offset wire.Offset
 	Kind   state.Kind
+	Key    uint64 // that waits behind it; 0: none
+	Reason string // of the worker
+	Range  bool   // it stands for all deleted records of a parked key from Offset on
 }
 
 // Size returns an upper bound of its length in a dead-letter topic, unless it is near the limit of a batch.
 func (l Letter) Size() int {
-	const envelopeBytes = 640
+	const envelopeBytes = 896
 	if l.Batch == nil {
-		return envelopeBytes
+		return len(l.Reason) + envelopeBytes
 	}
-	return len(l.Bytes()) + envelopeBytes
+	return len(l.Bytes()) + len(l.Reason) + envelopeBytes
 }
 
-// Letters returns dead records in order of offset, as far as the cache has them. All but the first fit maxBytes.
-func (q *Queue) Letters(maxBytes int) (letters []Letter) {
+// Letters returns dead records, as far as the cache has them: first those without a Batch, and
+// then the others in order of offset. They fit maxBytes, unless there is only one.
+func (q *Queue) Letters(maxBytes int) []Letter {
+	var notices, letters []Letter
+	add := func(l Letter) bool {
+		maxBytes -= l.Size()
+		switch {
+		case maxBytes < 0 && len(notices)+len(letters) > 0:
+			return false
+		case l.Batch == nil:
+			notices = append(notices, l)
+		default:
+			letters = append(letters, l)
+		}
+		return true
+	}
 	for i := range q.records {
 		r := &q.records[i]
 		if !r.kind.Dead() {
@@ -33,22 +52,32 @@ func (q *Queue) Letters(maxBytes int) (letters []Letter) {
 			break
 		}
 		p.Deliveries = r.deliveries
-		l := Letter{p, r.offset, r.kind}
-		if maxBytes -= l.Size(); maxBytes < 0 && len(letters) > 0 {
+		if q.rules.Strict && r.offset >= q.keyedTo && !gone { // it died before its key was read
+			r.key = p.Ref().Key
+		}
+		if !add(Letter{Pick: p, Offset: r.offset, Kind: r.kind, Key: r.key, Reason: q.reasons[r.offset]}) {
 			break
 		}
-		letters = append(letters, l)
 	}
-	return letters
+	for _, p := range q.lost {
+		if !add(Letter{Offset: p.From, Kind: state.Deleted, Key: p.Key, Range: true}) {
+			break
+		}
+	}
+	return append(notices, letters...)
 }
 
 // Moved finishes records of Letters. The next state is valid only together with their dead letters.
 func (q *Queue) Moved(letters []Letter) {
 	for _, l := range letters {
-		if i := q.search(l.Offset); i < len(q.records) && q.records[i].offset == l.Offset {
+		if p := q.parkedByKey[l.Key]; l.Range && p != nil && p.lost {
+			q.passDeleted(p)
+		}
+		if i := q.search(l.Offset); !l.Range && i < len(q.records) && q.records[i].offset == l.Offset {
 			q.finish(&q.records[i])
 		}
 	}
+	q.lost = slices.DeleteFunc(q.lost, func(p *parkedKey) bool { return !p.lost })
 	q.changes++
 	q.sweep()
 }

@@ -1,87 +1,89 @@
 package queue
 
 import (
-	"cmp"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/wire"
 )
 
 const (
 	// stuckAfter is how long a member may hold a record before its key counts as stuck.
 	stuckAfter = time.Second
+	// slowAfter is how long a blocked record may keep its place in the window from an idle member.
+	slowAfter = 200 * time.Millisecond
 	// parkPause spaces the searches for stuck keys while they find none.
 	parkPause = 50 * time.Millisecond
-
-	// These are fractions of the window.
-	parkedShare = 4  // parked keys; and the records of one key from which it is parked anyway
-	refillShare = 32 // records that a parked key gets at a time
+	// A key with this fraction of the window is parked anyway.
+	parkedShare = 4
 )
 
-// A parkedKey is a state.ParkedKey.
-type parkedKey struct {
-	key     uint64
-	from    wire.Offset
-	records int64
-	filling bool // within refillFrom
-}
-
-type parking struct {
-	parked      []*parkedKey
-	parkedByKey map[uint64]*parkedKey
-	parkAfter   time.Duration
-}
-
-// addParked parks a key, or moves it back to an earlier offset.
-func (q *Queue) addParked(key uint64, from wire.Offset, records int64) {
-	p := q.parkedByKey[key]
-	if p == nil {
-		p = &parkedKey{key: key, from: from}
-		q.parked, q.parkedByKey[key] = append(q.parked, p), p
-	}
-	p.from, p.records = min(p.from, from), p.records+records
-}
-
-// passParked reports whether the scan must leave a record of this key to refill.
-func (q *Queue) passParked(key uint64) bool {
-	if len(q.parked) == 0 {
+// passParked reports whether the scan must leave a record to refill.
+func (q *Queue) passParked(ref *Ref) bool {
+	if q.parkedByKey[ref.Key] == nil && !q.growth.holds(ref.Key, ref.Offset) {
 		return false
 	}
-	p := q.parkedByKey[key]
-	if p != nil {
-		p.records++
-	}
-	return p != nil
+	q.consider(q.addParked(ref.Key, ref.Offset))
+	return true
 }
 
-// park forgets the blocked records of stuck keys, and reports whether the window has space again.
-// Keys that advance are left alone: each parked key costs a scan of its own.
-func (q *Queue) park(now time.Duration) bool {
+// park forgets the records of stuck keys, and reports whether the window has space again. Keys that
+// advance quickly are left alone: each parked key costs a search of its own. idle says that a member has no work.
+func (q *Queue) park(idle bool, now time.Duration) bool {
 	if q.chains == nil || now < q.parkAfter {
 		return false
 	}
-	stuck, slots := map[uint64]bool{}, q.rules.MaxRecords/parkedShare-len(q.parked)
+	stuck := map[uint64]bool{}
 	for i := range q.records {
-		switch r := &q.records[i]; {
-		case r.key == 0 || r.kind.Dead():
-		case !r.blocked && q.isStuck(r, now):
-			known := q.parkedByKey[r.key] != nil
-			stuck[r.key] = known || slots > 0
-			if !known {
-				slots--
-			}
-		case r.blocked && stuck[r.key] && r.offset >= q.orderedFrom: // before that, later ones may be finished
-			q.addParked(r.key, r.offset, 1)
-			q.finish(r)
+		r := &q.records[i]
+		if r.chained && (!r.blocked && q.isStuck(r, now) || r.blocked && idle && now-r.until >= slowAfter) {
+			stuck[r.key] = true
 		}
 	}
-	if q.sweep(); q.Full() {
+	q.parkBlocked(func(key uint64) bool { return stuck[key] && q.mayPark(key) })
+	if idle && q.Full() && q.rules.Extended {
+		q.parkFailing()
+	}
+	if q.Full() {
 		q.parkAfter = now + parkPause
 	}
 	return !q.Full()
+}
+
+func (q *Queue) mayPark(key uint64) bool {
+	return len(q.parked)-q.waiting < max(q.rules.MaxParked, q.rules.MaxRecords/parkedShare) || q.parkedByKey[key] != nil
+}
+
+// findable reports whether a search of the log could stand in for r. Before
+// orderedFrom, later records of its key may be finished.
+func (q *Queue) findable(r *record) bool {
+	return r.chained && r.offset >= max(q.orderedFrom, q.logStart)
+}
+
+// parkBlocked parks the undelivered records that wait for earlier ones, in the keys that match.
+func (q *Queue) parkBlocked(matches func(key uint64) bool) {
+	for i := range q.records {
+		if r := &q.records[i]; r.blocked && r.deliveries == 0 && q.findable(r) && matches(r.key) {
+			q.addParked(r.key, r.offset)
+			q.finish(r)
+		}
+	}
+	q.sweep()
+}
+
+// parkFailing parks the keys whose only record in the window waits for a retry.
+func (q *Queue) parkFailing() {
+	for i := range q.records {
+		r := &q.records[i]
+		if (r.kind == state.BackingOff || r.persistent()) && q.findable(r) && q.chains[r.key] == 1 && q.mayPark(r.key) {
+			p := q.addParked(r.key, r.offset)
+			p.Deliveries, p.Due = r.deliveries, max(r.until-q.clockZero, 0).Milliseconds()+1
+			q.sleep(p)
+			q.finish(r)
+		}
+	}
+	q.sweep()
 }
 
 // isStuck takes the first live record of a key.
@@ -97,65 +99,34 @@ func (q *Queue) isStuck(r *record, now time.Duration) bool {
 	return r.deliveries > 0
 }
 
-// refill admits the next records of the parked keys that have no live ones.
-func (q *Queue) refill() {
-	for len(q.parked) > 0 && len(q.records) < q.rules.MaxRecords {
-		var b *Batch
-		for _, p := range q.parked {
-			if q.chains[p.key] == 0 && b == nil {
-				b = q.cache.find(p.from)
-			}
-		}
-		if b == nil {
-			break
-		}
-		q.refillFrom(b)
-	}
-	for _, p := range q.parked {
-		if q.chains[p.key] == 0 && len(q.records) < q.rules.MaxRecords {
-			q.cache.want(ToRefill, p.from)
-		}
-	}
+func (q *Queue) dueAt(p *parkedKey) time.Duration {
+	return q.clockZero + time.Duration(p.Due)*time.Millisecond
 }
 
-// refillFrom serves all keys that wait within b in one pass.
-func (q *Queue) refillFrom(b *Batch) {
-	from, end := b.Next, min(b.Next, q.next)
-	for _, p := range q.parked {
-		if p.filling = q.chains[p.key] == 0 && b.First <= p.from && p.from < b.Next; p.filling {
-			from = min(from, p.from)
-		}
-	}
-	tracked := len(q.records)
-	for i, _ := b.search(from); i < len(b.Records) && b.Records[i].Offset < end; i++ {
-		ref := &b.Records[i]
-		switch p := q.parkedByKey[ref.Key]; {
-		case p == nil || !p.filling || ref.Offset < p.from:
-		case len(q.records) >= q.rules.MaxRecords || int(q.chains[p.key]) > q.rules.MaxRecords/refillShare:
-			p.filling, p.from = false, ref.Offset
-		case ref.Offset == p.from && mem.Mutant("parked record skipped"):
-		default:
-			q.admit(ref)
-			p.records--
-		}
-	}
-	for _, p := range q.parked {
-		if p.filling {
-			p.filling, p.from = false, end
-		}
-	}
-	if len(q.records) > tracked {
-		slices.SortFunc(q.records, func(a, b record) int { return cmp.Compare(a.offset, b.offset) })
-	}
-	q.changes++
-	q.unparkCaughtUp()
+func (q *Queue) sleep(p *parkedKey) {
+	at := sort.Search(len(q.sleeping), func(i int) bool { return q.sleeping[i].Due > p.Due })
+	q.sleeping, p.asleep = slices.Insert(q.sleeping, at, p), true
+	q.deadline = min(q.deadline, q.dueAt(p))
 }
 
-func (q *Queue) unparkCaughtUp() {
-	q.parked = slices.DeleteFunc(q.parked, func(p *parkedKey) bool {
-		if p.from >= q.next {
-			delete(q.parkedByKey, p.key)
-		}
-		return p.from >= q.next
-	})
+// sleeperDue reports whether a parked key's back-off has ended, and otherwise sets the deadline for that.
+func (q *Queue) sleeperDue(now time.Duration) bool {
+	if len(q.sleeping) == 0 {
+		return false
+	}
+	due := q.dueAt(q.sleeping[0])
+	if now < due {
+		q.deadline = min(q.deadline, due)
+	}
+	return now >= due
+}
+
+// wake readies keys whose back-off has ended. It leaves half of the window to others.
+func (q *Queue) wake(now time.Duration) {
+	for n := max(q.rules.MaxRecords/2-len(q.records)-len(q.ready), 1); q.sleeperDue(now) && n > 0; n-- {
+		p := q.sleeping[0]
+		q.sleeping[0] = nil
+		q.sleeping, p.asleep = q.sleeping[1:], false
+		q.consider(p)
+	}
 }

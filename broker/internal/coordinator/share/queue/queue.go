@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,14 +19,19 @@ const (
 	lockSlack = time.Minute
 	// maxTimeSkew is how far the cluster times of two brokers can differ.
 	maxTimeSkew = 2 * time.Second
+	// maxReasonBytes bounds the reasons in a state. After a failover the further letters get a general one.
+	maxReasonBytes = 64 << 10
 )
 
 // Rules are the group's settings.
 type Rules struct {
 	Lock          time.Duration
-	MaxDeliveries int16
-	MaxRecords    int // of the window; at most state.MaxRecords
+	MaxDeliveries int16 // 0: no limit
+	MaxRecords    int   // of the window; at most state.MaxRecords
+	MaxParked     int   // keys, apart from waiting ones; at least a quarter of the window
 	ByKey         bool
+	Strict        bool // needs ByKey, DeadLetters and Extended
+	Extended      bool // states may have an extension
 	DeadLetters   bool
 	Backoff       []time.Duration // by delivery; the last repeats
 }
@@ -35,13 +39,13 @@ type Rules struct {
 // A record is an unfinished one in the window.
 type record struct {
 	offset     wire.Offset
-	key        uint64        // valid below Queue.keyedTo
+	key        uint64        // 0 if it is null or not known yet, or if r is dead and its key does not wait
 	holder     state.Holder  // if Locked
-	until      time.Duration // end of the lock or the back-off
+	until      time.Duration // end of the lock or the back-off; else since when it has been available
 	deliveries int16
 	kind       state.Kind
 	blocked    bool // an earlier record of its key is live
-	unanswered bool // its last delivery ended without an acknowledgement
+	chained    bool // it counts in Queue.chains
 	restored   bool // its lock is from a predecessor, which may never have sent it
 	stalled    bool // it waits for a record of another queue, or its lock has been renewed
 	finished   bool // the next sweep removes it
@@ -53,6 +57,8 @@ type Counts struct{ Accepted, Released, Rejected, Renewed, TimedOut, Skipped int
 // A Queue is a share group's progress in one partition. It is not safe for concurrent use.
 type Queue struct {
 	Counts Counts
+	// Late lists the holders whose locks have run out. The owner empties it.
+	Late []state.Holder
 
 	rules    Rules
 	records  []record    // ascending
@@ -64,58 +70,36 @@ type Queue struct {
 	unswept  bool          // some records are finished
 	cache    cache
 
+	reasons    map[wire.Offset]string // of dead records
+	persistent bool                   // the window may have a persistent record
+	retried    bool                   // the last record handed out was a persistent one
+
 	// Order by key.
 	orderedFrom wire.Offset      // see state.State
 	keyedTo     wire.Offset      // the keys of records from here on have yet to be read
 	chains      map[uint64]int32 // live records by key; nil without order
 	freed       map[uint64]bool  // keys whose next record the next sweep unblocks
-	parking
-}
 
-// Restore continues from a stored state. Its locks run anew, since a member may have just got them.
-func Restore(s state.State, rules Rules, now mem.Now) *Queue {
-	q := &Queue{next: s.Next, deadline: Never, orderedFrom: -1, keyedTo: allKeyed, freed: map[uint64]bool{}}
-	q.parkedByKey = map[uint64]*parkedKey{}
-	age := time.Duration(min(max(now.Age(s.SavedAt), 0), math.MaxInt32)) * time.Millisecond
-	lock := max(rules.Lock, time.Duration(s.LockMillis)*time.Millisecond)
-	for i, run := range s.Runs {
-		r := record{deliveries: run.Deliveries, kind: run.Kind, holder: run.Holder, restored: true}
-		r.unanswered = r.kind == state.Available && r.deliveries > 0 // it may have been released, which is not stored
-		switch {
-		case i == 0 && mem.Mutant("share record skipped at load"):
-			continue
-		case r.kind == state.Locked && mem.Mutant("share lock dropped at load"),
-			r.kind == state.BackingOff && mem.Mutant("share back-off dropped at load"):
-			r.kind = state.Available
-		case r.kind == state.Locked && age > lock+lockSlack:
-			q.wait(&r, now.Mono)
-		case r.kind == state.Locked:
-			q.wait(&r, now.Mono+lock)
-		case r.kind == state.BackingOff:
-			q.wait(&r, now.Mono+time.Duration(run.WaitMillis)*time.Millisecond-max(age-maxTimeSkew, 0))
-		case r.kind.Dead():
-			q.dead += int(run.Length)
-		}
-		for n := range wire.Offset(run.Length) {
-			r.offset = run.First + n
-			q.records = append(q.records, r)
-		}
-	}
-	for _, p := range s.Parked {
-		q.addParked(p.Key, p.From, p.Records)
-	}
-	q.SetRules(rules)
-	if rules.ByKey && s.OrderedFrom >= 0 {
-		q.orderedFrom = s.OrderedFrom
-	}
-	if mem.Mutant("share key order ignored at load") {
-		q.keyedTo = allKeyed
-	}
-	return q
+	// Parked keys.
+	table
+	parkAfter   time.Duration
+	ready       []*parkedKey  // in line for a refill; some may have ceased to be ready
+	lowestFirst bool          // see chooseRefill
+	sleeping    []*parkedKey  // by the end of their back-offs
+	clockZero   time.Duration // of state.State.Clock
+
+	// Strict order.
+	waiting int          // parked keys behind dead letters
+	leaving []*parkedKey // those of them whose letters are gone
+	lost    []*parkedKey // that need a letter for their deleted records
+	growth  growth
 }
 
 // SetRules applies changed settings.
 func (q *Queue) SetRules(rules Rules) {
+	if !rules.Strict {
+		q.relax()
+	}
 	switch {
 	case rules.ByKey == q.rules.ByKey:
 	case rules.ByKey:
@@ -123,7 +107,7 @@ func (q *Queue) SetRules(rules Rules) {
 	default:
 		q.chains, q.orderedFrom, q.keyedTo = nil, -1, allKeyed
 		for i := range q.records {
-			q.records[i].blocked = false
+			q.records[i].blocked, q.records[i].chained = false, false
 		}
 	}
 	q.rules = rules
@@ -133,41 +117,7 @@ func (q *Queue) SetRules(rules Rules) {
 		}
 	}
 	q.sweep()
-}
-
-// Snapshot returns the state to store.
-func (q *Queue) Snapshot(now mem.Now) state.State {
-	s := state.State{Next: q.next, OrderedFrom: q.orderedFrom, SavedAt: now.Wall}
-	for i := range q.records {
-		r := &q.records[i]
-		if r.kind == state.Locked {
-			s.LockMillis = max(s.LockMillis, q.rules.Lock.Milliseconds())
-			if r.until != Never {
-				s.LockMillis = max(s.LockMillis, (r.until - now.Mono).Milliseconds())
-			}
-		}
-		if i > 0 && r.continues(&q.records[i-1]) {
-			s.Runs[len(s.Runs)-1].Length++
-			continue
-		}
-		run := state.Run{First: r.offset, Length: 1, Deliveries: r.deliveries, Kind: r.kind}
-		switch r.kind {
-		case state.Locked:
-			run.Holder = r.holder
-		case state.BackingOff:
-			run.WaitMillis = max(r.until-now.Mono, 0).Milliseconds() + 1
-		}
-		s.Runs = append(s.Runs, run)
-	}
-	for _, p := range q.parked {
-		s.Parked = append(s.Parked, state.ParkedKey{Key: p.key, From: p.from, Records: max(p.records, 0)})
-	}
-	return s
-}
-
-func (r *record) continues(before *record) bool {
-	return r.offset == before.offset+1 && r.kind == before.kind && r.deliveries == before.deliveries &&
-		(r.kind != state.Locked || r.holder == before.holder) && (r.kind != state.BackingOff || r.until == before.until)
+	q.considerAll()
 }
 
 // Changes returns a number that rises whenever there is a new state to store.
@@ -186,8 +136,8 @@ func (q *Queue) Next() wire.Offset { return q.next }
 func (q *Queue) Len() int    { return len(q.records) }
 func (q *Queue) Parked() int { return len(q.parked) }
 
-// Dead returns the number of records that wait for their dead letters.
-func (q *Queue) Dead() int { return q.dead }
+// Dead returns the number of dead letters that have yet to be written.
+func (q *Queue) Dead() int { return q.dead + len(q.lost) }
 
 // Deadline returns when Expire is due, or Never.
 func (q *Queue) Deadline() time.Duration { return q.deadline }
@@ -197,13 +147,21 @@ func (q *Queue) Holds(matches func(state.Holder) bool) bool {
 	return slices.ContainsFunc(q.records, func(r record) bool { return r.kind == state.Locked && matches(r.holder) })
 }
 
+// Awaits reports whether records wait for an acknowledgement of h.
+func (q *Queue) Awaits(h state.Holder) bool {
+	full := q.Full()
+	return (full || q.chains != nil) && slices.ContainsFunc(q.records, func(r record) bool {
+		return r.kind == state.Locked && r.holder == h && (full || q.chains[r.key] > 1 || q.parkedByKey[r.key] != nil)
+	})
+}
+
 // HoldsAt reports whether h has the lock of one record.
 func (q *Queue) HoldsAt(h state.Holder, offset wire.Offset) bool { return q.held(h, offset) != nil }
 
 // MayHaveKey reports whether a live record has the key, or one has a key that is not known yet.
 // It is false without order by key.
 func (q *Queue) MayHaveKey(key uint64) bool {
-	return q.chains[key] > 0 || key != 0 && q.keyedTo != allKeyed
+	return q.chains[key] > 0 || q.chains != nil && q.parkedByKey[key] != nil || key != 0 && q.keyedTo != allKeyed
 }
 
 // LockedKeys returns the keys of the locked records, or false while some are unknown.
@@ -243,33 +201,40 @@ func (q *Queue) wait(r *record, until time.Duration) {
 // chain puts r behind the live records of its key.
 func (q *Queue) chain(r *record) {
 	if q.chains != nil && r.key != 0 {
+		keys := len(q.chains)
 		q.chains[r.key]++
-		r.blocked = q.chains[r.key] > 1
+		r.chained, r.blocked = true, len(q.chains) == keys
 	}
 }
 
 // unchain undoes chain.
 func (q *Queue) unchain(r *record) {
-	if q.chains == nil || r.key == 0 || r.offset >= q.keyedTo {
-		return
+	if r.chained {
+		r.chained = false
+		q.unlink(r.key, !r.blocked)
 	}
-	n := q.chains[r.key] - 1
+}
+
+// unlink shortens the chain of a key. first says that the next link may go on.
+func (q *Queue) unlink(key uint64, first bool) {
+	n := q.chains[key] - 1
 	if n <= 0 {
-		delete(q.chains, r.key)
+		delete(q.chains, key)
+		q.consider(q.parkedByKey[key])
 		return
 	}
-	q.chains[r.key] = n
-	if !r.blocked {
-		q.freed[r.key] = true
+	q.chains[key] = n
+	if first {
+		q.freed[key] = true
 	}
 }
 
 func (q *Queue) finish(r *record) {
 	if r.kind.Dead() {
 		q.dead--
-	} else {
-		q.unchain(r)
+		delete(q.reasons, r.offset)
 	}
+	q.unchain(r)
 	r.finished, r.kind, q.unswept = true, state.Available, true
 	q.changes++
 }
@@ -285,8 +250,8 @@ func (q *Queue) sweep() {
 		if r.finished {
 			continue
 		}
-		if r.blocked && len(q.freed) > 0 && !r.kind.Dead() && q.freed[r.key] {
-			r.blocked = false
+		if len(q.freed) > 0 && r.chained && q.freed[r.key] {
+			r.blocked = r.blocked && q.waits(r.key)
 			delete(q.freed, r.key)
 		}
 		kept = append(kept, *r)
@@ -313,20 +278,37 @@ func (q *Queue) DropBelow(logStart wire.Offset) {
 		q.next = logStart
 		q.changes++
 	}
-	for _, p := range q.parked {
-		if p.from < logStart {
-			p.from = logStart
+	for _, p := range slices.Clone(q.parked) {
+		if p.Empty() || p.lost || p.From >= logStart {
+			continue
+		}
+		deleted := p.searched < logStart
+		if deleted {
 			q.Counts.Skipped++ // how many is not known
-			q.changes++
+		}
+		if deleted && q.rules.Strict && !p.Noticed {
+			q.lost, p.lost = append(q.lost, p), true
+		} else {
+			q.passDeleted(p)
 		}
 	}
-	q.unparkCaughtUp()
 }
 
-// skip finishes a record that has left the log.
+func (q *Queue) passDeleted(p *parkedKey) {
+	p.lost = false
+	q.advance(p, q.logStart)
+	q.consider(p)
+	q.changes++
+}
+
+// skip gives up a record that has left the log. Strict order does so in silence only after compaction.
 func (q *Queue) skip(r *record) {
 	if r.offset < q.logStart {
 		q.Counts.Skipped++
 	}
-	q.finish(r)
+	if r.offset < q.logStart && q.rules.Strict {
+		q.kill(r, state.Deleted)
+	} else {
+		q.finish(r)
+	}
 }

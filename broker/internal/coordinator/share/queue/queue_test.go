@@ -2,7 +2,10 @@ package queue
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
+	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -17,12 +20,14 @@ import (
 // A rig is a queue on a log in memory, whose reads return two batches.
 type rig struct {
 	*testing.T
-	q     *Queue
-	rules Rules
-	now   mem.Now
-	log   []wire.Batch
-	keys  []string // by offset; "": null
-	reads int
+	q       *Queue
+	rules   Rules
+	now     mem.Now
+	log     []wire.Batch
+	keys    []string // by offset; "": null
+	reads   int
+	eras    []state.Fence
+	written wire.Offset // the end of the dead-letter topic
 }
 
 func newRig(t *testing.T, change func(*Rules)) *rig {
@@ -71,6 +76,9 @@ func (r *rig) read() bool {
 		batches, err := Decode(from, slices.Concat(r.log[i:min(i+2, len(r.log))]...), nil, false)
 		if err != nil {
 			r.Fatal(err)
+		}
+		for _, b := range batches {
+			b.Era = state.EraAt(r.eras, b.First)
 		}
 		r.q.Add(batches, r.now.Mono)
 		r.reads++
@@ -122,8 +130,12 @@ func (r *rig) ack(h state.Holder, ackType int8, first, last wire.Offset) {
 }
 
 func (r *rig) failOver() {
-	s := r.q.Snapshot(r.now)
-	r.q = Restore(state.Decode(s.Encode()), r.rules, r.now)
+	r.q = Restore(r.stored(), r.rules, r.now)
+}
+
+func (r *rig) stored() state.State {
+	start, head, table := r.q.Encode(r.now)
+	return state.Decode(start, head+table)
 }
 
 func (r *rig) letters() []Letter {
@@ -398,15 +410,29 @@ type model struct {
 	lockEnd   map[wire.Offset]time.Duration
 	delivered map[wire.Offset]int16
 	sessions  [4]uint64
+	letterAt  map[string]wire.Offset // of the keys that wait in strict order
 }
 
 func (m *model) session(n int) state.Holder {
 	return state.Holder{Member: uint64(n), Session: m.sessions[n] + 1}
 }
 
+func (m *model) limit() int16 { return cmp.Or(m.rules.MaxDeliveries, math.MaxInt16) }
+
+// discard removes the letters below an offset.
+func (m *model) discard(progress wire.Offset) int {
+	before := len(m.letterAt)
+	maps.DeleteFunc(m.letterAt, func(_ string, at wire.Offset) bool { return at < progress })
+	for key, at := range m.letterAt {
+		m.q.NoteLetter(Hash([]byte(key)), at)
+	}
+	m.discardBelow(progress)
+	return before - len(m.letterAt)
+}
+
 func (m *model) end(offset wire.Offset, dead bool) {
 	delete(m.holder, offset)
-	if dead || m.delivered[offset] >= m.rules.MaxDeliveries {
+	if dead || m.delivered[offset] >= m.limit() {
 		m.finished[offset], m.dead[offset] = true, true
 	}
 }
@@ -419,12 +445,15 @@ func (m *model) fetch(n int) int {
 		if other, held := m.holder[offset]; m.finished[offset] || held && (other.Member != h.Member || other == h) {
 			m.Fatalf("offset %d is finished, or held by %v", offset, other)
 		}
+		if _, waits := m.letterAt[m.keys[offset]]; waits {
+			m.Fatalf("offset %d is handed out before a dead letter of its key", offset)
+		}
 		for earlier := range offset {
-			if key := m.keys[offset]; m.rules.ByKey && key != "" && m.keys[earlier] == key && !m.finished[earlier] {
+			if key := m.keys[offset]; m.rules.ByKey && key != "" && m.keys[earlier] == key && (!m.finished[earlier] || m.rules.Strict && m.dead[earlier]) {
 				m.Fatalf("offset %d is handed out before %d", offset, earlier)
 			}
 		}
-		if m.delivered[offset] = min(m.delivered[offset]+1, m.rules.MaxDeliveries); p.Deliveries != m.delivered[offset] {
+		if m.delivered[offset] = min(m.delivered[offset]+1, m.limit()); p.Deliveries != m.delivered[offset] {
 			m.Fatalf("offset %d has delivery count %d, want %d", offset, p.Deliveries, m.delivered[offset])
 		}
 		m.holder[offset], m.lockEnd[offset] = h, m.now.Mono+m.rules.Lock
@@ -461,13 +490,16 @@ func (m *model) wait(d time.Duration) {
 
 func (m *model) moveLetters() int {
 	letters := m.letters()
-	for _, l := range letters {
+	for i, l := range letters {
+		if key := m.keys[l.Label()]; m.rules.Strict && key != "" {
+			m.letterAt[key] = m.written + wire.Offset(i)
+		}
 		if !m.dead[l.Label()] {
 			m.Fatalf("offset %d is not due to become a dead letter", l.Label())
 		}
 		delete(m.dead, l.Label())
 	}
-	m.q.Moved(letters)
+	m.write(letters)
 	return len(letters)
 }
 
@@ -490,12 +522,17 @@ func (m *model) step() {
 		for offset := range m.holder {
 			m.lockEnd[offset] = m.now.Mono + m.rules.Lock
 		}
+	case m.rules.Strict:
+		m.discard(m.written - wire.Offset(m.rand.IntN(5)))
 	default:
 		m.rules.ByKey = !m.rules.ByKey
 		m.q.SetRules(m.rules)
 	}
 	if m.q.Len() > m.rules.MaxRecords {
 		m.Fatalf("the window has %d records", m.q.Len())
+	}
+	if m.rules.Strict {
+		m.checkStored()
 	}
 }
 
@@ -509,13 +546,18 @@ func TestRandomHistories(t *testing.T) {
 			m := &model{
 				rig: newRig(t, func(r *Rules) {
 					r.ByKey, r.Lock, r.Backoff = seed%4 > 0, 5*time.Second, []time.Duration{0, 4 * time.Second}
+					r.Extended, r.MaxParked = seed%3 > 0, int(seed%3)*200
+					if seed%3 == 2 {
+						r.ByKey, r.Strict, r.MaxDeliveries = true, true, int16(seed%2)*3
+					}
 				}),
 				rand: rand.New(rand.NewPCG(seed, 0)), finished: map[wire.Offset]bool{}, dead: map[wire.Offset]bool{},
 				holder: map[wire.Offset]state.Holder{}, lockEnd: map[wire.Offset]time.Duration{}, delivered: map[wire.Offset]int16{},
+				letterAt: map[string]wire.Offset{},
 			}
 			keys := make([]string, 500)
 			for i := range keys {
-				if k := m.rand.IntN(1 + m.rand.IntN(2+int(seed%40))); k != 3 {
+				if k := m.rand.IntN(1 + m.rand.IntN(2+int(seed%40)+int(seed%5/4)*400)); k != 3 {
 					keys[i] = fmt.Sprint(k)
 				}
 			}
@@ -526,7 +568,7 @@ func TestRandomHistories(t *testing.T) {
 			}
 			for idle := 0; idle < 3; idle++ {
 				m.wait(m.rules.Lock)
-				for m.fetch(0)+m.moveLetters() > 0 {
+				for m.fetch(0)+m.moveLetters()+m.discard(m.written) > 0 {
 					m.settle(0, Accept)
 					idle = 0
 				}

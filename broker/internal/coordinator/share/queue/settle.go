@@ -51,16 +51,26 @@ func (q *Queue) Check(h state.Holder, acks []Ack) error {
 	return nil
 }
 
-// Apply settles records that have passed Check.
-func (q *Queue) Apply(acks []Ack, now time.Duration) {
+// Apply settles records that have passed Check. It returns the most that one had used of its lock.
+func (q *Queue) Apply(acks []Ack, now time.Duration) (used time.Duration) {
 	for _, a := range acks {
 		records := q.records[q.search(a.First):]
 		for i := range a.Last - a.First + 1 {
-			q.settle(&records[i], a.TypeAt(a.First+i), now)
+			r := &records[i]
+			used = max(used, now+q.rules.Lock-r.until)
+			q.settle(r, a.TypeAt(a.First+i), now)
+			q.noteReason(r, a.Reason)
 		}
 	}
 	q.changes++ // even a renewal, which only the current leader may confirm
 	q.sweep()
+	return used
+}
+
+func (q *Queue) noteReason(r *record, reason string) {
+	if reason != "" && r.kind.Dead() {
+		q.reasons[r.offset] = reason[:min(len(reason), state.MaxReasonBytes)]
+	}
 }
 
 func (q *Queue) settle(r *record, ackType int8, now time.Duration) {
@@ -77,7 +87,7 @@ func (q *Queue) settle(r *record, ackType int8, now time.Duration) {
 		q.wait(r, now+q.rules.Lock)
 	default: // also Gap, since only records are handed out
 		q.Counts.Released++
-		q.unlock(r, state.ReleasedLast)
+		q.unlock(r, state.ReleasedLast, now)
 		if n := len(q.rules.Backoff); n > 0 && r.kind == state.Available && !r.finished {
 			if pause := q.rules.Backoff[min(max(int(r.deliveries), 1), n)-1]; pause > 0 {
 				r.kind = state.BackingOff
@@ -88,29 +98,38 @@ func (q *Queue) settle(r *record, ackType int8, now time.Duration) {
 }
 
 // unlock ends a delivery. After the last one the record becomes dead, of the given kind.
-func (q *Queue) unlock(r *record, last state.Kind) {
-	r.kind, r.unanswered = state.Available, last == state.ExpiredLast
+func (q *Queue) unlock(r *record, last state.Kind, now time.Duration) {
+	r.kind, r.until = state.Available, now
 	q.changes++
-	if r.deliveries >= q.rules.MaxDeliveries {
+	if q.exhausted(r) {
 		q.kill(r, last)
 	}
 }
 
+func (q *Queue) exhausted(r *record) bool {
+	return q.rules.MaxDeliveries > 0 && r.deliveries >= q.rules.MaxDeliveries
+}
+
+// kill leaves a record to become a dead letter. With strict order it blocks its key until then.
 func (q *Queue) kill(r *record, kind state.Kind) {
 	if !q.rules.DeadLetters {
 		q.finish(r)
 		return
 	}
-	q.unchain(r)
+	if !q.rules.Strict {
+		q.unchain(r)
+		r.key = 0
+	}
 	r.kind = kind
+	q.changes++
 	q.dead++
 }
 
 // Unlock ends the deliveries to the holders that match, which are gone.
-func (q *Queue) Unlock(matches func(state.Holder) bool) {
+func (q *Queue) Unlock(matches func(state.Holder) bool, now time.Duration) {
 	for i := range q.records {
 		if r := &q.records[i]; r.kind == state.Locked && matches(r.holder) {
-			q.unlock(r, state.ExpiredLast)
+			q.unlock(r, state.ExpiredLast, now)
 		}
 	}
 	q.sweep()
@@ -122,6 +141,7 @@ func (q *Queue) Expire(now time.Duration) (ended bool) {
 		return false
 	}
 	q.deadline = Never
+	ended = q.sleeperDue(now)
 	for i := range q.records {
 		switch r := &q.records[i]; {
 		case r.kind != state.Locked && r.kind != state.BackingOff:
@@ -129,7 +149,10 @@ func (q *Queue) Expire(now time.Duration) (ended bool) {
 			q.deadline = min(q.deadline, r.until)
 		case r.kind == state.Locked:
 			q.Counts.TimedOut++
-			q.unlock(r, state.ExpiredLast)
+			if n := len(q.Late); n == 0 || q.Late[n-1] != r.holder {
+				q.Late = append(q.Late, r.holder)
+			}
+			q.unlock(r, state.ExpiredLast, now)
 			ended = true
 		default:
 			r.kind, ended = state.Available, true

@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"cmp"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
@@ -10,8 +12,8 @@ import (
 // A Taker is one fetch, which may take from several queues.
 type Taker struct {
 	Holder         state.Holder
-	Records, Bytes int  // that it still takes; its first record may have any size
-	Served         bool // it has a record
+	Records, Bytes int // that it still takes; its first record may have any size
+	Taken          int // records
 	// Refuses, if set, keeps a record from being taken.
 	Refuses func(Pick) bool
 
@@ -22,14 +24,79 @@ type Taker struct {
 // Take locks records for t, in order of offset. Their locks do not run until Start.
 // If records are missing from the cache it takes fewer, and NextRead asks for them.
 func (q *Queue) Take(t *Taker, now time.Duration) []Pick {
-	if q.readKeys(); q.keyedTo == allKeyed {
-		q.refill()
+	q.readKeys()
+	q.wake(now)
+	var picks []Pick
+	if !q.retried {
+		picks = q.takePersistent(t)
 	}
-	picks := q.takeTracked(t)
-	if q.keyedTo == allKeyed {
-		picks = q.scan(t, picks, now)
+	if len(picks) > 0 {
+		t.Inherits = true // it is not known
+	} else {
+		picks = q.takeOthers(t, now)
+	}
+	if len(picks) == 0 {
+		picks = q.takePersistent(t)
+	}
+	if len(picks) > 0 {
+		q.retried = picks[0].before >= persistentAfter
 	}
 	return picks
+}
+
+// Retried reports whether the last record handed out had failed many times.
+func (q *Queue) Retried() bool { return q.retried }
+
+// persistentAfter is the number of deliveries after which a record takes turns with the others.
+// It would otherwise come first for ever, if the deliveries have no limit.
+const persistentAfter = 5
+
+func (r *record) persistent() bool {
+	return r.deliveries >= persistentAfter && r.kind == state.Available
+}
+
+// takePersistent takes the persistent record that has waited longest.
+func (q *Queue) takePersistent(t *Taker) []Pick {
+	if !q.persistent || t.Taken > 0 || t.Records == 0 {
+		return nil
+	}
+	defer q.sweep()
+	var due []*record
+	q.persistent = false
+	for i := range q.records {
+		r := &q.records[i]
+		q.persistent = q.persistent || r.deliveries >= persistentAfter
+		if r.persistent() && !r.blocked && r.offset < q.keyedTo {
+			due = append(due, r)
+		}
+	}
+	for len(due) > 0 {
+		r := slices.MinFunc(due, func(a, b *record) int { return cmp.Compare(a.until, b.until) })
+		p, gone := q.locate(r, ToDeliver)
+		if gone {
+			q.skip(r)
+		} else if p.Batch == nil {
+			return nil
+		} else if picks := q.offer(t, r, p, nil); len(picks) > 0 {
+			return picks
+		}
+		due = slices.DeleteFunc(due, func(other *record) bool { return other == r })
+	}
+	return nil
+}
+
+func (q *Queue) takeOthers(t *Taker, now time.Duration) []Pick {
+	if q.keyedTo != allKeyed {
+		return q.takeTracked(t)
+	}
+	for {
+		q.refill(now)
+		picks := q.scan(t, q.takeTracked(t), now)
+		freed := t.Records > 0 && q.Full() && q.park(t.Taken == 0, now)
+		if len(picks) > 0 || !freed {
+			return picks
+		}
+	}
 }
 
 // readKeys rebuilds the order of restored records, as far as the cache has them.
@@ -40,10 +107,13 @@ func (q *Queue) readKeys() {
 	defer q.sweep()
 	for i := q.search(q.keyedTo); i < len(q.records); i++ {
 		r := &q.records[i]
-		if q.keyedTo = r.offset; r.kind.Dead() {
+		q.keyedTo = r.offset
+		if r.key != 0 || r.kind.Dead() && !q.rules.Strict {
+			q.chain(r)
 			continue
 		}
 		switch p, gone := q.locate(r, ToDeliver); {
+		case gone && r.kind.Dead():
 		case gone && r.kind != state.Locked:
 			q.skip(r)
 		case p.Batch == nil: // if it is gone, any later record could be of its key until the lock ends
@@ -65,9 +135,9 @@ func (q *Queue) takeTracked(t *Taker) (picks []Pick) {
 			break
 		}
 		inherited := r.kind == state.Locked && r.holder.Member == t.Holder.Member && r.holder != t.Holder &&
-			r.until != Never && (r.deliveries < q.rules.MaxDeliveries || r.restored)
+			r.until != Never && (!q.exhausted(r) || r.restored)
 		t.Inherits = t.Inherits || inherited
-		if r.blocked || r.kind != state.Available && !inherited {
+		if r.blocked || r.kind != state.Available && !inherited || r.persistent() {
 			continue
 		}
 		if p, gone := q.locate(r, ToDeliver); gone && !inherited {
@@ -79,16 +149,27 @@ func (q *Queue) takeTracked(t *Taker) (picks []Pick) {
 	return picks
 }
 
+// maxDelivery returns how many records may be sent together with r, itself included. Late deliveries
+// shrink, so that a record which fails its whole poll makes no dead letters of the others.
+func (q *Queue) maxDelivery(r *record) int {
+	switch {
+	case r.deliveries == 0:
+		return math.MaxInt32
+	case r.deliveries >= 4 || q.rules.MaxDeliveries > 1 && r.deliveries >= q.rules.MaxDeliveries-1:
+		return 1
+	}
+	return [...]int{1: math.MaxInt32, 2: 64, 3: 8}[r.deliveries]
+}
+
 // offer adds r to picks if t takes it.
 func (q *Queue) offer(t *Taker, r *record, p Pick, picks []Pick) []Pick {
-	// A record that crashes its consumer must not make dead letters of those sent with it.
-	alone := r.unanswered && r.deliveries >= q.rules.MaxDeliveries-1
+	space := min(t.Records, q.maxDelivery(r)-t.Taken)
 	size := int(p.Ref().End - p.Ref().Start)
 	p.Inherited = r.kind == state.Locked
 	switch {
-	case t.Served && alone:
+	case space <= 0:
 		return picks
-	case t.Served && size > t.Bytes:
+	case t.Taken > 0 && size > t.Bytes:
 		t.Records = 0
 		return picks
 	case t.Refuses != nil && t.Refuses(p):
@@ -96,40 +177,47 @@ func (q *Queue) offer(t *Taker, r *record, p Pick, picks []Pick) []Pick {
 		return picks
 	}
 	p.before = r.deliveries
-	if !p.Inherited || r.deliveries < q.rules.MaxDeliveries { // else the last delivery is repeated
+	if !p.Inherited || !q.exhausted(r) { // else the last delivery is repeated
 		r.deliveries = min(r.deliveries, math.MaxInt16-1) + 1
 	}
 	p.Deliveries = r.deliveries
 	r.kind, r.holder, r.until, r.stalled = state.Locked, t.Holder, Never, false
 	q.changes++
 	if picks == nil {
-		picks = make([]Pick, 0, min(t.Records, 512))
+		picks = make([]Pick, 0, min(space, 512))
 	}
-	if t.Records, t.Bytes, t.Served = t.Records-1, t.Bytes-size, true; alone {
-		t.Records = 0
-	}
+	t.Records, t.Bytes, t.Taken = space-1, t.Bytes-size, t.Taken+1
+	q.persistent = q.persistent || r.deliveries >= persistentAfter
 	return append(picks, p)
 }
 
-// Full reports whether the window admits no more records.
-func (q *Queue) Full() bool { return len(q.records)+len(q.parked) >= q.rules.MaxRecords }
+// Full reports whether the window admits no more records. Each of its records may yet need a place among the parked keys.
+func (q *Queue) Full() bool {
+	return len(q.records) >= min(q.rules.MaxRecords, state.MaxExtendedParked-len(q.parked))
+}
 
 // scan admits records from the scan position until t is satisfied.
 func (q *Queue) scan(t *Taker, picks []Pick, now time.Duration) []Pick {
-	for t.Records > 0 && (!q.Full() || q.park(now)) {
+	for t.Records > 0 && !q.Full() {
 		b := q.cache.find(q.next)
 		if b == nil {
 			q.cache.want(ToScan, q.next)
+			break
+		}
+		q.Reach(b.Era)
+		q.growth.stopped = q.growth.holds(0, q.next)
+		if q.growth.stopped {
 			break
 		}
 		q.changes++
 		i, _ := b.search(q.next)
 		for ; i < len(b.Records) && t.Records > 0 && !q.Full(); i++ {
 			ref := &b.Records[i]
-			if q.next = ref.Offset + 1; q.passParked(ref.Key) {
+			q.next = ref.Offset + 1
+			if q.passParked(ref) {
 				continue
 			}
-			if r := q.admit(ref); !r.blocked {
+			if r := q.admit(ref, now); !r.blocked {
 				picks = q.offer(t, r, Pick{Batch: b, Index: int32(i)}, picks)
 			}
 		}
@@ -141,8 +229,8 @@ func (q *Queue) scan(t *Taker, picks []Pick, now time.Duration) []Pick {
 }
 
 // admit appends a record to the window. The result is valid until the next change of that.
-func (q *Queue) admit(ref *Ref) *record {
-	q.records = append(q.records, record{offset: ref.Offset, key: ref.Key})
+func (q *Queue) admit(ref *Ref, now time.Duration) *record {
+	q.records = append(q.records, record{offset: ref.Offset, key: ref.Key, until: now})
 	r := &q.records[len(q.records)-1]
 	q.chain(r)
 	return r
@@ -185,7 +273,7 @@ func (q *Queue) Return(h state.Holder, picks []Pick, now time.Duration) {
 			r.holder.Session = 0
 			q.wait(r, now+q.rules.Lock)
 		} else {
-			r.kind = state.Available
+			r.kind, r.until = state.Available, now
 		}
 	})
 }

@@ -25,7 +25,7 @@ import (
 //	           count, and each key u64 that has left the table
 //	           count, and each parked key that is new or has changed
 //	table      parked keys
-//	parked key key u64, flags, records, from, end - from, [deliveries, due], [origin, letterAt]
+//	parked key key u64, flags, records, from, end - from, [deliveries, due], [origin + 1, letterAt]
 //
 // An older release takes such a state for malformed, and so repeats records.
 const separator = "."
@@ -126,7 +126,7 @@ func appendParked(b []byte, keys []ParkedKey) []byte {
 			b = appendNumbers(b, int64(p.Deliveries), p.Due)
 		}
 		if p.Waiting {
-			b = appendNumbers(b, int64(p.Origin), int64(p.LetterAt))
+			b = appendNumbers(b, int64(p.Origin+1), int64(p.LetterAt))
 		}
 	}
 	return b
@@ -147,7 +147,7 @@ func (d *decoder) parked(next wire.Offset) (p ParkedKey) {
 		p.Deliveries, p.Due = int16(d.number(math.MaxInt16)), d.number(maxClock)
 	}
 	if p.Waiting {
-		p.Origin, p.LetterAt = d.offset(0, next), d.offset(0, math.MaxInt64)
+		p.Origin, p.LetterAt = d.offset(-1, next-1), d.offset(0, math.MaxInt64)
 	}
 	return p
 }

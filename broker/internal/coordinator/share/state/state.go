@@ -72,7 +72,7 @@ type Run struct {
 	WaitMillis int64  // after State.SavedAt, if BackingOff
 
 	// Key is the hash of the records' key, or 0. It is given where order depends on it although the
-	// log may not be at hand: for dead records of a strict queue, and before the last fence.
+	// log may not be at hand: for failing and dead records of a strict queue, and before the last fence.
 	Key    uint64
 	Reason string // that the worker gave, if dead
 }
@@ -93,8 +93,8 @@ type ParkedKey struct {
 	// Waiting says that the key waits behind the dead letter of its record at Origin. That letter,
 	// or a later one of the key, was written at LetterAt in the dead-letter topic.
 	Waiting  bool
-	Noticed  bool // a letter says that records of the waiting key were deleted
-	Origin   wire.Offset
+	Noticed  bool        // a letter says that records of the waiting key were deleted
+	Origin   wire.Offset // -1: another record has taken its offset
 	LetterAt wire.Offset
 }
 
@@ -103,7 +103,9 @@ func (p *ParkedKey) Empty() bool { return p.Waiting && p.Records == 0 }
 
 // clip leaves a waiting key waiting, since its letter is in another log.
 func (p *ParkedKey) clip(end wire.Offset) {
-	p.Origin = min(p.Origin, end)
+	if p.Waiting && p.Origin >= end {
+		p.Origin = -1
+	}
 	switch {
 	case p.From >= end:
 		p.From, p.End, p.Records, p.Exact, p.Deliveries = 0, 0, 0, false, 0

@@ -1,0 +1,148 @@
+package queue
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// Restore continues from a stored state. Its locks run anew, since a member may have just got them.
+func Restore(s state.State, rules Rules, now mem.Now) *Queue {
+	q := &Queue{next: s.Next, persistent: true, deadline: Never, orderedFrom: -1, keyedTo: allKeyed, freed: map[uint64]bool{}}
+	q.parkedByKey, q.reasons = map[uint64]*parkedKey{}, map[wire.Offset]string{}
+	age := time.Duration(min(max(now.Age(s.SavedAt), 0), math.MaxInt32)) * time.Millisecond
+	lock := max(rules.Lock, time.Duration(s.LockMillis)*time.Millisecond)
+	for i, run := range s.Runs {
+		r := record{key: run.Key, until: now.Mono, deliveries: run.Deliveries, kind: run.Kind, holder: run.Holder, restored: true}
+		switch {
+		case i == 0 && mem.Mutant("share record skipped at load"):
+			continue
+		case r.kind == state.Locked && mem.Mutant("share lock dropped at load"),
+			r.kind == state.BackingOff && mem.Mutant("share back-off dropped at load"):
+			r.kind = state.Available
+		case r.kind == state.Locked && age > lock+lockSlack:
+			q.wait(&r, now.Mono)
+		case r.kind == state.Locked:
+			q.wait(&r, now.Mono+lock)
+		case r.kind == state.BackingOff:
+			q.wait(&r, now.Mono+time.Duration(run.WaitMillis)*time.Millisecond-max(age-maxTimeSkew, 0))
+		case r.kind.Dead():
+			q.dead += int(run.Length)
+		}
+		for n := range wire.Offset(run.Length) {
+			r.offset = run.First + n
+			q.records = append(q.records, r)
+			q.noteReason(&r, run.Reason)
+		}
+	}
+	q.SetRules(rules)
+	q.clockZero = now.Mono - time.Duration(s.Clock)*time.Millisecond - max(age-maxTimeSkew, 0)
+	if rules.Strict {
+		q.growth = growth{fences: s.Fences, cleared: s.Cleared}
+	}
+	for _, p := range s.Parked {
+		q.restoreParked(p)
+	}
+	if rules.ByKey && s.OrderedFrom >= 0 {
+		q.orderedFrom = s.OrderedFrom
+	}
+	if mem.Mutant("share key order ignored at load") {
+		q.keyedTo = allKeyed
+	}
+	return q
+}
+
+func (q *Queue) restoreParked(stored state.ParkedKey) {
+	waits := stored.Waiting && q.rules.Strict && !mem.Mutant("waiting key dropped at load")
+	if stored.Key == 0 || q.parkedByKey[stored.Key] != nil || stored.Empty() && !waits {
+		return
+	}
+	p := q.entry(stored.Key)
+	p.ParkedKey = stored
+	p.Waiting, p.Noticed = waits, waits && p.Noticed
+	if !stored.Empty() {
+		p.Records, p.End = max(p.Records, 1), cmp.Or(p.End, q.next)
+	}
+	if waits {
+		q.chains[p.Key]++
+		q.waiting++
+	}
+	if p.Deliveries > 0 {
+		q.sleep(p)
+	}
+	q.consider(p)
+}
+
+// Snapshot returns the whole state.
+func (q *Queue) Snapshot(now mem.Now) state.State {
+	s := q.window(now)
+	s.Parked, s.Fences = q.list(), slices.Clone(s.Fences)
+	return s
+}
+
+// Encode returns the state to store, in the parts of state.Split.
+func (q *Queue) Encode(now mem.Now) (start wire.Offset, head, table string) {
+	if q.rules.Extended && len(q.parked) > smallTable {
+		return q.table.encode(q.window(now))
+	}
+	q.encoded, q.changed = state.Table{}, nil
+	s := q.Snapshot(now)
+	start, metadata := s.Encode()
+	head, table = state.Split(metadata)
+	return start, head, table
+}
+
+// window returns the state without its parked keys.
+func (q *Queue) window(now mem.Now) state.State {
+	s := state.State{
+		Next: q.next, OrderedFrom: q.orderedFrom, SavedAt: now.Wall,
+		Clock: (now.Mono - q.clockZero).Milliseconds(), Fences: q.growth.fences, Cleared: q.growth.cleared,
+	}
+	fence, reasonBytes := q.growth.last().From, 0
+	for i := range q.records {
+		r := &q.records[i]
+		if r.kind == state.Locked {
+			s.LockMillis = max(s.LockMillis, q.rules.Lock.Milliseconds())
+			if r.until != Never {
+				s.LockMillis = max(s.LockMillis, (r.until - now.Mono).Milliseconds())
+			}
+		}
+		var key uint64
+		var reason string
+		if r.kind.Dead() || r.offset < fence || q.rules.Strict && q.failing(r) {
+			key = r.key
+		}
+		if r.kind.Dead() && q.rules.Extended && reasonBytes < maxReasonBytes {
+			reason = q.reasons[r.offset]
+		}
+		if n := len(s.Runs); n > 0 && r.continues(&q.records[i-1]) && s.Runs[n-1].Key == key && s.Runs[n-1].Reason == reason {
+			s.Runs[len(s.Runs)-1].Length++
+			continue
+		}
+		run := state.Run{First: r.offset, Length: 1, Deliveries: r.deliveries, Kind: r.kind, Key: key, Reason: reason}
+		reasonBytes += len(reason)
+		switch r.kind {
+		case state.Locked:
+			run.Holder = r.holder
+		case state.BackingOff:
+			run.WaitMillis = max(r.until-now.Mono, 0).Milliseconds() + 1
+		}
+		s.Runs = append(s.Runs, run)
+	}
+	return s
+}
+
+// failing reports whether r is likely to become a letter, or to be deleted, before a successor has read its key.
+func (q *Queue) failing(r *record) bool {
+	return q.exhausted(r) || r.deliveries > 1 || r.deliveries == 1 && r.kind != state.Locked
+}
+
+func (r *record) continues(before *record) bool {
+	return r.offset == before.offset+1 && r.kind == before.kind && r.deliveries == before.deliveries &&
+		(r.kind != state.Locked || r.holder == before.holder) && (r.kind != state.BackingOff || r.until == before.until)
+}

@@ -1,0 +1,279 @@
+package share
+
+import (
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// A redrive or a discard tells no broker: it commits its progress in the dead-letter topic, and writes
+// the letters that stay again at its end. So while keys wait, a machine follows that topic in rounds:
+//
+//  1. Read the progress. Unless it has changed or a stream is new, that is all.
+//  2. Catch up with the metadata, so that no deposed leader is asked next.
+//  3. Read the ends of the dead-letter and retry topics. What left with that progress lies below them.
+//  4. Read the letters up to that end, from where the last round stopped.
+//  5. A key without a letter from the progress on has none left.
+const letterRound = 500 * time.Millisecond
+
+// A letterWatch is a machine's place in the dead-letter topic.
+type letterWatch struct {
+	log       letterLog
+	next      wire.Offset // of the first letter that some watched stream has not seen
+	progress  wire.Offset // of the last complete round; -1: the next must be complete too
+	round     *round
+	notBefore time.Duration
+	trouble   trouble
+}
+
+// A letterLog identifies the offsets of a dead-letter topic. It is zero without one.
+type letterLog struct {
+	id      wire.PartitionID
+	lineage [2]wire.Epoch
+}
+
+type round struct {
+	streams       []*stream          // sources with waiting keys
+	retries       []wire.PartitionID // parallel to those; zero if there is no such partition
+	retriesEnds   []wire.Offset
+	progress, end wire.Offset
+	busy          bool
+}
+
+var errLettersOpen = wire.Errorf(wire.CodeBusy, "a transaction is open in the dead-letter topic")
+
+// followLetterLog reloads the streams whose waiting keys refer to offsets that are no longer valid.
+func (m *machine) followLetterLog() {
+	var log letterLog
+	if t := m.image.Topic(wire.DeadLetterTopic(m.group)); t != nil {
+		log.id.Topic = t.ID
+		log.lineage = m.lineage(log.id)
+	}
+	if log == m.letters.log {
+		return
+	}
+	m.letters = letterWatch{log: log, progress: -1}
+	m.eachStream(func(s *stream) {
+		if s.q.Waiting() > 0 {
+			m.reload(s)
+		}
+	})
+}
+
+func (m *machine) watchLetters() {
+	w := &m.letters
+	switch {
+	case !m.rules.Strict:
+		w.round, w.trouble = nil, trouble{}
+	case w.round == nil && m.now.Mono >= w.notBefore: // the ticks go on while keys wait
+		m.beginRound()
+	case w.round != nil && !w.round.busy && m.due(w.notBefore):
+		m.readLetters(w.round)
+	}
+}
+
+func (m *machine) beginRound() {
+	w, r := &m.letters, &round{busy: true}
+	w.notBefore = m.now.Mono + letterRound
+	m.eachStream(func(s *stream) {
+		if s.q.Waiting() == 0 {
+			return
+		}
+		var retries wire.PartitionID
+		if other := s.partition.streams[redriven]; other != nil {
+			retries = other.id
+		}
+		if m.isCopy(s.id) || m.isCopy(retries) || m.isCopy(w.log.id) { // its letters may be on their way
+			s.watched = false
+			return
+		}
+		if !s.watched {
+			s.watched, w.next, w.progress = true, 0, -1
+		}
+		r.streams, r.retries = append(r.streams, s), append(r.retries, retries)
+	})
+	if len(r.streams) == 0 {
+		w.trouble = trouble{}
+		return
+	}
+	w.round = r
+	m.readProgress(r)
+}
+
+func (m *machine) isCopy(id wire.PartitionID) bool {
+	t := m.image.TopicByID(id.Topic)
+	return t != nil && (t.Config.Mirror == coord.MirrorTarget || t.Config.Mirror == coord.MirrorRestoring)
+}
+
+// inRound returns a callback that continues r with next, or ends it after a failure.
+func (m *machine) inRound(r *round, next func()) func(error) {
+	return func(err error) {
+		switch w := &m.letters; {
+		case w.round != r:
+		case err != nil:
+			w.trouble.note(err, m.now.Mono)
+			w.round, w.notBefore = nil, m.now.Mono+w.trouble.pause(m.now.Mono)
+		default:
+			next()
+		}
+	}
+}
+
+func (m *machine) readProgress(r *round) {
+	w := &m.letters
+	if w.log.id.Topic == 0 {
+		m.readEnds(r)
+		return
+	}
+	// A commit that is still pending is a later progress, and can be left to a later round.
+	req := &wire.OffsetFetchRequest{Group: wire.DeadLetterTopic(m.group), Partitions: []wire.PartitionID{w.log.id}}
+	resp := new(wire.OffsetFetchResponse)
+	m.fetchOffsets(req, resp, m.inRound(r, func() {
+		m.findOffset(w.log.id, wire.Earliest, &r.progress, m.inRound(r, func() {
+			r.progress = max(r.progress, resp.Offsets[0].Offset)
+			if r.progress == w.progress {
+				w.round, w.trouble = nil, trouble{}
+			} else {
+				m.readEnds(r)
+			}
+		}))
+	}))
+}
+
+func (m *machine) readEnds(r *round) {
+	left := 1 + len(r.retries)
+	found := m.inRound(r, func() {
+		left--
+		if left == 0 {
+			m.readLetters(r)
+		}
+	})
+	current := m.inRound(r, func() {
+		r.retriesEnds = make([]wire.Offset, len(r.retries))
+		m.findOffset(m.letters.log.id, wire.Latest, &r.end, found)
+		for i, id := range r.retries {
+			m.findOffset(id, wire.Latest, &r.retriesEnds[i], found)
+		}
+	})
+	m.Node.Barrier(func(err error) { m.post(func() { current(err) }) })
+}
+
+// findOffset sets result, to -1 for the zero id.
+func (m *machine) findOffset(id wire.PartitionID, kind wire.OffsetKind, result *wire.Offset, done func(error)) {
+	p := m.image.Partition(id)
+	if p == nil {
+		*result = -1
+		done(nil)
+		return
+	}
+	req := &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: id.Topic, Partition: id.Partition, Epoch: p.LeaderEpoch, Kind: kind}}}
+	resp := new(wire.ListOffsetsResponse)
+	m.callLeader(id, req, resp, func(err error) {
+		switch {
+		case err != nil:
+		case len(resp.Results) != 1:
+			err = wire.CodeInternal
+		case resp.Results[0].Code != wire.CodeOK:
+			err = resp.Results[0].Code
+		default:
+			*result = resp.Results[0].Offset
+		}
+		done(err)
+	})
+}
+
+func (m *machine) readLetters(r *round) {
+	w := &m.letters
+	w.next = max(w.next, r.progress)
+	if w.next >= r.end {
+		m.finishRound(r)
+		return
+	}
+	r.busy = true
+	read := &reading{from: w.next, readCommitted: true}
+	var found []foundLetter
+	inspect := func() (err error) {
+		if read.code != wire.CodeOK { // a later redrive has trimmed it
+			return read.code
+		}
+		found, err = findLetters(read.batches)
+		return err
+	}
+	m.fetch(w.log.id, read, inspect, m.inRound(r, func() {
+		r.busy, w.notBefore = false, 0
+		if len(read.batches) == 0 {
+			w.trouble.note(errLettersOpen, m.now.Mono)
+			w.notBefore = m.now.Mono + w.trouble.pause(m.now.Mono)
+			return
+		}
+		w.next, w.trouble = read.batches[len(read.batches)-1].Next, trouble{}
+		m.eachStream(func(s *stream) { m.noteLetters(s, found) })
+	}))
+}
+
+func (m *machine) noteLetters(s *stream, letters []foundLetter) {
+	if s.q.Waiting() == 0 {
+		return
+	}
+	topic := m.image.TopicByID(s.id.Topic).Name
+	for _, l := range letters {
+		// A restore may have renamed the topic.
+		if l.partition == s.id.Partition && (l.topic == topic || s.q.WaitsBehind(l.key, l.origin)) {
+			s.q.NoteLetter(l.key, l.at)
+		}
+	}
+}
+
+func (m *machine) finishRound(r *round) {
+	w := &m.letters
+	w.round, w.progress, w.trouble, w.notBefore = nil, r.progress, trouble{}, m.now.Mono+letterRound
+	for i, s := range r.streams {
+		if s.closed != nil {
+			continue
+		}
+		s.q.Reconcile(r.progress, r.retriesEnds[i])
+		s.settling.fresh = false
+		if retries := s.partition.streams[redriven]; retries != nil && retries.q != nil {
+			retries.q.Postpone(queue.ToScan, 0)
+		}
+	}
+}
+
+// A settling is the keys of a source whose waits end once the acceptance of their redriven letters is stored.
+type settling struct {
+	keys    []uint64
+	retries *stream
+	change  uint64 // of retries, at which they were found
+	fresh   bool   // a search at that change would find no others
+}
+
+// endWaits lets the keys of a partition go on whose letters are finished.
+func (m *machine) endWaits(p *partition) {
+	if !p.loaded() || p.streams[source].q.Waiting() == 0 {
+		return
+	}
+	s, retries := p.streams[source], p.streams[redriven]
+	var q *queue.Queue
+	var changes, saved uint64
+	if retries != nil {
+		q, changes, saved = retries.q, retries.q.Changes(), retries.saved
+	}
+	st := &s.settling
+	if len(st.keys) > 0 && st.retries == retries {
+		if saved < st.change {
+			return
+		}
+		s.q.EndWaits(st.keys, q)
+		st.keys, p.dry = nil, false
+	}
+	if !st.fresh || st.retries != retries || st.change != changes {
+		*st = settling{s.q.Settled(q), retries, changes, true}
+		if len(st.keys) > 0 && saved < changes {
+			retries.await()
+		} else if len(st.keys) > 0 {
+			m.wakeBy(m.now.Mono)
+		}
+	}
+}
