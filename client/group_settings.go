@@ -58,6 +58,7 @@ type GroupDetails struct {
 	Settings      []GroupSetting   // the group's own; none without the right to describe-configs
 	ReadCommitted bool             // it is a share group that waits for open transactions
 	Shares        []SharePartition // where a share group has begun records and not finished them
+	Waiting       []WaitingKey     // the 100 that have waited longest
 }
 
 // A SharePartition counts the unfinished records of a share group by what they wait for.
@@ -76,6 +77,21 @@ type SharePartition struct {
 	MostDeliveries int16       `json:"most_deliveries"`       // of a record that may be delivered again
 	MostDelivered  wire.Offset `json:"most_delivered_offset"` // the first such record; -1: none
 	BackoffMillis  int64       `json:"backoff_ms"`            // until the first back-off ends
+
+	// With share.order=strict.
+	WaitingKeys int64 `json:"waiting_keys,omitempty"` // wait behind a dead letter; they are not among ParkedKeys
+	Waiting     int64 `json:"waiting,omitempty"`      // their later records; they are not among Parked
+	// AwaitsOlder says that partitions were added, and the group has yet to read the older ones up to then.
+	AwaitsOlder bool `json:"awaits_older_partitions,omitempty"`
+}
+
+// A WaitingKey is a key of a strict queue that waits behind its dead letter.
+// The DeadLetter with the same topic, partition and offset has the key itself.
+type WaitingKey struct {
+	Topic     string      `json:"topic"`
+	Partition int32       `json:"partition"`
+	Offset    wire.Offset `json:"offset"`  // of the record that became the letter; -1: it has been lost
+	Records   int64       `json:"records"` // behind it
 }
 
 // GroupDetails returns the details of a group, or UNKNOWN_GROUP. A broker that predates share groups has none.
@@ -93,6 +109,9 @@ func (o Operator) GroupDetails(ctx context.Context, group string) (*GroupDetails
 	d := &GroupDetails{Settings: groupSettingsOf(reported.Settings), ReadCommitted: reported.ReadCommitted}
 	for _, p := range reported.Shares {
 		d.Shares = append(d.Shares, SharePartition(p))
+	}
+	for _, k := range reported.Waiting {
+		d.Waiting = append(d.Waiting, WaitingKey(k))
 	}
 	return d, nil
 }

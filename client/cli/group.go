@@ -195,7 +195,7 @@ func (g *groupJSON) addPartitions(d *wire.GroupDescription, details *client.Grou
 		}
 		if isShareGroup(d) {
 			row.Share = new(shares.of(p))
-			cells = append(cells, row.Share.Locked, row.Share.BackingOff, row.Share.Parked, row.Share.DeadLettering)
+			cells = append(cells, row.Share.Locked, row.Share.BackingOff, row.Share.Parked+row.Share.Waiting, row.Share.DeadLettering)
 		} else {
 			cells = append(cells, cmp.Or(p.Member, "-"))
 		}

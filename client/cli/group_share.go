@@ -1,7 +1,10 @@
 package cli
 
 import (
+	"context"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
@@ -27,13 +30,54 @@ func (index shareIndex) of(p wire.GroupPartition) client.SharePartition {
 	return client.SharePartition{Topic: p.Topic, Partition: p.ID.Partition, MostDelivered: -1}
 }
 
+// A letterIndex holds dead letters by letterPlace.
+type letterIndex map[client.WaitingKey]*client.DeadLetter
+
+func letterPlace(topic string, partition int32, offset wire.Offset) client.WaitingKey {
+	return client.WaitingKey{Topic: topic, Partition: partition, Offset: offset}
+}
+
+// findLetters returns the letters that keys wait behind, also after an error. One that is being redriven is missing.
+func findLetters(ctx context.Context, c *client.Client, group string, keys []client.WaitingKey) (letterIndex, error) {
+	found, left := letterIndex{}, len(keys)
+	if left == 0 {
+		return found, nil
+	}
+	for _, k := range keys {
+		found[letterPlace(k.Topic, k.Partition, k.Offset)] = nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	for l, err := range c.DeadLetters(ctx, group) {
+		if err != nil {
+			return found, err
+		}
+		place := letterPlace(l.Topic, l.Partition, l.Offset)
+		if old, wanted := found[place]; wanted && old == nil {
+			found[place] = l
+			left--
+		}
+		if left == 0 {
+			break
+		}
+	}
+	return found, nil
+}
+
 // diagnoseShares is diagnose for a share group, whose partitions have no owners and no rebalances.
-func (d *groupDiagnosis) diagnoseShares(details *client.GroupDetails) {
+func (d *groupDiagnosis) diagnoseShares(details *client.GroupDetails, letters letterIndex) {
 	d.checkMembers()
 	shares, partitions := indexShares(details), d.byLag()
 	for _, p := range partitions {
 		d.checkSharedLog(p, shares.of(p), details.ReadCommitted)
 		d.checkShareState(shares.of(p))
+	}
+	for _, k := range details.Waiting {
+		key, reason := "a key", ""
+		if l := letters[letterPlace(k.Topic, k.Partition, k.Offset)]; l != nil {
+			key, reason = fmt.Sprintf("key %.200q", l.Key), fmt.Sprintf(": %.200q", l.Reason)
+		}
+		d.add("waiting_key", "%s waits with %d records behind the dead letter of offset %d of %s/%d%s", key, k.Records, k.Offset, k.Topic, k.Partition, reason)
 	}
 	if lag, _ := d.Lag(); len(d.reasons) == 0 && lag.Records > 0 {
 		worst := partitions[0]
@@ -56,12 +100,14 @@ func (d *groupDiagnosis) checkSharedLog(p wire.GroupPartition, s client.SharePar
 	case readCommitted && p.Stable < p.End:
 		txn := d.txn(func(t wire.TxnDescription) bool { return slices.Contains(t.Partitions, p.ID) })
 		d.add("transaction", "%s holds read-committed consumers of %s at offset %d", txn, name, p.Stable)
-	case p.Records == 0 || len(d.Members) == 0:
+	case p.Records <= s.Waiting || len(d.Members) == 0:
 	case wire.IsRetryTopic(p.Topic):
 		d.add("retries", "%d redriven records wait in %s, the oldest for %s", p.Records, name, formatMillis(p.Millis))
 	case !slices.ContainsFunc(d.Members, subscribes):
 		d.add("unassigned", "no member subscribes to %s, whose partition %d has a lag of %d records; `group delete --topic` drops unused offsets",
 			p.Topic, p.ID.Partition, p.Records)
+	case s.AwaitsOlder:
+		d.add("added_partitions", "%s keeps keys in order by waiting until the group has read the older partitions up to where partitions were added", name)
 	case idle > stalledAfter.Milliseconds() && s.BackingOff == 0:
 		d.add("stalled", "no record of %s has been handed out or finished for %s; members hold %d of its %d records, and the first is at offset %d",
 			name, formatMillis(idle), s.Locked, p.Records, max(p.Offset, p.Start))
@@ -81,6 +127,10 @@ func (d *groupDiagnosis) checkShareState(s client.SharePartition) {
 	}
 	if s.Parked > 0 {
 		d.add("parked_keys", "%d records of %s wait for earlier records of their key; keys that are parked: %d", s.Parked, name, s.ParkedKeys)
+	}
+	if s.WaitingKeys > 0 {
+		d.add("waiting_keys", "keys of %s that wait behind dead letters: %d, with %d records; `dlq redrive` or `dlq discard` lets them go on",
+			name, s.WaitingKeys, s.Waiting)
 	}
 	if s.DeadLettering > 0 {
 		d.add("dead_letters", "%d records of %s wait to be written to %s; if that lasts, see `teralog cluster health`",

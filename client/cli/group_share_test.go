@@ -34,7 +34,7 @@ func TestGroupSettingsCommands(t *testing.T) {
 	s.fails("group alter 'a b'", "", exitUsage, "nothing to change")
 	s.fails("group alter 'a b' -c share.order", "", exitUsage, "key=value")
 	s.fails("group alter 'a b' -c share.order=key -c share.ordr=key", "", exitUsage, "there are consumer.")
-	s.fails("group alter 'a b' -c share.order=time", "", exitUsage, "want none or key")
+	s.fails("group alter 'a b' -c share.order=time", "", exitUsage, "want none, key or strict")
 	s.fails("group alter 'a b' -c share.order=key --unset share.order", "", exitUsage, "twice")
 	s.fails("group alter 'a b' -c share.session.timeout.ms=1000", "", exitUsage, "must be less")
 	settings("consumer.session.timeout.ms=9000 share.backoff.ms=10,20")
@@ -94,7 +94,7 @@ func TestWhyOfAShareGroup(t *testing.T) {
 		details := &client.GroupDetails{Shares: []client.SharePartition{{Topic: "t", Locked: 5, MostDeliveries: 1}}}
 		change(g, &g.Partitions[0], details)
 		d := groupDiagnosis{GroupDescription: g, now: now}
-		d.diagnoseShares(details)
+		d.diagnoseShares(details, nil)
 		var kinds []string
 		for _, r := range d.reasons {
 			kinds = append(kinds, r.Kind)
@@ -119,5 +119,9 @@ func TestWhyOfAShareGroup(t *testing.T) {
 	f("stalled", func(_ *group, p *partition, _ *details) { p.CommitTime = 0 })
 	f("backoff", func(_ *group, p *partition, d *details) { p.CommitTime, d.Shares[0].BackingOff = 0, 1 })
 	f("window_full redelivery", func(_ *group, _ *partition, d *details) { d.Shares[0].WindowFull, d.Shares[0].MostDeliveries = true, 2 })
+	f("added_partitions", func(_ *group, p *partition, d *details) { p.CommitTime, d.Shares[0].AwaitsOlder = 0, true })
+	f("waiting_keys waiting_key", func(_ *group, p *partition, d *details) {
+		p.CommitTime, d.Shares[0].WaitingKeys, d.Shares[0].Waiting, d.Waiting = 0, 1, 10, make([]client.WaitingKey, 1)
+	})
 	f("dead_letters", func(_ *group, p *partition, d *details) { p.Pending, d.Shares[0].DeadLettering = 7, 1 })
 }

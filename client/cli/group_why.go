@@ -56,7 +56,11 @@ func groupWhy(ctx context.Context, args []string, _ io.Reader, out, notes io.Wri
 			if err != nil {
 				return err
 			}
-			d.diagnoseShares(details)
+			letters, err := findLetters(ctx, c, d.Name, details.Waiting)
+			if err != nil {
+				fmt.Fprintf(notes, "cannot name the waiting keys: %v\n", err)
+			}
+			d.diagnoseShares(details, letters)
 		} else {
 			d.diagnose()
 		}

@@ -38,12 +38,17 @@ func TestShareGroupKeepsItsFirstUnfinishedRecord(t *testing.T) {
 		r.ok(r.c.SetGroupOffsets(r.ctx, "payments", first))
 		end := wire.Offset(r.fill(1))
 
+		r.saveShare(state.State{Next: end, Parked: []state.ParkedKey{{Records: int64(end)}}})
+		r.wantStart("with all records unfinished", 0, 0)
+		r.wantFinding(`backlog_full: group "payments"`)
+
 		r.saveShare(state.State{Next: end, Runs: []state.Run{{First: 0, Length: 1, Deliveries: 2, Kind: state.BackingOff}}})
 		r.wantStart("with one stuck record", 0, 0)
-		r.wantFinding(`backlog_full: group "payments"`)
+		r.wantFinding(`backlog_retained: hot keeps`)
 		if lag, _ := must(r.c.DescribeGroup(r.ctx, "payments")).Lag(); lag.Records != 1 {
 			t.Fatalf("got a lag of %d records, want 1", lag.Records)
 		}
+		r.write(0, 50) // finished records hold up no producer
 
 		r.saveShare(state.State{Next: end, Runs: []state.Run{{First: 40, Length: 1, Deliveries: 1, Kind: state.Locked}}})
 		r.wantStart("with a locked record", 0, 40)

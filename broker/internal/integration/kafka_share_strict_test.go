@@ -9,7 +9,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	native "github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/wire"
 )
 
 // redrive moves the letters of one key, or with "" the notices.
@@ -50,6 +52,11 @@ func TestKeysWaitBehindTheirDeadLetters(t *testing.T) {
 		w.expect(w.take(9), "")
 
 		q.restartAll()
+		time.Sleep(10 * time.Second)
+		q.expect(q.reports("share_keys_waiting"), true)
+		details, err := q.admin.Operator().GroupDetails(q.Context(), "g")
+		q.expect(err, nil)
+		q.expect(fmt.Sprint(details.Shares[0].WaitingKeys, details.Waiting), "3 [{t 0 0 1} {t 0 1 1} {t 0 2 1}]")
 		q.redrive("b", true) // while no leader has the queue
 		w = q.worker("one")
 		w.expect(w.take(9), "4:b=shipped")
@@ -65,6 +72,8 @@ func TestKeysWaitBehindTheirDeadLetters(t *testing.T) {
 		const groupResource = 32
 		q.expect(q.configure(groupResource, "g", "share.order=key"), protocol.OK)
 		w.expect(w.take(9), "5:c=shipped")
+		time.Sleep(10 * time.Second)
+		q.expect(q.reports("share_keys_waiting"), false)
 	})
 }
 
@@ -105,5 +114,48 @@ func TestDeletedRecordsOfAWaitingKeyLeaveANotice(t *testing.T) {
 		q.expect(strings.Contains(fmt.Sprint(q.letters()), "from offset 1 of t/0 on were deleted while they waited"), true)
 		q.redrive("", true)
 		w.expect(w.take(9), "2:a=shipped")
+	})
+}
+
+func TestSavesDoNotRepeatWaitingKeys(t *testing.T) {
+	onCluster(t, 3, func(cluster *testcluster.Cluster, c *kafkaClient) {
+		const waiting, others = 10_000, 200
+		q := newWorkQueue(cluster, c, nil, "share.order=strict")
+		var records []string
+		for i := range waiting + others {
+			records = append(records, fmt.Sprint(i, "=x"))
+		}
+		q.put(records...)
+		w, next := q.worker("one"), int64(0)
+		work := func(most int32, ackType int8) {
+			n := int64(len(strings.Fields(w.take(most))))
+			w.settle(ackType, next, next+n-1)
+			next += n
+		}
+		for next < waiting {
+			work(int32(min(waiting-next, 500)), queue.Reject)
+		}
+		time.Sleep(3 * time.Second)
+		shards := len(cluster.Broker(1).Image().TopicByID(coord.GroupsTopic).States)
+		stored := func() int64 {
+			return cluster.Broker(1).Set().Replica(wire.PartitionID{Topic: coord.GroupsTopic, Partition: wire.ShardOf("g", shards)}).View().Log.Bytes()
+		}
+		for range others / 2 { // until the last changes are part of the table
+			work(1, queue.Accept)
+		}
+		before := stored()
+		for range others / 2 {
+			work(1, queue.Accept)
+		}
+		if each := (stored() - before) / (others / 2); each == 0 || each > 1000 {
+			t.Fatalf("a record took %d bytes in @groups", each)
+		}
+
+		q.restartAll()
+		q.put("17=later", "9999=later", "free=x")
+		w = q.worker("one")
+		w.expect(w.take(9), "10202:free=x")
+		q.redrive("9999", true)
+		w.expect(w.take(9), "10201:9999=later")
 	})
 }

@@ -27,6 +27,7 @@ func checkGroupDetails(c *check, req *wire.ManageRequest) {
 		var d manageapi.Details
 		_ = manageapi.Decode(r.Body, &d) // empty if the coordinator has not responded
 		d.Shares = without(d.Shares, func(p manageapi.SharePartition) bool { return c.hides(topic, p.Topic) })
+		d.Waiting = without(d.Waiting, func(k manageapi.WaitingKey) bool { return c.hides(topic, k.Topic) })
 		if !c.who.May(describeConfigs, groupID, name) {
 			d.Settings = nil
 		}

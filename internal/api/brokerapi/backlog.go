@@ -29,4 +29,12 @@ type BacklogResponse struct {
 	Confirmed bool          `json:"confirmed"`
 	Exists    bool          `json:"exists"`
 	Reads     bool          `json:"reads"` // it has an offset in the topic, or subscribes to it
+	// Windows is parallel to Offsets for a share group, and set where the sender has a replica.
+	Windows []BacklogWindow `json:"-"`
+}
+
+// A BacklogWindow says that only so many records between a share group's offset and Next are unfinished.
+type BacklogWindow struct {
+	Next       wire.Offset
+	Unfinished int64
 }

@@ -286,6 +286,7 @@ func (m *BacklogResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendBool(dst, m.Confirmed)
 	dst = AppendBool(dst, m.Exists)
 	dst = AppendBool(dst, m.Reads)
+	dst = appendSlice(dst, m.Windows)
 	return dst
 }
 
@@ -299,6 +300,20 @@ func (m *BacklogResponse) Decode(r *Reader, v Version) {
 	m.Confirmed = r.Bool()
 	m.Exists = r.Bool()
 	m.Reads = r.Bool()
+	m.Windows = readSlice(r, m.Windows)
+}
+
+func (*BacklogWindow) least() int { return 16 }
+
+func (m *BacklogWindow) append(dst []byte) []byte {
+	dst = Append64(dst, m.Next)
+	dst = Append64(dst, m.Unfinished)
+	return dst
+}
+
+func (m *BacklogWindow) decode(r *Reader) {
+	m.Next = Offset(r.I64())
+	m.Unfinished = r.I64()
 }
 
 // API implements Message.

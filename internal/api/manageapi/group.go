@@ -35,6 +35,7 @@ type Details struct {
 	Settings      []GroupSetting   `json:"settings"`
 	ReadCommitted bool             `json:"read_committed"`
 	Shares        []SharePartition `json:"shares"`
+	Waiting       []WaitingKey     `json:"waiting,omitempty"`
 }
 
 // A SharePartition sums up the stored state of a share group in one partition.
@@ -52,4 +53,16 @@ type SharePartition struct {
 	MostDeliveries int16       `json:"most_deliveries"`
 	MostDelivered  wire.Offset `json:"most_delivered_offset"`
 	BackoffMillis  int64       `json:"backoff_ms"`
+
+	WaitingKeys int64 `json:"waiting_keys,omitempty"`
+	Waiting     int64 `json:"waiting,omitempty"`
+	AwaitsOlder bool  `json:"awaits_older_partitions,omitempty"`
+}
+
+// A WaitingKey waits behind a dead letter.
+type WaitingKey struct {
+	Topic     string      `json:"topic"`
+	Partition int32       `json:"partition"`
+	Offset    wire.Offset `json:"offset"`
+	Records   int64       `json:"records"`
 }

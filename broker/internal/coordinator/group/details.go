@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/wire"
 )
 
 // Details returns a group's own settings, and for a share group the partitions whose stored
@@ -18,6 +19,7 @@ func (c *Coordinator) Details(name string, done func(*manageapi.Details, error))
 		if g.isShare() {
 			share := settings.Share()
 			d.ReadCommitted, d.Shares = share.ReadCommitted, shares{g}.summarize(share.MaxRecords)
+			d.Waiting = shares{g}.waitingKeys().longest
 		}
 		g.shard.Commit(result(done, d))
 		return nil
@@ -26,9 +28,15 @@ func (c *Coordinator) Details(name string, done func(*manageapi.Details, error))
 
 func (sh shares) summarize(maxRecords int) (all []manageapi.SharePartition) {
 	g := sh.g
-	for _, id := range sortedIDs(g.storedPartitions(false)) {
-		if st := g.offsets[id].shareState(); st.Start() < st.Next {
-			p := summarizeShare(&st, maxRecords, g.shard.Now().Wall)
+	ids, states := sortedIDs(g.storedPartitions(false)), map[wire.PartitionID]*state.State{}
+	for _, id := range ids {
+		states[id] = new(g.offsets[id].shareState())
+	}
+	for _, id := range ids {
+		st, awaits := states[id], awaitsOlder(id, states)
+		if st.Start() < st.Next || len(st.Parked) > 0 || awaits {
+			p := summarizeShare(st, maxRecords, g.shard.Now().Wall)
+			p.AwaitsOlder = awaits
 			p.Topic, p.Partition = g.shard.config.Cluster.TopicByID(id.Topic).Name, id.Partition
 			all = append(all, p)
 		}
@@ -40,7 +48,7 @@ func (sh shares) summarize(maxRecords int) (all []manageapi.SharePartition) {
 // summarizeShare takes the time in milliseconds since the Unix epoch. A back-off stays in the
 // stored state until the record's next delivery, so one that has run out does not count.
 func summarizeShare(st *state.State, maxRecords int, now int64) manageapi.SharePartition {
-	p := manageapi.SharePartition{ParkedKeys: int64(len(st.Parked)), MostDelivered: -1}
+	p := manageapi.SharePartition{MostDelivered: -1}
 	listed, elapsed := 0, max(now-st.SavedAt, 0)
 	for _, r := range st.Runs {
 		n := int64(r.Length)
@@ -60,7 +68,23 @@ func summarizeShare(st *state.State, maxRecords int, now int64) manageapi.ShareP
 		}
 	}
 	for _, key := range st.Parked {
-		p.Parked += key.Records
+		switch wait := key.Due - st.Clock - elapsed; {
+		case key.Waiting:
+			p.WaitingKeys++
+			p.Waiting += key.Records
+			continue
+		case key.Deliveries > 0 && wait > 0:
+			key.Records--
+			p.BackingOff++
+			p.BackoffMillis = min(cmp.Or(p.BackoffMillis, math.MaxInt64), wait)
+		}
+		if key.Records > 0 {
+			p.ParkedKeys++
+			p.Parked += key.Records
+		}
+		if key.Deliveries > p.MostDeliveries {
+			p.MostDeliveries, p.MostDelivered = key.Deliveries, key.From
+		}
 	}
 	p.WindowFull = listed >= min(maxRecords, state.MaxExtendedParked-len(st.Parked))
 	return p

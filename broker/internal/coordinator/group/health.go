@@ -53,6 +53,7 @@ func (s *machine) checkBlocked() {
 func (c *Coordinator) Health(r *health.Report) {
 	c.runtime.Health(r)
 	c.stats.usage.Check(r)
+	c.stats.reportWaiting(r)
 	for _, blocked := range c.stats.blocked.Range {
 		for name, b := range blocked.(map[string]blockage) {
 			why := "teralog group why " + health.Quote(name)

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
@@ -42,6 +43,9 @@ func (c *Coordinator) ExchangeBacklog(req *brokerapi.BacklogRequest, done func(*
 		}
 		t := image.TopicByID(req.Topic)
 		resp := s.neededOffsets(req.Group, t)
+		if g := s.groups[req.Group]; g != nil && g.isShare() {
+			resp.Windows = shares{g}.windows(t, req.Node)
+		}
 		resp.Sizes = s.noteBacklog(image, t, req)
 		resp.Confirmed = req.Confirm > 0 && image.Version() >= req.Confirm
 		if resp.Confirmed {
@@ -130,4 +134,17 @@ func (s *machine) neededOffsets(name string, t *coord.Topic) *brokerapi.BacklogR
 		_, resp.Reads = g.subscriptions()[t.ID]
 	}
 	return resp
+}
+
+// windows decodes only the states of partitions that a broker may come to lead.
+func (sh shares) windows(t *coord.Topic, node wire.NodeID) []brokerapi.BacklogWindow {
+	windows := make([]brokerapi.BacklogWindow, len(t.States))
+	for n, p := range t.States {
+		id := wire.PartitionID{Topic: t.ID, Partition: int32(n)}
+		if slices.Contains(p.Replicas, node) && !sh.g.suspect(id) {
+			st := sh.g.offsets[id].shareState()
+			windows[n] = brokerapi.BacklogWindow{Next: st.Next, Unfinished: st.Undelivered() + st.Count(state.Kind.Dead)}
+		}
+	}
+	return windows
 }

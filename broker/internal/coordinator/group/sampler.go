@@ -224,6 +224,7 @@ func (s *sampler) record(g *group, partitions, deadLetters []wire.GroupPartition
 	g.followLogStarts(partitions)
 	shares{g}.sampleProgress(partitions)
 	s.shard.stats.set(g.summary(), g.retries, partitions, deadLetters)
+	s.shard.stats.setWaiting(g.name, shares{g}.waitingKeys())
 }
 
 func (s *sampler) maybeRest(g *group, sample []wire.GroupPartition) {

@@ -86,6 +86,7 @@ func (s Settings) Share() (share ShareSettings) {
 			_ = row.parse(&share, s.defaultOf(row))
 		}
 	}
+	_, share.ResetGiven = s.share[resetSetting]
 	return share
 }
 

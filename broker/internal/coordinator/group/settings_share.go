@@ -30,11 +30,13 @@ type ShareSettings struct {
 	// no older than ResetAge. With 0 that is the log end.
 	ResetEarliest bool
 	ResetAge      time.Duration
+	ResetGiven    bool // else it starts at the earliest in a topic that names it in backlog.groups
 }
 
 const (
 	shareSessionSetting  = "share.session.timeout.ms"
 	shareIntervalSetting = "share.heartbeat.interval.ms"
+	resetSetting         = "share.auto.offset.reset"
 	orderSetting         = "share.order"
 	backoffSetting       = "share.backoff.ms"
 	deliveriesSetting    = "share.delivery.count.limit"
@@ -58,7 +60,7 @@ var shareSettings = []shareSetting{
 	{"share.assignor.offload.enable", "true", kafkaconfig.Boolean, func(_ *ShareSettings, v string) error {
 		return parseChoice(new(bool), v, "false", "true")
 	}},
-	{"share.auto.offset.reset", "latest", kafkaconfig.String, parseReset},
+	{resetSetting, "latest", kafkaconfig.String, parseReset},
 	{backoffSetting, "0", kafkaconfig.List, parseBackoff},
 	{"share.dead.letters", "true", kafkaconfig.Boolean, func(s *ShareSettings, v string) error {
 		return parseChoice(&s.DeadLetters, v, "false", "true")
@@ -89,10 +91,10 @@ var shareSettings = []shareSetting{
 
 // strictDefaults replace those of shareSettings under share.order=strict.
 var strictDefaults = map[string]string{
-	"share.auto.offset.reset": "earliest",
-	"share.isolation.level":   "read_committed",
-	backoffSetting:            "100,500,1000,2000,5000,10000,30000",
-	deliveriesSetting:         "0",
+	resetSetting:            "earliest",
+	"share.isolation.level": "read_committed",
+	backoffSetting:          "100,500,1000,2000,5000,10000,30000",
+	deliveriesSetting:       "0",
 }
 
 func (s Settings) strict() bool { return strings.EqualFold(s.share[orderSetting], "strict") }

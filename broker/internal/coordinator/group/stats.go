@@ -2,6 +2,8 @@ package group
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,8 +25,9 @@ type stats struct {
 
 	now func() mem.Now
 
-	mu     sync.Mutex
-	groups map[string]status
+	mu      sync.Mutex
+	groups  map[string]status
+	waiting map[string]waitingKeys // of the groups that have any
 }
 
 // A status is the latest sample of a group.
@@ -83,6 +86,28 @@ func (s *stats) remove(group string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.groups, group)
+	delete(s.waiting, group)
+}
+
+func (s *stats) setWaiting(group string, w waitingKeys) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case w.keys == 0:
+		delete(s.waiting, group)
+	case s.waiting == nil:
+		s.waiting = map[string]waitingKeys{group: w}
+	default:
+		s.waiting[group] = w
+	}
+}
+
+func (s *stats) reportWaiting(r *health.Report) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, group := range slices.Sorted(maps.Keys(s.waiting)) {
+		s.waiting[group].report(r, group)
+	}
 }
 
 func (s *stats) sampled() []status {

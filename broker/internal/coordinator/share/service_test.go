@@ -283,3 +283,12 @@ func TestCopyIsLoadedOnlyForARequest(t *testing.T) {
 	}
 	r.expect(r.send("other", 1), "got 1:1")
 }
+
+func TestNewQueueGetsTheRecordsKeptForIt(t *testing.T) {
+	for named, want := range map[string]string{"g": "got 0:1", "other": ""} {
+		r := newRig(t, "backlog.groups="+named)
+		r.stored.Offset = -1
+		r.Append(r.p, "a=1")
+		r.expect(r.send("m", 1), want)
+	}
+}

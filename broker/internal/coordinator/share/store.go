@@ -1,6 +1,7 @@
 package share
 
 import (
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
@@ -108,7 +109,8 @@ func (m *machine) reset(s *stream) {
 		return wire.OffsetQuery{Topic: s.id.Topic, Partition: s.id.Partition, Epoch: wire.NoEpoch, Kind: kind, Time: time}
 	}
 	queries := []wire.OffsetQuery{query(wire.Latest, 0)}
-	if m.settings.ResetEarliest {
+	kept := slices.Contains(m.image.TopicByID(s.id.Topic).BacklogGroups(), m.group)
+	if m.settings.ResetEarliest || kept && !m.settings.ResetGiven {
 		queries = append(queries, query(wire.Earliest, 0))
 	} else if age := m.settings.ResetAge; age > 0 {
 		queries = append(queries, query(wire.AtEventTime, max(m.now.Wall-age.Milliseconds(), 0)))

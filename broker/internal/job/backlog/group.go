@@ -18,9 +18,10 @@ type group struct {
 
 // A position is a group's state in one partition.
 type position struct {
-	offset wire.Offset           // the first that it may need; 0 if that is unknown
-	shared brokerapi.BacklogSize // as the coordinator last knew it
-	local  measurement           // current while this broker leads
+	offset wire.Offset             // the first that it may need; 0 if that is unknown
+	window brokerapi.BacklogWindow // zero unless it is a share group
+	shared brokerapi.BacklogSize   // as the coordinator last knew it
+	local  measurement             // current while this broker leads
 }
 
 // report returns the sizes for the coordinator. Before the offsets are known, they would
@@ -42,7 +43,10 @@ func (g *group) apply(resp *brokerapi.BacklogResponse, now time.Duration) {
 	g.heard, g.heardAt = true, now
 	g.confirmed, g.exists, g.reads = resp.Confirmed, resp.Exists, resp.Reads
 	for n := range min(len(g.partitions), len(resp.Offsets), len(resp.Sizes)) {
-		g.partitions[n].offset = resp.Offsets[n]
+		g.partitions[n].offset, g.partitions[n].window = resp.Offsets[n], brokerapi.BacklogWindow{}
+		if n < len(resp.Windows) {
+			g.partitions[n].window = resp.Windows[n]
+		}
 		if resp.Sizes[n].Known {
 			g.partitions[n].shared = resp.Sizes[n]
 		}

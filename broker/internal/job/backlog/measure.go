@@ -27,6 +27,7 @@ type logState struct {
 	epoch                      wire.Epoch
 	offset, start, stable, end wire.Offset
 	bytes                      int64
+	window                     brokerapi.BacklogWindow
 }
 
 // A probe is a measurement that is due.
@@ -47,7 +48,7 @@ func (w *watcher) measure(co *task.Coro, led []replica, limit int64) {
 		v := w.s.Data.View(r.Partition)
 		for _, g := range w.groups {
 			at := &g.partitions[r.n]
-			state := logState{v.Epoch, at.offset, v.Start, v.Stable, v.End, v.Log.Bytes()}
+			state := logState{v.Epoch, at.offset, v.Start, v.Stable, v.End, v.Log.Bytes(), at.window}
 			if at.local.settled && at.local.of == state || v.Err != nil {
 				continue
 			}
@@ -89,8 +90,24 @@ func (s *Service) measureDir(co *task.Coro, dir *storage.Dir, probes []probe) {
 	}
 }
 
-// measureOne estimates what it may not or cannot read.
+// measureOne counts the unfinished records in a share group's window at the average size there.
 func (s *Service) measureOne(p probe, mayRead bool) measurement {
+	m := s.measureFrom(p, mayRead)
+	next := min(p.of.window.Next, p.view.End)
+	offsets := int64(next - m.first)
+	if offsets <= p.of.window.Unfinished {
+		return m
+	}
+	p.from = next
+	beyond := s.measureFrom(p, mayRead)
+	finished := int64(float64(max(m.Bytes-beyond.Bytes, 0)) * float64(offsets-p.of.window.Unfinished) / float64(offsets))
+	m.Bytes -= finished
+	m.Unstable = min(m.Unstable, m.Bytes)
+	return m
+}
+
+// measureFrom estimates what it may not or cannot read.
+func (s *Service) measureFrom(p probe, mayRead bool) measurement {
 	v, log := p.view, p.view.Log
 	m := measurement{of: p.of, first: s.Data.SkipRemoteGaps(p.id, v, p.from, p.binds && mayRead)}
 	from := max(m.first, log.Start())

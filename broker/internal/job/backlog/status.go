@@ -30,6 +30,7 @@ type groupStatus struct {
 	heardAt       time.Duration // when it last did, or was first asked
 	err           error         // of the last request
 	exists, reads bool          // as in brokerapi.BacklogResponse
+	passing       bool          // it is a share group that has gone on past an unfinished record, which no limit stops
 	held          int64         // bytes beyond retention that it has not read, in the partitions led here
 }
 
@@ -76,6 +77,7 @@ func (w *watcher) describe(t *coord.Topic, replicas []replica, released map[int3
 	}
 	for _, g := range w.groups {
 		g.held = 0
+		g.passing = slices.ContainsFunc(g.partitions, func(p position) bool { return int64(p.window.Next-p.offset) > p.window.Unfinished })
 		for _, r := range replicas {
 			switch first := g.partitions[r.n].local.first; {
 			case !r.view.Leading || first >= r.expired || !g.heard:
@@ -124,7 +126,8 @@ func (st *status) reporter() wire.NodeID {
 
 // allowance returns the bytes by which the topic can grow before backlog.bytes stops its producers.
 func (st *status) allowance() int64 {
-	if heldLocally(st.topic) || st.topic.Config.BacklogBytes == 0 || len(st.groups) == 0 {
+	passing := slices.ContainsFunc(st.groups, func(g groupStatus) bool { return g.passing })
+	if heldLocally(st.topic) || passing || st.topic.Config.BacklogBytes == 0 || len(st.groups) == 0 {
 		return math.MaxInt64
 	}
 	return max(st.topic.Config.BacklogBytes-st.slowest().bytes, 0)
