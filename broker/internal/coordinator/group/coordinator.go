@@ -22,7 +22,7 @@ type Topic struct {
 type Cluster interface {
 	Topic(name string) Topic
 	TopicByID(id wire.TopicID) Topic
-	// ChangedTopics returns at least the names for which Topic differs between two images.
+	// ChangedTopics returns at least the names for which Topic or a Leader differs between two images.
 	ChangedTopics(old, image *coord.Image) []string
 	// Leader returns the leader of a partition, or wire.NoNode.
 	Leader(id wire.PartitionID) wire.NodeID

@@ -64,6 +64,9 @@ func (g *group) describe() *wire.GroupDescription {
 			Partitions: m.granted(true), SilentMillis: silent.Milliseconds(), Blocking: g.blocks(m), Assignment: m.assignment,
 			Overdue: m.away || silent > m.sessionTimeout/2 && m.join == nil && m.sync == nil}
 		md.Metadata, _ = m.metadata(g.protocol)
+		if g.isShare() {
+			md.Assignment = nil // not in a format of Kafka
+		}
 		if g.protocolType == consumerProtocol {
 			md.Partitions = assignedPartitions(m.assignment, g.shard.config.Cluster)
 		}

@@ -46,6 +46,8 @@ type group struct {
 	// Consumer groups, which also use topics and owners. The generation is the epoch of their targets.
 	unreconciled map[*member]bool // have yet to reach their targets
 
+	sharing sharing // of share groups, which also use topics
+
 	// Classic groups.
 	leader      string
 	reservedIDs map[string]*shard.Timer // handed out with MEMBER_ID_REQUIRED

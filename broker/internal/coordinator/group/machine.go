@@ -67,7 +67,7 @@ func (s *machine) Start() {
 		case g.isConsumer():
 			g.resumeConsumer()
 		case g.isShare():
-			shares{g}.beginEpoch()
+			shares{g}.restoreSeats()
 		case g.state != wire.GroupStable:
 			g.state = wire.GroupStable
 			g.prepareRebalance("the coordinator changed during a rebalance")

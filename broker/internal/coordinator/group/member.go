@@ -55,6 +55,8 @@ type member struct {
 	// the member epoch, and complete says that they are known to have their assignment.
 	consumerState
 
+	seat *seat // in a share group, which stores its leaders as the assignment
+
 	// Classic members.
 	assignment []byte
 	join       func(kafkagroup.ClassicJoined, error) // a waiting JoinGroup
@@ -129,6 +131,7 @@ func (g *group) attach(m *member) {
 func (g *group) detach(m *member, err error) {
 	delete(g.members, m.id)
 	delete(g.instances, m.instance)
+	shares{g}.unseat(m)
 	m.session.Stop()
 	m.pollTimer.Stop()
 	m.releaseTimer.Stop()

@@ -131,7 +131,9 @@ func (x groupIndex[K]) move(g *group, from, to []K) {
 // checkTopics starts the rebalances that changed topics call for, and sets its own timer.
 func (s *sampler) checkTopics() {
 	image := s.shard.config.Image()
+	touched := map[string]bool{}
 	for _, name := range s.shard.config.Cluster.ChangedTopics(s.checked, image) {
+		touched[name] = true
 		for g := range s.subscribers[name] {
 			s.wake(g)
 		}
@@ -139,6 +141,7 @@ func (s *sampler) checkTopics() {
 	s.checked = image
 	for _, g := range sortedValues(s.awake) {
 		g.checkTopics()
+		shares{g}.watch(touched)
 	}
 	s.shard.NewTimer(s.checkTopics).Reset(topicCheckInterval)
 }
@@ -223,6 +226,7 @@ func (s *sampler) record(g *group, partitions, deadLetters []wire.GroupPartition
 	}
 	g.followLogStarts(partitions)
 	shares{g}.sampleProgress(partitions)
+	shares{g}.sampleLoad(partitions)
 	s.shard.stats.set(g.summary(), g.retries, partitions, deadLetters)
 	s.shard.stats.setWaiting(g.name, shares{g}.waitingKeys())
 }

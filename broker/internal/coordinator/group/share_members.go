@@ -10,8 +10,9 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Each member of a share group has every partition of its topics, so there is nothing to hand
-// over or to store. An epoch only tells a member that its assignment may have changed.
+// An assignment only tells the member of a share group where to fetch. Leaders do not check it, so
+// there is nothing to hand over, and a member can finish its records in a partition that it has lost.
+// An epoch tells a member that its assignment may have changed.
 
 // shareAssignor is the name of Kafka's only assignor for share groups.
 const shareAssignor = "simple"
@@ -106,9 +107,11 @@ func (s *machine) joinShare(req *kafkagroup.ShareHeartbeat, done func(kafkagroup
 			}
 		}
 		g.attach(m)
+		shares{g}.seat(m)
 		g.prepareRebalance(fmt.Sprintf("%s joined", m))
 		m.generation = g.generation
 		g.saveMember(m)
+		shares{g}.fixStarts(m.seat.pool)
 	}
 	return shares{g}.heartbeat(m, req, done)
 }
@@ -126,15 +129,34 @@ func (sh shares) heartbeat(m *member, req *kafkagroup.ShareHeartbeat, done func(
 	if g.shard.CutOff() {
 		return errCutOff
 	}
-	m.generation = g.generation
-	r := kafkagroup.HeartbeatResult{Epoch: g.generation, HasAssignment: declares || req.Epoch != g.generation}
+	sh.reassign(m, req.Epoch)
+	r := kafkagroup.HeartbeatResult{Epoch: g.generation, HasAssignment: declares || req.Epoch != g.generation,
+		Waiting: m.seat.provisional(g.shard.Now().Mono)}
 	if !r.HasAssignment {
 		done(r, nil)
 		return nil
 	}
-	r.Assignment = sh.assignment(m)
+	r.Assignment = m.seat.sent
 	g.shard.Commit(result(done, r))
 	return nil
+}
+
+// reassign updates the assignment and the epoch of a member whose heartbeat names an epoch.
+func (sh shares) reassign(m *member, epoch int32) {
+	g, s := sh.g, m.seat
+	sh.awaitHeartbeat(s)
+	switch changed := sh.assign(s); {
+	case changed && m.generation == g.generation && epoch != kafkagroup.JoinEpoch:
+		g.generation++ // or the loss of the response would go unnoticed
+		g.save()
+	case !changed && epoch == m.generation:
+		g.sharing.setWidth(s, s.sentWidth)
+	}
+	m.generation = g.generation
+	if stored := encodeLeaders(s.leaders); len(s.pool.loads) > 1 && !bytes.Equal(stored, m.assignment) {
+		m.assignment = stored
+		g.saveMember(m)
+	}
 }
 
 func (sh shares) setProfile(m *member, p profile) error {
@@ -145,6 +167,7 @@ func (sh shares) setProfile(m *member, p profile) error {
 	resubscribed, before := !slices.Equal(m.topics, p.topics), g.memberRecord(m).Value
 	m.profile = p
 	if resubscribed {
+		sh.seat(m)
 		g.prepareRebalance(fmt.Sprintf("%s changed its subscription", m))
 	}
 	if !bytes.Equal(g.memberRecord(m).Value, before) {
@@ -158,32 +181,17 @@ func (sh shares) setProfile(m *member, p profile) error {
 func (sh shares) beginEpoch() {
 	g := sh.g
 	g.topics = map[string]Topic{}
-	for _, m := range g.members {
-		for _, name := range m.topics {
+	for _, p := range g.sharing.pools {
+		for _, name := range p.topics {
 			if _, known := g.topics[name]; !known {
 				g.topics[name] = g.shard.config.Cluster.Topic(name)
 			}
 		}
 	}
+	sh.followLeaders(nil)
 	g.protocol = shareAssignor
 	g.generation++
 	g.settle(wire.GroupStable)
-}
-
-// assignment returns a member's assignment.
-func (sh shares) assignment(m *member) (topics []wire.GroupTopic) {
-	g := sh.g
-	var numbers []int32
-	for _, name := range m.topics {
-		t := g.topics[name]
-		for len(numbers) < t.Partitions {
-			numbers = append(numbers, int32(len(numbers)))
-		}
-		if t.ID != 0 {
-			topics = append(topics, wire.GroupTopic{Name: name, ID: t.ID, Partitions: slices.Clip(numbers[:t.Partitions])})
-		}
-	}
-	return topics
 }
 
 // DescribeShares returns a share group with the assignments of its members. A group of
@@ -197,7 +205,7 @@ func (c *Coordinator) DescribeShares(name string, done func(*kafkagroup.Descript
 		d.Protocol = shareAssignor
 		for _, m := range g.sortedMembers() {
 			d.Members = append(d.Members, kafkagroup.MemberDescription{ID: m.id, Rack: m.rack, Client: m.client, Host: m.host,
-				Epoch: m.generation, Topics: m.topics, Assignment: shares{g}.assignment(m)})
+				Epoch: m.generation, Topics: m.topics, Assignment: m.seat.sent})
 		}
 		g.shard.Commit(result(done, d))
 		return nil

@@ -100,6 +100,7 @@ func (c *Coordinator) LoadShares(req *brokerapi.LoadSharesRequest, done func(*br
 			return shares{g}.errOtherKind()
 		}
 		resp := &brokerapi.LoadSharesResponse{}
+		resp.Leaders = shares{g}.leaders()
 		size := 0
 		for _, p := range req.Partitions {
 			r := brokerapi.ShareResult{Code: wire.CodeBusy}
@@ -214,6 +215,7 @@ func (sh shares) become() error {
 func (c *Coordinator) SaveShares(req *brokerapi.SaveSharesRequest, done func(*brokerapi.SaveSharesResponse, error)) {
 	c.inShard(req.Group, failure(done), func(s *machine) error {
 		g, resp := s.groups[req.Group], &brokerapi.SaveSharesResponse{}
+		resp.Leaders = shares{g}.leaders()
 		for _, st := range req.States {
 			err := shares{g}.checkWriter(st)
 			if err == nil && g.offsets[st.ID].order.Before(shareOrder(st)) {
