@@ -99,7 +99,7 @@ func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 		responder: rs, fetches: fetchsession.Session{Data: s.Data, Budget: s.sessions}, data: s.Data,
 		buffers: s.buffers,
 	}
-	c.shares = shareFetchHandler{responder: rs, data: s.Data, buffers: s.buffers}
+	c.shares = shareFetchHandler{responder: rs, auth: login, data: s.Data, buffers: s.buffers}
 	c.offsets = offsetHandler{request: rq, replicas: s.Replicas, data: s.Data}
 	c.groups = groupHandler{request: rq}
 	c.txns = txnHandler{request: rq}
@@ -130,7 +130,7 @@ func (c *conn) serveRequest() (err error) {
 		}
 	}()
 	c.awaitQuota()
-	frame, err := c.in.readFrame(c.login.endLogin != nil)
+	frame, err := c.in.readFrame(c.login.endLogin != nil, c.shares.lockedFor())
 	if err != nil {
 		return err
 	}
@@ -159,6 +159,10 @@ func (c *conn) serveRequest() (err error) {
 			return err
 		}
 		c.caller.SetClient(c.header.ClientID)
+		if c.shares.lockedUntil != 0 && key != protocol.ShareFetch && key != protocol.ShareAcknowledge {
+			c.login.auth.Spare(0) // no other handler notices that the token expires while it waits
+			defer c.login.auth.Spare(c.shares.lockedUntil)
+		}
 	}
 	if key != protocol.Produce { // which knows whether its client awaits a response
 		if c.abandoned() {

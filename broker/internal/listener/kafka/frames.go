@@ -61,9 +61,14 @@ type frameReader struct {
 	charged  int64     // to memory
 }
 
-// readFrame returns the next frame, which is valid until releaseFrame.
-func (fr *frameReader) readFrame(loggingIn bool) ([]byte, error) {
-	if err := fr.readWithin(fr.idleTimeout); err != nil {
+// readFrame returns the next frame, which is valid until releaseFrame. The connection does not
+// count as idle before busyFor has passed.
+func (fr *frameReader) readFrame(loggingIn bool, busyFor time.Duration) ([]byte, error) {
+	timeout := fr.idleTimeout
+	if timeout > 0 {
+		timeout = max(timeout, busyFor)
+	}
+	if err := fr.readWithin(timeout); err != nil {
 		return nil, err
 	}
 	if err := fr.fill(sizeBytes); err != nil {

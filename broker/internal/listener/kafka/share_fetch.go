@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -21,10 +22,28 @@ const shareMemoryPause = 100 * time.Millisecond
 // A shareFetchHandler serves ShareFetch and ShareAcknowledge.
 type shareFetchHandler struct {
 	*responder
+	auth    *auth.Conn
 	data    *dataplane.Plane
 	buffers *mem.Pool
 	// endSession ends the session that this connection opened last, which other connections may use too.
 	endSession func()
+	// lockedUntil is when the last lock that this connection took or renewed runs out, or 0. Closing
+	// it earlier would repeat the work in hand, since clients drop what they owed to a lost connection.
+	lockedUntil time.Duration
+}
+
+// noteLocks follows the start or renewal of locks.
+func (h *shareFetchHandler) noteLocks(lock time.Duration) {
+	h.lockedUntil = max(h.lockedUntil, h.now().Mono+lock)
+	h.auth.Spare(h.lockedUntil)
+}
+
+// lockedFor returns for how much longer the connection may hold locks.
+func (h *shareFetchHandler) lockedFor() time.Duration {
+	if h.lockedUntil == 0 {
+		return 0
+	}
+	return max(h.lockedUntil-h.now().Mono, 0)
 }
 
 func (h *shareFetchHandler) close() {
@@ -133,6 +152,9 @@ func (h *shareFetchHandler) run(c *shareCall) (*share.Response, error) {
 	}
 	for i, err := range resp.AckErrors {
 		c.acked[i].ackErr = err
+		if err == nil && slices.ContainsFunc(c.Acks[i].Acks, func(a queue.Ack) bool { return slices.Contains(a.Types, queue.Renew) }) {
+			h.noteLocks(resp.Lock)
+		}
 	}
 	return resp, nil
 }
@@ -189,6 +211,9 @@ func (h *shareFetchHandler) newFetch(req *protocol.ShareFetchRequest) (*shareCal
 	if h.quota.refusal == nil && req.MaxBytes > 0 {
 		c.MaxRecords, c.MaxBytes = max(int(req.MaxRecords), 0), min(int(req.MaxBytes), maxFetchBytes)
 		c.MaxWait = millis(req.MaxWaitMillis)
+		if h.auth.Renewable() {
+			c.MaxWait = min(c.MaxWait, time.Duration(min(h.auth.SessionMillis(), math.MaxInt32))*time.Millisecond)
+		}
 	}
 	for _, t := range req.Forgotten {
 		for _, partition := range t.Partitions {
@@ -252,10 +277,13 @@ func (h *shareFetchHandler) addRecords(c *shareCall, resp *share.Response) (rele
 		return release, nil
 	case h.peerClosed(): // during the wait
 		return release, errClosed
+	case h.auth.Expired():
+		return release, wire.CodeUnauthenticated
 	case !h.data.Responses.TryTake(int64(size)):
 		h.admission.Refused(h.caller, errMemory)
 		return release, errMemory
 	}
+	h.noteLocks(resp.Lock)
 	buf := h.buffers.Get(size)
 	free := buf.B[:0]
 	for i, d := range resp.Deliveries {

@@ -33,6 +33,7 @@ type Conn struct {
 	hangUp       func()
 	caller       atomic.Pointer[admission.Caller] // nil unless logged in
 	expires      atomic.Int64                     // of its token, in Unix milliseconds; 0: it has none
+	sparedUntil  atomic.Int64                     // see Spare
 
 	mu        sync.Mutex
 	mechanism wire.Mechanism // empty until an exchange begins

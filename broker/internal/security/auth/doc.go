@@ -5,5 +5,5 @@
 // Unknown users fail at the same step and after the same work as wrong
 // passwords. A connection's principal never changes, and the connection is
 // closed when its user is deleted or gets a new password, or when its token
-// expires. A token is never a superuser's login.
+// expires (but see Conn.Spare). A token is never a superuser's login.
 package auth

@@ -98,10 +98,21 @@ func (c *Conn) SessionMillis() int64 {
 	return max(c.expires.Load()-c.logins.Now().Wall, 1)
 }
 
+// Expired reports whether the connection's token has expired.
+func (c *Conn) Expired() bool {
+	expires := c.expires.Load()
+	return expires != 0 && expires <= c.logins.Now().Wall
+}
+
+// Spare keeps the connection open until a monotonic time although its token expires, so that it can
+// send another. Caller still closes it, and the listener must check Expired before it completes
+// a request that is in progress.
+func (c *Conn) Spare(until time.Duration) { c.sparedUntil.Store(int64(until)) }
+
 // endIfExpired closes the connection before it denies the requests in progress. Clients
 // retry after a disconnect, but not after a denial.
 func (c *Conn) endIfExpired() {
-	if expires := c.expires.Load(); expires == 0 || c.logins.Now().Wall < expires {
+	if !c.Expired() {
 		return
 	}
 	c.hangUp()
@@ -119,10 +130,10 @@ func (c *Conn) endIfExpired() {
 // sweep ends the connections whose tokens have expired. It polls, since the cluster time may step.
 func (l *Logins) sweep() {
 	var due []*Conn
-	now := l.Now().Wall
+	now := l.Now()
 	l.mu.Lock()
 	for c := range l.conns {
-		if c.Renewable() && c.expires.Load() <= now {
+		if c.Renewable() && c.expires.Load() <= now.Wall && time.Duration(c.sparedUntil.Load()) <= now.Mono {
 			due = append(due, c)
 		}
 	}
