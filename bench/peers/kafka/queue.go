@@ -40,19 +40,19 @@ type backlog struct {
 	stuck   bool
 }
 
-// measureQueue drains the same backlog in turn from Kafka, from Teralog, and from Teralog in order by key.
+// measureQueue drains the same backlog in turn from Kafka, from Teralog, and from Teralog in each order.
 func (r *report) measureQueue(ctx context.Context, o options, kafka, teralog setup) error {
 	theirs, ours := backlog{setup: kafka, records: o.queue}, backlog{setup: teralog, records: o.queue}
 	if err := errors.Join(theirs.fill(ctx), ours.fill(ctx)); err != nil {
 		return err
 	}
 	for range queueWarmUps {
-		if err := new(report).queueRun(ctx, theirs, false); err != nil {
+		if err := new(report).queueRun(ctx, theirs, ""); err != nil {
 			return err
 		}
 	}
 	for range o.rounds {
-		if err := errors.Join(r.queueRun(ctx, theirs, false), r.queueRun(ctx, ours, false), r.queueRun(ctx, ours, true)); err != nil {
+		if err := errors.Join(r.queueRun(ctx, theirs, ""), r.queueRun(ctx, ours, ""), r.queueRun(ctx, ours, "key"), r.queueRun(ctx, ours, "strict")); err != nil {
 			return err
 		}
 	}
@@ -90,11 +90,8 @@ func (b *backlog) fill(ctx context.Context) (err error) {
 	return first.Err()
 }
 
-func (r *report) queueRun(ctx context.Context, b backlog, byKey bool) error {
-	name, order := "unordered", ""
-	if byKey {
-		name, order = "by key", "key"
-	}
+func (r *report) queueRun(ctx context.Context, b backlog, order string) error {
+	name := map[string]string{"": "unordered", "key": "by key", "strict": "strict"}[order]
 	rate, cpu, err := b.drain(ctx, order)
 	r.add(name+", broker CPU µs/record", b.String(), cpu)
 	r.add(name+", records/s", b.String(), rate)
