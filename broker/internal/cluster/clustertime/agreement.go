@@ -179,7 +179,7 @@ func (a *agreement) target(now mem.Now, t *tally) int64 {
 		return now.Wall
 	case t.legacy > 0 && len(t.machines) < 3:
 		return now.Wall // or the first upgraded broker would impose its clock on the second
-	case a.steps.waits(now.Mono, t, a.continued(now)):
+	case a.settled && a.steps.waits(now.Mono, t, a.continued(now)):
 		return a.continued(now)
 	case len(t.machines) > 1:
 		return t.median()

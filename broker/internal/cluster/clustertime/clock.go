@@ -55,7 +55,11 @@ func (c *Clock) DelayStart(accepted int64) (start int64, known bool) {
 	now := c.Now() // notices a step
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.agreement.steps.delayStart(now.Mono, accepted)
+	a := &c.agreement
+	if a.peers > 0 { // a single broker takes each step at once
+		accepted = a.steps.skipGaps(accepted, a.gaps)
+	}
+	return a.steps.delayStart(now.Mono, accepted)
 }
 
 // update publishes a new adjustment, and returns the machine's time that it is based on.

@@ -23,6 +23,7 @@ type steps struct {
 	origin    int64         // its new time at Mono 0
 	waitUntil time.Duration // when a majority suffices for it
 
+	waiting bool  // the median has left the cluster time
 	unheard bool  // this machine's clock has left the cluster time, and no peer was heard since
 	lead    int64 // ms by which the cluster time is expected to step ahead
 
@@ -51,6 +52,9 @@ func (s *steps) note(mono time.Duration, machine, wall int64) {
 // Once a broker uses the median, the others follow, so that the cluster has one time.
 func (s *steps) waits(mono time.Duration, t *tally, wall int64) bool {
 	median := t.median()
+	if !s.waiting && len(t.machines) > 1 && distance(median, wall) > minGapMillis {
+		s.waiting, s.waitUntil = true, mono+majorityWait // missed heartbeats may have hidden the step
+	}
 	return mono < s.waitUntil && distance(median, wall) > minGapMillis && !t.inUse(median) &&
 		slices.ContainsFunc(t.machines, func(at int64) bool { return distance(at, wall) <= minGapMillis/2 })
 }
@@ -70,6 +74,9 @@ func (s *steps) update(now mem.Now, t *tally, before, wall int64) {
 	case by < -toleranceMillis:
 		s.taken.to = 0 // those timestamps will be used again
 	}
+	if len(t.machines) > 1 && distance(t.median(), wall) <= minGapMillis {
+		s.waiting = false
+	}
 	s.lead = 0
 	if lead := t.median() - wall; lead > toleranceMillis && (len(t.machines) > 1 || s.unheard) {
 		s.lead = lead
@@ -78,6 +85,18 @@ func (s *steps) update(now mem.Now, t *tally, before, wall int64) {
 	if s.lead == 0 && now.Mono >= s.nextDoubt {
 		s.since = 0
 	}
+}
+
+// skipGaps moves a timestamp past the gaps that it closely precedes, except for that of s.taken. Such a
+// gap may be a step that was waiting then; after a restart it cannot be told from an outage.
+func (s *steps) skipGaps(accepted int64, gaps []mem.Gap) int64 {
+	for _, g := range gaps {
+		by, seen := g.To-g.From, s.taken.from < g.To && g.From < s.taken.to
+		if !seen && g.From-(majorityWait+maxDoubt).Milliseconds() <= accepted && accepted < g.From+by/2 {
+			accepted = min(accepted+by, g.To+sampleLifetime.Milliseconds())
+		}
+	}
+	return accepted
 }
 
 // delayStart implements Clock.DelayStart.

@@ -230,3 +230,37 @@ func TestMajorityWaitOutlastsOtherEvents(t *testing.T) {
 	r.run(time.Second)
 	r.wantStart("after missed heartbeats", r.wall(), night)
 }
+
+func TestDelayThatIsReadAfterARestart(t *testing.T) {
+	for _, waited := range []time.Duration{0, majorityWait} {
+		r := newSystemRig(t, 3)
+		r.pass(time.Hour)
+		r.set(night, r.machines[:2]...)
+		r.run(time.Second)
+		accepted := r.wall()
+		r.run(waited)
+		r.start(r.machines...)
+		for i, m := range r.machines {
+			start, known := m.DelayStart(accepted)
+			if late := start - accepted - night.Milliseconds(); !known || late < 0 || late > SaveInterval.Milliseconds() {
+				t.Errorf("after %v, a delay starts %d ms late on broker %d (known: %t)", waited, late, i, known)
+			}
+		}
+		r.wantStart("accepted long before", begin, 0)
+		r.wantStart("accepted afterwards", r.wall()+night.Milliseconds(), 0)
+	}
+}
+
+func TestUnseenStepOfAMajorityWaits(t *testing.T) {
+	r := newSystemRig(t, 3)
+	r.elapsed += 2 * sampleLifetime
+	for _, m := range r.machines {
+		m.Tick(2) // without heartbeats
+	}
+	r.set(night, r.machines[:2]...)
+	r.run(majorityWait - time.Second)
+	r.wantSkew("while it waits", 0)
+	r.wantStart("while it waits", r.wall(), night)
+	r.run(2 * time.Second)
+	r.wantSkew("afterwards", night)
+}
