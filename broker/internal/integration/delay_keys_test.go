@@ -288,3 +288,29 @@ func TestDelayKeysNeedTheirLevel(t *testing.T) {
 		r.wantCancelled(r.admin.CancelDelaysByKey, "secret", 1)
 	}, func(_ *broker.Config, env *broker.Env) { env.Level = feature.DelayCancellations - 1 })
 }
+
+func TestTombstoneAwaitsTheRecordsBeforeAGrowth(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		a.create(later, 2, toOrders)
+		open := a.beginDelayed("unpaid", "0")
+		a.writeDelayed(keyedTimeout("k", "behind the transaction"), keyedTombstone("other"))
+		a.must(a.AddPartitions(a.ctx, "orders", 3, false))
+		a.must(a.AddPartitions(a.ctx, later, 3, false))
+		time.Sleep(2 * time.Second)
+		moved := []client.Record{keyedTimeout("own", "paid later"), keyedTombstone("k"), keyedTombstone("own")}
+		for _, r := range moved {
+			r.Partition = 2
+			a.writeDelayed(r)
+			time.Sleep(time.Second)
+		}
+		a.writeDelayed(keyedTombstone("after the fence"))
+		time.Sleep(40 * time.Second)
+		a.wantFinding("delay_topic_blocked", true)
+		a.must(open.Commit(a.ctx))
+		time.Sleep(10 * time.Second)
+		a.holds("orders", "0:unpaid")
+		a.want("end of the new partition", value(a.Offset(a.ctx, "orders", 2, client.End()))(a).Offset, 0)
+		a.want("pending", a.pending(), 0)
+		a.wantFinding("delay_topic_blocked", false)
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,6 +17,16 @@ func delayed(text, delay string) client.Record {
 	r := record(later, text)
 	r.Headers = []wire.Header{{Key: []byte("delay"), Value: []byte(delay)}}
 	return r
+}
+
+func keyedTimeout(key, text string) client.Record {
+	r := delayed(text, "30s")
+	r.Key = []byte(key)
+	return r
+}
+
+func keyedTombstone(key string) client.Record {
+	return client.Record{Topic: later, Pinned: true, Key: []byte(key)}
 }
 
 func (s *site) writeDelayed(records ...client.Record) {
@@ -206,12 +217,7 @@ func TestDryRunNamesDelayTopicsThatStay(t *testing.T) {
 
 func TestForcedPromotionKeepsCancellations(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
-		timeout := func(key, text string) client.Record {
-			r := delayed(text, "30s")
-			r.Key = []byte(key)
-			return r
-		}
-		tombstone := func(key string) client.Record { return client.Record{Topic: later, Pinned: true, Key: []byte(key)} }
+		timeout, tombstone := keyedTimeout, keyedTombstone
 		a.create(later, 2, toOrders)
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		onePage := a.beginDelayed("kept", "20s")
@@ -229,5 +235,34 @@ func TestForcedPromotionKeepsCancellations(t *testing.T) {
 		b.Restart()
 		time.Sleep(30 * time.Second)
 		b.holds("orders", "1:kept 2:again") // after the promotion's marker
+	})
+}
+
+func TestCutHasTheTombstonesOfAWaitingDelayTopic(t *testing.T) {
+	f := func(name string, block func(a *site)) {
+		t.Run(name, func(t *testing.T) {
+			securedSites(t, func(a, b *site) {
+				a.addUsers("password", "shop")
+				a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "shop", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpWrite}))
+				a.create(later, 1, toOrders, wire.Setting{Key: "owner", Value: "shop"})
+				a.writeDelayed(keyedTimeout("1", "paid"), keyedTimeout("2", "unpaid"))
+				b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+				b.settle("dr")
+				block(a)
+				for range 10 { // more than a cut carries
+					a.writeDelayed(delayed(strings.Repeat("x", 500<<10), "1d"))
+				}
+				a.writeDelayed(keyedTombstone("1"))
+				time.Sleep(5 * time.Second)
+				b.force("dr")
+				b.want("pending", []int{a.pending(), b.pending()}, "[2 1]")
+			})
+		})
+	}
+	f("denied", func(a *site) {
+		a.must(a.DeleteACLs(a.ctx, wire.ACL{Principal: "shop", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpWrite}))
+	})
+	f("sealed", func(a *site) {
+		a.must(a.submit(coord.AlterTopic{ID: a.Broker(1).Image().Topic("orders").ID, Set: []wire.Setting{{Key: coord.KeyMirrorRole, Value: "sealed"}}}))
 	})
 }

@@ -559,6 +559,10 @@ func (m *CancelInShardRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.Partition)
 	dst = Append64(dst, m.Below)
 	dst = AppendBool(dst, m.Grown)
+	dst = AppendCount(dst, len(m.Fences))
+	for j := range m.Fences {
+		dst = Append32(dst, m.Fences[j])
+	}
 	return dst
 }
 
@@ -576,6 +580,10 @@ func (m *CancelInShardRequest) Decode(r *Reader, v Version) {
 	m.Partition = r.I32()
 	m.Below = r.I64()
 	m.Grown = r.Bool()
+	m.Fences = resize(m.Fences, arrayLen(r, 4))
+	for j := range m.Fences {
+		m.Fences[j] = Epoch(r.I32())
+	}
 }
 
 // API implements Message.
@@ -589,6 +597,7 @@ func (m *CancelInShardResponse) AppendTo(dst []byte, v Version) []byte {
 	for j := range m.Found {
 		dst = AppendBool(dst, m.Found[j])
 	}
+	dst = AppendBool(dst, m.Behind)
 	return dst
 }
 
@@ -600,4 +609,5 @@ func (m *CancelInShardResponse) Decode(r *Reader, v Version) {
 	for j := range m.Found {
 		m.Found[j] = r.Bool()
 	}
+	m.Behind = r.Bool()
 }

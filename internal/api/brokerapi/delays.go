@@ -48,6 +48,7 @@ type CancelInShardRequest struct {
 	Partition int32
 	Below     int64
 	Grown     bool
+	Fences    []wire.Epoch // of the last wire.Growth of Via before the tombstones
 }
 
 // A CancelInShardResponse is like a CancelKeysResponse.
@@ -55,4 +56,5 @@ type CancelInShardResponse struct {
 	Cancelled int64
 	More      bool
 	Found     []bool // for each key; empty in the response to a repeat
+	Behind    bool   // the shard has yet to take records before the Fences, so the request must be repeated
 }

@@ -164,6 +164,9 @@ func (m *machine) awaitCancellations(p *page) error {
 	if len(t.cancelling[p.head]) > 0 && !mem.Mutant("release overtakes a transaction's cancellation") {
 		return errCancelling
 	}
+	if c := t.contest; c.until != 0 && p.head.serial >= c.firstSerial && p.writer.Value().Via != "" && m.shard.Now().Mono < c.until {
+		return errBehind
+	}
 	for _, in := range t.behind {
 		if m.intakes.mayCancel(in, p) {
 			return errBehind

@@ -63,6 +63,7 @@ func addUp(responses []brokerapi.CancelInShardResponse, keys int) (sum brokerapi
 	sum.Found = make([]bool, keys)
 	for _, r := range responses {
 		sum.Cancelled, sum.More = sum.Cancelled+r.Cancelled, sum.More || r.More
+		sum.Behind = sum.Behind || r.Behind
 		for i := range sum.Found {
 			sum.Found[i] = sum.Found[i] || len(r.Found) == keys && r.Found[i] || len(r.Found) != keys && r.Cancelled > 0
 		}
@@ -125,6 +126,9 @@ func (k *keyCancellation) serve(done func(brokerapi.CancelInShardResponse, error
 	}
 	if why == nil {
 		why = k.run()
+	}
+	if why == nil {
+		k.resp.Behind, why = m.intakes.behindFences(k.req)
 	}
 	if why == nil && hasSession {
 		result := wire.ScheduleResponse{Now: k.resp.Cancelled}

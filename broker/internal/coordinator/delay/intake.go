@@ -71,13 +71,13 @@ type intake struct {
 	retryAt    time.Duration
 	voiding    voiding
 
-	forwarding    bool // its tombstones are on their way to other shards
-	forwardFailed bool // at the last attempt
-	forwarded     forwarding
-	takenUntil    int64         // the append time of the last record that was taken
-	awaitedUntil  time.Duration // by the target's records that are due later than that
-	writer        Writer        // as of the last step
-	refused       bool          // its records wait for a right, or for a frozen target
+	forwarding   bool              // its tombstones are on their way to other shards
+	cancelling   *stepCancellation // or nil
+	untakenEpoch wire.Epoch        // no record after stored has an earlier one
+	takenUntil   int64             // the append time of the last record that was taken
+	awaitedUntil time.Duration     // by the target's records that are due later than that
+	writer       Writer            // as of the last step
+	refused      bool              // its records wait for a right, or for a frozen target
 
 	lag       int64 // offsets below the last stable one that are not taken
 	blocked   error
@@ -271,6 +271,7 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 		frozen = nil
 		in.voiding.observe(part.Failback, st.next.offset, r)
 	}
+	in.untakenEpoch = max(in.untakenEpoch, untakenEpoch(st.next.offset, r))
 	if in.lag = max(int64(r.Stable-st.next.offset), 0); len(r.Data) == 0 {
 		return nil
 	}
@@ -279,9 +280,10 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 	}
 	st.clock, st.now = m.c.config.Clock, m.c.Now().Wall
 	st.cancels, st.delayLead = m.c.marksCancellations(), m.c.delayLead
-	if in.forwarded.from == in.stored && in.forwarded.until > st.next.offset {
-		st.until = in.forwarded.until
+	if in.cancelling != nil && in.cancelling.until > st.next.offset {
+		st.until = in.cancelling.until
 	}
+	st.oneEpoch = in.grown(topics.Image())
 	st.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
 	st.maxBatchBytes, st.writer, err = topics.Admit(in.Route)
 	in.writer = st.writer
@@ -328,7 +330,11 @@ func (s *intakes) store(in *intake, st *step, invalid wire.PartitionID) {
 }
 
 func (s *intakes) logPosition(in *intake, p position) {
-	if in.stored, in.skipTo = p, 0; !mem.Mutant("delay topic position not stored") {
+	if p.offset < in.stored.offset {
+		in.untakenEpoch = wire.NoEpoch
+	}
+	in.stored, in.skipTo, in.cancelling = p, 0, nil
+	if !mem.Mutant("delay topic position not stored") {
 		s.m.log(shard.Record{Key: in.key(), Value: wire.Append32(wire.Append64(nil, p.offset), p.epoch)})
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -17,17 +16,8 @@ import (
 // maxIntakeSilence is for how long due records wait for an intake that is behind and makes no progress.
 const maxIntakeSilence = time.Second
 
-// maxForwardWait is for how long they wait while another shard fails to take its tombstones.
-const maxForwardWait = 10 * time.Second
-
 // errUnfinished ends a step that is fetched again once its cancellations have advanced.
 var errUnfinished = errors.New("cancellations are under way")
-
-// grown reports whether partitions have been added to either topic, so that a key may have changed its own.
-func (r Route) grown(image *coord.Image) bool {
-	source, target := image.TopicByID(r.Source.Topic), image.TopicByID(r.Target)
-	return source != nil && target != nil && len(source.Growths)+len(target.Growths) > 0
-}
 
 func (s *step) addTombstone(rec *wire.Record) {
 	key := brokerapi.CancelledKey{Key: bytes.Clone(rec.Key), Time: rec.Time}
@@ -57,61 +47,53 @@ func (s *step) uncancelled(es []entry, found []bool) []entry {
 	})
 }
 
-// A forwarding is the progress of a step's tombstones in the other partitions.
-type forwarding struct {
-	from  position
-	until wire.Offset // the end of the step, once all shards have confirmed
-	found []bool
+// A stepCancellation is the progress of the tombstones of an intake's next step.
+type stepCancellation struct {
+	until    wire.Offset   // the end of the step, once all shards have confirmed
+	found    []bool        // for each tombstone, in any attempt
+	deadline time.Duration // for the other shards' responses; 0: none is missing
+}
+
+func (c *stepCancellation) add(found []bool) {
+	c.found = append(c.found, make([]bool, max(len(found)-len(c.found), 0))...)
+	for i, ok := range found {
+		c.found[i] = c.found[i] || ok
+	}
 }
 
 // cancel applies a step's tombstones. It comes before the step is stored, so all of the partition's pending
 // records are earlier ones, and after a failover it may be repeated.
 func (s *intakes) cancel(in *intake, st *step) error {
-	m := s.m
+	m, image := s.m, s.m.c.config.Topics.Image()
+	if p := image.Partition(in.Source); p != nil && p.LeaderEpoch < st.next.epoch {
+		s.setBehind(in, true)
+		return errOldMetadata
+	}
 	req := brokerapi.CancelInShardRequest{
-		Topic: in.Target, Keys: st.keys, Via: st.writer.Via, Partition: in.Source.Partition, Below: math.MinInt64,
-		Grown: in.grown(m.c.config.Topics.Image()),
+		Topic: in.Target, Keys: st.keys, Via: st.writer.Via, Partition: in.Source.Partition, Below: math.MaxInt64, Grown: in.grown(image),
 	}
-	if req.Grown && st.until == 0 && m.frozen(in.TargetPartition()) == nil {
-		s.forward(in, st.next.offset, req)
-		return errUnfinished
+	if in.cancelling == nil {
+		in.cancelling = new(stepCancellation)
 	}
-	req.Below = math.MaxInt64
 	k := newKeyCancellation(m, &req)
 	k.outlasted = st.now-st.firstTombstone > intakeTimeout.Milliseconds() && m.c.config.Mirroring(in.TargetPartition()).Failback != 0
 	err := k.run()
 	k.write()
+	in.cancelling.add(k.resp.Found)
 	if err != nil || k.resp.More {
 		return cmp.Or(err, errUnfinished)
 	}
-	for i := 0; st.until > 0 && i < min(len(st.keys), len(in.forwarded.found)); i++ {
-		k.resp.Found[i] = k.resp.Found[i] || in.forwarded.found[i]
+	if req.Grown && st.until == 0 && m.frozen(in.TargetPartition()) == nil {
+		req.Below, req.Fences = math.MinInt64, in.fences(image, st.next.epoch) // a late request must spare this partition's later records
+		s.forward(in, st.next.offset, req)
+		return errUnfinished
 	}
-	taken := len(st.valid)
-	st.valid = st.uncancelled(st.valid, k.resp.Found)
+	taken, found := len(st.valid), in.cancelling.found[:len(st.keys)]
+	st.valid = st.uncancelled(st.valid, found)
 	m.c.scheduled.Add(int64(taken - len(st.valid)))
 	m.c.cancelled.Add(int64(taken - len(st.valid)))
-	m.c.countMisses(k.resp.Found)
+	m.c.countMisses(found)
 	return nil
-}
-
-func (s *intakes) forward(in *intake, until wire.Offset, req brokerapi.CancelInShardRequest) {
-	from := in.stored
-	in.forwarding = true
-	s.m.c.CancelKeys(req, func(resp brokerapi.CancelInShardResponse, err error) {
-		s.m.shard.Post(func() {
-			now := s.m.shard.Now().Mono
-			in.forwarding, in.forwardFailed = false, err != nil
-			in.setBlocked(err, now)
-			s.setBehind(in, true)
-			if err != nil {
-				in.retryAt = now + maxRetryPause
-			} else if !resp.More {
-				in.forwarded = forwarding{from, until, resp.Found}
-			}
-			s.timer.Reset(0)
-		})
-	})
 }
 
 // start has the targets wait for a first fetch, since tombstones may have arrived while the shard had no leader.
@@ -135,7 +117,7 @@ func (s *intakes) mayCancel(in *intake, p *page) bool {
 	if in.refused && s.m.c.config.Authorize(in.writer, in.Target) == nil {
 		in.refused, in.awaitedUntil = false, now+maxIntakeSilence
 	}
-	stuck := in.blocked != nil && in.forwardFailed && now-in.blockedAt > maxForwardWait
+	stuck := in.cancelling != nil && in.cancelling.deadline != 0 && now > in.cancelling.deadline
 	return !stuck && (in.forwarding || now < in.awaitedUntil)
 }
 

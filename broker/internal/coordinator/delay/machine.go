@@ -63,6 +63,7 @@ type target struct {
 
 	cancelling map[rank][]transaction // the open ones that cancel a record
 	behind     []*intake              // they have yet to take records that may cancel due ones
+	contest    contest
 
 	denials map[writer]*denial
 	copies  map[int64]*page // of a mirror's source, by number

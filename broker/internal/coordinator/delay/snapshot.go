@@ -41,6 +41,7 @@ type Backlog struct {
 	Sealed        bool // the target is, so the backlog only grows
 	Cancels       bool `json:",omitzero"` // its tombstones do
 	Grown         bool `json:",omitzero"` // see Route.grown
+	Denied        bool `json:",omitzero"` // its records may not be delivered, so only its tombstones count
 }
 
 // A Snapshot is the state of some topics in one shard.
@@ -185,7 +186,7 @@ func (s Span) appendRuns(runs []Span, entries []byte) []Span {
 	return runs
 }
 
-// backlogs leaves out the routes whose records may not be delivered.
+// backlogs leaves out the routes that can neither deliver nor cancel.
 func (s *intakes) backlogs(routes []Route) (all []Backlog, err error) {
 	m, config := s.m, &s.m.c.config
 	for _, r := range routes {
@@ -204,7 +205,8 @@ func (s *intakes) backlogs(routes []Route) (all []Backlog, err error) {
 		if in := s.all[r]; in != nil {
 			b.From = in.stored.offset
 		}
-		if config.Authorize(b.Writer, r.Target) == nil {
+		b.Denied = config.Authorize(b.Writer, r.Target) != nil
+		if !b.Denied || b.Cancels {
 			all = append(all, b)
 		}
 	}

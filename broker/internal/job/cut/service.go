@@ -49,10 +49,11 @@ type Config struct {
 // for concurrent use and do not block.
 type Service struct {
 	Config
-	coroutines      *task.Group // they own shares and sessions
+	coroutines      *task.Group // they own shares, scans and sessions
 	disk            *work.Queue // each share has one job at a time
 	requests, steps *mem.Budget
 	shares          map[wire.UUID]*share
+	scans           map[wire.PartitionID]*scan
 	sessions        sessions
 	watches         sessions     // apart, so that they crowd out no cut
 	expiring        bool         // a coroutine waits to expire sessions
@@ -63,6 +64,7 @@ type Service struct {
 func New(c Config) *Service {
 	return &Service{
 		Config: c, requests: mem.NewBudget(maxRequests), steps: mem.NewBudget(4 * maxRequests), shares: map[wire.UUID]*share{},
+		scans:      map[wire.PartitionID]*scan{},
 		coroutines: c.Work.NewQueue("cuts", 1, math.MaxInt32).NewGroup(),
 		disk:       c.Work.NewDetachedQueue("delay topics of cuts", 1, math.MaxInt32),
 	}

@@ -3,7 +3,6 @@ package cut
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
-	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
@@ -140,6 +138,7 @@ func (s *Service) survey(co *task.Coro, o order) error {
 		topics: map[wire.TopicID]bool{}, shards: map[wire.TopicID][]int32{}, byID: map[wire.PartitionID]*partition{},
 	}
 	maps.DeleteFunc(s.shares, func(_ wire.UUID, old *share) bool { return h.began-old.began > shareLifetime })
+	maps.DeleteFunc(s.scans, func(_ wire.PartitionID, old *scan) bool { return h.began-old.used > scanLifetime })
 	if len(s.shares) >= maxRequests {
 		return errTooMany
 	}
@@ -362,39 +361,4 @@ func (h *share) awaitReplication(co *task.Coro) error {
 		co.Sleep(pause)
 	}
 	return busy("broker %d has records that are not replicated", h.s.Node.ID())
-}
-
-// noteUntaken adds the records that a delay topic led here had at the cut, and its coordinator had not taken.
-func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
-	p := h.byID[b.Source]
-	if p == nil || !h.topics[b.Target] || max(b.From, p.at.Start) >= p.at.End || mem.Mutant("cut ignores delay topics") {
-		return nil
-	}
-	b.From = max(b.From, p.at.Start)
-	log, next := internaltopic.Replicas{ID: b.Source.Topic, Set: h.s.Node.Set()}, b.From
-	read := func() (data []byte, err error) {
-		if next < p.at.End {
-			data, next, err = log.Read(b.Source.Partition, next, p.at.End, 1<<20)
-		}
-		return data, err
-	}
-	untaken, err := task.Await(co, func(done func(delay.Untaken, error)) {
-		h.s.disk.Submit(func() { done(h.s.delays().Untaken(b, read)) }, func() { done(delay.Untaken{}, task.ErrPanic) })
-	})
-	if err == delay.ErrBacklog && b.Sealed {
-		return nil // a planned promotion waits for this cut, and leaves such records in the source
-	}
-	if len(untaken.Cancelled) > 0 && !h.scope.Holes && !b.Sealed {
-		return errors.New("it has cancellations that are not applied yet; upgrade the standby")
-	}
-	for i := 0; i < len(untaken.Cancelled) && h.scope.Holes; i++ {
-		h.parts = append(h.parts, Part{
-			Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Name: b.Writer.Via,
-			Below: b.FirstSerial, Grown: b.Grown, Cancelled: untaken.Cancelled[i],
-		})
-	}
-	for _, records := range untaken.Records {
-		h.parts = append(h.parts, Part{Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Untaken: records})
-	}
-	return err
 }

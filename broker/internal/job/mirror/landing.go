@@ -123,38 +123,62 @@ func (x landing) activate(co *task.Coro) error {
 		return err
 	}
 	return each(co, x.topics(), func(co *task.Coro, t landingTopic) error {
-		on, ok := landedOf(s.Image(), x.r.id, t.topic)
-		if !ok {
-			return errWait
-		}
-		if !on.activating {
-			return x.cancelUntaken(co, t, on)
-		}
-		err := each(co, t.at.Parts, func(co *task.Coro, p *cut.Part) error {
-			if p.Kind == cut.UntakenPart && on.Sealed { // a planned promotion cannot delete them from the source
-				on.Delays -= int64(len(p.Untaken))
+		for {
+			on, ok := landedOf(s.Image(), x.r.id, t.topic)
+			if !ok {
+				return errWait
+			}
+			if !on.activating {
 				return nil
 			}
-			return about(fmt.Sprintf("delayed records of %s/%d", t.topic.Name, p.Partition), x.activatePart(co, t.at, p))
-		})
-		if err != nil {
-			return err
+			var err error
+			if on.own == counted {
+				on.activating, err = false, x.cancelUntaken(co, t, on)
+			} else {
+				err = x.activateParts(co, t, &on)
+			}
+			if err == nil {
+				err = s.commit(co, s.Submit, coord.Put{Ops: []coord.Op{on.op(x.r.id, t.topic)}})
+			}
+			if err != nil || !on.activating {
+				return err
+			}
 		}
-		pending, _, err := x.countPending(co, t)
-		if err != nil {
-			return err
-		}
-		taken := min(max(pending-on.own, 0), on.Delays)
-		on.activating, on.Delays, on.lost = false, taken, on.Delays-taken
-		if err := s.commit(co, s.Submit, coord.Put{Ops: []coord.Op{on.op(x.r.id, t.topic)}}); err != nil {
-			return err
-		}
-		return x.cancelUntaken(co, t, on)
 	})
 }
 
+func (x landing) activateParts(co *task.Coro, t landingTopic, on *landed) error {
+	err := each(co, t.at.Parts, func(co *task.Coro, p *cut.Part) error {
+		if p.Kind == cut.UntakenPart && on.Sealed { // a planned promotion cannot delete them from the source
+			on.Delays -= int64(len(p.Untaken))
+			return nil
+		}
+		return about(fmt.Sprintf("delayed records of %s/%d", t.topic.Name, p.Partition), x.activatePart(co, t.at, p))
+	})
+	if err != nil {
+		return err
+	}
+	pending, _, err := x.countPending(co, t)
+	on.count(pending, t.at.Parts)
+	return err
+}
+
+// counted replaces landed.own while only tombstones remain to be applied. A cut has those from feature.DelayCancellations.
+const counted = -1
+
+// count takes the number of pending records after the activation. The records stay the source's until
+// the tombstones are applied, since --no-cut may end the landing before that.
+func (l *landed) count(pending int64, parts []*cut.Part) {
+	taken := min(max(pending-l.own, 0), l.Delays)
+	l.Delays, l.lost = taken, l.Delays-taken
+	l.activating = slices.ContainsFunc(parts, func(p *cut.Part) bool { return len(p.Cancelled) > 0 })
+	if l.activating {
+		l.own = counted
+	}
+}
+
 // cancelUntaken applies the tombstones that were still in the source's delay topics. It follows the
-// count, which would take their records for lost, and is repeated until the landing ends.
+// count, which would take their records for lost.
 func (x landing) cancelUntaken(co *task.Coro, t landingTopic, on landed) error {
 	shards := x.k.s.Image().TopicByID(coord.DelaysTopic)
 	if on.Delays <= 0 || shards == nil {
@@ -225,7 +249,7 @@ type landed struct {
 	age time.Duration
 
 	activating bool  // the delayed records still belong to the source, though some may be pending here
-	own        int64 // delayed records that were pending here before
+	own        int64 // delayed records that were pending here before, or counted
 	lost       int64 // those of the cut that this cluster no longer had; not in Delays
 	version    int64 // of the item; 0: it is new
 

@@ -1,0 +1,72 @@
+package delay
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxScanBytes = 16 * maxBacklogBytes // of one TombstoneScan.Read
+	keyOverhead  = 32
+)
+
+// A TombstoneScan finds the committed tombstones of a Backlog whose records stay out of the cuts. Such a backlog
+// can have any size, so one scan serves successive cuts. The zero value is at the beginning.
+type TombstoneScan struct {
+	committed []brokerapi.CancelledKey
+	open      map[wire.ProducerID][]brokerapi.CancelledKey
+	bytes     int
+}
+
+// Read continues with the batches of read, as Coordinator.Untaken takes them, and returns all tombstones so far.
+// It may be called again after ErrBacklog, but after no other error.
+func (s *TombstoneScan) Read(b Backlog, read func() ([]byte, error)) (Untaken, error) {
+	for size := 0; size < maxScanBytes && s.bytes <= maxBacklogBytes; {
+		data, err := read()
+		if err != nil || len(data) == 0 {
+			return Untaken{Cancelled: slices.Collect(slices.Chunk(s.committed, brokerapi.MaxCancelledKeys))}, err
+		}
+		size += len(data)
+		for batch, err := range wire.Batches(data) {
+			if err == nil {
+				err = s.add(b, batch)
+			}
+			if err != nil {
+				return Untaken{}, err
+			}
+		}
+	}
+	return Untaken{}, ErrBacklog
+}
+
+func (s *TombstoneScan) add(b Backlog, batch wire.Batch) error {
+	if s.open == nil {
+		s.open = map[wire.ProducerID][]brokerapi.CancelledKey{}
+	}
+	producer, _, _ := batch.Producer()
+	if marker, ends := batch.Marker(); ends {
+		if marker.Commit {
+			s.committed = append(s.committed, s.open[producer]...)
+		}
+		delete(s.open, producer)
+		return nil
+	}
+	for next := (position{offset: b.From}); next.offset < batch.NextOffset(); {
+		st := step{next: next, maxBatchBytes: b.MaxBatchBytes, cancels: true}
+		if err := st.read(&wire.FetchResult{Data: batch}); err != nil {
+			return err
+		}
+		for _, k := range st.keys {
+			s.bytes += len(k.Key) + keyOverhead
+			if batch.Transactional() {
+				s.open[producer] = append(s.open[producer], k)
+			} else {
+				s.committed = append(s.committed, k)
+			}
+		}
+		next = st.next
+	}
+	return nil
+}

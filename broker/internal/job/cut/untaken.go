@@ -1,0 +1,87 @@
+package cut
+
+import (
+	"errors"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+const scanLifetime = 10 * time.Minute // without a cut that uses it
+
+// A scan is the tombstones in [from, next) of a delay topic's partition, as its leader of one epoch has them.
+type scan struct {
+	delay.TombstoneScan
+	epoch      wire.Epoch
+	from, next wire.Offset
+	used       time.Duration
+}
+
+// noteUntaken adds the records that a delay topic led here had at the cut, and its coordinator had not taken.
+func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
+	p := h.byID[b.Source]
+	if p == nil || !h.topics[b.Target] || max(b.From, p.at.Start) >= p.at.End || mem.Mutant("cut ignores delay topics") {
+		return nil
+	}
+	b.From = max(b.From, p.at.Start)
+	untaken, err := h.readBacklog(co, p, b)
+	if len(untaken.Cancelled) > 0 && !h.scope.Holes {
+		return errors.New("it has cancellations that are not applied yet; upgrade the standby")
+	}
+	for _, keys := range untaken.Cancelled {
+		h.parts = append(h.parts, Part{
+			Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Name: b.Writer.Via,
+			Below: b.FirstSerial, Grown: b.Grown, Cancelled: keys,
+		})
+	}
+	for _, records := range untaken.Records {
+		h.parts = append(h.parts, Part{Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Untaken: records})
+	}
+	return err
+}
+
+// reader returns a function that reads p from *next to its end at the cut.
+func (h *share) reader(p *partition, next *wire.Offset) func() ([]byte, error) {
+	log := internaltopic.Replicas{ID: p.id.Topic, Set: h.s.Node.Set()}
+	return func() (data []byte, err error) {
+		if *next < p.at.End {
+			data, *next, err = log.Read(p.id.Partition, *next, p.at.End, 1<<20)
+		}
+		return data, err
+	}
+}
+
+func (h *share) onDisk(co *task.Coro, f func() (delay.Untaken, error)) (delay.Untaken, error) {
+	return task.Await(co, func(done func(delay.Untaken, error)) {
+		h.s.disk.Submit(func() { done(f()) }, func() { done(delay.Untaken{}, task.ErrPanic) })
+	})
+}
+
+// readBacklog leaves in the source the records that are denied, and too many for a sealed target, since a planned
+// promotion waits for this cut. Their tombstones still concern the pending records.
+func (h *share) readBacklog(co *task.Coro, p *partition, b delay.Backlog) (delay.Untaken, error) {
+	if !b.Denied {
+		next := b.From
+		untaken, err := h.onDisk(co, func() (delay.Untaken, error) { return h.s.delays().Untaken(b, h.reader(p, &next)) })
+		if err != delay.ErrBacklog || !b.Sealed {
+			return untaken, err
+		}
+	}
+	if !b.Cancels {
+		return delay.Untaken{}, nil
+	}
+	s := h.s.scans[p.id]
+	delete(h.s.scans, p.id) // another cut must not use it meanwhile
+	if s == nil || s.epoch != p.epoch || s.from != b.From || s.next > p.at.End {
+		s = &scan{epoch: p.epoch, from: b.From, next: b.From}
+	}
+	untaken, err := h.onDisk(co, func() (delay.Untaken, error) { return s.Read(b, h.reader(p, &s.next)) })
+	if other := h.s.scans[p.id]; (err == nil || err == delay.ErrBacklog) && (other == nil || other.next < s.next) {
+		s.used, h.s.scans[p.id] = h.began, s
+	}
+	return untaken, err
+}
