@@ -21,7 +21,8 @@ type cancellation struct {
 }
 
 // drop removes the entries of a cancellable page that match, and reports whether there were any.
-func (c *cancellation) drop(p *page, match func(position int32, e entry) bool) (bool, error) {
+// Unless key is nil, match need not see the entries that lack it.
+func (c *cancellation) drop(p *page, key []byte, match func(position int32, e entry) bool) (bool, error) {
 	m, t := c.m, p.target
 	entries, err := m.view(p)
 	if err != nil {
@@ -30,9 +31,19 @@ func (c *cancellation) drop(p *page, match func(position int32, e entry) bool) (
 	var positions []int32
 	var rest cursor
 	var last, freed int32
-	for position, e := range p.holes.scan(entries, p.position, p.count) {
+	for next := p.position; rest.count+int32(len(positions)) < p.count; {
+		position := next
+		var body []byte
+		body, next = bodyAt(entries, position)
+		if p.holes.has(position) {
+			continue
+		}
 		last = position
-		switch {
+		if key != nil && rest.count > 0 && !hasKey(body, key) {
+			rest.count++
+			continue
+		}
+		switch e := readEntry(wire.NewReader(entries[position:])); {
 		case match(position, e):
 			positions, freed = append(positions, position), freed+int32(len(e.body))+wire.HeaderSize
 		case rest.count == 0:
@@ -110,7 +121,7 @@ func (c *cancellation) write() {
 // dropRecord removes one record or returns errUnknown.
 func (c *cancellation) dropRecord(t *target, want rank) error {
 	for _, p := range t.windows.candidates(want) {
-		if found, err := c.drop(p, func(_ int32, e entry) bool { return e.rank == want }); found || err != nil {
+		if found, err := c.drop(p, nil, func(_ int32, e entry) bool { return e.rank == want }); found || err != nil {
 			return err
 		}
 	}

@@ -159,6 +159,10 @@ func (k *keyCancellation) cancelKey(key brokerapi.CancelledKey) error {
 	pages := slices.DeleteFunc(k.m.index.find(h), func(p *page) bool { return !k.concerns(p) })
 	// A key that is used again and again must not lead to all the pages that once had it.
 	prunes, emptied := len(pages) > 1 && k.staged == nil, map[*page]bool{}
+	only := key.Key
+	if prunes {
+		only = nil // another key may have the same hash
+	}
 	defer k.m.index.prune(h, emptied)
 	for _, p := range pages {
 		if k.pages == maxCancelledPages || len(k.stored) >= maxRewriteBytes/pageBytes || k.staged != nil && len(k.staged.records) >= maxStagedAtOnce {
@@ -166,7 +170,7 @@ func (k *keyCancellation) cancelKey(key brokerapi.CancelledKey) error {
 			break
 		}
 		before, needed := k.resp.Cancelled, !prunes
-		_, err := k.drop(p, func(_ int32, e entry) bool {
+		_, err := k.drop(p, only, func(_ int32, e entry) bool {
 			if !k.matches(p, e, key) {
 				needed = needed || hashKey(k.req.Topic, e.key()) == h
 				return false

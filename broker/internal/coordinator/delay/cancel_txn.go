@@ -127,7 +127,7 @@ func (all *stagedCancels) apply(s *stagedCancel) error {
 				continue
 			}
 			c := cancellation{m: all.m}
-			_, err := c.drop(p, func(_ int32, e entry) bool { return slices.Contains(p.target.cancelling[e.rank], s.txn) })
+			_, err := c.drop(p, nil, func(_ int32, e entry) bool { return slices.Contains(p.target.cancelling[e.rank], s.txn) })
 			c.write()
 			if err != nil {
 				return wire.Errorf(wire.CodeCoordinatorUnavailable, "%v", err)

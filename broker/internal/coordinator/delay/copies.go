@@ -270,7 +270,7 @@ func (m copies) activate(t *target, number int64, spans []Span) (rewritten int, 
 	if w == p.writer && len(es) < int(p.count) && m.c.marksCancellations() { // most pages may have holes, and clients are waiting
 		m.place(p, transaction{})
 		c := cancellation{m: m.machine}
-		_, err := c.drop(p, func(position int32, _ entry) bool { return !wanted[position] })
+		_, err := c.drop(p, nil, func(position int32, _ entry) bool { return !wanted[position] })
 		c.records = 0 // the source has counted them
 		c.write()
 		return rewritten, err

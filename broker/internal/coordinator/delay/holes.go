@@ -17,8 +17,8 @@ const strideBytes = 2
 
 // bitOf returns the byte and the mask for a position. It accepts anything that another cluster may send.
 func (h Holes) bitOf(position int32) (int, byte) {
-	n := int(position) / max(int(h[0])|int(h[1])<<8, 1)
-	return strideBytes + n/8, 1 << (n % 8)
+	n := uint32(position) / max(uint32(h[0])|uint32(h[1])<<8, 1)
+	return strideBytes + int(n/8), 1 << (n % 8)
 }
 
 func (h Holes) has(position int32) bool {
@@ -43,10 +43,9 @@ func (h Holes) with(positions []int32) Holes {
 // noHoles returns the stride for a page whose last entry is at a position. An intent may still need the first.
 func noHoles(entries []byte, last int32) Holes {
 	stride := pageBytes
-	for r := wire.NewReader(entries); len(entries)-r.Left() <= int(last) && r.Err() == nil; {
-		left := r.Left()
-		readEntry(r)
-		stride = min(stride, left-r.Left())
+	for position := int32(0); position <= last; {
+		_, next := bodyAt(entries, position)
+		stride, position = min(stride, int(next-position)), next
 	}
 	return Holes([]byte{byte(stride), byte(stride >> 8)})
 }

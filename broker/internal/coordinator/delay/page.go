@@ -3,6 +3,7 @@ package delay
 import (
 	"cmp"
 	"container/list"
+	"encoding/binary"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/wire"
@@ -26,13 +27,29 @@ type entry struct {
 	body []byte
 }
 
-const entryOverhead = 8 + 8 + 4
+const (
+	rankBytes     = 8 + 8
+	entryOverhead = rankBytes + 4
+)
 
 func (e entry) append(b []byte) []byte {
 	return wire.AppendBytes(wire.Append64(wire.Append64(b, e.due), e.serial), e.body)
 }
 
 func readEntry(r *wire.Reader) entry { return entry{rank{r.I64(), r.I64()}, r.Bytes()} }
+
+// bodyAt returns the body of the entry at a position of a stored page, and the next position.
+func bodyAt(entries []byte, position int32) (body []byte, next int32) {
+	length, n := binary.Uvarint(entries[position+rankBytes:])
+	from := position + rankBytes + int32(n)
+	return entries[from:][:length], from + int32(length)
+}
+
+// hasKey is much cheaper than entry.key.
+func hasKey(body, key []byte) bool {
+	length, n := binary.Varint(body[8:])
+	return length == int64(len(key)) && string(body[8+n:][:length]) == string(key)
+}
 
 func appendBody(b []byte, r *wire.Record) []byte {
 	b = appendNullable(appendNullable(wire.Append64(b, r.Time), r.Key), r.Value)
