@@ -19,6 +19,8 @@ type Mirrors interface {
 	CheckImport(image *coord.Image, req *wire.ImportDelaysRequest) error
 	// VoidsDelays returns which delayed records of a copy a failback has yet to quarantine.
 	VoidsDelays(image *coord.Image, topic string) delay.Void
+	// Promoting reports whether the mirror of a copy has begun to make topics writable.
+	Promoting(image *coord.Image, topic string) bool
 	// CopyOf returns the local copy of another cluster's topic, or nil.
 	CopyOf(image *coord.Image, source wire.TopicID) *coord.Topic
 }
@@ -28,7 +30,7 @@ func (d *Delays) mirroring(id wire.PartitionID) (m delay.Mirroring) {
 	if t := image.TopicByID(id.Topic); t != nil {
 		m.Role = t.Config.Mirror
 		if m.Role == coord.MirrorTarget {
-			m.Void = d.mirrors.VoidsDelays(image, t.Name)
+			m.Void, m.Promoting = d.mirrors.VoidsDelays(image, t.Name), d.mirrors.Promoting(image, t.Name)
 		}
 	}
 	m.Failback, _ = image.Rewind(id)

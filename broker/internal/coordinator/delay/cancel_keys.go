@@ -38,7 +38,7 @@ func (c *Coordinator) CancelKeys(req brokerapi.CancelInShardRequest, done func(b
 		} else if err != nil && sum.Cancelled > 0 && req.Txn.TxnID == "" {
 			err = wire.Errorf(wire.CodeInternal, "%d records were cancelled, but not all: %v", sum.Cancelled, err) // a refusal promises no effect
 		}
-		if err == nil && req.Via == "" && !sum.More {
+		if err == nil && req.Via == "" {
 			c.countMisses(sum.Found)
 		}
 		done(sum, err)
@@ -131,6 +131,7 @@ func (k *keyCancellation) serve(done func(brokerapi.CancelInShardResponse, error
 		k.resp.Behind, why = m.intakes.behindFences(k.req)
 	}
 	if why == nil && hasSession {
+		k.settleMisses(m.sessions[k.req.Session.ID].result.First == 1)
 		result := wire.ScheduleResponse{Now: k.resp.Cancelled}
 		if k.resp.More {
 			result.First = 1
@@ -142,6 +143,16 @@ func (k *keyCancellation) serve(done func(brokerapi.CancelInShardResponse, error
 	}
 	k.write()
 	m.shard.Confirm(func(err error) { done(k.resp, cmp.Or(err, why)) })
+}
+
+// settleMisses has only the first of a cancellation's requests report misses, since the later ones no longer find what it
+// has cancelled. If that request ends early, the index decides.
+func (k *keyCancellation) settleMisses(continued bool) {
+	for i, key := range k.req.Keys {
+		if continued || k.resp.More && slices.ContainsFunc(k.m.index.find(hashKey(k.req.Topic, key.Key)), k.concerns) {
+			k.resp.Found[i] = true
+		}
+	}
 }
 
 // run fills in the response. The caller writes the changes.

@@ -3,6 +3,7 @@ package delay
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -172,5 +173,71 @@ func TestDistantPagesAreMergedInTime(t *testing.T) {
 		if merged := r.ReadBytes > 0; merged != wantMerged {
 			t.Errorf("after %v, the pages were merged: %v", r.Now().Mono, merged)
 		}
+	}
+}
+
+func TestCommitCancelsInSteps(t *testing.T) {
+	r := newRig(t)
+	var keys []string
+	for i := range 3 * maxAppliedPages {
+		keys = append(keys, fmt.Sprint(i))
+		r.schedule(wire.CodeOK, 0, wire.Record{Key: []byte(keys[i])}, 100)
+	}
+	r.txn = wire.TxnProducer{TxnID: "t", ID: 7, Epoch: 1}
+	r.cancelKeys(wire.CodeOK, r.keysRequest(keys...))
+	r.Hold()
+	r.c.EndTxn(0, 7, 1, true, func(error) {})
+	r.Settle()
+	if got := r.c.Stats().Cancelled; got != maxAppliedPages {
+		t.Errorf("one step cancelled %d records, want %d", got, maxAppliedPages)
+	}
+	r.Elect()
+	r.expect(wire.CodeOK, func(done func(error)) { r.c.EndTxn(0, 7, 1, true, done) })
+	if s := r.c.Stats(); s.Pending != 0 {
+		t.Errorf("%+v", s)
+	}
+	r.wantAfter(time.Second, 0)
+}
+
+func TestContinuedCancellationMissesAKeyOnce(t *testing.T) {
+	r := newRig(t)
+	for _, key := range append(slices.Repeat([]string{"hot"}, maxCancelledPages), "first", "last") {
+		r.schedule(wire.CodeOK, 0, wire.Record{Key: []byte(key)}, 100)
+	}
+	for _, want := range []string{"[true true false true]", "[true true true true]", "[false false false false]"} {
+		if got := r.cancelKeys(wire.CodeOK, r.keysRequest("first", "hot", "unknown", "last")).Found; fmt.Sprint(got) != want {
+			t.Errorf("found %v, want %v", got, want)
+		}
+	}
+}
+
+func TestCopyErasesItsOwnImportedRecords(t *testing.T) {
+	r := newRig(t)
+	req := &wire.ImportDelaysRequest{Target: laterRoute.TargetPartition()}
+	for i, key := range []string{"paid", "unpaid"} {
+		req.Records = append(req.Records, wire.MovedDelay{Due: r.now().Wall + 900_000, Serial: int64(i), Body: appendBody(nil, &wire.Record{Key: []byte(key)})})
+	}
+	r.expect(wire.CodeOK, func(done func(error)) { r.c.Import(req, unfenced, done) })
+	r.cancelKeys(wire.CodeOK, r.keysRequest("paid"))
+	source := newRig(t)
+	source.add(0, "copied", time.Hour)
+	spans, ids, pages := source.cut()
+	r.mirroring.Role = coord.MirrorTarget
+	r.addCopies(wire.CodeOK, ids, pages)
+	for _, promoting := range []bool{true, false} {
+		r.mirroring, r.AppendedBytes = Mirroring{Role: coord.MirrorTarget, Promoting: promoting}, 0
+		r.Advance(2 * eraseAfter)
+		if erased := r.AppendedBytes > 0; erased == promoting {
+			t.Errorf("promoting: %v, erased: %v", promoting, erased)
+		}
+	}
+	var before, after wire.Offset
+	r.inspect(func(m *machine) { before = copies{m}.importedEnd(2000) })
+	r.expect(wire.CodeOK, func(done func(error)) {
+		r.c.Activate(req.Target, spans, before, unfenced, func(_ bool, err error) { done(err) })
+	})
+	r.inspect(func(m *machine) { after = copies{m}.importedEnd(2000) })
+	if after <= before {
+		t.Error("an abandoned landing would take the activated page for one of the standby's own")
 	}
 }

@@ -9,7 +9,10 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-const maxStagedCancels = 1 << 16 // records per shard
+const (
+	maxStagedCancels = 1 << 16 // records per shard
+	maxAppliedPages  = 256     // read in one step of a commit, which ends only between keys
+)
 
 var errTooManyStaged = wire.Errorf(wire.CodeTooLarge, "open transactions cancel %d records of one delay coordinator already; commit more often", maxStagedCancels)
 
@@ -18,6 +21,7 @@ type stagedCancel struct {
 	offset  wire.Offset
 	txn     transaction
 	records []stagedRecord
+	applied int // of the records; not stored
 }
 
 // A stagedRecord is found by its key, since merges may move it.
@@ -96,14 +100,16 @@ func (all *stagedCancels) start() {
 	all.replayed = nil
 }
 
-// end is a part of endTxn, and follows the placing of the transaction's own pages. After an error it can be repeated.
+// end is a part of endTxn, and follows the placing of the transaction's own pages. After an error, such as
+// errUnfinished, it can be repeated.
 func (all *stagedCancels) end(txn transaction, commit bool) (err error) {
+	budget := maxAppliedPages
 	all.byProducer[txn.producer] = slices.DeleteFunc(all.byProducer[txn.producer], func(s *stagedCancel) bool {
 		if err != nil || s.txn.number > txn.number {
 			return false
 		}
 		if s.txn == txn && (commit || mem.Mutant("aborted cancellation applied")) {
-			err = all.apply(s)
+			err = all.apply(s, &budget)
 		}
 		if err == nil {
 			all.forget(s)
@@ -117,15 +123,20 @@ func (all *stagedCancels) end(txn transaction, commit bool) (err error) {
 }
 
 // apply reads a page once for each key. It passes over the records that have been cancelled otherwise.
-func (all *stagedCancels) apply(s *stagedCancel) error {
-	for i, r := range s.records {
-		if i > 0 && r.hash == s.records[i-1].hash {
+func (all *stagedCancels) apply(s *stagedCancel, budget *int) error {
+	for ; s.applied < len(s.records); s.applied++ {
+		r := s.records[s.applied]
+		if s.applied > 0 && r.hash == s.records[s.applied-1].hash {
 			continue
+		}
+		if *budget <= 0 {
+			return errUnfinished
 		}
 		for _, p := range all.m.index.find(r.hash) {
 			if !p.cancellable() || len(p.target.cancelling) == 0 {
 				continue
 			}
+			*budget--
 			c := cancellation{m: all.m}
 			_, err := c.drop(p, nil, func(_ int32, e entry) bool { return slices.Contains(p.target.cancelling[e.rank], s.txn) })
 			c.write()

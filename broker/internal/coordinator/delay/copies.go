@@ -157,7 +157,8 @@ func (m copies) dropUnused(t *target) {
 
 // Activate makes records of copied pages pending. The spans name the pages by their numbers, and
 // must include all that is wanted of each. The caller repeats it while done reports more.
-func (c *Coordinator) Activate(id wire.PartitionID, spans []Span, fence func() error, done func(more bool, err error)) {
+// boundary is that of the Count before the landing.
+func (c *Coordinator) Activate(id wire.PartitionID, spans []Span, boundary wire.Offset, fence func() error, done func(more bool, err error)) {
 	more := false
 	c.forMirror(c.Shard(id), fence, func(m copies) error {
 		if c.config.Mirroring(id).Void != VoidNone {
@@ -170,7 +171,7 @@ func (c *Coordinator) Activate(id wire.PartitionID, spans []Span, fence func() e
 		}
 		rewritten := 0
 		for _, number := range slices.Sorted(maps.Keys(byPage)) {
-			n, err := m.activate(t, number, byPage[number])
+			n, err := m.activate(t, number, byPage[number], boundary)
 			rewritten += n
 			if more = rewritten >= maxRewriteBytes; more || err != nil {
 				return err
@@ -197,8 +198,8 @@ func (c *Coordinator) CancelCopied(id wire.PartitionID, req brokerapi.CancelInSh
 // A Count describes the pending records of a copy.
 type Count struct {
 	Pending int64
-	// The topic's pending pages in Shard that came from another cluster lie below Boundary. No page of
-	// a copy is merged, so before an activation all that the mirror has copied lie at or above it.
+	// The topic's pending pages in Shard that came from another cluster lie below Boundary. None of them
+	// is replaced during a promotion, and Activate leaves all that the mirror has copied at or above it.
 	Shard    int32
 	Boundary wire.Offset
 }
@@ -235,14 +236,15 @@ func (m copies) importedEnd(topic wire.TopicID) (end wire.Offset) {
 	return end
 }
 
-// activate writes a page again only if another writer is wanted, or a part that cannot be marked.
-func (m copies) activate(t *target, number int64, spans []Span) (rewritten int, _ error) {
+// activate writes a page again only if it is below the boundary, or another writer is wanted, or a part that cannot be marked.
+func (m copies) activate(t *target, number int64, spans []Span, boundary wire.Offset) (rewritten int, _ error) {
 	p := t.copies[number]
 	if p == nil {
 		return 0, nil // an earlier attempt has done it, or the page is lost; CountPending tells
 	}
 	w := m.localWriter(p.writer.Value(), t, spans[0].Denied)
-	if w == p.writer && spans[0].Count == p.count {
+	stays := w == p.writer && p.offset >= boundary
+	if stays && spans[0].Count == p.count {
 		delete(t.copies, number)
 		m.log(p.cursorRecord())
 		m.place(p, transaction{})
@@ -267,7 +269,7 @@ func (m copies) activate(t *target, number int64, spans []Span) (rewritten int, 
 	}
 	rewritten = len(p.entries)
 	delete(t.copies, number)
-	if w == p.writer && len(es) < int(p.count) && m.c.marksCancellations() { // most pages may have holes, and clients are waiting
+	if stays && len(es) < int(p.count) && m.c.marksCancellations() { // most pages may have holes, and clients are waiting
 		m.place(p, transaction{})
 		c := cancellation{m: m.machine}
 		_, err := c.drop(p, nil, func(position int32, _ entry) bool { return !wanted[position] })

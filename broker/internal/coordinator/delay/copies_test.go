@@ -64,7 +64,7 @@ func TestCopiesSurviveRepeatsAndFailovers(t *testing.T) {
 	}
 	for range 2 {
 		to.expect(wire.CodeOK, func(done func(error)) {
-			to.c.Activate(ids[0].Target, spans, unfenced, func(_ bool, err error) { done(err) })
+			to.c.Activate(ids[0].Target, spans, 0, unfenced, func(_ bool, err error) { done(err) })
 		})
 		to.Elect()
 	}

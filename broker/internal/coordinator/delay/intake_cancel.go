@@ -16,7 +16,7 @@ import (
 // maxIntakeSilence is for how long due records wait for an intake that is behind and makes no progress.
 const maxIntakeSilence = time.Second
 
-// errUnfinished ends a step that is fetched again once its cancellations have advanced.
+// errUnfinished ends a step that is repeated once its cancellations have advanced.
 var errUnfinished = errors.New("cancellations are under way")
 
 func (s *step) addTombstone(rec *wire.Record) {

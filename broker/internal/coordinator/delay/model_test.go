@@ -194,7 +194,7 @@ func (m *model) promote(holes bool) {
 			from.c.ReadPages(ids, func(pages [][]byte, _ error) { to.addCopies(wire.CodeOK, ids, pages) })
 			from.Settle()
 		}
-		repeat(func(done func(bool, error)) { to.c.Activate(t.Target, t.Spans, unfenced, done) })
+		repeat(func(done func(bool, error)) { to.c.Activate(t.Target, t.Spans, 0, unfenced, done) })
 	}
 	b, rest := cut.Backlogs[0], slices.Concat(from.topic.batches[taken:]...)
 	untaken, err := from.c.Untaken(b, func() (data []byte, _ error) {

@@ -33,9 +33,10 @@ var (
 
 // A Mirroring is the part that a target plays in mirrors.
 type Mirroring struct {
-	Role     coord.MirrorRole
-	Failback wire.Epoch // the leader epoch that began the latest one; 0: none
-	Void     Void
+	Role      coord.MirrorRole
+	Failback  wire.Epoch // the leader epoch that began the latest one; 0: none
+	Void      Void
+	Promoting bool // the mirror of a copy may be landing
 }
 
 // frozen returns why only a move may change a target's records, or nil. Once it is

@@ -158,7 +158,7 @@ func (r *rewriter) eraseNext() int {
 	if p == nil || !p.isPending() {
 		return 0
 	}
-	if p.imported() && m.frozen(p.target.id) == errMirrored || m.load(p) != nil { // see Count.Boundary
+	if part := m.c.config.Mirroring(p.target.id); p.imported() && (part.Promoting || part.Void != VoidNone) || m.load(p) != nil { // see Count.Boundary
 		r.eraseLater(p, 0)
 		return 0
 	}

@@ -98,5 +98,11 @@ func (m *machine) endTxn(txn transaction, commit bool, done func(error)) {
 		m.rewriter.merge(p.target)
 	}
 	why := m.cancels.end(txn, commit)
-	m.shard.Confirm(func(err error) { done(cmp.Or(err, why)) }) // a deposed leader may never have seen the pages
+	m.shard.Confirm(func(err error) { // a deposed leader may never have seen the pages
+		if err == nil && why == errUnfinished {
+			m.endTxn(txn, commit, done)
+		} else {
+			done(cmp.Or(err, why))
+		}
+	})
 }

@@ -136,7 +136,7 @@ func (o *order) serveDelays(s *Service, action uint8, data [][]byte, reply func(
 			req := brokerapi.CancelInShardRequest{Keys: p.Cancelled, Via: p.Name, Partition: p.Partition, Below: p.Below, Grown: p.Grown}
 			c.CancelCopied(o.Target, req, fence, respond)
 		} else {
-			c.Activate(o.Target, p.Spans, fence, respond)
+			c.Activate(o.Target, p.Spans, o.Boundary, fence, respond)
 		}
 	default:
 		reply(nil, invalid("there is no action %d on a cut", action))

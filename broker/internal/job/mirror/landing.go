@@ -153,7 +153,7 @@ func (x landing) activateParts(co *task.Coro, t landingTopic, on *landed) error 
 			on.Delays -= int64(len(p.Untaken))
 			return nil
 		}
-		return about(fmt.Sprintf("delayed records of %s/%d", t.topic.Name, p.Partition), x.activatePart(co, t.at, p))
+		return about(fmt.Sprintf("delayed records of %s/%d", t.topic.Name, p.Partition), x.activatePart(co, t.at, p, on))
 	})
 	if err != nil {
 		return err
@@ -225,7 +225,7 @@ func (x landing) countPending(co *task.Coro, t landingTopic) (sum int64, boundar
 	return sum, boundaries, err
 }
 
-func (x landing) activatePart(co *task.Coro, t *standby.Topic, p *cut.Part) error {
+func (x landing) activatePart(co *task.Coro, t *standby.Topic, p *cut.Part, on *landed) error {
 	o := x.k.order(x.r)
 	o.Target = t.Copy(p.Partition)
 	if len(p.Untaken) > 0 {
@@ -240,6 +240,7 @@ func (x landing) activatePart(co *task.Coro, t *standby.Topic, p *cut.Part) erro
 	if len(wanted.Spans) == 0 {
 		return nil
 	}
+	o.Boundary = on.boundaries[x.k.s.Coordinators.Delays.Coordinator().Shard(o.Target)]
 	return askDelays(co, x.k.s, actActivate, o, wanted.Encode())
 }
 

@@ -108,3 +108,15 @@ func (Metadata) VoidsDelays(image *coord.Image, topic string) delay.Void {
 	l, _ := readLink(image, item)
 	return l.voidsDelays
 }
+
+// Promoting reports whether the mirror of a copy has begun to make topics writable.
+func (Metadata) Promoting(image *coord.Image, topic string) bool {
+	item, _ := image.Get(linksTable, topic)
+	l, _ := readLink(image, item)
+	item, ok := image.Get(mirrorsTable, l.mirror)
+	if !ok {
+		return false
+	}
+	rec := readRecord(item)
+	return rec.forks() || rec.lands()
+}
