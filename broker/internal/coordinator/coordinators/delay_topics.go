@@ -26,9 +26,14 @@ type delayTopics struct {
 	node        *node.Node
 	admission   *admission.Controller
 	coordinator *delay.Coordinator
-	refresh     *work.Task        // runs findRoutes
-	sources     changes.Selection // belongs to refresh
+	refresh     *work.Task // runs findRoutes
 
+	// These belong to refresh.
+	sources changes.Selection
+	seen    *coord.Image
+	names   map[string]bool // of the topics that the sources feed
+
+	untold   atomic.Bool                                  // a shard has yet to hear of a change
 	routes   atomic.Pointer[map[int32][]delay.Route]      // by shard
 	claimed  atomic.Pointer[map[int32][]wire.PartitionID] // likewise
 	creating syncmap.Map                                  // names of the topics being created or grown
@@ -97,9 +102,32 @@ func routesOf(image *coord.Image, topics iter.Seq[*coord.Topic]) (routes []delay
 	return routes
 }
 
+// follow reports whether the changes up to image concern the routes, their leaders or their claims.
+func (d *delayTopics) follow(image *coord.Image) (concerned bool) {
+	old := d.seen
+	d.seen = image
+	involved := func(t *coord.Topic) bool {
+		return t != nil && (t.Config.DelayTarget != "" || t.ID == coord.DelaysTopic || d.names[t.Name] || strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix))
+	}
+	for before, after := range image.TopicChanges(old) {
+		concerned = concerned || involved(before) || involved(after)
+		if before != nil && image.Partition(wire.PartitionID{Topic: before.ID, Partition: int32(max(len(before.States)-1, 0))}) == nil {
+			d.coordinator.TopicsDeleted()
+		}
+	}
+	return concerned || old == nil || old.Level() != image.Level() || old.TableVersion(delay.ClaimTable) != image.TableVersion(delay.ClaimTable)
+}
+
 func (d *delayTopics) findRoutes() {
 	image, routes := d.node.Image(), map[int32][]delay.Route{}
+	if untold := d.untold.Swap(false); !d.follow(image) && !untold {
+		return
+	}
 	sources := d.sources.Update(image, func(t *coord.Topic) bool { return t.Config.DelayTarget != "" })
+	d.names = map[string]bool{}
+	for _, t := range sources {
+		d.names[t.Config.DelayTarget] = true
+	}
 	for _, r := range routesOf(image, slices.Values(sources)) {
 		shard := d.coordinator.Shard(r.TargetPartition())
 		routes[shard] = append(routes[shard], r)
@@ -114,7 +142,10 @@ func (d *delayTopics) findRoutes() {
 	}
 	d.routes.Store(&routes)
 	d.claimed.Store(&claimed)
-	again := func() { d.refresh.WakeAt(d.node.Now().Mono + time.Second) }
+	again := func() {
+		d.untold.Store(true)
+		d.refresh.WakeAt(d.node.Now().Mono + time.Second)
+	}
 	for _, shard := range slices.Sorted(maps.Keys(routes)) {
 		if shard < 0 {
 			Locator{d.node}.Topic(wire.DelayCoordinator, true, func(*coord.Topic, error) { again() })

@@ -115,13 +115,15 @@ func (r Route) owner(image *coord.Image) Route {
 // maxClaimSteps bounds the claims that one metadata write changes.
 const maxClaimSteps = 1024
 
-// advanceClaims takes the next step for each claim that this shard holds or wants.
-func (s *intakes) advanceClaims(routes []Route) {
+// advanceClaims takes the next step for each claim that this shard holds or wants. It reports whether
+// only a change of the metadata can bring another.
+func (s *intakes) advanceClaims(routes []Route) (settled bool) {
 	topics := s.m.c.config.Topics
 	image := topics.Image()
 	if s.claiming || image.Level() < feature.DelayClaims {
-		return
+		return !s.claiming
 	}
+	settled = true
 	var ops []coord.Op
 	for _, r := range routes {
 		if c := ClaimOf(image, r.Source); c.phase == claimFree && topics.Current(r) {
@@ -135,12 +137,14 @@ func (s *intakes) advanceClaims(routes []Route) {
 		}
 	}
 	for _, source := range topics.Claimed(s.m.shard.Partition()) {
-		if op, due := s.giveUp(ClaimOf(image, source), image); due {
+		c := ClaimOf(image, source)
+		settled = settled && c.phase != claimClosing
+		if op, due := s.giveUp(c, image); due {
 			ops = append(ops, op)
 		}
 	}
 	if len(ops) == 0 {
-		return
+		return settled
 	}
 	s.claiming = true
 	s.m.shard.Confirm(func(err error) { // a deposed coordinator has old positions
@@ -158,6 +162,7 @@ func (s *intakes) advanceClaims(routes []Route) {
 			})
 		})
 	})
+	return false
 }
 
 // hasClaims reports whether the shard holds one, which it may have to give up.

@@ -66,12 +66,13 @@ type Coordinator struct {
 
 	pending, scheduled, released, cancelled, missed, invalid atomic.Int64
 
-	cached  atomic.Int64 // bytes of pages
-	overdue syncmap.Map  // *machine to how late its first record is
-	intakes syncmap.Map  // *machine to its intakeStatus
-	denied  syncmap.Map  // *machine to its []DeniedTarget
-	sizes   syncmap.Map  // *topicSizes to the number of its shard
-	usage   health.ShardUsage
+	deletions atomic.Int64 // calls of TopicsDeleted
+	cached    atomic.Int64 // bytes of pages
+	overdue   syncmap.Map  // *machine to how late its first record is
+	intakes   syncmap.Map  // *machine to its intakeStatus
+	denied    syncmap.Map  // *machine to its []DeniedTarget
+	sizes     syncmap.Map  // *topicSizes to the number of its shard
+	usage     health.ShardUsage
 }
 
 // NewCoordinator returns a coordinator that loads nothing before Refresh.

@@ -5,7 +5,8 @@
 // Records are stored there in pages: one log record with up to 32 KiB of one
 // target's records, sorted by due time. Memory holds a descriptor per page, in a
 // heap per target, and a bounded cache of contents. Only targets that are due
-// within seconds are on the broker's timing wheel. Small pages are merged by size, and
+// within seconds are on the broker's timing wheel, and the tick skips the distant ones (watch.go).
+// Small pages are merged by size, and
 // overlapping ones by windows of due time (rewrite.go), so a release reads few in turn.
 //
 // A cancellation marks a hole in a page (cancel.go), which is replaced minutes later for all its holes.

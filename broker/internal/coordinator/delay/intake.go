@@ -18,6 +18,7 @@ import (
 
 const (
 	intakeWait    = 500 * time.Millisecond // long poll
+	restingWait   = 15 * time.Second       // likewise, for empty partitions; half the time-out of a call
 	intakeTimeout = 3 * time.Second        // after which a partition may be asked for at a new leader
 	intakeBytes   = 512 << 10              // of one fetch
 	trimInterval  = 2 * time.Second
@@ -68,6 +69,7 @@ type intake struct {
 	skipTo     wire.Offset  // the log start, if someone else has trimmed past stored
 	fetch      *intakeFetch // in flight, or nil
 	committing bool         // stored is not replicated yet
+	empty      bool         // at the last fetch, so nothing is left to trim
 	retryAt    time.Duration
 	voiding    voiding
 
@@ -97,13 +99,14 @@ type intakeFetch struct {
 	sent    time.Duration
 	intakes []*intake
 	req     wire.FetchRequest
+	resting bool // it waits for restingWait, and may be abandoned
 }
 
 // intakes is a machine's part that takes records from delay topics.
 type intakes struct {
 	m       *machine
-	all     map[Route]*intake    // kept while both topics exist, since a route can return
-	busy    map[wire.NodeID]bool // a fetch, or the commit of its records, is under way
+	all     map[Route]*intake            // kept while both topics exist, since a route can return
+	busy    map[wire.NodeID]*intakeFetch // a fetch, or the commit of its records, is under way
 	trimAt  map[wire.NodeID]time.Duration
 	timer   *shard.Timer // calls poll
 	turn    int          // rotates the order, so that a backlog starves no other route
@@ -113,13 +116,13 @@ type intakes struct {
 }
 
 func (s *intakes) init(m *machine) {
-	*s = intakes{m: m, all: map[Route]*intake{}, busy: map[wire.NodeID]bool{}, trimAt: map[wire.NodeID]time.Duration{}, timer: m.shard.NewTimer(s.poll)}
+	*s = intakes{m: m, all: map[Route]*intake{}, busy: map[wire.NodeID]*intakeFetch{}, trimAt: map[wire.NodeID]time.Duration{}, timer: m.shard.NewTimer(s.poll)}
 }
 
 // RoutesChanged makes a shard look at Topics.Routes again, if this broker leads it.
 func (c *Coordinator) RoutesChanged(shard int32, done func(error)) {
 	c.shards.DoAt(shard, func(m *machine) {
-		m.intakes.poll()
+		m.intakes.wake()
 		done(nil)
 	}, done)
 }
@@ -132,6 +135,18 @@ func (s *intakes) replay(key, value *wire.Reader) {
 	}
 }
 
+// wake has all routes fetched afresh, without waiting for the resting fetches.
+func (s *intakes) wake() {
+	for _, in := range s.all {
+		in.empty = false
+		if in.fetch != nil && in.fetch.resting {
+			in.fetch = nil
+		}
+	}
+	maps.DeleteFunc(s.busy, func(_ wire.NodeID, f *intakeFetch) bool { return f.resting })
+	s.poll()
+}
+
 // poll starts the fetches that are due.
 func (s *intakes) poll() {
 	m, now := s.m, s.m.shard.Now().Mono
@@ -141,6 +156,7 @@ func (s *intakes) poll() {
 	var fetches []*intakeFetch
 	var status intakeStatus
 	routes := m.c.config.Topics.Routes(m.shard.Partition())
+	leftOut := map[wire.NodeID]bool{} // the leaders of routes that are neither fetched now nor resting
 	s.turn++
 	for i := range routes {
 		r := routes[(i+s.turn)%len(routes)]
@@ -148,13 +164,18 @@ func (s *intakes) poll() {
 			s.all[r] = &intake{Route: r, stored: position{0, wire.NoEpoch}}
 		}
 		in := s.all[r]
-		status.add(in, now)
-		if !r.mayTake(m.c.config.Topics.Image()) {
-			in.setBlocked(errUnclaimed, now)
+		if in.fetch != nil && in.fetch.resting {
 			continue
 		}
+		status.add(in, now)
 		node, _ := m.c.config.Leader(r.Source)
-		if node == wire.NoNode || s.busy[node] || in.committing || in.forwarding || now < in.retryAt || in.fetch != nil && now < in.fetch.sent+intakeTimeout {
+		claimed := r.mayTake(m.c.config.Topics.Image())
+		if !claimed {
+			in.setBlocked(errUnclaimed, now)
+		}
+		if !claimed || node == wire.NoNode || s.busy[node] != nil || in.committing || in.forwarding || now < in.retryAt ||
+			in.fetch != nil && now < in.fetch.sent+intakeTimeout {
+			leftOut[node] = true
 			continue
 		}
 		at := slices.IndexFunc(fetches, func(f *intakeFetch) bool { return f.node == node })
@@ -164,12 +185,18 @@ func (s *intakes) poll() {
 		fetches[at].add(in)
 	}
 	m.c.intakes.Store(m, status)
-	s.advanceClaims(routes)
+	resting := s.advanceClaims(routes) && len(leftOut) == 0
 	for _, f := range fetches {
+		f.resting = !leftOut[f.node] && !slices.ContainsFunc(f.intakes, func(in *intake) bool { return !in.empty })
+		resting = resting && f.resting
 		s.send(f)
 	}
 	if len(s.all) > 0 || s.hasClaims() {
-		s.timer.Reset(intakeWait)
+		pause := intakeWait
+		if resting {
+			pause = expiryInterval // a response or RoutesChanged comes first
+		}
+		s.timer.Reset(pause)
 		s.sweep(now)
 	}
 }
@@ -189,11 +216,13 @@ func (s *intakes) send(f *intakeFetch) {
 	f.req.MaxWaitMillis, f.req.MinBytes, f.req.MaxBytes, f.req.ReadCommitted = uint32(intakeWait.Milliseconds()), 1, intakeBytes, true
 	if slices.ContainsFunc(f.intakes, func(in *intake) bool { return in.awaitedUntil > f.sent }) {
 		f.req.MaxWaitMillis = 0
+	} else if f.resting {
+		f.req.MaxWaitMillis = uint32(restingWait.Milliseconds())
 	}
 	if f.req.Replica = wire.NoNode; f.sent >= s.trimAt[f.node] {
 		f.req.Replica, s.trimAt[f.node] = f.node, f.sent+trimInterval // asks the leader to trim
 	}
-	s.busy[f.node] = true
+	s.busy[f.node] = f
 	var resp wire.FetchResponse
 	s.m.c.config.Net.Call(f.node, peer.Service, &f.req, &resp, func(err error) {
 		if err == nil && len(resp.Partitions) != len(f.intakes) {
@@ -207,6 +236,10 @@ func (s *intakes) send(f *intakeFetch) {
 }
 
 func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure error) {
+	if s.busy[f.node] != f {
+		return
+	}
+	f.resting = false
 	var taken []*intake
 	now, size := s.m.shard.Now().Mono, 0
 	for i, in := range f.intakes {
@@ -220,6 +253,7 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 		if err == nil {
 			err = s.take(in, &step, &results[i])
 		}
+		in.empty = err == nil && results[i].Code == wire.CodeOK && results[i].LogStart >= results[i].End
 		if err == errUnfinished {
 			s.setBehind(in, true)
 			continue

@@ -104,6 +104,9 @@ func (s *intakes) behindFences(req *brokerapi.CancelInShardRequest) (behind bool
 		if in != nil && max(in.stored.epoch, in.untakenEpoch) >= req.Fences[n] {
 			continue
 		}
+		if in != nil && in.fetch != nil && in.fetch.resting {
+			s.wake()
+		}
 		t := m.target(r.TargetPartition())
 		if now >= t.contest.until {
 			t.contest.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords

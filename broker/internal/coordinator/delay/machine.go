@@ -26,6 +26,7 @@ type machine struct {
 	targets  []*target // sorted by id
 	pages    map[wire.Offset]*page
 	sessions map[wire.UUID]session
+	watch    watchList
 	index    keyIndex
 	intakes  intakes
 	rewriter rewriter
@@ -59,6 +60,7 @@ type target struct {
 	tiers   map[tierKey][]*page // those of pages that wait to be merged
 	full    []tierKey           // the tiers that have reached mergeWidth
 	merging bool                // it is in the rewriter's queue
+	watched bool                // it is in the watchList
 	windows windows
 
 	cancelling map[rank][]transaction // the open ones that cancel a record
@@ -121,6 +123,7 @@ func (m *machine) target(id wire.PartitionID) *target {
 
 func (m *machine) forget(t *target) {
 	m.targets = slices.DeleteFunc(m.targets, func(other *target) bool { return other == t })
+	m.watch.targets = slices.DeleteFunc(m.watch.targets, func(other *target) bool { return other == t })
 }
 
 func (m *machine) Start() {
@@ -170,7 +173,8 @@ func (m *machine) tick() {
 	now := m.c.Now()
 	oldest := now.Wall
 	var denied []DeniedTarget
-	for _, t := range m.targets {
+	m.watch.sweep(m.targets, now.Wall, m.c.deletions.Load())
+	for _, t := range m.watch.targets {
 		copies{m}.dropUnused(t)
 		if sum := m.reviewDenials(t); sum.Why != nil {
 			denied = append(denied, sum)
@@ -185,7 +189,11 @@ func (m *machine) tick() {
 	}
 	m.c.overdue.Store(m, time.Duration(now.Wall-oldest)*time.Millisecond)
 	m.c.denied.Store(m, denied)
-	m.dropDeleted()
+	if missing := m.missing(m.watch.targets); len(missing) > 0 {
+		m.dropDeleted(missing)
+	} else {
+		m.watch.prune()
+	}
 	m.ageCache()
 	m.rewriter.wake()
 	if now.Mono-m.expiredAt >= expiryInterval {
@@ -236,9 +244,8 @@ func (m *machine) expireSessions(now time.Duration) {
 
 // dropDeleted discards the records of deleted topics. Without a barrier a new
 // topic would look the same.
-func (m *machine) dropDeleted() {
-	missing := m.missing(m.targets)
-	if len(missing) == 0 || m.checking {
+func (m *machine) dropDeleted(missing []*target) {
+	if m.checking {
 		return
 	}
 	m.checking = true

@@ -67,6 +67,7 @@ func (m *machine) writePages(pages []*page) {
 func (m *machine) place(p *page, txn transaction) {
 	t := p.target
 	p.producer = txn.producer
+	m.watch.add(t)
 	if txn.producer == copyProducer {
 		if t.copies == nil {
 			t.copies = map[int64]*page{}

@@ -148,6 +148,7 @@ func (s *intakes) checkVoided(id wire.PartitionID) error {
 		case r.TargetPartition() != id:
 		case in != nil && errors.Is(in.blocked, wire.CodeDenied): // such records are in no cut
 		case in == nil || !in.voiding.done || in.voiding.failback != config.Mirroring(id).Failback:
+			s.wake()
 			return errVoidIntake
 		}
 	}

@@ -50,6 +50,7 @@ func (c *Coordinator) Denied() (all []DeniedTarget) {
 // findDenials sets aside the pages, due or not, of all writers that may not write to t now.
 // It ends no denial, since an intent that is being built must stay in order.
 func (m *machine) findDenials(t *target) {
+	m.watch.add(t)
 	if t.denials == nil {
 		t.denials = map[writer]*denial{}
 	}
