@@ -314,3 +314,36 @@ func TestTombstoneAwaitsTheRecordsBeforeAGrowth(t *testing.T) {
 		a.wantFinding("delay_topic_blocked", false)
 	})
 }
+
+func TestDelayKeysOfAClientThatNeverReads(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		a.codec = wire.None
+		full, orders := a.create("full", 1), a.Broker(1).Image().Topic("orders").ID
+		a.must(a.write("full", strings.Repeat("x", 600<<10))) // more than a connection holds
+		a.create(later, 2, toOrders)
+		a.writeDelayed(keyedTimeout("0", "unread"), keyedTimeout("paid", "paid"), delayed("due", "5s"))
+		time.Sleep(3 * time.Second)
+
+		reader := &pausedReader{network: a.Net, resume: make(chan struct{})}
+		conn := value(wire.Dial(a.ctx, reader, a.addrs[0], wire.DialOptions{}))(a)
+		defer conn.Close()
+		defer close(reader.resume)
+		reader.paused.Store(true)
+		at := wire.FetchPartition{Topic: full, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}
+		fetch := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1 << 20, Partitions: []wire.FetchPartition{at}}
+		conn.Go(fetch, new(wire.FetchResponse), func(error) {})
+		time.Sleep(100 * time.Millisecond)
+		for i := range byte(200) {
+			req := &brokerapi.CancelKeysRequest{Topic: orders, Keys: []brokerapi.CancelledKey{{Key: fmt.Append(nil, i)}}}
+			req.Session = wire.DelaySession{ID: wire.UUID{1, i}, Sequence: 1}
+			conn.Go(req, new(brokerapi.CancelKeysResponse), func(error) {})
+		}
+		time.Sleep(2 * time.Second)
+		a.want("cancelled by another client", value(a.CancelDelaysByKey(a.ctx, "orders", []byte("paid")))(a), 1)
+		a.want("pending", a.pending(), 0)
+		a.holds("orders", "0:due")
+		time.Sleep(2 * time.Minute)
+		_, err := reader.Write([]byte{0})
+		a.want("the broker has closed the connection", err != nil, true)
+	})
+}

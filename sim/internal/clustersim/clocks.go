@@ -23,7 +23,7 @@ func (inj *injector) jumpClock(n *node) bool {
 	if c.standalone() { // further behind, it rightly refuses the clients' due times
 		skew = max(skew, -wire.MaxDelay.Milliseconds()/2)
 	}
-	inj.wrongClock.skew = skew
+	inj.wrongClock.skew, inj.greatestSkew = skew, max(inj.greatestSkew, skew, -skew)
 	c.Note("clock set", int64(inj.wrongClock.id), skew)
 	return true
 }

@@ -21,6 +21,7 @@ type delayTopics struct {
 	calls          int          // in flight
 	other          wire.TopicID // a second target, or 0
 	inDoubt        []func()     // each sends a tombstone again
+	distant        []int        // the valid records that tombstones cancel
 }
 
 func newDelayTopics(c *cluster) workload { return &delayTopics{c: c, client: c.newClient()} }
@@ -80,20 +81,27 @@ func (w *delayTopics) send(id wire.PartitionID, table *ledger.Timetable, due int
 	})
 }
 
-// startTombstones sometimes grows the target, so that each tombstone goes to all its shards.
+// startTombstones sometimes grows both topics, so that each tombstone goes to all shards and waits for the fences.
 func (w *delayTopics) startTombstones() {
 	c := w.c
 	c.repeatPeerCalls(brokerapi.APICancelInShard)
 	c.every("tombstones", 400*time.Millisecond, w.cancelDistant)
 	if c.OneIn("tombstones", 2) {
-		w.calls++
-		req := &wire.AlterTopicRequest{Request: c.newID(), Action: wire.TopicAddPartitions, Name: "alarms", Partitions: delayPartitions + 1}
-		w.client.insist(req, new(wire.AlterTopicResponse), func(err error) {
-			w.calls--
-			c.expect(err)
-		})
+		w.grow("alarms", func() { w.grow("later", func() {}) })
 	}
 }
+
+func (w *delayTopics) grow(name string, then func()) {
+	w.calls++
+	req := &wire.AlterTopicRequest{Request: w.c.newID(), Action: wire.TopicAddPartitions, Name: name, Partitions: delayPartitions + 1}
+	w.client.insist(req, new(wire.AlterTopicResponse), func(err error) {
+		w.calls--
+		w.c.expect(err)
+		then()
+	})
+}
+
+const distantDelay = 200 * 24 * time.Hour
 
 // cancelDistant writes a record that stays pending unless its tombstone works, and then one of the same key that must arrive.
 func (w *delayTopics) cancelDistant() {
@@ -103,9 +111,7 @@ func (w *delayTopics) cancelDistant() {
 	}
 	id := wire.PartitionID{Topic: w.source, Partition: c.Rand("tombstones").Int32N(delayPartitions)}
 	distant, key := w.valid.Add(0)
-	if !c.standalone() { // a lone clock can jump past the due time before the tombstone
-		w.valid.Set(distant, ledger.Cancelled)
-	}
+	w.distant = append(w.distant, distant)
 	delayed := func(value []byte, header, when string) wire.Record {
 		return wire.Record{Key: key, Value: value, Headers: []wire.Header{{Key: []byte(header), Value: []byte(when)}}}
 	}
@@ -119,7 +125,7 @@ func (w *delayTopics) cancelDistant() {
 			}
 		})
 	}
-	write(delayed(key, "delay", "200d"), func() {
+	write(delayed(key, "delay", distantDelay.String()), func() {
 		write(wire.Record{Key: key}, func() {
 			c.Count("tombstone of a delayed record")
 			n, value := w.valid.Add(0)
@@ -165,6 +171,11 @@ func (w *delayTopics) check() {
 			repeat()
 		}
 		w.c.settle(healTime, w.unsettled)
+	}
+	if !w.c.standalone() || w.c.faults.greatestSkew < (distantDelay/2).Milliseconds() { // else it may have fallen due before its tombstone
+		for _, n := range w.distant {
+			w.valid.Set(n, ledger.Cancelled)
+		}
 	}
 	if w.other != 0 {
 		w.client.awaitReleases(w.other, delayPartitions)

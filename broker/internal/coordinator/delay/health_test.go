@@ -43,3 +43,15 @@ func TestIntentWithLostPages(t *testing.T) {
 	f(1, "b", "later")
 	f(2, "later")
 }
+
+func TestHealthReportsAStuckCancellation(t *testing.T) {
+	r := newRig(t)
+	r.schedule(wire.CodeOK, 0, wire.Record{Key: []byte("k")}, 1000)
+	r.txn = wire.TxnProducer{TxnID: "t", ID: 7, Epoch: 1}
+	r.cancelKeys(wire.CodeOK, r.keysRequest("k"))
+	r.Advance(overdueAfter + 3*time.Second)
+	healthtest.Want(t, r.c.Health, r.Now(), "delays_overdue")
+	r.expect(wire.CodeOK, func(done func(error)) { r.c.EndTxn(0, 7, 1, true, done) })
+	r.wantAfter(2*time.Second, 0)
+	healthtest.Want(t, r.c.Health, r.Now())
+}
