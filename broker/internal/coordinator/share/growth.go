@@ -18,6 +18,7 @@ const (
 // A surveyor reads the stored states of a grown topic, while records of strict queues
 // wait for earlier ones in other partitions. It surveys one topic at a time.
 type surveyor struct {
+	m         *machine
 	busy      bool
 	notBefore time.Duration
 	last      wire.TopicID
@@ -30,8 +31,8 @@ type survey struct {
 	reached []state.Era // by partition
 }
 
-func (m *machine) surveyGrowth() {
-	v := &m.surveyor
+func (v *surveyor) advance() {
+	m := v.m
 	if !m.rules.Strict || v.busy {
 		return
 	}
@@ -53,13 +54,14 @@ func (m *machine) surveyGrowth() {
 			sv.streams = append(sv.streams, s)
 		}
 	})
-	m.continueSurvey(sv, nil)
+	v.continueSurvey(sv, nil)
 }
 
-func (m *machine) continueSurvey(sv *survey, err error) {
+func (v *surveyor) continueSurvey(sv *survey, err error) {
+	m := v.m
 	older := int(latestEra(sv.topic.Growths))
 	if err != nil || len(sv.reached) == older {
-		m.finishSurvey(sv, err)
+		v.finishSurvey(sv, err)
 		return
 	}
 	req, resp := &wire.OffsetFetchRequest{Group: m.group}, new(wire.OffsetFetchResponse)
@@ -71,17 +73,18 @@ func (m *machine) continueSurvey(sv *survey, err error) {
 			st := state.Decode(max(resp.Offsets[i].Offset, 0), resp.Offsets[i].Metadata)
 			sv.reached = append(sv.reached, sv.others.Add(&st))
 		}
-		m.continueSurvey(sv, err)
+		v.continueSurvey(sv, err)
 	})
 }
 
 // finishSurvey pauses in proportion to its cost, since keys may wait for days.
-func (m *machine) finishSurvey(sv *survey, err error) {
-	m.surveyor.busy, m.surveyor.notBefore = false, m.now.Mono+minSurveyPause
+func (v *surveyor) finishSurvey(sv *survey, err error) {
+	m := v.m
+	v.busy, v.notBefore = false, m.now.Mono+minSurveyPause
 	if err != nil {
 		return
 	}
-	m.surveyor.notBefore += time.Duration(len(sv.others.Earlier))*100*time.Microsecond + time.Duration(len(sv.reached))*time.Millisecond
+	v.notBefore += time.Duration(len(sv.others.Earlier))*100*time.Microsecond + time.Duration(len(sv.reached))*time.Millisecond
 	var behind int
 	sv.others.Open, behind = openEra(sv.topic.Growths, sv.reached)
 	for _, s := range sv.streams {

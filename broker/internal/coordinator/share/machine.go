@@ -61,6 +61,7 @@ type machine struct {
 
 func (s *Service) newMachine(name string) *machine {
 	m := &machine{Service: s, group: name, sessions: map[uint64]*session{}, byID: map[wire.PartitionID]*partition{}, watched: map[string]bool{}}
+	m.letters.m, m.surveyor.m = m, m
 	m.task = s.queue.NewTask(m.turn)
 	return m
 }
@@ -138,13 +139,13 @@ func (m *machine) advance() {
 		}
 		s.q.Late = nil
 	})
-	m.watchLetters()
+	m.letters.advance()
 	for _, p := range m.partitions {
 		m.endWaits(p)
 	}
 	m.serveRequests()
 	m.moveLetters()
-	m.surveyGrowth()
+	m.surveyor.advance()
 	m.startReads()
 	m.eachStream(func(s *stream) {
 		m.account(s)
@@ -189,7 +190,7 @@ func (m *machine) follow() {
 	if changed || ticks {
 		m.followPartitions()
 	}
-	m.followLetterLog()
+	m.letters.followLog()
 	for _, c := range slices.Clone(m.calls) {
 		if m.leaderOf(c.about) != c.node {
 			m.endCall(c, errMoved)

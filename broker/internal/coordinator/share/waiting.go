@@ -20,6 +20,7 @@ const letterRound = 500 * time.Millisecond
 
 // A letterWatch is a machine's place in the dead-letter topic.
 type letterWatch struct {
+	m         *machine
 	log       letterLog
 	next      wire.Offset // of the first letter that some watched stream has not seen
 	progress  wire.Offset // of the last complete round; -1: the next must be complete too
@@ -44,17 +45,18 @@ type round struct {
 
 var errLettersOpen = wire.Errorf(wire.CodeBusy, "a transaction is open in the dead-letter topic")
 
-// followLetterLog reloads the streams whose waiting keys refer to offsets that are no longer valid.
-func (m *machine) followLetterLog() {
+// followLog reloads the streams whose waiting keys refer to offsets that are no longer valid.
+func (w *letterWatch) followLog() {
+	m := w.m
 	var log letterLog
 	if t := m.image.Topic(wire.DeadLetterTopic(m.group)); t != nil {
 		log.id.Topic = t.ID
 		log.lineage = m.lineage(log.id)
 	}
-	if log == m.letters.log {
+	if log == w.log {
 		return
 	}
-	m.letters = letterWatch{log: log, progress: -1}
+	*w = letterWatch{m: m, log: log, progress: -1}
 	m.eachStream(func(s *stream) {
 		if s.q.Waiting() > 0 {
 			m.reload(s)
@@ -62,20 +64,21 @@ func (m *machine) followLetterLog() {
 	})
 }
 
-func (m *machine) watchLetters() {
-	w := &m.letters
+func (w *letterWatch) advance() {
+	m := w.m
 	switch {
 	case !m.rules.Strict:
 		w.round, w.trouble = nil, trouble{}
 	case w.round == nil && m.now.Mono >= w.notBefore: // the ticks go on while keys wait
-		m.beginRound()
+		w.beginRound()
 	case w.round != nil && !w.round.busy && m.due(w.notBefore):
-		m.readLetters(w.round)
+		w.readLetters(w.round)
 	}
 }
 
-func (m *machine) beginRound() {
-	w, r := &m.letters, &round{busy: true}
+func (w *letterWatch) beginRound() {
+	m := w.m
+	r := &round{busy: true}
 	w.notBefore = m.now.Mono + letterRound
 	m.eachStream(func(s *stream) {
 		if s.q.Waiting() == 0 {
@@ -99,7 +102,7 @@ func (m *machine) beginRound() {
 		return
 	}
 	w.round = r
-	m.readProgress(r)
+	w.readProgress(r)
 }
 
 func (m *machine) isCopy(id wire.PartitionID) bool {
@@ -108,9 +111,10 @@ func (m *machine) isCopy(id wire.PartitionID) bool {
 }
 
 // inRound returns a callback that continues r with next, or ends it after a failure.
-func (m *machine) inRound(r *round, next func()) func(error) {
+func (w *letterWatch) inRound(r *round, next func()) func(error) {
+	m := w.m
 	return func(err error) {
-		switch w := &m.letters; {
+		switch {
 		case w.round != r:
 		case err != nil:
 			w.trouble.note(err, m.now.Mono)
@@ -121,38 +125,39 @@ func (m *machine) inRound(r *round, next func()) func(error) {
 	}
 }
 
-func (m *machine) readProgress(r *round) {
-	w := &m.letters
+func (w *letterWatch) readProgress(r *round) {
+	m := w.m
 	if w.log.id.Topic == 0 {
-		m.readEnds(r)
+		w.readEnds(r)
 		return
 	}
 	// A commit that is still pending is a later progress, and can be left to a later round.
 	req := &wire.OffsetFetchRequest{Group: wire.DeadLetterTopic(m.group), Partitions: []wire.PartitionID{w.log.id}}
 	resp := new(wire.OffsetFetchResponse)
-	m.fetchOffsets(req, resp, m.inRound(r, func() {
-		m.findOffset(w.log.id, wire.Earliest, &r.progress, m.inRound(r, func() {
+	m.fetchOffsets(req, resp, w.inRound(r, func() {
+		m.findOffset(w.log.id, wire.Earliest, &r.progress, w.inRound(r, func() {
 			r.progress = max(r.progress, resp.Offsets[0].Offset)
 			if r.progress == w.progress {
 				w.round, w.trouble = nil, trouble{}
 			} else {
-				m.readEnds(r)
+				w.readEnds(r)
 			}
 		}))
 	}))
 }
 
-func (m *machine) readEnds(r *round) {
+func (w *letterWatch) readEnds(r *round) {
+	m := w.m
 	left := 1 + len(r.retries)
-	found := m.inRound(r, func() {
+	found := w.inRound(r, func() {
 		left--
 		if left == 0 {
-			m.readLetters(r)
+			w.readLetters(r)
 		}
 	})
-	current := m.inRound(r, func() {
+	current := w.inRound(r, func() {
 		r.retriesEnds = make([]wire.Offset, len(r.retries))
-		m.findOffset(m.letters.log.id, wire.Latest, &r.end, found)
+		m.findOffset(w.log.id, wire.Latest, &r.end, found)
 		for i, id := range r.retries {
 			m.findOffset(id, wire.Latest, &r.retriesEnds[i], found)
 		}
@@ -184,11 +189,11 @@ func (m *machine) findOffset(id wire.PartitionID, kind wire.OffsetKind, result *
 	})
 }
 
-func (m *machine) readLetters(r *round) {
-	w := &m.letters
+func (w *letterWatch) readLetters(r *round) {
+	m := w.m
 	w.next = max(w.next, r.progress)
 	if w.next >= r.end {
-		m.finishRound(r)
+		w.finishRound(r)
 		return
 	}
 	r.busy = true
@@ -201,7 +206,7 @@ func (m *machine) readLetters(r *round) {
 		found, err = findLetters(read.batches)
 		return err
 	}
-	m.fetch(w.log.id, read, inspect, m.inRound(r, func() {
+	m.fetch(w.log.id, read, inspect, w.inRound(r, func() {
 		r.busy, w.notBefore = false, 0
 		if len(read.batches) == 0 {
 			w.trouble.note(errLettersOpen, m.now.Mono)
@@ -209,11 +214,12 @@ func (m *machine) readLetters(r *round) {
 			return
 		}
 		w.next, w.trouble = read.batches[len(read.batches)-1].Next, trouble{}
-		m.eachStream(func(s *stream) { m.noteLetters(s, found) })
+		m.eachStream(func(s *stream) { w.noteLetters(s, found) })
 	}))
 }
 
-func (m *machine) noteLetters(s *stream, letters []foundLetter) {
+func (w *letterWatch) noteLetters(s *stream, letters []foundLetter) {
+	m := w.m
 	if s.q.Waiting() == 0 {
 		return
 	}
@@ -226,8 +232,8 @@ func (m *machine) noteLetters(s *stream, letters []foundLetter) {
 	}
 }
 
-func (m *machine) finishRound(r *round) {
-	w := &m.letters
+func (w *letterWatch) finishRound(r *round) {
+	m := w.m
 	w.round, w.progress, w.trouble, w.notBefore = nil, r.progress, trouble{}, m.now.Mono+letterRound
 	for i, s := range r.streams {
 		if s.closed != nil {
