@@ -131,10 +131,18 @@ func (o *HandlerOptions) fill() error {
 // Handle returns ctx's error after running handlers have returned and finished
 // records are committed. With Range.To it returns nil once the range and all
 // pending retries are done.
+//
+// If the group is a queue (see Operator.IsQueue), Handle is one of its workers. It accepts
+// a record when h returns nil, rejects it after a Permanent error, and otherwise releases it.
+// It renews the record's lock until Timeout, which defaults to ProcessTimeout, and ends h's
+// context if the lock is lost. The queue's settings decide on the start, order, retries and
+// isolation. So the only other options are Topics, Pattern, Workers, OnFailure, a Range.To
+// of End, and Consumer.ReadCommitted if the queue agrees; any other is an error.
 func (c *Client) Handle(ctx context.Context, o HandlerOptions, h Handler) error {
 	if h == nil {
 		return errors.New("client: the handler is nil")
 	}
+	given := o
 	if err := o.fill(); err != nil {
 		return err
 	}
@@ -142,7 +150,18 @@ func (c *Client) Handle(ctx context.Context, o HandlerOptions, h Handler) error 
 	if err != nil {
 		return err
 	}
-	return cmp.Or(d.run(), d.g.Close())
+	refusal := cmp.Or(d.run(), d.g.Close())
+	if !errors.Is(refusal, wire.CodeInconsistentProtocol) {
+		return refusal
+	}
+	queue, err := describeQueue(ctx, c, o.Group) // only now, so that consumer groups never depend on it
+	if !queue.IsQueue {
+		return cmp.Or(err, refusal)
+	}
+	if err := given.checkForQueue(queue.Rules); err != nil {
+		return err
+	}
+	return handleQueue(ctx, c, o, queue.Rules, d.handler)
 }
 
 // attempt calls the handler and then done, however the handler ends.

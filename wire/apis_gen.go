@@ -166,4 +166,8 @@ var apis = [...]apiRow{
 	82:                  {"Changes", 0, 0, opaque(82), opaque(82), 1},
 	83:                  {"CancelKeys", 0, 0, opaque(83), opaque(83), 40},
 	84:                  {"CancelInShard", 0, 0, opaque(84), opaque(84), 40},
+	85:                  {"DescribeQueue", 0, 0, opaque(85), opaque(85), 2},
+	86:                  {"QueueHeartbeat", 0, 0, opaque(86), opaque(86), 40},
+	87:                  {"QueueFetch", 0, 0, opaque(87), opaque(87), 4},
+	88:                  {"QueueAck", 0, 0, opaque(88), opaque(88), 40},
 }

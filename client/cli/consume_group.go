@@ -20,6 +20,8 @@ With -g, consumers share the topic's partitions and resume where the group
 stopped; --from only says where a new group starts. What was printed or filtered
 out is committed. --exec runs a command for each record instead; records that
 still fail after --retries become dead letters (see teralog dlq).
+If the group is a queue, consumers share single records, and its settings say
+where it starts and how it retries (see teralog group settings).
 
   teralog consume orders -g billing
   teralog consume orders -g replay --temporary --from @2001-01-10T10:00:00Z:+15m
@@ -78,6 +80,9 @@ func (g *groupFlags) consume(ctx context.Context, c *client.Client, topics []str
 	}
 	o := g.groupOptions(c, topics, s)
 	run := func(ctx context.Context) error {
+		if isQueue, _ := c.Operator().IsQueue(ctx, o.Group); isQueue { // the join reports any error
+			return g.consumeQueue(ctx, c, topics, s, p)
+		}
 		if g.f.isSet("exec") {
 			return g.exec.handle(ctx, c, o, p)
 		}

@@ -219,6 +219,9 @@ const (
 	// A delay shard claims the partition for bad records too, since that can outlive its delay topic.
 	InvalidClaims = 5
 
+	// Every leader serves the workers of a queue in the native protocol.
+	NativeQueues = 5
+
 	// Queues have share.order=strict and unlimited deliveries. Their states have an extension, whose
 	// table of parked keys is a record of its own in @groups.
 	StrictQueues = 5

@@ -53,7 +53,7 @@ const (
 )
 
 // Table holds every operation of clients.
-var Table = slices.Concat(recordOps, groupOps, txnOps, topicOps, clusterOps, securityOps, mirrorOps, backupOps)
+var Table = slices.Concat(recordOps, groupOps, queueOps, txnOps, topicOps, clusterOps, securityOps, mirrorOps, backupOps)
 
 // A selector is a native request and its result of actionOf.
 type selector struct {

@@ -22,7 +22,7 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 	done := func(err error) { reply(&wire.PrepareHandlerResponse{}, err) }
 	s.withCurrent(done, func(image *coord.Image) {
 		var wrapped coord.Command
-		cmd, err := s.OwnersIn(image).Next(req.Group, req.Topic)
+		cmd, err := s.nextForHandler(who, image, req)
 		if err = cmp.Or(wire.CheckGroupName(req.Group), err); err == nil && cmd != nil {
 			wrapped, err = s.onBehalfOf(who, image, cmd, req.Group)
 		}
@@ -35,7 +35,7 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 			s.ChangeTopic(wrapped, func(_ coord.Result, err error) {
 				s.withCurrent(done, func(image *coord.Image) {
 					// After a failure, go on only if another member has taken the same step.
-					if next, _ := s.OwnersIn(image).Next(req.Group, req.Topic); err != nil && reflect.DeepEqual(next, cmd) {
+					if next, _ := s.nextForHandler(who, image, req); err != nil && reflect.DeepEqual(next, cmd) {
 						done(err)
 						return
 					}
@@ -46,17 +46,30 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 	})
 }
 
-// PrepareLetters is PrepareHandler for a share group, whose dead letters the brokers write. New topics
-// get the owner of the source. Topics that the group cannot own serve only if an operator has made both.
-func (s *Service) PrepareLetters(group, source string, done func(error)) {
+func (s *Service) nextForHandler(who *admission.Caller, image *coord.Image, req *wire.PrepareHandlerRequest) (coord.Command, error) {
+	cmd, err := s.OwnersIn(image).Next(req.Group, req.Topic)
+	if charge := chargeConsumer(image, who, req.Group, req.Topic, false); charge != nil {
+		cmd = charge
+	}
+	return cmd, err
+}
+
+// PrepareLetters is PrepareHandler for a share group, whose dead letters the brokers write. The topics count
+// for consumer, which is nil if no worker has come since a failover. They are then created only if that evades
+// no quota. Topics that the group cannot own serve only if an operator has made both.
+func (s *Service) PrepareLetters(consumer *admission.Caller, group, source string, done func(error)) {
 	s.withCurrent(done, func(image *coord.Image) {
 		cmd, err := s.OwnersIn(image).NextForBroker(group, source, s.Enforced)
+		if charge := chargeConsumer(image, consumer, group, source, true); charge != nil {
+			cmd = charge
+		}
 		switch c := cmd.(type) {
 		case coord.CreateTopic:
-			if owner := image.Topic(source).Config.Owner; owner != "" {
-				c.Settings = append(c.Settings, Owner(owner))
+			if consumer == nil && s.Enforced && limitsOwners(image) {
+				done(errNoConsumer)
+				return
 			}
-			cmd, err = c, s.AdmitPartitions(c.Partitions, false)
+			cmd, err = keepOwner(consumer, c), s.AdmitPartitions(c.Partitions, false)
 		case coord.AddPartitions:
 			err = s.AdmitPartitions(c.Total-int32(len(image.TopicByID(c.ID).States)), false)
 		}
@@ -69,7 +82,7 @@ func (s *Service) PrepareLetters(group, source string, done func(error)) {
 				done(err)
 				return
 			}
-			s.PrepareLetters(group, source, done)
+			s.PrepareLetters(consumer, group, source, done)
 		})
 	})
 }

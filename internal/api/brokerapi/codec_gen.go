@@ -15,6 +15,10 @@ const (
 	APIChanges         API = 82
 	APICancelKeys      API = 83
 	APICancelInShard   API = 84
+	APIDescribeQueue   API = 85
+	APIQueueHeartbeat  API = 86
+	APIQueueFetch      API = 87
+	APIQueueAck        API = 88
 )
 
 // NewRequest is API.NewRequest with the types of this package too.
@@ -38,6 +42,14 @@ func NewRequest(a API) Message {
 		return new(CancelKeysRequest)
 	case APICancelInShard:
 		return new(CancelInShardRequest)
+	case APIDescribeQueue:
+		return new(DescribeQueueRequest)
+	case APIQueueHeartbeat:
+		return new(QueueHeartbeatRequest)
+	case APIQueueFetch:
+		return new(QueueFetchRequest)
+	case APIQueueAck:
+		return new(QueueAckRequest)
 	}
 	return a.NewRequest()
 }
@@ -63,6 +75,14 @@ func NewResponse(a API) Message {
 		return new(CancelKeysResponse)
 	case APICancelInShard:
 		return new(CancelInShardResponse)
+	case APIDescribeQueue:
+		return new(DescribeQueueResponse)
+	case APIQueueHeartbeat:
+		return new(QueueHeartbeatResponse)
+	case APIQueueFetch:
+		return new(QueueFetchResponse)
+	case APIQueueAck:
+		return new(QueueAckResponse)
 	}
 	return a.NewResponse()
 }
@@ -610,4 +630,328 @@ func (m *CancelInShardResponse) Decode(r *Reader, v Version) {
 		m.Found[j] = r.Bool()
 	}
 	m.Behind = r.Bool()
+}
+
+// API implements Message.
+func (*DescribeQueueRequest) API() API { return APIDescribeQueue }
+
+// AppendTo implements Message.
+func (m *DescribeQueueRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendString(dst, m.Group)
+	return dst
+}
+
+// Decode implements Message.
+func (m *DescribeQueueRequest) Decode(r *Reader, v Version) {
+	m.Group = r.String()
+}
+
+// API implements Message.
+func (*DescribeQueueResponse) API() API { return APIDescribeQueue }
+
+// AppendTo implements Message.
+func (m *DescribeQueueResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendBool(dst, m.IsQueue)
+	dst = m.Rules.append(dst)
+	return dst
+}
+
+// Decode implements Message.
+func (m *DescribeQueueResponse) Decode(r *Reader, v Version) {
+	m.IsQueue = r.Bool()
+	m.Rules.decode(r)
+}
+
+func (m *QueueRules) append(dst []byte) []byte {
+	dst = AppendBool(dst, m.ByKey)
+	dst = AppendBool(dst, m.Renew)
+	dst = AppendBool(dst, m.ReadCommitted)
+	dst = Append32(dst, m.MaxDeliveries)
+	dst = AppendCount(dst, len(m.BackoffMillis))
+	for j := range m.BackoffMillis {
+		dst = Append32(dst, m.BackoffMillis[j])
+	}
+	return dst
+}
+
+func (m *QueueRules) decode(r *Reader) {
+	m.ByKey = r.Bool()
+	m.Renew = r.Bool()
+	m.ReadCommitted = r.Bool()
+	m.MaxDeliveries = r.I32()
+	m.BackoffMillis = resize(m.BackoffMillis, arrayLen(r, 4))
+	for j := range m.BackoffMillis {
+		m.BackoffMillis[j] = r.I32()
+	}
+}
+
+// API implements Message.
+func (*QueueHeartbeatRequest) API() API { return APIQueueHeartbeat }
+
+// AppendTo implements Message.
+func (m *QueueHeartbeatRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendString(dst, m.Group)
+	dst = AppendString(dst, m.Member)
+	dst = AppendString(dst, m.Client)
+	dst = Append32(dst, m.Epoch)
+	dst = appendStrings(dst, m.Topics)
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueHeartbeatRequest) Decode(r *Reader, v Version) {
+	m.Group = r.String()
+	m.Member = r.String()
+	m.Client = r.String()
+	m.Epoch = r.I32()
+	m.Topics = readStrings(r, m.Topics)
+}
+
+// API implements Message.
+func (*QueueHeartbeatResponse) API() API { return APIQueueHeartbeat }
+
+// AppendTo implements Message.
+func (m *QueueHeartbeatResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.Epoch)
+	dst = Append32(dst, m.IntervalMillis)
+	dst = m.Rules.append(dst)
+	dst = AppendBool(dst, m.HasAssignment)
+	dst = AppendCount(dst, len(m.Assignment))
+	for j := range m.Assignment {
+		dst = Append64(dst, m.Assignment[j].Topic)
+		dst = Append32(dst, m.Assignment[j].Partition)
+	}
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueHeartbeatResponse) Decode(r *Reader, v Version) {
+	m.Epoch = r.I32()
+	m.IntervalMillis = r.U32()
+	m.Rules.decode(r)
+	m.HasAssignment = r.Bool()
+	m.Assignment = resize(m.Assignment, r.Count(12))
+	for j := range m.Assignment {
+		m.Assignment[j].Topic = TopicID(r.U64())
+		m.Assignment[j].Partition = r.I32()
+	}
+}
+
+// API implements Message.
+func (*QueueFetchRequest) API() API { return APIQueueFetch }
+
+// AppendTo implements Message.
+func (m *QueueFetchRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendString(dst, m.Group)
+	dst = AppendString(dst, m.Member)
+	dst = Append64(dst, m.Session)
+	dst = AppendCount(dst, len(m.Add))
+	for j := range m.Add {
+		dst = Append64(dst, m.Add[j].Topic)
+		dst = Append32(dst, m.Add[j].Partition)
+	}
+	dst = AppendCount(dst, len(m.Forget))
+	for j := range m.Forget {
+		dst = Append64(dst, m.Forget[j].Topic)
+		dst = Append32(dst, m.Forget[j].Partition)
+	}
+	dst = Append32(dst, m.MaxRecords)
+	dst = Append32(dst, m.MaxWaitMillis)
+	dst = AppendBool(dst, m.Reclaim)
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueFetchRequest) Decode(r *Reader, v Version) {
+	m.Group = r.String()
+	m.Member = r.String()
+	m.Session = r.U64()
+	m.Add = resize(m.Add, r.Count(12))
+	for j := range m.Add {
+		m.Add[j].Topic = TopicID(r.U64())
+		m.Add[j].Partition = r.I32()
+	}
+	m.Forget = resize(m.Forget, r.Count(12))
+	for j := range m.Forget {
+		m.Forget[j].Topic = TopicID(r.U64())
+		m.Forget[j].Partition = r.I32()
+	}
+	m.MaxRecords = r.U32()
+	m.MaxWaitMillis = r.U32()
+	m.Reclaim = r.Bool()
+}
+
+// API implements Message.
+func (*QueueFetchResponse) API() API { return APIQueueFetch }
+
+// AppendTo implements Message.
+func (m *QueueFetchResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.LockMillis)
+	dst = Append64(dst, m.IdleMillis)
+	dst = appendSlice(dst, m.Partitions)
+	dst = AppendCount(dst, len(m.Reclaimed))
+	for j := range m.Reclaimed {
+		dst = Append64(dst, m.Reclaimed[j].Topic)
+		dst = Append32(dst, m.Reclaimed[j].Partition)
+	}
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueFetchResponse) Decode(r *Reader, v Version) {
+	m.LockMillis = r.U32()
+	m.IdleMillis = r.I64()
+	m.Partitions = readSlice(r, m.Partitions)
+	m.Reclaimed = resize(m.Reclaimed, r.Count(12))
+	for j := range m.Reclaimed {
+		m.Reclaimed[j].Topic = TopicID(r.U64())
+		m.Reclaimed[j].Partition = r.I32()
+	}
+}
+
+func (*QueuePartition) least() int { return 16 }
+
+func (m *QueuePartition) append(dst []byte) []byte {
+	dst = Append64(dst, m.ID.Topic)
+	dst = Append32(dst, m.ID.Partition)
+	dst = Append16(dst, m.Code)
+	dst = AppendBool(dst, m.Redriven)
+	dst = appendSlice(dst, m.Records)
+	return dst
+}
+
+func (m *QueuePartition) decode(r *Reader) {
+	m.ID.Topic = TopicID(r.U64())
+	m.ID.Partition = r.I32()
+	m.Code = Code(r.U16())
+	m.Redriven = r.Bool()
+	m.Records = readSlice(r, m.Records)
+}
+
+func (*QueueRecord) least() int { return 39 }
+
+func (m *QueueRecord) append(dst []byte) []byte {
+	dst = Append64(dst, m.Offset)
+	dst = Append64(dst, m.Time)
+	dst = Append64(dst, m.AppendTime)
+	dst = Append32(dst, m.LeaderEpoch)
+	dst = Append32(dst, m.Deliveries)
+	dst = AppendBool(dst, m.Inherited)
+	dst = AppendBool(dst, m.Omitted)
+	dst = m.Key.append(dst)
+	dst = m.Value.append(dst)
+	dst = appendSlice(dst, m.Headers)
+	return dst
+}
+
+func (m *QueueRecord) decode(r *Reader) {
+	m.Offset = Offset(r.I64())
+	m.Time = r.I64()
+	m.AppendTime = r.I64()
+	m.LeaderEpoch = Epoch(r.I32())
+	m.Deliveries = r.I32()
+	m.Inherited = r.Bool()
+	m.Omitted = r.Bool()
+	m.Key.decode(r)
+	m.Value.decode(r)
+	m.Headers = readSlice(r, m.Headers)
+}
+
+func (m *NullableBytes) append(dst []byte) []byte {
+	dst = AppendBool(dst, m.Null)
+	dst = AppendBytes(dst, m.Bytes)
+	return dst
+}
+
+func (m *NullableBytes) decode(r *Reader) {
+	m.Null = r.Bool()
+	m.Bytes = readClone(r)
+}
+
+func (*QueueHeader) least() int { return 4 }
+
+func (m *QueueHeader) append(dst []byte) []byte {
+	dst = m.Key.append(dst)
+	dst = m.Value.append(dst)
+	return dst
+}
+
+func (m *QueueHeader) decode(r *Reader) {
+	m.Key.decode(r)
+	m.Value.decode(r)
+}
+
+// API implements Message.
+func (*QueueAckRequest) API() API { return APIQueueAck }
+
+// AppendTo implements Message.
+func (m *QueueAckRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append64(dst, m.Session)
+	dst = appendSlice(dst, m.Sets)
+	dst = AppendBool(dst, m.Close)
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueAckRequest) Decode(r *Reader, v Version) {
+	m.Session = r.U64()
+	m.Sets = readSlice(r, m.Sets)
+	m.Close = r.Bool()
+}
+
+func (*QueueAckSet) least() int { return 13 }
+
+func (m *QueueAckSet) append(dst []byte) []byte {
+	dst = Append64(dst, m.ID.Topic)
+	dst = Append32(dst, m.ID.Partition)
+	dst = appendSlice(dst, m.Acks)
+	return dst
+}
+
+func (m *QueueAckSet) decode(r *Reader) {
+	m.ID.Topic = TopicID(r.U64())
+	m.ID.Partition = r.I32()
+	m.Acks = readSlice(r, m.Acks)
+}
+
+func (*QueueAck) least() int { return 10 }
+
+func (m *QueueAck) append(dst []byte) []byte {
+	dst = Append64(dst, m.Offset)
+	dst = Append8(dst, m.Type)
+	dst = AppendString(dst, m.Reason)
+	return dst
+}
+
+func (m *QueueAck) decode(r *Reader) {
+	m.Offset = Offset(r.I64())
+	m.Type = r.U8()
+	m.Reason = r.String()
+}
+
+// API implements Message.
+func (*QueueAckResponse) API() API { return APIQueueAck }
+
+// AppendTo implements Message.
+func (m *QueueAckResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.LockMillis)
+	dst = appendSlice(dst, m.Results)
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueAckResponse) Decode(r *Reader, v Version) {
+	m.LockMillis = r.U32()
+	m.Results = readSlice(r, m.Results)
+}
+
+func (*QueueAckResult) least() int { return 2 }
+
+func (m *QueueAckResult) append(dst []byte) []byte {
+	dst = Append16(dst, m.Code)
+	return dst
+}
+
+func (m *QueueAckResult) decode(r *Reader) {
+	m.Code = Code(r.U16())
 }

@@ -17,7 +17,17 @@ func samples() []wire.Message {
 	id := wire.PartitionID{Topic: 1 << 60, Partition: 3}
 	results := []ShareResult{{Code: wire.CodeConflict, Offset: -1, Metadata: "m", Pending: 9}, {}}
 	size := BacklogSize{Known: true, Bytes: 10, Unstable: 4}
+	rules, ids, text := QueueRules{true, true, true, 5, []int32{6}}, []wire.PartitionID{id}, NullableBytes{Bytes: []byte("b")}
+	record := QueueRecord{1, 2, 3, 4, 5, true, true, text, text, []QueueHeader{{text, text}}}
 	return []wire.Message{
+		&DescribeQueueRequest{Group: "g"},
+		&DescribeQueueResponse{IsQueue: true, Rules: rules},
+		&QueueHeartbeatRequest{Group: "g", Member: "m", Client: "c", Epoch: 1, Topics: []string{"t"}},
+		&QueueHeartbeatResponse{Epoch: 1, IntervalMillis: 2, Rules: rules, HasAssignment: true, Assignment: ids},
+		&QueueFetchRequest{Group: "g", Member: "m", Session: 1, Add: ids, Forget: ids, MaxRecords: 2, MaxWaitMillis: 3, Reclaim: true},
+		&QueueFetchResponse{LockMillis: 1, IdleMillis: 2, Partitions: []QueuePartition{{id, wire.CodeBusy, true, []QueueRecord{record}}}, Reclaimed: ids},
+		&QueueAckRequest{Session: 1, Sets: []QueueAckSet{{id, []QueueAck{{2, AckReject, "r"}}}}, Close: true},
+		&QueueAckResponse{LockMillis: 1, Results: []QueueAckResult{{wire.CodeConflict}}},
 		&LoadSharesRequest{Group: "g", Token: 1 << 63, Partitions: []ShareOfLeader{{ID: id, Epoch: 2}}},
 		&LoadSharesResponse{Results: results},
 		&SaveSharesRequest{Group: "g", Producer: wire.TxnProducer{TxnID: "t", ID: 5, Epoch: 6},

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -39,7 +40,7 @@ type Config struct {
 	// CheckDelivery returns why a delay.Writer may not write to a topic now. nil allows everything.
 	CheckDelivery func(user, via, target string, foreign bool) error
 	// PrepareLetters is share.Config.Prepare.
-	PrepareLetters func(group, source string, done func(error))
+	PrepareLetters func(consumer *admission.Caller, group, source string, done func(error))
 }
 
 // A Set is the coordinators of one broker.

@@ -77,6 +77,10 @@ func (s *Shares) AppendLetters(req *wire.ProduceRequest, reply func(wire.Message
 		reply(nil, errNotHandlerTopic)
 		return
 	}
+	if err := s.Data.CheckTenant(t, batch, false, true); err != nil { // a refused repeat only aborts the transaction
+		reply(nil, err)
+		return
+	}
 	p := &dataplane.Produce{Acks: wire.AcksAll, Timeout: s.TxnTimeout, Batches: req.Batches, TxnID: req.TxnID}
 	p.Done = func(err error) {
 		if err == nil && p.Results[0].Base >= 0 {

@@ -80,8 +80,12 @@ func rebalancing(state wire.GroupState) bool {
 }
 
 func (g *group) errProtocolType() error {
+	const remedy = "use a share consumer or a current Handle or `teralog consume`, choose another name, or "
 	if g.isShare() {
-		return wire.Errorf(wire.CodeInconsistentProtocol, "group %q is a share group; use another name, or delete it first", g.name)
+		return wire.Errorf(wire.CodeInconsistentProtocol, "group %q is a share group; "+remedy+"delete it and unset its share settings", g.name)
+	}
+	if isQueue(g) {
+		return wire.Errorf(wire.CodeInconsistentProtocol, "group %q is a queue; "+remedy+"unset its share settings", g.name)
 	}
 	return wire.Errorf(wire.CodeInconsistentProtocol, "the members of group %q use protocol type %q", g.name, g.protocolType)
 }

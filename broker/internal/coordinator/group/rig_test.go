@@ -22,6 +22,7 @@ type rig struct {
 	*shardtest.Host
 	t          *testing.T
 	c          *Coordinator
+	image      *coord.Image
 	orders     Topic
 	rebalances []wire.GroupRebalance
 	expired    []string
@@ -33,9 +34,9 @@ type rig struct {
 }
 
 func newRig(t *testing.T, partitions int) *rig {
-	r := &rig{Host: shardtest.New(1), t: t, orders: Topic{"orders", ordersID, partitions}}
+	r := &rig{Host: shardtest.New(1), t: t, image: new(coord.Image), orders: Topic{"orders", ordersID, partitions}}
 	r.c = New(Config{Shard: r.Config(), Cluster: r, Retention: 2 * time.Minute,
-		Image: func() *coord.Image { return new(coord.Image) },
+		Image: func() *coord.Image { return r.image },
 		Follow: func() Poll {
 			return func(done func(changes.Topics)) {
 				if r.orders.ID != ordersID {

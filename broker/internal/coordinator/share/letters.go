@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/mem"
@@ -24,13 +25,21 @@ const (
 
 // A mover writes a group's dead letters, one transaction at a time.
 type mover struct {
-	producer  wire.TxnProducer // with ID 0 before InitTxn, and after any failure
+	consumer  *admission.Caller // whom the letters count for; nil until a member comes
+	producer  wire.TxnProducer  // with ID 0 before InitTxn, and after any failure
 	prepared  map[wire.TopicID]bool
 	move      *move
 	notBefore time.Duration
 	first     int // the partition at which the next move begins
 	halvings  int // of moveBytes, after letters did not fit one batch
 	trouble   trouble
+}
+
+// noteConsumer keeps the first user, but prefers any other to a superuser.
+func (mo *mover) noteConsumer(who *admission.Caller) {
+	if who != nil && who.Principal != "" && (mo.consumer == nil || mo.consumer.Superuser && !who.Superuser) {
+		mo.consumer, mo.prepared, mo.notBefore = who, nil, 0
+	}
 }
 
 // A move is one transaction. All of its letters have the same source topic.
@@ -162,12 +171,13 @@ func (m *machine) prepareTopics(mv *move, done func(error)) {
 		done(nil)
 		return
 	}
-	m.Prepare(m.group, mv.topic, func(err error) {
+	consumer := m.mover.consumer
+	m.Prepare(consumer, m.group, mv.topic, func(err error) {
 		m.post(func() {
 			if m.mover.prepared == nil {
 				m.mover.prepared = map[wire.TopicID]bool{}
 			}
-			m.mover.prepared[mv.source] = err == nil
+			m.mover.prepared[mv.source] = err == nil && consumer == m.mover.consumer
 			done(err)
 		})
 	})

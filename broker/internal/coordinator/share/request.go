@@ -28,10 +28,12 @@ type Request struct {
 	Group, Member string
 	Epoch         int32 // of the session
 	Add, Forget   []wire.PartitionID
-	Acks          []Acks // at most one per partition
+	Acks          []Acks // applied in turn
 
 	MaxRecords, MaxBytes int // 0 records: it does not fetch
 	MaxWait              time.Duration
+	Concurrent           bool // the member acknowledges while this fetch waits
+	Reclaim              bool // it takes only the locks of the member's earlier sessions
 }
 
 // Acks are applied all together or not at all. They ascend and do not overlap.
@@ -46,6 +48,7 @@ type Response struct {
 	Lock       time.Duration
 	AckErrors  []error // parallel to Request.Acks. Unless it is a refusal, the acknowledgements may count.
 	Deliveries []Delivery
+	Reclaimed  []wire.PartitionID // with Reclaim: where no such lock is left
 }
 
 // A Delivery is the records or the error of one partition.
@@ -110,6 +113,7 @@ func (m *machine) accept(req *Request, done func(*Response, error)) {
 		return
 	}
 	r.session, r.Session = s, s.holder
+	m.mover.noteConsumer(req.Caller)
 	for i, acks := range req.Acks {
 		r.AckErrors = append(r.AckErrors, m.acknowledge(r, i, acks))
 	}
@@ -209,7 +213,7 @@ func (m *machine) nextAckCheck(s *session) time.Duration {
 // blocksAck reports whether records wait for an acknowledgement of r's member. Clients that fetch
 // ahead send none while a fetch is in flight.
 func (m *machine) blocksAck(r *request) bool {
-	if !m.due(r.checkAt) {
+	if r.Concurrent || !m.due(r.checkAt) {
 		return false
 	}
 	r.checkAt = queue.Never
@@ -257,7 +261,7 @@ func (m *machine) addErrors(r *request) {
 // take fills a fetch from the session's partitions, each of which is first in turn.
 func (m *machine) take(r *request) {
 	s := r.session
-	t := queue.Taker{Holder: s.holder, Records: s.pace.limit(r.MaxRecords, m.leaders), Bytes: r.MaxBytes}
+	t := queue.Taker{Holder: s.holder, Records: s.pace.limit(r.MaxRecords, m.leaders), Bytes: r.MaxBytes, Reclaim: r.Reclaim}
 	r.tried = true
 	for n := 0; n < len(s.entries) && t.Records > 0; n++ {
 		e := s.entries[(s.first+n)%len(s.entries)]
@@ -314,6 +318,9 @@ func (m *machine) takeFrom(r *request, e *entry, t *queue.Taker) {
 			}
 			return
 		}
+	}
+	if r.Reclaim { // it has not looked for other records
+		return
 	}
 	if p.dry = !served && len(e.labels) == 0; !p.streams[source].q.Full() {
 		p.fullFrom = 0
@@ -380,6 +387,9 @@ func (m *machine) respond(r *request) {
 		m.deliver(r, d)
 		return false
 	})
+	if r.Reclaim {
+		r.Reclaimed = r.session.reclaimed()
+	}
 	if r.session.fetch == r {
 		r.session.fetch = nil
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
@@ -45,8 +46,8 @@ type Config struct {
 	Find func(kind wire.CoordinatorKind, key string, done func(wire.NodeID, int32, error))
 	// Abort aborts a producer's open transaction, if it has one.
 	Abort func(wire.ProducerID)
-	// Prepare gives a group its dead-letter topic and the retry topic for a source.
-	Prepare func(group, source string, done func(error))
+	// Prepare gives a group its dead-letter topic and the retry topic for a source. consumer may be nil.
+	Prepare func(consumer *admission.Caller, group, source string, done func(error))
 }
 
 // A Service is a broker's part in share groups. Its methods are safe for concurrent use, do

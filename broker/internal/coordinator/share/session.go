@@ -54,6 +54,16 @@ type entry struct {
 	labels map[wire.Offset]wire.Offset
 }
 
+// reclaimed returns the partitions that are known to have no lock of the member's earlier sessions.
+func (s *session) reclaimed() (ids []wire.PartitionID) {
+	for _, e := range s.entries {
+		if p := e.partition; p != nil && p.loaded() && e.settled == p.streams {
+			ids = append(ids, e.id)
+		}
+	}
+	return ids
+}
+
 func (m *machine) sortedSessions() []*session {
 	return slices.SortedFunc(maps.Values(m.sessions), func(a, b *session) int { return cmp.Compare(a.holder.Member, b.holder.Member) })
 }

@@ -18,6 +18,9 @@ var connectionHandlers = map[wire.API]func(*Server, *wire.Call){
 	wire.APIProduce:         (*Server).produce,
 	wire.APIFetch:           (*Server).fetch,
 	wire.APIListOffsets:     (*Server).listOffsets,
+
+	brokerapi.APIQueueFetch: (*Server).queueFetch,
+	brokerapi.APIQueueAck:   (*Server).queueAck,
 }
 
 // serveOperation serves all other requests of clients.

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -100,7 +101,7 @@ func trafficOf(api wire.API) admission.Traffic {
 	switch api {
 	case wire.APIProduce, wire.APISchedule:
 		return admission.Writes
-	case wire.APIFetch:
+	case wire.APIFetch, brokerapi.APIQueueFetch:
 		return admission.Reads
 	}
 	return admission.Control

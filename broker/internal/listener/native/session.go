@@ -17,6 +17,7 @@ type session struct {
 	caller  atomic.Pointer[admission.Caller] // of the latest request
 	stream  dataplane.Stream                 // keeps its produce requests in order
 	fetches *dataplane.Session               // used only by the reader
+	queue   *queueSession                    // likewise
 
 	listings  atomic.Pointer[listings]
 	referrals dataplane.Referrals
@@ -29,6 +30,7 @@ func newSession(tenant any) any { return &session{tenant: tenant.(string)} }
 func closeSession(v any) {
 	conn := v.(*session)
 	conn.fetches.Close()
+	conn.queue.close()
 	conn.login.Close()
 }
 

@@ -71,7 +71,7 @@ func (s *Service) delayTarget(t *coord.Topic) *coord.Topic {
 	return s.node.Image().AnyTopic(t.Config.DelayTarget)
 }
 
-// Admit implements dataplane.Tenants. The brokers' own writes are never refused, so a delay topic
+// Admit implements dataplane.Tenants. Releases of delayed records are never refused, so a delay topic
 // takes only what the tenant of its target has space for.
 func (s *Service) Admit(t *coord.Topic, b wire.Batch, scheduled, retries bool) error {
 	d, target := s.directory.Load(), s.delayTarget(t)

@@ -73,6 +73,9 @@ func (x *Index) NextForBroker(group, source string, enforced bool) (coord.Comman
 	}
 	switch hasRetries := image.Topic(retries) != nil; {
 	case hasRetries && image.Topic(deadLetters) != nil:
+		if retry := image.Topic(retries); len(retry.States) < len(from.States) {
+			return coord.AddPartitions{ID: retry.ID, Total: int32(len(from.States))}, nil
+		}
 		return nil, nil
 	case enforced:
 		return nil, wire.Errorf(wire.CodeOf(err), "%v; create the topics %s and %s", err, deadLetters, retries)

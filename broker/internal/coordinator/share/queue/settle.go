@@ -15,6 +15,7 @@ const (
 	Release
 	Reject
 	Renew
+	GiveBack // not in Kafka: the delivery does not count
 )
 
 // An Ack settles the records from First to Last, inclusive, with one type for all or one for each.
@@ -81,6 +82,8 @@ func (q *Queue) settle(r *record, ackType int8, now time.Duration) {
 	case Reject:
 		q.Counts.Rejected++
 		q.kill(r, state.Rejected)
+	case GiveBack:
+		r.kind, r.until, r.deliveries = state.Available, now, r.deliveries-1
 	case Renew:
 		q.Counts.Renewed++
 		r.stalled = true

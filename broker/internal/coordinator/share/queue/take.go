@@ -12,8 +12,9 @@ import (
 // A Taker is one fetch, which may take from several queues.
 type Taker struct {
 	Holder         state.Holder
-	Records, Bytes int // that it still takes; its first record may have any size
-	Taken          int // records
+	Records, Bytes int  // that it still takes; its first record may have any size
+	Taken          int  // records
+	Reclaim        bool // it takes only inherited locks
 	// Refuses, if set, keeps a record from being taken.
 	Refuses func(Pick) bool
 
@@ -26,6 +27,9 @@ type Taker struct {
 func (q *Queue) Take(t *Taker, now time.Duration) []Pick {
 	q.readKeys()
 	q.wake(now)
+	if t.Reclaim {
+		return q.takeTracked(t)
+	}
 	var picks []Pick
 	if !q.retried {
 		picks = q.takePersistent(t)
@@ -137,7 +141,7 @@ func (q *Queue) takeTracked(t *Taker) (picks []Pick) {
 		inherited := r.kind == state.Locked && r.holder.Member == t.Holder.Member && r.holder != t.Holder &&
 			r.until != Never && (!q.exhausted(r) || r.restored)
 		t.Inherits = t.Inherits || inherited
-		if r.blocked || r.kind != state.Available && !inherited || r.persistent() {
+		if r.blocked || (r.kind != state.Available || t.Reclaim) && !inherited || r.persistent() {
 			continue
 		}
 		if p, gone := q.locate(r, ToDeliver); gone && !inherited {

@@ -1,0 +1,23 @@
+package group
+
+// isQueue reports whether g is a share group, or its settings reserve it for one.
+func isQueue(g *group) bool {
+	return g.isShare() || g.protocolType == "" && g.shard.hasShareSettings(g.name)
+}
+
+func (s *machine) hasShareSettings(name string) bool {
+	return len(SettingsOf(s.config.Image(), name).share) > 0
+}
+
+// IsQueue reports whether a group is a share group, or has share settings and has never had members.
+// No consumer can join such a group.
+func (c *Coordinator) IsQueue(name string, done func(bool, error)) {
+	c.inShard(name, failure(done), func(s *machine) error {
+		if g := s.groups[name]; g != nil {
+			done(isQueue(g), nil)
+		} else {
+			done(s.hasShareSettings(name), nil)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,24 @@
+package cli
+
+import "testing"
+
+func TestConsumeAQueue(t *testing.T) {
+	s := newShell(t)
+	s.run("topic create t", "")
+	s.run("produce t", "a\nb\nc\nd\n")
+	s.run("group alter q -c share.auto.offset.reset=earliest -c share.delivery.count.limit=1", "")
+	s.fails("consume t -g q --from end", "", exitUsage, "share.auto.offset.reset")
+	s.fails("consume t -g q --offset end", "", exitUsage, "share.auto.offset.reset")
+	s.fails("consume t -g q --exec true --retries 1s", "", exitUsage, "share.backoff.ms")
+	s.fails("consume t -g q --key k", "", exitUsage, "count as done")
+	s.fails("consume t -g q --read-committed", "", exitUsage, "share.isolation.level")
+
+	s.prints("consume t -g q -n 1 -o jsonl", "", s.run("consume t -n 1 -o jsonl", ""))
+	s.run("consume t -g q -n 1 --exec 'echo unpaid >&2; exit 3'", "")
+	s.prints("consume t -g q --until-end -f %v", "", "cd")
+	s.prints("consume t -g q --until-end --exec cat", "", "")
+	s.outputHas("dlq peek q", "exit status 3: unpaid")
+
+	s.run("group alter latest -c share.order=key", "")
+	s.prints("consume t -g latest --until-end", "", "")
+}

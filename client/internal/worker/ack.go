@@ -1,0 +1,78 @@
+package worker
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire"
+)
+
+// maybeAcknowledge sends what is due, or closes a session that is no longer needed. While a session holds
+// locks it is never silent for long, which keeps its connection open and reveals a failover.
+func (w *worker) maybeAcknowledge(s *session) {
+	switch {
+	case !s.ack.ready(w.now):
+	case len(s.due) > 0, len(s.held) > 0 && w.now.Sub(s.ack.sent) > s.keepAlive && w.now.Sub(s.fetch.sent) > s.keepAlive:
+		w.acknowledge(s)
+	case w.needs(s) || s.fetch.busy:
+	case s.conn == nil:
+		w.endSession(s)
+	default:
+		s.closing = true
+		req := &brokerapi.QueueAckRequest{Session: s.number, Close: true}
+		w.send(s, &s.ack, req, new(brokerapi.QueueAckResponse), func() { w.endSession(s) })
+	}
+}
+
+func (w *worker) acknowledge(s *session) {
+	jobs := slices.Collect(maps.Keys(s.due))
+	jobs = jobs[:min(len(jobs), brokerapi.MaxQueueRecords)]
+	slices.SortFunc(jobs, func(a, b *job) int {
+		return cmp.Or(cmp.Compare(a.ID.Topic, b.ID.Topic), cmp.Compare(a.ID.Partition, b.ID.Partition), cmp.Compare(a.Offset, b.Offset))
+	})
+	req, resp := &brokerapi.QueueAckRequest{Session: s.number}, new(brokerapi.QueueAckResponse)
+	for i, j := range jobs {
+		if i == 0 || j.ID != jobs[i-1].ID || j.alone || jobs[i-1].alone {
+			req.Sets = append(req.Sets, brokerapi.QueueAckSet{ID: j.ID})
+		}
+		set := &req.Sets[len(req.Sets)-1]
+		set.Acks = append(set.Acks, brokerapi.QueueAck{Offset: j.Offset, Type: cmp.Or(j.outcome, brokerapi.AckRenew), Reason: j.reason})
+		j.sent = j.outcome != 0
+	}
+	w.send(s, &s.ack, req, resp, func() {
+		if len(resp.Results) != len(req.Sets) {
+			w.requestFailed(s, &s.ack, wire.ErrCorrupt)
+			return
+		}
+		for i, set := range req.Sets {
+			for _, j := range jobs[:len(set.Acks)] {
+				if s.held[j] {
+					w.acknowledged(j, resp.Results[i].Code, resp.LockMillis)
+				}
+			}
+			jobs = jobs[len(set.Acks):]
+		}
+	})
+}
+
+func (w *worker) acknowledged(j *job, code wire.Code, lockMillis uint32) {
+	switch s := j.session; {
+	case code == wire.CodeOK && j.sent:
+		w.drop(j)
+	case code == wire.CodeOK:
+		j.lock(s.ack.sent, lockMillis)
+		if j.outcome == 0 {
+			delete(s.due, j)
+		}
+	case code == wire.CodeConflict && !j.alone: // the cause may be another record of its set
+		j.alone = true
+	case code == wire.CodeConflict: // the lock has ended, or the leader is loading it again
+		j.orphan(s)
+	case w.partitionFailed(s, j.ID, code):
+		w.abandon(j)
+	default:
+		s.ack.notBefore = w.now.Add(retryPause)
+	}
+}

@@ -1,0 +1,126 @@
+package worker
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire"
+)
+
+// How long a fetch waits for records.
+const (
+	shortPoll = 10 * time.Millisecond
+	longPoll  = 500 * time.Millisecond // a stopping worker waits for it, to give its records back
+)
+
+// startFetches divides the capacity among the brokers that have records, which take turns. The
+// others get long polls that reserve nothing, so that an empty partition holds up no other.
+func (w *worker) startFetches() {
+	capacity := w.capacity()
+	free, productive := capacity, 0
+	var ready []*session
+	for _, s := range w.sessions {
+		if !s.dry {
+			productive++
+		}
+		switch {
+		case s.fetch.busy && !s.fetch.overdue(w.now):
+			free -= s.reserved
+		case s.closing || !s.fetch.ready(w.now):
+		case len(s.orphans) > 0 && !w.now.Before(s.reclaimAt):
+			w.reclaim(s)
+		case capacity > 0 && len(w.assigned[s.node]) > 0:
+			ready = append(ready, s)
+		}
+	}
+	slices.SortFunc(ready, func(a, b *session) int { return cmp.Compare(a.turn, b.turn) })
+	for _, s := range ready {
+		switch {
+		case s.dry:
+			s.reserved = 0
+			w.fetch(s, capacity, longPoll)
+		case free > 0:
+			s.reserved = min(free, (capacity+productive-1)/productive)
+			free -= s.reserved
+			w.fetch(s, s.reserved, shortPoll)
+		}
+	}
+}
+
+func (w *worker) fetch(s *session, records int, wait time.Duration) {
+	w.lastFetch++
+	s.turn = w.lastFetch
+	req, resp := w.newFetch(s, w.assigned[s.node], records, wait), new(brokerapi.QueueFetchResponse)
+	w.send(s, &s.fetch, req, resp, func() {
+		s.dry = w.fetched(s, req, resp) == 0
+	})
+}
+
+// reclaim asks for the locks of the orphans, also in partitions that are no longer assigned.
+func (w *worker) reclaim(s *session) {
+	orphans, partitions := slices.Collect(maps.Keys(s.orphans)), slices.Clone(w.assigned[s.node])
+	for _, j := range orphans {
+		partitions = append(partitions, j.ID)
+	}
+	req, resp := w.newFetch(s, partitions, brokerapi.MaxQueueRecords, retryPause), new(brokerapi.QueueFetchResponse)
+	req.Reclaim, s.reserved = true, 0
+	w.send(s, &s.fetch, req, resp, func() {
+		if w.fetched(s, req, resp) == 0 {
+			s.reclaimAt = w.now.Add(retryPause)
+		}
+		for _, j := range orphans {
+			if s.orphans[j] && slices.Contains(resp.Reclaimed, j.ID) {
+				w.drop(j)
+			}
+		}
+	})
+}
+
+// newFetch returns a request that makes partitions those of the session.
+func (w *worker) newFetch(s *session, partitions []wire.PartitionID, records int, wait time.Duration) *brokerapi.QueueFetchRequest {
+	req := &brokerapi.QueueFetchRequest{Group: w.Group, Member: w.Member, Session: s.number,
+		MaxRecords: uint32(records), MaxWaitMillis: uint32(wait.Milliseconds())}
+	wanted := make(map[wire.PartitionID]bool, len(partitions))
+	for _, id := range partitions {
+		if !s.partitions[id] && !wanted[id] {
+			req.Add = append(req.Add, id)
+			s.partitions[id] = false
+		}
+		wanted[id] = true
+	}
+	for id := range s.partitions {
+		if !wanted[id] {
+			req.Forget = append(req.Forget, id)
+			s.partitions[id] = false
+		}
+	}
+	return req
+}
+
+func (w *worker) fetched(s *session, req *brokerapi.QueueFetchRequest, resp *brokerapi.QueueFetchResponse) (records int) {
+	for _, id := range req.Add {
+		s.partitions[id] = true
+	}
+	for _, id := range req.Forget {
+		delete(s.partitions, id)
+	}
+	s.keepAlive = max(min(time.Duration(resp.IdleMillis)*time.Millisecond/3, time.Second), tickInterval)
+	for _, p := range resp.Partitions {
+		if p.Code != wire.CodeOK {
+			s.partitions[p.ID] = false
+			w.partitionFailed(s, p.ID, p.Code)
+		}
+		t, exists := w.view.Topics[p.ID.Topic]
+		if !exists {
+			continue
+		}
+		for _, r := range p.Records {
+			w.receive(s, Record{r, t.Name, p.ID, p.Redriven}, resp.LockMillis)
+		}
+		records += len(p.Records)
+	}
+	return records
+}

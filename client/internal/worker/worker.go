@@ -1,0 +1,210 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire"
+)
+
+// tickInterval is the precision of the worker's deadlines.
+const tickInterval = 50 * time.Millisecond
+
+// A Record is a locked record with its partition.
+type Record struct {
+	brokerapi.QueueRecord
+	Topic    string
+	ID       wire.PartitionID
+	Redriven bool
+}
+
+// A Host connects a worker to its client and its handler.
+type Host interface {
+	// Connect returns the worker's own connection to a broker.
+	Connect(ctx context.Context, node wire.NodeID) (*wire.Conn, error)
+	// Suspect asks for a new View. It does not block.
+	Suspect()
+	// Trouble reports why the worker is held up, or nil.
+	Trouble(error)
+	// Handle processes a record and then calls done, however the handler ends.
+	Handle(ctx context.Context, r *Record, done func(error))
+	// Failed reports a failed attempt, and returns how to acknowledge it.
+	Failed(r *Record, rules brokerapi.QueueRules, err error) (ackType uint8, reason string)
+}
+
+// A View is what a member knows of its queue. It is immutable.
+type View struct {
+	Rules    brokerapi.QueueRules
+	Assigned []wire.PartitionID
+	Topics   map[wire.TopicID]Topic
+}
+
+// A Topic is one that the member subscribes to.
+type Topic struct {
+	Name    string
+	Leaders []wire.NodeID // by partition
+}
+
+func (v *View) leader(id wire.PartitionID) wire.NodeID {
+	if leaders := v.Topics[id.Topic].Leaders; 0 <= id.Partition && int(id.Partition) < len(leaders) {
+		return leaders[id.Partition]
+	}
+	return wire.NoNode
+}
+
+// Config describes a worker.
+type Config struct {
+	Host           Host
+	Group, Member  string
+	Workers        int
+	Timeout        time.Duration // of an attempt; its lock is not renewed beyond that
+	RequestTimeout time.Duration
+
+	Views <-chan View
+	Drain <-chan struct{} // closed to end the worker without cancelling its handlers
+}
+
+type worker struct {
+	Config
+	ctx      context.Context // of the handlers
+	fail     context.CancelCauseFunc
+	requests context.Context // outlasts ctx, for the last acknowledgements
+	tasks    sync.WaitGroup
+	events   chan func()
+
+	now      time.Time
+	view     View
+	assigned map[wire.NodeID][]wire.PartitionID
+	draining bool
+
+	sessions    map[wire.NodeID]*session
+	lastSession uint64
+	lastFetch   uint64
+
+	jobs           map[position]*job // whose locks it may hold
+	waiting        []*job            // to start, in order of arrival
+	running        map[position]*job // also those that have lost their locks
+	runningKeys    map[recordKey]int
+	pace           time.Duration // moving average of the attempts
+	unacknowledged int           // outcomes that were given up during the stop
+}
+
+// Run works until ctx ends, c.Drain is closed, or a broker refuses it for good. It returns the
+// cause, or nil after a drain, once the handlers have returned and their outcomes are acknowledged.
+func Run(ctx context.Context, c Config) error {
+	w := &worker{Config: c, events: make(chan func(), 64), pace: maxBuffered, sessions: map[wire.NodeID]*session{},
+		jobs: map[position]*job{}, running: map[position]*job{}, runningKeys: map[recordKey]int{}}
+	w.ctx, w.fail = context.WithCancelCause(ctx)
+	defer w.fail(nil)
+	requests, abandon := context.WithCancel(context.WithoutCancel(ctx))
+	w.requests = requests
+	w.loop()
+	abandon()
+	w.tasks.Wait()
+	w.Host.Trouble(nil)
+	for _, j := range w.jobs {
+		w.abandon(j)
+	}
+	if w.unacknowledged > 0 && wire.CodeOf(context.Cause(w.ctx)) != wire.CodeDenied {
+		return fmt.Errorf("%w: %d handled records were not acknowledged, and may be delivered again", wire.CodeTimeout, w.unacknowledged)
+	}
+	return context.Cause(w.ctx)
+}
+
+func (w *worker) loop() {
+	ticker := time.NewTicker(tickInterval)
+	defer ticker.Stop()
+	stop, drain := w.ctx.Done(), w.Drain
+	lastWork := time.Now()
+	for {
+		event := func() {}
+		select {
+		case event = <-w.events:
+		case w.view = <-w.Views:
+			event = w.route
+		case <-ticker.C:
+			event = w.tick
+		case <-stop:
+			stop = nil
+		case <-drain:
+			drain, w.draining = nil, true
+		}
+		w.now = time.Now()
+		if !w.stopping() || len(w.running) > 0 {
+			lastWork = w.now
+		}
+		event()
+		w.startJobs()
+		for _, s := range w.sessions {
+			w.maybeAcknowledge(s)
+		}
+		w.startFetches()
+		if w.stopping() && len(w.running) == 0 && w.settled(w.now.Sub(lastWork)) {
+			return
+		}
+	}
+}
+
+func (w *worker) stopping() bool { return w.draining || w.ctx.Err() != nil }
+
+// settled reports whether a stopping worker has waited long enough for the brokers.
+func (w *worker) settled(waited time.Duration) bool {
+	const maxWait = 10 * time.Second
+	if len(w.jobs) > 0 {
+		return waited > min(w.RequestTimeout, maxWait)
+	}
+	return len(w.sessions) == 0 || waited > overdueAfter
+}
+
+// post runs f on the worker's goroutine, unless that has ended.
+func (w *worker) post(f func()) {
+	select {
+	case w.events <- f:
+	case <-w.requests.Done():
+	}
+}
+
+// route follows a new view.
+func (w *worker) route() {
+	w.assigned = map[wire.NodeID][]wire.PartitionID{}
+	for _, id := range w.view.Assigned {
+		node := w.view.leader(id)
+		w.assigned[node] = append(w.assigned[node], id)
+		if !w.stopping() {
+			w.sessionOn(node)
+		}
+	}
+	for _, j := range w.jobs {
+		if node := w.view.leader(j.ID); node != wire.NoNode && node != j.session.node {
+			j.orphan(w.sessionOn(node))
+		}
+	}
+}
+
+var errNoLeader = wire.Errorf(wire.CodeOffline, "a partition of the queue has no leader")
+
+func (w *worker) tick() {
+	for _, j := range w.jobs {
+		w.checkLock(j)
+	}
+	var trouble error
+	if len(w.assigned[wire.NoNode]) > 0 {
+		trouble = errNoLeader
+	}
+	for _, s := range w.sessions {
+		switch {
+		case !w.needs(s), len(s.held)+len(s.orphans) == 0 && w.capacity() <= 0: // no request would clear its error
+		case s.err != nil:
+			trouble = s.err
+		case s.fetch.overdue(w.now) || s.ack.overdue(w.now):
+			trouble = wire.Errorf(wire.CodeTimeout, "broker %d does not respond", s.node)
+		}
+	}
+	w.Host.Trouble(trouble)
+	if trouble != nil && wire.CodeOf(trouble) != wire.CodeQuota {
+		w.Host.Suspect()
+	}
+}

@@ -1,0 +1,162 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/client/internal/worker"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire"
+)
+
+// IsQueue reports whether a group is a queue: a share group, or one with share settings that has
+// never had members. Client.Handle works on a queue, but a GroupConsumer cannot join it.
+// IsQueue needs the right to read the group, and waits for its coordinator until ctx ends.
+// It is false on brokers that offer queues only to Kafka's clients.
+func (o Operator) IsQueue(ctx context.Context, group string) (bool, error) {
+	d, err := describeQueue(ctx, o.c, group)
+	return d.IsQueue, err
+}
+
+func describeQueue(ctx context.Context, c *Client, group string) (d brokerapi.DescribeQueueResponse, err error) {
+	if err := wire.CheckGroupName(group); err != nil {
+		return d, err
+	}
+	err = c.coordinators.ask(ctx, wire.GroupCoordinator, group, &brokerapi.DescribeQueueRequest{Group: group}, &d)
+	if code := wire.CodeOf(err); code == wire.CodeUnsupported || code == wire.CodeUnsupportedVersion {
+		return d, nil
+	}
+	return d, err
+}
+
+// checkForQueue refuses the options that a queue would ignore. It needs them without their defaults.
+func (o *HandlerOptions) checkForQueue(rules brokerapi.QueueRules) error {
+	var why string
+	switch {
+	case o.Retry.Mode != RetryInPlace || len(o.Retry.Delays) > 0:
+		why = "set its share.backoff.ms, share.delivery.count.limit and share.order instead of Retry"
+	case o.Range.From != Start() || o.RangeOf != nil:
+		why = "set its share.auto.offset.reset instead of Range.From or RangeOf"
+	case !o.Range.endless() && o.Range.To != End():
+		why = "Range.To can only be End"
+	case o.SessionTimeout != 0:
+		why = "set its share.record.lock.duration.ms instead of SessionTimeout"
+	case o.Consumer.ReadCommitted && !rules.ReadCommitted:
+		why = "set its share.isolation.level=read_committed to skip aborted transactions"
+	case o.Consumer != ConsumerOptions{ReadCommitted: o.Consumer.ReadCommitted}:
+		why = "of the Consumer options only ReadCommitted applies"
+	case o.Strategy != 0 || o.Instance != "" || o.UnorderedGrowth || o.CommitInterval != 0:
+		why = "Strategy, Instance, UnorderedGrowth and CommitInterval do not apply"
+	case o.OnAssigned != nil || o.OnRevoked != nil || o.OnLost != nil || o.OnReset != nil:
+		why = "its workers own no partitions, so OnAssigned, OnRevoked, OnLost and OnReset do not apply"
+	default:
+		return nil
+	}
+	return wire.Errorf(wire.CodeInvalidRequest, "group %q is a queue: %s", o.Group, why)
+}
+
+// A queueHost is one call of Handle on a queue. It implements worker.Host.
+type queueHost struct {
+	c       *Client
+	o       HandlerOptions
+	handler Handler
+	conns   *conns // to the leaders
+	member  *queueMember
+	stop    context.CancelCauseFunc
+	cause   error // see Trouble
+}
+
+func handleQueue(ctx context.Context, c *Client, o HandlerOptions, rules brokerapi.QueueRules, h Handler) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	o.Timeout = cmp.Or(o.Timeout, o.ProcessTimeout)
+	m := newQueueMember(c, o.GroupOptions)
+	host := &queueHost{c: c, o: o, handler: h, conns: newConns(c), member: m, stop: stop}
+	if err := c.adopt(host); err != nil {
+		return err
+	}
+	defer c.disown(host)
+	defer host.Close()
+
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	membership, leave := context.WithCancel(c.ctx) // it outlasts ctx, since the last acknowledgements may need new leaders
+	defer leave()
+	loops.Go(func() { stop(fmt.Errorf("queue %q: %w", o.Group, m.run(membership))) })
+	loops.Go(func() { stop(fmt.Errorf("queue %q: %w", o.Group, m.followLeaders(membership))) })
+	drain := make(chan struct{})
+	if !o.Range.endless() {
+		loops.Go(func() {
+			if err := m.awaitEnd(membership, rules); err != nil {
+				stop(err)
+			}
+			close(drain)
+		})
+	}
+	return worker.Run(ctx, worker.Config{Host: host, Group: o.Group, Member: m.id, Workers: o.Workers,
+		Timeout: o.Timeout, RequestTimeout: c.o.RequestTimeout, Views: m.views, Drain: drain})
+}
+
+func (h *queueHost) Close() error {
+	h.stop(ErrClosed)
+	h.conns.close()
+	return nil
+}
+
+func (h *queueHost) Connect(ctx context.Context, node wire.NodeID) (*wire.Conn, error) {
+	addr, ok := h.c.meta.addr(node)
+	if !ok {
+		return nil, wire.Errorf(wire.CodeNotLeader, "the broker is fenced")
+	}
+	conn, err := h.conns.get(ctx, addr)
+	if errors.Is(err, ErrClosed) {
+		err = retry.Final(err)
+	}
+	return conn, err
+}
+
+func (h *queueHost) Suspect() { h.member.suspect() }
+
+func (h *queueHost) Trouble(err error) { h.c.causes.set(&h.cause, err) }
+
+func (h *queueHost) Handle(ctx context.Context, r *worker.Record, done func(error)) {
+	if r.Omitted {
+		done(wire.Errorf(wire.CodeTooLarge, "the uncompressed record exceeds %s", wire.FormatSize(wire.MaxBatchBytes)))
+		return
+	}
+	h.handler.attempt(ctx, queueDelivery(r), h.o.Timeout, done)
+}
+
+func (h *queueHost) Failed(r *worker.Record, rules brokerapi.QueueRules, err error) (ackType uint8, reason string) {
+	_, permanent := errors.AsType[permanentError](err)
+	if h.o.OnFailure != nil {
+		f := Failure{Delivery: queueDelivery(r), Err: err}
+		f.DeadLetter = permanent || rules.MaxDeliveries > 0 && r.Deliveries >= rules.MaxDeliveries
+		if n := min(f.Attempt, len(rules.BackoffMillis)); n > 0 && !f.DeadLetter {
+			f.RetryAfter = time.Duration(rules.BackoffMillis[n-1]) * time.Millisecond
+		}
+		h.o.OnFailure(f)
+	}
+	if permanent {
+		return brokerapi.AckReject, reasonOf(err)
+	}
+	return brokerapi.AckRelease, reasonOf(err)
+}
+
+func queueDelivery(r *worker.Record) Delivery {
+	d := Delivery{Time: r.Time, Key: r.Key.Get(), Value: r.Value.Get()}
+	for _, h := range r.Headers {
+		d.Headers = append(d.Headers, wire.Header{Key: h.Key.Get(), Value: h.Value.Get()})
+	}
+	if r.Redriven {
+		e, _ := openEnvelope(d)
+		d = e.Delivery
+	}
+	d.Topic, d.Partition, d.Offset, d.Attempt = r.Topic, r.ID.Partition, r.Offset, int(r.Deliveries)
+	return d
+}
