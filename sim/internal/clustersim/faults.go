@@ -14,8 +14,8 @@ import (
 type injector struct {
 	c *cluster
 	// wrongClock is the one machine whose wall clock may be wrong, or nil.
-	greatestSkew int64 // of wrongClock so far, in either direction
 	wrongClock   *node
+	greatestSkew int64 // of wrongClock so far, in either direction
 	// damaged is the broker that has lost data and is not yet back in every ISR.
 	damaged *node
 	// rotten is the broker with a corrupted segment. Nothing tells when it has
