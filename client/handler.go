@@ -154,14 +154,15 @@ func (c *Client) Handle(ctx context.Context, o HandlerOptions, h Handler) error 
 	if !errors.Is(refusal, wire.CodeInconsistentProtocol) {
 		return refusal
 	}
-	queue, err := describeQueue(ctx, c, o.Group) // only now, so that consumer groups never depend on it
+	queue, err := c.Operator().describeQueue(ctx, o.Group) // only now, so that consumer groups never depend on it
 	if !queue.IsQueue {
 		return cmp.Or(err, refusal)
 	}
 	if err := given.checkForQueue(queue.Rules); err != nil {
 		return err
 	}
-	return handleQueue(ctx, c, o, queue.Rules, d.handler)
+	member := &queueMember{c: c, o: o.GroupOptions}
+	return member.work(ctx, o, queue.Rules, d.handler)
 }
 
 // attempt calls the handler and then done, however the handler ends.

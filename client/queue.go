@@ -19,15 +19,15 @@ import (
 // IsQueue needs the right to read the group, and waits for its coordinator until ctx ends.
 // It is false on brokers that offer queues only to Kafka's clients.
 func (o Operator) IsQueue(ctx context.Context, group string) (bool, error) {
-	d, err := describeQueue(ctx, o.c, group)
+	d, err := o.describeQueue(ctx, group)
 	return d.IsQueue, err
 }
 
-func describeQueue(ctx context.Context, c *Client, group string) (d brokerapi.DescribeQueueResponse, err error) {
+func (o Operator) describeQueue(ctx context.Context, group string) (d brokerapi.DescribeQueueResponse, err error) {
 	if err := wire.CheckGroupName(group); err != nil {
 		return d, err
 	}
-	err = c.coordinators.ask(ctx, wire.GroupCoordinator, group, &brokerapi.DescribeQueueRequest{Group: group}, &d)
+	err = o.c.coordinators.ask(ctx, wire.GroupCoordinator, group, &brokerapi.DescribeQueueRequest{Group: group}, &d)
 	if code := wire.CodeOf(err); code == wire.CodeUnsupported || code == wire.CodeUnsupportedVersion {
 		return d, nil
 	}
@@ -71,11 +71,13 @@ type queueHost struct {
 	cause   error // see Trouble
 }
 
-func handleQueue(ctx context.Context, c *Client, o HandlerOptions, rules brokerapi.QueueRules, h Handler) error {
+// work runs h as the member's handler.
+func (m *queueMember) work(ctx context.Context, o HandlerOptions, rules brokerapi.QueueRules, h Handler) error {
+	c := m.c
+	m.id, m.stale, m.views = randomName(), make(chan struct{}, 1), make(chan worker.View)
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	o.Timeout = cmp.Or(o.Timeout, o.ProcessTimeout)
-	m := newQueueMember(c, o.GroupOptions)
 	host := &queueHost{c: c, o: o, handler: h, conns: newConns(c), member: m, stop: stop}
 	if err := c.adopt(host); err != nil {
 		return err

@@ -29,10 +29,6 @@ type queueAssignment struct {
 	rules      brokerapi.QueueRules
 }
 
-func newQueueMember(c *Client, o GroupOptions) *queueMember {
-	return &queueMember{c: c, o: o, id: randomName(), stale: make(chan struct{}, 1), views: make(chan worker.View)}
-}
-
 func (m *queueMember) suspect() {
 	select {
 	case m.stale <- struct{}{}:

@@ -9,9 +9,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/wire"
 )
 
 // Kafka 4.3.1 responds as these tests expect, except where a comment says otherwise.
@@ -300,9 +298,6 @@ func TestShareGroupIsHiddenFromConsumerAPIs(t *testing.T) {
 		}
 		deleted := call[protocol.DeleteGroupsResponse](c, protocol.DeleteGroups, &protocol.DeleteGroupsRequest{Groups: []string{"g"}})
 		c.expect(deleted.Results[0].Code, protocol.OK)
-		c.heartbeat(c.firstHeartbeat("t"), protocol.GroupIDNotFound) // its settings still reserve the name
-		unset := manageapi.AlterGroupRequest{Group: "g", Unset: []string{"share.auto.offset.reset"}}
-		c.expect(cluster.Call(1, manageapi.Request(manageapi.AlterGroup, unset), new(wire.ManageResponse)), nil)
 
 		for range 2 { // absent, and then a consumer group
 			c.expect(c.describeShareGroup().Code, protocol.GroupIDNotFound)

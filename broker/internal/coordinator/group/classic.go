@@ -76,7 +76,7 @@ func newClassicMember(req *kafkagroup.ClassicJoin) (*member, error) {
 // checkClassic requires a protocol in common with all classic members other than self.
 func (g *group) checkClassic(req *kafkagroup.ClassicJoin, self *member) error {
 	mixed := g.isConsumer() && req.ProtocolType == consumerProtocol
-	if isQueue(g) || len(g.members) > 0 && g.protocolType != req.ProtocolType && !mixed {
+	if g.isShare() || len(g.members) > 0 && g.protocolType != req.ProtocolType && !mixed {
 		return g.errProtocolType()
 	}
 	if !slices.ContainsFunc(req.Protocols, func(p kafkagroup.Protocol) bool { return g.allSupport(p.Name, self) }) {

@@ -84,7 +84,7 @@ func (g *group) errProtocolType() error {
 	if g.isShare() {
 		return wire.Errorf(wire.CodeInconsistentProtocol, "group %q is a share group; "+remedy+"delete it and unset its share settings", g.name)
 	}
-	if isQueue(g) {
+	if (shares{g}).isQueue() {
 		return wire.Errorf(wire.CodeInconsistentProtocol, "group %q is a queue; "+remedy+"unset its share settings", g.name)
 	}
 	return wire.Errorf(wire.CodeInconsistentProtocol, "the members of group %q use protocol type %q", g.name, g.protocolType)

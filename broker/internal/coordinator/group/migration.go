@@ -14,7 +14,7 @@ func (g *group) becomeConsumer() error {
 		return nil
 	}
 	members := g.sortedMembers()
-	if isQueue(g) || len(members) > 0 && g.protocolType != consumerProtocol {
+	if g.isShare() || len(members) > 0 && g.protocolType != consumerProtocol {
 		return g.errProtocolType()
 	}
 	for _, m := range members {

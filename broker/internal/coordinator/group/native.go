@@ -58,7 +58,7 @@ func newNativeMember(req *wire.JoinGroupRequest, host string) (*member, error) {
 func (g *group) checkNative(req *wire.JoinGroupRequest) error {
 	active := len(g.members) > 0
 	switch {
-	case active && !g.isNative(), isQueue(g):
+	case active && !g.isNative(), shares{g}.isQueue():
 		return g.errProtocolType()
 	case active && g.protocol != req.Strategy.String():
 		return wire.Errorf(wire.CodeInconsistentProtocol, "group %q uses the %s strategy, not %s; stop its members to change that", g.name, g.protocol, req.Strategy)

@@ -1,7 +1,8 @@
 package group
 
 // isQueue reports whether g is a share group, or its settings reserve it for one.
-func isQueue(g *group) bool {
+func (sh shares) isQueue() bool {
+	g := sh.g
 	return g.isShare() || g.protocolType == "" && g.shard.hasShareSettings(g.name)
 }
 
@@ -10,11 +11,11 @@ func (s *machine) hasShareSettings(name string) bool {
 }
 
 // IsQueue reports whether a group is a share group, or has share settings and has never had members.
-// No consumer can join such a group.
+// No native consumer can join it. Kafka's can until it has had a worker, as in Kafka.
 func (c *Coordinator) IsQueue(name string, done func(bool, error)) {
 	c.inShard(name, failure(done), func(s *machine) error {
 		if g := s.groups[name]; g != nil {
-			done(isQueue(g), nil)
+			done(shares{g}.isQueue(), nil)
 		} else {
 			done(s.hasShareSettings(name), nil)
 		}

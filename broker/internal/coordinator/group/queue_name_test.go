@@ -17,8 +17,6 @@ func TestShareSettingsReserveTheName(t *testing.T) {
 	h.Must(h.Submit(coord.Put{Ops: []coord.Op{op}}))
 	r.image = h.Node.Image()
 
-	r.joinClassic("", "", "range").want(wire.CodeInconsistentProtocol)
-	r.newHeartbeater("b", "").send().want(wire.CodeInconsistentProtocol)
 	equal(t, "a native join", wire.CodeOf(r.join("b").err), wire.CodeInconsistentProtocol)
 	r.newSharer("a").gets(0)
 }
