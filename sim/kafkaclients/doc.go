@@ -6,4 +6,7 @@
 // Maven on the PATH, and are skipped without them. TERALOG_TEST_BINARY names a
 // teralog to use instead of building one, and KAFKA_JARS a directory with
 // Kafka's jars to use instead of downloading them.
+//
+// TestQueues also needs Python with pip, for a recent librdkafka. With -against-kafka
+// it starts Kafka from those jars instead, and logs the same figures.
 package kafkaclients

@@ -58,7 +58,8 @@ func (c *cluster) freeAddresses(n int) (all []string) {
 	return all
 }
 
-func startKafka(t *testing.T, nodes int) *kafka {
+// startKafka takes settings that override kafkaSettings.
+func startKafka(t *testing.T, nodes int, settings ...string) *kafka {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	t.Cleanup(cancel)
 	k := &kafka{cluster: &cluster{T: t, ctx: ctx}}
@@ -69,7 +70,7 @@ func startKafka(t *testing.T, nodes int) *kafka {
 		voters = append(voters, fmt.Sprint(i, "@", addr))
 	}
 	for i := range nodes {
-		file := k.file(kafkaSettings, fmt.Sprint("node.id=", i), "controller.quorum.voters="+strings.Join(voters, ","), "log.dirs="+t.TempDir(),
+		file := k.file(kafkaSettings, strings.Join(settings, "\n"), fmt.Sprint("node.id=", i), "controller.quorum.voters="+strings.Join(voters, ","), "log.dirs="+t.TempDir(),
 			fmt.Sprintf("listeners=PLAINTEXT://%s,SECURED://%s,CONTROLLER://%s", k.seeds[i], k.secured[i], addrs[2*nodes+i]),
 			"ssl.keystore.location="+keystore, "ssl.truststore.location="+k.cert, fmt.Sprint("default.replication.factor=", nodes),
 			fmt.Sprint("offsets.topic.replication.factor=", nodes), fmt.Sprint("transaction.state.log.replication.factor=", nodes))
