@@ -3,10 +3,15 @@ package share
 import (
 	"math"
 	"time"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 )
 
 // minCeiling leaves single records to the shrinking of late deliveries.
 const minCeiling = 4
+
+// minHalved exempts the fetches of members that have chosen a small size for their work.
+const minHalved = 100
 
 // A pace limits a member's fetches to what it finishes within a lock. Clients buffer a
 // whole fetch from each of their brokers, and the locks run meanwhile.
@@ -25,6 +30,21 @@ func (p *pace) limit(asked, leaders int) int {
 		n = min(n, p.ceiling)
 	}
 	return min(max(n, p.perLock/(2*leaders)), asked)
+}
+
+// fetchLimit counts two buffers for each leader if the member fetches while it holds records, as franz-go does.
+func (m *machine) fetchLimit(s *session, asked int) int {
+	whole, half := s.pace.limit(asked, m.leaders), s.pace.limit(asked, 2*max(m.leaders, 1))
+	if half == whole || asked < minHalved || s.pace.records == 0 {
+		return whole
+	}
+	own := func(h state.Holder) bool { return h == s.holder }
+	for _, e := range s.entries {
+		if p := e.partition; p != nil && p.loaded() && p.streams[source].q.Holds(own) {
+			return half
+		}
+	}
+	return whole
 }
 
 // acknowledged takes the part of their lock that records had used.

@@ -1,6 +1,8 @@
 package share
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -34,6 +36,23 @@ func TestPace(t *testing.T) {
 	f(30, 0, time.Microsecond, 500, 0)
 	f(1, 20*time.Second, 0, 500, 0)
 	f(1, 0, 200*time.Millisecond, 100, 2)
+}
+
+func TestFetchAheadIsHalved(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, slices.Repeat([]string{"a=1"}, 300)...)
+	f := func(member string, from, to int) {
+		t.Helper()
+		want := "got"
+		for offset := from; offset < to; offset++ {
+			want += fmt.Sprintf(" %d:1", offset)
+		}
+		r.expect(r.send(member, 100), want)
+	}
+
+	f("m", 0, 100)
+	f("m", 100, 150)
+	f("other", 150, 250)
 }
 
 func TestFetchEndsIfRecordsWaitForItsMember(t *testing.T) {

@@ -261,7 +261,7 @@ func (m *machine) addErrors(r *request) {
 // take fills a fetch from the session's partitions, each of which is first in turn.
 func (m *machine) take(r *request) {
 	s := r.session
-	t := queue.Taker{Holder: s.holder, Records: s.pace.limit(r.MaxRecords, m.leaders), Bytes: r.MaxBytes, Reclaim: r.Reclaim}
+	t := queue.Taker{Holder: s.holder, Records: m.fetchLimit(s, r.MaxRecords), Bytes: r.MaxBytes, Reclaim: r.Reclaim}
 	r.tried = true
 	for n := 0; n < len(s.entries) && t.Records > 0; n++ {
 		e := s.entries[(s.first+n)%len(s.entries)]
