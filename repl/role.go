@@ -171,7 +171,11 @@ func (p *Partition) stepDown(epoch wire.Epoch) {
 // none because of them. Otherwise the replica gives up its role until they are in quarantine.
 func (p *Partition) ensureRewound(a *Assignment) bool {
 	v, to := p.log.view(), a.RewindOffset
-	if last := v.EpochBefore(v.End()); last == wire.NoEpoch || last >= a.RewindEpoch {
+	last := v.EpochBefore(v.End())
+	if last == wire.NoEpoch { // a log without records may remember only a later epoch, but its end is void too
+		last = v.Epoch()
+	}
+	if last == wire.NoEpoch || last >= a.RewindEpoch {
 		return true
 	}
 	incomplete := func() bool { return a.RewindRestart < to && p.log.storage.SupersededFrom(to, a.RewindEpoch) }

@@ -172,3 +172,30 @@ func TestGapsInAPlainLogAreNoCompaction(t *testing.T) {
 	c.rewind(2, 2)
 	c.want("after", c.records(2), "[b=1]")
 }
+
+func TestRewindOfALogThatWasTrimmedToItsEnd(t *testing.T) {
+	c := newCluster(t, Settings{})
+	c.put("a", "1")
+	c.put("b", "1")
+	c.elect(1, 2, 3) // the trim then leaves no epoch that has written
+	c.run(1000)
+	c.trim(2)
+	c.run(15_000)
+	c.elect(1, 2, 3)
+	c.run(1000)
+	c.want("the last epoch with records", c.view(1).Log.EpochBefore(2), wire.NoEpoch)
+	c.rewind(0, 1)
+	for id := wire.NodeID(1); id <= 3; id++ {
+		c.want("the end after the rewind", c.view(id).End, 0)
+	}
+
+	c.setISR(1, 2, 3)
+	c.put("c", "1")
+	c.elect(1, 2, 3)
+	c.run(1000)
+	c.trim(1)
+	c.run(15_000)
+	c.elect(1, 2, 3)
+	c.run(1000)
+	c.want("the end after a later trim", c.view(1).End, 1)
+}
