@@ -11,9 +11,10 @@ import (
 // A parked key gets at most this fraction of the window at a time.
 const refillShare = 32
 
-// isReady reports whether the next record of p could be handed out.
+// isReady reports whether the next record of p could be handed out. It goes by From, as Others does:
+// a key whose search has passed a fence would otherwise wait for itself.
 func (q *Queue) isReady(p *parkedKey) bool {
-	return p.index >= 0 && !p.asleep && !p.lost && q.chains[p.Key] == 0 && !q.growth.holds(p.Key, p.position())
+	return p.index >= 0 && !p.asleep && !p.lost && q.chains[p.Key] == 0 && !q.growth.holds(p.Key, p.From)
 }
 
 // consider queues p, which may be nil, for a refill if it is ready.

@@ -189,3 +189,27 @@ func TestOrderAcrossAddedPartitions(t *testing.T) {
 	added.append("later")
 	added.expect(member(2), 9, "4")
 }
+
+func TestKeyDoesNotWaitForItselfAcrossAFence(t *testing.T) {
+	r := newRig(t, strict)
+	r.eras = []state.Fence{{Era: 1, From: 3}}
+	r.append("a", "a", "")
+	r.append(append(make([]string, 80), "a", "a")...)
+	survey := func() {
+		stored, others := r.stored(), Others{Earlier: map[uint64]state.Era{}}
+		others.Open = others.Add(&stored)
+		r.q.SetOthers(others)
+		r.q.EvictAll()
+	}
+	r.drain(Reject, survey)
+	r.drain(Accept, survey)
+	r.discardBelow(1)
+	var n int
+	for range 3 {
+		survey()
+		n += r.drain(Accept, survey)
+	}
+	if n != 3 {
+		t.Fatalf("%d records followed the letter, want 3", n)
+	}
+}
