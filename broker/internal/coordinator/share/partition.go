@@ -61,7 +61,8 @@ type stream struct {
 	savedTable string // the state.TableOf that the coordinator has
 
 	// Strict order.
-	watched    bool // every letter below letterWatch.next has been noted
+	watched    bool        // every letter below letterWatch.next has been noted
+	reconciled wire.Offset // the progress of its last complete round; -1: none since it is watched
 	settling   settling
 	behind     int           // the partition that held up the scan at the last survey
 	fencedFrom time.Duration // since when the scan has been held up so; 0: it is not

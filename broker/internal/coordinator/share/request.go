@@ -176,7 +176,7 @@ func splitAcks(acks []queue.Ack, labels map[wire.Offset]wire.Offset) (parts [2][
 			if retry, ok := labels[offset]; ok {
 				to, at = redriven, retry
 			}
-			parts[to] = append(parts[to], queue.Ack{First: at, Last: at, Types: []int8{a.TypeAt(offset)}})
+			parts[to] = append(parts[to], queue.Ack{First: at, Last: at, Types: []int8{a.TypeAt(offset)}, Reason: a.Reason})
 			left--
 		}
 	}

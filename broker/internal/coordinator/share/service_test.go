@@ -37,20 +37,22 @@ func newRig(t *testing.T, settings ...string) *rig {
 	r := &rig{Host: nodetest.New(t), t: t, epochs: map[string]int32{}}
 	data := r.NewPlane(admission.Config{})
 	r.s = New(Config{Node: r.Node, Data: data, Work: r.Work, NewID: r.NewID})
-	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{brokerapi.APILoadShares: r.coordinate, brokerapi.APISaveShares: r.coordinate, wire.APIFetch: func(c *wire.Call) {
-		var req wire.FetchRequest
-		r.Must(c.Decode(&req))
-		f := &dataplane.Fetch{Positions: req.Partitions, MaxBytes: int64(req.MaxBytes), Form: dataplane.Bytes}
-		f.Done = func(err error) {
-			r.Must(err)
-			c.Reply(&wire.FetchResponse{Partitions: f.Results})
-			f.Release()
-		}
-		data.Fetch(f)
-	}})
+	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{brokerapi.APILoadShares: r.coordinate, brokerapi.APISaveShares: r.coordinate, wire.APIFetch: r.fetch})
 	r.Must(r.Submit(coord.CreateInternalTopic{ID: coord.GroupsTopic, Partitions: 1}))
 	r.p = r.Create("t", settings...)
 	return r
+}
+
+func (r *rig) fetch(c *wire.Call) {
+	var req wire.FetchRequest
+	r.Must(c.Decode(&req))
+	f := &dataplane.Fetch{Positions: req.Partitions, MaxBytes: int64(req.MaxBytes), Form: dataplane.Bytes}
+	f.Done = func(err error) {
+		r.Must(err)
+		c.Reply(&wire.FetchResponse{Partitions: f.Results})
+		f.Release()
+	}
+	r.s.Data.Fetch(f)
 }
 
 func (r *rig) coordinate(c *wire.Call) {
@@ -290,5 +292,12 @@ func TestNewQueueGetsTheRecordsKeptForIt(t *testing.T) {
 		r.stored.Offset = -1
 		r.Append(r.p, "a=1")
 		r.expect(r.send("m", 1), want)
+	}
+}
+
+func TestReasonsStayWithAcknowledgementsOfRedrivenRecords(t *testing.T) {
+	parts := splitAcks([]queue.Ack{{First: 4, Last: 5, Types: []int8{queue.Reject}, Reason: "no card"}}, map[wire.Offset]wire.Offset{5: 0})
+	if parts[source][0].Reason != "no card" || parts[redriven][0].Reason != "no card" {
+		t.Fatalf("got %+v", parts)
 	}
 }

@@ -142,6 +142,9 @@ func (m *machine) start(s *stream, st state.State) {
 	s.q, s.loading, s.storing = queue.Restore(st, m.rulesFor(s), m.now), false, trouble{}
 	s.savedAt, s.checkAt, s.savedStart = m.now.Mono, m.now.Mono+checkInterval, st.Start()
 	s.partition.dry = false
+	if s.isRedriven() {
+		s.partition.forgetLetters()
+	}
 }
 
 // restart replaces a stream by one with another state, under the same token.

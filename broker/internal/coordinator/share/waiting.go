@@ -1,6 +1,7 @@
 package share
 
 import (
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
@@ -11,7 +12,7 @@ import (
 // A redrive or a discard tells no broker: it commits its progress in the dead-letter topic, and writes
 // the letters that stay again at its end. So while keys wait, a machine follows that topic in rounds:
 //
-//  1. Read the progress. Unless it has changed or a stream is new, that is all.
+//  1. Read the progress. If each stream has had a round with it, that is all.
 //  2. Catch up with the metadata, so that no deposed leader is asked next.
 //  3. Read the ends of the dead-letter and retry topics. What left with that progress lies below them.
 //  4. Read the letters up to that end, from where the last round stopped.
@@ -23,7 +24,7 @@ type letterWatch struct {
 	m         *machine
 	log       letterLog
 	next      wire.Offset // of the first letter that some watched stream has not seen
-	progress  wire.Offset // of the last complete round; -1: the next must be complete too
+	progress  wire.Offset // the highest since next was reset; a deposed coordinator may report less
 	round     *round
 	notBefore time.Duration
 	trouble   trouble
@@ -93,7 +94,8 @@ func (w *letterWatch) beginRound() {
 			return
 		}
 		if !s.watched {
-			s.watched, w.next, w.progress = true, 0, -1
+			s.watched, s.reconciled = true, -1
+			w.next, w.progress = 0, -1
 		}
 		r.streams, r.retries = append(r.streams, s), append(r.retries, retries)
 	})
@@ -136,8 +138,9 @@ func (w *letterWatch) readProgress(r *round) {
 	resp := new(wire.OffsetFetchResponse)
 	m.fetchOffsets(req, resp, w.inRound(r, func() {
 		m.findOffset(w.log.id, wire.Earliest, &r.progress, w.inRound(r, func() {
-			r.progress = max(r.progress, resp.Offsets[0].Offset)
-			if r.progress == w.progress {
+			r.progress = max(r.progress, resp.Offsets[0].Offset, w.progress)
+			w.progress = r.progress
+			if !slices.ContainsFunc(r.streams, func(s *stream) bool { return s.reconciled != r.progress }) {
 				w.round, w.trouble = nil, trouble{}
 			} else {
 				w.readEnds(r)
@@ -234,16 +237,25 @@ func (w *letterWatch) noteLetters(s *stream, letters []foundLetter) {
 
 func (w *letterWatch) finishRound(r *round) {
 	m := w.m
-	w.round, w.progress, w.trouble, w.notBefore = nil, r.progress, trouble{}, m.now.Mono+letterRound
+	w.round, w.trouble, w.notBefore = nil, trouble{}, m.now.Mono+letterRound
 	for i, s := range r.streams {
-		if s.closed != nil {
+		if s.closed != nil || !s.watched {
 			continue
 		}
 		s.q.Reconcile(r.progress, r.retriesEnds[i])
-		s.settling.fresh = false
+		s.reconciled, s.settling.fresh = r.progress, false
 		if retries := s.partition.streams[redriven]; retries != nil && retries.q != nil {
 			retries.q.Postpone(queue.ToScan, 0)
 		}
+	}
+}
+
+// forgetLetters follows a load of the redriven stream. Until then another broker could turn its
+// records into letters again, and the letters that this one wrote for it may have been aborted.
+func (p *partition) forgetLetters() {
+	if s := p.streams[source]; s != nil && s.q != nil {
+		s.q.ForgetLetters()
+		s.watched = false
 	}
 }
 

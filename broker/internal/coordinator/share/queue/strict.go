@@ -67,6 +67,13 @@ func (q *Queue) NoteLetter(key uint64, at wire.Offset) {
 	}
 }
 
+// ForgetLetters undoes NoteLetter and Reconcile.
+func (q *Queue) ForgetLetters() {
+	for _, p := range q.parked {
+		p.letter = letterState{}
+	}
+}
+
 // Reconcile finds the waiting keys that have no letter left. Those below progress have been redriven,
 // discarded or written again. NoteLetter must have seen the rest, up to an end that was taken after
 // progress, as was the end of the retry topic. That is negative if the topic is missing.
