@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/client/internal/sender"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -42,6 +43,7 @@ type deadLetterQueue struct {
 	TopicPartition
 	id        wire.PartitionID
 	from, end wire.Offset
+	discards  handlertopic.Discards // the metadata of that progress
 }
 
 func (c *Client) openDeadLetters(ctx context.Context, group string) (*deadLetterQueue, error) {
@@ -68,8 +70,18 @@ func (c *Client) openDeadLetters(ctx context.Context, group string) (*deadLetter
 	if err == nil {
 		q.id = ids[0]
 		q.from, q.end, err = c.remaining(ctx, q.TopicPartition, offsets[0].Offset)
+		q.loadDiscards(offsets[0].GroupOffset)
 	}
 	return q, err
+}
+
+// loadDiscards also notes if letters have left without a trace, through an older client or a trim.
+func (q *deadLetterQueue) loadDiscards(progress wire.GroupOffset) {
+	var recorded bool
+	q.discards, recorded = handlertopic.DecodeDiscards(progress.Metadata)
+	if q.from > 0 && (!recorded || q.from > progress.Offset) {
+		q.discards.UnknownUntil = time.Now().UnixMilli()
+	}
 }
 
 func (q *deadLetterQueue) letters(ctx context.Context) iter.Seq2[*DeadLetter, error] {
@@ -278,6 +290,9 @@ func (r *redrive) add(ctx context.Context, l *DeadLetter) error {
 	record := l.stored.recordFor(r.TopicPartition)
 	if r.seen.count(l, &r.o) {
 		if r.o.Discard {
+			if l.sealed {
+				r.discards.Add(l.Topic, l.Partition, l.Offset, l.StoredAt)
+			}
 			return nil
 		}
 		to := TopicPartition{wire.RetryTopic(r.group, l.Topic), l.target}
@@ -303,7 +318,7 @@ func (r *redrive) commit(ctx context.Context, next wire.Offset) error {
 		return ctx.Err()
 	}
 	r.notBefore = time.Now().Add(r.batchTime())
-	progress := []wire.GroupOffset{{ID: r.id, Offset: next, Epoch: wire.NoEpoch}}
+	progress := []wire.GroupOffset{{ID: r.id, Offset: next, Epoch: wire.NoEpoch, Metadata: r.discards.Encode()}}
 	if err := r.txn.move(ctx, wire.GroupMember{Group: r.Topic}, progress, r.batch); err != nil {
 		return err
 	}

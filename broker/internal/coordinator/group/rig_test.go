@@ -58,7 +58,7 @@ func newRig(t *testing.T, partitions int) *rig {
 
 func (r *rig) Topic(name string) Topic {
 	r.lookups++
-	return map[string]Topic{"orders": r.orders}[name]
+	return map[string]Topic{r.orders.Name: r.orders}[name]
 }
 
 func (r *rig) ChangedTopics(_, _ *coord.Image) []string {
