@@ -131,6 +131,7 @@ func TestConsoleOfACluster(t *testing.T) {
 	v.markTransactions()
 	v.administer()
 	v.followKey()
+	v.followQueue()
 	for _, s := range v.complaints() {
 		if !strings.Contains(s, "400 (Bad Request)") { // the misspelt setting
 			t.Errorf("the page complains: %s", s)

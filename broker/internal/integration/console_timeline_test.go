@@ -96,7 +96,7 @@ func (v *tour) followKey() {
 	v.eval(`front().querySelector("[name=key]").focus()`, nil)
 	v.call("Input.insertText", map[string]string{"text": orderKey}, nil)
 	v.click("Show timeline")
-	v.sees("search is complete: 4 records.*index.keys=on")
+	v.sees("search is complete: 4 records.*index.keys=on.*is in partitions 0, 1.*murmur2_random.*partitions were added")
 	v.sees("created.* mail: passed pay: dead letter .*paid mail: not yet pay: retrying .*refunded aborted .*shipped uncommitted")
 	v.sees("Retries .*mail 0/0 1 bounced created done pay 1/0 1 bank is down paid waiting, due .*Dead letters .*pay 0/0 1 declined " + markup + spelt)
 	v.sees("Pending delays .*expire pending .*survey pending")
@@ -108,6 +108,50 @@ func (v *tour) followKey() {
 	v.visit("records?topic=shop&partition=0", "ff 00")
 	v.eval(`front().querySelector(".key a").click()`, nil)
 	v.sees(`search is complete: 250 records\. Records`)
+}
+
+// workOnJobs leaves the strict queue ship with two keys behind dead letters, and one that backs off.
+func (v *tour) workOnJobs() {
+	ctx, cancel := context.WithCancel(v.t.Context())
+	v.ok(v.admin.CreateTopic(ctx, client.TopicSpec{Name: "jobs", Partitions: 1}))
+	settings := []wire.Setting{{Key: "share.order", Value: "strict"}, {Key: "share.backoff.ms", Value: "1h"}}
+	v.ok(nil, v.admin.Operator().AlterGroup(ctx, "ship", client.GroupChange{Set: settings}))
+	p, err := v.admin.NewProducer(client.ProducerOptions{})
+	v.ok(p, err)
+	for _, job := range []string{"a slow", "a next", "b good", "b bad", "b next", "c bad"} {
+		key, value, _ := strings.Cut(job, " ")
+		v.ok(p.Produce(ctx, client.Record{Topic: "jobs", Key: []byte(key), Value: []byte(value), Headers: header("batch", "1")}))
+	}
+	ended := make(chan error)
+	go func() {
+		o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "ship", Topics: []string{"jobs"}}}
+		ended <- v.admin.Handle(ctx, o, func(_ context.Context, d client.Delivery) error {
+			return map[string]error{"slow": errors.New("busy"), "bad": client.Permanent(errors.New("no address"))}[string(d.Value)]
+		})
+	}()
+	api := &consoleNode{t: v.t, http: "admin:password@" + v.nodes[0].http}
+	api.awaitText("/api/group?group=ship", `"waiting_keys":2`)
+	api.awaitText("/api/group?group=ship", `"backing_off":1`)
+	cancel()
+	<-ended
+}
+
+func (v *tour) followQueue() {
+	const page = "timeline?topic=jobs&header=batch=1"
+	v.workOnJobs()
+	v.visit(page, "search is complete: 6 records")
+	v.sees("slow.* ship: backing off after delivery 1, due .*next.* ship: waiting for an earlier record of its key .*good.* ship: accepted " +
+		".*bad.* ship: dead letter .*next.* ship: waiting behind the dead letter of offset 3 .*bad.* ship: dead letter")
+	v.sees("Retries .*ship 0/0 1 – slow backing off")
+	v.look("timeline-queue")
+	v.visit("groups/ship", "Keys that have waited longest .*jobs/0 offset 3 1")
+	v.look("group-strict")
+
+	v.ok(v.admin.Redrive(v.t.Context(), "ship", client.RedriveOptions{Filter: func(l *client.DeadLetter) bool { return l.Offset == 3 }}))
+	v.visit("dead-letters/_dlq.ship", "no address")
+	v.click("Discard")
+	v.confirm("Discard 1 dead letter", "Discard", "Discarded 1 letter")
+	v.visit(page, "bad.* ship: redriven, waiting .*behind the dead letter of offset 3 .*bad.* ship: discarded Retries .*ship 0/3 0 – bad waiting")
 }
 
 // followKeyWithFewRights opens a shared address as a user who may see only the topic and one group.
@@ -125,6 +169,7 @@ func (v *tour) followKeyWithFewRights() {
 	if body := api.awaitText("/api/lookup/related?topic=shop&partition=0", "mail"); strings.Contains(body, "pay") || strings.Contains(body, "later") {
 		v.t.Errorf("got %s, want no hidden group or topic", body)
 	}
+	api.awaitText("/api/lookup/states?topic=shop&group=pay&record=0.0.0.0.-1.-1.-", "DENIED")
 	v.logIn("support", v.nodes[1])
 	v.visit(orderPage, "^(?!.*(pay|declined|bounced|later)).*search is complete: 4 records.*mail: passed.*expire pending")
 	v.visit("timeline?topic=orders&key=k", "timeline is incomplete.*support")

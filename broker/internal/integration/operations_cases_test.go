@@ -202,6 +202,7 @@ func operationCases(x *subject) map[string]operationCase {
 			viaGet("/api/lookup" + query + "&key=k"),
 			viaGet("/api/lookup/delays" + query + "&key=k"),
 			viaGet("/api/lookup/related" + query),
+			viaGet("/api/lookup/states" + query + "&group=g"),
 			viaGet("/api/records" + query + "&partition=0"),
 			viaGet("/api/value" + query + "&partition=0&offset=0"),
 			viaGet("/api/dead-letters" + query),

@@ -24,7 +24,7 @@ var recordOps = []*Operation{
 	{Name: "http.append", Needs: Rights{Topic: write}, Audit: "http.append", HTTP: routes{"POST /api/records"}},
 	{Name: "fetch", Needs: Rights{Topic: read}, Kafka: keys{protocol.Fetch}, native: byListener(wire.APIFetch),
 		HTTP: routes{"/api/fetch", "/api/records", "/api/value", "/api/dead-letters",
-			"/api/lookup", "/api/lookup/delays", "/api/lookup/related"}, check: checkedLater},
+			"/api/lookup", "/api/lookup/delays", "/api/lookup/related", "/api/lookup/states"}, check: checkedLater},
 	shareFetchOp,
 	{Name: "offsets.list", Needs: Rights{Topic: describe}, native: byListener(wire.APIListOffsets),
 		Kafka: keys{protocol.ListOffsets, protocol.OffsetForLeaderEpoch}, check: checkedLater},

@@ -52,6 +52,7 @@ type GroupPage struct {
 	Now            int64            `json:"now"` // Unix milliseconds
 
 	Settings []manageapi.GroupSetting `json:"settings,omitempty"` // the group's own
+	Waiting  []manageapi.WaitingKey   `json:"waiting,omitempty"`  // those that have waited longest
 }
 
 type groupPartition struct {
@@ -158,7 +159,7 @@ func (b *Broker) addDetails(q *Query, page *GroupPage) error {
 	if err = cmp.Or(err, manageapi.Decode(resp.Body, &details)); err != nil {
 		return err
 	}
-	page.Settings = details.Settings
+	page.Settings, page.Waiting = details.Settings, details.Waiting
 	for i, p := range page.Partitions {
 		same := func(s manageapi.SharePartition) bool { return s.Partition == p.Partition && s.Topic == p.Topic }
 		if at := slices.IndexFunc(details.Shares, same); at >= 0 {

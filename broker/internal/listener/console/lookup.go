@@ -46,6 +46,7 @@ func (b *Broker) lookupRoutes() []Route {
 		{Path: "/api/lookup", Params: all, Repeats: "header", Serve: b.serveLookup(lookupRecords)},
 		{Path: "/api/lookup/delays", Params: common, Repeats: "header", Serve: b.serveLookup(lookupDelays)},
 		{Path: "/api/lookup/related", Params: []string{"topic", "partition", "resume"}, Repeats: "partition", Serve: b.listRelated},
+		{Path: "/api/lookup/states", Params: []string{"topic", "group", "record"}, Repeats: "record", Serve: b.listStates},
 	}
 }
 

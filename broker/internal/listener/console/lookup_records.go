@@ -3,8 +3,10 @@ package console
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -209,6 +211,9 @@ func (l *recordLookup) add(partition int32, batch wire.Batch, rec *wire.Record) 
 	}
 	shown := newRecord(partition, rec).in(batch)
 	shown.AppendTime, shown.History = batch.AppendTime(), historyOf(rec.Headers)
+	if rec.Key != nil {
+		shown.KeyHash = strconv.FormatUint(queue.Hash(rec.Key), 16)
+	}
 	for name, value := range shown.History {
 		l.bytes += len(name) + len(value)
 	}

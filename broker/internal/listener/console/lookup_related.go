@@ -50,13 +50,15 @@ func (b *Broker) listRelated(q *Query) (any, error) {
 		return nil, err
 	}
 	page := &Related{Groups: []relatedGroup{}}
-	page.Topics = slices.DeleteFunc(b.relatedTopics(b.Image(), t.Name), func(t relatedTopic) bool {
-		return !q.Caller.May(wire.OpDescribe, wire.ResourceTopic, t.Name) || !q.Caller.May(wire.OpRead, wire.ResourceTopic, t.Name)
-	})
+	page.Topics = slices.DeleteFunc(b.relatedTopics(b.Image(), t.Name), func(t relatedTopic) bool { return !q.mayRead(t.Name) })
 	if len(partitions) > 0 {
 		b.addGroups(q, page, t, partitions)
 	}
 	return page, nil
+}
+
+func (q *Query) mayRead(topic string) bool {
+	return q.Caller.May(wire.OpDescribe, wire.ResourceTopic, topic) && q.Caller.May(wire.OpRead, wire.ResourceTopic, topic)
 }
 
 // relatedTopics goes by names and origins, since a handler's topics outlive its group and each other.

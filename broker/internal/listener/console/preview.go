@@ -34,7 +34,8 @@ type Record struct {
 
 	// Only look-ups set these.
 	AppendTime int64             `json:"append_time,omitempty"`
-	History    map[string]string `json:"history,omitempty"` // as in a DeadLetter
+	History    map[string]string `json:"history,omitempty"`  // as in a DeadLetter
+	KeyHash    string            `json:"key_hash,omitempty"` // of the whole key, as queues store it; empty for a null key
 }
 
 // in notes the transaction of the record's batch, for markOutcomes.

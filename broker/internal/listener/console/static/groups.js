@@ -37,11 +37,23 @@ function partitionTable(kind) {
   const offset = { title: "Offset", number: true, text: (p) => (p.offset < 0 ? "–" : count(p.offset)) };
   const columns = kind !== "share" ? [name, { title: "Member", text: (p) => p.member || "–" }, offset, ...lagColumns] : [
     name, offset, ...lagColumns,
+    { title: "Window", text: ({ share: s }) => (s?.window_full ? "full" : s?.awaits_older_partitions ? "awaits older partitions" : "open"), bad: (p) => p.share?.window_full },
     records("Locked", "locked"), records("Backing off", "backing_off"), records("Parked", "parked"), records("Dead-lettering", "dead_lettering"),
+    records("Waiting keys", "waiting_keys"), records("Waiting", "waiting"),
     { title: "Most deliveries", text: ({ share: s }) => (s?.most_deliveries > 1 ? `${count(s.most_deliveries)} at offset ${count(s.most_delivered_offset)}` : "–") },
-    { title: "Window", text: (p) => (p.share?.window_full ? "full" : "open"), bad: (p) => p.share?.window_full },
   ];
   return { kind, ...table(columns, name.text, "No offsets.") };
+}
+
+// A key is given by its position, since the key itself takes the right to read the topic.
+function waitingTable() {
+  const place = (k) => `${k.topic}/${k.partition}`;
+  return table([
+    { title: "Partition", text: place },
+    { title: "Behind the dead letter of", text: (k) => (k.offset < 0 ? "a lost record" : `offset ${count(k.offset)}`),
+      link: (k) => `#/records?${new URLSearchParams({ topic: k.topic, partition: k.partition, offset: Math.max(k.offset, 0) })}` },
+    { title: "Waiting records", number: true, text: (k) => count(k.records) },
+  ], (k) => `${place(k)}/${k.offset}/${k.rank}`, "None.");
 }
 
 function oneGroup(name) {
@@ -66,7 +78,10 @@ function oneGroup(name) {
     ], (s) => s.name, "No settings of its own that you may see."),
   };
   const summary = h("p", { class: "summary" });
+  const keys = waitingTable(), waiting = h("div", { hidden: true }, sections({ "Keys that have waited longest": keys }));
   const { notice, refresh, tick } = refreshing("/api/group", () => ({ group: name }), (g) => {
+    waiting.hidden = !g.waiting;
+    keys.draw(g.waiting?.map((k, rank) => ({ ...k, rank })));
     if (g.kind !== tables.Partitions.kind) {
       const next = partitionTable(g.kind);
       tables.Partitions.element.replaceWith(next.element);
@@ -82,7 +97,7 @@ function oneGroup(name) {
   });
   const buttons = [actionButton("Alter", () => alterGroup(name), refresh), actionButton("Move offsets", () => seek(name), refresh)];
   const element = h("div", {}, subheading("Groups", name, ...buttons), notice, summary, h("div", { class: "charts" }, plots.map((p) => p.element)),
-    sections(tables));
+    sections(tables), waiting);
   return { element, tick, end: () => plots.forEach((p) => p.end()) };
 }
 

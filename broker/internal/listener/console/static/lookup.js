@@ -4,12 +4,30 @@ import { ask, count } from "./dom.js";
 const most = 1000; // matches from one topic
 const skew = 5000; // ms that the brokers' clocks may differ by
 const pause = 1000; // ms after a refusal that passes
+const statesAtOnce = 100;
+
+export const origin = (c) => `${c.history.partition}/${c.history.offset}`;
+export const open = (c) => c.staged || c.transaction === "uncommitted";
+export const owns = (group, c) => c.topic === group.retry_topic || c.topic === group.dead_letter_topic;
+const storedRetry = (c) => c.kind === "retry" && !c.id;
+
+// questions returns, by place, what /api/lookup/states needs to know of the records and of a group's stored retries.
+function questions(records, copies, incomplete) {
+  const question = (r, previous, retry, flags) => [r.place, [r.partition, r.offset, r.key_hash ?? 0, r.append_time ?? 0, previous, retry, flags || "-"].join(".")];
+  const byOrigin = Map.groupBy(copies, origin), latest = new Map();
+  return [...records].sort((a, b) => a.offset - b.offset).map((r) => {
+    const own = byOrigin.get(r.place) ?? [], key = `${r.partition}/${r.key_hash}`, previous = latest.get(key) ?? -1;
+    const flags = { l: own.some((c) => c.kind === "dead-letter"), d: own.some((c) => c.id), a: r.transaction === "aborted", u: incomplete || r.transaction === "unknown" };
+    if (!flags.a) latest.set(key, r.offset);
+    return question(r, previous, Math.max(-1, ...own.filter(storedRetry).map((c) => c.offset)), Object.keys(flags).filter((f) => flags[f]).join(""));
+  }).concat(copies.filter(storedRetry).map((c) => question(c, -1, c.offset))); // of these responses only "retry" counts
+}
 
 // A Lookup calls changed whenever it has news, until it ends or is stopped.
 export class Lookup {
   records = new Map();
   copies = new Map(); // retries, dead letters and delayed records, each with its topic and kind
-  groups = [];
+  groups = []; // each with its states by place
   gaps = new Set(); // why something may be missing
   indexed = true;
   status = "";
@@ -42,7 +60,9 @@ export class Lookup {
     if (!this.window.some(([name]) => name === "to") && this.records.size < most) await this.findRecords([["from", began]]);
     await each("retry", "/delays", "");
     await each("dead-letter", "");
+    const incomplete = this.gaps.size > 0;
     await this.optional("Groups", () => this.findGroups());
+    for (const g of this.groups) await this.optional(`The progress of ${g.name}`, () => this.findStates(g, incomplete));
   }
 
   optional(what, find) {
@@ -55,7 +75,10 @@ export class Lookup {
     await this.matches(this.topic, "", [...window, ["clock", "append"], ["isolation", "read_uncommitted"]], (page) => {
       began ??= Math.max(page.now - skew, page.from ?? 0);
       this.indexed = page.indexed;
-      for (const r of page.records) this.records.set(`${r.partition}/${r.offset}`, r);
+      for (const r of page.records) {
+        const place = `${r.partition}/${r.offset}`;
+        this.records.set(place, { ...r, place });
+      }
     });
     return began;
   }
@@ -74,9 +97,18 @@ export class Lookup {
   findGroups() {
     const partitions = new Set([...this.records.values(), ...this.copies.values()].map((r) => r.partition));
     return this.pages("groups", "/related", [["topic", this.topic], ...[...partitions].map((p) => ["partition", p])], (page) => {
-      this.groups.push(...page.groups);
+      this.groups.push(...page.groups.map((g) => ({ ...g, states: new Map() })));
       if (page.incomplete) this.gaps.add("A coordinator did not respond, so groups may be missing.");
     });
+  }
+
+  async findStates(group, incomplete) {
+    const copies = [...this.copies.values()].filter((c) => owns(group, c) && c.history && !open(c));
+    const left = questions(this.records.values(), copies, incomplete).sort(([, a], [, b]) => parseInt(a) - parseInt(b)); // few partitions in each request
+    while (left.length) {
+      const asked = left.splice(0, statesAtOnce), parameters = [["topic", this.topic], ["group", group.name], ...asked.map(([, text]) => ["record", text])];
+      await this.pages(`the progress of ${group.name}`, "/states", parameters, (page) => page.states.forEach((s, i) => group.states.set(asked[i][0], s)));
+    }
   }
 
   matches(topic, route, parameters, take) {

@@ -1,7 +1,7 @@
-// The history of one key or header: its records, who has passed them, and what still waits.
+// The history of one key or header: its records, their state in each group, and what still waits.
 import { h, say, keyed, ago, counted, moment } from "./dom.js";
 import { heading, sections, table } from "./live.js";
-import { Lookup } from "./lookup.js";
+import { Lookup, open, origin, owns } from "./lookup.js";
 import { markTransaction, row } from "./records.js";
 
 // timelineForm leads to a timeline. The short form has only the key and the header.
@@ -42,15 +42,38 @@ function inAppendOrder(records) {
 const brief = (text) => (text.length > 200 ? `${text.slice(0, 200)}…` : text);
 const shown = (b) => (b === null ? "(null)" : b.size === 0 ? "(empty)" : brief(b.text ?? `0x${b.hex}`));
 const when = (ms) => `${moment(ms)} (${ago(ms, Date.now())})`;
-const origin = (c) => `${c.history.partition}/${c.history.offset}`;
-const open = (c) => c.staged || c.transaction === "uncommitted";
-const owns = (group, c) => c.topic === group.retry_topic || c.topic === group.dead_letter_topic;
-const retried = (group, c) => !c.id && group.retry_offsets[c.partition] > c.offset;
+const deliveries = (s) => (s.deliveries ? ` after delivery ${s.deliveries}` : "");
+const moods = { not_yet: "none", passed_or_discarded: "none", unknown: "none", passed: "good", accepted: "good", becoming_letter: "bad", dead_letter: "bad", discarded: "bad" };
+
+function stateText(s) {
+  switch (s.state) {
+    case "locked": return `locked, delivery ${s.deliveries}`;
+    case "backing_off": return `backing off${deliveries(s)}, due ${when(s.due)}`;
+    case "retrying": return `retrying${deliveries(s)}`;
+    case "behind_record": return "waiting for an earlier record of its key";
+    case "behind_letter": return s.behind === undefined ? "waiting behind a dead letter" : `waiting behind the dead letter of offset ${s.behind}`;
+    case "becoming_letter": return "becoming a dead letter";
+    case "redriven": return `redriven, ${s.retry && s.retry.state !== "not_yet" ? stateText(s.retry) : "waiting"}`;
+    default: return s.state.replaceAll("_", " ");
+  }
+}
+
+// queueRetries returns rows like those of copies for the records that a queue retries in their own topic.
+function queueRetries(group, records) {
+  return records.flatMap((r) => {
+    const s = group.states.get(r.place), history = { partition: r.partition, offset: r.offset };
+    const retried = s?.deliveries > (s?.state === "locked" ? 1 : 0) && s.state !== "becoming_letter";
+    return retried ? [{ place: `${group.name} ${r.place}`, topic: group.retry_topic, value: r.value, history, state: s }] : [];
+  });
+}
+
+const stateOfRetry = (group, c) => c.state ?? group?.states.get(c.place)?.retry;
 
 function retryState(group, c) {
+  const s = stateOfRetry(group, c);
   if (open(c)) return "in an open transaction";
-  if (!group && !c.id) return "progress unknown";
-  if (retried(group, c)) return "done";
+  if (!s && !c.id) return "progress unknown";
+  if (s && s.state !== "not_yet") return s.state === "passed" ? "done" : stateText(s);
   const due = c.due ?? Number(c.history.due);
   return due ? `waiting, due ${when(due)}` : "waiting";
 }
@@ -60,12 +83,15 @@ function delayState(c) {
   return open(c) ? "in an open transaction" : c.id ? "pending" : `in the delay topic ${c.topic}`;
 }
 
-// standing says what a group has made of a record. Its offset passes a record that has failed, too.
-function standing(group, r, failures) {
-  const own = failures.filter((c) => owns(group, c) && !open(c));
-  if (own.some((c) => c.kind === "dead-letter")) return ["dead letter", "bad"];
-  if (own.some((c) => !retried(group, c))) return ["retrying", "fair"];
-  return group.offsets[r.partition] > r.offset ? ["passed", "good"] : ["not yet", "none"];
+// splitAdvice is empty unless a key was found in several partitions.
+function splitAdvice(records) {
+  const partitions = (all) => [...new Set(all.map((r) => r.partition))].sort((a, b) => a - b);
+  const split = [...Map.groupBy(records.filter((r) => r.key_hash), (r) => r.key_hash).values()].filter((all) => partitions(all).length > 1);
+  if (!split.length) return "";
+  const others = split.length > 1 ? ` The same goes for ${counted(split.length - 1, "other key")}.` : "";
+  return `The key ${shown(split[0][0].key)} is in partitions ${brief(partitions(split[0]).join(", "))}, so its records may be processed out of order.${others} ` +
+    "Producers may disagree: librdkafka's default partitioner differs from Java's and Teralog's, which partitioner=murmur2_random fixes. " +
+    "Or partitions were added, across which native groups and strict queues keep the order.";
 }
 
 function indexAdvice(query) {
@@ -80,7 +106,7 @@ function copyTables(groupOf) {
   const failure = [
     { title: "Group", wrap: true, text: (c) => groupOf(c)?.name ?? c.topic },
     { title: "Record", text: origin },
-    { title: "Attempts", number: true, text: (c) => c.history.attempts ?? "–" },
+    { title: "Attempts", number: true, text: (c) => stateOfRetry(groupOf(c), c)?.deliveries ?? c.history.attempts ?? "–" },
     { title: "Reason", wrap: true, text: (c) => brief(c.history.reason || "–") }, value,
   ];
   const of = (...columns) => table(columns, (c) => c.place, "None found.");
@@ -105,22 +131,22 @@ export function timeline(query) {
   const status = h("span", { role: "status" }), bar = h("progress", { "aria-label": "Searched" });
   const stop = h("button", { type: "button", onclick: () => (found.stop(), draw()) }, "Stop");
   const gaps = h("ul", { class: "notice bad reasons", role: "alert" }), advice = h("p", { class: "notice fair" }, indexAdvice(query));
-  const body = h("div", { class: "panel records" });
+  const body = h("div", { class: "panel records" }), split = h("p", { class: "notice fair" });
   const { retries, letters, delays } = copyTables((c) => found.groups.find((g) => owns(g, c)));
   const others = h("div", {}, sections({ Retries: retries, "Dead letters": letters, "Pending delays": delays }),
     h("p", { class: "summary" }, "Groups and topics that you may not see are left out. Handlers delete retries soon after they are done."));
   const padded = [...query.getAll("key"), ...query.getAll("header")].some((text) => /^\s|\s$|\s=|=\s|\*/.test(text));
-  element.append(h("div", { class: "pager" }, bar, status, stop), gaps, advice, ...sections({ Records: { element: body } }), others);
+  element.append(h("div", { class: "pager" }, bar, status, stop), gaps, advice, split, ...sections({ Records: { element: body } }), others);
 
-  function drawRecords(failures) {
-    const byOrigin = Map.groupBy(failures, origin), place = (r) => `${r.partition}/${r.offset}`;
-    keyed(body, inAppendOrder(found.records.values()), place,
+  function drawRecords(records) {
+    keyed(body, records, (r) => r.place,
       (r) => h("div", { class: "entry" }, row({ topic, partition: -1 }, r), h("div", { class: "controls" })),
       (entry, r) => {
         markTransaction(entry.firstChild, r);
-        keyed(entry.lastChild, found.groups, (g) => g.name, (g) => {
-          const [text, mood] = standing(g, r, byOrigin.get(place(r)) ?? []);
-          return h("a", { class: `pill ${mood}`, href: `#/groups/${encodeURIComponent(g.name)}` }, `${g.name}: ${text}`);
+        const known = found.groups.filter((g) => g.states.has(r.place) || !found.running);
+        keyed(entry.lastChild, known, (g) => g.name, (g) => {
+          const s = g.states.get(r.place) ?? { state: "unknown" };
+          return h("a", { class: `pill ${moods[s.state] ?? "fair"}`, href: `#/groups/${encodeURIComponent(g.name)}` }, `${g.name}: ${stateText(s)}`);
         });
       });
     const none = found.running ? "None so far." : `None found.${padded ? " Spaces and * are compared like any other character." : ""}`;
@@ -139,8 +165,11 @@ export function timeline(query) {
     keyed(gaps, problems, (p) => p, (p) => h("li", {}, p));
     const copies = [...found.copies.values()].sort((a, b) => (a.due ?? a.append_time) - (b.due ?? b.append_time));
     const of = (...kinds) => copies.filter((c) => kinds.includes(c.kind));
-    drawRecords(of("retry", "dead-letter"));
-    retries.draw(of("retry"));
+    const records = inAppendOrder(found.records.values());
+    say(split, splitAdvice(records));
+    split.hidden = !split.textContent;
+    drawRecords(records);
+    retries.draw([...of("retry"), ...found.groups.flatMap((g) => queueRetries(g, records))]);
     letters.draw(of("dead-letter"));
     delays.draw(of("delay", "invalid"));
   }
