@@ -81,6 +81,8 @@ type SharePartition struct {
 	// With share.order=strict.
 	WaitingKeys int64 `json:"waiting_keys,omitempty"` // wait behind a dead letter; they are not among ParkedKeys
 	Waiting     int64 `json:"waiting,omitempty"`      // their later records; they are not among Parked
+	// WaitingUntil is set with Waiting. All unfinished records below it wait behind dead letters.
+	WaitingUntil wire.Offset `json:"waiting_until,omitempty"`
 	// AwaitsOlder says that partitions were added, and the group has yet to read the older ones up to then.
 	AwaitsOlder bool `json:"awaits_older_partitions,omitempty"`
 }

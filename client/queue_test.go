@@ -97,6 +97,44 @@ func TestQueueInStrictOrder(t *testing.T) {
 	})
 }
 
+func TestStrictQueueEndsBesideAddedPartitionsAndProducers(t *testing.T) {
+	withGroupRig(t, 3, 1, func(r *groupRig) {
+		r.makeQueue("order=strict")
+		o := queueOptions(4)
+		r.produce(10, 10)
+		r.work(o, func(context.Context, client.Delivery) error { return client.Permanent(errDeclined) })()
+		r.ok(r.c.AddPartitions(r.ctx, o.Topics[0], 3, false))
+		r.produce(10, 10)
+
+		p, err := r.c.NewProducer(client.ProducerOptions{})
+		r.ok(err)
+		another := func(ctx context.Context, d client.Delivery) error {
+			if d.Key != nil {
+				t.Errorf("key %s has passed its letter", d.Key)
+			}
+			time.Sleep(100 * time.Millisecond)
+			_, err := p.Produce(ctx, client.Record{Topic: o.Topics[0], Pinned: true})
+			return err
+		}
+		r.ok(another(r.ctx, client.Delivery{}))
+		r.work(o, another)()
+
+		_, err = r.c.Redrive(r.ctx, "g", client.RedriveOptions{})
+		r.ok(err)
+		var seen numberLog
+		r.work(o, func(ctx context.Context, d client.Delivery) error {
+			if d.Key == nil {
+				return nil
+			}
+			return seen.handle(ctx, d)
+		})()
+		r.wantOnce(&seen)
+		for n := range 10 {
+			r.equal("in order", slices.Index(seen.all(), n) < slices.Index(seen.all(), n+10), true)
+		}
+	})
+}
+
 func TestQueueKeepsItsName(t *testing.T) {
 	withGroupRig(t, 1, 1, func(r *groupRig) {
 		r.makeQueue()

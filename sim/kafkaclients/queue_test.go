@@ -30,6 +30,7 @@ var queueCases = []struct {
 	{"slow", plainSite, []string{shortLocks}, (*jobQueue).workSlowly},
 	{"slow-keys", plainSite, []string{shortLocks, keyOrder}, (*jobQueue).workSlowlyOnKeys},
 	{"busy-partition", plainSite, nil, (*jobQueue).workOnOnePartition},
+	{"lone-worker", plainSite, nil, (*jobQueue).workAlone},
 	{"bad-record", plainSite, nil, (*jobQueue).releaseWholePolls},
 	{"token", tokenSite, nil, (*jobQueue).outlastTokens},
 	{"idle-timeout", impatientSite, nil, (*jobQueue).outlastIdleTimeout},
@@ -100,6 +101,13 @@ func (q *jobQueue) workOnOnePartition() {
 	q.expect(q.finishEachOnce().pauses < 10, "a worker that does not wait at the idle leaders")
 }
 
+// The idle leaders take up to three samples of the lag to learn of the backlog.
+func (q *jobQueue) workAlone() {
+	q.add(150, func(int) job { return job{millis: 50} })
+	q.startWorkers(1, workerOptions{perPoll: 1, recordLimit: true})
+	q.expect(q.finishEachOnce().pauses < 30, "a worker that stops waiting at the idle leaders")
+}
+
 func (q *jobQueue) releaseWholePolls() {
 	q.add(200, func(i int) job { return job{kind: map[int]string{77: "bad"}[i]} })
 	q.startWorkers(3, workerOptions{})
@@ -134,6 +142,7 @@ func (q *jobQueue) workBehindHotKeys() {
 	q.expect(len(slices.DeleteFunc(q.runs(), func(r jobRun) bool { return r.job < hot })) == others, "the other keys among them")
 	f := q.figures()
 	q.expect(f.repeats+f.overtaken == 0, "each key in order")
+	q.expect(f.workers >= 5, "a worker for each hot key")
 }
 
 // The first worker has records of all leaders in hand or in its buffer when it loses two of them.

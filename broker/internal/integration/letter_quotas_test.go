@@ -64,7 +64,11 @@ func TestLetterTopicsOfTheSourcesOwnerPassToTheConsumer(t *testing.T) {
 			}
 			s.want(nil, s.admin.AddPartitions(ctx, "orders", 2, false))
 			s.want(nil, drainQueue(s.alice, "orders", time.Minute, rejectJob))
-			s.wantAliceCharged(3)
+			if isQueue {
+				s.wantAliceCharged(3)
+			} else { // a handler's topics never got the source's owner, who must then be a consumer
+				s.wantAliceCharged(0)
+			}
 		})
 	}
 }

@@ -22,7 +22,7 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 	done := func(err error) { reply(&wire.PrepareHandlerResponse{}, err) }
 	s.withCurrent(done, func(image *coord.Image) {
 		var wrapped coord.Command
-		cmd, err := s.nextForHandler(who, image, req)
+		cmd, err := s.OwnersIn(image).Next(req.Group, req.Topic)
 		if err = cmp.Or(wire.CheckGroupName(req.Group), err); err == nil && cmd != nil {
 			wrapped, err = s.onBehalfOf(who, image, cmd, req.Group)
 		}
@@ -35,7 +35,7 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 			s.ChangeTopic(wrapped, func(_ coord.Result, err error) {
 				s.withCurrent(done, func(image *coord.Image) {
 					// After a failure, go on only if another member has taken the same step.
-					if next, _ := s.nextForHandler(who, image, req); err != nil && reflect.DeepEqual(next, cmd) {
+					if next, _ := s.OwnersIn(image).Next(req.Group, req.Topic); err != nil && reflect.DeepEqual(next, cmd) {
 						done(err)
 						return
 					}
@@ -46,21 +46,13 @@ func (s *Service) PrepareHandler(who *admission.Caller, req *wire.PrepareHandler
 	})
 }
 
-func (s *Service) nextForHandler(who *admission.Caller, image *coord.Image, req *wire.PrepareHandlerRequest) (coord.Command, error) {
-	cmd, err := s.OwnersIn(image).Next(req.Group, req.Topic)
-	if charge := chargeConsumer(image, who, req.Group, req.Topic, false); charge != nil {
-		cmd = charge
-	}
-	return cmd, err
-}
-
 // PrepareLetters is PrepareHandler for a share group, whose dead letters the brokers write. The topics count
 // for consumer, which is nil if no worker has come since a failover. They are then created only if that evades
 // no quota. Topics that the group cannot own serve only if an operator has made both.
 func (s *Service) PrepareLetters(consumer *admission.Caller, group, source string, done func(error)) {
 	s.withCurrent(done, func(image *coord.Image) {
 		cmd, err := s.OwnersIn(image).NextForBroker(group, source, s.Enforced)
-		if charge := chargeConsumer(image, consumer, group, source, true); charge != nil {
+		if charge := chargeConsumer(image, consumer, group, source); charge != nil {
 			cmd = charge
 		}
 		switch c := cmd.(type) {

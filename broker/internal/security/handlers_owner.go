@@ -9,10 +9,10 @@ import (
 
 var errNoConsumer = wire.Errorf(wire.CodeConflict, "the first dead letters wait for a worker, whose quota their topics will count for")
 
-// chargeConsumer returns the next command that gives a group's topics to its consumer, or nil. It takes them
-// from the owner of the source, and for a queue also from a superuser or from no owner: brokers once
+// chargeConsumer returns the next command that gives a queue's topics to its consumer, or nil. It takes them
+// from the owner of the source, from a superuser or from no owner: brokers once
 // copied the source's owner, whoever that was. Any other owner is another consumer or an operator's choice.
-func chargeConsumer(image *coord.Image, consumer *admission.Caller, group, source string, queue bool) coord.Command {
+func chargeConsumer(image *coord.Image, consumer *admission.Caller, group, source string) coord.Command {
 	from := image.Topic(source)
 	if from == nil || consumer == nil || consumer.Principal == "" || consumer.Superuser {
 		return nil
@@ -25,7 +25,7 @@ func chargeConsumer(image *coord.Image, consumer *admission.Caller, group, sourc
 			continue
 		}
 		unclaimed := t.Config.Owner == "" || auth.Lookup(image, t.Config.Owner).Superuser
-		if unclaimed && queue || !unclaimed && t.Config.Owner == from.Config.Owner {
+		if unclaimed || t.Config.Owner == from.Config.Owner {
 			return coord.AlterTopic{ID: t.ID, Set: []wire.Setting{Owner(consumer.Principal)}}
 		}
 	}

@@ -203,6 +203,7 @@ func (*SaveSharesResponse) API() API { return APISaveShares }
 func (m *SaveSharesResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = appendSlice(dst, m.Results)
 	dst = Append32(dst, m.Leaders)
+	dst = AppendBool(dst, m.Backlog)
 	return dst
 }
 
@@ -210,6 +211,7 @@ func (m *SaveSharesResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *SaveSharesResponse) Decode(r *Reader, v Version) {
 	m.Results = readSlice(r, m.Results)
 	m.Leaders = r.I32()
+	m.Backlog = r.Bool()
 }
 
 // API implements Message.

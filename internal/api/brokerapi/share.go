@@ -49,6 +49,8 @@ type SaveSharesResponse struct {
 	Results []ShareResult `json:"results"`
 	// Leaders is the most brokers that one member may be fetching from; 0: unknown.
 	Leaders int32 `json:"-"`
+	// Backlog says that the members are working off records that have had to wait.
+	Backlog bool `json:"-"`
 }
 
 // A ShareResult is the outcome for one partition. CONFLICT says that the token is no longer valid.

@@ -54,9 +54,10 @@ type SharePartition struct {
 	MostDelivered  wire.Offset `json:"most_delivered_offset"`
 	BackoffMillis  int64       `json:"backoff_ms"`
 
-	WaitingKeys int64 `json:"waiting_keys,omitempty"`
-	Waiting     int64 `json:"waiting,omitempty"`
-	AwaitsOlder bool  `json:"awaits_older_partitions,omitempty"`
+	WaitingKeys  int64       `json:"waiting_keys,omitempty"`
+	Waiting      int64       `json:"waiting,omitempty"`
+	WaitingUntil wire.Offset `json:"waiting_until,omitempty"`
+	AwaitsOlder  bool        `json:"awaits_older_partitions,omitempty"`
 }
 
 // A WaitingKey waits behind a dead letter.

@@ -117,8 +117,7 @@ func (s *intakes) mayCancel(in *intake, p *page) bool {
 	if in.refused && s.m.c.config.Authorize(in.writer, in.Target) == nil {
 		in.refused, in.awaitedUntil = false, now+maxIntakeSilence
 	}
-	stuck := in.cancelling != nil && in.cancelling.deadline != 0 && now > in.cancelling.deadline
-	return !stuck && (in.forwarding || now < in.awaitedUntil)
+	return !in.cancelling.overdue(now) && (in.forwarding || now < in.awaitedUntil)
 }
 
 // setBehind says whether in has records to take after in.takenUntil.

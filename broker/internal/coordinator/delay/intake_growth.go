@@ -87,6 +87,19 @@ type contest struct {
 	until       time.Duration
 }
 
+// stalled reports whether the intake is blocked by more than the usual wait for its own tombstones.
+func (in *intake) stalled(now time.Duration) bool {
+	if in.blocked == errForwarding || in.blocked == errBeforeGrowth {
+		return in.cancelling.overdue(now)
+	}
+	return in.blocked != nil
+}
+
+// overdue reports whether another shard has failed or been silent for too long. c may be nil.
+func (c *stepCancellation) overdue(now time.Duration) bool {
+	return c != nil && c.deadline != 0 && now > c.deadline
+}
+
 // behindFences reports whether the shard has yet to take records that precede req.Fences. It fails if it cannot take them now.
 func (s *intakes) behindFences(req *brokerapi.CancelInShardRequest) (behind bool, err error) {
 	m, now := s.m, s.m.shard.Now().Mono
@@ -112,7 +125,7 @@ func (s *intakes) behindFences(req *brokerapi.CancelInShardRequest) (behind bool
 			t.contest.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
 		}
 		behind, t.contest.until = true, now+2*maxIntakeSilence
-		if leader, _ := m.c.config.Leader(r.Source); leader == wire.NoNode || in != nil && in.blocked != nil {
+		if leader, _ := m.c.config.Leader(r.Source); leader == wire.NoNode || in != nil && in.stalled(now) {
 			err = wire.Errorf(wire.CodeBusy, "%s/%d is blocked, and may hold records that a tombstone cancels", req.Via, n)
 		}
 	}

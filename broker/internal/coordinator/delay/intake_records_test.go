@@ -2,6 +2,7 @@ package delay
 
 import (
 	"testing"
+	"time"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -43,4 +44,19 @@ func TestClockThatIsAheadPostponesNothing(t *testing.T) {
 	if s.valid[0].due != due || s.invalid[0].due > due {
 		t.Errorf("due at %d and %d, want no later than %d", s.valid[0].due, s.invalid[0].due, due)
 	}
+}
+
+func TestForwardingIsNoStall(t *testing.T) {
+	f := func(blocked error, now time.Duration, want bool) {
+		t.Helper()
+		in := intake{blocked: blocked, cancelling: &stepCancellation{deadline: maxForwardWait}}
+		if got := in.stalled(now); got != want {
+			t.Fatalf("blocked by %v at %v: stalled is %t", blocked, now, got)
+		}
+	}
+	f(nil, 0, false)
+	f(errForwarding, maxForwardWait, false)
+	f(errBeforeGrowth, maxForwardWait, false)
+	f(errForwarding, maxForwardWait+1, true)
+	f(wire.CodeDenied, 0, true)
 }

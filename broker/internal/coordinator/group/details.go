@@ -32,6 +32,7 @@ func (sh shares) summarize(maxRecords int) (all []manageapi.SharePartition) {
 	for _, id := range ids {
 		states[id] = new(g.offsets[id].shareState())
 	}
+	markMovedKeys(states)
 	for _, id := range ids {
 		st, awaits := states[id], awaitsOlder(id, states)
 		if st.Start() < st.Next || len(st.Parked) > 0 || awaits {
@@ -67,7 +68,14 @@ func summarizeShare(st *state.State, maxRecords int, now int64) manageapi.ShareP
 			p.MostDeliveries, p.MostDelivered = r.Deliveries, r.First
 		}
 	}
+	first := st.Next // that waits for no letter
+	if len(st.Runs) > 0 {
+		first = st.Runs[0].First
+	}
 	for _, key := range st.Parked {
+		if !key.Waiting {
+			first = min(first, key.From)
+		}
 		switch wait := key.Due - st.Clock - elapsed; {
 		case key.Waiting:
 			p.WaitingKeys++
@@ -85,6 +93,9 @@ func summarizeShare(st *state.State, maxRecords int, now int64) manageapi.ShareP
 		if key.Deliveries > p.MostDeliveries {
 			p.MostDeliveries, p.MostDelivered = key.Deliveries, key.From
 		}
+	}
+	if p.Waiting > 0 {
+		p.WaitingUntil = first
 	}
 	p.WindowFull = listed >= min(maxRecords, state.MaxExtendedParked-len(st.Parked))
 	return p

@@ -21,12 +21,13 @@ type shareWork struct {
 	ready   int64 // a fetch would get them
 	ordered int64 // ready unless an earlier record has the same key, which a state does not tell
 	locked  int64
+	later   int64 // they back off
 	savedAt int64 // of the latest state
 	unknown bool
 }
 
 func (w shareWork) plus(v shareWork) shareWork {
-	return shareWork{w.ready + v.ready, w.ordered + v.ordered, w.locked + v.locked, max(w.savedAt, v.savedAt), w.unknown || v.unknown}
+	return shareWork{w.ready + v.ready, w.ordered + v.ordered, w.locked + v.locked, w.later + v.later, max(w.savedAt, v.savedAt), w.unknown || v.unknown}
 }
 
 // workIn samples a partition, and adds the members that hold its locks to holders. now is in
@@ -38,7 +39,9 @@ func workIn(st *state.State, lag wire.PartitionLag, settings *ShareSettings, now
 		n := int64(r.Length)
 		listed += n
 		switch {
-		case r.Kind.Dead(), r.Kind == state.BackingOff && r.WaitMillis > elapsed:
+		case r.Kind.Dead():
+		case r.Kind == state.BackingOff && r.WaitMillis > elapsed:
+			w.later += n
 		case r.Kind == state.Locked && elapsed < max(st.LockMillis, settings.Lock.Milliseconds()):
 			w.locked += n
 			holders[r.Holder.Member] = true
@@ -50,6 +53,17 @@ func workIn(st *state.State, lag wire.PartitionLag, settings *ShareSettings, now
 	}
 	if w.ordered == listed && len(st.Parked) == 0 { // nothing precedes them
 		w.ready, w.ordered = w.ordered, 0
+	}
+	for _, p := range st.Parked {
+		switch {
+		case p.Waiting:
+		case p.Deliveries > 0 && p.Due > st.Clock+elapsed:
+			w.later++
+		case p.Deliveries > 0, listed == 0 && state.EraAt(st.Fences, p.From) <= st.Cleared:
+			w.ready++
+		default:
+			w.ordered++
+		}
 	}
 	end := lag.End
 	if settings.ReadCommitted {
@@ -79,6 +93,7 @@ type leaderLoad struct {
 	demand
 	waiting, empty, untouched streak
 	savedAt                   int64
+	locked                    bool // members hold some of its records
 }
 
 // note takes a sample, and reports whether the leader's members have stopped fetching. spare says
@@ -94,7 +109,7 @@ func (l *leaderLoad) note(w shareWork, spare bool, now time.Duration) (stalled b
 	}
 	l.idle = l.empty.note(records+w.locked == 0 && !w.unknown, now) >= idleAfter
 	stalled = l.untouched.note(l.waiting.holds && w.locked == 0 && w.savedAt == l.savedAt, now) >= stalledAfter
-	l.savedAt = w.savedAt
+	l.savedAt, l.locked = w.savedAt, w.locked > 0
 	if stalled {
 		l.untouched = streak{} // the next member gets as long
 	}
@@ -132,7 +147,8 @@ type topicAtLeader struct {
 func (sh shares) sampleLoad(sample []wire.GroupPartition) {
 	g, now := sh.g, sh.g.shard.Now()
 	pools := slices.DeleteFunc(sortedValues(g.sharing.pools), func(p *pool) bool { return !p.hasChoice() })
-	if len(pools) == 0 {
+	g.sharing.backlog = false
+	if len(pools) == 0 && sh.leaders() < 2 {
 		return
 	}
 	sources := map[string]shareLayout{}
@@ -141,10 +157,24 @@ func (sh shares) sampleLoad(sample []wire.GroupPartition) {
 	}
 	settings := SettingsOf(g.shard.config.Image(), g.name).Share()
 	work, holders := map[topicAtLeader]shareWork{}, map[uint64]bool{}
+	states := map[wire.PartitionID]*state.State{}
 	for _, p := range sample {
+		states[p.ID] = new(g.offsets[p.ID].shareState())
+	}
+	for _, p := range sample {
+		if awaitsOlder(p.ID, states) {
+			p.Records = 0 // no member could take them
+		}
 		if l := sources[p.Topic]; int(p.ID.Partition) < len(l.leaders) {
-			at, st := topicAtLeader{l.Name, l.leaders[p.ID.Partition]}, g.offsets[p.ID].shareState()
-			work[at] = work[at].plus(workIn(&st, p.PartitionLag, &settings, now.Wall, holders))
+			at, st := topicAtLeader{l.Name, l.leaders[p.ID.Partition]}, states[p.ID]
+			w := workIn(st, p.PartitionLag, &settings, now.Wall, holders)
+			work[at] = work[at].plus(w)
+			if w.ready+w.later > 0 && len(pools) > 0 { // nothing else would show that no member takes them
+				g.shard.sampler.wake(g)
+			}
+			if w.ready+w.ordered > 0 && now.Wall-w.savedAt < sampleInterval.Milliseconds() {
+				g.sharing.backlog = true
+			}
 		}
 	}
 	for _, p := range pools {

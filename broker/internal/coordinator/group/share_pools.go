@@ -26,6 +26,7 @@ type sharing struct {
 	pools    map[string]*pool       // by subscription
 	layouts  map[string]shareLayout // of group.topics
 	widths   []int                  // [n] counts the seats of width n+1; the last is not 0
+	backlog  bool                   // at the last sample, records were ready in a partition with work in progress
 	sampling bool                   // a query of watch is in flight
 }
 
@@ -79,6 +80,9 @@ func (sh shares) leaders() int32 {
 	}
 	return int32(len(sh.g.sharing.widths))
 }
+
+// hasBacklog is false if g is nil.
+func (sh shares) hasBacklog() bool { return sh.g != nil && sh.g.sharing.backlog }
 
 func (a *sharing) setWidth(s *seat, width int) {
 	for len(a.widths) < width {
@@ -269,12 +273,23 @@ func (p *pool) plan(now time.Duration) {
 		demands[i], p.untold[l.leader] = l.demand, true
 	}
 	spread(members, demands, p.gathering)
+	p.retryStalled()
 	allAbsent := !slices.ContainsFunc(p.seats, func(s *seat) bool { return !s.absent })
 	for _, s := range p.seats {
 		for _, id := range s.leaders {
 			if (allAbsent || !s.absent) && s.sentVersion == p.version && slices.Contains(s.sentLeaders, id) {
 				delete(p.untold, id)
 			}
+		}
+	}
+}
+
+// retryStalled sends the stalled members to a leader that is known to hand out records, since the fault may be their own leader's.
+func (p *pool) retryStalled() {
+	i := slices.IndexFunc(p.loads, func(l *leaderLoad) bool { return l.locked && l.backlog > 0 })
+	for _, s := range p.seats {
+		if i >= 0 && s.stalled && !slices.Contains(s.leaders, p.loads[i].leader) {
+			s.helps = p.loads[i].leader
 		}
 	}
 }

@@ -163,6 +163,7 @@ func TestStalledShareMemberIsReplaced(t *testing.T) {
 
 	f(0, false, "[2]")
 	f(stalledAfter, false, "[1 2]")
+	equal(t, "the leaders of the stalled member", fmt.Sprint(p.seats[0].all()), "[1 2]")
 	f(stalledAfter+time.Second, true, "[2]")
 }
 
@@ -187,8 +188,26 @@ func TestShareWork(t *testing.T) {
 		equal(t, "the work", workIn(&st, lag, &settings, 1000, map[uint64]bool{}), want)
 	}
 
-	f(false, shareWork{ready: 7}, state.Run{Length: 5, Kind: state.BackingOff, WaitMillis: 2000}, state.Run{Length: 1, Kind: state.Rejected})
-	f(true, shareWork{ready: 12}, state.Run{Length: 5, Kind: state.BackingOff, Deliveries: 1, WaitMillis: 500})
-	f(false, shareWork{locked: 100}, state.Run{Length: 100, Kind: state.Locked}) // the window is full
-	f(true, shareWork{ready: 7, ordered: 5, locked: 1}, state.Run{Length: 1, Kind: state.Locked}, state.Run{Length: 5})
+	f(false, shareWork{ready: 7, ordered: 1, later: 5}, state.Run{Length: 5, Kind: state.BackingOff, WaitMillis: 2000}, state.Run{Length: 1, Kind: state.Rejected})
+	f(true, shareWork{ready: 12, ordered: 1}, state.Run{Length: 5, Kind: state.BackingOff, Deliveries: 1, WaitMillis: 500})
+	f(false, shareWork{locked: 100, ordered: 1}, state.Run{Length: 100, Kind: state.Locked}) // the window is full
+	f(true, shareWork{ready: 8})                                                             // nothing precedes the parked key
+	f(true, shareWork{ready: 7, ordered: 6, locked: 1}, state.Run{Length: 1, Kind: state.Locked}, state.Run{Length: 5})
+}
+
+func TestMembersAtAFenceHelpWithTheOlderRecords(t *testing.T) {
+	r := newPoolRig(t, 3)
+	r.backlogs = [3]int64{50, 50, 50}
+	r.do(func(done func(error)) {
+		r.c.inGroup("g", done, func(g *group) error {
+			for _, o := range append(at(1, 0), at(2, 0)...) {
+				st := state.State{Fences: []state.Fence{{Era: 1}}}
+				o.Offset, o.Metadata = st.Encode()
+				g.shard.Append(g.commit(o.ID, g.shard.newOffset(o, wire.CommitOrder{}))...)
+			}
+			g.shard.Commit(done)
+			return nil
+		})
+	}).ok()
+	r.after(5, "[0] [0 1] [0 2]", 2)
 }

@@ -215,7 +215,7 @@ func (sh shares) become() error {
 func (c *Coordinator) SaveShares(req *brokerapi.SaveSharesRequest, done func(*brokerapi.SaveSharesResponse, error)) {
 	c.inShard(req.Group, failure(done), func(s *machine) error {
 		g, resp := s.groups[req.Group], &brokerapi.SaveSharesResponse{}
-		resp.Leaders = shares{g}.leaders()
+		resp.Leaders, resp.Backlog = shares{g}.leaders(), shares{g}.hasBacklog()
 		for _, st := range req.States {
 			err := shares{g}.checkWriter(st)
 			if err == nil && g.offsets[st.ID].order.Before(shareOrder(st)) {

@@ -77,3 +77,27 @@ func awaitsOlder(id wire.PartitionID, states map[wire.PartitionID]*state.State) 
 	}
 	return false
 }
+
+// markMovedKeys marks as waiting the parked keys whose letter is from before partitions were added, and so in another state.
+func markMovedKeys(states map[wire.PartitionID]*state.State) {
+	type topicKey struct {
+		topic wire.TopicID
+		key   uint64
+	}
+	eras := map[topicKey]state.Era{}
+	for id, st := range states {
+		for _, p := range st.Parked {
+			k, era := topicKey{id.Topic, p.Key}, state.EraAt(st.Fences, p.Origin)
+			if first, known := eras[k]; p.Waiting && (!known || era < first) {
+				eras[k] = era
+			}
+		}
+	}
+	for id, st := range states {
+		for i, p := range st.Parked {
+			if era, known := eras[topicKey{id.Topic, p.Key}]; known && era < state.EraAt(st.Fences, p.From) {
+				st.Parked[i].Waiting = true
+			}
+		}
+	}
+}

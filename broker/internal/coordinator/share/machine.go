@@ -56,7 +56,8 @@ type machine struct {
 	mover      mover
 	letters    letterWatch
 	surveyor   surveyor
-	leaders    int // that a member may be fetching from
+	leaders    int  // that a member may be fetching from
+	backlog    bool // see brokerapi.SaveSharesResponse
 }
 
 func (s *Service) newMachine(name string) *machine {

@@ -8,6 +8,9 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 func TestPace(t *testing.T) {
@@ -77,4 +80,42 @@ func TestFetchEndsIfRecordsWaitForItsMember(t *testing.T) {
 	r.Append(r.p, "a=3")
 	r.Advance(110 * time.Millisecond)
 	r.expect(last, "got")
+}
+
+func (r *rig) appendTogether(records ...string) {
+	var writes []repl.Write
+	for _, record := range records {
+		writes = append(writes, repl.Write{Batch: r.Batch(r.p.ID(), record), Acks: wire.AcksAll, Done: func(_ storage.Appended, err error) { r.Must(err) }})
+	}
+	r.p.Submit(writes)
+	r.Settle()
+}
+
+func TestIdleMembersShareSlowWork(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a=1")
+	r.expect(r.send("busy", 9), "got 0:1")
+	ahead, first, second := r.send("busy", 9), r.send("first", 9), r.send("second", 9)
+	r.appendTogether("b=1", "c=1", "d=1")
+	r.expect(first, "got 1:1 2:1")
+	r.expect(second, "got 3:1")
+	r.expect(ahead, "")
+
+	first, second = r.send("first", 9, 1, 2), r.send("second", 9, 3) // both have proved quick
+	r.appendTogether("e=1", "f=1")
+	r.expect(first, "got 4:1 5:1")
+	r.expect(second, "")
+}
+
+func TestPatience(t *testing.T) {
+	f := func(emptyAt, now, want time.Duration) {
+		t.Helper()
+		if got := (&pace{emptyAt: emptyAt}).patience(now); got != want {
+			t.Fatalf("after an empty fetch at %v, one at %v waits %v, want %v", emptyAt, now, got, want)
+		}
+	}
+	f(0, time.Hour, maxWait)
+	f(time.Second, time.Second+time.Millisecond, maxWait) // it fetches from all leaders at once
+	f(time.Second, 1800*time.Millisecond, 50*time.Millisecond)
+	f(time.Second, 1010*time.Millisecond, minAway)
 }

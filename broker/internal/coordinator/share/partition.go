@@ -57,6 +57,7 @@ type stream struct {
 	checkAt    time.Duration // when to ask whether the token is still valid
 	savedStart wire.Offset
 	trimmed    wire.Offset
+	end        wire.Offset // of the log, at the last read
 	reading    bool
 	savedTable string // the state.TableOf that the coordinator has
 

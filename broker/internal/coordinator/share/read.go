@@ -174,6 +174,7 @@ func (m *machine) finishRead(s *stream, r *reading, err error) {
 				b.Era = m.eraOf(s, b.Stored.LeaderEpoch())
 			}
 		}
+		s.end = r.end
 		s.q.Add(r.batches, m.now.Mono)
 		return
 	case s.isRedriven():

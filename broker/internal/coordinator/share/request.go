@@ -128,6 +128,9 @@ func (m *machine) accept(req *Request, done func(*Response, error)) {
 		}
 		s.fetch, r.taking, r.until = r, true, m.now.Mono+min(req.MaxWait, maxWait)
 		r.checkAt = m.nextAckCheck(s)
+		if m.backlog && m.leaders > 1 && !req.Concurrent {
+			r.until = min(r.until, m.now.Mono+s.pace.patience(m.now.Mono))
+		}
 	}
 }
 
@@ -183,14 +186,32 @@ func splitAcks(acks []queue.Ack, labels map[wire.Offset]wire.Offset) (parts [2][
 	return parts
 }
 
-// serveRequests hands out records, the longest wait first, and answers the requests that are complete.
-func (m *machine) serveRequests() {
-	wet := m.hasRecords()
+// handOut gives records to the idle members before those that fetch ahead, and else to the longest wait first.
+func (m *machine) handOut() {
+	wet, idle := m.hasRecords(), 0
 	for _, r := range m.requests {
-		if r.taking && (wet || !r.tried) {
-			m.take(r)
-			wet = m.hasRecords()
+		if r.taking && !r.session.pace.working {
+			idle++
 		}
+	}
+	for _, working := range []bool{false, true} {
+		for _, r := range m.requests {
+			if !r.taking || r.session.pace.working != working {
+				continue
+			}
+			if wet || !r.tried {
+				m.take(r, min(m.fetchLimit(r.session, r.MaxRecords), r.session.fairShare(idle)))
+				wet = m.hasRecords()
+			}
+			idle--
+		}
+	}
+}
+
+// serveRequests answers the requests that are complete.
+func (m *machine) serveRequests() {
+	m.handOut()
+	for _, r := range m.requests {
 		if r.taking && (len(r.Deliveries) > 0 || m.due(r.until) || m.blocksAck(r)) {
 			r.taking, r.until = false, m.now.Mono+storeTimeout
 			m.addErrors(r)
@@ -259,9 +280,9 @@ func (m *machine) addErrors(r *request) {
 }
 
 // take fills a fetch from the session's partitions, each of which is first in turn.
-func (m *machine) take(r *request) {
+func (m *machine) take(r *request, records int) {
 	s := r.session
-	t := queue.Taker{Holder: s.holder, Records: m.fetchLimit(s, r.MaxRecords), Bytes: r.MaxBytes, Reclaim: r.Reclaim}
+	t := queue.Taker{Holder: s.holder, Records: records, Bytes: r.MaxBytes, Reclaim: r.Reclaim}
 	r.tried = true
 	for n := 0; n < len(s.entries) && t.Records > 0; n++ {
 		e := s.entries[(s.first+n)%len(s.entries)]
@@ -391,7 +412,10 @@ func (m *machine) respond(r *request) {
 		r.Reclaimed = r.session.reclaimed()
 	}
 	if r.session.fetch == r {
-		r.session.fetch = nil
+		r.session.fetch, r.session.pace.emptyAt = nil, 0
+		if len(r.Deliveries) == 0 {
+			r.session.pace.emptyAt = m.now.Mono
+		}
 	}
 	r.session.usedAt, r.Lock = m.now.Mono, m.rules.Lock
 	done := r.done
@@ -402,7 +426,7 @@ func (m *machine) respond(r *request) {
 // deliver starts the locks of records that are about to be sent, and accounts for them.
 func (m *machine) deliver(r *request, d Delivery) {
 	d.stream.q.Start(r.Session, d.Picks, m.now.Mono)
-	r.session.pace.records, r.session.pace.sentAt = r.taken, m.now.Mono
+	r.session.pace.delivered(r.taken, m.now.Mono)
 	var bytes, repeated int64
 	var ranges []dataplane.OffsetRange
 	for _, p := range d.Picks {

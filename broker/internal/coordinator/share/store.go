@@ -214,7 +214,7 @@ func (m *machine) save() {
 	m.callCoordinator(wire.GroupCoordinator, m.group, &req, resp, func(err error) {
 		m.store.saving = false
 		if err == nil {
-			m.leaders = int(resp.Leaders)
+			m.leaders, m.backlog = int(resp.Leaders), resp.Backlog
 		}
 		for i, s := range streams {
 			m.finishSave(s, req.States[i], failureOf(&resp.Results, i, err))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/wire"
 )
 
 // A Taker is one fetch, which may take from several queues.
@@ -280,4 +281,15 @@ func (q *Queue) Return(h state.Holder, picks []Pick, now time.Duration) {
 			r.kind, r.until = state.Available, now
 		}
 	})
+}
+
+// Prospects estimates how many records could be handed out now, from a log that ends at end.
+func (q *Queue) Prospects(end wire.Offset) int {
+	n := len(q.ready) + int(max(min(end-q.next, wire.Offset(q.rules.MaxRecords-len(q.records))), 0))
+	for i := range q.records {
+		if r := &q.records[i]; r.kind == state.Available && !r.blocked {
+			n++
+		}
+	}
+	return n
 }
