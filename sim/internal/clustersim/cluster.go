@@ -86,6 +86,8 @@ var Rare = []string{
 	"Kafka promotion refused", "Kafka source promoted under faults", "gap in a copy of Kafka",
 	"delayed record cancelled", "lost marker replaced", "teller fenced", "transaction committed", "transaction timed out",
 	"keys passed a stuck one", "dead letter without members", "dead letter redriven", "share group after a loss",
+	"strict order after a redriven record", "strict order across added partitions", "redrive interrupted",
+	"keys passed many waiting ones", "keys passed a window of failing ones",
 	"share groups after a restore", "share groups after a failback",
 	"HTTP append in conflict", "HTTP append with an unknown outcome", "HTTP seek",
 }

@@ -154,6 +154,12 @@ func TestShareMutants(t *testing.T) {
 		{"parked record skipped", "has lost"},
 		{"dead letter committed without its state", "has the dead letters"},
 		{"share back-off dropped at load", "cut short"},
+		{"key does not wait behind its dead letter", "overtook a dead letter"},
+		{"key goes on before its redriven letter", "overtook a redriven record"},
+		{"waiting key dropped at load", "overtook a dead letter"},
+		{"strict order ignores added partitions", "overtook a record in an older partition"},
+		{"failing keys keep the window", "starves"},
+		{"waiting keys fill the window", "starves"},
 	} {
 		findMutants(t, []string{m.name}, func(seed uint64, trace io.Writer) world.Report {
 			r := runShares(seed, trace)

@@ -14,30 +14,33 @@ import (
 
 const (
 	shareTopic      = "jobs"
-	sharePartitions = 2
+	sharePartitions = 2   // at first
 	shareMembers    = 3   // of each group
 	shareWindow     = 100 // the least that a group can have
 
-	// hotKey has more records in partition 0 than the window holds.
+	// hotKey has more records than the window holds.
 	hotKey     = "hot"
 	hotRecords = 120
 )
 
-// shares runs two share groups, one of them in order by key, whose members speak Kafka's protocol.
+// shares runs a share group for each kind of order, whose members speak Kafka's protocol.
 // They accept, release, reject, renew and abandon records, and they close, crash and vanish.
 // shares_history.go checks what they have seen against the topic and the dead letters.
 type shares struct {
-	c       *cluster
-	client  *client
-	topic   wire.TopicID // 0 until the groups can start
-	groups  []*shareGroup
-	sent    map[string]*sentJob // by value
-	writing int                 // requests and transactions
+	c        *cluster
+	client   *client
+	topic    wire.TopicID // 0 until the groups can start
+	groups   []*shareGroup
+	sent     map[string]*sentJob // by value
+	writing  int                 // requests and transactions
+	altering int                 // additions of partitions and of the strict group
 
 	stuck      bool          // the ordered group's members keep the hot key's record, and renew its lock
 	desertAt   time.Duration // from then on, all members vanish after the next rejection; or never
 	calm       bool          // the members accept every record, as they do after the faults
 	deserted   bool
+	cured      bool // the strict group's members no longer fail on poison
+	lax        bool // there is no strict group, since the level of the copy is too low
 	expendable bool // a blackout or an unclean election may take records of the topic
 	copied     bool // a shareCopy will take it over, so it must lose nothing
 
@@ -47,11 +50,11 @@ type shares struct {
 }
 
 type shareRules struct {
-	byKey         bool
+	byKey, strict bool
 	readCommitted bool
 	lock          time.Duration
 	backoff       [2]time.Duration // after the first release, and after the others
-	limit         int16            // of deliveries
+	limit         int16            // of deliveries; 0: none
 }
 
 type shareGroup struct {
@@ -63,12 +66,21 @@ type shareGroup struct {
 
 	committed []wire.FetchedOffset // as last fetched
 	fetching  bool
+
+	// The operator's work for a strict group; see letterRun.
+	moves         []*letterMove
+	progress      wire.Offset
+	progressKnown bool // and all of moves have committed
+	operating     bool
 }
 
 // A sentJob is a record that a producer has tried to write.
 type sentJob struct {
 	key         string // "" stands for null
-	poison      bool   // members release it until the faults end
+	poison      bool   // members release it until the faults end, or with strict order until it is cured
+	rejected    bool   // by the strict group, likewise
+	flood       bool   // the other groups accept it
+	routing     int32  // the number of partitions that its producer knew
 	acked       bool
 	redriven    bool // it was written to a retry topic
 	uncommitted bool // no one has asked to commit its transaction
@@ -84,13 +96,16 @@ func runShares(seed uint64, trace io.Writer) world.Report {
 		c.workloads = append(c.workloads, w)
 		c.found(3, 3)
 		c.settle(healTime, w.unsettled)
+		c.every("share leaders", time.Second, w.disturbLeader)
+		if c.OneIn("plan share prelude", 2) { // so that the faults meet waiting keys and redrives
+			c.Run(c.Now.Mono + 2*time.Second)
+		}
 		if c.OneIn("plan slow broker", 8) {
 			c.faults.slowBroker()
 		}
 		if !c.OneIn("plan share faults", 4) {
 			c.faults.scheduleFaults()
 		}
-		c.every("share leaders", time.Second, w.disturbLeader)
 		c.Run(c.Now.Mono + faultTime)
 	})
 }
@@ -98,22 +113,27 @@ func runShares(seed uint64, trace io.Writer) world.Report {
 func newShares(c *cluster) workload {
 	c.listenForKafka()
 	w := &shares{c: c, client: c.newClient(), sent: map[string]*sentJob{}, desertAt: never}
-	random := c.Rand("plan shares")
-	for _, name := range []string{"queue-ordered", "queue-plain"} {
-		pause := []time.Duration{0, 40 * time.Millisecond, 800 * time.Millisecond}[random.IntN(3)]
-		rules := shareRules{
-			byKey: name == "queue-ordered", readCommitted: random.IntN(4) > 0,
-			lock: time.Duration(1+random.IntN(3)) * time.Second, backoff: [2]time.Duration{pause, 2 * pause},
-			limit: int16(2 + random.IntN(4)),
-		}
-		w.groups = append(w.groups, &shareGroup{shareRules: rules, name: name, history: map[string][]*delivery{}})
-	}
+	w.groups = []*shareGroup{w.newGroup("queue-ordered"), w.newGroup("queue-plain")}
+	w.groups[0].byKey = true
 	return w
+}
+
+func (w *shares) newGroup(name string) *shareGroup {
+	random := w.c.Rand("plan shares")
+	pause := []time.Duration{0, 40 * time.Millisecond, 800 * time.Millisecond}[random.IntN(3)]
+	rules := shareRules{
+		readCommitted: random.IntN(4) > 0,
+		lock:          time.Duration(1+random.IntN(3)) * time.Second, backoff: [2]time.Duration{pause, 2 * pause},
+		limit: int16(2 + random.IntN(4)),
+	}
+	return &shareGroup{shareRules: rules, name: name, history: map[string][]*delivery{}}
 }
 
 func (g *shareGroup) settings() [][2]string {
 	order, isolation := "none", "read_uncommitted"
-	if g.byKey {
+	if g.strict {
+		order = "strict"
+	} else if g.byKey {
 		order = "key"
 	}
 	if g.readCommitted {
@@ -136,6 +156,8 @@ func (w *shares) partition(n int32) wire.PartitionID {
 	return wire.PartitionID{Topic: w.topic, Partition: n}
 }
 
+func (w *shares) partitions() int32 { return int32(len(w.c.image.TopicByID(w.topic).States)) }
+
 func (w *shares) start() {
 	c, settings := w.c, w.c.durableSettings()
 	if w.expendable = !w.copied && !c.standalone() && c.OneIn("plan share losses", 3); w.expendable {
@@ -146,6 +168,9 @@ func (w *shares) start() {
 			w.configure(w.groups, func() {
 				w.topic = topic
 				w.run()
+				if !w.lax {
+					w.addStrict()
+				}
 			})
 		})
 	})
@@ -153,16 +178,19 @@ func (w *shares) start() {
 
 // configure waits until no broker could serve a group with the default settings.
 func (w *shares) configure(groups []*shareGroup, done func()) {
-	c := w.c
-	if len(groups) > 0 {
-		w.configureGroup(groups[0].name, groups[0].settings(), func() { w.configure(groups[1:], done) })
-		return
+	configured := afterAll(len(groups), func(bool) { w.awaitSettings(groups, done) })
+	for _, g := range groups {
+		w.configureGroup(g.name, g.settings(), func() { configured(true) })
 	}
+}
+
+func (w *shares) awaitSettings(groups []*shareGroup, done func()) {
+	c := w.c
 	lacks := func(n *node) bool {
-		return n.serving() && slices.ContainsFunc(w.groups, func(g *shareGroup) bool { return g.stored(n.process.b.Image()) == "" })
+		return n.serving() && slices.ContainsFunc(groups, func(g *shareGroup) bool { return g.stored(n.process.b.Image()) == "" })
 	}
 	if slices.ContainsFunc(c.nodes, lacks) {
-		c.backOff(func() { w.configure(nil, done) })
+		c.backOff(func() { w.awaitSettings(groups, done) })
 		return
 	}
 	done()
@@ -186,8 +214,15 @@ func (w *shares) run() {
 	})
 	c.every("share writes", 120*time.Millisecond, func() { w.write(wire.TxnProducer{}, w.drawJobs(), func(bool) {}) })
 	c.every("share transactions", 600*time.Millisecond, w.transact)
+	c.every("share operator", 400*time.Millisecond, w.operateSome)
+	for range c.Rand("plan share growth").IntN(3) {
+		c.After(c.Between("plan share growth", 300*time.Millisecond, 4*time.Second), w.grow)
+	}
+	if c.OneIn("plan share flood", 3) {
+		c.After(c.Between("plan share flood", 0, 2*time.Second), w.writeFlood)
+	}
 	if w.stuck = c.OneIn("plan hot key", 2); w.stuck {
-		w.writeHot(hotRecords)
+		w.writeAll(slices.Repeat([]sentJob{{key: hotKey}}, hotRecords))
 	}
 	if c.OneIn("plan hot key", 2) { // so that faults meet the scan for parked records
 		c.After(c.Between("plan hot key", 2*time.Second, 4*time.Second), func() { w.stuck = false })
@@ -217,7 +252,7 @@ func (w *shares) stopMembers(stop func(*shareMember)) {
 // noteRejection may redrive the record later, or leave its dead letter to a leader that no member asks for anything.
 func (w *shares) noteRejection(g *shareGroup, d *delivery, leader *node) {
 	c := w.c
-	if c.OneIn("share redrives", 2) {
+	if !g.strict && c.OneIn("share redrives", 2) {
 		c.After(c.Between("share redrives", 200*time.Millisecond, time.Second), func() { w.redrive(g, d) })
 	}
 	if c.Now.Mono < w.desertAt || c.healed {
@@ -230,12 +265,18 @@ func (w *shares) noteRejection(g *shareGroup, d *delivery, leader *node) {
 	}
 }
 
-// disturbLeader ends a leadership of the topic or of a group's coordinator, mostly so briefly that locks outlast it.
+// disturbLeader ends a leadership that a group depends on, mostly so briefly that locks outlast it.
 func (w *shares) disturbLeader() {
 	c, random := w.c, w.c.Rand("share leaders")
-	id := w.partition(random.Int32N(sharePartitions))
-	if random.IntN(3) == 0 {
-		id = c.shardOf(coord.GroupsTopic, w.groups[random.IntN(len(w.groups))].name)
+	id, group := w.partition(random.Int32N(w.partitions())), w.groups[random.IntN(len(w.groups))].name
+	switch random.IntN(9) {
+	case 0, 1, 2:
+		id = c.shardOf(coord.GroupsTopic, group)
+	case 3:
+		strict := w.groups[len(w.groups)-1].name
+		if t := c.image.Topic([]string{wire.DeadLetterTopic(strict), wire.RetryTopic(strict, shareTopic)}[random.IntN(2)]); t != nil {
+			id = wire.PartitionID{Topic: t.ID, Partition: id.Partition % int32(len(t.States))}
+		}
 	}
 	switch n := c.losses.leaderOf(c.image.Partition(id)); {
 	case !n.serving():
@@ -248,106 +289,6 @@ func (w *shares) disturbLeader() {
 		req := &wire.AlterClusterRequest{Action: wire.ClusterTransferLeader, Partition: id, Node: wire.NoNode}
 		c.newClient().call(n.id, req, new(wire.AlterClusterResponse), func(error) {})
 	}
-}
-
-func (w *shares) drawJobs() []*sentJob {
-	random := w.c.Rand("share writes")
-	jobs := make([]*sentJob, 1+random.IntN(5))
-	for i := range jobs {
-		jobs[i] = &sentJob{poison: random.IntN(25) == 0}
-		if n := random.IntN(12); n < 9 {
-			jobs[i].key = fmt.Sprint("key-", n)
-		}
-	}
-	return jobs
-}
-
-// write makes one attempt, in p's transaction if it has one.
-func (w *shares) write(p wire.TxnProducer, jobs []*sentJob, done func(ok bool)) {
-	c, id := w.c, w.partition(0)
-	if jobs[0].key != hotKey {
-		id.Partition = c.Rand("share writes").Int32N(sharePartitions)
-	}
-	var records []wire.Record
-	for _, j := range jobs {
-		value := fmt.Sprint("job-", len(w.sent))
-		w.sent[value] = j
-		records = append(records, wire.Record{Time: c.Now.Wall, Key: keyBytes(j.key), Value: []byte(value)})
-	}
-	w.produce(id, p, records, func(_ wire.Offset, ok bool) {
-		for _, j := range jobs {
-			j.acked = ok
-		}
-		done(ok)
-	})
-}
-
-func keyBytes(key string) []byte {
-	if key == "" {
-		return nil
-	}
-	return []byte(key)
-}
-
-func (w *shares) produce(id wire.PartitionID, p wire.TxnProducer, records []wire.Record, done func(base wire.Offset, ok bool)) {
-	builder := wire.NewBuilder(wire.BuilderOptions{
-		Topic: id.Topic, Partition: id.Partition, Producer: p.ID, ProducerEpoch: p.Epoch, Transactional: p.TxnID != "",
-	})
-	for _, r := range records {
-		_, err := builder.Add(r.Time, r.Key, r.Value, r.Headers)
-		w.c.expect(err)
-	}
-	buf, err := builder.Build()
-	w.c.expect(err)
-	defer buf.Release()
-	req := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, TxnID: p.TxnID, Batches: []wire.Batch{slices.Clone(buf.B)}}
-	resp := new(wire.ProduceResponse)
-	w.writing++
-	w.client.callLeader(id, req, resp, func(err error) {
-		if w.writing--; err != nil {
-			done(0, false)
-			return
-		}
-		done(resp.Results[0].Base, resp.Results[0].Code == wire.CodeOK)
-	})
-}
-
-func (w *shares) writeHot(left int) {
-	if left <= 0 || w.c.healed {
-		return
-	}
-	jobs := make([]*sentJob, hotRecords/4)
-	for i := range jobs {
-		jobs[i] = &sentJob{key: hotKey}
-	}
-	w.write(wire.TxnProducer{}, jobs, func(ok bool) {
-		if ok {
-			left -= len(jobs)
-		}
-		w.c.backOff(func() { w.writeHot(left) })
-	})
-}
-
-// transact runs one transaction. Its commit may fail, so only the log shows the outcome.
-func (w *shares) transact() {
-	c, resp, jobs := w.c, new(wire.InitTxnResponse), w.drawJobs()
-	name, commit := c.newID().String(), !c.OneIn("share transactions", 3)
-	for _, j := range jobs {
-		j.uncommitted = true
-	}
-	req := &wire.InitTxnRequest{Instance: c.newID(), TimeoutMillis: 1500, Producer: wire.TxnProducer{TxnID: name, ID: wire.NoProducer}}
-	end := func() {
-		for _, j := range jobs {
-			j.uncommitted = !commit
-		}
-		req := &wire.EndTxnRequest{Producer: resp.Producer, Commit: commit}
-		w.client.askShard(coord.TransactionsTopic, name, req, new(wire.EndTxnResponse), func(error) { w.writing-- })
-	}
-	w.writing++
-	w.client.askShard(coord.TransactionsTopic, name, req, resp, func(err error) {
-		c.expect(err)
-		w.write(resp.Producer, jobs, func(bool) { c.After(c.Between("share transactions", 0, 300*time.Millisecond), end) })
-	})
 }
 
 // expectTransient fails for an error on which a Kafka client gives up.
@@ -364,6 +305,9 @@ func (w *shares) expectTransient(what string, err kafkaError) {
 func (w *shares) unsettled() string {
 	if w.topic == 0 || w.writing > 0 {
 		return "jobs are being written"
+	}
+	if w.altering > 0 || w.groups[len(w.groups)-1].operating {
+		return "the operator of the share groups is at work"
 	}
 	return ""
 }
@@ -384,8 +328,11 @@ func (w *shares) check() {
 	}
 	if w.startMembers(); w.stuck {
 		w.await(w.heldUp)
-		w.stuck = false
 	}
+	if g := w.groups[len(w.groups)-1]; g.strict {
+		w.checkStrict(g)
+	}
+	w.stuck = false
 	w.await(w.undrained)
 	w.stopMembers((*shareMember).crash)
 	w.await(func(g *shareGroup, o *shareOutcome) string {
@@ -397,16 +344,31 @@ func (w *shares) check() {
 // await runs the simulation until the cluster is at rest and pending returns "" for each group.
 func (w *shares) await(pending func(*shareGroup, *shareOutcome) string) {
 	for _, g := range w.groups {
-		w.c.settle(healTime, func() string {
-			if what := cmp.Or(w.c.unhealthy(), w.c.lagging()); what != "" {
-				return what
-			}
-			if o, stable := w.readOutcome(g); stable {
-				return pending(g, o)
-			}
-			return "a transaction of the jobs or of their dead letters is open"
-		})
+		w.awaitGroup(g, pending)
 	}
+}
+
+func (w *shares) awaitGroup(g *shareGroup, pending func(*shareGroup, *shareOutcome) string) {
+	var what string
+	var readAfter time.Duration // since reading all logs costs more than running the cluster
+	w.c.settle(healTime, func() string {
+		if w.c.Now.Mono < readAfter {
+			return what
+		}
+		if trouble := cmp.Or(w.c.unhealthy(), w.c.lagging()); trouble != "" {
+			return trouble
+		}
+		if g.strict && (g.operating || !g.progressKnown) {
+			w.operate(g, nil)
+			return "the operator does not finish with the letters of " + g.name
+		}
+		o, stable := w.readOutcome(g)
+		if !stable {
+			return "a transaction of the jobs or of their dead letters is open"
+		}
+		what, readAfter = pending(g, o), w.c.Now.Mono+200*time.Millisecond
+		return what
+	})
 }
 
 // missingLetter names a record that is known to be dead, and has no letter.
@@ -424,6 +386,9 @@ func (w *shares) missingLetter(g *shareGroup, o *shareOutcome) string {
 
 // heldUp names a record that waits although it is not of the stuck key.
 func (w *shares) heldUp(g *shareGroup, o *shareOutcome) string {
+	if g.strict { // see starved
+		return ""
+	}
 	waiting := 0
 	for _, j := range o.jobs {
 		switch {
@@ -461,7 +426,7 @@ func (w *shares) undrained(g *shareGroup, o *shareOutcome) string {
 			return fmt.Sprintf("%s does not drain: it has not finished %v", g.name, j)
 		}
 	}
-	for _, r := range g.redrives {
+	for _, r := range g.allRedrives() {
 		if !passed(wire.RetryTopic(g.name, shareTopic), r.partition, r.position) {
 			return fmt.Sprintf("%s does not drain: it has not finished the redrive of %v", g.name, r.job)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -53,7 +54,7 @@ func (w *shares) inherit(site *cluster, from, until time.Duration) *shares {
 		return heir
 	}
 	heir.topic = t.ID
-	heir.awaitCoordinators(wire.GroupCoordinator)
+	heir.awaitCoordinators(wire.GroupCoordinator, wire.TxnCoordinator)
 	for _, g := range w.groups {
 		if g.stored(site.image) != g.stored(w.c.image) {
 			site.Violate("the copy has the settings %q for %s, want %q", g.stored(site.image), g.name, g.stored(w.c.image))
@@ -67,6 +68,7 @@ func (w *shares) inherit(site *cluster, from, until time.Duration) *shares {
 			}
 		}
 		copied.redrives = slices.DeleteFunc(slices.Clone(g.redrives), func(r redrive) bool { return r.ackedAt > from })
+		copied.moves = slices.Clone(g.moves)
 		heir.groups = append(heir.groups, copied)
 	}
 	return heir
@@ -164,6 +166,7 @@ func mirrorShares(c *cluster, how shareCopy) {
 	c.listenForKafka()
 	c.found(3, 3)
 	source.settle(healTime, source.unhealthy)
+	w.lax = c.image.Level() < feature.StrictQueues
 	w.startCopied()
 	c.Run(c.Now.Mono + c.Between("share copy", 0, time.Second))
 	from := cutTime(shareMirror{c}.create(w))
@@ -211,12 +214,11 @@ func mirrorShares(c *cluster, how shareCopy) {
 // which must forget what it did after the cut.
 func failSharesBack(w *shares, source *cluster, promoted *wire.MirrorStatus) *shares {
 	c := w.c
-	w.awaitCoordinators(wire.TxnCoordinator)
-	stopDeleting := shareMirror{source}.deleteLeftovers(promoted)
+	stopClearing := shareMirror{source}.clearRefusals(c, promoted)
 	c.healed, source.severed = false, nil
 	w.run()
 	shareMirror{source}.create(w)
-	stopDeleting()
+	stopClearing()
 	c.Run(c.Now.Mono + c.Between("share copy", 0, time.Second))
 	c.faults.heal()
 	w.stopMembers((*shareMember).crash)
@@ -227,9 +229,9 @@ func failSharesBack(w *shares, source *cluster, promoted *wire.MirrorStatus) *sh
 	return w.inherit(source, from, c.Now.Mono)
 }
 
-// deleteLeftovers deletes the topics that the old source has created after the cut, as a refused failback
-// demands. Until that has begun, each lock that runs out there can bring them back.
-func (o shareMirror) deleteLeftovers(promoted *wire.MirrorStatus) (stop func()) {
+// clearRefusals does what a refused failback demands. It deletes the topics that the old source has created after the cut,
+// and adds its new partitions to the heir. Until the failback has begun, each lock that runs out there can bring more.
+func (o shareMirror) clearRefusals(heir *cluster, promoted *wire.MirrorStatus) (stop func()) {
 	source := o.c
 	stopped, deleted := false, map[wire.TopicID]bool{}
 	var look func()
@@ -243,6 +245,9 @@ func (o shareMirror) deleteLeftovers(promoted *wire.MirrorStatus) (stop func()) 
 				deleted[t.ID] = true
 				req := &wire.DeleteTopicRequest{Request: source.newID(), ID: t.ID}
 				source.newClient().insist(req, req.API().NewResponse(), source.expect)
+			}
+			if other := heir.image.Topic(t.Name); copied && other != nil && len(other.States) < len(t.States) {
+				heir.addPartitions(t.Name, int32(len(t.States)), func() {})
 			}
 		}
 		source.After(200*time.Millisecond, look)

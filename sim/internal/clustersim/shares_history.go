@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -67,7 +66,7 @@ func (w *shares) noteDelivery(g *shareGroup, d *delivery) {
 		w.c.Violate("%s got %q, which no one has written", g.name, d.value)
 	case j.uncommitted && g.readCommitted:
 		w.c.Violate("%s got %s, whose transaction is open or aborted", g.name, d.value)
-	case d.count < 1 || d.count > g.limit:
+	case d.count < 1 || g.limit > 0 && d.count > g.limit:
 		w.c.Violate("%s got %s in %v, and its limit is %d", g.name, d.value, d, g.limit)
 	}
 	g.history[d.value] = append(g.history[d.value], d)
@@ -95,6 +94,7 @@ type letter struct {
 type shareOutcome struct {
 	jobs    []job               // that the group must finish, in order
 	letters map[string][]letter // by value
+	staying []letter            // those that the operator has not moved
 	// revived has the values of unacknowledged writes from before a loss. The winner of that election may
 	// have kept them where others had been committed, and no offset tells the two apart.
 	revived map[string]bool
@@ -104,7 +104,7 @@ type shareOutcome struct {
 func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
 	c := w.c
 	o = &shareOutcome{letters: map[string][]letter{}, revived: map[string]bool{}}
-	for n := range int32(sharePartitions) {
+	for n := range w.partitions() {
 		if !c.logs.eachStable(w.partition(n), g.readCommitted, func(b wire.Batch, r *wire.Record) {
 			j := job{n, r.Offset, string(r.Key), string(r.Value)}
 			o.jobs = append(o.jobs, j)
@@ -115,17 +115,19 @@ func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
 			return nil, false
 		}
 	}
-	for _, r := range g.redrives {
+	for _, m := range g.moves {
+		for _, l := range m.letters {
+			o.letters[l.value] = append(o.letters[l.value], l)
+		}
+	}
+	for _, r := range g.allRedrives() {
 		o.jobs = append(o.jobs, r.job)
 	}
 	t := c.image.Topic(wire.DeadLetterTopic(g.name))
 	return o, t == nil || c.logs.eachStable(wire.PartitionID{Topic: t.ID}, true, func(_ wire.Batch, r *wire.Record) {
-		e, ok := handlertopic.Open(*r)
-		if !ok || e.Topic != shareTopic {
-			c.Violate("offset %d of %s is no dead letter of %s", r.Offset, t.Name, shareTopic)
+		if l := w.openLetter(*r); r.Offset >= g.progress {
+			o.letters[l.value], o.staying = append(o.letters[l.value], l), append(o.staying, l)
 		}
-		j := job{e.Partition, e.Offset, string(e.Key), string(e.Value)}
-		o.letters[j.value] = append(o.letters[j.value], letter{j, int16(e.Attempts), e.Reason})
 	})
 }
 
@@ -168,7 +170,7 @@ func (w *shares) checkHistory(g *shareGroup, o *shareOutcome) {
 		job
 		at time.Duration // or later
 	}
-	latest := map[chain]finish{}
+	latest, ended := map[chain]finish{}, map[string]time.Duration{}
 	for _, j := range o.jobs {
 		known[j.value] = true
 		c.Count("share record checked")
@@ -184,7 +186,8 @@ func (w *shares) checkHistory(g *shareGroup, o *shareOutcome) {
 		certain, last := g.deliveries(j)
 		w.checkDeliveries(g, j, certain)
 		key, at := chain{j.partition, j.key, w.sent[j.value].redriven}, w.checkEnd(g, j, last, o.letters[j.value])
-		if !g.byKey || j.key == "" {
+		ended[j.value] = at
+		if !g.byKey || g.strict || j.key == "" {
 			continue
 		}
 		before := latest[key]
@@ -195,8 +198,12 @@ func (w *shares) checkHistory(g *shareGroup, o *shareOutcome) {
 			latest[key] = finish{j, at}
 		}
 	}
+	if g.strict {
+		w.checkStrictOrder(g, o, ended)
+	}
 	for _, value := range slices.Sorted(maps.Keys(w.sent)) {
-		if w.sent[value].redriven { // the outcome of its write may be unknown
+		// The outcome of a plain redrive may be unknown. Without a cut, a copy may have a redrive but not its progress.
+		if j := w.sent[value]; j.redriven && (!g.strict || w.mayRepeat && !j.uncommitted) {
 			continue
 		}
 		for _, d := range g.history[value] {
@@ -261,7 +268,7 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 	switch release := d.confirmed(ackRelease); {
 	case d.confirmed(ackAccept) != nil || d.confirmed(ackReject) != nil:
 		return "was delivered after it was finished"
-	case next.count == d.count && (d.count < g.limit || !sameMember || next.session == d.session && !viaOtherLeader || release != nil):
+	case next.count == d.count && (d.count != g.limit || !sameMember || next.session == d.session && !viaOtherLeader || release != nil):
 		return "has two holders with one delivery count"
 	case release != nil && next.sentAt < release.sentAt+pause:
 		return fmt.Sprintf("had its back-off from %v cut short", release.sentAt)

@@ -34,6 +34,9 @@ func (t ackType) String() string {
 	return [...]string{"gap", "accept", "release", "reject", "renew", "abandon"}[t]
 }
 
+// prefetchAt is how few records of a leader a slow member has left when it fetches more.
+const prefetchAt = 3
+
 // A shareMember is one process of a share group. It has a session with each leader.
 type shareMember struct {
 	w        *shares
@@ -45,6 +48,7 @@ type shareMember struct {
 	assigned []int32
 	beats    *kafkaConn
 	sessions [maxNodes + 1]*shareSession
+	slow     bool // it fetches ahead from each leader, works on one record at a time, and renews no lock in its buffer
 	closing  bool
 	closedAt time.Duration // when it first asked to close a session, which ends all its locks there; or never
 	ended    bool
@@ -73,6 +77,7 @@ type shareTask struct {
 
 func (w *shares) startMember(g *shareGroup) *shareMember {
 	m := &shareMember{w: w, group: g, name: fmt.Sprintf("%s-%.8s", g.name, w.c.newID()), client: w.c.newClient(), closedAt: never}
+	m.slow = w.c.OneIn("slow share members", 3)
 	m.heartbeat()
 	m.poll()
 	return m
@@ -216,6 +221,9 @@ func (s *shareSession) dueAcks() (acks []shareAck) {
 func (s *shareSession) request(led []int32) {
 	m, c := s.member, s.member.w.c
 	req := shareRequest{group: m.group.name, member: m.name, epoch: s.epoch, topic: m.topic, acks: s.dueAcks()}
+	if m.slow && len(s.work) > prefetchAt {
+		led = nil
+	}
 	switch {
 	case m.closing:
 		req.epoch, m.closedAt = -1, min(m.closedAt, c.Now.Mono)
@@ -229,6 +237,9 @@ func (s *shareSession) request(led []int32) {
 		random := c.Rand("shares")
 		req.fetch, req.partitions, req.exact = true, led, c.OneIn("shares", 2)
 		req.maxWait, req.maxRecords = random.Int32N(150), 1+random.Int32N(12)
+		if m.slow {
+			req.maxWait, req.maxRecords = 500, 500
+		}
 		req.forgotten = slices.DeleteFunc(s.partitions, func(p int32) bool { return slices.Contains(req.named(), p) })
 	}
 	if req.fetch && req.maxRecords > 0 {
@@ -304,8 +315,11 @@ func (s *shareSession) receive(req shareRequest, resp shareResponse, tasks []*sh
 		if t.delivery != nil {
 			m.plan(t)
 		}
+		if m.slow && !t.stuck {
+			t.doneAt, t.renewAt = m.busyUntil()+c.Between("shares", 5*time.Millisecond, 60*time.Millisecond), never
+		}
+		s.work = append(s.work, t)
 	}
-	s.work = append(s.work, tasks...)
 	if len(tasks) > 0 || len(req.acks) > 0 {
 		c.After(c.Between("shares", 0, 3*time.Millisecond), func() {
 			if !m.ended {
@@ -315,13 +329,33 @@ func (s *shareSession) receive(req shareRequest, resp shareResponse, tasks []*sh
 	}
 }
 
+// busyUntil returns when the member will have finished the records that it has.
+func (m *shareMember) busyUntil() time.Duration {
+	until := m.w.c.Now.Mono
+	for _, s := range m.sessions {
+		if s != nil {
+			for _, t := range s.work {
+				until = max(until, t.doneAt)
+			}
+		}
+	}
+	return until
+}
+
 // plan decides how long the member works on a record, and with what outcome.
 func (m *shareMember) plan(t *shareTask) {
 	c, lock := m.w.c, m.group.lock
 	r := m.w.sent[t.delivery.value]
 	t.outcome, t.doneAt, t.renewAt = ackAccept, c.Now.Mono, c.Now.Mono+lock/3
 	t.stuck = r.key == hotKey && m.group.byKey
-	if r.key == hotKey && !c.OneIn("shares", 10) || c.healed || m.w.calm {
+	if m.group.strict && !m.w.cured && (!m.w.calm || c.healed) && (r.poison || r.rejected) {
+		t.outcome, t.doneAt = ackRelease, t.doneAt+c.Between("shares", 0, 300*time.Millisecond)
+		if r.rejected {
+			t.outcome = ackReject
+		}
+		return
+	}
+	if r.flood || r.key == hotKey && !c.OneIn("shares", 10) || c.healed || m.w.calm {
 		return
 	}
 	if c.OneIn("shares", 2) {

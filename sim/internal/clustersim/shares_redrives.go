@@ -17,21 +17,36 @@ type redrive struct {
 	ackedAt  time.Duration
 }
 
-// redrive makes one attempt for a rejected record. The copy gets a value of its own, and so a history of its own.
+func (g *shareGroup) allRedrives() []redrive {
+	all := slices.Clone(g.redrives)
+	for _, m := range g.moves {
+		all = append(all, m.redrives...)
+	}
+	return all
+}
+
+// copyForRedrive gives the copy a value of its own, and so a history of its own. It may fail again.
+func (w *shares) copyForRedrive(j job) (job, wire.Record) {
+	fate := w.c.Rand("share redrives").IntN(8)
+	j.value = fmt.Sprint("job-", len(w.sent))
+	w.sent[j.value] = &sentJob{key: j.key, redriven: true, poison: fate == 0, rejected: fate > 5}
+	e := handlertopic.Envelope{
+		Record: wire.Record{Offset: j.offset, Time: w.c.Now.Wall, Key: keyBytes(j.key), Value: []byte(j.value)},
+		Topic:  shareTopic, Partition: j.partition, Redrives: 1,
+	}
+	return j, e.Seal()
+}
+
+// redrive makes one attempt for a rejected record, and leaves its letter in place.
 func (w *shares) redrive(g *shareGroup, d *delivery) {
 	c, original := w.c, w.sent[d.value]
 	t := c.image.Topic(wire.RetryTopic(g.name, shareTopic))
 	if t == nil || int(d.partition) >= len(t.States) || c.healed || original.redriven || original.key == hotKey || w.expendable {
 		return
 	}
-	j := job{d.partition, d.offset, original.key, fmt.Sprint("job-", len(w.sent))}
-	w.sent[j.value] = &sentJob{key: j.key, redriven: true}
-	e := handlertopic.Envelope{
-		Record: wire.Record{Offset: j.offset, Time: c.Now.Wall, Key: keyBytes(j.key), Value: []byte(j.value)},
-		Topic:  shareTopic, Partition: j.partition, Redrives: 1,
-	}
+	j, sealed := w.copyForRedrive(job{d.partition, d.offset, original.key, d.value})
 	id := wire.PartitionID{Topic: t.ID, Partition: j.partition}
-	w.produce(id, wire.TxnProducer{}, []wire.Record{e.Seal()}, func(position wire.Offset, ok bool) {
+	w.produce(id, wire.TxnProducer{}, 0, []wire.Record{sealed}, func(position wire.Offset, ok bool) {
 		if ok {
 			i := slices.IndexFunc(g.redrives, func(r redrive) bool { return r.partition == j.partition && r.position > position })
 			if i < 0 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/mem"
 )
 
 const (
@@ -42,7 +43,7 @@ func (q *Queue) park(idle bool, now time.Duration) bool {
 		}
 	}
 	q.parkBlocked(func(key uint64) bool { return stuck[key] && q.mayPark(key) })
-	if idle && q.Full() && q.rules.Extended {
+	if idle && q.Full() && q.rules.Extended && !mem.Mutant("failing keys keep the window") {
 		q.parkFailing()
 	}
 	if q.Full() {

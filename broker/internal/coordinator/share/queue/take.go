@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -198,6 +199,9 @@ func (q *Queue) offer(t *Taker, r *record, p Pick, picks []Pick) []Pick {
 
 // Full reports whether the window admits no more records. Each of its records may yet need a place among the parked keys.
 func (q *Queue) Full() bool {
+	if q.waiting >= q.rules.MaxRecords && mem.Mutant("waiting keys fill the window") {
+		return true
+	}
 	return len(q.records) >= min(q.rules.MaxRecords, state.MaxExtendedParked-len(q.parked))
 }
 
