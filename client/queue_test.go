@@ -135,6 +135,20 @@ func TestStrictQueueEndsBesideAddedPartitionsAndProducers(t *testing.T) {
 	})
 }
 
+func TestQueueDoesNotEndBeforeADiscardTakesEffect(t *testing.T) {
+	withGroupRig(t, 3, 3, func(r *groupRig) {
+		r.makeQueue("order=strict")
+		r.produce(40, 20)
+		r.work(queueOptions(4), func(context.Context, client.Delivery) error { return client.Permanent(errDeclined) })()
+		time.Sleep(time.Minute)
+		_, err := r.c.Redrive(r.ctx, "g", client.RedriveOptions{Discard: true})
+		r.ok(err)
+		var seen numberLog
+		r.work(queueOptions(4), seen.handle)()
+		r.equal("handled", len(seen.all()), 20)
+	})
+}
+
 func TestQueueKeepsItsName(t *testing.T) {
 	withGroupRig(t, 1, 1, func(r *groupRig) {
 		r.makeQueue()

@@ -262,6 +262,16 @@ func operationCases(x *subject) map[string]operationCase {
 			viaKafka[p.ShareAcknowledgeResponse](p.ShareAcknowledge, &p.ShareAcknowledgeRequest{Group: name, Member: "m",
 				SessionEpoch: -1, Topics: x.shareTopics(p.AcknowledgementBatch{Types: []int8{1}})}),
 		}},
+		"queue.describe": {requests: []any{&brokerapi.DescribeQueueRequest{Group: name}}},
+		"queue.join":     {requests: []any{&brokerapi.QueueHeartbeatRequest{Group: name, Member: "m", Epoch: 9, Topics: names}}},
+		"queue.fetch": {requests: []any{
+			&brokerapi.QueueFetchRequest{Group: name, Member: "m", Session: 1, MaxRecords: 1, Add: []wire.PartitionID{{Topic: x.id}}},
+		}},
+		"queue.acknowledge": {requests: []any{ // in the session of that fetch
+			&brokerapi.QueueAckRequest{Session: 1, Sets: []brokerapi.QueueAckSet{
+				{ID: wire.PartitionID{Topic: x.id}, Acks: []brokerapi.QueueAck{{Type: brokerapi.AckAccept}}},
+			}},
+		}},
 		"group.sync": {requests: []any{
 			&wire.SyncGroupRequest{GroupMember: member},
 			viaKafka[p.SyncGroupResponse](p.SyncGroup, &p.SyncGroupRequest{Group: name}),

@@ -56,6 +56,7 @@ func describeQueue(s *Services, _ *admission.Caller, req *brokerapi.DescribeQueu
 func heartbeatQueue(s *Services, who *admission.Caller, req *brokerapi.QueueHeartbeatRequest, reply Reply) {
 	settings := group.SettingsOf(s.Node.Image(), req.Group).Share()
 	beat := kafkagroup.ShareHeartbeat{Group: req.Group, Member: req.Member, Epoch: req.Epoch, Client: req.Client, SessionTimeout: settings.Session}
+	beat.Native = true
 	beat.Host, _, _ = net.SplitHostPort(who.Addr)
 	if len(req.Topics) > 0 {
 		beat.Topics = req.Topics

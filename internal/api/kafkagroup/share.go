@@ -11,6 +11,7 @@ type ShareHeartbeat struct {
 	Epoch          int32 // JoinEpoch, LeaveEpoch, or that of the last response
 	Client, Host   string
 	SessionTimeout time.Duration
+	Native         bool // it buffers no records, so any number of leaders suits it
 
 	// The zero value of each of these means unchanged.
 	Rack   string

@@ -108,6 +108,9 @@ func (s *machine) joinShare(req *kafkagroup.ShareHeartbeat, done func(kafkagroup
 		}
 		g.attach(m)
 		shares{g}.seat(m)
+		if req.Native && len(m.seat.pool.seats) == 1 {
+			m.seat.pool.gathering = false
+		}
 		g.prepareRebalance(fmt.Sprintf("%s joined", m))
 		m.generation = g.generation
 		g.saveMember(m)
