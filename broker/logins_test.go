@@ -64,6 +64,8 @@ func TestSecurityHTTP(t *testing.T) {
 			target += "&partition=0&offset=0"
 		case "/api/lookup", "/api/lookup/delays":
 			target += "&key=k"
+		case "/api/lookup/states":
+			target += "&group=g"
 		case "/api/group":
 			target += "?group=g"
 		case "/api/topics", "/api/groups", "/api/transactions", "/api/dead-letter-topics", "/api/session":

@@ -62,7 +62,9 @@ func TestLetterTopicsOfTheSourcesOwnerPassToTheConsumer(t *testing.T) {
 				_, err := s.admin.CreateTopic(ctx, client.TopicSpec{Name: name, Settings: ownedByBob})
 				s.want(nil, err)
 			}
-			s.want(nil, s.admin.AddPartitions(ctx, "orders", 2, false))
+			if isQueue { // which takes bob to his quota
+				s.want(nil, s.admin.AddPartitions(ctx, "orders", 2, false))
+			}
 			s.want(nil, drainQueue(s.alice, "orders", time.Minute, rejectJob))
 			if isQueue {
 				s.wantAliceCharged(3)

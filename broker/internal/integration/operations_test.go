@@ -28,6 +28,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/ops"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -85,7 +86,7 @@ func (a *actor) send(request any) (denied bool, response string) {
 		return w.Code == http.StatusForbidden, w.Body.String()
 	}
 	req := request.(wire.Message)
-	resp := req.API().NewResponse()
+	resp := brokerapi.NewResponse(req.API())
 	frame, err := a.native.DoBuf(a.t.Context(), req, resp)
 	if frame != nil {
 		defer frame.Release()

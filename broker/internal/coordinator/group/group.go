@@ -174,7 +174,7 @@ func (g *group) expire() {
 	g.shard.appendAll(g.deleteOffsets(sortedIDs(gone)))
 
 	retention, valuable := config.retentionOf(g)
-	inUse := len(g.members)+len(g.pending)+len(g.reservedIDs) > 0 || tracksLetters(g)
+	inUse := len(g.members)+len(g.pending)+len(g.reservedIDs) > 0 || tracksLetters(config.Cluster, g.name, g.offsets)
 	if inUse || g.shard.Now().Age(g.lastUsed) < retention.Milliseconds() || holdsBacklog(config.Image(), g.name, g.offsets) {
 		g.overdue = 0
 		return

@@ -2,12 +2,12 @@ package group
 
 import "github.com/teralog/teralog/wire"
 
-// tracksLetters reports whether g holds the progress of redrives in an existing dead-letter topic.
+// tracksLetters reports whether a group holds the progress of redrives in an existing dead-letter topic.
 // That is the only trace of the discarded letters, so it must last as long as the topic.
-func tracksLetters(g *group) bool {
-	if !wire.IsDeadLetterTopic(g.name) {
+func tracksLetters(cluster Cluster, name string, offsets map[wire.PartitionID]offset) bool {
+	if !wire.IsDeadLetterTopic(name) {
 		return false
 	}
-	_, tracks := g.offsets[wire.PartitionID{Topic: g.shard.config.Cluster.Topic(g.name).ID}]
+	_, tracks := offsets[wire.PartitionID{Topic: cluster.Topic(name).ID}]
 	return tracks
 }

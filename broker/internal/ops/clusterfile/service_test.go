@@ -242,7 +242,7 @@ func TestGroups(t *testing.T) {
 	before := r.export()
 	r.refuses("[group c]|share.order = key|share.ordr = key", `f:3: unknown group setting "share.ordr"`)
 	r.refuses("[group c]|share.order = key|share.order = none", "f:3: \"share.order\" is already set in line 2")
-	r.refuses("[group c]|share.order = key|share.backoff.ms = 1s", "f:3: share.backoff.ms")
+	r.refuses("[group c]|share.order = key|share.backoff.ms = 30,000", "f:3: share.backoff.ms")
 	r.refuses("[group c]|share.order = key|share.session.timeout.ms = 600", "f:3: share.heartbeat.interval.ms (5s) must be less")
 	r.refuses(`[group "\n"]`, "f:1: \"\\n\" is not a group name")
 	r.refuses("[group a b]", "needs quotes")
