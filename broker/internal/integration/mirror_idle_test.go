@@ -110,8 +110,9 @@ func TestBusyMirrorFollowsOnlyChangedTopics(t *testing.T) {
 			a.must(a.call(1, req, new(wire.AlterTopicResponse)))
 		}
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
-		a.want("the check has described the topics together", a.served("DescribeTopics") <= 2, true)
-		busy(40 * time.Second)
+		busy(5 * time.Second)
+		a.want("one description for the check, and one for each copy", a.served("DescribeTopics"), 1+33)
+		busy(35 * time.Second)
 		listed, described := a.served("ListGroups"), a.served("DescribeTopics")
 		retain("5h")
 		busy(10 * time.Second)
