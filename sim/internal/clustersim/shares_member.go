@@ -269,7 +269,10 @@ func (s *shareSession) observe(req shareRequest, resp shareResponse, askedAt tim
 	server := s.conn.server.owner
 	w.expectTransient("a share request", resp.err)
 	for _, p := range resp.partitions {
-		w.expectTransient("a share fetch", p.fetchErr)
+		const unknownPartition = 3 // clients refresh their metadata; the broker may not have learned of an addition
+		if p.fetchErr.code != unknownPartition || p.number < sharePartitions {
+			w.expectTransient("a share fetch", p.fetchErr)
+		}
 		w.expectTransient("an acknowledgement", p.ackErr)
 		for _, a := range req.acks {
 			if a.partition == p.number && resp.err.code == 0 && p.ackErr.code == 0 {
