@@ -230,7 +230,11 @@ func (g *shareGroup) deliveries(j job) (certain, last []*delivery) {
 		}
 	}
 	slices.SortStableFunc(certain, func(a, b *delivery) int {
-		return cmp.Or(cmp.Compare(a.count, b.count), cmp.Compare(a.askedAt, b.askedAt))
+		byEpoch := 0
+		if a.session.member == b.session.member { // one fetch can wait while the leadership leaves and returns
+			byEpoch = cmp.Compare(a.leaderEpoch, b.leaderEpoch)
+		}
+		return cmp.Or(cmp.Compare(a.count, b.count), byEpoch, cmp.Compare(a.askedAt, b.askedAt))
 	})
 	if len(certain) == 0 {
 		return nil, last
