@@ -140,9 +140,9 @@ func (q *jobQueue) workBehindHotKeys() {
 	q.startWorkers(10, workerOptions{})
 	q.await("100 runs", func() bool { return len(q.runs()) >= 100 })
 	q.expect(len(slices.DeleteFunc(q.runs(), func(r jobRun) bool { return r.job < hot })) == others, "the other keys among them")
+	q.await("a worker for each hot key", func() bool { return q.figures().workers >= 5 }) // they come from the idle leaders
 	f := q.figures()
 	q.expect(f.repeats+f.overtaken == 0, "each key in order")
-	q.expect(f.workers >= 5, "a worker for each hot key")
 }
 
 // The first worker has records of all leaders in hand or in its buffer when it loses two of them.
