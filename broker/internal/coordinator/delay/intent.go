@@ -27,9 +27,7 @@ const maxSources = 1 << 12
 type intent struct {
 	firstDue, lastDue int64
 	sources           []source
-	recalled          bool  // an export waits for the outcome; not stored
-	acknowledged      bool  // by the target; likewise
-	horizon           int64 // up to which records were due when it was made; likewise
+	recalled          bool // an export waits for the outcome; not stored
 
 	// These are nil until a successor has rebuilt them.
 	batch wire.Batch // never changed in place
@@ -105,7 +103,7 @@ func (m *machine) takeDue(t *target) bool {
 	if m.intentBytes > maxIntentBytes {
 		limit = smallReleaseBytes
 	}
-	i, builder := &intent{horizon: horizon}, t.newIntentBuilder()
+	i, builder := new(intent), t.newIntentBuilder()
 	var permitted writer
 	for t.blocked = m.frozen(t.id); t.blocked == nil && t.hasPermitted() && t.pages[0].head.due <= horizon; {
 		p := t.pages[0]

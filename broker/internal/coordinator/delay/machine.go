@@ -80,7 +80,6 @@ type target struct {
 
 	timer   *shard.Timer // the next due time or, with an intent, the next attempt
 	attempt int          // counts calls to the leader
-	streak  int          // see busyReleases
 	pause   time.Duration
 	blocked error
 }

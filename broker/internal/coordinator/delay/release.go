@@ -15,10 +15,6 @@ const (
 	maxRetryPause  = 250 * time.Millisecond
 	releaseTimeout = 2 * time.Second
 
-	// After busyReleases in a row that each left a record due within collectMillis, a target releases only that often.
-	busyReleases  = 4
-	collectMillis = 20
-
 	// maxClockSkew is how long a target's leader waits for its own clock to reach
 	// a due time. Beyond it one of the clocks is wrong, and waiting would block
 	// the partition's later records.
@@ -58,9 +54,7 @@ func (m *machine) arm(t *target) {
 }
 
 func (m *machine) onTimer(t *target) {
-	if t.intent != nil && t.intent.acknowledged {
-		m.releaseNext(t)
-	} else if t.intent != nil {
+	if t.intent != nil {
 		m.send(t)
 	} else if m.takeDue(t) {
 		m.saveIntent(t)
@@ -138,7 +132,7 @@ func (m *machine) send(t *target) {
 	m.c.config.Net.Call(node, peer.Service, &wire.ReleaseRequest{MinEpoch: minEpoch, Due: i.lastDue, Batch: i.batch}, &resp, func(err error) {
 		m.shard.Post(func() {
 			switch {
-			case t.intent != i || i.acknowledged:
+			case t.intent != i:
 			case err == nil:
 				if m.c.config.Delivered != nil {
 					m.c.config.Delivered(t.id, resp.Base, i.runs)
@@ -169,32 +163,7 @@ func (m *machine) released(t *target, leaderEpoch wire.Epoch) {
 		}
 	}
 	m.c.released.Add(n)
-	t.leaderEpoch, t.intent.acknowledged, t.blocked = leaderEpoch, true, nil
-	if wait := t.collectFor(m.horizon()); wait > 0 {
-		t.timer.Reset(wait)
-		return
-	}
-	m.releaseNext(t)
-}
-
-// collectFor returns how long t lets records gather after an acknowledgement. The next intent then also
-// replaces the last, so a busy target's release takes two flushed appends instead of three.
-func (t *target) collectFor(now int64) time.Duration {
-	taken := t.intent.horizon
-	switch {
-	case !t.hasPermitted() || t.pages[0].head.due > now+collectMillis:
-		t.streak = 0
-	case t.streak < busyReleases:
-		t.streak++
-	case t.pages[0].head.due > taken: // else there is a backlog
-		return time.Duration(min(max(taken+collectMillis, t.pages[0].head.due)-now, collectMillis)) * time.Millisecond
-	}
-	return 0
-}
-
-// releaseNext replaces an acknowledged intent.
-func (m *machine) releaseNext(t *target) {
-	t.sequence = wire.NextSequence(t.sequence, int32(t.intent.count()))
+	t.sequence, t.leaderEpoch = wire.NextSequence(t.sequence, int32(n)), leaderEpoch
 	m.clearIntent(t)
 	m.takeDue(t)
 	m.saveIntent(t)
