@@ -118,10 +118,10 @@ func TestShareGroupPage(t *testing.T) {
 
 	v.logIn("admin", n)
 	v.visit("groups", markup+spelt+` share \w+ 0 7 `)
-	v.visit("groups/"+url.PathEscape(markup+unseen), `Share group.* Locked .* jobs/0 1 7 .* 2 0 3 0 4 at offset 1 open .*No settings`)
+	v.visit("groups/"+url.PathEscape(markup+unseen), `Share group.* Locked .* jobs/0 1 7 .* open 2 0 3 0 0 0 4 at offset 1 .*No settings`)
 	v.click("Alter")
 	v.preview("settings", "share.order="+markup)
-	v.sees(markup + ".*want none or key")
+	v.sees(markup + ".*want none, key or strict")
 	v.preview("settings", "share.order=key")
 	v.confirm("Make 1 change to the group ."+markup+".*share.order none key", "Alter", "Made 1 change")
 	v.sees("Setting Value share.order key")

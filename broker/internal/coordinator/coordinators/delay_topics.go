@@ -120,10 +120,10 @@ func (d *delayTopics) follow(image *coord.Image) (concerned bool) {
 
 func (d *delayTopics) findRoutes() {
 	image, routes := d.node.Image(), map[int32][]delay.Route{}
+	sources := d.sources.Update(image, func(t *coord.Topic) bool { return t.Config.DelayTarget != "" })
 	if untold := d.untold.Swap(false); !d.follow(image) && !untold {
 		return
 	}
-	sources := d.sources.Update(image, func(t *coord.Topic) bool { return t.Config.DelayTarget != "" })
 	d.names = map[string]bool{}
 	for _, t := range sources {
 		d.names[t.Config.DelayTarget] = true
