@@ -129,5 +129,5 @@ func TestShareGroupPage(t *testing.T) {
 	v.click("Move offsets")
 	v.preview("to", "1")
 	v.confirm("forgets its delivery counts", "Move", "Moved 1 offset")
-	v.sees("jobs/0 1 9 .* 0 0 0 0 – open")
+	v.sees("jobs/0 1 9 .* open 0 0 0 0 0 0 –")
 }
