@@ -32,7 +32,7 @@ func TestStateOfOneAmongManyWaitingKeys(t *testing.T) {
 	commit := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: "q"}, Offsets: []wire.GroupOffset{o}}
 	u.ok(nil, conn.Do(t.Context(), commit, commit.API().NewResponse()))
 	for _, n := range u.nodes {
-		n.awaitText("/api/lookup/states?topic=t&group=q&record=0.20254.ff.0.-1.-1.-", `{"states":[{"state":"behind_letter","behind":254}]}`)
+		n.awaitText("/api/lookup/states?topic=t&group=q&record=0.20254.ff.0.-1.-1.-1.-", `{"states":[{"state":"behind_letter","behind":254}]}`)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestDiscardedLettersAreNotPassed(t *testing.T) {
 	const route = "/api/lookup/states?topic=t&group=g"
 	f := func(offset int, appended time.Duration, want string) {
 		t.Helper()
-		u.nodes[0].awaitText(fmt.Sprintf("%s&record=0.%d.0.%d.-1.-1.-", route, offset, time.Now().Add(appended).UnixMilli()), `"state":"`+want+`"`)
+		u.nodes[0].awaitText(fmt.Sprintf("%s&record=0.%d.0.%d.-1.-1.-1.-", route, offset, time.Now().Add(appended).UnixMilli()), `"state":"`+want+`"`)
 	}
 	const earlier, later = -time.Hour, time.Hour
 
@@ -65,6 +65,8 @@ func TestDiscardedLettersAreNotPassed(t *testing.T) {
 	f(0, earlier, "passed")
 	f(1, earlier, "discarded")
 	f(3, earlier, "discarded")
+	u.nodes[0].awaitText(route+"&record=0.1.0.0.-1.-1.0.-", `"discarded"`) // its letter was found before the trim
+	u.nodes[0].awaitText(route+"&record=0.2.0.0.-1.-1.99.-", `"dead_letter"`)
 
 	// An older client commits its progress without metadata.
 	start, err := u.admin.Offset(ctx, "_dlq.g", 0, client.Start())
@@ -83,5 +85,5 @@ func TestDiscardedLettersAreNotPassed(t *testing.T) {
 	f(4, later, "passed_or_discarded")
 
 	u.nodes[0].awaitText(route+"&record=0.1", "expected PARTITION")
-	u.nodes[0].awaitText(route+strings.Repeat("&record=0.0.0.0.-1.-1.-", 101), "more than 100")
+	u.nodes[0].awaitText(route+strings.Repeat("&record=0.0.0.0.-1.-1.-1.-", 101), "more than 100")
 }

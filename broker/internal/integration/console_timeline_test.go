@@ -169,7 +169,7 @@ func (v *tour) followKeyWithFewRights() {
 	if body := api.awaitText("/api/lookup/related?topic=shop&partition=0", "mail"); strings.Contains(body, "pay") || strings.Contains(body, "later") {
 		v.t.Errorf("got %s, want no hidden group or topic", body)
 	}
-	api.awaitText("/api/lookup/states?topic=shop&group=pay&record=0.0.0.0.-1.-1.-", "DENIED")
+	api.awaitText("/api/lookup/states?topic=shop&group=pay&record=0.0.0.0.-1.-1.-1.-", "DENIED")
 	v.logIn("support", v.nodes[1])
 	v.visit(orderPage, "^(?!.*(pay|declined|bounced|later)).*search is complete: 4 records.*mail: passed.*expire pending")
 	v.visit("timeline?topic=orders&key=k", "timeline is incomplete.*support")

@@ -40,7 +40,7 @@ func (b *Broker) listStates(q *Query) (any, error) {
 	if letters != nil && !(q.mayRead(letters.Name) && q.Caller.May(wire.OpDescribe, wire.ResourceGroup, letters.Name)) {
 		h.hidesFailures, letters = true, nil
 	}
-	if h.discards, err = b.discardsOf(q, letters); err != nil {
+	if h.discards, h.lettersFrom, err = b.redrivesOf(q, letters); err != nil {
 		return nil, err
 	}
 	byPartition := map[int32][]int{}
@@ -76,11 +76,11 @@ func parseFoundRecords(q *Query) (records []foundRecord) {
 	for _, text := range q.values["record"] {
 		var r foundRecord
 		var flags string
-		_, err := fmt.Sscanf(text, "%d.%d.%x.%d.%d.%d.%s", &r.partition, &r.offset, &r.key, &r.appendTime, &r.previous, &r.retry, &flags)
-		if err != nil || r.partition < 0 || r.offset < 0 || strings.Trim(flags, "-ldau") != "" {
-			q.fail("record is %q; expected PARTITION.OFFSET.KEY_HASH.APPEND_TIME.PREVIOUS.RETRY.FLAGS", text)
+		_, err := fmt.Sscanf(text, "%d.%d.%x.%d.%d.%d.%d.%s", &r.partition, &r.offset, &r.key, &r.appendTime, &r.previous, &r.retry, &r.letter, &flags)
+		if err != nil || r.partition < 0 || r.offset < 0 || strings.Trim(flags, "-dau") != "" {
+			q.fail("record is %q; expected PARTITION.OFFSET.KEY_HASH.APPEND_TIME.PREVIOUS.RETRY.LETTER.FLAGS", text)
 		}
-		r.letter, r.delayed = strings.Contains(flags, "l"), strings.Contains(flags, "d")
+		r.delayed = strings.Contains(flags, "d")
 		r.aborted, r.doubtful = strings.Contains(flags, "a"), strings.Contains(flags, "u")
 		records = append(records, r)
 	}
@@ -107,17 +107,17 @@ func (b *Broker) fetchOffsets(q *Query, name string, ids ...wire.PartitionID) ([
 	return resp.Offsets, err
 }
 
-// discardsOf returns what has been discarded from a dead-letter topic, which may be nil.
-func (b *Broker) discardsOf(q *Query, letters *coord.Topic) (d handlertopic.Discards, _ error) {
+// redrivesOf returns what has been discarded from a dead-letter topic, which may be nil, and how far redrives have come.
+func (b *Broker) redrivesOf(q *Query, letters *coord.Topic) (d handlertopic.Discards, progress wire.Offset, _ error) {
 	if letters == nil {
-		return d, nil
+		return d, 0, nil
 	}
 	log, id := q.ops.Backlog(letters), wire.PartitionID{Topic: letters.ID} // first, since a redrive trims after its commit
 	offsets, err := b.fetchOffsets(q, letters.Name, id)
 	if err != nil {
-		return d, err
+		return d, 0, err
 	}
-	progress := max(offsets[0].Offset, 0)
+	progress = max(offsets[0].Offset, 0)
 	d, recorded := handlertopic.DecodeDiscards(offsets[0].Metadata)
 	switch {
 	case log.Code != wire.CodeOK || log.Start > progress: // a trim leaves no time
@@ -125,11 +125,11 @@ func (b *Broker) discardsOf(q *Query, letters *coord.Topic) (d handlertopic.Disc
 	case !recorded && progress > 0: // an older client
 		redrives, err := b.describeGroup(q, letters.Name)
 		if err != nil {
-			return d, err
+			return d, 0, err
 		}
 		for _, p := range redrives.Partitions {
 			d.UnknownUntil = max(d.UnknownUntil, p.CommitTime)
 		}
 	}
-	return d, nil
+	return d, progress, nil
 }

@@ -42,9 +42,9 @@ type foundRecord struct {
 	appendTime int64
 	previous   wire.Offset // the record of its key before it; -1: none was found
 	retry      wire.Offset // its copy in the group's retry topic; -1: none was found
+	letter     wire.Offset // its last copy in the dead-letter topic; -1: none was found
 
-	letter   bool // the group has a dead letter of it
-	delayed  bool // or a delayed retry
+	delayed  bool // the group has a delayed retry of it
 	aborted  bool
 	doubtful bool // the outcome of its transaction is unknown, or a search was incomplete
 }
@@ -130,7 +130,8 @@ type groupHistory struct {
 	topic           string
 	source, retries progress
 	discards        handlertopic.Discards
-	hidesFailures   bool // it writes no dead letters, or the caller may not read them
+	lettersFrom     wire.Offset // earlier letters have been moved, and stay in their topic until the redrive ends
+	hidesFailures   bool        // it writes no dead letters, or the caller may not read them
 }
 
 // stateOf takes the time in Unix milliseconds.
@@ -142,7 +143,7 @@ func (h *groupHistory) stateOf(r foundRecord, now int64) recordState {
 	retrying := r.delayed || s.Retry != nil && s.Retry.State != statePassed
 	switch {
 	case h.source.queue && s.State != statePassed: // any copy is from before a seek
-	case r.letter:
+	case r.letter >= h.lettersFrom:
 		s.State = stateDeadLetter
 	case retrying && h.source.queue:
 		s.State = stateRedriven
@@ -165,6 +166,8 @@ func (h *groupHistory) outcome(r foundRecord) string {
 	case possible:
 		return stateMaybeDiscarded
 	case !h.source.queue || h.hidesFailures || r.aborted || r.doubtful:
+		return statePassed
+	case r.letter >= 0: // it may have been moved after the searches
 		return statePassed
 	}
 	return stateAccepted

@@ -31,7 +31,7 @@ func spell(s recordState) string {
 }
 
 func TestRecordStates(t *testing.T) {
-	h := groupHistory{topic: "t"}
+	h := groupHistory{topic: "t", lettersFrom: 5}
 	h.discards.Add("t", 0, 2, 900)
 	h.retries = stored(state.State{Next: 3, Runs: []state.Run{{First: 2, Length: 1, Kind: state.Locked, Deliveries: 1}}})
 	h.source = stored(state.State{Next: 50, SavedAt: 1000, Clock: 70,
@@ -49,7 +49,7 @@ func TestRecordStates(t *testing.T) {
 		}})
 	f := func(r foundRecord, want string) {
 		t.Helper()
-		for _, offset := range []*wire.Offset{&r.previous, &r.retry} {
+		for _, offset := range []*wire.Offset{&r.previous, &r.retry, &r.letter} {
 			if *offset == 0 {
 				*offset = -1
 			}
@@ -87,9 +87,14 @@ func TestRecordStates(t *testing.T) {
 	f(r{offset: 7, key: 6, retry: 3}, "redriven, not_yet")
 	f(r{offset: 7, key: 6, retry: 2}, "redriven, locked x1")
 	f(r{offset: 7, key: 6, retry: 1}, "accepted, passed")
-	f(r{offset: 7, key: 6, retry: 1, letter: true}, "dead_letter, passed")
-	f(r{offset: 11, letter: true}, "locked x1") // after a seek
+	f(r{offset: 7, key: 6, retry: 1, letter: 5}, "dead_letter, passed")
+	f(r{offset: 11, letter: 5}, "locked x1") // after a seek
 	f(r{offset: 2}, "discarded")
+
+	// A redrive has committed, and has yet to trim.
+	f(r{offset: 2, letter: 4}, "discarded")
+	f(r{offset: 7, key: 6, retry: 2, letter: 4}, "redriven, locked x1")
+	f(r{offset: 12, letter: 4}, "passed")
 
 	h.source.OrderedFrom, h.hidesFailures = -1, true
 	f(r{offset: 16, key: 1, previous: 11}, "not_yet")

@@ -13,14 +13,15 @@ const storedRetry = (c) => c.kind === "retry" && !c.id;
 
 // questions returns, by place, what /api/lookup/states needs to know of the records and of a group's stored retries.
 function questions(records, copies, incomplete) {
-  const question = (r, previous, retry, flags) => [r.place, [r.partition, r.offset, r.key_hash ?? 0, r.append_time ?? 0, previous, retry, flags || "-"].join(".")];
+  const question = (r, previous, retry, letter, flags) => [r.place, [r.partition, r.offset, r.key_hash ?? 0, r.append_time ?? 0, previous, retry, letter, flags || "-"].join(".")];
   const byOrigin = Map.groupBy(copies, origin), latest = new Map();
   return [...records].sort((a, b) => a.offset - b.offset).map((r) => {
     const own = byOrigin.get(r.place) ?? [], key = `${r.partition}/${r.key_hash}`, previous = latest.get(key) ?? -1;
-    const flags = { l: own.some((c) => c.kind === "dead-letter"), d: own.some((c) => c.id), a: r.transaction === "aborted", u: incomplete || r.transaction === "unknown" };
+    const flags = { d: own.some((c) => c.id), a: r.transaction === "aborted", u: incomplete || r.transaction === "unknown" };
+    const last = (matches) => Math.max(-1, ...own.filter(matches).map((c) => c.offset));
     if (!flags.a) latest.set(key, r.offset);
-    return question(r, previous, Math.max(-1, ...own.filter(storedRetry).map((c) => c.offset)), Object.keys(flags).filter((f) => flags[f]).join(""));
-  }).concat(copies.filter(storedRetry).map((c) => question(c, -1, c.offset))); // of these responses only "retry" counts
+    return question(r, previous, last(storedRetry), last((c) => c.kind === "dead-letter"), Object.keys(flags).filter((f) => flags[f]).join(""));
+  }).concat(copies.filter(storedRetry).map((c) => question(c, -1, c.offset, -1))); // of these responses only "retry" counts
 }
 
 // A Lookup calls changed whenever it has news, until it ends or is stopped.
