@@ -88,6 +88,7 @@ var clusterCommands = [...]Command{
 	38: ImportTopic{},
 	39: OfferLogs{},
 	40: DisputeLeaders{},
+	41: ListQueue{},
 }
 
 const commandVersion = 1

@@ -16,7 +16,8 @@ const OverridesTable = "mirror.overrides"
 // These settings decide which records a topic keeps and accepts, so a mirror's
 // copy follows their changes at the source. A mirror of Kafka follows all others too.
 var followedSettings = []string{
-	keyBacklogBytes, keyBacklogGroups, "cleanup.policy", "compaction.lag", KeyHold, KeyHoldUntil, "max.batch.bytes",
+	keyBacklogBytes, keyBacklogGroups, KeyBacklogQueues, keyBacklogStrict,
+	"cleanup.policy", "compaction.lag", KeyHold, KeyHoldUntil, "max.batch.bytes",
 	"retention.age", "retention.bytes", "segment.bytes", "time.type", "tombstone.retention",
 }
 

@@ -104,6 +104,8 @@ type TopicConfig struct {
 
 	BacklogGroups string // separated by commas; see Topic.BacklogGroups
 	BacklogBytes  int64  // of one group in all partitions; 0: no limit
+	queues        string // see Topic.Queues
+	expiresQueues bool
 
 	Cleanup            CleanupPolicy
 	CompactionLag      time.Duration
@@ -155,9 +157,12 @@ const day = 24 * time.Hour
 // maxSettingValue bounds the bytes of a value, inclusive.
 const maxSettingValue = 64
 
+// nameSettings have bounds of their own instead.
+var nameSettings = []string{"owner", keyDelayTarget, keyIndexHeaders, keyBacklogGroups, KeyBacklogQueues}
+
 // topicSettings has one row per key, ascending. A bound may be moved in a later
 // version: it holds for what is asked, not for what is already stored.
-var topicSettings = sortSettings(level1Settings, level2Settings, level3Settings, level4Settings)
+var topicSettings = sortSettings(level1Settings, level2Settings, level3Settings, level4Settings, level5Settings)
 
 // sortSettings merges the settings of each feature level, from level 1 on.
 func sortSettings(levels ...[]TopicSetting) (all []TopicSetting) {
@@ -500,7 +505,7 @@ func readSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig,
 		if s == nil {
 			return c, nil, unknownSetting(kv.Key)
 		}
-		if len(kv.Value) > maxSettingValue && kv.Key != "owner" && kv.Key != keyDelayTarget && kv.Key != keyIndexHeaders && kv.Key != keyBacklogGroups { // these are bounded as names
+		if len(kv.Value) > maxSettingValue && !slices.Contains(nameSettings, kv.Key) {
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "the value of %s has %d bytes; at most %d are allowed", kv.Key, len(kv.Value), maxSettingValue)
 		}
 		if err := s.parse(&c, kv.Value); err != nil {

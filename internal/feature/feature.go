@@ -223,6 +223,6 @@ const (
 	NativeQueues = 5
 
 	// Queues have share.order=strict and unlimited deliveries. Their states have an extension, whose
-	// table of parked keys is a record of its own in @groups.
+	// table of parked keys is a record of its own in @groups. Topics list them in backlog.queues.
 	StrictQueues = 5
 )

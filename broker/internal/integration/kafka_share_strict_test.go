@@ -117,6 +117,25 @@ func TestDeletedRecordsOfAWaitingKeyLeaveANotice(t *testing.T) {
 	})
 }
 
+func TestDeletedUnreadRecordsLeaveANotice(t *testing.T) {
+	onCluster(t, 3, func(cluster *testcluster.Cluster, c *kafkaClient) {
+		q := newWorkQueue(cluster, c, nil, "share.order=strict")
+		q.put("a=created")
+		w := q.worker("one")
+		w.expect(w.take(9), "0:a=created")
+		w.settle(queue.Accept, 0, 0)
+		q.restartAll()
+		q.put("a=paid", "b=paid", "c=paid")
+		_, err := q.admin.Trim(q.Context(), "t", 0, 3)
+		q.expect(err, nil)
+		w = q.worker("one")
+		w.expect(w.take(9), "3:c=paid")
+		w.expect(w.take(9), "")
+		const want = "offset 1 of t/0 was deleted before a worker had finished it; so were the unread records up to offset 2"
+		q.expect(strings.Count(fmt.Sprint(q.letters()), want), 1)
+	})
+}
+
 func TestSavesDoNotRepeatWaitingKeys(t *testing.T) {
 	onCluster(t, 3, func(cluster *testcluster.Cluster, c *kafkaClient) {
 		const waiting, others = 10_000, 200

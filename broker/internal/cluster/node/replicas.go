@@ -56,7 +56,7 @@ func replicaSettings(t *coord.Topic) repl.Settings {
 	c := t.Config
 	s := repl.Settings{FlushBytes: c.FlushBytes, FlushEvery: c.FlushInterval, Log: c.Storage(), LagTime: c.ReplicaLagTime, LagRecords: c.ReplicaLagRecords}
 	s.Sealed, s.Mirrored = c.Mirror == coord.MirrorSealed, c.Mirror == coord.MirrorTarget
-	s.ManualRetention = c.BacklogGroups != ""
+	s.ManualRetention = len(t.AwaitedGroups()) > 0
 	if c.Mirror != coord.MirrorRestoring && !mem.Mutant("a trim ignores a hold") { // a restore trims up to the backup's first record
 		s.Held = t.CheckRemoval()
 	}

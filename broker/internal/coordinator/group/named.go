@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A group that a topic names in backlog.groups has its coordinator as the place where the
+// A group that a topic names in backlog.groups or backlog.queues has its coordinator as the place where the
 // topic's leaders learn its offsets and each other's backlog; see package backlog.
 
 type backlogKey struct {
@@ -20,13 +20,17 @@ type backlogKey struct {
 
 func (k backlogKey) namedIn(image *coord.Image) bool {
 	t := image.TopicByID(k.topic)
-	return t != nil && slices.Contains(t.BacklogGroups(), k.group)
+	return t != nil && slices.Contains(t.AwaitedGroups(), k.group)
 }
 
 // holdsBacklog reports whether a group has an offset in a topic that names it. It must then not expire.
 func holdsBacklog(image *coord.Image, name string, offsets map[wire.PartitionID]offset) bool {
 	for id := range offsets {
-		if (backlogKey{name, id.Topic}).namedIn(image) {
+		if !(backlogKey{name, id.Topic}).namedIn(image) {
+			continue
+		}
+		// An idle topic may still list a queue that is no longer strict.
+		if slices.Contains(image.TopicByID(id.Topic).BacklogGroups(), name) || SettingsOf(image, name).strict() {
 			return true
 		}
 	}
@@ -43,7 +47,7 @@ func (c *Coordinator) ExchangeBacklog(req *brokerapi.BacklogRequest, done func(*
 		}
 		t := image.TopicByID(req.Topic)
 		resp := s.neededOffsets(req.Group, t)
-		if g := s.groups[req.Group]; g != nil && g.isShare() {
+		if g := s.groups[req.Group]; g != nil && g.isShare() && slices.Contains(t.BacklogGroups(), g.name) {
 			resp.Windows = shares{g}.windows(t, req.Node)
 		}
 		resp.Sizes = s.noteBacklog(image, t, req)

@@ -49,7 +49,7 @@ func (sh shares) waitingKeys() (w waitingKeys) {
 
 func (sh shares) expires(id wire.TopicID) bool {
 	t := sh.g.shard.config.Image().TopicByID(id)
-	return t != nil && (t.Config.RetentionAge > 0 || t.Config.RetentionBytes > 0) && !slices.Contains(t.BacklogGroups(), sh.g.name)
+	return t != nil && t.Config.Expires() && !slices.Contains(t.AwaitedGroups(), sh.g.name)
 }
 
 // report gives a key by its position: reading the key itself takes a right that health does not.

@@ -17,5 +17,5 @@
 // on the leader of the source, whose records go out under their original offsets.
 //
 // With strict order, a key waits until its letters have left both topics (waiting.go), and for its
-// earlier records in other partitions (growth.go).
+// earlier records in other partitions (growth.go). Retention waits for such a queue (listing.go).
 package share

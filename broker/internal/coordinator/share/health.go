@@ -71,8 +71,8 @@ func (t *stats) count(s *stream) {
 
 // A status is what a machine has published at its last tick. Each text is of one partition, or empty.
 type status struct {
-	stuck, letters, full, fenced string
-	parked, waiting              int
+	stuck, letters, full, fenced, unlisted string
+	parked, waiting                        int
 }
 
 func (m *machine) publish() {
@@ -102,6 +102,9 @@ func (m *machine) publish() {
 	}
 	if m.letters.trouble.lasts(now) {
 		st.stuck = fmt.Sprintf("cannot follow %s, for which keys wait: %v", wire.DeadLetterTopic(m.group), m.letters.trouble.err)
+	}
+	if m.listing.trouble.lasts(now) {
+		st.unlisted = m.listing.trouble.err.Error()
 	}
 	m.status.Store(st)
 	m.stirred = m.stirred || *st != status{} // the next tick may have to withdraw it
@@ -144,6 +147,10 @@ func (s *Service) Health(r *health.Report) {
 		if st.fenced != "" {
 			const format = "share group %q keeps keys in order, so it holds back %s up to where partitions were added"
 			r.Warning("share_awaits_partition", fmt.Sprintf(format, m.group, st.fenced), why)
+		}
+		if st.unlisted != "" {
+			const format = "retention does not wait for share group %q, which cannot be added to backlog.queues of %s"
+			r.Warning("share_not_retained", fmt.Sprintf(format, m.group, st.unlisted), why)
 		}
 		if st.full != "" {
 			const format = "share group %q has had no new record from %s for over %v, since share.partition.max.record.locks are unfinished"

@@ -76,6 +76,9 @@ func (p movePart) notice(l queue.Letter, topic string, now int64) wire.Record {
 		r.Value = fmt.Appendf(nil, "the records of one key from offset %d of %s/%d on were deleted while they waited", l.Offset, topic, partition)
 	case l.Kind == state.Deleted:
 		r.Value = fmt.Appendf(nil, "offset %d of %s/%d was deleted before a worker had finished it", l.Offset, topic, partition)
+		if l.Reason != "" {
+			r.Value = append(r.Value, "; "+l.Reason...)
+		}
 	default:
 		r.Value = fmt.Appendf(nil, "offset %d of %s/%d was deleted before it could become a dead letter: %s", l.Offset, topic, partition, reasonOf(l))
 	}

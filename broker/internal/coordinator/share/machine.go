@@ -56,13 +56,14 @@ type machine struct {
 	mover      mover
 	letters    letterWatch
 	surveyor   surveyor
+	listing    listing
 	leaders    int  // that a member may be fetching from
 	backlog    bool // see brokerapi.SaveSharesResponse
 }
 
 func (s *Service) newMachine(name string) *machine {
 	m := &machine{Service: s, group: name, sessions: map[uint64]*session{}, byID: map[wire.PartitionID]*partition{}, watched: map[string]bool{}}
-	m.letters.m, m.surveyor.m = m, m
+	m.letters.m, m.surveyor.m, m.listing.m = m, m, m
 	m.task = s.queue.NewTask(m.turn)
 	return m
 }
@@ -93,7 +94,7 @@ func (m *machine) turn() {
 		m.guard(f)
 	}
 	m.guard(m.advance)
-	if idle := len(m.sessions)+len(m.partitions)+len(m.requests)+len(m.calls) == 0 && m.mover.move == nil; idle && m.retire(m) {
+	if idle := len(m.sessions)+len(m.partitions)+len(m.requests)+len(m.calls)+m.listing.pending == 0 && m.mover.move == nil; idle && m.retire(m) {
 		return
 	}
 	m.tickAt = m.nextTick()
@@ -201,6 +202,7 @@ func (m *machine) follow() {
 		m.tickedAt = m.now.Mono
 		m.expireSessions()
 		m.eachStream(m.maintain)
+		m.listing.advance()
 		m.dropIdlePartitions()
 		m.publish()
 	}
@@ -236,6 +238,7 @@ func (m *machine) followSettings(first bool) {
 // rulesFor divides maxTopicParked among a topic's partitions.
 func (m *machine) rulesFor(s *stream) queue.Rules {
 	rules := m.rules
+	rules.NoticeGaps = rules.Strict && !s.isRedriven()
 	if t := m.image.TopicByID(s.id.Topic); t != nil && rules.Extended {
 		rules.MaxParked = min(maxTopicParked/len(t.States), state.MaxExtendedParked-state.MaxRecords)
 	}

@@ -98,3 +98,9 @@ func (c *Controller) CheckDisk(d *storage.Dir, limit Level) error {
 		Message: fmt.Sprintf("the disk of %s is %d %% full; %v is %d %%", d.Path(), c.disks.Get(d).usedPercent.Load(), limit, c.Defaults().Watermarks.percent(limit)),
 	}
 }
+
+// DiskNearlyFull reports whether d was within two percentage points of refusing writes at the last poll.
+func (c *Controller) DiskNearlyFull(d *storage.Dir) bool {
+	headroom, known := c.DiskHeadroom(d)
+	return known && headroom <= c.disks.Get(d).total.Load()/50
+}

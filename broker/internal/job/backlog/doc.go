@@ -11,4 +11,7 @@
 //     it last heard of them. So the limit also holds, roughly, without a coordinator.
 //   - Producers are slowed by refusals with a time to retry. A delayed response would hold up
 //     the other topics of its request, and of its connection.
+//
+// Retention also waits for the strict queues in backlog.queues. The topic's owner has not asked for
+// that, so they count for no limit, and give way when space runs out (queues.go).
 package backlog

@@ -9,11 +9,12 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A group is what a broker knows of a named group in one topic.
+// A group is what a broker knows of an awaited group in one topic.
 type group struct {
 	groupStatus
 	confirmed  bool // the offsets are of this round, and a deletion may rest on them
 	partitions []position
+	queue      queue // unless it is named
 }
 
 // A position is a group's state in one partition.
@@ -22,6 +23,7 @@ type position struct {
 	window brokerapi.BacklogWindow // zero unless it is a share group
 	shared brokerapi.BacklogSize   // as the coordinator last knew it
 	local  measurement             // current while this broker leads
+	waived bool                    // retention does not wait for it
 }
 
 // report returns the sizes for the coordinator. Before the offsets are known, they would
@@ -83,6 +85,9 @@ func read(t *coord.Topic, groups []*group, led []replica) reading {
 	for _, g := range groups {
 		sum, unreported := g.total(led)
 		g.bytes = sum.Bytes
+		if !g.named {
+			continue
+		}
 		if g.err != nil {
 			sum.Bytes += unreported * (r.leaders - 1)
 		}

@@ -110,9 +110,12 @@ func (s *Service) Health(r *health.Report) {
 			}
 			if g.held > 0 {
 				cause := fmt.Sprintf("%s keeps at least %s beyond its retention for group %q", st.topic.Name, size(g.held), g.name)
+				if !g.named {
+					cause += ", a strict queue, until space runs out; name it in backlog.groups to refuse writes instead"
+				}
 				r.Warning("backlog_retained", cause+outlook, describeCommand(g))
 			}
-			if g.heard && st.reporter() == r.Node {
+			if g.heard && g.named && st.reporter() == r.Node {
 				checkGroup(r, st.topic, g)
 			}
 		}
@@ -150,7 +153,7 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 	}
 	w.Family("teralog_backlog_refused_total", metrics.Counter, "Batches told to wait by backlog.bytes: slowed near the limit, or full at it.", "topic", "reason")
 	for _, st := range statuses {
-		if t := s.watcher(st.topic.ID); t != nil && len(st.groups) > 0 {
+		if t := s.watcher(st.topic.ID); t != nil && st.topic.Config.BacklogGroups != "" {
 			t.mu.Lock()
 			slowed, refused := t.slowed, t.refused
 			t.mu.Unlock()
@@ -172,7 +175,7 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 	w.Family("teralog_backlog_bytes", metrics.Gauge, "Bytes of a topic that one of its backlog.groups has not committed. One broker reports each topic.", "topic", "group")
 	for _, st := range statuses {
 		for _, g := range st.groups {
-			if g.heard {
+			if g.heard && g.named {
 				w.Sample(float64(g.bytes), st.topic.Name, g.name)
 			}
 		}

@@ -30,9 +30,12 @@ type Config struct {
 	Tier    *tier.Tier
 	Work    *work.Set
 	Changes *changes.Feed
+
+	// QuotaNearlyFull reports whether the quota of stored bytes is about to refuse a topic's writes.
+	QuotaNearlyFull func(*coord.Topic) bool
 }
 
-// A Service watches the topics with backlog.groups or a hold on one broker. Its methods are safe for
+// A Service watches the topics with backlog.groups, strict queues or a hold on one broker. Its methods are safe for
 // concurrent use and do not block.
 type Service struct {
 	Config
@@ -57,14 +60,17 @@ func New(c Config) *Service {
 // watched reports whether t, which may be nil, needs a watcher. Without one, retention deletes
 // nothing from a topic with backlog.groups.
 func watched(t *coord.Topic) bool {
-	return t != nil && (t.Config.BacklogGroups != "" || t.Config.Held()) && !t.Trashed() && t.Config.Mirror != coord.MirrorRestoring
+	return t != nil && (t.Config.BacklogGroups != "" || t.Config.Held() || len(t.AwaitedGroups()) > 0) && !t.Trashed() && t.Config.Mirror != coord.MirrorRestoring
+}
+
+// staysLocal reports whether all records of t are on the brokers' disks.
+func staysLocal(t *coord.Topic) bool {
+	c := &t.Config
+	return !c.Tiered || c.LocalRetentionAge == 0 && c.LocalRetentionBytes == 0
 }
 
 // heldLocally reports whether a hold keeps all of t on the brokers' disks.
-func heldLocally(t *coord.Topic) bool {
-	c := &t.Config
-	return c.Held() && (!c.Tiered || c.LocalRetentionAge == 0 && c.LocalRetentionBytes == 0)
-}
+func heldLocally(t *coord.Topic) bool { return t.Config.Held() && staysLocal(t) }
 
 // Changed starts and stops watchers. Calls must not overlap.
 func (s *Service) Changed(image *coord.Image) {

@@ -25,6 +25,7 @@ type status struct {
 
 type groupStatus struct {
 	name          string
+	named         bool          // in backlog.groups; otherwise it is a strict queue
 	bytes         int64         // its backlog in the topic
 	heard         bool          // its coordinator has responded
 	heardAt       time.Duration // when it last did, or was first asked
@@ -80,7 +81,7 @@ func (w *watcher) describe(t *coord.Topic, replicas []replica, released map[int3
 		g.passing = slices.ContainsFunc(g.partitions, func(p position) bool { return int64(p.window.Next-p.offset) > p.window.Unfinished })
 		for _, r := range replicas {
 			switch first := g.partitions[r.n].local.first; {
-			case !r.view.Leading || first >= r.expired || !g.heard:
+			case !r.view.Leading || first >= r.expired || !g.heard || g.partitions[r.n].waived:
 			case t.Config.Tiered:
 				g.held += w.s.Tier.Backlog(r.ID(), first, r.expired).Bytes
 			default:
@@ -126,7 +127,7 @@ func (st *status) reporter() wire.NodeID {
 
 // allowance returns the bytes by which the topic can grow before backlog.bytes stops its producers.
 func (st *status) allowance() int64 {
-	passing := slices.ContainsFunc(st.groups, func(g groupStatus) bool { return g.passing })
+	passing := slices.ContainsFunc(st.groups, func(g groupStatus) bool { return g.passing || !g.named })
 	if heldLocally(st.topic) || passing || st.topic.Config.BacklogBytes == 0 || len(st.groups) == 0 {
 		return math.MaxInt64
 	}

@@ -98,6 +98,7 @@ func (w *watcher) round(co *task.Coro, t *coord.Topic, version wire.Offset) {
 	}
 	w.follow(t, now.Mono)
 	led := slices.DeleteFunc(slices.Clone(replicas), func(r replica) bool { return !r.view.Leading })
+	w.followQueues(co, t, led, now.Mono)
 	w.measure(co, led, t.Config.BacklogBytes)
 
 	// A confirmation costs the coordinator a write.
@@ -125,7 +126,9 @@ func (w *watcher) round(co *task.Coro, t *coord.Topic, version wire.Offset) {
 	for _, r := range led {
 		w.s.watch.AddAt(r.Partition, r.view.Log.NextAge(now, t.Config.RetentionAge))
 	}
-	if reading.partial || len(deletable) > 0 || slices.ContainsFunc(w.groups, func(g *group) bool { return g.err != nil }) {
+	// Nothing announces that space runs out, or that a queue is no longer strict.
+	unsettled := func(g *group) bool { return g.err != nil || !g.named && g.held > 0 }
+	if reading.partial || len(deletable) > 0 || slices.ContainsFunc(w.groups, unsettled) {
 		w.wake()
 	}
 }
@@ -178,11 +181,13 @@ func expiredBelow(t *coord.Topic, v *repl.View, bound wire.Offset, now mem.Now) 
 // follow adapts w.groups to the topic's groups and partitions.
 func (w *watcher) follow(t *coord.Topic, now time.Duration) {
 	var groups []*group
-	for _, name := range t.BacklogGroups() {
+	named := len(t.BacklogGroups())
+	for n, name := range t.AwaitedGroups() {
 		g := &group{groupStatus: groupStatus{name: name, heardAt: now}}
 		if i := slices.IndexFunc(w.groups, func(g *group) bool { return g.name == name }); i >= 0 {
 			g = w.groups[i]
 		}
+		g.named = n < named
 		for len(g.partitions) < len(t.States) {
 			g.partitions = append(g.partitions, position{})
 		}
@@ -195,7 +200,7 @@ func (w *watcher) follow(t *coord.Topic, now time.Duration) {
 func (w *watcher) position(n int32) wire.Offset {
 	lowest := wire.Offset(math.MaxInt64)
 	for _, g := range w.groups {
-		if g.partitions[n].offset == 0 && mem.Mutant("retention ignores a group without an offset") {
+		if g.partitions[n].waived || g.partitions[n].offset == 0 && mem.Mutant("retention ignores a group without an offset") {
 			continue
 		}
 		lowest = min(lowest, g.partitions[n].offset)
@@ -221,11 +226,11 @@ func (w *watcher) retain(t *coord.Topic, replicas []replica) (released map[int32
 	if !watched(current) || current.Config != t.Config {
 		return nil
 	}
-	if slices.ContainsFunc(w.groups, func(g *group) bool { return !g.confirmed }) {
-		return nil
-	}
 	released = map[int32]wire.Offset{}
 	for _, r := range replicas {
+		if slices.ContainsFunc(w.groups, func(g *group) bool { return !g.confirmed && !g.partitions[r.n].waived }) {
+			continue
+		}
 		if t.Config.Tiered {
 			released[r.n] = r.expired
 		} else {

@@ -39,7 +39,7 @@ func (a *archiver) retention(v *repl.View, t *coord.Topic, ptr pointer, now mem.
 	if c.RetentionBytes > 0 {
 		k.excess = ptr.manifest.bytes + v.Log.Bytes() - v.Log.SealedBytes(0, ptr.next()) - c.RetentionBytes
 	}
-	if c.BacklogGroups != "" && ptr.manifest.key != "" && k.expires(ptr.oldest) {
+	if ptr.manifest.key != "" && k.expires(ptr.oldest) && len(t.AwaitedGroups()) > 0 {
 		k.held, k.committed = true, a.Committed(t, a.id.Partition, ptr.oldest.end)
 	}
 	return k

@@ -36,9 +36,10 @@ func replicas(t *coord.Topic) int {
 // commandSettings names the commands that manage the settings which no file has. An outdated
 // file must not release a hold.
 var commandSettings = map[string]string{
-	coord.KeyMirrorRole: "the mirror and backup commands",
-	coord.KeyHold:       "`teralog topic hold`",
-	coord.KeyHoldUntil:  "`teralog topic hold`",
+	coord.KeyMirrorRole:    "the mirror and backup commands",
+	coord.KeyBacklogQueues: "the brokers",
+	coord.KeyHold:          "`teralog topic hold`",
+	coord.KeyHoldUntil:     "`teralog topic hold`",
 }
 
 func ownSettings(t *coord.Topic) []wire.Setting {

@@ -64,6 +64,12 @@ func (s *Service) Limits(t *coord.Topic) bool {
 	return d.account(t) != nil || d.account(s.delayTarget(t)) != nil
 }
 
+// NearlyFull reports whether t counts for a tenant that has used 95 % of its quota.
+func (s *Service) NearlyFull(t *coord.Topic) bool {
+	a := s.directory.Load().account(t)
+	return a != nil && a.status().share() >= 0.95
+}
+
 func (s *Service) delayTarget(t *coord.Topic) *coord.Topic {
 	if t.Config.DelayTarget == "" {
 		return nil

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"sort"
@@ -27,6 +28,7 @@ const (
 type Rules struct {
 	Lock          time.Duration
 	MaxDeliveries int16 // 0: no limit
+	NoticeGaps    bool  // records that were deleted before the scan reached them leave a notice
 	MaxRecords    int   // of the window; at most state.MaxRecords
 	MaxParked     int   // keys, apart from waiting ones; at least a quarter of the window
 	ByKey         bool
@@ -264,6 +266,7 @@ func (q *Queue) sweep() {
 // acknowledged, and dead ones until they have letters.
 func (q *Queue) DropBelow(logStart wire.Offset) {
 	if logStart <= q.logStart {
+		q.passGap()
 		return
 	}
 	q.logStart = logStart
@@ -273,11 +276,7 @@ func (q *Queue) DropBelow(logStart wire.Offset) {
 		}
 	}
 	q.sweep()
-	if q.next < logStart {
-		q.Counts.Skipped += int64(logStart - q.next)
-		q.next = logStart
-		q.changes++
-	}
+	q.passGap()
 	for _, p := range slices.Clone(q.parked) {
 		if p.Empty() || p.lost || p.From >= logStart {
 			continue
@@ -298,6 +297,21 @@ func (q *Queue) passDeleted(p *parkedKey) {
 	p.lost = false
 	q.advance(p, q.logStart)
 	q.consider(p)
+	q.changes++
+}
+
+// passGap moves the scan to the log start, once there is space for its notice. No key is known that could wait behind that.
+func (q *Queue) passGap() {
+	if q.next >= q.logStart || q.rules.NoticeGaps && q.Full() {
+		return
+	}
+	if q.rules.NoticeGaps {
+		q.records = append(q.records, record{offset: q.next})
+		q.kill(&q.records[len(q.records)-1], state.Deleted)
+		q.reasons[q.next] = fmt.Sprintf("so were the unread records up to offset %d, whose keys go on", q.logStart-1)
+	}
+	q.Counts.Skipped += int64(q.logStart - q.next)
+	q.next = q.logStart
 	q.changes++
 }
 

@@ -1,0 +1,67 @@
+package share
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// relistPause is the wait after the controller has refused to list a queue, or has not responded.
+const relistPause = 5 * time.Second
+
+// A listing puts a strict queue into the backlog.queues of its topics, so that retention waits for it.
+// Records are served meanwhile, since a queue needs no controller. Package backlog removes it again.
+type listing struct {
+	m         *machine
+	pending   int // commands
+	notBefore time.Duration
+	trouble   trouble
+}
+
+// advance runs at each tick.
+func (l *listing) advance() {
+	m := l.m
+	if l.pending > 0 || m.now.Mono < l.notBefore {
+		return
+	}
+	unlisted := l.unlisted()
+	if len(unlisted) == 0 {
+		l.trouble = trouble{}
+	}
+	l.pending = len(unlisted)
+	for _, t := range unlisted {
+		m.Node.Submit(coord.ListQueue{ID: t.ID, Group: m.group}, func(_ coord.Result, err error) {
+			m.post(func() { l.finish(t, err) })
+		})
+	}
+}
+
+func (l *listing) unlisted() (topics []*coord.Topic) {
+	m := l.m
+	if !m.settings.Strict {
+		return nil
+	}
+	seen := map[wire.TopicID]bool{}
+	for _, p := range m.partitions {
+		if s := p.streams[source]; s == nil || s.q == nil || seen[p.id.Topic] {
+			continue
+		}
+		seen[p.id.Topic] = true
+		t := m.image.TopicByID(p.id.Topic)
+		if t != nil && !t.Internal() && t.Config.Mirror == coord.MirrorNone && !slices.Contains(t.Queues(), m.group) {
+			topics = append(topics, t)
+		}
+	}
+	return topics
+}
+
+func (l *listing) finish(t *coord.Topic, err error) {
+	l.pending--
+	if err != nil {
+		l.trouble.note(fmt.Errorf("%s: %w", t.Name, err), l.m.now.Mono)
+		l.notBefore = l.m.now.Mono + relistPause
+	}
+}
