@@ -83,6 +83,8 @@ type SharePartition struct {
 	Waiting     int64 `json:"waiting,omitempty"`      // their later records; they are not among Parked
 	// WaitingUntil is set with Waiting. All unfinished records below it wait behind dead letters.
 	WaitingUntil wire.Offset `json:"waiting_until,omitempty"`
+	// WaitingFull says that WaitingKeys is at its limit, so that the whole partition waits.
+	WaitingFull bool `json:"waiting_full,omitempty"`
 	// AwaitsOlder says that partitions were added, and the group has yet to read the older ones up to then.
 	AwaitsOlder bool `json:"awaits_older_partitions,omitempty"`
 }

@@ -73,7 +73,7 @@ func (m *queueMember) unfinished(
 		case share.DeadLettering > 0: // these are not part of the lag
 			open = true
 		case p.Records == 0:
-		case p.Records <= share.Waiting, share.WaitingUntil >= ends[p.ID]:
+		case p.Records <= share.Waiting, share.WaitingUntil >= ends[p.ID], share.WaitingFull:
 			blocked = true
 		default:
 			open = true

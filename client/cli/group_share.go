@@ -100,7 +100,7 @@ func (d *groupDiagnosis) checkSharedLog(p wire.GroupPartition, s client.SharePar
 	case readCommitted && p.Stable < p.End:
 		txn := d.txn(func(t wire.TxnDescription) bool { return slices.Contains(t.Partitions, p.ID) })
 		d.add("transaction", "%s holds read-committed consumers of %s at offset %d", txn, name, p.Stable)
-	case p.Records <= s.Waiting || len(d.Members) == 0:
+	case p.Records <= s.Waiting || s.WaitingFull || len(d.Members) == 0:
 	case wire.IsRetryTopic(p.Topic):
 		d.add("retries", "%d redriven records wait in %s, the oldest for %s", p.Records, name, formatMillis(p.Millis))
 	case !slices.ContainsFunc(d.Members, subscribes):
@@ -116,7 +116,9 @@ func (d *groupDiagnosis) checkSharedLog(p wire.GroupPartition, s client.SharePar
 
 func (d *groupDiagnosis) checkShareState(s client.SharePartition) {
 	name := client.TopicPartition{Topic: s.Topic, Partition: s.Partition}
-	if s.WindowFull {
+	if s.WaitingFull {
+		d.add("window_full", "%s has as many keys behind dead letters as a partition can have, so all later records wait", name)
+	} else if s.WindowFull {
 		d.add("window_full", "%s has as many unfinished records as share.partition.max.record.locks allows, so later ones wait", name)
 	}
 	if s.MostDeliveries > 1 {

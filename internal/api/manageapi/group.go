@@ -57,6 +57,7 @@ type SharePartition struct {
 	WaitingKeys  int64       `json:"waiting_keys,omitempty"`
 	Waiting      int64       `json:"waiting,omitempty"`
 	WaitingUntil wire.Offset `json:"waiting_until,omitempty"`
+	WaitingFull  bool        `json:"waiting_full,omitempty"`
 	AwaitsOlder  bool        `json:"awaits_older_partitions,omitempty"`
 }
 

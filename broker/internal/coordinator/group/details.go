@@ -26,13 +26,21 @@ func (c *Coordinator) Details(name string, done func(*manageapi.Details, error))
 	})
 }
 
+// states decodes the group's states, and returns their partitions in order.
+func (sh shares) states() ([]wire.PartitionID, map[wire.PartitionID]*state.State) {
+	ids, states := sortedIDs(sh.g.storedPartitions(false)), map[wire.PartitionID]*state.State{}
+	for _, id := range ids {
+		states[id] = new(sh.g.offsets[id].shareState())
+	}
+	return ids, states
+}
+
 func (sh shares) summarize(maxRecords int) (all []manageapi.SharePartition) {
 	g := sh.g
-	ids, states := sortedIDs(g.storedPartitions(false)), map[wire.PartitionID]*state.State{}
-	for _, id := range ids {
-		states[id] = new(g.offsets[id].shareState())
+	ids, states := sh.states()
+	for moved := range movedKeys(states) {
+		moved.Waiting = true
 	}
-	markMovedKeys(states)
 	for _, id := range ids {
 		st, awaits := states[id], awaitsOlder(id, states)
 		if st.Start() < st.Next || len(st.Parked) > 0 || awaits {
@@ -97,6 +105,7 @@ func summarizeShare(st *state.State, maxRecords int, now int64) manageapi.ShareP
 	if p.Waiting > 0 {
 		p.WaitingUntil = first
 	}
+	p.WaitingFull = p.WaitingKeys >= state.MaxExtendedParked
 	p.WindowFull = listed >= min(maxRecords, state.MaxExtendedParked-len(st.Parked))
 	return p
 }

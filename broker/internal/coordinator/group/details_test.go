@@ -1,6 +1,7 @@
 package group
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -41,6 +42,26 @@ func TestSummarizeShare(t *testing.T) {
 	equal(t, "the summary", summarizeShare(st, 13, 1500), want)
 	want.WindowFull = true
 	equal(t, "the summary", summarizeShare(st, 12, 1500), want)
+}
+
+func TestPartitionAtTheLimitOfWaitingKeys(t *testing.T) {
+	f := func(keys int, wantReady int64) {
+		t.Helper()
+		st := &state.State{Next: 50, Parked: slices.Repeat([]state.ParkedKey{{Waiting: true}}, keys)}
+		lag := wire.PartitionLag{End: 57, Lag: wire.Lag{Records: 7}}
+		equal(t, "the work", workIn(st, lag, &ShareSettings{MaxRecords: 100}, 0, nil), shareWork{ready: wantReady})
+		equal(t, "whether it is full", summarizeShare(st, 100, 0).WaitingFull, wantReady == 0)
+	}
+	f(state.MaxExtendedParked-1, 7)
+	f(state.MaxExtendedParked, 0)
+}
+
+func TestMovedKeyWaitsBehindItsOldLetter(t *testing.T) {
+	old := &state.State{Parked: []state.ParkedKey{{Key: 1, Waiting: true}}}
+	added := &state.State{Fences: []state.Fence{{Era: 1}}, Parked: []state.ParkedKey{{Key: 1, Records: 2}, {Key: 2, Records: 3}}}
+	moved := movedKeys(map[wire.PartitionID]*state.State{{Partition: 0}: old, {Partition: 1}: added})
+	equal(t, "the moved keys", len(moved), 1)
+	equal(t, "its letter", moved[&added.Parked[0]], &old.Parked[0])
 }
 
 func TestShareGroupCatchesUpPastAStuckRecord(t *testing.T) {

@@ -156,11 +156,17 @@ func parseBackoff(s *ShareSettings, value string) error {
 // digitGroup matches what follows a thousands separator and is no plausible wait of its own.
 var digitGroup = regexp.MustCompile(`\d,\s*0\d\d(\D|$)`)
 
+// decimalComma matches a wait without a unit right before one that has a unit, as in 1,5s.
+var decimalComma = regexp.MustCompile(`(^|,)\s*\d+,\d+[a-z]+\s*(,|$)`)
+
 // plainBackoff returns a valid share.backoff.ms in milliseconds, which every release reads.
 // Only new values are checked for thousands separators: a stored one keeps its meaning.
 func plainBackoff(value string, waits []time.Duration) (string, error) {
 	if digitGroup.MatchString(value) {
 		return "", errors.New("a comma separates waits, not thousands; write 30000, or with units 1s,30s")
+	}
+	if decimalComma.MatchString(value) {
+		return "", errors.New("a comma separates waits, not decimals; write 1.5s, or give each wait its unit")
 	}
 	if !strings.ContainsAny(value, "hms") {
 		return value, nil

@@ -69,7 +69,7 @@ func workIn(st *state.State, lag wire.PartitionLag, settings *ShareSettings, now
 	if settings.ReadCommitted {
 		end = lag.Stable
 	}
-	if listed < int64(settings.MaxRecords) {
+	if listed < int64(min(settings.MaxRecords, state.MaxExtendedParked-len(st.Parked))) {
 		w.ready += max(min(int64(end-max(st.Next, lag.Start)), lag.Records), 0)
 	}
 	return w

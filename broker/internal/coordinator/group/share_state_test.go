@@ -58,7 +58,7 @@ func TestBackoffSetting(t *testing.T) {
 	f("1000,30000", "1000,30000")
 	f("100,500,0", "100,500,0")
 	f("1s, 30s,250,1m30s", "1000,30000,250,90000")
-	for _, bad := range []string{"30,000", "1,000,000", "5, 000ms", "1,050", "-1s", "25h", "1us", "1s,", "30 s"} {
+	for _, bad := range []string{"30,000", "1,000,000", "5, 000ms", "1,050", "-1s", "25h", "1us", "1s,", "30 s", "1,5s", "0,5s,30s", "1s, 1,500ms"} {
 		f(bad, "")
 	}
 	released := Settings{share: map[string]string{backoffSetting: "30,000"}}

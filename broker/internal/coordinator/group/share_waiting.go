@@ -26,9 +26,13 @@ func (sh shares) waitingKeys() (w waitingKeys) {
 		return w
 	}
 	var letters []wire.Offset // parallel to w.longest
-	for _, id := range sortedIDs(g.storedPartitions(false)) {
+	ids, states := sh.states()
+	for moved, origin := range movedKeys(states) {
+		origin.Records += moved.Records
+	}
+	for _, id := range ids {
 		topic, before := g.shard.config.Cluster.TopicByID(id.Topic).Name, w.records
-		for _, p := range g.offsets[id].shareState().Parked {
+		for _, p := range states[id].Parked {
 			if !p.Waiting {
 				continue
 			}
@@ -78,26 +82,34 @@ func awaitsOlder(id wire.PartitionID, states map[wire.PartitionID]*state.State) 
 	return false
 }
 
-// markMovedKeys marks as waiting the parked keys whose letter is from before partitions were added, and so in another state.
-func markMovedKeys(states map[wire.PartitionID]*state.State) {
+// movedKeys maps the parked keys that wait behind a letter from before partitions were added to the
+// entries of those letters, which are in other states.
+func movedKeys(states map[wire.PartitionID]*state.State) map[*state.ParkedKey]*state.ParkedKey {
 	type topicKey struct {
 		topic wire.TopicID
 		key   uint64
 	}
-	eras := map[topicKey]state.Era{}
-	for id, st := range states {
-		for _, p := range st.Parked {
+	type letter struct {
+		era   state.Era
+		entry *state.ParkedKey
+	}
+	letters := map[topicKey]letter{}
+	for _, id := range sortedIDs(states) {
+		st := states[id]
+		for i, p := range st.Parked {
 			k, era := topicKey{id.Topic, p.Key}, state.EraAt(st.Fences, p.Origin)
-			if first, known := eras[k]; p.Waiting && (!known || era < first) {
-				eras[k] = era
+			if first, known := letters[k]; p.Waiting && (!known || era < first.era) {
+				letters[k] = letter{era, &st.Parked[i]}
 			}
 		}
 	}
+	moved := map[*state.ParkedKey]*state.ParkedKey{}
 	for id, st := range states {
 		for i, p := range st.Parked {
-			if era, known := eras[topicKey{id.Topic, p.Key}]; known && era < state.EraAt(st.Fences, p.From) {
-				st.Parked[i].Waiting = true
+			if l, known := letters[topicKey{id.Topic, p.Key}]; known && !p.Waiting && l.era < state.EraAt(st.Fences, p.From) {
+				moved[&st.Parked[i]] = l.entry
 			}
 		}
 	}
+	return moved
 }
