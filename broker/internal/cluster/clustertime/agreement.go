@@ -237,7 +237,7 @@ func (a *agreement) maybeSettle(now mem.Now, minPeers int) bool {
 		return false
 	}
 	a.gaps = a.update(now)
-	a.settled = true
+	a.settled, a.steps.started = true, a.continued(now)
 	return true
 }
 

@@ -57,7 +57,7 @@ func (c *Clock) DelayStart(accepted int64) (start int64, known bool) {
 	defer c.mu.Unlock()
 	a := &c.agreement
 	if a.peers > 0 { // a single broker takes each step at once
-		accepted = a.steps.skipGaps(accepted, a.gaps)
+		accepted = max(a.steps.skipGaps(accepted, a.gaps), a.steps.skipStart(accepted))
 	}
 	return a.steps.delayStart(now.Mono, accepted)
 }

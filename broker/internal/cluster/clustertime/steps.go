@@ -15,10 +15,14 @@ const (
 	maxDoubt = 10 * time.Second
 	// doubtInterval keeps a clock that steps again and again from stopping them for good.
 	doubtInterval = time.Minute
+
+	longestWaitMillis = int64((majorityWait + maxDoubt) / time.Millisecond)
 )
 
 // steps tracks the time between a step of a machine's clock and that of the cluster time.
 type steps struct {
+	started int64 // the cluster time at which this broker settled; 0 after a step back
+
 	// The last step of any machine:
 	origin    int64         // its new time at Mono 0
 	waitUntil time.Duration // when a majority suffices for it
@@ -72,7 +76,7 @@ func (s *steps) update(now mem.Now, t *tally, before, wall int64) {
 			s.since = wall
 		}
 	case by < -toleranceMillis:
-		s.taken.to = 0 // those timestamps will be used again
+		s.taken.to, s.started = 0, 0 // those timestamps will be used again
 	}
 	if len(t.machines) > 1 && distance(t.median(), wall) <= minGapMillis {
 		s.waiting = false
@@ -81,6 +85,9 @@ func (s *steps) update(now mem.Now, t *tally, before, wall int64) {
 	if lead := t.median() - wall; lead > toleranceMillis && (len(t.machines) > 1 || s.unheard) {
 		s.lead = lead
 		s.since = cmp.Or(s.since, wall-sampleLifetime.Milliseconds()) // missed heartbeats may have hidden the step
+		if s.since < s.started+maxDoubt.Milliseconds() {              // it may have been waiting before the start
+			s.since = min(s.since, s.started-longestWaitMillis)
+		}
 	}
 	if s.lead == 0 && now.Mono >= s.nextDoubt {
 		s.since = 0
@@ -92,9 +99,18 @@ func (s *steps) update(now mem.Now, t *tally, before, wall int64) {
 func (s *steps) skipGaps(accepted int64, gaps []mem.Gap) int64 {
 	for _, g := range gaps {
 		by, seen := g.To-g.From, s.taken.from < g.To && g.From < s.taken.to
-		if !seen && g.From-(majorityWait+maxDoubt).Milliseconds() <= accepted && accepted < g.From+by/2 {
+		if !seen && g.From-longestWaitMillis <= accepted && accepted < g.From+by/2 {
 			accepted = min(accepted+by, g.To+sampleLifetime.Milliseconds())
 		}
+	}
+	return accepted
+}
+
+// skipStart moves a timestamp that closely precedes this broker's start towards that, since a step
+// in between that was too short for a gap has left no trace.
+func (s *steps) skipStart(accepted int64) int64 {
+	if s.started-longestWaitMillis <= accepted && accepted < s.started {
+		return min(accepted+minGapMillis, s.started)
 	}
 	return accepted
 }

@@ -264,3 +264,43 @@ func TestUnseenStepOfAMajorityWaits(t *testing.T) {
 	r.run(2 * time.Second)
 	r.wantSkew("afterwards", night)
 }
+
+func (r *rig) wantNotEarly(accepted int64, step, slack time.Duration) {
+	r.t.Helper()
+	for i, m := range r.machines {
+		start, known := m.DelayStart(accepted)
+		if late := start - accepted - step.Milliseconds(); !known || late < 0 || late > slack.Milliseconds() {
+			r.t.Errorf("a delay starts %d ms late on broker %d (known: %t)", late, i, known)
+		}
+	}
+}
+
+func TestRestartAfterAShortStepMakesNoDelayEarly(t *testing.T) {
+	const step = 90 * time.Second
+	r := newSystemRig(t, 3)
+	r.set(step, r.machines...)
+	accepted := r.machines[0].Now().Wall
+	r.run(time.Second)
+	r.start(r.machines[2])
+	r.wantNotEarly(accepted, step, 5*time.Second)
+}
+
+func TestRestartDuringAMajorityWaitMakesNoDelayEarly(t *testing.T) {
+	for _, endsWait := range []bool{true, false} {
+		r := newSystemRig(t, 5)
+		r.set(night, r.machines[:3]...)
+		r.run(time.Minute)
+		accepted := r.wall()
+		r.run(5 * time.Minute)
+		if m := r.machines[4]; endsWait {
+			r.start(m)
+		} else { // it first hears the other clock that has not stepped
+			m.Clock = New(m.Clock.machine)
+			m.Tick(4)
+			m.Observe(3, r.machines[3].Reading(), 0)
+			m.TrySettle(4)
+		}
+		r.run(time.Second)
+		r.wantNotEarly(accepted, night, minGapMillis*time.Millisecond)
+	}
+}
