@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -264,5 +265,52 @@ func TestCutHasTheTombstonesOfAWaitingDelayTopic(t *testing.T) {
 	})
 	f("sealed", func(a *site) {
 		a.must(a.submit(coord.AlterTopic{ID: a.Broker(1).Image().Topic("orders").ID, Set: []wire.Setting{{Key: coord.KeyMirrorRole, Value: "sealed"}}}))
+	})
+}
+
+func TestPromotionAppliesTheTombstonesOfADelayTopicThatStays(t *testing.T) {
+	for _, exports := range []bool{false, true} {
+		securedSites(t, func(a, b *site) {
+			a.create(later, 1, toOrders)
+			a.addUsers("password", "dr")
+			for _, op := range []wire.Op{wire.OpRead, wire.OpAlterConfigs} {
+				a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: wire.ResourceTopic, Name: "orders", Op: op}))
+			}
+			a.writeDelayed(keyedTimeout("1", "paid"), keyedTimeout("2", "unpaid"))
+			spec := a.spec("dr")
+			spec.Access = wire.MirrorAccess{User: "dr", Password: "password"}
+			b.must(b.CreateMirror(b.ctx, spec))
+			b.settle("dr")
+			if exports {
+				dropCopiedPage(b)
+			}
+			a.beginDelayed("holds back the rest", "0")
+			a.writeDelayed(keyedTombstone("1"))
+			b.promote("dr")
+			b.want("pending", []int{a.pending(), b.pending()}, "[0 1]")
+		})
+	}
+}
+
+func TestHealthNamesTheTombstonesThatStopCuts(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		setRole := func(role string) {
+			a.must(a.submit(coord.AlterTopic{ID: a.Broker(1).Image().Topic("orders").ID, Set: []wire.Setting{{Key: coord.KeyMirrorRole, Value: role}}}))
+		}
+		a.create(later, 2, toOrders)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		setRole("sealed")
+		for range 10 {
+			a.writeDelayed(keyedTombstone(strings.Repeat("x", 500<<10)))
+		}
+		time.Sleep(40 * time.Second)
+		for _, text := range []string{"mirror_cut", "over 4 MiB of tombstones", "unseal the target"} {
+			b.fails(fmt.Errorf("%v", value(b.Health(b.ctx))(b).Findings), text)
+		}
+		a.wantFinding("delay_topic_blocked", true)
+		setRole("none")
+		time.Sleep(15 * time.Second)
+		b.wantFinding("mirror_cut", false)
 	})
 }

@@ -96,6 +96,10 @@ func losePage(a, b *site) {
 func mirrorAndLosePage(a, b *site) {
 	b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 	b.settle("dr")
+	dropCopiedPage(b)
+}
+
+func dropCopiedPage(b *site) {
 	image := b.Broker(1).Image()
 	id := wire.PartitionID{Topic: image.Topic("orders").ID}
 	shard := wire.ShardOf(id.String(), len(image.TopicByID(coord.DelaysTopic).States))

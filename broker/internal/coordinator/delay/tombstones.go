@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -12,6 +13,10 @@ const (
 	keyOverhead  = 32
 )
 
+// ErrTombstones says that a Backlog has more tombstones than a cut carries.
+var ErrTombstones = fmt.Errorf("over %d MiB of tombstones wait in one partition; in the source, "+
+	"let the delay topic's owner and writers write to the target, or unseal the target until they are taken", maxBacklogBytes>>20)
+
 // A TombstoneScan finds the committed tombstones of a Backlog whose records stay out of the cuts. Such a backlog
 // can have any size, so one scan serves successive cuts. The zero value is at the beginning.
 type TombstoneScan struct {
@@ -21,7 +26,7 @@ type TombstoneScan struct {
 }
 
 // Read continues with the batches of read, as Coordinator.Untaken takes them, and returns all tombstones so far.
-// It may be called again after ErrBacklog, but after no other error.
+// It may be called again after ErrBacklog or ErrTombstones, but after no other error.
 func (s *TombstoneScan) Read(b Backlog, read func() ([]byte, error)) (Untaken, error) {
 	for size := 0; size < maxScanBytes && s.bytes <= maxBacklogBytes; {
 		data, err := read()
@@ -37,6 +42,9 @@ func (s *TombstoneScan) Read(b Backlog, read func() ([]byte, error)) (Untaken, e
 				return Untaken{}, err
 			}
 		}
+	}
+	if s.bytes > maxBacklogBytes {
+		return Untaken{}, ErrTombstones
 	}
 	return Untaken{}, ErrBacklog
 }

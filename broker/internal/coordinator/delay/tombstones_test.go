@@ -26,7 +26,7 @@ func TestTombstoneScanContinuesAndIsBounded(t *testing.T) {
 	for range 8 {
 		r.produce(wire.Record{Key: make([]byte, maxBacklogBytes/8)})
 	}
-	if _, err := read(); err != ErrBacklog {
-		t.Errorf("got %v, want %v", err, ErrBacklog)
+	if _, err := read(); err != ErrTombstones {
+		t.Errorf("got %v, want %v", err, ErrTombstones)
 	}
 }

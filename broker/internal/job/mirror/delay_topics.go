@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -77,6 +78,21 @@ func (h handover) unselectedDelayTopics(co *task.Coro) ([]wire.TopicMeta, error)
 		return nil
 	})
 	return slices.DeleteFunc(slices.Clone(r.others), func(t wire.TopicMeta) bool { return !m.drains[t.ID] }), err
+}
+
+// cancelExported has the keeper apply the cut's tombstones to the records that came by export.
+func (h handover) cancelExported(co *task.Coro) error {
+	r, image := h.r, h.r.Image()
+	lostCopies := func(l link) bool {
+		on, _ := landedOf(image, r.id, l.topic)
+		return on.lost > 0
+	}
+	store := image.Partition(storePartition)
+	if store == nil || image.Level() < feature.DelayCancellations || !slices.ContainsFunc(linksOf(image, r.Name), lostCopies) {
+		return nil
+	}
+	_, err := r.askPeer(co, store.Leader, actCancel, order{Mirror: r.Name, Version: r.version}, nil)
+	return about("the tombstones of delay topics", err)
 }
 
 // reopenDelayTopics unseals this cluster's delay topics whose targets return to it.

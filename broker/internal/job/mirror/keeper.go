@@ -25,7 +25,12 @@ const (
 
 var storePartition = wire.PartitionID{Topic: coord.MirrorsTopic}
 
-// takesCuts reports whether a mirror has a keeper.
+// hasKeeper also holds after the landing, while exported records may need the base's tombstones.
+func hasKeeper(r record, image *coord.Image) bool {
+	return r.takesCuts(image) || r.movesDelays && image.Level() >= feature.DelayCancellations
+}
+
+// takesCuts reports whether a mirror's keeper maintains a base, or lands on it.
 func (r record) takesCuts(image *coord.Image) bool {
 	return image.Level() >= feature.MirrorCuts && !r.FromKafka() && (!r.forks() && r.state != wire.MirrorPromoted || r.lands())
 }
@@ -45,7 +50,7 @@ type keepers struct {
 func (ks *keepers) live() (ids []wire.UUID) {
 	image := ks.s.Image()
 	for item := range image.Items(mirrorsTable, "") {
-		if rec := readRecord(item); rec.takesCuts(image) {
+		if rec := readRecord(item); hasKeeper(rec, image) {
 			ids = append(ids, rec.id)
 		}
 	}
@@ -58,7 +63,7 @@ func (ks *keepers) tick() {
 	leads := state != nil && state.Leader == s.Node
 	for _, name := range s.names() {
 		r, k := s.runners[name], ks.byName[name]
-		if !leads || !r.takesCuts(s.image) {
+		if !leads || !hasKeeper(r.record, s.image) {
 			continue
 		}
 		if k == nil || k.stopped || k.epoch != state.LeaderEpoch || k.r.id != r.id {
@@ -160,6 +165,7 @@ func (k *keeper) step(co *task.Coro) {
 		k.inherit(base)
 	case r.lands():
 		k.problem = landing{k, r}.run(co)
+	case r.movesDelays: // the base stays as it has landed
 	case k.endedIn == r.version: // the manager's offsets replace the base's only under a later version
 		k.problem = k.s.commit(co, k.s.Submit, coord.Put{Ops: []coord.Op{r.record.op()}})
 	case len(k.queue.Cuts()) > 0 || k.s.Now().Mono >= k.boundsAt && !k.taker.renewed:

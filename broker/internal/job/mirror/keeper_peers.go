@@ -26,6 +26,7 @@ const (
 	actQuarantine                                 // likewise; returns whether more remains
 	actCount                                      // likewise; returns a delay.Count
 	actQuiet                                      // to all brokers, from feature.LargeCuts; returns a quiet
+	actCancel                                     // to the keeper, from feature.DelayCancellations
 )
 
 // An order is refused unless the receiver has the same version of the mirror's record.
@@ -72,7 +73,7 @@ func (s *Service) ServePeer(req *wire.MirrorCutRequest, reply func(wire.Message,
 	switch {
 	case err != nil:
 		reply(nil, err)
-	case req.Action >= actCopies && req.Action != actQuiet:
+	case req.Action >= actCopies && req.Action != actQuiet && req.Action != actCancel:
 		o.serveDelays(s, req.Action, data, reply)
 	case !s.requests.TryTake(1):
 		reply(nil, errBusy)
@@ -103,6 +104,8 @@ func (o *order) serve(co *task.Coro, s *Service, action uint8, data [][]byte) (*
 	case action == actScan:
 		err := scanTails(co, r, o.Tails)
 		return cut.NewResponse(o.Tails), err
+	case action == actCancel && k != nil && k.base != nil:
+		return cut.NewResponse(nil), landing{k, r}.cancelExported(co)
 	case action == actPreview && k != nil && k.base != nil:
 		return cut.NewResponse(landing{k, r}.preview(co)), nil
 	}

@@ -181,7 +181,7 @@ func (l *landed) count(pending int64, parts []*cut.Part) {
 // count, which would take their records for lost.
 func (x landing) cancelUntaken(co *task.Coro, t landingTopic, on landed) error {
 	shards := x.k.s.Image().TopicByID(coord.DelaysTopic)
-	if on.Delays <= 0 || shards == nil {
+	if on.Delays+on.lost <= 0 || shards == nil {
 		return nil
 	}
 	byShard := map[int32]int32{} // any of its partitions
@@ -197,6 +197,16 @@ func (x landing) cancelUntaken(co *task.Coro, t landingTopic, on landed) error {
 			o.Target = t.at.Copy(partition)
 			return about("cancelled records of "+t.topic.Name, askDelays(co, x.k.s, actActivate, o, p.Encoded))
 		})
+	})
+}
+
+// cancelExported applies them again where an export has replaced lost copies, since the sealed source has not.
+func (x landing) cancelExported(co *task.Coro) error {
+	return each(co, x.topics(), func(co *task.Coro, t landingTopic) error {
+		if on, _ := landedOf(x.k.s.Image(), x.r.id, t.topic); on.lost > 0 {
+			return x.cancelUntaken(co, t, on)
+		}
+		return nil
 	})
 }
 

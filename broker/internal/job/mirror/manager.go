@@ -160,6 +160,9 @@ func (r *round) promote(co *task.Coro) error {
 		if err := r.eachDelayed(co, r.moveDelays); err != nil {
 			return err
 		}
+		if err := (handover{r}).cancelExported(co); err != nil {
+			return err
+		}
 		return r.enter(co, wire.MirrorPromoting, "") // the next version of the record fences late imports
 	}
 	if err := co.Steps(handover{r}.reopenDelayTopics, r.promoteTopics); err != nil {
