@@ -305,7 +305,8 @@ func TestTombstoneAwaitsTheRecordsBeforeAGrowth(t *testing.T) {
 		}
 		a.writeDelayed(keyedTombstone("after the fence"))
 		time.Sleep(40 * time.Second)
-		a.wantFinding("delay_topic_blocked", true)
+		a.wantFinding("delay_topic_blocked", false) // the tombstones wait in the coordinator
+		a.want("pending behind them", a.pending(), 0)
 		a.must(open.Commit(a.ctx))
 		time.Sleep(10 * time.Second)
 		a.holds("orders", "0:unpaid")
@@ -313,6 +314,36 @@ func TestTombstoneAwaitsTheRecordsBeforeAGrowth(t *testing.T) {
 		a.want("pending", a.pending(), 0)
 		a.wantFinding("delay_topic_blocked", false)
 	})
+}
+
+func TestTombstoneCancelsTheRecordOfAProducerWithOldMetadata(t *testing.T) {
+	for _, promote := range []bool{false, true} {
+		twoSites(t, 1, func(a, b *site) {
+			a.create(later, 2, toOrders)
+			a.must(a.AddPartitions(a.ctx, "orders", 3, false))
+			a.must(a.AddPartitions(a.ctx, later, 3, false))
+			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+			b.settle("dr")
+			a.writeDelayed(keyedTimeout("other", "unpaid"))
+			open := a.beginDelayed("holds back the rest", "0")
+			a.writeDelayed(keyedTimeout("k", "paid"))
+			time.Sleep(time.Second)
+			tombstone := keyedTombstone("k")
+			tombstone.Partition = 2
+			a.writeDelayed(tombstone)
+			time.Sleep(5 * time.Second)
+			a.Kill(1)
+			if promote {
+				b.force("dr")
+				b.want("pending", b.pending(), 1)
+				return
+			}
+			a.Restart()
+			a.must(open.Abort(a.ctx))
+			time.Sleep(40 * time.Second)
+			a.holds("orders", "0:unpaid")
+		})
+	}
 }
 
 func TestDelayKeysOfAClientThatNeverReads(t *testing.T) {

@@ -581,10 +581,10 @@ func (m *CancelInShardRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.Partition)
 	dst = Append64(dst, m.Below)
 	dst = AppendBool(dst, m.Grown)
-	dst = AppendCount(dst, len(m.Fences))
-	for j := range m.Fences {
-		dst = Append32(dst, m.Fences[j])
-	}
+	dst = Append64(dst, m.Source)
+	dst = Append32(dst, m.Partitions)
+	dst = Append64(dst, m.TakenUntil)
+	dst = Append64(dst, m.Appended)
 	return dst
 }
 
@@ -602,10 +602,10 @@ func (m *CancelInShardRequest) Decode(r *Reader, v Version) {
 	m.Partition = r.I32()
 	m.Below = r.I64()
 	m.Grown = r.Bool()
-	m.Fences = resize(m.Fences, arrayLen(r, 4))
-	for j := range m.Fences {
-		m.Fences[j] = Epoch(r.I32())
-	}
+	m.Source = TopicID(r.U64())
+	m.Partitions = r.I32()
+	m.TakenUntil = r.I64()
+	m.Appended = r.I64()
 }
 
 // API implements Message.
@@ -620,6 +620,7 @@ func (m *CancelInShardResponse) AppendTo(dst []byte, v Version) []byte {
 		dst = AppendBool(dst, m.Found[j])
 	}
 	dst = AppendBool(dst, m.Behind)
+	dst = Append64(dst, m.TakenUntil)
 	return dst
 }
 
@@ -632,6 +633,7 @@ func (m *CancelInShardResponse) Decode(r *Reader, v Version) {
 		m.Found[j] = r.Bool()
 	}
 	m.Behind = r.Bool()
+	m.TakenUntil = r.I64()
 }
 
 // API implements Message.

@@ -48,13 +48,20 @@ type CancelInShardRequest struct {
 	Partition int32
 	Below     int64
 	Grown     bool
-	Fences    []wire.Epoch // of the last wire.Growth of Via before the tombstones
+
+	// With Partitions, the shard keeps the tombstones for the records that it has yet to take.
+	// A request without Keys only asks for the response's TakenUntil.
+	Source     wire.TopicID // of Via
+	Partitions int32        // that both topics have
+	TakenUntil int64        // the append time up to which Partition has been taken
+	Appended   int64        // no tombstone has a later append time
 }
 
 // A CancelInShardResponse is like a CancelKeysResponse.
 type CancelInShardResponse struct {
-	Cancelled int64
-	More      bool
-	Found     []bool // for each key; empty in the response to a repeat
-	Behind    bool   // the shard has yet to take records before the Fences, so the request must be repeated
+	Cancelled  int64
+	More       bool
+	Found      []bool // for each key; empty in the response to a repeat
+	Behind     bool   // the shard cannot keep the tombstones yet, so the request must be repeated
+	TakenUntil int64  // the least among its partitions of Via that have more to take
 }

@@ -44,8 +44,9 @@ func samples() []wire.Message {
 		&CancelKeysRequest{Session: wire.DelaySession{ID: wire.UUID{1}, Sequence: 2}, Txn: wire.TxnProducer{TxnID: "t", ID: 3, Epoch: 4},
 			Topic: id.Topic, Keys: []CancelledKey{{Key: []byte("k")}}},
 		&CancelKeysResponse{Cancelled: 1, More: true},
-		&CancelInShardRequest{Shard: 1, Topic: id.Topic, Keys: []CancelledKey{{[]byte("k"), 2}}, Via: "v", Partition: 3, Below: 4, Grown: true},
-		&CancelInShardResponse{Cancelled: 1, More: true, Found: []bool{false, true}},
+		&CancelInShardRequest{Shard: 1, Topic: id.Topic, Keys: []CancelledKey{{[]byte("k"), 2}}, Via: "v", Partition: 3, Below: 4, Grown: true,
+			Source: id.Topic, Partitions: 5, TakenUntil: 6, Appended: 7},
+		&CancelInShardResponse{Cancelled: 1, More: true, Found: []bool{false, true}, TakenUntil: 2},
 		&FinalPartitionsRequest{Topic: id.Topic},
 		&FinalPartitionsResponse{Epochs: map[int32]wire.Epoch{0: 4, 2: 5}},
 	}

@@ -165,23 +165,24 @@ func (m *machine) cancel(req wire.CancelDelayRequest, done func(error)) {
 }
 
 var (
-	errCancelling = wire.Errorf(wire.CodeBusy, "an open transaction cancels the next record")
-	errBehind     = wire.Errorf(wire.CodeBusy, "a delay topic is still being read, and may cancel the next record")
+	errCancelling   = wire.Errorf(wire.CodeBusy, "an open transaction cancels the next record")
+	errBehind       = wire.Errorf(wire.CodeBusy, "a delay topic is still being read, and may cancel the next record")
+	errOthersBehind = wire.Errorf(wire.CodeBusy, "another partition of a delay topic may cancel the next record")
 )
 
 // awaitCancellations returns why the due head of a page must wait for a cancellation that may have come in time.
-func (m *machine) awaitCancellations(p *page) error {
+func (m *machine) awaitCancellations(p *page, grown feed) error {
 	t := p.target
 	if len(t.cancelling[p.head]) > 0 && !mem.Mutant("release overtakes a transaction's cancellation") {
 		return errCancelling
-	}
-	if c := t.contest; c.until != 0 && p.head.serial >= c.firstSerial && p.writer.Value().Via != "" && m.shard.Now().Mono < c.until {
-		return errBehind
 	}
 	for _, in := range t.behind {
 		if m.intakes.mayCancel(in, p) {
 			return errBehind
 		}
+	}
+	if m.intakes.awaitsOthers(grown, p) {
+		return errOthersBehind
 	}
 	return nil
 }

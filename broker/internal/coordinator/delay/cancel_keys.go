@@ -3,6 +3,7 @@ package delay
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
@@ -60,10 +61,10 @@ func (c *Coordinator) CancelKeys(req brokerapi.CancelInShardRequest, done func(b
 }
 
 func addUp(responses []brokerapi.CancelInShardResponse, keys int) (sum brokerapi.CancelInShardResponse) {
-	sum.Found = make([]bool, keys)
+	sum.Found, sum.TakenUntil = make([]bool, keys), math.MaxInt64
 	for _, r := range responses {
 		sum.Cancelled, sum.More = sum.Cancelled+r.Cancelled, sum.More || r.More
-		sum.Behind = sum.Behind || r.Behind
+		sum.Behind, sum.TakenUntil = sum.Behind || r.Behind, min(sum.TakenUntil, r.TakenUntil)
 		for i := range sum.Found {
 			sum.Found[i] = sum.Found[i] || len(r.Found) == keys && r.Found[i] || len(r.Found) != keys && r.Cancelled > 0
 		}
@@ -83,6 +84,10 @@ func (c *Coordinator) countMisses(found []bool) {
 func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done func(brokerapi.CancelInShardResponse, error)) {
 	fail := func(err error) { done(brokerapi.CancelInShardResponse{}, err) }
 	c.shards.DoAt(req.Shard, func(m *machine) {
+		if req.Via != "" && len(req.Keys) == 0 {
+			done(m.intakes.report(req))
+			return
+		}
 		k := newKeyCancellation(m, req)
 		known := func(key brokerapi.CancelledKey) bool { return len(m.index.find(hashKey(req.Topic, key.Key))) > 0 }
 		if req.Txn.TxnID == "" || !slices.ContainsFunc(req.Keys, known) { // most shards need not join the transaction
@@ -128,7 +133,7 @@ func (k *keyCancellation) serve(done func(brokerapi.CancelInShardResponse, error
 		why = k.run()
 	}
 	if why == nil {
-		k.resp.Behind, why = m.intakes.behindFences(k.req)
+		k.resp.Behind, why = m.intakes.kept.keep(k.req)
 	}
 	if why == nil && hasSession {
 		k.settleMisses(m.sessions[k.req.Session.ID].result.First == 1)

@@ -48,8 +48,10 @@ type fakeTarget struct {
 	dropReplies bool
 }
 
-func newRig(t testing.TB) *rig {
-	r := &rig{Host: shardtest.New(1), t: t, level: feature.DelayCancellations, verify: func() {}}
+func newRig(t testing.TB) *rig { return newShardedRig(t, 1) }
+
+func newShardedRig(t testing.TB, count int) *rig {
+	r := &rig{Host: shardtest.New(count), t: t, level: feature.DelayCancellations, verify: func() {}}
 	shards := r.Config()
 	shards.Now = r.now
 	r.c = NewCoordinator(Config{Shards: shards, Net: r, Topics: &r.topic, EraseAfter: eraseAfter, Authorize: r.authorize,

@@ -75,11 +75,16 @@ type intake struct {
 
 	forwarding   bool              // its tombstones are on their way to other shards
 	cancelling   *stepCancellation // or nil
-	untakenEpoch wire.Epoch        // no record after stored has an earlier one
 	takenUntil   int64             // the append time of the last record that was taken
 	awaitedUntil time.Duration     // by the target's records that are due later than that
 	writer       Writer            // as of the last step
 	refused      bool              // its records wait for a right, or for a frozen target
+
+	heard       bool // the last response to a fetch was no error
+	heardEpoch  wire.Epoch
+	heardAt     time.Duration
+	goal        goal
+	reachedTurn int // it has taken all that was written before that poll
 
 	lag       int64 // offsets below the last stable one that are not taken
 	blocked   error
@@ -97,6 +102,7 @@ func (in *intake) setBlocked(why error, now time.Duration) {
 type intakeFetch struct {
 	node    wire.NodeID
 	sent    time.Duration
+	turn    int
 	intakes []*intake
 	req     wire.FetchRequest
 	resting bool // it waits for restingWait, and may be abandoned
@@ -109,14 +115,18 @@ type intakes struct {
 	busy    map[wire.NodeID]*intakeFetch // a fetch, or the commit of its records, is under way
 	trimAt  map[wire.NodeID]time.Duration
 	timer   *shard.Timer // calls poll
-	turn    int          // rotates the order, so that a backlog starves no other route
+	turn    int          // counts polls; it rotates the order, so that a backlog starves no other route
 	sweepAt time.Duration
+	kept    keptTombstones
+	surveys map[feed]*survey
 
 	claiming bool // a change of claims is under way
 }
 
 func (s *intakes) init(m *machine) {
 	*s = intakes{m: m, all: map[Route]*intake{}, busy: map[wire.NodeID]*intakeFetch{}, trimAt: map[wire.NodeID]time.Duration{}, timer: m.shard.NewTimer(s.poll)}
+	s.surveys = map[feed]*survey{}
+	s.kept.init(m)
 }
 
 // RoutesChanged makes a shard look at Topics.Routes again, if this broker leads it.
@@ -180,18 +190,20 @@ func (s *intakes) poll() {
 		}
 		at := slices.IndexFunc(fetches, func(f *intakeFetch) bool { return f.node == node })
 		if at < 0 {
-			at, fetches = len(fetches), append(fetches, &intakeFetch{node: node, sent: now})
+			at, fetches = len(fetches), append(fetches, &intakeFetch{node: node, sent: now, turn: s.turn})
 		}
 		fetches[at].add(in)
 	}
 	m.c.intakes.Store(m, status)
-	resting := s.advanceClaims(routes) && len(leftOut) == 0
+	s.kept.retire(now)
+	keeping := len(s.kept.batches) > 0
+	resting := s.advanceClaims(routes) && len(leftOut) == 0 && !keeping
 	for _, f := range fetches {
-		f.resting = !leftOut[f.node] && !slices.ContainsFunc(f.intakes, func(in *intake) bool { return !in.empty })
+		f.resting = !keeping && !leftOut[f.node] && !slices.ContainsFunc(f.intakes, func(in *intake) bool { return !in.empty })
 		resting = resting && f.resting
 		s.send(f)
 	}
-	if len(s.all) > 0 || s.hasClaims() {
+	if len(s.all) > 0 || keeping || s.hasClaims() {
 		pause := intakeWait
 		if resting {
 			pause = expiryInterval // a response or RoutesChanged comes first
@@ -247,11 +259,13 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 			continue
 		}
 		if in.fetch = nil; size >= maxStepBytes { // compressed batches can expand a thousandfold
+			in.lag = max(int64(results[i].Stable-f.req.Partitions[i].Offset), 0)
 			continue
 		}
 		err, step := failure, step{next: position{f.req.Partitions[i].Offset, f.req.Partitions[i].LastEpoch}}
 		if err == nil {
 			err = s.take(in, &step, &results[i])
+			s.hear(in, f.turn, f.req.Partitions[i].Offset, &results[i])
 		}
 		in.empty = err == nil && results[i].Code == wire.CodeOK && results[i].LogStart >= results[i].End
 		if err == errUnfinished {
@@ -305,7 +319,6 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 		frozen = nil
 		in.voiding.observe(part.Failback, st.next.offset, r)
 	}
-	in.untakenEpoch = max(in.untakenEpoch, untakenEpoch(st.next.offset, r))
 	if in.lag = max(int64(r.Stable-st.next.offset), 0); len(r.Data) == 0 {
 		return nil
 	}
@@ -317,7 +330,6 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 	if in.cancelling != nil && in.cancelling.until > st.next.offset {
 		st.until = in.cancelling.until
 	}
-	st.oneEpoch = in.grown(topics.Image())
 	st.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
 	st.maxBatchBytes, st.writer, err = topics.Admit(in.Route)
 	in.writer = st.writer
@@ -348,8 +360,10 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 
 func (s *intakes) store(in *intake, st *step, invalid wire.PartitionID) {
 	m, w := s.m, unique.Make(st.writer)
+	valid := s.kept.uncancelled(in.Route, st.valid)
+	m.c.cancelled.Add(int64(len(st.valid) - len(valid)))
 	targets := []*target{m.target(in.TargetPartition())}
-	pages := m.logPages(targets[0], w, st.valid, transaction{})
+	pages := m.logPages(targets[0], w, valid, transaction{})
 	if len(st.invalid) > 0 {
 		targets = append(targets, m.target(invalid))
 		pages = append(pages, m.logPages(targets[1], w, st.invalid, transaction{})...)
@@ -364,9 +378,6 @@ func (s *intakes) store(in *intake, st *step, invalid wire.PartitionID) {
 }
 
 func (s *intakes) logPosition(in *intake, p position) {
-	if p.offset < in.stored.offset {
-		in.untakenEpoch = wire.NoEpoch
-	}
 	in.stored, in.skipTo, in.cancelling = p, 0, nil
 	if !mem.Mutant("delay topic position not stored") {
 		s.m.log(shard.Record{Key: in.key(), Value: wire.Append32(wire.Append64(nil, p.offset), p.epoch)})

@@ -84,7 +84,9 @@ func (s *intakes) cancel(in *intake, st *step) error {
 		return cmp.Or(err, errUnfinished)
 	}
 	if req.Grown && st.until == 0 && m.frozen(in.TargetPartition()) == nil {
-		req.Below, req.Fences = math.MinInt64, in.fences(image, st.next.epoch) // a late request must spare this partition's later records
+		req.Source, req.Partitions = in.Source.Topic, s.grownFeed(req.Via, in.Target).partitions
+		req.TakenUntil, req.Appended = in.takenUntil, st.appended
+		req.Below = math.MinInt64 // a late request must spare this partition's later records
 		s.forward(in, st.next.offset, req)
 		return errUnfinished
 	}

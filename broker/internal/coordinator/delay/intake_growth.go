@@ -3,7 +3,6 @@ package delay
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/teralog/teralog/coord"
@@ -12,17 +11,21 @@ import (
 )
 
 // Once partitions have been added, a key may have records in another partition than its tombstone. So tombstones go to
-// all shards, and are repeated until those have taken the records before the growth. No step spans a growth, and
-// each waits only for records before an earlier one, so the waits form no cycle.
+// all shards, which keep them for the records that they have yet to take (intake_kept.go). Due records wait for the
+// partitions that are behind (intake_survey.go).
 
 // maxForwardWait is for how long due records wait while another shard fails or is silent.
 const maxForwardWait = 10 * time.Second
 
 var (
-	errOldMetadata  = errors.New("the coordinator's metadata is behind, and may lack new partitions")
-	errForwarding   = errors.New("a tombstone waits for another coordinator")
-	errBeforeGrowth = errors.New("a tombstone waits for records from before partitions were added, perhaps behind an open transaction")
+	errOldMetadata = errors.New("the coordinator's metadata is behind, and may lack new partitions")
+	errForwarding  = errors.New("a tombstone waits for another coordinator")
+	errKeptFull    = errors.New("a tombstone waits for another partition that is far behind, perhaps for an open transaction")
 )
+
+func errSourceBlocked(via string, r Route) error {
+	return wire.Errorf(wire.CodeBusy, "%s/%d is blocked, and may hold records that a tombstone cancels", via, r.Source.Partition)
+}
 
 // grown reports whether partitions have been added to either topic.
 func (r Route) grown(image *coord.Image) bool {
@@ -30,16 +33,37 @@ func (r Route) grown(image *coord.Image) bool {
 	return source != nil && target != nil && len(source.Growths)+len(target.Growths) > 0
 }
 
-// fences returns those of the last growth before the source's records of a leader epoch.
-func (r Route) fences(image *coord.Image, epoch wire.Epoch) []wire.Epoch {
-	if source := image.TopicByID(r.Source.Topic); source != nil {
-		for _, g := range slices.Backward(source.Growths) {
-			if g.Precedes(r.Source.Partition, epoch) {
-				return g.Epochs
-			}
+// A feed is all the routes of a delay topic.
+type feed struct {
+	source, target wire.TopicID
+	partitions     int32
+}
+
+// grownFeed returns the feed of a delay topic if that or its target has grown, and else the zero value.
+func (s *intakes) grownFeed(via string, target wire.TopicID) feed {
+	if via == "" || s.m.c.config.Topics == nil || !s.m.c.marksCancellations() {
+		return feed{}
+	}
+	image := s.m.c.config.Topics.Image()
+	source := image.Topic(via)
+	if source == nil || !(Route{wire.PartitionID{Topic: source.ID}, target}).grown(image) {
+		return feed{}
+	}
+	return feed{source.ID, target, int32(min(len(source.States), len(image.TopicByID(target).States)))}
+}
+
+// routesOf returns this shard's part of f, with the partitions that its own metadata still lacks.
+func (s *intakes) routesOf(f feed) (routes []Route) {
+	r := Route{wire.PartitionID{Topic: f.source}, f.target}
+	if f.partitions == 0 || !s.m.c.config.Topics.Current(r) {
+		return nil
+	}
+	for r.Source.Partition = range f.partitions {
+		if s.m.c.Shard(r.TargetPartition()) == s.m.shard.Partition() {
+			routes = append(routes, r)
 		}
 	}
-	return nil
+	return routes
 }
 
 // forward sends the tombstones of the step that ends at until to all shards.
@@ -56,7 +80,7 @@ func (s *intakes) forward(in *intake, until wire.Offset, req brokerapi.CancelInS
 				progress.deadline = 0
 			}
 			if err == nil && resp.Behind {
-				err = errBeforeGrowth
+				err = errKeptFull
 			}
 			in.setBlocked(err, now)
 			s.setBehind(in, true)
@@ -70,26 +94,33 @@ func (s *intakes) forward(in *intake, until wire.Offset, req brokerapi.CancelInS
 	})
 }
 
-// untakenEpoch returns the least leader epoch that the records from an offset on can have, given a fetch from there.
-func untakenEpoch(from wire.Offset, r *wire.FetchResult) wire.Epoch {
-	switch {
-	case len(r.Data) >= wire.HeaderSize:
-		return wire.Batch(r.Data).LeaderEpoch()
-	case from >= r.End:
-		return r.Epoch
+// failing reports whether in, which may be nil, cannot take records or does not know whether there are any.
+func (s *intakes) failing(in *intake) bool {
+	now := s.m.shard.Now().Mono
+	if in == nil || !in.heard || in.stalled(now) || s.outdated(in.Source, in.heardEpoch) {
+		return true
 	}
-	return wire.NoEpoch
+	leader, _ := s.m.c.config.Leader(in.Source)
+	return leader == wire.NoNode || in.lag > 0 && now > in.heardAt+intakeTimeout
 }
 
-// A contest keeps newly taken records of a target pending until another shard has repeated its tombstones.
-type contest struct {
-	firstSerial int64
-	until       time.Duration
+// outdated reports whether a source has had an election since a leader epoch.
+func (s *intakes) outdated(source wire.PartitionID, epoch wire.Epoch) bool {
+	p := s.m.c.config.Topics.Image().Partition(source)
+	return p != nil && epoch < p.LeaderEpoch
+}
+
+// hear notes the response to a poll's fetch from an offset, after its records were taken or refused.
+func (s *intakes) hear(in *intake, turn int, from wire.Offset, r *wire.FetchResult) {
+	in.heard, in.heardEpoch, in.heardAt = r.Code == wire.CodeOK, r.Epoch, s.m.shard.Now().Mono
+	if in.heard && len(s.kept.batches) > 0 && !s.outdated(in.Source, r.Epoch) {
+		in.pursue(goal{turn, r.End}, max(from, in.stored.offset))
+	}
 }
 
 // stalled reports whether the intake is blocked by more than the usual wait for its own tombstones.
 func (in *intake) stalled(now time.Duration) bool {
-	if in.blocked == errForwarding || in.blocked == errBeforeGrowth {
+	if in.blocked == errForwarding || in.blocked == errKeptFull {
 		return in.cancelling.overdue(now)
 	}
 	return in.blocked != nil
@@ -98,36 +129,4 @@ func (in *intake) stalled(now time.Duration) bool {
 // overdue reports whether another shard has failed or been silent for too long. c may be nil.
 func (c *stepCancellation) overdue(now time.Duration) bool {
 	return c != nil && c.deadline != 0 && now > c.deadline
-}
-
-// behindFences reports whether the shard has yet to take records that precede req.Fences. It fails if it cannot take them now.
-func (s *intakes) behindFences(req *brokerapi.CancelInShardRequest) (behind bool, err error) {
-	m, now := s.m, s.m.shard.Now().Mono
-	if len(req.Fences) == 0 {
-		return false, nil
-	}
-	image := m.c.config.Topics.Image()
-	source := image.Topic(req.Via)
-	for _, r := range m.c.config.Topics.Routes(m.shard.Partition()) {
-		n := r.Source.Partition
-		if source == nil || r.Source.Topic != source.ID || r.Target != req.Topic || n == req.Partition || int(n) >= len(req.Fences) {
-			continue
-		}
-		in := s.all[r]
-		if in != nil && max(in.stored.epoch, in.untakenEpoch) >= req.Fences[n] {
-			continue
-		}
-		if in != nil && in.fetch != nil && in.fetch.resting {
-			s.wake()
-		}
-		t := m.target(r.TargetPartition())
-		if now >= t.contest.until {
-			t.contest.firstSerial = int64(m.nextOffset()) * wire.MaxScheduleRecords
-		}
-		behind, t.contest.until = true, now+2*maxIntakeSilence
-		if leader, _ := m.c.config.Leader(r.Source); leader == wire.NoNode || in != nil && in.stalled(now) {
-			err = wire.Errorf(wire.CodeBusy, "%s/%d is blocked, and may hold records that a tombstone cancels", req.Via, n)
-		}
-	}
-	return behind, err
 }

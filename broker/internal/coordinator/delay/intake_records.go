@@ -38,7 +38,6 @@ type step struct {
 
 	cancels        bool        // a tombstone is a cancellation, and not undeliverable
 	until          wire.Offset // where the step must end; 0: anywhere
-	oneEpoch       bool        // it ends where the leader epoch changes
 	keys           []brokerapi.CancelledKey
 	below          []int64 // for each key, the serial of the next record
 	firstTombstone int64   // its append time
@@ -48,12 +47,11 @@ type step struct {
 func (s *step) read(r *wire.FetchResult) error {
 	var decoder wire.Decoder
 	defer decoder.Release()
-	from := s.next.offset
 	for b, err := range wire.Batches(r.Data) {
 		if err == nil {
 			err = b.Verify()
 		}
-		if err != nil || s.full() || s.oneEpoch && s.next.offset > from && b.LeaderEpoch() != s.next.epoch {
+		if err != nil || s.full() {
 			return err
 		}
 		if s.delayLead != nil {

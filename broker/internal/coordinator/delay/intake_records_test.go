@@ -56,7 +56,7 @@ func TestForwardingIsNoStall(t *testing.T) {
 	}
 	f(nil, 0, false)
 	f(errForwarding, maxForwardWait, false)
-	f(errBeforeGrowth, maxForwardWait, false)
+	f(errKeptFull, maxForwardWait, false)
 	f(errForwarding, maxForwardWait+1, true)
 	f(wire.CodeDenied, 0, true)
 }

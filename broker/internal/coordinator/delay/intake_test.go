@@ -50,7 +50,9 @@ func timeout(key, value string, millis int64) wire.Record {
 func tombstone(key string) wire.Record { return wire.Record{Key: []byte(key)} }
 
 // produce appends a batch to the delay topic.
-func (r *rig) produce(records ...wire.Record) {
+func (r *rig) produce(records ...wire.Record) { r.topic.append(r.now().Wall, records) }
+
+func (f *fakeTopic) append(now int64, records []wire.Record) {
 	builder := wire.NewBuilder(wire.BuilderOptions{Topic: laterRoute.Source.Topic})
 	for _, rec := range records {
 		builder.Add(rec.Time, rec.Key, rec.Value, rec.Headers)
@@ -58,8 +60,8 @@ func (r *rig) produce(records ...wire.Record) {
 	buf, _ := builder.Build()
 	defer buf.Release()
 	b := wire.Batch(bytes.Clone(buf.B))
-	b.Stamp(r.topic.end, 0, r.now().Wall, false)
-	r.topic.batches, r.topic.end = append(r.topic.batches, b), b.NextOffset()
+	b.Stamp(f.end, 0, now, false)
+	f.batches, f.end = append(f.batches, b), b.NextOffset()
 }
 
 // fetch serves one fetch.

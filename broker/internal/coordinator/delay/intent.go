@@ -105,14 +105,17 @@ func (m *machine) takeDue(t *target) bool {
 	}
 	i, builder := new(intent), t.newIntentBuilder()
 	var permitted writer
+	var grown feed // of that writer
 	for t.blocked = m.frozen(t.id); t.blocked == nil && t.hasPermitted() && t.pages[0].head.due <= horizon; {
 		p := t.pages[0]
 		if p.writer != permitted && m.c.config.Authorize(p.writer.Value(), t.id.Topic) != nil {
 			m.findDenials(t)
 			continue
 		}
-		permitted = p.writer
-		if t.blocked = m.awaitCancellations(p); t.blocked != nil {
+		if p.writer != permitted {
+			permitted, grown = p.writer, m.intakes.grownFeed(p.writer.Value().Via, t.id.Topic)
+		}
+		if t.blocked = m.awaitCancellations(p, grown); t.blocked != nil {
 			break
 		}
 		if t.blocked = m.load(p); t.blocked != nil {
@@ -133,6 +136,8 @@ func (m *machine) takeDue(t *target) bool {
 			m.arm(t)
 		} else if t.blocked == errBehind {
 			t.timer.Reset(maxRetryPause)
+		} else if t.blocked == errOthersBehind {
+			t.timer.Reset(surveyInterval)
 		}
 		return false
 	}

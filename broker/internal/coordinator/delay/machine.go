@@ -65,7 +65,6 @@ type target struct {
 
 	cancelling map[rank][]transaction // the open ones that cancel a record
 	behind     []*intake              // they have yet to take records that may cancel due ones
-	contest    contest
 
 	denials map[writer]*denial
 	copies  map[int64]*page // of a mirror's source, by number
@@ -197,6 +196,7 @@ func (m *machine) tick() {
 	m.rewriter.wake()
 	if now.Mono-m.expiredAt >= expiryInterval {
 		m.expireSessions(now.Mono)
+		maps.DeleteFunc(m.intakes.surveys, func(_ feed, v *survey) bool { return v.expired(now.Mono) })
 	}
 	m.publishUsage()
 	if m.ticking = len(m.targets)+len(m.sessions) > 0; m.ticking {

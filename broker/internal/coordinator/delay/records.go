@@ -16,6 +16,7 @@ import (
 //	s session id   | sequence i64 | now i64 | first serial i64 |
 //	i route        | next offset i64 | leader epoch i32 |   (feature level 3)
 //	x offset i64   | producer i64 | number i64 | per record: target, due i64, serial i64, key hash u32 |   (feature level 5)
+//	k offset i64   | route | append time i64 | partitions i32 | delay topic | per tombstone: time i64, key |   (feature level 5)
 //
 // A page with a producer belongs to a transaction, and counts as committed once
 // it has a cursor record. From feature level 4, one with copyProducer is a mirror's copy.
@@ -28,6 +29,7 @@ const (
 	sessionKind = 's'
 	intakeKind  = 'i'
 	stagedKind  = 'x' // cancellations that wait for their transaction
+	keptKind    = 'k' // tombstones that wait for records
 
 	pageHeaderBytes = 12 + 16 + 1 + 24 + 32
 	hasWriter       = 0x80
@@ -115,6 +117,8 @@ func (m *machine) Replay(_ wire.Offset, rec shard.Record) error {
 		}
 	case stagedKind:
 		m.cancels.replay(wire.Offset(key.I64()), r)
+	case keptKind:
+		m.intakes.kept.replay(wire.Offset(key.I64()), r)
 	case targetKind:
 		m.replayTarget(readPartition(key), r)
 	case intakeKind:

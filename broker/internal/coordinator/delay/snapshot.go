@@ -48,6 +48,7 @@ type Backlog struct {
 type Snapshot struct {
 	Targets  []Pending
 	Backlogs []Backlog
+	Kept     []Forwarded // they may cancel records of the Backlogs
 }
 
 // Mirrors may hold a shard's releases for this much of each second on average, and for
@@ -99,6 +100,7 @@ func (m *machine) snapshot(topics map[wire.TopicID]bool, routes []Route) (s Snap
 		}
 		s.Targets = append(s.Targets, t.describe(m.pages, m.c.config.Authorize))
 	}
+	s.Kept = m.intakes.kept.list(topics)
 	var err error
 	s.Backlogs, err = m.intakes.backlogs(routes)
 	return s, err

@@ -233,7 +233,7 @@ func (h *share) noteDelays(co *task.Coro, n int32) error {
 		}
 	}
 	h.found.Backlogs = append(h.found.Backlogs, snapshot.Backlogs...)
-	return err
+	return cmp.Or(err, h.noteKept(n, snapshot.Kept))
 }
 
 // noteEnds takes the log ends and not the high watermarks, since acks=1 acknowledges the records between them.

@@ -2,6 +2,7 @@ package cut
 
 import (
 	"errors"
+	"math"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
@@ -12,6 +13,8 @@ import (
 )
 
 const scanLifetime = 10 * time.Minute // without a cut that uses it
+
+var errOldStandby = errors.New("it has cancellations that are not applied yet; upgrade the standby")
 
 // A scan is the tombstones in [from, next) of a delay topic's partition, as its leader of one epoch has them.
 type scan struct {
@@ -30,7 +33,7 @@ func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
 	b.From = max(b.From, p.at.Start)
 	untaken, err := h.readBacklog(co, p, b)
 	if len(untaken.Cancelled) > 0 && !h.scope.Holes {
-		return errors.New("it has cancellations that are not applied yet; upgrade the standby")
+		return errOldStandby
 	}
 	for _, keys := range untaken.Cancelled {
 		h.parts = append(h.parts, Part{
@@ -42,6 +45,20 @@ func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
 		h.parts = append(h.parts, Part{Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Untaken: records})
 	}
 	return err
+}
+
+// noteKept adds the tombstones that a shard keeps for the untaken records of other partitions than theirs.
+func (h *share) noteKept(shard int32, kept []delay.Forwarded) error {
+	if len(kept) > 0 && !h.scope.Holes {
+		return busy("a delay topic: %v", errOldStandby)
+	}
+	for _, f := range kept {
+		h.parts = append(h.parts, Part{
+			Kind: UntakenPart, Topic: f.Target, Partition: f.Source.Partition, Shard: shard, Name: f.Via,
+			Below: math.MinInt64 + delay.MoveShift, Grown: true, Cancelled: f.Keys,
+		})
+	}
+	return nil
 }
 
 // reader returns a function that reads p from *next to its end at the cut.
@@ -80,7 +97,8 @@ func (h *share) readBacklog(co *task.Coro, p *partition, b delay.Backlog) (delay
 		s = &scan{epoch: p.epoch, from: b.From, next: b.From}
 	}
 	untaken, err := h.onDisk(co, func() (delay.Untaken, error) { return s.Read(b, h.reader(p, &s.next)) })
-	if other := h.s.scans[p.id]; (err == nil || err == delay.ErrBacklog) && (other == nil || other.next < s.next) {
+	continues := err == nil || err == delay.ErrBacklog || err == delay.ErrTombstones
+	if other := h.s.scans[p.id]; continues && (other == nil || other.next < s.next) {
 		s.used, h.s.scans[p.id] = h.began, s
 	}
 	return untaken, err
