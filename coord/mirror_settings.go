@@ -59,7 +59,8 @@ func (c AlterTopic) noteOverrides(d *decision, t *Topic) (AlterTopic, error) {
 			c.Unset = append(c.Unset, given)
 		}
 	}
-	for _, s := range withoutSetting(CanonicalSettings(c.Set), KeyHoldUntil) { // of two dates the later applies
+	// Of two dates the later applies, and a user can only repeat the queues.
+	for _, s := range withoutSetting(withoutSetting(CanonicalSettings(c.Set), KeyHoldUntil), KeyBacklogQueues) {
 		if key := kafkaconfig.NativeKey(s.Key); mirrored && byUser && (d.image.level >= feature.KafkaMirrors || slices.Contains(followedSettings, key)) {
 			if err := d.put(Op{Table: OverridesTable, Key: overrideKey(t.ID, key)}); err != nil {
 				return c, err

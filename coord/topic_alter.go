@@ -38,6 +38,9 @@ func (c AlterTopic) decide(d *decision) error {
 	if err := cmp.Or(t.checkBacklog(old.Config.BacklogBytes), t.checkHold(old.Config.HoldUntil, requested, d.now)); err != nil {
 		return err
 	}
+	if requested && t.Config.queues != old.Config.queues {
+		return wire.Errorf(wire.CodeInvalidSetting, "the brokers maintain backlog.queues; with backlog.strict=expire, retention ignores it")
+	}
 	if t.Config.DelayTarget != old.Config.DelayTarget {
 		if err := d.image.checkDelayTarget(t, len(t.States)); err != nil {
 			return err

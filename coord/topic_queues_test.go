@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/wire"
 )
 
 func TestListQueue(t *testing.T) {
@@ -33,6 +34,7 @@ func TestListQueue(t *testing.T) {
 	f(AlterTopic{ID: p0.Topic, Set: set("retention.age=none")}, "z")
 
 	s.refuses(AlterTopic{ID: p0.Topic, Set: set("backlog.queues=a,%")}, "not a list of group names")
+	s.refuses(AlterTopic{Request: wire.UUID{1}, ID: p0.Topic, Set: set("backlog.queues=none")}, "the brokers maintain")
 	for n := range maxQueues - 2 {
 		s.do(ListQueue{ID: p0.Topic, Group: fmt.Sprint(n)})
 	}

@@ -95,12 +95,39 @@ func TestStrictQueueReleasesItsTopic(t *testing.T) {
 	f("quota", true, func(r *backlogRig) {
 		r.ok(r.c.SetQuota(r.ctx, wire.Quota{Scope: wire.QuotaTenant, Name: "default", StoredBytes: 50 << 10}))
 	})
-	f("disk", true, func(r *backlogRig) {
-		r.Disk(1).SetCapacity(1 << 40)
-		total, free, err := r.Disk(1).Space("/")
-		r.ok(err)
-		r.Disk(1).SetCapacity((total - free) * 100 / 91) // writes are refused from 92 %
+	f("disk", true, func(r *backlogRig) { r.nearlyFill(1) })
+	f("deleted when sealed", false, func(r *backlogRig) {
+		r.alter("mirror.role=sealed")
+		r.ok(r.c.DeleteGroup(r.ctx, "shipping"))
 	})
+	f("deleted when not awaited", false, func(r *backlogRig) {
+		r.alter("backlog.strict=expire")
+		time.Sleep(2 * time.Minute)
+		r.ok(r.c.DeleteGroup(r.ctx, "shipping"))
+	})
+}
+
+// nearlyFill takes a disk to 91 %. Writes are refused from 92 %.
+func (r *backlogRig) nearlyFill(node int) {
+	r.Disk(node).SetCapacity(1 << 40)
+	total, free, err := r.Disk(node).Space("/")
+	r.ok(err)
+	r.Disk(node).SetCapacity((total - free) * 100 / 91)
+}
+
+func TestStrictQueueGivesWayOnlyIfThatFreesSpace(t *testing.T) {
+	f := func(rule string, wantKept bool) {
+		withWaitingKey(t, 3, "retention.age=10s "+rule, func(r *backlogRig) {
+			r.nearlyFill(r.leader(0)%3 + 1) // a follower
+			time.Sleep(20 * time.Second)
+			if start := r.offset(0, client.Start()); start <= 21 != wantKept {
+				r.Fatalf("%q: the log starts at %d", rule, start)
+			}
+		})
+	}
+	f("", false)
+	f("tier=on local.retention.age=1d", false)
+	f("tier=on local.retention.bytes=1", true)
 }
 
 func TestStrictQueueStopsNoProducer(t *testing.T) {
@@ -119,7 +146,7 @@ func TestCopyWaitsForAStrictQueue(t *testing.T) {
 		value(workOff(a.ctx, a.Client, "orders", -1))(a)
 		a.must(a.write("orders", "second"))
 		a.must(a.AlterTopic(a.ctx, "orders", client.TopicChange{Set: settings("retention.age=5s")}))
-		time.Sleep(7 * time.Minute)
+		time.Sleep(2 * time.Minute)
 		value(b.PromoteMirror(b.ctx, "dr", false))(b)
 		time.Sleep(time.Minute)
 		b.want("accepted", value(workOff(b.ctx, b.Client, "orders", -1))(b), "[1]")

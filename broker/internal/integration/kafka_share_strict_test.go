@@ -131,7 +131,7 @@ func TestDeletedUnreadRecordsLeaveANotice(t *testing.T) {
 		w = q.worker("one")
 		w.expect(w.take(9), "3:c=paid")
 		w.expect(w.take(9), "")
-		const want = "offset 1 of t/0 was deleted before a worker had finished it; so were the unread records up to offset 2"
+		const want = "offset 1 of t/0 was deleted before a worker had finished it; so were any unread records up to offset 2"
 		q.expect(strings.Count(fmt.Sprint(q.letters()), want), 1)
 	})
 }

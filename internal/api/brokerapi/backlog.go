@@ -20,6 +20,8 @@ type BacklogRequest struct {
 	// Confirm asks for offsets on which a deletion may rest. They must be replicated, current,
 	// and reflect the metadata of this version. 0: any will do.
 	Confirm wire.Offset `json:"confirm"`
+	// LowSpace says that a disk with one of Node's replicas of the topic is nearly full.
+	LowSpace bool `json:"-"`
 }
 
 // A BacklogResponse describes a group in all partitions of a topic.
@@ -31,6 +33,8 @@ type BacklogResponse struct {
 	Reads     bool          `json:"reads"` // it has an offset in the topic, or subscribes to it
 	// Windows is parallel to Offsets for a share group, and set where the sender has a replica.
 	Windows []BacklogWindow `json:"-"`
+	// LowSpace lists the brokers that have lately reported it.
+	LowSpace []wire.NodeID `json:"-"`
 }
 
 // A BacklogWindow says that only so many records between a share group's offset and Next are unfinished.

@@ -264,6 +264,7 @@ func (m *BacklogRequest) AppendTo(dst []byte, v Version) []byte {
 		return dst
 	})
 	dst = Append64(dst, m.Confirm)
+	dst = AppendBool(dst, m.LowSpace)
 	return dst
 }
 
@@ -278,6 +279,7 @@ func (m *BacklogRequest) Decode(r *Reader, v Version) {
 		return key, value
 	})
 	m.Confirm = Offset(r.I64())
+	m.LowSpace = r.Bool()
 }
 
 func (*BacklogSize) least() int { return 17 }
@@ -309,6 +311,10 @@ func (m *BacklogResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendBool(dst, m.Exists)
 	dst = AppendBool(dst, m.Reads)
 	dst = appendSlice(dst, m.Windows)
+	dst = AppendCount(dst, len(m.LowSpace))
+	for j := range m.LowSpace {
+		dst = Append32(dst, m.LowSpace[j])
+	}
 	return dst
 }
 
@@ -323,6 +329,10 @@ func (m *BacklogResponse) Decode(r *Reader, v Version) {
 	m.Exists = r.Bool()
 	m.Reads = r.Bool()
 	m.Windows = readSlice(r, m.Windows)
+	m.LowSpace = resize(m.LowSpace, arrayLen(r, 4))
+	for j := range m.LowSpace {
+		m.LowSpace[j] = NodeID(r.I32())
+	}
 }
 
 func (*BacklogWindow) least() int { return 16 }

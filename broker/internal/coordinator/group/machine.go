@@ -32,6 +32,7 @@ type machine struct {
 	queries   []*lagQuery
 	losses    lossCheck
 	backlogs  map[string]topicBacklogs // by group; not stored, since the leaders repeat them
+	lowSpace  lowSpace
 	ticking   bool
 }
 

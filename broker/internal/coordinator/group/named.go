@@ -3,6 +3,7 @@ package group
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
@@ -20,7 +21,7 @@ type backlogKey struct {
 
 func (k backlogKey) namedIn(image *coord.Image) bool {
 	t := image.TopicByID(k.topic)
-	return t != nil && slices.Contains(t.AwaitedGroups(), k.group)
+	return t != nil && slices.Contains(append(t.BacklogGroups(), t.Queues()...), k.group)
 }
 
 // holdsBacklog reports whether a group has an offset in a topic that names it. It must then not expire.
@@ -51,6 +52,7 @@ func (c *Coordinator) ExchangeBacklog(req *brokerapi.BacklogRequest, done func(*
 			resp.Windows = shares{g}.windows(t, req.Node)
 		}
 		resp.Sizes = s.noteBacklog(image, t, req)
+		resp.LowSpace = s.lowSpace.note(req, s.Now().Mono)
 		resp.Confirmed = req.Confirm > 0 && image.Version() >= req.Confirm
 		if resp.Confirmed {
 			s.Confirm(result(done, resp))
@@ -82,6 +84,37 @@ func (s *machine) noteBacklog(image *coord.Image, t *coord.Topic, req *brokerapi
 		s.announce(t.ID)
 	}
 	return sizes
+}
+
+// lowSpaceFor is how long a report of low space counts. A broker repeats it while its topic grows.
+const lowSpaceFor = 10 * time.Second
+
+// lowSpace holds when brokers last reported a nearly full disk, by topic. The zero value is empty.
+type lowSpace struct {
+	reports  map[wire.TopicID]map[wire.NodeID]time.Duration
+	expireAt time.Duration
+}
+
+// note takes a report, and returns the brokers with low space for its topic.
+func (l *lowSpace) note(req *brokerapi.BacklogRequest, now time.Duration) []wire.NodeID {
+	if now >= l.expireAt {
+		l.expireAt = now + time.Second
+		maps.DeleteFunc(l.reports, func(_ wire.TopicID, nodes map[wire.NodeID]time.Duration) bool {
+			maps.DeleteFunc(nodes, func(_ wire.NodeID, at time.Duration) bool { return now-at > lowSpaceFor })
+			return len(nodes) == 0
+		})
+	}
+	switch nodes := l.reports[req.Topic]; {
+	case !req.LowSpace:
+		delete(nodes, req.Node)
+	case l.reports == nil:
+		l.reports = map[wire.TopicID]map[wire.NodeID]time.Duration{req.Topic: {req.Node: now}}
+	case nodes == nil:
+		l.reports[req.Topic] = map[wire.NodeID]time.Duration{req.Node: now}
+	default:
+		nodes[req.Node] = now
+	}
+	return slices.Sorted(maps.Keys(l.reports[req.Topic]))
 }
 
 // topicBacklogs holds a group's sizes by topic and partition.

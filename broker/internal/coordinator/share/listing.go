@@ -28,7 +28,7 @@ func (l *listing) advance() {
 		return
 	}
 	unlisted := l.unlisted()
-	if len(unlisted) == 0 {
+	if !slices.ContainsFunc(unlisted, func(t *coord.Topic) bool { return exposes(t, m.group) }) {
 		l.trouble = trouble{}
 	}
 	l.pending = len(unlisted)
@@ -51,7 +51,7 @@ func (l *listing) unlisted() (topics []*coord.Topic) {
 		}
 		seen[p.id.Topic] = true
 		t := m.image.TopicByID(p.id.Topic)
-		if t != nil && !t.Internal() && t.Config.Mirror == coord.MirrorNone && !slices.Contains(t.Queues(), m.group) {
+		if t != nil && !t.Internal() && t.Config.Mirror < coord.MirrorTarget && !slices.Contains(t.Queues(), m.group) {
 			topics = append(topics, t)
 		}
 	}
@@ -61,7 +61,14 @@ func (l *listing) unlisted() (topics []*coord.Topic) {
 func (l *listing) finish(t *coord.Topic, err error) {
 	l.pending--
 	if err != nil {
-		l.trouble.note(fmt.Errorf("%s: %w", t.Name, err), l.m.now.Mono)
 		l.notBefore = l.m.now.Mono + relistPause
 	}
+	if err != nil && exposes(t, l.m.group) {
+		l.trouble.note(fmt.Errorf("%s: %w", t.Name, err), l.m.now.Mono)
+	}
+}
+
+// exposes reports whether t may delete the records of a queue that it does not list.
+func exposes(t *coord.Topic, group string) bool {
+	return t.Config.Expires() && !slices.Contains(t.BacklogGroups(), group)
 }

@@ -14,7 +14,8 @@ type group struct {
 	groupStatus
 	confirmed  bool // the offsets are of this round, and a deletion may rest on them
 	partitions []position
-	queue      queue // unless it is named
+	lowSpace   []wire.NodeID // as of this round
+	queue      queue         // unless it is named
 }
 
 // A position is a group's state in one partition.
@@ -44,6 +45,7 @@ func (g *group) report(led []replica) map[int32]brokerapi.BacklogSize {
 func (g *group) apply(resp *brokerapi.BacklogResponse, now time.Duration) {
 	g.heard, g.heardAt = true, now
 	g.confirmed, g.exists, g.reads = resp.Confirmed, resp.Exists, resp.Reads
+	g.lowSpace = resp.LowSpace
 	for n := range min(len(g.partitions), len(resp.Offsets), len(resp.Sizes)) {
 		g.partitions[n].offset, g.partitions[n].window = resp.Offsets[n], brokerapi.BacklogWindow{}
 		if n < len(resp.Windows) {

@@ -104,7 +104,7 @@ func (s *Service) Health(r *health.Report) {
 			outlook = "; " + forecasts[i].String()
 		}
 		for _, g := range st.groups {
-			if g.err != nil && r.Now.Mono-g.heardAt > silenceWarning {
+			if g.err != nil && r.Now.Mono-g.heardAt > silenceWarning && st.awaits(g) {
 				cause := fmt.Sprintf("the offsets of group %q are unavailable, so %s deletes nothing: %v", g.name, st.topic.Name, g.err)
 				r.Warning("backlog_unknown", cause, describeCommand(g))
 			}

@@ -22,9 +22,10 @@ func TestQueueEndsOnlyAfterALastingDoubt(t *testing.T) {
 	f(time.Hour, coord.MirrorNone, false, true, false)
 	f(endedAfter, coord.MirrorNone, true, false, true)
 
-	f(0, coord.MirrorTarget, true, false, false)
-	f(time.Hour, coord.MirrorTarget, true, false, false)
-	f(0, coord.MirrorTarget, false, false, false)
-	f(endedAfter, coord.MirrorTarget, false, false, false)
-	f(copyEndedAfter, coord.MirrorTarget, false, false, true)
+	f(0, coord.MirrorSealed, true, false, true)
+
+	f(0, coord.MirrorTarget, true, true, false)
+	f(time.Hour, coord.MirrorTarget, false, false, false)
+	f(endedAfter, coord.MirrorTarget, true, false, false)
+	f(copyEndedAfter, coord.MirrorTarget, true, false, true)
 }

@@ -60,17 +60,14 @@ func New(c Config) *Service {
 // watched reports whether t, which may be nil, needs a watcher. Without one, retention deletes
 // nothing from a topic with backlog.groups.
 func watched(t *coord.Topic) bool {
-	return t != nil && (t.Config.BacklogGroups != "" || t.Config.Held() || len(t.AwaitedGroups()) > 0) && !t.Trashed() && t.Config.Mirror != coord.MirrorRestoring
-}
-
-// staysLocal reports whether all records of t are on the brokers' disks.
-func staysLocal(t *coord.Topic) bool {
-	c := &t.Config
-	return !c.Tiered || c.LocalRetentionAge == 0 && c.LocalRetentionBytes == 0
+	return t != nil && (t.Config.BacklogGroups != "" || t.Config.Held() || len(t.Queues()) > 0) && !t.Trashed() && t.Config.Mirror != coord.MirrorRestoring
 }
 
 // heldLocally reports whether a hold keeps all of t on the brokers' disks.
-func heldLocally(t *coord.Topic) bool { return t.Config.Held() && staysLocal(t) }
+func heldLocally(t *coord.Topic) bool {
+	c := &t.Config
+	return c.Held() && (!c.Tiered || c.LocalRetentionAge == 0 && c.LocalRetentionBytes == 0)
+}
 
 // Changed starts and stops watchers. Calls must not overlap.
 func (s *Service) Changed(image *coord.Image) {

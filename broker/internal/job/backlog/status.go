@@ -19,6 +19,7 @@ type status struct {
 	topic     *coord.Topic
 	groups    []groupStatus
 	positions []wire.Offset         // by partition, the lowest of all groups
+	named     []wire.Offset         // likewise, of the named groups
 	released  map[int32]wire.Offset // by partition, the expired object for which positions is confirmed
 	dirs      []dirStatus
 }
@@ -73,7 +74,9 @@ func (g *growth) add(s sample) {
 
 func (w *watcher) describe(t *coord.Topic, replicas []replica, released map[int32]wire.Offset, now time.Duration) *status {
 	st := &status{topic: t, released: released}
+	named := w.groups[:len(t.BacklogGroups())]
 	for n := range int32(len(t.States)) {
+		st.named = append(st.named, lowestOffset(named, n))
 		st.positions = append(st.positions, w.position(n))
 	}
 	for _, g := range w.groups {
@@ -107,12 +110,17 @@ func (w *watcher) describe(t *coord.Topic, replicas []replica, released map[int3
 	return st
 }
 
-// needed returns a partition's position, or 0 while a coordinator is silent: its group may have gone back.
+// needed returns the named groups' position in a partition, or 0 while a coordinator is silent: its group may have gone back.
 func (st *status) needed(partition int32) wire.Offset {
-	if int(partition) >= len(st.positions) || slices.ContainsFunc(st.groups, func(g groupStatus) bool { return g.err != nil }) {
+	if int(partition) >= len(st.named) || slices.ContainsFunc(st.groups, func(g groupStatus) bool { return g.named && g.err != nil }) {
 		return 0
 	}
-	return st.positions[partition]
+	return st.named[partition]
+}
+
+// awaits reports whether retention waits for g.
+func (st *status) awaits(g groupStatus) bool {
+	return slices.Contains(st.topic.AwaitedGroups(), g.name)
 }
 
 // reporter returns the one broker that reports on the topic as a whole.
@@ -127,7 +135,7 @@ func (st *status) reporter() wire.NodeID {
 
 // allowance returns the bytes by which the topic can grow before backlog.bytes stops its producers.
 func (st *status) allowance() int64 {
-	passing := slices.ContainsFunc(st.groups, func(g groupStatus) bool { return g.passing || !g.named })
+	passing := slices.ContainsFunc(st.groups, func(g groupStatus) bool { return g.passing || !g.named && st.awaits(g) })
 	if heldLocally(st.topic) || passing || st.topic.Config.BacklogBytes == 0 || len(st.groups) == 0 {
 		return math.MaxInt64
 	}

@@ -7,9 +7,9 @@ import (
 )
 
 func TestTombstonesWaitForASilentCoordinator(t *testing.T) {
-	st := status{positions: []wire.Offset{7}, groups: make([]groupStatus, 2)}
+	st := status{named: []wire.Offset{7}, groups: []groupStatus{{named: true}, {named: true}, {err: errNoResponse}}}
 	if got := st.needed(0); got != 7 {
-		t.Fatalf("with all responses: got %d, want 7", got)
+		t.Fatalf("with the responses of the named groups: got %d, want 7", got)
 	}
 	st.groups[1].err = errNoResponse
 	if got := st.needed(0); got != 0 {

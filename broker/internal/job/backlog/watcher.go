@@ -98,7 +98,6 @@ func (w *watcher) round(co *task.Coro, t *coord.Topic, version wire.Offset) {
 	}
 	w.follow(t, now.Mono)
 	led := slices.DeleteFunc(slices.Clone(replicas), func(r replica) bool { return !r.view.Leading })
-	w.followQueues(co, t, led, now.Mono)
 	w.measure(co, led, t.Config.BacklogBytes)
 
 	// A confirmation costs the coordinator a write.
@@ -106,10 +105,12 @@ func (w *watcher) round(co *task.Coro, t *coord.Topic, version wire.Offset) {
 	if len(deletable) == 0 {
 		version = 0
 	}
+	lowSpace := slices.ContainsFunc(replicas, func(r replica) bool { return w.s.Data.Admission.DiskNearlyFull(r.Dir()) })
 	task.Each(co, len(w.groups), w.groups, func(co *task.Coro, g *group) error {
-		w.ask(co, g, led, version)
+		w.ask(co, g, brokerapi.BacklogRequest{Sizes: g.report(led), Confirm: version, LowSpace: lowSpace && !g.named})
 		return nil
 	})
+	w.followQueues(co, t, led, now)
 	released := w.retain(t, deletable)
 
 	w.mu.Lock()
@@ -181,13 +182,14 @@ func expiredBelow(t *coord.Topic, v *repl.View, bound wire.Offset, now mem.Now) 
 // follow adapts w.groups to the topic's groups and partitions.
 func (w *watcher) follow(t *coord.Topic, now time.Duration) {
 	var groups []*group
-	named := len(t.BacklogGroups())
-	for n, name := range t.AwaitedGroups() {
+	named := t.BacklogGroups()
+	queues := slices.DeleteFunc(t.Queues(), func(name string) bool { return slices.Contains(named, name) })
+	for n, name := range slices.Concat(named, queues) {
 		g := &group{groupStatus: groupStatus{name: name, heardAt: now}}
 		if i := slices.IndexFunc(w.groups, func(g *group) bool { return g.name == name }); i >= 0 {
 			g = w.groups[i]
 		}
-		g.named = n < named
+		g.named = n < len(named)
 		for len(g.partitions) < len(t.States) {
 			g.partitions = append(g.partitions, position{})
 		}
@@ -197,9 +199,11 @@ func (w *watcher) follow(t *coord.Topic, now time.Duration) {
 }
 
 // position returns the lowest offset that a group needs in partition n.
-func (w *watcher) position(n int32) wire.Offset {
+func (w *watcher) position(n int32) wire.Offset { return lowestOffset(w.groups, n) }
+
+func lowestOffset(groups []*group, n int32) wire.Offset {
 	lowest := wire.Offset(math.MaxInt64)
-	for _, g := range w.groups {
+	for _, g := range groups {
 		if g.partitions[n].waived || g.partitions[n].offset == 0 && mem.Mutant("retention ignores a group without an offset") {
 			continue
 		}
@@ -241,9 +245,9 @@ func (w *watcher) retain(t *coord.Topic, replicas []replica) (released map[int32
 }
 
 // ask exchanges the backlog of g with its coordinator.
-func (w *watcher) ask(co *task.Coro, g *group, led []replica, confirm wire.Offset) {
+func (w *watcher) ask(co *task.Coro, g *group, req brokerapi.BacklogRequest) {
 	n := w.s.Node
-	req := brokerapi.BacklogRequest{Group: g.name, Topic: w.id, Node: n.ID(), Sizes: g.report(led), Confirm: confirm}
+	req.Group, req.Topic, req.Node = g.name, w.id, n.ID()
 	resp, err := task.AwaitWithin(co, askTimeout, errNoResponse, func(done func(*brokerapi.BacklogResponse, error)) {
 		coordinators.Locator{Node: n}.Find(wire.GroupCoordinator, req.Group, func(to wire.NodeID, _ int32, err error) {
 			if err != nil {
@@ -257,7 +261,7 @@ func (w *watcher) ask(co *task.Coro, g *group, led []replica, confirm wire.Offse
 	if g.err == nil { // it may have rested
 		g.heardAt = max(g.heardAt, n.Now().Mono-askTimeout)
 	}
-	g.err, g.confirmed = err, false
+	g.err, g.confirmed, g.lowSpace = err, false, nil
 	if err == nil {
 		g.apply(resp, n.Now().Mono)
 	}

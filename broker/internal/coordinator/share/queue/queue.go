@@ -308,7 +308,7 @@ func (q *Queue) passGap() {
 	if q.rules.NoticeGaps {
 		q.records = append(q.records, record{offset: q.next})
 		q.kill(&q.records[len(q.records)-1], state.Deleted)
-		q.reasons[q.next] = fmt.Sprintf("so were the unread records up to offset %d, whose keys go on", q.logStart-1)
+		q.reasons[q.next] = fmt.Sprintf("so were any unread records up to offset %d, whose keys go on", q.logStart-1)
 	}
 	q.Counts.Skipped += int64(q.logStart - q.next)
 	q.next = q.logStart

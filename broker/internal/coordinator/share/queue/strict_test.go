@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
@@ -141,6 +142,23 @@ func TestDeletedRecordHoldsItsKey(t *testing.T) {
 	r.expect(member(1), 9, "")
 	r.discardBelow(1)
 	r.expect(member(1), 9, "1")
+}
+
+func TestGapBehindAFullWindowLeavesOneNotice(t *testing.T) {
+	r := newRig(t, func(r *Rules) {
+		strict(r)
+		r.MaxRecords, r.NoticeGaps = 2, true
+	})
+	r.append("a", "b", "c", "d", "e")
+	r.expect(member(1), 9, "0 1")
+	r.q.DropBelow(4)
+	r.ack(member(1), Accept, 0, 1)
+	r.expect(member(1), 9, "4")
+	r.failOver()
+	r.q.DropBelow(4)
+	if got := r.letters(); len(got) != 1 || got[0].Offset != 2 || !strings.Contains(got[0].Reason, "up to offset 3") {
+		t.Fatalf("got %+v", got)
+	}
 }
 
 func TestReasonSurvivesAFailover(t *testing.T) {

@@ -207,6 +207,7 @@ func (q *Queue) Full() bool {
 
 // scan admits records from the scan position until t is satisfied.
 func (q *Queue) scan(t *Taker, picks []Pick, now time.Duration) []Pick {
+	q.passGap()
 	for t.Records > 0 && !q.Full() {
 		b := q.cache.find(q.next)
 		if b == nil {
