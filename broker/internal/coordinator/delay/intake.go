@@ -75,7 +75,7 @@ type intake struct {
 
 	forwarding   bool              // its tombstones are on their way to other shards
 	cancelling   *stepCancellation // or nil
-	takenUntil   int64             // the append time of the last record that was taken
+	takenUntil   int64             // no untaken record has an earlier append time
 	awaitedUntil time.Duration     // by the target's records that are due later than that
 	writer       Writer            // as of the last step
 	refused      bool              // its records wait for a right, or for a frozen target
@@ -120,6 +120,7 @@ type intakes struct {
 	kept    keptTombstones
 	surveys map[feed]*survey
 
+	forwards int  // intakes that are forwarding
 	claiming bool // a change of claims is under way
 }
 
@@ -230,6 +231,8 @@ func (s *intakes) send(f *intakeFetch) {
 		f.req.MaxWaitMillis = 0
 	} else if f.resting {
 		f.req.MaxWaitMillis = uint32(restingWait.Milliseconds())
+	} else if s.forwards > 0 {
+		f.req.MaxWaitMillis = uint32(forwardingWait.Milliseconds())
 	}
 	if f.req.Replica = wire.NoNode; f.sent >= s.trimAt[f.node] {
 		f.req.Replica, s.trimAt[f.node] = f.node, f.sent+trimInterval // asks the leader to trim
@@ -349,6 +352,7 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 		}
 	}
 	if err == nil && len(st.keys) > 0 {
+		in.takenUntil = st.firstAppended - 1 // the last record that was taken may be much older
 		err = s.cancel(in, st)
 	}
 	if err == nil {
@@ -360,7 +364,7 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 
 func (s *intakes) store(in *intake, st *step, invalid wire.PartitionID) {
 	m, w := s.m, unique.Make(st.writer)
-	valid := s.kept.uncancelled(in.Route, st.valid)
+	valid := s.kept.uncancelled(in.Route, st)
 	m.c.cancelled.Add(int64(len(st.valid) - len(valid)))
 	targets := []*target{m.target(in.TargetPartition())}
 	pages := m.logPages(targets[0], w, valid, transaction{})

@@ -23,7 +23,7 @@ func (s *step) addTombstone(rec *wire.Record) {
 	key := brokerapi.CancelledKey{Key: bytes.Clone(rec.Key), Time: rec.Time}
 	s.keys, s.below = append(s.keys, key), append(s.below, s.firstSerial+s.count())
 	s.bytes += len(key.Key)
-	s.firstTombstone = cmp.Or(s.firstTombstone, s.appended)
+	s.firstTombstone, s.lastTombstone = cmp.Or(s.firstTombstone, s.appended), s.appended
 }
 
 // uncancelled removes from es the records that one of the step's tombstones follows, and marks those tombstones in found.
@@ -85,7 +85,7 @@ func (s *intakes) cancel(in *intake, st *step) error {
 	}
 	if req.Grown && st.until == 0 && m.frozen(in.TargetPartition()) == nil {
 		req.Source, req.Partitions = in.Source.Topic, s.grownFeed(req.Via, in.Target).partitions
-		req.TakenUntil, req.Appended = in.takenUntil, st.appended
+		req.TakenUntil, req.Appended = in.takenUntil, st.lastTombstone
 		req.Below = math.MinInt64 // a late request must spare this partition's later records
 		s.forward(in, st.next.offset, req)
 		return errUnfinished

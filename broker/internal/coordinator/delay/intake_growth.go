@@ -17,6 +17,9 @@ import (
 // maxForwardWait is for how long due records wait while another shard fails or is silent.
 const maxForwardWait = 10 * time.Second
 
+// forwardingWait limits a long poll, since a step whose tombstones are forwarded may need the next fetch from that broker.
+const forwardingWait = 20 * time.Millisecond
+
 var (
 	errOldMetadata = errors.New("the coordinator's metadata is behind, and may lack new partitions")
 	errForwarding  = errors.New("a tombstone waits for another coordinator")
@@ -71,10 +74,12 @@ func (s *intakes) forward(in *intake, until wire.Offset, req brokerapi.CancelInS
 	progress, sent := in.cancelling, s.m.shard.Now().Mono
 	in.forwarding, progress.deadline = true, cmp.Or(progress.deadline, sent+maxForwardWait)
 	in.setBlocked(cmp.Or(in.blocked, errForwarding), sent)
+	s.forwards++
 	s.m.c.CancelKeys(req, func(resp brokerapi.CancelInShardResponse, err error) {
 		s.m.shard.Post(func() {
 			now := s.m.shard.Now().Mono
 			in.forwarding = false
+			s.forwards--
 			progress.add(resp.Found)
 			if err == nil {
 				progress.deadline = 0

@@ -30,6 +30,11 @@ type keptBatch struct {
 	turn       int   // the fetches of later polls were sent after the tombstones were written
 }
 
+// precedes reports whether the tombstones were written before an append time of another broker.
+func (b *keptBatch) precedes(appended int64) bool {
+	return appended > b.appended+maxAppendLead.Milliseconds()
+}
+
 func (b *keptBatch) key() []byte { return wire.Append64([]byte{keptKind}, b.offset) }
 
 func (b *keptBatch) record() shard.Record {
@@ -48,10 +53,14 @@ type keptKey struct {
 
 func (r Route) keptKey(key []byte) keptKey { return keptKey{r.Source.Topic, r.Target, string(key)} }
 
-// A keptTime is the greatest event time among a key's tombstones in one partition.
+// A keptTime is the event time of a tombstone.
 type keptTime struct {
 	time  int64
 	batch *keptBatch
+}
+
+func (t keptTime) implies(other keptTime) bool {
+	return t.batch.Source == other.batch.Source && t.time >= other.time && t.batch.appended >= other.batch.appended
 }
 
 // keptTombstones stores forwarded tombstones until the shard has taken all records that were written before them.
@@ -85,16 +94,12 @@ func (k *keptTombstones) replay(offset wire.Offset, r *wire.Reader) {
 // add adds a tombstone to b, unless one that is kept implies it.
 func (k *keptTombstones) add(b *keptBatch, key brokerapi.CancelledKey) {
 	id := b.keptKey(key.Key)
-	times := k.times[id]
-	switch i := slices.IndexFunc(times, func(t keptTime) bool { return t.batch.Source == b.Source }); {
-	case i < 0:
-		k.times[id] = append(times, keptTime{key.Time, b})
-	case times[i].time < key.Time:
-		times[i] = keptTime{key.Time, b}
-	default:
+	times, added := k.times[id], keptTime{key.Time, b}
+	if i := slices.IndexFunc(times, func(t keptTime) bool { return t.implies(added) }); i >= 0 {
 		times[i].batch.turn = b.turn
 		return
 	}
+	k.times[id] = append(slices.DeleteFunc(times, added.implies), added)
 	b.Keys = append(b.Keys, brokerapi.CancelledKey{Key: slices.Clone(key.Key), Time: key.Time})
 	k.batches[b.offset] = b
 	k.bytes[b.Source.Topic] += len(key.Key) + keyOverhead
@@ -145,13 +150,16 @@ func (k *keptTombstones) keep(req *brokerapi.CancelInShardRequest) (refused bool
 	return false, nil
 }
 
-// uncancelled removes from es, which r is taking, the records that a tombstone of another partition cancels.
-func (k *keptTombstones) uncancelled(r Route, es []entry) []entry {
+// uncancelled returns the valid records of r's step, less those that a tombstone of another partition cancels.
+// Producers choose the event times, so those alone would let it cancel new records for as long as it is kept.
+func (k *keptTombstones) uncancelled(r Route, st *step) []entry {
 	if k.bytes[r.Source.Topic] == 0 {
-		return es
+		return st.valid
 	}
-	return slices.DeleteFunc(es, func(e entry) bool {
-		cancels := func(t keptTime) bool { return t.batch.Source != r.Source && e.eventTime() < t.time }
+	return slices.DeleteFunc(st.valid, func(e entry) bool {
+		cancels := func(t keptTime) bool {
+			return t.batch.Source != r.Source && e.eventTime() < t.time && !t.batch.precedes(st.appendTimes[e.serial-st.firstSerial])
+		}
 		return e.key() != nil && slices.ContainsFunc(k.times[r.keptKey(e.key())], cancels)
 	})
 }
@@ -171,7 +179,7 @@ func (k *keptTombstones) retire(now time.Duration) {
 		}
 		needs := func(r Route) bool {
 			in := s.all[r]
-			passed := in != nil && (in.reachedTurn > b.turn || full && in.takenUntil > b.appended+maxAppendLead.Milliseconds())
+			passed := in != nil && (in.reachedTurn > b.turn || full && b.precedes(in.takenUntil))
 			return r != b.Route && !passed
 		}
 		if !slices.ContainsFunc(routes[f], needs) {
@@ -181,14 +189,15 @@ func (k *keptTombstones) retire(now time.Duration) {
 	}
 }
 
-// list returns the tombstones for some targets, in few pieces.
-func (k *keptTombstones) list(targets map[wire.TopicID]bool) (all []Forwarded) {
+// list returns the tombstones for some backlogs, in few pieces. A topic in the trash has no backlog, but keeps its tombstones.
+func (k *keptTombstones) list(backlogs []Backlog) (all []Forwarded) {
 	order := func(a, b *keptBatch) int {
 		return cmp.Or(cmp.Compare(a.Source.Topic, b.Source.Topic), cmp.Compare(a.Source.Partition, b.Source.Partition), cmp.Compare(a.offset, b.offset))
 	}
 	for _, b := range slices.SortedFunc(maps.Values(k.batches), order) {
+		sameFeed := func(l Backlog) bool { return l.Source.Topic == b.Source.Topic && l.Target == b.Target }
 		switch last := len(all) - 1; {
-		case !targets[b.Target]:
+		case !slices.ContainsFunc(backlogs, sameFeed):
 		case last >= 0 && all[last].Route == b.Route && len(all[last].Keys)+len(b.Keys) <= brokerapi.MaxCancelledKeys:
 			all[last].Keys = append(all[last].Keys, b.Keys...)
 		default:

@@ -31,6 +31,8 @@ type step struct {
 	clock          func(int64) int64 // see Config.Clock
 	now            int64             // by that clock
 	appended       int64             // of the last record, likewise
+	firstAppended  int64
+	appendTimes    []int64 // of the entries, by serial
 
 	delayLead   func(accepted int64) (int64, error) // may be nil
 	lead        int64                               // for the current batch
@@ -41,6 +43,7 @@ type step struct {
 	keys           []brokerapi.CancelledKey
 	below          []int64 // for each key, the serial of the next record
 	firstTombstone int64   // its append time
+	lastTombstone  int64   // likewise
 }
 
 // read adds the committed records from s.next on, as far as they fit.
@@ -99,7 +102,7 @@ func (s *step) add(b wire.Batch, rec *wire.Record) error {
 		appended = s.now
 	}
 	due, err := dueTime(rec.Headers, appended+s.lead)
-	s.appended = appended
+	s.firstAppended, s.appended = cmp.Or(s.firstAppended, appended), appended
 	switch tooLarge := (Schedule{MaxBatchBytes: min(s.maxBatchBytes, wire.MaxScheduleBytes)}).checkSize(rec, len(body)); {
 	case err == errNoHeader && s.cancels && rec.Value == nil && rec.Key != nil && tooLarge == nil:
 		s.addTombstone(rec)
@@ -130,5 +133,6 @@ func (s *step) reject(rec wire.Record, why error) {
 
 func (s *step) entry(due int64, body []byte) entry {
 	s.bytes += len(body)
+	s.appendTimes = append(s.appendTimes, s.appended)
 	return entry{rank{due, s.firstSerial + s.count()}, body}
 }

@@ -24,9 +24,10 @@ type grownRig struct {
 	routes  [2]Route
 	sources [2]fakeTopic
 	fetches [2]func()
-	openAt  [2]wire.Offset // where an open transaction begins; 0: none
-	skew    [2]int64       // of the append times
-	calls   []func()       // between the shards
+	waits   [2]time.Duration // of the last fetches
+	openAt  [2]wire.Offset   // where an open transaction begins; 0: none
+	skew    [2]int64         // of the append times
+	calls   []func()         // between the shards
 	written int64
 }
 
@@ -59,6 +60,7 @@ func (g *grownRig) Call(node wire.NodeID, ch peer.Channel, req, resp wire.Messag
 	switch req := req.(type) {
 	case *wire.FetchRequest:
 		n, from := req.Partitions[0].Partition, req.Partitions[0].Offset
+		g.waits[n] = time.Duration(req.MaxWaitMillis) * time.Millisecond
 		g.fetches[n] = func() {
 			r := g.sources[n].read(from)
 			r.End, r.Stable, r.Epoch = r.Stable, cmp.Or(g.openAt[n], r.Stable), g.image.Partition(g.routes[n].Source).LeaderEpoch
@@ -237,5 +239,84 @@ func TestSilentPartitionHoldsTheOthersOnlySoLong(t *testing.T) {
 	g.Advance(time.Minute)
 	if len(g.calls) > 0 {
 		t.Errorf("%d requests while nothing is due", len(g.calls))
+	}
+}
+
+func TestKeptTombstoneSparesRecordsWrittenLater(t *testing.T) {
+	g := newGrownRig(t)
+	g.write(0, timeout("other", "first", 0))
+	g.openAt[0] = 1
+	write := func(n int, rec wire.Record, eventTime int64) {
+		g.written = eventTime
+		g.write(n, rec)
+		g.run(2*maxAppendLead, 0, 1)
+	}
+	write(0, timeout("k", "before both", 0), 500)
+	write(1, tombstone("k"), 1000) // from a clock that is ahead
+	write(0, timeout("k", "before the second", 0), 10)
+	write(1, tombstone("k"), 20)
+	write(0, timeout("k", "later", 0), 30)
+	g.Elect()
+	g.openAt[0] = 0
+	g.run(3*time.Second, 0, 1)
+	g.wantAfter(0, 0, "first", "later")
+	if _, entries := g.kept(); entries > 0 {
+		t.Errorf("%d entries are left of the tombstones", entries)
+	}
+}
+
+func TestDueRecordDoesNotWaitForALaterTombstone(t *testing.T) {
+	g := newGrownRig(t)
+	g.run(time.Second, 0, 1)
+	g.write(0, timeout("k", "due", 0))
+	g.Advance(10 * time.Millisecond)
+	g.write(1, tombstone("other"))
+	g.run(20*time.Millisecond, 1) // its step is not stored without another response
+	g.run(200*time.Millisecond, 0)
+	g.wantAfter(0, 0, "due")
+}
+
+// oneShard gives both routes to the shard of the first.
+type oneShard struct{ *grownRig }
+
+func (g oneShard) Routes(shard int32) []Route {
+	if shard != g.c.Shard(g.routes[0].TargetPartition()) {
+		return nil
+	}
+	return g.routes[:]
+}
+
+func TestLongPollDoesNotHoldUpAForwardedStep(t *testing.T) {
+	g := newGrownRig(t)
+	g.c.config.Topics = oneShard{g}
+	g.write(1, timeout("k", "distant", 3600_000))
+	g.Elect()
+	g.run(time.Second, 0, 1)
+	g.write(0, tombstone("other"))
+	g.run(20*time.Millisecond, 0, 1)
+	during := g.waits[1]
+	g.run(time.Second, 0, 1)
+	if during != forwardingWait || g.waits[1] != intakeWait {
+		t.Errorf("a fetch waits %v beside forwarded tombstones, and %v afterwards", during, g.waits[1])
+	}
+}
+
+func TestCutLacksTheKeptTombstonesOfADeletedTopic(t *testing.T) {
+	g := newGrownRig(t)
+	g.write(1, tombstone("k"))
+	g.run(time.Second, 1)
+	for want, routes := range [][]Route{nil, g.routes[:]} {
+		got := 0
+		g.c.shards.Each(func(m *machine) {
+			s, err := m.snapshot(map[wire.TopicID]bool{g.routes[0].Target: true}, routes)
+			if err != nil {
+				t.Error(err)
+			}
+			got += len(s.Kept)
+		}, func(error) {})
+		g.Settle()
+		if got != want {
+			t.Errorf("a cut of %d routes has %d tombstones, want %d", len(routes), got, want)
+		}
 	}
 }

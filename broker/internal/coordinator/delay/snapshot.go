@@ -100,9 +100,9 @@ func (m *machine) snapshot(topics map[wire.TopicID]bool, routes []Route) (s Snap
 		}
 		s.Targets = append(s.Targets, t.describe(m.pages, m.c.config.Authorize))
 	}
-	s.Kept = m.intakes.kept.list(topics)
 	var err error
 	s.Backlogs, err = m.intakes.backlogs(routes)
+	s.Kept = m.intakes.kept.list(s.Backlogs)
 	return s, err
 }
 
