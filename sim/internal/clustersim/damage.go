@@ -62,6 +62,51 @@ func (inj *injector) corruptAfterCompaction(n *node) bool {
 	return true
 }
 
+// corruptLeader damages, while n runs, committed records that a follower which is down has yet to fetch from it.
+func (inj *injector) corruptLeader(n *node) bool {
+	c := inj.c
+	follower := c.anyNode("corrupt leader")
+	if c.blackouts || follower == n || !follower.serving() || follower.retired || c.unhealthy() != "" {
+		return false
+	}
+	ends := map[wire.PartitionID]wire.Offset{}
+	for id, p := range c.partitions {
+		if v := follower.view(id); v != nil && p.Leader == n.id && id.Topic >= wire.FirstUserTopic && len(p.ISR) > 2 {
+			ends[id] = v.End
+		}
+	}
+	follower.crash(false)
+	c.After(time.Second, func() {
+		if !c.healed && inj.forfeited == 0 && (inj.rotten == nil || inj.rotten == n) && !n.diskFaulty && inj.mayDamage(n) {
+			inj.corruptFrom(n, ends)
+		}
+		if !follower.retired {
+			follower.start()
+		}
+	})
+	return true
+}
+
+// corruptFrom flips a bit in the batches at some offsets, and lets the running broker find that.
+func (inj *injector) corruptFrom(n *node, offsets map[wire.PartitionID]wire.Offset) {
+	c := inj.c
+	for id, p := range c.partitions {
+		from, chosen := offsets[id]
+		v := n.view(id)
+		if !chosen || v == nil || len(p.ISR) < 2 || from < v.Start || from >= v.Committed {
+			continue
+		}
+		r, err := v.Log.Find(from, v.Committed, 1)
+		if err != nil || r.Len == 0 {
+			continue
+		}
+		inj.rotten = n
+		inj.corrupt(n, spot{id: id, file: r.R.(storage.File).Name(), off: r.Off, size: r.Len})
+		r.Done()
+	}
+	c.logs.scrub()
+}
+
 // pickSpot draws a batch of n's replica whose loss the cluster must survive. If
 // blackouts can strike, that takes flushed copies on the other replicas.
 func (inj *injector) pickSpot(n *node, id wire.PartitionID) (spot, bool) {

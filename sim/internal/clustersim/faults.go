@@ -46,6 +46,7 @@ var clusterFaults = []fault{
 	{"replica folder lost", 8, time.Second, (*injector).loseFolder},
 	{"segment corrupted", 3, time.Second, (*injector).corruptSegments},
 	{"compacted ahead", 5, time.Second, (*injector).corruptAfterCompaction},
+	{"leader corrupted", 6, time.Second, (*injector).corruptLeader},
 	{"in-sync replicas lost", 4, 500 * time.Millisecond, (*injector).loseISR},
 	{"full disk", 8, 2 * time.Second, (*injector).fillDisk},
 	{"no descriptors", 8, time.Second, (*injector).exhaustDescriptors},
