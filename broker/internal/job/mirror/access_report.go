@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -37,8 +38,7 @@ func accessReportOf(image *coord.Image, mirror string) (report accessReport) {
 
 // storeReport writes only if the outcome has changed.
 func (c entryCopier) storeReport(co *task.Coro, l *listing, failure error) error {
-	r := c.r
-	report := accessReportOf(r.Image(), r.Name)
+	report := accessReportOf(c.Image(), c.Name)
 	if failure == nil {
 		n := min(len(l.warnings), maxAccessWarnings)
 		report = accessReport{Copied: true, Source: l.Logins, Warnings: l.warnings[:n:n]}
@@ -46,13 +46,13 @@ func (c entryCopier) storeReport(co *task.Coro, l *listing, failure error) error
 			report.Warnings = append(report.Warnings, fmt.Sprintf("%d more users or rules differ", len(l.warnings)-n))
 		}
 	} else if report.FailingSince == 0 {
-		report.FailingSince = r.Now().Wall
+		report.FailingSince = c.Now().Wall
 	}
 	value, _ := json.Marshal(report) // the type always marshals
-	if old, _ := r.Image().Get(accessTable, r.Name); r.dryRun || r.stopped || bytes.Equal(old.Value, value) {
+	if old, _ := c.Image().Get(accessTable, c.Name); c.dryRun || c.stopped || bytes.Equal(old.Value, value) {
 		return nil
 	}
-	return r.putAll(co, r.Submit, []coord.Op{{Table: accessTable, Key: r.Name, Value: value}})
+	return c.putAll(co, c.Submit, []coord.Op{{Table: accessTable, Key: c.Name, Value: value}})
 }
 
 func (l Logins) describe() manageapi.Logins {
@@ -124,11 +124,18 @@ func accessHealth(r *health.Report, image *coord.Image, here Logins) {
 	}
 }
 
-// listAccess is listACLs for a Teralog source.
-func (p *planner) listAccess(co *task.Coro) error {
-	c, l := entryCopier{p.r}, &p.r.manager.access
+// notes adds to the report of a dry run.
+type notes struct{ report *mirrorcheck.Plan }
+
+func (p notes) note(subject, format string, args ...any) {
+	p.report.Notes = append(p.report.Notes, mirrorcheck.Note{Subject: subject, Text: fmt.Sprintf(format, args...)})
+}
+
+// plan adds what --acls would copy to the report of a dry run. An error would block the mirror.
+func (c entryCopier) plan(co *task.Coro, report *mirrorcheck.Plan) error {
+	p, l := notes{report}, &c.listings.access
 	if err := c.syncAccess(co); err != nil {
-		return p.blocker("--acls", err)
+		return err
 	}
 	m, err := c.merge(co, accessTables, l)
 	if err != nil {
@@ -146,7 +153,7 @@ func (p *planner) listAccess(co *task.Coro) error {
 		}
 	}
 	p.note("--acls", "it also covers %d users and %d quotas; %s keeps this cluster's password", users, quotas, auth.Admin)
-	for _, text := range (accessReport{Copied: true, Source: l.Logins, Warnings: m.warnings}).differences(p.r.Logins) {
+	for _, text := range (accessReport{Copied: true, Source: l.Logins, Warnings: m.warnings}).differences(c.Logins) {
 		p.note("--acls", "%s", text)
 	}
 	return nil

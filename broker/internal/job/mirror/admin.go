@@ -30,7 +30,7 @@ func errUnknown(name string) error {
 }
 
 // request admits a request and runs it on the serial queue with current metadata.
-func (s *Service) request(done func(error), run func(*task.Coro) error) {
+func (s *host) request(done func(error), run func(*task.Coro) error) {
 	if !s.requests.TryTake(1) {
 		done(errBusy)
 		return
@@ -54,7 +54,7 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit Submit, done func(e
 	s.request(done, func(co *task.Coro) error {
 		image := s.Image()
 		if req.Action == wire.MirrorDelete && strings.Contains(req.Spec.Name, "@") {
-			return s.dropHolds(co, image, req.Spec.Name, submit)
+			return s.Source.dropHolds(co, image, req.Spec.Name, submit)
 		}
 		if req.Action == wire.MirrorAcceptGaps {
 			return s.acceptGaps(co, image, req, submit)
@@ -65,7 +65,7 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit Submit, done func(e
 		}
 		planned := req.Action == wire.MirrorPromote || req.Action == wire.MirrorPromoteTopics
 		if planned || req.Action <= wire.MirrorSetAccess {
-			if err := s.checkSource(co, &rec); err != nil {
+			if err := checkSource(co, s.host, &rec); err != nil {
 				return err
 			}
 		}
@@ -100,14 +100,7 @@ func altered(image *coord.Image, req *wire.AlterMirrorRequest, keys *objstore.Ke
 	case req.Action == wire.MirrorPromote && rec.only != nil:
 		return rec, false, errPartlyPromoting(rec)
 	case req.Action > wire.MirrorSetAccess:
-		was := rec
-		err = rec.apply(req.Action)
-		rec.only = nil
-		if req.Action == wire.MirrorForcePromote && was.state < wire.MirrorPromoting {
-			rec.choosing = was.takesCuts(image) && image.Partition(storePartition) != nil
-		}
-		changed = rec.state != was.state || rec.failure != was.failure || rec.forced != was.forced || rec.lands() != was.lands()
-		return rec, changed || was.only != nil, err
+		return rec.requested(req.Action, rec.takesCuts(image) && image.Partition(storePartition) != nil)
 	case rec.state >= wire.MirrorPromoting:
 		return rec, false, invalid("mirror %s is %v and cannot be changed", rec.Name, rec.state)
 	case rec.FromKafka() != req.Spec.FromKafka():
@@ -197,17 +190,17 @@ func checkPatterns(patterns []string) error {
 
 // checkSource makes sure that the source answers and that each matching topic can
 // be mirrored or, for a promotion, sealed. It notes the source's cluster id in rec.
-func (s *Service) checkSource(co *task.Coro, rec *record) error {
+func checkSource(co *task.Coro, s *host, rec *record) error {
 	r := newDryRun(s, *rec)
 	defer r.close()
 	err := co.Steps(r.listSource, r.syncTopics)
 	if err == nil && rec.FromKafka() {
-		err = aclCopier{r}.sync(co)
+		err = aclCopier(r.copier()).sync(co)
 	} else if err == nil && rec.state == wire.MirrorDraining {
 		err = r.sealSource(co)
 	}
 	if err == nil && !rec.FromKafka() {
-		err = entryCopier{r}.syncAccess(co)
+		err = r.copier().syncAccess(co)
 	}
 	if err == nil {
 		rec.cluster = r.source.cluster
@@ -220,7 +213,7 @@ func (s *Service) checkSource(co *task.Coro, rec *record) error {
 	return invalid("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 }
 
-func (s *Service) dropHolds(co *task.Coro, image *coord.Image, name string, submit Submit) error {
+func (s *Source) dropHolds(co *task.Coro, image *coord.Image, name string, submit Submit) error {
 	var ops []coord.Op
 	for item := range image.Items(holdsTable, "") {
 		if _, holder := splitKey(item.Key); holder == name {
@@ -233,7 +226,7 @@ func (s *Service) dropHolds(co *task.Coro, image *coord.Image, name string, subm
 	return s.putAll(co, submit, ops)
 }
 
-func (s *Service) putAll(co *task.Coro, submit Submit, ops []coord.Op) error {
+func (s *host) putAll(co *task.Coro, submit Submit, ops []coord.Op) error {
 	return each(co, slices.Collect(slices.Chunk(ops, maxDeletes)), func(co *task.Coro, ops []coord.Op) error {
 		return s.commit(co, submit, coord.Put{Ops: ops})
 	})

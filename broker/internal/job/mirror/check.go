@@ -27,9 +27,9 @@ func (s *Service) Check(_ *admission.Caller, req *wire.CheckMirrorRequest, reply
 		}
 		s.checks++
 		defer func() { s.checks-- }()
-		report, err := answer(co, s, req.Spec, q)
+		result, err := answer(co, s, req.Spec, q)
 		if err == nil {
-			resp.Report, err = json.Marshal(report)
+			resp.Report, err = json.Marshal(result)
 		}
 		return err
 	})
@@ -48,36 +48,35 @@ func relay(report any, err error) (any, error) {
 func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query) (any, error) {
 	item, exists := s.Image().Get(mirrorsTable, spec.Name)
 	l, linked := linkOf(s.Image(), spec.Name, q.Topic)
-	switch r := s.runners[spec.Name]; {
+	switch r := s.mirrors[spec.Name]; {
 	case q.Kind == mirrorcheck.KindPlan:
-		return plan(co, s, spec)
+		return plan(co, s.host, spec)
 	case q.Kind == mirrorcheck.KindScan:
-		if err := checkScan(s, spec, q); err != nil {
+		if err := checkScan(s.host, spec, q); err != nil {
 			return nil, err
 		}
-		return relay(scanSource(co, s, spec, q))
+		return relay(scanSource(co, s.host, spec, q))
 	case !exists:
 		return nil, errUnknown(spec.Name)
 	case q.Kind == mirrorcheck.KindPromotion:
-		return rehearsePromotion(co, s, spec), nil
+		return rehearsePromotion(co, s.host, spec), nil
 	case q.Kind == mirrorcheck.KindTakeover:
-		return previewTakeover(co, s, readRecord(item)), nil
+		return previewTakeover(co, s.host, readRecord(item)), nil
 	case r == nil:
 		return nil, errBusy
 	case q.Kind == mirrorcheck.KindTopics:
-		return relay(countPartitions(co, r))
+		return relay(countPartitions(co, r.instance))
 	case q.Kind != mirrorcheck.KindCompare:
 		return nil, invalid("unknown query %.40q", q.Kind)
 	case !linked || q.From < 0 || q.Partition < 0 || int(q.Partition) >= len(l.topic.States) || l.promoted() && int(q.Partition) >= len(l.forks):
 		return nil, invalid("mirror %s has no offset %d in partition %d of %.60q", spec.Name, q.From, q.Partition, q.Topic)
 	default:
-		c := &comparison{r: &r.instance, link: l, partition: q.Partition, from: q.From}
-		return relay(c.run(co))
+		return relay(report(co, r.instance, l, q.Partition, q.From))
 	}
 }
 
 // countPartitions lists the source's topics that the mirror has, or should have.
-func countPartitions(co *task.Coro, r *runner) (map[string]int, error) {
+func countPartitions(co *task.Coro, r *instance) (map[string]int, error) {
 	topics, err := r.source.metadata(co, nil)
 	if err != nil {
 		return nil, err

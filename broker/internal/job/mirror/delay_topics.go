@@ -56,7 +56,7 @@ func (r *round) drainDelayTopics(co *task.Coro) error {
 // unselectedDelayTopics returns the source's delay topics that no pattern names, though their targets are
 // mirrored. It leaves out those that the mirror's user may not seal, of which the dry run warns.
 func (h handover) unselectedDelayTopics(co *task.Coro) ([]wire.TopicMeta, error) {
-	r, m := h.r, &h.r.manager
+	r, m := h.r, h.r.manager
 	if m.drains == nil {
 		m.drains = map[wire.TopicID]bool{}
 	}
@@ -91,7 +91,7 @@ func (h handover) cancelExported(co *task.Coro) error {
 	if store == nil || image.Level() < feature.DelayCancellations || !slices.ContainsFunc(linksOf(image, r.Name), lostCopies) {
 		return nil
 	}
-	_, err := r.askPeer(co, store.Leader, actCancel, order{Mirror: r.Name, Version: r.version}, nil)
+	_, err := askPeer(co, r.host, store.Leader, actCancel, order{Mirror: r.Name, Version: r.version}, nil)
 	return about("the tombstones of delay topics", err)
 }
 

@@ -31,20 +31,30 @@ type listing struct {
 }
 
 // An entryCopier keeps the local entries in step with those of a Teralog source.
-type entryCopier struct{ r *round }
+type entryCopier struct {
+	*instance
+	listings *listings
+	dryRun   bool // change nothing
+	refresh  bool // merge even if no entry has changed, since the topics may have
+	// selected returns the source's topics that the mirror copies. It may have to ask the source.
+	selected func(*task.Coro) ([]wire.TopicMeta, error)
+}
+
+// listings is what a Copier keeps from one call to the next. The zero value is empty.
+type listings struct{ access, settings listing }
 
 func (c entryCopier) sync(co *task.Coro) error {
-	if c.r.Image().Level() < feature.MirroredAccess {
+	if c.Image().Level() < feature.MirroredAccess {
 		return nil
 	}
 	return cmp.Or(about("users, ACLs and quotas", c.syncAccess(co)), about("group settings", c.syncSettings(co)))
 }
 
 func (c entryCopier) syncAccess(co *task.Coro) error {
-	if !c.r.ACLs {
+	if !c.ACLs {
 		return nil
 	}
-	l := &c.r.manager.access
+	l := &c.listings.access
 	err := c.copy(co, manageapi.MirrorAccess, accessTables, l)
 	switch {
 	case err == errWait:
@@ -58,11 +68,11 @@ func (c entryCopier) syncAccess(co *task.Coro) error {
 }
 
 func (c entryCopier) syncSettings(co *task.Coro) error {
-	if len(c.r.Groups) == 0 {
+	if len(c.Groups) == 0 {
 		return nil
 	}
-	err := c.r.source.ifSupported(func() error {
-		return c.copy(co, manageapi.MirrorGroupSettings, settingTables, &c.r.manager.settings)
+	err := c.source.ifSupported(func() error {
+		return c.copy(co, manageapi.MirrorGroupSettings, settingTables, &c.listings.settings)
 	})
 	if err == errWait {
 		return nil
@@ -101,13 +111,8 @@ func (c entryCopier) copy(co *task.Coro, action string, tables []string, l *list
 	if err := c.read(co, action, tables, l); err != nil {
 		return err
 	}
-	if l.merged == entriesVersion(c.r.Image()) && !c.r.refresh && !c.r.dryRun {
+	if l.merged == entriesVersion(c.Image()) && !c.refresh && !c.dryRun {
 		return nil
-	}
-	if c.r.unlisted {
-		if err := c.r.listSource(co); err != nil {
-			return err
-		}
 	}
 	m, err := c.merge(co, tables, l)
 	if err != nil {
@@ -124,7 +129,7 @@ func (c entryCopier) copy(co *task.Coro, action string, tables []string, l *list
 		m.changes = slices.DeleteFunc(m.changes, func(x entryChange) bool {
 			return x.rank() > 0 && (x.entry == nil || x.entry.Delete || x.entry.Expect == coord.Absent)
 		})
-		full = refusal{full}
+		full = refusef("%w", full)
 	}
 	return cmp.Or(c.apply(co, m), full)
 }
@@ -133,8 +138,8 @@ func (c entryCopier) copy(co *task.Coro, action string, tables []string, l *list
 // reading of its verifiers.
 func (c entryCopier) read(co *task.Coro, action string, tables []string, l *listing) error {
 	var all manageapi.Entries
-	req := manageapi.EntriesRequest{Cluster: c.r.Cluster, VersionOnly: true}
-	if err := c.r.source.manage(co, action, req, &all); err != nil {
+	req := manageapi.EntriesRequest{Cluster: c.Cluster, VersionOnly: true}
+	if err := c.source.manage(co, action, req, &all); err != nil {
 		return err
 	}
 	if l.loaded && l.Version == all.Version {
@@ -144,7 +149,7 @@ func (c entryCopier) read(co *task.Coro, action string, tables []string, l *list
 	for more := true; more; {
 		var page manageapi.Entries
 		req.VersionOnly, req.Skip = false, len(all.Entries)
-		switch err := c.r.source.manage(co, action, req, &page); {
+		switch err := c.source.manage(co, action, req, &page); {
 		case err != nil:
 			return err
 		case req.Skip > 0 && page.Version != all.Version:
@@ -154,7 +159,7 @@ func (c entryCopier) read(co *task.Coro, action string, tables []string, l *list
 		}
 		all.Version, all.Entries, more = page.Version, append(all.Entries, page.Entries...), page.More
 	}
-	if err := c.r.onPool(co, func() error { return checkEntries(all.Entries, tables) }); err != nil {
+	if err := c.onPool(co, func() error { return checkEntries(all.Entries, tables) }); err != nil {
 		return err
 	}
 	*l = listing{Entries: all, loaded: true}
@@ -180,21 +185,25 @@ func checkEntries(entries []manageapi.Entry, tables []string) (err error) {
 }
 
 func (c entryCopier) merge(co *task.Coro, tables []string, l *listing) (m *merge, _ error) {
-	image, scope := c.r.Image(), newACLScope(c.r)
-	scope.cluster = c.r.source.cluster // a dry run's record has none
+	topics, err := c.selected(co)
+	if err != nil {
+		return nil, err
+	}
+	image, scope := c.Image(), newACLScope(c.instance, topics)
+	scope.cluster = c.source.cluster // a dry run's record has none
 	// Redrives commit under the name of the dead-letter topic.
-	for _, pattern := range c.r.Groups {
+	for _, pattern := range c.Groups {
 		scope.Groups = append(slices.Clip(scope.Groups), wire.DeadLetterTopic("")+pattern)
 	}
 	// Each cluster has its own delay topics, for the same writers.
-	for _, t := range c.r.topics {
+	for _, t := range topics {
 		if local := image.Topic(t.Name); local != nil && scope.mirrors(local.Config.DelayTarget) {
 			i, _ := slices.BinarySearch(scope.mirrored, t.Name)
 			scope.mirrored = slices.Insert(scope.mirrored, i, t.Name)
 			scope.own = slices.DeleteFunc(scope.own, func(name string) bool { return name == t.Name })
 		}
 	}
-	err := c.r.onPool(co, func() error {
+	err = c.onPool(co, func() error {
 		m = mergeEntries(image, scope, tables, l.Entries.Entries)
 		return nil
 	})
@@ -218,22 +227,21 @@ func growthOf(changes []entryChange) map[string]int {
 
 // apply commits the changes in order, as many at a time as their audit records allow.
 func (c entryCopier) apply(co *task.Coro, m *merge) error {
-	r := c.r
-	for rest := m.changes; len(rest) > 0 && !r.dryRun; {
+	for rest := m.changes; len(rest) > 0 && !c.dryRun; {
 		var put coord.Put
 		var records []wire.AuditRecord
 		for size := 0; len(rest) > 0 && len(put.Ops) < maxCommitEntries && size < coord.MaxValueBytes*3/4; rest = rest[1:] {
 			put.Ops = append(put.Ops, rest[0].receipt)
 			if op := rest[0].entry; op != nil {
-				record := auditRecord(m.image, *op, r.Name)
+				record := auditRecord(m.image, *op, c.Name)
 				put.Ops, records = append(put.Ops, *op), append(records, record)
-				size += r.Trail.Size(nil, record)
+				size += c.Trail.Size(nil, record)
 			}
 		}
-		if err := r.confirm(co); err != nil {
+		if err := c.confirm(co); err != nil {
 			return err
 		}
-		if err := r.commit(co, r.Submit, r.Trail.Wrap(nil, put, records...)); err != nil {
+		if err := c.commit(co, c.Submit, c.Trail.Wrap(nil, put, records...)); err != nil {
 			return err
 		}
 	}

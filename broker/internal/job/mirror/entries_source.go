@@ -14,21 +14,24 @@ import (
 // pageEntries keeps a response within a few MiB.
 const pageEntries = 4096
 
+// An entryServer answers the copiers of other clusters' mirrors.
+type entryServer struct{ *host }
+
 // ServeAccess lists the users, ACLs and quotas for another cluster's mirror. The caller must
 // be a superuser. The verifiers of admin never leave the cluster.
-func (s Source) ServeAccess(_ *admission.Caller, req manageapi.EntriesRequest, done func(manageapi.Entries, error)) {
+func (s entryServer) ServeAccess(_ *admission.Caller, req manageapi.EntriesRequest, done func(manageapi.Entries, error)) {
 	s.serveEntries(req, accessTables, func(id entryID) bool { return id == entryID{auth.UserTable, auth.Admin} }, done)
 }
 
 // ServeGroupSettings lists the settings of the groups that the caller may describe.
-func (s Source) ServeGroupSettings(
+func (s entryServer) ServeGroupSettings(
 	who *admission.Caller, req manageapi.EntriesRequest, done func(manageapi.Entries, error),
 ) {
 	hidden := func(id entryID) bool { return !who.May(wire.OpDescribe, wire.ResourceGroup, id.key) }
 	s.serveEntries(req, settingTables, hidden, done)
 }
 
-func (s Source) serveEntries(
+func (s entryServer) serveEntries(
 	req manageapi.EntriesRequest, tables []string, hidden func(entryID) bool, done func(manageapi.Entries, error),
 ) {
 	page := manageapi.Entries{Logins: s.Logins.describe()}

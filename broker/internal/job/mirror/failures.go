@@ -72,7 +72,7 @@ func (r *round) recordFailures(co *task.Coro) error {
 	case len(news) == 0 && n == len(r.failed) && (n == 0 || r.failure != ""):
 		return nil
 	case n > maxFailedTopics || n > 0 && n == units:
-		next.state, next.failed = wire.MirrorFailed, next.failed[:min(n, maxFailedTopics)]
+		next = next.halted()
 	case n > 1:
 		next.failure += fmt.Sprintf(" (%d %s have failed)", n, unit)
 	}

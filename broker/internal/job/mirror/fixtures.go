@@ -11,16 +11,10 @@ import (
 // The functions of this file let the integration tests stop a mirror between two of its steps.
 // The broker calls none of them.
 
-// Rewind returns the command with which a failback voids a topic's records from the forks on.
-func Rewind(image *coord.Image, topic wire.TopicID, forks []wire.Offset) (coord.MirrorTopic, error) {
-	return rewind(image, topic, forks)
-}
-
 // BeginMove returns the command that ends a drain which has found delayed records.
 func BeginMove(image *coord.Image, name string) coord.Command {
 	item, _ := image.Get(mirrorsTable, name)
-	rec := readRecord(item)
-	rec.state, rec.movesDelays = wire.MirrorPromoting, true
+	rec := readRecord(item).drained(true, false)
 	return coord.Put{Ops: []coord.Op{rec.op()}}
 }
 

@@ -24,12 +24,20 @@ type itemKey struct{ table, key string }
 // A collector deletes the items of deleted topics, whether or not a mirror is left. Every broker
 // follows them, and the controller acts. It belongs to the serial queue.
 type collector struct {
-	s       *Service
+	s       *host
 	task    *work.Task
 	seen    *coord.Image
 	orphans map[itemKey]bool
 }
 
+// newCollector returns one that starts with the first Follow.
+func newCollector(h *host) *collector {
+	c := &collector{s: h, orphans: map[itemKey]bool{}}
+	c.task = h.serial.NewTask(c.run)
+	return c
+}
+
+// follow takes each new image.
 func (c *collector) follow(image *coord.Image) {
 	idle := len(c.orphans) == 0
 	note := func(k itemKey) {

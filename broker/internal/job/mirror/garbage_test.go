@@ -3,7 +3,6 @@ package mirror
 import (
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -26,9 +25,11 @@ func TestItemsEndWithTheirTopicWithoutAMirror(t *testing.T) {
 			h.Must(h.Submit(coord.Put{Ops: []coord.Op{{Table: table, Key: keyOf(table, name)}}}))
 		}
 	}
-	s := New(Config{Node: h.Node.ID(), Work: h.Work, Now: h.Now, Image: h.Node.Image, Controller: h.Node.ID, Submit: h.Node.Submit, Store: shardtest.New(0).Config()})
-	h.Attach(func(*coord.Image) { s.Refresh() }, nil)
-	s.Refresh()
+	s := newHost(Config{Node: h.Node.ID(), Work: h.Work, Now: h.Now, Image: h.Node.Image, Controller: h.Node.ID, Submit: h.Node.Submit})
+	c := newCollector(s)
+	refresh := func() { s.post(func() { c.follow(s.Image()) }) }
+	h.Attach(func(*coord.Image) { refresh() }, nil)
+	refresh()
 	h.Advance(3 * collectEvery)
 	h.Must(h.Submit(coord.DeleteTopic{ID: ids["deleted"]}))
 	h.Must(h.Submit(coord.DeleteTopic{ID: ids["trashed"]}))
@@ -40,7 +41,7 @@ func TestItemsEndWithTheirTopicWithoutAMirror(t *testing.T) {
 			}
 		}
 	}
-	if len(s.garbage.orphans) != 0 {
-		t.Errorf("the collector remembers %v", s.garbage.orphans)
+	if len(c.orphans) != 0 {
+		t.Errorf("the collector remembers %v", c.orphans)
 	}
 }

@@ -68,5 +68,5 @@ func (r *runner) copyFence(p *partition, done func(error)) {
 		done(nil)
 		return
 	}
-	r.submit(r.Submit, coord.CopyFence{ID: p.ID, Epoch: p.epoch, From: int32(p.fence.from)}, done)
+	r.goCommit(r.Submit, coord.CopyFence{ID: p.ID, Epoch: p.epoch, From: int32(p.fence.from)}, done)
 }

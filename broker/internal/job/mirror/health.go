@@ -3,12 +3,10 @@ package mirror
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/wire"
 )
 
 // stalledAfter is well above the time that a failover in either cluster takes.
@@ -24,7 +22,7 @@ type trouble struct {
 }
 
 // updateTrouble leaves what concerns the whole mirror to the controller.
-func (r *runner) updateTrouble() trouble {
+func (r *mirror) updateTrouble(f figures) trouble {
 	t := trouble{since: r.Now().Mono}
 	if r.trouble.cause != "" {
 		t.since = r.trouble.since
@@ -32,23 +30,21 @@ func (r *runner) updateTrouble() trouble {
 	switch {
 	case r.Controller() != r.Node:
 	case r.hasFailed():
-		t.failure, t.cause = r.failure, r.manager.problem
+		t.failure, t.cause = r.failure, r.reconciler.problem
 	default:
-		t.cause = cmp.Or(r.failure, r.manager.problem)
+		t.cause = cmp.Or(r.failure, r.reconciler.problem)
 	}
 	if r.Controller() == r.Node {
-		t.overtaken = r.gap
-		if names := slices.Concat(r.manager.unreadable, r.manager.hidden); len(names) > 0 {
-			t.leftOut = slices.Min(names)
-		}
+		t.overtaken, t.leftOut = f.Gap, r.reconciler.leftOut()
 	}
-	for _, p := range r.awake {
-		if t.cause == "" && p.problem() != "" && r.state != wire.MirrorFailed && r.failureOf(p.ID) == nil {
-			t.cause = fmt.Sprintf("%s/%d: %s", p.Topic, p.ID.Partition, p.problem())
-		}
-	}
+	t.cause = cmp.Or(t.cause, f.Problem)
 	r.trouble = t
 	return t
+}
+
+// hasTrouble passes over what ends by itself, as when a new leader waits for its replicas.
+func (r *mirror) hasTrouble() bool {
+	return r.trouble.cause != "" && (r.Now().Mono-r.trouble.since >= 2*retryDelay || r.fetcher.figures().Fatal)
 }
 
 // Health reports the mirrors that have stopped or keep failing.

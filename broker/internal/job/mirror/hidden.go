@@ -17,7 +17,7 @@ const maxHandlerGroups = 1024
 // ServeHandlers names the retry and dead-letter topics that listings hide from the caller, for
 // the groups that it may describe and the topics that it may read. Their names follow from
 // those two, so the caller learns only that they exist.
-func (s Source) ServeHandlers(who *admission.Caller, groups []string, done func([]manageapi.HiddenTopic, error)) {
+func (s *Source) ServeHandlers(who *admission.Caller, groups []string, done func([]manageapi.HiddenTopic, error)) {
 	var hidden []manageapi.HiddenTopic
 	s.request(func(err error) { done(hidden, err) }, func(*task.Coro) error {
 		if len(groups) > maxHandlerGroups {

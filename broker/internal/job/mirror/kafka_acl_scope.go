@@ -18,7 +18,7 @@ type aclScope struct {
 	added         map[wire.ACL]bool // by the mirror, earlier
 }
 
-func newACLScope(r *round) aclScope {
+func newACLScope(r *instance, selected []wire.TopicMeta) aclScope {
 	s, image := aclScope{record: r.record, logins: r.Logins, added: map[wire.ACL]bool{}}, r.Image()
 	for t := range image.AllTopics() {
 		if _, linked := linkOf(image, r.Name, t.Name); linked {
@@ -27,7 +27,7 @@ func newACLScope(r *round) aclScope {
 			s.own = append(s.own, t.Name)
 		}
 	}
-	for _, t := range r.topics {
+	for _, t := range selected {
 		if image.Topic(t.Name) == nil {
 			s.mirrored = append(s.mirrored, t.Name)
 		}

@@ -18,11 +18,11 @@ import (
 
 // An aclCopier keeps the local ACLs in step with those of a Kafka source. It removes only
 // rules that it has added, which it notes in aclsTable beforehand.
-type aclCopier struct{ r *round }
+type aclCopier entryCopier
 
 // read returns the source's rules.
 func (c aclCopier) read(co *task.Coro) (rules []protocol.ACL, err error) {
-	err = c.r.source.askKafka(co, func(conn *kafkasource.Conn) (err error) {
+	err = c.source.askKafka(co, func(conn *kafkasource.Conn) (err error) {
 		rules, err = conn.ACLs()
 		return err
 	})
@@ -30,37 +30,40 @@ func (c aclCopier) read(co *task.Coro) (rules []protocol.ACL, err error) {
 }
 
 func (c aclCopier) sync(co *task.Coro) error {
-	if !c.r.ACLs || !c.r.refresh && !c.r.dryRun {
+	if !c.ACLs || !c.refresh && !c.dryRun {
 		return nil
 	}
 	rules, err := c.read(co)
 	if err != nil {
 		return err
 	}
-	wanted, _ := translateACLs(rules, newACLScope(c.r))
+	topics, err := c.selected(co)
+	if err != nil {
+		return err
+	}
+	wanted, _ := translateACLs(rules, newACLScope(c.instance, topics))
 	// If a denial would not bind, a running mirror still makes the changes, which withdraw what it restricts.
-	unbound := c.r.Logins.checkDenials(rules)
+	unbound := checkDenials(c.Logins, rules)
 	return about("ACLs", cmp.Or(c.apply(co, wanted), unbound))
 }
 
 func (c aclCopier) apply(co *task.Coro, wanted []wire.ACL) error {
-	r := c.r
-	add, remove := aclChanges(r.Image(), r.Name, wanted)
-	if r.dryRun || r.stopped || len(add)+len(remove) == 0 {
+	add, remove := aclChanges(c.Image(), c.Name, wanted)
+	if c.dryRun || c.stopped || len(add)+len(remove) == 0 {
 		return nil
 	}
 	alter := func(co *task.Coro) error {
-		return co.Wait(func(done func(error)) { r.AlterACLs(nil, add, remove, done) })
+		return co.Wait(func(done func(error)) { c.AlterACLs(nil, add, remove, done) })
 	}
-	return co.Steps(c.note(add, false), r.confirm, alter, c.note(remove, true))
+	return co.Steps(c.note(add, false), c.confirm, alter, c.note(remove, true))
 }
 
 func (c aclCopier) note(rules []wire.ACL, removed bool) func(*task.Coro) error {
 	var ops []coord.Op
 	for _, a := range rules {
-		ops = append(ops, coord.Op{Table: aclsTable, Key: c.r.Name + "/" + acl.Key(a), Delete: removed})
+		ops = append(ops, coord.Op{Table: aclsTable, Key: c.Name + "/" + acl.Key(a), Delete: removed})
 	}
-	return func(co *task.Coro) error { return c.r.putAll(co, c.r.Submit, ops) }
+	return func(co *task.Coro) error { return c.putAll(co, c.Submit, ops) }
 }
 
 // addedACLs returns the rules that a mirror has noted.
@@ -101,7 +104,7 @@ var clusterOps = []wire.Op{wire.OpCreate, wire.OpDescribe, wire.OpDescribeConfig
 func translateACLs(rules []protocol.ACL, scope aclScope) (all []wire.ACL, notes []mirrorcheck.Note) {
 	lostDenials := slices.DeleteFunc(slices.Clone(rules), func(k protocol.ACL) bool {
 		_, err := fromKafka(k)
-		return err == nil && scope.logins.checkPrincipal(k) == nil || k.Permission == protocol.PermissionAllow
+		return err == nil && checkPrincipal(scope.logins, k) == nil || k.Permission == protocol.PermissionAllow
 	})
 	for _, k := range rules {
 		a, err := fromKafka(k)
@@ -132,7 +135,7 @@ func translateACLs(rules []protocol.ACL, scope aclScope) (all []wire.ACL, notes 
 		case a.Deny && scope.coversOwn(a):
 			note("it also applies to this cluster's own topics")
 		}
-		if err := scope.logins.checkPrincipal(k); err != nil && !a.Deny {
+		if err := checkPrincipal(scope.logins, k); err != nil && !a.Deny {
 			note("it allows nothing here: " + err.Error())
 		}
 		all = append(all, narrowed...)
@@ -157,4 +160,21 @@ func mayRestrict(denial, allowance protocol.ACL) bool {
 	}
 	return denial.ResourceType == allowance.ResourceType && (covers(denial, allowance) || covers(allowance, denial)) &&
 		(denial.Principal == allowance.Principal || denial.Principal == anyone || allowance.Principal == anyone || !strings.HasPrefix(denial.Principal, protocol.UserPrefix))
+}
+
+// plan adds the rules for some topics to the report of a dry run. An error would block the mirror.
+func (c aclCopier) plan(co *task.Coro, topics []wire.TopicMeta, report *mirrorcheck.Plan) error {
+	source, err := c.read(co)
+	if err != nil {
+		return err
+	}
+	rules, remarks := translateACLs(source, newACLScope(c.instance, topics))
+	for _, a := range rules {
+		report.ACLs = append(report.ACLs, a.String())
+	}
+	if len(rules) > 0 && !c.Logins.Required {
+		notes{report}.note("ACLs", "none applies until this cluster's brokers have the setting auth")
+	}
+	report.Notes = append(report.Notes, remarks...)
+	return checkDenials(c.Logins, source)
 }

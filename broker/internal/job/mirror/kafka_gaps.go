@@ -59,7 +59,7 @@ func storeGap(r *runner, f fetched, done func(error)) {
 		g.from = old.from
 	}
 	op := coord.Op{Table: gapsTable, Key: gapKey(f.ID), Value: appendOffsets(nil, []wire.Offset{g.from, g.end})}
-	r.submit(r.Submit, coord.Put{Ops: []coord.Op{op}}, onSuccess(done, func() {
+	r.goCommit(r.Submit, coord.Put{Ops: []coord.Op{op}}, onSuccess(done, func() {
 		if r.skipped += int64(skipped); old.end == 0 {
 			r.Overtaken(r.Name, fmt.Sprintf("%s/%d: %v", f.Topic, f.ID.Partition, g))
 		}

@@ -23,7 +23,7 @@ type Logins struct {
 var subjectStart = regexp.MustCompile(`^(?i:CN|C|L|ST|STREET|O|OU|UID|DC|\d+(\.\d+)+)=`)
 
 // checkPrincipal returns why the client that a rule of Kafka means would have another name here.
-func (l Logins) checkPrincipal(k protocol.ACL) error {
+func checkPrincipal(l Logins, k protocol.ACL) error {
 	name, isUser := strings.CutPrefix(k.Principal, protocol.UserPrefix)
 	switch subject := subjectStart.MatchString(name); {
 	case !isUser || name == wire.Wildcard || name == "ANONYMOUS":
@@ -36,9 +36,9 @@ func (l Logins) checkPrincipal(k protocol.ACL) error {
 }
 
 // checkDenials refuses rules among which a denial would stop binding its client.
-func (l Logins) checkDenials(rules []protocol.ACL) error {
+func checkDenials(l Logins, rules []protocol.ACL) error {
 	for _, k := range rules {
-		if err := l.checkPrincipal(k); err != nil && k.Permission != protocol.PermissionAllow {
+		if err := checkPrincipal(l, k); err != nil && k.Permission != protocol.PermissionAllow {
 			return refusef("the denial for %.300q on %.250q would stop binding: %w, or do without --acls",
 				k.Principal, k.Name, err)
 		}

@@ -20,13 +20,13 @@ const stillFor = 6 * time.Second
 
 // runKafka is run for a Kafka source.
 func (r *round) runKafka(co *task.Coro) error {
-	d, acls := &drain{r: r}, aclCopier{r}
-	switch r.state {
-	case wire.MirrorRunning:
+	d, acls := &drain{r: r}, aclCopier(r.copier())
+	switch r.Stage() {
+	case Running:
 		return co.Steps(r.confirm, r.observe, r.recordFailures, r.listSource,
 			r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(acls.sync),
 			r.tolerate(doubtResolver{r}.resolve))
-	case wire.MirrorDraining:
+	case Draining:
 		if err := co.Steps(d.pause, r.confirm); err != nil {
 			return err
 		}
@@ -36,11 +36,11 @@ func (r *round) runKafka(co *task.Coro) error {
 			r.listSource, d.checkStill, // nothing has moved meanwhile
 		)
 		return r.endDrain(co, err)
-	case wire.MirrorResuming:
+	case Resuming:
 		return co.Steps(r.confirm, r.resume)
-	case wire.MirrorPromoting:
+	case Forking:
 		return co.Steps(r.confirm, r.observe, r.promoteTopics, d.finish)
-	case wire.MirrorDeleting:
+	case Deleting:
 		return co.Steps(r.confirm, r.observe, r.promoteTopics, r.confirm, r.forget)
 	}
 	return nil
@@ -292,7 +292,7 @@ func (d *drain) finish(co *task.Coro) error {
 		})
 	}
 	if remain {
-		return r.enter(co, wire.MirrorRunning, "")
+		return r.enter(co, r.partlyPromoted())
 	}
-	return r.enter(co, wire.MirrorPromoted, "")
+	return r.enter(co, r.next())
 }

@@ -132,7 +132,7 @@ func (at position) followKafka(r *kafkasource.Result, c *kafkasource.Converter) 
 // classify makes the errors fatal that no retry cures.
 func classify(err error) error {
 	if _, ok := errors.AsType[*kafkasource.Unstorable](err); ok {
-		return fatal{err}
+		return fatalf("%w", err)
 	} else if errors.Is(err, kafkasource.ErrDiverged) {
 		return fatalf("diverged: %w", err)
 	}

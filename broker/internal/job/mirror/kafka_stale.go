@@ -38,7 +38,7 @@ func storeDoubt(r *runner, f fetched, done func(error)) {
 	}
 	until := wire.AppendVarint(nil, int64(max(f.next.end, f.result.Stable)))
 	op := coord.Op{Table: coord.DoubtTable, Key: gapKey(f.ID), Value: until}
-	r.submit(r.Submit, coord.Put{Ops: []coord.Op{op}, Fence: f.ID, FenceEpoch: f.epoch}, done)
+	r.goCommit(r.Submit, coord.Put{Ops: []coord.Op{op}, Fence: f.ID, FenceEpoch: f.epoch}, done)
 }
 
 func doubtedUntil(item coord.Item) wire.Offset {
@@ -141,18 +141,18 @@ func (x doubtResolver) compare(co *task.Coro, d doubt, deadline time.Duration) (
 			co.Sleep(wait)
 		}
 		from = q.tally.Next
-		c := &comparison{r: r.instance, link: d.link, partition: d.partition, from: from}
-		if err := co.Steps(c.readCopy, c.readSource, c.compare); err != nil {
+		page, fetched, err := comparePage(co, r.instance, d.link, d.partition, from)
+		if err != nil {
 			return false, err
 		}
-		if c.page.Difference != "" { // Kafka may have lost records, which only the copy still has
-			return false, refusef("%s; %s", c.page.Difference, remedy(""))
+		if page.Difference != "" { // Kafka may have lost records, which only the copy still has
+			return false, refusef("%s; %s", page.Difference, remedy(""))
 		}
 		if r.Rate > 0 {
-			q.dueAt = r.Now().Mono + time.Duration(c.source.bytes)*time.Second/time.Duration(r.Rate)
+			q.dueAt = r.Now().Mono + time.Duration(fetched)*time.Second/time.Duration(r.Rate)
 		}
-		c.page.Gap = ""
-		final = q.tally.Decide(c.page)
+		page.Gap = ""
+		final = q.tally.Decide(*page)
 	}
 	return final, nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/standby"
@@ -40,12 +41,21 @@ func (r record) lands() bool { return r.choosing || r.landing }
 
 // keepers runs a keeper for each mirror while this broker leads @mirrors.
 type keepers struct {
-	s        *Service
+	s        *host
 	store    standby.Store
+	task     *work.Task // that calls Tick
 	byName   map[string]*keeper
 	busy     bool  // creating the topic or cleaning it
 	retained int64 // the version of mirrorsTable for which it is clean
 }
+
+// newKeepers takes the task that calls Tick, and wakes it to repeat work.
+func newKeepers(h *host, task *work.Task) *keepers {
+	return &keepers{s: h, store: standby.NewStore(h.Store), task: task}
+}
+
+// find returns nil unless this broker has the mirror's checkpointer.
+func (ks *keepers) find(mirror string) *keeper { return ks.byName[mirror] }
 
 func (ks *keepers) live() (ids []wire.UUID) {
 	image := ks.s.Image()
@@ -57,20 +67,21 @@ func (ks *keepers) live() (ids []wire.UUID) {
 	return ids
 }
 
-func (ks *keepers) tick() {
+// tick starts and stops checkpointers for the mirrors of an image, which are in order.
+func (ks *keepers) tick(image *coord.Image, mirrors []*instance) {
 	s := ks.s
-	state, next := s.image.Partition(storePartition), map[string]*keeper{}
+	state, next := image.Partition(storePartition), map[string]*keeper{}
 	leads := state != nil && state.Leader == s.Node
-	for _, name := range s.names() {
-		r, k := s.runners[name], ks.byName[name]
-		if !leads || !hasKeeper(r.record, s.image) {
+	for _, r := range mirrors {
+		k := ks.byName[r.Name]
+		if !leads || !hasKeeper(r.record, image) {
 			continue
 		}
 		if k == nil || k.stopped || k.epoch != state.LeaderEpoch || k.r.id != r.id {
-			k = startKeeper(r, state.LeaderEpoch, k)
+			k = startKeeper(r, ks.store, state.LeaderEpoch, k)
 		}
 		k.follow(r)
-		next[name] = k
+		next[r.Name] = k
 	}
 	for _, name := range slices.Sorted(maps.Keys(ks.byName)) {
 		if k := ks.byName[name]; next[name] != k {
@@ -78,18 +89,18 @@ func (ks *keepers) tick() {
 		}
 	}
 	ks.byName = next
-	switch version := s.image.TableVersion(mirrorsTable); {
+	switch version := image.TableVersion(mirrorsTable); {
 	case ks.busy || s.closed.Load():
 	case state == nil && s.Controller() == s.Node && len(ks.live()) > 0:
 		ks.busy = true
-		s.submit(s.Submit, coord.CreateInternalTopic{ID: coord.MirrorsTopic}, func(error) { ks.busy = false })
+		s.goCommit(s.Submit, coord.CreateInternalTopic{ID: coord.MirrorsTopic}, func(error) { ks.busy = false })
 	case leads && ks.retained != version:
 		ks.busy = true
 		ks.store.Retain(ks.live, s.then(func(err error) {
 			if ks.busy = false; err == nil {
 				ks.retained = version
 			}
-			s.task.WakeAt(s.Now().Mono + tickEvery)
+			ks.task.WakeAt(s.Now().Mono + tickEvery)
 		}))
 	}
 }
@@ -97,8 +108,9 @@ func (ks *keepers) tick() {
 // A keeper maintains one mirror's base (see package standby) during one leader epoch of
 // @mirrors. Unlike a runner it outlives the versions of the record, so a promotion finds its queue.
 type keeper struct {
-	s       *Service
-	r       *runner // the current one
+	s       *host
+	r       *instance // the current one
+	store   standby.Store
 	epoch   wire.Epoch
 	stopped bool
 	linked  linkCache
@@ -119,8 +131,8 @@ type keeper struct {
 	offsets offsetCopier
 }
 
-func startKeeper(r *runner, epoch wire.Epoch, previous *keeper) *keeper {
-	k := &keeper{s: r.Service, epoch: epoch, baseAt: r.Now().Mono}
+func startKeeper(r *instance, store standby.Store, epoch wire.Epoch, previous *keeper) *keeper {
+	k := &keeper{s: r.host, store: store, epoch: epoch, baseAt: r.Now().Mono}
 	k.taker.k, k.offsets.k = k, k
 	if previous != nil {
 		k.baseAt, k.problem = previous.baseAt, previous.problem
@@ -139,7 +151,7 @@ func startKeeper(r *runner, epoch wire.Epoch, previous *keeper) *keeper {
 	return k
 }
 
-func (k *keeper) follow(r *runner) {
+func (k *keeper) follow(r *instance) {
 	if k.r != r {
 		k.r, k.boundsAt = r, 0
 		k.taker.reconnect()
@@ -149,6 +161,9 @@ func (k *keeper) follow(r *runner) {
 	}
 }
 
+// loaded reports whether k, which may be nil, has its base.
+func (k *keeper) loaded() bool { return k != nil && k.base != nil }
+
 func (k *keeper) stop() {
 	k.stopped = true
 	k.taker.source.close()
@@ -157,7 +172,7 @@ func (k *keeper) stop() {
 func (k *keeper) step(co *task.Coro) {
 	switch r := k.r; {
 	case k.base == nil:
-		base, err := task.Await(co, func(done func(*standby.Cut, error)) { k.s.keepers.store.Load(k.epoch, r.id, done) })
+		base, err := task.Await(co, func(done func(*standby.Cut, error)) { k.store.Load(k.epoch, r.id, done) })
 		if err != nil {
 			k.problem = err
 			return
@@ -221,7 +236,7 @@ func (k *keeper) copies() standby.Copies {
 }
 
 // poll asks the leaders how far they have copied.
-func (k *keeper) poll(co *task.Coro, r *runner) error {
+func (k *keeper) poll(co *task.Coro, r *instance) error {
 	var leaders []wire.NodeID
 	for _, l := range k.links() {
 		for _, p := range l.topic.States {
@@ -232,7 +247,7 @@ func (k *keeper) poll(co *task.Coro, r *runner) error {
 	}
 	progress, lagging := map[wire.PartitionID]standby.Progress{}, map[wire.TopicID]bool{}
 	err := each(co, leaders, func(co *task.Coro, node wire.NodeID) error {
-		data, err := k.s.askPeer(co, node, actProgress, k.order(r), nil)
+		data, err := askPeer(co, k.s, node, actProgress, k.order(r), nil)
 		for _, b := range data {
 			readProgress(b, progress, lagging)
 		}
@@ -244,7 +259,7 @@ func (k *keeper) poll(co *task.Coro, r *runner) error {
 	return err
 }
 
-func (k *keeper) order(r *runner) order {
+func (k *keeper) order(r *instance) order {
 	return order{Mirror: r.Name, Version: r.version, Epoch: k.epoch}
 }
 
@@ -256,7 +271,7 @@ func (k *keeper) advance(co *task.Coro) error {
 		return nil
 	}
 	k.saving = k.base.Then(reached, copies.Local)
-	err := co.Wait(func(done func(error)) { k.s.keepers.store.Save(k.epoch, k.s.Image().Level(), k.r.id, k.saving, done) })
+	err := co.Wait(func(done func(error)) { k.store.Save(k.epoch, k.s.Image().Level(), k.r.id, k.saving, done) })
 	if err != nil {
 		k.stop() // a successor loads whichever is stored
 		return err
@@ -276,7 +291,7 @@ func (k *keeper) awaits(l link) bool {
 }
 
 // sendBounds tells each broker how far it may compact, upload and trim its replicas.
-func (k *keeper) sendBounds(co *task.Coro, r *runner) error {
+func (k *keeper) sendBounds(co *task.Coro, r *instance) error {
 	if k.stopped || k.s.Now().Mono < k.boundsAt {
 		return nil
 	}
@@ -304,7 +319,7 @@ func (k *keeper) sendBounds(co *task.Coro, r *runner) error {
 		}
 	}
 	if observed { // a successor's base may have the topic
-		if err := co.Wait(func(done func(error)) { k.s.keepers.store.Confirm(k.epoch, done) }); err != nil {
+		if err := co.Wait(func(done func(error)) { k.store.Confirm(k.epoch, done) }); err != nil {
 			return err
 		}
 	}

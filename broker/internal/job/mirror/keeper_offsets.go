@@ -139,7 +139,7 @@ func (k *keeper) covered() iter.Seq2[link, *standby.Topic] {
 }
 
 // commitOffsets commits those of a base's offsets that differ from old, and deletes the groups that refuse them.
-func commitOffsets(co *task.Coro, r *runner, base int64, offsets, old map[string][]wire.GroupOffset) error {
+func commitOffsets(co *task.Coro, r *instance, base int64, offsets, old map[string][]wire.GroupOffset) error {
 	return each(co, slices.Sorted(maps.Keys(offsets)), func(co *task.Coro, group string) error {
 		if r.stopped {
 			return errWait

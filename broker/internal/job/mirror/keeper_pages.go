@@ -54,7 +54,7 @@ func pagesOf(cuts ...*standby.Cut) iter.Seq[wantedPage] {
 
 // sync copies the pages of a new cut. It drops a page only if that cut lacks it too: the
 // source has then replaced it for good, so a slow request can do no harm.
-func (c *pageCopier) sync(co *task.Coro, k *keeper, r *runner, fresh *standby.Cut) error {
+func (c *pageCopier) sync(co *task.Coro, k *keeper, r *instance, fresh *standby.Cut) error {
 	x, now := pageSync{c, k, r}, k.s.Now().Mono
 	losses := cut.Losses(k.s.Image().TopicByID(coord.DelaysTopic))
 	if c.held == nil || now >= c.relistAt || losses != c.losses {
@@ -82,7 +82,7 @@ func (c *pageCopier) sync(co *task.Coro, k *keeper, r *runner, fresh *standby.Cu
 type pageSync struct {
 	*pageCopier
 	k *keeper
-	r *runner
+	r *instance
 }
 
 func (x pageSync) change(co *task.Coro, change delay.CopyChange, pages ...[]byte) (lists []delay.CopyList, err error) {
@@ -92,7 +92,7 @@ func (x pageSync) change(co *task.Coro, change delay.CopyChange, pages ...[]byte
 	}
 	o := x.k.order(x.r)
 	o.Change = change
-	_, err = x.k.s.askPeer(co, shard.Leader, actCopies, o, &lists, pages...)
+	_, err = askPeer(co, x.k.s, shard.Leader, actCopies, o, &lists, pages...)
 	return lists, err
 }
 

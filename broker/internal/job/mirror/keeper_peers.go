@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -43,7 +44,7 @@ type order struct {
 
 var errOtherVersion = wire.Errorf(wire.CodeBusy, "a broker has another version of the mirror")
 
-func (s *Service) askPeer(co *task.Coro, node wire.NodeID, action uint8, o order, result any, data ...[]byte) ([][]byte, error) {
+func askPeer(co *task.Coro, s *host, node wire.NodeID, action uint8, o order, result any, data ...[]byte) ([][]byte, error) {
 	limit := appendTimeout
 	if action == actProgress || action == actQuiet {
 		limit = time.Second
@@ -51,17 +52,17 @@ func (s *Service) askPeer(co *task.Coro, node wire.NodeID, action uint8, o order
 	return cut.Call(co, s.Net, node, limit, cut.NewRequest(action, o, data...), result)
 }
 
-func delayCoordinator(co *task.Coro, s *Service, target wire.PartitionID) (wire.NodeID, error) {
+func delayCoordinator(co *task.Coro, s *host, target wire.PartitionID) (wire.NodeID, error) {
 	return task.Await(co, func(done func(wire.NodeID, error)) {
 		s.Coordinators.Locator.Find(wire.DelayCoordinator, target.String(), func(n wire.NodeID, _ int32, err error) { done(n, err) })
 	})
 }
 
 // askDelays repeats an order to the delay coordinator of its target until nothing remains.
-func askDelays(co *task.Coro, s *Service, action uint8, o order, data ...[]byte) error {
+func askDelays(co *task.Coro, s *host, action uint8, o order, data ...[]byte) error {
 	node, err := delayCoordinator(co, s, o.Target)
 	for more := true; more && err == nil; {
-		_, err = s.askPeer(co, node, action, o, &more, data...)
+		_, err = askPeer(co, s, node, action, o, &more, data...)
 	}
 	return err
 }
@@ -74,13 +75,13 @@ func (s *Service) ServePeer(req *wire.MirrorCutRequest, reply func(wire.Message,
 	case err != nil:
 		reply(nil, err)
 	case req.Action >= actCopies && req.Action != actQuiet && req.Action != actCancel:
-		o.serveDelays(s, req.Action, data, reply)
+		o.serveDelays(s.host, req.Action, data, reply)
 	case !s.requests.TryTake(1):
 		reply(nil, errBusy)
 	default:
 		var resp *wire.MirrorCutResponse
 		s.coroutines.Go(func(co *task.Coro) (err error) {
-			resp, err = o.serve(co, s, req.Action, data)
+			resp, err = s.serveOrder(co, &o, req.Action, data)
 			return err
 		}, func(err error) {
 			s.requests.Give(1)
@@ -89,30 +90,30 @@ func (s *Service) ServePeer(req *wire.MirrorCutRequest, reply func(wire.Message,
 	}
 }
 
-func (o *order) serve(co *task.Coro, s *Service, action uint8, data [][]byte) (*wire.MirrorCutResponse, error) {
-	r, k := s.runners[o.Mirror], s.keepers.byName[o.Mirror]
+func (s *Service) serveOrder(co *task.Coro, o *order, action uint8, data [][]byte) (*wire.MirrorCutResponse, error) {
+	r, k := s.mirrors[o.Mirror], s.keepers.find(o.Mirror)
 	switch {
 	case r == nil || r.version != o.Version:
 		return nil, errOtherVersion
 	case action == actProgress:
-		return cut.NewResponse(nil, appendProgress(nil, r)), nil
+		return cut.NewResponse(nil, r.fetcher.appendProgress(nil)), nil
 	case action == actBounds && len(data) == 1:
-		s.bounds.Store(r.id, readBounds(data[0]))
+		s.bounds.set(r.id, data[0])
 		return cut.NewResponse(nil), nil
 	case action == actQuiet:
-		return cut.NewResponse(quietOf(r, k)), nil
+		return cut.NewResponse(k.quiet(r.hasTrouble())), nil
 	case action == actScan:
-		err := scanTails(co, r, o.Tails)
+		err := r.fetcher.scanTails(co, o.Tails)
 		return cut.NewResponse(o.Tails), err
-	case action == actCancel && k != nil && k.base != nil:
-		return cut.NewResponse(nil), landing{k, r}.cancelExported(co)
-	case action == actPreview && k != nil && k.base != nil:
-		return cut.NewResponse(landing{k, r}.preview(co)), nil
+	case action == actCancel && k.loaded():
+		return cut.NewResponse(nil), k.cancelExported(co, r.instance)
+	case action == actPreview && k.loaded():
+		return cut.NewResponse(k.preview(co, r.instance)), nil
 	}
 	return nil, wire.Errorf(wire.CodeBusy, "%v", errNoKeeper)
 }
 
-func (o *order) serveDelays(s *Service, action uint8, data [][]byte, reply func(wire.Message, error)) {
+func (o *order) serveDelays(s *host, action uint8, data [][]byte, reply func(wire.Message, error)) {
 	fence := func() error {
 		image := s.Image()
 		item, _ := image.Get(mirrorsTable, o.Mirror)
@@ -154,7 +155,7 @@ func readID(r *wire.Reader) wire.PartitionID {
 	return wire.PartitionID{Topic: wire.TopicID(r.U64()), Partition: r.I32()}
 }
 
-func appendProgress(b []byte, r *runner) []byte {
+func (r *runner) appendProgress(b []byte) []byte {
 	now := r.Now().Wall
 	for _, p := range r.partitions {
 		if p.replica != nil {
@@ -194,9 +195,20 @@ func readBounds(b []byte) map[wire.PartitionID]bound {
 	return all
 }
 
-// boundOf is zero for a copy until its keeper has sent another.
-func boundOf(s *Service, id wire.PartitionID) bound {
-	image, none := s.Image(), bound{math.MaxInt64, math.MaxInt64}
+// bounds holds what the checkpointers have sent to this broker. It is safe for concurrent use.
+type bounds struct {
+	byMirror syncmap.Map // map[wire.PartitionID]bound by the record's id
+}
+
+// set replaces a mirror's bounds by the results of appendBound.
+func (b *bounds) set(mirror wire.UUID, data []byte) { b.byMirror.Store(mirror, readBounds(data)) }
+
+// drop forgets a mirror.
+func (b *bounds) drop(mirror wire.UUID) { b.byMirror.Delete(mirror) }
+
+// of is zero for a copy until its keeper has sent another.
+func (b *bounds) of(image *coord.Image, id wire.PartitionID) bound {
+	none := bound{math.MaxInt64, math.MaxInt64}
 	t := image.TopicByID(id.Topic)
 	if t == nil || t.Config.Mirror != coord.MirrorTarget {
 		return none
@@ -207,7 +219,7 @@ func boundOf(s *Service, id wire.PartitionID) bound {
 	if !linked || rec.FromKafka() || image.Level() < feature.MirrorCuts {
 		return none
 	}
-	if all, ok := s.bounds.Load(rec.id); ok {
+	if all, ok := b.byMirror.Load(rec.id); ok {
 		return all.(map[wire.PartitionID]bound)[id]
 	}
 	return bound{}
@@ -215,4 +227,4 @@ func boundOf(s *Service, id wire.PartitionID) bound {
 
 // Settled returns the offset from which a partition must be neither compacted nor uploaded,
 // because a forced promotion may take those records back.
-func (s *Service) Settled(id wire.PartitionID) wire.Offset { return boundOf(s, id).settled }
+func (s *Service) Settled(id wire.PartitionID) wire.Offset { return s.bounds.of(s.Image(), id).settled }

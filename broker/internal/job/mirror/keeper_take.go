@@ -18,6 +18,7 @@ const (
 	cutEvery     = 500 * time.Millisecond
 	cutSilence   = 4 * time.Second // after which another broker of the source is asked
 	failingAfter = 3 * time.Second // without a cut, topics stop waiting for their first
+	maxPause = 30 * time.Second // that a source can ask for, and between the listings of its brokers
 	// partInterval spaces the cuts of more than 100,000 parts, since both clusters go through all parts of each.
 	partInterval = 5 * time.Microsecond
 	// quietAfter gives the bounds and the pages time to follow the last change.
@@ -68,7 +69,7 @@ func (t *taker) failing() bool {
 
 func (t *taker) step(co *task.Coro) {
 	k, r, now := t.k, t.k.r, t.k.s.Now().Mono
-	if k.base == nil || now < t.dueAt || !r.pulls() && !(r.choosing && t.tried != r.version) || len(k.links()) == 0 {
+	if k.base == nil || now < t.dueAt || !r.pulls() && !(r.Stage() == Choosing && t.tried != r.version) || len(k.links()) == 0 {
 		return
 	}
 	if r.state != wire.MirrorDraining { // else clients are waiting
@@ -84,7 +85,7 @@ func (t *taker) step(co *task.Coro) {
 		return // its connection was closed
 	}
 	if refusal, ok := errors.AsType[*wire.Error](err); ok && refusal.Code == wire.CodeQuota {
-		t.dueAt = max(t.dueAt, now+min(refusal.RetryAfter, refreshEvery))
+		t.dueAt = max(t.dueAt, now+min(refusal.RetryAfter, maxPause))
 		if t.problem != nil {
 			return // that has used up the source's patience
 		}
@@ -124,7 +125,7 @@ func (t *taker) asker(co *task.Coro) cut.Ask {
 }
 
 // maybeRenew gives the base a later time if the source has not changed since. A promotion always takes a cut.
-func (t *taker) maybeRenew(co *task.Coro, r *runner) (bool, error) {
+func (t *taker) maybeRenew(co *task.Coro, r *instance) (bool, error) {
 	k, now := t.k, t.k.s.Now()
 	quiet := now.Mono-t.changedAt >= quietAfter && t.under == k.setup() && t.problem == nil && k.problem == nil
 	reached := k.base.Time == t.latest && len(k.queue.Cuts()) == 0 && k.saving == nil
@@ -137,7 +138,7 @@ func (t *taker) maybeRenew(co *task.Coro, r *runner) (bool, error) {
 		return false, err
 	}
 	base := k.base.Renewed(at, now.Wall) // only this coroutine could have queued another
-	if err := co.Wait(func(done func(error)) { k.s.keepers.store.Renew(k.epoch, r.id, base, done) }); err != nil {
+	if err := co.Wait(func(done func(error)) { k.store.Renew(k.epoch, r.id, base, done) }); err != nil {
 		return false, err
 	}
 	k.base, k.baseAt, t.latest = base, k.s.Now().Mono, at
@@ -146,14 +147,14 @@ func (t *taker) maybeRenew(co *task.Coro, r *runner) (bool, error) {
 
 func (t *taker) locate(co *task.Coro) {
 	if now := t.k.s.Now().Mono; now >= t.locateAt && t.problem == nil && len(t.last.Parts) > 0 { // the seeds may be few
-		t.locateAt = now + refreshEvery
+		t.locateAt = now + maxPause
 		source, driver := t.source, t.source.next
 		source.metadata(co, []string{})
 		source.next = driver // it has the session
 	}
 }
 
-func (t *taker) take(co *task.Coro, r *runner) error {
+func (t *taker) take(co *task.Coro, r *instance) error {
 	k := t.k
 	req := cut.Request{Patterns: r.Topics, Groups: r.Groups, Paged: k.s.Image().Level() >= feature.LargeCuts}
 	req.Holes = k.s.Image().Level() >= feature.DelayCancellations
@@ -211,7 +212,7 @@ func (t *taker) request(co *task.Coro, req cut.Request) (*standby.Cut, error) {
 }
 
 // keepMirrored reduces a cut to the topics that the mirror copies, or is about to.
-func (t *taker) keepMirrored(c *standby.Cut, r *runner) error {
+func (t *taker) keepMirrored(c *standby.Cut, r *instance) error {
 	image, copies := t.k.s.Image(), t.k.copies()
 	var kept []*standby.Topic
 	for _, topic := range c.Topics {

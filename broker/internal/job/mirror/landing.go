@@ -27,14 +27,12 @@ const lastCutWait = 500 * time.Millisecond
 // copies of pages. While it is landing, the base's state is put in place. The partitions fork only afterwards.
 type landing struct {
 	k *keeper
-	r *runner
+	r *instance
 }
 
 func (x landing) run(co *task.Coro) error {
-	next := x.r.record
-	next.choosing, next.landing = false, x.r.choosing
 	steps := []func(*task.Coro) error{x.landTopics}
-	if x.r.choosing {
+	if x.r.Stage() == Choosing {
 		steps = []func(*task.Coro) error{x.choose}
 	} else if x.r.forced {
 		steps = append(steps, x.commitOffsets)
@@ -42,7 +40,7 @@ func (x landing) run(co *task.Coro) error {
 	if err := co.Steps(steps...); err != nil || x.k.stopped {
 		return err
 	}
-	return x.k.s.commit(co, x.k.s.Submit, coord.Put{Ops: []coord.Op{next.op()}})
+	return x.k.s.commit(co, x.k.s.Submit, coord.Put{Ops: []coord.Op{x.r.next().op()}})
 }
 
 func (x landing) choose(co *task.Coro) error {
@@ -66,7 +64,7 @@ type landingTopic struct {
 // topics leaves to a planned promotion the topics whose delayed records are not final.
 func (x landing) topics() (all []landingTopic) {
 	for l, t := range x.k.covered() {
-		if !x.r.landing || x.r.forced || t.Final() && !t.Hidden {
+		if x.r.Stage() != Recovering || x.r.forced || t.Final() && !t.Hidden {
 			all = append(all, landingTopic{l, t})
 		}
 	}
@@ -200,8 +198,9 @@ func (x landing) cancelUntaken(co *task.Coro, t landingTopic, on landed) error {
 	})
 }
 
-// cancelExported applies them again where an export has replaced lost copies, since the sealed source has not.
-func (x landing) cancelExported(co *task.Coro) error {
+// cancelExported applies the base's tombstones again where an export has replaced lost copies, since the sealed source has not.
+func (k *keeper) cancelExported(co *task.Coro, in *instance) error {
+	x := landing{k, in}
 	return each(co, x.topics(), func(co *task.Coro, t landingTopic) error {
 		if on, _ := landedOf(x.k.s.Image(), x.r.id, t.topic); on.lost > 0 {
 			return x.cancelUntaken(co, t, on)
@@ -226,7 +225,7 @@ func (x landing) countPending(co *task.Coro, t landingTopic) (sum int64, boundar
 		o.Target = t.at.Copy(partition)
 		node, err := delayCoordinator(co, x.k.s, o.Target)
 		if err == nil {
-			_, err = x.k.s.askPeer(co, node, actCount, o, &n)
+			_, err = askPeer(co, x.k.s, node, actCount, o, &n)
 		}
 		sum += n.Pending
 		boundaries[n.Shard] = n.Boundary

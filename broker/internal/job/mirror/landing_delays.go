@@ -90,7 +90,7 @@ func (h handover) voidDelays(co *task.Coro) error {
 				orders = append(orders, order{Target: id, Boundary: boundary})
 			}
 		}
-		err := each(co, orders, func(co *task.Coro, o order) error { return askDelays(co, r.Service, actQuarantine, o) })
+		err := each(co, orders, func(co *task.Coro, o order) error { return askDelays(co, r.host, actQuarantine, o) })
 		if err != nil {
 			return about("quarantine the delayed records of "+l.topic.Name, err)
 		}

@@ -17,12 +17,12 @@ import (
 const lossWithoutCut = "its pending delayed records, and perhaps parts of its last transactions"
 
 // previewTakeover is the dry run of a forced promotion. It does not need the source.
-func previewTakeover(co *task.Coro, s *Service, rec record) (t mirrorcheck.Takeover) {
+func previewTakeover(co *task.Coro, s *host, rec record) (t mirrorcheck.Takeover) {
 	if rec.state >= wire.MirrorPromoting {
 		return t
 	}
 	image := s.Image()
-	status := s.gather(co, image, rec)
+	status := gather(co, s, image, rec)
 	switch store := image.Partition(storePartition); {
 	case rec.FromKafka():
 		for _, d := range doubtsOf(image, rec) {
@@ -33,7 +33,7 @@ func previewTakeover(co *task.Coro, s *Service, rec record) (t mirrorcheck.Takeo
 	case store.Leader == wire.NoNode:
 		t.Warnings = []string{"@mirrors has no leader, so a forced promotion would wait, unless it has --no-cut"}
 	default:
-		if _, err := s.askPeer(co, store.Leader, actPreview, order{Mirror: rec.Name, Version: rec.version}, &t); err != nil {
+		if _, err := askPeer(co, s, store.Leader, actPreview, order{Mirror: rec.Name, Version: rec.version}, &t); err != nil {
 			t.Warnings = []string{"the cut could not be examined: " + err.Error()}
 		}
 	}
@@ -61,8 +61,9 @@ func uncopied(m *wire.MirrorStatus) []string {
 }
 
 // preview is the keeper's part of previewTakeover.
-func (x landing) preview(co *task.Coro) (t mirrorcheck.Takeover) {
-	k, topics := x.k, x.topics()
+func (k *keeper) preview(co *task.Coro, in *instance) (t mirrorcheck.Takeover) {
+	x := landing{k, in}
+	topics := x.topics()
 	if len(topics) > 0 {
 		t.Losses = append(t.Losses, fmt.Sprintf("the commits, schedules and cancellations since the cut of %s, %v ago",
 			time.UnixMilli(k.base.Time).UTC().Format(time.RFC3339Nano), k.age()))
@@ -88,12 +89,7 @@ func (x landing) preview(co *task.Coro) (t mirrorcheck.Takeover) {
 				" in the source until the failback, unless the mirror's user gets alter-configs on that delay topic")
 		}
 	}
-	var h rehearsal
-	h.r = &round{instance: &x.r.instance, dryRun: true}
-	for _, group := range slices.Sorted(maps.Keys(k.groupOffsets())) {
-		h.groups = append(h.groups, sourceGroup{name: group})
-	}
-	if err := h.checkMembers(co); err != nil {
+	if err := k.s.checkMembers(co, slices.Sorted(maps.Keys(k.groupOffsets()))); err != nil {
 		t.Warnings = append(t.Warnings, err.Error())
 	}
 	return t

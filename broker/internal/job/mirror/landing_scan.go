@@ -66,7 +66,7 @@ func (x landing) scan(co *task.Coro, t landingTopic) ([]tail, error) {
 	return all, each(co, slices.Sorted(maps.Keys(byLeader)), func(co *task.Coro, node wire.NodeID) error {
 		o := x.k.order(x.r)
 		for o.Tails = byLeader[node]; len(o.Tails) > 0; {
-			if _, err := x.k.s.askPeer(co, node, actScan, o, &o.Tails); err != nil {
+			if _, err := askPeer(co, x.k.s, node, actScan, o, &o.Tails); err != nil {
 				return err
 			}
 			for _, tail := range o.Tails {
@@ -81,7 +81,7 @@ func (x landing) scan(co *task.Coro, t landingTopic) ([]tail, error) {
 var errNotLoaded = wire.Errorf(wire.CodeBusy, "a partition's leader waits for its replicas")
 
 // scanTails advances tails of partitions that this broker leads.
-func scanTails(co *task.Coro, r *runner, tails []tail) error {
+func (r *runner) scanTails(co *task.Coro, tails []tail) error {
 	led := map[wire.PartitionID]*partition{}
 	for _, p := range r.partitions {
 		led[p.ID] = p

@@ -18,15 +18,16 @@ const (
 	recopyEvery  = time.Hour        // unchanged group offsets, so that they do not expire
 )
 
-// A manager is what the controller's runner keeps between rounds.
+// A manager does a mirror's work on the controller, in rounds, for one version of its record.
 type manager struct {
+	in                         *instance
 	busy                       bool
 	dueAt, refreshAt, recopyAt time.Duration
 	problem                    string
 	copied                     map[string][]wire.GroupOffset // by group
 	unreadable                 []string                      // the handlers' topics that are left out
 	hidden                     []string                      // those that the source does not even list
-	access, settings           listing                       // of a Teralog source
+	listings                   listings                      // of a Teralog source
 	changes                    changeTracker
 	cleared                    int                   // topics; see uncopiedOffsets
 	drains                     map[wire.TopicID]bool // the findings of unselectedDelayTopics
@@ -34,10 +35,11 @@ type manager struct {
 	still                      standstill            // of a Kafka source that is being drained
 }
 
-// A round is one pass of the manager. Its steps can be repeated, so a new
+// A round is one run of the manager. Its steps can be repeated, so a new
 // controller simply starts another one.
 type round struct {
 	*instance
+	manager *manager
 	dryRun  bool             // change nothing
 	refresh bool             // also copy settings and holds
 	topics  []wire.TopicMeta // of the source, that match or are linked
@@ -55,22 +57,46 @@ type round struct {
 }
 
 // newDryRun returns a round that the caller must close.
-func newDryRun(s *Service, rec record) *round {
-	return &round{instance: new(newInstance(s, rec)), dryRun: true, validated: map[string]bool{}}
+func newDryRun(s *host, rec record) *round {
+	in := newInstance(s, rec)
+	return &round{instance: in, manager: newManager(in), dryRun: true, validated: map[string]bool{}}
 }
 
 // errWait ends a round that must wait for the leaders.
 var errWait = errors.New("not finished")
 
-func (r *runner) manage() {
-	m, now := &r.manager, r.Now().Mono
+// newManager returns one that does nothing until Tick.
+func newManager(in *instance) *manager { return &manager{in: in} }
+
+// leftOut names a topic of a handler that the mirror's user may not copy, or returns "".
+func (m *manager) leftOut() string {
+	if names := slices.Concat(m.unreadable, m.hidden); len(names) > 0 {
+		return slices.Min(names)
+	}
+	return ""
+}
+
+// copier returns what copies users, rights and group settings in this round.
+func (r *round) copier() entryCopier {
+	topics := func(co *task.Coro) (_ []wire.TopicMeta, err error) {
+		if r.unlisted {
+			err = r.listSource(co)
+		}
+		return r.topics, err
+	}
+	return entryCopier{instance: r.instance, listings: &r.manager.listings, dryRun: r.dryRun, refresh: r.refresh, selected: topics}
+}
+
+// tick starts a round if one is due.
+func (m *manager) tick() {
+	r, now := m.in, m.in.Now().Mono
 	if m.busy || now < m.dueAt {
 		return
 	}
 	if now >= m.recopyAt {
 		m.copied, m.recopyAt = map[string][]wire.GroupOffset{}, now+recopyEvery
 	}
-	x := &round{instance: &r.instance, refresh: now >= m.refreshAt || r.state == wire.MirrorDraining}
+	x := &round{instance: r, manager: m, refresh: now >= m.refreshAt || r.state == wire.MirrorDraining}
 	m.busy = true
 	r.coroutines.Go(x.run, func(err error) {
 		m.busy, m.problem, m.dueAt = false, "", r.Now().Mono+manageEvery
@@ -95,19 +121,19 @@ func (r *round) run(co *task.Coro) error {
 	if r.FromKafka() {
 		return r.runKafka(co)
 	}
-	switch r.state {
-	case wire.MirrorRunning:
+	switch r.Stage() {
+	case Running:
 		return r.manager.followSource(co, r)
-	case wire.MirrorDraining:
+	case Draining:
 		if err := r.confirm(co); err != nil {
 			return err
 		}
 		return r.endDrain(co, r.drainSource(co))
-	case wire.MirrorResuming:
+	case Resuming:
 		return co.Steps(r.confirm, r.listSource, r.unsealSource, r.resume)
-	case wire.MirrorPromoting:
+	case Choosing, Recovering, MovingDelays, Forking:
 		return co.Steps(r.confirm, handover{r}.giveBack, handover{r}.voidDelays, r.observe, r.promote)
-	case wire.MirrorDeleting:
+	case Deleting:
 		return co.Steps(r.confirm, handover{r}.giveBack, handover{r}.voidDelays, r.observe, r.promoteTopics,
 			r.tolerate(r.releaseHolds), r.confirm, r.forget)
 	}
@@ -124,12 +150,12 @@ func (m *manager) followSource(co *task.Coro, r *round) error {
 	}
 	if c.listingHolds(q) && !r.refresh {
 		r.unlisted = true
-		return co.Steps(r.confirm, entryCopier{r}.sync)
+		return co.Steps(r.confirm, r.copier().sync)
 	}
 	c.forgetListing()
 	stale := r.source.stale
 	err := co.Steps(r.confirm, r.observe, r.recordFailures, r.tolerate(handover{r}.voidDelays), r.listSource,
-		r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(entryCopier{r}.sync), r.renewHolds)
+		r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(r.copier().sync), r.renewHolds)
 	if err != nil || r.problem != nil {
 		return err
 	}
@@ -147,7 +173,7 @@ func (r *round) drainSource(co *task.Coro) error {
 	return co.Steps(
 		r.listSource, r.syncTopics, handover{r}.voidDelays, r.drainDelayTopics, r.sealSource, r.observe, r.awaitDrained,
 		r.listSource, r.syncTopics, r.observe, r.awaitDrained, // what the source has added meanwhile
-		r.checkDelays, handover{r}.awaitCut, r.syncGroups, handlerTopics{r}.awaitNew, entryCopier{r}.sync, r.releaseHolds,
+		r.checkDelays, handover{r}.awaitCut, r.syncGroups, handlerTopics{r}.awaitNew, r.copier().sync, r.releaseHolds,
 	)
 }
 
@@ -163,15 +189,15 @@ func (r *round) promote(co *task.Coro) error {
 		if err := (handover{r}).cancelExported(co); err != nil {
 			return err
 		}
-		return r.enter(co, wire.MirrorPromoting, "") // the next version of the record fences late imports
+		return r.enter(co, r.next()) // the next version of the record fences late imports
 	}
 	if err := co.Steps(handover{r}.reopenDelayTopics, r.promoteTopics); err != nil {
 		return err
 	}
-	return r.enter(co, wire.MirrorPromoted, "")
+	return r.enter(co, r.next())
 }
 
-func (r *round) resume(co *task.Coro) error { return r.enter(co, wire.MirrorRunning, r.failure) }
+func (r *round) resume(co *task.Coro) error { return r.enter(co, r.next()) }
 
 // tolerate returns a step whose failure is reported, but does not end the round.
 func (r *round) tolerate(step func(*task.Coro) error) func(*task.Coro) error {
@@ -191,17 +217,17 @@ func refusef(format string, args ...any) error { return refusal{fmt.Errorf(forma
 func (r *round) endDrain(co *task.Coro, err error) error {
 	switch _, refused := errors.AsType[refusal](err); {
 	case err == nil:
-		return r.enter(co, wire.MirrorPromoting, "")
+		return r.enter(co, r.drained(r.hasDelays, r.status.Cut.Time != 0))
 	case refused:
-		return r.enter(co, wire.MirrorResuming, err.Error())
+		return r.enter(co, r.refused(err.Error()))
 	case errors.Is(err, wire.CodeDenied):
-		return r.enter(co, wire.MirrorResuming, "the source refused the promotion: "+err.Error())
+		return r.enter(co, r.refused("the source refused the promotion: "+err.Error()))
 	}
 	return err
 }
 
 // confirm keeps a deposed controller from acting on an old record.
-func (r *round) confirm(co *task.Coro) error {
+func (r *instance) confirm(co *task.Coro) error {
 	err := co.Wait(r.Barrier)
 	if item, _ := r.Image().Get(mirrorsTable, r.Name); err == nil && item.Version != r.version {
 		return errWait
@@ -212,7 +238,7 @@ func (r *round) confirm(co *task.Coro) error {
 func (r *round) observe(co *task.Coro) error {
 	image := r.Image()
 	r.links = linksOf(image, r.Name)
-	r.status = r.gather(co, image, r.record)
+	r.status = gather(co, r.host, image, r.record)
 	return nil
 }
 
@@ -227,14 +253,8 @@ func (r *round) progressOf(topic string) []wire.MirrorPartition {
 	return all[from:to]
 }
 
-func (r *round) enter(co *task.Coro, state wire.MirrorState, failure string) error {
-	next := r.record
-	next.state, next.failure, next.movesDelays = state, failure, state == wire.MirrorPromoting && r.hasDelays
-	next.landing = next.movesDelays && r.status.Cut.Time != 0
-	if state != wire.MirrorPromoting {
-		next.only, next.forced = nil, next.forced && state != wire.MirrorRunning
-	}
-	return r.store(co, next, state, failure)
+func (r *round) enter(co *task.Coro, next record) error {
+	return r.store(co, next, next.state, next.failure)
 }
 
 // store replaces the record, which ends the round, and calls StateChanged for each of news.

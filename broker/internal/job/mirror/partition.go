@@ -100,7 +100,7 @@ func (p *partition) resume(end wire.Offset, last wire.Batch, mirror wire.UUID) {
 
 // lastBatch reads the stored header of the last batch, all of it if it is a control
 // batch, or nil if the log is empty. done runs on any goroutine.
-func (s *Service) lastBatch(id wire.PartitionID, v *repl.View, done func(wire.Batch, error)) {
+func (r *runner) lastBatch(id wire.PartitionID, v *repl.View, done func(wire.Batch, error)) {
 	f := &dataplane.Fetch{MaxBytes: 1, Form: dataplane.Bytes, Positions: []wire.FetchPartition{{
 		Topic: id.Topic, Partition: id.Partition, Offset: v.End - 1, Epoch: v.Epoch, LastEpoch: wire.NoEpoch, MaxBytes: 1}}}
 	f.Done = func(err error) {
@@ -117,7 +117,7 @@ func (s *Service) lastBatch(id wire.PartitionID, v *repl.View, done func(wire.Ba
 		}
 		done(slices.Clone(b), err)
 	}
-	s.Data.Fetch(f)
+	r.Data.Fetch(f)
 }
 
 // write appends stamped batches on the pool. After a failure the position is

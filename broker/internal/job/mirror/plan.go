@@ -27,7 +27,7 @@ type planner struct {
 	largeBatches map[wire.TopicID]bool
 }
 
-func plan(co *task.Coro, s *Service, spec wire.MirrorSpec) (*mirrorcheck.Plan, error) {
+func plan(co *task.Coro, s *host, spec wire.MirrorSpec) (*mirrorcheck.Plan, error) {
 	rec, _, err := altered(s.Image(), &wire.AlterMirrorRequest{Action: wire.MirrorCreate, Spec: spec}, s.Keys)
 	if err != nil {
 		return nil, err
@@ -39,8 +39,8 @@ func plan(co *task.Coro, s *Service, spec wire.MirrorSpec) (*mirrorcheck.Plan, e
 	err = co.Steps(p.r.listSource, p.measure, p.inspectTopics, p.checkCapacity, p.listGroups)
 	if err == nil && rec.FromKafka() {
 		err = co.Steps(p.sampleTopics, p.inspectBrokers, p.inspectCluster, p.listACLs)
-	} else if err == nil && rec.ACLs {
-		err = p.listAccess(co)
+	} else if err == nil {
+		err = p.listACLs(co)
 	}
 	if err != nil {
 		return nil, invalid("%v", err)
@@ -213,22 +213,13 @@ func (p *planner) inspectCluster(co *task.Coro) error {
 }
 
 func (p *planner) listACLs(co *task.Coro) error {
-	if !p.r.ACLs {
+	switch {
+	case !p.r.ACLs:
 		return nil
+	case p.r.FromKafka():
+		return p.blocker("--acls", aclCopier(p.r.copier()).plan(co, p.r.topics, &p.report))
 	}
-	source, err := aclCopier{p.r}.read(co)
-	if err != nil {
-		return p.blocker("--acls", err)
-	}
-	rules, notes := translateACLs(source, newACLScope(p.r))
-	for _, a := range rules {
-		p.report.ACLs = append(p.report.ACLs, a.String())
-	}
-	if len(rules) > 0 && !p.r.Logins.Required {
-		p.note("ACLs", "none applies until this cluster's brokers have the setting auth")
-	}
-	p.report.Notes = append(p.report.Notes, notes...)
-	return p.blocker("--acls", p.r.Logins.checkDenials(source))
+	return p.blocker("--acls", p.r.copier().plan(co, &p.report))
 }
 
 func (p *planner) finish() *mirrorcheck.Plan {

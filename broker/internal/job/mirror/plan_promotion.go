@@ -20,7 +20,7 @@ type rehearsal struct {
 }
 
 // rehearsePromotion covers spec.Topics, or without them the whole mirror.
-func rehearsePromotion(co *task.Coro, s *Service, spec wire.MirrorSpec) (blockers []string) {
+func rehearsePromotion(co *task.Coro, s *host, spec wire.MirrorSpec) (blockers []string) {
 	req := &wire.AlterMirrorRequest{Action: wire.MirrorPromote, Spec: spec}
 	if len(spec.Topics) > 0 {
 		req.Action = wire.MirrorPromoteTopics
@@ -41,7 +41,7 @@ func (h *rehearsal) check(co *task.Coro) error {
 	h.note(h.r.syncTopics(co))
 	if !h.r.FromKafka() {
 		h.note(h.r.sealSource(co))
-		h.note(entryCopier{h.r}.syncAccess(co))
+		h.note(h.r.copier().syncAccess(co))
 		h.note(h.checkDelays(co))
 		_, _, err := h.r.groupMarks(co)
 		return err
@@ -51,8 +51,12 @@ func (h *rehearsal) check(co *task.Coro) error {
 		h.note(h.syncTopics(co))
 		h.note(h.checkStarts(co))
 	}
-	h.note(h.checkMembers(co))
-	return aclCopier{h.r}.sync(co)
+	var groups []string
+	for _, g := range h.groups {
+		groups = append(groups, g.name)
+	}
+	h.note(h.r.checkMembers(co, groups))
+	return aclCopier(h.r.copier()).sync(co)
 }
 
 func (h *rehearsal) note(err error) {
@@ -97,24 +101,29 @@ func (h *rehearsal) checkDelays(co *task.Coro) error {
 	return h.r.checkDelays(co)
 }
 
-func (h *rehearsal) checkMembers(co *task.Coro) error {
-	shards := h.r.Image().TopicByID(coord.GroupsTopic)
+// checkMembers refuses groups that have members in this cluster.
+func (s *host) checkMembers(co *task.Coro, groups []string) error {
+	shards := s.Image().TopicByID(coord.GroupsTopic)
 	if shards == nil {
 		return nil
 	}
-	return eachGroup(co, h.groups, func(co *task.Coro, g sourceGroup) error {
-		leader := shards.States[wire.ShardOf(g.name, len(shards.States))].Leader
-		if leader == wire.NoNode {
-			return wire.CodeCoordinatorUnavailable
-		}
-		var resp wire.DescribeGroupResponse
-		err := h.r.callPeer(co, leader, &wire.DescribeGroupRequest{Group: g.name}, &resp)
-		switch {
-		case wire.CodeOf(err) == wire.CodeUnknownGroup:
-			return nil
-		case err == nil && len(resp.Members) > 0:
-			return errLocalMembers
-		}
-		return err
+	return each(co, groups, func(co *task.Coro, group string) error {
+		leader := shards.States[wire.ShardOf(group, len(shards.States))].Leader
+		return about(fmt.Sprintf("offsets of group %q", group), s.checkGroup(co, leader, group))
 	})
+}
+
+func (s *host) checkGroup(co *task.Coro, leader wire.NodeID, group string) error {
+	if leader == wire.NoNode {
+		return wire.CodeCoordinatorUnavailable
+	}
+	var resp wire.DescribeGroupResponse
+	err := s.callPeer(co, leader, &wire.DescribeGroupRequest{Group: group}, &resp)
+	switch {
+	case wire.CodeOf(err) == wire.CodeUnknownGroup:
+		return nil
+	case err == nil && len(resp.Members) > 0:
+		return errLocalMembers
+	}
+	return err
 }

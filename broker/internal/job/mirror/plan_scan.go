@@ -17,7 +17,7 @@ import (
 const scanFor = 5 * time.Second
 
 // scanSource reads a partition of Kafka as a mirror would, and stores nothing.
-func scanSource(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query) (*mirrorcheck.Scan, error) {
+func scanSource(co *task.Coro, s *host, spec wire.MirrorSpec, q mirrorcheck.Query) (*mirrorcheck.Scan, error) {
 	source, scan := newRemote(s, record{MirrorSpec: spec}), &mirrorcheck.Scan{Next: q.From}
 	defer source.close()
 	topics, err := source.metadata(co, []string{q.Topic})
@@ -41,7 +41,7 @@ func scanSource(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Q
 	return scan, err
 }
 
-func checkScan(s *Service, spec wire.MirrorSpec, q mirrorcheck.Query) error {
+func checkScan(s *host, spec wire.MirrorSpec, q mirrorcheck.Query) error {
 	if !spec.FromKafka() || q.From < 0 || q.Partition < 0 {
 		return invalid("a scan needs a Kafka source, a partition and an offset")
 	}

@@ -338,7 +338,7 @@ func (r *runner) followTrim(f fetched) {
 	if r.FromKafka() {
 		start, have = min(start, trimBound(r.image, f.partition)), logStart(r.Data, f.partition)
 	} else if isHandlerTopic(f.Topic) && start > have {
-		start = min(start, boundOf(r.Service, f.ID).trim)
+		start = min(start, r.bounds.of(r.Image(), f.ID).trim)
 	}
 	if (r.FromKafka() || isHandlerTopic(f.Topic)) && start > have && !f.trimming {
 		f.trimming = true

@@ -22,10 +22,9 @@ type quiet struct {
 	Trouble   bool
 }
 
-// quietOf takes a nil keeper on the other brokers.
-func quietOf(r *runner, k *keeper) quiet {
-	lasting := r.Now().Mono-r.trouble.since >= 2*retryDelay // unlike that of a new leader which waits for its replicas
-	q := quiet{Trouble: r.trouble.cause != "" && (lasting || slices.ContainsFunc(r.awake, func(p *partition) bool { return p.Fatal }))}
+// quiet returns this broker's view. k is nil on the other brokers.
+func (k *keeper) quiet(trouble bool) quiet {
+	q := quiet{Trouble: trouble}
 	if k == nil {
 		return q
 	}
@@ -44,7 +43,7 @@ func askQuiet(co *task.Coro, in *instance) quiet {
 		return quiet{}
 	}
 	ask := func(co *task.Coro, node wire.NodeID) (q quiet) {
-		if _, err := in.askPeer(co, node, actQuiet, order{Mirror: in.Name, Version: in.version}, &q); err != nil {
+		if _, err := askPeer(co, in.host, node, actQuiet, order{Mirror: in.Name, Version: in.version}, &q); err != nil {
 			return quiet{Trouble: true}
 		}
 		return q

@@ -28,7 +28,7 @@ const maxSilence = 15 * time.Second
 // A remote is the client of a source cluster. It belongs to the serial queue, on
 // which its callbacks run.
 type remote struct {
-	*Service
+	*host
 	mirror  record           // has the credentials
 	silence time.Duration    // 0: maxSilence
 	tokens  wire.TokenSource // set with the first connection that needs it
@@ -51,8 +51,8 @@ type connection struct {
 	waiting []func(error)
 }
 
-func newRemote(s *Service, rec record) *remote {
-	m := &remote{Service: s, mirror: rec, seeds: addresses(rec.MirrorSpec), cluster: rec.cluster, conns: map[string]*connection{}}
+func newRemote(s *host, rec record) *remote {
+	m := &remote{host: s, mirror: rec, seeds: addresses(rec.MirrorSpec), cluster: rec.cluster, conns: map[string]*connection{}}
 	if rec.FromKafka() {
 		m.kafka = new(kafkasource.Topics)
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -21,19 +22,19 @@ const (
 	maxLocating   = 8
 )
 
-// An instance is one version of a mirror's record and its connections to the source: what a
-// runner shares with its rounds. A dry run has one of its own.
+// An instance is one version of a mirror's record and its connections to the source: what its
+// fetcher, reconciler and checkpointer share. A dry run has one of its own.
 type instance struct {
-	*Service
+	*host
 	record
-	source  *remote
-	stopped bool
-	total   int // partitions of the mirror
-	manager manager
+	source   *remote
+	stopped  bool
+	total    int   // partitions of the mirror
+	received int64 // bytes
 }
 
-func newInstance(s *Service, rec record) instance {
-	return instance{Service: s, record: rec, source: newRemote(s, rec)}
+func newInstance(s *host, rec record) *instance {
+	return &instance{host: s, record: rec, source: newRemote(s, rec)}
 }
 
 func (in *instance) close() {
@@ -41,9 +42,11 @@ func (in *instance) close() {
 	in.source.close()
 }
 
-// A runner does this broker's work for one version of a mirror's record.
+// A runner copies the partitions that this broker leads, for one version of a mirror's record.
 type runner struct {
-	instance
+	*instance
+	image  *coord.Image // of the last refresh
+	bounds *bounds
 
 	linked     linkCache
 	partitions []*partition // that this broker leads, by topic name and number
@@ -62,26 +65,28 @@ type runner struct {
 	locateAll  bool            // the leaders of resting partitions are in doubt
 	checkedAt  time.Duration   // when checkLeaders last began
 	placed     map[string]int  // by address, the turn among its routes for a new partition
-	received   int64           // bytes
 	skipped    int64           // offsets in the gaps that this broker has stored
 	gap        string          // see firstGap
 	confirming bool
-	trouble    trouble
 }
 
-func newRunner(s *Service, rec record, previous *runner) *runner {
-	r := &runner{instance: newInstance(s, rec), fetching: map[route]*flight{}, locatedAt: -locateEvery}
+// newRunner returns one that has no partitions until Refresh.
+func newRunner(in *instance, bounds *bounds) *runner {
+	r := &runner{instance: in, bounds: bounds, fetching: map[route]*flight{}, locatedAt: -locateEvery}
 	r.sessions, r.unused = map[route]*session{}, map[route]bool{}
 	r.unlocated, r.placed = map[string]bool{}, map[string]int{}
-	r.wake.F = func() { s.post(r.pull) }
-	if previous != nil {
-		r.earlier, r.received, r.skipped = previous.partitions, previous.received, previous.skipped
-	}
+	r.wake.F = func() { in.post(r.pull) }
 	return r
 }
 
+// succeed takes over the figures of the previous version's fetcher.
+func (r *runner) succeed(previous *runner) {
+	r.earlier, r.received, r.skipped = previous.partitions, previous.received, previous.skipped
+}
+
 // refresh follows a change of the metadata.
-func (r *runner) refresh() {
+func (r *runner) refresh(image *coord.Image) {
+	r.image = image
 	old := r.linked
 	changed := r.linked.update(r.image, r.Name).version != old.version || old.seen == nil
 	if changed {
@@ -119,7 +124,7 @@ func (r *runner) assign(topics []string) {
 		}
 		if i, linked := searchLinks(r.linked.links, name); linked {
 			_, earlier, _ := splitByTopic(r.earlier, name)
-			led, added := r.linked.links[i].ledBy(r.Node, earlier, old)
+			led, added := ledBy(r.linked.links[i], r.Node, earlier, old)
 			next, r.awake = append(next, led...), append(r.awake, added...)
 		}
 		for _, p := range old {
@@ -141,7 +146,7 @@ func (r *runner) assign(topics []string) {
 
 // ledBy returns the partitions that node leads. It keeps those of old whose epoch lasts, and adds the
 // others. A new runner has earlier in place of old.
-func (l link) ledBy(node wire.NodeID, earlier, old []*partition) (led, added []*partition) {
+func ledBy(l link, node wire.NodeID, earlier, old []*partition) (led, added []*partition) {
 	known := map[wire.PartitionID]*partition{}
 	for _, p := range slices.Concat(earlier, old) {
 		known[p.ID] = p
@@ -193,9 +198,6 @@ func (r *runner) tick() {
 	}
 	r.confirmVerdicts()
 	r.pull()
-	if r.Controller() == r.Node {
-		r.manage()
-	}
 }
 
 var errSourceGone = errors.New("the source does not have this partition; the copy is kept")

@@ -177,7 +177,7 @@ func (h handlerTopics) checkVisible(co *task.Coro, names []string) error {
 // promotion a failback would quarantine all records of the original.
 func (h handlerTopics) checkReadable(co *task.Coro, t wire.TopicMeta) (bool, error) {
 	r := h.r
-	m := &r.manager
+	m := r.manager
 	if !r.refresh && slices.Contains(m.unreadable, t.Name) { // the source audits denials
 		return false, nil
 	}

@@ -16,17 +16,15 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
-// Config connects a Service to its broker. No function may block.
+// Config connects the mirrors to their broker. No function may block.
 type Config struct {
 	Node      wire.NodeID
 	Cluster   wire.UUID
@@ -66,46 +64,61 @@ type Config struct {
 // Submit has the controller decide a command.
 type Submit func(coord.Command, func(coord.Result, error))
 
-// tickEvery is how often runners retry, and maxRequests how many administrative
-// requests may be under way.
 const (
-	tickEvery   = 200 * time.Millisecond
-	maxRequests = 256
+	tickEvery   = 200 * time.Millisecond // between the retries of fetchers and reconcilers
+	maxRequests = 256                    // administrative ones under way
 )
 
-// A Service runs a broker's part of all mirrors. Its methods are safe for
-// concurrent use and do not block.
-type Service struct {
+// A host is a broker as the mirrors see it, with the queues that they share.
+type host struct {
 	Config
 	// Each partition, connection and admitted request has one job at a time, which
 	// bounds both queues.
 	serial, pool *work.Queue
 	coroutines   *task.Group // on serial
 	requests     *mem.Budget
-	task         *work.Task
 	closed       atomic.Bool
-	stats        atomic.Pointer[[]stats]
+}
 
-	bounds syncmap.Map // a mirror's id to its map[wire.PartitionID]bound
-	served sourceSessions
+// newHost adds two queues to c.Work.
+func newHost(c Config) *host {
+	s := &host{Config: c, requests: mem.NewBudget(maxRequests)}
+	s.serial = c.Work.NewQueue("mirror", 1, math.MaxInt32)
+	s.pool = c.Work.NewDetachedQueue("mirror data", min(runtime.GOMAXPROCS(0), 16), math.MaxInt32)
+	s.coroutines = s.serial.NewGroup()
+	return s
+}
 
-	keepers keepers
-	garbage collector
+// A Service runs a broker's part of all mirrors. Its methods are safe for
+// concurrent use and do not block.
+type Service struct {
+	*host
+	Source *Source
+	task   *work.Task
+	stats  atomic.Pointer[[]stats]
+	bounds bounds
+
+	// These belong to the serial queue.
+	keepers *keepers
+	garbage *collector
 	checks  int // being served
-	runners map[string]*runner
-	image   *coord.Image // that the runners reflect
+	mirrors map[string]*mirror
+	image   *coord.Image // that mirrors reflects
+}
+
+// A mirror is this broker's work for one version of a record.
+type mirror struct {
+	*instance
+	fetcher    *runner
+	reconciler *manager // it runs only on the controller
+	trouble    trouble
 }
 
 // New returns a Service that starts its mirrors with the first Refresh.
 func New(c Config) *Service {
-	s := &Service{Config: c, requests: mem.NewBudget(maxRequests), runners: map[string]*runner{}}
-	s.serial = c.Work.NewQueue("mirror", 1, math.MaxInt32)
-	s.pool = c.Work.NewDetachedQueue("mirror data", min(runtime.GOMAXPROCS(0), 16), math.MaxInt32)
+	s := &Service{host: newHost(c), mirrors: map[string]*mirror{}}
 	s.task = s.serial.NewTask(s.tick)
-	s.keepers = keepers{s: s, store: standby.NewStore(c.Store)}
-	s.garbage = collector{s: s, task: s.serial.NewTask(s.garbage.run), orphans: map[itemKey]bool{}}
-	s.served = sourceSessions{s: s, expiry: s.serial.NewTask(s.served.expire), byKey: map[sessionKey]*sourceSession{}}
-	s.coroutines = s.serial.NewGroup()
+	s.keepers, s.garbage, s.Source = newKeepers(s.host, s.task), newCollector(s.host), newSource(s.host)
 	return s
 }
 
@@ -115,68 +128,86 @@ func (s *Service) Refresh() {
 	s.task.Wake()
 }
 
-// Close stops the runners.
+// Close stops the mirrors.
 func (s *Service) Close() {
 	s.closed.Store(true)
 	s.keepers.store.Close()
 	s.task.Wake()
 }
 
-func (s *Service) post(f func()) { s.serial.Submit(f, nil) }
+func (s *host) post(f func()) { s.serial.Submit(f, nil) }
 
 // then returns a callback that continues with f on the serial queue.
-func (s *Service) then(f func(error)) func(error) {
+func (s *host) then(f func(error)) func(error) {
 	return func(err error) { s.post(func() { f(err) }) }
 }
 
-func (s *Service) submit(by Submit, cmd coord.Command, done func(error)) {
+func (s *host) goCommit(by Submit, cmd coord.Command, done func(error)) {
 	by(cmd, func(_ coord.Result, err error) { s.then(done)(err) })
 }
 
-func (s *Service) names() []string { return slices.Sorted(maps.Keys(s.runners)) }
+func (s *Service) names() []string { return slices.Sorted(maps.Keys(s.mirrors)) }
 
 func (s *Service) tick() {
 	if image := s.Image(); image != s.image || s.closed.Load() {
 		s.image = image
-		s.replaceRunners()
+		s.replaceMirrors()
 		s.garbage.follow(image)
 	}
-	if len(s.runners) > 0 {
+	if len(s.mirrors) > 0 {
 		s.task.WakeAt(s.Now().Mono + tickEvery)
 	}
-	s.keepers.tick()
+	var instances []*instance
+	for _, name := range s.names() {
+		instances = append(instances, s.mirrors[name].instance)
+	}
+	s.keepers.tick(s.image, instances)
 	var all []stats
 	for _, name := range s.names() {
-		s.runners[name].tick()
-		all = append(all, s.runners[name].stats())
+		m := s.mirrors[name]
+		m.fetcher.tick()
+		if s.Controller() == s.Node {
+			m.reconciler.tick()
+		}
+		all = append(all, m.stats(s.keepers.find(name)))
 	}
 	s.stats.Store(&all)
 }
 
-// replaceRunners gives each version of a record a new runner, so that nothing
+// newMirror continues the figures of previous, which may be nil.
+func (s *Service) newMirror(rec record, previous *mirror) *mirror {
+	in := newInstance(s.host, rec)
+	m := &mirror{instance: in, fetcher: newRunner(in, &s.bounds), reconciler: newManager(in)}
+	if previous != nil {
+		m.fetcher.succeed(previous.fetcher)
+	}
+	return m
+}
+
+// replaceMirrors gives each version of a record a new mirror, so that nothing
 // begun for an earlier state continues.
-func (s *Service) replaceRunners() {
-	next := map[string]*runner{}
+func (s *Service) replaceMirrors() {
+	next := map[string]*mirror{}
 	for item := range s.image.Items(mirrorsTable, "") {
 		if s.closed.Load() {
 			break
 		}
-		r := s.runners[item.Key]
+		r := s.mirrors[item.Key]
 		if r == nil || r.version != item.Version {
-			r = newRunner(s, readRecord(item), r)
+			r = s.newMirror(readRecord(item), r)
 		}
-		r.refresh()
+		r.fetcher.refresh(s.image)
 		next[item.Key] = r
 	}
 	for _, name := range s.names() {
-		if r := s.runners[name]; next[name] != r {
+		if r := s.mirrors[name]; next[name] != r {
 			r.close()
 			if next[name] == nil || next[name].id != r.id {
-				s.bounds.Delete(r.id)
+				s.bounds.drop(r.id)
 			}
 		}
 	}
-	s.runners = next
+	s.mirrors = next
 }
 
 // maxParallel is how many calls of each run at a time.
@@ -187,18 +218,18 @@ func each[T any](co *task.Coro, items []T, f func(*task.Coro, T) error) error {
 	return task.Each(co, maxParallel, items, f)
 }
 
-func (s *Service) commit(co *task.Coro, by Submit, cmd coord.Command) error {
+func (s *host) commit(co *task.Coro, by Submit, cmd coord.Command) error {
 	_, err := task.Await(co, func(done func(coord.Result, error)) { by(cmd, done) })
 	return err
 }
 
 // callPeer sends req to a broker of this cluster. The response must have no byte slices.
-func (s *Service) callPeer(co *task.Coro, node wire.NodeID, req, resp wire.Message) error {
+func (s *host) callPeer(co *task.Coro, node wire.NodeID, req, resp wire.Message) error {
 	return co.Wait(func(done func(error)) { s.Net.Call(node, peer.Service, req, resp, done) })
 }
 
 // onPool waits while the pool runs f.
-func (s *Service) onPool(co *task.Coro, f func() error) error {
+func (s *host) onPool(co *task.Coro, f func() error) error {
 	return co.Wait(func(done func(error)) {
 		s.pool.Submit(func() { done(f()) }, func() { done(task.ErrPanic) })
 	})

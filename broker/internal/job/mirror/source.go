@@ -18,12 +18,23 @@ import (
 // maxHolds bounds the mirrors that hold one topic.
 const maxHolds = 32
 
-// A Source is the part of a Service that answers for a cluster which is, or was, being mirrored.
-type Source struct{ *Service }
+// A Source answers for a cluster which is, or was, being mirrored. Its methods are safe for concurrent use and do not block.
+type Source struct {
+	*host
+	entryServer
+	served sourceSessions
+}
+
+// newSource returns one without sessions.
+func newSource(h *host) *Source {
+	s := &Source{host: h, entryServer: entryServer{h}}
+	s.served = sourceSessions{s: h, expiry: h.serial.NewTask(s.served.expire), byKey: map[sessionKey]*sourceSession{}}
+	return s
+}
 
 // ServeFetch answers another cluster's mirror, under the access rules and quotas
 // of a consumer.
-func (s Source) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest, reply func(wire.Message, error)) {
+func (s *Source) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest, reply func(wire.Message, error)) {
 	f := &dataplane.Fetch{Caller: who, Positions: req.Partitions, MinBytes: 1, MaxBytes: int64(req.MaxBytes),
 		MaxWait: min(time.Duration(req.MaxWaitMillis)*time.Millisecond, fetchWait), Form: dataplane.Bytes}
 	image := s.Image()
@@ -55,7 +66,7 @@ func (s Source) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest, 
 }
 
 // rereadStart adds a trim that came after r was read, but before the session began to watch.
-func (s Source) rereadStart(r *wire.FetchResult) {
+func (s *Source) rereadStart(r *wire.FetchResult) {
 	if !r.CaughtUp(false) {
 		return
 	}
@@ -67,7 +78,7 @@ func (s Source) rereadStart(r *wire.FetchResult) {
 
 // finalEnd returns the end of a log that will not grow, or -1. Every later leader
 // is elected after this image, and therefore knows that the topic is sealed.
-func (s Source) finalEnd(r *wire.FetchResult) wire.Offset {
+func (s *Source) finalEnd(r *wire.FetchResult) wire.Offset {
 	id := wire.PartitionID{Topic: r.Topic, Partition: r.Partition}
 	if r.Code != wire.CodeOK {
 		return -1
@@ -89,7 +100,7 @@ func splitKey(key string) (wire.TopicID, string) {
 }
 
 // ServeHold stores how far another cluster's mirror has copied a compacted topic.
-func (s Source) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
+func (s *Source) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
 	s.request(done, func(co *task.Coro) error {
 		image := s.Image()
 		op := coord.Op{Table: holdsTable, Key: topicPrefix(req.Topic) + req.Mirror, Value: appendOffsets(nil, req.Offsets), Delete: len(req.Offsets) == 0}
@@ -110,7 +121,7 @@ func (s Source) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
 
 // Held returns the offset from which mirrors still need a partition's tombstones
 // and transaction markers.
-func (s *Service) Held(id wire.PartitionID) wire.Offset {
+func (s *Source) Held(id wire.PartitionID) wire.Offset {
 	held := wire.Offset(math.MaxInt64)
 	for item := range s.Image().Items(holdsTable, topicPrefix(id.Topic)) {
 		offsets := readOffsets(wire.NewReader(item.Value))

@@ -35,7 +35,7 @@ type sourceSession struct {
 
 // sourceSessions holds the fetch sessions of other clusters' mirrors. It is safe for concurrent use.
 type sourceSessions struct {
-	s      *Service
+	s      *host
 	expiry *work.Task
 
 	mu     sync.Mutex

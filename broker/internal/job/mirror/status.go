@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
@@ -34,17 +35,14 @@ func (p *partition) progress(now int64) wire.MirrorPartition {
 func (s *Service) DescribeLocal(name string, done func(*wire.DescribeMirrorsResponse)) {
 	s.post(func() {
 		var resp wire.DescribeMirrorsResponse
-		if r := s.runners[name]; r != nil {
-			status, now := wire.MirrorStatus{Version: r.version}, s.Now().Wall
+		if r := s.mirrors[name]; r != nil {
+			status := wire.MirrorStatus{Version: r.version, Partitions: r.fetcher.progress()}
 			if s.Controller() == s.Node {
-				status.Error = r.manager.problem
+				status.Error = r.reconciler.problem
 			}
 			status.Cut.Error = errNoKeeper.Error()
-			if k := s.keepers.byName[name]; k != nil {
+			if k := s.keepers.find(name); k != nil {
 				status.Cut = k.status()
-			}
-			for _, p := range r.partitions {
-				status.Partitions = append(status.Partitions, p.progress(now))
 			}
 			resp.Mirrors = append(resp.Mirrors, status)
 		}
@@ -63,7 +61,7 @@ func (s *Service) Describe(name string, done func(*wire.DescribeMirrorsResponse,
 			return errUnknown(name)
 		}
 		return each(co, items, func(co *task.Coro, item coord.Item) error {
-			status := s.gather(co, image, readRecord(item))
+			status := gather(co, s.host, image, readRecord(item))
 			showGaps(image, readRecord(item), &status)
 			resp.Mirrors = append(resp.Mirrors, status)
 			slices.SortFunc(resp.Mirrors, func(a, b wire.MirrorStatus) int { return cmp.Compare(a.Spec.Name, b.Spec.Name) })
@@ -73,7 +71,7 @@ func (s *Service) Describe(name string, done func(*wire.DescribeMirrorsResponse,
 }
 
 // gather asks the leaders for their progress under this version of the record.
-func (s *Service) gather(co *task.Coro, image *coord.Image, rec record) wire.MirrorStatus {
+func gather(co *task.Coro, s *host, image *coord.Image, rec record) wire.MirrorStatus {
 	status := wire.MirrorStatus{Spec: rec.MirrorSpec, State: rec.state, Version: rec.version, SourceCluster: rec.cluster, Forced: rec.forced, Error: rec.failure}
 	status.Spec.Access.Password, status.Spec.Access.Key = "", ""
 	index, nodes := map[wire.PartitionID]int{}, []wire.NodeID{s.Controller()}
@@ -127,34 +125,69 @@ func (s *Service) gather(co *task.Coro, image *coord.Image, rec record) wire.Mir
 
 // stats are the metrics of one mirror on this broker.
 type stats struct {
-	name                                                      string
-	received, lagRecords, lagSeconds, errors, failed, skipped float64
-	trouble                                                   trouble
+	name string
+	figures
+	failed  bool
+	trouble trouble
 
 	cutAge     float64 // on the keeper's broker, like cutTrouble
 	cutTrouble string
 }
 
-func (r *runner) stats() stats {
-	s := stats{name: r.Name, trouble: r.updateTrouble(), received: float64(r.received), skipped: float64(r.skipped), failed: metrics.Bool(r.hasFailed() || r.gap != ""),
-		errors: metrics.Bool(r.manager.problem != "" && r.Controller() == r.Node)}
-	if k := r.keepers.byName[r.Name]; k != nil {
+// stats takes a nil k unless this broker has the checkpointer.
+func (r *mirror) stats(k *keeper) stats {
+	s := stats{name: r.Name, figures: r.fetcher.figures()}
+	s.trouble, s.failed = r.updateTrouble(s.figures), r.hasFailed() || s.Gap != ""
+	if r.reconciler.problem != "" && r.Controller() == r.Node {
+		s.Errors++
+	}
+	if k != nil {
 		s.cutAge, s.cutTrouble = k.age().Seconds(), k.trouble()
 	}
+	return s
+}
+
+// progress describes the partitions that this broker leads.
+func (r *runner) progress() (all []wire.MirrorPartition) {
 	now := r.Now().Wall
+	for _, p := range r.partitions {
+		all = append(all, p.progress(now))
+	}
+	return all
+}
+
+// figures sum up the partitions that this broker leads.
+type figures struct {
+	Received, Skipped     int64 // bytes and offsets
+	LagRecords, LagMillis int64
+	Errors                int    // partitions
+	Problem               string // of one that is being retried
+	Fatal                 bool   // one cannot continue
+	Gap                   string // see firstGap
+}
+
+// figures visits no partition that rests.
+func (r *runner) figures() figures {
+	f, now := figures{Received: r.received, Skipped: r.skipped, Gap: r.gap}, r.Now().Wall
 	for _, x := range r.sessions {
 		if since := now - x.syncedAt; len(x.resting) > 0 && since > currentFor.Milliseconds() {
-			s.lagSeconds = max(s.lagSeconds, float64(since)/1000)
+			f.LagMillis = max(f.LagMillis, since)
 		}
 	}
 	for _, p := range r.awake {
 		if p.End >= 0 {
-			s.lagRecords += float64(max(p.SourceEnd-p.End, 0))
+			f.LagRecords += int64(max(p.SourceEnd-p.End, 0))
 		}
-		s.lagSeconds = max(s.lagSeconds, float64(p.progress(now).LagMillis)/1000)
-		s.errors += metrics.Bool(p.problem() != "")
+		f.LagMillis, f.Fatal = max(f.LagMillis, p.progress(now).LagMillis), f.Fatal || p.Fatal
+		if p.problem() == "" {
+			continue
+		}
+		f.Errors++
+		if f.Problem == "" && r.state != wire.MirrorFailed && r.failureOf(p.ID) == nil {
+			f.Problem = fmt.Sprintf("%s/%d: %s", p.Topic, p.ID.Partition, p.problem())
+		}
 	}
-	return s
+	return f
 }
 
 // WriteMetrics writes this broker's share of each mirror's figures.
@@ -166,11 +199,11 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 			w.Sample(value(m), m.name)
 		}
 	}
-	family("teralog_mirror_received_bytes_total", metrics.Counter, "Bytes received from the source, as compressed.", func(m stats) float64 { return m.received })
-	family("teralog_mirror_skipped_offsets_total", metrics.Counter, "Offsets that a Kafka source deleted before they were copied, or that could not be stored.", func(m stats) float64 { return m.skipped })
-	family("teralog_mirror_lag_records", metrics.Gauge, "Records that the partitions led here lacked at the last contact with the source.", func(m stats) float64 { return m.lagRecords })
-	family("teralog_mirror_lag_seconds", metrics.Gauge, "Time since the slowest of those partitions was last known to be complete.", func(m stats) float64 { return m.lagSeconds })
+	family("teralog_mirror_received_bytes_total", metrics.Counter, "Bytes received from the source, as compressed.", func(m stats) float64 { return float64(m.Received) })
+	family("teralog_mirror_skipped_offsets_total", metrics.Counter, "Offsets that a Kafka source deleted before they were copied, or that could not be stored.", func(m stats) float64 { return float64(m.Skipped) })
+	family("teralog_mirror_lag_records", metrics.Gauge, "Records that the partitions led here lacked at the last contact with the source.", func(m stats) float64 { return float64(m.LagRecords) })
+	family("teralog_mirror_lag_seconds", metrics.Gauge, "Time since the slowest of those partitions was last known to be complete.", func(m stats) float64 { return float64(m.LagMillis) / 1000 })
 	family("teralog_mirror_cut_age_seconds", metrics.Gauge, "Age of the cut on which a forced promotion would land; 0 except on the broker that keeps it.", func(m stats) float64 { return m.cutAge })
-	family("teralog_mirror_errors", metrics.Gauge, "Partitions and management steps whose last attempt failed.", func(m stats) float64 { return m.errors })
-	family("teralog_mirror_failed", metrics.Gauge, "1 if an error has stopped the mirror or one of its topics, or a copy from Kafka has a gap.", func(m stats) float64 { return m.failed })
+	family("teralog_mirror_errors", metrics.Gauge, "Partitions and management steps whose last attempt failed.", func(m stats) float64 { return float64(m.Errors) })
+	family("teralog_mirror_failed", metrics.Gauge, "1 if an error has stopped the mirror or one of its topics, or a copy from Kafka has a gap.", func(m stats) float64 { return metrics.Bool(m.failed) })
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
@@ -138,7 +137,7 @@ func (t takeover) checkFinal(co *task.Coro) error {
 }
 
 // ServeFinal returns the leader epochs of a sealed topic's partitions that are led here and will not grow.
-func (s Source) ServeFinal(req *brokerapi.FinalPartitionsRequest, reply func(wire.Message, error)) {
+func (s *Source) ServeFinal(req *brokerapi.FinalPartitionsRequest, reply func(wire.Message, error)) {
 	epochs := map[int32]wire.Epoch{}
 	for n, t := 0, s.Image().TopicByID(req.Topic); t != nil && n < len(t.States); n++ {
 		if v, _, err := s.Data.Reader(wire.PartitionID{Topic: t.ID, Partition: int32(n)}); err == nil && v.Final() {
@@ -184,29 +183,13 @@ func (t takeover) rewindWithStore(co *task.Coro, forks []wire.Offset) (coord.Mir
 	cmd := coord.MirrorTopic{ID: t.topic, Rewind: forks}
 	for n, fork := range forks {
 		id := wire.PartitionID{Topic: t.topic, Partition: int32(n)}
-		op, err := t.r.Tier.Rewind(co, id, fork, func(from wire.Offset) ([]byte, error) { return t.readLocal(co, id, from) })
+		op, err := t.r.Tier.Rewind(co, id, fork, func(from wire.Offset) ([]byte, error) { return readLocal(co, t.r.host, id, from) })
 		if err != nil {
 			return cmd, fmt.Errorf("tiered storage of partition %d: %w", n, err)
 		}
 		cmd.If = append(cmd.If, op)
 	}
 	return cmd, nil
-}
-
-func (t takeover) readLocal(co *task.Coro, id wire.PartitionID, from wire.Offset) ([]byte, error) {
-	state := t.r.Image().Partition(id)
-	if state == nil || state.Leader == wire.NoNode {
-		return nil, errors.New("the partition has no leader in this cluster")
-	}
-	req, resp := (&comparison{partition: id.Partition, from: from}).request(id.Topic, state.LeaderEpoch), new(wire.FetchResponse)
-	req.ReadCommitted = false
-	result, err := task.Await(co, func(done func(wire.FetchResult, error)) {
-		t.r.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
-	})
-	if err == nil && result.Code != wire.CodeOK {
-		err = result.Code
-	}
-	return result.Data, err
 }
 
 // uncopiedOffsets are those that a group of the promoted cluster has only in the old source.

@@ -8,7 +8,7 @@ import (
 )
 
 func TestOnlyTheCurrentLeaderProvesADivergence(t *testing.T) {
-	r := &runner{instance: instance{Service: new(Service)}}
+	r := &runner{instance: &instance{host: new(host)}}
 	r.Now = func() mem.Now { return mem.Now{} }
 	for _, code := range []wire.Code{wire.CodeOutOfRange, wire.CodeTruncated} {
 		p := &partition{position: position{end: 20, from: 19}}

@@ -36,13 +36,37 @@ type reading struct {
 	bytes              int // fetched from Kafka
 }
 
-// run makes a fatal error the page's difference.
-func (c *comparison) run(co *task.Coro) (*mirrorcheck.Page, error) {
+// comparePage compares a partition from an offset on. It also returns the bytes that it has fetched from Kafka.
+func comparePage(co *task.Coro, in *instance, l link, partition int32, from wire.Offset) (*mirrorcheck.Page, int, error) {
+	c := &comparison{r: in, link: l, partition: partition, from: from}
 	err := co.Steps(c.readCopy, c.readSource, c.compare)
+	return &c.page, c.source.bytes, err
+}
+
+// report is comparePage with a fatal error as the page's difference.
+func report(co *task.Coro, in *instance, l link, partition int32, from wire.Offset) (*mirrorcheck.Page, error) {
+	page, _, err := comparePage(co, in, l, partition, from)
 	if _, ok := errors.AsType[fatal](err); ok {
-		return &mirrorcheck.Page{Next: c.from, Difference: err.Error()}, nil
+		return &mirrorcheck.Page{Next: from, Difference: err.Error()}, nil
 	}
-	return &c.page, err
+	return page, err
+}
+
+// readLocal returns a page of batches, committed or not, from a partition's leader in this cluster.
+func readLocal(co *task.Coro, h *host, id wire.PartitionID, from wire.Offset) ([]byte, error) {
+	state := h.Image().Partition(id)
+	if state == nil || state.Leader == wire.NoNode {
+		return nil, errors.New("the partition has no leader in this cluster")
+	}
+	req, resp := (&comparison{partition: id.Partition, from: from}).request(id.Topic, state.LeaderEpoch), new(wire.FetchResponse)
+	req.ReadCommitted = false
+	result, err := task.Await(co, func(done func(wire.FetchResult, error)) {
+		h.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
+	})
+	if err == nil && result.Code != wire.CodeOK {
+		err = result.Code
+	}
+	return result.Data, err
 }
 
 func (c *comparison) request(topic wire.TopicID, epoch wire.Epoch) *wire.FetchRequest {
@@ -89,7 +113,7 @@ func (c *comparison) digest(co *task.Coro, into *reading, r wire.FetchResult) er
 
 func (r *reading) read(data []byte, aborted []wire.AbortedTxn, from wire.Offset) (err error) {
 	if r.Records, err = mirrorcheck.Read(data, aborted, max(from, r.start)); err != nil {
-		return fatal{err}
+		return fatalf("%w", err)
 	}
 	return nil
 }
