@@ -12,7 +12,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
-	"github.com/teralog/teralog/broker/internal/job/mirror"
+	mirrorhost "github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/internal/task"
@@ -116,9 +117,9 @@ func descriptorLimit() int {
 }
 
 // mirrorDialer returns the means to connect to other clusters until ctx is done.
-func (e *Env) mirrorDialer(ctx context.Context) mirror.Dialer {
+func (e *Env) mirrorDialer(ctx context.Context) mirrorhost.Dialer {
 	if !e.Manual && e.Dial != nil {
-		return mirror.NewDialer(ctx, e.Dial)
+		return upstream.NewDialer(ctx, e.Dial)
 	}
 	return func(addr string, _ wire.DialOptions, done func(peer.Conn, error)) {
 		if e.Connect == nil {
@@ -130,9 +131,9 @@ func (e *Env) mirrorDialer(ctx context.Context) mirror.Dialer {
 }
 
 // kafkaDialer is mirrorDialer for Kafka clusters.
-func (e *Env) kafkaDialer(ctx context.Context) mirror.KafkaDialer {
+func (e *Env) kafkaDialer(ctx context.Context) mirrorhost.KafkaDialer {
 	if e.simulator == nil && (e.Manual || e.Dial == nil) {
 		return nil
 	}
-	return mirror.NewKafkaDialer(ctx, e.Dial, e.simulator)
+	return upstream.NewKafkaDialer(ctx, e.Dial, e.simulator)
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backlog"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
@@ -143,7 +145,7 @@ func (c *Config) traceHeaders() (http.Header, error) {
 func (b *Broker) coordinatorService() (service, error) {
 	c := coordinators.Config{
 		Node: b.node, Data: b.data, Work: b.work, Events: &b.events, Log: b.log,
-		Mirrors: mirror.Metadata{}, RemoteBacklog: b.tier.Backlog,
+		Mirrors: meta.Metadata{}, RemoteBacklog: b.tier.Backlog,
 		NewID: b.env.NewID, GroupRetention: b.config.GroupRetention, TxnMaxTimeout: b.config.TxnMaxTimeout,
 		CheckDelivery: b.security.CheckDelivery, PrepareLetters: b.security.PrepareLetters,
 	}
@@ -170,13 +172,13 @@ func (b *Broker) mirrorService() (service, error) {
 	if b.config.TLSClientCA != "" && b.logins.CertificateField != "none" {
 		certificateField = b.logins.CertificateField
 	}
-	s := mirror.New(mirror.Config{
+	s := mirror.New(host.Config{
 		Node: n.ID(), Cluster: n.Cluster(), Work: b.work, Wheel: b.work.Wheel(), Now: b.env.Now, Data: b.data, Net: n.Net(),
 		Dial: b.env.mirrorDialer(ctx), Image: n.Image, Controller: n.Coord().Controller, Barrier: n.Barrier, Submit: n.Submit,
 		CallCoordinator: b.coordinators.Locator.Call, Tiered: b.config.TierURL != "", StateChanged: b.reportMirror,
 		DialKafka: b.env.kafkaDialer(ctx), AlterACLs: b.security.AlterACLs, Trail: b.security.Trail, Tier: b.tier, Keys: b.keys,
 		Coordinators: b.coordinators, Store: b.coordinators.MirrorStore, Tokens: tokens, Stale: func() bool { return n.Detector().Stale() },
-		Logins: mirror.Logins{
+		Logins: host.Logins{
 			Required: b.logins.Required, Passwords: b.logins.Passwords, Subjects: b.logins.CertificateField == "subject",
 			CertificateField: certificateField, Issuer: b.config.OIDCIssuer,
 		},
@@ -201,7 +203,7 @@ func (b *Broker) backlogService() (service, error) {
 		Node: b.node, Data: b.data, Tier: b.tier, Work: b.work, Changes: b.coordinators.Changes, QuotaNearlyFull: b.tenantUsage.NearlyFull,
 	})
 	b.data.CheckBacklog, b.tier.Committed = s.Admit, s.Committed
-	b.compactor.Hold = func(id wire.PartitionID) wire.Offset { return min(b.mirrors.Held(id), s.Position(id)) }
+	b.compactor.Hold = func(id wire.PartitionID) wire.Offset { return min(b.mirrors.Source.Held(id), s.Position(id)) }
 	return service{health: s.Health, metrics: s.WriteMetrics, changed: s.Changed}, nil
 }
 

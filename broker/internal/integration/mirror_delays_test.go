@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
@@ -118,9 +119,9 @@ func TestForceEndsAMoveThatCannotFinish(t *testing.T) {
 		b.want("finding", value(b.Health(b.ctx))(b).Findings[0].Kind, "mirror_stalled")
 		m := b.status("dr")
 		late := &wire.ImportDelaysRequest{Mirror: "dr", Version: m.Version}
-		b.must(mirror.Metadata{}.CheckImport(b.Broker(1).Image(), late))
+		b.must(meta.Metadata{}.CheckImport(b.Broker(1).Image(), late))
 		b.want("forced", value(b.PromoteMirror(b.ctx, "dr", true))(b).Forced, true)
-		b.fails(mirror.Metadata{}.CheckImport(b.Broker(1).Image(), late), "another version")
+		b.fails(meta.Metadata{}.CheckImport(b.Broker(1).Image(), late), "another version")
 		b.must(b.write("orders", "own"))
 	})
 }

@@ -8,7 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
+	"github.com/teralog/teralog/broker/internal/job/mirror/reconcile"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
@@ -46,7 +47,7 @@ func TestInterruptedForkKeepsItsOffset(t *testing.T) {
 			b.settle("dr")
 			b.must(b.PauseMirror(b.ctx, "dr"))
 			replica, appended := b.Broker(1).Set().Replica(b.status("dr").Partitions[0].ID), make(chan error, 1)
-			data := mirror.ForkBatches(replica)
+			data := fetch.ForkBatches(replica)
 			replica.AppendMirrored(replica.View().Epoch, data[:markers*wire.Batch(data).Len()], time.Second, func(err error) { appended <- err })
 			b.must(<-appended)
 			b.Kill(1)
@@ -88,12 +89,12 @@ func TestUploadOvertakesFailback(t *testing.T) {
 			time.Sleep(time.Second)
 			image := a.Broker(1).Image()
 			id, forks := image.Topic("orders").ID, []wire.Offset{fork, 0}
-			cmd := value(mirror.Rewind(image, id, forks))(a)
+			cmd := value(reconcile.Rewind(image, id, forks))(a)
 			a.tier()
 			a.must(a.write("orders", strings.Repeat("stranded ", 6)))
 			a.awaitUpload(fork + 1)
 			a.fails(a.submit(cmd), "has changed")
-			_, err := mirror.Rewind(a.Broker(1).Image(), id, forks)
+			_, err := reconcile.Rewind(a.Broker(1).Image(), id, forks)
 			a.fails(err, "beyond the fork")
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/job/mirror/export"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/feature"
@@ -30,16 +31,16 @@ var mirrorOps = []*Operation{
 		native: via(mirrors, (*mirror.Service).Check), check: on(checkDryRun)},
 
 	// What another cluster's mirror asks of its source. The data plane checks the fetch.
-	{Name: "mirror.fetch", Needs: Rights{Topic: read}, native: via(mirrored, mirror.Source.ServeFetch),
+	{Name: "mirror.fetch", Needs: Rights{Topic: read}, native: via(mirrored, (*export.Source).ServeFetch),
 		check: checkedLater},
 	{Name: "mirror.copy-access", Needs: Rights{Cluster: alter}, Superuser: true, Audit: "mirror.copy-access",
-		native: viaJSON(mirrored, mirror.Source.ServeAccess), actions: []any{manageapi.MirrorAccess},
+		native: viaJSON(mirrored, (*export.Source).ServeAccess), actions: []any{manageapi.MirrorAccess},
 		check: on(checkCopyAccess)},
 	// Like other listings, these two leave out the groups that the caller may not describe.
 	{Name: "mirror.list-group-settings", Open: true,
-		native: viaJSON(mirrored, mirror.Source.ServeGroupSettings), actions: []any{manageapi.MirrorGroupSettings}},
+		native: viaJSON(mirrored, (*export.Source).ServeGroupSettings), actions: []any{manageapi.MirrorGroupSettings}},
 	{Name: "mirror.list-handlers", Open: true,
-		native: viaJSON(mirrored, mirror.Source.ServeHandlers), actions: []any{manageapi.MirrorHandlers}},
+		native: viaJSON(mirrored, (*export.Source).ServeHandlers), actions: []any{manageapi.MirrorHandlers}},
 	{Name: "mirror.hold-tombstones", Needs: Rights{Topic: read}, native: handle(holdForMirror),
 		check: on(func(c *check, r *wire.MirrorHoldRequest) { c.needTopic(r.Topic) })},
 	{Name: "mirror.cut", Needs: Rights{Topic: read}, Note: "also `alter-configs` for delayed records, and `describe` on groups",
@@ -48,7 +49,7 @@ var mirrorOps = []*Operation{
 		native: via(delays, (*coordinators.Delays).Export), check: on(checkExportDelays)},
 }
 
-func mirrored(s *Services) mirror.Source { return mirror.Source{Service: s.Mirrors} }
+func mirrored(s *Services) *export.Source { return s.Mirrors.Source }
 
 func mirrorChange(name string, actions ...any) *Operation {
 	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: feature.Mirrors,

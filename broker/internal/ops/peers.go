@@ -6,7 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/backup"
-	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/job/mirror/export"
 	"github.com/teralog/teralog/broker/internal/ops/activity"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
@@ -42,7 +42,7 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.mirror.delays", native: viaPeer(delays, (*coordinators.Delays).Import)},
 	{Name: "peer.mirror.cut", native: viaPeer(itself, (*Services).cutForPeer)},
 	{Name: "peer.mirror.describe", native: viaPeer(itself, (*Services).describeLocalMirrors)},
-	{Name: "peer.mirror.final", Level: feature.SealedFailback, native: viaPeer(mirrored, mirror.Source.ServeFinal)},
+	{Name: "peer.mirror.final", Level: feature.SealedFailback, native: viaPeer(mirrored, (*export.Source).ServeFinal)},
 
 	// The states and dead letters of share groups.
 	{Name: "peer.share.load", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).Load)},

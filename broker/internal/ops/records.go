@@ -7,7 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
@@ -63,7 +63,7 @@ func initProducer(s *Services, _ *admission.Caller, _ *wire.InitProducerRequest,
 // which is too often for a metadata commit each.
 func cancelDelay(s *Services, who *admission.Caller, req *wire.CancelDelayRequest, reply Reply) {
 	id, image := req.ID, s.Node.Image()
-	t := cmp.Or(image.TopicByID(id.Target.Topic), mirror.Metadata{}.CopyOf(image, id.Target.Topic))
+	t := cmp.Or(image.TopicByID(id.Target.Topic), meta.Metadata{}.CopyOf(image, id.Target.Topic))
 	delays(s).Cancel(who, req, func(resp wire.Message, err error) {
 		auditCancellation(s, who, t, id.String(), err)
 		reply(resp, err)

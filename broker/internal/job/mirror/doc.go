@@ -1,30 +1,52 @@
 // Package mirror copies topics from another cluster, with their offsets, times and
 // transactions, and promotes the copies when that cluster is given up.
 //
-// The metadata holds a record for each mirror and a link for each of its topics.
-// Every broker has one runner per version of a record. The runner pulls the
-// partitions that the broker leads, as a consumer of the source, and appends their
-// batches under the local topic id and leader epoch. On the controller it also
-// manages the mirror: it follows topics, partitions and group offsets, and moves
-// the record through its states.
+// # The state machine
 //
-// No progress is stored apart from the log. A new leader fetches its own last batch
-// again and compares the two; from then on the source's leader epochs reveal a
-// truncation. A partition that has caught up rests in a fetch session (session.go).
+// The metadata holds one record for each mirror. Its stage (meta.Stage) moves as follows:
 //
-// On the leader of @mirrors, a keeper (keeper*.go) takes consistent cuts of the source, copies their
-// delayed records and group offsets, and stores the newest that the copy has reached. A forced
-// promotion returns to that cut (landing*.go). While the source is idle the keeper only renews its
-// cut. While the cuts cover all topics, the manager follows only the changes of the metadata (quiet.go).
+//	failed <-> running <-> paused
+//	            ^   |
+//	            |   | promote
+//	            |   v
+//	   resuming <- draining ------+-----------+
+//	                  |           |           |
+//	                  v           v           v
+//	choosing --> recovering --> moving --> forking --> promoted --> deleting
+//	   ^              |                       ^
+//	   |              +-----------------------+
+//	promote --force
 //
-// A planned promotion seals the source, drains it and waits for its last cut. Once it can no longer be
-// cancelled it takes over the delayed records, and only then makes the copies writable.
+// The table has every transition, and a test compares it with the code. Running, paused, failed, draining and
+// resuming also lead to choosing by promote --force, or to forking if there is no cut or with --no-cut.
 //
-// The entries*.go files copy users, ACLs, quotas and group settings.
+//	STAGE       WORK                                          NEXT
+//	running     copy                                          paused failed draining deleting
+//	paused      none                                          running draining deleting
+//	failed      none, since no topic can continue             running paused deleting
+//	draining    seal the source, and copy the rest            resuming recovering moving forking
+//	resuming    unseal the source                             running draining
+//	choosing    wait briefly for a last cut                   recovering forking
+//	recovering  put the cut's logs and delays in place        moving forking
+//	moving      take the delayed records from the source      forking deleting
+//	forking     end the copied logs, and make them writable   promoted running deleting
+//	promoted    none; a failback reads where the logs forked  deleting
+//	deleting    fork, and forget the mirror
 //
-// A Kafka source is read through package kafkasource; the kafka_*.go files hold what
-// differs. It cannot be sealed, so a promotion checks that it stands still.
+// Each version of a record gets a new upstream.Instance on every broker, so that nothing begun for
+// an earlier stage continues. All work can be repeated, so a successor simply starts again.
 //
-// All state belongs to one serial queue. Rounds and requests are coroutines on it (see package
-// task), so state can change during each call that takes one. Decompression and disk work run on a pool.
+// # The packages
+//
+// A package imports only those above it. This one starts and stops them, and serves requests, health and metrics.
+//
+//	host        the broker's services, and the queues that the others run on
+//	meta        what is stored in the metadata, and the state machine
+//	upstream    the client of the source
+//	verify      the comparison of a copy with its source
+//	access      the copying of users, ACLs, quotas and group settings
+//	export      what a source serves to other clusters' mirrors
+//	fetch       on each leader: the copying of records
+//	checkpoint  on the leader of @mirrors: consistent cuts, and the recovery to one
+//	reconcile   on the controller: topics, settings, promotion and failback
 package mirror

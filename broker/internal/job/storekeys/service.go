@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/job/backup"
-	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
@@ -144,7 +144,7 @@ func needs(image *coord.Image, result *scanResult, id objstore.KeyID, h holders)
 		add(result.tiered[id], "tiered objects")
 		add(result.backups[id], "objects of backups")
 	}
-	add(mirror.SecretsByKey(image)[id], "mirrors")
+	add(meta.SecretsByKey(image)[id], "mirrors")
 	return strings.Join(all, "; ")
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/job/mirror"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/task"
@@ -91,7 +91,7 @@ func (s *Service) List(who *admission.Caller, req manageapi.KeysRequest, done fu
 
 func (s *Service) rows(u usage) (rows []manageapi.Key) {
 	image := s.Node.Image()
-	secrets := mirror.SecretsByKey(image)
+	secrets := meta.SecretsByKey(image)
 	ids := registered(image)
 	for _, counts := range []map[objstore.KeyID]int64{u.tiered, u.backups, secrets} {
 		ids = slices.AppendSeq(ids, maps.Keys(counts))

@@ -1,0 +1,102 @@
+package access
+
+import (
+	"crypto/sha256"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// An entry is a user, an ACL, a quota or a group's settings. A mirror of a Teralog source
+// copies entries in their stored form, each in one commit with a receipt. An entry without
+// a receipt is the cluster's own. Receipts outlast their mirror, so that a later mirror
+// between the two clusters, in either direction, knows which entries they share.
+
+// receiptsTable holds receipts by "table/key". It needs level 4.
+const receiptsTable = "mirror.receipts"
+
+var (
+	accessTables  = []string{auth.UserTable, acl.Table, admission.QuotaTable, admission.ClientQuotaTable}
+	settingTables = []string{group.SettingsTable}
+)
+
+type entryID struct{ table, key string }
+
+func (id entryID) String() string { return id.table + "/" + id.key }
+
+// A digest identifies the value of an entry. It is zero for one that does not exist.
+type digest [16]byte
+
+func digestOf(value []byte, exists bool) digest {
+	if !exists {
+		return digest{}
+	}
+	sum := sha256.Sum256(value)
+	return digest(sum[:])
+}
+
+// A receipt says where an entry was copied from, and which value it had there.
+//
+//	| cluster | digest | mirror |
+type receipt struct {
+	cluster wire.UUID
+	value   digest
+	mirror  wire.UUID // its record's id, since names are used again
+}
+
+func (c receipt) encode() []byte {
+	return slices.Concat(c.cluster[:], c.value[:], c.mirror[:])
+}
+
+func readReceipt(item coord.Item) receipt {
+	r := wire.NewReader(item.Value)
+	return receipt{r.UUID(), digest(r.UUID()), r.UUID()}
+}
+
+// receipts yields those for the entries of some tables, in a fixed order.
+func receipts(image *coord.Image, tables []string) iter.Seq2[entryID, receipt] {
+	return func(yield func(entryID, receipt) bool) {
+		for _, table := range tables {
+			for item := range image.Items(receiptsTable, table+"/") {
+				if !yield(entryID{table, strings.TrimPrefix(item.Key, table+"/")}, readReceipt(item)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// activeMirrors holds the mirrors that are neither promoted nor being promoted, by id.
+type activeMirrors map[wire.UUID]meta.Record
+
+func activeMirrorsOf(image *coord.Image) activeMirrors {
+	all := activeMirrors{}
+	for item := range image.Items(meta.MirrorsTable, "") {
+		if rec := meta.ReadRecord(item); rec.State < wire.MirrorPromoting {
+			all[rec.ID] = rec
+		}
+	}
+	return all
+}
+
+// follows reports whether the mirror that wrote a receipt still copies its entry.
+func (all activeMirrors) follows(id entryID, c receipt) bool {
+	rec, ok := all[c.mirror]
+	return ok && rec.SourceCluster == c.cluster && (rec.ACLs || id.table == group.SettingsTable)
+}
+
+// entriesVersion rises with each change of an entry, a receipt or a mirror.
+func entriesVersion(image *coord.Image) (version int64) {
+	for _, table := range append([]string{group.SettingsTable, receiptsTable, meta.MirrorsTable, meta.LinksTable}, accessTables...) {
+		version = max(version, image.TableVersion(table))
+	}
+	return version
+}

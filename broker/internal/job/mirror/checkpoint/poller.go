@@ -1,0 +1,254 @@
+package checkpoint
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
+	"github.com/teralog/teralog/broker/internal/job/standby"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	cutEvery     = 500 * time.Millisecond
+	cutSilence   = 4 * time.Second  // after which another broker of the source is asked
+	failingAfter = 3 * time.Second  // without a cut, topics stop waiting for their first
+	maxPause     = 30 * time.Second // that a source can ask for, and between the listings of its brokers
+	// partInterval spaces the cuts of more than 100,000 parts, since both clusters go through all parts of each.
+	partInterval = 5 * time.Microsecond
+	// quietAfter gives the bounds and the pages time to follow the last change.
+	quietAfter = 2*dropEvery + boundsEvery
+)
+
+// ErrOldSource is the status of a mirror whose source takes no cuts.
+var ErrOldSource = errors.New("the source takes no cuts before feature level 4")
+
+// A poller is the part of a checkpointer that asks the source for cuts.
+type poller struct {
+	k      *Checkpointer
+	source *upstream.Client
+	pages  pageCopier
+
+	last    cut.Follower
+	sorter  standby.Sorter
+	omitted map[wire.TopicID]bool // by the latest cut, although asked for
+	before  *standby.Copies       // as they were when the cut under way was asked for; nil: none is
+
+	// Since changedAt, all cuts have been alike and of all topics that are being copied.
+	changedAt time.Duration
+	under     setup // of the latest cut
+	latest    int64 // its time
+	renewed   bool  // by the last step, in place of a cut
+	complete  bool  // the latest cut and the base have all linked topics, and that cut has no other
+
+	dueAt, locateAt time.Duration
+	tried           int64 // the version of the record under which the last attempt began
+	problem         error
+	failedAt        time.Duration // when problem arose
+}
+
+func (t *poller) reconnect() {
+	next := upstream.NewClient(t.k.s, t.k.r.Record)
+	next.Silence = cutSilence
+	if t.source != nil {
+		next.Brokers, next.NextBroker = t.source.Brokers, t.source.NextBroker
+		t.source.Close()
+	}
+	t.source, t.dueAt = next, 0
+	t.renewed, t.complete = false, false
+	t.last.Redirected()
+}
+
+func (t *poller) failing() bool {
+	return t.problem == ErrOldSource || t.problem != nil && t.k.s.Now().Mono-t.failedAt > failingAfter
+}
+
+func (t *poller) step(co *task.Coro) {
+	k, r, now := t.k, t.k.r, t.k.s.Now().Mono
+	if k.base == nil || now < t.dueAt || !r.Pulls() && !(r.Stage() == meta.Choosing && t.tried != r.Version) || len(k.links()) == 0 {
+		return
+	}
+	if r.State != wire.MirrorDraining { // else clients are waiting
+		t.dueAt = now + max(cutEvery, time.Duration(len(t.last.Parts))*partInterval) - stepInterval/2
+	}
+	t.locate(co)
+	renewed, err := t.maybeRenew(co, r)
+	t.renewed = renewed && r == k.r
+	if !renewed && err == nil && r == k.r {
+		err = t.take(co, r)
+	}
+	if t.tried = r.Version; r != k.r {
+		return // its connection was closed
+	}
+	if refusal, ok := errors.AsType[*wire.Error](err); ok && refusal.Code == wire.CodeQuota {
+		t.dueAt = max(t.dueAt, now+min(refusal.RetryAfter, maxPause))
+		if t.problem != nil {
+			return // that has used up the source's patience
+		}
+	}
+	if errors.Is(err, wire.CodeUnsupported) || errors.Is(err, wire.CodeUnsupportedVersion) {
+		err, t.dueAt = ErrOldSource, now+fetch.LocateEvery
+	}
+	if t.problem == nil {
+		t.failedAt = now
+	}
+	t.problem = err
+}
+
+// ask makes one attempt, since each may hold the source's commits.
+func (t *poller) ask(co *task.Coro, action uint8, body, result any) (data [][]byte, err error) {
+	var resp wire.MirrorCutResponse
+	source := t.source
+	source.TryBrokers(func(addr string) error {
+		if err = source.Call(co, addr, cut.NewRequest(action, body), &resp); errors.Is(err, wire.ErrNotSent) {
+			return err
+		}
+		return nil
+	})
+	if err != nil {
+		passing := errors.Is(err, wire.CodeQuota) || errors.Is(err, wire.CodeBusy)
+		if !passing || !t.last.NeedsSession() || t.failing() {
+			source.NextBroker++
+			t.last.Redirected()
+		}
+		return nil, err
+	}
+	return cut.Decode(resp.Body, resp.Data, result)
+}
+
+func (t *poller) asker(co *task.Coro) cut.Ask {
+	return func(action uint8, body, result any) ([][]byte, error) { return t.ask(co, action, body, result) }
+}
+
+// maybeRenew gives the base a later time if the source has not changed since. A promotion always takes a cut.
+func (t *poller) maybeRenew(co *task.Coro, r *upstream.Instance) (bool, error) {
+	k, now := t.k, t.k.s.Now()
+	quiet := now.Mono-t.changedAt >= quietAfter && t.under == k.setup() && t.problem == nil && k.problem == nil
+	reached := k.base.Time == t.latest && len(k.queue.Cuts()) == 0 && k.saving == nil
+	relist := len(t.pages.held) > 0 && now.Mono >= t.pages.relistAt
+	if !quiet || relist || !reached || r.State != wire.MirrorRunning || k.s.Image().Level() < feature.LargeCuts {
+		return false, nil
+	}
+	at, err := t.last.Check(t.asker(co))
+	if err != nil || at == 0 || k.stopped || r != k.r {
+		return false, err
+	}
+	base := k.base.Renewed(at, now.Wall) // only this coroutine could have queued another
+	if err := co.Wait(func(done func(error)) { k.store.Renew(k.epoch, r.ID, base, done) }); err != nil {
+		return false, err
+	}
+	k.base, k.baseAt, t.latest = base, k.s.Now().Mono, at
+	return true, nil
+}
+
+func (t *poller) locate(co *task.Coro) {
+	if now := t.k.s.Now().Mono; now >= t.locateAt && t.problem == nil && len(t.last.Parts) > 0 { // the seeds may be few
+		t.locateAt = now + maxPause
+		source, driver := t.source, t.source.NextBroker
+		source.Metadata(co, []string{})
+		source.NextBroker = driver // it has the session
+	}
+}
+
+func (t *poller) take(co *task.Coro, r *upstream.Instance) error {
+	k := t.k
+	req := cut.Request{Patterns: r.Topics, Groups: r.Groups, Paged: k.s.Image().Level() >= feature.LargeCuts}
+	req.Holes = k.s.Image().Level() >= feature.DelayCancellations
+	under, links := k.setup(), k.links()
+	changed := under != t.under
+	t.under = setup{} // until the cut is queued
+	for _, l := range links {
+		failed := r.FailureOf(wire.PartitionID{Topic: l.Topic.ID}) != nil
+		if !failed && (!k.lagging[l.Topic.ID] || k.base.For(l.Source, l.Topic.ID) != nil) {
+			req.Topics = append(req.Topics, l.Source)
+		}
+	}
+	before := k.copies()
+	t.before = &before
+	defer func() { t.before = nil }()
+	c, err := t.request(co, req)
+	if err != nil {
+		return err
+	}
+	t.omitted = map[wire.TopicID]bool{}
+	for _, id := range req.Topics {
+		t.omitted[id] = c.Find(id) == nil
+	}
+	for _, l := range links {
+		if c.Find(l.Source) == nil { // the source may have deleted it
+			c.Others = c.Others.Add(l.Source)
+			changed = changed || r.FailureOf(wire.PartitionID{Topic: l.Topic.ID}) == nil
+		}
+	}
+	t.complete = false
+	if err := t.keepMirrored(c, r); err != nil {
+		return err
+	}
+	uncovered := func(l meta.Link) bool { return c.Find(l.Source) == nil || k.base.For(l.Source, l.Topic.ID) == nil }
+	t.complete = len(c.Topics) == len(links) && !slices.ContainsFunc(links, uncovered)
+	if err := t.pages.sync(co, k, r, c); err != nil {
+		return fmt.Errorf("delayed records: %w", err)
+	}
+	if changed || !t.last.Same || len(k.queue.Cuts()) > 0 {
+		t.changedAt = k.s.Now().Mono
+	}
+	t.under, t.latest = under, c.Time
+	k.queue.Add(c, before)
+	return nil
+}
+
+func (t *poller) request(co *task.Coro, req cut.Request) (*standby.Cut, error) {
+	asked := t.k.s.Now().Wall
+	resp, err := t.last.Take(t.asker(co), req)
+	if err != nil {
+		return nil, err
+	}
+	topics, err := t.sorter.Topics(t.last.Parts)
+	return &standby.Cut{Time: resp.Time, TakenAt: asked, Others: resp.Others, Topics: topics, Ended: resp.Copies}, err
+}
+
+// keepMirrored reduces a cut to the topics that the mirror copies, or is about to.
+func (t *poller) keepMirrored(c *standby.Cut, r *upstream.Instance) error {
+	image, copies := t.k.s.Image(), t.k.copies()
+	var kept []*standby.Topic
+	for _, topic := range c.Topics {
+		topic.Local, topic.Time, topic.Version = copies.Local[topic.Topic], c.Time, r.Version
+		expected := topic.Local == 0 && image.Topic(topic.Name) == nil && (r.MatchesTopic(topic.Name) || servesGroupOf(c, topic.Name))
+		if !expected && (topic.Local == 0 || r.FailureOf(topic.Copy(0)) != nil) {
+			c.Others = c.Others.Add(topic.Topic)
+			continue
+		}
+		for _, p := range topic.Parts {
+			if p.Kind >= cut.DelaysPart && image.Partition(topic.Copy(p.Partition)) == nil {
+				return fmt.Errorf("%s/%d has no copy yet", topic.Name, p.Partition)
+			}
+		}
+		kept = append(kept, topic)
+	}
+	c.Topics = kept
+	return nil
+}
+
+// servesGroupOf reports whether a topic holds retries or dead letters of a group in the cut.
+func servesGroupOf(c *standby.Cut, name string) bool {
+	letters := wire.IsDeadLetterTopic(name)
+	for _, t := range c.Topics {
+		if !letters && !strings.Contains(name, meta.SourcePart(t.Name)) { // saves a hash for each group
+			continue
+		}
+		for _, p := range t.Parts {
+			if p.Kind == cut.GroupPart && (name == wire.DeadLetterTopic(p.Name) || !letters && name == wire.RetryTopic(p.Name, t.Name)) {
+				return true
+			}
+		}
+	}
+	return false
+}

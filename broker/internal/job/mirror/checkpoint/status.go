@@ -1,0 +1,131 @@
+package checkpoint
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// ErrUnreported is the status of a cut until its checkpointer has responded.
+var ErrUnreported = errors.New("the leader of @mirrors has not reported yet")
+
+// why says what keeps the base from advancing; "" if nothing does.
+func (k *Checkpointer) why() string {
+	switch {
+	case k.problem != nil && (k.r.Recovers() || k.poller.problem == nil):
+		return k.problem.Error()
+	case k.r.Recovers():
+		return ""
+	case k.poller.problem != nil:
+		return k.poller.problem.Error()
+	case k.s.Now().Mono-k.baseAt > failingAfter:
+		return k.queue.Waiting
+	}
+	return ""
+}
+
+// Age returns the time since the base was taken, or 0 if there is none.
+func (k *Checkpointer) Age() time.Duration {
+	if k.base == nil || k.base.Time == 0 {
+		return 0
+	}
+	return time.Duration(max(k.s.Now().Wall-k.base.TakenAt, 0)) * time.Millisecond
+}
+
+// Status describes the base, and the topics that are about to join it.
+func (k *Checkpointer) Status() wire.MirrorCut {
+	if k.base == nil {
+		return wire.MirrorCut{Error: ErrUnreported.Error()}
+	}
+	c := wire.MirrorCut{Error: k.why()}
+	for _, l := range k.links() {
+		topic := wire.MirrorCutTopic{Name: l.Topic.Name}
+		if t := k.base.For(l.Source, l.Topic.ID); t != nil {
+			topic.Time, topic.Delays, topic.Sealed = k.base.TimeOf(t), t.Delays(), t.Final() && t.Version == k.r.Version
+			c.Time, c.AgeMillis = k.base.Time, k.Age().Milliseconds()
+		} else if !k.awaits(l) {
+			continue
+		}
+		c.Topics = append(c.Topics, topic)
+	}
+	return c
+}
+
+// Trouble says why a forced promotion would lose more than the lag; "" if it would not.
+func (k *Checkpointer) Trouble() string {
+	switch stale := k.s.Now().Mono-k.baseAt > host.StalledAfter; {
+	case stale && k.r.Recovers():
+		return "is still landing on its cut: " + cmp.Or(k.why(), "it has much to do")
+	case stale && len(k.links()) > 0:
+		return "has had no new cut for over " + host.StalledAfter.String() + ": " + cmp.Or(k.why(), "it is copying delayed records")
+	case k.offsets.problem != nil && k.s.Now().Mono-k.offsets.copiedAt > host.StalledAfter:
+		return "cannot copy the " + k.offsets.problem.Error()
+	case k.hidden != "":
+		return "does not copy " + hiddenDelays(k.hidden)
+	}
+	return ""
+}
+
+func hiddenDelays(topic string) string {
+	return "the delayed records of " + topic + ": in the source, the mirror's user needs alter-configs on that topic"
+}
+
+// CopiesOffsets reports whether the reconciler must leave a topic's offsets alone, since
+// its own could be ahead of the cut.
+func CopiesOffsets(m *wire.MirrorStatus, topic string) bool {
+	return m.State == wire.MirrorRunning && (m.Cut.Error == ErrUnreported.Error() || meta.CutTopic(&m.Cut, topic) != nil)
+}
+
+// An Activity is a broker's view of whether a mirror needs its reconciler. Only the checkpointer's broker sets more than Trouble.
+type Activity struct {
+	// Base is the number of the base if that has just been renewed, and else 0. It lasts while no
+	// log or group of the mirror changes in the source, and the checkpointer's setup stays.
+	Base      int64
+	Complete  bool // the cuts succeed, and have exactly the topics that are being copied
+	Watchable bool // the source serves cut.Watch
+	Trouble   bool
+}
+
+// Activity returns this broker's view. k is nil on the other brokers.
+func (k *Checkpointer) Activity(trouble bool) Activity {
+	q := Activity{Trouble: trouble}
+	if k == nil {
+		return q
+	}
+	q.Watchable, q.Complete = k.poller.last.HasSession(), k.poller.complete && !k.poller.failing()
+	if k.poller.renewed && k.poller.under == k.setup() {
+		q.Base = k.base.Number
+	}
+	return q
+}
+
+// AskActivity returns the checkpointer's view, without Base and Complete if any broker has trouble.
+func AskActivity(co *task.Coro, in *upstream.Instance) Activity {
+	image := in.Image()
+	store := image.Partition(meta.StorePartition)
+	if image.Level() < feature.LargeCuts || store == nil || store.Leader == wire.NoNode {
+		return Activity{}
+	}
+	ask := func(co *task.Coro, node wire.NodeID) (q Activity) {
+		if _, err := AskPeer(co, in.Host, node, ActActivity, Request{Mirror: in.Name, Version: in.Version}, &q); err != nil {
+			return Activity{Trouble: true}
+		}
+		return q
+	}
+	q := ask(co, store.Leader)
+	host.Each(co, image.Brokers(), func(co *task.Coro, b *coord.Broker) error {
+		if (q.Base != 0 || q.Complete) && !b.Fenced && image.Load(b.Node).Replicas > 0 && ask(co, b.Node).Trouble {
+			q.Base, q.Complete = 0, false
+		}
+		return nil
+	})
+	return q
+}

@@ -1,0 +1,246 @@
+package reconcile
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A round waits this long for a sealed topic to become final, and then leaves it to the next.
+const (
+	finalPolls = 10
+	finalPause = 50 * time.Millisecond
+)
+
+// A failback prepares a topic of the old source for a failback.
+//
+// A coordinator may have old metadata, so no check of its own can keep it from committing
+// records that have just been voided. The topic is therefore sealed first, and rewound only
+// when every transaction in it has its markers.
+type failback struct {
+	r      *round
+	topic  wire.TopicID
+	source wire.TopicMeta
+}
+
+// command returns the command that voids the topic's records from the forks on.
+func (t failback) command(co *task.Coro, forks []wire.Offset) (none coord.MirrorTopic, _ error) {
+	switch image := t.r.Image(); {
+	case image.Level() < feature.SealedFailback:
+		return Rewind(image, t.topic, forks)
+	case t.r.dryRun:
+		return none, nil
+	case !mem.Mutant("failback voids an open transaction"):
+		if err := co.Steps(t.r.Confirm, t.seal, t.awaitFinal); err != nil {
+			return none, err
+		}
+	}
+	if t.r.Failback && meta.IsHandlerTopic(t.source.Name) {
+		if err := t.includeTrimmed(co, forks); err != nil {
+			return none, err
+		}
+	}
+	return t.rewindWithStore(co, forks)
+}
+
+// includeTrimmed moves forks back to the source's start where this cluster has trimmed further, so that
+// those partitions are copied afresh. What was done here with the trimmed retries and letters is void.
+func (t failback) includeTrimmed(co *task.Coro, forks []wire.Offset) error {
+	starts, err := t.r.Upstream.Offsets(co, []wire.TopicMeta{t.source}, wire.Earliest, false)
+	if err != nil {
+		return err
+	}
+	for n, start := range starts[t.source.ID][:min(len(forks), len(starts[t.source.ID]))] {
+		local, err := t.r.localStart(co, wire.PartitionID{Topic: t.topic, Partition: int32(n)})
+		if err != nil {
+			return fmt.Errorf("the start of partition %d: %w", n, err)
+		}
+		if local > start {
+			forks[n] = min(forks[n], start)
+		}
+	}
+	return nil
+}
+
+// localStart asks a partition's leader in this cluster.
+func (r *round) localStart(co *task.Coro, id wire.PartitionID) (wire.Offset, error) {
+	state := r.Image().Partition(id)
+	if state == nil {
+		return 0, wire.CodeUnknownPartition
+	}
+	var resp wire.ListOffsetsResponse
+	q := wire.OffsetQuery{Topic: id.Topic, Partition: id.Partition, Epoch: state.LeaderEpoch, Kind: wire.Earliest}
+	if err := r.CallPeer(co, state.Leader, &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{q}}, &resp); err != nil {
+		return 0, err
+	}
+	if code := resp.Results[0].Code; code != wire.CodeOK {
+		return 0, code
+	}
+	return resp.Results[0].Offset, nil
+}
+
+func (t failback) seal(co *task.Coro) error {
+	if local := t.r.Image().TopicByID(t.topic); local != nil && local.Config.Mirror == coord.MirrorSealed {
+		return nil
+	}
+	return t.r.Commit(co, t.r.Submit, coord.AlterTopic{ID: t.topic, Set: []wire.Setting{sealed}})
+}
+
+func (t failback) awaitFinal(co *task.Coro) (err error) {
+	for n := range finalPolls {
+		if err = t.checkFinal(co); err == nil || t.r.Stopped {
+			break
+		}
+		if n == 0 { // the leaders may only just be learning of the seal
+			co.Sleep(finalPause)
+			continue
+		}
+		if failure := t.abortTxns(co); failure != nil {
+			err = fmt.Errorf("%w; aborting transactions: %v", err, failure)
+		}
+		co.Sleep(finalPause)
+	}
+	return err
+}
+
+// checkFinal asks the leaders. Later ones are elected after the topic was sealed.
+func (t failback) checkFinal(co *task.Coro) error {
+	local := t.r.Image().TopicByID(t.topic)
+	if local == nil {
+		return wire.CodeUnknownTopic
+	}
+	final := map[wire.NodeID]map[int32]wire.Epoch{wire.NoNode: nil}
+	for n, state := range local.States {
+		epochs, asked := final[state.Leader]
+		if !asked {
+			var resp brokerapi.FinalPartitionsResponse
+			if err := t.r.CallPeer(co, state.Leader, &brokerapi.FinalPartitionsRequest{Topic: t.topic}, &resp); err != nil {
+				return err
+			}
+			epochs = resp.Epochs
+			final[state.Leader] = epochs
+		}
+		if epoch, ok := epochs[int32(n)]; !ok || epoch != state.LeaderEpoch {
+			return fmt.Errorf("the failback waits until partition %d has a leader here and no open transaction", n)
+		}
+	}
+	return nil
+}
+
+// abortTxns spares the failback from waiting for the time-outs of open transactions.
+func (t failback) abortTxns(co *task.Coro) (err error) {
+	shards := t.r.Image().TopicByID(coord.TransactionsTopic)
+	for n := 0; shards != nil && n < len(shards.States); n++ {
+		if leader := shards.States[n].Leader; leader != wire.NoNode {
+			err = cmp.Or(err, t.abortInShard(co, leader, int32(n)))
+		}
+	}
+	return err
+}
+
+func (t failback) abortInShard(co *task.Coro, leader wire.NodeID, shard int32) error {
+	inTopic := func(id wire.PartitionID) bool { return id.Topic == t.topic }
+	for req := (wire.ListTxnsRequest{Shard: shard, ActiveOnly: true}); ; {
+		var page wire.ListTxnsResponse
+		if err := t.r.CallPeer(co, leader, &req, &page); err != nil {
+			return err
+		}
+		err := host.Each(co, page.Txns, func(co *task.Coro, d wire.TxnDescription) error {
+			if d.State != wire.TxnOpen || !slices.ContainsFunc(d.Partitions, inTopic) {
+				return nil
+			}
+			return t.r.CallPeer(co, leader, &wire.AbortTxnRequest{Producer: d.Producer}, new(wire.AbortTxnResponse))
+		})
+		if err != nil || page.Next == "" {
+			return err
+		}
+		req.After = page.Next
+	}
+}
+
+// rewindWithStore is rewind that also sets aside what tiered storage holds beyond the forks.
+func (t failback) rewindWithStore(co *task.Coro, forks []wire.Offset) (coord.MirrorTopic, error) {
+	cmd := coord.MirrorTopic{ID: t.topic, Rewind: forks}
+	for n, fork := range forks {
+		id := wire.PartitionID{Topic: t.topic, Partition: int32(n)}
+		op, err := t.r.Tier.Rewind(co, id, fork, func(from wire.Offset) ([]byte, error) { return verify.ReadLocal(co, t.r.Host, id, from) })
+		if err != nil {
+			return cmd, fmt.Errorf("tiered storage of partition %d: %w", n, err)
+		}
+		cmd.If = append(cmd.If, op)
+	}
+	return cmd, nil
+}
+
+// uncopiedOffsets are those that a group of the promoted cluster has only in the old source.
+// What the group made of their records is void.
+type uncopiedOffsets struct{ r *round }
+
+// clear resets them. Once per fetcher suffices.
+func (u uncopiedOffsets) clear(co *task.Coro) error {
+	r := u.r
+	sources := map[wire.TopicID]wire.TopicID{}
+	for _, l := range meta.RewoundLinks(r.Image(), r.Name) {
+		sources[l.Topic.ID] = l.Source
+	}
+	shards := r.Image().TopicByID(coord.GroupsTopic)
+	if len(sources) == r.reconciler.cleared || len(r.Groups) == 0 || shards == nil || !r.Failback {
+		return nil
+	}
+	groups, err := r.listGroups(co)
+	if err != nil {
+		return err
+	}
+	err = eachGroup(co, groups, func(co *task.Coro, g sourceGroup) error {
+		err := u.clearGroup(co, g, shards.States[wire.ShardOf(g.name, len(shards.States))].Leader, sources)
+		if errors.Is(err, wire.CodeUnknownGroup) || errors.Is(err, wire.CodeGroupNotEmpty) {
+			return nil
+		}
+		return err
+	})
+	if err == nil {
+		r.reconciler.cleared = len(sources)
+	}
+	return err
+}
+
+func (u uncopiedOffsets) clearGroup(
+	co *task.Coro, g sourceGroup, leader wire.NodeID, sources map[wire.TopicID]wire.TopicID,
+) error {
+	r := u.r
+	if leader == wire.NoNode {
+		return wire.CodeCoordinatorUnavailable
+	}
+	var local wire.DescribeGroupResponse
+	if err := r.CallPeer(co, leader, &wire.DescribeGroupRequest{Group: g.name}, &local); err != nil {
+		return err
+	}
+	offsets, err := r.fetchOffsets(co, g)
+	known := map[wire.PartitionID]bool{}
+	for _, o := range offsets {
+		known[o.ID] = true
+	}
+	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: g.name, Generation: -1}}
+	for _, p := range local.Partitions {
+		source, rewound := sources[p.ID.Topic]
+		if rewound && p.Offset >= 0 && !known[wire.PartitionID{Topic: source, Partition: p.ID.Partition}] {
+			req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: -1, Epoch: wire.NoEpoch})
+		}
+	}
+	if err != nil || r.Stopped || len(req.Offsets) == 0 {
+		return err
+	}
+	return r.CallPeer(co, leader, req, new(wire.OffsetCommitResponse))
+}

@@ -1,0 +1,112 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
+	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/mirrorcheck"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// An inquiry is the comparison of one doubted partition. It may take many rounds.
+type inquiry struct {
+	version int64 // of the doubt
+	tally   mirrorcheck.Tally
+	dueAt   time.Duration // of the next page, by the mirror's rate
+}
+
+// A doubtResolver is one round's work on the doubts.
+type doubtResolver struct{ r *round }
+
+// resolve takes the partitions whose copy has passed the doubted offsets, one at a time.
+func (x doubtResolver) resolve(co *task.Coro) error {
+	r, q := x.r, &x.r.reconciler.inquiry
+	ready := slices.DeleteFunc(meta.DoubtsOf(r.Image(), r.Record), func(d meta.Doubt) bool {
+		all := r.progressOf(d.Link.Topic.Name)
+		return int(d.Partition) >= len(all) || all[d.Partition].Fatal || all[d.Partition].End < meta.DoubtedUntil(d.Item)
+	})
+	begun := slices.IndexFunc(ready, func(d meta.Doubt) bool { return d.Item.Version == q.version })
+	deadline := r.Now().Mono + manageEvery
+	for _, d := range ready[max(begun, 0):] {
+		if d.Item.Version != q.version {
+			*q = inquiry{version: d.Item.Version, dueAt: q.dueAt}
+		}
+		final, err := x.compare(co, d, deadline)
+		if final {
+			result := q.tally.Result
+			*q = inquiry{dueAt: q.dueAt}
+			err = x.conclude(co, d, result)
+		}
+		if err != nil || !final {
+			return host.About(fmt.Sprintf("the comparison of %s/%d", d.Link.Topic.Name, d.Partition), err)
+		}
+	}
+	return nil
+}
+
+// await ends the round of a promotion that began with doubts, since a repair outdates its status.
+func (x doubtResolver) await(co *task.Coro) error {
+	if len(meta.DoubtsOf(x.r.Image(), x.r.Record)) == 0 {
+		return nil
+	}
+	return cmp.Or(x.resolve(co), host.ErrWait)
+}
+
+func (x doubtResolver) compare(co *task.Coro, d meta.Doubt, deadline time.Duration) (final bool, _ error) {
+	r, q := x.r, &x.r.reconciler.inquiry
+	for from := wire.Offset(-1); !final && from < q.tally.Next && max(r.Now().Mono, q.dueAt) < deadline; {
+		if wait := q.dueAt - r.Now().Mono; wait > 0 {
+			co.Sleep(wait)
+		}
+		from = q.tally.Next
+		page, fetched, err := verify.ComparePage(co, r.Instance, d.Link, d.Partition, from)
+		if err != nil {
+			return false, err
+		}
+		if page.Difference != "" { // Kafka may have lost records, which only the copy still has
+			return false, host.Refusef("%s; %s", page.Difference, remedy(""))
+		}
+		if r.Rate > 0 {
+			q.dueAt = r.Now().Mono + time.Duration(fetched)*time.Second/time.Duration(r.Rate)
+		}
+		page.Gap = ""
+		final = q.tally.Decide(*page)
+	}
+	return final, nil
+}
+
+// conclude drops the doubt. If the copy differs, it also moves the partition's
+// records to quarantine, and starts a new version of the record that copies it again.
+func (x doubtResolver) conclude(co *task.Coro, d meta.Doubt, result mirrorcheck.Result) error {
+	r, l := x.r, d.Link
+	drop := coord.Op{Table: coord.DoubtTable, Key: d.Item.Key, Delete: true, Expect: d.Item.Version}
+	if result.Difference == "" {
+		return r.PutAll(co, r.Submit, []coord.Op{drop})
+	}
+	source := slices.DeleteFunc(slices.Clone(r.topics), func(t wire.TopicMeta) bool { return t.ID != l.Source })
+	starts, err := r.Upstream.Offsets(co, source, wire.Earliest, false)
+	if err != nil || int(d.Partition) >= len(starts[l.Source]) {
+		return cmp.Or(err, upstream.ErrSourceGone)
+	}
+	l.Starts = append(l.Starts, make([]wire.Offset, max(len(l.Topic.States)-len(l.Starts), 0))...)
+	l.Starts[d.Partition] = starts[l.Source][d.Partition]
+	link := l.Op(l.Topic.Name)
+	stored, _ := r.Image().Get(link.Table, link.Key)
+	link.Expect = stored.Version
+	cmd := coord.MirrorTopic{ID: l.Topic.ID, Rewind: slices.Repeat([]wire.Offset{-1}, len(l.Topic.States)),
+		If: []coord.Op{r.Record.Op(), link}, Link: drop}
+	cmd.Rewind[d.Partition] = 0
+	if err := r.Commit(co, r.Submit, cmd); err != nil {
+		return err
+	}
+	r.Overtaken(r.Name, fmt.Sprintf("%s/%d is copied afresh, since Kafka has compacted it: %s", l.Topic.Name, d.Partition, result.Difference))
+	return host.ErrWait
+}

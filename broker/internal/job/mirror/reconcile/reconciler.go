@@ -1,0 +1,197 @@
+package reconcile
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/mirror/access"
+	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
+	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	manageEvery  = 2 * time.Second  // between the rounds of a running mirror
+	refreshEvery = 30 * time.Second // for topic settings and holds
+)
+
+// A Reconciler does a mirror's work on the controller, in rounds, for one version of its record.
+type Reconciler struct {
+	in                         *upstream.Instance
+	busy                       bool
+	dueAt, refreshAt, recopyAt time.Duration
+	Problem                    string
+	copied                     map[string][]wire.GroupOffset // by group
+	unreadable                 []string                      // the handlers' topics that are left out
+	hidden                     []string                      // those that the source does not even list
+	listings                   access.Listings               // of a Teralog source
+	changes                    changeTracker
+	cleared                    int                   // topics; see uncopiedOffsets
+	drains                     map[wire.TopicID]bool // the findings of unselectedDelayTopics
+	inquiry                    inquiry               // of a Kafka source
+	still                      standstill            // of a Kafka source that is being drained
+}
+
+// A round is one run of the reconciler. Its steps can be repeated, so a new
+// controller simply starts another one.
+type round struct {
+	*upstream.Instance
+	reconciler *Reconciler
+	dryRun     bool             // change nothing
+	refresh    bool             // also copy settings and holds
+	topics     []wire.TopicMeta // of the source, that match or are linked
+	others     []wire.TopicMeta // the rest, without those of handlers
+	links      []meta.Link
+	status     wire.MirrorStatus
+	problem    error // of a step that does not end the round
+
+	described   bool     // the copies have their settings already
+	unlisted    bool     // the round has skipped listSource
+	hasDelays   bool     // the sealed source has delayed records
+	sourceNames []string // of all topics that a native source lists
+
+	validated map[string]bool // the partition counts and settings that the controller has accepted in a dry run
+}
+
+// newDryRun returns a round that the caller must close.
+func newDryRun(s *host.Host, rec meta.Record) *round {
+	in := upstream.NewInstance(s, rec)
+	return &round{Instance: in, reconciler: New(in), dryRun: true, validated: map[string]bool{}}
+}
+
+// New returns one that does nothing until Tick.
+func New(in *upstream.Instance) *Reconciler { return &Reconciler{in: in} }
+
+// LeftOut names a topic of a handler that the mirror's user may not copy, or returns "".
+func (m *Reconciler) LeftOut() string {
+	if names := slices.Concat(m.unreadable, m.hidden); len(names) > 0 {
+		return slices.Min(names)
+	}
+	return ""
+}
+
+// copier returns what copies users, rights and group settings in this round.
+func (r *round) copier() access.Copier {
+	topics := func(co *task.Coro) (_ []wire.TopicMeta, err error) {
+		if r.unlisted {
+			err = r.listSource(co)
+		}
+		return r.topics, err
+	}
+	return access.Copier{Instance: r.Instance, Listings: &r.reconciler.listings, DryRun: r.dryRun, Refresh: r.refresh, Selected: topics}
+}
+
+// Tick starts a round if one is due.
+func (m *Reconciler) Tick() {
+	r, now := m.in, m.in.Now().Mono
+	if m.busy || now < m.dueAt {
+		return
+	}
+	if now >= m.recopyAt {
+		m.copied, m.recopyAt = map[string][]wire.GroupOffset{}, now+checkpoint.RecopyEvery
+	}
+	x := &round{Instance: r, reconciler: m, refresh: now >= m.refreshAt || r.State == wire.MirrorDraining}
+	m.busy = true
+	r.Coroutines.Go(x.run, func(err error) {
+		m.busy, m.Problem, m.dueAt = false, "", r.Now().Mono+manageEvery
+		switch err = cmp.Or(err, x.problem); {
+		case err == host.ErrWait:
+			m.dueAt = 0
+		case err != nil:
+			if m.Problem = err.Error(); r.MovesDelays || r.State == wire.MirrorDraining { // clients are waiting
+				m.dueAt = r.Now().Mono + host.RetryDelay
+			}
+		case x.refresh:
+			m.refreshAt = now + refreshEvery
+		}
+	})
+}
+
+// run takes the steps of the record's state.
+func (r *round) run(co *task.Coro) error {
+	if next, ok := (meta.Vault{Keys: r.Keys}).Renewed(r.Record); ok {
+		return r.store(co, next, next.State)
+	}
+	if r.FromKafka() {
+		return r.runKafka(co)
+	}
+	switch r.Stage() {
+	case meta.Running:
+		return r.reconciler.followSource(co, r)
+	case meta.Draining:
+		if err := r.Confirm(co); err != nil {
+			return err
+		}
+		return r.endDrain(co, r.drainSource(co))
+	case meta.Resuming:
+		return co.Steps(r.Confirm, r.listSource, r.unsealSource, r.resume)
+	case meta.Choosing, meta.Recovering, meta.MovingDelays, meta.Forking:
+		return co.Steps(r.Confirm, delayTransfer{r}.giveBack, delayTransfer{r}.voidDelays, r.observe, r.promote)
+	case meta.Deleting:
+		return co.Steps(r.Confirm, delayTransfer{r}.giveBack, delayTransfer{r}.voidDelays, r.observe, r.promoteTopics,
+			r.tolerate(r.releaseHolds), r.Confirm, r.forget)
+	}
+	return nil
+}
+
+// followSource leaves out the topics and groups if an earlier round has seen them as they are.
+func (m *Reconciler) followSource(co *task.Coro, r *round) error {
+	q, c := checkpoint.AskActivity(co, r.Instance), &m.changes
+	c.update(co, r, q)
+	r.described = c.described
+	if c.described && q.Base != 0 && q.Base == c.refreshed {
+		r.refresh = false
+	}
+	if c.listingHolds(q) && !r.refresh {
+		r.unlisted = true
+		return co.Steps(r.Confirm, r.copier().Sync)
+	}
+	c.forgetListing()
+	stale := r.Upstream.StaleDescriptions
+	err := co.Steps(r.Confirm, r.observe, r.recordFailures, r.tolerate(delayTransfer{r}.voidDelays), r.listSource,
+		r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(r.copier().Sync), r.renewHolds)
+	if err != nil || r.problem != nil {
+		return err
+	}
+	c.listed = q
+	c.described = c.described || r.refresh && r.Upstream.StaleDescriptions == stale
+	unknown := func(p wire.MirrorPartition) bool { return p.End < 0 }
+	if r.refresh && len(r.FailedCopies) == 0 && !slices.ContainsFunc(r.status.Partitions, unknown) { // cuts leave out the failed topics
+		c.refreshed = q.Base
+	}
+	return nil
+}
+
+// tolerate returns a step whose failure is reported, but does not end the round.
+func (r *round) tolerate(step func(*task.Coro) error) func(*task.Coro) error {
+	return func(co *task.Coro) error {
+		err := step(co)
+		r.problem = cmp.Or(r.problem, err)
+		return nil
+	}
+}
+
+func (r *round) enter(co *task.Coro, next meta.Record) error {
+	return r.store(co, next, next.State, next.Failure)
+}
+
+// store replaces the record, which ends the round, and calls StateChanged for each of news.
+func (r *round) store(co *task.Coro, next meta.Record, state wire.MirrorState, news ...string) error {
+	if err := r.Commit(co, r.Submit, coord.Put{Ops: []coord.Op{next.Op()}}); err != nil {
+		return err
+	}
+	for _, text := range news {
+		r.StateChanged(r.Name, state, text)
+	}
+	return host.ErrWait
+}
+
+func (r *round) changeTopic(co *task.Coro, cmd coord.MirrorTopic) error {
+	cmd.If = append(cmd.If, coord.Op{Table: meta.MirrorsTable, Key: r.Name, Expect: r.Version})
+	return r.Commit(co, r.Submit, cmd)
+}

@@ -1,0 +1,123 @@
+package upstream
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// Metadata returns the named topics, or all.
+func (m *Client) Metadata(co *task.Coro, names []string) (topics []wire.TopicMeta, err error) {
+	m.NextBroker++ // a broker that is cut off from its cluster has stale metadata
+	err = m.TryBrokers(func(addr string) error {
+		topics, err = m.MetadataAt(co, addr, names)
+		return err
+	})
+	return topics, err
+}
+
+// MetadataAt is Metadata from one broker.
+func (m *Client) MetadataAt(co *task.Coro, addr string, names []string) ([]wire.TopicMeta, error) {
+	var resp wire.MetadataResponse
+	err := m.Call(co, addr, &wire.MetadataRequest{All: names == nil, Topics: names}, &resp)
+	if err == nil {
+		m.Brokers = resp.Nodes
+	}
+	return resp.Topics, err
+}
+
+// CurrentMetadata is metadata from a broker that has just caught up with its
+// controller. Of the requests that need only describe on some topic, a listing of
+// its moves is the one that fails otherwise. Kafka has no such request, so
+// there it is only the view of another broker.
+func (m *Client) CurrentMetadata(co *task.Coro, someTopic string, names []string) ([]wire.TopicMeta, error) {
+	if m.kafka != nil {
+		return m.Metadata(co, names)
+	}
+	var resp wire.MetadataResponse
+	err := m.TryBrokers(func(addr string) error {
+		moves := &wire.ListPartitionsRequest{Topic: someTopic, Filter: wire.MovingPartition}
+		err := m.Call(co, addr, moves, new(wire.ListPartitionsResponse))
+		if err != nil && !errors.Is(err, wire.CodeUnknownTopic) {
+			return err
+		}
+		return m.Call(co, addr, &wire.MetadataRequest{All: names == nil, Topics: names}, &resp)
+	})
+	if err == nil {
+		m.Brokers = resp.Nodes
+	}
+	return resp.Topics, err
+}
+
+// OffsetsByTopic holds an offset for each partition of some source topics.
+type OffsetsByTopic map[wire.TopicID][]wire.Offset
+
+// Offsets asks the leaders of all partitions of the topics.
+func (m *Client) Offsets(
+	co *task.Coro, topics []wire.TopicMeta, kind wire.OffsetKind, readCommitted bool,
+) (OffsetsByTopic, error) {
+	all, names, queries := OffsetsByTopic{}, map[wire.TopicID]string{}, map[string][]wire.OffsetQuery{}
+	for _, t := range topics {
+		all[t.ID], names[t.ID] = make([]wire.Offset, len(t.Partitions)), t.Name
+		for n, p := range t.Partitions {
+			addr := m.Addr(p.Leader)
+			if addr == "" {
+				return nil, fmt.Errorf("%s/%d of the source has no leader", t.Name, n)
+			}
+			queries[addr] = append(queries[addr], wire.OffsetQuery{Topic: t.ID, Partition: int32(n), Epoch: p.Epoch, Kind: kind})
+		}
+	}
+	return all, host.Each(co, slices.Sorted(maps.Keys(queries)), func(co *task.Coro, addr string) error {
+		var resp wire.ListOffsetsResponse
+		err := m.Call(co, addr, &wire.ListOffsetsRequest{Queries: queries[addr], ReadCommitted: readCommitted}, &resp)
+		if err != nil || len(resp.Results) != len(queries[addr]) {
+			return cmp.Or(err, ErrOtherPartitions)
+		}
+		for i, q := range queries[addr] {
+			if all[q.Topic][q.Partition] = resp.Results[i].Offset; resp.Results[i].Code != wire.CodeOK {
+				err = fmt.Errorf("%s/%d of the source: %w", names[q.Topic], q.Partition, resp.Results[i].Code)
+			}
+		}
+		return err
+	})
+}
+
+// DeniesReading finds out by a fetch that returns no records.
+func (m *Client) DeniesReading(co *task.Coro, t wire.TopicMeta) (bool, error) {
+	if len(t.Partitions) == 0 || m.Addr(t.Partitions[0].Leader) == "" {
+		return false, errors.New("partition 0 of the source has no leader")
+	}
+	p, resp := t.Partitions[0], new(wire.MirrorFetchResponse)
+	req := &wire.MirrorFetchRequest{MaxBytes: 1, Partitions: []wire.FetchPartition{{Topic: t.ID, Offset: -1, Epoch: p.Epoch, LastEpoch: wire.NoEpoch, MaxBytes: 1}}}
+	frame, err := m.CallBuf(co, Route{m.Addr(p.Leader), AdminRoute}, req, resp)
+	if err != nil {
+		return false, err
+	}
+	defer frame.Release()
+	results, buf, err := resp.Unpack()
+	if err != nil {
+		return false, err
+	}
+	defer buf.Release()
+	switch {
+	case len(results) != 1:
+		return false, ErrOtherPartitions
+	case results[0].Code == wire.CodeUnknownTopic: // its rules were not checked
+		return false, results[0].Code
+	}
+	return results[0].Code == wire.CodeDenied, nil
+}
+
+// Addr returns "" if the broker is not known to be up.
+func (m *Client) Addr(node wire.NodeID) string {
+	if i := slices.IndexFunc(m.Brokers, func(n wire.NodeAddr) bool { return n.ID == node }); i >= 0 {
+		return m.Brokers[i].Addr
+	}
+	return ""
+}
