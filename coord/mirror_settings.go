@@ -13,8 +13,8 @@ import (
 // "topic id/setting". Below feature level 3 it has only the followedSettings.
 const OverridesTable = "mirror.overrides"
 
-// These settings decide which records a topic keeps and accepts, so a mirror's
-// copy follows their changes at the source. A mirror of Kafka follows all others too.
+// These settings decide which records a topic keeps and accepts, so every mirror's
+// copy follows their changes at the source. From feature level 3 it follows most others too.
 var followedSettings = []string{
 	keyBacklogBytes, keyBacklogGroups, KeyBacklogQueues, keyBacklogStrict,
 	"cleanup.policy", "compaction.lag", KeyHold, KeyHoldUntil, "max.batch.bytes",
@@ -43,7 +43,7 @@ func (c AlterTopic) noteOverrides(d *decision, t *Topic) (AlterTopic, error) {
 	byUser := c.Request != wire.UUID{}
 	for _, given := range changedKeys(CanonicalSettings(c.Set), unset) {
 		key := kafkaconfig.NativeKey(given)
-		copied := kafkaconfig.Stored(given) != nil || slices.Contains(followedSettings, key)
+		copied := key != keyMinISR && key != KeyMinRacks
 		if mirrored && !byUser && copied && overridden(d.image, t.ID, key) {
 			return c, wire.Errorf(wire.CodeConflict, "%s was set on the copy of %s", key, t.Name)
 		}

@@ -81,3 +81,24 @@ func TestDryRunsFindEveryBlocker(t *testing.T) {
 		b.fails(fmt.Errorf("%v", value(mirrors.Plan(b.ctx, spec))(b).Notes), "all topics together")
 	}, func(_ *broker.Config, env *broker.Env) { env.MaxFiles = 200 })
 }
+
+func TestGroupThatCannotBeStoredBlocksEveryStep(t *testing.T) {
+	fromKafka(t, 1, nil, func(a, b *site) {
+		const want = `"stray\n" is not a group name`
+		mirrors := b.Operator().Mirrors()
+		a.must(a.write("orders", "one"))
+		a.commit(1)
+		a.must(a.SetGroupOffsets(a.ctx, "stray~", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "orders"}}))
+		b.fails(fmt.Errorf("%v", value(mirrors.Plan(b.ctx, a.spec("dr")))(b).Notes), want)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		time.Sleep(7 * time.Second)
+		b.want("the other group's offset", b.committed(), 1)
+		b.fails(fmt.Errorf("%v", value(mirrors.CheckPromotion(b.ctx, "dr", nil))(b)), want)
+		_, err := b.PromoteMirror(b.ctx, "dr", false)
+		b.fails(err, want)
+
+		a.must(a.DeleteGroup(a.ctx, "stray~"))
+		b.want("blockers", value(mirrors.CheckPromotion(b.ctx, "dr", nil))(b), "[]")
+		b.promote("dr")
+	})
+}

@@ -46,11 +46,16 @@ func (l kafkaLink) DialContext(ctx context.Context, network, addr string) (net.C
 
 // An editedConn gives a record with the value "ancient" message format 1, and makes a
 // response with "enormous" too large. A batch that begins with "garbled" gets a malformed first record.
+// The group "stray~" appears with a newline in place of the tilde.
 type editedConn struct {
 	net.Conn
 	versions map[protocol.Key]int16
 	unread   bytes.Buffer
 	padding  int // bytes of any content that follow unread
+}
+
+func (c *editedConn) Write(p []byte) (int, error) {
+	return c.Conn.Write(bytes.ReplaceAll(p, []byte("stray\n"), []byte("stray~")))
 }
 
 func (c *editedConn) Read(p []byte) (int, error) {
@@ -80,6 +85,7 @@ func (c *editedConn) Read(p []byte) (int, error) {
 	if at := bytes.Index(frame, []byte("garbled")); at >= 0 {
 		garble(frame[at-len(key)-8-wire.KafkaHeaderSize:])
 	}
+	frame = bytes.ReplaceAll(frame, []byte("stray~"), []byte("stray\n"))
 	binary.Write(&c.unread, binary.BigEndian, uint32(len(frame)+c.padding))
 	c.unread.Write(frame)
 	return c.unread.Read(p)

@@ -18,10 +18,12 @@ type EntriesRequest struct {
 
 // Entries is one page. Pages belong together if they have the same Version.
 type Entries struct {
-	Version int64   `json:"version"`
-	Logins  Logins  `json:"logins"`
-	Entries []Entry `json:"entries"`
-	More    bool    `json:"more"`
+	Version int64  `json:"version"`
+	Logins  Logins `json:"logins"`
+	// Protections names what guards access and audit in the cluster, in words that never change.
+	Protections []string `json:"protections,omitempty"`
+	Entries     []Entry  `json:"entries"`
+	More        bool     `json:"more"`
 }
 
 // Logins says how a broker identifies its clients.

@@ -53,7 +53,7 @@ func (r *mirror) hasTrouble() bool {
 func (s *Service) Health(r *health.Report) {
 	s.checkpointers.Store.Health(r)
 	if s.Controller() == s.Node {
-		access.Health(r, s.Image(), s.Logins)
+		access.Health(r, s.Host)
 		meta.DoubtHealth(r, s.Image())
 	}
 	for _, m := range *cmp.Or(s.stats.Load(), new([]stats)) {

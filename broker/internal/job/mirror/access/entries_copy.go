@@ -119,7 +119,7 @@ func (c Copier) read(co *task.Coro, action string, tables []string, l *listing) 
 		return err
 	}
 	if l.loaded && l.Version == all.Version {
-		l.Logins = all.Logins
+		l.Logins, l.Protections = all.Logins, all.Protections
 		return nil
 	}
 	for more := true; more; {

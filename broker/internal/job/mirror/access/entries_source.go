@@ -35,7 +35,7 @@ func (s Server) ServeGroupSettings(
 func (s Server) serveEntries(
 	req manageapi.EntriesRequest, tables []string, hidden func(entryID) bool, done func(manageapi.Entries, error),
 ) {
-	page := manageapi.Entries{Logins: s.Logins.Describe()}
+	page := manageapi.Entries{Logins: s.Logins.Describe(), Protections: protections(s.Host)}
 	s.Request(func(err error) { done(page, err) }, func(co *task.Coro) error {
 		image := s.Image()
 		page.Version = entriesVersion(image)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
@@ -27,6 +28,10 @@ type accessReport struct {
 	Source       manageapi.Logins `json:"source"`
 	Warnings     []string         `json:"warnings"`
 	FailingSince int64            `json:"failing_since"` // in ms; 0: the last attempt succeeded
+
+	// These are also stored without --acls; see NoteProtections.
+	Protections []string `json:"protections,omitempty"`
+	Topics      []string `json:"topics,omitempty"`
 }
 
 func accessReportOf(image *coord.Image, mirror string) (report accessReport) {
@@ -35,18 +40,27 @@ func accessReportOf(image *coord.Image, mirror string) (report accessReport) {
 	return report
 }
 
-// storeReport writes only if the outcome has changed.
+// abridged replaces the texts beyond maxAccessWarnings by their number in format.
+func abridged(texts []string, format string) []string {
+	if more := len(texts) - maxAccessWarnings; more > 0 {
+		return append(slices.Clip(texts[:maxAccessWarnings]), fmt.Sprintf(format, more))
+	}
+	return texts
+}
+
 func (c Copier) storeReport(co *task.Coro, l *listing, failure error) error {
 	report := accessReportOf(c.Image(), c.Name)
 	if failure == nil {
-		n := min(len(l.warnings), maxAccessWarnings)
-		report = accessReport{Copied: true, Source: l.Logins, Warnings: l.warnings[:n:n]}
-		if n < len(l.warnings) {
-			report.Warnings = append(report.Warnings, fmt.Sprintf("%d more users or rules differ", len(l.warnings)-n))
-		}
+		report.Copied, report.Source, report.FailingSince = true, l.Logins, 0
+		report.Warnings = abridged(l.warnings, "%d more users or rules differ")
 	} else if report.FailingSince == 0 {
 		report.FailingSince = c.Now().Wall
 	}
+	return c.store(co, report)
+}
+
+// store writes only if the report has changed.
+func (c Copier) store(co *task.Coro, report accessReport) error {
 	value, _ := json.Marshal(report) // the type always marshals
 	if old, _ := c.Image().Get(meta.AccessTable, c.Name); c.DryRun || c.Stopped || bytes.Equal(old.Value, value) {
 		return nil
@@ -79,9 +93,13 @@ func (r accessReport) differences(here host.Logins) (all []string) {
 
 const warnNoLogins = "this cluster requires no logins, so no ACL applies; set auth on its brokers"
 
-// Warnings returns what would not work for logins and rights after a promotion. It needs
-// only this cluster's metadata.
-func Warnings(image *coord.Image, rec meta.Record, here host.Logins) (all []string) {
+// Warnings returns what would not work for logins and rights after a promotion, or would be guarded less.
+// It needs only this cluster's metadata.
+func Warnings(h *host.Host, rec meta.Record) []string {
+	return append(loginWarnings(h.Image(), rec, h.Logins), accessReportOf(h.Image(), rec.Name).weaknesses(h)...)
+}
+
+func loginWarnings(image *coord.Image, rec meta.Record, here host.Logins) (all []string) {
 	switch {
 	case rec.ACLs && !rec.FromKafka():
 	case !here.Required && (rec.ACLs || rec.Access.User != "" || rec.Access.Cert != ""):
@@ -107,12 +125,18 @@ func Warnings(image *coord.Image, rec meta.Record, here host.Logins) (all []stri
 }
 
 // Health reports the differences. Failures to copy show as a stalled mirror.
-func Health(r *health.Report, image *coord.Image, here host.Logins) {
+func Health(r *health.Report, h *host.Host) {
+	image := h.Image()
 	for item := range image.Items(meta.MirrorsTable, "") {
-		if rec := meta.ReadRecord(item); !rec.ACLs || rec.State >= wire.MirrorPromoting {
+		rec, report := meta.ReadRecord(item), accessReportOf(image, item.Key)
+		if rec.State >= wire.MirrorPromoting {
 			continue
 		}
-		if all := accessReportOf(image, item.Key).differences(here); len(all) > 0 {
+		all := report.weaknesses(h)
+		if rec.ACLs {
+			all = append(report.differences(h.Logins), all...)
+		}
+		if len(all) > 0 {
 			command := "teralog mirror promote " + health.Quote(item.Key) + " --dry-run"
 			r.Warning("mirror_access", fmt.Sprintf("mirror %q: %s", item.Key, all[0]), command)
 		}

@@ -19,20 +19,21 @@ import (
 
 // Config connects the mirrors to their broker. No function may block.
 type Config struct {
-	Node      wire.NodeID
-	Cluster   wire.UUID
-	Work      *work.Set
-	Wheel     *mem.Wheel
-	Now       func() mem.Now
-	Data      *dataplane.Plane
-	Net       peer.Caller
-	Dial      Dialer
-	DialKafka KafkaDialer                              // nil: Kafka sources are refused
-	Tokens    func(id, secret string) wire.TokenSource // nil: OAUTHBEARER is refused
-	Logins    Logins
-	Tier      *tier.Tier
-	Trail     *audit.Trail
-	Keys      *objstore.Keyring // encrypt the stored secrets
+	Node        wire.NodeID
+	Cluster     wire.UUID
+	Work        *work.Set
+	Wheel       *mem.Wheel
+	Now         func() mem.Now
+	Data        *dataplane.Plane
+	Net         peer.Caller
+	Dial        Dialer
+	DialKafka   KafkaDialer                              // nil: Kafka sources are refused
+	Tokens      func(id, secret string) wire.TokenSource // nil: OAUTHBEARER is refused
+	Logins      Logins
+	Protections []string // of the configuration; see manageapi.Entries
+	Tier        *tier.Tier
+	Trail       *audit.Trail
+	Keys        *objstore.Keyring // encrypt the stored secrets
 
 	Coordinators *coordinators.Set
 	Store        shard.Config // of @mirrors

@@ -13,7 +13,22 @@ import (
 )
 
 // A sourceGroup is a group and the address of its coordinator.
-type sourceGroup struct{ name, addr string }
+type sourceGroup struct {
+	name, addr string
+	unfit      error // why this cluster cannot store its offsets; set by groupMarks
+}
+
+// checkFit refuses a Kafka group's offset that this cluster would refuse for good.
+func checkFit(group string, o wire.GroupOffset) error {
+	err := wire.CheckGroupName(group)
+	if err == nil && len(o.Metadata) > wire.MaxCommitMetadata {
+		err = fmt.Errorf("group %q has %d bytes of commit metadata; the limit is %d", group, len(o.Metadata), wire.MaxCommitMetadata)
+	}
+	if err != nil {
+		return host.Refusef("%v; delete the group in the source, or leave it out of --groups", err)
+	}
+	return nil
+}
 
 // syncGroups copies the offsets that the source's groups have in mirrored topics.
 func (r *round) syncGroups(co *task.Coro) error {
@@ -70,7 +85,7 @@ func (r *round) listGroups(co *task.Coro) (groups []sourceGroup, err error) {
 		for _, g := range resp.Groups {
 			_, linked := r.activeLink(g.Name) // redrives keep their progress under the topic's name
 			if !g.Temporary && (r.MatchesGroup(g.Name) || linked && wire.IsDeadLetterTopic(g.Name)) {
-				groups = append(groups, sourceGroup{g.Name, addr})
+				groups = append(groups, sourceGroup{name: g.Name, addr: addr})
 			}
 		}
 		return nil
@@ -111,6 +126,8 @@ func (r *round) syncGroup(co *task.Coro, g sourceGroup, bySource map[wire.Partit
 	switch hasMembers := wire.CodeOf(err) == wire.CodeGroupNotEmpty; {
 	case hasMembers && r.FromKafka() && r.State == wire.MirrorDraining:
 		return host.ErrLocalMembers
+	case r.State == wire.MirrorDraining && slices.Contains([]wire.Code{wire.CodeInvalidName, wire.CodeTooLarge, wire.CodeGroupLimit}, wire.CodeOf(err)):
+		return host.Refusef("%v", err) // waiting would not help
 	case hasMembers && r.Failback: // they may be left from before the loss of this site
 		return nil
 	case err != nil && !hasMembers: // local members keep their own offsets

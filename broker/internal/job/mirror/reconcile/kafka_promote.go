@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -146,6 +147,9 @@ func (r *round) groupMarks(co *task.Coro) (_ map[mark]wire.Offset, found []sourc
 				err = o.Code
 			} else if name != "" && o.Offset >= 0 {
 				marks[mark{g.name, name, o.ID.Partition}] = o.Offset
+				if r.FromKafka() {
+					g.unfit = cmp.Or(g.unfit, checkFit(g.name, o.GroupOffset))
+				}
 			}
 		}
 		if len(marks) > before {
@@ -230,7 +234,14 @@ func (d *drain) localStarts(co *task.Coro) (map[mark]wire.Offset, error) {
 	})
 }
 
-func (d *drain) copyOffsets(co *task.Coro) error { return d.r.copyOffsets(co, d.groups) }
+func (d *drain) copyOffsets(co *task.Coro) error {
+	for _, g := range d.groups {
+		if g.unfit != nil {
+			return g.unfit
+		}
+	}
+	return d.r.copyOffsets(co, d.groups)
+}
 
 // finish goes back to copying if topics may remain. Those that the source has created
 // during the promotion of others have no link yet.

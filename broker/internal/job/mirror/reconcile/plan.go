@@ -137,6 +137,10 @@ func (p *planner) checkCapacity(co *task.Coro) error {
 func (p *planner) listGroups(co *task.Coro) error {
 	_, groups, err := p.r.groupMarks(co)
 	for _, g := range groups {
+		if g.unfit != nil {
+			p.blocker("groups", g.unfit)
+			continue
+		}
 		p.report.Groups = append(p.report.Groups, g.name)
 	}
 	return p.blocker("groups", err)

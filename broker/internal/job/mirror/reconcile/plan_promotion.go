@@ -58,6 +58,10 @@ func (h *promotionCheck) check(co *task.Coro) error {
 	}
 	var groups []string
 	for _, g := range h.groups {
+		if g.unfit != nil {
+			h.note(g.unfit)
+			continue
+		}
 		groups = append(groups, g.name)
 	}
 	h.note(h.r.CheckMembers(co, groups))
@@ -128,7 +132,7 @@ func PreviewForced(co *task.Coro, s *host.Host, rec meta.Record) (t mirrorcheck.
 		}
 	}
 	t.Losses = abridge(append(uncopied(&status), t.Losses...))
-	t.Warnings = abridge(append(access.Warnings(image, rec, s.Logins), t.Warnings...))
+	t.Warnings = abridge(append(access.Warnings(s, rec), t.Warnings...))
 	return t
 }
 

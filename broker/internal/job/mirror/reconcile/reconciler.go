@@ -30,6 +30,7 @@ type Reconciler struct {
 	unreadable                 []string                      // the handlers' topics that are left out
 	hidden                     []string                      // those that the source does not even list
 	listings                   access.Listings               // of a Teralog source
+	weakened                   map[wire.TopicID]string       // copies that lack a protection of their source
 	changes                    changeTracker
 	cleared                    int                   // topics; see uncopiedOffsets
 	drains                     map[wire.TopicID]bool // the findings of unselectedDelayTopics
@@ -65,7 +66,9 @@ func newDryRun(s *host.Host, rec meta.Record) *round {
 }
 
 // New returns one that does nothing until Tick.
-func New(in *upstream.Instance) *Reconciler { return &Reconciler{in: in} }
+func New(in *upstream.Instance) *Reconciler {
+	return &Reconciler{in: in, weakened: map[wire.TopicID]string{}}
+}
 
 // LeftOut names a topic of a handler that the mirror's user may not copy, or returns "".
 func (m *Reconciler) LeftOut() string {
@@ -149,12 +152,12 @@ func (m *Reconciler) followSource(co *task.Coro, r *round) error {
 	}
 	if c.listingHolds(q) && !r.refresh {
 		r.unlisted = true
-		return co.Steps(r.Confirm, r.copier().Sync)
+		return co.Steps(r.Confirm, r.copier().Sync, r.compareProtections)
 	}
 	c.forgetListing()
 	stale := r.Upstream.StaleDescriptions
 	err := co.Steps(r.Confirm, r.observe, r.recordFailures, r.tolerate(delayTransfer{r}.voidDelays), r.listSource,
-		r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(r.copier().Sync), r.renewHolds)
+		r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(r.copier().Sync), r.tolerate(r.compareProtections), r.renewHolds)
 	if err != nil || r.problem != nil {
 		return err
 	}

@@ -20,9 +20,6 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// These describe the source's brokers, and are not copied, except for the owner along with the users.
-var localSettings = []string{coord.KeyMirrorRole, "leader.rack", coord.KeyMinRacks, "min.insync.replicas", "owner", "pool", "quota.bytes", "quota.requests"}
-
 // activeLink returns the link of a topic that this mirror writes.
 func (r *round) activeLink(name string) (meta.Link, bool) {
 	l, ok := meta.LinkOf(r.Image(), r.Name, name)
@@ -117,10 +114,7 @@ func (r *round) createTopic(co *task.Coro, t wire.TopicMeta) error {
 			return level < feature.KafkaSettings || strings.HasSuffix(s.Key, ".throttled.replicas")
 		}
 		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool { return k.Key == s.Key && k.Default != s.Value && k.Level <= level })
-		if s.Key == "owner" && r.ACLs && level >= feature.MirroredAccess { // the copied quotas count by it
-			return !differs
-		}
-		return !differs || slices.Contains(localSettings, s.Key) || !r.Tiered && (s.Key == "tier" || strings.HasPrefix(s.Key, "local."))
+		return !differs || r.isLocal(s.Key)
 	})
 	n := int32(len(t.Partitions))
 	if r.dryRun {
@@ -172,30 +166,6 @@ func (r *round) linkTopic(co *task.Coro, t wire.TopicMeta, compacts bool, voidsD
 	}
 	cmd.Link = meta.Link{Mirror: r.Name, Source: t.ID, Starts: starts[t.ID], VoidsDelays: voidsDelays}.Op(t.Name)
 	return r.changeTopic(co, cmd)
-}
-
-func (r *round) followSettings(co *task.Coro, t wire.TopicMeta, local *coord.Topic) error {
-	settings, err := r.copyOrigins(co, t, local)
-	if err != nil {
-		return err
-	}
-	cmd := coord.AlterTopic{ID: local.ID}
-	sourceHasHolds := slices.ContainsFunc(settings, func(s wire.Setting) bool { return s.Key == coord.KeyHold })
-	if have := local.Config.Settings(); r.FromKafka() {
-		cmd.Set, cmd.Unset = kafkaChanges(r.Image(), local, kafkaSettings(settings, r.Tiered))
-	} else {
-		cmd.Set = slices.DeleteFunc(settings, func(s wire.Setting) bool {
-			return !r.Image().FollowsSource(local.ID, kafkaconfig.NativeKey(s.Key)) || slices.Contains(have, s) ||
-				s.Key == coord.KeyHoldUntil && !local.Config.ExtendedBy(s.Value, r.Now())
-		})
-	}
-	if !sourceHasHolds && local.Config.Hold && r.Image().FollowsSource(local.ID, coord.KeyHold) { // it was released on the copy
-		cmd.Set = append(cmd.Set, wire.Setting{Key: coord.KeyHold, Value: "off"})
-	}
-	if len(cmd.Set)+len(cmd.Unset) == 0 || r.Stopped {
-		return nil
-	}
-	return r.Commit(co, r.Submit, cmd)
 }
 
 // suggestKafka adds a hint if a new source took the connection and did not answer. Kafka

@@ -1,0 +1,132 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// localSettings describe a cluster's own brokers or roles. A copy follows all other settings of a Teralog source.
+var localSettings = []string{
+	"delay.target", "leader.rack", coord.KeyMinRacks, "min.insync.replicas", coord.KeyMirrorRole, "pool", "quota.bytes", "quota.requests",
+}
+
+func isTierSetting(key string) bool { return key == "tier" || strings.HasPrefix(key, "local.") }
+
+// isLocal adds the settings that need what this cluster may lack: the source's users, or an object store.
+func (r *round) isLocal(key string) bool {
+	if key == "owner" {
+		return !r.ACLs || r.Image().Level() < feature.MirroredAccess
+	}
+	return slices.Contains(localSettings, key) || !r.Tiered && isTierSetting(key)
+}
+
+// settingChanges returns those of a Teralog source's settings that a copy is to take.
+func (r *round) settingChanges(local *coord.Topic, source []wire.Setting) (set []wire.Setting) {
+	image, known := r.Image(), coord.TopicSettings()
+	for n, have := range local.Config.Settings() {
+		want := valueOf(source, have.Key)
+		_, overridden := image.Get(coord.OverridesTable, meta.TopicPrefix(local.ID)+have.Key)
+		switch {
+		case want == "" || want == have.Value || overridden || r.isLocal(have.Key) || known[n].Level > image.Level():
+		case image.Level() < feature.KafkaMirrors && !image.FollowsSource(local.ID, have.Key): // its override would not be recorded
+		case have.Key == coord.KeyHoldUntil && !local.Config.ExtendedBy(want, r.Now()):
+		case isTierSetting(have.Key) && valueOf(source, "tier") != "on", have.Key == "owner" && want == "none": // the source may lack them
+		default:
+			set = append(set, wire.Setting{Key: have.Key, Value: want})
+		}
+	}
+	return set
+}
+
+// valueOf returns "" if settings lack the key.
+func valueOf(settings []wire.Setting, key string) string {
+	if i := slices.IndexFunc(settings, func(s wire.Setting) bool { return s.Key == key }); i >= 0 {
+		return settings[i].Value
+	}
+	return ""
+}
+
+func (r *round) followSettings(co *task.Coro, t wire.TopicMeta, local *coord.Topic) error {
+	settings, err := r.copyOrigins(co, t, local)
+	if err != nil {
+		return err
+	}
+	cmd := coord.AlterTopic{ID: local.ID}
+	if r.FromKafka() {
+		cmd.Set, cmd.Unset = kafkaChanges(r.Image(), local, kafkaSettings(settings, r.Tiered))
+	} else {
+		cmd.Set = r.settingChanges(local, settings)
+		defer r.noteWeakness(local.ID, settings)
+	}
+	if valueOf(settings, coord.KeyHold) == "" && local.Config.Hold && r.Image().FollowsSource(local.ID, coord.KeyHold) { // it was released on the copy
+		cmd.Set = append(cmd.Set, wire.Setting{Key: coord.KeyHold, Value: "off"})
+	}
+	err = r.alterCopy(co, local.Name, cmd)
+	if code := wire.CodeOf(err); code == wire.CodeInvalidSetting || code == wire.CodeQuota {
+		// A setting that does not fit this cluster must not hold up the protections.
+		cmd.Set, cmd.Unset = slices.DeleteFunc(slices.Clone(cmd.Set), func(s wire.Setting) bool { return !protects(s) }), nil
+		return cmp.Or(r.alterCopy(co, local.Name, cmd), err)
+	}
+	return err
+}
+
+func protects(s wire.Setting) bool {
+	return slices.Contains([]string{"audit", coord.KeyHold, coord.KeyHoldUntil, "protected"}, s.Key)
+}
+
+// alterCopy adds a change of the protections to this cluster's audit trail.
+func (r *round) alterCopy(co *task.Coro, name string, cmd coord.AlterTopic) error {
+	if len(cmd.Set)+len(cmd.Unset) == 0 || r.Stopped {
+		return nil
+	}
+	if !r.Trail.Enabled || !slices.ContainsFunc(cmd.Set, protects) {
+		return r.Commit(co, r.Submit, cmd)
+	}
+	record := wire.AuditRecord{Action: "topic.alter", ResourceType: wire.ResourceTopic.String(), Resource: name}
+	for _, s := range cmd.Set {
+		record.Detail += fmt.Sprintf("%s=%.64s ", s.Key, s.Value)
+	}
+	record.Detail += "by mirror " + r.Name
+	return r.Commit(co, r.Submit, r.Trail.Wrap(nil, cmd, record))
+}
+
+func (r *round) noteWeakness(id wire.TopicID, source []wire.Setting) {
+	delete(r.reconciler.weakened, id)
+	if t := r.Image().TopicByID(id); t != nil {
+		if lacks := weakness(t.Config.Settings(), source); lacks != "" {
+			r.reconciler.weakened[id] = fmt.Sprintf("topic %s has %s in the source, but not here", t.Name, lacks)
+		}
+	}
+}
+
+// weakness names the protections of a source topic that its copy lacks, or returns "".
+func weakness(copied, source []wire.Setting) string {
+	var lacks []string
+	for _, s := range [][3]string{{"audit", "off", "on"}, {coord.KeyHold, "off", "on"}, {"protected", "false", "true"}} {
+		key, weakest, strongest := s[0], s[1], s[2]
+		want, have := cmp.Or(valueOf(source, key), weakest), valueOf(copied, key)
+		if want != weakest && have != want && have != strongest {
+			lacks = append(lacks, key+"="+want)
+		}
+	}
+	return strings.Join(lacks, " and ")
+}
+
+// compareProtections stores where this cluster protects less than the source, once all settings have been compared.
+func (r *round) compareProtections(co *task.Coro) error {
+	m := r.reconciler
+	if !m.changes.described && !r.refresh {
+		return nil
+	}
+	maps.DeleteFunc(m.weakened, func(id wire.TopicID, _ string) bool { return r.Image().TopicByID(id) == nil })
+	return r.copier().NoteProtections(co, slices.Sorted(maps.Values(m.weakened)))
+}

@@ -1,0 +1,34 @@
+package broker
+
+import (
+	"cmp"
+	"slices"
+)
+
+// protections names the settings that guard access and audit, for a standby to compare with its own.
+// Clusters of different versions compare the texts, so those must stay as they are.
+func (c *Config) protections() (all []string) {
+	plainTenant := slices.ContainsFunc(c.Tenants, func(t Tenant) bool { return !t.TLS })
+	for text, applies := range map[string]bool{
+		"only TLS listeners for clients": c.Listen == "" && (c.KafkaListen == "" || c.KafkaTLS) && !plainTenant,
+		"tls-client-ca":                  c.TLSClientCA != "",
+		"auth = cert":                    c.Auth == "cert",
+		"peer-ca":                        c.PeerCA != "",
+		"http-tls":                       c.HTTPTLS,
+		"http-records = off":             c.HTTPRecords == "off",
+		"http-records other than on":     c.HTTPRecords != "on",
+		"http-actions = off":             c.HTTPActions == "off",
+		"store-key-file":                 c.StoreKeyFile != "",
+		"store-refuse-plain":             c.StoreRefusePlain,
+
+		// With another claim, a denial of a user or a role would not bind.
+		"oidc-user-claim = " + cmp.Or(c.OIDCUserClaim, "sub"): c.OIDCIssuer != "",
+		"oidc-roles-claim = " + c.OIDCRolesClaim:              c.OIDCIssuer != "" && c.OIDCRolesClaim != "",
+	} {
+		if applies {
+			all = append(all, text)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
