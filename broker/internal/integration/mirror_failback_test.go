@@ -72,21 +72,63 @@ func TestFailbackRestoresTrimmedLetters(t *testing.T) {
 	})
 }
 
-func TestFailbackRefusesLettersFromAfterTheCut(t *testing.T) {
+func TestFailbackVoidsLettersFromAfterTheCut(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
 		a.must(a.write("orders", "bad"))
-		spec, back := a.spec("dr"), b.spec("back")
-		spec.Groups, back.Groups, back.Failback = []string{"pay"}, []string{"pay"}, true
-		b.must(b.CreateMirror(b.ctx, spec))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
-		value(b.PromoteMirror(b.ctx, "dr", true))(b)
+		b.force("dr")
 		a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, true)
 
-		for _, name := range []string{wire.RetryTopic("pay", "orders"), wire.DeadLetterTopic("pay")} {
-			a.fails(a.CreateMirror(a.ctx, back), name)
-			a.must(a.DeleteTopic(a.ctx, a.Broker(1).Image().Topic(name).ID))
-		}
-		a.must(a.CreateMirror(a.ctx, back))
+		a.failBackFrom(b)
+		a.want("records handled", a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, false), "[bad]")
+		a.want("letters", a.values(wire.DeadLetterTopic("pay")), "")
+	})
+}
+
+func TestFailbackAfterAQueuesFirstDeadLetter(t *testing.T) {
+	for _, rejectedAgain := range []bool{false, true} {
+		twoSites(t, 1, func(a, b *site) {
+			a.must(a.write("orders", "good"))
+			value(workOff(a.ctx, a.Client, "orders", -1))(a)
+			a.must(a.write("orders", "bad later"))
+			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+			b.settle("dr")
+			b.force("dr")
+			value(workOff(a.ctx, a.Client, "orders", 1))(a)
+			if rejectedAgain {
+				value(workOff(b.ctx, b.Client, "orders", 1))(b)
+			}
+
+			a.failBackFrom(b)
+			if rejectedAgain {
+				a.want("letters redriven", a.redrive("shipping"), "1")
+			}
+			a.want("accepted", value(workOff(a.ctx, a.Client, "orders", -1))(a), "[1 2]")
+		})
+	}
+}
+
+func TestFailbackKeepsLettersThatAreNotVoid(t *testing.T) {
+	f := func(name string, groups []string, after func(a *site)) {
+		t.Run(name, func(t *testing.T) {
+			twoSites(t, 1, func(a, b *site) {
+				a.must(a.write("orders", "bad"))
+				spec, back := a.spec("dr"), b.spec("back")
+				spec.Groups, back.Failback = groups, true
+				b.must(b.CreateMirror(b.ctx, spec))
+				b.settle("dr")
+				b.force("dr")
+				a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, true)
+				after(a)
+				a.fails(a.CreateMirror(a.ctx, back), wire.DeadLetterTopic("pay"))
+			})
+		})
+	}
+	f("the group was not mirrored", nil, func(*site) {})
+	f("some are of another topic", []string{"*"}, func(a *site) { a.create(wire.RetryTopic("pay", "local"), 1) })
+	f("they are on hold", []string{"*"}, func(a *site) {
+		a.must(a.AlterTopic(a.ctx, wire.DeadLetterTopic("pay"), client.TopicChange{Set: settings("hold=on")}))
 	})
 }
 
@@ -116,4 +158,20 @@ func TestFailbackRefusesLettersWithoutOwnerOrRetries(t *testing.T) {
 			a.must(a.CreateMirror(a.ctx, back))
 		})
 	}
+}
+
+func TestFailbackKeepsTheLettersOfAReaderOfTheCopy(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "bad"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.force("dr")
+		back := b.spec("back")
+		back.Failback = true
+		a.must(a.CreateMirror(a.ctx, back))
+		a.settle("back")
+		a.handle("pay", "orders", client.RetryOrdered, 6*time.Second, true)
+		time.Sleep(time.Minute)
+		a.want("letters", a.values(wire.DeadLetterTopic("pay")), "bad")
+	})
 }

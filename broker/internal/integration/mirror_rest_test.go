@@ -86,11 +86,8 @@ func TestFailbackFindsRetriesWithoutAnOwner(t *testing.T) {
 		b.force("dr")
 		retries := wire.RetryTopic("team.billing", "orders")
 		a.create(retries, 2)
-		spec := b.spec("back")
-		spec.Failback = true
-		a.fails(a.CreateMirror(a.ctx, spec), retries)
-		a.drop(retries)
 		a.failBackFrom(b)
+		a.want("it is deleted", a.Broker(1).Image().Topic(retries) == nil, true)
 	})
 }
 

@@ -11,8 +11,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// checkLeftovers refuses a failback while a mirrored group has topics here that were created after
-// the cut. The failback voids the group's work but not those, so their records would be repeated.
+// checkLeftovers refuses a failback while a mirrored group has topics here that the source lacks,
+// and that may hold more than void work. The failback voids the group's work but not those, so their records would be repeated.
 func (h handlerTopics) checkLeftovers() error {
 	r, image := h.r, h.r.Image()
 	if !r.Failback {
@@ -21,7 +21,7 @@ func (h handlerTopics) checkLeftovers() error {
 	for _, x := range h.mirroredHandlers(image) {
 		left := slices.DeleteFunc(x.topics, func(name string) bool {
 			_, linked := r.activeLink(name)
-			return linked || image.Topic(name) == nil || slices.Contains(r.sourceNames, name)
+			return linked || image.Topic(name) == nil || slices.Contains(r.sourceNames, name) || voidHandlers{r}.has(image.Topic(name))
 		})
 		if len(left) > 0 {
 			const format = "the source does not show %s, so the retries and dead letters of group %q in this cluster would outlast " +
@@ -36,6 +36,7 @@ func (h handlerTopics) checkLeftovers() error {
 type handler struct {
 	group  string
 	topics []string
+	source string // "" if group and source are only guessed
 }
 
 // mirroredHandlers returns the handlers whose group and source may be mirrored. A retry topic can lack
@@ -50,7 +51,7 @@ func (h handlerTopics) mirroredHandlers(image *coord.Image) (all []handler) {
 		retries := wire.RetryTopic(group, source)
 		proven[retries] = true
 		if r.MatchesGroup(group) && slices.Contains(sources[meta.SourcePart(source)], source) {
-			all = append(all, handler{group, []string{retries, wire.DeadLetterTopic(group)}})
+			all = append(all, handler{group, []string{retries, wire.DeadLetterTopic(group)}, source})
 		}
 	}
 	for item := range image.Items(ownership.Table, "") {
@@ -82,7 +83,7 @@ func (h handlerTopics) mirroredHandlers(image *coord.Image) (all []handler) {
 		}
 		for _, part := range guesses {
 			if !proven[name] {
-				all = append(all, handler{part, append([]string{name}, possibleLetters(part, names)...)})
+				all = append(all, handler{part, append([]string{name}, possibleLetters(part, names)...), ""})
 			}
 		}
 	}
@@ -105,7 +106,7 @@ func (h handlerTopics) orphanedLetters(image *coord.Image, names []string) (all 
 		named := slices.ContainsFunc(h.r.Groups, func(g string) bool { return wire.DeadLetterTopic(g) == name })
 		beforeHash := group[:max(strings.LastIndexByte(group, '.'), 0)]
 		if named || h.r.MatchesGroup(group) || mayHideMatch(beforeHash, h.r.Groups) {
-			all = append(all, handler{group, []string{name}})
+			all = append(all, handler{group, []string{name}, ""})
 		}
 	}
 	return all

@@ -30,6 +30,7 @@ type Reconciler struct {
 	unreadable                 []string                      // the handlers' topics that are left out
 	hidden                     []string                      // those that the source does not even list
 	listings                   access.Listings               // of a Teralog source
+	void                       map[wire.TopicID]voidTopic    // see voidHandlers
 	weakened                   map[wire.TopicID]string       // copies that lack a protection of their source
 	changes                    changeTracker
 	cleared                    int                   // topics; see uncopiedOffsets
@@ -67,7 +68,7 @@ func newDryRun(s *host.Host, rec meta.Record) *round {
 
 // New returns one that does nothing until Tick.
 func New(in *upstream.Instance) *Reconciler {
-	return &Reconciler{in: in, weakened: map[wire.TopicID]string{}}
+	return &Reconciler{in: in, weakened: map[wire.TopicID]string{}, void: map[wire.TopicID]voidTopic{}}
 }
 
 // LeftOut names a topic of a handler that the mirror's user may not copy, or returns "".

@@ -58,6 +58,7 @@ func (r *round) syncTopics(co *task.Coro) error {
 		l, linked := r.activeLink(t.Name)
 		return linked && len(t.Partitions) <= len(l.Topic.States) && (!r.refresh || r.described)
 	})
+	unexamined := voidHandlers{r}.find(co)
 	visit := host.Each[wire.TopicMeta]
 	if r.dryRun { // it copies no origins
 		visit = r.Upstream.EachDescribed
@@ -70,7 +71,7 @@ func (r *round) syncTopics(co *task.Coro) error {
 		}
 		return host.About("topic "+t.Name, r.syncTopic(co, t))
 	})
-	return cmp.Or(failure, r.recordOrigins(co), handlerTopics{r}.findHidden(co), handlerTopics{r}.checkLeftovers())
+	return cmp.Or(failure, r.recordOrigins(co), handlerTopics{r}.findHidden(co), unexamined, handlerTopics{r}.checkLeftovers(), voidHandlers{r}.drop(co))
 }
 
 func (r *round) syncTopic(co *task.Coro, t wire.TopicMeta) error {
@@ -82,7 +83,7 @@ func (r *round) syncTopic(co *task.Coro, t wire.TopicMeta) error {
 		return r.createTopic(co, t)
 	case !linked && r.FromKafka():
 		return errors.New("it exists in this cluster; delete it or narrow --topics")
-	case !linked && local.Config.DelayTarget != "":
+	case !linked && local.Config.DelayTarget != "", voidHandlers{r}.has(local):
 		return nil
 	case !linked:
 		return r.adoptTopic(co, t, local)
