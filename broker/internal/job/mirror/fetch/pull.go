@@ -320,14 +320,16 @@ func (r *Fetcher) appended(f fetched, done func(error)) {
 // followTrim deletes the retries and dead letters that the source has finished with.
 // Their topics have no retention. From Kafka it follows every log start.
 func (r *Fetcher) followTrim(f fetched) {
-	v := f.replica.View()
-	start, have := min(f.result.LogStart, v.Committed), v.Log.Start()
+	if !r.FromKafka() && !meta.IsHandlerTopic(f.Topic) {
+		return
+	}
+	start, have := min(f.result.LogStart, f.replica.View().Committed), logStart(r.Data, f.partition)
 	if r.FromKafka() {
-		start, have = min(start, trimBound(r.image, f.partition)), logStart(r.Data, f.partition)
-	} else if meta.IsHandlerTopic(f.Topic) && start > have {
+		start = min(start, trimBound(r.image, f.partition))
+	} else if start > have {
 		start = min(start, r.bounds.Of(r.Image(), f.ID).Trim)
 	}
-	if (r.FromKafka() || meta.IsHandlerTopic(f.Topic)) && start > have && !f.trimming {
+	if start > have && !f.trimming {
 		f.trimming = true
 		r.Data.Trim(nil, f.ID, start, func(wire.Offset, error) { r.Post(func() { f.trimming = false }) }) // the next fetch tries again
 	}

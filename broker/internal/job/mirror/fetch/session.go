@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/wire"
@@ -40,12 +41,12 @@ func (p *partition) lastSynced() int64 {
 
 // mayRest reports whether the source watches f's position, and nothing else is left to do. A
 // handler's topic must first follow the source's trim, which waits for a cut.
-func (f fetched) mayRest() bool {
+func (f fetched) mayRest(data *dataplane.Plane) bool {
 	unmoved := f.result.CaughtUp(false) && f.result.Next == f.from && f.from == f.end && f.overlap == nil
 	if !unmoved || f.Error != "" || f.suspicion != nil || !f.current || f.fence != (fence{}) {
 		return false
 	}
-	return !meta.IsHandlerTopic(f.Topic) || f.replica.View().Log.Start() >= f.result.LogStart
+	return !meta.IsHandlerTopic(f.Topic) || data.View(f.replica).Start >= f.result.LogStart
 }
 
 // rest follows a fetch whose results have been applied. If the session ends, it returns the partitions that rested in it.
@@ -60,7 +61,7 @@ func (r *Fetcher) rest(to upstream.Route, s *session, results []fetched) (roused
 		}
 		// A locate may have ended during the fetch.
 		routed := f.addr == to.Addr && f.sourceEpoch == f.fetchedEpoch && (s.merged || f.route() == to)
-		if routed && f.mayRest() && nextFence(r.image, f.ID, f.sourceMeta) == (fence{}) {
+		if routed && f.mayRest(r.Data) && nextFence(r.image, f.ID, f.sourceMeta) == (fence{}) {
 			f.restsIn, s.resting[f.sourceID()] = s, f.partition
 			r.unlocated[f.Topic] = true // it may have changed before the source began to watch
 		} else if s.merged {
