@@ -77,11 +77,9 @@ type voidTopic struct {
 
 // examine marks all of a handler's topics as void, or none.
 func (v voidHandlers) examine(co *task.Coro, x handler, topics []*coord.Topic, remote []wire.MirrorStatus) error {
-	if _, copied := v.r.activeLink(x.source); copied { // a group that the source lacks may be reading the copy
-		groups, err := v.r.listGroups(co)
-		if !slices.ContainsFunc(groups, func(g sourceGroup) bool { return g.name == x.group }) {
-			return err
-		}
+	reader, err := v.readsCopy(co, x)
+	if err != nil || reader {
+		return err
 	}
 	found := map[wire.TopicID]voidTopic{}
 	for _, t := range topics {
@@ -102,6 +100,20 @@ func (v voidHandlers) examine(co *task.Coro, x handler, topics []*coord.Topic, r
 	}
 	maps.Copy(v.r.reconciler.void, found)
 	return nil
+}
+
+// readsCopy reports whether x may be a group of this cluster alone that has begun after the failback, whose work stands.
+func (v voidHandlers) readsCopy(co *task.Coro, x handler) (bool, error) {
+	image, letters := v.r.Image(), wire.DeadLetterTopic(x.group)
+	l, copied := v.r.activeLink(x.source)
+	if !copied || image.Topic(letters) == nil { // no handler runs without that topic
+		return false, nil
+	}
+	if owner, ok := image.Get(ownership.Table, letters+"/"+x.source); ok && image.RewoundSince([]wire.PartitionID{{Topic: l.Topic.ID}}, owner.Version) {
+		return false, nil
+	}
+	groups, err := v.r.listGroups(co)
+	return !slices.ContainsFunc(groups, func(g sourceGroup) bool { return g.name == x.group }), err
 }
 
 // recordedSources returns the topics from which a group may have dead letters.
