@@ -81,6 +81,7 @@ FILE may be - for standard input.
 		if n == 0 {
 			return f.report(result, "no changes")
 		}
+		warnOfSoleReplicas(ctx, c, notes, "")
 		return f.report(result, "changes made: %d", n)
 	})
 }

@@ -45,13 +45,13 @@ type topicSummary struct {
 	Result     string       `json:"result,omitempty"`
 }
 
-func topicCreate(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+func topicCreate(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := newFlags(`Usage: teralog topic create NAME [flags]
 
   teralog topic create orders -p 12 -c flush=sync -c retention.age=7d
 `, out)
 	partitions := f.Int("p", 1, "number of partitions")
-	shape := f.topicFlags("replicas of each partition (default 3, or the number of brokers if fewer)", "a setting")
+	shape := f.topicFlags("replicas of each partition (default 3, 4 on two sites, or the number of brokers if fewer)", "a setting")
 	exists := f.Bool("if-not-exists", false, "succeed if the topic exists, whatever its settings")
 	dry := f.Bool("dry-run", false, "validate the request without creating the topic")
 	placement := f.placementFlag()
@@ -76,6 +76,7 @@ func topicCreate(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 		case *dry:
 			return f.report(topicSummary{spec.Name, 0, 0, *partitions, "dry_run"}, "topic %s with %d partitions could be created", spec.Name, spec.Partitions)
 		}
+		warnOfSoleReplicas(ctx, c, notes, spec.Name)
 		return f.report(topicSummary{spec.Name, id, id, *partitions, "created"}, "created topic %s with %d partitions, id %d", spec.Name, spec.Partitions, id)
 	})
 }

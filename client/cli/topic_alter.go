@@ -48,6 +48,9 @@ Changes a topic while it serves. `+"`teralog topic create --help`"+` lists the s
 		} else if shape.replicas > 0 && !*m.dry && !f.json() {
 			fmt.Fprintln(notes, "replicas change in the background; follow them with `teralog cluster moves --wait`")
 		}
+		if !*m.dry {
+			warnOfSoleReplicas(ctx, c, notes, name)
+		}
 		return f.report(topicSummary{Name: name, Result: tense(*m.dry, "dry_run", "altered")}, "%s topic %s", tense(*m.dry, "would alter", "altered"), name)
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/teralog/teralog/internal/kafkaconfig"
 )
 
-func topicDefaults(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+func topicDefaults(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := newFlags(`Usage: teralog topic defaults [flags]
 
 Shows or changes the cluster's defaults for topic settings. A change applies at
@@ -33,6 +33,9 @@ once to every topic without a value of its own, so it can delete records.
 		}
 		if err := c.Operator().AlterTopicDefaults(ctx, client.TopicChange{Set: settings, Unset: unset, ValidateOnly: *dry}); err != nil {
 			return err
+		}
+		if !*dry {
+			warnOfSoleReplicas(ctx, c, notes, "")
 		}
 		return f.report(map[string]any{"result": tense(*dry, "dry_run", "altered")}, "%s the topic defaults", tense(*dry, "would alter", "altered"))
 	})

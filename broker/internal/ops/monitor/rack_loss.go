@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/clusterhealth"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -23,10 +24,13 @@ type Racks struct {
 // Check reports what the loss of one rack would cost, and what keeps min.insync.racks from
 // being met. The findings are about the cluster, so only the controller should call it.
 func (m *Racks) Check(r *health.Report, image *coord.Image, voters []wire.NodeID) {
-	c := rackCheck{report: r, image: image}
+	c := rackCheck{report: r, image: image, hosts: clusterhealth.Racks{}}
 	var all []wire.NodeID
 	for _, b := range image.Brokers() {
 		all = append(all, b.Node)
+		if !b.Witness() {
+			c.hosts[b.Node] = b.Rack
+		}
 	}
 	several := image.Spans(all, 2) // one rack is not meant to be survived
 	if several {
@@ -40,7 +44,7 @@ func (m *Racks) Check(r *health.Report, image *coord.Image, voters []wire.NodeID
 		m.brokers, m.atRisk = brokers, changes.Selection{}
 	}
 	hasFinding := func(t *coord.Topic) bool {
-		trial := rackCheck{report: new(health.Report), image: image}
+		trial := rackCheck{report: new(health.Report), image: image, hosts: c.hosts}
 		trial.checkTopic(t, several)
 		return len(trial.report.Findings()) > 0
 	}
@@ -52,6 +56,7 @@ func (m *Racks) Check(r *health.Report, image *coord.Image, voters []wire.NodeID
 type rackCheck struct {
 	report *health.Report
 	image  *coord.Image
+	hosts  clusterhealth.Racks
 }
 
 func (c rackCheck) add(severity wire.Severity, kind, command, format string, args ...any) {
@@ -109,6 +114,36 @@ func (c rackCheck) checkTopic(t *coord.Topic, severalRacks bool) {
 	c.checkCommits(t)
 	if severalRacks {
 		c.checkRecords(t)
+		c.checkSoleReplicas(t)
+		c.checkRemainingSite(t)
+	}
+}
+
+// checkSoleReplicas warns of the first partition of t whose writes one broker would stop.
+func (c rackCheck) checkSoleReplicas(t *coord.Topic) {
+	argument := health.Quote(t.Name)
+	for n, p := range t.States {
+		if f, found := c.hosts.SoleReplica(t.Name, argument, n, p.Assigned(), t.MinRacks(p)); found {
+			c.report.Add(f)
+			return
+		}
+	}
+}
+
+// checkRemainingSite reports the first partition of t that is left with one of its two racks, and
+// that a lower min.insync.racks does not help.
+func (c rackCheck) checkRemainingSite(t *coord.Topic) {
+	for n, p := range t.States {
+		if p.Leader == wire.NoNode || len(p.ISR) >= int(t.Config.MinISR) || c.image.Spans(p.ISR, 2) {
+			continue
+		}
+		if c.image.Spans(p.Replicas, 2) && !c.image.Spans(p.Replicas, 3) {
+			command := fmt.Sprintf("teralog topic alter -c min.insync.replicas=%d %s", len(p.ISR), health.Quote(t.Name))
+			c.add(wire.SeverityProblem, "rack_min_isr", command,
+				"%s/%d has only the replicas %v of rack %q in sync, and commits nothing until others are, or min.insync.replicas=%d is lowered",
+				t.Name, n, p.ISR, c.image.Rack(p.Leader), t.Config.MinISR)
+			return
+		}
 	}
 }
 
