@@ -34,7 +34,8 @@ func (b *Broker) backupService() (service, error) {
 	s := backup.New(backup.Config{
 		Node: b.node, Data: b.data, Work: b.work, Log: b.log, Events: &b.events, NewID: b.env.NewID,
 		Holders: map[wire.TopicID]backup.Holder{coord.TransactionsTopic: b.coordinators.Txns, coord.DelaysTopic: b.coordinators.Delays.Coordinator()},
-		Store:   store, Root: c.BackupRoot, TierURL: c.TierURL,
+		Locator: b.coordinators.Locator, Mirrors: b.mirrors,
+		Store: store, Root: c.BackupRoot, TierURL: c.TierURL,
 		Ended: func(j backupapi.Job) { b.security.Trail.RecordEnd("backup.end", j.Action+" "+j.ID, j.Error) },
 	})
 	b.backups, b.compactor.Paused, b.tier.RetentionHeld, b.data.CheckTrim = s, s.HoldsCompaction, s.HoldsRetention, s.CheckTrim

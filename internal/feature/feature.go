@@ -213,6 +213,9 @@ const (
 	// A standby stores a cut in several appends, and renews an unchanged one with a small record.
 	LargeCuts = 5
 
+	// A backup ends a mirror's copies at its cut, and has that cut's group offsets.
+	StandbyBackups = 5
+
 	// A delayed record is cancelled by a mark beside its page, also by key, in a transaction and through a delay topic.
 	DelayCancellations = 5
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
@@ -80,10 +81,12 @@ func (d *driver) upload() error {
 func (d *driver) claimSerial() error { return d.update(func(st *state) { st.Job.Serial++ }) }
 
 func (d *driver) takeCut(all []repo.Entry) error {
-	m, err := d.newCut().take()
+	c := d.newCut()
+	m, err := c.take()
 	if err != nil {
 		return err
 	}
+	warnings := applyMirrorCuts(m, c.mirrors)
 	err = d.steps(
 		func() error { return d.keepLastBeforeLoss(all) },
 		func() error { return d.inherit(m, all) },
@@ -96,6 +99,7 @@ func (d *driver) takeCut(all []repo.Entry) error {
 	return d.update(func(st *state) {
 		j := &st.Job
 		j.Phase, j.Plan, j.Partitions = volatile, j.Serial, len(m.Partitions())
+		j.replaceCutWarning(strings.Join(warnings, " "))
 	})
 }
 

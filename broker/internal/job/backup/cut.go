@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
+	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
@@ -35,6 +36,7 @@ const (
 //  4. markDelays: so are the delay coordinators', which thus have what was scheduled before a noted commit.
 //  5. markTopics: so are the partitions', which have what was written before it, or taken from a delay topic.
 //  6. release: each coordinator confirms that its hold has lasted.
+//  7. mirrorCuts: on a standby, the mirrors' cuts are read; see copies.go.
 //
 // A barrier then shows that no partition has had another leader, so none of the brokers
 // was deposed. No step relies on a clock.
@@ -46,6 +48,7 @@ type cut struct {
 	before    *coord.Image // from before the first round
 	image     *coord.Image // from after the hold
 	positions map[wire.PartitionID]repo.Position
+	mirrors   checkpoint.Snapshot
 }
 
 func (d *driver) newCut() *cut {
@@ -58,7 +61,7 @@ func (d *driver) newCut() *cut {
 
 // take returns the plan of the backup.
 func (c *cut) take() (*repo.Manifest, error) {
-	if err := c.d.steps(c.round(survey), c.underHold); err != nil {
+	if err := c.d.steps(c.round(survey), c.underHold, c.readMirrorCuts); err != nil {
 		return nil, err
 	}
 	if err := c.d.co.Wait(c.d.s.Node.Barrier); err != nil {

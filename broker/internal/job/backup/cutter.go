@@ -21,6 +21,8 @@ type cutter struct {
 	queue *work.Queue
 	token wire.UUID
 	led   []ledPartition
+
+	snapshot []byte // of the mirrors' cuts, while the driver reads it
 }
 
 type ledPartition struct {
@@ -51,6 +53,8 @@ func (c *cutter) serve(o order, respond func(report, error)) {
 		c.holdOrRelease(o, done)
 	case o.Round == markGroups, o.Round == markDelays, o.Round == markTopics:
 		done(c.mark(o.Round))
+	case o.Round == mirrorCuts:
+		c.serveSnapshot(o, respond)
 	case o.Round == collect:
 		respond(c.collect())
 	default:
@@ -61,7 +65,7 @@ func (c *cutter) serve(o order, respond func(report, error)) {
 // survey notes the partitions led here and their starts. These precede the cut, so no
 // trim that rests on a later commit can have moved them.
 func (c *cutter) survey(o order) error {
-	c.token, c.led = wire.UUID{}, nil
+	c.token, c.led, c.snapshot = wire.UUID{}, nil, nil
 	if j := &c.s.state().Job; j.Job.Job != o.Job || j.Phase != cutting {
 		return errStale
 	}
@@ -173,6 +177,9 @@ func (c *cutter) collect() (r report, _ error) {
 		}
 		if v.Committed < p.End {
 			return report{Problem: fmt.Sprintf("%s/%d has records that are not replicated", p.topic.Name, p.ID.Partition)}, nil
+		}
+		if p.topic.Config.Mirror == coord.MirrorTarget {
+			p.End = v.Committed // the mirror's cut was read after the mark, and may be beyond it
 		}
 		if p.ID.Topic == coord.TransactionsTopic {
 			p.Start, p.Stable, p.End = 0, 0, 0 // every transaction has ended or will be aborted

@@ -2,12 +2,10 @@ package backup
 
 import (
 	"math"
-	"slices"
 	"sort"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -201,8 +199,7 @@ func (d *download) closingBatches(v *repl.View) (data []byte) {
 	for _, t := range v.Log.OpenTxns() {
 		add(wire.Marker{Producer: t.Producer, Epoch: t.Epoch}.Batch(d.id, now))
 	}
-	mirrored := slices.Contains(d.part.Topic.Settings, wire.Setting{Key: coord.KeyMirrorRole, Value: "target"})
-	if (mirrored || len(d.job.Request.Topics) > 0) && len(d.part.Chunks) > 0 && !d.forked(v) {
+	if (isCopy(d.part.Topic) || len(d.job.Request.Topics) > 0) && len(d.part.Chunks) > 0 && !d.forked(v) {
 		add(wire.Fork{Offset: d.part.End}.Batch(d.id, now))
 	}
 	return data

@@ -53,6 +53,8 @@ type run struct {
 	reportedAt   time.Duration
 	nextTurn     time.Duration
 
+	mirrorCutsDeadline time.Duration // 0 unless the last attempt to read them has failed
+
 	plan     *plan // nil: not loaded
 	done     bitmap
 	moved    map[wire.NodeID]int64 // bytes
@@ -164,7 +166,8 @@ func (d *driver) verdict(err error, now mem.Now) func(*state) {
 		status, problem = backupapi.Blocked, text(err)
 	case hopeless && j.Phase == cleaning && j.Action != backupapi.Delete:
 		return func(st *state) {
-			st.Job.Warning, st.CleanFailure = "unused objects were not removed: "+text(err), text(err)
+			st.Job.warn("unused objects were not removed: " + text(err))
+			st.CleanFailure = text(err)
 			st.end(now.Wall)
 		}
 	case hopeless && j.Phase == cleaning:

@@ -23,6 +23,7 @@ const (
 	markDelays  round = "mark-delays"
 	markTopics  round = "mark-topics"
 	release     round = "release"
+	mirrorCuts  round = "mirror-cuts" // only the leader of @mirrors, from feature.StandbyBackups
 	collect     round = "collect"
 	copyRecords round = "copy"
 	probe       round = "probe" // in the dry run of a restore
@@ -35,6 +36,7 @@ type order struct {
 	Metadata wire.Offset   // the version that the broker must have
 	Token    wire.UUID     `json:",omitzero"` // of one attempt at a cut
 	Limit    time.Duration `json:",omitzero"` // of the hold
+	From     int           `json:",omitzero"` // the first byte of a Page
 	Plan     int           `json:",omitzero"`
 	Done     bitmap        `json:",omitzero"` // the partitions that need no more work
 }
@@ -42,6 +44,7 @@ type order struct {
 // A report is the response to an order.
 type report struct {
 	Positions []byte    `json:",omitzero"`
+	Page      []byte    `json:",omitzero"` // of the mirrors' snapshot
 	Done      bitmap    `json:",omitzero"`
 	Bytes     int64     `json:",omitzero"`
 	Free      int64     `json:",omitzero"` // bytes on the disks
@@ -96,14 +99,19 @@ func (s *Service) ServePeer(m *wire.BackupRequest, reply func(wire.Message, erro
 // orderTimeout is longer than any hold.
 const orderTimeout = 3 * time.Second
 
+func (d *driver) call(co *task.Coro, node wire.NodeID, req, resp wire.Message) error {
+	send := func(done func(error)) { d.s.Node.Net().Call(node, peer.Service, req, resp, done) }
+	_, err := task.AwaitWithin(co, orderTimeout, wire.CodeTimeout, task.NoValue(send))
+	return err
+}
+
 // broadcast sends an order to brokers, and returns their reports and one of their errors.
 func (d *driver) broadcast(nodes []wire.NodeID, o order) ([]report, error) {
 	reports, errs := make([]report, len(nodes)), make([]error, len(nodes))
 	req := &wire.BackupRequest{Body: encode(o)}
 	panicked := task.Each(d.co, len(nodes), nodes, func(co *task.Coro, node wire.NodeID) error {
 		i, resp := slices.Index(nodes, node), new(wire.BackupResponse)
-		call := func(done func(error)) { d.s.Node.Net().Call(node, peer.Service, req, resp, done) }
-		_, err := task.AwaitWithin(co, orderTimeout, wire.CodeTimeout, task.NoValue(call))
+		err := d.call(co, node, req, resp)
 		if err == nil {
 			err = json.Unmarshal([]byte(resp.Body), &reports[i])
 		}

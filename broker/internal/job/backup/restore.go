@@ -108,7 +108,13 @@ func (d *driver) checkEmpty(image *coord.Image) error {
 	if err := d.awaitDeletions(); err != nil {
 		return err
 	}
+	if _, err := cutOffsets(d.plan.Manifest); err != nil {
+		return err
+	}
 	for _, item := range d.plan.Items {
+		if item.Table == offsetsTable {
+			continue
+		}
 		if !slices.Contains(tables, item.Table) || len(item.Key) > coord.MaxKeyBytes || len(item.Value) > coord.MaxValueBytes {
 			return invalid("the backup has an item of the metadata table %.40q that cannot be restored", item.Table)
 		}
@@ -338,7 +344,7 @@ func (d *driver) pollDownloads() error {
 	if err := d.update(func(st *state) { st.Job.Opening = true }); err != nil {
 		return err
 	}
-	return d.steps(d.restoreItems, func() error { return d.openTopics(image) }, d.end)
+	return d.steps(d.restoreItems, func() error { return d.restoreOffsets(image) }, func() error { return d.openTopics(image) }, d.end)
 }
 
 // openTopics fails for a topic whose leader epochs are no longer those of image.
@@ -346,14 +352,18 @@ func (d *driver) openTopics(image *coord.Image) error {
 	var commands []coord.ImportTopic
 	for _, source := range slices.Backward(d.plan.Topics) { // the coordinators last
 		if t := image.TopicByID(d.plan.targets[source.ID].id); restoring(t) {
-			c := coord.ImportTopic{Step: coord.ImportFinish, ID: t.ID, Seal: slices.Contains(d.settings(source), sealed)}
-			for _, p := range t.States {
-				c.EpochSum += int64(p.LeaderEpoch)
-			}
-			commands = append(commands, c)
+			commands = append(commands, finishImport(t, slices.Contains(d.settings(source), sealed)))
 		}
 	}
 	return d.importTopics(commands...)
+}
+
+func finishImport(t *coord.Topic, seal bool) coord.ImportTopic {
+	c := coord.ImportTopic{Step: coord.ImportFinish, ID: t.ID, Seal: seal}
+	for _, p := range t.States {
+		c.EpochSum += int64(p.LeaderEpoch)
+	}
+	return c
 }
 
 // discardTopics deletes the unfinished topics of a cancelled restore; see coord.ImportDiscard.

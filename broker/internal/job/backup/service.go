@@ -11,7 +11,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/wire"
@@ -21,6 +23,11 @@ import (
 type Holder interface {
 	Hold(shard int32, token wire.UUID, d time.Duration, done func(error))
 	Release(shard int32, token wire.UUID, done func(error))
+}
+
+// Mirrors has the cuts of a standby.
+type Mirrors interface {
+	Snapshot(done func(checkpoint.Snapshot, error))
 }
 
 // Config connects a Service to its broker.
@@ -34,6 +41,8 @@ type Config struct {
 	// Ended, unless nil, is told of each job that has succeeded or failed.
 	Ended   func(backupapi.Job)
 	Holders map[wire.TopicID]Holder // by internal topic
+	Locator coordinators.Locator
+	Mirrors Mirrors
 
 	Store   objstore.Config // without a URL
 	Root    string          // the setting backup-root

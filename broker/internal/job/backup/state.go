@@ -73,6 +73,8 @@ type job struct {
 	Recuts  int
 	Opening bool // restore: it can no longer be cancelled
 	Failure string
+
+	CutWarning string `json:",omitzero"` // the part of Warning that a new cut outdates
 }
 
 func (j *job) active() bool { return j.Phase != "" }
@@ -84,6 +86,12 @@ func (j *job) warn(sentence string) {
 	if !strings.Contains(j.Warning, sentence) {
 		j.Warning = strings.TrimSpace(j.Warning + " " + sentence)
 	}
+}
+
+func (j *job) replaceCutWarning(sentences string) {
+	j.Warning = strings.TrimSpace(strings.Replace(j.Warning, j.CutWarning, "", 1))
+	j.CutWarning = sentences
+	j.warn(sentences)
 }
 
 // sameStage reports whether only the progress differs.

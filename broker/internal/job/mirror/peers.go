@@ -57,3 +57,6 @@ func (s *Service) serve(co *task.Coro, o *checkpoint.Request, action uint8, data
 // Settled returns the offset from which a partition must be neither compacted nor uploaded,
 // because a forced promotion may take those records back.
 func (s *Service) Settled(id wire.PartitionID) wire.Offset { return s.bounds.Of(s.Image(), id).Settled }
+
+// Snapshot is checkpoint.Set.Snapshot.
+func (s *Service) Snapshot(done func(checkpoint.Snapshot, error)) { s.checkpointers.Snapshot(done) }

@@ -17,7 +17,8 @@ import (
 // The version also covers what the chunks and the metadata items hold. It must rise
 // when they can have bytes that a broker of feature level 3 cannot read. Version 2 has the
 // flag for holes, the kinds and keys of chunks, and only those settings that a user has set.
-// Version 3 has the same layout, and the cancellations of feature level 5 in @delays.
+// Version 3 has the same layout, and the cancellations of feature level 5 in @delays, or copies
+// that end at their mirror's cut, with items for its group offsets.
 const (
 	magic       = "TLBK"
 	headerBytes = 4 + 2 + idBytes + 8 + 1 + 4 + 4 + 8 + 8 + 4 + 4 + 4
