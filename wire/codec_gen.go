@@ -2129,6 +2129,9 @@ func (m *JoinTxnRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = m.Producer.append(dst)
 	dst = m.Partition.append(dst)
 	dst = AppendBool(dst, m.VerifyOnly)
+	if v >= 1 {
+		dst = Append64(dst, m.Target)
+	}
 	return dst
 }
 
@@ -2137,6 +2140,10 @@ func (m *JoinTxnRequest) Decode(r *Reader, v Version) {
 	m.Producer.decode(r)
 	m.Partition.decode(r)
 	m.VerifyOnly = r.Bool()
+	m.Target = 0
+	if v >= 1 {
+		m.Target = TopicID(r.U64())
+	}
 }
 
 // API implements Message.

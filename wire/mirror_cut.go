@@ -14,7 +14,7 @@ type MirrorCut struct {
 // A MirrorCutTopic is one topic's part in a cut.
 type MirrorCutTopic struct {
 	Name   string
-	Time   int64 // earlier than the cut's if the topic is no longer copied; 0: it awaits its first
+	Time   int64 // earlier than the cut's if the topic is no longer copied, later while others are held back; 0: it awaits its first
 	Delays int64 // pending delayed records; -1: the mirror's user may not read them, or the promotion left them
 	Sealed bool  // the source will never have more
 	// CopyEnds holds each partition's end before a forced promotion. The records between

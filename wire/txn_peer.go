@@ -3,12 +3,15 @@ package wire
 // JoinTxnRequest is sent by a partition's leader to a transaction coordinator
 // before the transaction's first write to that partition.
 //
-//wire:api 36 memory=2
+//wire:api 36 versions=0-1 memory=2
+//wire:since 1 Target
 type JoinTxnRequest struct {
 	Producer  TxnProducer
 	Partition PartitionID
 	// VerifyOnly is for Kafka producers, which add their partitions themselves.
 	VerifyOnly bool
+	// Target is the topic whose delayed records a shard of @delays is about to change; 0: unknown.
+	Target TopicID
 }
 
 // JoinTxnResponse promises the partition a marker with this number.

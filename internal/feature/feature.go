@@ -216,6 +216,9 @@ const (
 	// A backup ends a mirror's copies at its cut, and has that cut's group offsets.
 	StandbyBackups = 5
 
+	// Transaction coordinators record which topics their commits tie together, and a standby's topics advance apart.
+	PartialCuts = 5
+
 	// A delayed record is cancelled by a mark beside its page, also by key, in a transaction and through a delay topic.
 	DelayCancellations = 5
 

@@ -194,6 +194,13 @@ func TestTakeoverMutants(t *testing.T) {
 	}, runTakeover)
 }
 
+func TestHeldTakeoverMutants(t *testing.T) {
+	findMutants(t, []string{
+		"ties between topics are ignored", "ties to offsets are ignored", "schedules tie no topic",
+		"cut without an offline topic counts as whole",
+	}, runHeldTakeover)
+}
+
 func TestDisasterMutants(t *testing.T) {
 	findMutants(t, []string{"recovery reuses leader epochs", "old quorum ignores a recovery"}, runLostQuorum)
 	findMutants(t, []string{"several brokers healed at once"}, runHealing)

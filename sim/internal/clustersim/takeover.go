@@ -27,6 +27,9 @@ type takeover struct {
 
 func runTakeover(seed uint64, trace io.Writer) world.Report {
 	c := newCluster(seed, trace)
+	if c.OneIn("plan held topic", 4) {
+		return runHeldTakeover(seed, trace)
+	}
 	w := &takeover{c: c, source: c.newSite()}
 	c.workloads = []workload{w}
 	return c.play(func() {

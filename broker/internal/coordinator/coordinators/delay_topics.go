@@ -93,6 +93,15 @@ func (d *Delays) TopicEnds() (map[wire.PartitionID]wire.Offset, error) {
 // DelayRoutes lists the routes of all delay topics.
 func DelayRoutes(image *coord.Image) []delay.Route { return routesOf(image, image.AllTopics()) }
 
+func targetOrSelf(image *coord.Image, id wire.TopicID) wire.TopicID {
+	if t := image.TopicByID(id); t != nil && t.Config.DelayTarget != "" {
+		if target := image.Topic(t.Config.DelayTarget); target != nil {
+			return target.ID
+		}
+	}
+	return id
+}
+
 func routesOf(image *coord.Image, topics iter.Seq[*coord.Topic]) (routes []delay.Route) {
 	for t, n := range delayPartitions(topics) {
 		if target, err := delayTarget(image, t, n); err == nil {

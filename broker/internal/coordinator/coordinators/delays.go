@@ -47,8 +47,8 @@ func newDelays(c Config, txns *Txns, resized func(wire.TopicID)) *Delays {
 			}
 			return c.CheckDelivery(w.User, w.Via, t.Name, w.Foreign)
 		},
-		Verify: func(p wire.TxnProducer, shard int32, done func(int64, error)) {
-			txns.Participant.Verify(txn.Native(p), wire.PartitionID{Topic: coord.DelaysTopic, Partition: shard}, done)
+		Verify: func(p wire.TxnProducer, shard int32, target wire.TopicID, done func(int64, error)) {
+			txns.Participant.VerifyFor(target, txn.Native(p), wire.PartitionID{Topic: coord.DelaysTopic, Partition: shard}, done)
 		},
 		Dropped: func(id wire.PartitionID, records int64) {
 			c.Events.Record(events.DelaysDropped, slog.Uint64("id", uint64(id.Topic)), slog.Int("part", int(id.Partition)), slog.Int64("records", records))

@@ -33,9 +33,11 @@ func newTxns(c Config, groups *group.Coordinator) *Txns {
 	x := &Txns{node: n, locator: l, groups: groups}
 	x.Coordinator = txn.NewCoordinator(txn.Config{
 		Shards: c.shardConfig(wire.TxnCoordinator), Net: n.Net(), Leader: l.partitionLeader, LossEpoch: l.lossEpoch, Barrier: n.Barrier,
-		MaxTimeout: c.TxnMaxTimeout,
-		Rewinds:    func() int64 { return n.Image().TableVersion(coord.RewindTable) },
-		Rewound:    func(ids []wire.PartitionID, since int64) bool { return n.Image().RewoundSince(ids, since) },
+		MaxTimeout:  c.TxnMaxTimeout,
+		Rewinds:     func() int64 { return n.Image().TableVersion(coord.RewindTable) },
+		Rewound:     func(ids []wire.PartitionID, since int64) bool { return n.Image().RewoundSince(ids, since) },
+		RecordsTies: func() bool { return n.Image().Level() >= feature.PartialCuts },
+		DelayTarget: func(id wire.TopicID) wire.TopicID { return targetOrSelf(n.Image(), id) },
 		TimedOut: func(id string, timeout time.Duration) {
 			c.Events.Record(events.TxnTimedOut, slog.String("txn", id), slog.Duration("timeout", timeout))
 		},

@@ -94,7 +94,7 @@ func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done fu
 			k.serve(done)
 			return
 		}
-		m.verify(req.Txn, fail, func(txn transaction) {
+		m.verify(req.Txn, req.Topic, fail, func(txn transaction) {
 			k.staged = &stagedCancel{txn: txn}
 			k.serve(done)
 		})

@@ -36,8 +36,8 @@ type Config struct {
 	Authorize func(Writer, wire.TopicID) error
 	// Barrier calls done once the local metadata is up to date.
 	Barrier func(done func(error))
-	// Verify adds a shard to p's transaction and returns that transaction's number.
-	Verify func(p wire.TxnProducer, shard int32, done func(number int64, err error))
+	// Verify adds a shard to p's transaction, for the records of target, and returns that transaction's number.
+	Verify func(p wire.TxnProducer, shard int32, target wire.TopicID, done func(number int64, err error))
 	// Dropped reports records that are discarded because their topic was deleted.
 	Dropped func(target wire.PartitionID, records int64)
 	// Lost reports that a target no longer holds all that was released into it.
@@ -146,7 +146,7 @@ func (c *Coordinator) Schedule(s Schedule, done func(wire.ScheduleResponse, erro
 		fail(wire.Errorf(wire.CodeInvalidRequest, "%d records with %d due times; want one each, for at most %d", n, len(s.Times), wire.MaxScheduleRecords))
 	case s.Txn.TxnID != "":
 		c.shards.DoAt(c.Shard(s.target()), func(m *machine) {
-			m.verify(s.Txn, fail, func(txn transaction) { m.schedule(s, txn, done) })
+			m.verify(s.Txn, s.Batch.Topic(), fail, func(txn transaction) { m.schedule(s, txn, done) })
 		}, fail)
 	default:
 		c.shards.DoAt(c.Shard(s.target()), func(m *machine) { m.schedule(s, transaction{}, done) }, fail)

@@ -60,7 +60,7 @@ func newShardedRig(t testing.TB, count int) *rig {
 		Level:      func() int { return r.level },
 		DelayStart: func(accepted int64) (int64, bool) { return accepted + r.lead.Milliseconds(), r.lead >= 0 },
 		Barrier:    func(done func(error)) { done(nil) },
-		Verify: func(p wire.TxnProducer, _ int32, done func(int64, error)) {
+		Verify: func(p wire.TxnProducer, _ int32, _ wire.TopicID, done func(int64, error)) {
 			r.verify()
 			done(int64(p.Epoch), nil)
 		},

@@ -32,14 +32,14 @@ type verification struct {
 }
 
 // verify calls then once the shard is part of p's open transaction, or else fail.
-func (m *machine) verify(p wire.TxnProducer, fail func(error), then func(transaction)) {
+func (m *machine) verify(p wire.TxnProducer, target wire.TopicID, fail func(error), then func(transaction)) {
 	v := &verification{producer: p.ID, fail: fail}
 	if len(m.verifying) >= maxVerifying {
 		v.fail(wire.Errorf(wire.CodeBusy, "too many requests wait for transaction coordinators"))
 		return
 	}
 	m.verifying = append(m.verifying, v)
-	m.c.config.Verify(p, m.shard.Partition(), func(number int64, err error) {
+	m.c.config.Verify(p, m.shard.Partition(), target, func(number int64, err error) {
 		m.shard.Post(func() {
 			m.verifying = slices.DeleteFunc(m.verifying, func(other *verification) bool { return other == v })
 			switch {

@@ -80,6 +80,10 @@ type Config struct {
 	// a failback since then has voided records in any of the partitions.
 	Rewinds func() int64
 	Rewound func(ids []wire.PartitionID, since int64) bool
+	// RecordsTies reports whether the cluster has feature.PartialCuts.
+	RecordsTies func() bool
+	// DelayTarget returns the target of a delay topic, and any other topic itself.
+	DelayTarget func(wire.TopicID) wire.TopicID
 	// Barrier calls done once the local metadata is up to date.
 	Barrier func(done func(error))
 	// TimedOut reports a transaction that was aborted by its time-out.
@@ -143,14 +147,14 @@ func (c *Coordinator) Init(p Producer, timeout time.Duration, done func(Producer
 // Add includes partitions in p's transaction, which it opens if necessary, and
 // returns the transaction's number. ids must not change until then.
 func (c *Coordinator) Add(p Producer, ids []wire.PartitionID, done func(number int64, err error)) {
-	c.do(p.TxnID, func(m *machine) { m.add(p, ids, done) }, func(err error) { done(0, err) })
+	c.do(p.TxnID, func(m *machine) { m.add(p, ids, AnyTopic, done) }, func(err error) { done(0, err) })
 }
 
 // Join serves a Participant.
 func (c *Coordinator) Join(q wire.JoinTxnRequest, done func(number int64, err error)) {
 	p := Native(q.Producer)
 	if !q.VerifyOnly {
-		c.Add(p, []wire.PartitionID{q.Partition}, done)
+		c.do(p.TxnID, func(m *machine) { m.add(p, []wire.PartitionID{q.Partition}, q.Target, done) }, func(err error) { done(0, err) })
 		return
 	}
 	p.Protocol = V1

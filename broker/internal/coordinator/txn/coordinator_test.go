@@ -23,16 +23,19 @@ type rig struct {
 	down    wire.NodeID
 	deleted wire.TopicID
 	loss    wire.Epoch
+	level4  bool
 	lagging bool // the topic only seems deleted, until a barrier
 }
 
 func newRig(t *testing.T) *rig {
 	r := &rig{Host: shardtest.New(2), t: t, markers: map[wire.PartitionID][]wire.Marker{}}
 	r.c = NewCoordinator(Config{Shards: r.Config(), Net: r, TimedOut: func(string, time.Duration) {},
-		Leader:    func(id wire.PartitionID) (wire.NodeID, bool) { return wire.NodeID(id.Partition), id.Topic != r.deleted },
-		LossEpoch: func(wire.PartitionID) wire.Epoch { return r.loss },
-		Rewinds:   func() int64 { return 0 },
-		Rewound:   func([]wire.PartitionID, int64) bool { return false },
+		Leader:      func(id wire.PartitionID) (wire.NodeID, bool) { return wire.NodeID(id.Partition), id.Topic != r.deleted },
+		LossEpoch:   func(wire.PartitionID) wire.Epoch { return r.loss },
+		RecordsTies: func() bool { return !r.level4 },
+		DelayTarget: func(id wire.TopicID) wire.TopicID { return id },
+		Rewinds:     func() int64 { return 0 },
+		Rewound:     func([]wire.PartitionID, int64) bool { return false },
 		Barrier: func(done func(error)) {
 			if r.lagging {
 				r.deleted = 0

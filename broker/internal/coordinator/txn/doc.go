@@ -16,4 +16,6 @@
 // last marker, so a write that is verified but late cannot be left without one.
 // V2 producers also get a new epoch at every end, which keeps their delayed
 // requests out of the next transaction.
+//
+// For mirrors, each shard also records which topics its recent commits have changed together (ties.go).
 package txn

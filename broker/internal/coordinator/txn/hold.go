@@ -105,9 +105,13 @@ func (h *commitHold) add(p parked) {
 	h.deferred = append(h.deferred, p)
 }
 
+// landed ends the wait of the cuts in whose topics e, which may be nil, lacks no marker.
 func (h *commitHold) landed(e *entry) {
 	for _, cut := range h.cuts {
-		if delete(cut.landing, e); len(cut.landing) == 0 {
+		if cut.landing[e] && (!e.ending() || !cut.covers(e)) {
+			delete(cut.landing, e)
+		}
+		if len(cut.landing) == 0 {
 			cut.notify(nil)
 		}
 	}

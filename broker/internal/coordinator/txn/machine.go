@@ -21,6 +21,7 @@ type machine struct {
 	expiry     *shard.Timer // nil before Start
 	lossEpoch  wire.Epoch   // the newest that may have begun without some of the shard's records
 	hold       commitHold
+	ties       tieTable
 }
 
 // An entry is a state and the work in progress on it.
@@ -45,7 +46,10 @@ func newMachine(c *Coordinator, s *shard.Shard) *machine {
 	return &machine{c: c, shard: s, byName: map[string]*entry{}, byProducer: map[wire.ProducerID]*entry{}}
 }
 
-func (m *machine) Replay(_ wire.Offset, r shard.Record) error {
+func (m *machine) Replay(offset wire.Offset, r shard.Record) error {
+	if isTie(r) {
+		return m.ties.replay(offset, r)
+	}
 	name := string(r.Key)
 	if r.Value == nil {
 		delete(m.byName, name)
@@ -59,6 +63,7 @@ func (m *machine) Replay(_ wire.Offset, r shard.Record) error {
 func (m *machine) names() []string { return slices.Sorted(maps.Keys(m.byName)) }
 
 func (m *machine) Start() {
+	m.ties.marked = m.shard.Append()
 	m.c.ids.Add(int64(len(m.byName)))
 	m.lossEpoch = max(m.c.config.LossEpoch(wire.PartitionID{Topic: m.c.config.Shards.TopicID, Partition: m.shard.Partition()}), 0)
 	for _, name := range m.names() {
@@ -122,7 +127,11 @@ func (m *machine) save(e *entry) {
 	if s.phase == wire.TxnOpen {
 		s.partitions = union(s.partitions, e.expected)
 	}
-	m.shard.Append(shard.Record{Key: []byte(e.name), Value: s.encode()})
+	value := s.encode()
+	if s.hasTargets() && m.c.config.RecordsTies() {
+		value = appendTopics(value, s.targets)
+	}
+	m.shard.Append(shard.Record{Key: []byte(e.name), Value: value})
 	m.index(e)
 }
 

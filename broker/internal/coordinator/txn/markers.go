@@ -40,6 +40,9 @@ func (m *machine) decideIn(protocol Protocol, e *entry, why cause) {
 	if protocol == V2 && why == committed && len(e.partitions) <= maxExpected {
 		e.expected = slices.Clone(e.partitions)
 	}
+	if why == committed && m.c.config.RecordsTies() {
+		m.ties.note(m.shard, e.tiedTopics(m.c.config.DelayTarget))
+	}
 	e.decide(protocol, why, m.spare())
 	m.save(e)
 	m.shard.Commit(func(err error) {
@@ -111,6 +114,7 @@ func (m *machine) marked(e *entry, r *round, done []wire.PartitionID, err error)
 			_, found := slices.BinarySearchFunc(done, id, comparePartitions)
 			return found
 		})
+		m.hold.landed(e)
 	}
 	if r.calls--; len(e.partitions) == 0 {
 		m.complete(e)

@@ -69,6 +69,11 @@ type pendingWrite struct {
 // that it is there (V1), and returns the transaction's number. Failures that may
 // pass are reported as CONCURRENT_TXN, since the caller has written nothing.
 func (a *Participant) Verify(p Producer, id wire.PartitionID, done func(number int64, err error)) {
+	a.VerifyFor(AnyTopic, p, id, done)
+}
+
+// VerifyFor is Verify for a delay shard that is about to change the records of target.
+func (a *Participant) VerifyFor(target wire.TopicID, p Producer, id wire.PartitionID, done func(number int64, err error)) {
 	node := wire.NoNode
 	if n := a.Shards(); n > 0 {
 		node = a.Coordinator(wire.ShardOf(p.TxnID, n))
@@ -80,7 +85,8 @@ func (a *Participant) Verify(p Producer, id wire.PartitionID, done func(number i
 		done(0, errNoCoordinator)
 	default:
 		var resp wire.JoinTxnResponse
-		a.Net.Call(node, peer.Service, &wire.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: p.Protocol == V1}, &resp, func(err error) {
+		req := &wire.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: p.Protocol == V1, Target: target}
+		a.Net.Call(node, peer.Service, req, &resp, func(err error) {
 			if code := wire.CodeOf(err); code.Retriable() && code != wire.CodeConcurrentTxn {
 				err = wire.Errorf(wire.CodeConcurrentTxn, "transaction coordinator on broker %d: %v", node, err)
 			}

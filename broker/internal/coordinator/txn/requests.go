@@ -113,7 +113,7 @@ func (m *machine) assign(e *entry, p Producer, timeout time.Duration, done func(
 	m.grant(e.producer(), done)
 }
 
-func (m *machine) add(p Producer, ids []wire.PartitionID, done func(int64, error)) {
+func (m *machine) add(p Producer, ids []wire.PartitionID, target wire.TopicID, done func(int64, error)) {
 	fail := func(err error) { done(0, err) }
 	e, err := m.holder(p)
 	if err != nil {
@@ -121,7 +121,7 @@ func (m *machine) add(p Producer, ids []wire.PartitionID, done func(int64, error
 		return
 	}
 	if e.ending() {
-		m.park(e, func() { m.add(p, ids, done) }, fail)
+		m.park(e, func() { m.add(p, ids, target, done) }, fail)
 		return
 	}
 	wasOpen := e.phase == wire.TxnOpen
@@ -134,6 +134,7 @@ func (m *machine) add(p Producer, ids []wire.PartitionID, done func(int64, error
 		e.rewinds = m.c.config.Rewinds()
 		m.activate(e)
 	}
+	e.addTarget(ids, target)
 	saved := !changed || wasOpen && len(ids) == 1 && slices.Contains(e.expected, ids[0])
 	m.joined(e, !saved || slices.ContainsFunc(ids, internal), done)
 }

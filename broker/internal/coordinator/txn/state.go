@@ -61,6 +61,7 @@ type state struct {
 	started     int64              // ms
 	rewinds     int64              // Config.Rewinds at that time
 	partitions  []wire.PartitionID // sorted; once decided, those that lack the marker
+	targets     []wire.TopicID     // of its schedules and cancellations, while it is open
 }
 
 func (s *state) ending() bool { return s.phase == wire.TxnCommitting || s.phase == wire.TxnAborting }
@@ -189,6 +190,7 @@ func (s *state) add(protocol Protocol, ids []wire.PartitionID, now mem.Now) (cha
 // Only a V1 producer that ends its own transaction keeps its epoch.
 func (s *state) decide(protocol Protocol, why cause, spare wire.ProducerID) {
 	sharedEpoch := s.protocol == V1
+	s.targets = nil
 	s.protocol, s.phase, s.markerEpoch = protocol, wire.TxnAborting, s.writer.epoch
 	if why == committed {
 		s.phase = wire.TxnCommitting
@@ -275,6 +277,12 @@ func decodeState(b []byte) (s state, err error) {
 	}
 	if r.Left() > 0 {
 		s.lossEpoch, s.rewinds = wire.Epoch(r.I32()), r.I64()
+	}
+	if s.hasTargets() {
+		s.targets = []wire.TopicID{AnyTopic}
+		if r.Left() > 0 {
+			s.targets = readTopics(r)
+		}
 	}
 	return s, r.Finish()
 }

@@ -16,7 +16,10 @@
 //  6. finish: the holds end, and must have lasted. The leaders respond once their part is replicated.
 //
 // A barrier then shows that none of the leaders was deposed. No step relies on a clock, and
-// the source stores nothing. A cut is a set of parts (part.go), of which only the changed ones travel (delta.go).
+// the source stores no cut. A cut is a set of parts (part.go), of which only the changed ones travel (delta.go).
+//
+// A partial cut leaves out the topics in which a partition has no leader, or is not ready or not replicated.
+// Every cut also says which topics transactions have tied together, so that a standby can use the rest (partial.go).
 //
 // The driver remembers its last cut in a session (session.go), which it may lose at any time. A Follower
 // uses that to get a cut of many responses, and to learn without any round that nothing has changed (check.go).

@@ -26,6 +26,9 @@ type scope struct {
 	Routes []delay.Route  // into those
 	Groups []string       // patterns
 	Holes  bool           `json:",omitzero"` // the standby has feature.DelayCancellations
+
+	Partial bool  `json:",omitzero"` // both clusters have feature.PartialCuts
+	Base    Marks `json:",omitempty"`
 }
 
 // A leadership is a partition that a cut depends on.
@@ -73,6 +76,9 @@ type driver struct {
 
 func (d *driver) scope(image *coord.Image) scope {
 	s := scope{Groups: d.req.Groups, Holes: d.req.Holes}
+	if d.req.Partial && image.Level() >= feature.PartialCuts {
+		s.Partial, s.Base = true, d.req.Base
+	}
 	for t := range image.AllTopics() {
 		_, wanted := slices.BinarySearch(d.req.Topics, t.ID)
 		if !wanted && max(d.time-t.Created, t.Created-d.time) < newFor.Milliseconds() {
@@ -96,13 +102,17 @@ func isHandlerTopic(name string) bool { return wire.IsRetryTopic(name) || wire.I
 func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 	patterns := slices.Concat(d.req.Patterns, d.req.Groups)
 	tooLong := len(strings.Join(patterns, "")) > coord.MaxValueBytes // more than a mirror can store
-	if len(patterns) > 2*maxPatterns || tooLong || len(d.req.Have)%len(Hash{}) != 0 {
+	if len(patterns) > 2*maxPatterns || tooLong || len(d.req.Base) > maxMarks || len(d.req.Have)%len(Hash{}) != 0 {
 		return nil, errRequest
 	}
 	slices.Sort(d.req.Topics)
 	d.time, d.token = d.s.Node.Now().Wall, d.s.NewID()
 	before := d.s.Node.Image()
-	covered := d.scope(before)
+	wanted := d.scope(before)
+	if wanted.Partial {
+		d.found.Unavailable = wanted.leaderless(before)
+	}
+	covered := wanted.without(d.found.Unavailable)
 	next := &session{id: d.token, user: userOf(d.who), basis: newBasis(d.who, before, covered, d.req.Topics, d.s.Node.Now().Mono)}
 	old := d.s.sessions.use(d.req.Since, d.who, d.s.Node.Now().Mono)
 	if old != nil {
@@ -126,12 +136,16 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 		return nil, err
 	}
 	after := d.s.Node.Image()
-	if d.overtaken(covered, before, after) {
+	if d.overtaken(wanted, covered, before, after) {
 		return nil, busy("a topic or a leader changed during the cut")
 	}
 	resp := Response{Time: d.time}
+	if wanted.Partial {
+		d.found.describe(&resp, wanted, func(id wire.TopicID) string { return before.TopicByID(id).Name })
+	}
+	next.basis.changed = len(resp.Unavailable) > 0
 	for t := range after.AllTopics() {
-		if _, in := slices.BinarySearch(covered.Topics, t.ID); !in {
+		if _, in := slices.BinarySearch(wanted.Topics, t.ID); !in {
 			resp.Others = resp.Others.Add(t.ID)
 		}
 		_, asked := slices.BinarySearch(d.req.Topics, t.ID)
@@ -149,8 +163,8 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 }
 
 // overtaken reports whether a cut that began in before would have another scope or other leaders in after.
-func (d *driver) overtaken(covered scope, before, after *coord.Image) bool {
-	if now := d.scope(after); !slices.Equal(now.Topics, covered.Topics) || !slices.Equal(now.Routes, covered.Routes) {
+func (d *driver) overtaken(wanted, covered scope, before, after *coord.Image) bool {
+	if now := d.scope(after); !slices.Equal(now.Topics, wanted.Topics) || !slices.Equal(now.Routes, wanted.Routes) {
 		return true
 	}
 	logs := covered.logs()
@@ -169,7 +183,10 @@ func sameLeader(a, b *coord.Partition) bool {
 
 func (d *driver) runRounds(co *task.Coro, first order) error {
 	err := d.broadcast(co, first)
-	for r := hold; r < finish && err == nil; r++ {
+	if err == nil {
+		err = d.broadcast(co, order{Round: hold, Found: findings{Unavailable: d.found.Unavailable}})
+	}
+	for r := noteGroups; r < finish && err == nil; r++ {
 		err = d.broadcast(co, order{Round: r, Found: findings{Releases: d.found.Releases}})
 	}
 	if err != nil {
@@ -196,8 +213,7 @@ func (d *driver) broadcast(co *task.Coro, o order) error {
 		if o.Round == finish {
 			d.reuse.received(node, found.Kept, parts)
 		}
-		d.found.Releases = append(d.found.Releases, found.Releases...)
-		d.found.Backlogs = append(d.found.Backlogs, found.Backlogs...)
+		d.found.add(found)
 		d.parts = append(d.parts, parts...)
 		return err
 	})

@@ -106,7 +106,7 @@ func (s *LargeSource) Drive(req *wire.MirrorCutRequest) *wire.MirrorCutResponse 
 			d.nodes = append(d.nodes, l.leader)
 		}
 	}
-	d.overtaken(covered, s.image, s.image)
+	d.overtaken(covered, covered, s.image, s.image)
 	next := &session{id: s.h.NewID(), basis: newBasis(nil, s.image, covered, d.req.Topics, 0)}
 	s.survey = NewRequest(step, order{Scope: covered})
 	for i, share := range s.shares {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,6 +44,9 @@ type Request struct {
 	Since wire.UUID `json:",omitzero"`
 	// Holes allows parts with the holes of pages, and with cancellations that have not been taken.
 	Holes bool `json:",omitzero"`
+	// Partial allows a cut with Unavailable topics, and asks for its ties since the cut with the marks Base.
+	Partial bool  `json:",omitzero"`
+	Base    Marks `json:",omitempty"`
 }
 
 // A Response completes the parts that it comes with.
@@ -52,6 +56,12 @@ type Response struct {
 	Others TopicSet // that existed, and are not in the cut
 	// Copies are the requested topics that are copies themselves. They grow without cuts.
 	Copies []wire.TopicID `json:",omitempty"`
+
+	// These respond to Partial, from feature.PartialCuts.
+	Marks Marks     `json:",omitempty"`
+	Ties  []txn.Tie `json:",omitempty"`
+	// Unavailable names the topics that could not be cut. They are not among Others, and any parts of them are void.
+	Unavailable map[wire.TopicID]string `json:",omitempty"`
 
 	// With a session, the cut has the caller's first Compared parts except for Dropped, and Kept is empty.
 	Session  wire.UUID `json:",omitzero"`
@@ -65,6 +75,17 @@ type TopicSet []byte
 
 // Add is like append.
 func (s TopicSet) Add(id wire.TopicID) TopicSet { return wire.Append32(s, uint32(id)) }
+
+// Union leaves both sets as they are.
+func (s TopicSet) Union(other TopicSet) TopicSet {
+	has, all := s.Index(), slices.Clip(s)
+	for r := wire.NewReader(other); r.Left() >= 4; {
+		if id := wire.TopicID(r.U32()); !has(id) {
+			all = all.Add(id)
+		}
+	}
+	return all
+}
 
 // Index returns a function that reports true for every topic that has been added.
 func (s TopicSet) Index() (mayHave func(wire.TopicID) bool) {

@@ -23,6 +23,7 @@ import (
 const (
 	maxRequests     = 64 // of mirrors, on one broker; likewise its shares of cuts
 	maxRequestBytes = 4 << 20
+	maxMarks        = 1 << 14 // no topic has more partitions
 	maxPatterns     = 256
 	// MaxBytes bounds the parts of a cut without a session, so that they fit one response and one append.
 	MaxBytes = 10 << 20

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
@@ -45,12 +46,26 @@ type order struct {
 	Found    findings    `json:",omitzero"`
 }
 
-// findings pass from the delay coordinators to the leaders of other partitions.
+// findings pass from each broker to the driver, and in part on to the others.
 type findings struct {
-	Releases []wire.Batch    `json:",omitempty"` // headers
-	Backlogs []delay.Backlog `json:",omitempty"`
+	Releases    []wire.Batch    `json:",omitempty"` // headers
+	Backlogs    []delay.Backlog `json:",omitempty"`
+	Unavailable []wire.TopicID  `json:",omitempty"` // may repeat, and have delay topics
 
-	Kept []byte `json:",omitempty"` // only to the driver; see reuse
+	// Only to the driver.
+	Kept  []byte             `json:",omitempty"` // see reuse
+	Marks map[int32]txn.Mark `json:",omitempty"`
+	Ties  []txn.Tie          `json:",omitempty"`
+}
+
+// add leaves out Kept.
+func (f *findings) add(more findings) {
+	f.Releases, f.Backlogs = append(f.Releases, more.Releases...), append(f.Backlogs, more.Backlogs...)
+	f.Unavailable, f.Ties = append(f.Unavailable, more.Unavailable...), append(f.Ties, more.Ties...)
+	if f.Marks == nil {
+		f.Marks = map[int32]txn.Mark{}
+	}
+	maps.Copy(f.Marks, more.Marks)
 }
 
 // A share is one broker's work on one cut.
@@ -71,7 +86,8 @@ type share struct {
 	groups       []groupSnapshot
 	parts        []Part // of delays
 	found        findings
-	unreplicated atomic.Int32 // snapshots of delay shards
+	unreplicated atomic.Int32 // snapshots of delay shards, and marks
+	unavailable  []wire.TopicID
 }
 
 type groupSnapshot struct {
@@ -83,9 +99,17 @@ type partition struct {
 	leadership
 	replica *repl.Partition
 	at      End
+	failed  bool // at is void, and replica may be nil
 }
 
 var errNotReady = busy("the leader of a partition is not ready")
+
+func (p *partition) view() *repl.View {
+	if p.replica == nil {
+		return nil
+	}
+	return p.replica.View()
+}
 
 func (p *partition) check(v *repl.View) error {
 	if v == nil || v.Err != nil || !v.Ready() || v.Epoch != p.epoch {
@@ -101,7 +125,10 @@ func (s *Service) step(co *task.Coro, req *wire.MirrorCutRequest) (*wire.MirrorC
 		return nil, err
 	}
 	if o.Round == survey {
-		return NewResponse(nil), s.survey(co, o)
+		if err := s.survey(co, o); err != nil {
+			return nil, err
+		}
+		return NewResponse(findings{Unavailable: s.shares[o.Token].unavailable}), nil
 	}
 	h := s.shares[o.Token]
 	if h == nil || o.Round != h.next && o.Round != cancel {
@@ -110,7 +137,8 @@ func (s *Service) step(co *task.Coro, req *wire.MirrorCutRequest) (*wire.MirrorC
 	h.next++
 	switch o.Round {
 	case hold:
-		return NewResponse(nil), h.holdCommits(co)
+		found, err := h.holdCommits(co, o.Found.Unavailable)
+		return NewResponse(found), err
 	case noteGroups:
 		return NewResponse(nil), h.eachShard(co, coord.GroupsTopic, h.noteGroups)
 	case noteDelays:
@@ -158,23 +186,24 @@ func (s *Service) survey(co *task.Coro, o order) error {
 }
 
 func (h *share) add(l leadership) error {
-	p := &partition{leadership: l, replica: h.s.Node.Set().Replica(l.id)}
-	if p.replica == nil {
-		return errNotReady
+	p := &partition{leadership: l, replica: h.s.Node.Set().Replica(l.id), at: End{Partition: l.id.Partition}}
+	if l.id.Topic < wire.FirstUserTopic {
+		h.shards[l.id.Topic] = append(h.shards[l.id.Topic], l.id.Partition)
+		return p.check(p.view())
 	}
-	v := p.replica.View()
+	h.partitions, h.byID[l.id] = append(h.partitions, p), p
+	return h.leaveOut(p, h.noteStart(p))
+}
+
+func (h *share) noteStart(p *partition) error {
+	v := p.view()
 	if err := p.check(v); err != nil {
 		return err
 	}
-	if l.id.Topic < wire.FirstUserTopic {
-		h.shards[l.id.Topic] = append(h.shards[l.id.Topic], l.id.Partition)
-		return nil
-	}
-	if open := v.Log.OpenTxns(); len(open) > 0 && v.Log.EpochBefore(open[0].First+1) < h.image.Partition(l.id).LossEpoch {
+	if open := v.Log.OpenTxns(); len(open) > 0 && v.Log.EpochBefore(open[0].First+1) < h.image.Partition(p.id).LossEpoch {
 		return busy("a partition may have lost the marker of a committed transaction")
 	}
-	p.at = End{Partition: l.id.Partition, Start: h.s.Data.View(p.replica).Start}
-	h.partitions, h.byID[l.id] = append(h.partitions, p), p
+	p.at.Start = h.s.Data.View(p.replica).Start
 	return nil
 }
 
@@ -182,19 +211,33 @@ func (h *share) eachShard(co *task.Coro, topic wire.TopicID, f func(*task.Coro, 
 	return task.Each(co, len(h.shards[topic]), h.shards[topic], f)
 }
 
-func (h *share) holdCommits(co *task.Coro) error {
+func (h *share) holdCommits(co *task.Coro, unavailable []wire.TopicID) (found findings, _ error) {
 	h.heldAt = h.s.Node.Now().Mono
 	held := maps.Clone(h.topics)
 	held[coord.GroupsTopic], held[coord.DelaysTopic] = true, true
 	for _, r := range h.scope.Routes {
 		held[r.Source.Topic] = true
 	}
+	for _, id := range unavailable { // their markers may never be written
+		delete(held, id)
+	}
 	if mem.Mutant("mirror's cut holds no commit") {
 		clear(held)
 	}
-	return h.eachShard(co, coord.TransactionsTopic, func(co *task.Coro, n int32) error {
-		return co.Wait(func(done func(error)) { h.s.Coordinators.Txns.HoldFor(held, n, h.token, maxHold, done) })
+	err := h.eachShard(co, coord.TransactionsTopic, func(co *task.Coro, n int32) error {
+		err := co.Wait(func(done func(error)) { h.s.Coordinators.Txns.HoldFor(held, n, h.token, maxHold, done) })
+		if err != nil || !h.scope.Partial {
+			return err
+		}
+		return h.noteTies(co, n, &found)
 	})
+	return found, err
+}
+
+func (h *share) replicated(err error) {
+	if err == nil {
+		h.unreplicated.Add(-1)
+	}
 }
 
 func (h *share) noteGroups(co *task.Coro, n int32) error {
@@ -215,11 +258,7 @@ func (h *share) noteGroups(co *task.Coro, n int32) error {
 func (h *share) noteDelays(co *task.Coro, n int32) error {
 	h.unreplicated.Add(1)
 	snapshot, err := task.Await(co, func(done func(delay.Snapshot, error)) {
-		h.s.delays().Snapshot(n, h.token, maxHold, h.topics, h.scope.Routes, h.scope.Holes, done, func(err error) {
-			if err == nil {
-				h.unreplicated.Add(-1)
-			}
-		})
+		h.s.delays().Snapshot(n, h.token, maxHold, h.topics, h.scope.Routes, h.scope.Holes, done, h.replicated)
 	})
 	shards := h.image.TopicByID(coord.DelaysTopic)
 	lineage := HashOf(fmt.Append(nil, h.s.Node.Cluster(), shards.Created, h.image.ImportEpoch(shards.ID), shards.States[n].LossEpoch))
@@ -239,14 +278,14 @@ func (h *share) noteDelays(co *task.Coro, n int32) error {
 // noteEnds takes the log ends and not the high watermarks, since acks=1 acknowledges the records between them.
 func (h *share) noteEnds(co *task.Coro, releases []wire.Batch) error {
 	for _, p := range h.partitions {
-		if err := h.noteEnd(p, p.replica.View()); err != nil {
+		if err := h.leaveOut(p, h.noteEnd(p, p.view())); err != nil {
 			return err
 		}
 	}
 	of := func(b wire.Batch) *partition {
 		return h.byID[wire.PartitionID{Topic: b.Topic(), Partition: b.Partition()}]
 	}
-	releases = slices.DeleteFunc(releases, func(b wire.Batch) bool { return len(b) < wire.HeaderSize || of(b) == nil })
+	releases = slices.DeleteFunc(releases, func(b wire.Batch) bool { return len(b) < wire.HeaderSize || of(b) == nil || of(b).failed })
 	return task.Each(co, len(releases), releases, func(co *task.Coro, header wire.Batch) error {
 		type result struct {
 			view *repl.View
@@ -257,7 +296,7 @@ func (h *share) noteEnds(co *task.Coro, releases []wire.Batch) error {
 			p.replica.Holds(header, func(v *repl.View, held bool) { done(result{v, held}, nil) })
 		})
 		p.at.Released = r.held
-		return cmp.Or(err, h.noteEnd(p, r.view))
+		return h.leaveOut(p, cmp.Or(err, h.noteEnd(p, r.view)))
 	})
 }
 
@@ -337,21 +376,21 @@ func (h *share) respond(have []Hash) (*wire.MirrorCutResponse, error) {
 		}
 	}
 	if len(have) == 0 {
-		return NewResponse(nil, encoded...), nil
+		return NewResponse(findings{Unavailable: h.unavailable}, encoded...), nil
 	}
 	d := newDelta(have, nil, encoded)
-	return NewResponse(findings{Kept: d.kept}, d.changed...), nil
+	return NewResponse(findings{Unavailable: h.unavailable, Kept: d.kept}, d.changed...), nil
 }
 
 func (h *share) awaitReplication(co *task.Coro) error {
 	deadline, left := h.s.Node.Now().Mono+replicateWait, h.partitions
 	for pause := time.Millisecond; h.s.Node.Now().Mono < deadline; pause = task.Backoff(pause, time.Millisecond, 50*time.Millisecond) {
 		for ; len(left) > 0; left = left[1:] {
-			v := left[0].replica.View()
-			if err := left[0].check(v); err != nil {
+			p, v := left[0], left[0].view()
+			if err := h.leaveOut(p, p.check(v)); err != nil {
 				return err
 			}
-			if v.Committed < left[0].at.End {
+			if !p.failed && v.Committed < p.at.End {
 				break
 			}
 		}
@@ -360,5 +399,17 @@ func (h *share) awaitReplication(co *task.Coro) error {
 		}
 		co.Sleep(pause)
 	}
-	return busy("broker %d has records that are not replicated", h.s.Node.ID())
+	late := busy("broker %d has records that are not replicated", h.s.Node.ID())
+	if h.unreplicated.Load() > 0 {
+		return late
+	}
+	for _, p := range left {
+		if v := p.view(); p.check(v) == nil && v.Committed >= p.at.End {
+			continue
+		}
+		if err := h.leaveOut(p, late); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -9,19 +9,25 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/wire"
 )
 
-// A Cut is a state of the source. As a base it is immutable.
+// A Cut is a state of the source. As a base it is immutable, and single topics may be ahead of it.
 type Cut struct {
 	Time    int64 // by the source's clock, in Unix milliseconds; 0: there is none
 	TakenAt int64 // by this cluster's
 	Number  int64 // counts a mirror's bases
 	Topics  []*Topic
 	Others  cut.TopicSet // any topic in neither was empty, or did not exist yet
+	Marks   cut.Marks
 
-	Ended []wire.TopicID // those of Others whose earlier cuts are void; nil in a base
+	// These are nil in a base.
+	Ended       []wire.TopicID          // those of Others whose earlier cuts are void
+	Ties        []txn.Tie               // at least those since the base
+	Unavailable map[wire.TopicID]string // with their names; they are in neither Topics nor Others
+	passed      map[wire.TopicID]bool   // the base has these from a later cut
 
 	renewedFrom int64                   // the Time before any renewal, or 0
 	isOther     func(wire.TopicID) bool // built by For
@@ -90,6 +96,11 @@ func (c *Cut) Find(source wire.TopicID) *Topic {
 	return c.Topics[i]
 }
 
+// Omits reports whether a topic is neither in the cut nor merely unavailable.
+func (c *Cut) Omits(source wire.TopicID) bool {
+	return c.Find(source) == nil && c.Unavailable[source] == ""
+}
+
 // For returns the state to which a copy returns, or nil if the cut says nothing about it.
 // Others must be complete, and calls must not be concurrent.
 func (c *Cut) For(source, local wire.TopicID) *Topic {
@@ -135,8 +146,16 @@ func (c *Cut) Parts() iter.Seq2[*Topic, *cut.Part] {
 
 // Then returns the base that follows c, with those topics that have the given copies.
 func (c *Cut) Then(next *Cut, copies map[wire.TopicID]wire.TopicID) *Cut {
-	base := &Cut{Time: next.Time, TakenAt: next.TakenAt, Number: c.Number + 1, Others: next.Others}
+	base := &Cut{Time: next.Time, TakenAt: next.TakenAt, Number: c.Number + 1, Others: next.Others, Marks: next.Marks}
 	base.Topics = slices.Clone(next.Topics)
+	for i, t := range base.Topics {
+		if !next.passed[t.Topic] {
+			continue
+		}
+		if later := c.Find(t.Topic); later != nil {
+			base.Topics[i] = later.withOffsetsOf(t)
+		}
+	}
 	for _, t := range c.Topics {
 		old := *t
 		old.Time = c.TimeOf(t)

@@ -5,6 +5,11 @@
 // the internal topic @mirrors, and replaces it atomically. The queue is not stored, since
 // a successor takes new cuts.
 //
+// While some topics lag or are unavailable, the others go ahead of the base, with their records and delayed
+// records (partial.go). Topics that have shared a transaction since the base move together or not at all. Group
+// offsets move only with the whole base, since a consumer may have written to any topic before its commit. So do
+// the topics that share a transaction with offsets, and those of retries and dead letters.
+//
 // A topic that a later cut lacks, because it has failed or the source no longer shows it, keeps
 // its last state in the base.
 package standby

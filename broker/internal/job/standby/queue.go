@@ -34,12 +34,19 @@ type Queue struct {
 	// Waiting says what kept the oldest cut, at the last Advance.
 	Waiting string
 	cuts    []*queued
+	serial  int64                  // of the last cut added
+	ahead   map[wire.TopicID]int64 // the serial of the cut to which AdvanceTopics has taken a topic
+	holds   []Hold
+	holdsOf int64 // the serial of their cut
 }
 
 type queued struct {
 	*Cut
-	needs []need
-	bytes int
+	needs    []need
+	bytes    int
+	serial   int64
+	void     map[wire.TopicID]Hold // the topics that will never reach it
+	examined bool                  // by AdvanceTopics, and nothing has changed since
 }
 
 // A need is a range of records that the copy lacked before a cut was taken.
@@ -51,7 +58,17 @@ type need struct {
 
 // Add takes over a cut. before must have been observed before the cut was asked for.
 func (q *Queue) Add(c *Cut, before Copies) {
-	x := &queued{Cut: c}
+	if q.ahead == nil {
+		q.ahead = map[wire.TopicID]int64{}
+	}
+	q.serial++
+	x := &queued{Cut: c, serial: q.serial, void: map[wire.TopicID]Hold{}}
+	for id, name := range c.Unavailable {
+		x.void[id] = Hold{id, name, "in the source, a partition of it or of its delay topic is offline or not replicated"}
+	}
+	for _, tie := range c.Ties {
+		x.bytes += 8*len(tie.Topics) + cut.PartOverhead
+	}
 	for t, p := range c.Parts() {
 		x.bytes += len(p.Encoded) + cut.PartOverhead
 		for _, e := range p.Ends {
@@ -78,7 +95,12 @@ func (q *Queue) bytes() (n int) {
 }
 
 // thin drops the cut that leaves the smallest gap. The oldest stays, so that a slow copy reaches one.
+// So a void one gives way, since reaching it would not advance all topics.
 func (q *Queue) thin() {
+	if len(q.cuts[0].void) > 0 && len(q.cuts[1].void) == 0 {
+		q.cuts = slices.Delete(q.cuts, 0, 1)
+		return
+	}
 	gap := func(i int) int64 { return q.cuts[i+1].Time - q.cuts[i-1].Time }
 	best := 1
 	for i := 2; i < len(q.cuts)-1; i++ {
@@ -102,6 +124,9 @@ func (q *Queue) Cuts() (all []*Cut) {
 func (q *Queue) Floor(source wire.TopicID, id wire.PartitionID, limit wire.Offset) (start, stable wire.Offset) {
 	start, stable = limit, limit
 	for _, x := range q.cuts {
+		if _, void := x.void[source]; void {
+			continue
+		}
 		t := x.Find(source) // its copy may not be noted yet
 		if t == nil {
 			t = x.For(source, id.Topic)
@@ -113,40 +138,61 @@ func (q *Queue) Floor(source wire.TopicID, id wire.PartitionID, limit wire.Offse
 	return start, stable
 }
 
-// Advance returns the newest cut that the copy has reached, or nil, and forgets it and the older ones.
+// Advance returns the newest cut that the copy has reached in all topics, or nil, and forgets it and the older ones.
 func (q *Queue) Advance(now Copies) *Cut {
 	q.Waiting = ""
-	q.cuts = slices.DeleteFunc(q.cuts, func(x *queued) bool {
-		lost := x.advance(now)
-		if lost != nil {
+	for _, x := range q.cuts {
+		if lost := x.advance(now); lost != nil {
 			q.Waiting = fmt.Sprintf("the source removed records of %s/%d before they were copied", lost.topic.Name, lost.partition)
 		}
-		return lost != nil
-	})
+	}
 	for i, x := range slices.Backward(q.cuts) {
+		if len(x.void) > 0 && !mem.Mutant("cut without an offline topic counts as whole") {
+			continue
+		}
 		if len(x.needs) == 0 || mem.Mutant("cut chosen before it is copied") {
-			q.cuts, q.Waiting = slices.Delete(q.cuts, 0, i+1), ""
-			return x.Cut
+			return q.take(i)
 		}
 		q.Waiting = fmt.Sprintf("the copy of %s/%d is behind", x.needs[0].topic.Name, x.needs[0].partition)
 	}
 	return nil
 }
 
-// advance drops the needs that are met, and returns one that never will be. Compaction or a handler may have
-// removed records because of later ones, which a promotion would not keep.
-func (x *queued) advance(now Copies) (lost *need) {
-	for _, t := range x.Topics {
-		if t.Local == 0 {
-			t.Local = now.Local[t.Topic]
+func (q *Queue) take(i int) *Cut {
+	x := q.cuts[i]
+	q.cuts, q.Waiting, q.holds, q.holdsOf = slices.Delete(q.cuts, 0, i+1), "", nil, 0
+	x.passed = map[wire.TopicID]bool{}
+	for id, serial := range q.ahead {
+		if serial > x.serial {
+			x.passed[id] = true
+		} else {
+			delete(q.ahead, id)
 		}
 	}
+	for _, later := range q.cuts {
+		later.examined = false // fewer ties count
+	}
+	return x.Cut
+}
+
+// advance drops the needs that are met or never will be, and returns one of the latter. Compaction or a handler
+// may have removed records because of later ones, which a promotion would not keep.
+func (x *queued) advance(now Copies) (lost *need) {
+	for _, t := range x.Topics {
+		if t.Local == 0 && now.Local[t.Topic] != 0 {
+			t.Local, x.examined = now.Local[t.Topic], false
+		}
+	}
+	before := len(x.needs)
 	x.needs = slices.DeleteFunc(x.needs, func(n need) bool {
 		have := now.Progress[n.topic.Copy(n.partition)]
 		if n.topic.Volatile && n.from < n.to && have.IntactFrom > n.from {
 			lost = &n
+			x.void[n.topic.Topic] = Hold{n.topic.Topic, n.topic.Name, "the source removed records before they were copied"}
 		}
-		return have.End >= n.to
+		_, void := x.void[n.topic.Topic]
+		return void || have.End >= n.to
 	})
+	x.examined = x.examined && len(x.needs) == before
 	return lost
 }

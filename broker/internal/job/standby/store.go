@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
@@ -21,6 +22,8 @@ import (
 //
 //	mirror id, 'r'    | number | time | taken at |    renews the base with that number
 //	mirror id, 's'    | hashes |                      strays: parts that may be stored, but are not of the base
+//
+// From feature.PartialCuts, the first record ends with the loss epoch and the offset of each of the base's marks.
 const (
 	renewalKey = 'r'
 	straysKey  = 's'
@@ -133,6 +136,9 @@ func (s *stored) decode() *Cut {
 	for _, t := range c.Topics {
 		t.Local, t.Time, t.Version = wire.TopicID(r.Varint()), c.Time-r.Varint(), r.Varint()
 	}
+	for r.Left() > 0 && r.Err() == nil {
+		c.Marks = append(c.Marks, txn.Mark{LossEpoch: wire.Epoch(r.Varint()), Offset: wire.Offset(r.Varint())})
+	}
 	if r.Err() != nil || c.checksum() != want {
 		return &Cut{Number: c.Number}
 	}
@@ -157,6 +163,9 @@ func (c *Cut) header() []byte {
 	b = append(wire.AppendBytes(b, c.Others), sum[:]...)
 	for _, t := range c.Topics {
 		b = wire.AppendVarint(wire.AppendVarint(wire.AppendVarint(b, int64(t.Local)), c.Time-c.TimeOf(t)), t.Version)
+	}
+	for _, m := range c.Marks {
+		b = wire.AppendVarint(wire.AppendVarint(b, int64(m.LossEpoch)), int64(m.Offset))
 	}
 	return b
 }

@@ -180,31 +180,54 @@ func (k *Checkpointer) order(r *upstream.Instance) Request {
 	return Request{Mirror: r.Name, Version: r.Version, Epoch: k.epoch}
 }
 
-// advance makes the newest cut that the copy has reached the base.
+// advance makes the newest cut that the copy has reached the base, and then lets single topics go ahead.
+// A healthy mirror is spared the second write, and a planned promotion waits for all topics anyway.
 func (k *Checkpointer) advance(co *task.Coro) error {
 	copies := k.copies()
+	if err := k.advanceAll(co, copies); err != nil || k.stopped {
+		return err
+	}
+	following := k.r.State == wire.MirrorRunning || k.r.State == wire.MirrorPaused
+	if k.r.Forced || following && (k.queue.Stuck() || k.poller.problem != nil) {
+		if next := k.queue.AdvanceTopics(k.base, copies); next != nil {
+			return k.save(co, next)
+		}
+	}
+	return nil
+}
+
+func (k *Checkpointer) advanceAll(co *task.Coro, copies standby.Copies) error {
 	reached := k.queue.Advance(copies)
 	if reached == nil || k.stopped {
 		return nil
 	}
-	k.saving = k.base.Then(reached, copies.Local)
+	ends := slices.ContainsFunc(reached.Ended, func(id wire.TopicID) bool { return k.base.Find(id) != nil })
+	if err := k.save(co, k.base.Then(reached, copies.Local)); err != nil {
+		return err
+	}
+	if ends {
+		k.endedIn = k.r.Version
+	}
+	k.baseAt = k.s.Now().Mono
+	return nil
+}
+
+func (k *Checkpointer) save(co *task.Coro, base *standby.Cut) error {
+	k.saving = base
 	err := co.Wait(func(done func(error)) { k.store.Save(k.epoch, k.s.Image().Level(), k.r.ID, k.saving, done) })
 	if err != nil {
 		k.stop() // a successor loads whichever is stored
 		return err
 	}
-	if slices.ContainsFunc(reached.Ended, func(id wire.TopicID) bool { return k.base.Find(id) != nil }) {
-		k.endedIn = k.r.Version
-	}
 	k.setBase(k.saving)
-	k.saving, k.baseAt = nil, k.s.Now().Mono
+	k.saving = nil
 	return nil
 }
 
 // awaits reports whether a topic that the base lacks is expected in one of the next cuts.
 func (k *Checkpointer) awaits(l meta.Link) bool {
 	failed := k.r.FailureOf(wire.PartitionID{Topic: l.Topic.ID}) != nil
-	return !failed && !k.lagging[l.Topic.ID] && !k.poller.omitted[l.Source] && !k.poller.failing()
+	return !failed && !k.lagging[l.Topic.ID] && !k.poller.omitted[l.Source] && !k.poller.failing() && !k.poller.staysPartial()
 }
 
 // sendBounds tells each broker how far it may compact, upload and trim its replicas.

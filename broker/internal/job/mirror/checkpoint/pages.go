@@ -144,6 +144,13 @@ func (x pageSync) eachShard(co *task.Coro, ids []delay.PageID, f func(*task.Coro
 
 func (x pageSync) dropUnused(co *task.Coro, fresh *standby.Cut) error {
 	unused := maps.Clone(x.held)
+	unknown := map[wire.TopicID]bool{} // the source may still have their pages
+	for _, l := range x.k.links() {
+		if fresh.Unavailable[l.Source] != "" {
+			unknown[l.Topic.ID] = true
+		}
+	}
+	maps.DeleteFunc(unused, func(id delay.PageID, _ bool) bool { return unknown[id.Target.Topic] })
 	for p := range pagesOf(append(x.k.queue.Cuts(), x.k.base, cmp.Or(x.k.saving, new(standby.Cut)), fresh)...) {
 		delete(unused, p.local)
 	}

@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -53,6 +54,7 @@ type poller struct {
 	tried           int64 // the version of the record under which the last attempt began
 	problem         error
 	failedAt        time.Duration // when problem arose
+	partialAt       time.Duration // since when all cuts have had unavailable topics; 0: the latest had none
 }
 
 func (t *poller) reconnect() {
@@ -69,6 +71,10 @@ func (t *poller) reconnect() {
 
 func (t *poller) failing() bool {
 	return t.problem == ErrOldSource || t.problem != nil && t.k.s.Now().Mono-t.failedAt > failingAfter
+}
+
+func (t *poller) staysPartial() bool {
+	return t.partialAt != 0 && t.k.s.Now().Mono-t.partialAt > failingAfter
 }
 
 func (t *poller) step(co *task.Coro) {
@@ -162,6 +168,7 @@ func (t *poller) take(co *task.Coro, r *upstream.Instance) error {
 	k := t.k
 	req := cut.Request{Patterns: r.Topics, Groups: r.Groups, Paged: k.s.Image().Level() >= feature.LargeCuts}
 	req.Holes = k.s.Image().Level() >= feature.DelayCancellations
+	req.Partial, req.Base = k.s.Image().Level() >= feature.PartialCuts, k.base.Marks
 	under, links := k.setup(), k.links()
 	changed := under != t.under
 	t.under = setup{} // until the cut is queued
@@ -178,12 +185,17 @@ func (t *poller) take(co *task.Coro, r *upstream.Instance) error {
 	if err != nil {
 		return err
 	}
+	if len(c.Unavailable) == 0 {
+		t.partialAt = 0
+	} else {
+		t.partialAt, changed = cmp.Or(t.partialAt, k.s.Now().Mono), true
+	}
 	t.omitted = map[wire.TopicID]bool{}
 	for _, id := range req.Topics {
-		t.omitted[id] = c.Find(id) == nil
+		t.omitted[id] = c.Omits(id)
 	}
 	for _, l := range links {
-		if c.Find(l.Source) == nil { // the source may have deleted it
+		if c.Omits(l.Source) { // the source may have deleted it
 			c.Others = c.Others.Add(l.Source)
 			changed = changed || r.FailureOf(wire.PartitionID{Topic: l.Topic.ID}) == nil
 		}
@@ -212,7 +224,11 @@ func (t *poller) request(co *task.Coro, req cut.Request) (*standby.Cut, error) {
 		return nil, err
 	}
 	topics, err := t.sorter.Topics(t.last.Parts)
-	return &standby.Cut{Time: resp.Time, TakenAt: asked, Others: resp.Others, Topics: topics, Ended: resp.Copies}, err
+	topics = slices.DeleteFunc(topics, func(t *standby.Topic) bool { return resp.Unavailable[t.Topic] != "" })
+	return &standby.Cut{
+		Time: resp.Time, TakenAt: asked, Others: resp.Others, Topics: topics, Ended: resp.Copies,
+		Marks: resp.Marks, Ties: resp.Ties, Unavailable: resp.Unavailable,
+	}, err
 }
 
 // keepMirrored reduces a cut to the topics that the mirror copies, or is about to.

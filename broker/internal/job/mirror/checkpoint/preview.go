@@ -22,9 +22,15 @@ const LossWithoutCut = "its pending delayed records, and perhaps parts of its la
 func (k *Checkpointer) Preview(co *task.Coro, in *upstream.Instance) (t mirrorcheck.Takeover) {
 	x := recovery{k, in}
 	topics := x.topics()
-	if len(topics) > 0 {
+	if newest := k.base.Newest(); newest > k.base.Time {
+		t.Losses = append(t.Losses, fmt.Sprintf("the commits, schedules and cancellations since the cut of %s, and in what is held back, at most since that of %s, %v ago",
+			formatTime(newest), formatTime(k.base.Time), k.Age()))
+	} else if len(topics) > 0 {
 		t.Losses = append(t.Losses, fmt.Sprintf("the commits, schedules and cancellations since the cut of %s, %v ago",
-			time.UnixMilli(k.base.Time).UTC().Format(time.RFC3339Nano), k.Age()))
+			formatTime(k.base.Time), k.Age()))
+	}
+	if held := k.held(); held != "" {
+		t.Losses = append(t.Losses, "more of what is "+held)
 	}
 	for _, l := range k.links() {
 		if k.base.For(l.Source, l.Topic.ID) == nil {
@@ -52,6 +58,8 @@ func (k *Checkpointer) Preview(co *task.Coro, in *upstream.Instance) (t mirrorch
 	}
 	return t
 }
+
+func formatTime(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339Nano) }
 
 // previewPages describes the base's delayed records whose pages this cluster has lost.
 func (x recovery) previewPages(co *task.Coro, topics []recoveryTopic) (losses []string) {

@@ -90,7 +90,8 @@ func (x recovery) record(co *task.Coro) error {
 		if _, done := meta.RecoveredOf(s.Image(), x.r.ID, t.Topic); done {
 			return nil
 		}
-		on := meta.Recovered{MirrorCutTopic: wire.MirrorCutTopic{Time: x.k.base.TimeOf(t.at), Delays: t.at.Delays()}, Age: x.k.Age()}
+		at := min(x.k.base.TimeOf(t.at), x.k.base.Time) // that of its offsets; the latest of these is reported for the whole mirror
+		on := meta.Recovered{MirrorCutTopic: wire.MirrorCutTopic{Time: at, Delays: t.at.Delays()}, Age: x.k.Age()}
 		own, boundaries, err := x.countPending(co, t)
 		if err != nil {
 			return err

@@ -3,6 +3,8 @@ package checkpoint
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
@@ -27,9 +29,27 @@ func (k *Checkpointer) why() string {
 	case k.poller.problem != nil:
 		return k.poller.problem.Error()
 	case k.s.Now().Mono-k.baseAt > failingAfter:
-		return k.queue.Waiting
+		return cmp.Or(k.held(), k.queue.Waiting)
 	}
 	return ""
+}
+
+const maxNamedHolds = 8
+
+// held names the topics that cannot advance, and their ties; "" if none is known.
+func (k *Checkpointer) held() string {
+	holds := k.queue.Holds(k.base)
+	if len(holds) == 0 {
+		return ""
+	}
+	var named []string
+	for _, h := range holds[:min(len(holds), maxNamedHolds)] {
+		named = append(named, fmt.Sprintf("%s (%s)", h.Name, h.Why))
+	}
+	if more := len(holds) - len(named); more > 0 {
+		named = append(named, fmt.Sprint(more, " more"))
+	}
+	return "held back: " + strings.Join(named, ", ") + " and the group offsets (consumers may write to any topic)"
 }
 
 // Age returns the time since the base was taken, or 0 if there is none.

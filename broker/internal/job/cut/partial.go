@@ -1,0 +1,128 @@
+package cut
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// Marks place a cut among the source's commits. They have an entry for each shard of
+// @transactions, and at least one. Empty marks mean that the cut's ties are unknown.
+type Marks []txn.Mark
+
+// Of returns a shard's mark. One that did not exist yet was empty.
+func (m Marks) Of(shard int32) txn.Mark {
+	if shard < 0 || int(shard) >= len(m) {
+		return txn.Mark{}
+	}
+	return m[shard]
+}
+
+// Follow reports whether the source knows the ties between earlier and m.
+func (m Marks) Follow(earlier Marks) bool {
+	for n, mark := range m {
+		if old := earlier.Of(int32(n)); mark.LossEpoch != old.LossEpoch || mark.Offset < old.Offset {
+			return false
+		}
+	}
+	return len(earlier) > 0 && len(m) >= len(earlier)
+}
+
+// ServesGroup reports whether a TopicPart is that of a group's retries or dead letters.
+func (p *Part) ServesGroup() bool { return isHandlerTopic(p.Name) }
+
+// owners maps each user's topic that the cut reads to the one that it is read for.
+func (s scope) owners() map[wire.TopicID]wire.TopicID {
+	owners := make(map[wire.TopicID]wire.TopicID, len(s.Topics))
+	for _, id := range s.Topics {
+		owners[id] = id
+	}
+	for _, r := range s.Routes {
+		owners[r.Source.Topic] = r.Target
+	}
+	return owners
+}
+
+// leaderless returns the users' topics, among those that the cut reads, in which a partition has no leader.
+func (s scope) leaderless(image *coord.Image) (topics []wire.TopicID) {
+	for l := range s.leaderships(image) {
+		if l.leader == wire.NoNode && l.id.Topic >= wire.FirstUserTopic {
+			topics = append(topics, l.id.Topic)
+		}
+	}
+	return slices.Compact(topics)
+}
+
+// without returns the scope that needs none of some topics, unless that would be empty.
+func (s scope) without(topics []wire.TopicID) scope {
+	if len(topics) == 0 {
+		return s
+	}
+	rest, owners, out := s, s.owners(), map[wire.TopicID]bool{}
+	for _, id := range topics {
+		out[owners[id]] = true
+	}
+	rest.Topics = slices.DeleteFunc(slices.Clone(s.Topics), func(id wire.TopicID) bool { return out[id] })
+	rest.Routes = slices.DeleteFunc(slices.Clone(s.Routes), func(r delay.Route) bool { return out[r.Target] })
+	if len(rest.Topics) == 0 {
+		return s
+	}
+	return rest
+}
+
+// describe sets a response's Marks, Ties and Unavailable. They name no topic outside the scope.
+func (f *findings) describe(resp *Response, wanted scope, name func(wire.TopicID) string) {
+	resp.Marks = make(Marks, max(len(f.Marks), 1))
+	for n := range resp.Marks {
+		resp.Marks[n] = f.Marks[int32(n)]
+	}
+	if len(f.Ties)+len(f.Unavailable) == 0 {
+		return
+	}
+	owners := wanted.owners()
+	resp.Unavailable = map[wire.TopicID]string{}
+	for _, id := range f.Unavailable {
+		resp.Unavailable[owners[id]] = name(owners[id])
+	}
+	owners[txn.AnyTopic], owners[coord.GroupsTopic] = txn.AnyTopic, coord.GroupsTopic
+	for _, tie := range f.Ties {
+		var topics []wire.TopicID
+		for _, id := range tie.Topics {
+			if owner, ok := owners[id]; ok {
+				topics = append(topics, owner)
+			}
+		}
+		slices.Sort(topics)
+		tie.Topics = slices.Compact(topics)
+		if len(tie.Topics) > 1 || slices.Contains(tie.Topics, txn.AnyTopic) {
+			resp.Ties = append(resp.Ties, tie)
+		}
+	}
+	slices.SortStableFunc(resp.Ties, func(a, b txn.Tie) int { return cmp.Compare(a.Shard, b.Shard) })
+}
+
+// noteTies runs while the shard's commits are held.
+func (h *share) noteTies(co *task.Coro, n int32, found *findings) error {
+	h.unreplicated.Add(1)
+	own, err := task.Await(co, func(done func(findings, error)) {
+		h.s.Coordinators.Txns.Ties(n, h.scope.Base.Of(n), func(mark txn.Mark, ties []txn.Tie, err error) {
+			done(findings{Marks: map[int32]txn.Mark{n: mark}, Ties: ties}, err)
+		}, h.replicated)
+	})
+	found.add(own)
+	return err
+}
+
+// leaveOut turns the failure of a user's partition into that of its topic alone, if the cut may be partial.
+func (h *share) leaveOut(p *partition, err error) error {
+	if err == nil || !h.scope.Partial {
+		return err
+	}
+	p.failed, h.unavailable = true, append(h.unavailable, p.id.Topic)
+	return nil
+}

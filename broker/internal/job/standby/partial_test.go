@@ -1,0 +1,130 @@
+package standby
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/txn"
+	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+const orders, logs, bills, letters wire.TopicID = 2001, 2002, 2003, 2004
+
+// cutAt returns a cut in which every end, offset and mark is n.
+func cutAt(t *testing.T, n wire.Offset) *Cut {
+	var parts []*cut.Part
+	for i, name := range []string{"orders", "logs", "bills", wire.DeadLetterTopic("g")} {
+		id := orders + wire.TopicID(i)
+		for _, p := range []cut.Part{
+			{Topic: id, Name: name}, {Kind: cut.EndsPart, Topic: id, Ends: []cut.End{{End: n}}},
+			{Kind: cut.GroupPart, Topic: id, Name: "g", Offsets: []wire.GroupOffset{{Offset: n}}},
+		} {
+			parsed, _ := cut.ParsePart(p.Encode())
+			parts = append(parts, parsed)
+		}
+	}
+	topics, err := Topics(parts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, topic := range topics {
+		topic.Local, topic.Time = topic.Topic, int64(n)
+	}
+	return &Cut{Time: int64(n), Topics: topics, Marks: cut.Marks{{Offset: n}}}
+}
+
+// advanceTo copies logs up to an end and the rest entirely, and returns the base as a successor would load it.
+func advanceTo(q *Queue, base *Cut, end wire.Offset) *Cut {
+	now := Copies{map[wire.TopicID]wire.TopicID{}, map[wire.PartitionID]Progress{}}
+	for id := orders; id <= letters; id++ {
+		now.Local[id], now.Progress[wire.PartitionID{Topic: id}] = id, Progress{End: 99}
+	}
+	now.Progress[wire.PartitionID{Topic: logs}] = Progress{End: end, IntactFrom: end}
+	if c := q.Advance(now); c != nil {
+		base = base.Then(c, now.Local)
+	}
+	if next := q.AdvanceTopics(base, now); next != nil {
+		base = next
+	}
+	s := stored{header: base.header(), parts: map[cut.Hash][]byte{}}
+	for _, p := range base.Parts() {
+		s.parts[p.Hash] = p.Encoded
+	}
+	return s.decode()
+}
+
+// wantState takes the ends of the topics, and their distinct offsets.
+func wantState(t *testing.T, name string, base *Cut, want string) {
+	t.Helper()
+	var ends, offsets []wire.Offset
+	for topic, p := range base.Parts() {
+		if p.Kind == cut.GroupPart {
+			ends, offsets = append(ends, topic.End(0).End), append(offsets, p.Offsets[0].Offset)
+		}
+	}
+	if got := fmt.Sprint(ends, slices.Compact(offsets)); got != want {
+		t.Errorf("%s: got %s, want %s", name, got, want)
+	}
+}
+
+func tie(at wire.Offset, topics ...wire.TopicID) func(*Cut) {
+	return func(c *Cut) { c.Ties = append(c.Ties, txn.Tie{Topics: topics, Offset: at}) }
+}
+
+func TestWhatALaggingTopicHoldsBack(t *testing.T) {
+	f := func(name, want string, changes ...func(*Cut)) {
+		t.Helper()
+		var q Queue
+		c := cutAt(t, 20)
+		for _, change := range changes {
+			change(c)
+		}
+		q.Add(c, Copies{})
+		wantState(t, name, advanceTo(&q, cutAt(t, 10), 15), want+" [10]")
+	}
+	offline := func(c *Cut) {
+		c.Topics, c.Unavailable = slices.Delete(c.Topics, 1, 2), map[wire.TopicID]string{logs: "logs"}
+	}
+	f("no tie", "[20 10 20 10]")
+	f("offline", "[20 10 20 10]", offline)
+	f("compacted meanwhile", "[20 10 20 10]", func(c *Cut) { c.Find(logs).Volatile = true })
+	f("a tie", "[10 10 20 10]", tie(10, orders, logs))
+	f("a tie to an offline topic", "[10 10 20 10]", offline, tie(10, orders, logs))
+	f("a tie before the base", "[20 10 20 10]", tie(9, orders, logs))
+	f("a tie between others", "[20 10 20 10]", tie(15, orders, bills))
+	f("a chain", "[10 10 10 10]", tie(11, orders, bills), tie(12, logs, bills))
+	f("a tie to offsets", "[20 10 10 10]", tie(15, coord.GroupsTopic, bills))
+	f("a tie to dead letters", "[20 10 10 10]", tie(15, bills, letters))
+	f("a forgotten tie", "[10 10 10 10]", tie(15, txn.AnyTopic))
+	f("an older source", "[10 10 10 10]", func(c *Cut) { c.Marks = nil })
+	f("a coordinator has lost records", "[10 10 10 10]", func(c *Cut) { c.Marks[0].LossEpoch++ })
+	f("a topic has", "[10 10 20 10]", func(c *Cut) { c.Find(orders).Lineage++ })
+}
+
+func TestHeldTopicsFollowThroughOlderCuts(t *testing.T) {
+	var q Queue
+	for n := wire.Offset(20); n <= 40; n += 10 {
+		c := cutAt(t, n)
+		if n > 25 {
+			tie(25, logs, bills)(c)
+		}
+		q.Add(c, Copies{})
+	}
+	base := advanceTo(&q, cutAt(t, 10), 10)
+	wantState(t, "up to the tie", base, "[40 10 20 10] [10]")
+	if want := (Hold{bills, "bills", "a transaction ties it to logs"}); !slices.Contains(q.Holds(base), want) {
+		t.Errorf("got %v, want %v among them", q.Holds(base), want)
+	}
+	base = advanceTo(&q, base, 20)
+	wantState(t, "no topic goes back", base, "[40 20 20 20] [20]")
+	base = advanceTo(&q, base, 30)
+	wantState(t, "beyond the tie", base, "[40 30 40 30] [30]")
+	base = advanceTo(&q, base, 40)
+	wantState(t, "caught up", base, "[40 40 40 40] [40]")
+	if len(q.Holds(base))+len(q.cuts)+len(q.ahead) > 0 {
+		t.Errorf("got %+v, want an empty queue", q)
+	}
+}
