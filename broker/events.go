@@ -66,6 +66,7 @@ const (
 	EventOffsetRewound                           // group (not for a delay topic), topic, part, from, to
 	EventDelaysQuarantined                       // id (of the topic), part, records, path
 	EventSpreadStarted                           // replicas or voters
+	EventMirrorRewound                           // mirror, topic, part, from, to
 	endOfKinds
 )
 
@@ -127,6 +128,7 @@ var kinds = [endOfKinds]events.Kind{
 	EventBackupFailed:       events.BackupFailed,
 	EventMirrorFailed:       events.MirrorFailed,
 	EventMirrorPromoted:     events.MirrorPromoted,
+	EventMirrorRewound:      events.MirrorRewound,
 	EventMirrorOvertaken:    events.MirrorOvertaken,
 }
 

@@ -183,6 +183,10 @@ func (b *Broker) mirrorService() (service, error) {
 			Required: b.logins.Required, Passwords: b.logins.Passwords, Subjects: b.logins.CertificateField == "subject",
 			CertificateField: certificateField, Issuer: b.config.OIDCIssuer,
 		},
+		Rewound: func(name, topic string, partition int32, from, to wire.Offset) {
+			b.events.Record(events.MirrorRewound, slog.String("mirror", name), slog.String("topic", topic), slog.Int("part", int(partition)),
+				slog.Int64("from", int64(from)), slog.Int64("to", int64(to)))
+		},
 		Overtaken: func(name, gap string) {
 			b.events.Record(events.MirrorOvertaken, slog.String("mirror", name), slog.String("err", gap))
 		},

@@ -111,6 +111,12 @@ func (m Mirrors) PromoteWithoutCut(ctx context.Context, name string) (*wire.Mirr
 	return m.promote(ctx, name, wire.MirrorPromoteWithoutCut)
 }
 
+// Rewind continues a mirror whose source has lost or replaced copied records. It moves those
+// to quarantine in the topics that have failed for that reason. It needs feature level 5.
+func (m Mirrors) Rewind(ctx context.Context, name string) error {
+	return m.c.alterMirror(ctx, wire.MirrorRewind, wire.MirrorSpec{Name: name})
+}
+
 // PromoteTopics is Client.PromoteMirror for the topics of a Kafka source that match the
 // patterns. The mirror continues with its other topics.
 func (m Mirrors) PromoteTopics(ctx context.Context, name string, patterns []string, force bool) (*wire.MirrorStatus, error) {

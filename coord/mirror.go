@@ -36,10 +36,13 @@ const CutTable = "mirror.cuts"
 // "topic id/partition". A value is the offset up to which that must be checked.
 const DoubtTable = "mirror.doubts"
 
+// LostTailTable holds the ranges that copies have given up because their source had lost them.
+const LostTailTable = "mirror.tails"
+
 // MirrorTopic makes a topic the target of a mirror, or with Promote an ordinary
 // topic again. Every partition gets a new leader epoch. From feature level 4 it also
-// rewinds a topic that is a target already, if Link is an item of CutTable or DoubtTable.
-// Then a negative offset leaves its partition as it is.
+// rewinds a topic that is a target already, if Link is an item of CutTable or DoubtTable,
+// and from level 5 of LostTailTable. Then a negative offset leaves its partition as it is.
 type MirrorTopic struct {
 	ID      wire.TopicID // 0: create the topic
 	Promote bool
@@ -72,7 +75,8 @@ func (c MirrorTopic) decide(d *decision) error {
 		return CreateTopic{Name: c.Name, Partitions: c.Partitions, Replication: c.Replication, Settings: c.withRole(c.Settings)}.create(d, byMirror)
 	}
 	old, err := d.liveTopic(c.ID)
-	lands := (c.Link.Table == CutTable || c.Link.Table == DoubtTable) && d.image.level >= feature.MirrorCuts
+	continues := c.Link.Table == LostTailTable && d.image.level >= feature.MirrorRewinds // the voided offsets are copied again
+	lands := continues || (c.Link.Table == CutTable || c.Link.Table == DoubtTable) && d.image.level >= feature.MirrorCuts
 	switch {
 	case err != nil:
 		return err
@@ -95,7 +99,7 @@ func (c MirrorTopic) decide(d *decision) error {
 			continue
 		}
 		value := wire.Append64(wire.Append32(nil, t.States[n].LeaderEpoch+1), offset)
-		if lands {
+		if lands && !continues {
 			value = wire.Append64(value, offset) // see RewindRestart
 		}
 		if err := d.put(Op{Table: RewindTable, Key: rewindKey(t.partitionID(n)), Value: value}); err != nil {
@@ -105,7 +109,9 @@ func (c MirrorTopic) decide(d *decision) error {
 	if len(c.Rewind) > 0 && 0 < c.Partitions && int(c.Partitions) < len(t.States) && d.image.level >= feature.MirroredGrowth {
 		d.emit(growthsVoided{t.ID, c.Partitions})
 	}
-	d.setPendingFences(&t)
+	if !continues {
+		d.setPendingFences(&t)
+	}
 	d.renewEpochs(&t)
 	if txns := d.image.TopicByID(TransactionsTopic); txns != nil && len(c.Rewind) > 0 && !lands {
 		// A coordinator that has not heard of the rewind would commit voided records.

@@ -389,7 +389,7 @@ func TestBadFields(t *testing.T) {
 	f(&FindCoordinatorRequest{Kind: MirrorCoordinator + 1})
 	f(&SkipDamageRequest{Kind: MirrorCoordinator + 1})
 	f(&ListDelaysRequest{Limit: MaxListedDelays + 1})
-	f(&AlterMirrorRequest{Action: MirrorPromoteWithoutCut + 1})
+	f(&AlterMirrorRequest{Action: MirrorRewind + 1})
 	f(&MirrorFetchRequest{Codec: LZ4})
 	f(&WriteMarkersRequest{Marker: Marker{Producer: 1}})
 	f(&SetClientQuotasRequest{Quotas: []ClientQuota{{Value: math.NaN()}}})

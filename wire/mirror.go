@@ -15,7 +15,7 @@ type MirrorSpec struct {
 	Codec       Codec    // of the transfer
 	Replication int16    // of new topics; 0: the target's default
 	// Failback lets the mirror take over the topics from which the source was
-	// promoted by force. Their records beyond the fork are quarantined.
+	// promoted by force, or that a drill has promoted from it. Their records beyond the fork are quarantined.
 	Failback bool
 	Access   MirrorAccess
 	ACLs     bool // copy ACLs, and from Teralog also users and quotas; from version 1
@@ -81,6 +81,7 @@ const (
 	MirrorForcePromoteTopics
 	MirrorAcceptGaps        // of a Kafka source
 	MirrorPromoteWithoutCut // by force, with every copied record and no delayed ones
+	MirrorRewind            // resumes, after quarantining the records that the source has lost
 )
 
 // AlterMirrorRequest changes a mirror of the cluster that receives it. Promotion
@@ -98,7 +99,7 @@ type AlterMirrorRequest struct {
 }
 
 func (m *AlterMirrorRequest) check(r *Reader) {
-	if m.Action > MirrorPromoteWithoutCut {
+	if m.Action > MirrorRewind {
 		r.Failf("mirror action %d", m.Action)
 	}
 }

@@ -175,7 +175,11 @@ func mirrorPause(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 
 func mirrorResume(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog mirror resume NAME [flags]\n\nContinues a paused or failed mirror. For one that is draining, it cancels the\npromotion and makes the source writable again.\n", out)
+	rewind := f.Bool("rewind", false, "in topics that have diverged, quarantine the records that the source has lost")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		if *rewind {
+			return reportMirror(f, args[0], "resumed", c.Operator().Mirrors().Rewind(ctx, args[0]))
+		}
 		return reportMirror(f, args[0], "resumed", c.ResumeMirror(ctx, args[0]))
 	})
 }

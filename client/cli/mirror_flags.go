@@ -33,7 +33,7 @@ func newMirrorFlags(f *flags) *mirrorFlags {
 	f.StringVar(&m.rate, "rate", "none", "limit in bytes per second on the network, such as 100MB")
 	m.codec = f.choice("compression", "compression of the transfer", "snappy", "zstd", "gzip", "none")
 	f.IntVar(&m.replication, "replicas", 0, "replication factor of new topics; 0: this cluster's default")
-	f.BoolVar(&m.failback, "failback", false, "take over topics from which the source was promoted by force, quarantining their later records")
+	f.BoolVar(&m.failback, "failback", false, "follow the source after a forced promotion of either cluster, quarantining this one's later records")
 	f.BoolVar(&m.acls, "acls", false, "copy ACLs, from Teralog also users and quotas, and follow their changes")
 	f.StringVar(&m.mechanism, "source-mechanism", "", "login at the source: scram-sha-256 (the default) or oauthbearer; at Kafka also scram-sha-512 or plain")
 	f.StringVar(&m.user, "source-user", "", "user in the source cluster; with oauthbearer, the client's id at the brokers' mirror-token-url")

@@ -91,3 +91,32 @@ func TestCutOfAPromotedMirror(t *testing.T) {
 		t.Errorf("got %s, %v; want %s", got, err, want)
 	}
 }
+
+func TestDrillManual(t *testing.T) {
+	page, err := os.ReadFile("../../docs/recover/drills.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := newShell(t)
+	source := os.Getenv("TERALOG_SERVERS")
+	s.run("topic create orders", "")
+	s.run("produce orders", "real\n")
+	s = newShell(t)
+	s.run("mirror create dr --source "+source+" --topics 'orders*,payments'", "")
+	for range 2 {
+		s.await("mirror status dr -o json", `"lag_records": 0`)
+		for line := range strings.SplitSeq(strings.ReplaceAll(string(page), "east1:7400", source), "\n") {
+			command, ok := strings.CutPrefix(line, "teralog ")
+			switch {
+			case line == "## End the drill":
+				s.run("produce orders", "drill\n")
+			case command == "mirror status dr":
+				s.await(command+" -o json", `"source_end": 1`)
+			case ok:
+				s.run(command, "")
+			}
+		}
+		s.prints("consume orders --from start --until-end -o raw", "", "real\n")
+	}
+	s.run("mirror resume dr --rewind", "")
+}

@@ -219,6 +219,9 @@ const (
 	// Transaction coordinators record which topics their commits tie together, and a standby's topics advance apart.
 	PartialCuts = 5
 
+	// A standby returns to its source after a drill, and quarantines a tail that the source has lost.
+	MirrorRewinds = 5
+
 	// A delayed record is cancelled by a mark beside its page, also by key, in a transaction and through a delay topic.
 	DelayCancellations = 5
 

@@ -324,7 +324,9 @@ func TestStopsAtDivergence(t *testing.T) {
 			b.want("a fresh copy", fmt.Sprint(b.read("orders")), fmt.Sprint(a.read("orders")))
 		})
 	}
-	lose := func(words string) func(*site) { return func(a *site) { a.loseLast(words) } }
+	lose := func(words string) func(*site) { // no power cut explains it
+		return func(a *site) { a.set("orders", "flush", "sync"); a.loseLast(words) }
+	}
 	f("replaced or lost the records from offset 1", false, lose("2 3"))
 	f("other records at offset 1", true, lose("2 3"))
 	f("source ends at offset 1", true, lose(""))

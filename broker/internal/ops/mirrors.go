@@ -21,7 +21,7 @@ var mirrorOps = []*Operation{
 	mirrorChange("mirror.create", wire.MirrorCreate),
 	mirrorChange("mirror.alter", wire.MirrorUpdate, wire.MirrorSetAccess),
 	mirrorChange("mirror.pause", wire.MirrorPause),
-	mirrorChange("mirror.resume", wire.MirrorResume),
+	mirrorChange("mirror.resume", wire.MirrorResume, wire.MirrorRewind),
 	mirrorChange("mirror.promote", wire.MirrorPromote, wire.MirrorPromoteTopics),
 	mirrorChange("mirror.force-promote", wire.MirrorForcePromote, wire.MirrorForcePromoteTopics, wire.MirrorPromoteWithoutCut),
 	mirrorChange("mirror.accept-gaps", wire.MirrorAcceptGaps),
@@ -65,6 +65,9 @@ func checkAlterMirror(c *check, r *wire.AlterMirrorRequest) {
 	}
 	if r.Action == wire.MirrorPromoteWithoutCut {
 		detail += " without a cut"
+	}
+	if r.Action == wire.MirrorRewind {
+		detail += " with a rewind"
 	}
 	if r.Spec.ACLs {
 		detail += " with ACLs"

@@ -99,7 +99,7 @@ func (c *cluster) createMirror(done func()) {
 		Topics: []string{mirroredTopic, movedTopic}, Groups: []string{mirroredGroup}, Replication: 3, Failback: true}
 	c.steerMirror(&wire.AlterMirrorRequest{Request: c.newID(), Action: wire.MirrorCreate, Spec: spec},
 		func(m *wire.MirrorStatus) bool {
-			return len(m.Partitions) > 0 && m.Partitions[0].Topic == mirroredTopic
+			return len(m.Partitions) > 0 && m.Partitions[0].Topic == mirroredTopic && !m.Partitions[0].Forked
 		}, func(*wire.MirrorStatus) { done() })
 }
 

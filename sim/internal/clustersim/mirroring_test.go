@@ -33,3 +33,13 @@ func TestTakeovers(t *testing.T) {
 		}
 	}
 }
+
+var outageSeeds = flag.Uint64("outage-seeds", 1, "how many seeds TestOutages runs")
+
+func TestOutages(t *testing.T) {
+	for seed := range *outageSeeds {
+		if err := runOutages(seed, nil).Err(); err != nil {
+			t.Error(err)
+		}
+	}
+}

@@ -186,6 +186,10 @@ func TestKafkaMoveMutants(t *testing.T) {
 	findMutants(t, []string{"aborted records of Kafka copied as committed", "gap in a copy of Kafka not reported", "Kafka source promoted while in use"}, runKafkaMove)
 }
 
+func TestOutageMutants(t *testing.T) {
+	findMutants(t, []string{"failback trusts the promotion's fork", "drill keeps delayed records", "cut keeps a lost tail"}, runOutages)
+}
+
 func TestTakeoverMutants(t *testing.T) {
 	findMutants(t, []string{
 		"mirror's cut holds no commit", "cut ignores releases under way", "cut ignores delay topics",

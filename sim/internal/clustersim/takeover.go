@@ -197,6 +197,7 @@ func (w *takeover) checkOrders(site *cluster, offsets []wire.Offset) {
 			}
 		}
 	}
+	delete(counts, noiseKey)
 	if len(counts) > 0 {
 		site.Violate("the clerks resume at %v, yet the log has %q", offsets, slices.Sorted(maps.Keys(counts)))
 	}

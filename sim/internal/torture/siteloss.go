@@ -21,7 +21,7 @@ import (
 const siteLossHelp = `Usage: teralog sim site-loss [flags]
 
 Runs two clusters of three real brokers, one mirroring the other under load. It
-kills single brokers in both, then the whole source, and promotes the mirror by
+kills single brokers in both, cuts the source's power, and promotes the mirror by
 force. Clients move over, the old source returns and fails back, and a planned
 promotion moves the clients home. One history covers it all: only records beyond
 the ends that the forced promotion reported may be missing.
@@ -227,7 +227,10 @@ func (d *drill) loseSite(ctx context.Context, east, west *torture) error {
 		return err
 	}
 	ends, err := d.failLinks(ctx, east, west)
-	if err := errors.Join(err, killAll(east.nodes)); err != nil {
+	for _, n := range east.nodes {
+		err = errors.Join(err, n.powerOff())
+	}
+	if err != nil {
 		return err
 	}
 	began, r := time.Now(), &d.result

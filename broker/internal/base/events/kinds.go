@@ -60,5 +60,6 @@ var (
 	BackupFailed       = Kind{"backup_failed", slog.LevelError, "backup job failed or was cancelled", false}
 	MirrorFailed       = Kind{"mirror_failed", slog.LevelError, "mirror stopped", false}
 	MirrorOvertaken    = Kind{"mirror_overtaken", slog.LevelError, "a mirror has skipped records that its source deleted, or that cannot be stored", true}
+	MirrorRewound      = Kind{"mirror_rewound", slog.LevelWarn, "a mirror has quarantined records that its source lost", true}
 	MirrorPromoted     = Kind{"mirror_promoted", slog.LevelWarn, "mirror promoted", false}
 )

@@ -23,6 +23,12 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit host.Submit, done f
 		if req.Action == wire.MirrorAcceptGaps {
 			return s.acceptGaps(co, image, req, submit)
 		}
+		if req.Action == wire.MirrorRewind { // Altered then resumes the mirror
+			if err := reconcile.RewindDiverged(co, s.Host, req.Spec.Name); err != nil {
+				return err
+			}
+			image = s.Image()
+		}
 		rec, changed, err := meta.Altered(image, req, s.Keys)
 		if err != nil || !changed {
 			return err

@@ -48,6 +48,7 @@ func (s *Service) Describe(name string, done func(*wire.DescribeMirrorsResponse,
 		return host.Each(co, items, func(co *task.Coro, item coord.Item) error {
 			status := reconcile.Gather(co, s.Host, image, meta.ReadRecord(item))
 			meta.ShowGaps(image, meta.ReadRecord(item), &status)
+			meta.ShowLostTails(image, &status, s.Now().Wall)
 			resp.Mirrors = append(resp.Mirrors, status)
 			slices.SortFunc(resp.Mirrors, func(a, b wire.MirrorStatus) int { return cmp.Compare(a.Spec.Name, b.Spec.Name) })
 			return nil

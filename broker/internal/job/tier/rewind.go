@@ -38,7 +38,8 @@ type rewind struct {
 //	quarantine/<name>/<source>/<partition>/<generation of their object>/<base>.log
 //
 // which brokers never delete. Readers notice nothing before that command, and the call may be
-// repeated. read returns some batches of the leader's log, from an offset on.
+// repeated. read returns some batches of the leader's log, from an offset on. It is nil if the
+// transactions that are open at the fork will end as they did before, so that none is hidden.
 func (t *Tier) Rewind(
 	co *task.Coro, id wire.PartitionID, fork wire.Offset, read func(wire.Offset) ([]byte, error),
 ) (coord.Op, error) {
@@ -93,6 +94,9 @@ func (t *Tier) onAdmin(co *task.Coro, f func() error) error {
 func stillOpen(
 	open []wire.AbortedTxn, from, to wire.Offset, read func(wire.Offset) ([]byte, error),
 ) ([]wire.AbortedTxn, error) {
+	if read == nil {
+		return nil, nil
+	}
 	n := node{open: slices.Clone(open)}
 	for len(n.open) > 0 && from < to {
 		data, err := read(from)

@@ -72,6 +72,7 @@ func (k *Checkpointer) follow(r *upstream.Instance) {
 	if k.r != r {
 		k.r, k.boundsAt = r, 0
 		k.poller.reconnect()
+		k.followLostTails()
 	}
 	if !r.Pulls() && !r.Recovers() {
 		k.baseAt = k.s.Now().Mono // no newer one is due
@@ -117,6 +118,7 @@ func (k *Checkpointer) inherit(base *standby.Cut) {
 }
 
 func (k *Checkpointer) setBase(base *standby.Cut) {
+	base = withoutLostTails(base, meta.LostTails(k.s.Image()))
 	k.base, k.noted, k.hidden = base, base.Number, ""
 	if i := slices.IndexFunc(base.Topics, func(t *standby.Topic) bool { return t.Hidden }); i >= 0 {
 		k.hidden = base.Topics[i].Name
@@ -170,6 +172,9 @@ func (k *Checkpointer) poll(co *task.Coro, r *upstream.Instance) error {
 		}
 		return err
 	})
+	if r != k.r { // a copy may have been rewound since
+		return err
+	}
 	if k.progress = progress; err == nil {
 		k.lagging = lagging
 	}

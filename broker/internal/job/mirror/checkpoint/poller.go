@@ -50,6 +50,8 @@ type poller struct {
 	renewed   bool  // by the last step, in place of a cut
 	complete  bool  // the latest cut and the base have all linked topics, and that cut has no other
 
+	compared map[wire.TopicID]int64 // by copy, the lineage of the source that it is known to agree with
+
 	dueAt, locateAt time.Duration
 	tried           int64 // the version of the record under which the last attempt began
 	problem         error
@@ -65,6 +67,7 @@ func (t *poller) reconnect() {
 		t.source.Close()
 	}
 	t.source, t.dueAt = next, 0
+	t.compared = map[wire.TopicID]int64{}
 	t.renewed, t.complete = false, false
 	t.last.Redirected()
 }
@@ -202,6 +205,9 @@ func (t *poller) take(co *task.Coro, r *upstream.Instance) error {
 	}
 	t.complete = false
 	if err := t.keepMirrored(c, r); err != nil {
+		return err
+	}
+	if err := t.checkLineage(co, r, c); err != nil {
 		return err
 	}
 	uncovered := func(l meta.Link) bool { return c.Find(l.Source) == nil || k.base.For(l.Source, l.Topic.ID) == nil }

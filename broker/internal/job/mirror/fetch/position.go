@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -82,12 +83,7 @@ func (at position) restamp(r *wire.FetchResult, id wire.PartitionID, epoch wire.
 // sameBatch compares the headers of two copies of a batch, as far as compaction
 // has left them comparable.
 func sameBatch(a, b wire.Batch) bool {
-	if a.Count() == 0 || b.Count() == 0 {
-		return true
-	}
-	compacted := min(a.Count(), b.Count()) <= int(a.LastOffsetDelta())
-	return a.BaseOffset() == b.BaseOffset() && a.NextOffset() == b.NextOffset() && a.AppendTime() == b.AppendTime() &&
-		(compacted || a.RecordsCRC() == b.RecordsCRC())
+	return a.Count() == 0 || b.Count() == 0 || verify.SameBatch(a, b)
 }
 
 // isFiller reports whether b has the form that emptyBatches gives.

@@ -53,6 +53,8 @@ type Config struct {
 	// Overtaken is called on a partition's leader when it stores the partition's first gap,
 	// or leaves out a record.
 	Overtaken func(name, gap string)
+	// Rewound is called when a copy has given up the offsets in [from, to), because its source lost records.
+	Rewound func(name, topic string, partition int32, from, to wire.Offset)
 }
 
 // Submit has the controller decide a command.

@@ -34,6 +34,8 @@ func Altered(image *coord.Image, req *wire.AlterMirrorRequest, keys *objstore.Ke
 	switch creates := req.Action == wire.MirrorCreate; {
 	case creates && exists && rec.ID == req.Request:
 		return rec, false, nil
+	case creates && exists && rec.State == wire.MirrorPromoted && req.Spec.Failback && image.Level() >= feature.MirrorRewinds:
+		return Record{MirrorSpec: req.Spec, ID: req.Request, Version: rec.Version}, true, CheckSpec(image, req.Spec)
 	case creates && exists:
 		return rec, false, host.Invalid("mirror %s exists already and is %v", rec.Name, rec.State)
 	case creates && len(slices.Collect(image.Items(MirrorsTable, ""))) >= MaxMirrors:

@@ -61,6 +61,21 @@ func (l Recovered) Op(mirror wire.UUID, t *coord.Topic) coord.Op {
 // RecoveredOf returns false until a promotion has chosen the topic's state.
 func RecoveredOf(image *coord.Image, mirror wire.UUID, t *coord.Topic) (l Recovered, ok bool) {
 	item, ok := image.Get(coord.CutTable, recoveredKey(mirror, t))
+	return readRecovered(item, t), ok
+}
+
+// LastRecovered returns a topic's latest recovery by any mirror, and the deletions of all.
+func LastRecovered(image *coord.Image, t *coord.Topic) (last Recovered, drop []coord.Op) {
+	for item := range image.Items(coord.CutTable, TopicPrefix(t.ID)) {
+		if item.Version > last.version {
+			last = readRecovered(item, t)
+		}
+		drop = append(drop, coord.Op{Table: coord.CutTable, Key: item.Key, Delete: true})
+	}
+	return last, drop
+}
+
+func readRecovered(item coord.Item, t *coord.Topic) (l Recovered) {
 	r := wire.NewReader(item.Value)
 	l.Name, l.Time, l.Age, l.Delays = t.Name, r.Varint(), time.Duration(r.Varint())*time.Millisecond, r.Varint()
 	l.Activating, l.Own, l.Lost, l.version = r.Bool(), r.Varint(), r.Varint(), item.Version
@@ -74,7 +89,7 @@ func RecoveredOf(image *coord.Image, mirror wire.UUID, t *coord.Topic) (l Recove
 		l.CopyEnds, l.StableEnds = append(l.CopyEnds, end), append(l.StableEnds, end-wire.Offset(r.Varint()))
 	}
 	l.Sealed = len(l.CopyEnds) == 0
-	return l, ok
+	return l
 }
 
 // RecoveredCut describes the cut on which a promotion has landed.

@@ -24,7 +24,7 @@ const (
 	finalPause = 50 * time.Millisecond
 )
 
-// A failback prepares a topic of the old source for a failback.
+// A failback prepares a topic of the old source for a failback, or of a standby for the end of a drill.
 //
 // A coordinator may have old metadata, so no check of its own can keep it from committing
 // records that have just been voided. The topic is therefore sealed first, and rewound only
@@ -33,6 +33,7 @@ type failback struct {
 	r      *round
 	topic  wire.TopicID
 	source wire.TopicMeta
+	drill  bool // this cluster was promoted, and returns to its source
 }
 
 // command returns the command that voids the topic's records from the forks on.
@@ -47,12 +48,37 @@ func (t failback) command(co *task.Coro, forks []wire.Offset) (none coord.Mirror
 			return none, err
 		}
 	}
+	if t.r.Failback && !mem.Mutant("failback trusts the promotion's fork") {
+		if err := t.includeLost(co, forks); err != nil {
+			return none, err
+		}
+	}
 	if t.r.Failback && meta.IsHandlerTopic(t.source.Name) {
 		if err := t.includeTrimmed(co, forks); err != nil {
 			return none, err
 		}
 	}
-	return t.rewindWithStore(co, forks)
+	return t.r.rewindWithStore(co, t.topic, forks, !t.drill)
+}
+
+// includeLost moves forks back to where the logs really part. The cluster that was the source may
+// have lost records that had been copied, and given their offsets to others.
+func (t failback) includeLost(co *task.Coro, forks []wire.Offset) error {
+	source, err := verify.CurrentTopic(co, t.r.Upstream, t.source.Name, t.source.ID)
+	if err != nil {
+		return err
+	}
+	found, err := verify.FindForks(co, t.r.Instance, t.topic, source, forks)
+	if err != nil {
+		return err
+	}
+	for n, f := range found {
+		state := t.r.Image().Partition(wire.PartitionID{Topic: t.topic, Partition: int32(n)})
+		if f.Differs || t.drill || state != nil && state.LossEpoch > 0 { // compaction may hide a difference
+			forks[n] = f.Shared
+		}
+	}
+	return nil
 }
 
 // includeTrimmed moves forks back to the source's start where this cluster has trimmed further, so that
@@ -170,12 +196,20 @@ func (t failback) abortInShard(co *task.Coro, leader wire.NodeID, shard int32) e
 	}
 }
 
-// rewindWithStore is rewind that also sets aside what tiered storage holds beyond the forks.
-func (t failback) rewindWithStore(co *task.Coro, forks []wire.Offset) (coord.MirrorTopic, error) {
-	cmd := coord.MirrorTopic{ID: t.topic, Rewind: forks}
+// rewindWithStore is Rewind that also sets aside what tiered storage holds beyond the forks. aborts says
+// that the source has aborted the transactions that are open there.
+func (r *round) rewindWithStore(co *task.Coro, topic wire.TopicID, forks []wire.Offset, aborts bool) (coord.MirrorTopic, error) {
+	cmd := coord.MirrorTopic{ID: topic, Rewind: forks}
 	for n, fork := range forks {
-		id := wire.PartitionID{Topic: t.topic, Partition: int32(n)}
-		op, err := t.r.Tier.Rewind(co, id, fork, func(from wire.Offset) ([]byte, error) { return verify.ReadLocal(co, t.r.Host, id, from) })
+		if fork < 0 {
+			continue
+		}
+		id := wire.PartitionID{Topic: topic, Partition: int32(n)}
+		var read func(wire.Offset) ([]byte, error)
+		if aborts {
+			read = func(from wire.Offset) ([]byte, error) { return verify.ReadLocal(co, r.Host, id, from) }
+		}
+		op, err := r.Tier.Rewind(co, id, fork, read)
 		if err != nil {
 			return cmd, fmt.Errorf("tiered storage of partition %d: %w", n, err)
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // adoptTopic reverses an earlier mirror: the source's topic must have been
-// promoted from the local one.
+// promoted from the local one, or the local one from it in a drill.
 func (r *round) adoptTopic(co *task.Coro, t wire.TopicMeta, local *coord.Topic) error {
 	if local.Config.Mirror == coord.MirrorTarget {
 		return errors.New("another mirror writes it")
@@ -21,6 +21,9 @@ func (r *round) adoptTopic(co *task.Coro, t wire.TopicMeta, local *coord.Topic) 
 	if err := r.Upstream.Ask(co, &wire.DescribeMirrorsRequest{}, &resp); err != nil {
 		return fmt.Errorf("it exists in this cluster, and the source does not say where its own came from: %w", err)
 	}
+	if l, ok := r.drilledLink(resp.Mirrors, t); ok {
+		return drill{r, l, t}.end(co, resp.Mirrors)
+	}
 	forks, shared, err := r.forksOf(resp.Mirrors, t, local)
 	if err != nil {
 		return err
@@ -28,7 +31,7 @@ func (r *round) adoptTopic(co *task.Coro, t wire.TopicMeta, local *coord.Topic) 
 	if local.Config.Cleanup.Compacts() {
 		includeAborted(forks, resp.Mirrors, t.Name)
 	}
-	cmd, err := failback{r, local.ID, t}.command(co, forks)
+	cmd, err := failback{r: r, topic: local.ID, source: t}.command(co, forks)
 	if err != nil || r.dryRun {
 		return err
 	}

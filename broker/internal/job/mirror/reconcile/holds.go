@@ -10,12 +10,14 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+// holder returns the name by which a source knows a mirror of this cluster.
+func (r *round) holder(mirror string) string { return fmt.Sprintf("%s@%.8s", mirror, r.Cluster) }
+
 func (r *round) hold(co *task.Coro, source wire.TopicID, offsets []wire.Offset) error {
 	if r.FromKafka() { // it has no holds
 		return nil
 	}
-	name := fmt.Sprintf("%s@%.8s", r.Name, r.Cluster)
-	return r.Upstream.Ask(co, &wire.MirrorHoldRequest{Mirror: name, Topic: source, Offsets: offsets}, new(wire.MirrorHoldResponse))
+	return r.Upstream.Ask(co, &wire.MirrorHoldRequest{Mirror: r.holder(r.Name), Topic: source, Offsets: offsets}, new(wire.MirrorHoldResponse))
 }
 
 // renewHolds tells the source how far its compacted topics have been copied.
@@ -25,7 +27,7 @@ func (r *round) renewHolds(co *task.Coro) error {
 		for _, p := range r.progressOf(l.Topic.Name) {
 			offsets = append(offsets, max(p.End, 0))
 		}
-		if !r.refresh || !l.Topic.Config.Cleanup.Compacts() {
+		if !r.refresh || l.Promoted() || !l.Topic.Config.Cleanup.Compacts() {
 			return nil
 		}
 		return r.hold(co, l.Source, offsets)

@@ -72,7 +72,7 @@ func (x doubtResolver) compare(co *task.Coro, d meta.Doubt, deadline time.Durati
 			return false, err
 		}
 		if page.Difference != "" { // Kafka may have lost records, which only the copy still has
-			return false, host.Refusef("%s; %s", page.Difference, remedy(""))
+			return false, host.Refusef("%s; %s", page.Difference, r.remedy(""))
 		}
 		if r.Rate > 0 {
 			q.dueAt = r.Now().Mono + time.Duration(fetched)*time.Second/time.Duration(r.Rate)

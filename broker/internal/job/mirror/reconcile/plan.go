@@ -266,7 +266,7 @@ func (p *planner) finish() *mirrorcheck.Plan {
 func CheckSource(co *task.Coro, s *host.Host, rec *meta.Record) error {
 	r := newDryRun(s, *rec)
 	defer r.Close()
-	err := co.Steps(r.listSource, r.syncTopics)
+	err := co.Steps(r.listSource, r.checkReplacement, r.syncTopics)
 	if err == nil && rec.FromKafka() {
 		err = access.KafkaCopier(r.copier()).Sync(co)
 	} else if err == nil && rec.State == wire.MirrorDraining {

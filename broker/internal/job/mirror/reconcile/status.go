@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -95,7 +96,7 @@ func (r *round) recordFailures(co *task.Coro) error {
 		if !p.Fatal || next.FailureOf(p.ID) != nil {
 			continue
 		}
-		text := fmt.Sprintf("%s/%d: %s; %s", p.Topic, p.ID.Partition, p.Error, remedy(p.Error))
+		text := fmt.Sprintf("%s/%d: %s; %s", p.Topic, p.ID.Partition, p.Error, r.remedy(p.Error))
 		if next.FailedCopies = append(next.FailedCopies, meta.FailedCopy{ID: p.ID.Topic, Partition: p.ID.Partition, Reason: fmt.Sprintf("%.160s", p.Error)}); next.Failure == "" {
 			next.Failure = text
 		}
@@ -119,7 +120,10 @@ func (r *round) recordFailures(co *task.Coro) error {
 }
 
 // remedy goes by the text, which is all that a partition's leader reports.
-func remedy(failure string) string {
+func (r *round) remedy(failure string) string {
+	if diverged(failure) && !r.FromKafka() && r.Image().Level() >= feature.MirrorRewinds {
+		return fmt.Sprintf("this may be the only copy of those records; `teralog mirror resume %s --rewind` moves them to quarantine and continues", r.Name)
+	}
 	if _, ok := kafkasource.Splittable(failure); ok {
 		return "`teralog mirror accept-gaps` leaves out only the records that cannot be stored"
 	}

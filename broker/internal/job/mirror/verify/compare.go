@@ -55,23 +55,6 @@ func Report(co *task.Coro, in *upstream.Instance, l meta.Link, partition int32, 
 	return page, err
 }
 
-// ReadLocal returns a page of batches, committed or not, from a partition's leader in this cluster.
-func ReadLocal(co *task.Coro, h *host.Host, id wire.PartitionID, from wire.Offset) ([]byte, error) {
-	state := h.Image().Partition(id)
-	if state == nil || state.Leader == wire.NoNode {
-		return nil, errors.New("the partition has no leader in this cluster")
-	}
-	req, resp := (&comparison{partition: id.Partition, from: from}).request(id.Topic, state.LeaderEpoch), new(wire.FetchResponse)
-	req.ReadCommitted = false
-	result, err := task.Await(co, func(done func(wire.FetchResult, error)) {
-		h.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
-	})
-	if err == nil && result.Code != wire.CodeOK {
-		err = result.Code
-	}
-	return result.Data, err
-}
-
 func (c *comparison) request(topic wire.TopicID, epoch wire.Epoch) *wire.FetchRequest {
 	return &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: pageBytes, ReadCommitted: true, MinBytes: 1, MaxWaitMillis: 10,
 		Partitions: []wire.FetchPartition{{Topic: topic, Partition: c.partition, Offset: c.from, Epoch: epoch, LastEpoch: wire.NoEpoch, MaxBytes: pageBytes}}}

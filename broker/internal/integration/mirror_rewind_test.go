@@ -1,0 +1,229 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// copyUnflushed has b copy "kept stranded stranded", which a need not have flushed yet.
+func copyUnflushed(a, b *site) {
+	a.set("orders", "flush.interval", "1h")
+	a.must(a.write("orders", "kept stranded stranded"))
+	a.commit(3)
+	b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+	b.settle("dr")
+}
+
+// loseUnflushed imitates a power cut that leaves nothing of orders/0 but its first batch.
+func (s *site) loseUnflushed() {
+	s.CutPower(1)
+	s.must(s.Disk(1).Remove("data/recovery-points"))
+	f := value(s.Disk(1).Open("data/topics/orders/partition-0000/00000000000000000000.log", storage.Create))(s)
+	defer f.Close()
+	header := make(wire.Batch, wire.HeaderSize)
+	value(f.ReadAt(header, 0))(s)
+	s.must(f.Truncate(int64(header.Len())))
+}
+
+func (s *site) wantStranded(n int) {
+	s.t.Helper()
+	offsets := map[wire.Offset]bool{}
+	s.quarantined(s.Disk(1), "data/quarantine", offsets)
+	s.want("records in quarantine", len(offsets), n)
+}
+
+func (s *site) endDrill(source *site, name string) error {
+	spec := source.spec(name)
+	spec.Failback = true
+	return s.CreateMirror(s.ctx, spec)
+}
+
+func TestFailbackAfterPowerCut(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		value(a.schedule("late", 30*time.Second))(a)
+		copyUnflushed(a, b)
+		a.loseUnflushed()
+		b.force("dr")
+		a.Restart()
+		time.Sleep(30 * time.Second)
+		a.holds("orders", "0:kept 1:late")
+		a.failBackFrom(b)
+		a.holds("orders", "0:kept 1:stranded 2:stranded 4:late")
+		a.want("group offset", a.committed(), 3)
+	})
+}
+
+func TestMirrorFollowsPowerCut(t *testing.T) {
+	for _, words := range []string{"", "one", "one two three"} {
+		twoSites(t, 1, func(a, b *site) {
+			value(a.schedule("late", time.Hour))(a)
+			copyUnflushed(a, b)
+			a.loseUnflushed()
+			a.Restart()
+			a.must(a.write("orders", words))
+			time.Sleep(15 * time.Second)
+			b.fails(errors.New(b.status("dr").Problem()), "offsets 1 to 2 were moved to quarantine")
+			b.want("records", fmt.Sprint(b.read("orders")), fmt.Sprint(a.read("orders")))
+			b.want("group offset", b.committed(), 1)
+			b.wantStranded(2)
+			b.promote("dr")
+			b.want("delayed records", b.pending(), 1)
+		})
+	}
+}
+
+// The source is lost for good before the next cut, so the promotion uses one from before the power cut.
+func TestForcedPromotionRightAfterRewind(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		twoSites(t, 1, func(a, b *site) {
+			value(a.schedule("late", time.Hour))(a)
+			copyUnflushed(a, b)
+			a.loseUnflushed()
+			a.Restart()
+			for b.Broker(1).Image().TableVersion(coord.LostTailTable) == 0 {
+				b.must(b.ctx.Err())
+				time.Sleep(time.Millisecond)
+			}
+			a.Kill(1)
+			if restart {
+				b.Kill(1)
+				b.Restart()
+			}
+			b.force("dr")
+			b.holds("orders", "0:kept")
+			b.want("group offset and delayed records", []any{b.committed(), b.pending()}, "[1 1]")
+		})
+	}
+}
+
+func TestLargerLossNeedsRewind(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "kept stranded"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		time.Sleep(time.Minute) // the source has long flushed them
+		a.loseUnflushed()
+		a.Restart()
+		a.must(a.write("orders", "other"))
+		for range 2 {
+			time.Sleep(10 * time.Second)
+			b.fails(errors.New(b.status("dr").Error), "`teralog mirror resume dr --rewind`")
+			b.holds("orders", "0:kept 1:stranded")
+			b.must(b.ResumeMirror(b.ctx, "dr"))
+		}
+		time.Sleep(10 * time.Second)
+		b.must(b.Operator().Mirrors().Rewind(b.ctx, "dr"))
+		b.promote("dr")
+		b.holds("orders", "0:kept 1:other")
+		b.wantStranded(1)
+	})
+}
+
+func TestRepeatedDrills(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-state", 1, wire.Setting{Key: "cleanup.policy", Value: "compact"})
+		a.must(a.write("orders", "first"))
+		a.commit(1)
+		value(a.schedule("late", 3*time.Minute))(a)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		state := value(a.NewProducer(client.ProducerOptions{}))(a)
+		defer state.Close()
+		name := "dr"
+		for i, next := range []string{"dr", "dr", "other"} {
+			spanning := a.begin(fmt.Sprint("spanning", i))
+			b.settle(name)
+			b.force(name)
+			b.want("delayed records in the drill", b.pending(), 1)
+			b.must(b.write("orders", "stranded"))
+			b.must(b.write("orders-state", "drill"))
+			b.commit(4)
+			value(b.schedule("drill", time.Minute))(b)
+			open := b.begin("open")
+			a.must(spanning.Commit(a.ctx))
+			value(state.Produce(a.ctx, client.Record{Topic: "orders-state", Key: []byte{byte(i)}, Value: []byte("real")}))(a)
+
+			b.fails(b.CreateMirror(b.ctx, a.spec("plain")), "if that was a drill")
+			name = next
+			b.must(b.endDrill(a, name))
+			b.settle(name)
+			b.want("the drill's transaction commits", open.Commit(b.ctx) == nil, false)
+			for _, topic := range []string{"orders", "orders-state"} {
+				b.want(topic, fmt.Sprint(b.read(topic)), fmt.Sprint(a.read(topic)))
+			}
+			b.want("group offset and delayed records", []any{b.committed(), b.pending(), a.pending()}, "[1 0 1]")
+			b.wantStranded(i + 1)
+			a.want("mirrors that hold tombstones", len(value(a.ListMirrors(a.ctx))(a)), 1)
+		}
+		a.Kill(1)
+		b.force(name)
+		time.Sleep(3 * time.Minute)
+		b.want("records", b.values("orders"), "first spanning0 spanning1 spanning2 late")
+	})
+}
+
+// The drill aborts and uploads a transaction that the source commits.
+func TestDrillOfTieredTopic(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.tier()
+		earlier := a.begin("earlier")
+		spanning := a.begin("spanning")
+		a.must(earlier.Commit(a.ctx))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.force("dr")
+		a.must(spanning.Commit(a.ctx))
+		a.must(a.write("orders", "x x x x x x"))
+		b.codec = wire.None
+		b.must(b.write("orders", strings.Repeat("stranded ", 6)))
+		b.awaitUpload(6)
+		b.must(b.endDrill(a, "dr"))
+		b.settle("dr")
+		b.awaitUpload(4)
+		b.want("records", b.values("orders"), "earlier spanning x x x x x x")
+	})
+}
+
+func TestDrillAfterFailback(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.force("dr")
+		b.must(b.write("orders", "real"))
+		a.must(a.endDrill(b, "back"))
+		a.settle("back")
+		b.fails(b.endDrill(a, "dr"), "not those of a drill")
+		a.promote("back")
+		b.must(b.endDrill(a, "dr"))
+		a.must(a.write("orders", "stranded"))
+		b.settle("dr")
+		b.force("dr")
+		b.must(b.endDrill(a, "dr"))
+		b.settle("dr")
+		b.wantStranded(0)
+		b.promote("dr")
+		b.fails(b.endDrill(a, "dr"), "not promoted by force")
+	})
+}
+
+func TestDrillWithAddedPartitions(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.force("dr")
+		b.must(b.AddPartitions(b.ctx, "orders", 3, false))
+		b.fails(b.endDrill(a, "dr"), "3 partitions in this cluster and 2 in the source")
+		a.must(a.write("orders", "before"))
+		a.must(a.AddPartitions(a.ctx, "orders", 4, false))
+		a.must(a.write("orders", "after"))
+		b.must(b.endDrill(a, "dr"))
+		b.settle("dr")
+		b.want("records after the growth", b.afterGrowth("orders"), "[after]")
+	})
+}

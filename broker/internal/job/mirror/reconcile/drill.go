@@ -1,0 +1,155 @@
+package reconcile
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+// A drill is a topic that this cluster has promoted by force, while its source stayed in service.
+type drill struct {
+	r      *round
+	link   meta.Link // of the promoted mirror
+	source wire.TopicMeta
+}
+
+// drilledLink returns the link by which the local topic was promoted from the source's, unless
+// the source has been promoted from it since. mirrors are the source's.
+func (r *round) drilledLink(mirrors []wire.MirrorStatus, source wire.TopicMeta) (meta.Link, bool) {
+	image := r.Image()
+	item, _ := image.Get(meta.LinksTable, source.Name)
+	l, ok := meta.ReadLink(image, item)
+	if !ok || !l.Promoted() || l.Source != source.ID {
+		return l, false
+	}
+	if !r.dryRun && item.Version > r.Version { // this mirror's --failback was not meant for that promotion
+		return l, false
+	}
+	reversed := false
+	for _, m := range mirrors {
+		for _, p := range m.Partitions {
+			if m.State != wire.MirrorPromoted || p.ID.Topic != source.ID || p.SourceTopic != l.Local {
+				continue
+			}
+			if n := int(p.ID.Partition); n < len(l.Forks) && p.End < l.Forks[n] {
+				return l, true
+			}
+			reversed = true
+		}
+	}
+	return l, !reversed
+}
+
+// end voids what the topic has taken since the promotion, and copies it again.
+func (d drill) end(co *task.Coro, mirrors []wire.MirrorStatus) error {
+	r, local := d.r, d.link.Topic
+	if err := d.check(co); err != nil {
+		return err
+	}
+	cmd, err := failback{r: r, topic: local.ID, source: d.source, drill: true}.command(co, d.forks(mirrors))
+	if err != nil || r.dryRun {
+		return err
+	}
+	cmd.Partitions = int32(len(d.link.Forks))
+	if _, err := r.copyOrigins(co, d.source, local); err != nil {
+		return err
+	}
+	void, compacts := delay.VoidAll, local.Config.Cleanup.Compacts()
+	if mem.Mutant("drill keeps delayed records") {
+		void = delay.VoidNone
+	}
+	_, recoveries := meta.LastRecovered(r.Image(), local)
+	if err := r.linkTopic(co, d.source, compacts, void, cmd); err != nil {
+		return err
+	}
+	if compacts && d.link.Mirror != r.Name {
+		req := &wire.MirrorHoldRequest{Mirror: r.holder(d.link.Mirror), Topic: d.source.ID}
+		err = r.Upstream.Ask(co, req, new(wire.MirrorHoldResponse))
+	}
+	return cmp.Or(err, r.PutAll(co, r.Submit, recoveries))
+}
+
+func (d drill) check(co *task.Coro) error {
+	image := d.r.Image()
+	item, _ := image.Get(meta.MirrorsTable, d.link.Mirror)
+	switch old, here, there := meta.ReadRecord(item), len(d.link.Topic.States), len(d.source.Partitions); {
+	case old.ID != d.r.ID && (old.State != wire.MirrorPromoted || !old.Forced):
+		return fmt.Errorf("it exists in this cluster, and mirror %s was not promoted by force; run the failback against the old source", d.link.Mirror)
+	case !d.r.Failback:
+		return errors.New("it exists in this cluster, which was promoted; if that was a drill, --failback moves all records since then to quarantine")
+	case there < here:
+		return fmt.Errorf("it has %d partitions in this cluster and %d in the source; delete it here to copy it afresh, or add partitions at the source", here, there)
+	}
+	described, err := d.r.Upstream.Describe(co, d.source)
+	if err != nil {
+		return err
+	}
+	for _, s := range described.Settings {
+		if s.Key == coord.KeyMirrorRole && s.Value != "none" {
+			return fmt.Errorf("the source has %s=%s, so this cluster's records are not those of a drill", s.Key, s.Value)
+		}
+	}
+	return image.Require(feature.MirrorRewinds, "returning to the source after a drill")
+}
+
+// forks returns from where each partition must be copied again.
+func (d drill) forks(mirrors []wire.MirrorStatus) []wire.Offset {
+	image, local := d.r.Image(), d.link.Topic
+	forks, stable := make([]wire.Offset, len(local.States)), make([]wire.Offset, len(local.States))
+	on, _ := meta.LastRecovered(image, local)
+	copy(forks, d.link.Forks)
+	copy(stable, on.StableEnds)
+	compacts, held := local.Config.Cleanup.Compacts(), d.held(mirrors)
+	for n := range int32(len(forks)) {
+		// The source may have committed what the promotion aborted, and compaction and uploads have acted on that.
+		if compacts || local.Config.Tiered {
+			forks[n] = min(forks[n], max(stable[n], 0))
+		}
+		if from, ok := held[n]; compacts && (!ok || from > forks[n]) { // the source may have dropped tombstones
+			forks[n] = 0
+		}
+	}
+	return forks
+}
+
+// held returns from where the source has kept each partition's tombstones for the promoted mirror.
+func (d drill) held(mirrors []wire.MirrorStatus) map[int32]wire.Offset {
+	held := map[int32]wire.Offset{}
+	for _, m := range mirrors {
+		if m.State != wire.MirrorRemote || m.Spec.Name != d.r.holder(d.link.Mirror) {
+			continue
+		}
+		for _, p := range m.Partitions {
+			if p.ID.Topic == d.source.ID {
+				held[p.ID.Partition] = p.End
+			}
+		}
+	}
+	return held
+}
+
+// checkReplacement refuses to take a promoted mirror's name without all its topics, whose forks a failback needs.
+func (r *round) checkReplacement(*task.Coro) error {
+	item, exists := r.Image().Get(meta.MirrorsTable, r.Name)
+	if !exists || meta.ReadRecord(item).ID == r.ID {
+		return nil
+	}
+	selected := map[wire.TopicID]bool{}
+	for _, t := range r.topics {
+		selected[t.ID] = true
+	}
+	for _, l := range meta.LinksOf(r.Image(), r.Name) {
+		if !selected[l.Source] {
+			return fmt.Errorf("mirror %s exists already, and the new one would not copy its topic %s; choose another name", r.Name, l.Topic.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,229 @@
+package reconcile
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
+	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
+	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
+	"github.com/teralog/teralog/broker/internal/job/tier"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// A lostTail is a copy with records that its source no longer has.
+type lostTail struct {
+	r      *round
+	link   meta.Link
+	source wire.TopicMeta
+	forks  []verify.Fork
+
+	unflushed bool // a power cut explains the loss
+	note      meta.LostTail
+	cmd       coord.MirrorTopic
+}
+
+// diverged goes by the text, like remedy.
+func diverged(failure string) bool { return strings.HasPrefix(failure, "diverged:") }
+
+// followPowerCuts rewinds the copies that have just diverged, if the source has lost only unflushed records.
+// It leaves the others to recordFailures, except for those that cannot be compared yet.
+func (r *round) followPowerCuts(co *task.Coro) error {
+	if r.Image().Level() < feature.MirrorRewinds {
+		return nil
+	}
+	fresh := func(p wire.MirrorPartition) bool { return p.Fatal && diverged(p.Error) && r.FailureOf(p.ID) == nil }
+	links := slices.DeleteFunc(slices.Clone(r.links), func(l meta.Link) bool { return !slices.ContainsFunc(r.progressOf(l.Topic.Name), fresh) })
+	var due []*lostTail
+	failure := host.Each(co, links, func(co *task.Coro, l meta.Link) error {
+		t := &lostTail{r: r, link: l}
+		err := t.examine(co)
+		if err == nil && t.unflushed {
+			err = t.prepare(co)
+		}
+		if err == nil && t.unflushed {
+			due = append(due, t)
+		}
+		if _, fatal := errors.AsType[host.Fatal](err); fatal || err == nil {
+			return nil
+		}
+		progress := r.progressOf(l.Topic.Name)
+		for i := range progress {
+			progress[i].Fatal, progress[i].End = false, -1 // the source's group offsets count other records
+		}
+		r.problem = cmp.Or(r.problem, host.About("topic "+l.Topic.Name, err))
+		return nil
+	})
+	if len(due) == 0 {
+		return failure
+	}
+	return cmp.Or(r.commitRewinds(co, due), host.ErrWait)
+}
+
+// RewindDiverged rewinds the copies that have stopped because they diverged, whatever the source has lost.
+func RewindDiverged(co *task.Coro, s *host.Host, name string) error {
+	image := s.Image()
+	item, exists := image.Get(meta.MirrorsTable, name)
+	rec := meta.ReadRecord(item)
+	switch {
+	case !exists:
+		return host.UnknownMirror(name)
+	case rec.FromKafka():
+		return host.Invalid("--rewind needs a Teralog source")
+	case image.Level() < feature.MirrorRewinds:
+		return image.Require(feature.MirrorRewinds, "--rewind")
+	}
+	r := &round{Instance: upstream.NewInstance(s, rec)}
+	defer r.Close()
+	var due []*lostTail
+	err := host.Each(co, meta.LinksOf(image, name), func(co *task.Coro, l meta.Link) error {
+		if f := rec.FailureOf(wire.PartitionID{Topic: l.Topic.ID}); f == nil || !diverged(f.Reason) {
+			return nil
+		}
+		t := &lostTail{r: r, link: l}
+		due = append(due, t)
+		return host.About("topic "+l.Topic.Name, co.Steps(t.compare, t.prepare))
+	})
+	if err != nil {
+		return host.Invalid("%v", err)
+	}
+	return r.commitRewinds(co, due)
+}
+
+func (t *lostTail) compare(co *task.Coro) (err error) {
+	t.source, t.forks, err = verify.CopyForks(co, t.r.Instance, t.link)
+	return err
+}
+
+func (t *lostTail) id(n int) wire.PartitionID {
+	return wire.PartitionID{Topic: t.link.Topic.ID, Partition: int32(n)}
+}
+
+// examine sets unflushed.
+func (t *lostTail) examine(co *task.Coro) error {
+	if err := t.compare(co); err != nil {
+		return err
+	}
+	described, err := t.r.Upstream.Describe(co, t.source)
+	if err != nil {
+		return err
+	}
+	losses, err := t.sourceLosses(co)
+	if err != nil {
+		return err
+	}
+	if t.r.status.Cut.Error == checkpoint.ErrUnreported.Error() {
+		return checkpoint.ErrUnreported
+	}
+	bounds, lost := flushBoundsOf(described.Settings), false
+	for n, f := range t.forks {
+		if f.Shared == f.End {
+			continue
+		}
+		if !losses[int32(n)] || f.Shared == 0 { // the latter is how a wiped source looks
+			return nil
+		}
+		tail := tailSummary{}
+		if c := meta.CutTopic(&t.r.status.Cut, t.source.Name); c != nil {
+			tail.lastSeen = c.Time
+		}
+		err := verify.LocalLog(co, t.r.Host, t.id(n)).Scan(f.Shared, f.End, func(b wire.Batch) bool {
+			tail.add(b)
+			return bounds.allow(tail)
+		})
+		if err != nil || !bounds.allow(tail) {
+			return err
+		}
+		lost = true
+	}
+	t.unflushed = lost
+	return nil
+}
+
+// sourceLosses returns the partitions in which the source has elected a leader that may lack records.
+// It clears the forks that only compaction has put in doubt.
+func (t *lostTail) sourceLosses(co *task.Coro) (map[int32]bool, error) {
+	losses := map[int32]bool{}
+	for req := (wire.ListPartitionsRequest{Topic: t.source.Name}); ; {
+		var page wire.ListPartitionsResponse
+		if err := t.r.Upstream.Ask(co, &req, &page); err != nil {
+			return nil, err
+		}
+		for _, p := range page.Partitions {
+			losses[p.ID.Partition] = p.LossEpoch > 0
+			if n := int(p.ID.Partition); n < len(t.forks) && !t.forks[n].Differs && (p.LossEpoch == 0 || p.LossOffset >= t.forks[n].End) {
+				t.forks[n].Shared = t.forks[n].End // compaction hides no loss
+			}
+		}
+		if page.Next == (wire.PartitionID{}) {
+			return losses, nil
+		}
+		req.From = page.Next
+	}
+}
+
+// prepare sets note and cmd.
+func (t *lostTail) prepare(co *task.Coro) error {
+	r, compacts := t.r, t.link.Topic.Config.Cleanup.Compacts()
+	offsets := slices.Repeat([]wire.Offset{-1}, len(t.forks))
+	for n, f := range t.forks {
+		if f.Shared == f.End {
+			continue
+		}
+		offsets[n] = f.Shared
+		// After a larger loss, transactions may end differently and tombstones may be gone.
+		if archived, _ := tier.Archived(r.Image(), t.id(n)); !t.unflushed && (compacts || archived > f.Shared) {
+			offsets[n] = 0
+		}
+		t.note.Ranges = append(t.note.Ranges, meta.LostRange{Partition: int32(n), From: offsets[n], To: f.End})
+	}
+	starts, err := r.Upstream.Offsets(co, []wire.TopicMeta{t.source}, wire.Earliest, false)
+	if err == nil && compacts {
+		err = r.hold(co, t.source.ID, []wire.Offset{0})
+	}
+	if err != nil {
+		return err
+	}
+	if t.cmd, err = r.rewindWithStore(co, t.link.Topic.ID, offsets, false); err != nil {
+		return err
+	}
+	image := r.Image()
+	item, _ := image.Get(meta.LinksTable, t.source.Name)
+	l, _ := meta.ReadLink(image, item)
+	l.Starts = starts[t.source.ID] // for a log that restarts empty
+	op := l.Op(t.source.Name)
+	op.Expect = item.Version
+	t.cmd.If = append(t.cmd.If, op)
+	return nil
+}
+
+// commitRewinds gives the record a new version with each, which separates the earlier cuts from the later.
+func (r *round) commitRewinds(co *task.Coro, tails []*lostTail) error {
+	record := r.Record.Op()
+	for _, t := range tails {
+		if len(t.note.Ranges) == 0 {
+			continue
+		}
+		t.note.Version, t.note.Time = record.Expect, r.Now().Wall
+		t.cmd.If, t.cmd.Link = append(t.cmd.If, record), t.note.Op(t.cmd.ID)
+		if err := r.Commit(co, r.Submit, t.cmd); err != nil {
+			return err
+		}
+		for _, lost := range t.note.Ranges {
+			r.Rewound(r.Name, t.source.Name, lost.Partition, lost.From, lost.To)
+		}
+		if err := co.Wait(r.Barrier); err != nil {
+			return err
+		}
+		stored, _ := r.Image().Get(t.cmd.Link.Table, t.cmd.Link.Key) // in the same entry as the record
+		record.Expect = cmp.Or(stored.Version, record.Expect)
+	}
+	return nil
+}

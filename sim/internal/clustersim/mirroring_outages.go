@@ -1,0 +1,121 @@
+package clustersim
+
+import (
+	"io"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/wire"
+)
+
+// noiseKey marks the records outside transactions, which a power cut may take.
+const noiseKey = "noise"
+
+// outages is a takeover whose standby first goes through drills and power cuts of the source.
+// The source is then lost by a power cut too.
+type outages struct{ *takeover }
+
+func runOutages(seed uint64, trace io.Writer) world.Report {
+	c := newCluster(seed, trace)
+	c.minLevel = feature.MirrorRewinds
+	w := outages{&takeover{c: c, source: c.newSite()}}
+	c.workloads, w.source.blackouts = []workload{w}, true
+	return c.play(func() {
+		c.found(3, 3)
+		c.await("the mirror has no cut", w.awaitCut)
+		if c.OneIn("plan outages", 3) {
+			c.faults.scheduleFaults()
+		}
+		for n := 0; n < 2 && c.Violation == ""; n++ {
+			if c.OneIn("plan outages", 2) {
+				w.drill()
+			} else {
+				w.cutPower()
+				w.awaitCopy()
+			}
+		}
+		w.cutPower()
+		if c.OneIn("plan outages", 2) {
+			w.runUntilRewind()
+		}
+		for _, n := range w.source.nodes {
+			w.source.severed = append(w.source.severed, n.id)
+		}
+		w.lost = true
+		c.promoteMirror(true, func(wire.Offset) { w.promoted = true })
+		c.Run(c.Now.Mono + 2*time.Second)
+	})
+}
+
+// cutPower first pauses the clerks, since their transactions flush the logs.
+func (w outages) cutPower() {
+	c, client := w.c, w.source.newClient()
+	c.Run(c.Now.Mono + 300*time.Millisecond)
+	w.lost = true
+	c.settle(healTime, func() string {
+		if w.working > 0 {
+			return "a clerk is at work"
+		}
+		return ""
+	})
+	for n := range 6 + c.Rand("outages").Int32N(40) {
+		id := wire.PartitionID{Topic: w.topic, Partition: n % orderPartitions}
+		b := c.keyedBatch(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition}, []byte(noiseKey))
+		req := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, Batches: []wire.Batch{b}}
+		client.callLeader(id, req, new(wire.ProduceResponse), func(error) {})
+		c.Run(c.Now.Mono + 20*time.Millisecond)
+	}
+	w.source.faults.blackOut(nil)
+	w.lost, w.working = false, len(w.clerks)
+	for _, k := range w.clerks {
+		k.restart()
+	}
+}
+
+// runUntilRewind returns before the standby can take another cut, or gives up if nothing was lost.
+func (w outages) runUntilRewind() {
+	c := w.c
+	before := c.image.TableVersion(coord.LostTailTable)
+	for n := 0; n < 1000 && c.image.TableVersion(coord.LostTailTable) == before; n++ {
+		c.Run(c.Now.Mono + 5*time.Millisecond)
+	}
+}
+
+// drill lets the standby deliver the time-outs that fall due, while the clerks work in the source.
+func (w outages) drill() {
+	c := w.c
+	c.await("the drill's promotion has not ended", func(done func()) { c.promoteMirror(true, func(wire.Offset) { done() }) })
+	c.Run(c.Now.Mono + c.Between("outages", 0, time.Second))
+	c.await("the drill has not ended", c.createMirror)
+	w.awaitCopy()
+	c.Count("standby returned from a drill")
+}
+
+// awaitCopy waits until the standby has reached a cut with an order that is yet to be taken. No topic may fail.
+func (w outages) awaitCopy() {
+	c, client, next := w.c, w.c.newClient(), w.clerks[0].next+2
+	c.await("the mirror has not continued", func(done func()) {
+		var poll func()
+		poll = func() {
+			resp := new(wire.DescribeMirrorsResponse)
+			client.callAny(&wire.DescribeMirrorsRequest{Name: mirroredTopic}, resp, func(err error) {
+				if err == nil && resp.Mirrors[0].State == wire.MirrorFailed {
+					c.Violate("the mirror has failed: %s", resp.Mirrors[0].Problem())
+				}
+				w.clerks[0].finished(client, func(n wire.Offset) {
+					if err != nil || n < next || len(resp.Mirrors[0].Cut.Topics) == 0 {
+						c.After(200*time.Millisecond, poll)
+						return
+					}
+					done()
+				})
+			})
+		}
+		client.createCoordinators([]wire.CoordinatorKind{wire.GroupCoordinator}, poll)
+	})
+	if c.image.TableVersion(coord.LostTailTable) != 0 {
+		c.Count("standby gave up a lost tail")
+	}
+}
