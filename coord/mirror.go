@@ -91,8 +91,8 @@ func (c MirrorTopic) decide(d *decision) error {
 		return err
 	}
 	d.emit(alteration(&t, t.PurgeAt))
-	if old.Config.Hold && old.Config.Mirror != MirrorTarget { // the new source may never have heard of this hold
-		d.emit(itemSet{Op{Table: OverridesTable, Key: overrideKey(t.ID, KeyHold)}})
+	if old.Config.Mirror != MirrorTarget {
+		d.keepProtections(old)
 	}
 	for n, offset := range c.Rewind {
 		if lands && offset < 0 {

@@ -69,3 +69,16 @@ func (c AlterTopic) noteOverrides(d *decision, t *Topic) (AlterTopic, error) {
 	}
 	return c, nil
 }
+
+// keepProtections makes overrides of the protections of a topic that becomes a copy, since its new source may never have heard of them.
+func (d *decision) keepProtections(t *Topic) {
+	keep := func(key string, set bool) {
+		if set {
+			d.emit(itemSet{Op{Table: OverridesTable, Key: overrideKey(t.ID, key)}})
+		}
+	}
+	keep("audit", t.Config.Audit != 0)
+	keep(KeyHold, t.Config.Hold)
+	keep("protected", t.Config.Protected)
+	keep("trash.period", t.Config.TrashPeriod > 0)
+}

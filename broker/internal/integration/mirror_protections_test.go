@@ -2,6 +2,7 @@ package integration
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -73,4 +74,48 @@ func TestStandbyNamesTheProtectionsThatItLacks(t *testing.T) {
 			b.fails(b.accessWarnings("dr"), want)
 		})
 	}
+}
+
+func TestMinorSettingThatDoesNotFitIsOnlyReported(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.must(b.AlterTopic(b.ctx, "orders", client.TopicChange{Set: settings("compaction.lag=2d")}))
+		a.must(a.AlterTopic(a.ctx, "orders", client.TopicChange{Set: settings("compaction.max.lag=1d retention.age=900h index.keys=on")}))
+		b.settle("dr")
+		got := b.Broker(1).Image().Topic("orders").Config
+		b.want("the other settings", []any{got.RetentionAge, got.IndexKeys}, "[900h0m0s true]")
+		b.fails(b.findings(), "compaction.max.lag=1d in the source")
+		b.promote("dr")
+	})
+}
+
+func TestFailbackKeepsProtectionsThatWereNeverCopied(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.force("dr")
+		a.must(a.AlterTopic(a.ctx, "orders", client.TopicChange{Set: settings("audit=on protected=true trash.period=1h")}))
+		want := a.Broker(1).Image().Topic("orders").Config.Settings()
+		a.failBackFrom(b)
+		a.want("the settings", a.Broker(1).Image().Topic("orders").Config.Settings(), want)
+	})
+}
+
+func TestProtectionsNeedTheRightToDescribeTheCluster(t *testing.T) {
+	securedSites(t, func(a, b *site) {
+		a.addUsers("password", "dr")
+		a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Host: "*", Op: wire.OpAll, Type: wire.ResourceTopic, Name: "orders"}))
+		spec := a.spec("dr")
+		spec.Access = wire.MirrorAccess{User: "dr", Password: "password"}
+		b.must(b.CreateMirror(b.ctx, spec))
+		learned := func() bool {
+			b.settle("dr")
+			item, _ := b.Broker(1).Image().Get("mirror.access", "dr")
+			return strings.Contains(string(item.Value), "http-records")
+		}
+		b.want("without the right", learned(), false)
+		a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Host: "*", Op: wire.OpDescribe, Type: wire.ResourceCluster}))
+		b.want("with it", learned(), true)
+	})
 }

@@ -24,18 +24,23 @@ func (s Server) ServeAccess(_ *admission.Caller, req manageapi.EntriesRequest, d
 	s.serveEntries(req, accessTables, func(id entryID) bool { return id == entryID{auth.UserTable, auth.Admin} }, done)
 }
 
-// ServeGroupSettings lists the settings of the groups that the caller may describe.
+// ServeGroupSettings lists the settings of the groups that the caller may describe, and likewise the cluster's protections.
 func (s Server) ServeGroupSettings(
 	who *admission.Caller, req manageapi.EntriesRequest, done func(manageapi.Entries, error),
 ) {
 	hidden := func(id entryID) bool { return !who.May(wire.OpDescribe, wire.ResourceGroup, id.key) }
-	s.serveEntries(req, settingTables, hidden, done)
+	s.serveEntries(req, settingTables, hidden, func(page manageapi.Entries, err error) {
+		if who.May(wire.OpDescribe, wire.ResourceCluster, "") {
+			page.Protections = protections(s.Host)
+		}
+		done(page, err)
+	})
 }
 
 func (s Server) serveEntries(
 	req manageapi.EntriesRequest, tables []string, hidden func(entryID) bool, done func(manageapi.Entries, error),
 ) {
-	page := manageapi.Entries{Logins: s.Logins.Describe(), Protections: protections(s.Host)}
+	page := manageapi.Entries{Logins: s.Logins.Describe()}
 	s.Request(func(err error) { done(page, err) }, func(co *task.Coro) error {
 		image := s.Image()
 		page.Version = entriesVersion(image)

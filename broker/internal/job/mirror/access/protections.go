@@ -88,7 +88,7 @@ func (c Copier) NoteProtections(co *task.Coro, topics []string) error {
 	report.Topics = abridged(topics, "%d more topics lack a protection")
 	switch {
 	case len(c.Groups) > 0 && !c.Listings.settings.loaded:
-	case source.Protections == nil && source.Logins.Required: // an older version
+	case source.Protections == nil && source.Logins.Required: // an older version, or the mirror's user may not see them
 		report.Protections = []string{protectedByLogins, protectedByTrail}
 	default:
 		report.Protections = source.Protections[:min(len(source.Protections), maxProtections)]

@@ -1,6 +1,8 @@
 package checkpoint
 
 import (
+	"slices"
+
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
@@ -57,6 +59,8 @@ func (k *Checkpointer) addTo(all Snapshot) {
 		all.Copies[l.Topic.ID] = c
 	}
 	for group, offsets := range k.groupOffsets() {
-		all.Offsets[group] = append(all.Offsets[group], offsets...)
+		if !slices.Contains(k.offsets.refused, group) { // local members keep their own
+			all.Offsets[group] = append(all.Offsets[group], offsets...)
+		}
 	}
 }

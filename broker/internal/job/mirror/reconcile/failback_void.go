@@ -32,7 +32,7 @@ func (v voidHandlers) find(co *task.Coro) error {
 	var remote *wire.DescribeMirrorsResponse
 	for _, x := range (handlerTopics{r}).mirroredHandlers(image) {
 		topics := v.unlinked(image, x)
-		if len(topics) == 0 || x.source == "" {
+		if len(topics) == 0 || x.source == "" || v.readsCopy(x) {
 			continue
 		}
 		if remote == nil {
@@ -77,10 +77,6 @@ type voidTopic struct {
 
 // examine marks all of a handler's topics as void, or none.
 func (v voidHandlers) examine(co *task.Coro, x handler, topics []*coord.Topic, remote []wire.MirrorStatus) error {
-	reader, err := v.readsCopy(co, x)
-	if err != nil || reader {
-		return err
-	}
 	found := map[wire.TopicID]voidTopic{}
 	for _, t := range topics {
 		sources := []string{x.source}
@@ -102,18 +98,15 @@ func (v voidHandlers) examine(co *task.Coro, x handler, topics []*coord.Topic, r
 	return nil
 }
 
-// readsCopy reports whether x may be a group of this cluster alone that has begun after the failback, whose work stands.
-func (v voidHandlers) readsCopy(co *task.Coro, x handler) (bool, error) {
+// readsCopy reports whether x may have begun after the failback, on the copy. Such work stands.
+func (v voidHandlers) readsCopy(x handler) bool {
 	image, letters := v.r.Image(), wire.DeadLetterTopic(x.group)
 	l, copied := v.r.activeLink(x.source)
 	if !copied || image.Topic(letters) == nil { // no handler runs without that topic
-		return false, nil
+		return false
 	}
-	if owner, ok := image.Get(ownership.Table, letters+"/"+x.source); ok && image.RewoundSince([]wire.PartitionID{{Topic: l.Topic.ID}}, owner.Version) {
-		return false, nil
-	}
-	groups, err := v.r.listGroups(co)
-	return !slices.ContainsFunc(groups, func(g sourceGroup) bool { return g.name == x.group }), err
+	owner, recorded := image.Get(ownership.Table, letters+"/"+x.source)
+	return !recorded || !image.RewoundSince([]wire.PartitionID{{Topic: l.Topic.ID}}, owner.Version)
 }
 
 // recordedSources returns the topics from which a group may have dead letters.
@@ -180,8 +173,14 @@ func (v voidHandlers) drop(co *task.Coro) error {
 		if err := cmp.Or(v.returnGroup(co, void[id]), r.Confirm(co)); err != nil {
 			return err
 		}
+		t := r.Image().TopicByID(id)
+		unexamined := func(source string) bool { return !slices.Contains(void[id].sources, source) }
+		if t == nil || wire.IsDeadLetterTopic(t.Name) && slices.ContainsFunc(recordedSources(r.Image(), void[id].group), unexamined) {
+			delete(void, id)
+			continue
+		}
 		var cmd coord.Command = coord.DeleteTopic{ID: id}
-		if t := r.Image().TopicByID(id); t != nil && r.Trail.Enabled {
+		if r.Trail.Enabled {
 			record := wire.AuditRecord{Action: "topic.delete", ResourceType: wire.ResourceTopic.String(), Resource: t.Name, Detail: "by mirror " + r.Name}
 			cmd = r.Trail.Wrap(nil, cmd, record)
 		}

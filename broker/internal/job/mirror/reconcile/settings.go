@@ -65,22 +65,46 @@ func (r *round) followSettings(co *task.Coro, t wire.TopicMeta, local *coord.Top
 		cmd.Set, cmd.Unset = kafkaChanges(r.Image(), local, kafkaSettings(settings, r.Tiered))
 	} else {
 		cmd.Set = r.settingChanges(local, settings)
-		defer r.noteWeakness(local.ID, settings)
 	}
 	if valueOf(settings, coord.KeyHold) == "" && local.Config.Hold && r.Image().FollowsSource(local.ID, coord.KeyHold) { // it was released on the copy
 		cmd.Set = append(cmd.Set, wire.Setting{Key: coord.KeyHold, Value: "off"})
 	}
 	err = r.alterCopy(co, local.Name, cmd)
-	if code := wire.CodeOf(err); code == wire.CodeInvalidSetting || code == wire.CodeQuota {
-		// A setting that does not fit this cluster must not hold up the protections.
-		cmd.Set, cmd.Unset = slices.DeleteFunc(slices.Clone(cmd.Set), func(s wire.Setting) bool { return !protects(s) }), nil
-		return cmp.Or(r.alterCopy(co, local.Name, cmd), err)
+	if r.FromKafka() {
+		return err
 	}
+	var unfit []string
+	if doesNotFit(err) {
+		unfit, err = r.alterApart(co, local, cmd.Set)
+	}
+	r.noteWeakness(local.ID, settings, unfit)
 	return err
 }
 
+func doesNotFit(err error) bool {
+	return wire.CodeOf(err) == wire.CodeInvalidSetting || wire.CodeOf(err) == wire.CodeQuota
+}
+
+// alterApart keeps a setting that does not fit this cluster from holding up the others, and returns those that it has left out.
+// It fails for the settings that decide which records a copy keeps, which go together.
+func (r *round) alterApart(co *task.Coro, local *coord.Topic, set []wire.Setting) (unfit []string, failure error) {
+	together := coord.AlterTopic{ID: local.ID}
+	for _, s := range set {
+		if r.Image().FollowsSource(local.ID, s.Key) && !protects(s) {
+			together.Set = append(together.Set, s)
+			continue
+		}
+		err := r.alterCopy(co, local.Name, coord.AlterTopic{ID: local.ID, Set: []wire.Setting{s}})
+		if doesNotFit(err) && !protects(s) {
+			unfit, err = append(unfit, fmt.Sprintf("%s=%.64s", s.Key, s.Value)), nil
+		}
+		failure = cmp.Or(failure, err)
+	}
+	return unfit, cmp.Or(r.alterCopy(co, local.Name, together), failure)
+}
+
 func protects(s wire.Setting) bool {
-	return slices.Contains([]string{"audit", coord.KeyHold, coord.KeyHoldUntil, "protected"}, s.Key)
+	return slices.Contains([]string{"audit", coord.KeyHold, coord.KeyHoldUntil, "protected", "trash.period"}, s.Key)
 }
 
 // alterCopy adds a change of the protections to this cluster's audit trail.
@@ -99,18 +123,17 @@ func (r *round) alterCopy(co *task.Coro, name string, cmd coord.AlterTopic) erro
 	return r.Commit(co, r.Submit, r.Trail.Wrap(nil, cmd, record))
 }
 
-func (r *round) noteWeakness(id wire.TopicID, source []wire.Setting) {
+func (r *round) noteWeakness(id wire.TopicID, source []wire.Setting, unfit []string) {
 	delete(r.reconciler.weakened, id)
 	if t := r.Image().TopicByID(id); t != nil {
-		if lacks := weakness(t.Config.Settings(), source); lacks != "" {
-			r.reconciler.weakened[id] = fmt.Sprintf("topic %s has %s in the source, but not here", t.Name, lacks)
+		if lacks := append(weakness(t.Config.Settings(), source), unfit...); len(lacks) > 0 {
+			r.reconciler.weakened[id] = fmt.Sprintf("topic %s has %s in the source, but not here", t.Name, strings.Join(lacks, " and "))
 		}
 	}
 }
 
-// weakness names the protections of a source topic that its copy lacks, or returns "".
-func weakness(copied, source []wire.Setting) string {
-	var lacks []string
+// weakness names the protections of a source topic that its copy lacks.
+func weakness(copied, source []wire.Setting) (lacks []string) {
 	for _, s := range [][3]string{{"audit", "off", "on"}, {coord.KeyHold, "off", "on"}, {"protected", "false", "true"}} {
 		key, weakest, strongest := s[0], s[1], s[2]
 		want, have := cmp.Or(valueOf(source, key), weakest), valueOf(copied, key)
@@ -118,7 +141,7 @@ func weakness(copied, source []wire.Setting) string {
 			lacks = append(lacks, key+"="+want)
 		}
 	}
-	return strings.Join(lacks, " and ")
+	return lacks
 }
 
 // compareProtections stores where this cluster protects less than the source, once all settings have been compared.

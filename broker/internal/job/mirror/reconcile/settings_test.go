@@ -31,7 +31,7 @@ func TestEverySettingFollowsOrIsLocal(t *testing.T) {
 func TestWeakness(t *testing.T) {
 	f := func(copied, source, want string) {
 		t.Helper()
-		if got := weakness([]wire.Setting{{Key: "audit", Value: copied}}, []wire.Setting{{Key: "audit", Value: source}}); got != want {
+		if got := weakness([]wire.Setting{{Key: "audit", Value: copied}}, []wire.Setting{{Key: "audit", Value: source}}); strings.Join(got, "") != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
