@@ -227,3 +227,34 @@ func TestDrillWithAddedPartitions(t *testing.T) {
 		b.want("records after the growth", b.afterGrowth("orders"), "[after]")
 	})
 }
+
+func TestDrillDoesNotEndInASourceThatLostItsHistory(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "kept stranded"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		time.Sleep(time.Minute)
+		a.loseUnflushed()
+		b.force("dr")
+		a.Restart()
+		a.must(a.write("orders", "other"))
+		b.fails(b.endDrill(a, "dr"), "from before the promotion")
+		a.failBackFrom(b)
+		a.want("records", a.values("orders"), "kept stranded")
+	})
+}
+
+func TestDrillWithAQueuesFirstDeadLetter(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "good"))
+		value(workOff(a.ctx, a.Client, "orders", -1))(a)
+		a.must(a.write("orders", "bad later"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.force("dr")
+		value(workOff(b.ctx, b.Client, "orders", 1))(b)
+		b.must(b.endDrill(a, "dr"))
+		b.settle("dr")
+		b.promote("dr")
+		b.want("accepted", value(workOff(b.ctx, b.Client, "orders", -1))(b), "[1 2]")
+	})
+}

@@ -3,6 +3,7 @@ package cut
 import (
 	"cmp"
 	"iter"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -241,14 +242,18 @@ func (d *driver) permittedParts(image *coord.Image, covered scope) (parts [][]by
 		}
 	}
 	undrainable := map[wire.TopicID]bool{} // has every routed topic
+	routes := map[wire.TopicID]int32{}     // see Part.Routes
 	for _, r := range covered.Routes {
+		if r.Source.Partition == 0 {
+			routes[r.Target] ^= int32(r.Source.Topic & math.MaxInt32)
+		}
 		undrainable[r.Target] = undrainable[r.Target] || !d.who.May(wire.OpAlterConfigs, wire.ResourceTopic, image.TopicByID(r.Source.Topic).Name)
 	}
 	for _, id := range covered.Topics {
 		t := image.TopicByID(id)
 		p := Part{Kind: TopicPart, Topic: id, Name: t.Name, Hidden: hidden[id], Sealed: t.Config.Mirror == coord.MirrorSealed}
 		p.Undrainable, p.Routed = undrainable[id]
-		p.Lineage = Losses(t)
+		p.Lineage, p.Shard = Losses(t), routes[id]
 		p.Volatile = t.Config.Cleanup.Compacts() || isHandlerTopic(t.Name)
 		parts = append(parts, p.Encode())
 	}

@@ -182,3 +182,6 @@ func ParsePart(encoded []byte) (*Part, error) {
 
 // CopyNumber returns the number under which a standby keeps one of a DelaysPart's pages.
 func (p *Part) CopyNumber(s delay.Span) int64 { return p.Lineage ^ int64(s.Page) }
+
+// Routes returns a checksum of the delay topics of a TopicPart, which has no other use for Shard.
+func (p *Part) Routes() int32 { return p.Shard }

@@ -33,6 +33,8 @@
 //	promoted    none; a failback reads where the logs forked  deleting
 //	deleting    fork, and forget the mirror
 //
+// The end of a drill replaces a promoted record by a new, running one.
+//
 // Each version of a record gets a new upstream.Instance on every broker, so that nothing begun for
 // an earlier stage continues. All work can be repeated, so a successor simply starts again.
 //

@@ -41,6 +41,7 @@ type Topic struct {
 	Version   int64        // of the mirror's record, when that was taken
 	Ends      []cut.End    // by partition
 	Parts     []*cut.Part
+	Rewound   bool // Ends were lowered after a loss in the source, but not the group offsets; not stored
 }
 
 var errIncomplete = errors.New("a cut lacks one of its parts")
@@ -147,6 +148,9 @@ func (c *Cut) Parts() iter.Seq2[*Topic, *cut.Part] {
 // Then returns the base that follows c, with those topics that have the given copies.
 func (c *Cut) Then(next *Cut, copies map[wire.TopicID]wire.TopicID) *Cut {
 	base := &Cut{Time: next.Time, TakenAt: next.TakenAt, Number: c.Number + 1, Others: next.Others, Marks: next.Marks}
+	if len(next.passed) > 0 { // the topics that are ahead may share transactions with newer ones
+		base.Others = base.Others.Union(c.Others)
+	}
 	base.Topics = slices.Clone(next.Topics)
 	for i, t := range base.Topics {
 		if !next.passed[t.Topic] {

@@ -43,6 +43,7 @@ func (q *Queue) AdvanceTopics(base *Cut, now Copies) *Cut {
 		}
 		if len(next.Topics) > before {
 			next.Others = next.Others.Union(x.Others)
+			q.postponeJoins(x, base, now)
 		}
 	}
 	q.cuts = slices.DeleteFunc(q.cuts, func(x *queued) bool { return len(x.void) > 0 && len(x.needs) == 0 })
@@ -50,6 +51,20 @@ func (q *Queue) AdvanceTopics(base *Cut, now Copies) *Cut {
 		return nil
 	}
 	return base.Then(next, now.Local)
+}
+
+// postponeJoins keeps a topic that x omits from joining the base through an older cut, since x has none of its ties.
+func (q *Queue) postponeJoins(x *queued, base *Cut, now Copies) {
+	for source := range now.Local {
+		if !x.Omits(source) || base.Find(source) != nil {
+			continue
+		}
+		for _, older := range q.cuts[:slices.Index(q.cuts, x)] {
+			if t := older.Find(source); t != nil {
+				older.void[source] = Hold{source, t.Name, "it awaits its first cut"}
+			}
+		}
+	}
 }
 
 // Holds returns what keeps topics of the base behind, causes first. The group offsets wait for all of them.
@@ -108,8 +123,10 @@ func (x *queued) holds(base *Cut) holdSet {
 			s.add(t, "it awaits its first cut")
 		case !known:
 			s.add(t, "the source cannot tell which topics share its transactions")
-		case old.Parts != nil && old.Lineage != t.Lineage:
+		case old.Rewound, old.Parts != nil && old.Lineage != t.Lineage:
 			s.add(t, "the source may have lost records below its group offsets")
+		case t.Routed && t.Routes() != old.Routes():
+			s.add(t, "it has got a delay topic, which may have had another target")
 		case t.ServesGroup():
 			s.add(t, "it belongs with its group's offsets")
 		case slices.ContainsFunc(ties[t.Topic], hasOffsets) && !mem.Mutant("ties to offsets are ignored"):

@@ -101,6 +101,7 @@ func TestWhatALaggingTopicHoldsBack(t *testing.T) {
 	f("a forgotten tie", "[10 10 10 10]", tie(15, txn.AnyTopic))
 	f("an older source", "[10 10 10 10]", func(c *Cut) { c.Marks = nil })
 	f("a coordinator has lost records", "[10 10 10 10]", func(c *Cut) { c.Marks[0].LossEpoch++ })
+	f("a new delay topic", "[10 10 20 10]", func(c *Cut) { c.Find(orders).Routed, c.Find(orders).Shard = true, 7 })
 	f("a topic has", "[10 10 20 10]", func(c *Cut) { c.Find(orders).Lineage++ })
 }
 
@@ -126,5 +127,27 @@ func TestHeldTopicsFollowThroughOlderCuts(t *testing.T) {
 	wantState(t, "caught up", base, "[40 40 40 40] [40]")
 	if len(q.Holds(base))+len(q.cuts)+len(q.ahead) > 0 {
 		t.Errorf("got %+v, want an empty queue", q)
+	}
+}
+
+func TestRewoundTopicWaitsForNewOffsets(t *testing.T) {
+	var q Queue
+	q.Add(cutAt(t, 20), Copies{})
+	base := cutAt(t, 10)
+	base.Find(orders).Rewound = true
+	wantState(t, "rewound", advanceTo(&q, base, 15), "[10 10 20 10] [10]")
+}
+
+func TestOmittedTopicDoesNotJoinBehindOthers(t *testing.T) {
+	without := func(c *Cut) *Cut {
+		c.Topics, c.Others = slices.Delete(c.Topics, 2, 3), c.Others.Add(bills)
+		return c
+	}
+	var q Queue
+	q.Add(cutAt(t, 20), Copies{})
+	q.Add(without(cutAt(t, 30)), Copies{})
+	base := advanceTo(&q, advanceTo(&q, without(cutAt(t, 10)), 15), 20)
+	if base.Find(orders).End(0).End != 30 || base.For(bills, bills) != nil {
+		t.Fatalf("orders ends at %d, and bills is at %+v", base.Find(orders).End(0).End, base.For(bills, bills))
 	}
 }

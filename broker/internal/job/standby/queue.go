@@ -15,6 +15,9 @@ const (
 	maxQueuedBytes = 32 << 20 // as encoded
 )
 
+// middleMillis is for how long a queue of only three cuts keeps the second.
+const middleMillis = 30_000
+
 // Progress is how far a partition has been copied.
 type Progress struct {
 	End    wire.Offset // committed below
@@ -82,7 +85,7 @@ func (q *Queue) Add(c *Cut, before Copies) {
 		return t != nil && t.Lineage != n.topic.Lineage
 	}
 	q.cuts = append(slices.DeleteFunc(q.cuts, func(old *queued) bool { return slices.ContainsFunc(old.needs, lost) }), x)
-	for len(q.cuts) > maxQueued || len(q.cuts) > 2 && q.bytes() > maxQueuedBytes {
+	for len(q.cuts) > maxQueued || len(q.cuts) > 3 && q.bytes() > maxQueuedBytes {
 		q.thin()
 	}
 }
@@ -106,6 +109,12 @@ func (q *Queue) thin() {
 	for i := 2; i < len(q.cuts)-1; i++ {
 		if gap(i) < gap(best) {
 			best = i
+		}
+	}
+	if len(q.cuts) == 4 { // the healthy topics need one that stays for a while
+		best = 2
+		if q.cuts[3].Time-q.cuts[1].Time > middleMillis {
+			best = 1
 		}
 	}
 	q.cuts = slices.Delete(q.cuts, best, best+1)

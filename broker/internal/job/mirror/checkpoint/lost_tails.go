@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/broker/internal/job/standby"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -35,7 +36,7 @@ func withoutLostTails(base *standby.Cut, tails map[wire.TopicID][]meta.LostTail)
 }
 
 func clipped(t standby.Topic, ranges []meta.LostRange) *standby.Topic {
-	t.Ends = slices.Clone(t.Ends)
+	t.Ends, t.Rewound = slices.Clone(t.Ends), true
 	for _, lost := range ranges {
 		if int(lost.Partition) < len(t.Ends) {
 			e := &t.Ends[lost.Partition]
@@ -59,12 +60,17 @@ func (t *poller) checkLineage(co *task.Coro, r *upstream.Instance, c *standby.Cu
 		old := t.k.base.Find(topic.Topic)
 		return old != nil && old.Lineage == topic.Lineage || t.compared[topic.Local] == topic.Lineage
 	})
-	return host.Each(co, changed, func(co *task.Coro, topic *standby.Topic) error {
+	unavailable := map[wire.TopicID]string{}
+	err := host.Each(co, changed, func(co *task.Coro, topic *standby.Topic) error {
 		l, linked := meta.LinkOf(t.k.s.Image(), r.Name, topic.Name)
 		if !linked || l.Topic.ID != topic.Local {
 			return nil
 		}
 		_, forks, err := verify.CopyForks(co, r, l)
+		if err != nil && len(c.Topics) > 1 && t.k.s.Image().Level() >= feature.PartialCuts { // the others need not wait
+			unavailable[topic.Topic] = topic.Name
+			return nil
+		}
 		if err != nil || slices.ContainsFunc(forks, func(f verify.Fork) bool { return f.Differs }) {
 			return host.About("topic "+topic.Name, cmp.Or(err, errors.New("the copy has records that the source has lost")))
 		}
@@ -74,4 +80,10 @@ func (t *poller) checkLineage(co *task.Coro, r *upstream.Instance, c *standby.Cu
 		t.compared[topic.Local] = topic.Lineage
 		return nil
 	})
+	if len(unavailable) > 0 {
+		maps.Copy(unavailable, c.Unavailable)
+		c.Unavailable = unavailable
+		c.Topics = slices.DeleteFunc(c.Topics, func(t *standby.Topic) bool { return unavailable[t.Topic] != "" })
+	}
+	return err
 }

@@ -188,11 +188,6 @@ func (t *poller) take(co *task.Coro, r *upstream.Instance) error {
 	if err != nil {
 		return err
 	}
-	if len(c.Unavailable) == 0 {
-		t.partialAt = 0
-	} else {
-		t.partialAt, changed = cmp.Or(t.partialAt, k.s.Now().Mono), true
-	}
 	t.omitted = map[wire.TopicID]bool{}
 	for _, id := range req.Topics {
 		t.omitted[id] = c.Omits(id)
@@ -209,6 +204,11 @@ func (t *poller) take(co *task.Coro, r *upstream.Instance) error {
 	}
 	if err := t.checkLineage(co, r, c); err != nil {
 		return err
+	}
+	if len(c.Unavailable) == 0 {
+		t.partialAt = 0
+	} else {
+		t.partialAt, changed = cmp.Or(t.partialAt, k.s.Now().Mono), true
 	}
 	uncovered := func(l meta.Link) bool { return c.Find(l.Source) == nil || k.base.For(l.Source, l.Topic.ID) == nil }
 	t.complete = len(c.Topics) == len(links) && !slices.ContainsFunc(links, uncovered)

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
@@ -30,7 +32,7 @@ func (r *round) drilledLink(mirrors []wire.MirrorStatus, source wire.TopicMeta) 
 	if !ok || !l.Promoted() || l.Source != source.ID {
 		return l, false
 	}
-	if !r.dryRun && item.Version > r.Version { // this mirror's --failback was not meant for that promotion
+	if !r.dryRun && r.ranBefore(item.Version) { // this mirror's --failback was not meant for that promotion
 		return l, false
 	}
 	reversed := false
@@ -97,7 +99,47 @@ func (d drill) check(co *task.Coro) error {
 			return fmt.Errorf("the source has %s=%s, so this cluster's records are not those of a drill", s.Key, s.Value)
 		}
 	}
-	return image.Require(feature.MirrorRewinds, "returning to the source after a drill")
+	if err := image.Require(feature.MirrorRewinds, "returning to the source after a drill"); err != nil {
+		return err
+	}
+	return d.checkHistory(co, flushBoundsOf(described.Settings))
+}
+
+// checkHistory refuses if this cluster may have the only copy of records from before the promotion.
+func (d drill) checkHistory(co *task.Coro, bounds flushBounds) error {
+	r, local := d.r, d.link.Topic
+	source, err := verify.CurrentTopic(co, r.Upstream, d.source.Name, d.source.ID)
+	if err != nil {
+		return err
+	}
+	found, err := verify.FindForks(co, r.Instance, local.ID, source, d.link.Forks)
+	if err != nil {
+		return err
+	}
+	on, _ := meta.LastRecovered(r.Image(), local)
+	for n, f := range found[:min(len(found), len(d.link.Forks))] {
+		unflushed := false
+		if f.Differs && f.Shared > 0 {
+			log := verify.LocalLog(co, r.Host, wire.PartitionID{Topic: local.ID, Partition: int32(n)})
+			unflushed, err = bounds.cover(log, f.Shared, d.link.Forks[n], on.Time)
+		}
+		if f.Differs && !unflushed {
+			const format = "the source has lost records of partition %d from before the promotion; run the failback against it, or delete the topic here"
+			return cmp.Or(err, fmt.Errorf(format, n))
+		}
+	}
+	return nil
+}
+
+// ranBefore reports whether the mirror was copying some topic before a version of the metadata's items.
+func (r *round) ranBefore(version int64) bool {
+	return r.Version < version || slices.ContainsFunc(r.links, func(l meta.Link) bool {
+		if l.Promoted() {
+			return false
+		}
+		item, _ := r.Image().Get(meta.LinksTable, l.Topic.Name)
+		return item.Version < version
+	})
 }
 
 // forks returns from where each partition must be copied again.

@@ -129,6 +129,10 @@ func (v voidHandlers) cutTime(remote []wire.MirrorStatus, group, name string) in
 	if local == nil || i < 0 {
 		return 0
 	}
+	if _, drilled := r.drilledLink(remote, r.topics[i]); drilled {
+		on, _ := meta.LastRecovered(image, local)
+		return on.Time
+	}
 	for n, m := range remote {
 		promoted := m.State == wire.MirrorPromoted && m.Forced && m.SourceCluster == r.Cluster && wasCopied(remote[n:n+1], local)
 		if t := meta.CutTopic(&m.Cut, name); promoted && t != nil && cut.MatchesGroup(m.Spec.Groups, group) {

@@ -89,7 +89,7 @@ func RewindDiverged(co *task.Coro, s *host.Host, name string) error {
 		}
 		t := &lostTail{r: r, link: l}
 		due = append(due, t)
-		return host.About("topic "+l.Topic.Name, co.Steps(t.compare, t.prepare))
+		return host.About("topic "+l.Topic.Name, co.Steps(t.compare, t.spareIntact, t.prepare))
 	})
 	if err != nil {
 		return host.Invalid("%v", err)
@@ -99,6 +99,11 @@ func RewindDiverged(co *task.Coro, s *host.Host, name string) error {
 
 func (t *lostTail) compare(co *task.Coro) (err error) {
 	t.source, t.forks, err = verify.CopyForks(co, t.r.Instance, t.link)
+	return err
+}
+
+func (t *lostTail) spareIntact(co *task.Coro) error {
+	_, err := t.sourceLosses(co)
 	return err
 }
 
@@ -130,15 +135,11 @@ func (t *lostTail) examine(co *task.Coro) error {
 		if !losses[int32(n)] || f.Shared == 0 { // the latter is how a wiped source looks
 			return nil
 		}
-		tail := tailSummary{}
+		var cutTime int64
 		if c := meta.CutTopic(&t.r.status.Cut, t.source.Name); c != nil {
-			tail.lastSeen = c.Time
+			cutTime = c.Time
 		}
-		err := verify.LocalLog(co, t.r.Host, t.id(n)).Scan(f.Shared, f.End, func(b wire.Batch) bool {
-			tail.add(b)
-			return bounds.allow(tail)
-		})
-		if err != nil || !bounds.allow(tail) {
+		if fits, err := bounds.cover(verify.LocalLog(co, t.r.Host, t.id(n)), f.Shared, f.End, cutTime); !fits {
 			return err
 		}
 		lost = true

@@ -147,7 +147,7 @@ func weakness(copied, source []wire.Setting) (lacks []string) {
 // compareProtections stores where this cluster protects less than the source, once all settings have been compared.
 func (r *round) compareProtections(co *task.Coro) error {
 	m := r.reconciler
-	if !m.changes.described && !r.refresh {
+	if m.refreshAt == 0 && !r.refresh {
 		return nil
 	}
 	maps.DeleteFunc(m.weakened, func(id wire.TopicID, _ string) bool { return r.Image().TopicByID(id) == nil })

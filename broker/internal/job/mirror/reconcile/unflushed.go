@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -35,6 +36,17 @@ func flushBoundsOf(settings []wire.Setting) (b flushBounds) {
 
 func (b flushBounds) allow(t tailSummary) bool {
 	return !t.flushed && t.bytes <= b.bytes && t.lastSeen-t.first <= b.age.Milliseconds()
+}
+
+// cover reports whether a power cut can have taken the batches in [from, to). The copy's last cut shows
+// for how long the source ran with them, unless that is much older than they are.
+func (b flushBounds) cover(log verify.Log, from, to wire.Offset, cutTime int64) (bool, error) {
+	tail := tailSummary{lastSeen: cutTime}
+	err := log.Scan(from, to, func(batch wire.Batch) bool {
+		tail.add(batch)
+		return b.allow(tail)
+	})
+	return err == nil && b.allow(tail) && cutTime >= tail.first-flushSlack.Milliseconds(), err
 }
 
 // A tailSummary describes the batches that a source has lost. Times are the source's, in Unix milliseconds.
