@@ -89,6 +89,7 @@ var Rare = []string{
 	"strict order after a redriven record", "strict order across added partitions", "redrive interrupted",
 	"keys passed many waiting ones", "keys passed a window of failing ones",
 	"share groups after a restore", "share groups after a failback",
+	"standby returned from a drill", "standby gave up a lost tail",
 	"HTTP append in conflict", "HTTP append with an unknown outcome", "HTTP seek",
 }
 
@@ -136,6 +137,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	}
 	if c.OneIn("plan a takeover", 32) {
 		return runTakeover(seed, trace)
+	}
+	if c.OneIn("plan site outages", 64) {
+		return runOutages(seed, trace)
 	}
 	if c.OneIn("plan move from Kafka", 32) {
 		return runKafkaMove(seed, trace)

@@ -18,6 +18,7 @@ type injector struct {
 	greatestSkew int64 // of wrongClock so far, in either direction
 	// damaged is the broker that has lost data and is not yet back in every ISR.
 	damaged *node
+	ended   bool // the scheduled faults strike no more
 	// rotten is the broker with a corrupted segment. Nothing tells when it has
 	// found that, so no other broker loses data afterwards.
 	rotten *node
@@ -84,7 +85,7 @@ func (inj *injector) scheduleFaults() {
 			continue
 		}
 		c.every(f.name, f.every, func() {
-			if n := c.anyNode(f.name); n.process != nil && !n.retired && f.inject(inj, n) {
+			if n := c.anyNode(f.name); !inj.ended && n.process != nil && !n.retired && f.inject(inj, n) {
 				c.Count(f.name)
 			}
 		})
@@ -95,7 +96,19 @@ func (inj *injector) scheduleFaults() {
 func (inj *injector) heal() {
 	c := inj.c
 	c.Note("healed")
-	c.healed, c.net.jitter, c.net.hold = true, false, nil
+	c.healed = true
+	inj.restore()
+}
+
+// end is heal for a scenario whose workloads go on.
+func (inj *injector) end() {
+	inj.ended = true
+	inj.restore()
+}
+
+func (inj *injector) restore() {
+	c := inj.c
+	c.net.jitter, c.net.hold = false, nil
 	for _, n := range c.nodes {
 		n.slowDown(handicap{})
 		if n.diskFaulty {

@@ -27,6 +27,7 @@ func runOutages(seed uint64, trace io.Writer) world.Report {
 		c.await("the mirror has no cut", w.awaitCut)
 		if c.OneIn("plan outages", 3) {
 			c.faults.scheduleFaults()
+			c.After(2*faultTime, c.faults.end) // without a pause in them, no cut may ever be stored
 		}
 		for n := 0; n < 2 && c.Violation == ""; n++ {
 			if c.OneIn("plan outages", 2) {

@@ -230,6 +230,8 @@ func (d *drill) loseSite(ctx context.Context, east, west *torture) error {
 	for _, n := range east.nodes {
 		err = errors.Join(err, n.powerOff())
 	}
+	err = errors.Join(err, east.checkLogs(""))
+	east.lastExpected = logPossibleLoss // as after any power cut of all brokers
 	if err != nil {
 		return err
 	}
@@ -317,10 +319,7 @@ func (d *drill) verify(ctx context.Context, east, west *torture) error {
 		all, err := d.load.drain(ctx, d.topic, p)
 		errs, read = append(errs, err), read+len(all)
 	}
-	for _, n := range slices.Concat(east.nodes, west.nodes) {
-		_, err := checkLog(n.log(), 0)
-		errs = append(errs, err)
-	}
+	errs = append(errs, east.checkLogs(""), west.checkLogs(""))
 	counts, wrong := d.h.finish()
 	d.result.ReadBack, d.result.Anomalies = read, counts
 	if err := errors.Join(append(errs, wrong...)...); err != nil {
