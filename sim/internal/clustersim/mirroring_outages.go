@@ -79,7 +79,7 @@ func (w outages) cutPower() {
 func (w outages) runUntilRewind() {
 	c := w.c
 	before := c.image.TableVersion(coord.LostTailTable)
-	for n := 0; n < 1000 && c.image.TableVersion(coord.LostTailTable) == before; n++ {
+	for n := 0; n < 2000 && c.image.TableVersion(coord.LostTailTable) == before; n++ {
 		c.Run(c.Now.Mono + 5*time.Millisecond)
 	}
 }

@@ -64,7 +64,7 @@ func (s *Service) Health(r *health.Report) {
 		if t.leftOut != "" {
 			r.Warning("mirror_incomplete", fmt.Sprintf("mirror %q leaves out retries or dead letters, such as %s: in the source, its user needs read on them, or on their group and on the group's topics", m.name, t.leftOut), command)
 		}
-		if m.cutTrouble != "" && t.cause == "" { // else the copy has stopped too
+		if m.cutTrouble != "" && (t.cause == "" || m.cutHeld) { // else the whole copy has stopped too
 			r.Warning("mirror_cut", fmt.Sprintf("mirror %q %s", m.name, m.cutTrouble), command)
 		}
 		if t.overtaken != "" {

@@ -65,6 +65,7 @@ type stats struct {
 
 	cutAge     float64 // on the checkpointer's broker, like cutTrouble
 	cutTrouble string
+	cutHeld    bool
 }
 
 // stats takes a nil k unless this broker has the checkpointer.
@@ -75,7 +76,7 @@ func (r *mirror) stats(k *checkpoint.Checkpointer) stats {
 		s.Errors++
 	}
 	if k != nil {
-		s.cutAge, s.cutTrouble = k.Age().Seconds(), k.Trouble()
+		s.cutAge, s.cutTrouble, s.cutHeld = k.Age().Seconds(), k.Trouble(), k.HoldsTopics()
 	}
 	return s
 }

@@ -67,6 +67,9 @@ func (q *Queue) postponeJoins(x *queued, base *Cut, now Copies) {
 	}
 }
 
+// Holding reports whether AdvanceTopics has had to leave topics behind.
+func (q *Queue) Holding() bool { return len(q.holds) > 0 }
+
 // Holds returns what keeps topics of the base behind, causes first. The group offsets wait for all of them.
 func (q *Queue) Holds(base *Cut) []Hold {
 	if len(q.holds) == 0 {

@@ -149,3 +149,8 @@ func AskActivity(co *task.Coro, in *upstream.Instance) Activity {
 	})
 	return q
 }
+
+// HoldsTopics reports whether the source still gives cuts, to which some topics cannot advance.
+func (k *Checkpointer) HoldsTopics() bool {
+	return k.Loaded() && !k.poller.failing() && k.queue.Holding()
+}
