@@ -103,6 +103,7 @@ func TestDrillManual(t *testing.T) {
 	s.run("produce orders", "real\n")
 	s = newShell(t)
 	s.run("mirror create dr --source "+source+" --topics 'orders*,payments'", "")
+	s.await("mirror status dr -o json", `"source_end": 1`) // a mirror without topics has no lag either
 	for range 2 {
 		s.await("mirror status dr -o json", `"lag_records": 0`)
 		for line := range strings.SplitSeq(strings.ReplaceAll(string(page), "east1:7400", source), "\n") {
