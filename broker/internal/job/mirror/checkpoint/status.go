@@ -81,7 +81,11 @@ func (k *Checkpointer) Status() wire.MirrorCut {
 
 // Trouble says why a forced promotion would lose more than the lag; "" if it would not.
 func (k *Checkpointer) Trouble() string {
-	switch stale := k.s.Now().Mono-k.baseAt > host.StalledAfter; {
+	waited := k.s.Now().Mono - k.baseAt
+	if waited > failingAfter && k.HoldsTopics() { // a predecessor may have waited too
+		waited = max(waited, k.Age())
+	}
+	switch stale := waited > host.StalledAfter; {
 	case stale && k.r.Recovers():
 		return "is still landing on its cut: " + cmp.Or(k.why(), "it has much to do")
 	case stale && len(k.links()) > 0:
