@@ -41,6 +41,8 @@ type agreement struct {
 	// doubt is a span before this start in which, as far as its own clock is right, older versions have
 	// served. It is a gap only here, until another clock decides. The zero value is none.
 	doubt mem.Gap
+	// olderQuorum says that a majority of the voters last registered with a version that stores no time.
+	olderQuorum bool
 
 	origin     int64 // the machine's time at Mono 0, as of the last update
 	correction int64 // cluster time less machine time
@@ -237,10 +239,10 @@ func (a *agreement) update(now mem.Now) []mem.Gap {
 	return gaps
 }
 
-// olderMayHaveServed reports whether a peer runs an older version, and the brokers that are not
-// starting are a majority. Otherwise the cluster was down, in the middle of an upgrade.
+// olderMayHaveServed reports whether a peer runs an older version, and both such brokers and those
+// that are not starting are a majority. Otherwise the cluster was down, in the middle of an upgrade.
 func (a *agreement) olderMayHaveServed(t *tally) bool {
-	return t.legacy > 0 && 2*len(t.stored) <= a.peers
+	return t.legacy > 0 && a.olderQuorum && 2*len(t.stored) <= a.peers
 }
 
 // resolveDoubt drops the doubt if another clock confirms the time, and adds it to t if the clocks contradict each other.

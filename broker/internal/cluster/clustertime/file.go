@@ -102,6 +102,14 @@ func (c *Clock) ServedUntil(lastAppend int64) {
 	}
 }
 
+// SetOlderVoters says how many of the voters last registered with a version that ignores the file.
+// Call it before TrySettle.
+func (c *Clock) SetOlderVoters(older, voters int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.agreement.olderQuorum = 2*older > voters
+}
+
 // Save writes the state of a settled clock if the file is out of date. Calls must not overlap.
 func (c *Clock) Save(dir *storage.Dir) error {
 	s, due := c.unsaved()

@@ -20,6 +20,7 @@ func upgradeAgain(t *testing.T, skew time.Duration) *rig {
 		if err := m.Load([]*storage.Dir{m.dir}); err != nil {
 			t.Fatal(err)
 		}
+		m.SetOlderVoters(2, 3)
 		m.Observe(1, wire.ClockReading{}, 0)
 		m.Observe(2, wire.ClockReading{}, 0)
 		m.Tick(2)
@@ -52,6 +53,7 @@ func TestOlderMinorityHasNotServedAlone(t *testing.T) {
 		if err := m.Load([]*storage.Dir{m.dir}); err != nil {
 			t.Fatal(err)
 		}
+		m.SetOlderVoters(3, 3) // the two were upgraded during the downtime
 		m.Observe(2, wire.ClockReading{}, 0)
 	}
 	for _, m := range upgraded {
@@ -60,4 +62,22 @@ func TestOlderMinorityHasNotServedAlone(t *testing.T) {
 	}
 	r.pass(0)
 	r.wantAge("after downtime in the middle of an upgrade", begin, 0)
+}
+
+func TestDowntimeStaysAGapIfOneUpgradedBrokerStartsFirst(t *testing.T) {
+	r := newRig(t, 0, 0, 0)
+	r.stop(r.machines...)
+	r.pass(8 * day)
+	m := r.machines[0]
+	m.Clock = New(func() mem.Now { return mem.Now{Mono: r.elapsed, Wall: r.wall()} })
+	if err := m.Load([]*storage.Dir{m.dir}); err != nil {
+		t.Fatal(err)
+	}
+	m.SetOlderVoters(1, 3)
+	m.Observe(2, wire.ClockReading{}, 0)
+	m.Tick(2)
+	m.TrySettle(1)
+	r.pass(0)
+	r.start(r.machines[1])
+	r.wantAge("once the second confirms the time", begin, 0)
 }

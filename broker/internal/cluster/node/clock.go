@@ -42,12 +42,23 @@ func (n *Node) tickClock() {
 	n.env.Time.Tick(peers)
 }
 
+// noteOlderVersions tells the clock about the brokers that last registered with a version that stores no time.
+func (n *Node) noteOlderVersions() {
+	stores := func(id wire.NodeID) bool {
+		last := n.Image().Broker(id)
+		return last == nil || last.Epoch == 0 || last.MaxLevel >= storesTime
+	}
+	if !stores(n.config.ID) {
+		n.env.Time.ServedUntil(clustertime.LastAppend(n.dirs.Open()))
+	}
+	voters := n.coord.Voters()
+	n.env.Time.SetOlderVoters(len(slices.DeleteFunc(slices.Clone(voters), stores)), len(voters))
+}
+
 // settleClock waits until heartbeats have brought the other brokers' clocks. The metadata
 // must be current.
 func (n *Node) settleClock() error {
-	if last := n.Image().Broker(n.config.ID); last != nil && last.Epoch != 0 && last.MaxLevel < storesTime {
-		n.env.Time.ServedUntil(clustertime.LastAppend(n.dirs.Open()))
-	}
+	n.noteOlderVersions()
 	deadline, minPeers := n.Now().Mono+clockPatience, 1
 	if slices.Equal(n.coord.Voters(), []wire.NodeID{n.config.ID}) {
 		minPeers = 0 // the only voter must be able to start alone
