@@ -129,3 +129,14 @@ func TestHoldWaitsOnlyForTheMarkersOfItsTopics(t *testing.T) {
 		t.Errorf("got %v before the marker and %v after it, want only the latter", before, got)
 	}
 }
+
+// An unclean election or skipped damage may take ties, so a standby must not compare marks across them.
+func TestMarksDifferAcrossALoss(t *testing.T) {
+	r := newRig(t)
+	before, _ := r.ties(Mark{})
+	r.loss++
+	r.Elect()
+	if after, _ := r.ties(before); after.LossEpoch == before.LossEpoch {
+		t.Errorf("got the marks %v and %v, want different loss epochs", before, after)
+	}
+}
