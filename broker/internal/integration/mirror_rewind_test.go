@@ -23,14 +23,17 @@ func copyUnflushed(a, b *site) {
 }
 
 // loseUnflushed imitates a power cut that leaves nothing of orders/0 but its first batch.
-func (s *site) loseUnflushed() {
+func (s *site) loseUnflushed() { s.keepBatches(1) }
+
+// keepBatches cuts the power and shortens orders/0, whose first n batches must have one size.
+func (s *site) keepBatches(n int) {
 	s.CutPower(1)
 	s.must(s.Disk(1).Remove("data/recovery-points"))
 	f := value(s.Disk(1).Open("data/topics/orders/partition-0000/00000000000000000000.log", storage.Create))(s)
 	defer f.Close()
 	header := make(wire.Batch, wire.HeaderSize)
 	value(f.ReadAt(header, 0))(s)
-	s.must(f.Truncate(int64(header.Len())))
+	s.must(f.Truncate(int64(n * header.Len())))
 }
 
 func (s *site) wantStranded(n int) {
@@ -123,6 +126,35 @@ func TestLargerLossNeedsRewind(t *testing.T) {
 		b.promote("dr")
 		b.holds("orders", "0:kept 1:other")
 		b.wantStranded(1)
+	})
+}
+
+// The rewind empties the copy, and the source is lost while it is copied again.
+func TestForcedPromotionWhileATieredCopyRefills(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		const shared = 200
+		a.codec = wire.None
+		value(a.schedule("late", time.Hour))(a)
+		a.must(a.write("orders", strings.Repeat("x ", shared+10)))
+		a.set("orders", "max.batch.bytes", "4KiB")
+		a.set("orders", "segment.bytes", "4KiB")
+		spec := a.spec("dr")
+		spec.Codec, spec.Rate = wire.None, 8<<10
+		b.must(b.CreateMirror(b.ctx, spec))
+		time.Sleep(time.Minute)
+		b.tier()
+		b.awaitUpload(shared + 1)
+		a.keepBatches(shared)
+		a.Restart()
+		time.Sleep(10 * time.Second)
+		b.must(b.Operator().Mirrors().Rewind(b.ctx, "dr"))
+		b.awaitUpload(3)
+		a.Kill(1)
+		b.force("dr")
+		if n := len(strings.Fields(b.values("orders"))); n < 3 || n >= shared {
+			t.Errorf("got %d records, want some of the %d", n, shared)
+		}
+		b.want("delayed records", b.pending(), 1)
 	})
 }
 

@@ -48,6 +48,18 @@ func (t *Topic) End(partition int32) cut.End {
 	return t.Ends[partition]
 }
 
+// Rewound reports whether Ends were lowered after a loss in the source. The group offsets were not.
+func (t *Topic) Rewound() bool { return t.Shared != nil }
+
+// Refilled returns up to where a partition's records belong to the cut. That is beyond End
+// while a copy that a rewind has emptied is copied again.
+func (t *Topic) Refilled(partition int32) cut.End {
+	if int(partition) < len(t.Shared) {
+		return t.Shared[partition]
+	}
+	return t.End(partition)
+}
+
 // Pending returns the pending records of one of t's parts. The caller must not change them.
 func (t *Topic) Pending(p *cut.Part) []delay.Span {
 	if len(p.Releasing) == 0 || t.End(p.Partition).Released {

@@ -128,7 +128,7 @@ func TestRewoundTopicWaitsForNewOffsets(t *testing.T) {
 	var q Queue
 	q.Add(cutAt(t, 20), Copies{})
 	base := cutAt(t, 10)
-	base.Find(orders).Rewound = true
+	base.Find(orders).Shared = base.Find(orders).Ends
 	wantState(t, "rewound", advanceTo(&q, base, 15), "[10 10 20 10] [10]")
 }
 

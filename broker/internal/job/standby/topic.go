@@ -17,7 +17,7 @@ type Topic struct {
 	Version   int64        // of the mirror's record, when its cut was taken
 	Ends      []cut.End    // by partition
 	Parts     []*cut.Part
-	Rewound   bool // Ends were lowered after a loss in the source, but not the group offsets; not stored
+	Shared    []cut.End // by partition, after a rewind; see Refilled. It is not stored.
 
 	time int64 // 0: the Newest of its Cut
 }

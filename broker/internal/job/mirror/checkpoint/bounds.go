@@ -60,7 +60,7 @@ func (k *Checkpointer) updateBounds() (observed bool) {
 		for n := range int32(len(bounds)) {
 			id := wire.PartitionID{Topic: l.Topic.ID, Partition: n}
 			if t != nil {
-				bounds[n] = fetch.Bound{Trim: t.End(n).Start, Settled: t.End(n).Stable}
+				bounds[n] = fetch.Bound{Trim: t.End(n).Start, Settled: t.Refilled(n).Stable}
 			} else if !k.awaits(*l) { // any cut that it joins is queued, or later than progress
 				bounds[n].Trim, bounds[n].Settled = k.queue.Floor(source, id, progress.Progress(source, id).Stable)
 				observed = true

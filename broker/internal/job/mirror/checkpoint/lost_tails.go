@@ -34,28 +34,26 @@ func withoutLostTails(base *standby.Cut, clean standby.Topics, image *coord.Imag
 			continue
 		}
 		for _, tail := range tails[t.Local] {
-			if t.Version > tail.Version {
-				continue
+			if t.Version <= tail.Version {
+				next.Put(id, clipped(*next.Find(id), tail.Ranges))
 			}
-			emptied := slices.ContainsFunc(tail.Ranges, func(lost meta.LostRange) bool { return lost.From == 0 })
-			if local := image.TopicByID(t.Local); emptied && local != nil && local.Config.Tiered {
-				// It joins like a new topic. Nothing beyond a cut is uploaded, and the whole log may not fit the disks.
-				next.Put(id, nil)
-				next.Others = next.Others.With(cut.Half(id))
-				break
-			}
-			next.Put(id, clipped(*next.Find(id), tail.Ranges))
 		}
 	}
 	return &next
 }
 
 func clipped(t standby.Topic, ranges []meta.LostRange) *standby.Topic {
-	t.Ends, t.Rewound = slices.Clone(t.Ends), true
+	if !t.Rewound() {
+		t.Shared = t.Ends
+	}
+	t.Ends, t.Shared = slices.Clone(t.Ends), slices.Clone(t.Shared)
+	clip := func(e *cut.End, to wire.Offset) {
+		e.Start, e.Stable, e.End = min(e.Start, to), min(e.Stable, to), min(e.End, to)
+	}
 	for _, lost := range ranges {
 		if int(lost.Partition) < len(t.Ends) {
-			e := &t.Ends[lost.Partition]
-			e.Start, e.Stable, e.End = min(e.Start, lost.From), min(e.Stable, lost.From), min(e.End, lost.From)
+			clip(&t.Ends[lost.Partition], lost.From)
+			clip(&t.Shared[lost.Partition], lost.Shared)
 		}
 	}
 	return &t

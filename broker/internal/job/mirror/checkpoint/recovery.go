@@ -256,8 +256,9 @@ func (x recovery) scan(co *task.Coro, t recoveryTopic) ([]fetch.Tail, error) {
 		if p.Leader == wire.NoNode {
 			return nil, fmt.Errorf("partition %d has no leader in this cluster", n)
 		}
-		at := t.at.End(int32(n))
+		at := t.at.Refilled(int32(n))
 		start := fetch.Tail{ID: t.at.Copy(int32(n)), Next: at.End, Stable: at.Stable, Releases: t.at.Hidden}
+		start.Refills = at.End > t.at.End(int32(n)).End
 		byLeader[p.Leader] = append(byLeader[p.Leader], start)
 	}
 	return all, host.Each(co, slices.Sorted(maps.Keys(byLeader)), func(co *task.Coro, node wire.NodeID) error {

@@ -22,6 +22,7 @@ type Tail struct {
 	End      wire.Offset // of the copy; 0 until the leader has said
 	Stable   wire.Offset // no transaction that is open at Next began below
 	Releases bool        // deliveries can stay, since no delayed record is taken over
+	Refills  bool        `json:",omitzero"` // the copy was emptied, and need not have reached Next again
 	Done     bool
 }
 
@@ -68,6 +69,9 @@ func (r *Fetcher) ScanTails(co *task.Coro, tails []Tail) error {
 		cleaned[i] = v.Log.Cleaned()
 		if t.End == 0 {
 			t.End = v.Committed
+		}
+		if t.End < t.Next && t.Refills {
+			t.Next, t.Stable = t.End, min(t.Stable, v.Stable, t.End)
 		}
 		if t.End < t.Next {
 			return host.Invalid("partition %d has lost records of the cut in this cluster; --no-cut promotes it as it is", t.ID.Partition)

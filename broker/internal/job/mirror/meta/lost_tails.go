@@ -23,6 +23,7 @@ type LostTail struct {
 type LostRange struct {
 	Partition int32
 	From, To  wire.Offset
+	Shared    wire.Offset // the source still has those below, so they are copied again
 }
 
 func (r LostRange) String() string {
@@ -33,7 +34,7 @@ func (r LostRange) String() string {
 func (t LostTail) Op(topic wire.TopicID) coord.Op {
 	b := wire.AppendVarint(wire.AppendVarint(nil, t.Version), t.Time)
 	for _, r := range t.Ranges {
-		b = AppendOffsets(b, []wire.Offset{wire.Offset(r.Partition), r.From, r.To - r.From})
+		b = AppendOffsets(b, []wire.Offset{wire.Offset(r.Partition), r.From, r.To - r.From, r.Shared - r.From})
 	}
 	return coord.Op{Table: coord.LostTailTable, Key: fmt.Sprintf("%s%019d", TopicPrefix(topic), t.Version), Value: b}
 }
@@ -43,7 +44,7 @@ func readLostTail(value []byte) LostTail {
 	t := LostTail{Version: r.Varint(), Time: r.Varint()}
 	for r.Err() == nil && r.Left() > 0 {
 		partition, from := int32(r.Varint()), wire.Offset(r.Varint())
-		t.Ranges = append(t.Ranges, LostRange{partition, from, from + wire.Offset(r.Varint())})
+		t.Ranges = append(t.Ranges, LostRange{partition, from, from + wire.Offset(r.Varint()), from + wire.Offset(r.Varint())})
 	}
 	return t
 }
