@@ -14,6 +14,9 @@ import (
 const (
 	// sampleOffsets is from how many offsets on a query takes no further group, which bounds the load on the leaders.
 	sampleOffsets = 1024
+	// stoppedOffsets is from how many offsets on a round takes no further group without members. A
+	// broker's restart concerns nearly all of them at once.
+	stoppedOffsets = 8 * sampleOffsets
 	// restAfter is how many samples in a row must follow no change.
 	restAfter = 2
 )
@@ -28,6 +31,7 @@ type sampler struct {
 	poll  Poll
 	seen  *coord.Image // in the last round
 	awake map[string]*group
+	next  string // the first group that the last round had to leave out
 
 	// These list the groups as of their last samples.
 	readers     groupIndex[wire.TopicID]
@@ -174,7 +178,27 @@ func (s *sampler) round(changed changes.Topics) {
 			s.wake(g)
 		}
 	}
-	s.sample(sortedValues(s.awake))
+	s.sample(s.due())
+}
+
+// due returns the groups of a round. Those without members take turns.
+func (s *sampler) due() (groups []*group) {
+	all := sortedValues(s.awake)
+	first, _ := slices.BinarySearchFunc(all, s.next, func(g *group, name string) int { return strings.Compare(g.name, name) })
+	s.next = ""
+	offsets := 0
+	for _, g := range slices.Concat(all[first:], all[:first]) {
+		switch {
+		case len(g.members) > 0:
+			groups = append(groups, g)
+		case offsets < stoppedOffsets:
+			groups = append(groups, g)
+			offsets += len(g.offsets)
+		case s.next == "":
+			s.next = g.name
+		}
+	}
+	return groups
 }
 
 // sample measures groups, one query at a time.

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -43,6 +44,27 @@ func TestStoppedGroupsRest(t *testing.T) {
 	equal(t, "groups expired early", len(r.expired), 0)
 	r.Advance(4 * time.Minute)
 	equal(t, "groups expired while they rest", len(r.expired), 2)
+}
+
+func TestManyStoppedGroupsTakeTurns(t *testing.T) {
+	const perRound = stoppedOffsets / sampleOffsets
+	r := newRig(t, sampleOffsets)
+	var offsets []wire.GroupOffset
+	for n := range int32(sampleOffsets) {
+		offsets = append(offsets, at(n, 40)...)
+	}
+	for n := range 3 * perRound {
+		r.commit(wire.GroupMember{Group: fmt.Sprint("g", n)}, offsets).ok()
+	}
+	for range 3 {
+		r.changed, r.lagQueries = []wire.TopicID{ordersID}, 0
+		r.Advance(sampleInterval)
+		equal(t, "queries in a round", r.lagQueries, perRound)
+	}
+	for n := range 3 * perRound {
+		d := call(r, func(done func(*wire.GroupDescription, error)) { r.c.Describe(fmt.Sprint("g", n), done) }).ok()
+		equal(t, "samples of each group", len(d.History), 1)
+	}
 }
 
 // workInAMinute lets a group come to rest, and then counts its lag queries and topic look-ups.
