@@ -150,6 +150,7 @@ func TestForcedPromotionWhileATieredCopyRefills(t *testing.T) {
 		b.must(b.Operator().Mirrors().Rewind(b.ctx, "dr"))
 		b.awaitUpload(3)
 		a.Kill(1)
+		b.fails(b.takeover("dr"), "to 199 of orders/0, which have not been copied again yet")
 		b.force("dr")
 		if n := len(strings.Fields(b.values("orders"))); n < 3 || n >= shared {
 			t.Errorf("got %d records, want some of the %d", n, shared)

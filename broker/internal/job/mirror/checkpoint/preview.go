@@ -97,6 +97,12 @@ func (x recovery) previewTopic(co *task.Coro, topic recoveryTopic, t *mirrorchec
 		return
 	}
 	for n, tail := range tails {
+		if tail.Refills {
+			t.Losses = append(t.Losses, fmt.Sprintf("the group offsets in %s/%d, which a rewind has emptied", name, n))
+		}
+		if end := topic.at.Refilled(int32(n)).End; tail.End < end {
+			t.Losses = append(t.Losses, fmt.Sprintf("offsets %d to %d of %s/%d, which have not been copied again yet", tail.End, end-1, name, n))
+		}
 		if tail.Next < tail.End {
 			t.Losses = append(t.Losses, fmt.Sprintf("offsets %d to %d of %s/%d, which would go to quarantine", tail.Next, tail.End-1, name, n))
 		}

@@ -54,7 +54,7 @@ func (k *Checkpointer) addTo(all Snapshot) {
 	for l, t := range k.covered() {
 		c := CopyState{Delays: t.Delays() != 0}
 		for n := range int32(len(l.Topic.States)) {
-			c.Stable, c.End = append(c.Stable, t.End(n).Stable), append(c.End, t.End(n).End)
+			c.Stable, c.End = append(c.Stable, t.Refilled(n).Stable), append(c.End, t.Refilled(n).End)
 		}
 		all.Copies[l.Topic.ID] = c
 	}

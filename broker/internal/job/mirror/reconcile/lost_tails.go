@@ -183,6 +183,9 @@ func (t *lostTail) prepare(co *task.Coro) error {
 		if archived, _ := tier.Archived(r.Image(), t.id(n)); !t.unflushed && (compacts || archived > f.Shared) {
 			offsets[n] = 0
 		}
+		if compacts { // the new copy may lack records that later ones have replaced
+			f.Shared = offsets[n]
+		}
 		t.note.Ranges = append(t.note.Ranges, meta.LostRange{Partition: int32(n), From: offsets[n], To: f.End, Shared: f.Shared})
 	}
 	starts, err := r.Upstream.Offsets(co, []wire.TopicMeta{t.source}, wire.Earliest, false)
