@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/client/internal/balance"
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
 )
@@ -159,11 +158,4 @@ func (c *Client) MovePartitions(ctx context.Context, moves []wire.PartitionMove,
 		}
 	}
 	return nil
-}
-
-// PlanRebalance returns moves that spread replicas over racks and even out bytes
-// and leaders within each pool, then bytes over each broker's directories. Pass
-// it all partitions. It leaves alone those that are moving or under-replicated.
-func PlanRebalance(nodes []wire.NodeDescription, partitions []wire.PartitionStatus) []wire.PartitionMove {
-	return balance.Plan(nodes, partitions)
 }

@@ -22,7 +22,7 @@ func testEnv() env {
 	id := wire.TopicID(1999)
 	return env{
 		now: mem.Now{Wall: 1_000_000}, node: 7,
-		dirs:       []DirSpace{{dirA, 1 << 40}, {dirB, 1 << 40}},
+		dirs:       []DirSpace{{ID: dirA, Free: 1 << 40}, {ID: dirB, Free: 1 << 40}},
 		newTopicID: func() wire.TopicID { id++; return id },
 	}
 }
@@ -350,7 +350,7 @@ func TestPlace(t *testing.T) {
 		t.Helper()
 		var dirs []DirSpace
 		for i, b := range free {
-			dirs = append(dirs, DirSpace{wire.UUID{byte('A' + i)}, b})
+			dirs = append(dirs, DirSpace{ID: wire.UUID{byte('A' + i)}, Free: b})
 		}
 		got := ""
 		for _, d := range place(n, dirs, expect, func(d wire.UUID) int { return strings.Count(hosted, string(rune(d[0]))) }) {

@@ -108,7 +108,7 @@ func (d *decision) replaceLeaving(t *Topic, p *Partition) ([]wire.NodeID, error)
 	if t.Internal() && !slices.ContainsFunc(p.Assigned(), d.leaving) { // it may predate the witness's registration
 		count = min(count, max(d.placement(t).brokers(), int(t.Config.MinISR)))
 	}
-	target, err := d.placement(t).extend(staying, count)
+	target, err := d.placement(t).replace(staying, count, p.Assigned()[0])
 	if err != nil {
 		return nil, err
 	}

@@ -55,7 +55,7 @@ func startIn(disk storage.FS, dataDir, boot string, o Options) (*node, error) {
 	e := testEnv()
 	rng := rand.New(rand.NewPCG(uint64(len(boot)), 2))
 	o.Node, o.NewTopicID = e.node, func() wire.TopicID { return wire.TopicID(rng.Uint64()) }
-	o.Dirs = func() []DirSpace { return []DirSpace{{dir.ID(), 1 << 40}} }
+	o.Dirs = func() []DirSpace { return []DirSpace{{ID: dir.ID(), Free: 1 << 40}} }
 	c, err := Open(dir, o, mem.Now{Wall: 1000})
 	if err == nil {
 		err = dir.Recovered()

@@ -5,13 +5,15 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/placement"
 	"github.com/teralog/teralog/wire"
 )
 
 // A DirSpace is a data directory that takes new partitions.
 type DirSpace struct {
-	ID   wire.UUID
-	Free int64 // bytes, the reserve not counted
+	ID    wire.UUID
+	Free  int64 // bytes, the reserve not counted
+	Total int64 // bytes of its file system; 0: unknown
 }
 
 // place returns the data directory of each of n new partitions: the one with
@@ -57,6 +59,7 @@ type placer struct {
 	turn  int    // rotates the choice among equals
 
 	needsRacks bool // of the current topic; see Image.needsRacks
+	byDisks    bool // hosts take replicas in proportion to their shares, instead of equally
 }
 
 // A host is a broker as placement sees it.
@@ -65,6 +68,7 @@ type host struct {
 	rack       int    // numbers Broker.Rack
 	allowed    bool   // for the current topic
 	limit      int    // of total.Replicas
+	share      int    // see placement.Shares
 	reluctance uint64 // 1: draining; 2: cannot serve now
 	total      Load
 	topic      Load       // of the current topic
@@ -112,6 +116,7 @@ func newPlacer(d *decision) *placer {
 		}
 		p.hosts = append(p.hosts, h)
 	}
+	p.weighDisks()
 	return p
 }
 
@@ -164,22 +169,29 @@ func (p *placer) reserve(node wire.NodeID) bool {
 	return h.total.Replicas <= h.limit
 }
 
-// score ranks a host for the next replica; lower is better. Brokers that can
-// serve come first, then racks that the partition does not use yet. The topic
-// is spread before the totals are, or a new broker would get all of it.
-func (h *host) score(racks []int) uint64 {
-	const topicBits, totalBits = 14, 17 // hold MaxTopicPartitions and MaxPartitions
-	var first int
+// A score ranks a host for the next replica; lower is better. Brokers that can
+// serve come first, then racks that the partition does not use yet, then the load.
+type score struct{ suitability, load uint64 }
+
+func (s score) below(other score) bool {
+	return s.suitability < other.suitability || s.suitability == other.suitability && s.load < other.load
+}
+
+func (h *host) score(racks []int, byDisks bool) score {
+	share := placement.FullShare
+	if byDisks {
+		share = h.share
+	}
+	var first uint64
 	if len(racks) == 0 {
-		first = h.topic.Preferred<<totalBits | h.total.Preferred
+		first = placement.Rank(h.topic.Preferred, h.total.Preferred, share)
 	}
 	for _, rack := range racks {
 		if rack == h.rack {
 			first++
 		}
 	}
-	const width = topicBits + totalBits
-	return (h.reluctance<<width|uint64(first))<<width | uint64(h.topic.Replicas<<totalBits|h.total.Replicas)
+	return score{h.reluctance<<62 | first, placement.Rank(h.topic.Replicas, h.total.Replicas, share)}
 }
 
 // extend adds brokers to replicas until there are count.
@@ -214,12 +226,12 @@ func (p *placer) pick(replicas []wire.NodeID, racks []int) (*host, error) {
 	p.turn++
 	start := int(uint32(p.turn)*2654435761>>16) % max(len(p.hosts), 1)
 	var best, full *host
-	var lowest uint64
+	var lowest score
 	for _, hosts := range [...][]host{p.hosts[start:], p.hosts[:start]} {
 		for n := range hosts {
 			h := &hosts[n]
-			switch s := h.score(racks); {
-			case best != nil && s >= lowest || !h.allowed || slices.Contains(replicas, h.Node):
+			switch s := h.score(racks, p.byDisks); {
+			case best != nil && !s.below(lowest) || !h.allowed || slices.Contains(replicas, h.Node):
 			case h.total.Replicas >= h.limit:
 				full = h
 			default:

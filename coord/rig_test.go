@@ -63,7 +63,7 @@ func (r *rig) start(n wire.NodeID) {
 	o := r.options
 	o.Node, o.Level, o.Random = n, Level2, r.rand.Uint64
 	o.NewTopicID = func() wire.TopicID { return wire.TopicID(r.rand.Uint64()) }
-	o.Dirs = func() []DirSpace { return []DirSpace{{dir.ID(), 1 << 40}} }
+	o.Dirs = func() []DirSpace { return []DirSpace{{ID: dir.ID(), Free: 1 << 40}} }
 	o.Cluster = &Cluster{Transport: r, Forward: r.forward, Pull: r.pull, Seeds: []wire.NodeID{1, 2}, First: func() (m raft.Members, _ error) {
 		for id := 1; n == 1 && id <= r.founders; id++ {
 			m.Voters = append(m.Voters, raft.Peer{ID: raft.NodeID(id), Incarnation: raft.UUID(r.dirs[wire.NodeID(id)])})

@@ -18,7 +18,7 @@ func Cluster(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 	return dispatch(ctx, "cluster", []subcommand{
 		{"init", "write the certificates and configuration of a new, secure cluster", clusterInit},
 		{"health|status|info", "show what keeps the cluster from serving, and what helps", clusterHealth},
-		{"rebalance", "even out bytes and leaders", clusterRebalance},
+		{"rebalance", "even out topics, disk use and traffic", clusterRebalance},
 		{"moves", "show, await or cancel the moves in progress", clusterMoves},
 		{"throttle", "show or change the rate limit of moves", clusterThrottle},
 		{"settings", "show or change the log level, limits and throttles of brokers", clusterSettings},

@@ -66,7 +66,9 @@ func TestClusterCommands(t *testing.T) {
 	s.shows("partition describe t/0", "2 leader 3")
 	s.fails("node decommission 3 --yes", "", exitUsage, "no other node can take one")
 	s.fails("node drain 9", "", exitNotFound, "no node 9")
-	s.shows("cluster rebalance --dry-run", "nothing to move")
+	s.shows("cluster rebalance --dry-run --measure 0", "nothing to move")
+	s.shows("cluster rebalance --dry-run --measure 100ms -o json", `"traffic_measured": true`)
+	s.fails("cluster rebalance --measure 1m", "", exitUsage, "100ms to 10s")
 	s.prints("consume t --until-end -o raw", "", "a\nb\nc\n")
 
 	s.run("topic create lone -r 1", "")

@@ -188,17 +188,19 @@ func (l *moveList) add(p wire.PartitionStatus, to []wire.NodeID, dir wire.UUID, 
 	l.table.row(p.Topic, p.ID.Partition, formatNodes(from...), target, roughSize(bytes))
 }
 
-// print writes the moves and a summary, which is extra under -o json.
-func (l *moveList) print(f *flags, extra map[string]any, summary string) error {
+// print writes the moves, further tables and a summary; the last two are extra under -o json.
+func (l *moveList) print(f *flags, extra map[string]any, summary string, tables ...*table) error {
 	extra["moves"], extra["bytes_left"] = l.rows, jsonFigure(l.bytes)
-	if len(l.rows) == 0 {
-		return f.print(extra, newTable(summary))
+	if len(l.rows) > 0 {
+		tables = append([]*table{l.table}, tables...)
 	}
-	return f.print(extra, l.table, newTable(summary))
+	return f.print(extra, append(tables, newTable(summary))...)
 }
 
-// runMoves starts moves of the given partitions, waits if asked to, and reports.
-func runMoves(ctx context.Context, c *client.Client, f *flags, m moveFlags, notes io.Writer, partitions []wire.PartitionStatus, moves []wire.PartitionMove) error {
+// runMoves starts moves of the given partitions, waits if asked to, and reports as moveList.print does.
+func runMoves(ctx context.Context, c *client.Client, f *flags, m moveFlags, notes io.Writer,
+	partitions []wire.PartitionStatus, moves []wire.PartitionMove, extra map[string]any, tables ...*table,
+) error {
 	byID, list := map[wire.PartitionID]wire.PartitionStatus{}, newMoveList()
 	for _, p := range partitions {
 		byID[p.ID] = p
@@ -226,7 +228,8 @@ func runMoves(ctx context.Context, c *client.Client, f *flags, m moveFlags, note
 	if summary = fmt.Sprintf("moves: %d, %s to copy: %s", len(moves), roughSize(list.bytes), summary); len(moves) == 0 {
 		summary = "nothing to move"
 	}
-	return list.print(f, map[string]any{"result": m.result()}, summary)
+	extra["result"] = m.result()
+	return list.print(f, extra, summary, tables...)
 }
 
 // checkMoved returns an error if a move has ended without reaching its target.
@@ -244,34 +247,6 @@ func checkMoved(ctx context.Context, c *client.Client, moves []wire.PartitionMov
 		}
 	}
 	return err
-}
-
-func clusterRebalance(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
-	f := newFlags(`Usage: teralog cluster rebalance [flags]
-
-Spreads replicas over racks, and evens out bytes and leaders within each pool and
-bytes over each broker's disks. The moves continue in the background.
-
-  teralog cluster rebalance --dry-run
-  teralog cluster rebalance --throttle 100MiB/s --wait
-`, out)
-	m := f.moveFlags()
-	cancel := f.Bool("cancel", false, "cancel all moves in progress instead")
-	f.Bool("yes", false, "accepted for scripts; this command never asks")
-	return runOn(ctx, f, args, (*client.Client).DescribeCluster,
-		func(c *client.Client, d *wire.DescribeClusterResponse) error {
-			all, err := c.ListPartitions(ctx, "", wire.AnyPartition)
-			if err != nil {
-				return err
-			}
-			if *cancel {
-				return cancelMoves(ctx, c, f, *m.dry, all...)
-			}
-			if d.UnderReplicated+d.Moving > 0 {
-				fmt.Fprintf(notes, "leaving out %d under-replicated and %d moving partitions; run this again when they have settled\n", d.UnderReplicated, d.Moving)
-			}
-			return runMoves(ctx, c, f, m, notes, all, client.PlanRebalance(d.Nodes, all))
-		})
 }
 
 func nextDir(p wire.PartitionStatus) (dir wire.UUID) {

@@ -256,7 +256,7 @@ ones are in sync.
 		if err != nil {
 			return err
 		}
-		return runMoves(ctx, c, f, m, notes, []wire.PartitionStatus{p}, []wire.PartitionMove{move})
+		return runMoves(ctx, c, f, m, notes, []wire.PartitionStatus{p}, []wire.PartitionMove{move}, map[string]any{})
 	})
 }
 

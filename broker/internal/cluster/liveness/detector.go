@@ -191,7 +191,7 @@ func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 		if err == nil {
 			spaces := make([]coord.DirSpace, len(resp.Dirs))
 			for i, dir := range resp.Dirs {
-				spaces[i] = coord.DirSpace{ID: dir.ID, Free: dir.Free}
+				spaces[i] = coord.DirSpace{ID: dir.ID, Free: dir.Free, Total: dir.Total}
 			}
 			d.metadata.ReportSpace(node, spaces)
 		}

@@ -193,7 +193,7 @@ func (ds *Dirs) measured() []wire.DirReport {
 // last measurement, so that a hung disk cannot hold up the controller.
 func (ds *Dirs) Spaces() (all []coord.DirSpace) {
 	for _, d := range ds.measured() {
-		all = append(all, coord.DirSpace{ID: d.ID, Free: d.Free})
+		all = append(all, coord.DirSpace{ID: d.ID, Free: d.Free, Total: d.Total})
 	}
 	return all
 }

@@ -6,8 +6,10 @@
 // From feature level 4 it also spreads votes over racks, and the replicas that the cluster
 // itself had to put in one rack. It leaves alone what an operator chose.
 //
-//	watch   which broker is due
-//	plan    where its replicas and its vote go
-//	spread  which votes and replicas go to another rack
-//	healer  the loop, the measurements and the health findings
+//	watch      which broker is due
+//	plan       which of its replicas move, and where its vote goes
+//	targets    where those replicas go, and which of them lead
+//	spread     which votes and replicas go to another rack
+//	imbalance  which topics an operator should rebalance
+//	healer     the loop, the measurements and the health findings
 package heal

@@ -42,6 +42,10 @@ type Healer struct {
 	displaced      changes.Selection
 	nextSpread     time.Duration
 	spreadFindings atomic.Pointer[[]finding]
+
+	imbalance       imbalance
+	disks           atomic.Pointer[disks] // a measurement for the next Tick
+	balanceFindings atomic.Pointer[[]finding]
 }
 
 // Tick starts a round of healing or spreading, if one is due.
@@ -51,10 +55,13 @@ func (h *Healer) Tick() {
 		h.watch, h.uptimes, h.term = watch{}, uptimes{}, status.Term
 		h.findings.Store(nil)
 		h.spreadFindings.Store(nil)
+		h.imbalance = imbalance{next: h.Node.Now().Mono + imbalanceInterval}
+		h.balanceFindings.Store(nil)
 		return
 	}
 	hosts, now := available(image), h.Node.Now().Mono
 	h.uptimes.observe(hosts, now)
+	h.checkBalance(image, now)
 	gone := h.due(image, voters, now)
 	if len(status.Members.Outgoing) > 0 || h.busy.Swap(true) {
 		return
@@ -138,6 +145,9 @@ func (h *Healer) measure(p *plan) {
 		switch r := resp.(type) {
 		case *wire.BrokerHeartbeatResponse:
 			p.space[nodes[i]] = headroom(r.Dirs, h.DiskWarn)
+			for _, dir := range r.Dirs {
+				p.capacity[nodes[i]] += dir.Total
+			}
 		case *wire.NodeStatusResponse:
 			for n, replica := range r.Replicas[:min(len(r.Replicas), len(ids))] {
 				if replica.Bytes >= 0 && p.image.Partition(ids[n]).InSync(nodes[i]) {
@@ -188,7 +198,7 @@ func (h *Healer) finish(p *plan) {
 
 // Health says what healing does or waits for. It may be called from anywhere.
 func (h *Healer) Health(r *health.Report) {
-	for _, all := range []*[]finding{h.findings.Load(), h.spreadFindings.Load()} {
+	for _, all := range []*[]finding{h.findings.Load(), h.spreadFindings.Load(), h.balanceFindings.Load()} {
 		if all == nil {
 			continue
 		}

@@ -28,8 +28,9 @@ type plan struct {
 	findings []finding
 
 	// The caller measures these before it calls moves.
-	bytes map[wire.PartitionID]int64
-	space map[wire.NodeID]int64
+	bytes    map[wire.PartitionID]int64
+	space    map[wire.NodeID]int64
+	capacity map[wire.NodeID]int64
 
 	added map[wire.NodeID]int
 }
@@ -51,7 +52,10 @@ func mayNeedSpreading(t *coord.Topic) bool {
 }
 
 func planTopics(image *coord.Image, topics iter.Seq[*coord.Topic], gone wire.NodeID, hosts []*coord.Broker) *plan {
-	p := &plan{image: image, gone: gone, hosts: hosts, bytes: map[wire.PartitionID]int64{}, space: map[wire.NodeID]int64{}, added: map[wire.NodeID]int{}}
+	p := &plan{
+		image: image, gone: gone, hosts: hosts, added: map[wire.NodeID]int{},
+		bytes: map[wire.PartitionID]int64{}, space: map[wire.NodeID]int64{}, capacity: map[wire.NodeID]int64{},
+	}
 	for t := range topics {
 		for n, state := range t.States {
 			p.classify(wire.PartitionID{Topic: t.ID, Partition: int32(n)}, state)
@@ -135,6 +139,7 @@ func (p *plan) moves() (moves []coord.Move) {
 			p.space[node] -= p.bytes[id]
 		}
 	}
+	targets := newTargets(p)
 	for _, id := range p.wanted {
 		size, known := p.bytes[id]
 		candidates := slices.DeleteFunc(p.candidates(id), func(b *coord.Broker) bool { return p.space[b.Node] <= size })
@@ -146,8 +151,7 @@ func (p *plan) moves() (moves []coord.Move) {
 		case len(candidates) == 0:
 			p.block(id, "no other broker has space for it below disk-warn")
 		default:
-			replicas := p.replace(p.image.Partition(id).Assigned(), p.source(id), candidates, p.image.TopicByID(id.Topic).Config.LeaderRack)
-			to := replicas[len(replicas)-1]
+			replicas, to := targets.choose(id, candidates)
 			p.space[to] -= size
 			p.added[to]++
 			moves = append(moves, coord.Move{ID: id, Replicas: replicas})
@@ -157,14 +161,16 @@ func (p *plan) moves() (moves []coord.Move) {
 }
 
 // replace returns nodes without from, and with the best candidate
-// last: one in leaderRack if nodes has none, else in the least used rack, with the fewest replicas.
-func (p *plan) replace(nodes []wire.NodeID, from wire.NodeID, candidates []*coord.Broker, leaderRack string) []wire.NodeID {
+// last: one in leaderRack if nodes has none, else in the least used rack, with the lowest rank.
+func (p *plan) replace(nodes []wire.NodeID, from wire.NodeID, candidates []*coord.Broker, leaderRack string, rank func(*coord.Broker) uint64) []wire.NodeID {
 	staying := without(nodes, from)
 	racks := byRack(p.image, staying)
 	if leaderRack != "" && racks[leaderRack] == 0 {
 		racks[leaderRack] = -1
 	}
-	best := slices.MinFunc(candidates, func(a, b *coord.Broker) int { return cmp.Or(racks[a.Rack]-racks[b.Rack], p.load(a)-p.load(b)) })
+	best := slices.MinFunc(candidates, func(a, b *coord.Broker) int {
+		return cmp.Or(racks[a.Rack]-racks[b.Rack], cmp.Compare(rank(a), rank(b)))
+	})
 	return append(staying, best.Node)
 }
 
@@ -174,6 +180,8 @@ func without(nodes []wire.NodeID, node wire.NodeID) []wire.NodeID {
 
 // automatic reports whether the round's commands may say that they are the cluster's own.
 func (p *plan) automatic() bool { return p.image.Level() >= feature.Racks }
+
+func (p *plan) voterRank(b *coord.Broker) uint64 { return uint64(p.load(b)) }
 
 // voters returns the voters to change to, or nil.
 func (p *plan) voters(current []wire.NodeID) []wire.NodeID {
@@ -185,7 +193,7 @@ func (p *plan) voters(current []wire.NodeID) []wire.NodeID {
 		p.findings = append(p.findings, blocked("node %d keeps its vote: no other broker can take it", p.gone))
 		return nil
 	}
-	return p.replace(current, p.gone, candidates, "")
+	return p.replace(current, p.gone, candidates, "", p.voterRank)
 }
 
 // outdated reports whether image has changed in a way that the moves would undo or ignore.

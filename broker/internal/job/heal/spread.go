@@ -83,7 +83,7 @@ func (p *plan) spreadVoters(current []wire.NodeID, controller wire.NodeID) []wir
 	if len(current)%2 == 0 { // of 2+2, an exchange would leave one rack with half of the votes
 		from = wire.NoNode
 	}
-	return p.replace(current, from, candidates, "")
+	return p.replace(current, from, candidates, "", p.voterRank)
 }
 
 // classifyDisplaced is classify for a round without a broker to replace.

@@ -34,7 +34,7 @@ func TestPlanAfterDoubling(t *testing.T) {
 			all = append(all, placed(n, rng.Int64N(1<<30), 0, 1, 2))
 			total += 3 * all[n].Replicas[0].Bytes
 		}
-		for _, m := range Plan(nodes, all) {
+		for _, m := range Plan(nodes, all, nil).Moves {
 			n := int(m.ID.Partition)
 			all[n] = placed(n, all[n].Replicas[0].Bytes, m.Replicas...)
 		}
@@ -56,7 +56,7 @@ func TestPlanAfterDoubling(t *testing.T) {
 		if slices.Max(bytes)-slices.Min(bytes) > total/6/8 || slices.Max(leaders) != 10 || copied > total*55/100 {
 			t.Fatalf("seed %d: bytes %v, leaders %v, copied %d of %d", seed, bytes, leaders, copied, total)
 		}
-		if again := Plan(nodes, all); len(again) > 0 {
+		if again := Plan(nodes, all, nil).Moves; len(again) > 0 {
 			t.Fatalf("seed %d: a second plan has %d moves", seed, len(again))
 		}
 	}
@@ -66,7 +66,7 @@ func TestPlanRules(t *testing.T) {
 	f := func(want string, nodes []wire.NodeDescription, all ...wire.PartitionStatus) {
 		t.Helper()
 		got := ""
-		for _, m := range Plan(nodes, all) {
+		for _, m := range Plan(nodes, all, nil).Moves {
 			got += fmt.Sprint(m.ID.Partition, m.Replicas, m.Dir[0], ";")
 		}
 		if got != want {
@@ -89,8 +89,10 @@ func TestPlanRules(t *testing.T) {
 	f("0 [1 2] 0;", testNodes(3, 2), placed(0, 1, 0, 2)) // both were in one rack
 
 	twoDisks := testNodes(1, 1)
-	twoDisks[0].Dirs = append(twoDisks[0].Dirs, wire.DirDescription{ID: wire.UUID{7}, Free: 1 << 40})
+	twoDisks[0].Dirs = append(twoDisks[0].Dirs, wire.DirDescription{ID: wire.UUID{7}, Free: 1 << 50})
 	f("0 [] 7;", twoDisks, a, b)
+	twoDisks[0].Dirs[1].Free = 1 << 40
+	f("", twoDisks, a, b) // the second is far smaller
 
 	a.Pool = "ssd"
 	f("0 [1] 0;", second(func(n *wire.NodeDescription) { n.Pool = "ssd" }), a)

@@ -16,7 +16,7 @@ func TestPlanFollowsLeaderRack(t *testing.T) {
 	for n := range all {
 		place(n, 0, wire.NodeID(1+n%3))
 	}
-	for _, m := range Plan(nodes, all) {
+	for _, m := range Plan(nodes, all, nil).Moves {
 		place(int(m.ID.Partition), m.Replicas...)
 	}
 	leaders := map[wire.NodeID]int{}
@@ -26,7 +26,7 @@ func TestPlanFollowsLeaderRack(t *testing.T) {
 	if leaders[3] != 8 || leaders[7] != 8 {
 		t.Errorf("got the leaders %v, want 8 each on nodes 3 and 7", leaders)
 	}
-	if again := Plan(nodes, all); len(again) > 0 {
+	if again := Plan(nodes, all, nil).Moves; len(again) > 0 {
 		t.Errorf("a second plan has the moves %v, want none", again)
 	}
 }
@@ -40,7 +40,7 @@ func TestPlanKeepsMinRacks(t *testing.T) {
 		p.MinRacks = 2
 		all = append(all, p)
 	}
-	if moves := Plan(nodes, all); len(moves) > 0 {
+	if moves := Plan(nodes, all, nil).Moves; len(moves) > 0 {
 		t.Errorf("got the moves %v, want none", moves)
 	}
 }
