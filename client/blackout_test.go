@@ -40,6 +40,9 @@ func TestMovedRecordsSurviveABlackout(t *testing.T) {
 			tx := r.claim("x", 0)
 			r.open(tx, "a")
 			r.blackout()
+			r.is(tx.Commit(r.ctx), wire.CodeTxnAborted)
+			r.is(tx.Abort(r.ctx))
+			r.open(tx, "a")
 			r.is(tx.Commit(r.ctx))
 		},
 		"delayed record": func(r txnRig) {

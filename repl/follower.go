@@ -196,7 +196,7 @@ func (f *follower) append(r *wire.ReplicaResult, now mem.Now) error {
 			return err
 		}
 	}
-	return f.log.appendReplicated(r.Data, f.role.epoch, now)
+	return f.log.appendReplicated(r.Data, f.role.epoch, r.DeferFrom, now)
 }
 
 // refetch handles batches that failed verification. The network may have

@@ -120,6 +120,7 @@ func (p *Partition) moveOffsets(now mem.Now) {
 	bound := p.follower.highWatermark
 	if p.role.leading {
 		bound = p.leader.commitBound(now)
+		p.leader.completeFlushes(bound, now)
 	}
 	highWatermark := max(p.log.offsets.highWatermark, bound)
 	p.log.applyTrims(min(p.follower.leaderStart, highWatermark), p.leader.trims.All())

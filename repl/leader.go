@@ -118,7 +118,7 @@ func (l *leader) readPositions() {
 			continue
 		}
 		if code, _, _ := fetch.Compare(log, at.LastEpoch, at.End, l.role.current.rewriteEpoch() > 0); code == wire.CodeOK {
-			f.Report(brokerEpoch, at, l.log.flush.SyncMode())
+			f.Report(brokerEpoch, at, l.log.flush.SyncMode() || at.Flushed < l.writer.txns.awaited)
 		}
 	}
 }
@@ -129,6 +129,7 @@ func (l *leader) failUnreachable() (suspended bool) {
 	if l.tracker.BelowMinimum() {
 		_, late := l.belowMinimum()
 		l.writer.replicated.Fail(late)
+		l.writer.txns.waiting.Fail(late)
 		l.trims.Fail(late)
 	}
 	if !l.suspended() {
@@ -138,6 +139,7 @@ func (l *leader) failUnreachable() (suspended bool) {
 	if l.writer.local.AwaitCommit {
 		l.writer.local.Fail(errSuspendedLate)
 	}
+	l.writer.txns.waiting.Fail(errSuspendedLate)
 	l.trims.Fail(errSuspendedLate)
 	return true
 }

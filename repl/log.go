@@ -63,7 +63,8 @@ func (l *localLog) beginAppend(now mem.Now) {
 func (l *localLog) endAppend() { l.appendStart.Store(0) }
 
 // append appends a leader's batches, which were staged in the producer state up to
-// offset end. After a definite error, none of them is in the log.
+// offset end. After a definite error, none of them is in the log. Otherwise the caller
+// must pass each to maybeRequireFlush.
 func (l *localLog) append(batches []wire.Batch, end wire.Offset, epoch wire.Epoch, now mem.Now) (storage.Appended, error) {
 	l.beginAppend(now)
 	at, err := l.storage.Append(batches, epoch, now)
@@ -77,17 +78,15 @@ func (l *localLog) append(batches []wire.Batch, end wire.Offset, epoch wire.Epoc
 		panic(fmt.Sprintf("BUG: appended offsets %d to %d, staged %d to %d", at.First, at.Last, l.flush.End(), end-1))
 	}
 	l.flush.Appended(end, at.Bytes, now)
-	for _, b := range batches {
-		l.maybeRequireFlush(b)
-	}
 	l.stats.writes.Add(1)
 	l.stats.batches.Add(int64(len(batches)))
 	l.stats.bytes.Add(at.Bytes)
 	return at, nil
 }
 
-// appendReplicated appends batches that already have their offsets.
-func (l *localLog) appendReplicated(data []byte, epoch wire.Epoch, now mem.Now) error {
+// appendReplicated appends batches that already have their offsets. deferFrom is that of wire.ReplicaResult.
+func (l *localLog) appendReplicated(data []byte, epoch wire.Epoch, deferFrom wire.Offset, now mem.Now) error {
+	l.flush.RequireDeferred(deferFrom)
 	if len(data) == 0 {
 		return nil
 	}
@@ -100,7 +99,7 @@ func (l *localLog) appendReplicated(data []byte, epoch wire.Epoch, now mem.Now) 
 	l.count.recordsIn.Add(int64(at.Last + 1 - at.First))
 	l.flush.Appended(at.Last+1, at.Bytes, now)
 	for b := range wire.Batches(data) { // the append has verified them
-		l.maybeRequireFlush(b)
+		l.maybeRequireFlush(b, deferFrom > 0 && b.NextOffset() > deferFrom)
 	}
 	if at.Rolled {
 		l.reportRoll()
@@ -119,11 +118,14 @@ func (l *localLog) settleCopies() bool {
 
 // maybeRequireFlush keeps an appended batch from counting as replicated before it is
 // flushed, if a coordinator acts on its acknowledgement: it commits a transaction, forgets
-// an outcome, or deletes a delayed record. Each replica applies this rule by itself.
-func (l *localLog) maybeRequireFlush(b wire.Batch) {
-	producer, _, _ := b.Producer()
-	if b.Transactional() && !mem.Mutant("transaction decided before its flush") ||
-		producer == wire.ReleaseProducer && !mem.Mutant("release acknowledged before its flush") {
+// an outcome, or deletes a delayed record.
+// With deferred, the coordinator of a transactional batch will call FlushTxns first.
+func (l *localLog) maybeRequireFlush(b wire.Batch, deferred bool) {
+	switch producer, _, _ := b.Producer(); {
+	case b.Transactional() && mem.Mutant("transaction decided before its flush"):
+	case b.Transactional() && !b.Control() && deferred:
+		l.flush.Defer(b.BaseOffset(), b.NextOffset())
+	case b.Transactional(), producer == wire.ReleaseProducer && !mem.Mutant("release acknowledged before its flush"):
 		l.flush.Require(b.NextOffset())
 	}
 }

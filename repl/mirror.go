@@ -50,7 +50,7 @@ func (p *Partition) Holds(b wire.Batch, done func(v *View, held bool)) {
 // The append may run on the calling goroutine.
 func (p *Partition) AppendMirrored(epoch wire.Epoch, data []byte, timeout time.Duration, done func(error)) {
 	accepted := p.log.editor.WithLog(func(now mem.Now, _ error) {
-		if err := p.appendMirrored(epoch, data, now); err != nil {
+		if err := p.leader.appendMirrored(epoch, data, p.configured.Load(), now); err != nil {
 			done(err)
 			return
 		}
@@ -62,18 +62,18 @@ func (p *Partition) AppendMirrored(epoch wire.Epoch, data []byte, timeout time.D
 	}
 }
 
-func (p *Partition) appendMirrored(epoch wire.Epoch, data []byte, now mem.Now) error {
-	switch err := p.leader.refusal(&Write{Acks: wire.AcksAll, Fenced: true, Epoch: epoch}); {
+func (l *leader) appendMirrored(epoch wire.Epoch, data []byte, newest *Settings, now mem.Now) error {
+	switch err := l.refusal(&Write{Acks: wire.AcksAll, Fenced: true, Epoch: epoch}); {
 	case err != nil:
 		return err
-	case !p.configured.Load().Mirrored:
+	case !newest.Mirrored:
 		return errNotLeader
-	case p.writer.full():
+	case l.writer.full():
 		return errTooManyAcks
 	}
-	err := p.log.appendReplicated(data, epoch, now)
+	err := l.log.appendReplicated(data, epoch, 0, now)
 	if err != nil && !errors.Is(err, wire.ErrCorrupt) && definite(err) == nil {
-		p.log.appendFailed(err, now)
+		l.log.appendFailed(err, now)
 	}
 	return err
 }

@@ -17,6 +17,9 @@ type Write struct {
 	// Fenced refuses the write with NOT_LEADER unless this node leads in Epoch.
 	Fenced bool
 	Epoch  wire.Epoch
+	// DeferFlush says that the coordinator calls FlushTxns before it commits this batch's
+	// transaction. That covers the transaction's later batches too, but only in Epoch.
+	DeferFlush bool
 	// Rules adjust the checks of producer and transaction state.
 	Rules storage.Rules
 	// MinTime is the earliest append time that the batch may get, in Unix milliseconds.

@@ -34,7 +34,7 @@ func (p *Partition) publish() {
 	old, v := pub.view.Load(), pub.next
 	if v == nil {
 		sameOffsets := old.Committed == o.highWatermark && old.Stable == o.stable && old.Flushed == o.flushed &&
-			old.CleanedByAll == p.log.cleanedByAll
+			old.CleanedByAll == p.log.cleanedByAll && old.flushAwaited == p.writer.txns.awaited
 		sameRole := old.Epoch == p.role.epoch && old.Leading == p.role.leading && old.contested == contested
 		if sameOffsets && sameRole && old.Err == err && old.sealed == sealed && old.incomplete == incomplete {
 			return
@@ -47,6 +47,7 @@ func (p *Partition) publish() {
 	v.Stable, v.Committed = o.stable, o.highWatermark
 	v.Flushed, v.Oldest = o.flushed, p.log.flush.Oldest()
 	v.CleanedByAll = p.log.cleanedByAll
+	v.deferFrom, v.flushAwaited = p.leader.deferFrom(), p.writer.txns.awaited
 	v.Leading = p.role.leading
 	v.Epoch, v.EpochStart = p.role.epoch, p.leader.tracker.EpochStart
 	v.Err, v.Reads = err, p.readable

@@ -104,6 +104,7 @@ func (p *Partition) applyAssignment(now mem.Now) {
 	if a.Leader != old.Leader || a.LeaderEpoch != old.LeaderEpoch {
 		p.follower.stop()
 		p.leader.drain.end()
+		p.writer.endDeferrals()
 		p.role.epoch = a.LeaderEpoch
 		switch {
 		case leads:

@@ -32,6 +32,8 @@ type View struct {
 	contested    bool         // see leader.contested
 	incomplete   bool         // see repair.Repairer.Incomplete
 	rewriteEpoch wire.Epoch   // the newest that gave up committed records; 0: none
+	deferFrom    wire.Offset  // see wire.ReplicaResult
+	flushAwaited wire.Offset  // see txnFlushes.awaited
 	log          storage.View // the memory of Log, if the log changed
 }
 
@@ -70,6 +72,8 @@ func (v *View) forFetch() fetch.View {
 		HighWatermark: v.Committed,
 		End:           v.End,
 		CleanedByAll:  v.CleanedByAll,
+		DeferFrom:     v.deferFrom,
+		FlushAwaited:  v.flushAwaited,
 		Epoch:         v.Epoch,
 		Leading:       v.Leading,
 		Err:           v.Err,

@@ -27,6 +27,8 @@ type writer struct {
 	// those with acks=1. Both queues and staged together hold at most MaxUnacked.
 	local, replicated pending.Acks
 
+	txns txnFlushes
+
 	iterations uint32        // counts those with writes
 	sampledAt  time.Duration // when this iteration began; 0: it is not sampled for times
 }
@@ -43,6 +45,7 @@ func (wr *writer) init(rt *sched.Runtime, log *localLog, maxUnacked int, times *
 		rt: rt, log: log, times: times,
 		local:      pending.NewAcks(maxUnacked, &times.Flush),
 		replicated: pending.NewAcks(maxUnacked, &times.Replication),
+		txns:       txnFlushes{waiting: pending.NewAcks(maxUnacked, nil)},
 		iterations: uint32(log.name.ID.Partition), // or partitions with few writes would never be sampled
 	}
 }
@@ -110,6 +113,7 @@ func (wr *writer) appendStaged(epoch wire.Epoch, now mem.Now) {
 	for i := range wr.staged {
 		if s := &wr.staged[i]; !s.duplicate {
 			s.at.Time = at.Time
+			wr.log.maybeRequireFlush(s.write.Batch, wr.txns.defers(&s.write, epoch))
 			s.write.release()
 		}
 	}
@@ -214,7 +218,7 @@ func (wr *writer) needsFlush(now mem.Now) bool {
 
 // deadline returns when the next write may time out, or 0.
 func (wr *writer) deadline(now mem.Now) time.Duration {
-	return earliest(now, wr.local.Deadline(), wr.replicated.Deadline())
+	return earliest(now, wr.local.Deadline(), wr.replicated.Deadline(), wr.txns.waiting.Deadline())
 }
 
 // failStaged fails the writes of an append that did not happen. Duplicates of
@@ -237,6 +241,7 @@ func (wr *writer) failStaged(err error) {
 func (wr *writer) fail(err error) {
 	wr.local.Fail(err)
 	wr.replicated.Fail(err)
+	wr.txns.waiting.Fail(err)
 	for i := range wr.staged {
 		s := wr.staged[i]
 		wr.staged[i] = stagedWrite{}

@@ -2132,6 +2132,10 @@ func (m *JoinTxnRequest) AppendTo(dst []byte, v Version) []byte {
 	if v >= 1 {
 		dst = Append64(dst, m.Target)
 	}
+	if v >= 2 {
+		dst = AppendBool(dst, m.DefersFlush)
+		dst = Append32(dst, m.LeaderEpoch)
+	}
 	return dst
 }
 
@@ -2143,6 +2147,12 @@ func (m *JoinTxnRequest) Decode(r *Reader, v Version) {
 	m.Target = 0
 	if v >= 1 {
 		m.Target = TopicID(r.U64())
+	}
+	m.DefersFlush = false
+	m.LeaderEpoch = 0
+	if v >= 2 {
+		m.DefersFlush = r.Bool()
+		m.LeaderEpoch = Epoch(r.I32())
 	}
 }
 

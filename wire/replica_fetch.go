@@ -1,5 +1,7 @@
 package wire
 
+import "slices"
+
 // ReplicaFetchRequest is a follower's request for batches, on the peer listener.
 //
 // Requests belong to a session, in which the leader remembers the follower's
@@ -7,7 +9,7 @@ package wire
 // waits up to MaxWaitMillis for news, or until a later one of its session
 // displaces it. CONFLICT means that the session is gone: the follower starts a new one.
 //
-//wire:api 29 versions=0-1 memory=4
+//wire:api 29 versions=0-2 memory=4
 //wire:since 1 Keep Ahead
 //wire:since 0 Positions
 //wire:since 1 Positions[].Readers
@@ -56,6 +58,7 @@ type ReplicaPosition struct {
 //
 //wire:manual v1+ credits bool, heldMicros u32
 //wire:manual results []ReplicaResult
+//wire:manual v2+ defers bool; if set, for each of results: deferFrom i64
 //wire:manual for each of results: its batches, as long as its field "bytes" says
 type ReplicaFetchResponse struct {
 	Results []ReplicaResult
@@ -73,7 +76,7 @@ type ReplicaFetchResponse struct {
 //	CORRUPT       skip to Offset, in epoch Epoch: no replica has the records before it
 //	other         ask again later
 //
-//wire:skip Data
+//wire:skip Data DeferFrom
 type ReplicaResult struct {
 	ID    PartitionID
 	Token uint64
@@ -89,6 +92,10 @@ type ReplicaResult struct {
 	// body; a sender passes the batches as file ranges or sets Data in every result.
 	Bytes uint32
 	Data  []byte
+
+	// From version 2, unless 0: transactional records from this offset on count as replicated
+	// before they are flushed. The leader raises it when a commit needs them on disk.
+	DeferFrom Offset
 }
 
 // ReplicaReadRequest asks any replica of a partition for intact batches, to
@@ -122,6 +129,13 @@ func (m *ReplicaFetchResponse) AppendTo(dst []byte, v Version) []byte {
 		dst = Append32(AppendBool(dst, m.Credits), m.HeldMicros)
 	}
 	dst = appendSlice(dst, m.Results)
+	if v >= 2 {
+		defers := slices.ContainsFunc(m.Results, func(r ReplicaResult) bool { return r.DeferFrom != 0 })
+		dst = AppendBool(dst, defers)
+		for i := 0; defers && i < len(m.Results); i++ {
+			dst = Append64(dst, m.Results[i].DeferFrom)
+		}
+	}
 	for i := range m.Results {
 		dst = append(dst, m.Results[i].Data...)
 	}
@@ -133,6 +147,11 @@ func (m *ReplicaFetchResponse) Decode(r *Reader, v Version) {
 		m.Credits, m.HeldMicros = r.Bool(), r.U32()
 	}
 	m.Results = readSlice(r, m.Results)
+	if v >= 2 && r.Bool() {
+		for i := range m.Results {
+			m.Results[i].DeferFrom = Offset(r.I64())
+		}
+	}
 	for i := range m.Results {
 		if p := &m.Results[i]; p.Bytes > 0 {
 			p.Data = r.Raw(int(p.Bytes))

@@ -21,12 +21,29 @@ func TestReplicaFetchCreditsNeedVersion1(t *testing.T) {
 	}
 }
 
+func TestDeferredFlushNeedsVersion2(t *testing.T) {
+	var got ReplicaFetchResponse // reused, as in a pool
+	f := func(v Version, sent, want Offset) {
+		t.Helper()
+		m := ReplicaFetchResponse{Results: []ReplicaResult{{}, {Bytes: 1, Data: []byte("x"), DeferFrom: sent}}}
+		r := NewReader(m.AppendTo(nil, v))
+		got.Decode(r, v)
+		if err := r.Finish(); err != nil || got.Results[1].DeferFrom != want || string(got.Results[1].Data) != "x" {
+			t.Errorf("version %d: got %+v, %v", v, got, err)
+		}
+	}
+	f(2, 7, 7)
+	f(2, 0, 0)
+	f(2, 7, 7)
+	f(1, 7, 0)
+}
+
 // replicationMessages returns samples of the messages between replicas.
 func replicationMessages() []Message {
 	id := PartitionID{4711, 3}
 	return []Message{
 		&ReplicaFetchRequest{2, 77, true, 5, 9, 250, 1 << 20, []ReplicaPosition{{id, 12, 4, 6, 3, 10, 50, 45, 20, 40, 11, 15, true, true, true, false}}, 0, 0},
-		&ReplicaFetchResponse{[]ReplicaResult{{id, 12, CodeTruncated, 10, 40, 15, 3, 48, []byte("state"), 4, []byte("data")}}, false, 0},
+		&ReplicaFetchResponse{[]ReplicaResult{{id, 12, CodeTruncated, 10, 40, 15, 3, 48, []byte("state"), 4, []byte("data"), 0}}, false, 0},
 		&ReplicaReadRequest{id, 20, 30, 3, 15, false, 0},
 		&ReplicaReadResponse{25, []byte("data")},
 	}

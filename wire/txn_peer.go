@@ -3,8 +3,9 @@ package wire
 // JoinTxnRequest is sent by a partition's leader to a transaction coordinator
 // before the transaction's first write to that partition.
 //
-//wire:api 36 versions=0-1 memory=2
+//wire:api 36 versions=0-2 memory=2
 //wire:since 1 Target
+//wire:since 2 DefersFlush LeaderEpoch
 type JoinTxnRequest struct {
 	Producer  TxnProducer
 	Partition PartitionID
@@ -12,6 +13,9 @@ type JoinTxnRequest struct {
 	VerifyOnly bool
 	// Target is the topic whose delayed records a shard of @delays is about to change; 0: unknown.
 	Target TopicID
+	// DefersFlush says that in LeaderEpoch the transaction's writes are acknowledged before they are flushed.
+	DefersFlush bool
+	LeaderEpoch Epoch
 }
 
 // JoinTxnResponse promises the partition a marker with this number.

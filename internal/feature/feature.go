@@ -219,6 +219,9 @@ const (
 	// Transaction coordinators record which topics their commits tie together, and a standby's topics advance apart.
 	PartialCuts = 5
 
+	// A transaction's records are flushed once, before its commit is decided, instead of before each acknowledgement.
+	DeferredTxnFlush = 5
+
 	// A standby returns to its source after a drill, and quarantines a tail that the source has lost.
 	MirrorRewinds = 5
 

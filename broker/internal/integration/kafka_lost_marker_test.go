@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -109,6 +111,9 @@ func (c *txnClient) expectAborted(firsts ...int64) {
 	c.expect(r.Aborted, want)
 }
 
+// flushEachWrite lets a transaction commit after a power cut, or without a partition's leader.
+func flushEachWrite(_ *broker.Config, env *broker.Env) { env.Level = feature.DeferredTxnFlush - 1 }
+
 func TestTwoLossesCommitNoAbortedRecord(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
 		plain.create()
@@ -131,7 +136,7 @@ func TestTwoLossesCommitNoAbortedRecord(t *testing.T) {
 		lose() // the marker of the third
 		c.end(true)
 		c.expectAborted(3)
-	}, withoutJournal)
+	}, withoutJournal, flushEachWrite)
 }
 
 // The coordinator's history does not reach back to the partition's last marker.
@@ -149,7 +154,7 @@ func TestPowerCutKeepsTransactionInRarelyUsedPartition(t *testing.T) {
 		c.markLog(cluster)()
 		c.end(true)
 		c.expectAborted()
-	})
+	}, flushEachWrite)
 }
 
 func TestLostMarkerMergesNoTransactions(t *testing.T) {
@@ -173,9 +178,50 @@ func TestLostMarkerMergesNoTransactions(t *testing.T) {
 			}
 			c.end(!commit)
 			c.expectAborted(aborted)
-		}, withoutJournal)
+		}, withoutJournal, flushEachWrite)
 	}
 	f(false, true, 2)
 	f(false, false, 2)
 	f(true, true, 4)
+}
+
+func TestKafkaTransactionThatLostAWriteCannotCommit(t *testing.T) {
+	for _, v2 := range []bool{false, true} {
+		onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
+			plain.create()
+			c := newTxnClient(plain)
+			c.v2 = v2
+			c.begin()
+			c.write(0)
+			lose := c.markLog(cluster)
+			c.write(1)
+			lose()
+			c.expect(c.tryEnd(true), protocol.InvalidProducerEpoch) // as after a time-out
+			c.expectAborted(0)
+		}, withoutJournal)
+	}
+}
+
+// The power cut aborts the open transaction, and the one before it keeps its outcome.
+func TestLostMarkerBeforeAnUnflushedTransaction(t *testing.T) {
+	f := func(commit bool, aborted ...int64) {
+		onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
+			plain.create()
+			c := newTxnClient(plain)
+			c.begin()
+			c.write(0)
+			c.end(true)
+			c.begin()
+			c.write(2)
+			lose := c.markLog(cluster)
+			c.end(commit)
+			c.begin()
+			lose()
+			c.write(4)
+			c.expect(c.tryEnd(true), protocol.InvalidProducerEpoch)
+			c.expectAborted(aborted...)
+		}, withoutJournal)
+	}
+	f(true, 4)
+	f(false, 2, 4)
 }

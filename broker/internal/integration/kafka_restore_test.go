@@ -75,5 +75,5 @@ func TestRestoreMergesNoTransactions(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		r := dialKafka(plain.T, cluster, leader).fetch(0)
 		c.expect(r.HighWatermark, 2) // one record and its marker
-	})
+	}, flushEachWrite)
 }

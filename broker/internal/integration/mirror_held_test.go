@@ -18,6 +18,8 @@ import (
 func withLogs(t *testing.T, f func(a, b *site), source ...testcluster.Option) {
 	twoSites(t, 3, func(a, b *site) {
 		value(a.CreateTopic(a.ctx, client.TopicSpec{Name: "logs", Partitions: 1, Placement: [][]wire.NodeID{{3}}}))(a)
+		a.set("orders", "flush", "sync") // so that a commit is decided without the leaders
+		a.set("logs", "flush", "sync")
 		spec := a.spec("dr")
 		spec.Topics, spec.Rate = []string{"orders", "logs"}, 64<<10
 		b.must(b.CreateMirror(b.ctx, spec))

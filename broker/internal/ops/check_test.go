@@ -116,7 +116,7 @@ func TestWhatHasNoRuleIsDenied(t *testing.T) {
 		}
 	}
 	for _, req := range []wire.Message{
-		&brokerapi.ChangesRequest{}, &brokerapi.ChangesRequest{Relay: true},
+		&brokerapi.ChangesRequest{}, &brokerapi.ChangesRequest{Relay: true}, &brokerapi.FlushTxnRequest{},
 		&wire.IntroduceRequest{}, &wire.ManageRequest{Action: "new"}, &wire.ManageRequest{Action: manageapi.Overview},
 		backupapi.Request{Action: "new"}.Message(), &wire.AlterMirrorRequest{Action: 99},
 		&wire.AlterTopicRequest{Action: 99}, &wire.AlterClusterRequest{Action: 99}, &wire.AlterUserRequest{Action: 99},

@@ -30,6 +30,7 @@ var PeerTable = withLegacyActions([]*Operation{
 
 	// Transactions and delays.
 	{Name: "peer.txn.join", native: viaPeer(txns, txnHandlers.join)},
+	{Name: "peer.txn.flush", native: viaPeer(txns, txnHandlers.flush)},
 	{Name: "peer.txn.markers", native: viaPeer(txns, txnHandlers.writeMarkers)},
 	{Name: "peer.txn.resolve", native: viaPeer(txns, txnHandlers.resolve)},
 	{Name: "peer.txn.abort", native: via(txns, txnHandlers.abort)},

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -101,6 +102,10 @@ func (h txnHandlers) abort(_ *admission.Caller, req *wire.AbortTxnRequest, reply
 
 func (h txnHandlers) join(req *wire.JoinTxnRequest, reply Reply) {
 	h.txns.Join(*req, func(number int64, err error) { reply(&wire.JoinTxnResponse{Number: number}, err) })
+}
+
+func (h txnHandlers) flush(req *brokerapi.FlushTxnRequest, reply Reply) {
+	h.txns.Participant.Flush(req.Partitions, func(flushed []brokerapi.LedPartition) { reply(&brokerapi.FlushTxnResponse{Done: flushed}, nil) })
 }
 
 func (h txnHandlers) writeMarkers(req *wire.WriteMarkersRequest, reply Reply) {

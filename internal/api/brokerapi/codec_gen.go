@@ -20,6 +20,7 @@ const (
 	APIQueueFetch      API = 87
 	APIQueueAck        API = 88
 	APICheckBacklogs   API = 89
+	APIFlushTxn        API = 90
 )
 
 // NewRequest is API.NewRequest with the types of this package too.
@@ -53,6 +54,8 @@ func NewRequest(a API) Message {
 		return new(QueueAckRequest)
 	case APICheckBacklogs:
 		return new(CheckBacklogsRequest)
+	case APIFlushTxn:
+		return new(FlushTxnRequest)
 	}
 	return a.NewRequest()
 }
@@ -88,6 +91,8 @@ func NewResponse(a API) Message {
 		return new(QueueAckResponse)
 	case APICheckBacklogs:
 		return new(CheckBacklogsResponse)
+	case APIFlushTxn:
+		return new(FlushTxnResponse)
 	}
 	return a.NewResponse()
 }
@@ -1018,4 +1023,47 @@ func (m *BacklogWarning) decode(r *Reader) {
 	m.Group = r.String()
 	m.Kind = r.String()
 	m.Message = r.String()
+}
+
+// API implements Message.
+func (*FlushTxnRequest) API() API { return APIFlushTxn }
+
+// AppendTo implements Message.
+func (m *FlushTxnRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = appendSlice(dst, m.Partitions)
+	return dst
+}
+
+// Decode implements Message.
+func (m *FlushTxnRequest) Decode(r *Reader, v Version) {
+	m.Partitions = readSlice(r, m.Partitions)
+}
+
+func (*LedPartition) least() int { return 16 }
+
+func (m *LedPartition) append(dst []byte) []byte {
+	dst = Append64(dst, m.ID.Topic)
+	dst = Append32(dst, m.ID.Partition)
+	dst = Append32(dst, m.Epoch)
+	return dst
+}
+
+func (m *LedPartition) decode(r *Reader) {
+	m.ID.Topic = TopicID(r.U64())
+	m.ID.Partition = r.I32()
+	m.Epoch = Epoch(r.I32())
+}
+
+// API implements Message.
+func (*FlushTxnResponse) API() API { return APIFlushTxn }
+
+// AppendTo implements Message.
+func (m *FlushTxnResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = appendSlice(dst, m.Done)
+	return dst
+}
+
+// Decode implements Message.
+func (m *FlushTxnResponse) Decode(r *Reader, v Version) {
+	m.Done = readSlice(r, m.Done)
 }

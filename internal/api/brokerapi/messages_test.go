@@ -39,6 +39,8 @@ func samples() []wire.Message {
 		&BacklogResponse{Offsets: []wire.Offset{1, 2}, Sizes: []BacklogSize{size}, Confirmed: true, Exists: true, Reads: true},
 		&SizesRequest{Topics: []wire.TopicID{1024, 1025}, Recall: []wire.TopicID{1025}},
 		&SizesResponse{Led: TopicSizes{1024: {-1: 5, 0: 6}, 1025: {}}, Recalled: TopicSizes{1025: {1: 7}}},
+		&FlushTxnRequest{Partitions: []LedPartition{{wire.PartitionID{Topic: 1024, Partition: 1}, 2}}},
+		&FlushTxnResponse{Done: []LedPartition{{wire.PartitionID{Topic: 1024, Partition: 1}, 2}}},
 		&ChangesRequest{Feed: wire.UUID{1}, Position: 2, Relay: true, Records: true},
 		&ChangesResponse{Feed: wire.UUID{1}, Position: 3, Topics: []wire.TopicID{1024}, Feeds: []FeedPosition{{wire.UUID{2}, 4}}},
 		&CancelKeysRequest{Session: wire.DelaySession{ID: wire.UUID{1}, Sequence: 2}, Txn: wire.TxnProducer{TxnID: "t", ID: 3, Epoch: 4},

@@ -119,6 +119,7 @@ func (f *feed) serve(r *response, lazy bool) {
 			return
 		}
 	case at.LeaderStart < v.Start:
+	case at.Flushed < v.FlushAwaited && !at.Sync: // with Sync, it reports again after a flush
 	case at.HighWatermark >= v.HighWatermark && at.CleanedByAll == v.CleanedByAll:
 		return
 	case !lazy && !at.Readers:
@@ -142,7 +143,7 @@ func (f *feed) serveAhead(r *response, v View) {
 }
 
 func (f *feed) result(token uint64, v View) wire.ReplicaResult {
-	return wire.ReplicaResult{ID: f.at.ID, Token: token, Start: v.Start, HighWatermark: v.HighWatermark, CleanedByAll: v.CleanedByAll}
+	return wire.ReplicaResult{ID: f.at.ID, Token: token, Start: v.Start, HighWatermark: v.HighWatermark, CleanedByAll: v.CleanedByAll, DeferFrom: v.DeferFrom}
 }
 
 func (f *feed) add(r *response, res wire.ReplicaResult) {

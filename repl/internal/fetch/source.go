@@ -16,7 +16,9 @@ type View struct {
 	Log                       *storage.View
 	Start, HighWatermark, End wire.Offset
 	CleanedByAll              wire.Offset
-	Epoch                     wire.Epoch // the leader epoch
+	DeferFrom                 wire.Offset // see wire.ReplicaResult
+	FlushAwaited              wire.Offset // a commit waits for the followers to flush up to here
+	Epoch                     wire.Epoch  // the leader epoch
 	Leading                   bool
 	Err                       error // why the partition is offline, or nil
 	Rewritten                 bool  // an election or a failback has given up committed records
@@ -100,7 +102,7 @@ func (src *Source) Announce(old, v View) {
 	for _, f := range src.all() {
 		switch {
 		case v.End != old.End || v.Start != old.Start || v.Epoch != old.Epoch || v.Leading != old.Leading,
-			v.HighWatermark != old.HighWatermark && f.readers.Load(), forgot(old.Log, v.Log):
+			v.HighWatermark != old.HighWatermark && f.readers.Load(), v.FlushAwaited != old.FlushAwaited, forgot(old.Log, v.Log):
 			f.session.urgent.push(f)
 		case v.HighWatermark != old.HighWatermark || v.CleanedByAll != old.CleanedByAll:
 			f.session.lazy.push(f)

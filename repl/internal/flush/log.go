@@ -84,7 +84,7 @@ func (l *Log) Collect(offline bool, now mem.Now) bool {
 
 // Reset records that a close or a log edit left the log durable up to its end.
 func (l *Log) Reset(end wire.Offset) {
-	l.running, l.required = false, 0
+	l.running, l.required, l.deferred = false, 0, wire.OffsetRange{}
 	l.end, l.flushed, l.durable = end, end, l.written
 	l.scheduler.writeBack.cleaned(l, l.written)
 }

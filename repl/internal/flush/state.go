@@ -42,12 +42,13 @@ type State struct {
 	policy Policy      // with the defaults filled in
 	phase  sched.Phase // when a continuously written async log is flushed
 
-	end, flushed     wire.Offset   // exclusive; flushed ≤ end
-	required         wire.Offset   // see Require
-	written, durable int64         // bytes appended since the log was opened, and those known to be durable
-	oldest           time.Duration // when the first byte after durable was appended
-	continuous       bool          // the last flush left newer appends unflushed
-	retryAt          time.Duration // after a shortage, no flush starts before
+	end, flushed     wire.Offset      // exclusive; flushed ≤ end
+	required         wire.Offset      // see Require
+	deferred         wire.OffsetRange // see Defer
+	written, durable int64            // bytes appended since the log was opened, and those known to be durable
+	oldest           time.Duration    // when the first byte after durable was appended
+	continuous       bool             // the last flush left newer appends unflushed
+	retryAt          time.Duration    // after a shortage, no flush starts before
 
 	running      bool          // a flush is planned and not yet collected; the fields below describe it
 	background   bool          // nothing waits for it; the scheduler reads this
@@ -84,7 +85,25 @@ func (s *State) Configure(p Policy) {
 func (s *State) SyncMode() bool { return s.policy.Mode == Sync }
 
 // Require makes the log behave as in sync mode until it is flushed up to end.
-func (s *State) Require(end wire.Offset) { s.required = end }
+func (s *State) Require(end wire.Offset) { s.required = max(s.required, end) }
+
+// Required returns the greatest end that Require has got.
+func (s *State) Required() wire.Offset { return s.required }
+
+// Defer notes appended records that need a flush only when RequireDeferred says so.
+func (s *State) Defer(from, to wire.Offset) {
+	if s.deferred.To <= max(s.flushed, s.required) {
+		s.deferred.From = from
+	}
+	s.deferred.To = to
+}
+
+// RequireDeferred is Require for the deferred records below an offset.
+func (s *State) RequireDeferred(below wire.Offset) {
+	if s.deferred.From < below {
+		s.Require(min(s.deferred.To, below))
+	}
+}
 
 // Syncing reports whether only flushed records count at present.
 func (s *State) Syncing() bool { return s.policy.Mode == Sync || s.flushed < s.required }

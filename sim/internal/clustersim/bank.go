@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
 )
@@ -81,7 +82,7 @@ func (w *bank) start() {
 	c.createTopic("accounts", bankPartitions, settings, func(id wire.TopicID) {
 		w.client.createCoordinators(kinds, func() {
 			w.topic, w.ready = id, true
-			c.repeatPeerCalls(wire.APIJoinTxn, wire.APIWriteMarkers)
+			c.repeatPeerCalls(wire.APIJoinTxn, new(brokerapi.FlushTxnRequest).API(), wire.APIWriteMarkers)
 			for n := range int32(bankTellers) {
 				w.hire(n, nil)
 			}

@@ -55,6 +55,8 @@ var mutants = map[string][]string{
 		"delayed end reaches the next transaction",
 		"stale marker accepted",
 		"transaction decided before its flush",
+		"commit decided without a flush",
+		"commit after a lost batch",
 	},
 	"delays": {
 		"release acknowledged before its flush",

@@ -94,6 +94,13 @@ func (l Locator) lossEpoch(id wire.PartitionID) wire.Epoch {
 	return wire.NoEpoch
 }
 
+func (l Locator) leaderEpoch(id wire.PartitionID) wire.Epoch {
+	if p := l.Node.Image().Partition(id); p != nil {
+		return p.LeaderEpoch
+	}
+	return wire.NoEpoch
+}
+
 // txnShards returns 0 until transactions are first used.
 func (l Locator) txnShards() int {
 	if t := l.Node.Image().TopicByID(coord.TransactionsTopic); t != nil {

@@ -33,18 +33,21 @@ func newTxns(c Config, groups *group.Coordinator) *Txns {
 	x := &Txns{node: n, locator: l, groups: groups}
 	x.Coordinator = txn.NewCoordinator(txn.Config{
 		Shards: c.shardConfig(wire.TxnCoordinator), Net: n.Net(), Leader: l.partitionLeader, LossEpoch: l.lossEpoch, Barrier: n.Barrier,
-		MaxTimeout:  c.TxnMaxTimeout,
-		Rewinds:     func() int64 { return n.Image().TableVersion(coord.RewindTable) },
-		Rewound:     func(ids []wire.PartitionID, since int64) bool { return n.Image().RewoundSince(ids, since) },
-		RecordsTies: func() bool { return n.Image().Level() >= feature.PartialCuts },
-		DelayTarget: func(id wire.TopicID) wire.TopicID { return targetOrSelf(n.Image(), id) },
+		LeaderEpoch:   l.leaderEpoch,
+		DefersFlushes: func() bool { return n.Image().Level() >= feature.DeferredTxnFlush },
+		MaxTimeout:    c.TxnMaxTimeout,
+		Rewinds:       func() int64 { return n.Image().TableVersion(coord.RewindTable) },
+		Rewound:       func(ids []wire.PartitionID, since int64) bool { return n.Image().RewoundSince(ids, since) },
+		RecordsTies:   func() bool { return n.Image().Level() >= feature.PartialCuts },
+		DelayTarget:   func(id wire.TopicID) wire.TopicID { return targetOrSelf(n.Image(), id) },
 		TimedOut: func(id string, timeout time.Duration) {
 			c.Events.Record(events.TxnTimedOut, slog.String("txn", id), slog.Duration("timeout", timeout))
 		},
 	})
 	x.Participant = &txn.Participant{
 		Net: n.Net(), Now: n.Now, Leader: n.Leader, Shards: l.txnShards, Coordinator: l.txnCoordinator, LossEpoch: l.lossEpoch,
-		Internal: map[wire.TopicID]txn.EndFunc{},
+		DefersFlush: x.defersFlush,
+		Internal:    map[wire.TopicID]txn.EndFunc{},
 		Resolved: func(p *repl.Partition, t storage.OpenTxn, outcome wire.TxnState) {
 			c.Events.Record(events.TxnResolved, slog.String("topic", p.Topic()), slog.Int("part", int(p.ID().Partition)), slog.Int64("offset", int64(t.First)),
 				slog.Bool("committed", outcome == wire.TxnCommitted), slog.Bool("known", outcome != wire.TxnEmpty))
@@ -55,6 +58,13 @@ func newTxns(c Config, groups *group.Coordinator) *Txns {
 	c.Work.Every(c.Work.NewQueue("txn", 1, 1), txn.SweepInterval, func() { x.sweep(watch) })
 	x.enlist(c, coord.GroupsTopic, groups.EndTxn, groups.ListStaged)
 	return x
+}
+
+// defersFlush spares the commit a round trip where every write is flushed anyway.
+func (x *Txns) defersFlush(id wire.PartitionID) bool {
+	image := x.node.Image()
+	t := image.TopicByID(id.Topic)
+	return image.Level() >= feature.DeferredTxnFlush && t != nil && t.Config.Flush != coord.FlushSync
 }
 
 // intercept implements dataplane.Plane.Transactional.

@@ -76,6 +76,10 @@ type Config struct {
 	Leader func(wire.PartitionID) (node wire.NodeID, exists bool)
 	// LossEpoch is that of Participant.
 	LossEpoch func(wire.PartitionID) wire.Epoch
+	// LeaderEpoch returns that of a partition in the local metadata.
+	LeaderEpoch func(wire.PartitionID) wire.Epoch
+	// DefersFlushes reports whether the cluster has feature.DeferredTxnFlush.
+	DefersFlushes func() bool
 	// Rewinds returns a number that rises with each failback, and Rewound whether
 	// a failback since then has voided records in any of the partitions.
 	Rewinds func() int64
@@ -107,8 +111,9 @@ type Coordinator struct {
 
 // An activity is what other goroutines may know of an active transaction.
 type activity struct {
-	began   time.Duration // on the monotonic clock
-	timeout time.Duration
+	began     time.Duration // on the monotonic clock
+	timeout   time.Duration
+	preparing time.Duration // since when its commit has waited for flushes, or notPreparing
 }
 
 // NewCoordinator returns a coordinator that loads nothing before Refresh.
@@ -152,18 +157,12 @@ func (c *Coordinator) Add(p Producer, ids []wire.PartitionID, done func(number i
 
 // Join serves a Participant.
 func (c *Coordinator) Join(q wire.JoinTxnRequest, done func(number int64, err error)) {
-	p := Native(q.Producer)
-	if !q.VerifyOnly {
-		c.do(p.TxnID, func(m *machine) { m.add(p, []wire.PartitionID{q.Partition}, q.Target, done) }, func(err error) { done(0, err) })
-		return
-	}
-	p.Protocol = V1
-	c.do(p.TxnID, func(m *machine) { m.verify(p, q.Partition, done) }, func(err error) { done(0, err) })
+	c.do(q.Producer.TxnID, func(m *machine) { m.join(q, done) }, func(err error) { done(0, err) })
 }
 
 // End decides p's transaction and returns the identity for the next one.
 func (c *Coordinator) End(p Producer, commit bool, done func(next Producer, err error)) {
-	c.do(p.TxnID, func(m *machine) { m.confirmAndEnd(p, commit, done) }, func(err error) { done(p, err) })
+	c.do(p.TxnID, func(m *machine) { m.prepareAndEnd(p, commit, done) }, func(err error) { done(p, err) })
 }
 
 // Abort aborts p's open transaction on an operator's behalf.
@@ -206,7 +205,7 @@ func (c *Coordinator) setActive(e *entry, active bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if active {
-		c.active[e] = activity{e.began, e.timeout}
+		c.active[e] = activity{e.began, e.timeout, notPreparing}
 	} else {
 		delete(c.active, e)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,25 +18,36 @@ var a, b = wire.PartitionID{Topic: 2000, Partition: 1}, wire.PartitionID{Topic: 
 // A rig is a coordinator whose partition n is led by broker n.
 type rig struct {
 	*shardtest.Host
-	t       *testing.T
-	c       *Coordinator
-	markers map[wire.PartitionID][]wire.Marker
-	down    wire.NodeID
-	deleted wire.TopicID
-	loss    wire.Epoch
-	level4  bool
-	lagging bool // the topic only seems deleted, until a barrier
+	t           *testing.T
+	c           *Coordinator
+	markers     map[wire.PartitionID][]wire.Marker
+	down        wire.NodeID
+	onlyMarkers bool // fail on that broker
+	deleted     wire.TopicID
+	loss        wire.Epoch // of the shards
+	losses      map[wire.PartitionID]wire.Epoch
+	epoch       wire.Epoch // of every leader
+	flushes     []brokerapi.LedPartition
+	level4      bool
+	lagging     bool // the topic only seems deleted, until a barrier
 }
 
 func newRig(t *testing.T) *rig {
 	r := &rig{Host: shardtest.New(2), t: t, markers: map[wire.PartitionID][]wire.Marker{}}
 	r.c = NewCoordinator(Config{Shards: r.Config(), Net: r, TimedOut: func(string, time.Duration) {},
-		Leader:      func(id wire.PartitionID) (wire.NodeID, bool) { return wire.NodeID(id.Partition), id.Topic != r.deleted },
-		LossEpoch:   func(wire.PartitionID) wire.Epoch { return r.loss },
-		RecordsTies: func() bool { return !r.level4 },
-		DelayTarget: func(id wire.TopicID) wire.TopicID { return id },
-		Rewinds:     func() int64 { return 0 },
-		Rewound:     func([]wire.PartitionID, int64) bool { return false },
+		Leader: func(id wire.PartitionID) (wire.NodeID, bool) { return wire.NodeID(id.Partition), id.Topic != r.deleted },
+		LossEpoch: func(id wire.PartitionID) wire.Epoch {
+			if internal(id) {
+				return r.loss
+			}
+			return r.losses[id]
+		},
+		LeaderEpoch:   func(wire.PartitionID) wire.Epoch { return r.epoch },
+		DefersFlushes: func() bool { return !r.level4 },
+		RecordsTies:   func() bool { return !r.level4 },
+		DelayTarget:   func(id wire.TopicID) wire.TopicID { return id },
+		Rewinds:       func() int64 { return 0 },
+		Rewound:       func([]wire.PartitionID, int64) bool { return false },
 		Barrier: func(done func(error)) {
 			if r.lagging {
 				r.deleted = 0
@@ -48,8 +60,14 @@ func newRig(t *testing.T) *rig {
 }
 
 func (r *rig) Call(to wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
-	if to == r.down {
+	if to == r.down && (!r.onlyMarkers || req.API() == wire.APIWriteMarkers) {
 		done(wire.CodeTimeout)
+		return
+	}
+	if flush, ok := req.(*brokerapi.FlushTxnRequest); ok {
+		r.flushes = append(r.flushes, flush.Partitions...)
+		resp.(*brokerapi.FlushTxnResponse).Done = flush.Partitions
+		done(nil)
 		return
 	}
 	m := req.(*wire.WriteMarkersRequest)
@@ -152,7 +170,7 @@ func TestFailoverAtEachStep(t *testing.T) {
 	r.Advance(time.Second)
 	r.wantOutcomes(a)
 
-	r.down = 2
+	r.down, r.onlyMarkers = 2, true
 	next := r.end(p, true, ok)
 	r.add(next, unanswered, a) // until the markers are written
 	r.Compact()

@@ -15,7 +15,7 @@ const (
 )
 
 // Health reports the shards that are not served, and the transactions that have
-// outlived their time-out.
+// outlived their time-out or cannot be flushed.
 func (c *Coordinator) Health(r *health.Report) {
 	c.shards.Health(r)
 	c.usage.Check(r)
@@ -24,6 +24,9 @@ func (c *Coordinator) Health(r *health.Report) {
 	for e, a := range c.active {
 		if r.Now.Mono-a.began > a.timeout+endPatience {
 			r.Problem("transaction_stuck", fmt.Sprintf("transaction %q is past its time-out of %v, but has not ended in all its partitions", e.name, a.timeout),
+				"teralog txn describe "+health.Quote(e.name))
+		} else if a.preparing != notPreparing && r.Now.Mono-a.preparing > endPatience {
+			r.Problem("transaction_stuck", fmt.Sprintf("the commit of transaction %q has waited for over %v for a partition to flush its records", e.name, endPatience),
 				"teralog txn describe "+health.Quote(e.name))
 		}
 	}

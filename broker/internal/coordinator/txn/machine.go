@@ -40,6 +40,11 @@ type entry struct {
 	// it at once. They are saved as part of it from the start, so that joining them
 	// needs no further write. Only a successor sends markers to those left unused.
 	expected []wire.PartitionID
+
+	// What a commit of the open transaction must wait for; see prepare.go.
+	unflushed   map[wire.PartitionID]wire.Epoch // with the last leader epoch that has deferred a flush
+	inherited   bool                            // from an earlier coordinator, so any partition may be unflushed
+	preparation *preparation                    // nil unless a commit waits
 }
 
 func newMachine(c *Coordinator, s *shard.Shard) *machine {
@@ -74,6 +79,7 @@ func (m *machine) Start() {
 			m.save(e)
 		}
 		if e.phase.Active() {
+			e.inherited = e.phase == wire.TxnOpen
 			m.activate(e)
 		}
 		if e.ending() {
@@ -98,10 +104,10 @@ func (m *machine) Close(err error) {
 	m.c.ids.Add(-int64(len(m.byName)))
 	for _, name := range m.names() {
 		e := m.byName[name]
-		m.c.setActive(e, false)
-		for _, p := range e.parked {
+		for _, p := range append(e.endPreparation(), e.parked...) {
 			p.fail(err)
 		}
+		m.c.setActive(e, false)
 		for _, done := range e.joining {
 			done(err)
 		}
@@ -125,11 +131,16 @@ func (m *machine) save(e *entry) {
 	e.updated, e.lossEpoch = m.shard.Now().Wall, m.lossEpoch
 	s := e.state
 	if s.phase == wire.TxnOpen {
+		m.noteLossEpochs(e, e.expected)
 		s.partitions = union(s.partitions, e.expected)
 	}
 	value := s.encode()
+	losses := len(e.lossEpochs) > 0 && m.c.config.DefersFlushes() // then RecordsTies holds too
 	if s.hasTargets() && m.c.config.RecordsTies() {
 		value = appendTopics(value, s.targets)
+	}
+	for i := 0; losses && i < len(s.partitions); i++ {
+		value = wire.AppendVarint(value, int64(e.lossEpochs[s.partitions[i]]))
 	}
 	m.shard.Append(shard.Record{Key: []byte(e.name), Value: value})
 	m.index(e)
@@ -168,7 +179,7 @@ func (m *machine) onTimer(e *entry) {
 	case e.phase == wire.TxnOpen:
 		m.timeOut(e)
 	case e.ending():
-		m.expireParked(e)
+		e.parked = expire(e.parked, m.shard.Now().Mono, errConcurrent)
 		m.sendMarkers(e)
 	default: // no transaction has followed, so completion needs a record of its own
 		e.expected = nil

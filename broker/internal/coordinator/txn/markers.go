@@ -22,7 +22,7 @@ const (
 	maxExpected     = 256 // partitions
 )
 
-// A round is one attempt to give every remaining partition its marker.
+// A round is one attempt to give every remaining partition its marker, or to have it flushed.
 type round struct {
 	number int64         // of the transaction
 	calls  int           // without a response
@@ -36,7 +36,7 @@ func (m *machine) decide(e *entry, why cause) { m.decideIn(e.protocol, e, why) }
 // decideIn is decide for a transaction that may end in another protocol than it began in.
 func (m *machine) decideIn(protocol Protocol, e *entry, why cause) {
 	e.timer.Stop()
-	e.expected = nil
+	e.expected, e.unflushed, e.inherited = nil, nil, false
 	if protocol == V2 && why == committed && len(e.partitions) <= maxExpected {
 		e.expected = slices.Clone(e.partitions)
 	}
@@ -56,6 +56,9 @@ func (m *machine) decideIn(protocol Protocol, e *entry, why cause) {
 		}
 		m.sendMarkers(e)
 	})
+	for _, request := range e.endPreparation() {
+		request.retry() // it learns the outcome
+	}
 }
 
 func (m *machine) sendMarkers(e *entry) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -37,6 +38,8 @@ type Participant struct {
 	// LossEpoch returns the newest leader epoch of a partition that may have begun
 	// without some committed records.
 	LossEpoch func(wire.PartitionID) wire.Epoch
+	// DefersFlush reports whether a partition's writes may be acknowledged before they are flushed.
+	DefersFlush func(wire.PartitionID) bool
 	// Internal holds the coordinators that take part in transactions, by their
 	// topic. They are told the outcome instead of getting a marker.
 	Internal map[wire.TopicID]EndFunc
@@ -74,6 +77,10 @@ func (a *Participant) Verify(p Producer, id wire.PartitionID, done func(number i
 
 // VerifyFor is Verify for a delay shard that is about to change the records of target.
 func (a *Participant) VerifyFor(target wire.TopicID, p Producer, id wire.PartitionID, done func(number int64, err error)) {
+	a.join(p, wire.JoinTxnRequest{Partition: id, Target: target}, done)
+}
+
+func (a *Participant) join(p Producer, req wire.JoinTxnRequest, done func(number int64, err error)) {
 	node := wire.NoNode
 	if n := a.Shards(); n > 0 {
 		node = a.Coordinator(wire.ShardOf(p.TxnID, n))
@@ -85,8 +92,8 @@ func (a *Participant) VerifyFor(target wire.TopicID, p Producer, id wire.Partiti
 		done(0, errNoCoordinator)
 	default:
 		var resp wire.JoinTxnResponse
-		req := &wire.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: p.Protocol == V1, Target: target}
-		a.Net.Call(node, peer.Service, req, &resp, func(err error) {
+		req.Producer, req.VerifyOnly = p.Wire(), p.Protocol == V1
+		a.Net.Call(node, peer.Service, &req, &resp, func(err error) {
 			if code := wire.CodeOf(err); code.Retriable() && code != wire.CodeConcurrentTxn {
 				err = wire.Errorf(wire.CodeConcurrentTxn, "transaction coordinator on broker %d: %v", node, err)
 			}
@@ -152,9 +159,15 @@ func (a *Participant) enqueue(key stream, w pendingWrite) (ahead int) {
 // the result to the requests of that sender which follow it.
 func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 	p := first.producer
+	req := wire.JoinTxnRequest{Partition: key.partition, DefersFlush: a.DefersFlush(key.partition), LeaderEpoch: first.partition.View().Epoch}
 	verified := func(number int64, err error) {
 		w, ok := a.advance(key, 0)
 		for ; ok && w.producer == p; w, ok = a.advance(key, 1) {
+			for i := range w.writes {
+				if write := &w.writes[i]; !write.Fenced || write.Epoch == req.LeaderEpoch {
+					write.DeferFlush, write.Epoch = req.DefersFlush, req.LeaderEpoch
+				}
+			}
 			if err == nil && p.Protocol == V1 && number > 1 {
 				w.writes = slices.Concat([]repl.Write{a.numberWrite(p, key.partition, number-1)}, w.writes)
 			}
@@ -169,7 +182,7 @@ func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 			verified(0, wire.Errorf(wire.CodeConcurrentTxn, "an earlier transaction may still be open: %v", err))
 			return
 		}
-		a.Verify(p, key.partition, verified)
+		a.join(p, req, verified)
 	})
 }
 
@@ -215,24 +228,42 @@ func (w pendingWrite) finish(number int64, err error) {
 // WriteMarkers ends a transaction in partitions that this broker leads, and
 // returns those where that is replicated. The coordinator retries the others.
 func (a *Participant) WriteMarkers(m wire.Marker, ids []wire.PartitionID, done func(marked []wire.PartitionID)) {
-	if len(ids) == 0 {
+	each(ids, func(id wire.PartitionID, done func(error)) { a.writeMarker(m, id, done) }, done)
+}
+
+// Flush has the replicas of partitions that this broker leads flush their transactional
+// records, and returns those where that is done. The coordinator retries the others.
+func (a *Participant) Flush(all []brokerapi.LedPartition, done func(flushed []brokerapi.LedPartition)) {
+	each(all, func(led brokerapi.LedPartition, done func(error)) {
+		partition, err := a.Leader(led.ID)
+		if err != nil {
+			done(err)
+			return
+		}
+		partition.FlushTxns(led.Epoch, 5*markerTimeout, done)
+	}, done)
+}
+
+// each starts f for all items, and passes done those for which it has succeeded.
+func each[T any](items []T, f func(T, func(error)), done func([]T)) {
+	if len(items) == 0 {
 		done(nil)
 		return
 	}
 	var mu sync.Mutex
-	var marked []wire.PartitionID
-	left := len(ids)
-	for _, id := range ids {
-		a.writeMarker(m, id, func(err error) {
+	var succeeded []T
+	left := len(items)
+	for _, item := range items {
+		f(item, func(err error) {
 			mu.Lock()
 			if err == nil {
-				marked = append(marked, id)
+				succeeded = append(succeeded, item)
 			}
 			left--
 			last := left == 0
 			mu.Unlock()
 			if last {
-				done(marked)
+				done(succeeded)
 			}
 		})
 	}

@@ -36,12 +36,13 @@ func (m *machine) park(e *entry, retry func(), fail func(error)) {
 	e.parked = append(e.parked, parked{m.shard.Now().Mono, retry, fail})
 }
 
-func (m *machine) expireParked(e *entry) {
-	for len(e.parked) > 0 && m.shard.Now().Mono-e.parked[0].since >= maxParkedTime {
-		fail := e.parked[0].fail
-		e.parked = e.parked[1:]
-		fail(errConcurrent)
+// expire fails the requests that have waited too long, and returns the others.
+func expire(requests []parked, now time.Duration, err error) []parked {
+	for len(requests) > 0 && now-requests[0].since >= maxParkedTime {
+		requests[0].fail(err)
+		requests = requests[1:]
 	}
+	return requests
 }
 
 // refuse fails a request once this broker has proved that it still leads the
@@ -125,6 +126,7 @@ func (m *machine) add(p Producer, ids []wire.PartitionID, target wire.TopicID, d
 		return
 	}
 	wasOpen := e.phase == wire.TxnOpen
+	m.noteLossEpochs(e, ids)
 	changed, err := e.add(p.Protocol, ids, m.shard.Now())
 	if err != nil {
 		fail(err)

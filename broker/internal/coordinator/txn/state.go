@@ -11,7 +11,7 @@ import (
 
 var (
 	errFenced   = wire.Errorf(wire.CodeFencedProducer, "another producer has taken over the transactional id, or the cluster was restored from a backup")
-	errAborted  = wire.Errorf(wire.CodeTxnAborted, "the transaction timed out or an operator aborted it")
+	errAborted  = wire.Errorf(wire.CodeTxnAborted, "the transaction timed out, an operator aborted it, or a partition may have lost its records")
 	errEnded    = wire.Errorf(wire.CodeInvalidTxnState, "the transaction has already ended")
 	errNotOpen  = wire.Errorf(wire.CodeInvalidTxnState, "no transaction is open")
 	errNotAdded = wire.Errorf(wire.CodeInvalidTxnState, "the partition was not added to an open transaction")
@@ -62,6 +62,8 @@ type state struct {
 	rewinds     int64              // Config.Rewinds at that time
 	partitions  []wire.PartitionID // sorted; once decided, those that lack the marker
 	targets     []wire.TopicID     // of its schedules and cancellations, while it is open
+	// lossEpochs has that of each partition from when it was added, unless 0; nil once decided.
+	lossEpochs map[wire.PartitionID]wire.Epoch
 }
 
 func (s *state) ending() bool { return s.phase == wire.TxnCommitting || s.phase == wire.TxnAborting }
@@ -190,7 +192,7 @@ func (s *state) add(protocol Protocol, ids []wire.PartitionID, now mem.Now) (cha
 // Only a V1 producer that ends its own transaction keeps its epoch.
 func (s *state) decide(protocol Protocol, why cause, spare wire.ProducerID) {
 	sharedEpoch := s.protocol == V1
-	s.targets = nil
+	s.targets, s.lossEpochs = nil, nil
 	s.protocol, s.phase, s.markerEpoch = protocol, wire.TxnAborting, s.writer.epoch
 	if why == committed {
 		s.phase = wire.TxnCommitting
@@ -282,6 +284,11 @@ func decodeState(b []byte) (s state, err error) {
 		s.targets = []wire.TopicID{AnyTopic}
 		if r.Left() > 0 {
 			s.targets = readTopics(r)
+		}
+	}
+	if r.Left() > 0 { // from feature.DeferredTxnFlush
+		for _, id := range s.partitions {
+			setEpoch(&s.lossEpochs, id, wire.Epoch(r.Varint()))
 		}
 	}
 	return s, r.Finish()

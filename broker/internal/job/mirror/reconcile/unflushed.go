@@ -59,7 +59,7 @@ type tailSummary struct {
 
 func (t *tailSummary) add(b wire.Batch) {
 	producer, _, _ := b.Producer()
-	t.flushed = t.flushed || b.Transactional() || producer == wire.ReleaseProducer
+	t.flushed = t.flushed || b.Control() || producer == wire.ReleaseProducer
 	t.bytes += int64(len(b))
 	t.first, t.lastSeen = cmp.Or(t.first, b.AppendTime()), max(t.lastSeen, b.AppendTime())
 }

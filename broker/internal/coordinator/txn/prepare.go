@@ -1,0 +1,205 @@
+package txn
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
+
+var (
+	errLost = wire.Errorf(wire.CodeTxnAborted, "a partition may have lost records of the transaction, as in a power cut on all its replicas")
+	// errPreparing is indefinite, because the coordinator goes on trying.
+	errPreparing = wire.Errorf(wire.CodeCoordinatorUnavailable, "the commit waits for a partition to flush the transaction's records")
+)
+
+// A preparation has an open transaction's records flushed, and then commits it. It lasts
+// until then or until an abort, also if the producer has stopped waiting.
+type preparation struct {
+	m        *machine
+	e        *entry
+	producer Producer
+	waiting  []parked
+	timer    *shard.Timer // starts the next round
+	round    *round
+}
+
+// noteLossEpochs must precede the addition of partitions to e's transaction, and so their first writes.
+func (m *machine) noteLossEpochs(e *entry, ids []wire.PartitionID) {
+	for _, id := range ids {
+		if epoch := m.c.config.LossEpoch(id); epoch > 0 && !e.includes(id) {
+			setEpoch(&e.lossEpochs, id, epoch)
+		}
+	}
+}
+
+func setEpoch(epochs *map[wire.PartitionID]wire.Epoch, id wire.PartitionID, epoch wire.Epoch) {
+	if *epochs == nil {
+		*epochs = map[wire.PartitionID]wire.Epoch{}
+	}
+	(*epochs)[id] = max((*epochs)[id], epoch)
+}
+
+// join serves a partition's leader.
+func (m *machine) join(q wire.JoinTxnRequest, done func(int64, error)) {
+	p := Native(q.Producer)
+	joined := func(number int64, err error) {
+		if e := m.byName[p.TxnID]; err == nil && q.DefersFlush && e != nil && e.number == number && e.phase == wire.TxnOpen {
+			setEpoch(&e.unflushed, q.Partition, q.LeaderEpoch)
+		}
+		done(number, err)
+	}
+	if q.VerifyOnly {
+		p.Protocol = V1
+		m.verify(p, q.Partition, joined)
+	} else {
+		m.add(p, []wire.PartitionID{q.Partition}, q.Target, joined)
+	}
+}
+
+func (m *machine) prepareAndEnd(p Producer, commit bool, done func(Producer, error)) {
+	e, err := m.holder(p)
+	if err != nil || !commit || e.phase != wire.TxnOpen || e.flushed() || mem.Mutant("commit decided without a flush") {
+		m.confirmAndEnd(p, commit, done)
+		return
+	}
+	request := parked{m.shard.Now().Mono, func() { m.confirmAndEnd(p, true, done) }, func(err error) { done(p, err) }}
+	switch x := e.preparation; {
+	case x == nil:
+		x = &preparation{m: m, e: e, producer: p, waiting: []parked{request}, round: new(round)}
+		e.preparation, x.timer = x, m.shard.NewTimer(x.send)
+		m.c.notePreparing(e, request.since)
+		x.send()
+	case len(x.waiting) < maxParked:
+		x.waiting = append(x.waiting, request)
+	default:
+		request.fail(errPreparing)
+	}
+}
+
+func (e *entry) flushed() bool { return !e.inherited && len(e.unflushed) == 0 }
+
+// send starts a round.
+func (x *preparation) send() {
+	x.waiting = expire(x.waiting, x.m.shard.Now().Mono, errPreparing)
+	x.round = &round{pause: task.Backoff(x.round.pause, minMarkerPause, maxMarkerPause)}
+	x.timer.Reset(markerTimeout)
+	config := &x.m.c.config
+	byLeader, stale := map[wire.NodeID][]brokerapi.LedPartition{}, x.e.inherited
+	for id, joinedIn := range x.e.unflushed {
+		// The leader vouches for this epoch, and the metadata for what came before it.
+		epoch := config.LeaderEpoch(id)
+		switch node, exists := config.Leader(id); {
+		case config.LossEpoch(id) > x.e.lossEpochs[id] && !mem.Mutant("commit after a lost batch"):
+			x.abort()
+			return
+		case !exists || epoch < joinedIn:
+			stale = true
+		case node != wire.NoNode:
+			byLeader[node] = append(byLeader[node], brokerapi.LedPartition{ID: id, Epoch: epoch})
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(byLeader)) {
+		req, resp := &brokerapi.FlushTxnRequest{Partitions: byLeader[node]}, new(brokerapi.FlushTxnResponse)
+		slices.SortFunc(req.Partitions, func(a, b brokerapi.LedPartition) int { return comparePartitions(a.ID, b.ID) })
+		config.Net.Call(node, peer.Service, req, resp, x.then(func() { x.noteFlushed(resp.Done) }))
+	}
+	if stale {
+		asked := slices.Clone(x.e.partitions)
+		config.Barrier(x.then(func() { x.followMetadata(asked) }))
+	}
+	if x.round.calls == 0 {
+		x.timer.Reset(x.round.pause)
+	}
+}
+
+// then returns the callback for a call of the current round. It runs apply after a success.
+func (x *preparation) then(apply func()) func(error) {
+	r := x.round
+	r.calls++
+	return func(err error) {
+		x.m.shard.Post(func() {
+			if x.e.preparation != x {
+				return
+			}
+			inherited := x.e.inherited
+			if err == nil {
+				apply()
+			}
+			r.calls--
+			switch {
+			case x.e.flushed():
+				x.commit()
+			case inherited && !x.e.inherited:
+				x.send()
+			case r == x.round && r.calls == 0:
+				x.timer.Reset(r.pause)
+			}
+		})
+	}
+}
+
+func (x *preparation) noteFlushed(done []brokerapi.LedPartition) {
+	for _, p := range done {
+		if p.Epoch >= x.e.unflushed[p.ID] {
+			delete(x.e.unflushed, p.ID)
+		}
+	}
+}
+
+// followMetadata runs once the metadata is as new as that of any leader which has written to these partitions.
+func (x *preparation) followMetadata(partitions []wire.PartitionID) {
+	config := &x.m.c.config
+	for _, id := range partitions {
+		if _, exists := config.Leader(id); !exists {
+			delete(x.e.unflushed, id)
+		} else if x.e.inherited && !internal(id) && config.DefersFlushes() {
+			setEpoch(&x.e.unflushed, id, config.LeaderEpoch(id))
+		}
+	}
+	x.e.inherited = false
+}
+
+func (x *preparation) commit() {
+	waiting := x.e.endPreparation()
+	if len(waiting) == 0 {
+		x.m.confirmAndEnd(x.producer, true, func(Producer, error) {})
+	}
+	for _, request := range waiting {
+		request.retry()
+	}
+}
+
+func (x *preparation) abort() {
+	waiting := x.e.endPreparation()
+	x.m.decide(x.e, revoked)
+	for _, request := range waiting {
+		x.m.refuse(request.fail, errLost)
+	}
+}
+
+// endPreparation returns the requests that waited for it, if there was one.
+func (e *entry) endPreparation() []parked {
+	x := e.preparation
+	if x == nil {
+		return nil
+	}
+	x.timer.Stop()
+	e.preparation = nil
+	x.m.c.notePreparing(e, notPreparing)
+	return x.waiting
+}
+
+const notPreparing time.Duration = -1
+
+func (c *Coordinator) notePreparing(e *entry, since time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.active[e] = activity{e.began, e.timeout, since}
+}

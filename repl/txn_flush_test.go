@@ -1,0 +1,100 @@
+package repl
+
+import (
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// newTxnCluster has one plain record, and flushes nothing by age.
+func newTxnCluster(t *testing.T) *cluster {
+	c := newCluster(t, Settings{FlushEvery: time.Hour})
+	c.write(1, wire.AcksAll, 1)
+	return c
+}
+
+// writeTxn appends a record of the transaction with that number. w has its other fields.
+func (c *cluster) writeTxn(number int64, sequence int32, w Write) *outcome {
+	b := wire.NewBuilder(wire.BuilderOptions{Topic: testID.Topic, Partition: testID.Partition,
+		Producer: wire.FirstTxnProducer, BaseSequence: sequence, Transactional: true})
+	_, err := b.Add(at(0).Wall, nil, []byte("x"), nil)
+	c.must(err)
+	buf, err := b.Build()
+	c.must(err)
+	w.Batch, w.Acks, w.Rules = buf.B, wire.AcksAll, storage.Rules{Txn: number}
+	defer c.run(0)
+	return c.submit(c.state.Leader, w)
+}
+
+func (c *cluster) flushTxns(epoch wire.Epoch) *outcome {
+	o := &outcome{"waiting"}
+	c.nodes[c.state.Leader].p.FlushTxns(epoch, time.Minute, func(err error) { o.set(0, err) })
+	c.run(0)
+	return o
+}
+
+func (c *cluster) wantFlushed(want string) {
+	c.Helper()
+	c.want("flushed offsets", []wire.Offset{c.view(1).Flushed, c.view(2).Flushed, c.view(3).Flushed}, want)
+}
+
+func TestTransactionWaitsForEachDiskOnce(t *testing.T) {
+	for slow := wire.NodeID(1); slow <= 3; slow++ {
+		c := newTxnCluster(t)
+		c.nodes[slow].stuck = true
+		c.want("first write", c.writeTxn(1, 0, Write{DeferFlush: true}), 1)
+		c.want("second write", c.writeTxn(0, 1, Write{}), 2)
+		c.want("plain write", c.write(1, wire.AcksAll, 1), 3)
+		c.wantFlushed("[0 0 0]")
+		flush := c.flushTxns(0)
+		c.want("flush beside a slow disk", flush, "waiting")
+		c.nodes[slow].stuck = false
+		c.run(0)
+		c.want("flush", flush, 0)
+		c.wantFlushed("[4 4 4]")
+	}
+}
+
+func TestDeferralEndsWithItsTransaction(t *testing.T) {
+	c := newTxnCluster(t)
+	c.writeTxn(1, 0, Write{DeferFlush: true})
+	c.submit(1, Write{Acks: wire.AcksAll, Batch: wire.Marker{Producer: wire.FirstTxnProducer, Number: 1}.Batch(testID, at(0).Wall)})
+	c.run(0)
+	c.wantFlushed("[3 3 3]")
+	c.want("write", c.writeTxn(2, 1, Write{}), 3)
+	c.wantFlushed("[4 4 4]")
+}
+
+func TestDeferralEndsWithItsLeaderEpoch(t *testing.T) {
+	for _, isr := range [][]wire.NodeID{{1, 2, 3}, {2, 1, 3}} {
+		c := newTxnCluster(t)
+		c.writeTxn(1, 0, Write{DeferFlush: true})
+		c.nodes[3].stuck = true
+		c.elect(isr...)
+		c.run(0)
+		c.want("flush in the old epoch", c.flushTxns(0), wire.CodeNotLeader.Error())
+		flush := c.flushTxns(1)
+		c.want("flush beside a slow disk", flush, "waiting")
+		c.nodes[3].stuck = false
+		c.run(0)
+		c.want("flush", flush, 0)
+		c.writeTxn(1, 1, Write{DeferFlush: true}) // announced for epoch 0
+		c.wantFlushed("[3 3 3]")
+	}
+}
+
+func TestCommitOutlastsAFollowerThatCannotFlush(t *testing.T) {
+	c := newTxnCluster(t)
+	c.writeTxn(1, 0, Write{DeferFlush: true})
+	c.isolate(3)
+	flush := c.flushTxns(0)
+	c.want("flush", flush, "waiting")
+	c.run(40_000)
+	c.want("flush and ISR", []any{flush, c.state.ISR}, "[0 [1 2]]")
+	c.heal()
+	c.run(3000)
+	c.want("ISR", len(c.state.ISR), 3)
+	c.wantFlushed("[2 2 2]")
+}
