@@ -29,7 +29,8 @@ type cluster struct {
 	seeds, native []string // Kafka and native addresses
 	brokers       []*exec.Cmd
 	admin         *kgo.Client
-	topics        int // created so far
+	topics        int                                    // created so far
+	startBroker   func(ctx context.Context, i int) error // one beyond the replicas is no voter
 }
 
 func (o options) binary() string { return filepath.Join(o.dir, "teralog") }
@@ -79,69 +80,94 @@ func (c *cluster) chooseAddresses() (peers []string, voters string) {
 
 func (c *cluster) dataDir(i int) string { return filepath.Join(c.dir, fmt.Sprint(c.name, i+1)) }
 
-func (c *cluster) startTeralog(ctx context.Context) (err error) {
-	_, voters := c.chooseAddresses()
-	for i := 0; i < c.replicas && err == nil; i++ {
-		err = c.spawn(c.binary(), "serve", "--log-level", "error", "--node", fmt.Sprint(i+1), "--peers", voters,
-			"--data-dir", c.dataDir(i), "--listen", c.native[i], "--kafka-listen", c.seeds[i])
+func (c *cluster) startTeralog(ctx context.Context) error {
+	peers, voters := c.chooseAddresses()
+	c.startBroker = func(_ context.Context, i int) error {
+		membership := []string{"--peers", voters}
+		if i >= c.replicas {
+			membership = []string{"--join", peers[0], "--peer-listen", launch.Address(0, i+1)}
+		}
+		return c.spawn(c.binary(), append([]string{"serve", "--log-level", "error", "--node", fmt.Sprint(i + 1),
+			"--data-dir", c.dataDir(i), "--listen", c.native[i], "--kafka-listen", c.seeds[i]}, membership...)...)
 	}
-	if err != nil {
-		return err
+	return c.growTo(ctx, c.replicas)
+}
+
+// growTo starts brokers until there are n.
+func (c *cluster) growTo(ctx context.Context, n int) error {
+	for i := len(c.brokers); i < n; i++ {
+		if i == len(c.seeds) {
+			c.seeds, c.native = append(c.seeds, launch.Address(0, i+1)), append(c.native, launch.Address(0, i+1))
+		}
+		if err := c.startBroker(ctx, i); err != nil {
+			return err
+		}
 	}
 	return c.awaitBrokers(ctx)
 }
 
-const kafkaSettings = `process.roles=broker,controller
+const kafkaSettings = `process.roles=%s
 node.id=%d
 controller.quorum.voters=%s
 controller.listener.names=CONTROLLER
-listeners=PLAINTEXT://%s,CONTROLLER://%s
+listeners=%s
 log.dirs=%s
 offsets.topic.replication.factor=%d
 min.insync.replicas=%d
 share.coordinator.state.topic.replication.factor=%[6]d
 share.coordinator.state.topic.min.isr=%[7]d
+transaction.state.log.replication.factor=%[6]d
+transaction.state.log.min.isr=%[7]d
 log.segment.delete.delay.ms=100
 log.initial.task.delay.ms=100
 `
 
 func (c *cluster) startKafka(ctx context.Context) error {
 	peers, voters := c.chooseAddresses()
-	for i := range c.replicas {
+	c.startBroker = func(ctx context.Context, i int) error {
+		roles, listeners := "broker", "PLAINTEXT://"+c.seeds[i]
+		if i < c.replicas {
+			roles, listeners = roles+",controller", listeners+",CONTROLLER://"+peers[i]
+		}
 		file := c.dataDir(i) + ".properties"
-		if err := os.WriteFile(file, fmt.Appendf(nil, kafkaSettings, i+1, voters, c.seeds[i], peers[i], c.dataDir(i), c.replicas, min(c.replicas, 2)), 0o600); err != nil {
+		if err := os.WriteFile(file, fmt.Appendf(nil, kafkaSettings, roles, i+1, voters, listeners, c.dataDir(i), c.replicas, min(c.replicas, 2)), 0o600); err != nil {
 			return err
 		}
 		if _, _, err := measure.Drive(ctx, "java", c.jvm("kafka.tools.StorageTool", "format", "-t", "dGVyYWxvZy1jb21wYXJlZA", "-c", file)...); err != nil {
 			return err
 		}
-		if err := c.spawn("java", c.jvm("kafka.Kafka", file)...); err != nil {
-			return err
-		}
+		return c.spawn("java", c.jvm("kafka.Kafka", file)...)
 	}
-	return c.awaitBrokers(ctx)
+	return c.growTo(ctx, c.replicas)
 }
 
 func (c *cluster) spawn(program string, args ...string) error {
 	_, cores := c.cores()
-	cmd := exec.Command("taskset", append([]string{"-c", cores, program}, args...)...)
+	cmd, err := start(append([]string{"taskset", "-c", cores, program}, args...))
+	if err == nil {
+		c.brokers = append(c.brokers, cmd)
+	}
+	return err
+}
+
+func start(command []string) (*exec.Cmd, error) {
+	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Stderr = os.Stderr
 	measure.Child(cmd)
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	c.brokers = append(c.brokers, cmd)
-	return nil
+	return cmd, cmd.Start()
 }
 
 func (c *cluster) awaitBrokers(ctx context.Context) (err error) {
+	if c.admin != nil {
+		c.admin.Close()
+	}
 	if c.admin, err = kgo.NewClient(kgo.SeedBrokers(c.seeds...)); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 4*time.Minute)
 	defer cancel()
 	for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
-		if m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.admin); err == nil && len(m.Brokers) == c.replicas {
+		if m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.admin); err == nil && len(m.Brokers) == len(c.brokers) {
 			return nil
 		}
 	}
@@ -174,6 +200,9 @@ func (c *cluster) withTopic(ctx context.Context, spec kmsg.CreateTopicsRequestTo
 func (c *cluster) newTopic(ctx context.Context, topic kmsg.CreateTopicsRequestTopic) (string, error) {
 	c.topics++
 	topic.Topic, topic.ReplicationFactor = fmt.Sprint("load-", c.topics), int16(c.replicas)
+	if topic.ReplicaAssignment != nil {
+		topic.NumPartitions, topic.ReplicationFactor = -1, -1
+	}
 	resp, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(ctx, c.admin)
 	if err != nil {
 		return "", err

@@ -14,9 +14,13 @@ import (
 type franz struct{ *cluster }
 
 func (f franz) client(options ...kgo.Opt) (*kgo.Client, error) {
-	// Short back-offs, so that failover time is the cluster's and not the client's.
-	return kgo.NewClient(append(options, kgo.SeedBrokers(f.seeds...), kgo.MetadataMinAge(50*time.Millisecond),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))...)
+	return kgo.NewClient(f.with(options...)...)
+}
+
+// with adds the brokers, and short back-offs, so that failover time is the cluster's and not the client's.
+func (f franz) with(options ...kgo.Opt) []kgo.Opt {
+	return append(options, kgo.SeedBrokers(f.seeds...), kgo.MetadataMinAge(50*time.Millisecond),
+		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }))
 }
 
 func (f franz) produce(ctx context.Context, l load) (outcome, error) {

@@ -11,6 +11,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -37,7 +38,7 @@ func main() {
 	flag.BoolVar(&o.java, "java", true, "also drive Kafka with its Java client")
 	flag.BoolVar(&o.failure, "failover", true, "with three replicas, end by killing a broker of each system")
 	flag.BoolVar(&o.json, "json", false, "print every sample as JSON instead of Markdown tables")
-	flag.Func("loads", "send JSON orders, not bulk data: all, or some of steady,lz4,zstd,wide,fleet,fan-out,durable",
+	flag.Func("loads", "send JSON orders, not bulk data: all, or some of steady,lz4,zstd,wide,fleet,fan-out,durable,exactly-once,crowded,expansion,restart",
 		func(names string) (err error) {
 			o.loads, err = parseLoads(names)
 			return err
@@ -52,6 +53,9 @@ func main() {
 func run(o options) (err error) {
 	if flag.NArg() > 0 || o.replicas != 1 && o.replicas != 3 || min(o.rounds, o.volumeMB, o.rate) < 1 || o.batchKiB < 2 || o.batchKiB > 1000 || o.queue < 0 {
 		return errors.New("-replicas is 1 or 3, -batch is 2 to 1000, and other numbers are positive; see -help")
+	}
+	if o.replicas == 1 { // these loads need other replicas
+		o.loads = slices.DeleteFunc(o.loads, func(l orderLoad) bool { return l.scene == restart || l.scene == expansion })
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

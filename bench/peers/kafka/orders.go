@@ -27,23 +27,40 @@ type orderLoad struct {
 	readers    int // each reads everything
 	linger     time.Duration
 	codec      kgo.CompressionCodec
-	fsync      bool // before each acknowledgement
+	scene      scene
 }
 
+// A scene is what a load has beyond its producers and readers.
+type scene uint8
+
+const (
+	plain      scene = iota
+	fsync            // before each acknowledgement
+	processing       // see process.go
+	crowd            // see withCrowd
+	restart          // see changes.go
+	expansion        // likewise
+)
+
 var orderLoads = []orderLoad{
-	{"steady", 20_000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), false},
-	{"lz4", 80_000, 12, 1, 1, 100 * time.Millisecond, kgo.Lz4Compression(), false},
-	{"zstd", 60_000, 12, 1, 1, 100 * time.Millisecond, kgo.ZstdCompression(), false},
-	{"wide", 5000, 600, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), false},
-	{"fleet", 2000, 48, 200, 1, 5 * time.Millisecond, kgo.Lz4Compression(), false},
-	{"fan-out", 5000, 12, 1, 30, 20 * time.Millisecond, kgo.NoCompression(), false},
-	{"durable", 5000, 96, 1, 1, 5 * time.Millisecond, kgo.NoCompression(), true},
+	{"steady", 20_000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), plain},
+	{"lz4", 80_000, 12, 1, 1, 100 * time.Millisecond, kgo.Lz4Compression(), plain},
+	{"zstd", 60_000, 12, 1, 1, 100 * time.Millisecond, kgo.ZstdCompression(), plain},
+	{"wide", 5000, 600, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), plain},
+	{"fleet", 2000, 48, 200, 1, 5 * time.Millisecond, kgo.Lz4Compression(), plain},
+	{"fan-out", 5000, 12, 1, 30, 20 * time.Millisecond, kgo.NoCompression(), plain},
+	{"durable", 5000, 96, 1, 1, 5 * time.Millisecond, kgo.NoCompression(), fsync},
+	{"exactly-once", 10_000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), processing},
+	{"crowded", 20_000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), crowd},
+	// These come last, since they leave a fourth broker and cold JVMs.
+	{"expansion", 5000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), expansion},
+	{"restart", 5000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), restart},
 }
 
 // parseLoads returns the loads with the comma-separated names, or all for "all".
 func parseLoads(names string) (loads []orderLoad, err error) {
 	if names == "all" {
-		return orderLoads, nil
+		return slices.Clone(orderLoads), nil
 	}
 	for name := range strings.SplitSeq(names, ",") {
 		i := slices.IndexFunc(orderLoads, func(l orderLoad) bool { return l.name == strings.TrimSpace(name) })
@@ -85,37 +102,60 @@ func (r *report) measureOrders(ctx context.Context, o options, kafka, teralog se
 		}
 	}
 	for _, l := range o.loads {
-		if err := warmUp.orders(ctx, kafka, l, 10); err != nil {
-			return err
-		}
-		for _, s := range slices.Repeat([]setup{kafka, teralog}, o.rounds) {
-			if err := r.orders(ctx, s, l, 5); err != nil {
-				return err
-			}
+		if err := r.alternate(ctx, o.rounds, kafka, teralog, l); err != nil {
+			return fmt.Errorf("%s: %w", l.name, err)
 		}
 	}
 	return errors.Join(r.conclude(ctx, kafka), r.conclude(ctx, teralog))
 }
 
+// alternate measures l on the systems in turn.
+func (r *report) alternate(ctx context.Context, rounds int, kafka, teralog setup, l orderLoad) error {
+	inTurn := func(run func(setup) error) error {
+		for _, s := range slices.Repeat([]setup{kafka, teralog}, rounds) {
+			if err := run(s); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	steady := func(warmUpSeconds int) error {
+		if err := new(report).orders(ctx, kafka, l, warmUpSeconds); err != nil {
+			return err
+		}
+		return inTurn(func(s setup) error { return r.orders(ctx, s, l, 5) })
+	}
+	switch l.scene {
+	case restart, expansion:
+		return inTurn(func(s setup) error { return r.ordersThroughChange(ctx, s, l) })
+	case crowd:
+		return kafka.withCrowd(ctx, func() error { return teralog.withCrowd(ctx, func() error { return steady(10) }) })
+	case processing: // no other load has warmed Kafka's coordinators
+		return steady(60)
+	}
+	return steady(10)
+}
+
 // orders measures l for some seconds on a new topic, once its clients are connected.
 func (r *report) orders(ctx context.Context, s setup, l orderLoad, seconds int) error {
 	spec := kmsg.CreateTopicsRequestTopic{NumPartitions: l.partitions}
-	if l.fsync {
+	if l.scene == fsync {
 		spec.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: new("1")}}
 	}
 	syscall.Sync()
 	defer s.awaitIdle()
-	return s.withTopic(ctx, spec, func(topic string) error {
+	run := func(input, output string) error {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 		defer cancel()
 		clients := orderClients{load: l, events: orderEvents(20_000)}
 		defer clients.close()
-		if err := clients.connect(ctx, franz{s.cluster}, topic); err != nil {
+		if err := clients.connect(ctx, franz{s.cluster}.client, input, output); err != nil {
 			return err
 		}
 		if _, err := clients.send(ctx, 2*l.rate); err != nil {
 			return err
 		}
+		clients.ages.take()
 		before, err1 := total(s.cluster, brokerCPU)
 		got, err2 := clients.send(ctx, seconds*l.rate)
 		after, err3 := total(s.cluster, brokerCPU)
@@ -127,8 +167,24 @@ func (r *report) orders(ctx context.Context, s setup, l orderLoad, seconds int) 
 		r.add(l.name+", records/s", s.String(), got.rate)
 		r.add(l.name+", ack P50, ms", s.String(), got.p50.Seconds()*1e3)
 		r.add(l.name+", ack P99, ms", s.String(), got.p99.Seconds()*1e3)
+		if ages := clients.ages.take(); len(ages) > 0 {
+			r.add(l.name+", end-to-end P50, ms", s.String(), ages.Percentile(50).Seconds()*1e3)
+			r.add(l.name+", end-to-end P99, ms", s.String(), ages.Percentile(99).Seconds()*1e3)
+		}
 		log.Printf("%v: %s: %.1f µs a record, P99 %v", s, l.name, cost, got.p99)
 		return nil
+	}
+	return s.withTopic(ctx, spec, func(input string) error {
+		if l.scene != processing {
+			return run(input, input)
+		}
+		return s.withTopic(ctx, spec, func(output string) error {
+			stop, err := startProcessor(ctx, franz{s.cluster}, l, input, output)
+			if err != nil {
+				return err
+			}
+			return errors.Join(run(input, output), stop())
+		})
 	})
 }
 
@@ -138,19 +194,24 @@ type orderClients struct {
 	events             []kgo.Record
 	producers, readers []*kgo.Client
 	unread             atomic.Int64 // summed over the readers
+	ages               recordAges   // at the readers, if a processor is in between
 }
 
-func (c *orderClients) connect(ctx context.Context, f franz, topic string) error {
+func (c *orderClients) connect(ctx context.Context, dial func(...kgo.Opt) (*kgo.Client, error), input, output string) error {
 	for range c.load.producers {
-		p, err := f.client(kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(c.load.linger), kgo.DisableClientMetrics(),
+		p, err := dial(kgo.DefaultProduceTopic(input), kgo.ProducerLinger(c.load.linger), kgo.DisableClientMetrics(),
 			kgo.ProducerBatchCompression(c.load.codec), kgo.MaxBufferedRecords(100_000), kgo.UnknownTopicRetries(-1))
 		if err != nil {
 			return err
 		}
 		c.producers = append(c.producers, p)
 	}
+	isolation := kgo.ReadUncommitted()
+	if c.load.scene == processing {
+		isolation = kgo.ReadCommitted()
+	}
 	for range c.load.readers {
-		reader, err := f.client(kgo.ConsumeTopics(topic), kgo.FetchMaxWait(500*time.Millisecond), kgo.DisableClientMetrics())
+		reader, err := dial(kgo.ConsumeTopics(output), kgo.FetchIsolationLevel(isolation), kgo.FetchMaxWait(500*time.Millisecond), kgo.DisableClientMetrics())
 		if err != nil {
 			return err
 		}
@@ -165,6 +226,9 @@ func (c *orderClients) read(ctx context.Context, reader *kgo.Client) {
 		fetches := reader.PollFetches(ctx)
 		if fetches.IsClientClosed() {
 			return
+		}
+		if c.load.scene == processing {
+			c.ages.add(fetches)
 		}
 		c.unread.Add(-int64(fetches.NumRecords()))
 	}
@@ -186,7 +250,8 @@ func (c *orderClients) send(ctx context.Context, n int) (outcome, error) {
 	for c.unread.Load() != 0 && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}
-	return outcome{rate: rate, p50: latencies.Percentile(50), p99: latencies.Percentile(99)}, ctx.Err()
+	return outcome{rate: rate, p50: latencies.Percentile(50), p99: latencies.Percentile(99),
+		p999: latencies[len(latencies)*999/1000], longest: latencies.Percentile(100)}, ctx.Err()
 }
 
 func (c *orderClients) close() {

@@ -21,8 +21,8 @@ type load struct {
 
 // An outcome is what a client saw. Latencies are set at a fixed rate only.
 type outcome struct {
-	rate              float64 // records per second
-	p50, p99, longest time.Duration
+	rate                    float64 // records per second
+	p50, p99, p999, longest time.Duration
 }
 
 type driver interface {
@@ -143,7 +143,7 @@ func (r *report) latency(ctx context.Context, s setup) error {
 // partitions.
 func (r *report) conclude(ctx context.Context, s setup) error {
 	peak, err := total(s.cluster, measure.PeakBytes)
-	r.add("peak resident MB per broker", s.String(), float64(peak)/1e6/float64(s.replicas))
+	r.add("peak resident MB per broker", s.String(), float64(peak)/1e6/float64(len(s.brokers)))
 	if err != nil || s.replicas == 1 || !s.failure {
 		return err
 	}
