@@ -4,11 +4,14 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"github.com/teralog/teralog/bench/internal/host"
 )
 
 const (
 	windowBytes = 4 << 20
 	chunkBytes  = 256 << 10
+	maxChunks   = 4096 // in flight, however small
 )
 
 // A Link accepts connections and forwards them to one address.
@@ -61,33 +64,37 @@ type chunk struct {
 	due   time.Time // of its delivery, and then of its acknowledgement
 }
 
-// carry copies one direction. A chunk's buffer is free a round trip after it was read.
+// carry copies one direction. Chunks lie in one ring of windowBytes, and each one's place
+// is free a round trip after it was read.
 func (l *Link) carry(from, to net.Conn) {
-	const chunks = windowBytes / chunkBytes
-	sent, free := make(chan chunk, chunks), make(chan chunk, chunks)
-	for range chunks {
-		free <- chunk{bytes: make([]byte, chunkBytes)}
-	}
+	sent, delivered := make(chan chunk, maxChunks), make(chan chunk, maxChunks)
 	defer close(sent)
 	go func() {
 		defer to.Close()
 		for c := range sent {
-			time.Sleep(time.Until(c.due))
+			host.Sleep(time.Until(c.due))
 			if _, err := to.Write(c.bytes); err != nil {
 				from.Close()
 			}
-			free <- chunk{c.bytes[:chunkBytes], c.due.Add(time.Duration(l.oneWay.Load()))}
+			delivered <- chunk{c.bytes, c.due.Add(time.Duration(l.oneWay.Load()))}
 		}
 	}()
-	for c := range free {
-		time.Sleep(time.Until(c.due))
-		n, err := from.Read(c.bytes)
+	ring := make([]byte, windowBytes)
+	var at, used, chunks int
+	for {
+		for used > windowBytes-chunkBytes || chunks == maxChunks {
+			c := <-delivered
+			host.Sleep(time.Until(c.due))
+			used, chunks = used-len(c.bytes), chunks-1
+		}
+		n, err := from.Read(ring[at:min(at+chunkBytes, windowBytes)])
 		for l.cut.Load() {
 			time.Sleep(20 * time.Millisecond)
 		}
 		if err != nil {
 			return
 		}
-		sent <- chunk{c.bytes[:n], time.Now().Add(time.Duration(l.oneWay.Load()))}
+		sent <- chunk{ring[at : at+n], time.Now().Add(time.Duration(l.oneWay.Load()))}
+		at, used, chunks = (at+n)%windowBytes, used+n, chunks+1
 	}
 }

@@ -58,10 +58,11 @@ func RunTier(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 		}
 		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			var small, large tierRun
-			if err := small.measure(ctx, t, l.Topic+"-small", volume/10); err != nil {
+			segment := min(volume/32, 1<<30) // the same for both, since it sets the size of the upload buffers
+			if err := small.measure(ctx, t, l.Topic+"-small", volume/10, segment); err != nil {
 				return nil, err
 			}
-			err := large.measure(ctx, t, l.Topic+"-large", volume)
+			err := large.measure(ctx, t, l.Topic+"-large", volume, segment)
 			return []Score{
 				AtLeast("upload against plain PUT", loadgen.Over(large.upload, put), 0.7, "times", fmt.Sprintf("%.0f MB/s against %.0f MB/s", large.upload, put)),
 				AtLeast("remote read against plain GET", loadgen.Over(large.read, get), 0.7, "times", fmt.Sprintf("%.0f MB/s against %.0f MB/s", large.read, get)),
@@ -91,9 +92,9 @@ func addStoreKey(l *loadgen.Load) (remove func(), _ error) {
 // A tierRun holds the figures of one topic; rates are in MB/s.
 type tierRun struct{ upload, read, seek, memory float64 }
 
-func (r *tierRun) measure(ctx context.Context, t *loadgen.Target, topic string, volume int64) (err error) {
+func (r *tierRun) measure(ctx context.Context, t *loadgen.Target, topic string, volume, segment int64) (err error) {
 	id, err := t.Client.CreateTopic(ctx, client.TopicSpec{Name: topic, Settings: []wire.Setting{
-		{Key: "segment.bytes", Value: fmt.Sprint(min(max(volume/16, 1<<20), 1<<30))}, {Key: "local.retention.bytes", Value: "1"}}})
+		{Key: "segment.bytes", Value: fmt.Sprint(segment)}, {Key: "local.retention.bytes", Value: "1"}}})
 	if err != nil {
 		return err
 	}
