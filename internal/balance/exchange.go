@@ -38,7 +38,11 @@ func (l *leveler) exchange(from, to *broker) bool {
 	if l.traffic { // the fewest moves; bytes cost the same in any order, and a fair sample keeps counts close
 		slices.SortFunc(offers, func(a, b offer) int { return cmp.Compare(b.load, a.load) })
 	}
-	for _, limit := range [...]float64{wanted, equal, 1.5 * equal} {
+	most := 1.5 * equal // twice would only reverse the gap
+	if l.cautious {
+		most = 1.2 * equal // or noise would admit a move that the last plan had just rejected
+	}
+	for _, limit := range [...]float64{wanted, equal, most} {
 		x := exchange{leveler: l, from: from, to: to}
 		start, shifted := len(l.steps), 0.0
 		for _, try := range [...]func(offer, float64) float64{x.give, x.swap} {

@@ -102,6 +102,7 @@ func (c *cluster) even(r resource) {
 			floor = minTraffic * gain / r.gain
 		}
 		l := leveler{cluster: c, resource: r, pool: pool, target: r.mean(pool), diskSlack: tolerance * diskUse.mean(pool)}
+		l.cautious = r.traffic && start == 0
 		before := levels(pool, r.level)
 		if before[len(pool)-1]-before[0] <= max(floor, gain*l.target) {
 			continue
@@ -111,7 +112,13 @@ func (c *cluster) even(r resource) {
 				break
 			}
 		}
-		if !gains(before, levels(pool, r.level), l.target, gain, floor) {
+		after := levels(pool, r.level)
+		if l.cautious { // only relief counts
+			for n := range after {
+				after[n] = min(after[n], before[n])
+			}
+		}
+		if !gains(before, after, l.target, gain, floor) {
 			c.undo(start)
 		}
 	}
@@ -124,6 +131,7 @@ type leveler struct {
 	pool      []*broker
 	target    float64 // the mean level
 	diskSlack float64 // the tolerance, as a level of disk use
+	cautious  bool    // traffic alone would start this rebalance, and may be noise
 }
 
 // sweep relieves the fullest broker until none can be, and reports whether anything moved.
