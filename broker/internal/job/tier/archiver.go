@@ -46,6 +46,8 @@ type archiver struct {
 	failure                          atomic.Pointer[error]                // the latest; valid while failing
 	maintaining, failing, committing atomic.Bool
 	remoteBytes, pendingBytes        atomic.Int64
+
+	failedCommits int // in a row
 }
 
 // An edit changes a pointer for a commit.
@@ -92,7 +94,10 @@ func (a *archiver) run() {
 	a.committing.Store(true)
 	a.update(a.p, a.epoch, next, func(err error) {
 		if err != nil {
+			a.failedCommits++
 			a.pause(err)
+		} else {
+			a.failedCommits = 0
 		}
 		a.committing.Store(false)
 		a.task.Wake()
@@ -126,6 +131,10 @@ func (a *archiver) stop() {
 	}
 }
 
+// quietCommits is how many commits in a row may fail before that is reported. Each restart
+// of the controller fails a few, and needs no operator.
+const quietCommits = 8
+
 // pause schedules the next run, after a longer time the more often err is set.
 func (a *archiver) pause(err error) {
 	if err == nil {
@@ -134,7 +143,8 @@ func (a *archiver) pause(err error) {
 		a.backoff = task.Backoff(a.backoff, 2*pollEvery, maxBackoff)
 		a.notBefore = a.Now().Mono + a.backoff
 		a.sweeping.due, a.sweeping.full = true, true
-		if a.leads(a.Image()) && err != errOvertaken && !errors.Is(err, wire.CodeFencedEpoch) && !errors.Is(err, wire.CodeOutOfRange) {
+		quiet := a.committing.Load() && a.failedCommits <= quietCommits
+		if a.leads(a.Image()) && !quiet && err != errOvertaken && !errors.Is(err, wire.CodeFencedEpoch) && !errors.Is(err, wire.CodeOutOfRange) {
 			a.failure.Store(&err)
 			a.failing.Store(true)
 			a.fail(a.id, err)
