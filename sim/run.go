@@ -23,7 +23,7 @@ import (
 	"github.com/teralog/teralog/sim/internal/world"
 )
 
-const help = `Usage: teralog sim one|cluster|raft|kill|torture|site-loss [flags]
+const help = `Usage: teralog sim one|cluster|raft|kill|torture|site-loss|soak [flags]
 
   teralog sim one -seed 1 -seeds 1000   run a simulated one-node broker from 1,000 seeds
   teralog sim cluster -seeds 1000       run 3 or 5 simulated brokers through failures
@@ -33,6 +33,7 @@ const help = `Usage: teralog sim one|cluster|raft|kill|torture|site-loss [flags]
   teralog sim kill -rounds 100          kill a real broker with SIGKILL, 100 times
   teralog sim torture --nodes 3         ten minutes of faults against real brokers
   teralog sim site-loss                 lose a real cluster, promote its mirror, fail back
+  teralog sim soak                      45 minutes of orders on nine brokers, with charts
 
 Flags of one, cluster and raft:
   -seed N   the first seed (default 1)
@@ -49,7 +50,7 @@ func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 	if len(args) == 0 || args[0] == "-h" || args[0] == "--help" || args[0] == "help" {
 		fmt.Fprint(notes, help)
 		if len(args) == 0 {
-			return exitcode.Misuse(errors.New("one, cluster, raft, kill, torture or site-loss?"))
+			return exitcode.Misuse(errors.New("one, cluster, raft, kill, torture, site-loss or soak?"))
 		}
 		return nil
 	}
@@ -66,7 +67,11 @@ func Run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 		return Torture(ctx, args[1:], in, out, notes)
 	case "site-loss":
 		return torture.SiteLoss(ctx, args[1:], in, out, notes)
-	case "broker": // a child of these three
+	case "soak":
+		return torture.Soak(ctx, args[1:], in, out, notes)
+	case "rack-broker": // a child of soak
+		return torture.ServeRackBroker(ctx, args[1:], out, notes)
+	case "broker": // a child of kill, torture and site-loss
 		return torture.ServeBroker(ctx, args[1:], in, out, notes)
 	}
 	return exitcode.Misuse(fmt.Errorf("unknown subcommand %q; see teralog sim --help", args[0]))

@@ -39,7 +39,7 @@ func TestJSON(t *testing.T) {
 	f("-seed 9 -trace", 2, "seed 9: two leaders", "an event\n")
 	f("-scenario file", 0, "no leader", "an event\n")
 
-	for _, command := range []string{"one", "cluster", "raft", "kill", "torture", "site-loss"} {
+	for _, command := range []string{"one", "cluster", "raft", "kill", "torture", "site-loss", "soak"} {
 		err := Run(t.Context(), []string{command, "-o", "xml"}, nil, io.Discard, io.Discard)
 		if coded, ok := err.(interface{ ExitCode() int }); !ok || coded.ExitCode() != 2 || !strings.Contains(err.Error(), "table or json") {
 			t.Errorf("%s -o xml: %v", command, err)

@@ -2,6 +2,7 @@ package torture
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"flag"
 	"io"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/internal/faultfs"
+	"github.com/teralog/teralog/sim/internal/racknet"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -76,6 +78,30 @@ func ServeBroker(ctx context.Context, args []string, in io.Reader, out, notes io
 		env.FS, env.Dial = disk.FS(), peers
 		go runCommands(in, disk, peers)
 	}
+	return broker.ServeIn(ctx, c, env, out)
+}
+
+// ServeRackBroker runs a broker of a soak as `serve` does, at a distance from the other
+// racks. Arguments of the form KEY=VALUE override its configuration file.
+func ServeRackBroker(ctx context.Context, args []string, out, notes io.Writer) error {
+	f := flag.NewFlagSet("sim rack-broker", flag.ContinueOnError)
+	f.SetOutput(notes)
+	c := broker.DefaultConfig()
+	f.Func("config", "", c.ReadFile)
+	rack := f.Int("rack", 0, "")
+	err := f.Parse(args)
+	for _, setting := range f.Args() {
+		key, value, _ := strings.Cut(setting, "=")
+		err = cmp.Or(err, c.Set(key, value))
+	}
+	if err := cmp.Or(err, c.Check()); err != nil {
+		return err
+	}
+	env, err := broker.NewEnv(slog.New(slog.NewTextHandler(notes, nil)))
+	if err != nil {
+		return err
+	}
+	env.Dial = racknet.Dialer{Dialer: env.Dial, Rack: *rack}
 	return broker.ServeIn(ctx, c, env, out)
 }
 

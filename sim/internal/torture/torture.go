@@ -202,7 +202,7 @@ func (t *torture) run(ctx context.Context) (err error) {
 	}
 	defer t.l.abort()
 	defer t.closeWorkloads()
-	if err := t.startWorkloads(ctx); err != nil {
+	if err := t.startWorkloads(ctx, func() (*client.Client, error) { return dial(addrs(t.nodes)...) }); err != nil {
 		return err
 	}
 	if err := t.injectFaults(ctx); err != nil {

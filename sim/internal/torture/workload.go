@@ -62,9 +62,9 @@ func selectWorkloads(list string) (selected []*runningWorkload, err error) {
 	return selected, nil
 }
 
-func (t *torture) startWorkloads(ctx context.Context) (err error) {
+func (t *torture) startWorkloads(ctx context.Context, connect func() (*client.Client, error)) (err error) {
 	for _, w := range t.extra {
-		if w.client, err = dial(addrs(t.nodes)...); err != nil {
+		if w.client, err = connect(); err != nil {
 			return err
 		}
 		row := workloads[w.row]
