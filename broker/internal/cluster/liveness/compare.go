@@ -24,7 +24,8 @@ const (
 type symptom struct {
 	what          string
 	delay, others time.Duration
-	// These say that the bytes which the broker sends, or receives, could explain it.
+	// These say that the bytes which the broker sends, or receives, could explain it. Both can delay
+	// replication in either role: a follower's reports queue behind a copy that runs against the records.
 	bySending, byReceiving bool
 	// onBrokenLink says that it was measured on one link that carries heartbeats in neither direction.
 	onBrokenLink bool
@@ -107,7 +108,7 @@ func (c comparison) link() symptom {
 
 // asLeader needs all of at least two followers to be late, through no fault of their own.
 func (c comparison) asLeader() symptom {
-	y := symptom{what: "its records reach every follower only after", bySending: true}
+	y := symptom{what: "its records reach every follower only after", bySending: true, byReceiving: true}
 	var slow []time.Duration
 	for _, p := range c.peers {
 		l := c.suspect.delayTo(p)
@@ -138,7 +139,7 @@ func (c comparison) asFollower() (found symptom) {
 		if peak(l.Copy) > 0 {
 			leaders++
 		}
-		y := symptom{delay: c.beyond(l.Copy, l, copyRoundTrips), byReceiving: true}
+		y := symptom{delay: c.beyond(l.Copy, l, copyRoundTrips), bySending: true, byReceiving: true}
 		if y.delay == 0 {
 			continue
 		}

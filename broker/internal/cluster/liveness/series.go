@@ -25,6 +25,7 @@ const (
 // keeps dropping out of the ISR.
 type series struct {
 	slots   [parts * partSlots]time.Duration // oldest first
+	times   [parts * partSlots]time.Duration // when each was filled
 	pending time.Duration                    // the longest sample for the next slot; 0: none
 	filled  time.Duration                    // when the last slot was
 	summary wire.Delay
@@ -47,10 +48,13 @@ func (s *series) advance(now time.Duration) {
 		clear(s.slots[:])
 	}
 	covered := min(gap+HeartbeatInterval/2, s.pending+HeartbeatInterval) / HeartbeatInterval
-	for i := copy(s.slots[:], s.slots[min(max(covered, 1), partSlots):]); i < len(s.slots); i++ {
-		s.slots[i] = s.pending
+	covered = min(max(covered, 1), partSlots)
+	copy(s.times[:], s.times[covered:])
+	for i := copy(s.slots[:], s.slots[covered:]); i < len(s.slots); i++ {
+		s.slots[i], s.times[i] = s.pending, now
 	}
 	s.pending, s.filled = 0, now
+	s.forgetEnded(now)
 
 	sorted := s.slots
 	s.summary = wire.Delay{SteadyMicros: math.MaxUint32, PeakMicros: 1}
@@ -58,6 +62,21 @@ func (s *series) advance(now time.Duration) {
 		slices.Sort(part)
 		d := micros(part[partSlots-delayedSlots])
 		s.summary = wire.Delay{SteadyMicros: min(s.summary.SteadyMicros, d), PeakMicros: max(s.summary.PeakMicros, d)}
+	}
+}
+
+// forgetEnded lowers the old delays that are far longer than all recent ones, if there are several of those.
+// A recovery then shows as soon with sparse samples as with a sample in every slot.
+func (s *series) forgetEnded(now time.Duration) {
+	old, _ := slices.BinarySearch(s.times[:], now-parts*partSlots*HeartbeatInterval)
+	if s.times[old] == now {
+		return
+	}
+	recent := slices.Max(s.slots[old:])
+	for i, d := range s.slots[:old] {
+		if d >= slowFactor*recent {
+			s.slots[i] = recent
+		}
 	}
 }
 

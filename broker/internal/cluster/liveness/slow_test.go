@@ -108,6 +108,15 @@ func TestWhichBrokerIsSlow(t *testing.T) {
 	f("followers with busy disks", "", func(m *model) { m.delays[0].Busy = delayOf(100 * ms) })
 	f("a load that no link carries", "", func(m *model) { m.delays[1].Sent, m.delays[0].Bandwidth = 1e6, 1e6 })
 	f("a load that other links carry", "slow 2", func(m *model) { m.delays[1].Sent, m.delays[0].Bandwidth = 1e6, 1e7 })
+	f("a leader that receives a copy", "", func(m *model) { m.delays[1].Received, m.delays[0].Bandwidth = 1e6, 1e6 })
+	feedsACopy := func(bandwidth int64) func(*model) {
+		return func(m *model) {
+			m.copies(2, ms, 1)
+			m.delays[2].Sent, m.delays[0].Received, m.delays[0].Bandwidth = 1e6, 1e6, bandwidth
+		}
+	}
+	f("a follower that feeds a copy on equal links", "", feedsACopy(1e6))
+	f("a follower that feeds a copy on the only narrow link", "slow 3", feedsACopy(1e7))
 	f("a short delay", "", func(m *model) { m.copies(2, 20*ms, 1, 3) })
 	f("below level 4", "", func(m *model) { m.views[0].comparesDelays = false })
 }
@@ -459,4 +468,26 @@ func TestEarlyTrialOnlyVouchesForTheNext(t *testing.T) {
 	f(1e6, 1e6, 1e6)
 	f(1e6, 1e3, 1e3) // the network has become congested
 	f(1e3, 1e6, 1e3) // it has just recovered
+}
+
+func TestSparseSamplesShowARecovery(t *testing.T) {
+	for every := HeartbeatInterval; every <= 8*time.Second; every += HeartbeatInterval {
+		const recovery = 5 * time.Minute
+		var s series
+		var lastSlow time.Duration
+		for now := HeartbeatInterval; now < 2*recovery; now += HeartbeatInterval {
+			if now%every == 0 && now < recovery {
+				s.add(200 * ms)
+			} else if now%every == 0 {
+				s.add(ms)
+			}
+			s.advance(now)
+			if peak(s.summary) > ms {
+				lastSlow = now
+			}
+		}
+		if took := lastSlow - recovery; took > 6*time.Second+every {
+			t.Errorf("with a write every %v, the delay shows for %v after its end", every, took)
+		}
+	}
 }

@@ -22,7 +22,7 @@ const (
 	rampRoundTrips = 8
 )
 
-// A trial measures the bandwidth between two healthy brokers with one padded heartbeat. When the
+// A trial measures the bandwidth between two healthy brokers with padded heartbeats. When the
 // busiest broker is slow, nothing else tells a narrow link from a load that no broker could carry.
 type trial struct {
 	busy      bool
@@ -70,9 +70,14 @@ func (t *trial) begin(now time.Duration) bool {
 }
 
 func (t *trial) end(bytes int, took, distance, now time.Duration) {
-	took = max(took-rampRoundTrips*distance, took/rampRoundTrips, time.Microsecond)
 	t.previous = t.aged(now)
-	t.busy, t.endedAt, t.bandwidth = false, now, int64(bytes)*int64(time.Second)/int64(took)
+	t.busy, t.endedAt, t.bandwidth = false, now, bandwidthOf(bytes, took, distance)
+}
+
+// bandwidthOf returns the bytes per second of a transfer, once it had reached its speed.
+func bandwidthOf(bytes int, took, distance time.Duration) int64 {
+	took = max(took-rampRoundTrips*distance, took/rampRoundTrips, time.Microsecond)
+	return int64(bytes) * int64(time.Second) / int64(took)
 }
 
 // appendTrial adds a trial if the verdict on another broker depends on one. It transfers what that
@@ -87,20 +92,39 @@ func (d *Detector) appendTrial(actions []func()) []func() {
 			if from.Node != v.self && v.trial.begin(v.meters.now) {
 				node, load := from.Node, max(suspect.report.Delays.Sent, suspect.report.Delays.Received)
 				early := !suspect.slow.unproven
-				return append(actions, func() { d.runTrial(from, node, min(max(load/2, minPadding), MaxPadding), early) })
+				return append(actions, func() { d.runTrial(from, node, load, early) })
 			}
 		}
 	}
 	return actions
 }
 
-func (d *Detector) runTrial(from *session, node wire.NodeID, bytes int64, early bool) {
-	began, resp := d.clock.Now().Mono, new(wire.BrokerHeartbeatResponse)
-	d.peers.Call(node, peer.CatchUp, &wire.BrokerHeartbeatRequest{Padding: uint32(bytes)}, resp, func(error) {
-		now := d.clock.Now().Mono
+// runTrial repeats a transfer that was fast enough for load, at once and with more bytes. A rate
+// limiter lets a burst pass at full speed, so the first alone would overrate an idle link.
+func (d *Detector) runTrial(from *session, node wire.NodeID, load int64, early bool) {
+	end := func(bytes int, took, distance time.Duration) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.view.trial.end(len(resp.Padding), now-began-duration(resp.HeldMicros), from.distance.estimate, now)
+		d.view.trial.end(bytes, took, distance, d.clock.Now().Mono)
 		d.view.trial.early = early
+	}
+	d.fetchPadding(from, node, load/2, func(bytes int, took, distance time.Duration) {
+		if bandwidthOf(bytes, took, distance) <= slowFactor*load {
+			end(bytes, took, distance)
+			return
+		}
+		d.fetchPadding(from, node, slowFactor*load/2, end)
+	})
+}
+
+func (d *Detector) fetchPadding(from *session, node wire.NodeID, bytes int64, done func(bytes int, took, distance time.Duration)) {
+	req := &wire.BrokerHeartbeatRequest{Padding: uint32(min(max(bytes, minPadding), MaxPadding))}
+	began, resp := d.clock.Now().Mono, new(wire.BrokerHeartbeatResponse)
+	d.peers.Call(node, peer.CatchUp, req, resp, func(error) {
+		took := d.clock.Now().Mono - began - duration(resp.HeldMicros)
+		d.mu.Lock()
+		distance := from.distance.estimate
+		d.mu.Unlock()
+		done(len(resp.Padding), took, distance)
 	})
 }
