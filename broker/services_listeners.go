@@ -122,7 +122,7 @@ func (b *Broker) newKafkaServer() *kafka.Server {
 	c := &b.config
 	return kafka.NewServer(kafka.Config{
 		Node: c.Node, Cluster: b.node.Cluster(), Data: b.data, Admission: b.admission, Memory: b.data.Memory, Log: b.log,
-		Image: b.node.Image, Replicas: b.node.Set(), NewID: b.env.NewID,
+		Image: b.node.Image, Leaving: b.node.Leaving, Replicas: b.node.Set(), NewID: b.env.NewID,
 		Ops: b.native.Services, Logins: b.logins, Now: b.data.Now, HasStore: b.topics.HasStore,
 		Times: b.server.Times(), CountRequest: b.native.CountRequest, Faults: b.faults, Simulator: b.env.simulator,
 		AutoCreate: c.KafkaAutoCreate, DefaultPartitions: int32(max(c.KafkaPartitions, 1)), GroupRetention: cmp.Or(c.GroupRetention, group.DefaultRetention),

@@ -51,6 +51,7 @@ type Node struct {
 	peerID   atomic.Pointer[wire.UUID] // see PeerHello
 	foreign  foreignPeers
 	state    atomic.Int32
+	leaving  atomic.Bool
 	handlers atomic.Pointer[Handlers] // replaced as a whole
 	hung     chan struct{}            // closed when a disk stops responding
 	hungOnce sync.Once

@@ -30,6 +30,7 @@ func (n *Node) HandOver(done func()) {
 		done()
 		return
 	}
+	n.leaving.Store(true)
 	done = sync.OnceFunc(done)
 	n.limitHandOver(reconcile.MaxDrain, done)
 	n.reconciler.HandOver(func() {
@@ -37,6 +38,9 @@ func (n *Node) HandOver(done func()) {
 		n.After(handOverLinger, done)
 	})
 }
+
+// Leaving reports whether HandOver has begun.
+func (n *Node) Leaving() bool { return n.leaving.Load() }
 
 // limitHandOver calls giveUp after handOverTimeout, which it extends by up to extra while
 // a controller responds: the followers may still be copying acknowledged records.

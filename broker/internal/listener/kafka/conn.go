@@ -92,15 +92,16 @@ func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 	c.in.reader.Init(socket, s.buffers)
 	c.in.reader.LimitBuffers()
 	c.login = loginHandler{request: rq, out: &rs.out, auth: login}
+	hints := &leaderHints{server: s}
 	c.produce = produceHandler{
 		responder: rs, in: c.in, sequencesReused: &s.stats.sequencesReused,
 		pipeline: s.newPipeline(socket), buffers: s.buffers, memory: s.Memory, data: s.Data,
 		decoders: s.decoders, spare: &s.produces, postpone: c.produce.round.postpone, sequences: firstSequences{budget: s.sequences},
-		pacer: pacer{memory: s.pacedFrames},
+		pacer: pacer{memory: s.pacedFrames}, hints: hints,
 	}
 	c.fetch = fetchHandler{
 		responder: rs, fetches: fetchsession.Session{Data: s.Data, Budget: s.sessions}, data: s.Data,
-		buffers: s.buffers,
+		buffers: s.buffers, hints: hints,
 	}
 	c.shares = shareFetchHandler{responder: rs, auth: login, data: s.Data, buffers: s.buffers}
 	c.offsets = offsetHandler{request: rq, replicas: s.Replicas, data: s.Data}

@@ -36,6 +36,7 @@ type fetchHandler struct {
 	*responder
 	data    *dataplane.Plane
 	buffers *mem.Pool
+	hints   *leaderHints
 	// cut ends with lifetime.closed. Waiting on that would lock one channel for all connections.
 	cut context.Context
 
@@ -121,6 +122,7 @@ func (h *fetchHandler) endCall() {
 	c.Positions, c.reads, c.sets = c.Positions[:0], emptied(c.reads), emptied(c.sets)
 	c.due, c.refusals = emptied(c.due), emptied(c.refusals)
 	c.resp.Topics, c.results = emptied(c.resp.Topics), emptied(c.results)
+	c.resp.Endpoints = nil
 }
 
 // emptied returns s with no elements, and no references to them.
@@ -150,6 +152,7 @@ func (h *fetchHandler) addPositions(c *fetchCall) {
 			continue
 		}
 		at := fetchPosition(id, p.Query)
+		h.awaitLeadership(topic, id, at.Epoch)
 		if h.basicReader {
 			at.Offset = h.gaps.skip(id, at.Offset)
 		}
@@ -180,6 +183,7 @@ func (h *fetchHandler) fillFetchResponse(c *fetchCall) {
 		if h.setFetchResult(&out, r); out.Records > 0 {
 			c.sets = append(c.sets, &r.records)
 		}
+		out.Leader = h.hints.hint(r.id(), out.Code, &resp.Endpoints) // a refused partition has no id
 		if !h.fetches.Report(p, &out, r.id(), r.err == nil && r.CaughtUp(req.ReadCommitted)) {
 			continue
 		}

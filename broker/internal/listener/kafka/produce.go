@@ -39,6 +39,7 @@ type produceState struct {
 }
 
 type acceptedBatch struct {
+	id         wire.PartitionID
 	result     *protocol.ProduceResult
 	sequence   sequence
 	appendTime bool // the topic uses append times
@@ -56,6 +57,7 @@ type produceHandler struct {
 	decoders        chan *wire.Decoder
 	spare           *sync.Pool // of *produce
 
+	hints     *leaderHints
 	pipeline  *pipeline
 	round     round
 	roundOpen bool             // the current request leaves the round to the next one
@@ -93,8 +95,9 @@ func (h *produceHandler) serve() error {
 	p.TxnID, p.TxnV1 = req.TransactionalID, h.txnProtocol() == txn.V1
 	p.Validated, p.NameOriginals = true, true
 	h.addBatches(p)
+	waited := h.awaitLeadership(p)
 	paced := h.pace(p)
-	if (h.confirmed || paced) && !p.silent && h.peerClosed() { // p has waited
+	if (h.confirmed || waited || paced) && !p.silent && h.peerClosed() { // p has waited
 		h.drop(p)
 		return nil
 	}
@@ -144,7 +147,8 @@ func (h *produceHandler) addBatches(p *produce) {
 			}
 			p.Batches = append(p.Batches, buf)
 			p.AnySequence = append(p.AnySequence, lenient && !strict)
-			p.accepted = append(p.accepted, acceptedBatch{r, seq, t.Config.TimeType == coord.AppendTime, h.data.LimitsStored(t)})
+			id := wire.PartitionID{Topic: t.ID, Partition: q.Partition}
+			p.accepted = append(p.accepted, acceptedBatch{id, r, seq, t.Config.TimeType == coord.AppendTime, h.data.LimitsStored(t)})
 		}
 		results := protocol.Topic[protocol.ProduceResult]{Name: topic.Name, Partitions: p.results[first:]}
 		p.resp.Topics = append(p.resp.Topics, results)
@@ -219,7 +223,7 @@ func (p *produce) appended(err error) {
 		}
 	}
 	p.releaseBatches()
-	h.pipeline.complete(p, p.AckedBy)
+	h.complete(p, p.AckedBy)
 }
 
 // releaseBatches does not wait for the response to be sent, because the client may never read it.

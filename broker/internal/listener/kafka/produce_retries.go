@@ -31,7 +31,7 @@ func (h *produceHandler) settle(p *produce) {
 	}
 	p.releaseBatches()
 	h.memory.Give(p.bytes)
-	h.pipeline.complete(p, nil)
+	h.complete(p, nil)
 }
 
 // settleRebuilt gives batch i of p the result of an exact retry, if it has the stored records.

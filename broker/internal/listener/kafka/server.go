@@ -45,6 +45,7 @@ type Config struct {
 
 	Image        func() *coord.Image
 	Now          func() mem.Now
+	Leaving      func() bool // the broker hands over its partitions in order to stop
 	Replicas     *repl.Set
 	CountRequest func(wire.API)
 	NewID        func() wire.UUID

@@ -185,7 +185,7 @@ func (h *shareFetchHandler) acknowledge(req *protocol.ShareAcknowledgeRequest) *
 }
 
 // noShareLeader makes a client refresh its metadata.
-var noShareLeader = protocol.ShareLeader{Node: -1, Epoch: -1}
+var noShareLeader = protocol.Leader{Node: -1, Epoch: -1}
 
 // shareTopics sorts results by topic.
 func shareTopics[P any](results []*shareResult, convert func(*shareResult) P) (topics []protocol.ShareTopic[P]) {

@@ -12,6 +12,11 @@ type PartitionCode struct {
 	Code      Code
 }
 
+// A Leader tells a client where a partition has gone.
+type Leader struct {
+	Node, Epoch int32
+}
+
 // Produce appends one batch to each partition.
 type (
 	ProduceRequest struct {
@@ -26,7 +31,8 @@ type (
 	}
 	ProduceResponse struct {
 		Topics         []Topic[ProduceResult]
-		ThrottleMillis int32 `v:"1+"`
+		ThrottleMillis int32    `v:"1+"`
+		Endpoints      []Broker `v:"10+" tag:"0"`
 	}
 	ProduceResult struct {
 		Partition    int32
@@ -36,6 +42,7 @@ type (
 		LogStart     int64         `v:"5+"`
 		RecordErrors []RecordError `v:"8+"`
 		Message      string        `v:"8+" null:"zero"`
+		Leader       Leader        `v:"10+" tag:"0"`
 	}
 	RecordError struct {
 		Index   int32
@@ -75,6 +82,7 @@ type (
 		Code           Code  `v:"7+"`
 		SessionID      int32 `v:"7+"`
 		Topics         []FetchTopic[FetchResult]
+		Endpoints      []Broker `v:"16+" tag:"0"`
 	}
 	FetchResult struct {
 		Partition        int32
@@ -85,6 +93,7 @@ type (
 		Aborted          []AbortedTxn
 		PreferredReplica int32 `v:"11+"`
 		Records          Spliced
+		Leader           Leader `v:"12+" tag:"1"`
 	}
 	AbortedTxn struct {
 		ProducerID  int64

@@ -167,7 +167,7 @@ func (e *Encoder) produceResponse(m *ProduceResponse) {
 	if e.format.Version >= 1 {
 		e.integer(int64(m.ThrottleMillis), 4)
 	}
-	e.noTags()
+	e.tagsIf(m.Endpoints != nil, m)
 }
 
 func (e *Encoder) produceResult(r *ProduceResult) {
@@ -189,7 +189,7 @@ func (e *Encoder) produceResult(r *ProduceResult) {
 		}
 		e.textOrNull(r.Message)
 	}
-	e.noTags()
+	e.tagsIf(r.Leader != Leader{}, r)
 }
 
 func (e *Encoder) textOrNull(s string) {
@@ -219,7 +219,7 @@ func (e *Encoder) fetchResponse(m *FetchResponse) {
 		}
 		e.noTags()
 	}
-	e.noTags()
+	e.tagsIf(m.Endpoints != nil, m)
 }
 
 func (e *Encoder) fetchResult(r *FetchResult) {
@@ -240,5 +240,5 @@ func (e *Encoder) fetchResult(r *FetchResult) {
 		e.integer(int64(r.PreferredReplica), 4)
 	}
 	e.splice(int(r.Records))
-	e.noTags()
+	e.tagsIf(r.Leader != Leader{}, r)
 }

@@ -35,7 +35,7 @@ type (
 		Message        string `null:"zero"`
 		LockMillis     int32
 		Topics         []ShareTopic[ShareFetchResult]
-		Endpoints      []ShareEndpoint
+		Endpoints      []Broker
 	}
 	ShareFetchResult struct {
 		Partition  int32
@@ -43,22 +43,13 @@ type (
 		Message    string `null:"zero"`
 		AckCode    Code
 		AckMessage string `null:"zero"`
-		Leader     ShareLeader
+		Leader     Leader
 		Records    Spliced
 		Acquired   []AcquiredRecords
-	}
-	ShareLeader struct {
-		Node, Epoch int32
 	}
 	AcquiredRecords struct {
 		First, Last int64
 		Deliveries  int16
-	}
-	ShareEndpoint struct {
-		Node int32
-		Host string
-		Port int32
-		Rack string `null:"zero"`
 	}
 )
 
@@ -77,12 +68,12 @@ type (
 		Message        string `null:"zero"`
 		LockMillis     int32  `v:"2+"`
 		Topics         []ShareTopic[ShareAcknowledgeResult]
-		Endpoints      []ShareEndpoint
+		Endpoints      []Broker
 	}
 	ShareAcknowledgeResult struct {
 		Partition int32
 		Code      Code
 		Message   string `null:"zero"`
-		Leader    ShareLeader
+		Leader    Leader
 	}
 )

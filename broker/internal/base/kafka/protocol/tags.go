@@ -57,6 +57,16 @@ func (e *Encoder) tags(v reflect.Value, s *schema) {
 	}
 }
 
+// tagsIf is tags for the struct that m points to. It uses reflection only if a tagged field is set.
+func (e *Encoder) tagsIf(set bool, m any) {
+	if !set {
+		e.noTags()
+		return
+	}
+	v := reflect.ValueOf(m).Elem()
+	e.tags(v, schemaOf(v.Type()))
+}
+
 func (s *schema) isAbsent(v reflect.Value) bool {
 	if v.CanInt() {
 		return v.Int() == s.absent
