@@ -65,10 +65,12 @@ func (b *Broker) adminService() (service, error) {
 		},
 		changed: func(image *coord.Image) {
 			b.node.Set().SetCatchUpRate(arrivals.Update(image))
+			b.node.Set().SetBackfillRate(admin.MoveThrottle.Rate(image, b.config.Node))
 			b.node.Reconciler().SetMoveRate(admin.DirThrottle.Rate(image, b.config.Node))
 		},
 		metrics: func(w *metrics.Writer) {
 			w.Gauge("teralog_move_replicas_incoming", "Replicas that moves are adding to this broker.", float64(arrivals.Count()))
+			w.Gauge("teralog_move_replicas_waiting", "New replicas on this broker that wait for their turn to copy.", float64(b.node.Set().WaitingBackfills()))
 			w.Gauge("teralog_move_throttle_bytes_per_second", "Rate at which a broker may copy for moves; 0 means no limit.", float64(admin.MoveThrottle.Rate(b.Image(), b.config.Node)))
 			r := b.probeHealth()
 			b.admin.AddClusterFindings(r)

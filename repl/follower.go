@@ -29,6 +29,7 @@ type follower struct {
 
 	readUntil atomic.Int64 // consumers count as present until then; Set.Follower stores
 
+	backfill backfill
 	followerState
 }
 
@@ -152,6 +153,7 @@ func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 		f.skip(r.Offset, r.Epoch)
 	default:
 		f.cursor.Delay(now.Mono + fetchRetry)
+		f.backfill.turn.Failed(f.cursor.Deadline())
 	}
 	return false
 }
@@ -178,6 +180,11 @@ func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) (complete bool)
 	f.log.cleanedByAll = r.CleanedByAll
 	f.near = end >= r.HighWatermark
 	f.behind = !f.near
+	if !complete {
+		f.backfill.turn.Failed(max(f.cursor.Deadline(), now.Mono))
+	} else if f.behind {
+		f.backfill.turn.Appended(r.HighWatermark-end, now.Mono)
+	}
 	if f.near && !f.caughtUp {
 		f.caughtUp, f.backlog = true, end
 	}

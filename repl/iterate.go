@@ -100,12 +100,13 @@ func (p *Partition) advance(now mem.Now) {
 
 	p.writer.local.AwaitCommit = p.dir.stalled.Load() && len(p.role.current.ISR) > 1
 	p.writer.acknowledge(p.leader.hasFollowers(), now)
+	mayFetch := p.follower.paceBackfill(now)
 	if p.role.leading {
 		if suspended := p.leader.failUnreachable(); suspended {
 			p.fetches.WakeAll()
 		}
 		p.leader.advance(p.View().Ready(), now)
-	} else {
+	} else if mayFetch {
 		p.follower.report(now)
 	}
 	if o.start > oldStart {
@@ -143,6 +144,7 @@ func (p *Partition) plan(now mem.Now) (flushDue bool) {
 		p.writer.deadline(now),
 		p.leader.deadline(now),
 		p.follower.cursor.Deadline(),
+		p.follower.backfill.turn.Deadline(),
 		p.log.editor.Deadline(),
 		p.repairer.Deadline(),
 	)

@@ -46,6 +46,7 @@ func (p *Partition) failWaiting(err error) {
 	p.fetches.Close()
 	p.leader.trims.Fail(err)
 	p.follower.stop()
+	p.follower.backfill.end()
 	p.leader.drain.end()
 	p.log.editor.RunDeferred(mem.Now{})
 }

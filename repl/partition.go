@@ -115,7 +115,8 @@ func (p *Partition) connect(log *storage.Log, st *Settings) {
 	p.follower = follower{
 		loop: loop, role: role, events: pub, count: &s.count,
 		log: &p.log, repairer: p.repairer,
-		cursor: s.fetchClient.NewCursor(id, d.disk, &p.follower),
+		cursor:   s.fetchClient.NewCursor(id, d.disk, &p.follower),
+		backfill: backfill{client: s.fetchClient, turn: s.backfills.NewCopy(loop)},
 	}
 }
 

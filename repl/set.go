@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/fetch"
 	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/repl/internal/turns"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -43,6 +44,7 @@ type Set struct {
 	appending *Watch // may be inside an append
 	queued    *Watch // in a manual set, may have tasks
 	producers producerBudget
+	backfills turns.Queue
 
 	stale     atomic.Bool  // see SetStale
 	deleteBy  atomic.Int64 // see PermitDeletion
@@ -90,7 +92,7 @@ func (s *Set) Host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 	if create {
 		open = dir.Create
 	}
-	return s.host(topic, id, dir, st, false, func() (*storage.Log, error) {
+	return s.host(topic, id, dir, st, false, create, func() (*storage.Log, error) {
 		l, err := open(topic, id, st.Log, now)
 		if err == nil {
 			if err = setEpoch(l, epoch, create); err != nil {
@@ -103,7 +105,7 @@ func (s *Set) Host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 
 // Open is Host for a replica, which has no role until Partition.Assign.
 func (s *Set) Open(topic string, id wire.PartitionID, dir *storage.Dir, st Settings, create bool, now mem.Now) error {
-	return s.host(topic, id, dir, st, true, func() (*storage.Log, error) {
+	return s.host(topic, id, dir, st, true, create, func() (*storage.Log, error) {
 		if create {
 			return dir.CreateReplica(topic, id, st.Log, s.fetchClient.BrokerEpoch() != 0, st.Flush == Sync, now)
 		}
@@ -111,7 +113,7 @@ func (s *Set) Open(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 	})
 }
 
-func (s *Set) host(topic string, id wire.PartitionID, dir *storage.Dir, st Settings, replicated bool, open func() (*storage.Log, error)) error {
+func (s *Set) host(topic string, id wire.PartitionID, dir *storage.Dir, st Settings, replicated, create bool, open func() (*storage.Log, error)) error {
 	d := s.directory(dir)
 	if err := d.disk.Err(); err != nil {
 		return wire.Errorf(wire.CodeOffline, "host %s %d: %v", topic, id.Partition, err)
@@ -129,6 +131,7 @@ func (s *Set) host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 		return fmt.Errorf("host %s %d: %w", topic, id.Partition, err)
 	}
 	p := newPartition(s, d, sched.Name{Topic: topic, ID: id}, l, st, replicated)
+	p.follower.backfill.created = replicated && create
 	if !s.put(p) {
 		return errShutdown // the directory may have a new owner, so its files are left alone
 	}

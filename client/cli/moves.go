@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/clusterhealth"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -129,7 +130,7 @@ func watchMoves(ctx context.Context, c *client.Client, notes io.Writer, topic st
 		moving = slices.DeleteFunc(moving, func(p wire.PartitionStatus) bool { return mine != nil && !mine(p) })
 		if first := meter.at.IsZero(); time.Since(meter.at) >= time.Second {
 			if meter.sample(time.Now(), bytesLeft(moving...)); !first {
-				fmt.Fprintln(notes, meter.line(len(moving))+silentReplicas(moving))
+				fmt.Fprintln(notes, meter.line(len(moving))+queuedMoves(moving)+silentReplicas(moving))
 			}
 		}
 		if len(moving) > 0 || done == nil {
@@ -137,6 +138,27 @@ func watchMoves(ctx context.Context, c *client.Client, notes io.Writer, topic st
 		}
 		return done()
 	})
+}
+
+// isQueued reports whether one of p's new replicas waits for its turn, and none copies.
+func isQueued(p wire.PartitionStatus) (queued bool) {
+	for _, r := range p.Replicas {
+		if r.Copied == clusterhealth.CopyWaits {
+			queued = true
+		} else if slices.Contains(p.Adding, r.Node) && !slices.Contains(p.ISR, r.Node) {
+			return false
+		}
+	}
+	return queued
+}
+
+// queuedMoves says how many moves wait for their turn.
+func queuedMoves(moving []wire.PartitionStatus) string {
+	others := slices.DeleteFunc(slices.Clone(moving), isQueued)
+	if len(others) == len(moving) {
+		return ""
+	}
+	return fmt.Sprintf("; waiting for a turn: %d", len(moving)-len(others))
 }
 
 // silentReplicas names the target brokers that a move cannot hear from.
@@ -163,6 +185,7 @@ type moveRow struct {
 	To        []wire.NodeID `json:"to"`
 	Directory string        `json:"directory,omitempty"`
 	Bytes     *int64        `json:"bytes_left"`
+	Waiting   bool          `json:"waiting,omitempty"`
 }
 
 // A moveList collects moves for both forms of output.
@@ -178,11 +201,13 @@ func newMoveList() *moveList {
 
 func (l *moveList) add(p wire.PartitionStatus, to []wire.NodeID, dir wire.UUID, bytes int64) {
 	from := slices.DeleteFunc(replicaNodes(p), func(n wire.NodeID) bool { return slices.Contains(p.Adding, n) })
-	row, target := moveRow{p.Topic, p.ID.Partition, from, to, "", jsonFigure(bytes)}, formatNodes(to...)
+	row, target := moveRow{p.Topic, p.ID.Partition, from, to, "", jsonFigure(bytes), isQueued(p)}, formatNodes(to...)
 	if len(to) == 0 {
 		row.To, row.Directory, target = from, dir.String(), "directory "+dir.String()
 	} else if slices.Equal(from, to) && p.Leader != to[0] {
 		target += " (leader only)"
+	} else if row.Waiting {
+		target += " (waiting)"
 	}
 	l.rows, l.bytes = append(l.rows, row), addFigures(l.bytes, bytes)
 	l.table.row(p.Topic, p.ID.Partition, formatNodes(from...), target, roughSize(bytes))
@@ -312,7 +337,7 @@ Shows the moves in progress, with bytes left, rate and time remaining.
 			list.add(p, p.Target, nextDir(p), bytesLeft(p))
 		}
 		if len(moving) > 0 {
-			summary = meter.line(len(moving)) + silentReplicas(moving)
+			summary = meter.line(len(moving)) + queuedMoves(moving) + silentReplicas(moving)
 		}
 		return list.print(f, map[string]any{"bytes_per_second": int64(meter.rate), "seconds_remaining": jsonFigure(meter.seconds())}, summary)
 	})

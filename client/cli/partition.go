@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/clusterhealth"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -149,8 +150,8 @@ Without a topic it lists all, including the internal ones, whose names begin wit
 	})
 }
 
-func replicaRole(p wire.PartitionStatus, node wire.NodeID) string {
-	switch {
+func replicaRole(p wire.PartitionStatus, r wire.ReplicaStatus) string {
+	switch node := r.Node; {
 	case node == p.Leader:
 		return "leader"
 	case slices.Contains(p.ISR, node):
@@ -159,6 +160,8 @@ func replicaRole(p wire.PartitionStatus, node wire.NodeID) string {
 		return "eligible"
 	case slices.Contains(p.LastKnown, node):
 		return "last known"
+	case r.Copied == clusterhealth.CopyWaits:
+		return "waiting to copy"
 	case slices.Contains(p.Adding, node):
 		return "being added"
 	}
@@ -182,7 +185,7 @@ func partitionDescribe(ctx context.Context, args []string, _ io.Reader, out, _ i
 		rows, summary := partitionRows(p)
 		replicas := newTable("NODE", "ROLE", "LOG END", "HIGH WATERMARK", "BYTES", "DIRECTORY")
 		for _, r := range p.Replicas {
-			replicas.row(r.Node, replicaRole(p, r.Node), figure(r.End), figure(r.HighWatermark), roughSize(r.Bytes), r.Dir)
+			replicas.row(r.Node, replicaRole(p, r), figure(r.End), figure(r.HighWatermark), roughSize(r.Bytes), r.Dir)
 		}
 		tables := []*table{summary, replicas}
 		if p.Leader == wire.NoNode {

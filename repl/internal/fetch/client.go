@@ -27,7 +27,9 @@ type Client struct {
 	brokerEpoch atomic.Int64             // 0 until the broker is registered
 	tokens      atomic.Uint64            // the highest number given to a session or a token
 	catchUp     atomic.Pointer[throttle] // nil: unlimited
-	parking     atomic.Bool              // see SetParking
+	backfill    atomic.Pointer[throttle] // in place of a nil catchUp while there are backfills
+	backfills   atomic.Int64
+	parking     atomic.Bool // see SetParking
 	bytesIn     mem.Counter
 
 	mu       sync.Mutex
@@ -89,26 +91,48 @@ type throttle struct {
 }
 
 // SetCatchUpRate limits the catch-up lane to rate bytes per second; 0 removes the limit.
-func (c *Client) SetCatchUpRate(rate int64) {
-	switch old := c.catchUp.Load(); {
+func (c *Client) SetCatchUpRate(rate int64) { setRate(&c.catchUp, rate) }
+
+// SetBackfillRate sets the limit that applies without a catch-up rate, while a backfill is counted.
+func (c *Client) SetBackfillRate(rate int64) { setRate(&c.backfill, rate) }
+
+// CountBackfill notes that a backfill begins or ends.
+func (c *Client) CountBackfill(begins bool) {
+	if begins {
+		c.backfills.Add(1)
+	} else {
+		c.backfills.Add(-1)
+	}
+}
+
+// throttle returns the limit in force, or nil.
+func (c *Client) throttle() *throttle {
+	if t := c.catchUp.Load(); t != nil || c.backfills.Load() == 0 {
+		return t
+	}
+	return c.backfill.Load()
+}
+
+func setRate(t *atomic.Pointer[throttle], rate int64) {
+	switch old := t.Load(); {
 	case rate <= 0:
-		c.catchUp.Store(nil)
+		t.Store(nil)
 	case old == nil || old.rate != rate:
-		c.catchUp.Store(&throttle{mem.NewBucket(rate, min(max(rate/8, 1), maxFetchBytes)), rate})
+		t.Store(&throttle{mem.NewBucket(rate, min(max(rate/8, 1), maxFetchBytes)), rate})
 	}
 }
 
 // Charge counts n bytes received on lane, also against its rate limit.
 func (c *Client) Charge(lane Lane, n int) {
 	c.bytesIn.Add(int64(n))
-	if t := c.catchUp.Load(); t != nil && lane == LaneCatchUp {
+	if t := c.throttle(); t != nil && lane == LaneCatchUp {
 		t.Take(mem.Now{Mono: c.rt.Mono()}, int64(n))
 	}
 }
 
 // AfterThrottle calls f once the catch-up bytes fetched so far are paid for.
 func (c *Client) AfterThrottle(f func()) {
-	t, now := c.catchUp.Load(), mem.Now{Mono: c.rt.Mono()}
+	t, now := c.throttle(), mem.Now{Mono: c.rt.Mono()}
 	if t == nil {
 		f()
 		return

@@ -191,7 +191,7 @@ func (f *fetcher) beginSession(brokerEpoch int64) {
 // allowance returns the limits of the next request. A fetcher that must pause
 // asks for no bytes, which keeps its session alive.
 func (f *fetcher) allowance() (wait time.Duration, bytes int64) {
-	t := f.client.catchUp.Load()
+	t := f.client.throttle()
 	switch {
 	case f.backlogged():
 		return fetchWait, 0

@@ -138,6 +138,7 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 	if r.image.HasTwoSides(t, state) { // the controller must know of a cut before a leader gives up the other side
 		minLag = r.DetectionTime
 	}
+	r.Set.SetUnderReplicated(rep.id, state.UnderReplicated())
 	rep.p.Assign(repl.Assignment{
 		Leader: state.Leader, LeaderEpoch: state.LeaderEpoch, PartitionEpoch: state.PartitionEpoch,
 		Replicas: state.Replicas, ISR: state.ISR, MinISR: int(t.Config.MinISR),

@@ -42,6 +42,7 @@ type Service struct {
 	mu        sync.Mutex
 	unsaved   map[wire.PartitionID]wire.Offset
 	targets   map[wire.PartitionID]target // at most one for each local replica
+	announced int64                       // the version of the marks in announceTrims
 	nextRound time.Duration
 	nextList  time.Duration // of the quarantines
 }
@@ -86,6 +87,7 @@ func (s *Service) Close() {
 func (s *Service) tick() {
 	image, now := s.Image(), s.Now().Mono
 	s.mu.Lock()
+	s.announceTrims(image)
 	ops := s.unsavedOps(image)
 	if now >= s.nextRound {
 		s.nextRound, ops = now+cmp.Or(s.Interval, time.Hour), append(ops, s.beginRound(image, now)...)
@@ -105,6 +107,17 @@ func (s *Service) tick() {
 		if busy || list {
 			w.task.Wake()
 		}
+	}
+}
+
+// announceTrims passes new marks to the replicas, while some wait to copy and so hear nothing from their leaders.
+func (s *Service) announceTrims(image *coord.Image) {
+	if image.TableVersion(table) == s.announced || s.Set.WaitingBackfills() == 0 {
+		return
+	}
+	s.announced = image.TableVersion(table)
+	for item := range image.Items(table, "") {
+		s.Set.ExpectTrim(partitionOf(item), markOf(item))
 	}
 }
 

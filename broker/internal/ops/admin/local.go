@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/internal/clusterhealth"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -71,6 +72,9 @@ func (l *Local) Replica(id wire.PartitionID) wire.ReplicaStatus {
 	if p := l.Node.Set().Replica(id); p != nil {
 		v := p.View()
 		r.End, r.HighWatermark, r.Bytes = v.End, v.Committed, v.Log.Bytes()
+		if waiting, _ := l.Node.Set().Backfill(id); waiting {
+			r.Copied = clusterhealth.CopyWaits
+		}
 	}
 	return r
 }

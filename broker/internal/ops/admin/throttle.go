@@ -100,7 +100,7 @@ type Arrivals struct {
 
 // Update takes each new image, from one goroutine at a time, and returns the
 // broker's catch-up limit. There is none without a move, so a forgotten throttle
-// does not slow the recovery from a failure.
+// does not slow the catching up after a restart.
 func (a *Arrivals) Update(image *coord.Image) (rate int64) {
 	for c := range image.Changes(a.seen) {
 		a.count.Add(a.adds(c.New) - a.adds(c.Old))

@@ -83,6 +83,11 @@ func (m *Storage) Health(r *health.Report) {
 	}
 	for _, p := range set.Partitions() {
 		checkProducers(r, p)
+		if _, stuck := set.Backfill(p.ID()); stuck {
+			cause := fmt.Sprintf("the new replica of %s/%d has not gained on its leader in a minute of copying; check the throttle, its disk and its link",
+				p.Topic(), p.ID().Partition)
+			r.Warning("copy_stuck", cause, "teralog cluster throttle")
+		}
 		if held := p.Stats().Withheld; held > 0 {
 			cause := fmt.Sprintf("%s/%d keeps %d bytes that look expired only because of downtime or a clock jump; check the clock",
 				p.Topic(), p.ID().Partition, held)

@@ -1,0 +1,93 @@
+package turns
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// patience is how long a turn lasts without a gain on the leader.
+	patience = 10 * time.Second
+	// stuckAfter is how long a copy's turns may bring no gain before it counts as stuck.
+	stuckAfter = time.Minute
+)
+
+// A Loop is a partition's event loop.
+type Loop interface {
+	// Wake causes an iteration on another goroutine, which must call Copy.Update.
+	Wake()
+}
+
+// A Copy is one replica's claim to turns. Its event loop owns it, but any goroutine may call Waiting and Stuck.
+type Copy struct {
+	queue *Queue
+	loop  Loop
+	place // written under the queue's mutex
+
+	waiting   atomic.Bool  // likewise
+	fruitless atomic.Int64 // the duration of the turns that have expired since the last gain
+
+	since, deadline time.Duration // of the turn or its last gain; the deadline is 0 without a turn
+	lag             wire.Offset   // what a gain must stay below; 0: unknown
+	resumed         bool          // a turn has ended since its last result
+}
+
+// NewCopy returns a copy of class None.
+func (q *Queue) NewCopy(loop Loop) *Copy { return &Copy{queue: q, loop: loop} }
+
+// Update takes in the replica's state, and reports whether it may fetch. A copy keeps its
+// seniority through changes of class and leader.
+func (c *Copy) Update(class Class, leader wire.NodeID, now time.Duration) bool {
+	if class == None && c.class == None {
+		return true
+	}
+	to := place{class, leader, c.number}
+	if c.deadline != 0 && now >= c.deadline {
+		c.fruitless.Add(int64(c.deadline - c.since))
+		c.deadline, c.resumed = 0, true
+		to.number = 0
+	}
+	if to.number == 0 {
+		to.number = c.queue.arrivals.Add(1)
+	}
+	if to != c.place {
+		c.queue.move(c, to)
+	}
+	switch {
+	case class == None || class == Exempt:
+		c.deadline, c.lag = 0, 0
+		c.fruitless.Store(0)
+	case c.Waiting():
+		c.deadline, c.resumed = 0, true
+		return false
+	case c.deadline == 0:
+		c.since, c.deadline = now, now+patience
+	}
+	return true
+}
+
+// Appended notes a result after which the replica lacks so many committed offsets.
+func (c *Copy) Appended(lag wire.Offset, now time.Duration) {
+	gained := lag < c.lag
+	if gained || c.resumed || c.lag == 0 { // what was written during a wait does not count against the copy
+		c.lag, c.resumed = lag, false
+	}
+	if gained && c.deadline != 0 {
+		c.since, c.deadline = now, now+patience
+		c.fruitless.Store(0)
+	}
+}
+
+// Failed ends the turn at retryAt, after a result that the replica could not use.
+func (c *Copy) Failed(retryAt time.Duration) { c.deadline = min(c.deadline, retryAt) }
+
+// Deadline returns when Update must be called again, or 0.
+func (c *Copy) Deadline() time.Duration { return c.deadline }
+
+// Waiting reports whether the copy waits for a turn.
+func (c *Copy) Waiting() bool { return c.waiting.Load() }
+
+// Stuck reports whether the copy has long had turns without gaining on its leader. Waiting does not count.
+func (c *Copy) Stuck() bool { return time.Duration(c.fruitless.Load()) >= stuckAfter }

@@ -1,0 +1,134 @@
+package turns
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// A rig runs a replica only when the queue wakes it or its deadline has come.
+type rig struct {
+	*testing.T
+	queue    Queue
+	now      time.Duration
+	replicas []*replica
+}
+
+type replica struct {
+	copy           *Copy
+	class          Class
+	leader         wire.NodeID
+	woken, fetches bool
+}
+
+func (p *replica) Wake() { p.woken = true }
+
+func (r *rig) add(n int, class Class, leader wire.NodeID) {
+	for range n {
+		p := &replica{class: class, leader: leader, woken: true}
+		p.copy = r.queue.NewCopy(p)
+		r.replicas = append(r.replicas, p)
+	}
+	r.pass(0)
+}
+
+func (r *rig) set(class Class, numbers ...int) {
+	for _, n := range numbers {
+		r.replicas[n].class, r.replicas[n].woken = class, true
+	}
+	r.pass(0)
+}
+
+func (r *rig) pass(d time.Duration) {
+	r.now += d
+	for busy := true; busy; {
+		busy = false
+		for _, p := range r.replicas {
+			if at := p.copy.Deadline(); p.woken || at != 0 && at <= r.now {
+				p.woken, busy = false, true
+				p.fetches = p.copy.Update(p.class, p.leader, r.now)
+			}
+		}
+	}
+}
+
+func (r *rig) expect(want string) {
+	r.Helper()
+	var running []int
+	for n, p := range r.replicas {
+		if p.fetches && p.class != None {
+			running = append(running, n)
+		}
+	}
+	if got := fmt.Sprint(running, r.queue.Waiting()); got != want {
+		r.Fatalf("running and waiting: %s, want %s", got, want)
+	}
+}
+
+func TestRedundancyGoesFirst(t *testing.T) {
+	r := &rig{T: t}
+	r.add(6, Routine, 1)
+	r.expect("[0 1 2 3] 2")
+	r.add(4, Urgent, 1)
+	r.expect("[0 6 7 8] 6")
+	r.set(None, 6, 7, 8)
+	r.expect("[0 1 2 9] 3")
+	r.add(5, Exempt, 1)
+	r.expect("[0 9 10 11 12 13 14] 5")
+	r.set(None, 0, 9, 10, 11, 12, 13, 14)
+	r.expect("[1 2 3 4] 1")
+}
+
+func TestSilentLeaderBlocksNoOther(t *testing.T) {
+	r := &rig{T: t}
+	r.add(100, Routine, 1)
+	r.add(3, Routine, 2)
+	r.pass(patience)
+	r.expect("[4 5 100 101] 99")
+	r.set(None, 100)
+	r.expect("[4 5 101 102] 98")
+}
+
+func TestOnlyGainsKeepATurn(t *testing.T) {
+	r := &rig{T: t}
+	r.add(7, Routine, 1)
+	r.replicas[3].copy.Failed(time.Second)
+	for n := range wire.Offset(10) {
+		r.replicas[0].copy.Appended(100-n, r.now)
+		r.replicas[1].copy.Appended(100+n, r.now)
+		r.pass(time.Second)
+		if n == 0 {
+			r.expect("[0 1 2 4] 3")
+		}
+	}
+	r.expect("[0 4 5 6] 3")
+}
+
+func TestWaitingIsNotStuck(t *testing.T) {
+	r := &rig{T: t}
+	r.add(5, Routine, 1)
+	last := r.replicas[4].copy
+	for n := range wire.Offset(600) {
+		for _, p := range r.replicas[:Slots] {
+			p.copy.Appended(1000-n, r.now)
+		}
+		r.pass(time.Second)
+	}
+	r.set(None, 0)
+	for range stuckAfter / patience {
+		if last.Stuck() {
+			t.Fatalf("stuck at %v", r.now)
+		}
+		r.pass(patience)
+	}
+	if !last.Stuck() {
+		t.Fatal("not stuck after a minute of turns")
+	}
+	last.Appended(9, r.now)
+	last.Appended(8, r.now)
+	if last.Stuck() {
+		t.Fatal("stuck after a gain")
+	}
+}
