@@ -46,7 +46,7 @@
 // continue during a flush and share the next one: that is the group commit.
 // In every mode, a replica counts as in sync mode while it holds an unflushed
 // transactional batch, marker or delayed record. Write.DeferFlush puts that off for a
-// transaction's batches until FlushTxns, or the end of the leader epoch (txn_flush.go).
+// transaction's batches until FlushTxn, or the end of the leader epoch (txn_flush.go).
 //
 // # Failures
 //

@@ -86,10 +86,11 @@ func (l *localLog) append(batches []wire.Batch, end wire.Offset, epoch wire.Epoc
 
 // appendReplicated appends batches that already have their offsets. deferFrom is that of wire.ReplicaResult.
 func (l *localLog) appendReplicated(data []byte, epoch wire.Epoch, deferFrom wire.Offset, now mem.Now) error {
-	l.flush.RequireDeferred(deferFrom)
-	if len(data) == 0 {
+	if len(data) == 0 { // the leader repeats it until the flush begins, even if the deferred batches are compacted away
+		l.flush.Require(min(deferFrom, l.flush.End()))
 		return nil
 	}
+	l.flush.RequireDeferred(deferFrom)
 	l.beginAppend(now)
 	at, err := l.storage.AppendReplicated(data, epoch)
 	l.endAppend()
@@ -119,7 +120,7 @@ func (l *localLog) settleCopies() bool {
 // maybeRequireFlush keeps an appended batch from counting as replicated before it is
 // flushed, if a coordinator acts on its acknowledgement: it commits a transaction, forgets
 // an outcome, or deletes a delayed record.
-// With deferred, the coordinator of a transactional batch will call FlushTxns first.
+// With deferred, the coordinator of a transactional batch will call FlushTxn first.
 func (l *localLog) maybeRequireFlush(b wire.Batch, deferred bool) {
 	switch producer, _, _ := b.Producer(); {
 	case b.Transactional() && mem.Mutant("transaction decided before its flush"):

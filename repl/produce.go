@@ -17,7 +17,7 @@ type Write struct {
 	// Fenced refuses the write with NOT_LEADER unless this node leads in Epoch.
 	Fenced bool
 	Epoch  wire.Epoch
-	// DeferFlush says that the coordinator calls FlushTxns before it commits this batch's
+	// DeferFlush says that the coordinator calls FlushTxn before it commits this batch's
 	// transaction. That covers the transaction's later batches too, but only in Epoch.
 	DeferFlush bool
 	// Rules adjust the checks of producer and transaction state.

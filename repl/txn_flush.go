@@ -13,10 +13,10 @@ import (
 // are flushed. It covers one leader epoch, because every replica flushes them when that ends.
 // The event loop owns it.
 type txnFlushes struct {
-	producers map[wire.ProducerID]bool // whose open transaction had a write with DeferFlush
+	producers map[wire.ProducerID]bool // until its marker: true after a write with DeferFlush, false after FlushTxn
 	end       wire.Offset              // of the last such batch; 0: there is none
 	awaited   wire.Offset              // a follower counts only with its flushed offset until that is here
-	waiting   pending.Acks             // calls of FlushTxns
+	waiting   pending.Acks             // calls of FlushTxn
 }
 
 // defers takes each appended write in order, and reports whether its flush can wait.
@@ -25,20 +25,24 @@ func (t *txnFlushes) defers(w *Write, epoch wire.Epoch) bool {
 		return false
 	}
 	producer, _, _ := w.Batch.Producer()
-	switch {
+	switch defers, known := t.producers[producer]; {
 	case w.Batch.Control():
 		delete(t.producers, producer)
 		return false
-	case w.DeferFlush && w.Epoch == epoch:
-		if t.producers == nil {
-			t.producers = map[wire.ProducerID]bool{}
-		}
-		t.producers[producer] = true
-	case !t.producers[producer]:
+	case !known && w.DeferFlush && w.Epoch == epoch:
+		t.set(producer, true)
+	case !defers:
 		return false
 	}
 	t.end = w.Batch.NextOffset()
 	return true
+}
+
+func (t *txnFlushes) set(producer wire.ProducerID, defers bool) {
+	if t.producers == nil {
+		t.producers = map[wire.ProducerID]bool{}
+	}
+	t.producers[producer] = defers
 }
 
 // deferFrom returns the value for wire.ReplicaResult.
@@ -57,9 +61,10 @@ func (wr *writer) endDeferrals() {
 	t.waiting.Fail(errSteppedDown)
 }
 
-// FlushTxns calls done once all in-sync replicas have flushed every transactional batch that has
-// been acknowledged. It fails unless this node leads in epoch. The rules of Write.Done apply to done.
-func (p *Partition) FlushTxns(epoch wire.Epoch, timeout time.Duration, done func(error)) {
+// FlushTxn calls done once all in-sync replicas have flushed every transactional batch that has
+// been acknowledged. Later ones of the producer's transaction are not deferred.
+// It fails unless this node leads in epoch. The rules of Write.Done apply to done.
+func (p *Partition) FlushTxn(producer wire.ProducerID, epoch wire.Epoch, timeout time.Duration, done func(error)) {
 	accepted := p.log.editor.WithLog(func(now mem.Now, err error) {
 		switch t := &p.writer.txns; {
 		case err != nil:
@@ -69,6 +74,7 @@ func (p *Partition) FlushTxns(epoch wire.Epoch, timeout time.Duration, done func
 		case t.waiting.Len() == t.waiting.Cap():
 			done(errTooManyAcks)
 		default:
+			t.set(producer, false)
 			t.awaited = t.end
 			p.log.flush.RequireDeferred(t.end)
 			p.source.MarkChanged()

@@ -30,7 +30,7 @@ func (c *cluster) writeTxn(number int64, sequence int32, w Write) *outcome {
 
 func (c *cluster) flushTxns(epoch wire.Epoch) *outcome {
 	o := &outcome{"waiting"}
-	c.nodes[c.state.Leader].p.FlushTxns(epoch, time.Minute, func(err error) { o.set(0, err) })
+	c.nodes[c.state.Leader].p.FlushTxn(wire.FirstTxnProducer, epoch, time.Minute, func(err error) { o.set(0, err) })
 	c.run(0)
 	return o
 }
@@ -54,6 +54,8 @@ func TestTransactionWaitsForEachDiskOnce(t *testing.T) {
 		c.run(0)
 		c.want("flush", flush, 0)
 		c.wantFlushed("[4 4 4]")
+		c.writeTxn(1, 2, Write{DeferFlush: true}) // it overlaps the commit
+		c.wantFlushed("[5 5 5]")
 	}
 }
 
@@ -80,6 +82,7 @@ func TestDeferralEndsWithItsLeaderEpoch(t *testing.T) {
 		c.nodes[3].stuck = false
 		c.run(0)
 		c.want("flush", flush, 0)
+		c.elect(isr...)
 		c.writeTxn(1, 1, Write{DeferFlush: true}) // announced for epoch 0
 		c.wantFlushed("[3 3 3]")
 	}

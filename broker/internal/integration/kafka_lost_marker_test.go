@@ -196,7 +196,12 @@ func TestKafkaTransactionThatLostAWriteCannotCommit(t *testing.T) {
 			lose := c.markLog(cluster)
 			c.write(1)
 			lose()
-			c.expect(c.tryEnd(true), protocol.InvalidProducerEpoch) // as after a time-out
+			if v2 {
+				c.expect(c.tryEnd(true), protocol.TransactionAbortable)
+				c.end(false)
+			} else {
+				c.expect(c.tryEnd(true), protocol.InvalidProducerEpoch) // as after a time-out
+			}
 			c.expectAborted(0)
 		}, withoutJournal)
 	}

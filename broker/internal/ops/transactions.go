@@ -105,7 +105,7 @@ func (h txnHandlers) join(req *wire.JoinTxnRequest, reply Reply) {
 }
 
 func (h txnHandlers) flush(req *brokerapi.FlushTxnRequest, reply Reply) {
-	h.txns.Participant.Flush(req.Partitions, func(flushed []brokerapi.LedPartition) { reply(&brokerapi.FlushTxnResponse{Done: flushed}, nil) })
+	h.txns.Participant.Flush(req.Producer, req.Partitions, func(flushed []brokerapi.LedPartition) { reply(&brokerapi.FlushTxnResponse{Done: flushed}, nil) })
 }
 
 func (h txnHandlers) writeMarkers(req *wire.WriteMarkersRequest, reply Reply) {

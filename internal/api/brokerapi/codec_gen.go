@@ -1030,12 +1030,14 @@ func (*FlushTxnRequest) API() API { return APIFlushTxn }
 
 // AppendTo implements Message.
 func (m *FlushTxnRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append64(dst, m.Producer)
 	dst = appendSlice(dst, m.Partitions)
 	return dst
 }
 
 // Decode implements Message.
 func (m *FlushTxnRequest) Decode(r *Reader, v Version) {
+	m.Producer = ProducerID(r.I64())
 	m.Partitions = readSlice(r, m.Partitions)
 }
 

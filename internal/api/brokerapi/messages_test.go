@@ -39,7 +39,7 @@ func samples() []wire.Message {
 		&BacklogResponse{Offsets: []wire.Offset{1, 2}, Sizes: []BacklogSize{size}, Confirmed: true, Exists: true, Reads: true},
 		&SizesRequest{Topics: []wire.TopicID{1024, 1025}, Recall: []wire.TopicID{1025}},
 		&SizesResponse{Led: TopicSizes{1024: {-1: 5, 0: 6}, 1025: {}}, Recalled: TopicSizes{1025: {1: 7}}},
-		&FlushTxnRequest{Partitions: []LedPartition{{wire.PartitionID{Topic: 1024, Partition: 1}, 2}}},
+		&FlushTxnRequest{Producer: 3, Partitions: []LedPartition{{wire.PartitionID{Topic: 1024, Partition: 1}, 2}}},
 		&FlushTxnResponse{Done: []LedPartition{{wire.PartitionID{Topic: 1024, Partition: 1}, 2}}},
 		&ChangesRequest{Feed: wire.UUID{1}, Position: 2, Relay: true, Records: true},
 		&ChangesResponse{Feed: wire.UUID{1}, Position: 3, Topics: []wire.TopicID{1024}, Feeds: []FeedPosition{{wire.UUID{2}, 4}}},

@@ -6,7 +6,10 @@ import "github.com/teralog/teralog/wire"
 // that they have acknowledged. A coordinator sends it before it decides on a commit.
 //
 //wire:api 90 memory=4
-type FlushTxnRequest struct{ Partitions []LedPartition }
+type FlushTxnRequest struct {
+	Producer   wire.ProducerID
+	Partitions []LedPartition
+}
 
 // A LedPartition is a partition in one leader epoch.
 type LedPartition struct {

@@ -223,6 +223,9 @@ func (m *machine) describe(e *entry) wire.TxnDescription {
 		d.Producer.ID, d.Producer.Epoch = e.writer.id, e.writer.epoch
 		d.AgeMillis, d.Partitions = (m.shard.Now().Mono - e.began).Milliseconds(), slices.Clone(e.partitions)
 	}
+	if e.preparation != nil && !e.inherited {
+		d.Partitions = slices.SortedFunc(maps.Keys(e.unflushed), comparePartitions)
+	}
 	return d
 }
 

@@ -231,16 +231,16 @@ func (a *Participant) WriteMarkers(m wire.Marker, ids []wire.PartitionID, done f
 	each(ids, func(id wire.PartitionID, done func(error)) { a.writeMarker(m, id, done) }, done)
 }
 
-// Flush has the replicas of partitions that this broker leads flush their transactional
+// Flush has the replicas of partitions that this broker leads flush a producer's transactional
 // records, and returns those where that is done. The coordinator retries the others.
-func (a *Participant) Flush(all []brokerapi.LedPartition, done func(flushed []brokerapi.LedPartition)) {
+func (a *Participant) Flush(producer wire.ProducerID, all []brokerapi.LedPartition, done func(flushed []brokerapi.LedPartition)) {
 	each(all, func(led brokerapi.LedPartition, done func(error)) {
 		partition, err := a.Leader(led.ID)
 		if err != nil {
 			done(err)
 			return
 		}
-		partition.FlushTxns(led.Epoch, 5*markerTimeout, done)
+		partition.FlushTxn(producer, led.Epoch, 5*markerTimeout, done)
 	}, done)
 }
 

@@ -14,7 +14,8 @@ import (
 )
 
 var (
-	errLost = wire.Errorf(wire.CodeTxnAborted, "a partition may have lost records of the transaction, as in a power cut on all its replicas")
+	// ErrLost refuses a commit, and says that the transaction is aborted.
+	ErrLost = wire.Errorf(wire.CodeTxnAborted, "a partition may have lost records of the transaction, as in a power cut on all its replicas")
 	// errPreparing is indefinite, because the coordinator goes on trying.
 	errPreparing = wire.Errorf(wire.CodeCoordinatorUnavailable, "the commit waits for a partition to flush the transaction's records")
 )
@@ -65,10 +66,14 @@ func (m *machine) join(q wire.JoinTxnRequest, done func(int64, error)) {
 
 func (m *machine) prepareAndEnd(p Producer, commit bool, done func(Producer, error)) {
 	e, err := m.holder(p)
-	if err != nil || !commit || e.phase != wire.TxnOpen || e.flushed() || mem.Mutant("commit decided without a flush") {
+	if err != nil || !commit || e.phase != wire.TxnOpen || e.flushed() {
 		m.confirmAndEnd(p, commit, done)
 		return
 	}
+	m.prepare(e, p, done)
+}
+
+func (m *machine) prepare(e *entry, p Producer, done func(Producer, error)) {
 	request := parked{m.shard.Now().Mono, func() { m.confirmAndEnd(p, true, done) }, func(err error) { done(p, err) }}
 	switch x := e.preparation; {
 	case x == nil:
@@ -83,7 +88,9 @@ func (m *machine) prepareAndEnd(p Producer, commit bool, done func(Producer, err
 	}
 }
 
-func (e *entry) flushed() bool { return !e.inherited && len(e.unflushed) == 0 }
+func (e *entry) flushed() bool {
+	return !e.inherited && len(e.unflushed) == 0 || mem.Mutant("commit decided without a flush")
+}
 
 // send starts a round.
 func (x *preparation) send() {
@@ -93,12 +100,9 @@ func (x *preparation) send() {
 	config := &x.m.c.config
 	byLeader, stale := map[wire.NodeID][]brokerapi.LedPartition{}, x.e.inherited
 	for id, joinedIn := range x.e.unflushed {
-		// The leader vouches for this epoch, and the metadata for what came before it.
+		// The leader vouches for this epoch, and mayHaveLost for what came before it.
 		epoch := config.LeaderEpoch(id)
 		switch node, exists := config.Leader(id); {
-		case config.LossEpoch(id) > x.e.lossEpochs[id] && !mem.Mutant("commit after a lost batch"):
-			x.abort()
-			return
 		case !exists || epoch < joinedIn:
 			stale = true
 		case node != wire.NoNode:
@@ -106,7 +110,7 @@ func (x *preparation) send() {
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(byLeader)) {
-		req, resp := &brokerapi.FlushTxnRequest{Partitions: byLeader[node]}, new(brokerapi.FlushTxnResponse)
+		req, resp := &brokerapi.FlushTxnRequest{Producer: x.e.writer.id, Partitions: byLeader[node]}, new(brokerapi.FlushTxnResponse)
 		slices.SortFunc(req.Partitions, func(a, b brokerapi.LedPartition) int { return comparePartitions(a.ID, b.ID) })
 		config.Net.Call(node, peer.Service, req, resp, x.then(func() { x.noteFlushed(resp.Done) }))
 	}
@@ -176,12 +180,10 @@ func (x *preparation) commit() {
 	}
 }
 
-func (x *preparation) abort() {
-	waiting := x.e.endPreparation()
-	x.m.decide(x.e, revoked)
-	for _, request := range waiting {
-		x.m.refuse(request.fail, errLost)
-	}
+// mayHaveLost reports whether a partition of e's open transaction has had an election that may have lost its records.
+func (m *machine) mayHaveLost(e *entry) bool {
+	lost := func(id wire.PartitionID) bool { return !internal(id) && m.c.config.LossEpoch(id) > e.lossEpochs[id] }
+	return slices.ContainsFunc(e.partitions, lost) && m.c.config.DefersFlushes() && !mem.Mutant("commit after a lost batch")
 }
 
 // endPreparation returns the requests that waited for it, if there was one.

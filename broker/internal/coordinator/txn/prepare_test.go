@@ -100,6 +100,7 @@ func TestWhatEndsAWaitingCommit(t *testing.T) {
 		t.Helper()
 		r := newRig(t)
 		p := r.claim(V2)
+		r.joinUnflushed(p, a, 0)
 		r.joinUnflushed(p, b, 0)
 		r.down = 2
 		commit := r.startCommit(p)
@@ -107,6 +108,7 @@ func TestWhatEndsAWaitingCommit(t *testing.T) {
 		r.Advance(maxMarkerPause)
 		r.wantCode(commit, want)
 	}
+	f(func(r *rig) { r.down, r.losses = 0, map[wire.PartitionID]wire.Epoch{a: 1} }, wire.CodeTxnAborted) // after its flush
 	f(func(r *rig) { r.deleted = b.Topic }, ok)
 	f(func(r *rig) { r.Elect() }, wire.CodeCoordinatorUnavailable)
 	f(func(r *rig) { r.init(Producer{TxnID: "t", ID: wire.NoProducer}, unanswered) }, wire.CodeFencedProducer)

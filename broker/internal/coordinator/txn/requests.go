@@ -224,6 +224,11 @@ func (m *machine) end(p Producer, commit bool, done func(Producer, error)) {
 		m.grant(p, done) // the retry of a commit that preceded the fencing
 	case err != nil:
 		m.refuse(fail, err)
+	case e.phase == wire.TxnOpen && commit && !e.flushed(): // a partition has joined meanwhile
+		m.prepare(e, p, done)
+	case e.phase == wire.TxnOpen && commit && m.mayHaveLost(e):
+		m.decide(e, revoked)
+		m.refuse(fail, ErrLost)
 	case e.phase == wire.TxnOpen && commit && m.hold.defers(e, m.shard):
 		m.deferCommit(e, p, done)
 	case e.phase == wire.TxnOpen && commit && m.c.config.Rewound(e.partitions, e.rewinds):

@@ -88,9 +88,14 @@ func (h *txnHandler) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *prot
 }
 
 func (h *txnHandler) endTxn(req *protocol.EndTxnRequest) *protocol.TxnResponse {
-	next, err := h.ops.EndTxn(h.txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.Commit)
+	p := h.txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
+	next, err := h.ops.EndTxn(p, req.Commit)
+	code := h.txnCode(err, 2)
+	if err == txn.ErrLost && p.Protocol == txn.V2 { // only there does the abort bring the new epoch
+		code = protocol.TransactionAbortable
+	}
 	if err != nil {
 		next.ID, next.Epoch = wire.NoProducer, -1
 	}
-	return &protocol.TxnResponse{Code: h.txnCode(err, 2), ProducerID: int64(next.ID), ProducerEpoch: next.Epoch}
+	return &protocol.TxnResponse{Code: code, ProducerID: int64(next.ID), ProducerEpoch: next.Epoch}
 }

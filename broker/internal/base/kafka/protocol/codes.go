@@ -93,6 +93,7 @@ const (
 	StaleMemberEpoch                   Code = 113
 	MismatchedEndpointType             Code = 114
 	UnsupportedEndpointType            Code = 115
+	TransactionAbortable               Code = 120
 	InvalidRecordState                 Code = 121
 	ShareSessionNotFound               Code = 122
 	InvalidShareSessionEpoch           Code = 123
