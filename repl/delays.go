@@ -48,7 +48,11 @@ func (s *Set) TakeDiskDelays(dir *storage.Dir, now mem.Now) (flush, busy, stalle
 // they are committed. Any goroutine may call it.
 func (s *Set) SetStalled(dir *storage.Dir, stalled bool) {
 	d := s.directory(dir)
-	if was := d.stalled.Swap(stalled); stalled || !was {
+	if d.stalled.Swap(stalled) == stalled {
+		return
+	}
+	s.backfills.Refresh()
+	if stalled {
 		return
 	}
 	for _, p := range s.Partitions() {

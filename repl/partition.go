@@ -116,7 +116,7 @@ func (p *Partition) connect(log *storage.Log, st *Settings) {
 		loop: loop, role: role, events: pub, count: &s.count,
 		log: &p.log, repairer: p.repairer,
 		cursor:   s.fetchClient.NewCursor(id, d.disk, &p.follower),
-		backfill: backfill{client: s.fetchClient, turn: s.backfills.NewCopy(loop)},
+		backfill: backfill{client: s.fetchClient, turn: s.backfills.NewCopy(loop, &p.dir.stalled)},
 	}
 }
 

@@ -22,9 +22,10 @@ type Loop interface {
 
 // A Copy is one replica's claim to turns. Its event loop owns it, but any goroutine may call Waiting and Stuck.
 type Copy struct {
-	queue *Queue
-	loop  Loop
-	place // written under the queue's mutex
+	queue   *Queue
+	loop    Loop
+	stalled *atomic.Bool // of its disk
+	place                // written under the queue's mutex
 
 	waiting   atomic.Bool  // likewise
 	fruitless atomic.Int64 // the duration of the turns that have expired since the last gain
@@ -35,7 +36,9 @@ type Copy struct {
 }
 
 // NewCopy returns a copy of class None.
-func (q *Queue) NewCopy(loop Loop) *Copy { return &Copy{queue: q, loop: loop} }
+func (q *Queue) NewCopy(loop Loop, stalled *atomic.Bool) *Copy {
+	return &Copy{queue: q, loop: loop, stalled: stalled}
+}
 
 // Update takes in the replica's state, and reports whether it may fetch. A copy keeps its
 // seniority through changes of class and leader.

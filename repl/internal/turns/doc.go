@@ -2,7 +2,7 @@
 // finish one after another, and a throttle then needs to exceed only their own write rate.
 //
 // Invariants:
-//   - At most Slots copies have a turn.
+//   - At most Slots copies have a turn, apart from those on a stalled disk.
 //   - Urgent copies get all slots but one, so neither class can block the other.
 //   - A free slot goes to the leader that serves the fewest copies of its class, and there to the oldest copy.
 //     So the load is spread, and a silent leader does not take all slots.

@@ -54,6 +54,17 @@ func (q *Queue) move(c *Copy, to place) {
 	q.remove(c)
 	c.place = to
 	q.add(c)
+	q.assignAndUnlock(c)
+}
+
+// Refresh follows a change of a flag that NewCopy got.
+func (q *Queue) Refresh() {
+	q.mu.Lock()
+	q.assignAndUnlock(nil)
+}
+
+// assignAndUnlock hands out the turns. c, whose loop is running, needs no wake-up.
+func (q *Queue) assignAndUnlock(c *Copy) {
 	routine := min(q.count[Routine], max(Slots-q.count[Urgent]-q.count[Exempt], 1))
 	changed := append(q.resize(Routine, routine), q.resize(Urgent, Slots-routine)...)
 	q.mu.Unlock()
@@ -107,14 +118,23 @@ func (q *Queue) dequeue(c *Copy) {
 
 // resize lets up to n copies of a class run, and returns those that it started or stopped.
 func (q *Queue) resize(class Class, n int) (changed []*Copy) {
-	for len(q.running[class]) > n {
-		c := q.running[class][n]
-		q.running[class] = slices.Delete(q.running[class], n, n+1)
+	q.running[class] = slices.DeleteFunc(q.running[class], func(c *Copy) bool {
+		switch {
+		case c.stalled.Load(): // its loop may hang, and could not end the turn
+			return false
+		case n > 0:
+			n--
+			return false
+		}
 		q.enqueue(c)
 		changed = append(changed, c)
-	}
-	for len(q.running[class]) < n && len(q.waiting[class]) > 0 {
+		return true
+	})
+	for n > 0 && len(q.waiting[class]) > 0 {
 		c := q.next(class)
+		if !c.stalled.Load() {
+			n--
+		}
 		q.dequeue(c)
 		q.running[class] = append(q.running[class], c)
 		changed = append(changed, c)

@@ -2,6 +2,7 @@ package turns
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,7 +29,7 @@ func (p *replica) Wake() { p.woken = true }
 func (r *rig) add(n int, class Class, leader wire.NodeID) {
 	for range n {
 		p := &replica{class: class, leader: leader, woken: true}
-		p.copy = r.queue.NewCopy(p)
+		p.copy = r.queue.NewCopy(p, new(atomic.Bool))
 		r.replicas = append(r.replicas, p)
 	}
 	r.pass(0)
@@ -131,4 +132,19 @@ func TestWaitingIsNotStuck(t *testing.T) {
 	if last.Stuck() {
 		t.Fatal("stuck after a gain")
 	}
+}
+
+func TestCopiesOnAStalledDiskTakeNoSlot(t *testing.T) {
+	r := &rig{T: t}
+	r.add(7, Routine, 1)
+	stall := func(on bool) {
+		r.replicas[0].copy.stalled.Store(on)
+		r.replicas[4].copy.stalled.Store(on)
+		r.queue.Refresh()
+		r.pass(0)
+	}
+	stall(true)
+	r.expect("[0 1 2 3 4 5] 1")
+	stall(false)
+	r.expect("[0 1 2 3] 3")
 }
