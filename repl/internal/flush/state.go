@@ -105,6 +105,11 @@ func (s *State) RequireDeferred(below wire.Offset) {
 	}
 }
 
+// defersMuch reports whether a flush in the background would shorten the one that RequireDeferred will ask for.
+func (s *State) defersMuch() bool {
+	return s.deferred.To > s.flushed && s.written-s.durable >= largeFlushBytes
+}
+
 // Syncing reports whether only flushed records count at present.
 func (s *State) Syncing() bool { return s.policy.Mode == Sync || s.flushed < s.required }
 
@@ -187,7 +192,7 @@ func (s *State) due(awaited bool) (at time.Duration, ok bool) {
 	}
 	unflushed := s.written - s.durable
 	switch {
-	case s.policy.Mode == Sync || awaited:
+	case s.policy.Mode == Sync || awaited || s.defersMuch():
 		return s.oldest, true
 	case s.policy.Mode == Interval && unflushed < s.policy.Bytes/2:
 		return s.oldest + s.policy.Every/2, true
@@ -215,7 +220,7 @@ func (s *State) start(awaited bool) {
 	}
 	s.running = true
 	s.background = s.policy.Mode == Async && !awaited
-	s.mergeable = s.background && s.written-s.durable < s.policy.Bytes
+	s.mergeable = s.background && s.written-s.durable < s.policy.Bytes && !s.defersMuch()
 	s.coveredEnd, s.coveredBytes = s.end, s.written
 }
 
