@@ -26,6 +26,8 @@ func (t *txnFlushes) defers(w *Write, epoch wire.Epoch) bool {
 	}
 	producer, _, _ := w.Batch.Producer()
 	switch defers, known := t.producers[producer]; {
+	case w.Batch.Control() && w.DeferFlush: // it begins the transaction
+		return false
 	case w.Batch.Control():
 		delete(t.producers, producer)
 		return false

@@ -101,3 +101,13 @@ func TestCommitOutlastsAFollowerThatCannotFlush(t *testing.T) {
 	c.want("ISR", len(c.state.ISR), 3)
 	c.wantFlushed("[2 2 2]")
 }
+
+func TestFirstWriteThatOverlapsTheCommitIsFlushed(t *testing.T) {
+	c := newTxnCluster(t)
+	c.flushTxns(0)
+	numbering := wire.Marker{Producer: wire.FirstTxnProducer, Number: 1}.Batch(testID, at(0).Wall)
+	c.submit(1, Write{Acks: wire.AcksAll, Batch: numbering, DeferFlush: true})
+	c.run(0)
+	c.writeTxn(2, 0, Write{DeferFlush: true})
+	c.wantFlushed("[3 3 3]")
+}

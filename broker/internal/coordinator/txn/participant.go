@@ -163,13 +163,13 @@ func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 	verified := func(number int64, err error) {
 		w, ok := a.advance(key, 0)
 		for ; ok && w.producer == p; w, ok = a.advance(key, 1) {
+			if err == nil && p.Protocol == V1 && number > 1 {
+				w.writes = slices.Concat([]repl.Write{a.numberWrite(p, key.partition, number-1)}, w.writes)
+			}
 			for i := range w.writes {
 				if write := &w.writes[i]; !write.Fenced || write.Epoch == req.LeaderEpoch {
 					write.DeferFlush, write.Epoch = req.DefersFlush, req.LeaderEpoch
 				}
-			}
-			if err == nil && p.Protocol == V1 && number > 1 {
-				w.writes = slices.Concat([]repl.Write{a.numberWrite(p, key.partition, number-1)}, w.writes)
 			}
 			w.finish(number, err)
 		}

@@ -14,8 +14,7 @@ import (
 )
 
 var (
-	// ErrLost refuses a commit, and says that the transaction is aborted.
-	ErrLost = wire.Errorf(wire.CodeTxnAborted, "a partition may have lost records of the transaction, as in a power cut on all its replicas")
+	errLost = wire.Errorf(wire.CodeTxnAborted, "a partition may have lost records of the transaction, as in a power cut on all its replicas")
 	// errPreparing is indefinite, because the coordinator goes on trying.
 	errPreparing = wire.Errorf(wire.CodeCoordinatorUnavailable, "the commit waits for a partition to flush the transaction's records")
 )
@@ -51,7 +50,11 @@ func setEpoch(epochs *map[wire.PartitionID]wire.Epoch, id wire.PartitionID, epoc
 func (m *machine) join(q wire.JoinTxnRequest, done func(int64, error)) {
 	p := Native(q.Producer)
 	joined := func(number int64, err error) {
-		if e := m.byName[p.TxnID]; err == nil && q.DefersFlush && e != nil && e.number == number && e.phase == wire.TxnOpen {
+		switch e := m.byName[p.TxnID]; {
+		case err != nil || !q.DefersFlush:
+		case e == nil || e.number != number || e.phase != wire.TxnOpen:
+			err = errConcurrent // it was decided meanwhile, so no flush would follow
+		default:
 			setEpoch(&e.unflushed, q.Partition, q.LeaderEpoch)
 		}
 		done(number, err)

@@ -113,3 +113,13 @@ func TestWhatEndsAWaitingCommit(t *testing.T) {
 	f(func(r *rig) { r.Elect() }, wire.CodeCoordinatorUnavailable)
 	f(func(r *rig) { r.init(Producer{TxnID: "t", ID: wire.NoProducer}, unanswered) }, wire.CodeFencedProducer)
 }
+
+func TestJoinThatACommitOvertakesIsRefused(t *testing.T) {
+	r := newRig(t)
+	p := r.claim(V2)
+	r.add(p, ok, a)
+	join := unanswered
+	r.c.Join(wire.JoinTxnRequest{Producer: p.Wire(), Partition: b, DefersFlush: true}, func(_ int64, err error) { join = wire.CodeOf(err) })
+	r.end(p, true, ok)
+	r.wantCode(&join, wire.CodeConcurrentTxn)
+}

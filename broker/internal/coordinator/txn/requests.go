@@ -228,7 +228,7 @@ func (m *machine) end(p Producer, commit bool, done func(Producer, error)) {
 		m.prepare(e, p, done)
 	case e.phase == wire.TxnOpen && commit && m.mayHaveLost(e):
 		m.decide(e, revoked)
-		m.refuse(fail, ErrLost)
+		m.refuse(fail, errLost)
 	case e.phase == wire.TxnOpen && commit && m.hold.defers(e, m.shard):
 		m.deferCommit(e, p, done)
 	case e.phase == wire.TxnOpen && commit && m.c.config.Rewound(e.partitions, e.rewinds):

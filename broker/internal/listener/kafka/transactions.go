@@ -91,7 +91,7 @@ func (h *txnHandler) endTxn(req *protocol.EndTxnRequest) *protocol.TxnResponse {
 	p := h.txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	next, err := h.ops.EndTxn(p, req.Commit)
 	code := h.txnCode(err, 2)
-	if err == txn.ErrLost && p.Protocol == txn.V2 { // only there does the abort bring the new epoch
+	if wire.CodeOf(err) == wire.CodeTxnAborted && req.Commit && p.Protocol == txn.V2 { // only there does the abort bring the new epoch
 		code = protocol.TransactionAbortable
 	}
 	if err != nil {
