@@ -3227,7 +3227,7 @@ func (m *MirrorStatus) decode(r *Reader) {
 	m.SourceCluster = r.UUID()
 	m.Forced = r.Bool()
 	m.Error = r.String()
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = readLongSlice(r, m.Partitions)
 }
 
 func (*MirrorPartition) least() int { return 49 }
@@ -3271,7 +3271,7 @@ func (m *MirrorCut) decode(r *Reader) {
 	m.Time = r.I64()
 	m.AgeMillis = r.I64()
 	m.Error = r.String()
-	m.Topics = readSlice(r, m.Topics)
+	m.Topics = readLongSlice(r, m.Topics)
 }
 
 func (*MirrorCutTopic) least() int { return 20 }

@@ -126,6 +126,7 @@ type DescribeMirrorsResponse struct {
 // A MirrorStatus describes one mirror.
 //
 //wire:text Error
+//wire:long Partitions
 type MirrorStatus struct {
 	Spec          MirrorSpec
 	State         MirrorState

@@ -4,6 +4,7 @@ package wire
 // would land, or has landed.
 //
 //wire:text Error
+//wire:long Topics
 type MirrorCut struct {
 	Time      int64            // in Unix milliseconds, by the source's clock; 0: there is no cut
 	AgeMillis int64            // by the clock of the mirror's cluster; it stops at a promotion

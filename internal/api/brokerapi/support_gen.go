@@ -34,7 +34,15 @@ func arrayLen(r *Reader, least int) int {
 
 // readSlice reads a counted array into the memory of s, whose content is lost.
 func readSlice[T any, P element[T]](r *Reader, s []T) []T {
-	n := arrayLen(r, P(nil).least())
+	return readElements[T, P](r, s, arrayLen(r, P(nil).least()))
+}
+
+// readLongSlice is readSlice without the limit of MaxCount.
+func readLongSlice[T any, P element[T]](r *Reader, s []T) []T {
+	return readElements[T, P](r, s, r.Count(P(nil).least()))
+}
+
+func readElements[T any, P element[T]](r *Reader, s []T, n int) []T {
 	s = s[:0]
 	for range n {
 		s = extend(s, n, r.Left())

@@ -174,8 +174,11 @@ func (l *loader) sliceForm(element ast.Expr, option string) (*form, error) {
 	}
 	f := primitive{"[]" + e.layout, 1, "nil", "appendSlice(dst, $)", "readSlice(r, $)"}.form()
 	f.element = e.nested
-	if e.nested != nil && e.nested.api == nil && option == "" && !isImported(element) {
+	if e.nested != nil && e.nested.api == nil && (option == "" || option == "long") && !isImported(element) {
 		e.nested.inArray = true
+		if option == "long" {
+			f.decode = strings.Replace(f.decode, "readSlice", "readLongSlice", 1)
+		}
 		return f, nil
 	}
 	count, ok := map[string]string{"": "arrayLen(r, %d)", "long": "r.Count(%d)"}[option]
