@@ -121,24 +121,19 @@ func (f *follower) backlogAtRisk() bool {
 func (f *follower) needsFlush() bool { return f.caughtUp && f.backlogAtRisk() }
 
 // Deliver implements fetch.Follower. Any goroutine may call it.
-func (f *follower) Deliver(apply func(mem.Now), bytes int, inline bool) (ok, run bool) {
+func (f *follower) Deliver(apply func(mem.Now), bytes int, inline bool) bool {
 	if !f.loop.completions.push(apply) {
-		return false, false
+		return false
 	}
 	switch owner := f.loop.signal(); {
 	case !owner:
-	case bytes == 0:
+	case bytes == 0 || inline && f.log.canAppendInline(int64(bytes)):
 		f.loop.runInline()
-	case inline && f.log.canAppendInline(int64(bytes)):
-		return true, true
 	default:
 		f.loop.handOff()
 	}
-	return true, false
+	return true
 }
-
-// Run implements fetch.Follower.
-func (f *follower) Run() { f.loop.runInline() }
 
 // Apply acts on the leader's result for the current position; see fetch.Follower.
 func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) (complete bool) {

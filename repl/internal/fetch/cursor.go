@@ -11,11 +11,10 @@ import (
 
 // A Follower applies the results for one partition.
 type Follower interface {
-	// Deliver queues apply, which appends so many bytes, for the partition's event loop. ok is false
-	// if that is closed. With inline it may leave an idle loop to the caller, which must then call Run.
-	Deliver(apply func(mem.Now), bytes int, inline bool) (ok, run bool)
-	// Run runs the loop on the calling goroutine.
-	Run()
+	// Deliver runs apply in the partition's event loop, or returns false if that is
+	// closed. apply appends so many bytes; only with inline may it do so on the
+	// calling goroutine.
+	Deliver(apply func(mem.Now), bytes int, inline bool) bool
 	// Apply is called in the loop with the result for the current position.
 	// r is valid only during the call. It reports whether r was OK and wholly
 	// appended, so that a result which continues it applies too.

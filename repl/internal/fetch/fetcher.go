@@ -227,7 +227,8 @@ func (f *fetcher) failed(session uint64, took time.Duration, err error) {
 }
 
 // received hands the results to their partitions. Those of a small response are
-// appended before the next request, so that it reports them all.
+// appended here, so that a single request reports them all, unless a disk that
+// hangs would then stop the replicas on other disks.
 func (f *fetcher) received(session uint64, took time.Duration, resp *wire.ReplicaFetchResponse, body *mem.Buf) {
 	results, bytes := resp.Results, 0
 	for i := range results {
@@ -235,6 +236,7 @@ func (f *fetcher) received(session uint64, took time.Duration, resp *wire.Replic
 	}
 	f.client.Charge(f.lane, bytes)
 	held := time.Duration(resp.HeldMicros) * time.Microsecond
+	inline := bytes <= maxInlineBytes && len(*f.client.disks.Load()) == 1
 	f.mu.Lock()
 	if session == f.session {
 		f.inFlight--
@@ -246,31 +248,14 @@ func (f *fetcher) received(session uint64, took time.Duration, resp *wire.Replic
 	f.limit.received(bytes, took-max(held-fetchWait, 0)) // parking says nothing about bandwidth
 	f.holds++
 	f.mu.Unlock()
-	var appends diskAppends
 	for i := range results {
-		switch c := f.deliver(&results[i], body, bytes <= maxInlineBytes); {
-		case c == nil:
-		case len(*f.client.disks.Load()) == 1:
-			c.follower.Run()
-		default:
-			appends.add(c)
-		}
+		f.deliver(&results[i], body, inline)
 	}
 	if body != nil {
 		body.Release()
 	}
-	if len(appends) == 0 {
-		f.endDelivery(bytes > 0)
-	} else {
-		appends.start(f.client.rt, func() { f.endDelivery(true) })
-	}
-}
-
-// endDelivery ends the hold that received has taken.
-func (f *fetcher) endDelivery(hadRecords bool) {
 	f.mu.Lock()
-	f.holds--
-	if hadRecords {
+	if f.holds--; bytes > 0 {
 		f.window.deferred = slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.pending[d] > 0 })
 	}
 	f.mu.Unlock()
@@ -278,20 +263,14 @@ func (f *fetcher) endDelivery(hadRecords bool) {
 }
 
 // deliver sends r to its partition's event loop, and keeps body until it is applied.
-// It returns the partition if the caller must run that loop.
-func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, inline bool) *Cursor {
+func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, inline bool) {
 	c := f.claim(r)
 	if c == nil {
-		return nil
+		return
 	}
-	d := newDelivery(f, c, r, body)
-	switch ok, run := c.follower.Deliver(d.run, len(r.Data), inline); {
-	case !ok:
+	if d := newDelivery(f, c, r, body); !c.follower.Deliver(d.run, len(r.Data), inline) {
 		d.release()
-	case run:
-		return c
 	}
-	return nil
 }
 
 // claim returns the partition that awaits r, or nil. A stalled directory with a full
