@@ -29,6 +29,7 @@ type bank struct {
 	ready   bool
 	working int // tellers
 
+	blackedOut bool  // see maybeBlackOut
 	restoredAt int64 // when the topic was restored from a backup, ms
 
 	positions [bankPartitions]wire.Offset // of the auditor

@@ -170,6 +170,7 @@ func (t *teller) forgotten(err error) bool {
 func (t *teller) end(a *ledger.Attempt, end int64, commit bool) {
 	if commit {
 		t.Committing(a)
+		t.maybeBlackOut()
 	}
 	c, resp := t.c, new(wire.EndTxnResponse)
 	t.ask(coord.TransactionsTopic, t.producer.TxnID, &wire.EndTxnRequest{Producer: t.producer, Commit: commit}, resp, func(err error) {
@@ -191,8 +192,30 @@ func (t *teller) end(a *ledger.Attempt, end int64, commit bool) {
 			if t.producer = resp.Next; commit {
 				c.Count("transaction committed")
 				t.next = end
+				t.maybeBlackOut()
 			}
 			c.After(c.Between("teller", 0, 3*time.Millisecond)*time.Duration(1+100*c.Rand("teller").IntN(2)), t.begin)
 		}
 	})
+}
+
+// maybeBlackOut cuts all power just before or after a commit's decision, once in a run. The
+// brokers return before the transaction's time-out.
+func (w *bank) maybeBlackOut() {
+	c := w.c
+	if w.blackedOut || !c.blackouts || c.healed || c.faults.ended || !c.OneIn("blackout at a commit", 8) {
+		return
+	}
+	w.blackedOut = true
+	c.Count("blackout at a commit")
+	for _, n := range c.nodes {
+		if !n.retired {
+			n.crash(true)
+		}
+	}
+	for _, n := range c.nodes {
+		if !n.retired {
+			n.start()
+		}
+	}
 }
