@@ -55,8 +55,6 @@ var mutants = map[string][]string{
 		"delayed end reaches the next transaction",
 		"stale marker accepted",
 		"transaction decided before its flush",
-		"commit decided without a flush",
-		"commit after a lost batch",
 	},
 	"delays": {
 		"release acknowledged before its flush",
@@ -81,6 +79,8 @@ var mutants = map[string][]string{
 // standaloneMutants break durability, which replicas would hide.
 var standaloneMutants = []string{
 	"ack before fsync",
+	"commit decided without a flush",
+	"commit after a lost batch",
 	"no directory fsync on roll",
 	"no fsync after a recovery cut",
 	"journal round not synced",
