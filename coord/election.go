@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -186,7 +185,7 @@ func (x *transition) elect() {
 }
 
 func (x *transition) lead(node wire.NodeID) {
-	if len(x.offers) > 0 && !slices.Contains(x.ELR, node) && x.d.image.level >= feature.RepeatedElections {
+	if len(x.offers) > 0 && !slices.Contains(x.ELR, node) {
 		x.unverified = with(x.unverified, node) // it was only compared with replicas that may be stale
 	}
 	x.setISR(with(x.ISR, node))

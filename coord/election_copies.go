@@ -99,6 +99,9 @@ func (x *transition) electable() []wire.NodeID {
 
 // OfferLogs answers the elections that wait for the sender; see Partition.AwaitsOffer.
 // A replica outside the ELR may stand only if its log contains Image.EligibleOffer.
+//
+// An offer in the epoch of an unverified leader comes from a replica that missed the election and has
+// more records. It repeats the election, at any feature level. A build before level 5 ignores it.
 type OfferLogs struct {
 	Node   wire.NodeID
 	Epoch  int64 // broker epoch
@@ -118,8 +121,12 @@ func (c OfferLogs) decide(d *decision) error {
 	}
 	id := func(o LogOffer) wire.PartitionID { return o.ID }
 	return eachListed(d, c.Offers, id, func(x *transition, o LogOffer) error {
-		if o.LeaderEpoch == x.LeaderEpoch && x.AwaitsOffer(c.Node) {
+		switch {
+		case o.LeaderEpoch != x.LeaderEpoch:
+		case x.AwaitsOffer(c.Node):
 			x.offers = append(slices.Clip(x.offers), offer{c.Node, o.Log})
+		case x.LeaderUnverified() && x.healthy(c.Node):
+			x.repeatElection()
 		}
 		return nil
 	})
@@ -135,8 +142,7 @@ type DisputeLeaders struct {
 	Disputes []Dispute
 }
 
-// A Dispute is one replica's part of DisputeLeaders. From feature level 5, the offset -1 says that the
-// replica cannot tell whether its records are committed. That repeats the election of an unverified leader.
+// A Dispute is one replica's part of DisputeLeaders.
 type Dispute struct {
 	ID          wire.PartitionID
 	LeaderEpoch wire.Epoch
@@ -156,10 +162,6 @@ func (c DisputeLeaders) decide(d *decision) error {
 		eligible := x.InSync(c.Node) || slices.Contains(x.ELR, c.Node)
 		switch {
 		case x.Leader == wire.NoNode || x.LeaderEpoch != s.LeaderEpoch || !x.healthy(c.Node):
-		case s.Offset < 0:
-			if x.LeaderUnverified() {
-				x.repeatElection()
-			}
 		case eligible, s.Diverged && x.LeaderUnverified():
 			x.leave(x.Leader, false) // it has committed nothing
 		case s.Diverged:

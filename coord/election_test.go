@@ -358,7 +358,7 @@ func (s *scene) randomCommand(rng *rand.Rand, n wire.NodeID) Command {
 			log.End = wire.Offset(rng.IntN(3))
 		}
 		offer := OfferLogs{n, epoch, []LogOffer{{p0, p.LeaderEpoch, log}}}
-		dispute := DisputeLeaders{n, epoch, []Dispute{{ID: p0, LeaderEpoch: p.LeaderEpoch, Offset: wire.Offset(-rng.IntN(2))}}}
+		dispute := DisputeLeaders{n, epoch, []Dispute{{ID: p0, LeaderEpoch: p.LeaderEpoch}}}
 		cmds = append(cmds, crashed, drained, drained, offer, offer, offer, offer, dispute)
 	}
 	return cmds[rng.IntN(len(cmds))]
@@ -449,4 +449,31 @@ func TestUnreadableReplicaVouchesForNoOther(t *testing.T) {
 			t.Errorf("with a second log that ends at %d, %d replicas count; want %d", end, got, want)
 		}
 	}
+}
+
+func TestOnlyALateOfferRepeatsTheElection(t *testing.T) {
+	s := replicated(t)
+	s.do(RaiseLevel{Level: Level4})
+	s.fence(3, 2, 1)
+	returns := func(n wire.NodeID) {
+		crashed := s.registration(n, true)
+		crashed.Unclean = true
+		s.do(crashed)
+		s.do(UnfenceBroker{Node: n, Epoch: s.epoch(n)})
+	}
+	offer := func(n wire.NodeID, end wire.Offset) OfferLogs {
+		return OfferLogs{n, s.epoch(n), []LogOffer{{p0, s.Partition(p0).LeaderEpoch, LogRange{End: end}}}}
+	}
+	returns(1)
+	first := offer(1, 5)
+	s.do(first, first)
+	s.do(offer(2, 9)) // while it is fenced
+	s.expect("1 [1] [2] []")
+	returns(2)
+	s.do(offer(2, 9))
+	s.do(offer(1, 5), offer(2, 9))
+	s.expect("2 [2] [1] []")
+	s.do(s.propose(p0, 1, 2))
+	s.do(offer(1, 20)) // the leader may have committed
+	s.expect("2 [1 2] [] []")
 }

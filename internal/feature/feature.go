@@ -205,6 +205,7 @@ const (
 	RestingLinks = 5
 
 	// A replica that missed the election of an unverified leader, and has more records, has it repeated.
+	// That stores nothing new, so it is enough that the controller's build supports the level.
 	RepeatedElections = 5
 
 	// Brokers ask each other which topics have changed, instead of measuring the idle ones again.

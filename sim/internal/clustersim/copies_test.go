@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -173,7 +174,7 @@ func TestRecordsThatAStaleLeaderLacksAreQuarantined(t *testing.T) {
 
 // No saved high watermark covers the last record, and the copy is elected while it runs alone.
 func TestLateReplicaRepeatsTheElection(t *testing.T) {
-	for i, name := range []string{"not eligible", "eligible"} {
+	f := func(name string, i int, configure ...func(*broker.Config, *broker.Env)) {
 		t.Run(name, func(t *testing.T) {
 			quiet(t, nil, func(s scenario) {
 				stale, intact := s.node(1), []*node{s.addNode(), s.addNode()}
@@ -194,9 +195,15 @@ func TestLateReplicaRepeatsTheElection(t *testing.T) {
 				s.within(15*time.Second, "two replicas are in sync", func() bool { return len(s.state().ISR) == 2 })
 				intact[1-i].start()
 				s.expectBatches(2)
-			})
+			}, configure...)
 		})
 	}
+	older := func(_ *broker.Config, env *broker.Env) { env.Level = previousLevel }
+
+	f("not eligible", 0)
+	f("eligible", 1)
+	f("not eligible, before the upgrade", 0, older)
+	f("eligible, before the upgrade", 1, older)
 }
 
 func TestHealthShowsATransferWithoutAQuorum(t *testing.T) {

@@ -23,7 +23,7 @@ func (r *Reconciler) offer(rep *replica, state *coord.Partition) (coord.LogOffer
 		return o, true
 	}
 	v := rep.p.View()
-	own := coord.LogRange{LastEpoch: v.Log.EpochBefore(v.End), Start: v.Start, End: v.End}
+	own := logRange(v)
 	if slices.Contains(state.ELR, r.self) {
 		o.Log = own
 		return o, r.countActive(state.ELR) > 1 || !r.awaitsReplicas(state)
@@ -42,6 +42,10 @@ func (r *Reconciler) offer(rep *replica, state *coord.Partition) (coord.LogOffer
 		rep.diverged = rep.dispute != nil && rep.dispute.Offset >= 0
 	}
 	return o, true
+}
+
+func logRange(v *repl.View) coord.LogRange {
+	return coord.LogRange{LastEpoch: v.Log.EpochBefore(v.End), Start: v.Start, End: v.End}
 }
 
 func (r *Reconciler) sendOffers(offers []coord.LogOffer) {
@@ -97,5 +101,26 @@ func (rep *replica) disputes(state *coord.Partition) bool {
 // broker has not been fenced or changed otherwise.
 func (r *Reconciler) doubtsLeader(rep *replica, state *coord.Partition) bool {
 	heard := rep.offeredAs != nil && rep.offeredAs == r.image.Broker(r.self)
-	return state.LeaderUnverified() && !heard && r.image.Level() >= feature.RepeatedElections
+	return state.LeaderUnverified() && !heard && !r.controllerIgnoresLateOffers()
+}
+
+// controllerIgnoresLateOffers reports whether a doubt would keep a replica waiting until the next upgrade.
+func (r *Reconciler) controllerIgnoresLateOffers() bool {
+	b := r.image.Broker(r.Coord.Controller())
+	return b != nil && b.Epoch != 0 && b.MaxLevel < feature.RepeatedElections
+}
+
+// sendLateOffers asks to repeat the elections of doubted leaders. The replicas give way if an older
+// build has become the controller.
+func (r *Reconciler) sendLateOffers(offers []coord.LogOffer) {
+	r.send(&r.senders.replicas, coord.OfferLogs{Node: r.self, Epoch: r.Epoch(), Offers: offers}, func(error) {
+		if !r.controllerIgnoresLateOffers() {
+			return
+		}
+		for _, o := range offers {
+			if rep := r.replicas[o.ID]; rep != nil {
+				r.dirty[o.ID], rep.reassign = true, true
+			}
+		}
+	})
 }

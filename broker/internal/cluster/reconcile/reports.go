@@ -127,12 +127,12 @@ func (r *Reconciler) reportReplicas() {
 	}
 	var leave []wire.PartitionID
 	var ends []coord.LogEnd
-	var offers []coord.LogOffer
+	var offers, late []coord.LogOffer
 	var disputes []coord.Dispute
 	for _, id := range sorted(r.reporting) {
 		rep, state := r.replicas[id], r.image.Partition(id)
 		switch {
-		case max(len(leave), len(ends), len(offers), len(disputes)) == coord.MaxBatch || r.changing[id]:
+		case max(len(leave), len(ends), len(offers), len(late), len(disputes)) == coord.MaxBatch || r.changing[id]:
 		case rep == nil || state == nil || rep.busy || rep.p == nil && rep.err == nil:
 			delete(r.reporting, id)
 		case state.AwaitsLogEnd(r.self) || state.LacksLogEnd(r.self) && !rep.broken():
@@ -144,7 +144,11 @@ func (r *Reconciler) reportReplicas() {
 				offers = append(offers, offer)
 			}
 		case rep.disputes(state) && !rep.broken():
-			disputes = append(disputes, *rep.dispute)
+			if rep.dispute.Offset < 0 {
+				late = append(late, coord.LogOffer{ID: id, LeaderEpoch: state.LeaderEpoch, Log: logRange(rep.p.View())})
+			} else {
+				disputes = append(disputes, *rep.dispute)
+			}
 		case rep.unfit || rep.broken() && state.InSync(r.self) && len(state.ISR) > 1:
 			leave = append(leave, id)
 		case rep.broken() && state.InSync(r.self) && len(state.ELR) > 0:
@@ -164,6 +168,8 @@ func (r *Reconciler) reportReplicas() {
 		r.leaveISR(leave)
 	case len(disputes) > 0:
 		r.send(&r.senders.replicas, coord.DisputeLeaders{Node: r.self, Epoch: r.Epoch(), Disputes: disputes}, nil)
+	case len(late) > 0:
+		r.sendLateOffers(late)
 	}
 }
 

@@ -30,7 +30,7 @@ type replica struct {
 	resigned bool // since the last sweep it has asked to leave an ISR of one
 	gaveWay  bool // it has asked that since its log was last open
 
-	dispute   *coord.Dispute // the last one since it was in sync, or nil
+	dispute   *coord.Dispute // the last one since it was in sync, or nil; with the offset -1, only a doubt
 	diverged  bool           // see coord.Dispute
 	offeredAs *coord.Broker  // this one, when it took part in an election after that dispute; or nil
 
