@@ -137,11 +137,14 @@ const quietCommits = 8
 
 // pause schedules the next run, after a longer time the more often err is set.
 func (a *archiver) pause(err error) {
-	if err == nil {
+	wait := pollEvery
+	if err == nil && a.failedCommits == 0 {
 		a.backoff = pollEvery
-	} else {
+	}
+	if err != nil {
 		a.backoff = task.Backoff(a.backoff, 2*pollEvery, maxBackoff)
-		a.notBefore = a.Now().Mono + a.backoff
+		wait = a.backoff
+		a.notBefore = a.Now().Mono + wait
 		a.sweeping.due, a.sweeping.full = true, true
 		quiet := a.committing.Load() && a.failedCommits <= quietCommits
 		if a.leads(a.Image()) && !quiet && err != errOvertaken && !errors.Is(err, wire.CodeFencedEpoch) && !errors.Is(err, wire.CodeOutOfRange) {
@@ -151,7 +154,7 @@ func (a *archiver) pause(err error) {
 		}
 	}
 	if !a.resting {
-		a.task.WakeAt(a.Now().Mono + a.backoff)
+		a.task.WakeAt(a.Now().Mono + wait)
 	}
 }
 
@@ -215,7 +218,10 @@ func (a *archiver) step() (edit, error) {
 		a.indexObjects(ptr, now)
 		a.maybeRest(v, &topic.Config, ptr, now)
 	}
-	if err == nil && !a.sweeping.failed {
+	if err == nil && next == nil && a.unflushed.edit == nil {
+		a.failedCommits = 0 // nothing is left to commit
+	}
+	if err == nil && !a.sweeping.failed && a.failedCommits == 0 {
 		a.recovered()
 	}
 	return next, err
