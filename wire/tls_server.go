@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"syscall"
 	"time"
 
 	"github.com/teralog/teralog/internal/transport"
@@ -48,7 +49,9 @@ func (c *serverConn) handshakeTLS() error {
 		refusePlain(t.Underlying(), first)
 	}
 	s.count.badHandshakes.Add(1)
-	if !c.isDraining() {
+	// A client that asks several brokers hangs up on the slower ones. One that objects sends an alert.
+	hungUp := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	if !c.isDraining() && !hungUp {
 		s.unfit("tls", c.remote(), err)
 	}
 	return fmt.Errorf("TLS handshake: %w", err)

@@ -227,6 +227,27 @@ func TestHandshakeBytes(t *testing.T) {
 	})
 }
 
+func TestAbandonedHandshakeIsNoRefusal(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		b := newBedOf(t, encrypted, echo, func(s *Server) {
+			s.Unfit = func(reason, _ string, err error) { t.Errorf("refused for %s: %v", reason, err) }
+		})
+		nc, err := b.net.DialContext(context.Background(), "", testAddr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		config := clientOf(b)
+		config.VerifyConnection = func(tls.ConnectionState) error { return nc.Close() }
+		if tls.Client(nc, config).Handshake() == nil {
+			t.Fatal("the handshake was completed")
+		}
+		synctest.Wait()
+		if s := b.server.Stats(); s.Conns != 0 || s.BadHandshakes != 1 {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
 // TestOldVersions speaks TLS as it was before 1.2.
 func TestOldVersions(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
