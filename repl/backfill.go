@@ -17,7 +17,8 @@ type backfill struct {
 	turn      *turns.Copy
 	urgent    atomic.Bool  // see SetUnderReplicated
 	trimmed   atomic.Int64 // see ExpectTrim
-	created   bool         // this process created the log, which has not caught up since
+	created   bool         // the log has not caught up since it was created
+	marked    bool         // its folder says so, for the next start
 	throttled bool         // the fetch client counts it
 }
 
@@ -25,6 +26,10 @@ type backfill struct {
 func (f *follower) paceBackfill(now mem.Now) bool {
 	b := &f.backfill
 	b.created = b.created && !f.caughtUp && !f.role.inSync()
+	if mark := b.created && (b.marked || f.behind); mark != b.marked {
+		b.marked = mark
+		_ = f.log.storage.MarkBackfill(mark) // a wrong mark changes only the pace after a restart
+	}
 	b.setThrottled(b.created && f.fetching())
 	mayFetch := b.turn.Update(f.backfillClass(), f.role.current.Leader, now.Mono)
 	if !mayFetch {

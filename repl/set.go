@@ -131,7 +131,8 @@ func (s *Set) host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 		return fmt.Errorf("host %s %d: %w", topic, id.Partition, err)
 	}
 	p := newPartition(s, d, sched.Name{Topic: topic, ID: id}, l, st, replicated)
-	p.follower.backfill.created = replicated && create
+	p.follower.backfill.marked = l.MarkedBackfill()
+	p.follower.backfill.created = replicated && (create || l.MarkedBackfill())
 	if !s.put(p) {
 		return errShutdown // the directory may have a new owner, so its files are left alone
 	}

@@ -49,10 +49,11 @@ func (l *Log) AppendReplicated(data []byte, leader wire.Epoch) (Appended, error)
 
 // replicaState is what a Log keeps for replication.
 type replicaState struct {
-	on            bool // else the whole log counts as committed
-	highWatermark wire.Offset
-	trusted       bool // when it was opened
-	markedSync    bool // likewise
+	on             bool // else the whole log counts as committed
+	highWatermark  wire.Offset
+	trusted        bool // when it was opened
+	markedSync     bool // likewise
+	markedBackfill bool // likewise
 }
 
 // SetHighWatermark gives the value that the next recovery point records. The

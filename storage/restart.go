@@ -87,7 +87,7 @@ func (d *Dir) completeRestart(dir string, id wire.PartitionID, at wire.Offset, p
 	}
 	for _, e := range es {
 		switch e.Name {
-		case manifestName, restartName, distrustName, syncModeName:
+		case manifestName, restartName, distrustName, syncModeName, backfillName:
 		default:
 			if err := d.fs.Remove(path.Join(dir, e.Name)); err != nil && !notExist(err) {
 				return p, err

@@ -170,5 +170,6 @@ func (r *recovery) judgeTrust() {
 	}
 	_, distrusted := r.has[distrustName]
 	_, r.log.replica.markedSync = r.has[syncModeName]
+	_, r.log.replica.markedBackfill = r.has[backfillName]
 	r.log.replica.trusted = !distrusted && r.log.report.Lost == 0 && r.log.home.damage.within(r.log.start, r.log.tail.End()) == nil
 }

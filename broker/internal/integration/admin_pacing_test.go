@@ -166,5 +166,18 @@ func TestThrottleLimitsARefillButNoRestart(t *testing.T) {
 		if share := shareOfThrottle(); share < 0.9 || share > 1.1 {
 			r.t.Errorf("an empty disk was filled at %.2f of the throttle", share)
 		}
+		r.Stop(3)
+		r.Wipe(3)
+		r.Restart(3)
+		time.Sleep(partitions * size / rate * time.Second / 2)
+		r.Stop(3)
+		if share := shareOfThrottle() / 2; share < 0.8 || share > 1.2 {
+			r.t.Errorf("after a restart, the second half was filled at %.2f of the throttle", share)
+		}
+		r.Stop(3)
+		r.fillPartitions(partitions, size)
+		if share := shareOfThrottle(); share < 10 {
+			r.t.Errorf("after its refill, a restarted broker caught up at %.2f of the throttle", share)
+		}
 	})
 }

@@ -1,6 +1,7 @@
 package turns
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -12,6 +13,8 @@ const (
 	patience = 10 * time.Second
 	// stuckAfter is how long a copy's turns may bring no gain before it counts as stuck.
 	stuckAfter = time.Minute
+	// refreshEvery is how often a waiting copy gets one result, which says what retention has deleted.
+	refreshEvery = time.Hour
 )
 
 // A Loop is a partition's event loop.
@@ -33,6 +36,9 @@ type Copy struct {
 	since, deadline time.Duration // of the turn or its last gain; the deadline is 0 without a turn
 	lag             wire.Offset   // what a gain must stay below; 0: unknown
 	resumed         bool          // a turn has ended since its last result
+
+	refreshAt  time.Duration // 0 unless it waits
+	refreshing bool          // that time has come, and no result yet
 }
 
 // NewCopy returns a copy of class None.
@@ -64,15 +70,26 @@ func (c *Copy) Update(class Class, leader wire.NodeID, now time.Duration) bool {
 		c.fruitless.Store(0)
 	case c.Waiting():
 		c.deadline, c.resumed = 0, true
-		return false
+		return c.refreshes(now)
 	case c.deadline == 0:
 		c.since, c.deadline = now, now+patience
 	}
+	c.refreshAt, c.refreshing = 0, false
 	return true
+}
+
+// refreshes reports whether a waiting copy may fetch all the same.
+func (c *Copy) refreshes(now time.Duration) bool {
+	if now >= c.refreshAt {
+		c.refreshing = c.refreshAt != 0
+		c.refreshAt = now + refreshEvery
+	}
+	return c.refreshing
 }
 
 // Appended notes a result after which the replica lacks so many committed offsets.
 func (c *Copy) Appended(lag wire.Offset, now time.Duration) {
+	c.refreshing = false
 	gained := lag < c.lag
 	if gained || c.resumed || c.lag == 0 { // what was written during a wait does not count against the copy
 		c.lag, c.resumed = lag, false
@@ -84,10 +101,13 @@ func (c *Copy) Appended(lag wire.Offset, now time.Duration) {
 }
 
 // Failed ends the turn at retryAt, after a result that the replica could not use.
-func (c *Copy) Failed(retryAt time.Duration) { c.deadline = min(c.deadline, retryAt) }
+func (c *Copy) Failed(retryAt time.Duration) {
+	c.deadline = min(c.deadline, retryAt)
+	c.refreshing = false
+}
 
 // Deadline returns when Update must be called again, or 0.
-func (c *Copy) Deadline() time.Duration { return c.deadline }
+func (c *Copy) Deadline() time.Duration { return cmp.Or(c.deadline, c.refreshAt) }
 
 // Waiting reports whether the copy waits for a turn.
 func (c *Copy) Waiting() bool { return c.waiting.Load() }

@@ -148,3 +148,26 @@ func TestCopiesOnAStalledDiskTakeNoSlot(t *testing.T) {
 	stall(false)
 	r.expect("[0 1 2 3] 3")
 }
+
+func TestWaitingCopyLearnsOfRetention(t *testing.T) {
+	r := &rig{T: t}
+	r.add(Slots+1, Routine, 1)
+	var results []time.Duration
+	for lag := wire.Offset(1 << 20); r.now < 5*refreshEvery/2; lag-- {
+		for i, p := range r.replicas {
+			if !p.fetches {
+				continue
+			}
+			p.copy.Appended(lag, r.now)
+			p.Wake()
+			if i == Slots {
+				results = append(results, r.now)
+			}
+		}
+		r.pass(time.Second)
+	}
+	if got := fmt.Sprint(results); got != "[1h0m0s 2h0m0s]" {
+		t.Fatalf("the waiting copy got results at %s, want one an hour", got)
+	}
+	r.expect("[0 1 2 3] 1")
+}
