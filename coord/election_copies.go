@@ -99,9 +99,6 @@ func (x *transition) electable() []wire.NodeID {
 
 // OfferLogs answers the elections that wait for the sender; see Partition.AwaitsOffer.
 // A replica outside the ELR may stand only if its log contains Image.EligibleOffer.
-//
-// An offer in the epoch of an unverified leader comes from a replica that missed the election and has
-// more records. It repeats the election, at any feature level. A build before level 5 ignores it.
 type OfferLogs struct {
 	Node   wire.NodeID
 	Epoch  int64 // broker epoch
@@ -115,6 +112,16 @@ type LogOffer struct {
 	Log         LogRange
 }
 
+// lateEnd is the log end of a LateOffer.
+const lateEnd = -2
+
+// LateOffer is the offer of a replica that has missed the election of an unverified leader, and has
+// more records. It repeats that election, but is no candidacy in it. It works at level 4 too: the
+// controller of an older build ignores it, or during an election takes it for an abstention.
+func LateOffer(id wire.PartitionID, leaderEpoch wire.Epoch) LogOffer {
+	return LogOffer{id, leaderEpoch, LogRange{LastEpoch: wire.NoEpoch, End: lateEnd}}
+}
+
 func (c OfferLogs) decide(d *decision) error {
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil {
 		return err
@@ -123,10 +130,12 @@ func (c OfferLogs) decide(d *decision) error {
 	return eachListed(d, c.Offers, id, func(x *transition, o LogOffer) error {
 		switch {
 		case o.LeaderEpoch != x.LeaderEpoch:
+		case o.Log.End == lateEnd:
+			if x.LeaderUnverified() && x.healthy(c.Node) {
+				x.repeatElection()
+			}
 		case x.AwaitsOffer(c.Node):
 			x.offers = append(slices.Clip(x.offers), offer{c.Node, o.Log})
-		case x.LeaderUnverified() && x.healthy(c.Node):
-			x.repeatElection()
 		}
 		return nil
 	})

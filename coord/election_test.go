@@ -359,7 +359,8 @@ func (s *scene) randomCommand(rng *rand.Rand, n wire.NodeID) Command {
 		}
 		offer := OfferLogs{n, epoch, []LogOffer{{p0, p.LeaderEpoch, log}}}
 		dispute := DisputeLeaders{n, epoch, []Dispute{{ID: p0, LeaderEpoch: p.LeaderEpoch}}}
-		cmds = append(cmds, crashed, drained, drained, offer, offer, offer, offer, dispute)
+		late := OfferLogs{n, epoch, []LogOffer{LateOffer(p0, p.LeaderEpoch)}}
+		cmds = append(cmds, crashed, drained, drained, offer, offer, offer, offer, dispute, late)
 	}
 	return cmds[rng.IntN(len(cmds))]
 }
@@ -464,16 +465,19 @@ func TestOnlyALateOfferRepeatsTheElection(t *testing.T) {
 	offer := func(n wire.NodeID, end wire.Offset) OfferLogs {
 		return OfferLogs{n, s.epoch(n), []LogOffer{{p0, s.Partition(p0).LeaderEpoch, LogRange{End: end}}}}
 	}
+	late := func(n wire.NodeID) OfferLogs {
+		return OfferLogs{n, s.epoch(n), []LogOffer{LateOffer(p0, s.Partition(p0).LeaderEpoch)}}
+	}
 	returns(1)
 	first := offer(1, 5)
 	s.do(first, first)
-	s.do(offer(2, 9)) // while it is fenced
+	s.do(late(2)) // while it is fenced
 	s.expect("1 [1] [2] []")
 	returns(2)
-	s.do(offer(2, 9))
+	s.do(late(2), late(2)) // the duplicate must not take the place of its offer
 	s.do(offer(1, 5), offer(2, 9))
 	s.expect("2 [2] [1] []")
 	s.do(s.propose(p0, 1, 2))
-	s.do(offer(1, 20)) // the leader may have committed
+	s.do(late(1)) // the leader may have committed
 	s.expect("2 [1 2] [] []")
 }

@@ -18,7 +18,7 @@ type backfill struct {
 	urgent    atomic.Bool  // see SetUnderReplicated
 	trimmed   atomic.Int64 // see ExpectTrim
 	created   bool         // the log has not caught up since it was created
-	marked    bool         // its folder says so, for the next start
+	marked    bool         // its folder says so for the next start, until it is in sync
 	throttled bool         // the fetch client counts it
 }
 
@@ -26,7 +26,8 @@ type backfill struct {
 func (f *follower) paceBackfill(now mem.Now) bool {
 	b := &f.backfill
 	b.created = b.created && !f.caughtUp && !f.role.inSync()
-	if mark := b.created && (b.marked || f.behind); mark != b.marked {
+	// Only assignments change the mark, so that a fetcher does not wait for the disk.
+	if mark := (b.marked || b.created && f.fetching()) && !f.role.inSync(); mark != b.marked {
 		b.marked = mark
 		_ = f.log.storage.MarkBackfill(mark) // a wrong mark changes only the pace after a restart
 	}

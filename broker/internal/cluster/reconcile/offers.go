@@ -23,7 +23,7 @@ func (r *Reconciler) offer(rep *replica, state *coord.Partition) (coord.LogOffer
 		return o, true
 	}
 	v := rep.p.View()
-	own := logRange(v)
+	own := coord.LogRange{LastEpoch: v.Log.EpochBefore(v.End), Start: v.Start, End: v.End}
 	if slices.Contains(state.ELR, r.self) {
 		o.Log = own
 		return o, r.countActive(state.ELR) > 1 || !r.awaitsReplicas(state)
@@ -42,10 +42,6 @@ func (r *Reconciler) offer(rep *replica, state *coord.Partition) (coord.LogOffer
 		rep.diverged = rep.dispute != nil && rep.dispute.Offset >= 0
 	}
 	return o, true
-}
-
-func logRange(v *repl.View) coord.LogRange {
-	return coord.LogRange{LastEpoch: v.Log.EpochBefore(v.End), Start: v.Start, End: v.End}
 }
 
 func (r *Reconciler) sendOffers(offers []coord.LogOffer) {

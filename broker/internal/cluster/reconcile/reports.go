@@ -145,7 +145,7 @@ func (r *Reconciler) reportReplicas() {
 			}
 		case rep.disputes(state) && !rep.broken():
 			if rep.dispute.Offset < 0 {
-				late = append(late, coord.LogOffer{ID: id, LeaderEpoch: state.LeaderEpoch, Log: logRange(rep.p.View())})
+				late = append(late, coord.LateOffer(id, state.LeaderEpoch))
 			} else {
 				disputes = append(disputes, *rep.dispute)
 			}

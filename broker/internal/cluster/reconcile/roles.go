@@ -130,6 +130,10 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 	if state.InSync(r.self) && !rep.disputes(state) {
 		rep.dispute, rep.diverged, rep.offeredAs = nil, false, nil
 	}
+	doubts := r.doubtsLeader(rep, state)
+	if !doubts && rep.disputes(state) && rep.dispute.Offset < 0 {
+		rep.dispute = nil // it gives way
+	}
 	rep.assigned, rep.reassign = state, false
 	rewindEpoch, rewindOffset := r.image.Rewind(rep.id)
 	racks := t.MinRacks(state)
@@ -148,7 +152,7 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, RewindRestart: r.image.RewindRestart(rep.id),
 		Adding:   slices.Contains(state.Adding, r.self),
 		HandOver: state.HandingOver(), Disputes: r.image.Level() >= feature.StaleCopies, UnverifiedEpoch: state.UnverifiedEpoch,
-		DoubtsLeader: r.doubtsLeader(rep, state),
+		DoubtsLeader: doubts,
 	})
 	r.changing[rep.id] = true
 }
