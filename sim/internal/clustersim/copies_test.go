@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -174,9 +174,12 @@ func TestRecordsThatAStaleLeaderLacksAreQuarantined(t *testing.T) {
 
 // No saved high watermark covers the last record, and the copy is elected while it runs alone.
 func TestLateReplicaRepeatsTheElection(t *testing.T) {
-	f := func(name string, i int, configure ...func(*broker.Config, *broker.Env)) {
+	f := func(name string, i int, level coord.Level) {
 		t.Run(name, func(t *testing.T) {
 			quiet(t, nil, func(s scenario) {
+				s.keepsLevel = level == previousLevel
+				atLevel := func() bool { return s.image.Level() == level }
+				s.within(time.Minute, "the level is reached", atLevel)
 				stale, intact := s.node(1), []*node{s.addNode(), s.addNode()}
 				s.within(5*time.Second, "they serve", func() bool { return intact[0].serving() && intact[1].serving() })
 				s.move(stale.id, intact[0].id, intact[1].id)
@@ -195,15 +198,15 @@ func TestLateReplicaRepeatsTheElection(t *testing.T) {
 				s.within(15*time.Second, "two replicas are in sync", func() bool { return len(s.state().ISR) == 2 })
 				intact[1-i].start()
 				s.expectBatches(2)
-			}, configure...)
+				s.within(0, "the level has stayed", atLevel)
+			})
 		})
 	}
-	older := func(_ *broker.Config, env *broker.Env) { env.Level = previousLevel }
 
-	f("not eligible", 0)
-	f("eligible", 1)
-	f("not eligible, before the upgrade", 0, older)
-	f("eligible, before the upgrade", 1, older)
+	f("not eligible", 0, coord.MaxLevel)
+	f("eligible", 1, coord.MaxLevel)
+	f("not eligible, before the upgrade", 0, previousLevel)
+	f("eligible, before the upgrade", 1, previousLevel)
 }
 
 func TestHealthShowsATransferWithoutAQuorum(t *testing.T) {

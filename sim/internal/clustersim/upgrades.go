@@ -19,6 +19,9 @@ func (c *cluster) maybeFoundOlder() {
 	}
 	c.configure = append(c.configure, func(_ *broker.Config, env *broker.Env) { env.Level = previousLevel })
 	c.After(c.Between("upgrade", 2*time.Second, 2*faultTime), func() {
+		if c.keepsLevel {
+			return
+		}
 		req := &wire.AlterClusterRequest{Request: c.newID(), Action: wire.ClusterUpgrade}
 		c.newClient().callAny(req, new(wire.AlterClusterResponse), func(err error) {
 			if err == nil {
