@@ -5,6 +5,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
+	"time"
 )
 
 // An env is all that a decision depends on besides the image and the command.
@@ -26,6 +27,8 @@ type env struct {
 	newTopicID func() wire.TopicID // random; any values, even known ones
 	random     func() uint64
 	authorize  func(*Image, string, Command) error
+
+	evacuationDelay time.Duration // see Options
 }
 
 // A decision is the outcome of one command: records and a result. It changes

@@ -55,6 +55,9 @@ type Options struct {
 	// Authorize, if not nil, is the controller's check of a command submitted
 	// with As. The image is valid only during the call.
 	Authorize func(i *Image, principal string, cmd Command) error
+	// EvacuationDelay is how long the caller has to Reassign the replicas of a broker that is
+	// being decommissioned. The controller then places the rest, by their number alone.
+	EvacuationDelay time.Duration
 
 	Queue         int          // commands of one priority waiting at most; 0: 1024
 	SnapshotEvery int          // entries after which a snapshot is taken; 0: by their size alone
@@ -303,7 +306,8 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 	}
 	p := proposal{image: c.Image(), block: c.loop.block}
 	e := env{now: now, node: c.o.Node, members: s.Members, maxHosted: c.o.MaxHosted, suspects: c.reportedSuspects(),
-		term: s.Term, random: c.o.Random, space: c.reportedSpace, newTopicID: c.o.NewTopicID, authorize: c.o.Authorize}
+		term: s.Term, random: c.o.Random, space: c.reportedSpace, newTopicID: c.o.NewTopicID, authorize: c.o.Authorize,
+		evacuationDelay: c.o.EvacuationDelay}
 	tend := c.loop.upkeep.due(p.image, now.Mono) && len(c.queues[brokerPriority].waiting()) == 0 && !c.stops.Load()
 	if tend {
 		if c.maybeChangeVoters(e) {

@@ -47,6 +47,8 @@ type upkeep struct {
 	inSyncSince map[wire.PartitionID]time.Duration // of preferred leaders that do not lead
 	returns     map[wire.NodeID]comeback
 	returnedAt  time.Duration // of the last pass that returned leadership
+
+	evacuateAt map[wire.NodeID]time.Duration // of the brokers that are being decommissioned
 }
 
 // A comeback is the last time a broker got leadership back.
@@ -66,6 +68,7 @@ func (u *upkeep) decide(d *decision) error {
 	waiting := u.inSyncSince
 	u.inSyncSince = map[wire.PartitionID]time.Duration{}
 	leaving := d.removeDecommissioned()
+	overdue := u.overdue(d, leaving)
 	recovered := d.image.TableVersion(ArchiveCheckTable) > 0
 	anyDemoted := cow.Len(d.image.table(demotionTable).items) > 0 // new partitions start without regard to that
 	for _, t := range u.candidates(d.image) {
@@ -83,8 +86,8 @@ func (u *upkeep) decide(d *decision) error {
 				}
 			}
 			settled := p.Leader == d.preferred(t, p.Replicas) && len(p.ISR) == len(p.Replicas) && !anyDemoted
-			evacuate := slices.ContainsFunc(leaving, func(n wire.NodeID) bool { return slices.Contains(p.Assigned(), n) })
-			if p.Leader == wire.NoNode || settled && !evacuate {
+			assigned := func(n wire.NodeID) bool { return slices.Contains(p.Assigned(), n) }
+			if p.Leader == wire.NoNode || settled && !slices.ContainsFunc(leaving, assigned) {
 				continue
 			}
 			u.revisit(t)
@@ -92,7 +95,7 @@ func (u *upkeep) decide(d *decision) error {
 			u.preferLeader(x, waiting)
 			if len(d.records) < MaxBatch { // the rest follows in the next pass
 				x.replaceLostDirs()
-				if evacuate {
+				if slices.ContainsFunc(overdue, assigned) {
 					x.evacuate(t)
 				}
 				x.finish()
@@ -151,6 +154,22 @@ func (d *decision) removeDecommissioned() (leaving []wire.NodeID) {
 		}
 	}
 	return leaving
+}
+
+// overdue returns the leaving brokers whose Options.EvacuationDelay has passed. A witness has none.
+func (u *upkeep) overdue(d *decision, leaving []wire.NodeID) (nodes []wire.NodeID) {
+	before := u.evacuateAt
+	u.evacuateAt = map[wire.NodeID]time.Duration{}
+	for _, node := range leaving {
+		at := cmp.Or(before[node], d.now.Mono+d.evacuationDelay)
+		u.evacuateAt[node] = at
+		if d.now.Mono >= at || d.broker(node).Witness() {
+			nodes = append(nodes, node)
+		} else {
+			u.next = min(u.next, at)
+		}
+	}
+	return nodes
 }
 
 // evacuate starts to move the partition off leaving brokers. If no broker can

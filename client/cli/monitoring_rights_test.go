@@ -29,14 +29,15 @@ type securedShell struct {
 
 const monitorPassword = "monitor-password"
 
-func newSecuredShell(t *testing.T) securedShell {
+func newSecuredShell(t *testing.T, setup ...func(*inproc.Node)) securedShell {
 	dir, ca, c := t.TempDir(), testca.New(t), inproc.Config()
 	t.Chdir(dir)
 	c.Listen, c.TLSListen, c.HTTP, c.HTTPTLS = "", inproc.AnyPort, inproc.AnyPort, true
 	c.TLSCert, c.TLSKey = ca.Issue(x509.Certificate{}).Write(dir, "tls")
 	c.Auth, c.AdminPasswordFile = "scram", testca.Write(t, dir, "monitor.password", []byte(monitorPassword), 0o600)
 
-	c = inproc.Start(t, 1, func(n *inproc.Node) { n.Config = c }).Nodes[0].Config
+	setup = slices.Insert(setup, 0, func(n *inproc.Node) { n.Config = c })
+	c = inproc.Start(t, 1, setup...).Nodes[0].Config
 	t.Setenv("TERALOG_SERVERS", c.TLSListen)
 	t.Setenv("TERALOG_CLIENT_TLS_CA", testca.Write(t, dir, "ca.crt", ca.PEM(), 0o644))
 	t.Setenv("TERALOG_USER", "admin")

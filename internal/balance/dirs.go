@@ -120,7 +120,7 @@ func (r *dirReplica) maybeMove(dirs []*directory, mean float64) bool {
 		}
 	}
 	gap := from.level() - to.level()
-	if gap <= tolerance*mean || float64(r.weight)*(1/from.share+1/to.share) > 1.5*gap {
+	if gap <= Tolerance*mean || float64(r.weight)*(1/from.share+1/to.share) > 1.5*gap {
 		return false
 	}
 	from.weight -= r.weight

@@ -31,7 +31,7 @@ type kind struct {
 func (l *leveler) exchange(from, to *broker) bool {
 	equal := (l.level(from) - l.level(to)) / (1/l.share(from) + 1/l.share(to))
 	// Going far past the mean would move load that has to move again.
-	least := tolerance * l.target / 2
+	least := Tolerance * l.target / 2
 	wanted := min(equal, max(l.level(from)-l.target, least)*l.share(from), max(l.target-l.level(to), least)*l.share(to))
 
 	offers := l.offers(from, to)

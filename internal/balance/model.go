@@ -8,11 +8,11 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// minWeight is added to each replica's bytes, so that empty partitions are
+// MinWeight is added to each replica's bytes, so that empty partitions are
 // spread by number. Internal topics get less, or their many small partitions
 // would stand in for the users'.
 const (
-	minWeight         = 1 << 20
+	MinWeight         = 1 << 20
 	minInternalWeight = 1 << 10
 )
 
@@ -95,8 +95,7 @@ func (p *partition) storedOn(b *broker) bool {
 	return slices.ContainsFunc(p.Replicas, func(r wire.ReplicaStatus) bool { return r.Node == b.ID })
 }
 
-// sent returns the bytes per second that the leader sends to consumers and followers.
-func (p *partition) sent() int64 { return p.Out + p.In*int64(len(p.replicas)-1) }
+func (p *partition) sent() int64 { return p.Sent(len(p.replicas)) }
 
 func newCluster(nodes []wire.NodeDescription, statuses []wire.PartitionStatus, rates map[wire.PartitionID]Rate) *cluster {
 	c := &cluster{partitions: make([]partition, len(statuses))}
@@ -189,7 +188,7 @@ func (p *partition) readStatus(byID map[wire.NodeID]*broker) {
 		}
 	}
 	p.slots = make([]int, len(p.replicas))
-	p.weight = p.bytes + minWeight
+	p.weight = p.bytes + MinWeight
 	if p.internal() {
 		p.weight = p.bytes + minInternalWeight
 	}

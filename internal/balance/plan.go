@@ -12,6 +12,9 @@ const maxRounds = 12
 // A Rate is what clients write to and read from a partition, in bytes per second.
 type Rate struct{ In, Out int64 }
 
+// Sent returns the bytes per second that the leader of so many replicas sends to consumers and followers.
+func (r Rate) Sent(replicas int) int64 { return r.Out + r.In*int64(replicas-1) }
+
 // A Load is what one broker carries; see client.BrokerLoad.
 type Load struct {
 	Replicas, Leaders                  int

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// tolerance is the difference between two brokers or directories that is not worth a move, as a
+	// Tolerance is the difference between two brokers or directories that is not worth a move, as a
 	// fraction of the mean.
-	tolerance = 0.05
+	Tolerance = 0.05
 
 	// minTraffic is the least change, in bytes per second, that is worth starting a rebalance for.
 	minTraffic = 1 << 20
@@ -101,7 +101,7 @@ func (c *cluster) even(r resource) {
 		if r.traffic {
 			floor = minTraffic * gain / r.gain
 		}
-		l := leveler{cluster: c, resource: r, pool: pool, target: r.mean(pool), diskSlack: tolerance * diskUse.mean(pool)}
+		l := leveler{cluster: c, resource: r, pool: pool, target: r.mean(pool), diskSlack: Tolerance * diskUse.mean(pool)}
 		l.cautious = r.traffic && start == 0
 		before := levels(pool, r.level)
 		if before[len(pool)-1]-before[0] <= max(floor, gain*l.target) {
@@ -153,14 +153,14 @@ func (l *leveler) sweep() bool {
 func (l *leveler) relieve(from *broker, takers []*broker, closed map[[2]int]bool) bool {
 	examined := 0
 	for _, to := range takers {
-		if l.level(from)-l.level(to) <= tolerance*l.target || examined > max(maxFruitless, len(from.held)) {
+		if l.level(from)-l.level(to) <= Tolerance*l.target || examined > max(maxFruitless, len(from.held)) {
 			break
 		}
 		route := [2]int{from.index, to.rack}
 		if _, known := closed[route]; !known {
 			closed[route] = l.copies && rackClosed(from.held, from, to)
 		}
-		if closed[route] || l.copies && to.free < minWeight {
+		if closed[route] || l.copies && to.free < MinWeight {
 			continue
 		}
 		if l.exchange(from, to) {

@@ -15,6 +15,9 @@ import (
 // BroadcastTimeout bounds the wait for a broker that is failing but not yet fenced.
 const BroadcastTimeout = time.Second
 
+// EvacuationDelay is the time that package heal has to place the replicas of a decommissioned broker.
+const EvacuationDelay = 5 * time.Second
+
 // IsolationDelay bounds the time in which a broker that is cut off finds its metadata stale and
 // its followers gone. From then on it deletes no records.
 const IsolationDelay = 3 * time.Second

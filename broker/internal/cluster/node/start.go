@@ -98,8 +98,8 @@ func (n *Node) openMetadata() (err error) {
 	o := coord.Options{
 		Node: c.ID, Dirs: n.dirs.Spaces, MaxHosted: c.MaxFiles.maxReplicas(), Clock: n.env.Clock, Log: n.env.Log,
 		SnapshotEvery: c.SnapshotEvery, Level: c.Level, Authorize: c.AuthorizeCommand, Random: random,
-		ClockSettled: n.env.Time.Settled,
-		NewTopicID:   func() wire.TopicID { return wire.TopicID(random()) }, // coord rejects unusable ids
+		ClockSettled: n.env.Time.Settled, EvacuationDelay: EvacuationDelay,
+		NewTopicID: func() wire.TopicID { return wire.TopicID(random()) }, // coord rejects unusable ids
 		OnImage: func(_, _ *coord.Image) {
 			if n.reconciler != nil {
 				n.reconciler.Wake()

@@ -6,10 +6,15 @@
 // From feature level 4 it also spreads votes over racks, and the replicas that the cluster
 // itself had to put in one rack. It leaves alone what an operator chose.
 //
+// It also starts the moves of a decommission, since package coord knows no sizes or rates.
+//
 //	watch      which broker is due
 //	plan       which of its replicas move, and where its vote goes
 //	targets    where those replicas go, and which of them lead
+//	load       what brokers and partitions store and transfer
+//	leaving    which replicas of a decommissioned broker move
 //	spread     which votes and replicas go to another rack
 //	imbalance  which topics an operator should rebalance
-//	healer     the loop, the measurements and the health findings
+//	measure    the requests for sizes and rates
+//	healer     the loop and the health findings
 package heal

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +37,8 @@ type Healer struct {
 	findings atomic.Pointer[[]finding]
 	started  atomic.Int64
 
+	leaving uptimes // of the brokers that are being decommissioned
+
 	uptimes        uptimes
 	displaced      changes.Selection
 	nextSpread     time.Duration
@@ -48,11 +49,12 @@ type Healer struct {
 	balanceFindings atomic.Pointer[[]finding]
 }
 
-// Tick starts a round of healing or spreading, if one is due.
+// Tick starts a round of decommissioning, healing or spreading, if one is due.
 func (h *Healer) Tick() {
 	image, voters, status := h.Node.Image(), h.Node.Coord().Voters(), h.Node.Coord().Status()
 	if !status.Leads || status.Term != h.term {
-		h.watch, h.uptimes, h.term = watch{}, uptimes{}, status.Term
+		h.watch, h.term = watch{}, status.Term
+		h.uptimes, h.leaving = uptimes{}, uptimes{}
 		h.findings.Store(nil)
 		h.spreadFindings.Store(nil)
 		h.imbalance = imbalance{next: h.Node.Now().Mono + imbalanceInterval}
@@ -61,9 +63,14 @@ func (h *Healer) Tick() {
 	}
 	hosts, now := available(image), h.Node.Now().Mono
 	h.uptimes.observe(hosts, now)
+	h.leaving.observe(leaving(image), now)
 	h.checkBalance(image, now)
 	gone := h.due(image, voters, now)
 	if len(status.Members.Outgoing) > 0 || h.busy.Swap(true) {
+		return
+	}
+	if p := planDecommission(image, hosts, h.leaving, now); p != nil {
+		h.measure(p)
 		return
 	}
 	if gone == nil {
@@ -123,43 +130,6 @@ func (h *Healer) record(p *plan, what slog.Attr) {
 	}
 }
 
-// measure asks the brokers for their space and the sizes of their partitions.
-func (h *Healer) measure(p *plan) {
-	if len(p.wanted) == 0 || p.moving >= maxMoving {
-		h.finish(p)
-		return
-	}
-	var mu sync.Mutex
-	nodes, ids := h.Node.LiveNodes(p.image), slices.Concat(p.wanted, p.arriving)
-	done := work.Countdown(2, func() {
-		if abort := func() { h.finish(p) }; !h.Queue.Submit(func() { h.move(p) }, abort) {
-			abort()
-		}
-	})
-	collect := func(i int, resp wire.Message, err error) {
-		if err != nil {
-			return
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		switch r := resp.(type) {
-		case *wire.BrokerHeartbeatResponse:
-			p.space[nodes[i]] = headroom(r.Dirs, h.DiskWarn)
-			for _, dir := range r.Dirs {
-				p.capacity[nodes[i]] += dir.Total
-			}
-		case *wire.NodeStatusResponse:
-			for n, replica := range r.Replicas[:min(len(r.Replicas), len(ids))] {
-				if replica.Bytes >= 0 && p.image.Partition(ids[n]).InSync(nodes[i]) {
-					p.bytes[ids[n]] = max(p.bytes[ids[n]], replica.Bytes)
-				}
-			}
-		}
-	}
-	h.Node.Broadcast(nodes, &wire.BrokerHeartbeatRequest{}, collect, done)
-	h.Node.Broadcast(nodes, &wire.NodeStatusRequest{Partitions: ids}, collect, done)
-}
-
 func (h *Healer) move(p *plan) {
 	moves := p.moves()
 	if len(moves) == 0 || !h.Node.Coord().Status().Leads || p.outdated(h.Node.Image(), moves) {
@@ -167,8 +137,10 @@ func (h *Healer) move(p *plan) {
 		return
 	}
 	h.submit(p, coord.Reassign{Moves: moves, Automatic: p.automatic()}, func() {
-		h.started.Add(int64(len(moves)))
-		h.record(p, slog.Int("replicas", len(moves)))
+		if !p.decommissioning() {
+			h.started.Add(int64(len(moves)))
+			h.record(p, slog.Int("replicas", len(moves)))
+		}
 	}, h.finish)
 }
 
@@ -190,7 +162,7 @@ func (h *Healer) submit(p *plan, cmd coord.Command, committed func(), next func(
 func (h *Healer) finish(p *plan) {
 	if p.spreading() {
 		h.spreadFindings.Store(&p.findings)
-	} else {
+	} else if !p.decommissioning() {
 		h.findings.Store(&p.findings)
 	}
 	h.busy.Store(false)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/balance"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
@@ -31,6 +32,9 @@ type plan struct {
 	bytes    map[wire.PartitionID]int64
 	space    map[wire.NodeID]int64
 	capacity map[wire.NodeID]int64
+	stored   map[wire.NodeID]int64             // bytes of logs; a silent broker has no entry
+	copied   map[wire.NodeID]int64             // the part of those in arriving replicas
+	rates    map[wire.PartitionID]balance.Rate // nil if a broker did not report them
 
 	added map[wire.NodeID]int
 }
@@ -55,6 +59,7 @@ func planTopics(image *coord.Image, topics iter.Seq[*coord.Topic], gone wire.Nod
 	p := &plan{
 		image: image, gone: gone, hosts: hosts, added: map[wire.NodeID]int{},
 		bytes: map[wire.PartitionID]int64{}, space: map[wire.NodeID]int64{}, capacity: map[wire.NodeID]int64{},
+		stored: map[wire.NodeID]int64{}, copied: map[wire.NodeID]int64{}, rates: map[wire.PartitionID]balance.Rate{},
 	}
 	for t := range topics {
 		for n, state := range t.States {
@@ -124,12 +129,24 @@ func (p *plan) load(b *coord.Broker) int { return p.image.Load(b.Node).Replicas 
 func (p *plan) candidates(id wire.PartitionID) []*coord.Broker {
 	t, assigned := p.image.TopicByID(id.Topic), p.image.Partition(id).Assigned()
 	from, racks := p.source(id), min(int(t.Config.MinRacks), len(assigned))
-	return slices.DeleteFunc(slices.Clone(p.hosts), func(b *coord.Broker) bool {
+	hosts := slices.Clone(p.hosts)
+	if p.decommissioning() {
+		hosts = p.inBestRacks(hosts, t, without(assigned, from))
+	}
+	return slices.DeleteFunc(hosts, func(b *coord.Broker) bool {
 		if p.spreading() && !spreads(p.image, assigned, from, b) || !p.image.Spans(append(without(assigned, from), b.Node), racks) {
 			return true
 		}
 		return !t.Allows(b) || slices.Contains(assigned, b.Node) || p.load(b) >= min(cmp.Or(b.MaxHosted, coord.MaxPartitions), coord.MaxPartitions)
 	})
+}
+
+// allowance returns how many moves the round may start.
+func (p *plan) allowance() int {
+	if p.decommissioning() {
+		return maxMeasured
+	}
+	return maxMoving - p.moving
 }
 
 // moves returns the moves to start now.
@@ -140,11 +157,11 @@ func (p *plan) moves() (moves []coord.Move) {
 		}
 	}
 	targets := newTargets(p)
-	for _, id := range p.wanted {
+	for _, id := range p.heaviestFirst() {
 		size, known := p.bytes[id]
 		candidates := slices.DeleteFunc(p.candidates(id), func(b *coord.Broker) bool { return p.space[b.Node] <= size })
 		switch {
-		case p.moving+len(moves) >= maxMoving:
+		case len(moves) >= p.allowance():
 			return moves
 		case !known:
 			p.block(id, "no in-sync replica reported its size")
@@ -161,17 +178,21 @@ func (p *plan) moves() (moves []coord.Move) {
 }
 
 // replace returns nodes without from, and with the best candidate
-// last: one in leaderRack if nodes has none, else in the least used rack, with the lowest rank.
-func (p *plan) replace(nodes []wire.NodeID, from wire.NodeID, candidates []*coord.Broker, leaderRack string, rank func(*coord.Broker) uint64) []wire.NodeID {
+// last: one in leaderRack if nodes has none, else in the least used rack, as pick decides.
+func (p *plan) replace(nodes []wire.NodeID, from wire.NodeID, candidates []*coord.Broker, leaderRack string, pick func([]*coord.Broker) *coord.Broker) []wire.NodeID {
 	staying := without(nodes, from)
-	racks := byRack(p.image, staying)
+	racks := p.rackUse(staying, leaderRack)
+	best := pick(lowest(candidates, func(b *coord.Broker) int { return racks[b.Rack] }))
+	return append(staying, best.Node)
+}
+
+// rackUse counts nodes by rack. A leaderRack without any gets -1, so that it comes first.
+func (p *plan) rackUse(nodes []wire.NodeID, leaderRack string) map[string]int {
+	racks := byRack(p.image, nodes)
 	if leaderRack != "" && racks[leaderRack] == 0 {
 		racks[leaderRack] = -1
 	}
-	best := slices.MinFunc(candidates, func(a, b *coord.Broker) int {
-		return cmp.Or(racks[a.Rack]-racks[b.Rack], cmp.Compare(rank(a), rank(b)))
-	})
-	return append(staying, best.Node)
+	return racks
 }
 
 func without(nodes []wire.NodeID, node wire.NodeID) []wire.NodeID {
@@ -181,7 +202,9 @@ func without(nodes []wire.NodeID, node wire.NodeID) []wire.NodeID {
 // automatic reports whether the round's commands may say that they are the cluster's own.
 func (p *plan) automatic() bool { return p.image.Level() >= feature.Racks }
 
-func (p *plan) voterRank(b *coord.Broker) uint64 { return uint64(p.load(b)) }
+func (p *plan) pickVoter(candidates []*coord.Broker) *coord.Broker {
+	return lowest(candidates, p.load)[0]
+}
 
 // voters returns the voters to change to, or nil.
 func (p *plan) voters(current []wire.NodeID) []wire.NodeID {
@@ -193,7 +216,7 @@ func (p *plan) voters(current []wire.NodeID) []wire.NodeID {
 		p.findings = append(p.findings, blocked("node %d keeps its vote: no other broker can take it", p.gone))
 		return nil
 	}
-	return p.replace(current, p.gone, candidates, "", p.voterRank)
+	return p.replace(current, p.gone, candidates, "", p.pickVoter)
 }
 
 // outdated reports whether image has changed in a way that the moves would undo or ignore.

@@ -19,12 +19,12 @@ const (
 	spreadInterval = 5 * time.Second
 )
 
-// uptimes holds since when each available broker has been unchanged in the metadata.
+// uptimes holds since when each of some brokers has been unchanged in the metadata.
 type uptimes map[*coord.Broker]time.Duration
 
-func (u uptimes) observe(available []*coord.Broker, now time.Duration) {
-	maps.DeleteFunc(u, func(b *coord.Broker, _ time.Duration) bool { return !slices.Contains(available, b) })
-	for _, b := range available {
+func (u uptimes) observe(brokers []*coord.Broker, now time.Duration) {
+	maps.DeleteFunc(u, func(b *coord.Broker, _ time.Duration) bool { return !slices.Contains(brokers, b) })
+	for _, b := range brokers {
 		if _, known := u[b]; !known {
 			u[b] = now
 		}
@@ -83,7 +83,7 @@ func (p *plan) spreadVoters(current []wire.NodeID, controller wire.NodeID) []wir
 	if len(current)%2 == 0 { // of 2+2, an exchange would leave one rack with half of the votes
 		from = wire.NoNode
 	}
-	return p.replace(current, from, candidates, "", p.voterRank)
+	return p.replace(current, from, candidates, "", p.pickVoter)
 }
 
 // classifyDisplaced is classify for a round without a broker to replace.
