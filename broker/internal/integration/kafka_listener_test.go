@@ -95,7 +95,8 @@ func TestUnsupportedRequests(t *testing.T) {
 		c.send(protocol.Header{Key: protocol.APIVersions, Version: 5}, &protocol.APIVersionsRequest{})
 		resp := receive[protocol.APIVersionsResponse](c, protocol.Header{Key: protocol.APIVersions})
 		c.expect(resp.Code, protocol.UnsupportedVersion)
-		c.expect(resp.APIs, call[protocol.APIVersionsResponse](c, protocol.APIVersions, &protocol.APIVersionsRequest{}).APIs)
+		c.expect(resp.APIs, []protocol.VersionRange{{Key: protocol.APIVersions, Max: 4}})
+		c.expect(call[protocol.APIVersionsResponse](c, protocol.APIVersions, &protocol.APIVersionsRequest{}).Code, protocol.OK)
 		for _, h := range []protocol.Header{{Key: 68}, {Key: protocol.Fetch, Version: 13}, newest(protocol.Fetch)} {
 			c = dialKafka(c.T, cluster, 1)
 			c.send(h, &struct{}{})

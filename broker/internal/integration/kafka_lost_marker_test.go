@@ -196,12 +196,8 @@ func TestKafkaTransactionThatLostAWriteCannotCommit(t *testing.T) {
 			lose := c.markLog(cluster)
 			c.write(1)
 			lose()
-			if v2 {
-				c.expect(c.tryEnd(true), protocol.TransactionAbortable)
-				c.end(false)
-			} else {
-				c.expect(c.tryEnd(true), protocol.InvalidProducerEpoch) // as after a time-out
-			}
+			c.expect(c.tryEnd(true), protocol.TransactionAbortable)
+			c.end(false)
 			c.expectAborted(0)
 		}, withoutJournal)
 	}
@@ -223,7 +219,7 @@ func TestLostMarkerBeforeAnUnflushedTransaction(t *testing.T) {
 			c.begin()
 			lose()
 			c.write(4)
-			c.expect(c.tryEnd(true), protocol.InvalidProducerEpoch)
+			c.expect(c.tryEnd(true), protocol.TransactionAbortable)
 			c.expectAborted(aborted...)
 		}, withoutJournal)
 	}

@@ -217,7 +217,8 @@ func (c *conn) unsupported() error {
 		c.logUnserved(fmt.Sprintf("%s version %d", h.Key.Name(), h.Version))
 		return errUnserved
 	}
-	resp := c.apiVersions(new(protocol.APIVersionsRequest))
-	resp.Code, h.Version = protocol.UnsupportedVersion, 0
-	return c.out.respond(h, resp)
+	// Given all APIs, franz-go would not ask again, and so would miss the features, which version 0 lacks.
+	own := protocol.VersionRange{Key: h.Key, Max: protocol.APIs[h.Key].MaxVersion}
+	h.Version = 0
+	return c.out.respond(h, &protocol.APIVersionsResponse{Code: protocol.UnsupportedVersion, APIs: []protocol.VersionRange{own}})
 }

@@ -87,12 +87,19 @@ func (h *txnHandler) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *prot
 	return &protocol.TxnOffsetCommitResponse{Topics: topics}
 }
 
+// firstAbortableEndTxn is the first version of EndTxn whose clients know TRANSACTION_ABORTABLE.
+const firstAbortableEndTxn = 4
+
 func (h *txnHandler) endTxn(req *protocol.EndTxnRequest) *protocol.TxnResponse {
 	p := h.txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	next, err := h.ops.EndTxn(p, req.Commit)
 	code := h.txnCode(err, 2)
-	if wire.CodeOf(err) == wire.CodeTxnAborted && req.Commit && p.Protocol == txn.V2 { // only there does the abort bring the new epoch
-		code = protocol.TransactionAbortable
+	if wire.CodeOf(err) == wire.CodeTxnAborted && h.header.Version >= firstAbortableEndTxn {
+		if req.Commit {
+			code = protocol.TransactionAbortable
+		} else if p.Protocol == txn.V1 {
+			code = protocol.OK // the client gets its new epoch from InitProducerID, and cannot write until then
+		}
 	}
 	if err != nil {
 		next.ID, next.Epoch = wire.NoProducer, -1
