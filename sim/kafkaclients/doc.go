@@ -7,6 +7,6 @@
 // teralog to use instead of building one, and KAFKA_JARS a directory with
 // Kafka's jars to use instead of downloading them.
 //
-// TestQueues also needs Python with pip, for a recent librdkafka. With -against-kafka
-// it starts Kafka from those jars instead, and logs the same figures.
+// Some also need Python with pip, for a recent librdkafka. With -against-kafka
+// TestQueues starts Kafka from those jars instead, and logs the same figures.
 package kafkaclients

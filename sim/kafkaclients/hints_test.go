@@ -64,6 +64,30 @@ func TestFranzFollowsLeaderHints(t *testing.T) {
 	}
 }
 
+func TestOthersFollowLeaderHints(t *testing.T) {
+	const transfers = 6
+	// A client logs this when it takes a leader from a Produce or Fetch response.
+	followed := map[string]string{javaClient: "For t-0 updating leader information", librdkafka: "[0]: updated with leader"}
+	withOtherLanguages(t, func(t *testing.T, client string) {
+		c := startCluster(t, 3)
+		c.teralog("", "topic create t -p 1")
+		c.teralog("", "partition move t/0 --to 1,2,3 --wait")
+		producer, consumer := c.startApplication(client, "t"), c.startApplication(client, "t")
+		producer.do("new", "send 0 first")
+		consumer.do("assign", "read first")
+		for n := range transfers {
+			c.teralog("", fmt.Sprint("partition transfer-leader t/0 --to ", (n+1)%3+1))
+			producer.do(fmt.Sprint("send 0 ", n))
+			consumer.do(fmt.Sprint("read ", n))
+		}
+		byProducer, byConsumer := strings.Count(producer.logged(), followed[client]), strings.Count(consumer.logged(), followed[client])
+		t.Logf("of %d transfers, the producer followed %d by a hint, and the consumer %d", transfers, byProducer, byConsumer)
+		if byProducer == 0 || byConsumer == 0 { // a refresh of the metadata may come first
+			t.Fail()
+		}
+	})
+}
+
 func TestLeaderHintsNeedAccess(t *testing.T) {
 	file := (&cluster{T: t}).file(password)
 	t.Setenv("TERALOG_USER", "admin")

@@ -36,7 +36,7 @@ type workerOptions struct {
 // prepareWorkers compiles the Java worker and installs librdkafka.
 func (c *cluster) prepareWorkers() {
 	c.run("", "javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", c.jars(), "-d", workDir, "testdata/Jobs.java")
-	c.run("", "python3", "-m", "pip", "install", "-q", "--no-compile", "--target", filepath.Join(workDir, "python"), "confluent-kafka==2.16.2")
+	c.pythonPath()
 }
 
 // starting keeps processes from starting all at once, which could hold up a worker beyond its lock.
@@ -66,7 +66,7 @@ func (q *jobQueue) startWorkers(n int, o workerOptions) {
 		cmd = exec.Command("python3", append([]string{"testdata/jobs.py"}, names...)...)
 	}
 	cmd.Stdout = out
-	cmd.Env = append(os.Environ(), "PYTHONPATH="+filepath.Join(workDir, "python"), "BROKERS="+strings.Join(q.seeds, ","), "QUEUE="+q.name,
+	cmd.Env = append(os.Environ(), q.pythonPath(), "BROKERS="+strings.Join(q.seeds, ","), "QUEUE="+q.name,
 		"REPAIRED="+q.repaired, "TOKEN_URL="+q.site.tokenURL, fmt.Sprint("PER_POLL=", o.perPoll), fmt.Sprint("RECORD_LIMIT=", o.recordLimit))
 	starting.Lock()
 	defer starting.Unlock()
