@@ -1,11 +1,12 @@
 package coord
 
 import (
+	"time"
+
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
-	"time"
 )
 
 // An env is all that a decision depends on besides the image and the command.
