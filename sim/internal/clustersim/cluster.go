@@ -216,7 +216,11 @@ func (c *cluster) play(script func()) (r world.Report) {
 	}()
 	script()
 	c.faults.heal()
-	c.settle(healTime, c.unsettled)
+	operator := throttleWatch{c: c}
+	c.settle(healTime, func() string {
+		operator.observe()
+		return c.unsettled()
+	})
 	for _, w := range c.workloads {
 		if c.Violation == "" {
 			w.check()
