@@ -141,19 +141,18 @@ func orNone(v *float64) string {
 }
 
 // markdown writes rows as tables, one a section, which read well as plain text
-// too.
+// too. They are for users, so they leave out floors and targets.
 func markdown(b *strings.Builder, rows []Row) {
 	for i := range rows {
 		r := &rows[i]
 		if i == 0 || rows[i-1].Section != r.Section {
-			fmt.Fprintf(b, "\n### %s\n\n| workload | unit | baseline | Teralog | ratio | spread | floor | target | |\n|---|---|---:|---:|---:|---|---:|---:|---|\n", r.Section)
+			fmt.Fprintf(b, "\n### %s\n\n| workload | unit | baseline | Teralog | ratio | spread |\n|---|---|---:|---:|---:|---|\n", r.Section)
 		}
-		says := r.Standing.text()
+		spread := r.spreadText()
 		if r.Why != "" {
-			says += ": " + r.Why
+			spread = strings.TrimSpace(spread + " (" + r.Why + ")")
 		}
-		fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s | %s | %s | %s |\n", cell(r.Workload), r.Unit, orNone(r.Limit), orNone(r.Engine), orNone(r.Ratio),
-			r.spreadText(), loadgen.Short(r.Floor), loadgen.Short(r.Aim), cell(says))
+		fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s |\n", cell(r.Workload), r.Unit, orNone(r.Limit), orNone(r.Engine), orNone(r.Ratio), cell(spread))
 	}
 }
 

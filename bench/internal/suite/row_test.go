@@ -122,10 +122,10 @@ func TestMarkdown(t *testing.T) {
 	}
 	want := []string{
 		"### One",
-		`| w: a\|b | MB/s | 200 | 100 | 0.50 | 0.40 to 0.60 | 0.60 | 0.85 | below floor |`,
-		"| x | µs | – | 63.0 | – |  | 200 | 110 | meets target |",
+		`| w: a\|b | MB/s | 200 | 100 | 0.50 | 0.40 to 0.60 |`,
+		"| x | µs | – | 63.0 | – |  |",
 		"### Two",
-		"| y | s | – | – | – |  | 2.50 | 1.50 | not measured: no disk |",
+		"| y | s | – | – | – | (no disk) |",
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("%s", strings.Join(got, "\n"))

@@ -135,8 +135,8 @@ func (r *suiteReport) summary() string {
 func (r *suiteReport) markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\nMeasured %s in %.0f minutes by `%s` at commit %s on %s.\n", r.Started, r.Seconds/60, r.Command, r.Commit, r.where())
-	fmt.Fprintf(&b, "%s Figures are medians. A ratio is Teralog over the baseline, each measured right after the other; the spread is of that ratio,\n"+
-		"or of the figure itself where there is no baseline. Where less is better floor and target are the most a ratio may be. MB are 10^6 bytes.\n", r.summary())
+	b.WriteString("Figures are medians. A ratio is Teralog over the baseline, each measured right after the other; the spread is of that ratio,\n" +
+		"or of the figure itself where there is no baseline. MB are 10^6 bytes.\n")
 	markdown(&b, r.Rows)
 	b.WriteString("\n")
 	return b.String()
