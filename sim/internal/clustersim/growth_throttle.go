@@ -10,13 +10,13 @@ import (
 // throttleReview is the time over which a throttleWatch measures.
 const throttleReview = 10 * time.Second
 
-// A throttleWatch is an operator who waits for moves. One cannot finish under a throttle below its
+// A throttleWatch is an operator who waits for moves and refills. One cannot finish under a throttle below its
 // partition's write rate. Health must then say so, and the operator lifts the throttle. A move that
 // is stuck for another reason gets no help.
 type throttleWatch struct {
 	c       *cluster
 	since   time.Duration
-	sizes   map[replicaID]int64 // of the leaders of moving partitions; nil between two measurements
+	sizes   map[replicaID]int64 // of the leaders of partitions that are being copied; nil between two measurements
 	written int64               // bytes by which those have grown
 }
 
@@ -27,7 +27,7 @@ func (w *throttleWatch) observe() {
 		*w = throttleWatch{c: c, since: c.Now.Mono, sizes: map[replicaID]int64{}}
 	}
 	for id, p := range c.partitions {
-		if !p.Moving() || p.Leader == wire.NoNode {
+		if len(p.ISR) == len(p.Replicas) || p.Leader == wire.NoNode {
 			continue
 		}
 		if v := c.node(p.Leader).view(id); v != nil && v.Log != nil {
