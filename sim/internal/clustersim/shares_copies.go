@@ -289,11 +289,12 @@ func (o shareMirror) await(what string, req *wire.AlterMirrorRequest, reached fu
 }
 
 // cutTime returns a time just before a mirror's cut of the jobs began, or a negative one if it has none.
+// The records can go ahead of lagging dead letters, but the groups stay at the time of the whole cut.
 func cutTime(m *wire.MirrorStatus) time.Duration {
 	const clockError = 50 * time.Millisecond // of the source's cluster time
 	for _, t := range m.Cut.Topics {
 		if t.Name == shareTopic {
-			return time.Duration(t.Time-world.WallBegin)*time.Millisecond - clockError
+			return time.Duration(min(t.Time, cmp.Or(m.Cut.Time, t.Time))-world.WallBegin)*time.Millisecond - clockError
 		}
 	}
 	return -1
