@@ -150,12 +150,13 @@ func runManual(t *testing.T, script string) []byte {
 	if binary == "" {
 		t.Skip("set TERALOG_TEST_BINARY to the absolute path of teralog; needs bash and OpenSSL 3")
 	}
-	dir, port := t.TempDir(), freePorts(9)
+	dir, port := t.TempDir(), freePorts(12)
 	if err := os.Symlink(binary, filepath.Join(dir, "teralog")); err != nil {
 		t.Fatal(err)
 	}
 	script = strings.NewReplacer(
 		"teralog cluster init", fmt.Sprintf("teralog cluster init --port %d --peer-port %d --http-port %d", port, port+3, port+6),
+		"--kafka-port 9092", fmt.Sprint("--kafka-port ", port+9),
 		"teralog serve", "teralog serve --reserve 0",
 	).Replace(script)
 	const onExit = `trap 'status=$?; set +e; kill -9 $(jobs -p); wait; [ $status = 0 ] || tail node?.log; exit $status' EXIT`

@@ -63,7 +63,7 @@ func TestReference(t *testing.T) {
 		}
 		return table
 	})
-	f("../secure/security.md", func(string) string { return rightsTable() })
+	f("rights.md", func(string) string { return rightsTable() })
 	f("metrics.md", func(string) string { return metricTable(t) })
 	f("events.md", func(string) string { return eventTable(t) })
 	f("errors.md", func(old string) string { return errorCodeTable(t, old) })

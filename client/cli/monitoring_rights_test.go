@@ -103,12 +103,18 @@ func TestMonitoringRights(t *testing.T) {
 	testenv.Long(t)
 	commands["user"], commands["acl"], commands["events"], commands["backup"], commands["audit"] = User, ACL, Events, Backup, Audit
 	commands["cluster"], commands["node"], commands["partition"], commands["quota"] = Cluster, Node, Partition, Quota
-	page, err := os.ReadFile("../../docs/secure/security.md")
-	_, section, _ := strings.Cut(string(page), "\n## Monitoring\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	rows := regexp.MustCompile(`(?m)^\| (.*)\|(.*)\|(.*)\|$`).FindAllStringSubmatch(section, -1)
+	section := func(path string) string {
+page, err := os.ReadFile("../../docs/" + path)
+if err != nil {
+t.Fatal(err)
+}
+_, text, _ := strings.Cut(string(page), "\n## Monitoring\n")
+text, _, _ = strings.Cut(text, "\n## ")
+return text
+}
+	rows := regexp.MustCompile(`(?m)^\| (.*)\|(.*)\|(.*)\|$`).FindAllStringSubmatch(section("reference/rights.md"), -1)
 	if len(rows) < 10 {
-		t.Fatalf("%d rows, %v", len(rows), err)
+		t.Fatalf("%d rows", len(rows))
 	}
 	s := newSecuredShell(t)
 	s.run("topic create orders", "")
@@ -143,7 +149,7 @@ func TestMonitoringRights(t *testing.T) {
 		}
 	}
 
-	for _, example := range regexp.MustCompile(`(?m)^teralog (.*)`).FindAllStringSubmatch(section, -1) {
+	for _, example := range regexp.MustCompile(`(?m)^teralog (.*)`).FindAllStringSubmatch(section("secure/security.md"), -1) {
 		s.run(example[1], "")
 	}
 	if err := s.perform("monitor", "debug bundle --http"); err != nil {

@@ -303,7 +303,7 @@ func (m *matrix) run(op *ops.Operation, shared *subject) {
 }
 
 // TestEveryOperationOnEveryListener compares verdicts and audit records with the table, and
-// between the listeners. The generated table in security.md shows any change of the rows.
+// between the listeners. The generated table in rights.md shows any change of the rows.
 func TestEveryOperationOnEveryListener(t *testing.T) {
 	withLogins(t, 1, func(_ context.Context, s *secured) {
 		m := &matrix{secured: s}

@@ -36,7 +36,7 @@ func TestSecurityDelays(t *testing.T) {
 	})
 }
 
-// The rules are those that docs/secure/security.md lists for older clients.
+// The rules are those that docs/reference/rights.md lists for older clients.
 func TestSecurityHandlersAndRedrives(t *testing.T) {
 	withLogins(t, 1, func(ctx context.Context, s *secured) {
 		s.allow(wire.OpRead)
