@@ -17,6 +17,7 @@ var examplesElsewhere = map[string]string{
 	"security.md":     "bench.TestSecurityManual",
 	"tls.md":          "the same settings as flags, in bench.TestSecurityManual",
 	"mirroring.md":    "teralog sim site-loss",
+	"promotion.md":    "teralog sim site-loss",
 	"drills.md":       "cli.TestDrillManual",
 	"from-kafka.md":   "sim/kafkaclients",
 	"deployment.md":   "deploy/test/systemd.sh",
