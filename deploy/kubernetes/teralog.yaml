@@ -31,6 +31,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: "teralog"
+  labels: {app: "teralog"} # for a ServiceMonitor
 spec:
   clusterIP: None
   # Brokers must find each other before any of them is ready.
@@ -63,7 +64,8 @@ spec:
     matchLabels: {app: "teralog"}
   template:
     metadata:
-      labels: {app: "teralog"}
+      labels:
+        app: "teralog"
     spec:
       terminationGracePeriodSeconds: 180 # includes the preStop hook
       automountServiceAccountToken: false

@@ -38,6 +38,40 @@ expect 0 '"dns":"log3.example"' render 'external.type=LoadBalancer,external.host
 expect 0 'value: "$$(POD_NAME): \"x\""' render 'settings.pool=$(POD_NAME): "x"'
 expect 0 'value: "20000000"' render kafka=false --set-json settings.memory=20000000
 
+# The broker accepts a group-readable secret only as a credential.
+expect 0 'TERALOG_STORE_KEY_FILE, value: "credential:store.keys"' render storeKeySecret=keys
+expect 0 'path: store.keys' render storeKeySecret=keys,secure=false
+expect 1 'already sets' render storeKeySecret=keys,settings.store-key-file=/keys
+oidc=oidcSecret=sso,settings.oidc-client-id=console
+expect 0 'TERALOG_OIDC_CLIENT_SECRET_FILE, value: "credential:oidc.secret"' render $oidc
+expect 0 'path: oidc.secret' render $oidc
+expect 1 'already sets' render $oidc,settings.oidc-client-secret-file=/secret
+expect 1 'needs secure=true' render $oidc,secure=false
+expect 1 'needs settings.oidc-client-id' render oidcSecret=sso
+
+expect 0 '"team": "shop"' render podLabels.team=shop
+expect 1 'podLabels.app cannot' render podLabels.app=other
+expect 0 'priorityClassName: "high"' render priorityClassName=high
+volume='extraVolumes[0].name=ca,extraVolumes[0].configMap.name=roots'
+mount='extraVolumeMounts[0].name=ca,extraVolumeMounts[0].mountPath'
+expect 0 '- {"configMap":{"name":"roots"},"name":"ca"}' render "$volume"
+expect 0 '- {"mountPath":"/etc/ca","name":"ca"}' render "$volume,$mount=/etc/ca"
+expect 1 'not in extraVolumes' render "$mount=/etc/ca"
+expect 1 'would hide' render "$volume,$mount=/var/lib/teralog/data/"
+expect 1 'is taken' render 'extraVolumes[0].name=data'
+
+monitor=serviceMonitor.enabled=true,serviceMonitor.loginSecret=scraper
+expect 0 'targetLabel: job, replacement: "teralog"' render serviceMonitor.enabled=true,secure=false
+expect 1 '' grep -E 'https|basicAuth' <(render $monitor,secure=false)
+expect 1 'must log in' render serviceMonitor.enabled=true
+expect 0 'password: {name: "scraper", key: password}' render $monitor
+expect 0 'serverName: log-bootstrap.test.svc' render $monitor --namespace test
+expect 0 '{name: "own", key: ca.crt}' render $monitor,tlsSecret=own
+expect 0 'labels: {"release":"prometheus"}' render $monitor,serviceMonitor.labels.release=prometheus
+expect 1 interval render $monitor,serviceMonitor.interval=often
+# After helm upgrade --reuse-values, the values that an older chart lacked are missing.
+expect 0 StatefulSet render serviceMonitor=null,podLabels=null,extraVolumes=null,storeKeySecret=null,oidcSecret=null
+
 # The command prints its arguments or OUTPUT, and LATER once a hook has slept.
 printf '#!/bin/sh\ncat output 2>/dev/null || echo "${OUTPUT:-$*}"\n' >teralog
 printf '#!/bin/sh\n[ -z "${LATER:-}" ] || echo "$LATER" >output\n' >sleep

@@ -12,6 +12,12 @@ secure: true
 tlsSecret: "" # from peer-certificates; empty: RELEASE-tls
 adminSecret: "" # with the key "password"; empty: RELEASE-admin
 
+# Encrypts tiered data, backups and the secrets of mirrors.
+storeKeySecret: "" # with the key "store.keys"; empty: no encryption
+
+# The console's secret at the identity provider, for settings.oidc-client-id.
+oidcSecret: "" # with the key "client-secret"; empty: it is a public client
+
 # Serve Kafka's protocol on port 9092.
 kafka: true
 
@@ -41,9 +47,21 @@ resources:
 # Broker settings from docs/reference/configuration.md, such as heal-after: 30m.
 settings: {}
 
+# Has the Prometheus Operator scrape every broker.
+serviceMonitor:
+  enabled: false
+  loginSecret: "" # with the keys "username" and "password"; required if secure is true
+  labels: {} # those by which your Prometheus selects ServiceMonitors
+  interval: "" # such as 30s; empty: that of Prometheus
+  job: teralog # the alert TeralogDown expects this name
+
 # These go into the pods as they are.
 envFrom: [] # such as a secret with S3 credentials
 serviceAccountName: ""
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
+podLabels: {}
+priorityClassName: ""
+extraVolumes: [] # such as a shared directory for backups
+extraVolumeMounts: []

@@ -36,6 +36,12 @@
 {{- else }}
 - {name: TERALOG_LISTEN, value: "0.0.0.0:7400"}
 {{- end }}
+{{- if .Values.storeKeySecret }}
+- {name: TERALOG_STORE_KEY_FILE, value: "credential:store.keys"}
+{{- end }}
+{{- if .Values.oidcSecret }}
+- {name: TERALOG_OIDC_CLIENT_SECRET_FILE, value: "credential:oidc.secret"}
+{{- end }}
 {{- range $key, $value := .Values.settings }}
 {{- /* toJson prints a million without an exponent. Kubernetes reads $$ as $. */}}
 - name: TERALOG_{{ upper $key | replace "-" "_" }}

@@ -32,3 +32,38 @@
     {{- fail (printf "settings.%s cannot be set: the chart's ports and hooks depend on it" $key) }}
   {{- end }}
 {{- end }}
+{{- $settings := .Values.settings | default dict }}
+{{- range $value, $key := dict "storeKeySecret" "store-key-file" "oidcSecret" "oidc-client-secret-file" }}
+  {{- if and (get $.Values $value) (hasKey $settings $key) }}
+    {{- fail (printf "%s already sets settings.%s" $value $key) }}
+  {{- end }}
+{{- end }}
+{{- if and .Values.oidcSecret (not .Values.secure) }}
+  {{- fail "oidcSecret needs secure=true" }}
+{{- end }}
+{{- if and .Values.oidcSecret (not (get $settings "oidc-client-id")) }}
+  {{- fail "oidcSecret needs settings.oidc-client-id" }}
+{{- end }}
+{{- if hasKey (.Values.podLabels | default dict) "app" }}
+  {{- fail "podLabels.app cannot be set: the chart selects its pods by it" }}
+{{- end }}
+{{- $volumes := list "data" "secrets" }}
+{{- range .Values.extraVolumes }}
+  {{- if has .name $volumes }}
+    {{- fail (printf "extraVolumes: the name %s is taken" .name) }}
+  {{- end }}
+  {{- $volumes = append $volumes .name }}
+{{- end }}
+{{- range .Values.extraVolumeMounts }}
+  {{- if not (has .name $volumes) }}
+    {{- fail (printf "extraVolumeMounts: %s is not in extraVolumes" .name) }}
+  {{- end }}
+  {{- if regexMatch "^(/var/lib/teralog|(/var/lib/teralog/data|/run/teralog)(/.*)?)$" (clean .mountPath) }}
+    {{- fail (printf "extraVolumeMounts: %s would hide the broker's data or secrets" .mountPath) }}
+  {{- end }}
+{{- end }}
+{{- with .Values.serviceMonitor }}
+  {{- if and .enabled $.Values.secure (not .loginSecret) }}
+    {{- fail "with secure=true, Prometheus must log in: set serviceMonitor.loginSecret" }}
+  {{- end }}
+{{- end }}

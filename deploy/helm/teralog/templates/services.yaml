@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ quote $name }}
+  labels: {app: {{ quote $name }}} # for a ServiceMonitor
 spec:
   clusterIP: None
   # Brokers must find each other before any of them is ready.

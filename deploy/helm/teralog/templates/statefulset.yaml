@@ -14,7 +14,11 @@ spec:
     matchLabels: {app: {{ $name }}}
   template:
     metadata:
-      labels: {app: {{ $name }}}
+      labels:
+        app: {{ $name }}
+        {{- range $key, $value := .Values.podLabels }}
+        {{ quote $key }}: {{ quote $value }}
+        {{- end }}
       {{- with .Values.podAnnotations }}
       annotations: {{ toJson . }}
       {{- end }}
@@ -22,7 +26,7 @@ spec:
       terminationGracePeriodSeconds: 180 # includes the preStop hook
       automountServiceAccountToken: false
       enableServiceLinks: false # their TERALOG_ variables would look like settings
-      {{- range $key, $value := pick .Values "imagePullSecrets" "serviceAccountName" "nodeSelector" "tolerations" }}
+      {{- range $key, $value := pick .Values "imagePullSecrets" "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
       {{- end }}
@@ -93,6 +97,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/teralog}
             - {name: secrets, mountPath: /run/teralog, readOnly: true}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
         - name: secrets
           projected:
@@ -105,6 +112,19 @@ spec:
                   name: {{ .Values.adminSecret | default (print .Release.Name "-admin") | quote }}
                   items: [{key: password, path: admin.password}]
               {{- end }}
+              {{- with .Values.storeKeySecret }}
+              - secret:
+                  name: {{ quote . }}
+                  items: [{key: store.keys, path: store.keys}]
+              {{- end }}
+              {{- with .Values.oidcSecret }}
+              - secret:
+                  name: {{ quote . }}
+                  items: [{key: client-secret, path: oidc.secret}]
+              {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data
