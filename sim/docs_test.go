@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -75,5 +76,82 @@ func TestMaintainersPageNamesRealFiles(t *testing.T) {
 	}
 	if dir == "" {
 		t.Error("the page names no files")
+	}
+}
+
+// findingKind matches the ways in which the source names the kind of a health finding.
+var findingKind = regexp.MustCompile(`(?:` + strings.Join([]string{
+	`\.(?:Problem|Warning)\(`, `\.Blocked\([^"\n]+,`, `Finding\{\s*Kind:`,
+	`\b(?:problem|partitions)\(`,   // package clusterhealth
+	`Severity(?:Problem|Warning),`, // the checks of racks
+	`\bfinding\{+|\bf\.kind =`,     // package heal
+}, "|") + `)\s*"([a-z_]+)"`)
+
+// reportedKinds returns the kinds of health findings, each with a file that reports it.
+func reportedKinds(t *testing.T) map[string]string {
+	t.Helper()
+	kinds := map[string]string{}
+	visit := func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		source := readPage(t, path)
+		if !strings.Contains(source, "Report") && !strings.Contains(strings.ToLower(source), "finding") {
+			return nil // the expression is too slow for every file
+		}
+		for _, m := range findingKind.FindAllStringSubmatch(source, -1) {
+			kinds[m[1]] = path
+		}
+		return nil
+	}
+	for _, root := range []string{"../broker", "../client", "../internal"} {
+		if err := filepath.WalkDir(root, visit); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return kinds
+}
+
+func TestEveryFindingHasItsHeading(t *testing.T) {
+	kinds := reportedKinds(t)
+	for _, section := range strings.Split(readPage(t, "../docs/monitor/findings.md"), "\n### `")[1:] {
+		kind, text, _ := strings.Cut(section, "`")
+		if kinds[kind] == "" {
+			t.Errorf("docs/monitor/findings.md has %s twice, or findingKind does not find it in the source", kind)
+		}
+		delete(kinds, kind)
+		for _, part := range []string{"**Severity:**", "**Clients:**", "**What to do:**"} {
+			if !strings.Contains(text, part) {
+				t.Errorf("docs/monitor/findings.md: %s lacks %s", kind, part)
+			}
+		}
+	}
+	for kind, path := range kinds {
+		t.Errorf("docs/monitor/findings.md lacks %s, which %s reports", kind, path)
+	}
+}
+
+func TestEveryAlertLeadsToTheManual(t *testing.T) {
+	runbook := regexp.MustCompile(`runbook: "(.+)#(.+)"`)
+	for _, rule := range strings.Split(readPage(t, "../deploy/prometheus/alerts.yml"), "- alert: ")[1:] {
+		name, _, _ := strings.Cut(rule, "\n")
+		m := runbook.FindStringSubmatch(strings.ReplaceAll(rule, "{{ $labels.kind }}", "disk_full"))
+		if m == nil || !hasAnchor(readPage(t, "../"+m[1]), m[2]) {
+			t.Errorf("the runbook of %s names no heading of the manual", name)
+		}
+	}
+}
+
+// The reference is generated from what a broker serves.
+func TestMonitoringNamesRealMetrics(t *testing.T) {
+	reference := readPage(t, "../docs/reference/metrics.md")
+	metric := regexp.MustCompile(`\b(?:teralog|process|go)_[a-z_]*[a-z]\b`)
+	pages, _ := filepath.Glob("../docs/monitor/*.md")
+	for _, page := range append(pages, "../deploy/grafana/teralog.json") {
+		for _, name := range metric.FindAllString(readPage(t, page), -1) {
+			if !strings.Contains(reference, "| `"+strings.TrimSuffix(name, "_bucket")+"` |") {
+				t.Errorf("%s names %s, which no broker serves", page, name)
+			}
+		}
 	}
 }
