@@ -213,6 +213,40 @@ func TestAccessFollowsThroughFailback(t *testing.T) {
 	})
 }
 
+func TestFailbackKeepsRevocationsThatWereNeverCopied(t *testing.T) {
+	securedSites(t, func(a, b *site) {
+		a.addUsers("first", "ann", "bob", "cy")
+		a.must(a.CreateACLs(a.ctx, mayRead("ann", "orders"), mayRead("cy", "*")))
+		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+		b.settle("dr")
+		value(b.PromoteMirror(b.ctx, "dr", true))(b)
+		a.must(a.SetPassword(a.ctx, "ann", "second"))
+		a.must(a.SetPassword(a.ctx, "cy", "second"))
+		a.must(a.DeleteUser(a.ctx, "bob"))
+		a.must(a.DeleteACLs(a.ctx, mayRead("ann", "orders"), mayRead("cy", "*")))
+		wantRevoked := func(s *site) {
+			s.wantLogin("ann", "first", false)
+			s.wantLogin("ann", "second", true)
+			s.wantLogin("bob", "first", false)
+			s.wantRules()
+		}
+
+		a.must(a.CreateMirror(a.ctx, b.accessSpec("back")))
+		a.settle("back")
+		wantRevoked(a)
+		a.fails(a.accessWarnings("back"), `deleted the user "bob"`)
+		b.must(b.DeleteMirror(b.ctx, "dr"))
+		b.must(b.SetPassword(b.ctx, "cy", "third"))
+		a.promote("back")
+		wantRevoked(a)
+		a.wantLogin("cy", "third", true)
+
+		b.must(b.CreateMirror(b.ctx, a.accessSpec("again")))
+		b.settle("again")
+		wantRevoked(b)
+	})
+}
+
 func TestOppositeMirrorsReviveNoUser(t *testing.T) {
 	securedSites(t, func(a, b *site) {
 		a.addUsers("first", "ann")

@@ -51,20 +51,28 @@ func digestOf(value []byte, exists bool) digest {
 
 // A receipt says where an entry was copied from, and which value it had there.
 //
-//	| cluster | digest | mirror |
+//	| cluster | digest | mirror | 1, only if superseded |
 type receipt struct {
 	cluster wire.UUID
 	value   digest
 	mirror  wire.UUID // its record's id, since names are used again
+
+	// superseded says that this cluster had changed or deleted the entry before a failback, and that
+	// the change was never copied. It stays until the source changes the entry.
+	superseded bool
 }
 
 func (c receipt) encode() []byte {
-	return slices.Concat(c.cluster[:], c.value[:], c.mirror[:])
+	value := slices.Concat(c.cluster[:], c.value[:], c.mirror[:])
+	if c.superseded {
+		return append(value, 1)
+	}
+	return value
 }
 
 func readReceipt(item coord.Item) receipt {
 	r := wire.NewReader(item.Value)
-	return receipt{r.UUID(), digest(r.UUID()), r.UUID()}
+	return receipt{r.UUID(), digest(r.UUID()), r.UUID(), r.Left() > 0}
 }
 
 // receipts yields those for the entries of some tables, in a fixed order.
@@ -91,6 +99,16 @@ func activeMirrorsOf(image *coord.Image) activeMirrors {
 		}
 	}
 	return all
+}
+
+// forcedMirrors returns the ids of those that were promoted by force, and so may have missed changes.
+func forcedMirrors(image *coord.Image) map[wire.UUID]bool {
+	forced := map[wire.UUID]bool{}
+	for item := range image.Items(meta.MirrorsTable, "") {
+		rec := meta.ReadRecord(item)
+		forced[rec.ID] = rec.Forced
+	}
+	return forced
 }
 
 // follows reports whether the mirror that wrote a receipt still copies its entry.

@@ -26,6 +26,7 @@ type merge struct {
 	wanted    map[entryID][]byte // the source's entries, narrowed to the scope
 	managed   map[entryID]bool   // those that the mirror may overwrite and delete
 	inherited map[entryID]bool   // in a failback: those that the source once copied from here
+	untouched map[entryID]bool   // those of them that it has not changed since a forced promotion
 	echoed    map[entryID]bool   // those that the source is copying from here
 
 	changes  []entryChange // restrictions first, so that no prefix allows what neither side does
@@ -50,7 +51,7 @@ func mergeEntries(image *coord.Image, scope aclScope, tables []string, source []
 	m := &merge{
 		image: image, scope: scope, failback: len(meta.RewoundLinks(image, scope.Name)) > 0,
 		receipts: maps.Collect(receipts(image, tables)), wanted: map[entryID][]byte{},
-		managed: map[entryID]bool{}, inherited: map[entryID]bool{}, echoed: map[entryID]bool{},
+		managed: map[entryID]bool{}, inherited: map[entryID]bool{}, untouched: map[entryID]bool{}, echoed: map[entryID]bool{},
 	}
 	m.findManaged(source)
 	m.findWanted(source)
@@ -89,6 +90,7 @@ func (m *merge) findManaged(source []manageapi.Entry) {
 		free := m.managed[id] || !mirrors.follows(id, m.receipts[id])
 		if e.Inherited && m.failback && free && m.inScope(id) {
 			m.managed[id], m.inherited[id] = true, true
+			m.untouched[id] = e.Untouched
 		}
 	}
 	for id := range m.managed {
@@ -172,7 +174,7 @@ func mayBeAnyone(principal string) bool { return principal == wire.Wildcard || w
 func (m *merge) decide(id entryID) {
 	value, wanted := m.wanted[id]
 	item, exists := m.image.Get(id.table, id.key)
-	next := receipt{m.scope.SourceCluster, digestOf(value, wanted), m.scope.ID}
+	next := receipt{cluster: m.scope.SourceCluster, value: digestOf(value, wanted), mirror: m.scope.ID}
 	differs := next.value != digestOf(item.Value, exists)
 	stored, _ := m.image.Get(receiptsTable, id.String())
 	change := entryChange{
@@ -191,6 +193,12 @@ func (m *merge) decide(id entryID) {
 				acl.FromKey(id.key).String(), original.String())
 		}
 		return
+	case differs && wanted && m.superseded(id, next):
+		m.warn("this cluster changed or deleted %s, which the source never copied; repeat that there, or undo it here", describe(id))
+		next.superseded, differs = true, false
+		if m.receipts[id] == next {
+			return
+		}
 	case exists && !m.managed[id], m.receipts[id] == next && keepsReceipt && (exists || !wanted):
 		if differs && wanted && id.table == auth.UserTable {
 			m.warn("user %q has its own password or attributes here; delete it here to get the source's", id.key)
@@ -209,6 +217,25 @@ func (m *merge) decide(id entryID) {
 		change.entry = &coord.Op{Table: id.table, Key: id.key, Value: value, Delete: !wanted, Expect: expect}
 	}
 	m.changes = append(m.changes, change)
+}
+
+// superseded reports whether the local state of an entry is newer than the source's, which next describes.
+func (m *merge) superseded(id entryID, next receipt) bool {
+	old := m.receipts[id]
+	if old.superseded && old.cluster == next.cluster && old.value == next.value {
+		return true
+	}
+	return m.untouched[id] && !m.holds(old)
+}
+
+func describe(id entryID) string {
+	switch id.table {
+	case acl.Table:
+		return fmt.Sprintf("the rule %q", acl.FromKey(id.key).String())
+	case auth.UserTable:
+		return fmt.Sprintf("the user %q", id.key)
+	}
+	return fmt.Sprintf("the entry %q", id.String())
 }
 
 // widerRule returns the allowance of this cluster's own from which an inherited one was narrowed.

@@ -63,6 +63,7 @@ func idOf(e manageapi.Entry) entryID { return entryID{e.Table, string(e.Key)} }
 // listEntries includes the deleted entries that came from the cluster that asks.
 func listEntries(image *coord.Image, tables []string, asker wire.UUID) (all []manageapi.Entry) {
 	mirrors, listed := activeMirrorsOf(image), map[entryID]bool{}
+	forced := forcedMirrors(image)
 	for id, c := range receipts(image, tables) {
 		if c.cluster != asker {
 			continue
@@ -71,7 +72,8 @@ func listEntries(image *coord.Image, tables []string, asker wire.UUID) (all []ma
 		following := mirrors.follows(id, c)
 		listed[id] = true
 		all = append(all, manageapi.Entry{Table: id.table, Key: []byte(id.key), Value: item.Value,
-			Following: following, Inherited: !following, Deleted: !exists})
+			Following: following, Inherited: !following, Deleted: !exists,
+			Untouched: forced[c.mirror] && c.value == digestOf(item.Value, exists)})
 	}
 	for _, table := range tables {
 		for item := range image.Items(table, "") {
