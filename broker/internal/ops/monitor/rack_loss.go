@@ -174,7 +174,7 @@ func (c rackCheck) checkRecords(t *coord.Topic) {
 			break
 		}
 		if rack, count := c.fullest(p.Assigned()); cause == "" && t.MinRacks(p) == 1 && count >= int(t.Config.MinISR) {
-			cause = fmt.Sprintf("the loss of rack %q after a cut would lose records of %s/%d: it can commit there alone", rack, t.Name, n)
+			cause = fmt.Sprintf("the loss of rack %q after a network split would lose records of %s/%d: it can commit there alone", rack, t.Name, n)
 			command = "teralog topic defaults -c min.insync.racks=2"
 			if slices.ContainsFunc(t.Settings, func(s wire.Setting) bool { return s.Key == coord.KeyMinRacks }) {
 				command = "teralog topic alter -c min.insync.racks=2 " + health.Quote(t.Name)
