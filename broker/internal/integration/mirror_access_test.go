@@ -247,6 +247,36 @@ func TestFailbackKeepsRevocationsThatWereNeverCopied(t *testing.T) {
 	})
 }
 
+func TestRevocationsSurviveAFreshCopyAndADrill(t *testing.T) {
+	securedSites(t, func(a, b *site) {
+		a.addUsers("first", "ann", "bob")
+		a.must(a.CreateACLs(a.ctx, mayRead("ann", "orders*")))
+		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+		b.settle("dr")
+		value(b.PromoteMirror(b.ctx, "dr", true))(b)
+		a.must(a.DeleteUser(a.ctx, "bob"))
+		a.must(a.DeleteACLs(a.ctx, mayRead("ann", "orders*")))
+		a.must(a.DeleteTopic(a.ctx, "orders"))
+		narrower := b.accessSpec("back")
+		narrower.Topics = []string{"orders"}
+		follow := func() {
+			a.must(a.CreateMirror(a.ctx, narrower))
+			a.settle("back")
+			a.wantLogin("ann", "first", true)
+			a.wantLogin("bob", "first", false)
+			a.wantRules()
+		}
+		drill := func() { value(a.PromoteMirror(a.ctx, "back", true))(a) }
+
+		follow()
+		drill()
+		follow()
+		drill()
+		a.must(a.SetPassword(a.ctx, "ann", "drill"))
+		follow()
+	})
+}
+
 func TestOppositeMirrorsReviveNoUser(t *testing.T) {
 	securedSites(t, func(a, b *site) {
 		a.addUsers("first", "ann")

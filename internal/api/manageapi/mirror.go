@@ -48,8 +48,8 @@ type Entry struct {
 	Following bool `json:"following,omitempty"` // that mirror still copies it
 	Inherited bool `json:"inherited,omitempty"` // it no longer does
 	Deleted   bool `json:"deleted,omitempty"`
-	// Untouched says that the mirror was promoted by force, and that the entry is still as it was copied.
-	Untouched bool `json:"untouched,omitempty"`
+	// UntouchedSince is the id of that mirror, if it was promoted by force and the entry is still as it was copied.
+	UntouchedSince wire.UUID `json:"untouched_since,omitzero"`
 }
 
 // A HiddenTopic holds retries or dead letters of the topic Source, and the caller may not describe it.

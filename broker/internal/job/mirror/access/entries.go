@@ -51,12 +51,16 @@ func digestOf(value []byte, exists bool) digest {
 
 // A receipt says where an entry was copied from, and which value it had there.
 //
-//	| cluster | digest | mirror | 1, only if superseded |
+//	| cluster | digest | mirror | promotion | superseded u8 |
+//
+// The last two are left out without a promotion. Older builds ignore them.
 type receipt struct {
 	cluster wire.UUID
 	value   digest
 	mirror  wire.UUID // its record's id, since names are used again
 
+	// promotion is the source's last forced mirror with whose copy the entry has been compared.
+	promotion wire.UUID
 	// superseded says that this cluster had changed or deleted the entry before a failback, and that
 	// the change was never copied. It stays until the source changes the entry.
 	superseded bool
@@ -64,15 +68,19 @@ type receipt struct {
 
 func (c receipt) encode() []byte {
 	value := slices.Concat(c.cluster[:], c.value[:], c.mirror[:])
-	if c.superseded {
-		return append(value, 1)
+	if c.promotion == (wire.UUID{}) {
+		return value
 	}
-	return value
+	return wire.AppendBool(append(value, c.promotion[:]...), c.superseded)
 }
 
 func readReceipt(item coord.Item) receipt {
 	r := wire.NewReader(item.Value)
-	return receipt{r.UUID(), digest(r.UUID()), r.UUID(), r.Left() > 0}
+	c := receipt{cluster: r.UUID(), value: digest(r.UUID()), mirror: r.UUID()}
+	if r.Left() > 0 {
+		c.promotion, c.superseded = r.UUID(), r.Bool()
+	}
+	return c
 }
 
 // receipts yields those for the entries of some tables, in a fixed order.

@@ -26,8 +26,9 @@ type merge struct {
 	wanted    map[entryID][]byte // the source's entries, narrowed to the scope
 	managed   map[entryID]bool   // those that the mirror may overwrite and delete
 	inherited map[entryID]bool   // in a failback: those that the source once copied from here
-	untouched map[entryID]bool   // those of them that it has not changed since a forced promotion
 	echoed    map[entryID]bool   // those that the source is copying from here
+
+	untouched map[entryID]wire.UUID // see manageapi.Entry.UntouchedSince; no value is zero
 
 	changes  []entryChange // restrictions first, so that no prefix allows what neither side does
 	warnings []string
@@ -51,7 +52,8 @@ func mergeEntries(image *coord.Image, scope aclScope, tables []string, source []
 	m := &merge{
 		image: image, scope: scope, failback: len(meta.RewoundLinks(image, scope.Name)) > 0,
 		receipts: maps.Collect(receipts(image, tables)), wanted: map[entryID][]byte{},
-		managed: map[entryID]bool{}, inherited: map[entryID]bool{}, untouched: map[entryID]bool{}, echoed: map[entryID]bool{},
+		managed: map[entryID]bool{}, inherited: map[entryID]bool{}, echoed: map[entryID]bool{},
+		untouched: map[entryID]wire.UUID{},
 	}
 	m.findManaged(source)
 	m.findWanted(source)
@@ -90,7 +92,10 @@ func (m *merge) findManaged(source []manageapi.Entry) {
 		free := m.managed[id] || !mirrors.follows(id, m.receipts[id])
 		if e.Inherited && m.failback && free && m.inScope(id) {
 			m.managed[id], m.inherited[id] = true, true
-			m.untouched[id] = e.Untouched
+		}
+		// Also before any topic is taken over, or a deleted entry would return in that time.
+		if free && e.UntouchedSince != (wire.UUID{}) {
+			m.untouched[id] = e.UntouchedSince
 		}
 	}
 	for id := range m.managed {
@@ -127,6 +132,9 @@ func (m *merge) findWanted(source []manageapi.Entry) {
 		case id.table == acl.Table:
 			for _, a := range m.scope.narrow(acl.FromKey(id.key)) {
 				m.wanted[ruleID(a)] = nil
+				if since, untouched := m.untouched[id]; untouched {
+					m.untouched[ruleID(a)] = since
+				}
 			}
 		case m.inScope(id):
 			m.wanted[id] = e.Value
@@ -175,6 +183,7 @@ func (m *merge) decide(id entryID) {
 	value, wanted := m.wanted[id]
 	item, exists := m.image.Get(id.table, id.key)
 	next := receipt{cluster: m.scope.SourceCluster, value: digestOf(value, wanted), mirror: m.scope.ID}
+	next.promotion = cmp.Or(m.untouched[id], m.receipts[id].promotion)
 	differs := next.value != digestOf(item.Value, exists)
 	stored, _ := m.image.Get(receiptsTable, id.String())
 	change := entryChange{
@@ -193,7 +202,7 @@ func (m *merge) decide(id entryID) {
 				acl.FromKey(id.key).String(), original.String())
 		}
 		return
-	case differs && wanted && m.superseded(id, next):
+	case differs && keepsReceipt && m.superseded(id, next):
 		m.warn("this cluster changed or deleted %s, which the source never copied; repeat that there, or undo it here", describe(id))
 		next.superseded, differs = true, false
 		if m.receipts[id] == next {
@@ -222,10 +231,11 @@ func (m *merge) decide(id entryID) {
 // superseded reports whether the local state of an entry is newer than the source's, which next describes.
 func (m *merge) superseded(id entryID, next receipt) bool {
 	old := m.receipts[id]
-	if old.superseded && old.cluster == next.cluster && old.value == next.value {
+	if old.promotion != next.promotion { // the first comparison; a later difference may come from a drill
 		return true
 	}
-	return m.untouched[id] && !m.holds(old)
+	_, untouched := m.untouched[id]
+	return old.superseded && old.value == next.value && (untouched || m.holds(old))
 }
 
 func describe(id entryID) string {
@@ -240,7 +250,8 @@ func describe(id entryID) string {
 
 // widerRule returns the allowance of this cluster's own from which an inherited one was narrowed.
 func (m *merge) widerRule(id entryID) (wire.ACL, bool) {
-	if id.table != acl.Table || !m.inherited[id] {
+	_, untouched := m.untouched[id]
+	if id.table != acl.Table || !m.inherited[id] && !untouched {
 		return wire.ACL{}, false
 	}
 	narrow := acl.FromKey(id.key)

@@ -71,9 +71,12 @@ func listEntries(image *coord.Image, tables []string, asker wire.UUID) (all []ma
 		item, exists := image.Get(id.table, id.key)
 		following := mirrors.follows(id, c)
 		listed[id] = true
-		all = append(all, manageapi.Entry{Table: id.table, Key: []byte(id.key), Value: item.Value,
-			Following: following, Inherited: !following, Deleted: !exists,
-			Untouched: forced[c.mirror] && c.value == digestOf(item.Value, exists)})
+		e := manageapi.Entry{Table: id.table, Key: []byte(id.key), Value: item.Value,
+			Following: following, Inherited: !following, Deleted: !exists}
+		if forced[c.mirror] && c.value == digestOf(item.Value, exists) {
+			e.UntouchedSince = c.mirror
+		}
+		all = append(all, e)
 	}
 	for _, table := range tables {
 		for item := range image.Items(table, "") {
