@@ -256,7 +256,7 @@ func TestRevocationsSurviveAFreshCopyAndADrill(t *testing.T) {
 		value(b.PromoteMirror(b.ctx, "dr", true))(b)
 		a.must(a.DeleteUser(a.ctx, "bob"))
 		a.must(a.DeleteACLs(a.ctx, mayRead("ann", "orders*")))
-		a.must(a.DeleteTopic(a.ctx, "orders"))
+		a.drop("orders")
 		narrower := b.accessSpec("back")
 		narrower.Topics = []string{"orders"}
 		follow := func() {
