@@ -31,43 +31,67 @@ type command struct {
 	run           func(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error
 }
 
-var commands = []command{
-	{"serve", "run a broker", broker.Serve},
-	{"dev", "run a local cluster, and inject faults into it", dev},
-	{"topic", "create, list, describe, alter and delete topics", topic},
-	{"produce", "write records from stdin or a file", cli.Produce},
-	{"consume", "read records by offset or by time", cli.Consume},
-	{"offsets", "show where the partitions of a topic begin and end", cli.Offsets},
-	{"group", "inspect consumer groups and move their offsets", cli.Group},
-	{"dlq", "inspect and redrive dead letters", cli.DLQ},
-	{"cluster", "check, configure, rebalance, upgrade and recover the cluster", cluster},
-	{"node", "list, drain and decommission brokers", cli.Node},
-	{"partition", "inspect and move partitions, and change their leaders", cli.Partition},
-	{"txn", "list, describe and abort transactions", cli.Txn},
-	{"delay", "list and cancel delayed records", cli.Delay},
-	{"mirror", "copy topics from another cluster, and promote the copies", cli.Mirror},
-	{"backup", "back the cluster up while it serves, and restore it", cli.Backup},
-	{"user", "create, list and delete users", cli.User},
-	{"cert", "issue and renew certificates, and replace the CA", cli.Cert},
-	{"acl", "allow, deny and check access", cli.ACL},
-	{"quota", "limit tenants, users and topics", cli.Quota},
-	{"audit", "read and verify the audit trail", cli.Audit},
-	{"top", "watch the busiest topics, partitions and clients", cli.Top},
-	{"client", "list the connected clients", cli.Client},
-	{"events", "show or follow the events of all brokers", cli.Events},
-	{"debug", "collect the cluster's state for a bug report", cli.Debug},
-	{"config", "validate a configuration file and show the effective settings", broker.ConfigCommand},
-	{"log", "inspect and verify the files of a stopped broker", broker.Log},
-	{"demo", "load real records into three brokers, kill a leader, check everything", demo},
-	{"bench", "measure this machine and Teralog on it", benchRun},
-	{"sim", "run a simulated broker through crashes and power cuts", sim.Run},
-	{"ping", "check that the brokers respond", cli.Ping},
-	{"profile", "save servers and credentials under a name", cli.Profile},
-	{"version", "print the version", cli.Version},
+// A section of the help lists the commands for one task.
+type section struct {
+	title    string
+	commands []command
 }
 
-func init() { // completion reads the table that lists it
-	commands = append(commands, command{"completion", "print a shell completion script", completion})
+// sections is a function because completion reads the table that lists it.
+func sections() []section {
+	return []section{
+		{"Run brokers", []command{
+			{"serve", "run a broker", broker.Serve},
+			{"dev", "run a local cluster, and inject faults into it", dev},
+			{"config", "validate a configuration file and show the effective settings", broker.ConfigCommand},
+		}},
+		{"Write and read", []command{
+			{"topic", "create, list, alter and delete topics, and place legal holds", topic},
+			{"produce", "write records from stdin or a file", cli.Produce},
+			{"consume", "read records, look them up by key, or work on a queue", cli.Consume},
+			{"offsets", "show where the partitions of a topic begin and end", cli.Offsets},
+			{"delay", "list and cancel delayed records", cli.Delay},
+			{"txn", "list, describe and abort transactions", cli.Txn},
+		}},
+		{"Manage groups and queues", []command{
+			{"group", "inspect consumer groups and queues, configure them, move offsets", cli.Group},
+			{"dlq", "inspect and redrive dead letters", cli.DLQ},
+		}},
+		{"Operate a cluster", []command{
+			{"cluster", "check, configure, rebalance, upgrade and recover the cluster", cluster},
+			{"node", "list, drain and decommission brokers", cli.Node},
+			{"partition", "inspect and move partitions, and change their leaders", cli.Partition},
+		}},
+		{"Prepare for disasters", []command{
+			{"mirror", "copy topics from another cluster, and promote the copies", cli.Mirror},
+			{"backup", "back the cluster up while it serves, and restore it", cli.Backup},
+		}},
+		{"Control access", []command{
+			{"user", "create, list and delete users", cli.User},
+			{"acl", "allow, deny and check access", cli.ACL},
+			{"cert", "issue and renew certificates, and replace the CA", cli.Cert},
+			{"quota", "limit tenants, users and topics", cli.Quota},
+			{"audit", "read and verify the audit trail", cli.Audit},
+		}},
+		{"Find problems", []command{
+			{"ping", "check that the brokers respond", cli.Ping},
+			{"top", "watch the busiest topics, partitions and clients", cli.Top},
+			{"client", "list the connected clients", cli.Client},
+			{"events", "show or follow the events of all brokers", cli.Events},
+			{"debug", "collect the cluster's state for a bug report", cli.Debug},
+			{"log", "inspect and verify the files of a stopped broker", broker.Log},
+		}},
+		{"Test and measure", []command{
+			{"demo", "load real records into three brokers, kill a leader, check everything", demo},
+			{"bench", "measure this machine and Teralog on it", benchRun},
+			{"sim", "run a simulated broker through crashes and power losses", sim.Run},
+		}},
+		{"Set up your shell", []command{
+			{"profile", "save servers and credentials under a name", cli.Profile},
+			{"completion", "print a shell completion script", completion},
+			{"version", "print the version", cli.Version},
+		}},
+	}
 }
 
 func main() {
@@ -105,11 +129,13 @@ func run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 		name = "version"
 	}
 	var names []string
-	for _, c := range commands {
-		if c.name == name {
-			return cli.ReportError(notes, "teralog "+name, rest, c.run(ctx, rest, in, out, notes))
+	for _, s := range sections() {
+		for _, c := range s.commands {
+			if c.name == name {
+				return cli.ReportError(notes, "teralog "+name, rest, c.run(ctx, rest, in, out, notes))
+			}
+			names = append(names, c.name)
 		}
-		names = append(names, c.name)
 	}
 	hint := "`teralog help` lists the commands"
 	if strings.HasPrefix(name, "-") {
@@ -130,8 +156,13 @@ func completion(ctx context.Context, args []string, _ io.Reader, out, _ io.Write
 
 func usage(w io.Writer) {
 	fmt.Fprint(w, "Teralog is a distributed log: topics of partitions, each an append-only sequence of records.\n\nUsage: teralog COMMAND [flags]\n\nCommands:\n")
-	for _, c := range commands {
-		fmt.Fprintf(w, "  %-11s %s\n", c.name, c.summary)
+	// Completion reads the list up to the first line that is not indented, and takes
+	// the lines that begin in lower case for commands.
+	for _, s := range sections() {
+		fmt.Fprintf(w, "  \n  %s\n", strings.ToUpper(s.title))
+		for _, c := range s.commands {
+			fmt.Fprintf(w, "  %-11s %s\n", c.name, c.summary)
+		}
 	}
 	fmt.Fprint(w, `
 Quick start, with the broker in one terminal and the rest in another:
@@ -139,6 +170,12 @@ Quick start, with the broker in one terminal and the rest in another:
   teralog topic create greetings -p 3
   echo hello | teralog produce greetings
   teralog consume greetings --from start --until-end
+
+Look up a key, work on a queue (Kafka's share group), and place a legal hold:
+  teralog consume orders --key o-17 --until-end
+  teralog group alter shipping -c share.order=strict
+  teralog consume orders -g shipping --exec ./ship
+  teralog topic hold orders
 
 teralog COMMAND --help shows flags and examples. TERALOG_SERVERS names the brokers (default 127.0.0.1:7400).
 `)

@@ -49,7 +49,7 @@ func (f *backupFlags) addRate() {
 }
 
 func (f *backupFlags) addMaxPause(d *time.Duration) {
-	f.Func("max-pause", "how long a cut may hold transaction commits, 10ms to 2500ms (default 150ms)", func(value string) (err error) {
+	f.Func("max-pause", "how long a cut may delay transaction commits, 10ms to 2500ms (default 150ms)", func(value string) (err error) {
 		if *d, err = wire.ParseDuration(value); err == nil && *d < time.Millisecond {
 			err = errors.New("a cut needs a pause")
 		}

@@ -167,12 +167,12 @@ Exits with 10 while there is a problem; warnings do not change the exit code.
 func clusterUpgrade(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(`Usage: teralog cluster upgrade [flags]
 
-Raises the feature level once every node runs the new version. This cannot be
+Raises the feature level once every broker runs the new version. This cannot be
 undone: older versions refuse the data directories afterwards.
 
   teralog cluster upgrade --dry-run
 `, out)
-	dry := f.Bool("dry-run", false, "only check that every node supports the new level")
+	dry := f.Bool("dry-run", false, "only check that every broker supports the new level")
 	f.Bool("yes", false, "accepted for scripts; this command never asks")
 	return runOn(ctx, f, args, (*client.Client).DescribeCluster,
 		func(c *client.Client, d *wire.DescribeClusterResponse) error {
@@ -186,7 +186,7 @@ undone: older versions refuse the data directories afterwards.
 			if *dry {
 				return f.report(result, "would raise the feature level from %d to %d", d.Level, d.MaxLevel)
 			}
-			if err := awaitCluster(ctx, c, "every node to register at the new level", func(d *wire.DescribeClusterResponse) bool {
+			if err := awaitCluster(ctx, c, "every broker to register at the new level", func(d *wire.DescribeClusterResponse) bool {
 				return !slices.ContainsFunc(d.Nodes, func(n wire.NodeDescription) bool { return !n.Up })
 			}); err != nil {
 				return err
@@ -235,8 +235,8 @@ five the loss of two. A change that would leave no majority running is refused.
   teralog cluster voters 2,3,4
 `, out)
 	var add, remove, chosen nodeList
-	f.Var(&add, "add", "nodes to add")
-	f.Var(&remove, "remove", "nodes to remove")
+	f.Var(&add, "add", "node numbers of the brokers to add")
+	f.Var(&remove, "remove", "node numbers of the brokers to remove")
 	dry := f.Bool("dry-run", false, "only check the change")
 	return f.run(ctx, args, 0, 64, func(c *client.Client, args []string) error {
 		d, err := c.DescribeCluster(ctx)

@@ -23,7 +23,7 @@ func clusterExport(ctx context.Context, args []string, _ io.Reader, out, _ io.Wr
 	f := newFlags(`Usage: teralog cluster export [flags]
 
 Prints the topics, group settings, users, ACLs and quotas as a file for cluster
-apply. It holds no passwords.
+apply. It contains no passwords.
 
   teralog cluster export > cluster.conf
 `, out)

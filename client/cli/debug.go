@@ -50,7 +50,7 @@ type bundlePart struct {
 func debugBundle(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(`Usage: teralog debug bundle [FILE] [flags]
 
-Writes a zip archive with the state and events of the cluster. It holds names and
+Writes a zip archive with the state and events of the cluster. It contains names and
 addresses, but no records, passwords or keys. Whatever cannot be read is listed
 in its errors.txt, so it also works during an outage.
 

@@ -41,7 +41,7 @@ type delayTargetJSON struct {
 }
 
 func delayList(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
-	f := newFlags("Usage: teralog delay ls [TOPIC] [flags]\n\nLists pending delayed records, the first due first. Keys are cut to 128 bytes.\n", out)
+	f := newFlags("Usage: teralog delay ls [TOPIC] [flags]\n\nLists pending delayed records, the first due first. Keys are truncated to 128 bytes.\n", out)
 	limit := f.Int("n", 1000, "list at most this many records, up to 10000")
 	summary := f.Bool("summary", false, "count by partition instead, and show why delivery is blocked")
 	var keys list

@@ -90,11 +90,12 @@ func dlqPeek(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) 
 	filter := newLetterFilter(f)
 	limit := f.Uint64("n", 0, "stop after this many")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
+		appendField := fieldFormatterFor(out)
 		w, left := bufio.NewWriter(&interruptibleWriter{ctx: ctx, w: out}), cmp.Or(*limit, math.MaxUint64)
 		err := giveUpAfter(ctx, f.requestTimeout, c.LastError, func(ctx context.Context) error {
 			for l, err := range c.DeadLetters(ctx, args[0]) {
 				if err == nil && filter.matches(l) {
-					_, err = w.Write(appendDeadLetter(w.AvailableBuffer(), l, f.format))
+					_, err = w.Write(appendDeadLetter(w.AvailableBuffer(), l, f.format, appendField))
 					left--
 				}
 				if err != nil || left == 0 {
@@ -107,17 +108,17 @@ func dlqPeek(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) 
 	})
 }
 
-func appendDeadLetter(dst []byte, l *client.DeadLetter, format string) []byte {
+func appendDeadLetter(dst []byte, l *client.DeadLetter, format string, appendField fieldFormatter) []byte {
 	m := client.Message{Topic: l.Topic, Partition: l.Partition, AppendTime: l.StoredAt, LeaderEpoch: wire.NoEpoch,
 		Record: wire.Record{Offset: l.Offset, Time: l.Time, Key: l.Key, Value: l.Value, Headers: l.Headers}}
 	switch format {
 	case "raw":
-		return appendRecord(dst, &m, format)
+		return appendRecord(dst, &m, format, appendField)
 	case "text":
-		dst = appendRecord(append(dst, l.Topic+"/"...), &m, format)
+		dst = appendRecord(append(dst, l.Topic+"/"...), &m, format, appendField)
 		return fmt.Appendf(dst[:len(dst)-len("\n")], "\tattempts=%d redrives=%d reason=%s\n", l.Attempt, l.Redrives, printable(l.Reason))
 	}
-	dst = appendRecord(dst, &m, format)
+	dst = appendRecord(dst, &m, format, appendField)
 	dst = fmt.Appendf(dst[:len(dst)-len("}\n")], `,"attempts":%d,"redrives":%d,"reason":`, l.Attempt, l.Redrives)
 	return append(recordjson.AppendBytes(dst, []byte(l.Reason)), "}\n"...)
 }
@@ -126,7 +127,7 @@ const dlqRedriveHelp = `Usage: teralog dlq redrive GROUP [flags]
 
 Hands dead letters back to the group's handlers (consume --exec or Client.Handle).
 No other group sees them. After an interrupt, run it again to continue. A letter
-that fails again returns to the queue and is not redriven twice in one run.
+that fails again becomes a dead letter again, and is not redriven twice in one run.
 ` + letterFilterHelp + `
   teralog dlq redrive billing --filter reason~timeout --rate 100/s --yes
 `
@@ -138,7 +139,7 @@ func dlqRedrive(ctx context.Context, args []string, in io.Reader, out, notes io.
 		o.Rate, err = parseLetterRate(s)
 		return err
 	})
-	f.IntVar(&o.MaxRedrives, "max-redrives", 3, "hold back letters that were already redriven this often")
+	f.IntVar(&o.MaxRedrives, "max-redrives", 3, "skip letters that were already redriven this often")
 	return moveDeadLetters(ctx, f, args, in, notes, &o, "redrive", "redriven")
 }
 

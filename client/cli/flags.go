@@ -23,11 +23,13 @@ type flags struct {
 	notes   *lockedWriter // standard error unless the command sets w
 	profile string
 
+	connects bool // the command has the connection flags
 	doubtful bool // the default profile has overridden a login in the environment
 }
 
 func newFlags(usage string, out io.Writer) *flags {
 	f := newLocalFlags(usage, out)
+	f.connects = true
 	f.addFlags(f.FlagSet)
 	f.StringVar(&f.profile, "profile", os.Getenv("TERALOG_PROFILE"), "saved connection flags to use (TERALOG_PROFILE)")
 	return f
@@ -75,8 +77,7 @@ func (f *flags) runLocal(ctx context.Context, args []string, least, most int, do
 	rest, err := wire.ParseFlags(f.FlagSet, args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(f.out, "%s\nFlags:\n", f.usage)
-		wire.PrintFlags(f.out, f.FlagSet)
+		f.printHelp()
 		return nil
 	case err != nil:
 		return usageError("%w", err)
@@ -85,6 +86,25 @@ func (f *flags) runLocal(ctx context.Context, args []string, least, most int, do
 		return usageError("%d arguments given; %s", len(rest), first)
 	}
 	return coded(ctx, do(rest))
+}
+
+// printHelp lists the command's own flags before those that all clients share.
+func (f *flags) printHelp() {
+	var own, shared flag.FlagSet
+	f.VisitAll(func(g *flag.Flag) {
+		set := &own
+		if f.connects && (g.Name == "profile" || isConnectionFlag(g.Name)) {
+			set = &shared
+		}
+		set.Var(g.Value, g.Name, g.Usage)
+		set.Lookup(g.Name).DefValue = g.DefValue // Var takes the parsed value for the default
+	})
+	fmt.Fprintf(f.out, "%s\nFlags:\n", f.usage)
+	wire.PrintFlags(f.out, &own)
+	if f.connects {
+		fmt.Fprint(f.out, "\nConnection flags:\n")
+		wire.PrintFlags(f.out, &shared)
+	}
 }
 
 type enum struct {

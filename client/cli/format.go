@@ -100,7 +100,7 @@ func appendHeaders(dst []byte, m *client.Message) []byte {
 	return dst
 }
 
-func appendRecord(dst []byte, m *client.Message, format string) []byte {
+func appendRecord(dst []byte, m *client.Message, format string, appendField fieldFormatter) []byte {
 	switch format {
 	case "raw":
 		return append(append(dst, m.Value...), '\n')
@@ -111,32 +111,16 @@ func appendRecord(dst []byte, m *client.Message, format string) []byte {
 		})
 	}
 	dst = fmt.Appendf(dst, "%d@%d\t%s\t", m.Partition, m.Offset, formatTime(m.Time))
-	dst = appendText(dst, m.Key)
+	dst = appendField(dst, m.Key)
 	for _, h := range m.Headers {
 		dst = append(dst, '\t')
 		if h.Key == nil { // the key of a header is never null
 			h.Key = []byte{}
 		}
-		dst = appendText(dst, h.Key)
+		dst = appendField(dst, h.Key)
 		dst = append(dst, '=')
-		dst = appendText(dst, h.Value)
+		dst = appendField(dst, h.Value)
 	}
 	dst = append(dst, '\t')
-	return append(appendText(dst, m.Value), '\n')
-}
-
-// appendText writes bytes for a person: null and empty told apart, nothing
-// that would drive a terminal.
-func appendText(dst, b []byte) []byte {
-	switch {
-	case b == nil:
-		return append(dst, "(null)"...)
-	case len(b) == 0:
-		return append(dst, "(empty)"...)
-	}
-	quoted := strconv.AppendQuote(dst, string(b))
-	if string(quoted[len(dst)+1:len(quoted)-1]) == string(b) {
-		return append(dst, b...) // nothing needed an escape
-	}
-	return quoted
+	return append(appendField(dst, m.Value), '\n')
 }

@@ -19,11 +19,11 @@ import (
 // Group is the command `teralog group`.
 func Group(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	return dispatch(ctx, "group", []subcommand{
-		{"ls|list", "list groups with their lag", groupList},
+		{"ls|list", "list groups and queues with their lag", groupList},
 		{"describe", "show a group's members, offsets and lag", groupDescribe},
-		{"why", "name what holds a group up", groupWhy},
+		{"why", "name what blocks or delays a group", groupWhy},
 		{"settings", "list a group's settings", groupSettings},
-		{"alter", "change a group's settings", groupAlter},
+		{"alter", "change the settings of a queue or a group", groupAlter},
 		{"seek", "move a stopped group's offsets", groupSeek},
 		{"evict", "take a member's partitions away", groupEvict},
 		{"delete|rm", "delete a stopped group, or its offsets of one topic", groupDelete},
@@ -113,7 +113,7 @@ func summarizeGroup(t *table, d *wire.GroupDescription) groupJSON {
 }
 
 func groupList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags("Usage: teralog group ls [flags]\n\nLists consumer groups and share groups with their total lag.\n", out)
+	f := newFlags("Usage: teralog group ls [flags]\n\nLists consumer groups and queues with their total lag.\n", out)
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		groups, missing := c.ListGroups(ctx)
 		if missing != nil && !incomplete(missing) {
@@ -143,8 +143,8 @@ const groupDescribeHelp = `Usage: teralog group describe GROUP [flags]
 
 Shows a group's state, its offset and lag in each partition, its members and its
 recent rebalances, and estimates when it will have caught up. With -o json, "lag"
-is the total in records. A share group's offset is its first unfinished record,
-and further columns count the records that members hold, that back off, that are
+is the total in records. A queue's offset is its first unfinished record,
+and further columns count the records that are locked, that back off, that are
 parked behind their key, and that wait to become dead letters.
 `
 

@@ -19,7 +19,7 @@ Moves the offsets of a group whose members are stopped, all at once. POSITION is
   N, +N, -N        offset N; N records after the start; the newest N
   @TIME, -15m      the first record at or after a time
 A position outside a partition is moved to its nearer end, and the output says so.
-A share group then gets every record from that position on, as a first delivery.
+A queue then gets every record from that position on, as a first delivery.
 
   teralog group seek billing --to -15m --dry-run
   teralog group seek billing --to 4711 --topic orders -p 3 --yes

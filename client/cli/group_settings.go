@@ -9,8 +9,9 @@ import (
 
 const groupAlterHelp = `Usage: teralog group alter GROUP [flags]
 
-Changes the settings of a share group, or of one with Kafka's consumer protocol.
-The group need not exist yet. ` + "`teralog group settings GROUP`" + ` lists the settings.
+Changes the settings of a queue, which Kafka calls a share group, or of a group with
+Kafka's consumer protocol. The group need not exist yet.
+` + "`teralog group settings GROUP`" + ` lists the settings.
 
   teralog group alter jobs -c share.order=key -c share.backoff.ms=1000,30000
   teralog group alter jobs --unset share.backoff.ms

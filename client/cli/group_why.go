@@ -15,10 +15,10 @@ import (
 
 const groupWhyHelp = `Usage: teralog group why GROUP [flags]
 
-Names what holds a group up: missing or silent members, a rebalance, an open
+Names what blocks or delays a group: missing or silent members, a rebalance, an open
 transaction, an unavailable partition, retries, or a member that does not commit.
-For a share group also repeated deliveries, back-off, parked keys, a full window
-and dead letters that wait to be written. It also says if the group holds producers up
+For a queue it also names repeated deliveries, back-off, parked keys, a full window
+and dead letters that wait to be written. It also says if the group blocks producers
 through backlog.bytes.
 `
 

@@ -186,3 +186,17 @@ func TestComplete(t *testing.T) {
 		}
 	}
 }
+
+func TestHelpListsConnectionFlagsApart(t *testing.T) {
+	help := shell{t}.run("consume --workers 7 --help", "")
+	own, shared, _ := strings.Cut(help, "\nConnection flags:\n")
+	for name, isOwn := range map[string]bool{"--key, -k": true, "-o, --output": true, "--servers, --bootstrap-server": false, "--profile": false, "--tls": false} {
+		line := "\n  " + name + " "
+		if strings.Contains(own, line) != isOwn || strings.Contains(shared, line) == isOwn {
+			t.Errorf("%s is misplaced in\n%s", name, help)
+		}
+	}
+	if strings.Contains(help, "(default 7)") {
+		t.Error("a given value is shown as the default")
+	}
+}

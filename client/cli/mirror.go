@@ -33,7 +33,7 @@ func Mirror(ctx context.Context, args []string, in io.Reader, out, notes io.Writ
 func mirrorCreate(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(`Usage: teralog mirror create NAME --source ADDRS --topics PATTERN [flags]
 
-Run it against the target. Its brokers copy the matching topics, present and
+Run it against the standby. Its brokers copy the matching topics, present and
 future, with their offsets, times, transactions and group offsets, and the retries
 and dead letters of their groups. The copies are read-only until a promotion.
 

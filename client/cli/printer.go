@@ -60,11 +60,12 @@ func (p *printer) open(ctx context.Context) (err error) {
 		p.f.format = "json"
 		fallthrough
 	case p.template == "":
+		appendField := fieldFormatterFor(p.f.out)
 		p.format = func(dst []byte, m *client.Message) []byte {
 			if p.withTopic && p.f.format == "text" {
 				dst = append(append(dst, m.Topic...), '/')
 			}
-			return appendRecord(dst, m, p.f.format)
+			return appendRecord(dst, m, p.f.format, appendField)
 		}
 	case p.f.isSet("o"):
 		return usageError("-f and -o both set the output format; use one")

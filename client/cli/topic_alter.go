@@ -71,11 +71,13 @@ func awaitReplication(ctx context.Context, c *client.Client, notes io.Writer, to
 	})
 }
 
-func topicAddPartitions(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
+func topicAddPartitions(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	f := newFlags(`Usage: teralog topic add-partitions NAME -p TOTAL [flags]
 
 Grows a topic; it can never shrink. Keys map to other partitions afterwards.
 Native producers and consumer groups keep each key in order across the change.
+In a compacted topic, a key that moves leaves its old value behind, where no later
+tombstone reaches it. At a terminal, the command then asks first.
 
   teralog topic add-partitions orders -p 24
 `, out)
@@ -83,14 +85,21 @@ Native producers and consumer groups keep each key in order across the change.
 	f.alias("p", "partitions")
 	placement := f.placementFlag()
 	dry := f.Bool("dry-run", false, "only check the change")
+	a := f.announcer(in, notes)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		if *total < 1 || *total > math.MaxInt32 {
 			return usageError("give the new total number of partitions with -p")
 		}
-		if err := c.Operator().AddPartitionsOn(ctx, args[0], int32(*total), *placement, *dry); err != nil {
+		grow := func(validateOnly bool) error {
+			return c.Operator().AddPartitionsOn(ctx, args[0], int32(*total), *placement, validateOnly)
+		}
+		planned := topicchange.Change{Before: describeBeforeChange(ctx, c, args[0])}
+		if err := a.announce(ctx, planned.Growth(), *dry, func() error { return grow(true) }); err != nil {
 			return err
 		}
-		fmt.Fprintln(notes, "warning:", topicchange.Growth)
+		if err := grow(*dry); err != nil {
+			return err
+		}
 		return f.report(topicSummary{Name: args[0], Partitions: *total, Result: tense(*dry, "dry_run", "altered")},
 			"topic %s %s %d partitions", args[0], tense(*dry, "would have", "now has"), *total)
 	})

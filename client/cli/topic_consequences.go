@@ -51,15 +51,19 @@ func consequencesOfCreation(ctx context.Context, c *client.Client, name string, 
 	return topicchange.Change{Before: wire.TopicDescription{Name: name}, Set: set}.Consequences(ctx, c)
 }
 
-// consequencesOfChange assumes the worst of a topic that it cannot describe, which a change has no need for.
 func consequencesOfChange(ctx context.Context, c *client.Client, name string, change client.TopicChange) []topicchange.Consequence {
-	unknown := wire.TopicDescription{Name: name, Partitions: []wire.PartitionDescription{{Committed: -1}}}
-	planned := topicchange.Change{Before: unknown, Set: change.Set, Unset: change.Unset}
+	planned := topicchange.Change{Set: change.Set, Unset: change.Unset}
 	if !planned.Matters() {
 		return nil
 	}
-	if t, err := describe(ctx, c, name); err == nil {
-		planned.Before = t
-	}
+	planned.Before = describeBeforeChange(ctx, c, name)
 	return planned.Consequences(ctx, c)
+}
+
+// describeBeforeChange assumes the worst of a topic that it cannot describe, which a change has no need for.
+func describeBeforeChange(ctx context.Context, c *client.Client, name string) wire.TopicDescription {
+	if t, err := describe(ctx, c, name); err == nil {
+		return t
+	}
+	return wire.TopicDescription{Name: name, Partitions: []wire.PartitionDescription{{Committed: -1}}}
 }

@@ -16,7 +16,7 @@ import (
 func Txn(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	return dispatch(ctx, "txn", []subcommand{
 		{"ls|list", "list transactional ids and their transactions", txnList},
-		{"describe", "show a transaction and the partitions it holds back", txnDescribe},
+		{"describe", "show a transaction and the partitions it blocks", txnDescribe},
 		{"abort", "abort an open transaction", txnAbort},
 	}, args, in, out, notes)
 }
@@ -70,7 +70,7 @@ func formatTxns(txns []wire.TxnDescription, names topicsByID) ([]txnJSON, *table
 
 func txnList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog txn ls [flags]\n\nLists transactional ids with the state of their latest transaction.\n", out)
-	hanging := f.Bool("hanging", false, "only transactions that have held read_committed consumers back for --older-than")
+	hanging := f.Bool("hanging", false, "only transactions that have blocked read_committed consumers for --older-than")
 	age := f.Duration("older-than", 2*time.Second, "the age from which a transaction counts as hanging; implies --hanging")
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		*hanging = *hanging || f.isSet("older-than")

@@ -11,9 +11,6 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Growth is the consequence of adding partitions.
-const Growth = "Keys will map to other partitions, and partitions cannot be removed again."
-
 const none = "none"
 
 // A Consequence is something that a user should know before a change.
@@ -66,6 +63,23 @@ func (c Change) Consequences(ctx context.Context, groups Groups) (all []Conseque
 		add(c.mayHaveRecords(), "Existing records may be deleted for good.")
 	}
 	return append(all, c.backlogs(ctx, groups)...)
+}
+
+// Growth returns the consequences of adding partitions to the topic as the change leaves it.
+func (c Change) Growth() []Consequence {
+	all := []Consequence{{Text: "Keys will map to other partitions, and partitions cannot be removed again."}}
+	if !c.mayHaveRecords() {
+		return all
+	}
+	const stranded = "each key that moves leaves its old value in its old partition. " +
+		"A later value or tombstone cannot remove it, so readers may see outdated values and deleted keys."
+	switch _, policy := c.values("cleanup.policy"); {
+	case strings.Contains(policy, "compact"):
+		all = append(all, Consequence{fmt.Sprintf("Because %s is compacted, %s", c.Before.Name, stranded), true})
+	case len(c.Before.Settings) == 0: // the topic could not be described
+		all = append(all, Consequence{fmt.Sprintf("If %s is compacted, %s", c.Before.Name, stranded), true})
+	}
+	return all
 }
 
 func (c Change) exists() bool { return len(c.Before.Partitions) > 0 }

@@ -46,3 +46,21 @@ func TestResolveHold(t *testing.T) {
 		f(unread, unread)
 	}
 }
+
+func TestGrowth(t *testing.T) {
+	f := func(before, set string, committed wire.Offset, grave bool) {
+		t.Helper()
+		topic := wire.TopicDescription{Settings: settings(before), Partitions: []wire.PartitionDescription{{Committed: committed}}}
+		all := Change{Before: topic, Set: settings(set)}.Growth()
+		if all[len(all)-1].Grave != grave {
+			t.Errorf("%q, then %q, with %d records: got %v", before, set, committed, all)
+		}
+	}
+	f("cleanup.policy=compact", "", 1, true)
+	f("cleanup.policy=compact,delete", "", 1, true)
+	f("cleanup.policy=compact", "", 0, false)
+	f("cleanup.policy=compact", "", -1, true) // offline
+	f("cleanup.policy=delete", "", 1, false)
+	f("cleanup.policy=delete", "cleanup.policy=compact", 1, true)
+	f("", "", -1, true) // not described
+}

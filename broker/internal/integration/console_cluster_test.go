@@ -132,6 +132,7 @@ func TestConsoleOfACluster(t *testing.T) {
 	v.administer()
 	v.followKey()
 	v.followQueue()
+	v.findTopics()
 	for _, s := range v.complaints() {
 		if !strings.Contains(s, "400 (Bad Request)") { // the misspelt setting
 			t.Errorf("the page complains: %s", s)

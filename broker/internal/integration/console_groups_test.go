@@ -119,7 +119,7 @@ func TestShareGroupPage(t *testing.T) {
 
 	v.logIn("admin", n)
 	v.visit("groups", markup+spelt+` share \w+ 0 7 `)
-	v.visit("groups/"+url.PathEscape(markup+unseen), `Share group.* Locked .* jobs/0 1 7 .* open 2 0 3 0 0 0 4 at offset 1 .*No settings`)
+	v.visit("groups/"+url.PathEscape(markup+unseen), `Queue.* Locked .* jobs/0 1 7 .* open 2 0 3 0 0 0 4 at offset 1 .*No settings`)
 	v.click("Alter")
 	v.preview("settings", "share.order="+markup)
 	v.sees(markup + ".*want none, key or strict")

@@ -35,10 +35,12 @@ func TestTeamConsole(t *testing.T) {
 		v.ok(nil, admin.SetGroupOffsets(ctx, name+".readers", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: name}}))
 	}
 
+	v.ok(admin.CreateTopic(ctx, client.TopicSpec{Name: wire.DeadLetterTopic("secret.readers")}))
+
 	v.open("http://shop:password@" + n.http + "/")
-	v.await(`document.querySelector("nav").innerText.replace(/\s+/g, " ") === "Topics Records Groups Dead letters Delays Transactions"`)
+	v.await(`document.querySelector("nav").innerText.replace(/\s+/g, " ") === "Topics Records Timeline Groups Dead letters Delays Transactions"`)
 	v.eval(`front = () => document.querySelector("main")`, nil)
-	v.sees("^(?!.*secret).*shop.orders")
+	v.sees("^(?!.*(secret|dead-letter topic)).*shop.orders") // nor are others' topics counted as folded
 	v.visit("topics/shop.orders", "shop.orders.readers")
 	v.visit("records?topic=shop.orders&partition=0", "in shop.orders")
 	v.visit("groups", "^(?!.*secret).*shop.orders.readers")

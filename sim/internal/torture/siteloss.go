@@ -21,7 +21,7 @@ import (
 const siteLossHelp = `Usage: teralog sim site-loss [flags]
 
 Runs two clusters of three real brokers, one mirroring the other under load. It
-kills single brokers in both, cuts the source's power, and promotes the mirror by
+kills single brokers in both, powers the source off, and promotes the mirror by
 force. Clients move over, the old source returns and fails back, and a planned
 promotion moves the clients home. One history covers it all: only records beyond
 the ends that the forced promotion reported may be missing.

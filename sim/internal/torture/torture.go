@@ -37,7 +37,7 @@ hung disks) stay in place until every client is served again, which may take 15 
 The report has each workload's longest stall.
 
 At the end every record is read back and checked. No fault may lose a record
-acknowledged with flush=sync. Only a power cut or failed fsync on all replicas may
+acknowledged with flush=sync. Only a power loss or failed fsync on all replicas may
 lose the tail of other topics, with flush=interval within its bounds. Writes and every
 workload must resume after each fault, replicas must be identical, and memory,
 descriptors and goroutines must return to idle levels. Otherwise it exits with 1 and

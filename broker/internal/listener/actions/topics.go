@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/ops"
@@ -69,7 +70,7 @@ func planCreate(r *request) (*plan, error) {
 	return &plan{
 		summary: fmt.Sprintf("Create the topic %s with %s and %s.", spec.Name, counted(spec.Partitions, "partition"), replicas),
 		result:  result{"topic": spec.Name, "changes": changes}, apply: create,
-		warnings: consequences(r, topicchange.Change{Before: wire.TopicDescription{Name: spec.Name}, Set: settings}),
+		warnings: textsOf(topicchange.Change{Before: wire.TopicDescription{Name: spec.Name}, Set: settings}.Consequences(r.ctx, r.client)),
 	}, err
 }
 
@@ -109,9 +110,16 @@ func planAlter(r *request) (*plan, error) {
 		}
 		after = image.TopicByID(t.ID).Config
 	}
-	changes, warnings := compareTopic(t, after, body)
+	changes := compareTopic(t, after, body)
+	planned := sync.OnceValue(func() topicchange.Change { // lazy, since it asks the leaders
+		return topicchange.Change{Before: describeTopic(r, t), Set: after.Settings()}
+	})
+	var warnings []string
+	if int(body.Partitions) > len(t.Partitions) {
+		warnings = textsOf(planned().Growth())
+	}
 	if (topicchange.Change{Set: settings, Unset: body.Unset}).Matters() {
-		warnings = append(warnings, consequences(r, topicchange.Change{Before: describeTopic(r, t), Set: after.Settings()})...)
+		warnings = append(warnings, textsOf(planned().Consequences(r.ctx, r.client))...)
 	}
 	return &plan{
 		summary: fmt.Sprintf("Make %s to the topic %s.", counted(len(changes), "change"), t.Name), warnings: warnings,
@@ -128,18 +136,17 @@ func describeTopic(r *request, t *coord.Topic) wire.TopicDescription {
 	return d
 }
 
-func consequences(r *request, c topicchange.Change) (texts []string) {
-	for _, found := range c.Consequences(r.ctx, r.client) {
+func textsOf(all []topicchange.Consequence) (texts []string) {
+	for _, found := range all {
 		texts = append(texts, found.Text)
 	}
 	return texts
 }
 
-func compareTopic(t *coord.Topic, after coord.TopicConfig, body topicBody) (changes []change, warnings []string) {
-	changes = []change{}
+func compareTopic(t *coord.Topic, after coord.TopicConfig, body topicBody) []change {
+	changes := []change{}
 	if n := len(t.Partitions); int(body.Partitions) > n {
 		changes = append(changes, change{"partitions", fmt.Sprint(n), fmt.Sprint(body.Partitions)})
-		warnings = append(warnings, topicchange.Growth)
 	}
 	if n := len(t.States[0].Replicas); body.Replicas > 0 && int(body.Replicas) != n {
 		changes = append(changes, change{"replicas", fmt.Sprint(n), fmt.Sprint(body.Replicas)})
@@ -150,7 +157,7 @@ func compareTopic(t *coord.Topic, after coord.TopicConfig, body topicBody) (chan
 			changes = append(changes, change{name, from[name], to[name]})
 		}
 	}
-	return changes, warnings
+	return changes
 }
 
 func valuesOf(c coord.TopicConfig) map[string]string {

@@ -66,7 +66,7 @@ func (b *Broker) Routes() []Route {
 		{Path: "/api/health", Serve: b.health},
 		{Path: "/api/brokers", Serve: func(q *Query) (any, error) { return q.ops.Brokers() }},
 		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation"}, Serve: b.fetch},
-		{Path: "/api/topics", Params: []string{"find", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
+		{Path: "/api/topics", Params: []string{"find", "fold", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
 		{Path: "/api/partitions", Params: []string{"topic", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
 		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "limit", "key", "value", "header", "resume"}, Serve: b.searchRecords},
 		{Path: "/api/value", Params: []string{"topic", "partition", "offset", "part", "header"}, Write: b.download},

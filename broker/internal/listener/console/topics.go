@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/groupwhy"
 	"github.com/teralog/teralog/wire"
 )
@@ -24,6 +25,23 @@ type Topic struct {
 	Queued     int          `json:"queued"`
 	LastAppend int64        `json:"last_append"` // Unix milliseconds; 0: never
 	Flush      string       `json:"flush"`
+	Hold       Hold         `json:"hold,omitzero"`
+}
+
+// A Hold is the state of a topic's legal holds.
+type Hold struct {
+	Open  bool  `json:"open"`
+	Until int64 `json:"until"` // Unix milliseconds; 0: no dated hold
+}
+
+func holdOf(t *coord.Topic) Hold { return Hold{t.Config.Hold, t.Config.HoldUntil} }
+
+// end is when the holds end, for sorting.
+func (h Hold) end() int64 {
+	if h.Open {
+		return math.MaxInt64
+	}
+	return h.Until
 }
 
 // A Partition is a row of /api/partitions. Unknown figures are -1. Queue and
@@ -55,6 +73,8 @@ type Rows[T any] struct {
 
 	Settings []Setting         `json:"settings,omitempty"`
 	Warnings []groupwhy.Reason `json:"warnings,omitempty"`
+	Hold     Hold              `json:"hold,omitzero"`
+	Folded   int               `json:"folded,omitempty"` // retry and dead-letter topics that were left out
 }
 
 // A Setting is one topic setting.
@@ -81,6 +101,7 @@ var topicColumns = []column[Topic]{
 	by("queued", func(t *Topic) int { return t.Queued }),
 	by("last_append", func(t *Topic) int64 { return t.LastAppend }),
 	by("flush", func(t *Topic) string { return t.Flush }),
+	by("hold", func(t *Topic) int64 { return t.Hold.end() }),
 }
 
 var partitionColumns = []column[Partition]{
@@ -129,14 +150,30 @@ func (l *listing[T]) of(all []T) Rows[T] {
 }
 
 func (b *Broker) listTopics(q *Query) (any, error) {
+	fold := q.Flag("fold")
+	found := q.ops.Topics(func(name string) bool { return q.finds(name) })
+	listed := map[string]*coord.Topic{}
+	for _, t := range found {
+		if !fold || !foldable(t) {
+			listed[t.Name] = t
+		}
+	}
 	all := []Topic{}
-	for _, t := range q.ops.DescribeTopics(func(name string) bool { return q.finds(name) }) {
-		all = append(all, topicRow(q, &t))
+	for _, t := range q.ops.DescribeTopics(func(name string) bool { return listed[name] != nil }) {
+		row := topicRow(q, &t)
+		row.Hold = holdOf(listed[t.Name])
+		all = append(all, row)
 	}
 	list := parseListing(q, topicColumns)
 	page := list.of(all)
 	page.Now = b.Now().Mono.Milliseconds()
+	page.Folded = len(found) - len(listed)
 	return page, nil
+}
+
+// foldable spares a held topic, so that folding hides no hold.
+func foldable(t *coord.Topic) bool {
+	return (wire.IsRetryTopic(t.Name) || wire.IsDeadLetterTopic(t.Name)) && !t.Config.Held()
 }
 
 func topicRow(q *Query, t *wire.TopicDescription) Topic {
@@ -164,12 +201,14 @@ func topicRow(q *Query, t *wire.TopicDescription) Topic {
 func (b *Broker) listPartitions(q *Query) (any, error) {
 	var settings []Setting
 	var warnings []groupwhy.Reason
+	var hold Hold
 	only := q.Text("topic")
 	if only != "" {
 		t, err := b.topic(q)
 		if err != nil {
 			return nil, err
 		}
+		hold = holdOf(t)
 		for _, s := range t.Config.Settings() {
 			settings = append(settings, Setting{s.Key, s.Value})
 		}
@@ -186,6 +225,7 @@ func (b *Broker) listPartitions(q *Query) (any, error) {
 	list := parseListing(q, partitionColumns)
 	page := list.of(all)
 	page.Now, page.Settings, page.Warnings = b.Now().Mono.Milliseconds(), settings, warnings
+	page.Hold = hold
 	return page, nil
 }
 

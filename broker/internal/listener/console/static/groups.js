@@ -65,7 +65,7 @@ function oneGroup(name) {
       { title: "Member", text: (m) => m.id },
       { title: "Instance", text: (m) => m.instance || "–" },
       { title: "Client", text: (m) => `${m.client} at ${m.host}` },
-      { title: "Status", text: (m) => (m.overdue ? "heartbeat overdue" : m.blocking ? "holds up the rebalance" : "active") },
+      { title: "Status", text: (m) => (m.overdue ? "heartbeat overdue" : m.blocking ? "blocks the rebalance" : "active") },
     ], (m) => m.id, "No members."),
     Rebalances: table([
       { title: "Ended", text: (r) => moment(r.time) },
@@ -89,7 +89,7 @@ function oneGroup(name) {
       tables.Partitions = next;
     }
     const cut = g.partitions?.length < g.partition_count ? ` Of ${count(g.partition_count)} partitions, those that lag most are shown.` : "";
-    say(summary, `${g.kind === "share" ? "Share group. " : ""}State: ${g.state}. Lag in records: ${lagColumns[0].text(g)}. Coordinator: broker ${g.coordinator}.${cut}`);
+    say(summary, `${g.kind === "share" ? "Queue. " : ""}State: ${g.state}. Lag in records: ${lagColumns[0].text(g)}. Coordinator: broker ${g.coordinator}.${cut}`);
     // The coordinator samples rarely, so its last sample alone would contradict the tables.
     const samples = [...(g.history ?? [])];
     if (g.lag_complete) samples.push({ ...g, time: Math.max(g.now, samples.at(-1)?.time ?? 0) });

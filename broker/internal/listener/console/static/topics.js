@@ -1,6 +1,6 @@
 // Topics, and the partitions of one: lists that the broker sorts and cuts into
 // pages, asked for again every other second.
-import { h, say, keyed, ask, bytes, count, amount, ago, utc } from "./dom.js";
+import { h, say, keyed, ask, bytes, count, counted, amount, ago, utc } from "./dom.js";
 import { heading, subheading, sections, reasonList, refreshing } from "./live.js";
 import { rateWindow } from "./rates.js";
 import { groupTable } from "./groups.js";
@@ -11,8 +11,8 @@ import { timelineForm } from "./timeline.js";
 const size = 100; // rows a page
 
 // list is a table of what an address answers. Its columns are {name, title,
-// show(row, rate, now), number}; name is what the broker sorts by, none if it
-// cannot.
+// show(row, rate, now), number, descending}; name is what the broker sorts by,
+// none if it cannot.
 export function list({ address, parameters, query, columns, key, grown, empty, sort }) {
   const state = { sort: query.get("sort") || sort, order: query.get("order") || "asc", skip: Number(query.get("skip")) || 0 };
   const body = h("tbody"), where = h("span"), error = h("p", { class: "notice bad", hidden: true });
@@ -29,7 +29,7 @@ export function list({ address, parameters, query, columns, key, grown, empty, s
 
   function order(c) {
     state.order = state.sort === c.name && state.order === "asc" ? "desc" : "asc";
-    if (state.sort !== c.name && c.number) state.order = "desc"; // the greatest are looked for
+    if (state.sort !== c.name && (c.number || c.descending)) state.order = "desc"; // the greatest are looked for
     state.sort = c.name;
     state.skip = 0;
     renew();
@@ -93,11 +93,24 @@ const appended = (row, _, now) => ({ text: ago(row.last_append, now), title: row
 const known = (n, format = count) => (n < 0 ? { text: "unknown", mood: "none" } : format(n));
 const zero = (n, text = count(n)) => ({ text, mood: n ? "" : "none" });
 
+function holdText({ open, until }) {
+  const dated = `until ${new Date(until).toISOString().replace(".000", "")}`;
+  if (!open) return dated;
+  return until ? `until its release, and at least ${dated}` : "until its release";
+}
+
+function holdCell({ hold }) {
+  if (!hold) return { text: "–", mood: "none" };
+  return { text: hold.open ? "until released" : `until ${new Date(hold.until).toISOString().split("T")[0]}`, title: holdText(hold) };
+}
+
 export function topics(query) {
+  let fold = true; // retry and dead-letter topics are left out, except from a search
+  const toggle = h("button", { type: "button", hidden: true });
   const find = h("input", { type: "search", placeholder: "part of a name", "aria-label": "Find topics", value: query.get("find") ?? "" });
   const table = list({
     address: "/api/topics", query, sort: "name", key: (t) => t.name, grown: (t) => t.appended,
-    parameters: () => ({ find: find.value }), empty: "No topics. Create one with teralog topic create NAME.",
+    parameters: () => ({ find: find.value, fold: fold && !find.value }), empty: "No topics. Create one with teralog topic create NAME.",
     columns: [
       { name: "name", title: "Topic", make: (t) => h("a", { href: `#/topics/${encodeURIComponent(t.name)}` }, t.name) },
       { name: "partitions", title: "Partitions", number: true, show: (t) => count(t.partitions) },
@@ -105,19 +118,29 @@ export function topics(query) {
       { name: "records", title: "Records", number: true, show: (t) => zero(t.records), help: "from the start to the high watermark" },
       { name: "bytes", title: "Size", number: true, show: (t) => zero(t.bytes, bytes(t.bytes)), help: "on disk" },
       { title: "In", number: true, show: (t, rate) => rateText(rate), help: "records a second" },
-      { name: "queued", title: "Queue", number: true, show: (t) => zero(t.queued), help: "batches that wait to be appended" },
+      { name: "queued", title: "Waiting", number: true, show: (t) => zero(t.queued), help: "batches that wait to be appended" },
       { name: "last_append", title: "Last append", show: appended },
       { name: "flush", title: "Flush", show: (t) => t.flush, help: "what an acknowledgement waits for" },
+      { name: "hold", title: "Hold", descending: true, show: holdCell, help: "a legal hold keeps every record" },
     ],
+  });
+  table.whenAnswered(({ folded = 0 }) => {
+    toggle.hidden = Boolean(find.value) || (fold && !folded);
+    say(toggle, fold ? `Show ${counted(folded, "retry or dead-letter topic")}` : "Hide retry and dead-letter topics");
+  });
+  toggle.addEventListener("click", () => {
+    fold = !fold;
+    table.restart();
   });
   find.addEventListener("input", () => table.restart());
   table.renew();
-  const element = h("div", {}, heading("Topics", find, actionButton("Create topic", createTopic, table.renew)), table.element);
+  const element = h("div", {}, heading("Topics", toggle, find, actionButton("Create topic", createTopic, table.renew)), table.element);
   return { element, tick: table.tick };
 }
 
 export function partitions(name, query) {
   const settings = h("dl", { class: "facts" }), warnings = reasonList();
+  const hold = h("p", { class: "notice", hidden: true });
   const table = list({
     address: "/api/partitions", query, sort: "partition", key: (p) => p.partition, grown: (p) => p.end,
     parameters: () => ({ topic: name }), empty: "No partition.",
@@ -129,7 +152,7 @@ export function partitions(name, query) {
       { name: "end", title: "End", number: true, show: (p) => known(p.end), help: "the offset of the next record" },
       { name: "bytes", title: "Size", number: true, show: (p) => known(p.bytes, bytes), help: "on disk" },
       { title: "In", number: true, show: (p, rate) => rateText(rate), help: "records a second" },
-      { name: "queued", title: "Queue", number: true, show: (p) => ({ ...zero(p.queued), title: bytes(p.queued_bytes) }), help: "batches that wait to be appended" },
+      { name: "queued", title: "Waiting", number: true, show: (p) => ({ ...zero(p.queued), title: bytes(p.queued_bytes) }), help: "batches that wait to be appended" },
       { name: "last_append", title: "Last append", show: (p, rate, now) => (p.end < 0 ? known(p.end) : appended(p, rate, now)) },
       { title: "Leader", show: (p) => (p.leader < 0 ? { text: "none", mood: "bad" } : String(p.leader)) },
       { title: "In sync", show: (p) => ({ text: `${p.isr?.length ?? 0} of ${p.replicas.length}`, title: `replicas ${p.replicas}; in sync ${p.isr ?? "none"}` }) },
@@ -138,6 +161,8 @@ export function partitions(name, query) {
     ],
   });
   table.whenAnswered((a) => {
+    hold.hidden = !a.hold;
+    if (a.hold) say(hold, `This topic is on hold ${holdText(a.hold)}. None of its records can be removed.`);
     warnings.draw(a.warnings);
     keyed(settings, a.settings ?? [], (s) => s.name, (s) => h("div", {}, h("dt", {}, s.name), h("dd", {})), (e, s) => say(e.lastChild, s.value));
   });
@@ -150,6 +175,7 @@ export function partitions(name, query) {
   const element = h("div", {},
     subheading("Topics", name, h("a", { class: "button", href: recordsOf(name, "") }, "Records"),
       actionButton("Produce", () => produce(name), table.renew), actionButton("Alter", () => alterTopic(name), table.renew)),
+    hold,
     warnings.element,
     timelineForm(new URLSearchParams({ topic: name }), true),
     table.element,
