@@ -19,7 +19,7 @@ func (s Severity) String() string {
 
 // A Finding is one thing that is wrong with a cluster.
 type Finding struct {
-	Kind     string // a stable name such as disk_full; docs/monitor/health.md lists them
+	Kind     string // a stable name such as disk_full; docs/monitor/findings.md lists them
 	Severity Severity
 	Node     NodeID // the broker that reports it; NoNode if it is about the cluster
 	Cause    string

@@ -34,7 +34,7 @@ type class struct {
 }
 
 // Problem adds a finding that makes the cluster unhealthy. kind is listed in
-// docs/monitor/health.md, and users' text in command has passed through Quote.
+// docs/monitor/findings.md, and users' text in command has passed through Quote.
 func (r *Report) Problem(kind, cause, command string) {
 	r.Add(wire.Finding{Kind: kind, Severity: wire.SeverityProblem, Node: r.Node, Cause: cause, Command: command})
 }
