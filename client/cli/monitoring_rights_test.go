@@ -104,14 +104,14 @@ func TestMonitoringRights(t *testing.T) {
 	commands["user"], commands["acl"], commands["events"], commands["backup"], commands["audit"] = User, ACL, Events, Backup, Audit
 	commands["cluster"], commands["node"], commands["partition"], commands["quota"] = Cluster, Node, Partition, Quota
 	section := func(path string) string {
-page, err := os.ReadFile("../../docs/" + path)
-if err != nil {
-t.Fatal(err)
-}
-_, text, _ := strings.Cut(string(page), "\n## Monitoring\n")
-text, _, _ = strings.Cut(text, "\n## ")
-return text
-}
+		page, err := os.ReadFile("../../docs/" + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, text, _ := strings.Cut(string(page), "\n## Monitoring\n")
+		text, _, _ = strings.Cut(text, "\n## ")
+		return text
+	}
 	rows := regexp.MustCompile(`(?m)^\| (.*)\|(.*)\|(.*)\|$`).FindAllStringSubmatch(section("reference/rights.md"), -1)
 	if len(rows) < 10 {
 		t.Fatalf("%d rows", len(rows))
