@@ -12,6 +12,9 @@ import (
 // with what covers it instead.
 var examplesElsewhere = map[string]string{
 	"quickstart.md":   "TestQuickStart",
+	"tutorial.md":     "kafkaclients.TestTutorial",
+	"README.md":       "kafkaclients.TestOrderServices",
+	"clients.md":      "kafkaclients.TestClientSettings",
 	"recovery.md":     "TestRunbooks",
 	"backups.md":      "cli.TestBackupManual",
 	"security.md":     "bench.TestSecurityManual",

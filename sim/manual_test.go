@@ -70,6 +70,7 @@ func TestManualExamples(t *testing.T) {
 	words := func(code string) string { return strings.Join(strings.Fields(code), " ") }
 	const source = "teralogtest/manual_test.go"
 	tested := words(strings.ReplaceAll(readPage(t, source), "check(t, err)", ""))
+	tested += words(readPage(t, "kafkaclients/manual_test.go")) // those that need a Kafka client
 	pages, _ := filepath.Glob("../docs/*/*.md")
 	for _, page := range append(pages, "../README.md") {
 		for _, block := range markdownFence.FindAllStringSubmatch(readPage(t, page), -1) {
