@@ -58,7 +58,7 @@ func TestListTopics(t *testing.T) {
 	bad("limit=two", "limit is \"two\"")
 	bad("skip=-1", "from 0")
 	bad("skip=99999999999999999999", "skip")
-	bad("name=a", `unknown parameter "name"; expected: find, sort, order, skip, limit`)
+	bad("name=a", `unknown parameter "name"; expected: find, fold, sort, order, skip, limit`)
 	bad("find=a&find=b", "given 2 times")
 	bad("find=%zz", "%zz")
 }
