@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/storekeys"
+	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
@@ -74,6 +75,7 @@ func New(c Config, e Env) (*Broker, error) {
 	}
 	nc := c.nodeConfig(&e, b.certs)
 	nc.AuthorizeCommand = b.recheck
+	nc.BackfillRate = admin.MoveThrottle.Rate
 	b.node = node.New(nc, b.nodeEnv())
 	b.server = b.newServer()
 	if err := b.node.Open(); err != nil {

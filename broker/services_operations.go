@@ -65,7 +65,6 @@ func (b *Broker) adminService() (service, error) {
 		},
 		changed: func(image *coord.Image) {
 			b.node.Set().SetCatchUpRate(arrivals.Update(image))
-			b.node.Set().SetBackfillRate(admin.MoveThrottle.Rate(image, b.config.Node))
 			b.node.Reconciler().SetMoveRate(admin.DirThrottle.Rate(image, b.config.Node))
 		},
 		metrics: func(w *metrics.Writer) {

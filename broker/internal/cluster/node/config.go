@@ -61,6 +61,8 @@ type Config struct {
 
 	// AuthorizeCommand, if set, is the controller's check of a principal's command.
 	AuthorizeCommand func(image *coord.Image, principal string, cmd coord.Command) error
+	// BackfillRate is as in reconcile.Config.
+	BackfillRate func(*coord.Image, wire.NodeID) int64
 	// AuthorizePeer, if set, requires peer certificates to name their node, and checks
 	// each request against that name.
 	AuthorizePeer func(wire.NodeID, *wire.Call) error

@@ -33,7 +33,7 @@ func (n *Node) newReplicaSet() *repl.Set {
 func (n *Node) newReconciler() *reconcile.Reconciler {
 	c := reconcile.Config{
 		Coord: n.coord, Set: n.set, Dirs: n.dirs.Open(), Work: n.control.work, Parallel: openAtOnce, Now: n.env.Now, Log: n.env.Log,
-		Settings: replicaSettings, MayOpen: n.config.MaxFiles.checkOpen,
+		Settings: replicaSettings, MayOpen: n.config.MaxFiles.checkOpen, BackfillRate: n.config.BackfillRate,
 		Opened: reporter{n.env.Events}.replicaOpened, DirError: n.dirs.takeOffline, Fatal: n.control.fail,
 		DetectionTime: liveness.DetectionTime(n.config.FailureTimeout),
 		Quarantined:   reporter{n.env.Events}.replicaQuarantined,

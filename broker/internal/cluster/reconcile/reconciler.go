@@ -35,6 +35,8 @@ type Config struct {
 	DetectionTime time.Duration
 	// Settings returns the replica settings of a topic.
 	Settings func(*coord.Topic) repl.Settings
+	// BackfillRate, unless nil, returns a broker's repl.Set.SetBackfillRate.
+	BackfillRate func(*coord.Image, wire.NodeID) int64
 	// MayOpen returns an error if the broker cannot afford another log.
 	MayOpen func() error
 	// Opened reports the result of opening a replica; p is nil with an error.
@@ -262,6 +264,9 @@ func (r *Reconciler) pass() {
 func (r *Reconciler) advance(image *coord.Image) {
 	if image == r.image {
 		return
+	}
+	if r.BackfillRate != nil { // the subscriber would set it only after the first fetches
+		r.Set.SetBackfillRate(r.BackfillRate(image, r.self))
 	}
 	for c := range image.Changes(r.image) {
 		delete(r.handingOver, c.ID)
