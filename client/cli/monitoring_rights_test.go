@@ -112,6 +112,7 @@ func TestMonitoringRights(t *testing.T) {
 		text, _, _ = strings.Cut(text, "\n## ")
 		return text
 	}
+	examples := section("secure/security.md") // before the shell changes the directory
 	rows := regexp.MustCompile(`(?m)^\| (.*)\|(.*)\|(.*)\|$`).FindAllStringSubmatch(section("reference/rights.md"), -1)
 	if len(rows) < 10 {
 		t.Fatalf("%d rows", len(rows))
@@ -149,7 +150,7 @@ func TestMonitoringRights(t *testing.T) {
 		}
 	}
 
-	for _, example := range regexp.MustCompile(`(?m)^teralog (.*)`).FindAllStringSubmatch(section("secure/security.md"), -1) {
+	for _, example := range regexp.MustCompile(`(?m)^teralog (.*)`).FindAllStringSubmatch(examples, -1) {
 		s.run(example[1], "")
 	}
 	if err := s.perform("monitor", "debug bundle --http"); err != nil {
