@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/http"
 	"sync"
+	"time"
 
 	"github.com/teralog/teralog/internal/task"
 )
@@ -23,6 +25,27 @@ func (s *s3Store) do(ctx context.Context, r *request) error {
 			continue
 		}
 		return fmt.Errorf("%s s3://%s/%s%s: %w", r.method, s.bucket, s.prefix, r.key, err)
+	}
+}
+
+// pace returns a send that first waits for its turn.
+func (w *window) pace(ctx context.Context, send func() (*http.Response, error)) func() (*http.Response, error) {
+	return func() (*http.Response, error) {
+		turn := w.enter()
+		defer w.leave(turn)
+		select {
+		case <-turn:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		began := time.Now()
+		resp, err := send()
+		if err == nil {
+			w.observe(began, time.Now(), resp.StatusCode)
+		} else if ctx.Err() == nil {
+			w.observe(began, time.Now(), 0)
+		}
+		return resp, err
 	}
 }
 

@@ -22,6 +22,7 @@ type s3Store struct {
 	region         string
 	purpose        string
 	keys           *keychain
+	downloads      window
 	partBytes      int
 	backoff        time.Duration        // before the first retry, at most
 	versioned      atomic.Bool          // a response has shown that the bucket has versions

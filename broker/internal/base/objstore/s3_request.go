@@ -86,8 +86,14 @@ func (s *s3Store) attempt(ctx context.Context, r *request) (retry bool, err erro
 			req.Header.Set("Content-Md5", base64.StdEncoding.EncodeToString(sum[:]))
 		}
 	}
-	sign(req, bodyHash, c, s.region, s.keys.now())
-	resp, err := s.client.Do(req)
+	send := func() (*http.Response, error) {
+		sign(req, bodyHash, c, s.region, s.keys.now())
+		return s.client.Do(req)
+	}
+	if r.read != nil {
+		send = s.downloads.pace(ctx, send)
+	}
+	resp, err := send()
 	if err != nil {
 		timeout, ok := err.(net.Error) // the caller has waited long enough to be told
 		return !ok || !timeout.Timeout(), err
