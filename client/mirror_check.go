@@ -33,7 +33,7 @@ type (
 )
 
 const (
-	verifyWorkers = 4
+	verifyWorkers = 8
 	verifyPause   = 250 * time.Millisecond
 	verifyPauses  = 60 // in a row, after which a copy that is behind counts as different
 )

@@ -36,6 +36,9 @@ type Client struct {
 	StaleDescriptions int           // descriptions from a broker without a controller
 
 	descriptions map[wire.TopicID]wire.TopicDescription // during EachDescribed
+
+	recent      wire.TopicMeta // see RecentTopic
+	recentUntil time.Duration
 }
 
 // A connection is being dialled while Conn is nil.

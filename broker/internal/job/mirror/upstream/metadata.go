@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/internal/task"
@@ -20,6 +21,20 @@ func (m *Client) Metadata(co *task.Coro, names []string) (topics []wire.TopicMet
 		return err
 	})
 	return topics, err
+}
+
+// RecentTopic is Metadata for the topic of one partition. It may return the last result for a second,
+// so that a walk through a topic's partitions does not fetch the leaders of all for each.
+func (m *Client) RecentTopic(co *task.Coro, name string, id wire.PartitionID) (wire.TopicMeta, error) {
+	if t := m.recent; t.ID == id.Topic && int(id.Partition) < len(t.Partitions) && m.Now().Mono < m.recentUntil {
+		return t, nil
+	}
+	topics, err := m.Metadata(co, []string{name})
+	if err != nil || len(topics) != 1 {
+		return wire.TopicMeta{}, cmp.Or(err, ErrOtherPartitions)
+	}
+	m.recent, m.recentUntil = topics[0], m.Now().Mono+time.Second
+	return m.recent, nil
 }
 
 // MetadataAt is Metadata from one broker.

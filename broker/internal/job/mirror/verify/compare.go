@@ -109,11 +109,9 @@ func (c *comparison) readSource(co *task.Coro) error {
 		c.page.CopyEnd = c.link.Forks[c.partition]
 	}
 	source := c.r.Upstream
-	topics, err := source.Metadata(co, []string{c.link.Topic.Name})
-	if err != nil || len(topics) != 1 {
-		return cmp.Or(err, upstream.ErrOtherPartitions)
-	}
-	switch t := topics[0]; {
+	switch t, err := source.RecentTopic(co, c.link.Topic.Name, wire.PartitionID{Topic: c.link.Source, Partition: c.partition}); {
+	case err != nil:
+		return err
 	case t.Code != wire.CodeOK && t.Code != wire.CodeUnknownTopic:
 		return fmt.Errorf("source: %w", t.Code)
 	case int(c.partition) >= len(t.Partitions):
