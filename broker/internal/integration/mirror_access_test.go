@@ -247,6 +247,21 @@ func TestFailbackKeepsRevocationsThatWereNeverCopied(t *testing.T) {
 	})
 }
 
+func TestRevocationsOutliveThePromotedMirror(t *testing.T) {
+	securedSites(t, func(a, b *site) {
+		a.addUsers("first", "bob")
+		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+		b.settle("dr")
+		value(b.PromoteMirror(b.ctx, "dr", true))(b)
+		b.must(b.DeleteMirror(b.ctx, "dr"))
+		a.must(a.DeleteUser(a.ctx, "bob"))
+		a.drop("orders")
+		a.must(a.CreateMirror(a.ctx, b.accessSpec("back")))
+		a.settle("back")
+		a.wantLogin("bob", "first", false)
+	})
+}
+
 func TestRevocationsSurviveAFreshCopyAndADrill(t *testing.T) {
 	securedSites(t, func(a, b *site) {
 		a.addUsers("first", "ann", "bob")

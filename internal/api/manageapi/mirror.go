@@ -48,7 +48,7 @@ type Entry struct {
 	Following bool `json:"following,omitempty"` // that mirror still copies it
 	Inherited bool `json:"inherited,omitempty"` // it no longer does
 	Deleted   bool `json:"deleted,omitempty"`
-	// UntouchedSince is the id of that mirror, if it was promoted by force and the entry is still as it was copied.
+	// UntouchedSince is the id of that mirror, if it was promoted by force or deleted, and the entry is still as it was copied.
 	UntouchedSince wire.UUID `json:"untouched_since,omitzero"`
 }
 

@@ -109,14 +109,15 @@ func activeMirrorsOf(image *coord.Image) activeMirrors {
 	return all
 }
 
-// forcedMirrors returns the ids of those that were promoted by force, and so may have missed changes.
-func forcedMirrors(image *coord.Image) map[wire.UUID]bool {
-	forced := map[wire.UUID]bool{}
+// unforcedMirrors returns the ids of those that are known to have missed no change. One that
+// was promoted by force may have, and so may a deleted one.
+func unforcedMirrors(image *coord.Image) map[wire.UUID]bool {
+	unforced := map[wire.UUID]bool{}
 	for item := range image.Items(meta.MirrorsTable, "") {
 		rec := meta.ReadRecord(item)
-		forced[rec.ID] = rec.Forced
+		unforced[rec.ID] = !rec.Forced
 	}
-	return forced
+	return unforced
 }
 
 // follows reports whether the mirror that wrote a receipt still copies its entry.

@@ -63,7 +63,7 @@ func idOf(e manageapi.Entry) entryID { return entryID{e.Table, string(e.Key)} }
 // listEntries includes the deleted entries that came from the cluster that asks.
 func listEntries(image *coord.Image, tables []string, asker wire.UUID) (all []manageapi.Entry) {
 	mirrors, listed := activeMirrorsOf(image), map[entryID]bool{}
-	forced := forcedMirrors(image)
+	unforced := unforcedMirrors(image)
 	for id, c := range receipts(image, tables) {
 		if c.cluster != asker {
 			continue
@@ -73,7 +73,7 @@ func listEntries(image *coord.Image, tables []string, asker wire.UUID) (all []ma
 		listed[id] = true
 		e := manageapi.Entry{Table: id.table, Key: []byte(id.key), Value: item.Value,
 			Following: following, Inherited: !following, Deleted: !exists}
-		if forced[c.mirror] && c.value == digestOf(item.Value, exists) {
+		if !unforced[c.mirror] && c.value == digestOf(item.Value, exists) {
 			e.UntouchedSince = c.mirror
 		}
 		all = append(all, e)
