@@ -2,6 +2,8 @@ package ownership
 
 import (
 	"cmp"
+	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/internal/handlertopic"
@@ -32,6 +34,9 @@ func (x *Index) decide(p *acl.Policy, q acl.Request, chain int) acl.Decision {
 	case o != nil && (q.Type == wire.ResourceTopic || deadLetters): // a redrive's group and id have the topic's name
 		// A member may add letters without being able to read those of other sources.
 		adds := q.Type == wire.ResourceTopic && deadLetters && (q.Op == wire.OpWrite || q.Op == wire.OpDescribe)
+		if deadLetters && !adds {
+			o = x.withRemoteSources(o, q.Name)
+		}
 		return x.derive(p, q, o, !adds, chain)
 	case q.Type == wire.ResourceTxnID:
 		for _, o := range x.txnIDs.to(handlertopic.PrefixOf(q.Name)) {
@@ -41,6 +46,27 @@ func (x *Index) decide(p *acl.Policy, q acl.Request, chain int) acl.Decision {
 		}
 	}
 	return d
+}
+
+// RemoteSource returns the origin by which a mirror notes a source of dead letters that it does not copy.
+// That is the retry topic through which they came, since a header or an indirect origin can name any topic.
+func RemoteSource(deadLetters, source string) string {
+	return wire.RetryTopic(strings.TrimPrefix(deadLetters, deadLetterPrefix), source)
+}
+
+// withRemoteSources adds them to o. A mirror copies all of a group's letters, even if it covers only some of its topics.
+func (x *Index) withRemoteSources(o *owner, deadLetters string) *owner {
+	origins := x.direct.keys(deadLetters)
+	if !slices.ContainsFunc(origins, wire.IsRetryTopic) {
+		return o
+	}
+	sources := slices.Clone(o.sources)
+	for _, origin := range origins {
+		if slices.Contains(origins, RemoteSource(deadLetters, origin)) {
+			sources = append(sources, origin)
+		}
+	}
+	return &owner{o.group, sources, o.recorded}
 }
 
 // derive decides q by the rights on o's group and, with sources, on each of its topics.

@@ -20,6 +20,7 @@ func TestDerivedRights(t *testing.T) {
 		{"pay.eu", []string{"orders"}, true},
 		{"pay.abcdefghijklmnop", nil, false},
 		{"my-mixed", []string{"orders", "salaries"}, true},
+		{"my-mirrored", []string{"orders"}, true},
 		{"my-old", []string{"orders"}, false},
 		{"my-denied", []string{"orders"}, true},
 		{"my-chained", []string{"_dlq.pay"}, true},
@@ -27,6 +28,8 @@ func TestDerivedRights(t *testing.T) {
 	} {
 		x.setOwner(wire.DeadLetterTopic(o.group), o)
 	}
+	x.direct.set("_dlq.pay", setOf([]string{"orders", "from-a-header", unknownOrigin}))
+	x.direct.set("_dlq.my-mirrored", setOf([]string{"orders", "salaries", RemoteSource("_dlq.my-mirrored", "salaries")}))
 	policy := acl.NewPolicy([]wire.ACL{
 		{Principal: "alice", Host: "*", Op: wire.OpRead, Type: topic, Name: "orders"},
 		{Principal: "alice", Host: "*", Op: wire.OpRead, Type: group, Name: "pay"},
@@ -59,6 +62,7 @@ func TestDerivedRights(t *testing.T) {
 
 	f(topic, "_dlq.my-mixed", "[describe write]")
 	f(topic, wire.RetryTopic("my-mixed", "salaries"), none)
+	f(topic, "_dlq.my-mirrored", "[describe write]")
 	f(topic, "_dlq.my-old", none)
 	f(topic, "_dlq.my-denied", none)
 	f(topic, "_dlq.my-chained", all)

@@ -25,9 +25,17 @@ func (r *round) recordOrigins(co *task.Coro) error {
 		if lineage == nil {
 			lineage = ownership.LineageOf(r.sourceNames)
 		}
-		if l, linked := r.activeLink(t.Name); linked {
-			ops = append(ops, ownership.RecordOrigins(r.Image(), l.Topic, lineage.Origins(t.Name))...)
+		l, linked := r.activeLink(t.Name)
+		if !linked {
+			continue
 		}
+		origins := lineage.Origins(t.Name)
+		for _, source := range lineage[t.Name] {
+			if remote := ownership.RemoteSource(t.Name, source); !r.MatchesTopic(source) && !slices.Contains(origins, remote) {
+				origins = append(origins, remote)
+			}
+		}
+		ops = append(ops, ownership.RecordOrigins(r.Image(), l.Topic, origins)...)
 	}
 	return r.PutAll(co, r.Submit, ops)
 }
