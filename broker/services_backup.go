@@ -34,7 +34,7 @@ func (b *Broker) backupService() (service, error) {
 	s := backup.New(backup.Config{
 		Node: b.node, Data: b.data, Work: b.work, Log: b.log, Events: &b.events, NewID: b.env.NewID,
 		Holders: map[wire.TopicID]backup.Holder{coord.TransactionsTopic: b.coordinators.Txns, coord.DelaysTopic: b.coordinators.Delays.Coordinator()},
-		Locator: b.coordinators.Locator, Mirrors: b.mirrors,
+		Locator: b.coordinators.Locator, Mirrors: b.mirrors, Delays: b.coordinators.Delays.Coordinator(),
 		Store: store, Root: c.BackupRoot, TierURL: c.TierURL,
 		Ended: func(j backupapi.Job) { b.security.Trail.RecordEnd("backup.end", j.Action+" "+j.ID, j.Error) },
 	})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -41,9 +42,9 @@ func TestBackupOfAStandbyEndsAtTheCut(t *testing.T) {
 		}
 		c.must(c.write("orders", "new"))
 		time.Sleep(20 * time.Second) // the source's delayed record is due
-		c.want("records", c.values("orders"), "before new")
+		c.want("records", c.values("orders"), "before new timeout")
 		b.fails(errors.New(job.Warning), "after the mirror's cut are left out of these copies: orders.")
-		b.fails(errors.New(job.Warning), "delayed records are left out of these copies: orders.")
+		b.want(job.Warning, strings.Contains(job.Warning, "delayed"), false)
 	})
 }
 
@@ -77,4 +78,84 @@ func TestBackupOfABusyStandbySplitsNoTransaction(t *testing.T) {
 		c.want("payments", c.values("payments"), c.values("orders"))
 		c.want("the first orders are restored", strings.HasPrefix(c.values("orders"), "0 1 2"), true)
 	})
+}
+
+const standbyBackups = "file:///backups"
+
+// threeSites runs f with a source that has "orders", its future standby, and an empty cluster.
+func threeSites(t *testing.T, brokers int, f func(a, b, c *site)) {
+	testenv.Bubble(t, func(t *testing.T) {
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = standbyBackups }
+		a := newSite(t, network, store, "a", 1)
+		a.create("orders", 2)
+		f(a, newSite(t, network, store, "b", brokers, root), newSite(t, network, store, "c", brokers, root))
+	})
+}
+
+func TestBackupOfAStandbyKeepsCancellations(t *testing.T) {
+	threeSites(t, 1, func(a, b, c *site) {
+		timeout, tombstone := keyedTimeout, keyedTombstone
+		a.create(later, 2, toOrders)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		a.writeDelayed(delayed("kept", "20s"), timeout("1", "cancelled"), timeout("2", "taken"))
+		time.Sleep(time.Second)
+		a.writeDelayed(tombstone("1"))
+		a.beginDelayed("blocks the rest", "0")
+		a.writeDelayed(timeout("3", "untaken"), tombstone("2"), tombstone("3"), timeout("2", "again"))
+		time.Sleep(5 * time.Second)
+		a.Kill(1)
+		backups := b.Operator().Backups()
+		value(backups.Wait(b.ctx, value(backups.Create(b.ctx, standbyBackups, client.BackupOptions{}))(b), nil))(b)
+		b.Kill(1)
+		time.Sleep(30 * time.Second) // all are due during the restore
+		backups = c.Operator().Backups()
+		restore := value(backups.Wait(c.ctx, value(backups.Restore(c.ctx, standbyBackups, client.BackupRestoreOptions{}))(c), nil))(c)
+		time.Sleep(3 * time.Second)
+		c.want("records", c.values("orders"), "kept again")
+		c.want("the restore's warning", restore.Warning, "")
+	})
+}
+
+// The source delivers and schedules during the backup, and the restore is interrupted at one point after another.
+func TestRestoredStandbyDeliversEachDelayedRecordOnce(t *testing.T) {
+	testenv.Long(t)
+	for attempt := range 12 {
+		threeSites(t, 1, func(a, b, c *site) {
+			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+			b.settle("dr")
+			backups := b.Operator().Backups()
+			var job client.BackupJob
+			for n := range 100 {
+				value(a.schedule(fmt.Sprint(n), 4*time.Second))(a)
+				if n == 70+attempt {
+					job = value(backups.Create(b.ctx, standbyBackups, client.BackupOptions{}))(b)
+				}
+				time.Sleep(100 * time.Millisecond)
+			}
+			value(backups.Wait(b.ctx, job, nil))(b)
+			c.Disk(1).BeforeOp(func(op storage.Op) error {
+				if op.Kind == storage.OpSync {
+					time.Sleep(time.Millisecond)
+				}
+				return nil
+			})
+			backups = c.Operator().Backups()
+			job = value(backups.Restore(c.ctx, standbyBackups, client.BackupRestoreOptions{}))(c)
+			for open := false; !open && c.ctx.Err() == nil; time.Sleep(time.Millisecond) {
+				delays := c.Broker(1).Image().TopicByID(coord.DelaysTopic)
+				open = delays != nil && delays.Config.Mirror != coord.MirrorRestoring
+			}
+			time.Sleep(time.Millisecond << attempt / 2)
+			c.Kill(1)
+			c.Restart()
+			c.want("the restore's warning", value(backups.Wait(c.ctx, job, nil))(c).Warning, "")
+			time.Sleep(10 * time.Second)
+			got := strings.Fields(c.values("orders"))
+			c.want("the pending records are delivered", len(got) >= 55+attempt, true)
+			for n, text := range got {
+				c.want("record", text, fmt.Sprint(n))
+			}
+		})
+	}
 }

@@ -146,9 +146,12 @@ func (m copies) dropCopy(t *target, number int64) {
 	}
 }
 
-// dropUnused deletes the copies that are left when a topic is no longer mirrored.
+// dropUnused deletes the copies that are left when a topic is no longer mirrored or being restored.
 func (m copies) dropUnused(t *target) {
-	if len(t.copies) > 0 && m.c.config.Mirroring(t.id).Role != coord.MirrorTarget {
+	if len(t.copies) == 0 {
+		return
+	}
+	if role := m.c.config.Mirroring(t.id).Role; role != coord.MirrorTarget && role != coord.MirrorRestoring {
 		for _, number := range slices.Sorted(maps.Keys(t.copies)) {
 			m.dropCopy(t, number)
 		}

@@ -116,7 +116,7 @@ func (s *intakes) mayCancel(in *intake, p *page) bool {
 	if via == "" || via != cmp.Or(in.writer.Via, via) || p.head.due <= in.takenUntil {
 		return false
 	}
-	if in.refused && s.m.c.config.Authorize(in.writer, in.Target) == nil {
+	if in.refused && s.m.c.config.Authorize(cmp.Or(in.writer, p.writer.Value()), in.Target) == nil {
 		in.refused, in.awaitedUntil = false, now+maxIntakeSilence
 	}
 	return !in.cancelling.overdue(now) && (in.forwarding || now < in.awaitedUntil)
@@ -131,7 +131,7 @@ func (s *intakes) setBehind(in *intake, behind bool) {
 	}
 	t := m.targets[i]
 	t.behind, in.awaitedUntil = slices.DeleteFunc(t.behind, func(other *intake) bool { return other == in || s.all[other.Route] != other }), 0
-	in.refused = false
+	in.refused = behind && m.frozen(t.id) == errRestoring // the wait begins when the target opens
 	if behind {
 		t.behind, in.awaitedUntil = append(t.behind, in), m.shard.Now().Mono+maxIntakeSilence
 	}

@@ -26,6 +26,7 @@ const maxWriterBytes = 512 + 12<<10
 var (
 	errSealed    = wire.Errorf(wire.CodeReadOnly, "the topic is sealed (mirror.role=sealed); use the cluster that was promoted")
 	errMirrored  = wire.Errorf(wire.CodeReadOnly, "the topic is a mirror; use its source, or run `teralog mirror promote`")
+	errRestoring = wire.Errorf(wire.CodeOffline, "the topic is being restored; see `teralog backup status`")
 	errNotSealed = wire.Errorf(wire.CodeBusy, "the topic is not sealed")
 	errStaged    = wire.Errorf(wire.CodeBusy, "a transaction that scheduled or cancelled records is still open")
 	errReleasing = wire.Errorf(wire.CodeBusy, "the outcome of a delivery is not known yet")
@@ -47,6 +48,8 @@ func (m *machine) frozen(id wire.PartitionID) error {
 		return errSealed
 	case coord.MirrorTarget:
 		return errMirrored
+	case coord.MirrorRestoring:
+		return errRestoring
 	}
 	return nil
 }
@@ -246,7 +249,7 @@ func (m *machine) addMissing(t *target, es []entry, records []wire.MovedDelay) e
 		}
 		missing.add(copies{m}.localWriter(Writer{User: records[i].User, Via: records[i].Via}, t, false), e)
 	}
-	if len(missing.writers) > 0 && len(m.pages) >= maxPages {
+	if len(missing.writers) > 0 && len(m.pages) >= maxPages && m.frozen(t.id) != errRestoring { // nothing leaves before a restore ends
 		return errFull
 	}
 	m.storeAll(t, missing)

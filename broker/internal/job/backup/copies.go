@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
@@ -16,6 +18,7 @@ import (
 
 // A mirror copies each partition at its own pace, so no hold in this cluster makes its copies
 // consistent. They end at the mirror's cut instead, and the manifest has that cut's group offsets.
+// It also says which records of the copied pages in @delays were pending; see restore_delays.go.
 
 const (
 	// mirrorCutsWait outlasts a failover of @mirrors. After it, a backup without the cuts is better than none.
@@ -27,13 +30,38 @@ func isCopy(t *repo.Topic) bool {
 	return slices.Contains(t.Settings, wire.Setting{Key: coord.KeyMirrorRole, Value: "target"})
 }
 
+// checkNoneVoid fails while @delays has records that another cluster has taken over, since a restore would deliver them.
+func checkNoneVoid(image *coord.Image) error {
+	for item := range image.Items(meta.LinksTable, "") {
+		if l, ok := meta.ReadLink(image, item); ok && l.VoidsDelays != delay.VoidNone {
+			return waiting("mirror %s is still moving delayed records of %s to quarantine", l.Mirror, item.Key)
+		}
+	}
+	return nil
+}
+
+func (c *cut) hasMirrorCuts() bool {
+	for t := range included(c.before) {
+		if t.Config.Mirror == coord.MirrorTarget {
+			return c.before.Level() >= feature.StandbyBackups && c.before.TopicByID(coord.MirrorsTopic) != nil
+		}
+	}
+	return false
+}
+
+// pauseMirrorCuts precedes the marks, so @delays has all pages of the cuts that are read after them.
+// It leaves a failure to readMirrorCuts.
+func (c *cut) pauseMirrorCuts() error {
+	if leader, _ := checkpoint.StoreLeader(c.before); leader != wire.NoNode && c.hasMirrorCuts() {
+		c.order.Round = pauseCuts
+		_, c.unpaused = c.d.broadcast([]wire.NodeID{leader}, c.order)
+	}
+	return nil
+}
+
 // readMirrorCuts follows the marks, so the noted log starts and copied offsets stem from no later cut.
 func (c *cut) readMirrorCuts() error {
-	hasCopies := false
-	for t := range included(c.before) {
-		hasCopies = hasCopies || t.Config.Mirror == coord.MirrorTarget
-	}
-	if !hasCopies || c.before.Level() < feature.StandbyBackups || c.before.TopicByID(coord.MirrorsTopic) == nil {
+	if !c.hasMirrorCuts() {
 		return nil
 	}
 	d, err := c.d, c.fetchSnapshot()
@@ -54,6 +82,9 @@ func (c *cut) fetchSnapshot() error {
 	leader, _ := checkpoint.StoreLeader(c.before)
 	if leader == wire.NoNode {
 		return waiting("@mirrors has no leader")
+	}
+	if c.unpaused != nil {
+		return c.unpaused
 	}
 	var data []byte
 	o := c.order
@@ -76,7 +107,7 @@ func (c *cutter) serveSnapshot(o order, respond func(report, error)) {
 		respond(c.page(o.From))
 		return
 	}
-	c.s.Mirrors.Snapshot(func(s checkpoint.Snapshot, err error) {
+	c.s.Mirrors.Snapshot(o.Token, func(s checkpoint.Snapshot, err error) {
 		first := func() {
 			if o.Token != c.token {
 				respond(report{}, errStale)
@@ -108,9 +139,13 @@ func encodeSnapshot(s checkpoint.Snapshot) []byte {
 	b := wire.AppendCount(nil, len(s.Copies))
 	for _, id := range slices.Sorted(maps.Keys(s.Copies)) {
 		c := s.Copies[id]
-		b = wire.AppendCount(wire.AppendBool(wire.Append64(b, id), c.Delays), len(c.End))
+		b = wire.AppendCount(wire.AppendBool(wire.Append64(b, id), c.Hidden), len(c.End))
 		for n, end := range c.End {
 			b = wire.Append64(wire.Append64(b, c.Stable[n]), end)
+		}
+		b = wire.AppendCount(b, len(c.Delays))
+		for _, part := range c.Delays {
+			b = wire.AppendBytes(b, part)
 		}
 	}
 	for _, group := range slices.Sorted(maps.Keys(s.Offsets)) {
@@ -123,10 +158,13 @@ func decodeSnapshot(b []byte) (checkpoint.Snapshot, error) {
 	s := checkpoint.Snapshot{Copies: map[wire.TopicID]checkpoint.CopyState{}, Offsets: map[string][]wire.GroupOffset{}}
 	r := wire.NewReader(b)
 	for range r.Count(10) {
-		id, c := wire.TopicID(r.U64()), checkpoint.CopyState{Delays: r.Bool()}
+		id, c := wire.TopicID(r.U64()), checkpoint.CopyState{Hidden: r.Bool()}
 		for range r.Count(16) {
 			c.Stable = append(c.Stable, wire.Offset(r.I64()))
 			c.End = append(c.End, wire.Offset(r.I64()))
+		}
+		for range r.Count(1) {
+			c.Delays = append(c.Delays, r.Bytes())
 		}
 		s.Copies[id] = c
 	}
@@ -140,9 +178,9 @@ func decodeSnapshot(b []byte) (checkpoint.Snapshot, error) {
 	return s, nil
 }
 
-// applyMirrorCuts ends m's copies at their cuts and adds the cuts' offsets. It returns what the backup lacks.
+// applyMirrorCuts ends m's copies at their cuts and adds the cuts' offsets and delayed records. It returns what the backup lacks.
 func applyMirrorCuts(m *repo.Manifest, s checkpoint.Snapshot) (warnings []string) {
-	var uncut, shortened, delayed []string
+	var uncut, shortened, hidden []string
 	applied := map[wire.TopicID]bool{}
 	for _, t := range m.Topics {
 		if !isCopy(t) {
@@ -157,8 +195,11 @@ func applyMirrorCuts(m *repo.Manifest, s checkpoint.Snapshot) (warnings []string
 		if shorten(t, c) {
 			shortened = append(shortened, t.Name)
 		}
-		if c.Delays {
-			delayed = append(delayed, t.Name)
+		if c.Hidden {
+			hidden = append(hidden, t.Name)
+		}
+		for _, part := range c.Delays {
+			m.Items = append(m.Items, repo.Item{Table: delaysTable, Value: part})
 		}
 	}
 	for _, group := range slices.Sorted(maps.Keys(s.Offsets)) {
@@ -175,7 +216,7 @@ func applyMirrorCuts(m *repo.Manifest, s checkpoint.Snapshot) (warnings []string
 	}
 	warn("these copies have no cut, so their transactions may be split and their pending delayed records are left out", uncut)
 	warn("the records after the mirror's cut are left out of these copies", shortened)
-	warn("the source's pending delayed records are left out of these copies", delayed)
+	warn("the mirror's user may not read the pending delayed records of these copies, so they are left out", hidden)
 	return warnings
 }
 

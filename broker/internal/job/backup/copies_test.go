@@ -40,6 +40,7 @@ func TestApplyMirrorCuts(t *testing.T) {
 
 func TestSnapshotTravelsInPages(t *testing.T) {
 	want := snapshotAt(strings.Repeat("m", 2*snapshotPageBytes), 4, 5)
+	want.Copies[8] = checkpoint.CopyState{Hidden: true, Delays: [][]byte{{1, 2}, {3}}}
 	c := cutter{snapshot: encodeSnapshot(want)}
 	var data []byte
 	for range 3 {

@@ -36,7 +36,7 @@ const (
 //  4. markDelays: so are the delay coordinators', which thus have what was scheduled before a noted commit.
 //  5. markTopics: so are the partitions', which have what was written before it, or taken from a delay topic.
 //  6. release: each coordinator confirms that its hold has lasted.
-//  7. mirrorCuts: on a standby, the mirrors' cuts are read; see copies.go.
+//  7. mirrorCuts: on a standby, the mirrors' cuts are read. Those with delayed records have paused since the survey; see copies.go.
 //
 // A barrier then shows that no partition has had another leader, so none of the brokers
 // was deposed. No step relies on a clock.
@@ -49,6 +49,7 @@ type cut struct {
 	image     *coord.Image // from after the hold
 	positions map[wire.PartitionID]repo.Position
 	mirrors   checkpoint.Snapshot
+	unpaused  error // why the mirrors' cuts may have moved during the hold
 }
 
 func (d *driver) newCut() *cut {
@@ -61,7 +62,7 @@ func (d *driver) newCut() *cut {
 
 // take returns the plan of the backup.
 func (c *cut) take() (*repo.Manifest, error) {
-	if err := c.d.steps(c.round(survey), c.underHold, c.readMirrorCuts); err != nil {
+	if err := c.d.steps(c.round(survey), c.pauseMirrorCuts, c.underHold, c.readMirrorCuts); err != nil {
 		return nil, err
 	}
 	if err := c.d.co.Wait(c.d.s.Node.Barrier); err != nil {
@@ -89,7 +90,7 @@ func (d *driver) checkReady() error {
 			return waiting("recent records have not reached the audit topic")
 		}
 	}
-	return nil
+	return checkNoneVoid(image)
 }
 
 func (c *cut) round(r round) func() error {
@@ -152,6 +153,9 @@ func (c *cut) plan() (*repo.Manifest, error) {
 	// A claim is valid only with the positions that the delay coordinators had at its time.
 	if c.image.TableVersion(delay.ClaimTable) != c.before.TableVersion(delay.ClaimTable) {
 		return nil, waiting("a delay topic changed its target during the cut")
+	}
+	if err := cmp.Or(checkNoneVoid(c.before), checkNoneVoid(c.image)); err != nil {
+		return nil, err
 	}
 	s, j := c.d.s, &c.d.job
 	m := &repo.Manifest{ID: j.ID, Time: s.Node.Now().Wall, Scheduled: j.scheduled(), Cluster: s.Node.Cluster(), TierURL: s.TierURL, Brokers: c.nodes, Defaults: c.image.TopicDefaults()}

@@ -53,6 +53,8 @@ func (c *cutter) serve(o order, respond func(report, error)) {
 		c.holdOrRelease(o, done)
 	case o.Round == markGroups, o.Round == markDelays, o.Round == markTopics:
 		done(c.mark(o.Round))
+	case o.Round == pauseCuts:
+		c.s.Mirrors.Pause(o.Token, done)
 	case o.Round == mirrorCuts:
 		c.serveSnapshot(o, respond)
 	case o.Round == collect:

@@ -9,7 +9,7 @@
 // coordinators. cut.go chooses the prefixes so that they are consistent. Until they are
 // uploaded, compaction, retention and trims wait (pins.go). An upload that finds its
 // prefix changed all the same asks for a new cut, which reuses what it can.
-// A mirror's copies end at that mirror's cut (copies.go, restore_offsets.go).
+// A mirror's copies end at that mirror's cut (copies.go, restore_offsets.go, restore_delays.go).
 //
 // A restore appends the same batches, with their offsets, leader epochs and producers, to
 // topics that clients cannot use yet. The coordinators then load their logs as after a

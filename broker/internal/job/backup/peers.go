@@ -24,21 +24,26 @@ const (
 	markTopics  round = "mark-topics"
 	release     round = "release"
 	mirrorCuts  round = "mirror-cuts" // only the leader of @mirrors, from feature.StandbyBackups
+	pauseCuts   round = "pause-cuts"  // likewise
 	collect     round = "collect"
 	copyRecords round = "copy"
-	probe       round = "probe" // in the dry run of a restore
+	probe       round = "probe"        // in the dry run of a restore
+	applyDelays round = "apply-delays" // only a delay coordinator, in the restore of a standby
+	countDelays round = "count-delays" // likewise
 )
 
 // An order is the body of a Backup request between brokers.
 type order struct {
 	Round    round
 	Job      string
-	Metadata wire.Offset   // the version that the broker must have
-	Token    wire.UUID     `json:",omitzero"` // of one attempt at a cut
-	Limit    time.Duration `json:",omitzero"` // of the hold
-	From     int           `json:",omitzero"` // the first byte of a Page
-	Plan     int           `json:",omitzero"`
-	Done     bitmap        `json:",omitzero"` // the partitions that need no more work
+	Metadata wire.Offset      // the version that the broker must have
+	Token    wire.UUID        `json:",omitzero"` // of one attempt at a cut
+	Limit    time.Duration    `json:",omitzero"` // of the hold
+	From     int              `json:",omitzero"` // the first byte of a Page
+	Plan     int              `json:",omitzero"`
+	Done     bitmap           `json:",omitzero"` // the partitions that need no more work
+	Target   wire.PartitionID `json:",omitzero"` // of delayed records
+	Part     []byte           `json:",omitzero"` // see delaysTable
 }
 
 // A report is the response to an order.
@@ -50,6 +55,8 @@ type report struct {
 	Free      int64     `json:",omitzero"` // bytes on the disks
 	Code      wire.Code `json:",omitzero"` // of Problem
 	Problem   string    `json:",omitzero"`
+	More      bool      `json:",omitzero"` // the order must be repeated
+	Pending   int64     `json:",omitzero"` // delayed records
 }
 
 // A bitmap is a set of indexes into a plan's partitions.
@@ -71,6 +78,10 @@ func (s *Service) ServePeer(m *wire.BackupRequest, reply func(wire.Message, erro
 	serve := func(err error) {
 		if err != nil {
 			reply(nil, err)
+			return
+		}
+		if o.Round == applyDelays || o.Round == countDelays {
+			s.serveDelays(o, respond)
 			return
 		}
 		if o.Round == probe {

@@ -115,8 +115,11 @@ func (d *driver) checkEmpty(image *coord.Image) error {
 	if _, err := cutOffsets(d.plan.Manifest); err != nil {
 		return err
 	}
+	if _, err := cutDelays(d.plan.Manifest); err != nil {
+		return err
+	}
 	for _, item := range d.plan.Items {
-		if item.Table == offsetsTable {
+		if item.Table == offsetsTable || item.Table == delaysTable {
 			continue
 		}
 		if !slices.Contains(tables, item.Table) || len(item.Key) > coord.MaxKeyBytes || len(item.Value) > coord.MaxValueBytes {
@@ -354,18 +357,31 @@ func (d *driver) pollDownloads() error {
 	if err := d.update(func(st *state) { st.Job.Opening = true }); err != nil {
 		return err
 	}
-	return d.steps(d.restoreItems, func() error { return d.restoreOffsets(image) }, func() error { return d.openTopics(image) }, d.end)
+	return d.steps(
+		d.restoreItems,
+		func() error { return d.restoreOffsets(image) },
+		func() error { return d.restoreDelays(image) },
+		func() error { return d.openTopics(image) },
+		d.end,
+	)
 }
 
 // openTopics fails for a topic whose leader epochs are no longer those of image.
 func (d *driver) openTopics(image *coord.Image) error {
-	var commands []coord.ImportTopic
+	var first, rest []coord.ImportTopic
 	for _, source := range slices.Backward(d.plan.Topics) { // the coordinators last
-		if t := image.TopicByID(d.plan.targets[source.ID].id); restoring(t) {
-			commands = append(commands, finishImport(t, slices.Contains(d.settings(source), sealed)))
+		t := image.TopicByID(d.plan.targets[source.ID].id)
+		if !restoring(t) {
+			continue
+		}
+		open := finishImport(t, slices.Contains(d.settings(source), sealed))
+		if t.Config.DelayTarget != "" { // if @delays is open, its tombstones must be readable before the deliveries begin
+			first = append(first, open)
+		} else {
+			rest = append(rest, open)
 		}
 	}
-	return d.importTopics(commands...)
+	return d.importTopics(append(first, rest...)...)
 }
 
 func finishImport(t *coord.Topic, seal bool) coord.ImportTopic {

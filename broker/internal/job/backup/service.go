@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/coord"
@@ -27,7 +28,8 @@ type Holder interface {
 
 // Mirrors has the cuts of a standby.
 type Mirrors interface {
-	Snapshot(done func(checkpoint.Snapshot, error))
+	Pause(token wire.UUID, done func(error))
+	Snapshot(token wire.UUID, done func(checkpoint.Snapshot, error))
 }
 
 // Config connects a Service to its broker.
@@ -43,6 +45,7 @@ type Config struct {
 	Holders map[wire.TopicID]Holder // by internal topic
 	Locator coordinators.Locator
 	Mirrors Mirrors
+	Delays  *delay.Coordinator
 
 	Store   objstore.Config // without a URL
 	Root    string          // the setting backup-root

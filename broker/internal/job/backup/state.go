@@ -65,14 +65,15 @@ type state struct {
 // A job is the work in progress.
 type job struct {
 	backupapi.Job
-	Request backupapi.Request
-	Phase   phase
-	Serial  int            // rises before a plan or a manifest is written, which gets this number
-	Plan    int            // the number of the plan, or for a restore of the manifest
-	Key     objstore.KeyID `json:",omitzero"` // of the backup; 0: it is plain
-	Recuts  int
-	Opening bool // restore: it can no longer be cancelled
-	Failure string
+	Request   backupapi.Request
+	Phase     phase
+	Serial    int            // rises before a plan or a manifest is written, which gets this number
+	Plan      int            // the number of the plan, or for a restore of the manifest
+	Key       objstore.KeyID `json:",omitzero"` // of the backup; 0: it is plain
+	Recuts    int
+	Opening   bool // restore: it can no longer be cancelled
+	Activated bool `json:",omitzero"` // the delayed records of the copies are pending; see restoreDelays
+	Failure   string
 
 	CutWarning string `json:",omitzero"` // the part of Warning that a new cut outdates
 }

@@ -58,4 +58,9 @@ func (s *Service) serve(co *task.Coro, o *checkpoint.Request, action uint8, data
 func (s *Service) Settled(id wire.PartitionID) wire.Offset { return s.bounds.Of(s.Image(), id).Settled }
 
 // Snapshot is checkpoint.Set.Snapshot.
-func (s *Service) Snapshot(done func(checkpoint.Snapshot, error)) { s.checkpointers.Snapshot(done) }
+func (s *Service) Snapshot(token wire.UUID, done func(checkpoint.Snapshot, error)) {
+	s.checkpointers.Snapshot(token, done)
+}
+
+// Pause is checkpoint.Set.Pause.
+func (s *Service) Pause(token wire.UUID, done func(error)) { s.checkpointers.Pause(token, done) }

@@ -86,6 +86,9 @@ func (s Topics) All() iter.Seq[*Topic] { return cow.Values(s.all) }
 // Delayed yields those that have or hide delayed records.
 func (s Topics) Delayed() iter.Seq[*Topic] { return cow.Values(s.delayed) }
 
+// HasDelayed reports whether Delayed yields any.
+func (s Topics) HasDelayed() bool { return cow.Len(s.delayed) > 0 }
+
 // Changed returns, in order, the topics that s and other do not share.
 func (s Topics) Changed(other Topics) (ids []wire.TopicID) {
 	for a, b := range cow.Diff(s.all, other.all) {

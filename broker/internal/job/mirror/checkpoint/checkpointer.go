@@ -32,6 +32,7 @@ type Checkpointer struct {
 	hidden  string       // a topic of the base whose delayed records the source hides
 	baseAt  time.Duration
 	queue   standby.Queue
+	pause   pause
 	problem error // of the last attempt to advance or land
 	endedIn int64 // the version of the record under which a topic's cuts last ended
 	noted   int64 // the number of the last base that endedIn accounts for
@@ -94,10 +95,12 @@ func (k *Checkpointer) step(co *task.Coro) {
 	case r.MovesDelays: // the base stays as it has landed
 	case k.endedIn == r.Version: // the reconciler's offsets replace the base's only under a later version
 		k.problem = k.s.Commit(co, k.s.Submit, coord.Put{Ops: []coord.Op{r.Record.Op()}})
+	case k.s.Now().Mono < k.pause.until:
 	case len(k.queue.Cuts()) > 0 || k.s.Now().Mono >= k.bounds.dueAt && !k.poller.renewed:
 		unknown := k.poll(co, r) // the other brokers' figures may suffice
 		k.problem = cmp.Or(k.advance(co), k.sendBounds(co, r), unknown)
 	}
+	k.pause.begin(k.s.Now().Mono)
 }
 
 // inherit takes over the stored base. The checkpointer that stored it may have ended a topic's
@@ -175,6 +178,9 @@ func (k *Checkpointer) advanceAll(co *task.Coro, copies standby.Copies) error {
 }
 
 func (k *Checkpointer) save(co *task.Coro, base *standby.Cut) error {
+	if k.pause.until != 0 {
+		k.pause = pause{}
+	}
 	k.saving = base
 	err := co.Wait(func(done func(error)) { k.store.Save(k.epoch, k.s.Image().Level(), k.r.ID, k.saving, done) })
 	if err != nil {

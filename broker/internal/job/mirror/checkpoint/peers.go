@@ -95,13 +95,24 @@ func (o *Request) ServeDelays(s *host.Host, action uint8, data [][]byte, reply f
 	case action == actActivate && len(data) == 1:
 		if p, err := cut.ParsePart(data[0]); err != nil {
 			reply(nil, err)
-		} else if len(p.Cancelled) > 0 {
-			req := brokerapi.CancelInShardRequest{Keys: p.Cancelled, Via: p.Name, Partition: p.Partition, Below: p.Below, Grown: p.Grown}
-			c.CancelCopied(o.Target, req, fence, respond)
 		} else {
-			c.Activate(o.Target, p.Spans, o.Boundary, fence, respond)
+			ApplyPart(c, o.Target, p, o.Boundary, fence, respond)
 		}
 	default:
 		reply(nil, host.Invalid("there is no action %d on a cut", action))
+	}
+}
+
+// ApplyPart makes the records of a part pending for a target, or applies its tombstones in that
+// target's shard. The caller repeats it while done reports more.
+func ApplyPart(c *delay.Coordinator, target wire.PartitionID, p *cut.Part, boundary wire.Offset, fence func() error, done func(more bool, err error)) {
+	switch {
+	case len(p.Cancelled) > 0:
+		req := brokerapi.CancelInShardRequest{Keys: p.Cancelled, Via: p.Name, Partition: p.Partition, Below: p.Below, Grown: p.Grown}
+		c.CancelCopied(target, req, fence, done)
+	case len(p.Untaken) > 0:
+		c.Import(&wire.ImportDelaysRequest{Target: target, Records: p.Untaken}, fence, func(err error) { done(false, err) })
+	default:
+		c.Activate(target, p.Spans, boundary, fence, done)
 	}
 }

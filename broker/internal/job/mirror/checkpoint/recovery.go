@@ -237,16 +237,21 @@ func (x recovery) activatePart(co *task.Coro, t *standby.Topic, p *cut.Part, on 
 		req := &wire.ImportDelaysRequest{Mirror: o.Mirror, Version: o.Version, Target: o.Target, Records: p.Untaken}
 		return co.Wait(func(done func(error)) { x.k.s.CallCoordinator(wire.DelayCoordinator, o.Target.String(), req, done) })
 	}
-	var wanted cut.Part
-	for _, span := range t.Pending(p) {
-		span.Page = wire.Offset(p.CopyNumber(span))
-		wanted.Spans = append(wanted.Spans, span)
-	}
+	wanted := cut.Part{Spans: copiedSpans(t, p)}
 	if len(wanted.Spans) == 0 {
 		return nil
 	}
 	o.Boundary = on.Boundaries[x.k.s.Coordinators.Delays.Coordinator().Shard(o.Target)]
 	return AskDelays(co, x.k.s, actActivate, o, wanted.Encode())
+}
+
+// copiedSpans returns the pending records of a part, by the numbers of their copied pages.
+func copiedSpans(t *standby.Topic, p *cut.Part) (spans []delay.Span) {
+	for _, span := range t.Pending(p) {
+		span.Page = wire.Offset(p.CopyNumber(span))
+		spans = append(spans, span)
+	}
+	return spans
 }
 
 // scan returns the finished tail of each partition.
