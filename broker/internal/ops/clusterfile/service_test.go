@@ -345,3 +345,14 @@ func TestPruneSparesARestoredTrail(t *testing.T) {
 	r.equal(r.apply("[topic a]"), "create topic a|delete topic _audit.mine")
 	r.equal(r.export(), "[topic a]|partitions = 1|replicas = 1")
 }
+
+func TestPlanWarnsOfGrowingACompactedTopic(t *testing.T) {
+	r := newRig(t)
+	r.apply("[topic a]|cleanup.policy = compact|[topic b]")
+	for name, want := range map[string]bool{"a": true, "b": false} {
+		plan, err := ask(r, r.s.Plan, "[topic "+name+"]|partitions = 2", nil)
+		if err != nil || strings.Contains(fmt.Sprint(plan.Changes), "leaves its old value") != want {
+			t.Errorf("topic %s: %v, %v", name, plan.Changes, err)
+		}
+	}
+}

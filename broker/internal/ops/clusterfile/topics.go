@@ -204,7 +204,12 @@ func (p *planner) alterTopic(s *section, t *coord.Topic, partitions, factor coun
 		p.add(phaseAlter, coord.AlterTopic{ID: t.ID, Replication: int16(factor.n)}, nil, s.change(factor.line, "alter", "replicas: %d -> %d", old, factor.n))
 	}
 	if old := len(t.States); partitions.n > old {
-		p.add(phaseAlter, coord.AddPartitions{ID: t.ID, Total: int32(partitions.n)}, nil, s.change(partitions.line, "alter", "partitions: %d -> %d", old, partitions.n))
+		warning := ""
+		if t.Config.Cleanup.Compacts() {
+			warning = " (warning: the topic is compacted, so each key that moves leaves its old value behind)"
+		}
+		change := s.change(partitions.line, "alter", "partitions: %d -> %d%s", old, partitions.n, warning)
+		p.add(phaseAlter, coord.AddPartitions{ID: t.ID, Total: int32(partitions.n)}, nil, change)
 	} else if partitions.n != 0 && partitions.n < old {
 		p.note(partitions.line, fmt.Errorf("topic %s has %d partitions, and a topic cannot shrink", t.Name, old))
 	}
