@@ -35,7 +35,7 @@ func TestWhyNamesAWaitingKey(t *testing.T) {
 	s.run("group alter q -c share.order=strict -c share.delivery.count.limit=1", "")
 	s.run("consume t -g q -n 1 --exec 'echo unpaid >&2; exit 3'", "")
 	s.prints("consume t -g q --until-end", "", "") // ends once the letter is written
-	s.outputHas("group why q", `key "o\x1b[2J\n7" waits with 1 records behind the dead letter of offset 0 of t/0: "exit status 3: unpaid"`)
+	s.outputHas("group why q", `key "o\x1b[2J\n7" waits with 1 record behind the dead letter of offset 0 of t/0: "exit status 3: unpaid"`)
 
 	s.prints("dlq redrive q --yes", "", "1 redriven, 0 left\n")
 	s.prints("consume t -g q -n 2 -f %v,", "", "paid,shipped,")

@@ -28,7 +28,11 @@ func (d *diagnosis) diagnoseShares(details *manageapi.Details, letters map[manag
 		if l, found := letters[k]; found {
 			key, reason = fmt.Sprintf("key %.200q", l.Key), fmt.Sprintf(": %.200q", l.Reason)
 		}
-		d.add("waiting_key", "%s waits with %d records behind the dead letter of offset %d of %s/%d%s", key, k.Records, k.Offset, k.Topic, k.Partition, reason)
+		unit := "records"
+		if k.Records == 1 {
+			unit = "record"
+		}
+		d.add("waiting_key", "%s waits with %d %s behind the dead letter of offset %d of %s/%d%s", key, k.Records, unit, k.Offset, k.Topic, k.Partition, reason)
 	}
 	if lag, _ := d.Lag(); len(d.reasons) == 0 && lag.Records > 0 {
 		worst := partitions[0]
