@@ -148,6 +148,7 @@ func TestTimeUntilTheDiskFills(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.Disk(1).SetCapacity(1 << 30)
 		r.create(1, "")
+		time.Sleep(37 * time.Millisecond) // so that no write races with a measurement
 		run := func(commits bool) {
 			for second := range 30 {
 				r.write(0, 20)
