@@ -54,6 +54,7 @@ func (b *Broker) Run(ctx context.Context, ln net.Listener, tenants ...net.Listen
 	if err := b.server.Shutdown(drain); err != nil {
 		b.log.Warn("closed connections with requests in flight", "err", err)
 	}
+	flushAudit(b.security.Trail, b.node)
 	stop()
 	err := b.closeUnlessHung(drain)
 	if failure == nil {

@@ -32,14 +32,18 @@ func (b *Broker) securityService() (service, error) {
 		Enabled: c.Audit || c.requiresLogin(), Node: c.Node, Peers: b.node.Net(), Work: b.work, Log: b.log,
 		Topic: &internaltopic.Replicas{ID: coord.AuditTopic, Node: c.Node, Image: b.node.Image, Set: b.node.Set(), Now: b.node.Now},
 		Image: b.node.Image, Submit: b.node.Coord().Submit, Barrier: b.node.Barrier, Broadcast: b.node.NotifyAll, Now: b.env.Now, NewID: b.env.NewID,
+		FS: b.env.FS, Dir: b.node.Dirs().Metadata().Path(), Manual: b.env.Manual,
 	})
+	if err := trail.Recover(); err != nil {
+		return service{}, fmt.Errorf("look for audit events of the last run: %w", err)
+	}
 	b.topics = &admin.Topics{Node: b.node, Admission: b.admission, HasStore: c.TierURL != ""}
 	s := &security.Service{Enforced: c.requiresLogin(), Trail: trail, Image: b.node.Image, Barrier: b.node.Barrier, Publish: b.node.Publish,
 		Rules: ops.Commands{}, ChangeTopic: b.topics.Change, AdmitPartitions: b.topics.AdmitPartitions}
 	s.Update(b.node.Image())
 	b.security, b.topics.Security = s, s
 	b.guard.Store(s)
-	b.data.Audit, b.data.InheritedAudit = trail.Access, s.InheritedAudit
+	b.data.Audit, b.data.InheritedAudit = trail, s.InheritedAudit
 	tokens, err := c.startProviders(b.env.Dial, func(o oidc.Config) *oidc.Provider {
 		o.Work, o.Now, o.Log, o.Image, o.Submit = b.work, b.env.Now, b.log, b.node.Image, b.node.Coord().Submit
 		p := oidc.New(o)
@@ -69,15 +73,12 @@ func (b *Broker) securityService() (service, error) {
 			trail.WriteMetrics(w)
 		},
 		health: func(r *health.Report) {
+			trail.Health(r)
 			if b.node.Coord().Controller() == c.Node {
 				s.Probe(r)
 			}
 		},
-		close: func() {
-			if !b.env.Manual {
-				flushAudit(trail, b.node)
-			}
-		},
+		close: trail.Close,
 	}, b.bootstrapSecurity()
 }
 
@@ -113,7 +114,7 @@ func (b *Broker) bootstrapSecurity() error {
 	return b.security.CreateAdmin(b.node, verifiers)
 }
 
-// flushAudit gives aggregated records a moment to commit before the broker closes.
+// flushAudit gives aggregated records a moment to commit before the broker's queues stop.
 func flushAudit(trail *audit.Trail, n *node.Node) {
 	trail.EndLogins()
 	done := make(chan struct{})

@@ -2,6 +2,7 @@ package coord
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/wire"
@@ -110,7 +111,7 @@ func (d *decision) addsToTopics(r record) bool {
 
 func (d *decision) addsToTable(r record) bool {
 	set, ok := r.(itemSet)
-	if !ok || set.op.Delete || set.op.Table == AuditTable {
+	if !ok || set.op.Delete || strings.HasPrefix(set.op.Table, AuditTable) { // the trail must go on
 		return false
 	}
 	old, exists := d.image.Get(set.op.Table, set.op.Key)

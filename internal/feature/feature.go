@@ -247,4 +247,7 @@ const (
 
 	// A role gives its members a tenant, and the metadata keeps that role for the owners of topics.
 	RoleTenants = 5
+
+	// Audit events wait in files of the data directory until they are committed.
+	AuditSpool = 5
 )

@@ -1,7 +1,9 @@
 package dataplane
 
 import (
+	"cmp"
 	"strings"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
@@ -13,9 +15,18 @@ import (
 // Transact on the transactional id of a produce request. The table of operations sets it.
 type Rights struct{ Produce, Transact, Fetch, ListOffsets, Trim wire.Op }
 
-// ResolveFor returns the topic of a partition on which the caller may perform op.
-// Internal topics are only for the broker itself.
+// ResolveFor is Authorize for an access that takes place now; see CheckAudit.
 func (d *Plane) ResolveFor(who *admission.Caller, op wire.Op, image *coord.Image, id wire.PartitionID) (*coord.Topic, error) {
+	t, err := d.Authorize(who, op, image, id)
+	if err = cmp.Or(err, d.CheckAudit(who, op, t)); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// Authorize returns the topic of a partition on which the caller may perform op.
+// Internal topics are only for the broker itself.
+func (d *Plane) Authorize(who *admission.Caller, op wire.Op, image *coord.Image, id wire.PartitionID) (*coord.Topic, error) {
 	t, err := d.Resolve(image, id)
 	if err != nil {
 		return nil, err
@@ -35,6 +46,26 @@ func (d *Plane) ResolveFor(who *admission.Caller, op wire.Op, image *coord.Image
 		}
 	}
 	return t, nil
+}
+
+// CheckAudit refuses a client's read or write that must be recorded, and cannot be now. t may be nil.
+func (d *Plane) CheckAudit(who *admission.Caller, op wire.Op, t *coord.Topic) error {
+	if who != nil && t != nil && (op == wire.OpRead || op == wire.OpWrite) && d.Audit != nil && d.Audit.Behind() {
+		if _, audited := d.Audits(op, t); audited {
+			return errAuditBehind
+		}
+	}
+	return nil
+}
+
+var errAuditBehind error = &wire.Error{Code: wire.CodeBusy, RetryAfter: 500 * time.Millisecond, Limit: wire.LimitWork,
+	Message: "the topic is audited, and the audit trail is too far behind; see `teralog cluster health`"}
+
+// An Auditor records the reads and writes of audited topics; see audit.Trail.
+type Auditor interface {
+	Access(*admission.Caller, Access)
+	BeginWrite(who *admission.Caller, topic, origins string) (end func())
+	Behind() bool
 }
 
 // An OffsetRange is the offsets of a partition from First to Last, inclusive.
@@ -83,6 +114,6 @@ func (d *Plane) NoteAccess(who *admission.Caller, op wire.Op, t *coord.Topic, by
 	}
 	if origins, audited := d.Audits(op, t); audited {
 		// The copy keeps the callers' ranges on their stacks.
-		d.Audit(who, Access{op, t.Name, origins, detail, bytes, append([]OffsetRange(nil), ranges...)})
+		d.Audit.Access(who, Access{op, t.Name, origins, detail, bytes, append([]OffsetRange(nil), ranges...)})
 	}
 }

@@ -64,7 +64,7 @@ type Plane struct {
 	// them is transactional. Calls for one Stream come in order.
 	Transactional func(request *Produce, p *repl.Partition, writes []repl.Write) (taken bool)
 	// Audit receives the reads and writes of audited topics.
-	Audit func(*admission.Caller, Access)
+	Audit Auditor
 	// InheritedAudit, if set, returns the audit settings and the names of the topics whose records a topic holds.
 	InheritedAudit func(wire.TopicID) (mode coord.AuditMode, origins string)
 

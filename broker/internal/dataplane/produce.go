@@ -78,6 +78,7 @@ type entry struct {
 	refusal        error                         // see storage.Rules.Refusal
 	bytes, records int64                         // the batch may be freed before its ack
 	at             storage.Appended              // see repl.Write.At
+	endAudit       func()                        // nil unless the write is audited
 	done           func(storage.Appended, error) // finish, bound once
 }
 
@@ -120,7 +121,7 @@ func (d *Plane) Produce(p *Produce) {
 func (p *Produce) admit(image *coord.Image, i int) error {
 	d, batch := p.plane, p.Batches[i]
 	id := wire.PartitionID{Topic: batch.Topic(), Partition: batch.Partition()}
-	topic, err := d.ResolveFor(p.Caller, d.Rights.Produce, image, id)
+	topic, err := d.Authorize(p.Caller, d.Rights.Produce, image, id)
 	if err == nil && batch.Transactional() {
 		err = p.Caller.Authorize(d.Rights.Transact, wire.ResourceTxnID, p.TxnID)
 	}
@@ -163,12 +164,15 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	return nil
 }
 
-// checkStored applies the limits on what clients have stored. Such a refusal can outlast a
+// checkStored applies the limits on what clients have stored, and on the audit trail. Such a refusal can outlast a
 // producer's delivery timeout, so it is left to the partition, which still acknowledges a retry
 // of a batch that it has. Its code is not QUOTA, for which a Kafka client pauses all its topics.
 func (p *Produce) checkStored(topic *coord.Topic, partition *repl.Partition, i int) error {
 	if p.Caller == nil {
 		return nil
+	}
+	if err := p.plane.CheckAudit(p.Caller, wire.OpWrite, topic); err != nil {
+		return err
 	}
 	batch, retries := p.Batches[i], p.Acks != wire.AcksNone
 	_, admitted := slices.BinarySearch(p.Admitted, i)
@@ -240,6 +244,9 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 			rules.AnySequence = p.AnySequence[e.index]
 		}
 		e.at.First = -1
+		if origins, audited := p.plane.Audits(wire.OpWrite, e.topic); audited && p.Caller != nil && e.refusal == nil {
+			e.endAudit = p.plane.Audit.BeginWrite(p.Caller, e.topic.Name, origins)
+		}
 		p.writes = append(p.writes, repl.Write{
 			Batch: p.Batches[e.index], Acks: p.Acks, Rules: rules, Deadline: deadline, Since: p.began.Mono, Body: p.retain(),
 			MinTime: p.MinTime, At: &e.at, Done: e.done,
@@ -311,6 +318,10 @@ func (e *entry) finish(at storage.Appended, err error) {
 	}
 	if !wire.CodeOf(err).Definite() { // stored, or possibly so
 		e.noteWrite(at, err)
+	}
+	if e.endAudit != nil {
+		e.endAudit()
+		e.endAudit = nil
 	}
 	if e.trace != nil {
 		e.exportTrace()

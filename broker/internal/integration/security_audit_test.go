@@ -184,3 +184,24 @@ func (s *secured) scan(start int64) (numbers []int64) {
 	}))
 	return numbers
 }
+
+func TestAuditedEventsSurviveACrash(t *testing.T) {
+	withLogins(t, 1, func(ctx context.Context, s *secured) {
+		s.want(nil, s.callAsAdmin(1, &wire.AlterTopicRequest{Action: wire.TopicConfigure, Name: "orders", Set: []wire.Setting{{Key: "audit", Value: "on"}}}))
+		s.allow(wire.OpWrite)
+		s.want(nil, s.produce(s.alice, 5))
+		s.want(wire.CodeDenied, s.aliceConn().Do(ctx, &wire.DescribeGroupRequest{Group: "g"}, &wire.DescribeGroupResponse{}))
+		s.Kill(1)
+		s.Restart()
+		trail, writes, interrupted := s.trail(), int64(0), 0
+		for _, r := range trail["write orders"] {
+			writes += r.Count
+			if r.Outcome == "unknown" && r.Principal == "alice" {
+				interrupted++
+			}
+		}
+		if writes != 5 || interrupted != 1 || len(trail["describe g"]) != 1 {
+			t.Errorf("the trail has the writes %+v and the denials %+v", trail["write orders"], trail["describe g"])
+		}
+	})
+}

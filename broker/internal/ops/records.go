@@ -64,6 +64,10 @@ func initProducer(s *Services, _ *admission.Caller, _ *wire.InitProducerRequest,
 func cancelDelay(s *Services, who *admission.Caller, req *wire.CancelDelayRequest, reply Reply) {
 	id, image := req.ID, s.Node.Image()
 	t := cmp.Or(image.TopicByID(id.Target.Topic), meta.Metadata{}.CopyOf(image, id.Target.Topic))
+	if err := s.Data.CheckAudit(who, write, t); err != nil {
+		reply(nil, err)
+		return
+	}
 	delays(s).Cancel(who, req, func(resp wire.Message, err error) {
 		auditCancellation(s, who, t, id.String(), err)
 		reply(resp, err)

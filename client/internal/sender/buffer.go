@@ -41,7 +41,7 @@ func (b *buffer) give(t *topic, n int64) {
 }
 
 // noteResult takes the result of one batch of t. A BUSY has a log start only if it comes from
-// backlog.bytes or a quota of stored bytes; under any other refusal the limit stays strict.
+// backlog.bytes, a quota of stored bytes or the audit trail; under any other refusal the limit stays strict.
 func (b *buffer) noteResult(t *topic, r *wire.ProduceResult) {
 	if r.Code == wire.CodeBusy && r.LogStart >= 0 && !t.refused {
 		t.refused = true

@@ -20,11 +20,15 @@ type audits struct {
 	client  *client
 	busy    bool
 	changes int
+	writes  auditedWrites
 }
 
-func newAudits(c *cluster) workload { return &audits{c: c, client: c.newClient()} }
+func newAudits(c *cluster) workload {
+	return &audits{c: c, client: c.newClient(), writes: auditedWrites{c: c, client: c.newClient(), sent: map[wire.NodeID]int64{}}}
+}
 
 func (w *audits) start() {
+	w.writes.start()
 	w.c.every("audits", 500*time.Millisecond, func() {
 		if w.busy {
 			return
@@ -50,6 +54,7 @@ func (w *audits) unsettled() string {
 
 func (w *audits) check() {
 	var chain wire.AuditChain
+	var writes []wire.AuditRecord
 	seen, heads := 0, w.readHeads()
 	for line := range bytes.Lines(w.readTrail()) {
 		var r wire.AuditRecord
@@ -57,6 +62,9 @@ func (w *audits) check() {
 			w.c.Violate("audit trail: %v", err)
 		}
 		heads = slices.DeleteFunc(heads, func(h wire.AuditChain) bool { return h == chain })
+		if r.Action == "write" && r.Resource == auditedTopic {
+			writes = append(writes, r)
+		}
 		if r.Action != "quota.set" || r.ResourceType != string(wire.QuotaUser) { // clusterFiles sets the other kinds
 			continue
 		}
@@ -65,6 +73,7 @@ func (w *audits) check() {
 		}
 		seen++
 	}
+	w.writes.check(writes)
 	if seen != w.changes {
 		w.c.Violate("the audit trail has %d of %d changes", seen, w.changes)
 	}

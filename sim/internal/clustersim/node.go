@@ -42,11 +42,12 @@ type node struct {
 	rate     int64    // of its monotonic clock, in percent
 	skew     int64    // of its wall clock, ms
 
-	stalledUntil   time.Duration // no flush completes before
-	disturbedUntil time.Duration // see cluster.disturb
-	diskFaulty     bool          // a disk fault is armed, so the process may give up
-	rolledBack     bool          // its disk was replaced by an older snapshot
-	hasStray       bool          // see plantStray
+	stalledUntil    time.Duration // no flush completes before
+	disturbedUntil  time.Duration // see cluster.disturb
+	diskUnsureUntil time.Duration // its disk may have lost or refused what was written up to then
+	diskFaulty      bool          // a disk fault is armed, so the process may give up
+	rolledBack      bool          // its disk was replaced by an older snapshot
+	hasStray        bool          // see plantStray
 
 	handicap handicap
 	slowed   bool // it has had one
@@ -307,6 +308,7 @@ func (n *node) crash(power bool) {
 	if power {
 		n.c.Note("power cut", int64(n.id))
 		n.fs, n.boot, n.off = n.fs.Crash(storage.CrashAny), n.boot+1, true
+		n.doubtDisk(0)
 	} else {
 		n.c.Note("process ends", int64(n.id))
 		n.fs = n.fs.Clone()
@@ -320,6 +322,9 @@ func (n *node) crash(power bool) {
 		}
 	}
 }
+
+// doubtDisk notes that the disk loses writes now, or refuses them for a while.
+func (n *node) doubtDisk(d time.Duration) { n.diskUnsureUntil = max(n.diskUnsureUntil, n.c.Now.Mono+d) }
 
 // countJournal records what the process's journals have met. No fault damages one.
 func (p *process) countJournal() {

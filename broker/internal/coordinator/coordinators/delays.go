@@ -126,7 +126,7 @@ func (d *Delays) List(who *admission.Caller, req *wire.ListDelaysRequest, reply 
 	d.coordinator.List(*req, func(resp *wire.ListDelaysResponse, err error) {
 		var bytes int64
 		if err == nil {
-			d.noteListing(who, resp.Records)
+			err = d.noteListing(who, resp.Records)
 			for _, m := range resp.Matches {
 				bytes += int64(len(m.Key) + len(m.Value))
 			}
@@ -139,16 +139,20 @@ func (d *Delays) List(who *admission.Caller, req *wire.ListDelaysRequest, reply 
 }
 
 // noteListing audits the keys that a listing shows to the readers of their topics.
-func (d *Delays) noteListing(who *admission.Caller, records []wire.PendingRecord) {
+func (d *Delays) noteListing(who *admission.Caller, records []wire.PendingRecord) error {
 	image, bytes := d.node.Image(), map[wire.TopicID]int64{}
 	for _, r := range records {
 		bytes[r.ID.Target.Topic] += int64(len(r.Key))
 	}
 	for _, id := range slices.Sorted(maps.Keys(bytes)) {
 		if t := image.TopicByID(id); t != nil && who.May(wire.OpRead, wire.ResourceTopic, t.Name) {
+			if err := d.data.CheckAudit(who, wire.OpRead, t); err != nil {
+				return err
+			}
 			d.data.NoteAccess(who, wire.OpRead, t, bytes[id], dataplane.Delayed)
 		}
 	}
+	return nil
 }
 
 // noteDelivery audits delivered records as writes of the users who scheduled them. A delay

@@ -139,7 +139,7 @@ func (m *machine) update(s *session, r *request) error {
 
 // authorize checks that a topic exists and that the caller may read it.
 func (m *machine) authorize(who *admission.Caller, topic wire.TopicID) error {
-	_, err := m.Data.ResolveFor(who, m.Data.Rights.Fetch, m.image, wire.PartitionID{Topic: topic})
+	_, err := m.Data.Authorize(who, m.Data.Rights.Fetch, m.image, wire.PartitionID{Topic: topic})
 	return err
 }
 

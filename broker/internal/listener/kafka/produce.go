@@ -43,7 +43,7 @@ type acceptedBatch struct {
 	result     *protocol.ProduceResult
 	sequence   sequence
 	appendTime bool // the topic uses append times
-	limited    bool // see dataplane.Plane.LimitsStored
+	limited    bool // see dataplane.Plane.LimitsStored and CheckAudit
 }
 
 // A produceHandler serves a connection's produce requests, several at a time.
@@ -148,7 +148,8 @@ func (h *produceHandler) addBatches(p *produce) {
 			p.Batches = append(p.Batches, buf)
 			p.AnySequence = append(p.AnySequence, lenient && !strict)
 			id := wire.PartitionID{Topic: t.ID, Partition: q.Partition}
-			p.accepted = append(p.accepted, acceptedBatch{id, r, seq, t.Config.TimeType == coord.AppendTime, h.data.LimitsStored(t)})
+			limited := h.data.LimitsStored(t) || h.data.CheckAudit(p.Caller, wire.OpWrite, t) != nil
+			p.accepted = append(p.accepted, acceptedBatch{id, r, seq, t.Config.TimeType == coord.AppendTime, limited})
 		}
 		results := protocol.Topic[protocol.ProduceResult]{Name: topic.Name, Partitions: p.results[first:]}
 		p.resp.Topics = append(p.resp.Topics, results)

@@ -6,6 +6,9 @@
 // them from the metadata (appender.go). Each record names its metadata entry,
 // so a new leader knows where to resume, and none is lost or repeated.
 //
+// A counted event is written to its batch's file before the request is answered (eventlog.go).
+// Batches wait in a spool (spool.go), also across a crash, and are committed once (flush.go).
+//
 // The controller copies the end of the chain to the object store (heads.go), where
 // access to the brokers' disks cannot change it.
 package audit

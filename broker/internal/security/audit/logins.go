@@ -1,10 +1,8 @@
 package audit
 
 import (
-	"math"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
@@ -15,36 +13,26 @@ import (
 const (
 	login = "login"
 
-	loginWindow     = 5 * time.Minute
-	maxLoginWindows = 4096 // further logins are counted per second
+	loginWindow = 5 * time.Minute
+	maxLogins   = 4096 // further logins are counted per second
 )
 
 // repeatedLogins keeps a scraper or an open console from filling the trail, since each HTTP
-// request logs in. The first login is recorded at once and opens a window. Equal ones
-// are recorded together when that ends.
+// request logs in. The first login of a window is recorded at once. Equal ones go to a batch
+// of their own, which is sealed when the window ends.
 type repeatedLogins struct {
 	task *work.Task
-
-	mu      sync.Mutex
-	windows []*window // by end
-	index   map[wire.AuditRecord]*window
-}
-
-type window struct {
-	event   wire.AuditRecord
-	end     time.Duration
-	repeats int64
-	first   time.Time // of the repeats
+	seen map[wire.AuditRecord]bool
 }
 
 // Login records a successful login, with the roles that it has.
 func (t *Trail) Login(who *admission.Caller, mechanism string) {
-	event := t.attribute(who, wire.AuditRecord{Action: login, Outcome: "ok", Protocol: who.Protocol, Mechanism: mechanism})
+	r := t.attribute(who, wire.AuditRecord{Action: login, Outcome: "ok", Protocol: who.Protocol, Mechanism: mechanism})
 	if roles := who.Roles(); len(roles) > 0 {
-		event.Detail = shorten(describeRoles(roles), maxDetailBytes)
+		r.Detail = shorten(describeRoles(roles), maxDetailBytes)
 	}
-	if who.Protocol != "http" || !t.repeats(event) {
-		t.count(event, func(*tally) {})
+	if who.Protocol != "http" || !t.countRepeat(r) {
+		t.count(r, event{}, false)
 	}
 }
 
@@ -62,46 +50,39 @@ func (t *Trail) LoginFailed(who *admission.Caller, reason string) {
 	t.Observe(who, wire.AuditRecord{Action: login, Outcome: "failed", Protocol: who.Protocol, Detail: reason})
 }
 
-// repeats reports whether an open window has taken the login.
-func (t *Trail) repeats(event wire.AuditRecord) bool {
-	l := &t.logins
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if w := l.index[event]; w != nil {
-		if w.repeats++; w.repeats == 1 {
-			w.first = t.time()
-		}
-		return true
+// countRepeat counts a login if the window has seen an equal one.
+func (t *Trail) countRepeat(key wire.AuditRecord) bool {
+	r, l := &t.recorder, &t.recorder.logins
+	r.mu.Lock()
+	defer t.unlockAndWrite(&r.repeats)
+	if l.seen == nil {
+		l.seen = map[wire.AuditRecord]bool{}
+		l.task.WakeAt(t.Now().Mono + loginWindow)
 	}
-	if len(l.windows) == maxLoginWindows {
+	if !l.seen[key] || t.ended(&r.repeats) {
+		if len(l.seen) < maxLogins {
+			l.seen[key] = true
+		}
 		return false
 	}
-	w := &window{event: event, end: t.Now().Mono + loginWindow}
-	if len(l.windows) == 0 {
-		l.index = map[wire.AuditRecord]*window{}
-		l.task.WakeAt(w.end)
+	y := r.repeats.index[key]
+	if y == nil {
+		key.Time = t.time()
+		y = t.begin(&r.repeats, key)
 	}
-	l.index[event], l.windows = w, append(l.windows, w)
-	return false
+	r.repeats.add(y, event{count: 1})
+	return true
 }
 
-// EndLogins passes the repeated logins to the next Flush. Call it before the broker closes.
-func (t *Trail) EndLogins() { t.endLogins(math.MaxInt64) }
-
-// endLogins closes the windows that end by now.
-func (t *Trail) endLogins(now time.Duration) {
-	l := &t.logins
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for ; len(l.windows) > 0 && l.windows[0].end <= now; l.windows = l.windows[1:] {
-		w := l.windows[0]
-		delete(l.index, w.event)
-		if w.repeats > 0 {
-			w.event.Time, w.event.Count = w.first, w.repeats
-			t.count(w.event, func(*tally) {})
-		}
+// EndLogins ends the window of repeated logins. Call it before the last Flush.
+func (t *Trail) EndLogins() {
+	r := &t.recorder
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.spool.below(0.5) { // a scraper must not use up the spool
+		r.logins.task.WakeAt(t.Now().Mono + loginWindow)
+		return
 	}
-	if len(l.windows) > 0 {
-		l.task.WakeAt(l.windows[0].end)
-	}
+	t.seal(&r.repeats)
+	r.logins.seen = nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,6 +33,12 @@ type Config struct {
 	Work    *work.Set
 	Log     *slog.Logger
 
+	// Counted events wait in the existing directory Dir. Without FS they wait only in memory.
+	FS  storage.FS
+	Dir string
+	// Manual has the callers write the events themselves, so that no goroutine starts.
+	Manual bool
+
 	Image   func() *coord.Image
 	Submit  func(coord.Command, func(coord.Result, error))
 	Barrier func(done func(error))
@@ -45,7 +52,6 @@ type Config struct {
 type Trail struct {
 	Config
 	recorder recorder
-	logins   repeatedLogins
 	outcomes pendingOutcomes
 	appender appender
 }
@@ -53,9 +59,11 @@ type Trail struct {
 // New returns a trail that is idle until something is recorded.
 func New(c Config) *Trail {
 	t := &Trail{Config: c}
-	queue := c.Work.NewQueue("the audit recorder", 1, 0)
+	t.recorder.refusals = map[class]int{}
+	t.recorder.writes = map[wire.AuditRecord]*openWrites{}
+	queue := c.Work.NewDetachedQueue("the audit recorder", 1, 0)
 	t.recorder.task = queue.NewTask(t.flush)
-	t.logins.task = queue.NewTask(func() { t.endLogins(t.Now().Mono) })
+	t.recorder.logins.task = queue.NewTask(t.EndLogins)
 	t.appender.task = c.Work.NewDetachedQueue("the audit appender", 1, 0).NewTask(t.drain)
 	return t
 }
@@ -124,11 +132,6 @@ func (t *Trail) Size(who *admission.Caller, r wire.AuditRecord) int {
 	return len(appendLine(nil, t.attribute(who, r)))
 }
 
-// carrier returns a command whose only purpose is to commit lines once.
-func carrier(request wire.UUID, lines []byte) coord.Command {
-	return coord.As{Principal: Broker, Audit: lines, Command: coord.Put{Request: request, Ops: []coord.Op{{Table: "audit.carrier"}}}}
-}
-
 // backlog counts the metadata items that await the audit topic, up to limit.
 func backlog(image *coord.Image, limit int) (n int) {
 	for range image.Items(coord.AuditTable, "") {
@@ -141,6 +144,10 @@ func backlog(image *coord.Image, limit int) (n int) {
 
 // WriteMetrics writes the state of the trail.
 func (t *Trail) WriteMetrics(w *metrics.Writer) {
+	t.recorder.mu.Lock()
+	spooled := t.recorder.spool.bytes
+	t.recorder.mu.Unlock()
+	w.Gauge("teralog_audit_spool_bytes", "Audit events that wait on this broker's disk. At 256 MiB it refuses audited reads and writes.", float64(spooled))
 	w.Gauge("teralog_audit_pending", "Metadata entries whose audit records have not reached the audit topic.", float64(backlog(t.Image(), math.MaxInt)))
 	w.Counter("teralog_audit_records_total", "Audit records that this broker appended to the audit topic.", float64(t.appender.appended.Load()))
 	w.Counter("teralog_audit_overflow_total", "Events counted without their resource because too many were waiting.", float64(t.recorder.overflow.Load()))

@@ -19,10 +19,13 @@ import (
 var ann = &admission.Caller{Principal: "ann"}
 
 func newTrail(h *nodetest.Host) *Trail {
-	return New(Config{
+	trail := New(Config{
+		FS: h.FS, Dir: "a", Manual: true,
 		Enabled: true, Node: 1, Work: h.Work, Log: h.Log, Image: h.Coord.Image, Submit: h.Coord.Submit, Now: h.Now, NewID: h.NewID,
 		Topic: &internaltopic.Replicas{ID: coord.AuditTopic, Node: 1, Image: h.Coord.Image, Set: h.Set, Now: h.Now},
 	})
+	h.Must(trail.Recover())
+	return trail
 }
 
 // stored drains the trail and returns its records. It verifies the chain if that is whole.
@@ -31,7 +34,7 @@ func stored(h *nodetest.Host, trail *Trail) (all []wire.AuditRecord) {
 	trail.Changed(h.Coord.Image())
 	h.Advance(time.Second)
 	state := trail.Topic.State(0)
-	batches, _, err := trail.Topic.Read(0, state.Start, state.End, 1<<20)
+	batches, _, err := trail.Topic.Read(0, state.Start, state.End, 64<<20)
 	h.Must(err)
 	lines, err := linesOf(batches, state.Start)
 	h.Must(err)

@@ -1,0 +1,97 @@
+package audit
+
+import (
+	"encoding/json"
+	"hash/crc32"
+	"path"
+
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/wire"
+)
+
+// A file of the spool is a sequence of frames:
+//
+//	| CRC-32C u32 | length uvarint | body |
+//
+// The CRC covers the file's name and the body, since a power loss can leave blocks of an older file.
+// A body begins with its kind. A file has either tallies and events, or lines.
+const (
+	kindTally = 1 // a record as JSON; tallies are numbered from 0
+	kindEvent = 2 // varints: tally, count, bytes; id string; to the end, varints: partition, first, last - first
+	kindLine  = 3 // a finished record as JSON
+	kindStop  = 4 // the broker has stopped with no write in progress
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func nameSum(name string) uint32 { return crc32.Checksum([]byte(path.Base(name)), castagnoli) }
+
+func appendFrame(dst []byte, seed uint32, body []byte) []byte {
+	return wire.AppendBytes(wire.Append32(dst, crc32.Update(seed, castagnoli, body)), body)
+}
+
+func tallyFrame(r wire.AuditRecord) []byte { return appendLine([]byte{kindTally}, r) }
+
+func eventFrame(tally int, e event) []byte {
+	body := append(make([]byte, 0, 32), kindEvent)
+	body = wire.AppendString(appendVarints(body, int64(tally), e.count, e.bytes), e.id)
+	for _, r := range e.ranges {
+		body = appendVarints(body, int64(r.Partition), int64(r.First), int64(r.Last-r.First))
+	}
+	return body
+}
+
+func appendVarints(dst []byte, values ...int64) []byte {
+	for _, v := range values {
+		dst = wire.AppendVarint(dst, v)
+	}
+	return dst
+}
+
+func encodeLines(seed uint32, lines [][]byte) (file []byte) {
+	for _, line := range lines {
+		file = appendFrame(file, seed, append([]byte{kindLine}, line...))
+	}
+	return file
+}
+
+// decodeFile returns the records of a file up to its first damaged frame.
+func decodeFile(seed uint32, file []byte) (lines [][]byte, intact bool) {
+	var b batch
+	intact, crashed := true, true
+	for in := wire.NewReader(file); intact && in.Left() > 0; {
+		sum, body := in.U32(), in.Bytes()
+		switch {
+		case len(body) == 0 || sum != crc32.Update(seed, castagnoli, body):
+			intact = false
+		case body[0] == kindLine:
+			lines = append(lines, body[1:])
+		case body[0] == kindStop:
+			crashed = false
+		default:
+			intact = b.replay(body[0], body[1:])
+		}
+	}
+	return append(lines, b.lines(crashed)...), intact
+}
+
+// replay applies a frame of b's log, and reports whether it is valid.
+func (b *batch) replay(kind byte, body []byte) bool {
+	var r wire.AuditRecord
+	if kind == kindTally && json.Unmarshal(body, &r) == nil {
+		b.begin(r)
+		return true
+	}
+	in := wire.NewReader(body)
+	number := in.Varint()
+	e := event{count: in.Varint(), bytes: in.Varint(), id: in.String()}
+	for in.Err() == nil && in.Left() > 0 {
+		partition, first := int32(in.Varint()), wire.Offset(in.Varint())
+		e.ranges = append(e.ranges, dataplane.OffsetRange{Partition: partition, First: first, Last: first + wire.Offset(in.Varint())})
+	}
+	if kind != kindEvent || in.Err() != nil || number < 0 || number >= int64(len(b.tallies)) {
+		return false
+	}
+	b.add(b.tallies[number], e)
+	return true
+}

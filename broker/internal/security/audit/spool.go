@@ -1,0 +1,229 @@
+package audit
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// With so many bytes waiting on the disk, or batches in memory, audited access is refused.
+	// The spool takes as much again for the events that cannot be refused.
+	maxSpoolBytes, maxInMemory = 256 << 20, 4
+	// minFileBytes is charged for a smaller file, which bounds their number.
+	minFileBytes = 64 << 10
+
+	overdueAfter = 30 * time.Second
+)
+
+// A spool is the queue of batches that wait to be committed. Each has a file in Config.Dir.
+type spool struct {
+	queue    []*sealed
+	bytes    int64 // charged for the stored batches
+	inMemory int   // the other batches
+	failure  error // of the last flush that used the disk
+}
+
+// A sealed batch takes no more events. Only flush changes it.
+type sealed struct {
+	id     batchID
+	since  time.Duration
+	log    *eventLog // nil for a batch of an earlier run, or without a spool
+	batch  *batch    // until it has become lines
+	lines  [][]byte  // nil while they are only in the file
+	charge int64     // in spool.bytes; 0 until it is stored
+}
+
+// A batchID orders the batches of a stream. Each run of a broker has streams of its own, whose
+// names begin with the version of the metadata, so that they sort by age whatever the clock says.
+type batchID struct {
+	stream string
+	number int64
+}
+
+func (t *Trail) fileOf(id batchID) string {
+	return path.Join(t.Dir, fmt.Sprintf("audit-%s.%012d", id.stream, id.number))
+}
+
+func parseFileName(name string) (id batchID, ok bool) {
+	name, ok = strings.CutPrefix(name, "audit-")
+	stream, digits, _ := strings.Cut(name, ".")
+	number, err := strconv.ParseInt(digits, 10, 64)
+	return batchID{stream, number}, ok && err == nil && len(digits) == 12
+}
+
+// below reports whether the spool is below that multiple of its limits.
+func (s *spool) below(factor float64) bool {
+	return float64(s.bytes) < factor*maxSpoolBytes && float64(s.inMemory) < factor*maxInMemory
+}
+
+// charge changes the size of the spool, under the recorder's lock.
+func (r *recorder) charge(bytes int64, inMemory int) {
+	r.spool.bytes += bytes
+	r.spool.inMemory += inMemory
+	r.behind.Store(!r.spool.below(1))
+}
+
+// Behind reports that so many events wait that audited reads and writes must be refused.
+func (t *Trail) Behind() bool { return t.recorder.behind.Load() }
+
+// Recover queues the batches that earlier runs have left. Call it before the first event.
+func (t *Trail) Recover() error {
+	entries, err := t.FS.ReadDir(t.Dir)
+	r := &t.recorder
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range entries {
+		if id, ok := parseFileName(e.Name); ok && !e.Dir {
+			s := &sealed{id: id, since: t.Now().Mono, charge: max(e.Size, minFileBytes)}
+			r.spool.queue = append(r.spool.queue, s)
+			r.charge(s.charge, 0)
+			t.scheduleFlush()
+		}
+	}
+	return err
+}
+
+// spools reports whether a new batch gets a file.
+func (t *Trail) spools() bool {
+	return t.FS != nil && !t.recorder.flusher.closed && t.Image().Level() >= feature.AuditSpool
+}
+
+// ended reports whether b is full, or began before the upgrade that gives it a file.
+func (t *Trail) ended(b *batch) bool {
+	return b.full() || b.log == nil && len(b.tallies) > 0 && t.spools()
+}
+
+// begin adds a tally to b. The first one gives b its name and its log.
+func (t *Trail) begin(b *batch, r wire.AuditRecord) *tally {
+	if b.id.stream == "" {
+		b.id.stream = fmt.Sprintf("%016x-%v", t.Image().Version(), t.NewID())
+	}
+	if len(b.tallies) == 0 {
+		b.begun = t.Now().Mono
+	}
+	if len(b.tallies) == 0 && t.spools() {
+		b.log = newEventLog(t.FS, t.fileOf(b.id))
+	}
+	return b.begin(r)
+}
+
+// seal queues b, unless it is empty, and replaces it by the next batch of its stream.
+func (t *Trail) seal(b *batch) {
+	if len(b.tallies) == 0 {
+		return
+	}
+	r := &t.recorder
+	r.spool.queue = append(r.spool.queue, &sealed{id: b.id, since: t.Now().Mono, log: b.log, batch: new(*b)})
+	r.charge(0, 1)
+	r.task.Wake()
+	*b = batch{id: batchID{b.id.stream, b.id.number + 1}}
+}
+
+// pack turns a batch into lines. The error says that its log is incomplete.
+func (s *sealed) pack() error {
+	if s.batch == nil {
+		return nil
+	}
+	s.lines = s.batch.lines(false)
+	s.batch = nil
+	if s.log == nil {
+		return nil
+	}
+	return s.log.close()
+}
+
+// store durably replaces the log of a packed batch by its lines, and frees their memory.
+func (t *Trail) store(s *sealed) error {
+	if s.log == nil || s.charge > 0 {
+		return nil
+	}
+	file := encodeLines(s.log.seed, s.lines)
+	if err := storage.ReplaceFile(t.FS, s.log.name, file); err != nil {
+		return err
+	}
+	s.lines = nil
+	s.charge = max(int64(len(file)), minFileBytes)
+	t.recorder.mu.Lock()
+	defer t.recorder.mu.Unlock()
+	t.recorder.charge(s.charge, -1)
+	return nil
+}
+
+// load reads the lines of a stored batch, of which so many are committed. Damage becomes a record.
+func (t *Trail) load(s *sealed, committed int) error {
+	if s.charge == 0 || s.lines != nil {
+		return nil
+	}
+	file, err := readFile(t.FS, t.fileOf(s.id))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	lines, intact := decodeFile(nameSum(t.fileOf(s.id)), file)
+	if !intact || err != nil {
+		gap := wire.AuditRecord{Time: t.time(), Action: "audit.gap", Outcome: "unknown", Detail: "events that waited on the broker's disk are damaged or missing"}
+		lines = append(lines, make([][]byte, max(0, committed-len(lines)))...)
+		lines = append(lines, appendLine(nil, t.attribute(nil, gap)))
+	}
+	s.lines = lines
+	return nil
+}
+
+// readFile syncs the file first, so that a power loss cannot renumber lines that are committed in part.
+func readFile(disk storage.FS, name string) ([]byte, error) {
+	f, err := disk.Open(name, storage.ReadWrite)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err = errors.Join(err, f.Sync()); err != nil {
+		return nil, err
+	}
+	return io.ReadAll(io.NewSectionReader(f, 0, size))
+}
+
+// remove drops s, the first batch of the queue, once it is committed.
+func (t *Trail) remove(s *sealed) {
+	if s.log != nil || s.charge > 0 {
+		t.FS.Remove(t.fileOf(s.id)) // if the file stays, the next run finds it committed
+	}
+	r := &t.recorder
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.spool.queue[0] = nil
+	r.spool.queue = r.spool.queue[1:]
+	if s.charge > 0 {
+		r.charge(-s.charge, 0)
+	} else {
+		r.charge(0, -1)
+	}
+}
+
+// Health reports events that are not committed in time, or that a crash would lose.
+func (t *Trail) Health(report *health.Report) {
+	r := &t.recorder
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err := r.spool.failure; err != nil {
+		report.Warning("audit_spool_failing", fmt.Sprintf("node %d cannot keep its audit events on the disk: %v", t.Node, err), "teralog cluster status")
+	}
+	switch {
+	case t.Behind():
+		cause := fmt.Sprintf("node %d refuses audited reads and writes, because too many of its audit events wait to be committed", t.Node)
+		report.Problem("audit_behind", cause, "teralog topic describe @audit")
+	case len(r.spool.queue) > 0 && t.Now().Mono-r.spool.queue[0].since > overdueAfter:
+		cause := fmt.Sprintf("audit events of node %d have waited for over %v to be committed", t.Node, overdueAfter)
+		report.Warning("audit_behind", cause, "teralog topic describe @audit")
+	}
+}
