@@ -80,6 +80,8 @@ func (o *orders) start(ctx context.Context, run *soak, login wire.Credentials) {
 		o.keepRunning(ctx, id, func(ctx context.Context, c *client.Client) error {
 			options := client.ProcessOptions{TxnID: id, Group: client.GroupOptions{Group: billingGroup, Topics: []string{ordersTopic}},
 				OnRetry: func(error) { o.retries.Add(1) }}
+			// One transaction for a whole backlog could outlast each instance during the churn.
+			options.Group.Consumer.MaxRecords = min(10*o.rate, 2048)
 			pace := time.Tick(billInterval)
 			return c.Process(ctx, options, func(ctx context.Context, tx *client.TxnProducer, in []client.Message) error {
 				<-pace
