@@ -12,6 +12,7 @@ trap 'rm -rf "$bin"' EXIT
 # Compiling is half of a run. Leave out debug data, and share the cache between checkouts.
 plain_flags=$(go env GOFLAGS)
 export GOFLAGS="$plain_flags -trimpath -gcflags=all=-dwarf=false -ldflags=-w"
+export TEST_MEDIUM=1 # see sim/testenv
 export GORACE=atexit_sleep_ms=0
 
 # Compilers, linters and simulators run faster with fewer collections. Other tests keep the default.

@@ -52,6 +52,7 @@ func TestRoundTripCommand(t *testing.T) {
 
 // A dev cluster restarts a killed broker, and keeps its records between runs.
 func TestDev(t *testing.T) {
+	testenv.Medium(t)
 	if testing.Short() {
 		t.Skip("starts seven broker processes")
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // startInside is a Start whose broker lives in this process, on real files. It has no
@@ -75,6 +76,7 @@ func TestKeep(t *testing.T) {
 }
 
 func TestProduce(t *testing.T) {
+	testenv.Medium(t)
 	f := func(timed uint64, args ...string) loadgen.Result {
 		t.Helper()
 		r := bench(t, append([]string{"produce", "--warm-up", "0s", "--records", "20k", "--size", "100"}, args...)...)
@@ -121,6 +123,7 @@ func TestConsume(t *testing.T) {
 }
 
 func TestEndToEnd(t *testing.T) {
+	testenv.Medium(t)
 	f := func(samples uint64, args ...string) {
 		t.Helper()
 		r := bench(t, append([]string{"e2e", "--warm-up", "0s", "--records", "300"}, args...)...)
@@ -170,6 +173,7 @@ func TestFiles(t *testing.T) {
 
 // TestExisting loads a topic that is there already.
 func TestExisting(t *testing.T) {
+	testenv.Medium(t)
 	b, err := inProcess(t)(t.TempDir(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -231,6 +235,7 @@ func (c *canceler) Write(b []byte) (int, error) {
 
 // TestInterrupt is Ctrl-C: what was measured is printed, and nothing is left.
 func TestInterrupt(t *testing.T) {
+	testenv.Medium(t)
 	f := func(args ...string) {
 		t.Helper()
 		ctx, cancel := context.WithCancel(t.Context())

@@ -9,9 +9,11 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestScale(t *testing.T) {
+	testenv.Medium(t)
 	c, err := loadgen.StartCluster(t.Context(), cluster.Spawn, t.TempDir(), 1)
 	if err != nil {
 		t.Fatal(err)

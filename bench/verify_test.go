@@ -14,6 +14,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -35,6 +36,7 @@ func verified(t *testing.T, n string, plant func(*verification) error, args ...s
 }
 
 func TestVerify(t *testing.T) {
+	testenv.Medium(t)
 	f := func(n string, records int64, reads int64, args ...string) {
 		t.Helper()
 		d := verified(t, n, nil, args...)
@@ -52,6 +54,7 @@ func TestVerify(t *testing.T) {
 
 // TestVerifyFinds puts each kind of fault into the log behind the broker's back.
 func TestVerifyFinds(t *testing.T) {
+	testenv.Medium(t)
 	f := func(name string, plant func(*verification) error, want string) {
 		t.Helper()
 		d := verified(t, "2000", plant)

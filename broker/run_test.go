@@ -566,6 +566,7 @@ func TestSendfile(t *testing.T) {
 // fetches: the broker reads what is not in memory before it sends it, so the
 // damage is told and never sent, the rest comes.
 func TestColdDamage(t *testing.T) {
+	testenv.Medium(t)
 	dir := t.TempDir()
 	l := run(t, single(storage.OS(), dir, nil))
 	defer l.stop()
@@ -704,6 +705,7 @@ func allocations(f func()) float64 {
 // together: produce one view a turn, the log's inside the partition's, however
 // many batches there are; a fetch nothing, even one that waits.
 func TestAllocations(t *testing.T) {
+	testenv.Medium(t)
 	if testenv.Race {
 		t.Skip("the race detector allocates and empties pools at random")
 	}

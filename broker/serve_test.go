@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -116,6 +117,7 @@ func serving(t *testing.T, dir string, args ...string) (line string, stop func()
 // TestServe runs the command: one line when it is ready, a second process on
 // its directory refused, a clean end, and everything there the next time.
 func TestServe(t *testing.T) {
+	testenv.Medium(t)
 	dir := t.TempDir()
 	line, stop := serving(t, dir)
 	_, rest, ok := strings.Cut(line, "ready: listen ")

@@ -218,6 +218,7 @@ func TestHangUpWithoutTLS(t *testing.T) {
 // is of another authority, one that speaks plaintext, and a client with a
 // certificate of none are not let in.
 func TestPeersByTLS(t *testing.T) {
+	testenv.Medium(t)
 	dir := t.TempDir()
 	testenv.Bubble(t, func(t *testing.T) {
 		ca, other := testca.New(t), testca.New(t)

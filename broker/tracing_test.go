@@ -43,6 +43,7 @@ func tracedBroker(t *testing.T, collector http.HandlerFunc, sample float64) (*wi
 }
 
 func TestTracingWithStuckCollector(t *testing.T) {
+	testenv.Medium(t)
 	bodies := make(chan string)
 	c, req := tracedBroker(t, func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

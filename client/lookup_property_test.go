@@ -30,6 +30,7 @@ type lookupRun struct {
 }
 
 func TestLookupEqualsScan(t *testing.T) {
+	testenv.Medium(t)
 	seeds := uint64(9)
 	if testenv.Quick() {
 		seeds = 3

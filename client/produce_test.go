@@ -77,6 +77,7 @@ func TestProduce(t *testing.T) {
 // then, and expects each record once and in order, and each acknowledged
 // offset to hold it; then reads them back through the same network.
 func TestProduceLossy(t *testing.T) {
+	testenv.Medium(t)
 	total := 100_000
 	if *long {
 		total = 1_000_000

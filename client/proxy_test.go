@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -120,6 +121,7 @@ func (p *proxy) close() {
 // proxy and reads them back through it: each is there once, in order, at the
 // offset it was acknowledged with.
 func TestProxy(t *testing.T) {
+	testenv.Medium(t)
 	total := 100_000
 	if flag.Lookup("long").Value.(flag.Getter).Get().(bool) {
 		total = 1_000_000

@@ -110,6 +110,7 @@ func TestTrimmedBytesLeaveEveryReplica(t *testing.T) {
 }
 
 func TestPurgeOnRequest(t *testing.T) {
+	testenv.Medium(t)
 	f := func(sealed bool, before wire.Offset, settings ...string) {
 		t.Helper()
 		testenv.Bubble(t, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -136,6 +137,7 @@ func TestStrictQueueEndsBesideAddedPartitionsAndProducers(t *testing.T) {
 }
 
 func TestQueueDoesNotEndBeforeADiscardTakesEffect(t *testing.T) {
+	testenv.Medium(t)
 	withGroupRig(t, 3, 3, func(r *groupRig) {
 		r.makeQueue("order=strict")
 		r.produce(40, 20)
@@ -176,6 +178,7 @@ func TestShareSettingsLeaveAConsumerGroupAlone(t *testing.T) {
 }
 
 func TestQueueJobsOutlastLocksAndAFailover(t *testing.T) {
+	testenv.Medium(t)
 	for _, order := range []string{"none", "key", "strict"} {
 		for node := 1; node <= 3; node++ {
 			t.Run(fmt.Sprint(order, node), func(t *testing.T) {

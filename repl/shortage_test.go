@@ -97,6 +97,7 @@ func TestShortageDuringSwap(t *testing.T) {
 
 // The disk fills up in the second segment of an append that begins a new epoch.
 func TestShortageWhileUndoingAnAppend(t *testing.T) {
+	testenv.Medium(t)
 	for _, noDescriptors := range []bool{false, true} {
 		c := newCluster(t, smallSegments)
 		c.write(1, acksAll, 2)

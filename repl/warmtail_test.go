@@ -3,10 +3,12 @@ package repl
 import (
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 )
 
 func TestOnlyFollowersDropTheirPages(t *testing.T) {
+	testenv.Medium(t)
 	c := newCluster(t, Settings{Flush: Sync, WarmTail: 2 << 20})
 	var dropped [4]int64
 	for _, n := range c.nodes[1:] {

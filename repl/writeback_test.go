@@ -32,6 +32,7 @@ func (s *shop) produceBytes(i, n int) *answer {
 // stays within the limit and one batch, the other directory does not care, and
 // when the disk writes again so does the log.
 func TestDirtyLimit(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Bubble(t, func(t *testing.T) {
 		const limit, batch = 16 << 20, 1000 << 10
 		s := openShop(t, 2, 2, Settings{}, SetConfig{DirtyLimit: limit, FailAfter: time.Hour, SlowAfter: time.Hour})
@@ -163,6 +164,7 @@ func TestSlowDisk(t *testing.T) {
 // before a flush is due: nothing up to half of the limit, then all that there is,
 // then piece by piece.
 func TestWriteBackPace(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Bubble(t, func(t *testing.T) {
 		const batch, limit = 1000 << 10, 64 << 20
 		s := openShop(t, 1, 2, Settings{FlushBytes: 1 << 40, FlushEvery: time.Hour}, SetConfig{DirtyLimit: limit})
@@ -211,6 +213,7 @@ const logSuffix = ".log"
 // TestWriteBackFails: what the disk will not write ends the directory, as a
 // failed flush does; a file system without the call does not.
 func TestWriteBackFails(t *testing.T) {
+	testenv.Medium(t)
 	f := func(err error, want wire.Code) {
 		t.Helper()
 		testenv.Bubble(t, func(t *testing.T) {
@@ -234,6 +237,7 @@ func TestWriteBackFails(t *testing.T) {
 // TestRollsTogether has a thousand partitions roll at once on a disk that takes
 // 50 ms for each fsync: none of their acknowledgements waits for it.
 func TestRollsTogether(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Bubble(t, func(t *testing.T) {
 		const partitions, batch = 1000, 1000
 		s := openShop(t, 1, partitions, Settings{Log: storage.Options{SegmentBytes: 3 * batch}}, SetConfig{})

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -180,6 +181,7 @@ func randomHistory(t *testing.T, seed uint64, o CompactOptions) (rounds [][]stri
 }
 
 func TestIncrementalMatchesFullPasses(t *testing.T) {
+	testenv.Medium(t)
 	for seed := range uint64(10) {
 		o := CompactOptions{TombstoneRetention: time.Second, MapBytes: 100 << (seed % 2 * 10)}
 		want, full := randomHistory(t, seed, o)

@@ -268,6 +268,7 @@ func (l *dirLife) close() {
 // TestDirLives runs directories through deaths, power cuts, failed fsyncs, clean
 // stops and interrupted starts, by seed.
 func TestDirLives(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Sequential(t)
 	ends := map[string]int{}
 	for seed := range testenv.Cases(uint64(200)) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -281,6 +282,7 @@ var journalScenarios = map[string]func(*journalRig){
 }
 
 func TestJournalCrashPoints(t *testing.T) {
+	testenv.Medium(t)
 	for name, scenario := range journalScenarios {
 		t.Run(name, func(t *testing.T) {
 			if err := crashJournal(t, scenario); err != nil {

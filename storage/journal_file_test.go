@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestJournalRetiresManySegmentsTogether(t *testing.T) {
+	testenv.Medium(t)
 	f := func(name string, fault func(*journalRig), wantErr error, wantSyncs int) {
 		t.Run(name, func(t *testing.T) {
 			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}

@@ -48,6 +48,7 @@ func keyFileNames(t *testing.T, m *MemFS) []string {
 
 // All batches have one size, so those that replace others take the very same places.
 func TestKeyIndexThroughTruncationsAndCrashes(t *testing.T) {
+	testenv.Medium(t)
 	for seed := range testenv.Cases(uint64(100)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runKeyIndex(t, seed) })
 	}

@@ -351,6 +351,7 @@ func (r *crashRun) calmScript() {
 // TestEveryPowerCut is TestPowerCuts by another script: every subset of what was
 // not fsynced, after every operation, without exception.
 func TestEveryPowerCut(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Sequential(t)
 	t.Parallel()
 	r := newCrashRun(t, crashOptions)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestAppendAndReopen(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Sequential(t)
 	f := func(o Options, batches, size int) {
 		t.Helper()

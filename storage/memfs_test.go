@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func mustOpen(t *testing.T, d FS, name string) File {
@@ -186,6 +188,7 @@ func TestPowerCutOutcomes(t *testing.T) {
 }
 
 func TestCrashModels(t *testing.T) {
+	testenv.Medium(t)
 	const n = 16 // pages
 	seen := map[CrashModel]map[string]bool{}
 	for seed := range uint64(60) {

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"unsafe"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/pagecache"
 	"golang.org/x/sys/unix"
 )
@@ -110,6 +111,7 @@ func TestResidentPages(t *testing.T) {
 // TestPrefetch: the kernel goes on reading ahead for who has read in order, and does not
 // begin to for anybody else.
 func TestPrefetch(t *testing.T) {
+	testenv.Medium(t)
 	const size, read, lead = 32 << 20, 4 << 20, 8 << 20
 	f := mustOpen(t, OS(), t.TempDir()+"/f").(osFile)
 	defer f.Close()

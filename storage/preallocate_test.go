@@ -65,6 +65,7 @@ func (g *growing) slow() {
 // again as it holds, taken with few calls, and hardly any once it is sealed or closed. A disk
 // without room for a step takes writes to its last page.
 func TestPreallocation(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Sequential(t)
 	g := newGrowing(t)
 	l := g.l

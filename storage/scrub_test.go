@@ -33,6 +33,7 @@ func scrubAll(t *testing.T, v *View, n int64) (bytes int64, found []CorruptRange
 // TestScrub goes through a log with a flipped bit, a page that cannot be read
 // and a segment that is in memory.
 func TestScrub(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Sequential(t)
 	const size = 64 << 10 // of a batch
 	m, l := coldLog(t)

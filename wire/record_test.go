@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // raw builds a stored batch of count records over the given section, with
@@ -364,6 +365,7 @@ func inThrees(d *Decoder, b Batch) (rs []Record, err error) {
 // TestQuickReadsAsCareful compares the two ways to read a record over numbers
 // around each length a varint has, and over damage of every byte.
 func TestQuickReadsAsCareful(t *testing.T) {
+	testenv.Medium(t)
 	sizes := []int{-1, 0, 1, 62, 63, 64, 65, 8190, 8191, 8192, 8193}
 	for _, k := range sizes {
 		for _, v := range sizes {

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // Requests of these sizes have a meaning to loopBed's handler.
@@ -124,6 +126,7 @@ func TestBlockedAppendHoldsUpNoOtherConnection(t *testing.T) {
 }
 
 func TestShutdownEndsConnectionsInLoops(t *testing.T) {
+	testenv.Medium(t)
 	b := newLoopBed(t)
 	p := b.looped(0)
 	go b.server.Shutdown(context.Background())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func init() {
@@ -32,6 +33,7 @@ func (s shell) await(line, want string) {
 }
 
 func TestBackupManual(t *testing.T) {
+	testenv.Medium(t)
 	page, err := os.ReadFile("../../docs/recover/backups.md")
 	if err != nil {
 		t.Fatal(err)
@@ -93,6 +95,7 @@ func serveForSample(t *testing.T, format string) (s shell, from, admin, shop str
 
 // The sample is in format 2 and has a hole. It must never change.
 func TestFrozenBackupOfLevel4(t *testing.T) {
+	testenv.Medium(t)
 	s, from, admin, shop := serveForSample(t, "v2")
 	s.fails("backup restore --yes"+from+admin, "", 1, "--skip-damaged")
 	s.run("backup restore --yes --skip-damaged"+from+admin, "")
@@ -105,6 +108,7 @@ func TestFrozenBackupOfLevel4(t *testing.T) {
 
 // The sample holds a full and an incremental backup in format 1. It must never change.
 func TestFrozenBackup(t *testing.T) {
+	testenv.Medium(t)
 	s, from, admin, shop := serveForSample(t, "v1")
 	dir := t.TempDir()
 	s.run("backup verify"+from+admin, "")

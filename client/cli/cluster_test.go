@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func init() {
@@ -38,6 +39,7 @@ func (s shell) shows(line, want string) {
 }
 
 func TestClusterCommands(t *testing.T) {
+	testenv.Medium(t)
 	s, stop := newClusterShell(t)
 	s.shows("cluster upgrade", "already at feature level 5")
 	s.shows("cluster voters", "the voters are 1,2,3")
@@ -88,6 +90,7 @@ func TestClusterCommands(t *testing.T) {
 }
 
 func TestTopicChanges(t *testing.T) {
+	testenv.Medium(t)
 	s := newShell(t)
 	s.run("topic create t -c protected=true", "")
 	s.run("produce t", "a\nb\nc\n")
@@ -127,6 +130,7 @@ func TestMoveMeter(t *testing.T) {
 }
 
 func TestDefaultsPlacementAndClientLimits(t *testing.T) {
+	testenv.Medium(t)
 	s, _ := newClusterShell(t)
 	s.fails("topic create t -p 3 --on 1", "", exitUsage, "given for 1 partitions")
 	s.shows("topic create t --on 3,1 --on 2,3 -c kafka.preallocate=true", "with 2 partitions")

@@ -3,9 +3,12 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestConsumeAQueue(t *testing.T) {
+	testenv.Medium(t)
 	s := newShell(t)
 	s.run("topic create t", "")
 	s.run("produce t", "a\nb\nc\nd\n")
@@ -27,6 +30,7 @@ func TestConsumeAQueue(t *testing.T) {
 }
 
 func TestWhyNamesAWaitingKey(t *testing.T) {
+	testenv.Medium(t)
 	s := newShell(t)
 	s.run("topic create t", "")
 	s.run("produce t --input jsonl", `{"key":"o\u001b[2J\n7","value":"paid"}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -68,6 +69,7 @@ func TestTopicPatterns(t *testing.T) {
 }
 
 func TestTopAndSettingsCoverTheCluster(t *testing.T) {
+	testenv.Medium(t)
 	s, stop := newClusterShell(t)
 	s.run("topic create orders --on 1 --on 2 --on 3", "")
 	s.run("cluster settings -c log-level=warn", "")

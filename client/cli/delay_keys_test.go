@@ -3,9 +3,12 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestDelaysByKey(t *testing.T) {
+	testenv.Medium(t)
 	s := newShell(t)
 	s.run("topic create t -p 2", "")
 	s.prints("delay cancel --topic t --key a", "", "cancelled 0 records\n")

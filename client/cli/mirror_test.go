@@ -9,12 +9,14 @@ import (
 
 	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func init() { commands["mirror"] = Mirror }
 
 func TestMirror(t *testing.T) {
+	testenv.Medium(t)
 	s := newShell(t)
 	source := os.Getenv("TERALOG_SERVERS")
 	s.run("topic create orders", "")
@@ -57,6 +59,7 @@ func TestMirror(t *testing.T) {
 }
 
 func TestMirrorWithTLSAndLogin(t *testing.T) {
+	testenv.Medium(t)
 	dir, ca := t.TempDir(), testca.New(t)
 	cert, key := ca.Issue(x509.Certificate{DNSNames: []string{"localhost"}}).Write(dir, "broker")
 	roots, password := testca.Write(t, dir, "ca.crt", ca.PEM(), 0o600), testca.Write(t, dir, "password", []byte("correct horse\r\n"), 0o600)
@@ -93,6 +96,7 @@ func TestCutOfAPromotedMirror(t *testing.T) {
 }
 
 func TestDrillManual(t *testing.T) {
+	testenv.Medium(t)
 	page, err := os.ReadFile("../../docs/recover/drills.md")
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // topicsWith returns the topics that health names in findings of a kind.
@@ -37,6 +38,7 @@ func (s shell) awaitTopicsWith(kind string, want ...string) {
 }
 
 func TestLostSiteRunbook(t *testing.T) {
+	testenv.Medium(t)
 	page, err := os.ReadFile("../../docs/recover/sites.md")
 	if err != nil {
 		t.Fatal(err)

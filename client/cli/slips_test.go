@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // warns runs a command that must succeed with want in its notes, or with none if want is empty.
@@ -111,6 +113,7 @@ func TestProfileSaysWhomItOverrides(t *testing.T) {
 }
 
 func TestCommandThatCannotStartStopsTheHandler(t *testing.T) {
+	testenv.Medium(t)
 	s := newShell(t)
 	s.run("topic create t", "")
 	s.fails("consume t -e -g g --exec ./misspelt", "", 1, "not found") // without a record

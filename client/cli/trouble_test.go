@@ -83,6 +83,7 @@ func TestSkipCorrupt(t *testing.T) {
 }
 
 func TestInterruptBlockedOutput(t *testing.T) {
+	testenv.Medium(t)
 	newShell(t).run("topic create t", "")
 	for _, line := range []string{"produce t", "consume t -e"} {
 		ctx, cancel := context.WithCancel(t.Context())

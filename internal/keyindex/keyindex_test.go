@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -75,6 +76,7 @@ func omits(c Candidates, at int) bool {
 }
 
 func TestEveryTermIsFound(t *testing.T) {
+	testenv.Medium(t)
 	const n = 3000
 	for _, valueBytes := range []int{0, 500} {
 		log := batches(t, n, valueBytes)

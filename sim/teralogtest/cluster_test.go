@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/sim/teralogtest"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func must[T any](v T, err error) T {
@@ -69,6 +70,7 @@ func TestLeavesNothingBehind(t *testing.T) {
 
 // A killed broker's goroutines find their disk and sockets gone, which is nothing that a user could act on.
 func TestKilledBrokersLogNothing(t *testing.T) {
+	testenv.Medium(t)
 	t.Parallel()
 	var log bytes.Buffer
 	logger := slog.New(slog.NewTextHandler(&log, nil))

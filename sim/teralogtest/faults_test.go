@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/teralogtest"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -58,6 +59,7 @@ func retryCounter(t *testing.T, c *teralogtest.Cluster) (*client.Client, *atomic
 }
 
 func TestKillLeader(t *testing.T) {
+	testenv.Medium(t)
 	c := start(t)
 	partition := func() wire.PartitionStatus { return must(c.Client().ListPartitions(t.Context(), "t", 0))[0] }
 	for _, value := range []string{"a", "b"} {
@@ -74,6 +76,7 @@ func TestKillLeader(t *testing.T) {
 }
 
 func TestRestartKeepsTheDisk(t *testing.T) {
+	testenv.Medium(t)
 	t.Parallel()
 	c := teralogtest.Start(t)
 	must(c.Client().CreateTopic(t.Context(), client.TopicSpec{Name: "t", Replication: 1}))
@@ -84,6 +87,7 @@ func TestRestartKeepsTheDisk(t *testing.T) {
 }
 
 func TestLoseOffsetCommit(t *testing.T) {
+	testenv.Medium(t)
 	c := start(t)
 	produce(t, c, "a")
 	cl, retries := retryCounter(t, c)
@@ -98,6 +102,7 @@ func TestLoseOffsetCommit(t *testing.T) {
 }
 
 func TestLoseTxnCommit(t *testing.T) {
+	testenv.Medium(t)
 	c := start(t)
 	lost := c.LoseTxnCommit("tx")
 	c.KillLeader("t", 0) // the fault outlasts it, and the coordinators start without that broker
@@ -162,6 +167,7 @@ func TestGroupFaultsFireOnlyOnceMembersPoll(t *testing.T) {
 }
 
 func TestThrottle(t *testing.T) {
+	testenv.Medium(t)
 	c := start(t)
 	throttle := c.Throttle(1)
 	produce(t, c, strings.Repeat("a", 1000)) // the debt lasts a quarter of an hour
@@ -176,6 +182,7 @@ func TestThrottle(t *testing.T) {
 }
 
 func TestAThrottleThatHasEndedStaysFired(t *testing.T) {
+	testenv.Medium(t)
 	c := start(t, teralogtest.Brokers(1))
 	for _, end := range []func(){c.Clear, func() { c.Throttle(1 << 30) }} {
 		throttle, refused := c.Throttle(1), make(chan struct{})
@@ -197,6 +204,7 @@ func TestAThrottleThatHasEndedStaysFired(t *testing.T) {
 }
 
 func TestAdvanceClock(t *testing.T) {
+	testenv.Medium(t)
 	c, ctx := start(t, teralogtest.Topic("later", 1, "delay.target=t")), t.Context()
 	p := must(c.Client().NewProducer(client.ProducerOptions{}))
 	tx := must(c.Client().NewTxnProducer(ctx, "tx", client.TxnOptions{}))
@@ -227,6 +235,7 @@ func TestAdvanceClock(t *testing.T) {
 }
 
 func TestAdvanceClockMovesOnlyDelays(t *testing.T) {
+	testenv.Medium(t)
 	c, ctx := start(t), t.Context()
 	produce(t, c, "a")
 	g := must(c.Client().NewGroupConsumer(client.GroupOptions{Group: "g", Topics: []string{"t"}, ManualCommit: true}))

@@ -1,6 +1,7 @@
 package testenv
 
 import (
+	"flag"
 	"os"
 	"testing"
 )
@@ -13,6 +14,15 @@ func Long(t *testing.T) {
 	t.Helper()
 	if os.Getenv(longSwitch) == "" {
 		t.Skipf("slow; set %s=1", longSwitch)
+	}
+}
+
+// Medium marks a test of about half a second or more that every change must pass. It is
+// skipped unless -run selects it, or TEST_LONG or TEST_MEDIUM is set, as in .ci/run.
+func Medium(t *testing.T) {
+	t.Helper()
+	if os.Getenv("TEST_MEDIUM") == "" && flag.Lookup("test.run").Value.String() == "" {
+		Long(t)
 	}
 }
 

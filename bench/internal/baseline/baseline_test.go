@@ -20,6 +20,7 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestMain lets the test binary act as the child processes.
@@ -274,6 +275,7 @@ func TestSink(t *testing.T) {
 // TestProbePairs moves some megabytes through each pair: both sides must have
 // seen the same batches (pair compares), as many as were asked for.
 func TestProbePairs(t *testing.T) {
+	testenv.Medium(t)
 	const moved = 8 << 20
 	f := func(server, client string, o Task, want int64) {
 		t.Helper()
@@ -365,6 +367,7 @@ func TestConsumerSeesDamage(t *testing.T) {
 
 // TestPairFails tells whose fault it was, and ends both.
 func TestPairFails(t *testing.T) {
+	testenv.Medium(t)
 	f := func(server, client Task, want string) {
 		t.Helper()
 		_, _, err := pair(t.Context(), server, client)

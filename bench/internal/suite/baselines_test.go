@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/baseline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestSpreadOf(t *testing.T) {
@@ -54,6 +55,7 @@ func TestProbeRefuses(t *testing.T) {
 // TestLimits runs every baseline once with a little of its work, and looks at the
 // report.
 func TestLimits(t *testing.T) {
+	testenv.Medium(t)
 	dir := t.TempDir()
 	seen := map[string]bool{}
 	var report limitsReport

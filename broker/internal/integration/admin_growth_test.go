@@ -173,6 +173,7 @@ func (l *ledger) finish() {
 }
 
 func TestGrowAndShrinkUnderLoad(t *testing.T) {
+	testenv.Medium(t)
 	if testing.Short() {
 		t.Skip("starts eight brokers")
 	}

@@ -17,6 +17,7 @@ func (r *backlogRig) refused(what string, err error) {
 }
 
 func TestHoldKeepsEveryRecord(t *testing.T) {
+	testenv.Medium(t)
 	for _, rule := range []string{
 		"retention.age=1s backlog.groups=none",
 		"retention.bytes=1KiB", // the named group has committed all

@@ -13,6 +13,7 @@ import (
 )
 
 func TestLimitCoversTheWholeTopic(t *testing.T) {
+	testenv.Medium(t)
 	f := func(name string, written int, more string) {
 		t.Run(name, func(t *testing.T) {
 			testenv.Bubble(t, func(t *testing.T) {

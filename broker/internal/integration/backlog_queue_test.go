@@ -53,6 +53,7 @@ func withWaitingKey(t *testing.T, brokers int, rule string, test func(*backlogRi
 }
 
 func TestRetentionWaitsForAStrictQueue(t *testing.T) {
+	testenv.Medium(t)
 	for _, rule := range []string{"retention.age=10s", "retention.bytes=8KiB", "retention.age=10s tier=on local.retention.bytes=1"} {
 		withWaitingKey(t, 3, rule, func(r *backlogRig) {
 			r.wantFinding(`backlog_retained: hot keeps .* "shipping", a strict queue`)
@@ -74,6 +75,7 @@ func TestRetentionWaitsForAStrictQueue(t *testing.T) {
 }
 
 func TestStrictQueueReleasesItsTopic(t *testing.T) {
+	testenv.Medium(t)
 	f := func(name string, wantListed bool, change func(*backlogRig)) {
 		t.Run(name, func(t *testing.T) {
 			withWaitingKey(t, 1, "retention.age=10s owner=user:shop", func(r *backlogRig) {
@@ -116,6 +118,7 @@ func (r *backlogRig) nearlyFill(node int) {
 }
 
 func TestStrictQueueGivesWayOnlyIfThatFreesSpace(t *testing.T) {
+	testenv.Medium(t)
 	f := func(rule string, wantKept bool) {
 		withWaitingKey(t, 3, "retention.age=10s "+rule, func(r *backlogRig) {
 			r.nearlyFill(r.leader(0)%3 + 1) // a follower
@@ -140,6 +143,7 @@ func TestStrictQueueStopsNoProducer(t *testing.T) {
 }
 
 func TestCopyWaitsForAStrictQueue(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		a.must(a.write("orders", "first"))

@@ -30,6 +30,7 @@ func (r *backlogRig) writeSegments(n int) {
 }
 
 func TestRetentionKeepsWhatIsNotCommitted(t *testing.T) {
+	testenv.Medium(t)
 	const tiered = " tier=on local.retention.bytes=1"
 	for _, rule := range []string{"retention.age=1s", "retention.age=5s" + tiered} { // TestSeekBackwards has retention.bytes
 		t.Run(rule, func(t *testing.T) {
@@ -193,6 +194,7 @@ func TestBadSettings(t *testing.T) {
 
 // A leader that has not heard of the setting goes on deleting.
 func TestNamingAGroupWaitsForTheLeaders(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Bubble(t, func(t *testing.T) {
 		r := newBacklogRig(t, 3)
 		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "hot", Partitions: 1, Replication: 1}))

@@ -67,6 +67,7 @@ func TestBucketLocksAllOfANewBackup(t *testing.T) {
 }
 
 func TestBucketRulesThatPreventSharing(t *testing.T) {
+	testenv.Medium(t)
 	s3Servers.Each(t, func(t *testing.T, b *s3test.Bucket) {
 		r, job := backedUpTo(t, b)
 		full := job.Bytes

@@ -176,6 +176,7 @@ func TestEncryptedStores(t *testing.T) {
 }
 
 func TestKeyRotation(t *testing.T) {
+	testenv.Medium(t)
 	keys := keysOf("", "", "")
 	withBackupRig(t, 3, func(r *backupRig) {
 		r.tieredTopic()

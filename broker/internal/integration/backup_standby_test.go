@@ -16,6 +16,7 @@ import (
 )
 
 func TestBackupOfAStandbyEndsAtTheCut(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Bubble(t, func(t *testing.T) {
 		const url = "file:///backups"
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)

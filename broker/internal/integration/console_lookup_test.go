@@ -15,6 +15,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -88,6 +89,7 @@ func (u *apiUser) finds(query string, want places, meanwhile func()) {
 }
 
 func TestLookupResumes(t *testing.T) {
+	testenv.Medium(t)
 	const partitions = 150
 	u, ctx, want := newAPIUser(t, 3), t.Context(), places{}
 	u.ok(u.admin.CreateTopic(ctx, client.TopicSpec{Name: "t", Partitions: partitions, Replication: 1}))

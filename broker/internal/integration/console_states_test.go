@@ -11,10 +11,12 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestStateOfOneAmongManyWaitingKeys(t *testing.T) {
+	testenv.Medium(t)
 	u, st := newAPIUser(t, 3), state.State{Next: 40_000}
 	id, err := u.admin.CreateTopic(t.Context(), client.TopicSpec{Name: "t", Partitions: 1})
 	u.ok(id, err)
@@ -37,6 +39,7 @@ func TestStateOfOneAmongManyWaitingKeys(t *testing.T) {
 }
 
 func TestDiscardedLettersAreNotPassed(t *testing.T) {
+	testenv.Medium(t)
 	u, ctx := newAPIUser(t, 1), t.Context()
 	u.ok(u.admin.CreateTopic(ctx, client.TopicSpec{Name: "t", Partitions: 1}))
 	for range 5 {

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -317,6 +318,7 @@ func TestTombstoneAwaitsTheRecordsBeforeAGrowth(t *testing.T) {
 }
 
 func TestTombstoneCancelsTheRecordOfAProducerWithOldMetadata(t *testing.T) {
+	testenv.Medium(t)
 	for _, promote := range []bool{false, true} {
 		twoSites(t, 1, func(a, b *site) {
 			a.create(later, 2, toOrders)

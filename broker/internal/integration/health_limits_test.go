@@ -23,6 +23,7 @@ import (
 )
 
 func TestHealthWarnsBeforeLimits(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Bubble(t, func(t *testing.T) {
 		check := func(_ any, err error) {
 			t.Helper()

@@ -23,6 +23,7 @@ import (
 
 // TestActionsObeyACLs runs every action through every broker: denied, previewed, and done.
 func TestActionsObeyACLs(t *testing.T) {
+	testenv.Medium(t)
 	withLogins(t, 3, func(ctx context.Context, s *secured) {
 		var rights []wire.ACL
 		for _, a := range []wire.ACL{{Type: wire.ResourceTopic, Name: "ord", Prefixed: true, Op: wire.OpAll}, {Type: wire.ResourceGroup, Name: "pay", Op: wire.OpRead}} {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -91,6 +92,7 @@ func (l *appendLedger) check(u webUser) {
 
 // TestHTTPAppendsUnderFaults runs the real HTTP handlers, whose goroutines the simulator cannot schedule.
 func TestHTTPAppendsUnderFaults(t *testing.T) {
+	testenv.Medium(t)
 	for seed := range *httpSeeds {
 		withLogins(t, 3, func(ctx context.Context, s *secured) {
 			s.Net.SetDelay(5 * time.Millisecond)

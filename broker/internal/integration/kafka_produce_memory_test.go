@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,6 +39,7 @@ func reachableBytes() int64 {
 }
 
 func TestUnreadProduceResultsStayWithinMemory(t *testing.T) {
+	testenv.Medium(t)
 	long := strings.Repeat("u", wire.MaxName)
 	for _, test := range []struct {
 		name              string

@@ -291,6 +291,7 @@ func TestProduceAndFetchDoNotAllocate(t *testing.T) {
 }
 
 func TestRoundEndsWhateverFollowsIt(t *testing.T) {
+	testenv.Medium(t)
 	for name, next := range map[string]string{
 		"part of a size":         "\x00\x00",
 		"part of a request":      "\x00\x00\x01\x00\x00\x00\x00\x03",

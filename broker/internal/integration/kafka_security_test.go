@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -78,6 +79,7 @@ func TestRepeatedChangesAreAudited(t *testing.T) {
 }
 
 func TestAuditedTrimsFitTheMetadataQueue(t *testing.T) {
+	testenv.Medium(t)
 	onCluster(t, 3, func(cluster *testcluster.Cluster, c *kafkaClient) {
 		c.create()
 		c = dialKafka(c.T, cluster, int(c.describe().Partitions[0].Leader))

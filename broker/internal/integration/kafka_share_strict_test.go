@@ -11,6 +11,7 @@ import (
 	native "github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,6 +35,7 @@ func (q *workQueue) restartAll() {
 }
 
 func TestKeysWaitBehindTheirDeadLetters(t *testing.T) {
+	testenv.Medium(t)
 	onCluster(t, 3, func(cluster *testcluster.Cluster, c *kafkaClient) {
 		q := newWorkQueue(cluster, c, nil, "share.order=strict")
 		q.put("a=paid", "b=paid", "c=paid", "a=shipped", "b=shipped")
@@ -137,6 +139,7 @@ func TestDeletedUnreadRecordsLeaveANotice(t *testing.T) {
 }
 
 func TestSavesDoNotRepeatWaitingKeys(t *testing.T) {
+	testenv.Medium(t)
 	onCluster(t, 3, func(cluster *testcluster.Cluster, c *kafkaClient) {
 		const waiting, others = 10_000, 200
 		q := newWorkQueue(cluster, c, nil, "share.order=strict")

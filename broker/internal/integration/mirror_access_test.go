@@ -263,6 +263,7 @@ func TestRevocationsOutliveThePromotedMirror(t *testing.T) {
 }
 
 func TestRevocationsSurviveAFreshCopyAndADrill(t *testing.T) {
+	testenv.Medium(t)
 	securedSites(t, func(a, b *site) {
 		a.addUsers("first", "ann", "bob")
 		a.must(a.CreateACLs(a.ctx, mayRead("ann", "orders*")))
@@ -329,6 +330,7 @@ func TestLaterMirrorFollowsOnlyItsOwnScope(t *testing.T) {
 }
 
 func TestManyRulesAreCopied(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		rules := make([]wire.ACL, 4200) // more than a page
 		for i := range rules {
@@ -371,6 +373,7 @@ func TestGroupSettingsFollow(t *testing.T) {
 }
 
 func TestHiddenRetryTopicIsReported(t *testing.T) {
+	testenv.Medium(t)
 	securedSites(t, func(a, b *site) {
 		a.addUsers("secret", "dr")
 		hides := wire.ACL{Principal: "dr", Type: wire.ResourceTopic, Name: "_retry.", Prefixed: true, Op: wire.OpAll, Deny: true}

@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestCopyKeepsTheBacklog(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		a.must(a.write("orders", "first"))
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -35,6 +36,7 @@ func TestChainedMirrorKeepsTheFence(t *testing.T) {
 
 // The source of a second standby becomes a copy itself, of which there are no cuts.
 func TestCutEndsWhenTheSourceBecomesACopy(t *testing.T) {
+	testenv.Medium(t)
 	t.Run("running", func(t *testing.T) { sourceBecomesACopy(t, false) })
 	t.Run("the keeper fails", func(t *testing.T) { sourceBecomesACopy(t, true) })
 }

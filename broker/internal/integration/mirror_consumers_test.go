@@ -59,6 +59,7 @@ func (s *site) refusesPromotion(want string) {
 }
 
 func TestRetriesAndDeadLettersFollow(t *testing.T) {
+	testenv.Medium(t)
 	for _, mode := range []client.RetryMode{client.RetryOrdered, client.RetryDelayed} {
 		twoSites(t, 1, func(a, b *site) {
 			const group = "pay/eu"

@@ -176,6 +176,7 @@ func TestInterruptedSwitchDeliversOnce(t *testing.T) {
 
 // An open transaction keeps the coordinator from taking the committed records behind it.
 func TestCutHasUntakenRecordsOfDelayTopics(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		a.create("later", 2, wire.Setting{Key: "delay.target", Value: "orders"})
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))

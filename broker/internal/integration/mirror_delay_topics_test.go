@@ -167,6 +167,7 @@ func TestLeaderRackStaysAtItsSite(t *testing.T) {
 }
 
 func TestPromotionDrainsDelayTopicsOutsideThePatterns(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		a.create(later, 2, toOrders)
 		a.create("other", 1)
@@ -242,6 +243,7 @@ func TestForcedPromotionKeepsCancellations(t *testing.T) {
 }
 
 func TestCutHasTheTombstonesOfAWaitingDelayTopic(t *testing.T) {
+	testenv.Medium(t)
 	f := func(name string, block func(a *site)) {
 		t.Run(name, func(t *testing.T) {
 			securedSites(t, func(a, b *site) {
@@ -271,6 +273,7 @@ func TestCutHasTheTombstonesOfAWaitingDelayTopic(t *testing.T) {
 }
 
 func TestPromotionAppliesTheTombstonesOfADelayTopicThatStays(t *testing.T) {
+	testenv.Medium(t)
 	for _, exports := range []bool{false, true} {
 		securedSites(t, func(a, b *site) {
 			a.create(later, 1, toOrders)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -87,6 +88,7 @@ func TestFailbackVoidsLettersFromAfterTheCut(t *testing.T) {
 }
 
 func TestFailbackAfterAQueuesFirstDeadLetter(t *testing.T) {
+	testenv.Medium(t)
 	for _, rejectedAgain := range []bool{false, true} {
 		twoSites(t, 1, func(a, b *site) {
 			a.must(a.write("orders", "good"))

@@ -76,6 +76,7 @@ func (s *site) takeOverFrom(a *site, want string) {
 }
 
 func TestLaggingTopicHoldsBackNoOther(t *testing.T) {
+	testenv.Medium(t)
 	withLogs(t, func(a, b *site) {
 		a.importLogs()
 		a.takeOrders()
@@ -85,6 +86,7 @@ func TestLaggingTopicHoldsBackNoOther(t *testing.T) {
 }
 
 func TestOfflineTopicHoldsBackNoOther(t *testing.T) {
+	testenv.Medium(t)
 	withLogs(t, func(a, b *site) {
 		p := value(a.NewTxnProducer(a.ctx, "unmarked", client.TxnOptions{}))(a)
 		defer p.Close()

@@ -19,6 +19,7 @@ func (s *site) hold() client.Hold {
 }
 
 func TestCopyFollowsHolds(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		inHours := func(n time.Duration) time.Time { return time.Now().Add(n * time.Hour).Truncate(time.Second).UTC() }
 		a.must(a.write("orders", "first"))

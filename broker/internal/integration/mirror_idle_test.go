@@ -19,6 +19,7 @@ func (s *site) call(n int, req, resp wire.Message) error {
 }
 
 func TestIdleSourceIsNotCutAgain(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 3, func(a, b *site) {
 		a.commit(0)
 		value(a.schedule("first", time.Hour))(a)

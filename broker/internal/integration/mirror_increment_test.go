@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,6 +44,7 @@ func (s *site) cutText(f *cut.Follower, broker int, topics cut.Set, incremental,
 }
 
 func TestIncrementsAddUpToTheWholeCut(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 3, func(a, _ *site) {
 		a.commit(0)
 		rnd, driver := rand.New(rand.NewPCG(1, 2)), 1

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,6 +19,7 @@ var kafkaSeeds = flag.Uint64("kafka-seeds", 1, "runs of TestKafkaMirrorUnderFaul
 // Unlike the simulator, this runs real goroutines, deadlines and old protocol versions. A seed
 // fixes the operations and the faults, but not the order of goroutines.
 func TestKafkaMirrorUnderFaults(t *testing.T) {
+	testenv.Medium(t)
 	for seed := range *kafkaSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			versions := kafka11

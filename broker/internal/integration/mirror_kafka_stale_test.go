@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestLateCopyOfKafkaKeepsNoDeletedKey(t *testing.T) {
+	testenv.Medium(t)
 	for _, c := range []struct {
 		name, want      string
 		deletes, atOnce bool

@@ -249,6 +249,7 @@ func TestKafkaCopyIsBackedUp(t *testing.T) {
 }
 
 func TestKafkaFailureStopsOnePartition(t *testing.T) {
+	testenv.Medium(t)
 	f := func(versions map[protocol.Key]int16, want string, change func(a *site)) {
 		fromKafka(t, 1, versions, func(a, b *site) {
 			a.codec = wire.None
@@ -284,6 +285,7 @@ func TestKafkaFailureStopsOnePartition(t *testing.T) {
 }
 
 func TestKafkaRetentionOvertakesTheCopy(t *testing.T) {
+	testenv.Medium(t)
 	for retention, want := range map[string]string{"": "3:four", "30d": "0:one 3:four"} {
 		fromKafka(t, 1, nil, func(a, b *site) {
 			a.must(a.write("orders", "one"))

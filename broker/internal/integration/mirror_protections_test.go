@@ -15,6 +15,7 @@ import (
 )
 
 func TestLaterSettingsReachTheCopy(t *testing.T) {
+	testenv.Medium(t)
 	securedSites(t, func(a, b *site) {
 		alter := func(s *site, change client.TopicChange) coord.TopicConfig {
 			s.must(s.AlterTopic(s.ctx, "orders", change))

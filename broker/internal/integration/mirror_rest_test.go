@@ -25,6 +25,7 @@ func (s *site) served(api string) int {
 }
 
 func TestRestingMirrorFollowsChanges(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		for n := range 20 {
 			a.create(fmt.Sprint("orders-", n), 1)
@@ -93,6 +94,7 @@ func TestFailbackFindsRetriesWithoutAnOwner(t *testing.T) {
 }
 
 func TestFailbackFindsRetriesWithLossyNames(t *testing.T) {
+	testenv.Medium(t)
 	long := "orders-" + strings.Repeat("x", 130)
 	for name, c := range map[string]struct{ pattern, group, source string }{
 		"unsafe group": {"team b*", "team billing.eu", "orders"},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -65,6 +66,7 @@ func TestFailbackAfterPowerCut(t *testing.T) {
 }
 
 func TestMirrorFollowsPowerCut(t *testing.T) {
+	testenv.Medium(t)
 	for _, words := range []string{"", "one", "one two three"} {
 		twoSites(t, 1, func(a, b *site) {
 			value(a.schedule("late", time.Hour))(a)
@@ -85,6 +87,7 @@ func TestMirrorFollowsPowerCut(t *testing.T) {
 
 // The source is lost for good before the next cut, so the promotion uses one from before the power cut.
 func TestForcedPromotionRightAfterRewind(t *testing.T) {
+	testenv.Medium(t)
 	for _, restart := range []bool{false, true} {
 		twoSites(t, 1, func(a, b *site) {
 			value(a.schedule("late", time.Hour))(a)
@@ -131,6 +134,7 @@ func TestLargerLossNeedsRewind(t *testing.T) {
 
 // The rewind empties the copy, and the source is lost while it is copied again.
 func TestForcedPromotionWhileATieredCopyRefills(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		const shared = 200
 		a.codec = wire.None
@@ -160,6 +164,7 @@ func TestForcedPromotionWhileATieredCopyRefills(t *testing.T) {
 }
 
 func TestRepeatedDrills(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		a.create("orders-state", 1, wire.Setting{Key: "cleanup.policy", Value: "compact"})
 		a.must(a.write("orders", "first"))

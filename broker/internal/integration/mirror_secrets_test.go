@@ -15,6 +15,7 @@ import (
 )
 
 func TestStoredSecretsAreEncrypted(t *testing.T) {
+	testenv.Medium(t)
 	keyA, keyB := strings.Repeat("A", 43)+"\n", strings.Repeat("Q", 43)+"\n"
 	var file atomic.Value
 	file.Store("")

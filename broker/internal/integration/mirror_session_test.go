@@ -80,6 +80,7 @@ func TestMirrorSessionEndsOnlyWithItsOwnTopics(t *testing.T) {
 }
 
 func TestMirrorSessionWithAWrongClock(t *testing.T) {
+	testenv.Medium(t)
 	for _, name := range []string{"source", "standby"} {
 		for _, skew := range []time.Duration{eightDays, -eightDays} {
 			t.Run(fmt.Sprint(name, " ", skew), func(t *testing.T) {
@@ -131,6 +132,7 @@ func (r *pausedReader) Read(b []byte) (int, error) {
 }
 
 func TestMirrorSessionOfAPeerThatNeverReads(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		a.codec = wire.None
 		full := a.create("full", 1)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,6 +26,7 @@ func (s *site) cutOffLeader() {
 }
 
 func TestCutOffSourceBrokerFailsNoMirror(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 3, func(a, b *site) {
 		a.cutOffLeader()
 		a.drop("orders")

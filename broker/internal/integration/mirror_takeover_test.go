@@ -108,6 +108,7 @@ func (s *site) quarantined(fs storage.FS, dir string, offsets map[wire.Offset]bo
 
 // A transaction spans the fork. It commits in the old source, and the promotion aborts it.
 func TestFailbackOfTieredTopic(t *testing.T) {
+	testenv.Medium(t)
 	for _, c := range []struct {
 		name                      string
 		brokers, shared, stranded int

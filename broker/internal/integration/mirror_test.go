@@ -254,6 +254,7 @@ func TestPlannedSwitchAndBack(t *testing.T) {
 }
 
 func TestSiteLossAndFailback(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 3, func(a, b *site) {
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		for n := 1; n <= 3; n++ {
@@ -302,6 +303,7 @@ func TestSiteLossAndFailback(t *testing.T) {
 }
 
 func TestStopsAtDivergence(t *testing.T) {
+	testenv.Medium(t)
 	f := func(want string, pause bool, change func(a *site)) {
 		twoSites(t, 1, func(a, b *site) {
 			a.must(a.write("orders", "one two"))
@@ -352,6 +354,7 @@ func TestRateLimitAndCompression(t *testing.T) {
 }
 
 func TestSourceKeepsTombstones(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		a.create("orders-state", 1, wire.Setting{Key: "cleanup.policy", Value: "compact"}, wire.Setting{Key: "tombstone.retention", Value: "1s"},
 			wire.Setting{Key: "compaction.max.lag", Value: "1s"})
@@ -399,6 +402,7 @@ func TestCreateRefuses(t *testing.T) {
 
 // The forced promotion aborts the transaction's record, or the failback removes it.
 func TestTransactionCannotCommitAcrossFailback(t *testing.T) {
+	testenv.Medium(t)
 	for _, copied := range []bool{true, false} {
 		twoSites(t, 1, func(a, b *site) {
 			b.must(b.CreateMirror(b.ctx, a.spec("dr")))

@@ -32,6 +32,7 @@ func (d sourceDials) DialContext(ctx context.Context, network, addr string) (net
 }
 
 func TestMirrorLogsInWithTokens(t *testing.T) {
+	testenv.Medium(t)
 	const provider, lifetime = "localhost:9000", 20 * time.Second
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	for _, kafka := range []bool{false, true} {

@@ -55,6 +55,7 @@ func TestRestingMirrorReplacesLostPages(t *testing.T) {
 
 // The mirror learns the addresses while nothing else happens, and then loses its only seed.
 func TestRestingMirrorFollowsSourceAddresses(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(_, b *site) {
 		prefix := ""
 		c := newSite(b.t, b.Net, storage.NewMemFS(1), "c", 3, func(c *broker.Config, _ *broker.Env) { c.Listen = prefix + c.Listen })
@@ -86,6 +87,7 @@ func TestRestingMirrorFollowsSourceAddresses(t *testing.T) {
 }
 
 func TestRestingMirrorFollowsTrimsOfLetters(t *testing.T) {
+	testenv.Medium(t)
 	for _, tier := range []string{"off", "on"} {
 		twoSites(t, 1, func(a, b *site) {
 			letters := wire.DeadLetterTopic("pay")

@@ -29,6 +29,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -305,6 +306,7 @@ func (m *matrix) run(op *ops.Operation, shared *subject) {
 // TestEveryOperationOnEveryListener compares verdicts and audit records with the table, and
 // between the listeners. The generated table in rights.md shows any change of the rows.
 func TestEveryOperationOnEveryListener(t *testing.T) {
+	testenv.Medium(t)
 	withLogins(t, 1, func(_ context.Context, s *secured) {
 		m := &matrix{secured: s}
 		m.root, m.user = m.connect("admin"), m.connect("alice")

@@ -138,6 +138,7 @@ func (p *pipeline) run(d time.Duration) (longest time.Duration) {
 }
 
 func TestServiceReturnsWhileAFaultLasts(t *testing.T) {
+	testenv.Medium(t)
 	f := func(name string, inject func(r firewalledRig, n, other int)) {
 		for shift, victim := range []string{"controller", "other"} {
 			t.Run(name+"/"+victim, func(t *testing.T) {
@@ -267,6 +268,7 @@ func TestConsumerAsksASecondBroker(t *testing.T) {
 }
 
 func TestSlowFollowersChangeNoLeader(t *testing.T) {
+	testenv.Medium(t)
 	withFirewall(t, 3, func(r firewalledRig) {
 		r.create("t", 1, 3)
 		before := r.state(1, "t")
@@ -288,6 +290,7 @@ func TestSlowFollowersChangeNoLeader(t *testing.T) {
 }
 
 func TestLeadershipReturnsOnlyAfterTheFault(t *testing.T) {
+	testenv.Medium(t)
 	withFirewall(t, 3, func(r firewalledRig) {
 		r.create("t", 1, 3)
 		before := r.state(1, "t")

@@ -14,6 +14,7 @@ import (
 )
 
 func TestConsumerReadsInItsRack(t *testing.T) {
+	testenv.Medium(t)
 	for name, fault := range map[string]func(*testcluster.Cluster, int){"killed": (*testcluster.Cluster).Kill, "cut off": (*testcluster.Cluster).Isolate} {
 		for _, partitions := range []int32{1, 32} { // without and with a fetch session
 			t.Run(fmt.Sprint(name, partitions), func(t *testing.T) {

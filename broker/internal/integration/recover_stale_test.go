@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -254,6 +255,7 @@ func TestRecoverWaitsForTheStore(t *testing.T) {
 
 // After the unclean election, the local log and the store have different records from offset 5 on.
 func TestSecondRecoveryKeepsALogThatLeftTheStore(t *testing.T) {
+	testenv.Medium(t)
 	for _, name := range []string{"read in between", "unreachable in between", "expired"} {
 		t.Run(name, func(t *testing.T) {
 			withStaleTier(t, 3, func(r clusterRig, store *storage.MemFS) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -133,6 +134,7 @@ func TestRecoverLearnsOfPartitionsFromTheStore(t *testing.T) {
 
 // Broker 4 has the only copy of offsets 2 and 3 when an unclean election gives them up.
 func TestRecordsThatAnElectionLostAreKept(t *testing.T) {
+	testenv.Medium(t)
 	for _, name := range []string{"it follows again", "its disk is full at first", "its replica was moved"} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, 4, func(r clusterRig) {

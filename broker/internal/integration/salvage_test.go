@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -63,6 +64,7 @@ func (r *healthRig) fileBytes(name string) []byte {
 
 // TestSkipDamage flips a bit in each batch of each coordinator's log in turn.
 func TestSkipDamage(t *testing.T) {
+	testenv.Medium(t)
 	for kind := range wire.DelayCoordinator + 1 {
 		withHealthRig(t, 1, func(r *healthRig) {
 			r.useCoordinators("a")
@@ -128,6 +130,7 @@ func TestListingsGoPastDamagedShards(t *testing.T) {
 }
 
 func TestSkipDamageAsksEveryReplica(t *testing.T) {
+	testenv.Medium(t)
 	withHealthRig(t, 3, func(r *healthRig) {
 		r.useCoordinators("a")
 		shard, file := r.shardLog(wire.GroupCoordinator)
@@ -163,6 +166,7 @@ func TestSkipDamageIsAudited(t *testing.T) {
 
 // Each replica lacks the first batch, and one of the next two as well.
 func TestSkipDamageKeepsWhatAnyReplicaHas(t *testing.T) {
+	testenv.Medium(t)
 	withHealthRig(t, 3, func(r *healthRig) {
 		r.useCoordinators("a")
 		shard, file := r.shardLog(wire.TxnCoordinator)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -72,6 +73,7 @@ func failAll(ctx context.Context, c *client.Client, group, topic string) error {
 }
 
 func TestHandlerRightsFollowTheGroup(t *testing.T) {
+	testenv.Medium(t)
 	withLogins(t, 3, func(ctx context.Context, s *secured) {
 		s.allow(wire.OpRead)
 		s.want(nil, s.produce(s.admin, 1))

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -98,6 +99,7 @@ func (r retailRig) wantWarning(want string) {
 }
 
 func TestStoredBytesAtTheLimit(t *testing.T) {
+	testenv.Medium(t)
 	withRetail(t, 3, func(ctx context.Context, r retailRig) {
 		r.wantWarning("tenant_unused")
 		r.createTopic(r.bob, "carts")
@@ -145,6 +147,7 @@ func TestStoredBytesAtTheLimit(t *testing.T) {
 }
 
 func TestStoredBytesOfABrokerThatIsDown(t *testing.T) {
+	testenv.Medium(t)
 	withRetail(t, 5, func(ctx context.Context, r retailRig) {
 		for n, name := range []string{"away", "here"} {
 			spec := client.TopicSpec{Name: name, Placement: [][]wire.NodeID{{wire.NodeID(n + 1)}}}

@@ -150,6 +150,7 @@ func TestRaisingMinRacksWaitsForTheLeaders(t *testing.T) {
 
 // Both the client's retry and the user's next attempt find the value stored already.
 func TestClusterFileConfirmsMinRacks(t *testing.T) {
+	testenv.Medium(t)
 	for _, section := range []string{"defaults", "topic t"} {
 		t.Run(section, func(t *testing.T) {
 			testenv.Bubble(t, func(t *testing.T) {

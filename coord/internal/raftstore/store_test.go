@@ -279,6 +279,7 @@ func (l *ledger) check(disk *storage.MemFS) error {
 // TestStoreCrash stops after every disk operation and leaves every kind of disk
 // that a power cut may.
 func TestStoreCrash(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Sequential(t)
 	stops, crashes := 0, 0
 	for finished := false; !finished; stops++ {

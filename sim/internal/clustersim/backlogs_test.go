@@ -8,6 +8,7 @@ import (
 )
 
 func TestBacklogs(t *testing.T) {
+	testenv.Medium(t)
 	for seed := range cmp.Or(*seedCount, testenv.Cases(uint64(10))) {
 		r := runBacklogs(seed, nil)
 		if err := r.Err(); err != nil {

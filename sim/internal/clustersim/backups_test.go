@@ -11,6 +11,7 @@ import (
 
 // TestBackups runs one seed, or those from 0 to below TERALOG_BACKUP_SEEDS.
 func TestBackups(t *testing.T) {
+	testenv.Medium(t)
 	seeds, _ := strconv.ParseUint(os.Getenv("TERALOG_BACKUP_SEEDS"), 10, 32)
 	for seed := range max(seeds, 1) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

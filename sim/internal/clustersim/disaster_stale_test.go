@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -32,6 +33,7 @@ var staleRecoveries = []func(*staleRecovery){
 }
 
 func TestStaleRecovery(t *testing.T) {
+	testenv.Medium(t)
 	runDisasters(t, max(*disasterSeeds, uint64(len(staleRecoveries))), runStaleRecovery)
 }
 

@@ -11,6 +11,7 @@ import (
 var kafkaMoveSeeds = flag.Uint64("kafka-move-seeds", 1, "how many seeds TestKafkaMove runs")
 
 func TestKafkaMove(t *testing.T) {
+	testenv.Medium(t)
 	seen := map[string]int{}
 	for seed := range *kafkaMoveSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 var lastingSeeds = flag.Int("lasting-seeds", 1, "seeds for each lasting fault")
 
 func TestLastingFaults(t *testing.T) {
+	testenv.Medium(t)
 	for i, fault := range lastingFaults {
 		if testenv.Quick() && *lastingSeeds == 1 && i%6 != 3 {
 			continue

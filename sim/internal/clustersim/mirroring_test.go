@@ -4,11 +4,14 @@ import (
 	"flag"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 var switchSeeds = flag.Uint64("switch-seeds", 1, "how many seeds TestPlannedSwitchMovesDelays runs")
 
 func TestPlannedSwitchMovesDelays(t *testing.T) {
+	testenv.Medium(t)
 	moved := false
 	for seed := range *switchSeeds {
 		c := newCluster(seed, nil)
@@ -27,6 +30,7 @@ func TestPlannedSwitchMovesDelays(t *testing.T) {
 var takeoverSeeds = flag.Uint64("takeover-seeds", 1, "how many seeds TestTakeovers runs")
 
 func TestTakeovers(t *testing.T) {
+	testenv.Medium(t)
 	for seed := range *takeoverSeeds {
 		if err := runTakeover(seed, nil).Err(); err != nil {
 			t.Error(err)
@@ -37,6 +41,7 @@ func TestTakeovers(t *testing.T) {
 var outageSeeds = flag.Uint64("outage-seeds", 1, "how many seeds TestOutages runs")
 
 func TestOutages(t *testing.T) {
+	testenv.Medium(t)
 	for seed := range *outageSeeds {
 		if err := runOutages(seed, nil).Err(); err != nil {
 			t.Error(err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -190,6 +191,7 @@ func TestSlowTransactionKeepsStagedEntries(t *testing.T) {
 }
 
 func TestFailbackFencesOutdatedCoordinator(t *testing.T) {
+	testenv.Medium(t)
 	for _, seed := range []uint64{1, 5} {
 		c := newCluster(seed, nil)
 		w := newMirroring(c).(*mirroring)

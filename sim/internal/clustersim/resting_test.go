@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -47,6 +48,7 @@ func (s scenario) oneRecord(id wire.PartitionID, acks int8) *wire.ProduceRequest
 }
 
 func TestIdleLinksRest(t *testing.T) {
+	testenv.Medium(t)
 	rested(t, func(s scenario, _ wire.PartitionID) {
 		requests := 0
 		s.net.hold = func(from, to wire.NodeID, _ wire.Message) time.Duration {
@@ -63,6 +65,7 @@ func TestIdleLinksRest(t *testing.T) {
 }
 
 func TestCutOfRestingLink(t *testing.T) {
+	testenv.Medium(t)
 	f := func(limit time.Duration, write bool) {
 		t.Helper()
 		rested(t, func(s scenario, id wire.PartitionID) {
@@ -81,6 +84,7 @@ func TestCutOfRestingLink(t *testing.T) {
 
 // Parked fetches must not keep a leader in service beyond node.IsolationDelay.
 func TestRestingLeaderNoticesItsIsolation(t *testing.T) {
+	testenv.Medium(t)
 	rested(t, func(s scenario, id wire.PartitionID) {
 		s.net.blocks = func(d dial) bool { return d.from != clientHost && (d.from == 4 || d.to == 4) }
 		defer s.faults.endLasting()

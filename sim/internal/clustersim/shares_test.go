@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 var (
@@ -17,6 +18,7 @@ var (
 func TestShareGroups(t *testing.T) { runShareSeeds(t, runShares) }
 
 func TestShareGroupCopies(t *testing.T) {
+	testenv.Medium(t)
 	for _, how := range shareCopies {
 		t.Run(string(how), func(t *testing.T) { runShareSeeds(t, how.run) })
 	}

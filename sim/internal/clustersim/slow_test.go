@@ -10,6 +10,7 @@ import (
 var slowSeeds = flag.Int("slow-seeds", 0, "seeds for each slow broker in each role; 0: one role each")
 
 func TestSlowBrokers(t *testing.T) {
+	testenv.Medium(t)
 	for i, k := range slowCases {
 		if testenv.Quick() && *slowSeeds == 0 && i%4 != 0 {
 			continue

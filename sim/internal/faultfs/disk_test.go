@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -75,6 +76,7 @@ func put(f storage.File, text string, off int64) error {
 // power, many times over, and wants all that was synced back, and of the rest
 // nothing but what was written.
 func TestPowerCut(t *testing.T) {
+	testenv.Medium(t)
 	back := 0 // bytes that were overwritten
 	for seed := range uint64(30) {
 		r := newRig(t, seed)

@@ -32,6 +32,7 @@ func TestRaft(t *testing.T) {
 // TestRaftIsTheSameTwice holds the simulator to its word: a seed is a run, and
 // so is what is written of it.
 func TestRaftIsTheSameTwice(t *testing.T) {
+	testenv.Medium(t)
 	testenv.Sequential(t)
 	for seed := range uint64(12) {
 		a, b := Run(seed, nil), Run(seed, nil)

@@ -12,6 +12,7 @@ import (
 
 // TestGroupWorkloads runs them in memory, through a kill of the broker.
 func TestGroupWorkloads(t *testing.T) {
+	testenv.Medium(t)
 	for _, newWorkload := range []func(*client.Client, uint64) workload{newGroupReaders, newHandlers} {
 		testenv.Bubble(t, func(t *testing.T) {
 			brokers := testcluster.Start(t, 1)

@@ -6,10 +6,12 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestTailsReturnWhatWasWrittenOrNothing(t *testing.T) {
+	testenv.Medium(t)
 	var all Tails
 	var files sync.WaitGroup
 	for seed := range byte(2 * rings) {

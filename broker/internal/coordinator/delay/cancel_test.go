@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -103,6 +104,7 @@ func TestCancellationThatCannotBeMade(t *testing.T) {
 
 // TestCostsFollowTheRecords keeps the cache nearly full, as other shards may.
 func TestCostsFollowTheRecords(t *testing.T) {
+	testenv.Medium(t)
 	const valueBytes, perRequest, cancels = 1000, 30, 100
 	for _, requests := range []int{200, 2000} {
 		r, rnd, total := newRig(t), rand.New(rand.NewPCG(1, 2)), requests*perRequest

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,6 +32,7 @@ type simulatedRecord struct {
 }
 
 func TestDenialsUnderFaults(t *testing.T) {
+	testenv.Medium(t)
 	for seed := range uint64(10) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := &denialSim{rig: newRig(t), rnd: rand.New(rand.NewPCG(seed, 0)), last: map[string]rank{}}

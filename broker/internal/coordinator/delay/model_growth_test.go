@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -122,6 +123,7 @@ func (g *grownRig) kept() (most, entries int) {
 // TestGrownTopicAgreesWithAModel writes each key to both partitions, which are taken at different speeds,
 // through open transactions, wrong clocks, failovers, power cuts and outages that make all records due.
 func TestGrownTopicAgreesWithAModel(t *testing.T) {
+	testenv.Medium(t)
 	for seed := range *modelSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			g, rnd := newGrownRig(t), rand.New(rand.NewPCG(seed, 0))

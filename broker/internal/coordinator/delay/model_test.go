@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -297,6 +298,7 @@ func runModel(t testing.TB, seed uint64) {
 
 // TestStoreAgreesWithAModel mixes cancellations, transactions, failovers, power cuts, a promotion and the upgrade.
 func TestStoreAgreesWithAModel(t *testing.T) {
+	testenv.Medium(t)
 	for seed := range *modelSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runModel(t, seed) })
 	}

@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health/healthtest"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestFullShardForgetsItsOldestFinishedIDs(t *testing.T) {
+	testenv.Medium(t)
 	r := newRig(t)
 	count := 0
 	next := func() Producer { // in shard 0

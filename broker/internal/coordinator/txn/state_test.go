@@ -9,10 +9,12 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestWidestTopicFitsATransaction(t *testing.T) {
+	testenv.Medium(t)
 	var s state
 	for n := range int32(coord.MaxTopicPartitions) {
 		id := wire.PartitionID{Topic: a.Topic, Partition: n * 7 % coord.MaxTopicPartitions}

@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestSplitLeavesOutOnlyTheLargeRecord(t *testing.T) {
+	testenv.Medium(t)
 	var records []byte
 	for delta, size := range []int{1, wire.MaxRecordsBytes, 1} {
 		head := binary.AppendVarint([]byte{0, byte(2 * delta), byte(2 * delta), 2, byte('b' + delta)}, int64(size))

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -70,6 +71,7 @@ func (r *storeRig) save(level coord.Level, base *Cut) (err error) {
 }
 
 func TestLargeBaseIsReplacedAtomically(t *testing.T) {
+	testenv.Medium(t)
 	old, large := newCut(t, 1, 10, 20), newCut(t, 2, 11, 20)
 	for n := range int64(3) {
 		p, _ := cut.ParsePart((&cut.Part{Kind: cut.GroupPart, Topic: 1, Lineage: n, Name: "g",

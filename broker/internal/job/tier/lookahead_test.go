@@ -107,6 +107,7 @@ func (s searcher) want(what string, got, want cost) {
 }
 
 func TestCostOfALookUp(t *testing.T) {
+	testenv.Medium(t)
 	for _, objects := range []int64{100, 1000} {
 		r, lists := newIndexedRig(t, objects, 256), 1+objects/256
 		r.fromAfar(128<<20, func(s searcher) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/internal/keyindex"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -63,6 +64,7 @@ func TestCrowdedReaderLoadsPartOfABlock(t *testing.T) {
 
 // The cache holds 27 blocks, like the default one, and a block has 64 batches.
 func TestWideReadersDownloadEachByteOnce(t *testing.T) {
+	testenv.Medium(t)
 	const blockBatches, span = 64, 9 * 64 * 3 // a reader leaves out its last block, which parts it from the next
 	batch, _ := newTreeRig(t).log.Scan(0, 3).Next()
 	blockBytes := int64(blockBatches*len(batch) + len(batch)/2)

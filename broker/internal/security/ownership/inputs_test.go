@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -123,6 +124,7 @@ func difference(x *Index, groups, names []string) (found string) {
 }
 
 func TestIndexAgreesWithARebuild(t *testing.T) {
+	testenv.Medium(t)
 	h := nodetest.New(t)
 	for seed := range uint64(150) {
 		rnd := rand.New(rand.NewPCG(seed, 0))

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -537,6 +538,7 @@ func (m *model) step() {
 }
 
 func TestRandomHistories(t *testing.T) {
+	testenv.Medium(t)
 	parked, seeds := 0, uint64(150)
 	if testing.Short() {
 		seeds = 15
