@@ -67,6 +67,8 @@ func TestTopicSettings(t *testing.T) {
 				settings[0].Value = s.Default // others need more than this broker, or hold up the delete
 			case "backlog.bytes":
 				settings = append(settings, wire.Setting{Key: "backlog.groups", Value: "g"})
+			case "backlog.queues": // it is stored sorted
+				settings[0].Value = strings.Replace(v, "GROUP,...", "a,b", 1)
 			case "time.max.behind":
 				settings = append(settings, wire.Setting{Key: "time.type", Value: "append"}) // the record is from 1970
 			case "min.insync.replicas", "min.insync.racks":

@@ -14,7 +14,6 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/teralogtest"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -71,7 +70,6 @@ func startBilling(t *testing.T, servers []string) *atomic.Int64 {
 }
 
 func TestBilling(t *testing.T) {
-	testenv.Medium(t)
 	cluster := teralogtest.Start(t, teralogtest.Topic("orders", 3))
 	lost := cluster.LoseOffsetCommit("billing")
 	billed := startBilling(t, cluster.Servers()) // or cluster.KafkaServers()
