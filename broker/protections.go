@@ -21,6 +21,8 @@ func (c *Config) protections() (all []string) {
 		"store-key-file":                 c.StoreKeyFile != "",
 		"store-refuse-plain":             c.StoreRefusePlain,
 
+		"kafka-listen, without which Kafka clients cannot move": c.KafkaListen != "",
+
 		// With another claim, a denial of a user or a role would not bind.
 		"oidc-user-claim = " + cmp.Or(c.OIDCUserClaim, "sub"): c.OIDCIssuer != "",
 		"oidc-roles-claim = " + c.OIDCRolesClaim:              c.OIDCIssuer != "" && c.OIDCRolesClaim != "",

@@ -322,7 +322,7 @@ with 1 if the trail is broken.
 		if check.headsChecked > 0 {
 			fmt.Fprintf(notes, "the object store confirms the trail up to record %d\n", check.lastHead)
 		} else if check.records > 0 && path == "" && !*noStore {
-			fmt.Fprintln(notes, "no object store has a head of this trail, so only --head can show a cut end")
+			fmt.Fprintln(notes, "no object store has a head of this trail, so only --head can show a truncated end")
 		}
 		return f.report(result, "%s", summary)
 	})

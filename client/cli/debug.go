@@ -95,7 +95,11 @@ func (f *flags) bundleParts(consoles []string) ([]*bundlePart, error) {
 	for _, c := range bundleCommands {
 		words := strings.Fields(c.line)
 		parts = append(parts, &bundlePart{name: strings.Join(words, "-") + ".json", collect: func(ctx context.Context, w io.Writer) error {
-			return c.run(ctx, append(append(words[1:], shared...), "-o=json"), nil, w, io.Discard)
+			err := c.run(ctx, append(append(words[1:], shared...), "-o=json"), nil, w, io.Discard)
+			if err != nil && err.Error() == "" { // only an exit status
+				return errors.New("it reports a problem; see the file")
+			}
+			return err
 		}})
 	}
 	if o.Credentials != nil {

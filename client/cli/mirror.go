@@ -58,6 +58,9 @@ and dead letters of their groups. The copies are read-only until a promotion.
 			return usageError("--read-all needs --dry-run")
 		}
 		if err := c.CreateMirror(ctx, spec); err != nil {
+			if !spec.Access.TLS && strings.Contains(err.Error(), "speaks TLS only") {
+				return fmt.Errorf("%w (add --source-tls-ca)", err)
+			}
 			return err
 		}
 		return f.report(map[string]any{"name": spec.Name, "created": true}, "created mirror %s; see `teralog mirror status %[1]s`", spec.Name)

@@ -5,6 +5,10 @@
 #   scrape_configs:
 #     - job_name: teralog
 #       static_configs: [{targets: ["127.0.0.1:7480"]}]
+#       # With TLS and logins, as after `cluster init`:
+#       scheme: https
+#       tls_config: {ca_file: ca.crt}
+#       basic_auth: {username: monitor, password_file: monitor.password}
 #
 # Severity page needs action now, ticket within a day. Each alert's runbook is the section of the
 # manual that says what to do. The Debian package has the manual in /usr/share/doc/teralog.
