@@ -41,6 +41,7 @@ func newFakeAWS(t *testing.T, mode string, env ...string) *fakeAWS {
 	noError(t, err)
 	f.store = s3Of(s)
 	f.store.client.Transport, f.store.keys.sts.Transport, f.store.keys.local.Transport = f, f, f
+	f.store.listings.Transport = f
 	f.rotate("first")
 	return f
 }

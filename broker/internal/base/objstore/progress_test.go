@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -39,4 +40,37 @@ func TestOnlyAStalledTransferTimesOut(t *testing.T) {
 			t.Fatalf("got %d bytes and %v, want %d and a timeout", len(got), err, len(body))
 		}
 	})
+}
+
+func TestListingsMayTakeLongerThanDownloads(t *testing.T) {
+	f := func(delay time.Duration, wantListing bool) {
+		testenv.Bubble(t, func(t *testing.T) {
+			store, err := Open(Config{URL: "s3://bucket", Endpoint: "http://store.test", Getenv: environment("AWS_ACCESS_KEY_ID", "a", "AWS_SECRET_ACCESS_KEY", "b")})
+			noError(t, err)
+			for _, client := range []*http.Client{s3Of(store).client, s3Of(store).listings} {
+				transport := client.Transport.(*http.Transport)
+				transport.Proxy = nil
+				transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+					near, far := net.Pipe()
+					go func() {
+						defer far.Close()
+						http.ReadRequest(bufio.NewReader(far))
+						time.Sleep(delay)
+						io.WriteString(far, "HTTP/1.0 200 OK\r\n\r\n<ListBucketResult/>")
+					}()
+					return progressConn{near}, nil
+				}
+			}
+			wantError(t, store.Get(t.Context(), "key", 0, make([]byte, 1)), "timeout")
+			for _, failure := range store.List(t.Context(), "") {
+				err = failure
+			}
+			if (err == nil) != wantListing {
+				t.Errorf("a listing of %v ended with %v", delay, err)
+			}
+			time.Sleep(delay)
+		})
+	}
+	f(stallTimeout/2, true)
+	f(2*stallTimeout, false)
 }

@@ -17,6 +17,7 @@ import (
 // An s3Store is a prefix of an S3 bucket.
 type s3Store struct {
 	client         *http.Client
+	listings       *http.Client
 	base           url.URL // of the bucket, without a trailing slash
 	bucket, prefix string  // the prefix is empty or ends in a slash
 	region         string
@@ -50,7 +51,7 @@ func newS3(c Config, bucket, prefix string) (backend, error) {
 	if prefix != "" {
 		prefix += "/"
 	}
-	return &s3Store{client: newHTTPClient(), base: *base, bucket: bucket, prefix: prefix, region: region, purpose: purpose,
+	return &s3Store{client: newHTTPClient(), listings: newListingClient(), base: *base, bucket: bucket, prefix: prefix, region: region, purpose: purpose,
 		keys: newKeychain(c, region), partBytes: partBytes, backoff: 100 * time.Millisecond}, nil
 }
 

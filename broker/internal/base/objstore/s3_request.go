@@ -37,6 +37,14 @@ func newHTTPClient() *http.Client {
 	}
 }
 
+// newListingClient waits for a response until stallTimeout. A store looks at up to a thousand
+// objects before it begins a listing, so a busy one takes many times as long as for a download.
+func newListingClient() *http.Client {
+	c := newHTTPClient()
+	c.Transport.(*http.Transport).ResponseHeaderTimeout = 0
+	return c
+}
+
 // A request is one S3 call, which may be repeated.
 type request struct {
 	method string
@@ -88,6 +96,9 @@ func (s *s3Store) attempt(ctx context.Context, r *request) (retry bool, err erro
 	}
 	send := func() (*http.Response, error) {
 		sign(req, bodyHash, c, s.region, s.keys.now())
+		if r.query.Has("prefix") {
+			return s.listings.Do(req)
+		}
 		return s.client.Do(req)
 	}
 	if r.read != nil {
