@@ -292,3 +292,19 @@ func TestFailbackUndoesACompactedCommit(t *testing.T) {
 		a.want("after the failback", a.values("orders"), "kept")
 	})
 }
+
+func TestDryRunOutlastsTheOpeningOfACopy(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		b.Disk(1).BeforeOp(func(op storage.Op) error {
+			if op.Kind == storage.OpMkdir && strings.Contains(op.Name, "orders/partition") {
+				time.Sleep(200 * time.Millisecond)
+			}
+			return nil
+		})
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		for range 20 {
+			b.want("blockers", value(b.Operator().Mirrors().CheckPromotion(b.ctx, "dr", nil))(b), "[]")
+			time.Sleep(30 * time.Millisecond)
+		}
+	})
+}

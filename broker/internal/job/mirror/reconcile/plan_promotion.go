@@ -35,10 +35,21 @@ func CheckPromotion(co *task.Coro, s *host.Host, spec wire.MirrorSpec) (blockers
 	if err == nil && rec.State == wire.MirrorDraining {
 		h.r = newDryRun(s, rec)
 		defer h.r.Close()
-		err = co.Steps(h.r.listSource, h.r.observe, h.check)
+		err = co.Steps(h.r.listSource, h.observe, h.check)
 	}
 	h.note(err)
 	return h.blockers
+}
+
+// observe gives a partition's error a moment to pass, as it does while a new copy opens.
+func (h *promotionCheck) observe(co *task.Coro) error {
+	failing := func(p wire.MirrorPartition) bool { return p.Error != "" }
+	for deadline := h.r.Now().Mono + 3*time.Second; ; co.Sleep(100 * time.Millisecond) {
+		err := h.r.observe(co)
+		if err != nil || !slices.ContainsFunc(h.r.status.Partitions, failing) || h.r.Now().Mono >= deadline {
+			return err
+		}
+	}
 }
 
 func (h *promotionCheck) check(co *task.Coro) error {
