@@ -38,7 +38,7 @@ type spool struct {
 type sealed struct {
 	id     batchID
 	since  time.Duration
-	log    *eventLog // nil for a batch of an earlier run, or without a spool
+	log    *eventLog // nil for a recovered batch, or without a spool
 	batch  *batch    // until it has become lines
 	lines  [][]byte  // nil while they are only in the file
 	charge int64     // in spool.bytes; 0 until it is stored
@@ -77,7 +77,7 @@ func (r *recorder) charge(bytes int64, inMemory int) {
 // Behind reports that so many events wait that audited reads and writes must be refused.
 func (t *Trail) Behind() bool { return t.recorder.behind.Load() }
 
-// Recover queues the batches that earlier runs have left. Call it before the first event.
+// Recover queues the batches that are on the disk at the start. Call it before the first event.
 func (t *Trail) Recover() error {
 	entries, err := t.FS.ReadDir(t.Dir)
 	r := &t.recorder
