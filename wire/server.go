@@ -348,6 +348,9 @@ func (s *Server) open(nc net.Conn, file int, owner any) {
 	if s.Session != nil {
 		c.session = s.Session(owner)
 	}
+	if gated, ok := c.session.(transport.Gated); ok {
+		c.out.Gate = gated.Gate()
+	}
 	ok, hit := s.enter(c, file)
 	if !ok {
 		s.count.refused.Add(1)

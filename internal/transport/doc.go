@@ -4,6 +4,7 @@
 //
 //	FrameReader    cuts the incoming bytes into frames
 //	SendQueue      sends buffers and file ranges in order
+//	Gate           holds them back until an event, such as a flush
 //	Socket         non-blocking system calls, or a fallback to net.Conn
 //	TLSConn        TLS whose writes need not block
 //	ReadLoops      epoll loops that read for many busy connections
@@ -32,7 +33,7 @@
 //	    ▲                         │ Flush emptied the queue                  │ queue empty
 //	    └─────────────────────────┴──────────────────────────────────────────┘
 //
-// Only the background goroutine waits for a peer to accept frames.
+// Only the background goroutine waits at the Gate, or for a peer to accept frames.
 // Package wire uses the queue in four ways:
 //
 //	client request               Push, Flush

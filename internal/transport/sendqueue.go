@@ -34,6 +34,8 @@ type Stats struct {
 // queue it in one step. Methods that end in Locked need that mutex; the others must
 // be called without it. It is never held during a write.
 type SendQueue struct {
+	Gate *Gate // may be nil; set it before the first push
+
 	observer   Observer
 	background func() // drainBlocking, bound once so that starting it does not allocate
 
@@ -42,7 +44,9 @@ type SendQueue struct {
 	hasWriter bool      // a goroutine is sending, or is obliged to
 	err       error     // why the queue is closed; nil while it is open
 
-	batch batch // belongs to the writer
+	// These belong to the writer.
+	batch batch
+	held  *Latch // what the batch waits for
 }
 
 // Init prepares q, which must not be copied afterwards. pool lends the buffers for
@@ -150,8 +154,13 @@ const MaxFlushRounds = 8
 
 func (q *SendQueue) drain(block bool) {
 	for n := 0; q.load(); n++ {
-		if n == MaxFlushRounds && !block {
+		if !block && (n == MaxFlushRounds || !q.held.Released()) {
 			q.FlushAsync()
+			return
+		}
+		q.held.wait()
+		if err := q.Gate.Err(); err != nil {
+			q.fail(err)
 			return
 		}
 		ok, err := q.batch.send(block)
@@ -184,6 +193,7 @@ func (q *SendQueue) load() bool {
 		}
 	}
 	q.queue = q.batch.swap(q.queue)
+	q.held = q.Gate.Latch()
 	return true
 }
 

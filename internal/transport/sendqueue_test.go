@@ -132,3 +132,35 @@ func TestCoalesce(t *testing.T) {
 	with.Ticket = &Ticket{}
 	f(first(50, maxCoalesce), with, false) // a request is counted by itself
 }
+
+func TestGateHoldsResponsesAndDropsThemIfItFails(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		c := &sinkConn{space: 100}
+		q := newTestQueue(t, c)
+		q.Gate = new(Gate)
+		var latches []*Latch
+		for _, s := range []string{"a", "b"} {
+			latches = append(latches, NewLatch())
+			q.Gate.Hold(latches[len(latches)-1])
+			if acquired, _ := q.Push(Message{Head: q.buf(s)}); acquired {
+				q.Flush()
+			}
+		}
+		want := func(sent string) {
+			t.Helper()
+			synctest.Wait()
+			if string(c.got) != sent {
+				t.Fatalf("%q is sent, want %q", c.got, sent)
+			}
+		}
+		want("")
+		latches[0].Release()
+		want("a")
+		q.Gate.Fail(io.ErrClosedPipe)
+		latches[1].Release()
+		want("a")
+		if _, err := q.Push(Message{Head: q.buf("c")}); err != io.ErrClosedPipe {
+			t.Fatalf("a later push returns %v", err)
+		}
+	})
+}

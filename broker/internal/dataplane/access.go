@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -59,12 +60,15 @@ func (d *Plane) CheckAudit(who *admission.Caller, op wire.Op, t *coord.Topic) er
 }
 
 var errAuditBehind error = &wire.Error{Code: wire.CodeBusy, RetryAfter: 500 * time.Millisecond, Limit: wire.LimitWork,
-	Message: "the topic is audited, and the audit trail is too far behind; see `teralog cluster health`"}
+	Message: "the topic is audited, and the audit trail cannot record the access now; see `teralog cluster health`"}
+
+// ErrRetryUnrecorded replaces the acknowledgement of a stored batch that CheckAudit would refuse now.
+var ErrRetryUnrecorded error = wire.Errorf(wire.CodeTimeout, "the batch is stored, but the audit trail cannot record that now")
 
 // An Auditor records the reads and writes of audited topics; see audit.Trail.
 type Auditor interface {
 	Access(*admission.Caller, Access)
-	BeginWrite(who *admission.Caller, topic, origins string) (end func())
+	BeginWrite(who *admission.Caller, topic, origins string) (announced *transport.Gate, end func())
 	Behind() bool
 }
 

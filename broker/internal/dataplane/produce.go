@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -58,6 +59,7 @@ type Produce struct {
 	began      mem.Now
 	entries    []*entry     // admitted batches; spare ones lie beyond the length
 	writes     []repl.Write // parallel to entries
+	endAudits  []func()     // of Auditor.BeginWrite
 	charged    int64        // bytes taken from the memory budget
 	pending    atomic.Int32 // unfinished writes, plus one while they are dispatched
 	decoder    wire.Decoder
@@ -78,7 +80,7 @@ type entry struct {
 	refusal        error                         // see storage.Rules.Refusal
 	bytes, records int64                         // the batch may be freed before its ack
 	at             storage.Appended              // see repl.Write.At
-	endAudit       func()                        // nil unless the write is audited
+	announced      *transport.Gate               // nil unless the write is audited
 	done           func(storage.Appended, error) // finish, bound once
 }
 
@@ -105,7 +107,8 @@ func (d *Plane) Produce(p *Produce) {
 		p.complete(errMemory)
 		return
 	}
-	if p.Stream.idle() && !p.needsWorker() {
+	p.announce()
+	if p.Stream.idle() && !p.needsWorker() && p.pendingAnnouncement() == nil {
 		p.dispatch(p.Defer)
 		return
 	}
@@ -238,15 +241,15 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 		deadline = p.began.Mono + p.Timeout
 	}
 	for _, e := range p.entries {
+		if e.announced.Err() != nil {
+			e.refusal = errAuditBehind
+		}
 		rules := p.Rules
 		rules.Refusal = e.refusal
 		if p.AnySequence != nil {
 			rules.AnySequence = p.AnySequence[e.index]
 		}
 		e.at.First = -1
-		if origins, audited := p.plane.Audits(wire.OpWrite, e.topic); audited && p.Caller != nil && e.refusal == nil {
-			e.endAudit = p.plane.Audit.BeginWrite(p.Caller, e.topic.Name, origins)
-		}
 		p.writes = append(p.writes, repl.Write{
 			Batch: p.Batches[e.index], Acks: p.Acks, Rules: rules, Deadline: deadline, Since: p.began.Mono, Body: p.retain(),
 			MinTime: p.MinTime, At: &e.at, Done: e.done,
@@ -303,6 +306,9 @@ func (p *Produce) reject(i int, err error) {
 func (e *entry) finish(at storage.Appended, err error) {
 	p := e.request
 	var ackedBy *repl.Partition
+	if err == nil && e.refusal == errAuditBehind {
+		err = ErrRetryUnrecorded
+	}
 	if err != nil {
 		p.reject(e.index, err)
 		if errors.Is(err, e.refusal) { // this tells it from any other BUSY
@@ -316,12 +322,8 @@ func (e *entry) finish(at storage.Appended, err error) {
 		p.plane.count.bytes.Add(e.bytes)
 		p.plane.count.records.Add(e.records)
 	}
-	if !wire.CodeOf(err).Definite() { // stored, or possibly so
+	if !wire.CodeOf(err).Definite() && err != ErrRetryUnrecorded { // stored, or possibly so
 		e.noteWrite(at, err)
-	}
-	if e.endAudit != nil {
-		e.endAudit()
-		e.endAudit = nil
 	}
 	if e.trace != nil {
 		e.exportTrace()
@@ -352,8 +354,12 @@ func (p *Produce) finishOne(ackedBy *repl.Partition) {
 
 func (p *Produce) complete(err error) {
 	for _, e := range p.entries {
-		e.partition, e.topic, e.trace = nil, nil, nil
+		e.partition, e.topic, e.trace, e.announced = nil, nil, nil, nil
 	}
+	for _, end := range p.endAudits {
+		end()
+	}
+	p.endAudits = nil
 	clear(p.writes)
 	p.entries, p.writes = p.entries[:0], p.writes[:0]
 	p.Done(err)

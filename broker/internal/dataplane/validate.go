@@ -52,19 +52,26 @@ func (p *Produce) needsWorker() bool {
 	return slices.ContainsFunc(p.entries, func(e *entry) bool { return e.unchecked })
 }
 
-// validateLater releases p in its stream once its compressed batches are checked.
+// validateLater releases p in its stream once its compressed batches are checked, and its writes announced.
 func (p *Produce) validateLater() {
+	switch gate := p.pendingAnnouncement(); {
+	case p.needsWorker():
+		p.continueOnWorker()
+	case gate != nil:
+		gate.Then(func(error) { p.continueOnWorker() }) // an append may block
+	default:
+		p.Stream.release(p)
+	}
+}
+
+func (p *Produce) continueOnWorker() {
 	if p.onValidate == nil {
 		p.onValidate = p.validate
 	}
-	switch {
-	case !p.needsWorker():
-	case p.plane.validators.Submit(p.onValidate, nil):
-		return
-	default:
+	if !p.plane.validators.Submit(p.onValidate, nil) {
 		p.rejectAll(errBusy)
+		p.Stream.release(p)
 	}
-	p.Stream.release(p)
 }
 
 // validate runs on a worker.

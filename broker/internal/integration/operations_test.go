@@ -63,6 +63,8 @@ type actor struct {
 	native *wire.Conn
 	kafka  net.Conn
 	http   http.Handler
+
+	mayBeCut bool // a closed connection counts as an empty response
 }
 
 var kafkaDenial = regexp.MustCompile(`"Code":(29|30|31|53)\b`)
@@ -92,7 +94,7 @@ func (a *actor) send(request any) (denied bool, response string) {
 	if frame != nil {
 		defer frame.Release()
 	}
-	if _, responded := errors.AsType[*wire.Error](err); err != nil && !responded {
+	if _, responded := errors.AsType[*wire.Error](err); err != nil && !responded && !a.mayBeCut {
 		a.t.Fatalf("%v: %v", req.API(), err)
 	}
 	response = fmt.Sprintf("%v, %+v", err, resp)
@@ -114,7 +116,10 @@ func (a *actor) callKafka(r kafkaRequest) {
 	e.Request(h, r.req)
 	a.kafka.Write(e.Bytes) // the next read reports a failure
 	var size uint32
-	if err := binary.Read(a.kafka, binary.BigEndian, &size); err != nil {
+	reflect.ValueOf(r.resp).Elem().SetZero()
+	if err := binary.Read(a.kafka, binary.BigEndian, &size); err != nil && a.mayBeCut {
+		return
+	} else if err != nil {
 		a.t.Fatalf("%s: %v", r.key.Name(), err)
 	}
 	frame, headerBytes := make([]byte, size), 4
@@ -122,7 +127,6 @@ func (a *actor) callKafka(r kafkaRequest) {
 	if h.Format().Flexible && h.Key != protocol.APIVersions {
 		headerBytes++
 	}
-	reflect.ValueOf(r.resp).Elem().SetZero()
 	a.want(nil, cmp.Or(err, protocol.Decode(frame[headerBytes:], r.resp, h.Format())))
 }
 

@@ -64,28 +64,30 @@ func initProducer(s *Services, _ *admission.Caller, _ *wire.InitProducerRequest,
 func cancelDelay(s *Services, who *admission.Caller, req *wire.CancelDelayRequest, reply Reply) {
 	id, image := req.ID, s.Node.Image()
 	t := cmp.Or(image.TopicByID(id.Target.Topic), meta.Metadata{}.CopyOf(image, id.Target.Topic))
-	if err := s.Data.CheckAudit(who, write, t); err != nil {
-		reply(nil, err)
-		return
-	}
-	delays(s).Cancel(who, req, func(resp wire.Message, err error) {
-		auditCancellation(s, who, t, id.String(), err)
-		reply(resp, err)
+	s.Data.Announce(who, t, func(err error) { reply(nil, err) }, func(end func()) {
+		delays(s).Cancel(who, req, func(resp wire.Message, err error) {
+			auditCancellation(s, who, t, id.String(), err)
+			end()
+			reply(resp, err)
+		})
 	})
 }
 
 // cancelKeys audits the number of records in place of the keys, which only the topic's readers may see.
 func cancelKeys(s *Services, who *admission.Caller, req *brokerapi.CancelKeysRequest, reply Reply) {
-	delays(s).CancelKeys(who, req, func(resp wire.Message, err error) {
-		what := "by-key"
-		if req.Txn.TxnID != "" {
-			what = "by-key-in-txn"
-		}
-		if err == nil {
-			what = fmt.Sprintf("%s:%d", what, resp.(*brokerapi.CancelKeysResponse).Cancelled)
-		}
-		auditCancellation(s, who, s.Node.Image().TopicByID(req.Topic), what, err)
-		reply(resp, err)
+	s.Data.Announce(who, s.Node.Image().TopicByID(req.Topic), func(err error) { reply(nil, err) }, func(end func()) {
+		delays(s).CancelKeys(who, req, func(resp wire.Message, err error) {
+			what := "by-key"
+			if req.Txn.TxnID != "" {
+				what = "by-key-in-txn"
+			}
+			if err == nil {
+				what = fmt.Sprintf("%s:%d", what, resp.(*brokerapi.CancelKeysResponse).Cancelled)
+			}
+			auditCancellation(s, who, s.Node.Image().TopicByID(req.Topic), what, err)
+			end()
+			reply(resp, err)
+		})
 	})
 }
 

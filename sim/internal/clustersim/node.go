@@ -308,7 +308,6 @@ func (n *node) crash(power bool) {
 	if power {
 		n.c.Note("power cut", int64(n.id))
 		n.fs, n.boot, n.off = n.fs.Crash(storage.CrashAny), n.boot+1, true
-		n.doubtDisk(0)
 	} else {
 		n.c.Note("process ends", int64(n.id))
 		n.fs = n.fs.Clone()

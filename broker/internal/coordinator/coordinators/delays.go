@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -95,7 +96,11 @@ func (d *Delays) Schedule(who *admission.Caller, req *wire.ScheduleRequest, repl
 		s.User = who.Identity()
 		s.Refusal = d.data.CheckTenant(topic, req.Batch, true, true)
 	}
-	d.coordinator.Schedule(s, func(resp wire.ScheduleResponse, err error) { reply(&resp, err) })
+	d.data.Announce(who, topic, func(err error) { reply(nil, err) }, func(end func()) {
+		d.data.NoteAccess(who, wire.OpWrite, topic, int64(len(req.Batch)), dataplane.Delayed)
+		end()
+		d.coordinator.Schedule(s, func(resp wire.ScheduleResponse, err error) { reply(&resp, err) })
+	})
 }
 
 // admit checks the topic's quota and the disk of the target's delay shard.
@@ -107,7 +112,6 @@ func (d *Delays) admit(who *admission.Caller, topic *coord.Topic, target wire.Pa
 	}
 	if err == nil {
 		quota.Charge(now, bytes, 1)
-		d.data.NoteAccess(who, wire.OpWrite, topic, bytes, dataplane.Delayed)
 	}
 	return err
 }
@@ -157,7 +161,9 @@ func (d *Delays) noteListing(who *admission.Caller, records []wire.PendingRecord
 
 // noteDelivery audits delivered records as writes of the users who scheduled them. A delay
 // topic does not store who produced a record, so the trail names that topic instead.
-func (d *Delays) noteDelivery(id wire.PartitionID, base wire.Offset, runs []delay.Run) {
+func (d *Delays) noteDelivery(id wire.PartitionID, base wire.Offset, runs []delay.Run, done func(error)) {
+	gate := new(transport.Gate)
+	defer gate.Then(done)
 	t := d.node.Image().TopicByID(id.Topic)
 	if t == nil {
 		return
@@ -165,8 +171,12 @@ func (d *Delays) noteDelivery(id wire.PartitionID, base wire.Offset, runs []dela
 	if _, audited := d.data.Audits(wire.OpWrite, t); !audited {
 		return
 	}
+	if err := d.data.CheckAudit(new(admission.Caller), wire.OpWrite, t); err != nil {
+		gate.Fail(err)
+		return
+	}
 	for _, run := range runs {
-		who, detail := &admission.Caller{Principal: auth.Name(run.Writer.User)}, "delivered when due"
+		who, detail := &admission.Caller{Principal: auth.Name(run.Writer.User), Gate: gate}, "delivered when due"
 		if run.Writer.Via != "" {
 			who.Principal, detail = "@broker", "delivered from "+run.Writer.Via
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -77,7 +78,9 @@ func (s *Shares) AppendLetters(req *wire.ProduceRequest, reply func(wire.Message
 		reply(nil, errNotHandlerTopic)
 		return
 	}
-	if err := s.Data.CheckTenant(t, batch, false, true); err != nil { // a refused repeat only aborts the transaction
+	who := &admission.Caller{Principal: "@broker", Gate: new(transport.Gate)}
+	// A refused repeat only aborts the transaction.
+	if err := cmp.Or(s.Data.CheckAudit(who, wire.OpWrite, t), s.Data.CheckTenant(t, batch, false, true)); err != nil {
 		reply(nil, err)
 		return
 	}
@@ -85,9 +88,9 @@ func (s *Shares) AppendLetters(req *wire.ProduceRequest, reply func(wire.Message
 	p.Done = func(err error) {
 		if err == nil && p.Results[0].Base >= 0 {
 			written := dataplane.OffsetRange{First: p.Results[0].Base, Last: p.Results[0].Base + count - 1}
-			s.Data.NoteAccess(&admission.Caller{Principal: "@broker"}, wire.OpWrite, t, size, "dead letters of a share group", written)
+			s.Data.NoteAccess(who, wire.OpWrite, t, size, "dead letters of a share group", written)
 		}
-		reply(&wire.ProduceResponse{Results: p.Results}, err)
+		who.Gate.Then(func(unrecorded error) { reply(&wire.ProduceResponse{Results: p.Results}, cmp.Or(err, unrecorded)) })
 	}
 	s.Data.Produce(p)
 }

@@ -27,7 +27,8 @@ const maxSources = 1 << 12
 type intent struct {
 	firstDue, lastDue int64
 	sources           []source
-	recalled          bool // an export waits for the outcome; not stored
+	recalled          bool                  // an export waits for the outcome; not stored
+	acknowledged      *wire.ReleaseResponse // by the target; not stored
 
 	// These are nil until a successor has rebuilt them.
 	batch wire.Batch // never changed in place

@@ -109,6 +109,10 @@ func (m *machine) saveIntent(t *target) {
 }
 
 func (m *machine) send(t *target) {
+	if t.intent.acknowledged != nil {
+		m.reportDelivery(t)
+		return
+	}
 	node, exists := m.c.config.Leader(t.id)
 	if !exists || node == wire.NoNode {
 		m.retry(t, errNoLeader)
@@ -132,12 +136,10 @@ func (m *machine) send(t *target) {
 	m.c.config.Net.Call(node, peer.Service, &wire.ReleaseRequest{MinEpoch: minEpoch, Due: i.lastDue, Batch: i.batch}, &resp, func(err error) {
 		m.shard.Post(func() {
 			switch {
-			case t.intent != i:
+			case t.intent != i || i.acknowledged != nil:
 			case err == nil:
-				if m.c.config.Delivered != nil {
-					m.c.config.Delivered(t.id, resp.Base, i.runs)
-				}
-				m.released(t, resp.Epoch)
+				i.acknowledged = &resp
+				m.reportDelivery(t)
 			case attempt != t.attempt:
 			case recalled && wire.CodeOf(err) == wire.CodeReadOnly:
 				m.withdraw(t)
@@ -145,6 +147,27 @@ func (m *machine) send(t *target) {
 				m.restart(t)
 			default:
 				m.retry(t, err)
+			}
+		})
+	})
+}
+
+// reportDelivery ends an acknowledged release once Config.Delivered has taken it.
+func (m *machine) reportDelivery(t *target) {
+	i := t.intent
+	if m.c.config.Delivered == nil {
+		m.released(t, i.acknowledged.Epoch)
+		return
+	}
+	t.timer.Stop()
+	m.c.config.Delivered(t.id, i.acknowledged.Base, i.runs, func(err error) {
+		m.shard.Post(func() {
+			switch {
+			case t.intent != i:
+			case err != nil:
+				m.retry(t, err)
+			default:
+				m.released(t, i.acknowledged.Epoch)
 			}
 		})
 	})

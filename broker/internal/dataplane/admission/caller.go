@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,6 +21,9 @@ type Caller struct {
 	Protocol  string // native, kafka or http
 	Software  string // as the client reports it
 	Expires   int64  // only over HTTP: the end of its token in Unix milliseconds, or 0
+
+	// Gate holds the responses back until their audit events are durable. nil: nobody waits.
+	Gate *transport.Gate
 
 	revoked atomic.Bool
 	roles   atomic.Pointer[roles]  // see SetRoles

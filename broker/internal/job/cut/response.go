@@ -22,7 +22,10 @@ func (d *driver) respond(time int64, after *selection) (*wire.MirrorCutResponse,
 	known, others := next.known.Since(d.old.known), next.others.Since(d.old.others)
 	resp.Others = AppendHalves(nil, others.Added)
 
-	parts := d.permittedParts()
+	parts, err := d.permittedParts()
+	if err != nil {
+		return nil, err
+	}
 	parts = append(parts, d.topicParts(known.Added)...)
 	limit := MaxBytes
 	if d.req.Incremental {
@@ -69,7 +72,7 @@ func (r *Request) compare(parts [][]byte) (kept []byte, changed [][]byte) {
 }
 
 // permittedParts returns what the caller may see of the brokers' parts, and notes whose delays it has hidden.
-func (d *driver) permittedParts() (parts [][]byte) {
+func (d *driver) permittedParts() (parts [][]byte, _ error) {
 	var hidden []wire.TopicID
 	for _, encoded := range d.parts {
 		p := readHeading(wire.NewReader(encoded))
@@ -79,6 +82,9 @@ func (d *driver) permittedParts() (parts [][]byte) {
 		case p.Kind >= DelaysPart && !d.who.May(delayRight, wire.ResourceTopic, t.Name):
 			hidden = append(hidden, p.Topic)
 		case p.Kind == UntakenPart:
+			if err := d.s.Data.CheckAudit(d.who, wire.OpRead, t); err != nil {
+				return nil, err
+			}
 			d.s.Data.NoteAccess(d.who, wire.OpRead, t, int64(len(encoded)), dataplane.Delayed)
 			fallthrough
 		default:
@@ -86,7 +92,7 @@ func (d *driver) permittedParts() (parts [][]byte) {
 		}
 	}
 	d.next.hidden = SetOf(hidden...)
-	return parts
+	return parts, nil
 }
 
 // topicParts returns those of the added topics, and those that may have changed.

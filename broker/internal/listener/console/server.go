@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
+	"github.com/teralog/teralog/broker/internal/security/auth"
 )
 
 // A Server answers HTTP requests. Until Attach, it serves only the health
@@ -130,9 +131,7 @@ func (s *Server) serveReadiness(w http.ResponseWriter, r *http.Request) {
 // connection the Host must be an IP address or localhost, which defeats DNS rebinding.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Referrer-Policy", "no-referrer")
-	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	setSecurityHeaders(h)
 	reject := func(why string, status int) {
 		h.Set("Connection", "close") // so that the body is never read
 		http.Error(w, why, status)
@@ -146,8 +145,15 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.TLS == nil && viaLoopback(r) && !isLiteralHost(r.Host):
 		reject("use an IP address or localhost to reach a loopback listener", http.StatusMisdirectedRequest)
 	default:
-		s.mux.ServeHTTP(w, r)
+		gated := &gatedWriter{ResponseWriter: w}
+		s.mux.ServeHTTP(gated, auth.WithGate(r, &gated.gate))
 	}
+}
+
+func setSecurityHeaders(h http.Header) {
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 }
 
 func viaLoopback(r *http.Request) bool {

@@ -57,6 +57,7 @@ func (s *Server) accept(socket net.Conn) (*conn, error) {
 		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
 	login := s.Logins.Accept(admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { underlying.Close() })
+	login.Gate = new(transport.Gate)
 	login.Introduce("kafka", "", "")
 	return s.newConn(socket, login), nil
 }
@@ -81,7 +82,7 @@ func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 		log: s.Log, newID: s.NewID,
 	}
 	rs := &responder{
-		request: rq, out: frameWriter{socket: socket, buffers: s.buffers}, admission: s.Admission,
+		request: rq, out: frameWriter{socket: socket, gate: login.Gate, buffers: s.buffers}, admission: s.Admission,
 	}
 	refused := func() { s.Admission.Refused(rq.caller, errMemory) }
 	c := &conn{responder: rs, server: s, untimed: firstTimed()}
@@ -99,6 +100,7 @@ func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 		decoders: s.decoders, spare: &s.produces, postpone: c.produce.round.postpone, sequences: firstSequences{budget: s.sequences},
 		pacer: pacer{memory: s.pacedFrames}, hints: hints,
 	}
+	c.produce.pipeline.out.Gate = login.Gate
 	c.fetch = fetchHandler{
 		responder: rs, fetches: fetchsession.Session{Data: s.Data, Budget: s.sessions}, data: s.Data,
 		buffers: s.buffers, hints: hints,

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -15,7 +16,7 @@ import (
 func TestFrameMemoryFollowsReceivedBytes(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		client, socket := net.Pipe()
-		c := NewServer(Config{Memory: mem.NewBudget(1 << 30)}).newConn(socket, nil).in
+		c := NewServer(Config{Memory: mem.NewBudget(1 << 30)}).newConn(socket, new(auth.Conn)).in
 		data := make([]byte, 3<<20+1)
 		rand.NewChaCha8([32]byte{}).Read(data)
 		// f announces size bytes, sends the first of them, and then stalls.

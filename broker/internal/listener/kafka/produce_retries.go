@@ -73,10 +73,18 @@ func (h *produceHandler) settleRebuilt(p *produce, i int) error {
 		exact.Done = done
 		h.data.Produce(exact)
 	})
-	if err == nil {
-		p.Results[i] = exact.Results[0]
+	if err != nil {
+		return err
 	}
-	return err
+	p.Results[i] = exact.Results[0]
+	if r, t := p.Results[i], h.image().TopicByID(at.Topic); r.Code == wire.CodeOK && t != nil {
+		if h.data.CheckAudit(p.Caller, wire.OpWrite, t) != nil {
+			return dataplane.ErrRetryUnrecorded
+		}
+		written := dataplane.OffsetRange{Partition: at.Partition, First: at.Offset, Last: at.Offset + wire.Offset(stored.Count()) - 1}
+		h.data.NoteAccess(p.Caller, wire.OpWrite, t, int64(len(retry)), "", written)
+	}
+	return nil
 }
 
 var errOriginalUnread = wire.Errorf(wire.CodeTimeout, "the batch that this one may repeat cannot be read yet")

@@ -21,6 +21,7 @@ const (
 // connection's goroutine, which uses it only while the pipeline is empty.
 type frameWriter struct {
 	socket  *transport.Socket
+	gate    *transport.Gate
 	buffers *mem.Pool
 	encoder protocol.Encoder
 	parts   [][]byte // of the next write
@@ -30,6 +31,9 @@ type frameWriter struct {
 
 // respond sends a response. records fill its Spliced fields, in order.
 func (fw *frameWriter) respond(h protocol.Header, resp any, records ...*recordSet) error {
+	if err := fw.gate.Wait(); err != nil {
+		return err
+	}
 	fw.encoder.Response(h, resp)
 	defer trimEncoder(&fw.encoder)
 	err := fw.send(records)

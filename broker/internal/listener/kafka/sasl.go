@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"encoding/binary"
 	"net"
 	"slices"
@@ -114,6 +115,7 @@ func (h *loginHandler) saslAuthenticate() error {
 // serveBareToken is saslAuthenticate after a handshake of version 0.
 func (h *loginHandler) serveBareToken(token []byte) error {
 	reply, err := h.loginStep(token)
+	err = cmp.Or(err, h.auth.Gate.Wait())
 	if err == nil {
 		_, err = h.socket.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(reply))), reply...))
 	}

@@ -1,6 +1,8 @@
 package native
 
 import (
+	"cmp"
+
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/relay"
@@ -23,7 +25,9 @@ func (s *Server) serveRelayed(body string, reply func(wire.Message, error)) {
 	case s.Node.State() == node.Starting || s.refusesRelayed.Load():
 		reply(nil, wire.Errorf(wire.CodeShuttingDown, "node %d is starting or stopping", s.Node.ID()))
 	default:
-		c := req.Call(reply)
+		c := req.Call(func(resp wire.Message, err error) {
+			who.Gate.Then(func(unrecorded error) { reply(resp, cmp.Or(unrecorded, err)) })
+		})
 		if !s.Data.Work.Guard("a handler", func() { s.serverFor(who).ServeCall(c) }) {
 			c.Fail()
 		}

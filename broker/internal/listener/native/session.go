@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,6 +20,7 @@ type session struct {
 	fetches *dataplane.Session               // used only by the reader
 	queue   *queueSession                    // likewise
 
+	gate      transport.Gate
 	listings  atomic.Pointer[listings]
 	referrals dataplane.Referrals
 	relayed   bool        // see serveRelayed
@@ -26,6 +28,9 @@ type session struct {
 }
 
 func newSession(tenant any) any { return &session{tenant: tenant.(string)} }
+
+// Gate implements transport.Gated.
+func (conn *session) Gate() *transport.Gate { return &conn.gate }
 
 func closeSession(v any) {
 	conn := v.(*session)
@@ -53,6 +58,7 @@ func (s *Server) greet(c *wire.Call) (err error) {
 	}
 	conn := s.session(c)
 	conn.login = s.Logins.Accept(cmp.Or(conn.tenant, admission.DefaultTenant), c.Remote(), c.TLS(), c.Closer())
+	conn.login.Gate = &conn.gate
 	conn.login.Introduce("native", hello.Software, hello.Client)
 	if !s.Logins.Required {
 		_, err = conn.login.Caller() // applies the connection quota

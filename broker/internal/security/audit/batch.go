@@ -20,9 +20,6 @@ const (
 	idsPerRecord                         = 64
 )
 
-// interruptedWrite is the Detail of an announcement.
-const interruptedWrite = "was writing when the broker crashed"
-
 // A batch sums up the events of about a second. The zero value is empty, and has no log.
 type batch struct {
 	id      batchID
@@ -88,13 +85,13 @@ func (b *batch) add(y *tally, e event) {
 	}
 }
 
-// lines returns the batch's records. After a crash, the announced writes follow the others.
-func (b *batch) lines(crashed bool) (all [][]byte) {
+// lines returns the batch's records. After a failure, the announced writes follow the others.
+func (b *batch) lines(failed bool) (all [][]byte) {
 	var announced [][]byte
 	for _, y := range b.tallies {
 		if y.Count > 0 {
 			all = append(all, y.lines()...)
-		} else if crashed && y.Detail == interruptedWrite {
+		} else if failed && y.Detail == interruptedWrite {
 			announced = append(announced, y.lines()...)
 		}
 	}

@@ -6,7 +6,8 @@
 // them from the metadata (appender.go). Each record names its metadata entry,
 // so a new leader knows where to resume, and none is lost or repeated.
 //
-// A counted event is written to its batch's file before the request is answered (eventlog.go).
+// A counted event is durable in its batch's file (eventlog.go) before the response leaves (sync.go),
+// and a writer's name before the append (announce.go).
 // Batches wait in a spool (spool.go), also across a crash, and are committed once (flush.go).
 //
 // The controller copies the end of the chain to the object store (heads.go), where

@@ -2,30 +2,29 @@ package audit
 
 import (
 	"cmp"
+	"io/fs"
 	"path"
 	"sync"
-	"sync/atomic"
 
 	"github.com/teralog/teralog/storage"
 )
 
 // An eventLog is the file that has a batch's events while the batch is in memory.
-// It is safe for concurrent use. add and size never wait for the disk.
+// It is safe for concurrent use. Only sync and close wait for the disk.
 type eventLog struct {
 	fs   storage.FS
 	name string
 	seed uint32 // of the checksums
 
-	synced atomic.Int64 // bytes
-
 	mu      sync.Mutex
 	pending []byte // not written yet
 	added   int64  // bytes
-	writer  logWriter
+	broken  error  // of a sync, after which the kernel may have dropped pages and yet report success
 
 	disk    chan struct{} // a lock for the fields below, which is held during I/O
 	file    storage.File  // nil until the first write
-	written int64
+	written int64         // bytes
+	named   bool          // its entry in the directory is durable
 	closed  bool
 }
 
@@ -50,15 +49,47 @@ func (l *eventLog) size() int64 {
 	return l.added
 }
 
-// write passes the queued frames to the page cache. After an error they stay queued.
-func (l *eventLog) write() error {
+// usable reports whether further frames can become durable. It is true for nil.
+func (l *eventLog) usable() bool {
+	if l == nil {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.broken == nil
+}
+
+// sync makes the queued frames durable. l may be nil.
+func (l *eventLog) sync() error {
+	if l == nil {
+		return nil
+	}
 	l.disk <- struct{}{}
 	defer func() { <-l.disk }()
 	l.mu.Lock()
-	frames := l.pending
+	frames, broken := l.pending, l.broken
 	l.mu.Unlock()
-	if len(frames) == 0 || l.closed {
-		return nil
+	if len(frames) == 0 {
+		return broken
+	}
+	if err := l.write(frames); err != nil {
+		return err // they stay queued
+	}
+	err := l.file.Sync()
+	if err == nil && !l.named {
+		err = l.fs.SyncDir(path.Dir(l.name))
+		l.named = true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.pending = l.pending[len(frames):]
+	l.broken = cmp.Or(l.broken, err)
+	return l.broken
+}
+
+func (l *eventLog) write(frames []byte) error {
+	if l.closed {
+		return fs.ErrClosed
 	}
 	if l.file == nil {
 		f, err := l.fs.Open(l.name, storage.Create)
@@ -67,43 +98,22 @@ func (l *eventLog) write() error {
 		}
 		l.file = f
 	}
-	n, err := l.file.WriteAt(frames, l.written)
-	l.written += int64(n)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.pending = l.pending[n:]
-	return err
-}
-
-// sync makes the frames durable. Writes go on meanwhile.
-func (l *eventLog) sync() error {
-	if err := l.write(); err != nil {
+	if _, err := l.file.WriteAt(frames, l.written); err != nil {
 		return err
 	}
-	l.disk <- struct{}{}
-	file, written, closed := l.file, l.written, l.closed
-	<-l.disk
-	if closed || written == l.synced.Load() {
-		return nil
-	}
-	err := file.Sync()
-	if err == nil && l.synced.Load() == 0 {
-		err = l.fs.SyncDir(path.Dir(l.name))
-	}
-	if err == nil {
-		l.synced.Store(written)
-	}
-	return err
+	l.written += int64(len(frames))
+	return nil
 }
 
-// close writes the last frames. Nothing touches the file afterwards.
-func (l *eventLog) close() error {
-	err := l.write()
+// close follows the last sync. Nothing touches the file afterwards. l may be nil.
+func (l *eventLog) close() {
+	if l == nil {
+		return
+	}
 	l.disk <- struct{}{}
 	defer func() { <-l.disk }()
 	if l.file != nil && !l.closed {
-		err = cmp.Or(err, l.file.Close())
+		l.file.Close() // the sync has reported any loss
 	}
 	l.closed = true
-	return err
 }

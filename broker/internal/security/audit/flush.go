@@ -65,8 +65,9 @@ func (t *Trail) Close() {
 		logs = append(logs, s.log)
 	}
 	logs = slices.DeleteFunc(logs, func(l *eventLog) bool { return l == nil })
-	idle := len(r.writes) == 0
+	idle := !r.writing()
 	r.mu.Unlock()
+	t.abandonSync()
 	closeAll := func() {
 		for _, l := range logs {
 			if idle {
@@ -92,12 +93,12 @@ func (t *Trail) scheduleFlush() {
 
 // A round is what one run of flush has to do.
 type round struct {
-	queue         []*sealed
-	open, repeats *eventLog
-	tick          bool // the first round of an interval
-	late          bool // the commits do not keep up, so the disk must keep the events
-	commit        bool
-	done          []func()
+	queue  []*sealed
+	open   *eventLog
+	tick   bool // the first round of an interval
+	late   bool // the commits do not keep up, so the batches leave the memory
+	commit bool
+	done   []func()
 }
 
 // flush keeps the waiting events on the disk, and submits the next command.
@@ -145,11 +146,15 @@ func (t *Trail) planRound() (plan round) {
 		if len(f.notify) > 0 {
 			r.task.Wake() // the batch may have been empty
 		}
-	case plan.tick && r.spool.below(0.5) && (now-r.begun >= maxBatchAge || r.ranges >= maxRanges/4):
+	case plan.tick && r.spool.below(1) && !r.log.usable(),
+		plan.tick && r.spool.below(0.5) && (now-r.begun >= maxBatchAge || r.ranges >= maxRanges/4):
 		t.rotate()
 	}
 	plan.queue = slices.Clone(r.spool.queue)
-	plan.open, plan.repeats = r.log, r.repeats.log
+	plan.open = r.log
+	if plan.tick && r.syncer.err != nil {
+		r.syncer.task.Wake()
+	}
 	if len(plan.queue) > 0 {
 		plan.late = f.failed || len(plan.queue) > 1 || now-plan.queue[0].since >= flushInterval
 		plan.commit = !f.inFlight && !f.failed
@@ -159,22 +164,21 @@ func (t *Trail) planRound() (plan round) {
 	return plan
 }
 
+// persist packs the sealed batches. That drops their announcements, so the batches
+// that continue those writes must be durable first.
 func (t *Trail) persist(plan round) (err error) {
-	if plan.open != nil { // its announcements must be written before those of the sealed batches go
-		err = plan.open.write()
-	}
 	for _, s := range plan.queue {
-		err = cmp.Or(err, s.pack())
-		// A position within a batch counts lines, which therefore must not change in a power loss.
-		if plan.late || fitting(s.lines) < len(s.lines) {
-			err = cmp.Or(err, t.store(s))
+		if s.batch != nil {
+			err = cmp.Or(err, s.log.sync(), plan.open.sync())
 		}
 	}
-	if plan.tick && plan.late && plan.open != nil {
-		err = cmp.Or(err, plan.open.sync())
-	}
-	if plan.tick && plan.repeats != nil {
-		err = cmp.Or(err, plan.repeats.sync())
+	failed := err != nil
+	for _, s := range plan.queue {
+		s.pack(failed)
+		// A position within a batch counts lines, which therefore must not change in a power loss.
+		if plan.late || failed && fitting(s.lines) < len(s.lines) {
+			err = cmp.Or(err, t.store(s))
+		}
 	}
 	return err
 }

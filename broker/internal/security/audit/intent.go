@@ -108,7 +108,7 @@ func (t *Trail) RecordOutcome(who *admission.Caller, r wire.AuditRecord, failure
 	end := t.outcomes.begin()
 	t.Submit(coord.As{Principal: Broker, Audit: appendLine(nil, r), Command: put}, func(_ coord.Result, err error) {
 		if err != nil && !errors.Is(err, wire.CodeConflict) {
-			t.count(r, event{}, false) // the recorder retries until the controller is back
+			t.count(nil, r, event{}, false) // the recorder retries until the controller is back
 		}
 		end()
 	})

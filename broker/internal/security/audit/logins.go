@@ -31,8 +31,8 @@ func (t *Trail) Login(who *admission.Caller, mechanism string) {
 	if roles := who.Roles(); len(roles) > 0 {
 		r.Detail = shorten(describeRoles(roles), maxDetailBytes)
 	}
-	if who.Protocol != "http" || !t.countRepeat(r) {
-		t.count(r, event{}, false)
+	if who.Protocol != "http" || !t.countRepeat(who, r) {
+		t.count(who, r, event{}, false)
 	}
 }
 
@@ -51,15 +51,15 @@ func (t *Trail) LoginFailed(who *admission.Caller, reason string) {
 }
 
 // countRepeat counts a login if the window has seen an equal one.
-func (t *Trail) countRepeat(key wire.AuditRecord) bool {
+func (t *Trail) countRepeat(who *admission.Caller, key wire.AuditRecord) bool {
 	r, l := &t.recorder, &t.recorder.logins
 	r.mu.Lock()
-	defer t.unlockAndWrite(&r.repeats)
+	defer t.unlockAndSync(&r.repeats, who.Gate, false)
 	if l.seen == nil {
 		l.seen = map[wire.AuditRecord]bool{}
 		l.task.WakeAt(t.Now().Mono + loginWindow)
 	}
-	if !l.seen[key] || t.ended(&r.repeats) {
+	if !l.seen[key] || t.ended(&r.repeats) || !r.repeats.log.usable() {
 		if len(l.seen) < maxLogins {
 			l.seen[key] = true
 		}

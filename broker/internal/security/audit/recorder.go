@@ -2,8 +2,6 @@ package audit
 
 import (
 	"cmp"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -22,18 +21,19 @@ const maxRefusals = 128
 type recorder struct {
 	task     *work.Task // runs flush
 	overflow atomic.Int64
-	behind   atomic.Bool // see Trail.Behind
+	behind   atomic.Bool // the spool is full
 
-	mu       sync.Mutex
-	batch          // the open one
-	repeats  batch // see repeatedLogins
-	logins   repeatedLogins
-	refusals map[class]int
-	renewAt  time.Duration                    // of refusals
-	writes   map[wire.AuditRecord]*openWrites // by their announcement
-	writers  int64                            // numbers them
-	spool    spool
-	flusher  flusher
+	mu         sync.Mutex
+	batch            // the open one
+	repeats    batch // see repeatedLogins
+	logins     repeatedLogins
+	refusals   map[class]int
+	renewAt    time.Duration                // of refusals
+	writers    map[wire.AuditRecord]*writer // by their announcement
+	lastWriter int64                        // numbers them
+	syncer     syncer
+	spool      spool
+	flusher    flusher
 }
 
 // A class is the refusals that share a limit, so that one user's flood hides no other's.
@@ -42,65 +42,26 @@ type class struct {
 	outcome   string
 }
 
-// openWrites counts one caller's writes to a topic that have no outcome yet.
-type openWrites struct {
-	announcement wire.AuditRecord
-	count, order int64
-}
-
 // Observe counts an event. Equal events between two flushes share a record.
 func (t *Trail) Observe(who *admission.Caller, r wire.AuditRecord) {
-	t.count(t.attribute(who, r), event{}, false)
+	t.count(who, t.attribute(who, r), event{}, false)
 }
 
 // Access counts a read or a write of an audited topic.
 func (t *Trail) Access(who *admission.Caller, a dataplane.Access) {
 	r := wire.AuditRecord{Action: a.Op.String(), ResourceType: "topic", Resource: a.Topic, Origins: a.Origins,
 		Outcome: "ok", Detail: a.Detail, Bytes: a.Bytes}
-	t.count(t.attribute(who, r), event{ranges: a.Ranges}, false)
+	t.count(who, t.attribute(who, r), event{ranges: a.Ranges}, true)
 }
 
 // ObserveID counts an operation that ended with err, and lists the id of its object in the
-// record's Detail. Unless listAll is set, only the first ids between two flushes are listed.
-func (t *Trail) ObserveID(who *admission.Caller, r wire.AuditRecord, err error, id string, listAll bool) {
+// record's Detail. Unless its topic is audited, only the first ids between two flushes are listed.
+func (t *Trail) ObserveID(who *admission.Caller, r wire.AuditRecord, err error, id string, audited bool) {
 	r.Outcome = outcome(err)
 	if err != nil {
 		r.Error = wire.CodeOf(err).Error()
 	}
-	t.count(t.attribute(who, r), event{id: id}, listAll)
-}
-
-// BeginWrite announces a write to an audited topic before its append. If the broker crashes
-// before the call of end, the trail still names the writer. Call end after Access, if any.
-func (t *Trail) BeginWrite(who *admission.Caller, topic, origins string) (end func()) {
-	key := t.attribute(who, wire.AuditRecord{Action: wire.OpWrite.String(), ResourceType: "topic", Resource: topic, Origins: origins,
-		Outcome: "unknown", Detail: interruptedWrite})
-	r := &t.recorder
-	r.mu.Lock()
-	t.rotateIfEnded()
-	w := r.writes[key]
-	if w == nil {
-		r.writers++
-		w = &openWrites{announcement: key, order: r.writers}
-		r.writes[key] = w
-	}
-	w.count++
-	t.announce(key)
-	t.unlockAndWrite(&r.batch)
-	return func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if w.count--; w.count == 0 {
-			delete(r.writes, key)
-		}
-	}
-}
-
-func (t *Trail) announce(key wire.AuditRecord) {
-	if b := &t.recorder.batch; b.index[key] == nil {
-		key.Time = t.time()
-		t.begin(b, key)
-	}
+	t.count(who, t.attribute(who, r), event{id: id}, audited)
 }
 
 func (t *Trail) rotateIfEnded() {
@@ -109,22 +70,22 @@ func (t *Trail) rotateIfEnded() {
 	}
 }
 
-// rotate seals the open batch. The next one announces the writes that are still open.
+// rotate seals the open batch, and begins the next.
 func (t *Trail) rotate() {
-	r := &t.recorder
-	t.seal(&r.batch)
-	byOrder := func(a, b *openWrites) int { return cmp.Compare(a.order, b.order) }
-	for _, w := range slices.SortedFunc(maps.Values(r.writes), byOrder) {
-		t.announce(w.announcement)
+	t.seal(&t.recorder.batch)
+	t.carryWriters()
+	if t.recorder.syncer.err != nil { // only a write shows that the disk works again; this one yields no record
+		t.announce(wire.AuditRecord{})
 	}
 }
 
-// count adds an attributed record to its tally, and returns once that would survive a crash.
-// A record without a count and a time is a single event that happens now.
-func (t *Trail) count(record wire.AuditRecord, e event, listAll bool) {
+// count adds an attributed record to its tally, and holds the caller's gate until that is durable.
+// A record without a count and a time is a single event that happens now. A required event
+// is an access to an audited topic: its id is always listed, and it has no response without its record.
+func (t *Trail) count(who *admission.Caller, record wire.AuditRecord, e event, required bool) {
 	r := &t.recorder
 	r.mu.Lock()
-	defer t.unlockAndWrite(&r.batch)
+	defer t.unlockAndSync(&r.batch, gateOf(who), required)
 	t.rotateIfEnded()
 	key := keyOf(record)
 	if r.index[key] == nil {
@@ -138,7 +99,7 @@ func (t *Trail) count(record wire.AuditRecord, e event, listAll bool) {
 	}
 	e.count, e.bytes = max(record.Count, 1), record.Bytes
 	r.add(y, e)
-	if listAll && len(y.ids) == idsPerRecord {
+	if required && len(y.ids) == idsPerRecord {
 		delete(r.index, key)
 	}
 }
@@ -195,16 +156,9 @@ func summary(key wire.AuditRecord, anySource bool) wire.AuditRecord {
 	return key
 }
 
-// unlockAndWrite ends a change of b.
-func (t *Trail) unlockAndWrite(b *batch) {
-	log := b.log
-	t.scheduleFlush()
-	t.recorder.mu.Unlock()
-	switch {
-	case log == nil:
-	case t.Manual:
-		log.write() // as in writeWhileWanted
-	default:
-		log.await()
+func gateOf(who *admission.Caller) *transport.Gate {
+	if who == nil {
+		return nil
 	}
+	return who.Gate
 }

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -74,8 +75,8 @@ func (r *recorder) charge(bytes int64, inMemory int) {
 	r.behind.Store(!r.spool.below(1))
 }
 
-// Behind reports that so many events wait that audited reads and writes must be refused.
-func (t *Trail) Behind() bool { return t.recorder.behind.Load() }
+// Behind reports that audited reads and writes must be refused, since too many events wait or the disk fails.
+func (t *Trail) Behind() bool { return t.recorder.behind.Load() || t.recorder.syncer.failing.Load() }
 
 // Recover queues the batches that are on the disk at the start. Call it before the first event.
 func (t *Trail) Recover() error {
@@ -127,20 +128,20 @@ func (t *Trail) seal(b *batch) {
 	r.spool.queue = append(r.spool.queue, &sealed{id: b.id, since: t.Now().Mono, log: b.log, batch: new(*b)})
 	r.charge(0, 1)
 	r.task.Wake()
+	if b.log != nil && (b == &r.batch || b.log.usable()) { // an old failure of the repeats must not refuse anything now
+		r.syncer.sealed = append(r.syncer.sealed, b.log)
+		r.syncer.task.Wake()
+	}
 	*b = batch{id: batchID{b.id.stream, b.id.number + 1}}
 }
 
-// pack turns a batch into lines. The error says that its log is incomplete.
-func (s *sealed) pack() error {
-	if s.batch == nil {
-		return nil
+// pack turns a batch into lines. If the disk has failed, they include its announcements.
+func (s *sealed) pack(failed bool) {
+	if s.batch != nil {
+		s.lines = s.batch.lines(failed)
+		s.batch = nil
+		s.log.close()
 	}
-	s.lines = s.batch.lines(false)
-	s.batch = nil
-	if s.log == nil {
-		return nil
-	}
-	return s.log.close()
 }
 
 // store durably replaces the log of a packed batch by its lines, and frees their memory.
@@ -215,11 +216,15 @@ func (t *Trail) Health(report *health.Report) {
 	r := &t.recorder
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.spool.failure; err != nil {
-		report.Warning("audit_spool_failing", fmt.Sprintf("node %d cannot keep its audit events on the disk: %v", t.Node, err), "teralog cluster status")
+	if err := cmp.Or(r.syncer.err, r.spool.failure); err != nil {
+		cause := fmt.Sprintf("node %d cannot keep its audit events on the disk: %v", t.Node, err)
+		if r.syncer.err != nil {
+			cause += "; it refuses any audited read or write"
+		}
+		report.Warning("audit_spool_failing", cause, "teralog cluster status")
 	}
 	switch {
-	case t.Behind():
+	case r.behind.Load():
 		cause := fmt.Sprintf("node %d refuses audited reads and writes, because too many of its audit events wait to be committed", t.Node)
 		report.Problem("audit_behind", cause, "teralog topic describe @audit")
 	case len(r.spool.queue) > 0 && t.Now().Mono-r.spool.queue[0].since > overdueAfter:

@@ -4,10 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
@@ -99,7 +97,8 @@ func TestCrashAtAnyPointLosesAndRepeatsNoEvent(t *testing.T) {
 		h.Advance(2 * flushInterval)
 		h.FS.AfterOp(nil)
 		for _, disk := range disks {
-			countReads(t, restart(h, disk.Crash(storage.CrashAny))) // a power loss leaves a prefix
+			wantReads(t, restart(h, disk.Crash(storage.CrashNone)), reads)
+			wantReads(t, restart(h, disk.Crash(storage.CrashAny)), reads)
 			wantReads(t, restart(h, disk), reads)
 			if left := spoolFiles(h); len(left) > 0 {
 				t.Fatalf("%q remain", left)
@@ -168,7 +167,8 @@ func TestDamageInTheSpoolIsRecorded(t *testing.T) {
 func TestCrashDuringAWriteNamesTheWriter(t *testing.T) {
 	h := nodetest.New(t)
 	trail := newTrail(h)
-	trail.BeginWrite(ann, "ended", "")()
+	_, end := trail.BeginWrite(ann, "ended", "")
+	end()
 	trail.BeginWrite(ann, "open", "")
 	h.Advance(5 * flushInterval)
 	all := slices.DeleteFunc(restart(h, h.FS.Clone()), func(r wire.AuditRecord) bool { return r.Action != "write" })
@@ -244,65 +244,10 @@ func TestEventsAreCommittedWhileTheSpoolFails(t *testing.T) {
 	h.Advance(flushInterval / 2)
 	wantFindings(t, trail, "audit_spool_failing")
 	wantReads(t, stored(h, trail), 700)
+	wantFindings(t, trail, "audit_spool_failing")
+	h.FS.BeforeOp(nil)
+	h.Advance(3 * flushInterval)
 	wantFindings(t, trail)
-}
-
-func TestCallersWaitForTheWriteButNotForAHungDisk(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		disk := storage.NewMemFS(1)
-		l := newEventLog(disk, "log")
-		record := func(delay, wantWait time.Duration) {
-			disk.BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpWrite {
-					time.Sleep(delay)
-				}
-				return nil
-			})
-			began := time.Now()
-			var callers sync.WaitGroup
-			for range 10 {
-				l.add([]byte{kindLine, 'x'})
-			}
-			for range 10 {
-				callers.Go(l.await)
-			}
-			callers.Wait()
-			if got := time.Since(began); got != wantWait {
-				t.Errorf("the callers waited for %v, want %v", got, wantWait)
-			}
-		}
-		record(time.Millisecond, time.Millisecond)
-		record(time.Hour, maxWriteWait)
-		record(0, 0)
-		time.Sleep(time.Hour)
-		record(time.Millisecond, time.Millisecond)
-		record(maxWriteWait/2, maxWriteWait/2)
-		time.Sleep(time.Second)
-		file, err := readFile(disk, "log")
-		if lines, intact := decodeFile(l.seed, file); err != nil || !intact || len(lines) != 50 {
-			t.Fatalf("%d lines, intact %t, error %v", len(lines), intact, err)
-		}
-	})
-}
-
-func TestSlowWritesShareOneWait(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
-		disk := storage.NewMemFS(1)
-		disk.BeforeOp(func(storage.Op) error {
-			time.Sleep(maxWriteWait / 5)
-			return nil
-		})
-		l, began := newEventLog(disk, "log"), time.Now()
-		for range 100 {
-			l.add([]byte{kindLine})
-			l.await()
-			synctest.Wait()
-		}
-		if took := time.Since(began); took != maxWriteWait {
-			t.Errorf("100 events waited for %v", took)
-		}
-		time.Sleep(time.Second) // for the last write
-	})
 }
 
 func TestOutageKeepsTimesAndACleanStopIsNoCrash(t *testing.T) {
@@ -313,7 +258,8 @@ func TestOutageKeepsTimesAndACleanStopIsNoCrash(t *testing.T) {
 		h.Advance(maxBatchAge + 2*flushInterval)
 		readTopics(trail, 0, 1)
 	}
-	trail.BeginWrite(ann, "t", "")()
+	_, end := trail.BeginWrite(ann, "t", "")
+	end()
 	trail.Close()
 	all := slices.DeleteFunc(restart(h, h.FS.Crash(storage.CrashNone)), func(r wire.AuditRecord) bool { return r.ResourceType == "" })
 	if len(all) != 4 || all[3].Action != "read" {

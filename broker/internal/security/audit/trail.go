@@ -36,7 +36,7 @@ type Config struct {
 	// Counted events wait in the existing directory Dir. Without FS they wait only in memory.
 	FS  storage.FS
 	Dir string
-	// Manual has the callers write the events themselves, so that no goroutine starts.
+	// Manual has the callers sync the events themselves, so that nobody blocks at a gate.
 	Manual bool
 
 	Image   func() *coord.Image
@@ -60,10 +60,13 @@ type Trail struct {
 func New(c Config) *Trail {
 	t := &Trail{Config: c}
 	t.recorder.refusals = map[class]int{}
-	t.recorder.writes = map[wire.AuditRecord]*openWrites{}
+	t.recorder.writers = map[wire.AuditRecord]*writer{}
 	queue := c.Work.NewDetachedQueue("the audit recorder", 1, 0)
 	t.recorder.task = queue.NewTask(t.flush)
 	t.recorder.logins.task = queue.NewTask(t.EndLogins)
+	syncs := c.Work.NewDetachedQueue("the audit syncer", 2, 0)
+	t.recorder.syncer.task = syncs.NewTask(t.sync)
+	t.recorder.syncer.watchdog = syncs.NewTask(t.abandonSync)
 	t.appender.task = c.Work.NewDetachedQueue("the audit appender", 1, 0).NewTask(t.drain)
 	return t
 }

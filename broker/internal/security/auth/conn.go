@@ -14,6 +14,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -27,6 +28,8 @@ const (
 // A Conn is the login state of one connection, which gets one attempt; only
 // a token may be followed by others. It is safe for concurrent use.
 type Conn struct {
+	Gate *transport.Gate // of its callers; the listener sets it before any other call
+
 	logins       *Logins
 	tenant, addr string
 	encrypted    bool
@@ -218,6 +221,7 @@ func (c *Conn) conclude(err error) {
 func (c *Conn) newCaller() *admission.Caller {
 	who := c.logins.Admission.NewCaller(c.currentTenant(), c.addr, c.encrypted)
 	who.Protocol, who.Software = c.protocol, c.software
+	who.Gate = c.Gate
 	who.SetClient(c.client)
 	if c.logins.Required {
 		c.user.grant(who, c.identity(), c.logins.Image().Level())
@@ -323,7 +327,7 @@ func (c *Conn) fail(err error) {
 func (c *Conn) end(err error, linger time.Duration) {
 	c.err = err
 	c.disconnect()
-	c.logins.Work.Wheel().At(c.logins.Now().Mono+linger, c.hangUp)
+	c.Gate.Then(func(error) { c.logins.Work.Wheel().At(c.logins.Now().Mono+linger, c.hangUp) })
 }
 
 // Close releases the connection's share of its quotas. c may be nil.

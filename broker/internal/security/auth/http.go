@@ -1,16 +1,26 @@
 package auth
 
 import (
+	"context"
 	"net/http"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/oidc"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/transport"
 )
+
+type gateKey struct{}
+
+// WithGate returns a request whose caller will have that gate.
+func WithGate(r *http.Request, gate *transport.Gate) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), gateKey{}, gate))
+}
 
 func (l *Logins) acceptHTTP(r *http.Request) *Conn {
 	c := l.Accept(admission.DefaultTenant, r.RemoteAddr, r.TLS, func() {})
+	c.Gate, _ = r.Context().Value(gateKey{}).(*transport.Gate)
 	c.Introduce("http", r.UserAgent(), "")
 	return c
 }
@@ -76,6 +86,7 @@ func (l *Logins) chooseLogin(c *Conn, r *http.Request) (start func(done func(err
 // holds no connection.
 func (l *Logins) Relayed(identity, addr string) (*admission.Caller, error) {
 	c := l.Accept(admission.DefaultTenant, addr, nil, nil)
+	c.Gate = new(transport.Gate)
 	c.Introduce("http", "", "http")
 	if l.Required {
 		if identity == "" { // that broker has no logins

@@ -1,0 +1,128 @@
+package audit
+
+import (
+	"cmp"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/internal/transport"
+	"github.com/teralog/teralog/wire"
+)
+
+// maxSyncWait bounds how long one sync holds responses back, so that clients can leave a hung disk.
+const maxSyncWait = 2 * time.Second
+
+var (
+	errStalled = fmt.Errorf("a flush has taken more than %v", maxSyncWait)
+	// errUnrecorded replaces a response. Its code leaves the outcome of the request open.
+	errUnrecorded = wire.Errorf(wire.CodeTimeout, "the access is audited, and the disk does not take its record; see `teralog cluster health`")
+)
+
+// A syncer makes events durable before their responses go. All that arrive during one
+// sync share the next. The recorder's lock guards it.
+type syncer struct {
+	task, watchdog *work.Task
+
+	current, next syncWaiters
+	deadline      time.Duration // of the sync in progress; 0: there is none
+	sealed        []*eventLog   // since the last sync began
+	err           error         // of the last sync, or errStalled during this one
+	failing       atomic.Bool   // err is set
+}
+
+// syncWaiters are the gates that wait for one sync.
+type syncWaiters struct {
+	latch    *transport.Latch         // nil: there are none
+	required map[*transport.Gate]bool // those that fail with it
+}
+
+// end empties w. The caller releases the latch once it has given up the recorder's lock.
+func (w *syncWaiters) end(err error) *transport.Latch {
+	if err != nil {
+		for gate := range w.required {
+			gate.Fail(errUnrecorded)
+		}
+	}
+	latch := w.latch
+	*w = syncWaiters{}
+	return latch
+}
+
+// unlockAndSync ends a change of b, and holds gate, which may be nil, until that is durable. If
+// the disk fails, a required change fails the gate. Others do not, so that operators can still log in.
+func (t *Trail) unlockAndSync(b *batch, gate *transport.Gate, required bool) {
+	r, s := &t.recorder, &t.recorder.syncer
+	logged := b.log != nil
+	switch {
+	case gate == nil:
+	case r.flusher.closed || s.err == errStalled:
+		if required {
+			gate.Fail(errUnrecorded)
+		}
+	case logged:
+		if s.next.latch == nil {
+			s.next = syncWaiters{transport.NewLatch(), map[*transport.Gate]bool{}}
+		}
+		gate.Hold(s.next.latch)
+		if required {
+			s.next.required[gate] = true
+		}
+	}
+	t.scheduleFlush()
+	r.mu.Unlock()
+	if logged && t.Manual {
+		t.sync()
+	} else if logged {
+		s.task.Wake()
+	}
+}
+
+// sync makes all events so far durable, and lets their responses go.
+func (t *Trail) sync() {
+	r, s := &t.recorder, &t.recorder.syncer
+	r.mu.Lock()
+	logs, repeats := append(s.sealed, r.log), r.repeats.log
+	s.sealed = nil
+	s.current, s.next = s.next, syncWaiters{}
+	s.deadline = t.Now().Mono + maxSyncWait
+	s.watchdog.WakeAt(s.deadline)
+	r.mu.Unlock()
+
+	var err error
+	for _, l := range logs {
+		err = cmp.Or(err, l.sync())
+	}
+	repeats.sync() // none of its events is required, and after a failure it takes no more
+
+	r.mu.Lock()
+	s.deadline = 0
+	t.setSyncError(err)
+	latch := s.current.end(err)
+	r.mu.Unlock()
+	latch.Release()
+}
+
+func (t *Trail) setSyncError(err error) {
+	s := &t.recorder.syncer
+	s.err = err
+	s.failing.Store(err != nil)
+	if err != nil {
+		t.scheduleFlush() // which tries the disk again
+	}
+}
+
+// abandonSync ends all waits if the disk hangs or the trail is closed.
+func (t *Trail) abandonSync() {
+	r, s := &t.recorder, &t.recorder.syncer
+	var current, next *transport.Latch
+	r.mu.Lock()
+	if r.flusher.closed || s.deadline != 0 && t.Now().Mono >= s.deadline {
+		t.setSyncError(errStalled)
+		current, next = s.current.end(errStalled), s.next.end(errStalled)
+	}
+	r.mu.Unlock()
+	current.Release()
+	next.Release()
+}
