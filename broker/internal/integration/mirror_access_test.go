@@ -265,7 +265,7 @@ func TestRevocationsOutliveThePromotedMirror(t *testing.T) {
 func TestRevocationsSurviveAFreshCopyAndADrill(t *testing.T) {
 	testenv.Medium(t)
 	securedSites(t, func(a, b *site) {
-		a.addUsers("first", "ann", "bob")
+		a.addUsers("first", "ann", "bob", "cy", "di")
 		a.must(a.CreateACLs(a.ctx, mayRead("ann", "orders*")))
 		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
 		b.settle("dr")
@@ -285,11 +285,16 @@ func TestRevocationsSurviveAFreshCopyAndADrill(t *testing.T) {
 		drill := func() { value(a.PromoteMirror(a.ctx, "back", true))(a) }
 
 		follow()
-		drill()
-		follow()
-		drill()
-		a.must(a.SetPassword(a.ctx, "ann", "drill"))
-		follow()
+		a.must(a.DeleteUser(a.ctx, "cy"))
+		a.must(a.SetPassword(a.ctx, "di", "second"))
+		a.settle("back")
+		for range 2 {
+			drill()
+			a.must(a.SetPassword(a.ctx, "ann", "drill"))
+			follow()
+			a.wantLogin("cy", "first", false)
+			a.wantLogin("di", "second", true)
+		}
 	})
 }
 
@@ -418,5 +423,25 @@ func TestSourceAuditsWhatAMirrorReads(t *testing.T) {
 		a.fails(errors.New(a.auditTrail()), "read orders 0:0-2")
 		value(b.PromoteMirror(b.ctx, "dr", false))(b)
 		b.Await("the end is recorded", func() bool { return strings.Contains(b.auditTrail(), "mirror dr is promoted") })
+	})
+}
+
+func TestRestoredDenialIsCopiedAfterAFailback(t *testing.T) {
+	testenv.Medium(t)
+	securedSites(t, func(a, b *site) {
+		denial := mayRead("ann", "orders")
+		denial.Deny = true
+		a.must(a.CreateACLs(a.ctx, denial))
+		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+		b.settle("dr")
+		b.promote("dr")
+		b.must(b.DeleteACLs(b.ctx, denial))
+		a.must(a.CreateMirror(a.ctx, b.accessSpec("back")))
+		a.settle("back")
+		a.wantRules()
+		b.must(b.DeleteMirror(b.ctx, "dr"))
+		b.must(b.CreateACLs(b.ctx, denial))
+		a.settle("back")
+		a.wantRules(denial)
 	})
 }

@@ -66,6 +66,9 @@ type receipt struct {
 	superseded bool
 }
 
+// copied is false for the receipt of an entry of the cluster's own, which only notes a comparison.
+func (c receipt) copied() bool { return c.cluster != wire.UUID{} }
+
 func (c receipt) encode() []byte {
 	value := slices.Concat(c.cluster[:], c.value[:], c.mirror[:])
 	if c.promotion == (wire.UUID{}) {

@@ -155,7 +155,7 @@ func (m *merge) spareAdministrators() {
 	}
 	administrators := slices.DeleteFunc(acl.All(m.image), func(a wire.ACL) bool {
 		alters := a.Op == wire.OpAlter || a.Op == wire.OpAlterOnly || a.Op == wire.OpAll
-		_, copied := m.receipts[ruleID(a)]
+		copied := m.receipts[ruleID(a)].copied()
 		return a.Type != wire.ResourceCluster || a.Deny || !alters || copied || m.managed[ruleID(a)]
 	})
 	for _, denial := range rules {
@@ -208,6 +208,9 @@ func (m *merge) decide(id entryID) {
 		if m.receipts[id] == next {
 			return
 		}
+	case exists && !m.managed[id] && !m.receipts[id].copied() && m.receipts[id].promotion != next.promotion:
+		// The entry stays this cluster's own, but a failback after a drill must know of this comparison.
+		next = receipt{mirror: m.scope.ID, promotion: next.promotion}
 	case exists && !m.managed[id], m.receipts[id] == next && keepsReceipt && (exists || !wanted):
 		if differs && wanted && id.table == auth.UserTable {
 			m.warn("user %q has its own password or attributes here; delete it here to get the source's", id.key)
@@ -231,10 +234,16 @@ func (m *merge) decide(id entryID) {
 // superseded reports whether the local state of an entry is newer than the source's, which next describes.
 func (m *merge) superseded(id entryID, next receipt) bool {
 	old := m.receipts[id]
-	if old.promotion != next.promotion { // the first comparison; a later difference may come from a drill
-		return true
-	}
+	item, exists := m.image.Get(id.table, id.key)
 	_, untouched := m.untouched[id]
+	switch {
+	case m.holds(old) && old.value == digestOf(item.Value, exists): // as this mirror wrote it
+		return false
+	case old.promotion != next.promotion: // the first comparison; a later difference may come from a drill
+		return true
+	case untouched && !old.copied(): // the cluster's own; only a drill's new value is given up
+		return !exists || old.mirror == m.scope.ID
+	}
 	return old.superseded && old.value == next.value && (untouched || m.holds(old))
 }
 

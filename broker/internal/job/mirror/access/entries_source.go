@@ -65,7 +65,7 @@ func listEntries(image *coord.Image, tables []string, asker wire.UUID) (all []ma
 	mirrors, listed := activeMirrorsOf(image), map[entryID]bool{}
 	unforced := unforcedMirrors(image)
 	for id, c := range receipts(image, tables) {
-		if c.cluster != asker {
+		if !c.copied() || c.cluster != asker {
 			continue
 		}
 		item, exists := image.Get(id.table, id.key)
