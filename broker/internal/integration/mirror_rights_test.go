@@ -72,23 +72,32 @@ func TestDenialCoversMirroredLettersOfOtherTopics(t *testing.T) {
 }
 
 func TestMirroredLettersNeedRightsOnAllTheirSources(t *testing.T) {
-	twoSites(t, 1, func(a, b *site) {
-		a.create("pay", 1)
-		for _, topic := range []string{"pay", "orders"} {
-			a.must(a.write(topic, "one"))
-			a.handle("g", topic, client.RetryOrdered, 5*time.Second, true)
-		}
-		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
-		b.settle("dr")
-		b.promote("dr")
-		b.handle("g", "orders", client.RetryOrdered, 5*time.Second, true)
-		b.must(b.CreateACLs(b.ctx, wire.ACL{Principal: "ann", Type: wire.ResourceGroup, Name: "g", Op: wire.OpRead}))
-		req := wire.CheckACLRequest{Principal: "ann", Type: wire.ResourceTopic, Name: "_dlq.g", Op: wire.OpRead}
-		for _, topic := range []string{"orders", "pay"} {
-			b.must(b.CreateACLs(b.ctx, mayRead("ann", topic)))
-			b.want("allowed with "+topic, value(b.CheckACL(b.ctx, req))(b).Allowed, topic == "pay")
-		}
-	})
+	testenv.Medium(t)
+	f := func(other string, deleted ...string) {
+		twoSites(t, 1, func(a, b *site) {
+			a.create(other, 1)
+			for _, topic := range []string{other, "orders"} {
+				a.must(a.write(topic, "one"))
+				a.handle("g", topic, client.RetryOrdered, 5*time.Second, true)
+			}
+			for _, topic := range deleted {
+				a.drop(topic)
+			}
+			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+			b.settle("dr")
+			b.promote("dr")
+			b.handle("g", "orders", client.RetryOrdered, 5*time.Second, true)
+			b.must(b.CreateACLs(b.ctx, wire.ACL{Principal: "ann", Type: wire.ResourceGroup, Name: "g", Op: wire.OpRead}))
+			req := wire.CheckACLRequest{Principal: "ann", Type: wire.ResourceTopic, Name: "_dlq.g", Op: wire.OpRead}
+			for _, topic := range []string{"orders", other} {
+				b.must(b.CreateACLs(b.ctx, mayRead("ann", topic)))
+				b.want("allowed with "+topic, value(b.CheckACL(b.ctx, req))(b).Allowed, topic == other)
+			}
+		})
+	}
+	f("pay")
+	f("orders-hr", "orders-hr")
+	f("pay", wire.RetryTopic("g", "pay"))
 }
 
 func TestMovedDelaysKeepTheirWriter(t *testing.T) {

@@ -16,12 +16,15 @@ import (
 
 // Origins returns wire.TopicDescription.Origins for a caller.
 func (s *Service) Origins(who *admission.Caller, image *coord.Image, topic string) []string {
-	origins := s.OwnersIn(image).Origins(topic)
+	visible := func(name string) bool { return who.May(wire.OpDescribe, wire.ResourceTopic, name) }
+	owners := s.OwnersIn(image)
+	origins := owners.Origins(topic)
 	for i, origin := range origins {
-		if !who.May(wire.OpDescribe, wire.ResourceTopic, origin) {
+		if !visible(origin) {
 			origins[i] = wire.Wildcard
 		}
 	}
+	origins = append(origins, owners.UnlistedSources(topic, visible)...)
 	slices.Sort(origins)
 	return slices.Compact(origins)
 }

@@ -84,3 +84,12 @@ func TestSourcesAreProvenByTheirHash(t *testing.T) {
 		}
 	}
 }
+
+func TestHiddenSourceIsReportedWithoutItsName(t *testing.T) {
+	x := &Index{image: new(coord.Image)}
+	x.setOwner("_dlq.pay", &owner{"pay", []string{"salaries"}, true})
+	got := x.UnlistedSources("_dlq.pay", func(name string) bool { return name != "salaries" })
+	if want := []string{hiddenSource, wire.RetryTopic("pay", hiddenSource)}; !slices.Equal(got, want) || !wire.ValidName(hiddenSource) {
+		t.Fatalf("got %q, want %q", got, want)
+	}
+}

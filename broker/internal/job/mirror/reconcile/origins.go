@@ -31,7 +31,8 @@ func (r *round) recordOrigins(co *task.Coro) error {
 		}
 		origins := lineage.Origins(t.Name)
 		for _, source := range lineage[t.Name] {
-			if remote := ownership.RemoteSource(t.Name, source); !r.MatchesTopic(source) && !slices.Contains(origins, remote) {
+			copied := r.MatchesTopic(source) && slices.Contains(r.sourceNames, source)
+			if remote := ownership.RemoteSource(t.Name, source); !copied && !slices.Contains(origins, remote) {
 				origins = append(origins, remote)
 			}
 		}
