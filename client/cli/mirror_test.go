@@ -71,6 +71,7 @@ func TestMirrorWithTLSAndLogin(t *testing.T) {
 	s.run("topic create orders --servers "+source+login, "")
 	s.run("produce orders --servers "+source+login, "one\n")
 	create := "mirror create dr --topics * --source " + source
+	s.fails(create, "", exitUsage, "add --source-tls-ca")
 	s.fails(create+" --source-tls", "", exitUsage, "certificate")
 	create += strings.NewReplacer(" --auth-", " --source-", " --", " --source-").Replace(login)
 	s.fails(create+" --source-user other", "", exitUsage, "UNAUTHENTICATED")
