@@ -1,13 +1,17 @@
 package integration
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
@@ -159,4 +163,71 @@ func TestRestoredStandbyDeliversEachDelayedRecordOnce(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The driver is held in the store, and the test gives its orders.
+func TestBackupPausesTheMirrorsCut(t *testing.T) {
+	testenv.Medium(t)
+	testenv.Bubble(t, func(t *testing.T) {
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = standbyBackups }
+		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1, root)
+		a.create("orders", 1)
+		value(a.schedule("first", time.Hour))(a)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		var held atomic.Bool
+		defer time.Sleep(time.Second) // for the call that is held
+		defer store.BeforeOp(nil)
+		defer held.Store(false)
+		store.BeforeOp(func(op storage.Op) error {
+			for wait := strings.Contains(op.Name, "backups"); wait; wait = held.Load() {
+				time.Sleep(20 * time.Millisecond)
+			}
+			return nil
+		})
+		job := value(b.Operator().Backups().Create(b.ctx, standbyBackups, client.BackupOptions{}))(b)
+		order := func(round string) error {
+			body := value(json.Marshal(map[string]any{"Round": round, "Job": job.Job, "Token": wire.UUID{1}}))(b)
+			return b.callPeer(&wire.BackupRequest{Body: string(body)})
+		}
+		for order("survey") != nil { // until the job is cutting, which begins with a listing
+			b.must(b.ctx.Err())
+			time.Sleep(time.Millisecond)
+		}
+		held.Store(true)
+		snapshotAfter := func(d time.Duration) error {
+			b.must(order("pause-cuts"))
+			value(a.schedule("more", time.Hour))(a)
+			time.Sleep(d)
+			return order("mirror-cuts")
+		}
+		b.must(snapshotAfter(3 * time.Second))
+		b.fails(snapshotAfter(8*time.Second), `mirror "dr" has moved on`)
+	})
+}
+
+func TestBackupWaitsUntilAPausedMirrorHasVoidedItsDelays(t *testing.T) {
+	testenv.Medium(t)
+	threeSites(t, 1, func(a, b, _ *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.must(b.PauseMirror(b.ctx, "dr"))
+		link, _ := meta.LinkOf(b.Broker(1).Image(), "dr", "orders")
+		link.VoidsDelays = delay.VoidAll
+		giveTo := func(mirror string) {
+			link.Mirror = mirror
+			b.must(b.submit(coord.Put{Ops: []coord.Op{link.Op("orders")}}))
+		}
+		giveTo("nobody")
+		backups, waited := b.Operator().Backups(), false
+		job := value(backups.Create(b.ctx, standbyBackups, client.BackupOptions{}))(b)
+		value(backups.Wait(b.ctx, job, func(j client.BackupJob) {
+			if !waited && strings.Contains(j.Error, "of orders to quarantine") {
+				waited = true
+				giveTo("dr")
+			}
+		}))(b)
+		b.want("the backup has waited", waited, true)
+	})
 }

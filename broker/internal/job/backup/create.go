@@ -40,6 +40,7 @@ func (d *driver) create() error {
 	case d.job.Phase == unready:
 		return d.steps(d.checkReady, d.enter(cutting))
 	case d.checkReady() != nil:
+		d.mirrorCutsDeadline = 0
 		return d.steps(d.enter(unready))
 	default:
 		return d.takeCut(all)
@@ -73,6 +74,7 @@ func (d *driver) upload() error {
 	if d.job.Recuts == maxRecuts {
 		return invalid("gave up after %d cuts: %v", maxRecuts+1, err)
 	}
+	d.mirrorCutsDeadline = 0
 	d.s.Log.Info("a backup takes a new cut", "backup", d.job.ID, "err", err)
 	return d.update(func(st *state) { st.Job.Phase, st.Job.Recuts = cutting, st.Job.Recuts+1 })
 }

@@ -142,7 +142,9 @@ func (d *driver) askDelays(co *task.Coro, o order) (report, error) {
 			return r, nil
 		}
 	}
-	if lasting(err) { // the restore can no longer be cancelled; the count and health show the damage
+	// A cancellation waits for the repair of its shard, which would otherwise deliver the records.
+	awaitsRepair := d.job.Activated && wire.CodeOf(err) == wire.CodeCorrupt
+	if lasting(err) && !awaitsRepair { // the restore can no longer be cancelled; the count and health show the damage
 		d.s.Log.Warn("a restore goes on without some delayed records", "partition", o.Target, "err", err)
 		return report{}, nil
 	}

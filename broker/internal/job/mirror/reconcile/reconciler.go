@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/mirror/access"
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
@@ -134,6 +135,10 @@ func (r *round) run(co *task.Coro) error {
 	switch r.Stage() {
 	case meta.Running:
 		return r.reconciler.followSource(co, r)
+	case meta.Paused, meta.Failed: // backups wait for the quarantine, which needs no source
+		if slices.ContainsFunc(meta.LinksOf(r.Image(), r.Name), func(l meta.Link) bool { return l.VoidsDelays != delay.VoidNone }) {
+			return co.Steps(r.Confirm, delayTransfer{r}.voidDelays)
+		}
 	case meta.Draining:
 		if err := r.Confirm(co); err != nil {
 			return err
