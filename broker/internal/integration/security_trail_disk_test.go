@@ -200,7 +200,11 @@ func TestProducersOutlastAFailingAuditDisk(t *testing.T) {
 		trail.news()
 		failFor(20 * time.Second)
 		s.web(1, "alice").get("topics", 200) // the broker notices the fault
-		time.Sleep(30 * time.Second)
+		time.Sleep(15 * time.Second)
+		if s.endOfOrders() != second.Offset+1 {
+			t.Error("a record is delivered while that cannot be recorded")
+		}
+		time.Sleep(15 * time.Second)
 		want := fmt.Sprintf("alice write orders ok 0:%d delivered when due", second.Offset+1)
 		got := slices.DeleteFunc(trail.news("write"), func(line string) bool { return strings.Contains(line, " unknown ") })
 		if !slices.Equal(got, []string{want}) || s.endOfOrders() != second.Offset+2 {

@@ -64,6 +64,12 @@ func initProducer(s *Services, _ *admission.Caller, _ *wire.InitProducerRequest,
 func cancelDelay(s *Services, who *admission.Caller, req *wire.CancelDelayRequest, reply Reply) {
 	id, image := req.ID, s.Node.Image()
 	t := cmp.Or(image.TopicByID(id.Target.Topic), meta.Metadata{}.CopyOf(image, id.Target.Topic))
+	if t != nil && t.ID != id.Target.Topic { // the row checks no id from before a promotion
+		if err := who.Authorize(write, topic, t.Name); err != nil {
+			reply(nil, err)
+			return
+		}
+	}
 	s.Data.Announce(who, t, func(err error) { reply(nil, err) }, func(end func()) {
 		delays(s).Cancel(who, req, func(resp wire.Message, err error) {
 			auditCancellation(s, who, t, id.String(), err)

@@ -41,7 +41,8 @@ func newDelays(c Config, txns *Txns, resized func(wire.TopicID)) *Delays {
 	d := &Delays{node: n, data: c.Data, mirrors: c.Mirrors, topics: &delayTopics{node: n, admission: c.Data.Admission}}
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
-		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays, Delivered: d.noteDelivery, Resized: resized,
+		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays, Resized: resized,
+		Delivered: d.noteDelivery, CheckDelivery: d.checkDelivery,
 		Level: func() int { return int(n.Image().Level()) }, EraseAfter: c.EraseDelaysAfter, DelayStart: n.DelayStart,
 		Authorize: func(w delay.Writer, id wire.TopicID) error {
 			t := n.Image().TopicByID(id)
@@ -159,6 +160,10 @@ func (d *Delays) noteListing(who *admission.Caller, records []wire.PendingRecord
 	return nil
 }
 
+func (d *Delays) checkDelivery(id wire.TopicID) error {
+	return d.data.CheckAudit(new(admission.Caller), wire.OpWrite, d.node.Image().TopicByID(id))
+}
+
 // noteDelivery audits delivered records as writes of the users who scheduled them. A delay
 // topic does not store who produced a record, so the trail names that topic instead.
 func (d *Delays) noteDelivery(id wire.PartitionID, base wire.Offset, runs []delay.Run, done func(error)) {
@@ -171,7 +176,7 @@ func (d *Delays) noteDelivery(id wire.PartitionID, base wire.Offset, runs []dela
 	if _, audited := d.data.Audits(wire.OpWrite, t); !audited {
 		return
 	}
-	if err := d.data.CheckAudit(new(admission.Caller), wire.OpWrite, t); err != nil {
+	if err := d.checkDelivery(t.ID); err != nil {
 		gate.Fail(err)
 		return
 	}

@@ -46,6 +46,8 @@ type Config struct {
 	// Delivered, unless nil, reports a release that its target has stored at base, or at an unknown
 	// offset if that is -1. The release ends with done(nil). An error or a failover repeats the report.
 	Delivered func(target wire.PartitionID, base wire.Offset, runs []Run, done func(error))
+	// CheckDelivery, unless nil, returns why Delivered would fail now. No release begins meanwhile.
+	CheckDelivery func(wire.TopicID) error
 	// Quarantine durably stores batches beside a shard's log. Unlike the others, it waits for the disk.
 	Quarantine func(shard int32, target wire.PartitionID, name string, batches []byte, records int) error
 	// Resized, unless nil, follows each change of a topic in Sizes.

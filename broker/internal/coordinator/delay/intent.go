@@ -108,6 +108,12 @@ func (m *machine) takeDue(t *target) bool {
 	var permitted writer
 	var grown feed // of that writer
 	for t.blocked = m.frozen(t.id); t.blocked == nil && t.hasPermitted() && t.pages[0].head.due <= horizon; {
+		if len(i.sources) == 0 && m.c.config.CheckDelivery != nil {
+			t.blocked = m.c.config.CheckDelivery(t.id.Topic)
+			if t.blocked != nil {
+				break // the next tick tries again
+			}
+		}
 		p := t.pages[0]
 		if p.writer != permitted && m.c.config.Authorize(p.writer.Value(), t.id.Topic) != nil {
 			m.findDenials(t)

@@ -76,6 +76,8 @@ func (m *machine) export(req *wire.ExportDelaysRequest) (resp wire.ExportDelaysR
 	switch {
 	case t.inTxn():
 		err = errStaged
+	case t.intent != nil && t.intent.acknowledged != nil && t.blocked != nil: // a promotion must not commit itself to this wait
+		err = errReleasing
 	case req.CountOnly: // the promotion can still be cancelled, and the rules do not move with the records
 		m.reviewDenials(t)
 		m.findDenials(t)

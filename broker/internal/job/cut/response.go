@@ -14,6 +14,7 @@ import (
 func (d *driver) respond(time int64, after *selection) (*wire.MirrorCutResponse, error) {
 	resp := Response{Time: time, Copies: slices.Collect(after.copies.All())}
 	if d.scope.Partial {
+		d.found.Unavailable = append(d.found.Unavailable, d.unauditable()...)
 		d.found.describe(&resp, after)
 	}
 	next := d.next
@@ -69,6 +70,17 @@ func (r *Request) compare(parts [][]byte) (kept []byte, changed [][]byte) {
 		}
 		return has
 	})
+}
+
+// unauditable returns the topics whose parts show records, while the audit trail refuses that.
+func (d *driver) unauditable() (topics []wire.TopicID) {
+	for _, encoded := range d.parts {
+		p := readHeading(wire.NewReader(encoded))
+		if p.Kind == UntakenPart && d.s.Data.CheckAudit(d.who, wire.OpRead, d.next.selection.image.TopicByID(p.Topic)) != nil {
+			topics = append(topics, p.Topic)
+		}
+	}
+	return topics
 }
 
 // permittedParts returns what the caller may see of the brokers' parts, and notes whose delays it has hidden.
