@@ -24,7 +24,9 @@ func (s *Service) Origins(who *admission.Caller, image *coord.Image, topic strin
 			origins[i] = wire.Wildcard
 		}
 	}
-	origins = append(origins, owners.UnlistedSources(topic, visible)...)
+	if who.May(wire.OpRead, wire.ResourceTopic, topic) { // the letters name their sources anyway
+		origins = append(origins, owners.UnlistedSources(topic, visible)...)
+	}
 	slices.Sort(origins)
 	return slices.Compact(origins)
 }

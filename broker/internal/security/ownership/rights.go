@@ -54,19 +54,13 @@ func RemoteSource(deadLetters, source string) string {
 	return wire.RetryTopic(strings.TrimPrefix(deadLetters, deadLetterPrefix), source)
 }
 
-// hiddenSource stands for the sources whose names a mirror's user may not see.
-const hiddenSource = "_hidden-source"
-
 // UnlistedSources returns the origins that a mirror needs for those sources of a dead-letter
-// topic that its own list of retry topics cannot show. visible says which names it may learn.
+// topic that its own list of retry topics cannot show. visible says which topics that list has.
 func (x *Index) UnlistedSources(topic string, visible func(name string) bool) (origins []string) {
 	if !wire.IsDeadLetterTopic(topic) || x.ownerOf(topic) == nil {
 		return nil
 	}
 	for _, source := range x.withRemoteSources(x.ownerOf(topic), topic).sources {
-		if !visible(source) {
-			source = hiddenSource
-		}
 		if retries := RemoteSource(topic, source); x.image.Topic(retries) == nil || !visible(retries) {
 			origins = append(origins, source, retries)
 		}

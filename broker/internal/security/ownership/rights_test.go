@@ -85,11 +85,11 @@ func TestSourcesAreProvenByTheirHash(t *testing.T) {
 	}
 }
 
-func TestHiddenSourceIsReportedWithoutItsName(t *testing.T) {
+func TestMirrorLearnsOfAHiddenSource(t *testing.T) {
 	x := &Index{image: new(coord.Image)}
 	x.setOwner("_dlq.pay", &owner{"pay", []string{"salaries"}, true})
 	got := x.UnlistedSources("_dlq.pay", func(name string) bool { return name != "salaries" })
-	if want := []string{hiddenSource, wire.RetryTopic("pay", hiddenSource)}; !slices.Equal(got, want) || !wire.ValidName(hiddenSource) {
+	if want := []string{"salaries", wire.RetryTopic("pay", "salaries")}; !slices.Equal(got, want) {
 		t.Fatalf("got %q, want %q", got, want)
 	}
 }
