@@ -266,7 +266,9 @@ func TestRevocationsSurviveAFreshCopyAndADrill(t *testing.T) {
 	testenv.Medium(t)
 	securedSites(t, func(a, b *site) {
 		a.addUsers("first", "ann", "bob", "cy", "di")
-		a.must(a.CreateACLs(a.ctx, mayRead("ann", "orders*")))
+		denial := mayRead("di", "orders")
+		denial.Deny = true
+		a.must(a.CreateACLs(a.ctx, mayRead("ann", "orders*"), denial))
 		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
 		b.settle("dr")
 		value(b.PromoteMirror(b.ctx, "dr", true))(b)
@@ -280,7 +282,7 @@ func TestRevocationsSurviveAFreshCopyAndADrill(t *testing.T) {
 			a.settle("back")
 			a.wantLogin("ann", "first", true)
 			a.wantLogin("bob", "first", false)
-			a.wantRules()
+			a.wantRules(denial)
 		}
 		drill := func() { value(a.PromoteMirror(a.ctx, "back", true))(a) }
 
@@ -291,6 +293,7 @@ func TestRevocationsSurviveAFreshCopyAndADrill(t *testing.T) {
 		for range 2 {
 			drill()
 			a.must(a.SetPassword(a.ctx, "ann", "drill"))
+			a.must(a.DeleteACLs(a.ctx, denial))
 			follow()
 			a.wantLogin("cy", "first", false)
 			a.wantLogin("di", "second", true)

@@ -13,12 +13,14 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
 // A merge decides how the local entries follow a listing of the source. It does no I/O.
 type merge struct {
 	image    *coord.Image
+	mirrors  activeMirrors
 	scope    aclScope
 	failback bool // the mirror has taken over topics from which its source was promoted
 
@@ -53,7 +55,7 @@ func mergeEntries(image *coord.Image, scope aclScope, tables []string, source []
 		image: image, scope: scope, failback: len(meta.RewoundLinks(image, scope.Name)) > 0,
 		receipts: maps.Collect(receipts(image, tables)), wanted: map[entryID][]byte{},
 		managed: map[entryID]bool{}, inherited: map[entryID]bool{}, echoed: map[entryID]bool{},
-		untouched: map[entryID]wire.UUID{},
+		untouched: map[entryID]wire.UUID{}, mirrors: activeMirrorsOf(image),
 	}
 	m.findManaged(source)
 	m.findWanted(source)
@@ -78,10 +80,9 @@ func (m *merge) holds(c receipt) bool {
 }
 
 func (m *merge) findManaged(source []manageapi.Entry) {
-	mirrors := activeMirrorsOf(m.image)
 	for id, c := range m.receipts {
 		item, exists := m.image.Get(id.table, id.key)
-		abandoned := c.cluster == m.scope.SourceCluster && !mirrors.follows(id, c)
+		abandoned := c.cluster == m.scope.SourceCluster && !m.mirrors.follows(id, c)
 		unchanged := c.value == digestOf(item.Value, exists)
 		if m.holds(c) || abandoned && (unchanged || m.failback) && m.inScope(id) {
 			m.managed[id] = true
@@ -89,7 +90,7 @@ func (m *merge) findManaged(source []manageapi.Entry) {
 	}
 	for _, e := range source {
 		id := idOf(e)
-		free := m.managed[id] || !mirrors.follows(id, m.receipts[id])
+		free := m.managed[id] || !m.mirrors.follows(id, m.receipts[id])
 		if e.Inherited && m.failback && free && m.inScope(id) {
 			m.managed[id], m.inherited[id] = true, true
 		}
@@ -208,7 +209,7 @@ func (m *merge) decide(id entryID) {
 		if m.receipts[id] == next {
 			return
 		}
-	case exists && !m.managed[id] && !m.receipts[id].copied() && m.receipts[id].promotion != next.promotion:
+	case exists && !m.managed[id] && m.notesComparison(m.receipts[id], next):
 		// The entry stays this cluster's own, but a failback after a drill must know of this comparison.
 		next = receipt{mirror: m.scope.ID, promotion: next.promotion}
 	case exists && !m.managed[id], m.receipts[id] == next && keepsReceipt && (exists || !wanted):
@@ -231,6 +232,15 @@ func (m *merge) decide(id entryID) {
 	m.changes = append(m.changes, change)
 }
 
+// notesComparison reports whether an entry of the cluster's own needs a receipt for the promotion of next.
+func (m *merge) notesComparison(old, next receipt) bool {
+	if old.copied() || old.promotion == next.promotion || m.image.Level() < feature.MirrorRewinds {
+		return false
+	}
+	_, active := m.mirrors[old.mirror]
+	return !active || old.mirror == m.scope.ID // or two mirrors would take turns
+}
+
 // superseded reports whether the local state of an entry is newer than the source's, which next describes.
 func (m *merge) superseded(id entryID, next receipt) bool {
 	old := m.receipts[id]
@@ -241,8 +251,9 @@ func (m *merge) superseded(id entryID, next receipt) bool {
 		return false
 	case old.promotion != next.promotion: // the first comparison; a later difference may come from a drill
 		return true
-	case untouched && !old.copied(): // the cluster's own; only a drill's new value is given up
-		return !exists || old.mirror == m.scope.ID
+	case untouched && !old.copied(): // the cluster's own; the end of a drill undoes all but a revocation
+		denial := id.table == acl.Table && acl.FromKey(id.key).Deny
+		return !exists && !denial || exists && !m.managed[id] || old.mirror == m.scope.ID
 	}
 	return old.superseded && old.value == next.value && (untouched || m.holds(old))
 }
