@@ -74,6 +74,7 @@ type TopicDescription struct {
 
 	// Origins are the other topics whose records it may hold. Wildcard stands for those that are
 	// unknown or that the caller may not describe. Since version 3, if the request names one topic.
+	// A reader of dead letters gets all their sources, and the retry topics that it cannot list.
 	Origins []string
 }
 
