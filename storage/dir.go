@@ -41,6 +41,8 @@ type Dir struct {
 	saving   chan struct{}    // holds a token while recovery-points, inventory, identity or running is written
 	making   sync.Mutex       // held while the folder of a topic is made
 	origin   origin
+	deleting atomic.Int32 // calls of Delete in progress
+	purgeDue atomic.Bool
 
 	mu        sync.Mutex // a leaf: never held during I/O
 	report    []string

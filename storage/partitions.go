@@ -222,6 +222,9 @@ func (d *Dir) Delete(ids ...wire.PartitionID) error {
 	if err := d.usable(); err != nil {
 		return err
 	}
+	d.deleting.Add(1)
+	defer d.deleting.Add(-1)
+	defer d.purgeDue.Store(true)
 	var here []wire.PartitionID
 	var moves []move
 	for _, id := range ids {
@@ -390,13 +393,25 @@ func (d *Dir) unused(name string) (string, error) {
 // Purge unlinks what Delete set aside and lets the reserve grow back. It returns
 // how many partitions it unlinked. Files that readers have open live on until
 // they are closed.
-func (d *Dir) Purge() (n int, err error) {
+func (d *Dir) Purge() (n int, err error) { return d.PurgeUntil(nil) }
+
+// PurgeDue reports whether Delete or PurgeUntil has left work since the last purge began.
+func (d *Dir) PurgeDue() bool { return d.purgeDue.Load() }
+
+// PurgeUntil is Purge for the background. It asks stop after each partition, and leaves
+// all of them to a later call while a Delete is in progress. With a nil stop it is Purge.
+func (d *Dir) PurgeUntil(stop func() bool) (n int, err error) {
+	d.purgeDue.Store(false)
 	if err := d.usable(); err != nil {
 		return 0, err
 	}
 	es, err := d.fs.ReadDir(d.in(deletedName))
 	if err != nil {
 		return 0, err
+	}
+	if stop != nil && d.deleting.Load() > 0 { // some of these names may not be durable yet
+		d.purgeDue.Store(true)
+		return 0, nil
 	}
 	if err := d.forgetDeleted(); err != nil && !Shortage(err) { // see forgetSetAside
 		return 0, err
@@ -406,6 +421,10 @@ func (d *Dir) Purge() (n int, err error) {
 			return n, err
 		}
 		n++
+		if n < len(es) && stop != nil && stop() {
+			d.purgeDue.Store(true)
+			break
+		}
 	}
 	if n > 0 {
 		if err := syncDir(d.fs, d.in(deletedName)); err != nil {

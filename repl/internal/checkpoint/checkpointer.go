@@ -103,12 +103,12 @@ func (c *Checkpointer) Round(now mem.Now) {
 		c.save()
 	}
 
-	saved := rt.Mono()
+	pause := roundPause(every, rt.Mono()-began)
 	c.startUnlinking()
-	if sched.Phase(0).Passed(last, now.Mono, c.config.RetainEvery) {
-		c.purge()
+	if c.config.Disk.Dir().PurgeDue() || sched.Phase(0).Passed(last, now.Mono, c.config.RetainEvery) {
+		c.purge(pause)
 	}
-	c.nextRound = rt.Mono() + roundPause(every, saved-began)
+	c.nextRound = rt.Mono() + pause
 }
 
 // pause returns how long Run sleeps. While no log changes, there is nothing to spread
@@ -116,7 +116,8 @@ func (c *Checkpointer) Round(now mem.Now) {
 func (c *Checkpointer) pause(now time.Duration) time.Duration {
 	every := c.config.PointEvery
 	pause := max(c.nextRound-now, every/rounds)
-	if c.logsBehind.Load() > 0 || c.anyDue || c.anyCaptured.Load() || len(c.points) > 0 || now-c.lastBusy < 2*every {
+	if c.logsBehind.Load() > 0 || c.anyDue || c.anyCaptured.Load() || len(c.points) > 0 || now-c.lastBusy < 2*every ||
+		c.config.Disk.Dir().PurgeDue() {
 		return pause
 	}
 	return max(pause, min(every, c.config.RetainEvery))

@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"errors"
+	"path"
 	"strings"
 	"syscall"
 	"testing"
@@ -167,4 +168,49 @@ func TestUnlinkWaitsForRunningCheckpoint(t *testing.T) {
 	r.c.FinishSync(r.l, running)
 	r.round()
 	want(t, "first segment kept", r.hasFirstSegment(), false)
+}
+
+func TestPurgeStartsAtOnceAndLetsCheckpointsGoOn(t *testing.T) {
+	r := newRig(t)
+	dir := r.Disk.Dir()
+	for range 5 {
+		r.round()
+	}
+	for n := range int32(40) {
+		want(t, "delete", dir.Delete(r.Sibling(n+1).Name.ID), nil)
+	}
+	r.FS.AfterOp(func(op storage.Op) {
+		if op.Kind == storage.OpRemove && path.Dir(op.Name) == "data/deleted" {
+			r.Runtime.Advance(logtest.At(int(r.Runtime.Mono().Milliseconds()) + 50))
+		}
+	})
+	for left := 36; left >= 0; left -= 4 {
+		want(t, "pause", r.c.pause(r.Runtime.Mono()), time.Second/rounds)
+		r.round()
+		entries, err := r.FS.ReadDir("data/deleted")
+		want(t, "list", err, nil)
+		want(t, "partitions left", len(entries), left)
+	}
+	want(t, "pause when idle", r.c.pause(r.Runtime.Mono()), time.Second)
+}
+
+func TestPurgeWaitsUntilADeletionIsDurable(t *testing.T) {
+	r := newRig(t)
+	dir, id := r.Disk.Dir(), r.Sibling(1).Name.ID
+	var purged []int
+	purge := func() {
+		n, err := dir.PurgeUntil(func() bool { return false })
+		want(t, "purge", err, nil)
+		purged = append(purged, n)
+	}
+	r.FS.AfterOp(func(op storage.Op) {
+		if op.Kind == storage.OpRename {
+			r.FS.AfterOp(nil)
+			purge()
+		}
+	})
+	want(t, "delete", dir.Delete(id), nil)
+	want(t, "due", dir.PurgeDue(), true)
+	purge()
+	want(t, "purged during and after the deletion", purged, []int{0, 1})
 }

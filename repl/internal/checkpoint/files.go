@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -143,9 +144,16 @@ func (p point) deliver() bool {
 	return true
 }
 
-// purge unlinks the files of deleted partitions.
-func (c *Checkpointer) purge() {
-	if _, err := c.config.Disk.Dir().Purge(); err != nil {
+// purge unlinks the files of deleted partitions for about as long as budget, since
+// a wide topic can take minutes, and checkpoints wait meanwhile.
+func (c *Checkpointer) purge(budget time.Duration) {
+	var began time.Duration // after the listing, which can exceed the budget by itself
+	spent := func() bool {
+		now := c.config.Runtime.Mono()
+		began = cmp.Or(began, now)
+		return now-began >= budget
+	}
+	if _, err := c.config.Disk.Dir().PurgeUntil(spent); err != nil {
 		c.deleteFailed(fmt.Errorf("purge: %w", err))
 	}
 }
