@@ -130,7 +130,7 @@ func (b *Broker) Stats() wire.ServerStats { return b.server.Stats() }
 func (b *Broker) Recovery() []string { return b.node.Recovery() }
 
 // ServeCall serves one request of a client. It never blocks, so it may run on the
-// connection's reader. Only the broker's own listeners hold a response back until its audit events are durable.
+// connection's reader. The response waits until its audit events are durable.
 func (b *Broker) ServeCall(c *wire.Call) {
 	if b.native == nil { // called from Env.Yield
 		c.ReplyError(wire.Errorf(wire.CodeUnsupported, "%v is not served here", c.API))

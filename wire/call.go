@@ -69,6 +69,7 @@ type Call struct {
 	files []transport.FileRange     // of the answer, kept here while they are sent
 
 	filter   func(Message)
+	gate     atomic.Pointer[transport.Gate] // see HoldReply
 	reader   Reader
 	dropped  atomic.Bool // the body
 	answered atomic.Bool
@@ -208,6 +209,10 @@ func (c *Call) Closer() func() {
 
 // FilterReply lets f edit the response message before it is encoded.
 func (c *Call) FilterReply(f func(Message)) { c.filter = f }
+
+// HoldReply makes the response wait at g, and replaces it with g's error if g fails. The
+// broker uses it for calls that do not come from its own listeners.
+func (c *Call) HoldReply(g *transport.Gate) { c.gate.Store(g) }
 
 // Cancelled is closed when the connection has ended, so that nobody waits for
 // the answer. It must be given nevertheless.
@@ -400,6 +405,10 @@ func (c *Call) send(b *mem.Buf, h responseHeader, fs []FileRange, now bool) {
 
 // queue queues the response. It returns the connection if the caller has become its writer.
 func (c *Call) queue(b *mem.Buf, h responseHeader, fs []FileRange) *serverConn {
+	if g := c.gate.Load(); g.Latch() != nil || g.Err() != nil {
+		c.sendAfter(g, b, h, slices.Clone(fs))
+		return nil
+	}
 	var bytes int64
 	for i := range fs {
 		bytes += fs[i].Len
@@ -408,10 +417,7 @@ func (c *Call) queue(b *mem.Buf, h responseHeader, fs []FileRange) *serverConn {
 	// Only now is the right to answer taken: if encoding panicked, the call
 	// still gets its answer, INTERNAL.
 	if !c.claim() {
-		b.Release()
-		for i := range fs {
-			fs[i].done()
-		}
+		discardResponse(b, fs)
 		return nil
 	}
 	c.DropBody()
@@ -429,6 +435,25 @@ func (c *Call) queue(b *mem.Buf, h responseHeader, fs []FileRange) *serverConn {
 		return c.conn
 	}
 	return nil
+}
+
+func (c *Call) sendAfter(g *transport.Gate, b *mem.Buf, h responseHeader, fs []FileRange) {
+	c.gate.Store(nil)
+	g.Then(func(err error) {
+		if err != nil {
+			discardResponse(b, fs)
+			c.ReplyError(err)
+			return
+		}
+		c.send(b, h, fs, false)
+	})
+}
+
+func discardResponse(b *mem.Buf, fs []FileRange) {
+	b.Release()
+	for i := range fs {
+		fs[i].done()
+	}
 }
 
 // retryBusy is when to ask again after a refusal for want of memory.

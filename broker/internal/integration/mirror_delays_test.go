@@ -135,3 +135,21 @@ func TestDryRunPassesDelaysThatCanMove(t *testing.T) {
 		a.must(a.write("orders", "unsealed"))
 	})
 }
+
+func TestCancellationByAnIDFromTheSourceNeedsTheRight(t *testing.T) {
+	testenv.Medium(t)
+	securedSites(t, func(a, b *site) {
+		b.create("gone", 1) // so that the source's id names no topic here
+		b.drop("gone")
+		id := value(a.schedule("x", time.Hour))(a)
+		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+		b.promote("dr")
+		b.addUsers("secret", "ann")
+		ann := value(client.New(client.Options{Servers: b.addrs, Dialer: b.Net, Credentials: &wire.Credentials{User: "ann", Password: "secret"}}))(b)
+		defer ann.Close()
+		b.fails(ann.CancelDelay(b.ctx, id), "DENIED")
+		b.want("pending", b.pending(), 1)
+		b.must(b.CreateACLs(b.ctx, wire.ACL{Principal: "ann", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpWrite}))
+		b.must(ann.CancelDelay(b.ctx, id))
+	})
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -48,8 +49,10 @@ func (s *secured) auditedRequests() []auditedRequest {
 	}
 }
 
-func (s *secured) beforeAuditSync(f func() error) {
-	s.Disk(1).BeforeOp(func(op storage.Op) error {
+func (s *secured) beforeAuditSync(f func() error) { beforeAuditSync(s.Disk(1), f) }
+
+func beforeAuditSync(disk *storage.MemFS, f func() error) {
+	disk.BeforeOp(func(op storage.Op) error {
 		if op.Kind == storage.OpSync && strings.Contains(op.Name, "audit-") {
 			return f()
 		}
@@ -211,4 +214,86 @@ func TestProducersOutlastAFailingAuditDisk(t *testing.T) {
 			t.Errorf("the end is %d, and the delivery has the records %q", s.endOfOrders(), got)
 		}
 	})
+}
+
+func TestEmbeddedCallsWaitForTheirAuditEvents(t *testing.T) {
+	testenv.Medium(t)
+	withLogins(t, 1, func(_ context.Context, s *secured) {
+		trail := &trailReader{secured: s}
+		for _, r := range s.auditedRequests() {
+			req, native := r.request.(wire.Message)
+			if !native {
+				continue
+			}
+			try := func(when string, want bool) {
+				resp, done := req.API().NewResponse(), make(chan bool, 1)
+				wire.CallLocal(s.Broker(1).ServeCall, req, resp, func(_ *mem.Buf, err error) {
+					done <- err == nil && strings.Contains(fmt.Sprintf("%+v", resp), r.served)
+				})
+				if got := <-done; got != want {
+					t.Errorf("%v %s: success is %t", req.API(), when, got)
+				}
+			}
+			s.beforeAuditSync(slowSync)
+			try("on a slow disk", true)
+			trail.wantAfterPowerLoss(req.API().String(), "@anonymous "+r.action+" orders ok 0:")
+
+			s.beforeAuditSync(func() error { return syscall.ENOSPC })
+			try("on a full disk", false)
+			s.beforeAuditSync(slowSync)
+			time.Sleep(5 * time.Second)
+			try("on the mended disk", true)
+			time.Sleep(5 * time.Second)
+			trail.news()
+		}
+	}, withKafka)
+}
+
+func TestRebuiltRetryIsAudited(t *testing.T) {
+	testenv.Medium(t)
+	withLogins(t, 1, func(_ context.Context, s *secured) {
+		s.auditedRequests()
+		trail := &trailReader{secured: s}
+		for attempt := range int64(2) {
+			s.beforeAuditSync(slowSync)
+			_, response := (&matrix{secured: s}).connect("alice").send(viaKafka[protocol.ProduceResponse](protocol.Produce, &protocol.ProduceRequest{
+				Acks: -1, TimeoutMillis: 5000, Topics: kafkaTopic("orders", protocol.ProducePartition{Records: rebuilt(attempt)})}))
+			trail.wantAfterPowerLoss(response, "alice write orders ok 0:1-2")
+		}
+	}, withKafka)
+}
+
+func TestAuditFlushWithAWrongClockAndAClientThatNeverReads(t *testing.T) {
+	testenv.Medium(t)
+	var clock wrongClock
+	withLogins(t, 1, func(ctx context.Context, s *secured) {
+		s.auditedRequests()
+		trail := &trailReader{secured: s}
+		for _, skew := range []time.Duration{time.Hour, -time.Hour} {
+			reader := &pausedReader{network: s.Net, resume: make(chan struct{})}
+			conn := must(wire.Dial(ctx, reader, s.Addrs()[0], wire.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: canary}}))
+			defer conn.Close()
+			defer close(reader.resume)
+			p := must(s.alice.NewProducer(client.ProducerOptions{}))
+			defer p.Close()
+			must(p.Produce(ctx, client.Record{Topic: "orders", Value: make([]byte, 512<<10)}))
+			reader.paused.Store(true)
+			from := []wire.FetchPartition{{Topic: s.orders, Epoch: -1, LastEpoch: -1, MaxBytes: 1 << 20}}
+			for range 50 {
+				must(conn.Begin(ctx, &wire.FetchRequest{Replica: -1, MaxBytes: 1 << 20, Partitions: from}, new(wire.FetchResponse)))
+			}
+			time.Sleep(4 * time.Second)
+
+			s.beforeAuditSync(func() error {
+				clock.set(skew)
+				return slowSync()
+			})
+			began := time.Now()
+			written := must(p.Produce(ctx, client.Record{Topic: "orders"}))
+			if took := time.Since(began); took > time.Second {
+				t.Errorf("a write with two flushes took %v while the clock stepped by %v", took, skew)
+			}
+			trail.wantAfterPowerLoss(skew.String(), fmt.Sprintf("alice write orders ok 0:%d", written.Offset))
+		}
+	}, clock.option)
 }

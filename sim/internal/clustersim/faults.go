@@ -172,7 +172,7 @@ func (inj *injector) wipe(n *node) bool {
 	inj.kill(n)
 	inj.c.Note("wipe", int64(n.id))
 	n.fs = storage.NewMemFS(inj.c.Rand("disks").Uint64())
-	n.doubtDisk(0)
+	n.diskLostAt = n.c.Now.Mono
 	return true
 }
 
@@ -197,7 +197,6 @@ func (inj *injector) fillDisk(n *node) bool {
 	n.fs.SetCapacity(total - free + max(c.Rand("full disk").Int64N(32)-16, 0)<<12)
 	d := inj.faultLength()
 	c.losses.disturb(n.id, d)
-	n.doubtDisk(d)
 	c.After(d, func() {
 		c.Note("disk has space", int64(n.id))
 		n.fs.SetCapacity(0)

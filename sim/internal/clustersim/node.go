@@ -42,12 +42,12 @@ type node struct {
 	rate     int64    // of its monotonic clock, in percent
 	skew     int64    // of its wall clock, ms
 
-	stalledUntil    time.Duration // no flush completes before
-	disturbedUntil  time.Duration // see cluster.disturb
-	diskUnsureUntil time.Duration // its disk may have lost or refused what was written up to then
-	diskFaulty      bool          // a disk fault is armed, so the process may give up
-	rolledBack      bool          // its disk was replaced by an older snapshot
-	hasStray        bool          // see plantStray
+	stalledUntil   time.Duration // no flush completes before
+	disturbedUntil time.Duration // see cluster.disturb
+	diskLostAt     time.Duration // when its disk last lost flushed writes
+	diskFaulty     bool          // a disk fault is armed, so the process may give up
+	rolledBack     bool          // its disk was replaced by an older snapshot
+	hasStray       bool          // see plantStray
 
 	handicap handicap
 	slowed   bool // it has had one
@@ -321,9 +321,6 @@ func (n *node) crash(power bool) {
 		}
 	}
 }
-
-// doubtDisk notes that the disk loses writes now, or refuses them for a while.
-func (n *node) doubtDisk(d time.Duration) { n.diskUnsureUntil = max(n.diskUnsureUntil, n.c.Now.Mono+d) }
 
 // countJournal records what the process's journals have met. No fault damages one.
 func (p *process) countJournal() {

@@ -48,7 +48,7 @@ type Server struct {
 // NewServer installs a server as the handler of conns, which must not be serving yet.
 func NewServer(c Config, conns *wire.Server) *Server {
 	s := &Server{Config: c, conns: conns, routes: map[wire.API]*route{}}
-	s.socketless.caller.Store(new(admission.Caller))
+	s.socketless.caller.Store(newEmbeddedCaller())
 	s.socketless.produced.Store(true) // such calls are never timed
 	for _, op := range ops.Table {
 		if api, ok := op.API(); ok {

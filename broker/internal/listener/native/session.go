@@ -88,6 +88,9 @@ func (s *Server) authenticate(c *wire.Call) {
 // the program that embeds the broker can make calls without a connection.
 func (s *Server) identify(c *wire.Call) (*admission.Caller, error) {
 	conn := s.session(c)
+	if conn == &s.socketless && !conn.relayed {
+		return conn.identifyEmbedded(c), nil
+	}
 	if conn.login == nil {
 		return conn.caller.Load(), nil
 	}
@@ -96,4 +99,17 @@ func (s *Server) identify(c *wire.Call) (*admission.Caller, error) {
 		conn.caller.Store(who)
 	}
 	return who, err
+}
+
+func newEmbeddedCaller() *admission.Caller { return &admission.Caller{Gate: new(transport.Gate)} }
+
+// identifyEmbedded holds the response to c at the gate that the embedding program's calls
+// share. A failed gate ends the calls in flight, as a lost connection would, and is replaced.
+func (conn *session) identifyEmbedded(c *wire.Call) *admission.Caller {
+	if old := conn.caller.Load(); old.Gate.Err() != nil {
+		conn.caller.CompareAndSwap(old, newEmbeddedCaller())
+	}
+	who := conn.caller.Load()
+	c.HoldReply(who.Gate)
+	return who
 }
