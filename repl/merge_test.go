@@ -145,6 +145,30 @@ func TestMergedFlush(t *testing.T) {
 	})
 }
 
+func TestBusyLogsShareOneSyncfsPerPeriod(t *testing.T) {
+	const n, periods, turn = 400, 4, asyncEvery / 2
+	testenv.Bubble(t, func(t *testing.T) {
+		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
+		defer s.stop()
+		defer s.set.Close()
+		write := func() {
+			for k := range n * int(periods*asyncEvery/turn) {
+				if v := s.leader(k % n).View(); time.Duration(v.End-v.Flushed)*turn > asyncEvery+mergeEvery {
+					t.Fatalf("partition %d is flushed to %d of %d", k%n, v.Flushed, v.End)
+				}
+				s.produce(k%n, true, wire.AcksAll)
+				time.Sleep(turn / n)
+			}
+		}
+		write()
+		s.disks[0].ResetCounts()
+		write()
+		if files, volume := s.disks[0].Count(storage.OpSync), s.disks[0].Count(storage.OpSyncVolume); files != 0 || volume != periods {
+			t.Fatalf("%d syncs of files and %d of the file system in %d periods", files, volume, periods)
+		}
+	})
+}
+
 // TestCheckpointsRoundRobin has more partitions written to all along than the checkpointer can
 // keep up with: few of them are asked ahead of it, and none is passed over.
 func TestCheckpointsRoundRobin(t *testing.T) {

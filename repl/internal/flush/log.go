@@ -59,6 +59,12 @@ func (l *Log) Appended(end wire.Offset, n int64, now mem.Now) {
 	l.scheduler.writeBack.dirtied(l, n)
 }
 
+// Plan is State.Plan, in step with the other logs while their flushes are merged.
+func (l *Log) Plan(awaited bool, now mem.Now) (due bool, next time.Duration) {
+	l.aligned = l.scheduler.aligned(now.Mono)
+	return l.State.Plan(awaited, now)
+}
+
 // Collect takes the result of a finished flush, if there is one, and reports
 // whether it made records durable. For an offline partition it never does.
 func (l *Log) Collect(offline bool, now mem.Now) bool {

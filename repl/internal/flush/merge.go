@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	mergeEvery = 250 * time.Millisecond // between two syncfs calls
+	mergeEvery = 250 * time.Millisecond // the least time between two syncfs calls
 	minMerged  = 64                     // flushes within mergeEvery that start the merging
 	mergePause = 30 * time.Second       // without merging, after a slow syncfs
 )
@@ -31,12 +31,16 @@ type merger struct {
 	pausedUntil time.Duration // offers are declined before
 }
 
-// offer reports whether l was accepted for the next syncfs.
-func (m *merger) offer(l *Log, now time.Duration) bool {
+// aligned reports whether the logs should fall due together, because a syncfs has just served many.
+// Each syncfs writes all of them, so with staggered logs the disk would write each several times per period.
+func (s *Scheduler) aligned(now time.Duration) bool { return int64(now) < s.alignedUntil.Load() }
+
+// offer reports whether l was accepted for the next syncfs. Among aligned logs the first is, since the others follow.
+func (m *merger) offer(l *Log, aligned bool, now time.Duration) bool {
 	if now < m.pausedUntil {
 		return false
 	}
-	if !m.running {
+	if !m.running && !aligned {
 		if now-m.since > mergeEvery {
 			m.since, m.count = now, 0
 		}
@@ -61,6 +65,7 @@ func (s *Scheduler) takeMerged() (logs []*Log, tooFew bool) {
 
 // pauseMerging ends merging and flushes the collected logs separately.
 func (s *Scheduler) pauseMerging(until time.Duration) {
+	s.alignedUntil.Store(0)
 	s.mu.Lock()
 	logs := s.merger.logs
 	s.merger = merger{pausedUntil: until}
@@ -96,6 +101,9 @@ func (s *Scheduler) flushMerged() (took time.Duration, again bool) {
 		s.pauseMerging(began + took + mergePause)
 	default:
 		again = true
+		if len(logs) >= minMerged {
+			s.alignedUntil.Store(int64(began + took + asyncEvery + mergeEvery))
+		}
 	}
 	for i, l := range logs {
 		if !ok || ends[i] < 0 || l.complete(result{to: ends[i]}) {

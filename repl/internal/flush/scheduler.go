@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -24,6 +25,8 @@ type Scheduler struct {
 
 	journal     *storage.Journal
 	maintenance chan struct{} // wakes RunJournal
+
+	alignedUntil atomic.Int64 // see aligned
 
 	// A log with a started flush is in at most one of these.
 	mu         sync.Mutex
@@ -63,7 +66,7 @@ func (s *Scheduler) acquire(l *Log, now time.Duration) bool {
 	switch {
 	case s.rt.Manual():
 		s.queue.Push(l)
-	case l.mergeable && s.merger.offer(l, now):
+	case l.mergeable && s.merger.offer(l, s.aligned(now), now):
 		if !s.merger.running {
 			s.merger.running = true
 			s.rt.Spawn(s.runMerged)

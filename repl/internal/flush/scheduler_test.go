@@ -85,7 +85,7 @@ func TestMergingNeedsABurst(t *testing.T) {
 	f := func(m merger, gap time.Duration, merged bool) {
 		t.Helper()
 		for i := range time.Duration(minMerged) {
-			want(t, "accepted", m.offer(nil, i*gap), merged && i == minMerged-1)
+			want(t, "accepted", m.offer(nil, false, i*gap), merged && i == minMerged-1)
 		}
 	}
 

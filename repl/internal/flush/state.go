@@ -48,6 +48,7 @@ type State struct {
 	written, durable int64            // bytes appended since the log was opened, and those known to be durable
 	oldest           time.Duration    // when the first byte after durable was appended
 	continuous       bool             // the last flush left newer appends unflushed
+	aligned          bool             // the directory merges flushes; see Scheduler.aligned
 	retryAt          time.Duration    // after a shortage, no flush starts before
 
 	running      bool          // a flush is planned and not yet collected; the fields below describe it
@@ -185,7 +186,7 @@ func (s *State) Plan(awaited bool, now mem.Now) (due bool, next time.Duration) {
 //
 // Interval mode starts at half of its limits, so that a healthy disk finishes before
 // an ack has to wait. Async mode starts when a byte reaches the age limit, and from
-// then on at the log's phase.
+// then on at the log's phase. Aligned logs all have the same phase.
 func (s *State) due(awaited bool) (at time.Duration, ok bool) {
 	if s.running || s.written == s.durable {
 		return 0, false
@@ -196,6 +197,8 @@ func (s *State) due(awaited bool) (at time.Duration, ok bool) {
 		return s.oldest, true
 	case s.policy.Mode == Interval && unflushed < s.policy.Bytes/2:
 		return s.oldest + s.policy.Every/2, true
+	case s.policy.Mode == Async && unflushed < s.policy.Bytes && s.aligned:
+		return sched.Phase(0).Last(s.oldest+s.policy.Every, s.policy.Every), true
 	case s.policy.Mode == Async && unflushed < s.policy.Bytes && s.continuous:
 		return s.phase.Last(s.oldest+s.policy.Every, s.policy.Every), true
 	case s.policy.Mode == Async && unflushed < s.policy.Bytes:
