@@ -2,13 +2,18 @@ package torture
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"flag"
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime/pprof"
 	"strings"
+	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/internal/faultfs"
@@ -102,7 +107,27 @@ func ServeRackBroker(ctx context.Context, args []string, out, notes io.Writer) e
 		return err
 	}
 	env.Dial = racknet.Dialer{Dialer: env.Dial, Rack: *rack}
+	go saveHeapProfiles(ctx, filepath.Dir(c.DataDirs[0]), env.Log)
 	return broker.ServeIn(ctx, c, env, out)
+}
+
+// saveHeapProfiles writes one a minute, so that a rise in the soak's chart can be explained.
+func saveHeapProfiles(ctx context.Context, dir string, log *slog.Logger) {
+	for ticks := time.Tick(time.Minute); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-ticks:
+			var profile bytes.Buffer
+			err := pprof.WriteHeapProfile(&profile)
+			if err == nil {
+				err = os.WriteFile(filepath.Join(dir, now.Format("heap-150405.pprof")), profile.Bytes(), 0o600)
+			}
+			if err != nil {
+				log.Warn("heap profile", "err", err)
+			}
+		}
+	}
 }
 
 func runCommands(in io.Reader, disk *faultfs.Disk, peers *faultDialer) {
