@@ -166,6 +166,20 @@ func TestBusyLogsShareOneSyncfsPerPeriod(t *testing.T) {
 		if files, volume := s.disks[0].Count(storage.OpSync), s.disks[0].Count(storage.OpSyncVolume); files != 0 || volume != periods {
 			t.Fatalf("%d syncs of files and %d of the file system in %d periods", files, volume, periods)
 		}
+
+		// A log with a shorter interval does not wait for the others.
+		eager := wire.PartitionID{Topic: 77}
+		if err := s.set.Host("u", eager, s.set.dirs()[0].storage, Settings{FlushEvery: time.Millisecond}, 0, true, s.clock.Now()); err != nil {
+			t.Fatal(err)
+		}
+		p := s.set.Replica(eager)
+		for end := wire.Offset(1); end <= 4; end++ {
+			produce(p, []Write{{Batch: testBatch(t, 0, 0, 1, 0, "v"), Acks: wire.AcksAll, Done: func(storage.Appended, error) {}}}, true)
+			time.Sleep(mergeEvery + 10*time.Millisecond)
+			if got := p.View().Flushed; got != end {
+				t.Fatalf("beside aligned logs, one is flushed to %d of %d", got, end)
+			}
+		}
 	})
 }
 

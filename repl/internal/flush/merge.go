@@ -8,9 +8,10 @@ import (
 )
 
 const (
-	mergeEvery = 250 * time.Millisecond // the least time between two syncfs calls
-	minMerged  = 64                     // flushes within mergeEvery that start the merging
-	mergePause = 30 * time.Second       // without merging, after a slow syncfs
+	mergeEvery  = 250 * time.Millisecond // the least time between two syncfs calls
+	alignedWait = 50 * time.Millisecond  // for aligned logs to arrive; a commit cannot overtake their flush
+	minMerged   = 64                     // flushes within mergeEvery that start the merging
+	mergePause  = 30 * time.Second       // without merging, after a slow syncfs
 )
 
 // maxMergedTime is how long a syncfs may take: a second more than separate flushes
@@ -75,8 +76,14 @@ func (s *Scheduler) pauseMerging(until time.Duration) {
 
 func startEach(logs []*Log) {
 	for _, l := range logs {
-		l.Start()
+		l.startUnmerged()
 	}
+}
+
+// startUnmerged is Start for a flush that the merger hands back, and so must not get again.
+func (l *Log) startUnmerged() {
+	l.mergeable = false
+	l.Start()
 }
 
 // flushMerged flushes the collected logs and reports whether merging goes on. It
@@ -106,7 +113,9 @@ func (s *Scheduler) flushMerged() (took time.Duration, again bool) {
 		}
 	}
 	for i, l := range logs {
-		if !ok || ends[i] < 0 || l.complete(result{to: ends[i]}) {
+		if !ok || ends[i] < 0 {
+			l.startUnmerged()
+		} else if l.complete(result{to: ends[i]}) {
 			l.Start()
 		}
 		l.loop.AfterIteration()

@@ -74,7 +74,11 @@ func (s *Scheduler) flush(l *Log) (flushDue bool) {
 // runMerged calls flushMerged periodically until merging ends.
 func (s *Scheduler) runMerged() {
 	defer s.disk.FailOnPanic("flush of many logs")
-	pause := time.NewTimer(mergeEvery)
+	wait := mergeEvery
+	if s.aligned(s.rt.Mono()) {
+		wait = alignedWait
+	}
+	pause := time.NewTimer(wait)
 	defer pause.Stop()
 	for {
 		select {
