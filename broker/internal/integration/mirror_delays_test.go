@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -147,7 +148,12 @@ func TestCancellationByAnIDFromTheSourceNeedsTheRight(t *testing.T) {
 		b.addUsers("secret", "ann")
 		ann := value(client.New(client.Options{Servers: b.addrs, Dialer: b.Net, Credentials: &wire.Credentials{User: "ann", Password: "secret"}}))(b)
 		defer ann.Close()
+		b.set("orders", "audit", "writes")
 		b.fails(ann.CancelDelay(b.ctx, id), "DENIED")
+		b.CutPower(1)
+		b.Restart(1)
+		time.Sleep(5 * time.Second)
+		b.want("the denied user is named as a writer", strings.Contains(b.auditTrail(), "was writing"), false)
 		b.want("pending", b.pending(), 1)
 		b.must(b.CreateACLs(b.ctx, wire.ACL{Principal: "ann", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpWrite}))
 		b.must(ann.CancelDelay(b.ctx, id))
