@@ -1,9 +1,12 @@
 package repl
 
 import (
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -15,15 +18,22 @@ func newTxnCluster(t *testing.T) *cluster {
 	return c
 }
 
+func txnBatch(t testing.TB, id wire.PartitionID, producer wire.ProducerID, sequence int32) wire.Batch {
+	b := wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition,
+		Producer: producer, BaseSequence: sequence, Transactional: true})
+	if _, err := b.Add(at(0).Wall, nil, []byte("x"), nil); err != nil {
+		t.Fatal(err)
+	}
+	buf, err := b.Build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return buf.B
+}
+
 // writeTxn appends a record of the transaction with that number. w has its other fields.
 func (c *cluster) writeTxn(number int64, sequence int32, w Write) *outcome {
-	b := wire.NewBuilder(wire.BuilderOptions{Topic: testID.Topic, Partition: testID.Partition,
-		Producer: wire.FirstTxnProducer, BaseSequence: sequence, Transactional: true})
-	_, err := b.Add(at(0).Wall, nil, []byte("x"), nil)
-	c.must(err)
-	buf, err := b.Build()
-	c.must(err)
-	w.Batch, w.Acks, w.Rules = buf.B, wire.AcksAll, storage.Rules{Txn: number}
+	w.Batch, w.Acks, w.Rules = txnBatch(c, testID, wire.FirstTxnProducer, sequence), wire.AcksAll, storage.Rules{Txn: number}
 	defer c.run(0)
 	return c.submit(c.state.Leader, w)
 }
@@ -110,4 +120,54 @@ func TestFirstWriteThatOverlapsTheCommitIsFlushed(t *testing.T) {
 	c.run(0)
 	c.writeTxn(2, 0, Write{DeferFlush: true})
 	c.wantFlushed("[3 3 3]")
+}
+
+// Transactions straddle the times at which the directory's other logs share a slow syncfs.
+func TestCommitsDoNotWaitForAlignedLogs(t *testing.T) {
+	testenv.Medium(t)
+	const n, commits, step = 3 * minMerged, 130, 31 * time.Millisecond
+	f := func(t *testing.T, plainWrites bool) {
+		testenv.Bubble(t, func(t *testing.T) {
+			s := openShop(t, 1, n+commits, Settings{}, SetConfig{PointEvery: time.Hour})
+			defer s.stop()
+			defer s.set.Close()
+			s.disks[0].BeforeOp(func(op storage.Op) error {
+				if op.Kind == storage.OpSyncVolume {
+					time.Sleep(100 * time.Millisecond)
+				}
+				return nil
+			})
+			for k := range commits {
+				if k%10 == 0 {
+					for i := range n {
+						s.produce(i, true, wire.AcksAll)
+					}
+				}
+				i := n + k // its first write
+				if plainWrites {
+					i = n
+					s.produce(i, true, wire.AcksAll)
+					time.Sleep(step)
+				}
+				p, producer := s.leader(i), wire.FirstTxnProducer+wire.ProducerID(k)
+				written, flushed := &outcome{"waiting"}, &outcome{"waiting"}
+				produce(p, []Write{{Batch: txnBatch(t, s.id(i), producer, 0), Acks: wire.AcksAll, Rules: storage.Rules{Txn: 1}, DeferFlush: true,
+					Done: func(_ storage.Appended, err error) { written.set(0, err) }}}, true)
+				time.Sleep(step)
+				if v := p.View(); v.Flushed == v.End {
+					t.Fatalf("write %d was not deferred: %v", k, written)
+				}
+				p.FlushTxn(producer, 0, time.Minute, func(err error) { flushed.set(0, err) })
+				synctest.Wait()
+				if v := p.View(); v.Flushed != v.End || fmt.Sprint(flushed) != "0" {
+					t.Fatalf("commit %d: %v, flushed to %d of %d", k, flushed, v.Flushed, v.End)
+				}
+			}
+			if got := s.disks[0].Count(storage.OpSyncVolume); got < 3 {
+				t.Fatalf("only %d syncs of the file system", got)
+			}
+		})
+	}
+	t.Run("first write", func(t *testing.T) { f(t, false) })
+	t.Run("between plain writes", func(t *testing.T) { f(t, true) })
 }

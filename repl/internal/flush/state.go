@@ -48,6 +48,7 @@ type State struct {
 	written, durable int64            // bytes appended since the log was opened, and those known to be durable
 	oldest           time.Duration    // when the first byte after durable was appended
 	continuous       bool             // the last flush left newer appends unflushed
+	wasRequired      bool             // the last flush was planned for a Require
 	aligned          bool             // the directory merges flushes; see Scheduler.aligned
 	retryAt          time.Duration    // after a shortage, no flush starts before
 
@@ -110,6 +111,10 @@ func (s *State) RequireDeferred(below wire.Offset) {
 func (s *State) defersMuch() bool {
 	return s.deferred.To > s.flushed && s.written-s.durable >= largeFlushBytes
 }
+
+// expectsRequire reports whether a commit is likely to ask for a flush soon. It could not
+// overtake a merged one, so the log must not join that earlier than its age demands.
+func (s *State) expectsRequire() bool { return s.wasRequired || s.deferred.To > s.flushed }
 
 // Syncing reports whether only flushed records count at present.
 func (s *State) Syncing() bool { return s.policy.Mode == Sync || s.flushed < s.required }
@@ -197,7 +202,7 @@ func (s *State) due(awaited bool) (at time.Duration, ok bool) {
 		return s.oldest, true
 	case s.policy.Mode == Interval && unflushed < s.policy.Bytes/2:
 		return s.oldest + s.policy.Every/2, true
-	case s.policy.Mode == Async && unflushed < s.policy.Bytes && s.aligned:
+	case s.policy.Mode == Async && unflushed < s.policy.Bytes && s.aligned && !s.expectsRequire():
 		return sched.Phase(0).Last(s.oldest+s.policy.Every, s.policy.Every), true
 	case s.policy.Mode == Async && unflushed < s.policy.Bytes && s.continuous:
 		return s.phase.Last(s.oldest+s.policy.Every, s.policy.Every), true
@@ -222,6 +227,7 @@ func (s *State) start(awaited bool) {
 		panic(fmt.Sprintf("BUG: a second flush of one log at offset %d, the first at %d", s.end, s.coveredEnd))
 	}
 	s.running = true
+	s.wasRequired = s.flushed < s.required
 	s.background = s.policy.Mode == Async && !awaited
 	s.mergeable = s.background && s.written-s.durable < s.policy.Bytes && !s.defersMuch()
 	s.coveredEnd, s.coveredBytes = s.end, s.written
