@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -57,9 +58,23 @@ func (s *session) useShareGroup() {
 	s.equal("DeleteGroups", call[*kmsg.DeleteGroupsResponse](s, &kmsg.DeleteGroupsRequest{Groups: []string{group}}).Groups[0].ErrorCode, 0)
 }
 
+// awaitGroupCoordinators asks about enough groups to reach every shard.
+func (c *cluster) awaitGroupCoordinators() {
+	franz, req := c.franz(), new(kmsg.DescribeGroupsRequest)
+	for i := range 1000 {
+		req.Groups = append(req.Groups, fmt.Sprint("unused-", i))
+	}
+	loading := func(g kmsg.DescribeGroupsResponseGroup) bool { return kerr.IsRetriable(kerr.ErrorForCode(g.ErrorCode)) }
+	c.eventually("the group coordinators", func() bool {
+		resp, err := req.RequestWith(c.ctx, franz)
+		return err == nil && !slices.ContainsFunc(resp.Groups, loading)
+	})
+}
+
 func TestShareGroupsOfFranzGo(t *testing.T) {
 	require(t)
 	onClusters(t, func(c *cluster) {
+		c.awaitGroupCoordinators() // franz-go does not retry AlterShareGroupOffsets after COORDINATOR_LOAD_IN_PROGRESS
 		c.env = append(c.env, "KGO_SEEDS="+c.bootstrap, fmt.Sprint("KGO_TEST_RF=", len(c.brokers)), "KGO_TEST_RECORDS=2000", "KGO_TEST_MAX_TOPIC_PARTS=3")
 		out := c.run("", "go", "test", "-v", "-vet=off", "-count=1", "github.com/twmb/franz-go/pkg/kgo", "-run", "^TestShareGroup")
 		for _, name := range []string{"ETL", "AckOnClose", "OffsetsAdmin"} {
