@@ -196,6 +196,17 @@ func (p population) add(name string, features []string) wire.PartitionID {
 
 func (p population) pass(d time.Duration) { p.c.Run(p.c.Now.Mono + d) }
 
+// electController makes a broker the controller, by making it the only voter for a while.
+func (p population) electController(id wire.NodeID) {
+	for _, voters := range [][]wire.NodeID{{id}, {1, 2, 3}} {
+		p.ask(&wire.AlterClusterRequest{Request: p.c.newID(), Action: wire.ClusterSetVoters, Nodes: voters})
+		p.pass(5 * time.Second)
+	}
+	if q := p.c.node(id).process.b.Quorum(); wire.NodeID(q.Leader.ID) != id || len(q.Members.Voters) != 3 {
+		p.c.Violate("node %d leads the voters %v", q.Leader.ID, q.Members.Voters)
+	}
+}
+
 // exercise measures an idle minute, and then each kind of change. suffix ends the names of the phases.
 func (p population) exercise(busy, letters wire.PartitionID, suffix string, measure func(phase string, run func())) {
 	p.write(letters, "busy") // the first access indexes the origins of all copies
@@ -257,6 +268,7 @@ func RunPopulated(size int, measure func(phase string, run func())) world.Report
 		p.requireLogins()
 		p.exercise(busy, letters, " with logins", measure)
 
+		p.electController(3) // else it depends on the size whether the mirror's barriers are forwarded
 		p.mirror()
 		p.pass(time.Minute)
 		measure("an idle minute with a standby", func() { p.pass(time.Minute) })
