@@ -9,7 +9,7 @@ import (
 
 var (
 	shotFile   = flag.String("shot", "", "TestShot writes a picture to this file")
-	shotURL    = flag.String("of", "http://127.0.0.1:7480/", "of this address of a broker that runs")
+	shotURL    = flag.String("of", "", "of this address of a broker that runs")
 	shotAfter  = flag.Duration("after", 5*time.Second, "once the page was open for so long")
 	shotWidth  = flag.Int("width", 1280, "pixels")
 	shotHeight = flag.Int("height", 1000, "pixels")
@@ -19,10 +19,13 @@ var (
 
 // TestShot is how docs/monitor/console.png is made:
 //
-//	go test ./broker/internal/integration -run Shot -args -shot ../../../docs/monitor/console.png -height 586 -after 115s
+//	go test ./broker/internal/integration -run Shot -args -of URL -shot ../../../docs/monitor/console.png -height 586 -after 115s
 func TestShot(t *testing.T) {
 	if *shotFile == "" {
 		t.Skip("no picture asked for: -shot")
+	}
+	if *shotURL == "" {
+		t.Fatal("name the console with -of")
 	}
 	b := openTab(t, *shotWidth, *shotHeight)
 	b.dark(*shotDark)
