@@ -113,7 +113,7 @@ func (s *State) defersMuch() bool {
 }
 
 // expectsRequire reports whether a commit is likely to ask for a flush soon. It could not
-// overtake a merged one, so the log must not join that earlier than its age demands.
+// overtake a merged one, so such a log does not fall due with the aligned ones.
 func (s *State) expectsRequire() bool { return s.wasRequired || s.deferred.To > s.flushed }
 
 // Syncing reports whether only flushed records count at present.
