@@ -43,6 +43,7 @@ type cursor struct {
 	leader   wire.NodeID // wire.NoNode: not known
 	current  wire.Epoch  // the leader's
 	referred bool        // the leader has sent it to replica
+	answered bool        // a broker has responded to a fetch for it
 	replica  wire.NodeID
 
 	pos    wire.Offset // everything below was returned or holds nothing to return

@@ -44,7 +44,7 @@ func (x *Consumer) sessionFor(node wire.NodeID) *fetchSession {
 // for MaxWait, so this happens at most that often.
 func (x *Consumer) absorbLongPoll(node wire.NodeID, s *fetchSession) {
 	for _, g := range x.flying {
-		if g.node != node || !g.long || x.c.now() < s.absorbAt {
+		if g.node != node || !g.long || x.c.now() < s.absorbAt || x.awaitsReferral(g) {
 			continue
 		}
 		for i := range g.asked {

@@ -296,6 +296,7 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 			continue
 		}
 		r := &g.resp.Partitions[i]
+		c.answered = true
 		if x.follow(c, r) {
 			continue
 		}

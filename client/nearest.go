@@ -1,6 +1,10 @@
 package client
 
-import "github.com/teralog/teralog/wire"
+import (
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
 
 // source returns the broker that c fetches from.
 func (c *cursor) source() wire.NodeID {
@@ -8,6 +12,12 @@ func (c *cursor) source() wire.NodeID {
 		return c.replica
 	}
 	return c.leader
+}
+
+// awaitsReferral reports whether g is a cursor's first fetch with a rack. If its response were dropped,
+// the leader would take the next fetch for a return from the follower, and serve the cursor itself.
+func (x *Consumer) awaitsReferral(g *fetching) bool {
+	return x.o.Rack != "" && slices.ContainsFunc(g.asked, func(a asked) bool { return !a.cursor.answered })
 }
 
 // follow takes the leader's referral to a replica, and reports whether r was one.
