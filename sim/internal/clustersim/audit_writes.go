@@ -60,7 +60,7 @@ func (w *auditedWrites) check(records []wire.AuditRecord) {
 		}
 	}
 	for _, write := range w.acked {
-		if n := w.c.node(write.node); n.retired || n.auditSafeUntil <= write.sentAt && write.sentAt <= n.diskLostAt {
+		if n := w.c.node(write.node); n.retired || write.sentAt <= n.diskLostAt {
 			continue
 		}
 		w.c.Count("audited write")

@@ -99,10 +99,8 @@ func runLostQuorum(seed uint64, trace io.Writer) world.Report {
 }
 
 // runLostQuorumAtWork loses two of three brokers amid transactions, groups, delays and
-// uploads. The survivor is in sync, so nothing may be lost but the audit events that were
-// only on the destroyed disks. Random faults follow the repair.
+// uploads. The survivor is in sync, so no loss is excused. Random faults follow the repair.
 func runLostQuorumAtWork(seed uint64, trace io.Writer) world.Report {
-	const auditCommitTime = 1100 * time.Millisecond // a broker commits its events once a second
 	c := newCluster(seed, trace)
 	s := scenario{cluster: c}
 	return c.play(func() {
@@ -120,7 +118,6 @@ func runLostQuorumAtWork(seed uint64, trace io.Writer) world.Report {
 		lost := []*node{s.after(chosen, 1), s.after(chosen, 2)}
 		for _, n := range lost {
 			n.crash(true)
-			n.auditSafeUntil, n.diskLostAt = c.Now.Mono-auditCommitTime, c.Now.Mono
 		}
 		s.pass(c.Between("disaster", 0, time.Second))
 		chosen.crash(false)
