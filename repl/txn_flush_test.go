@@ -2,6 +2,7 @@ package repl
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -126,14 +127,19 @@ func TestFirstWriteThatOverlapsTheCommitIsFlushed(t *testing.T) {
 func TestCommitsDoNotWaitForAlignedLogs(t *testing.T) {
 	testenv.Medium(t)
 	const n, commits, step = 3 * minMerged, 130, 31 * time.Millisecond
-	f := func(t *testing.T, plainWrites bool) {
+	f := func(t *testing.T, plainWrites, duringFlush bool) {
 		testenv.Bubble(t, func(t *testing.T) {
 			s := openShop(t, 1, n+commits, Settings{}, SetConfig{PointEvery: time.Hour})
 			defer s.stop()
 			defer s.set.Close()
+			var holdSync atomic.Bool
+			resume := make(chan struct{})
+			defer close(resume)
 			s.disks[0].BeforeOp(func(op storage.Op) error {
 				if op.Kind == storage.OpSyncVolume {
 					time.Sleep(100 * time.Millisecond)
+				} else if op.Kind == storage.OpSync && holdSync.Swap(false) {
+					<-resume
 				}
 				return nil
 			})
@@ -157,10 +163,20 @@ func TestCommitsDoNotWaitForAlignedLogs(t *testing.T) {
 				if v := p.View(); v.Flushed == v.End {
 					t.Fatalf("write %d was not deferred: %v", k, written)
 				}
+				end := p.View().End
+				holdSync.Store(duringFlush)
 				p.FlushTxn(producer, 0, time.Minute, func(err error) { flushed.set(0, err) })
 				synctest.Wait()
-				if v := p.View(); v.Flushed != v.End || fmt.Sprint(flushed) != "0" {
-					t.Fatalf("commit %d: %v, flushed to %d of %d", k, flushed, v.Flushed, v.End)
+				if duringFlush {
+					if holdSync.Load() {
+						t.Fatalf("commit %d started no flush", k)
+					}
+					s.settled(i)
+					resume <- struct{}{}
+					synctest.Wait()
+				}
+				if v := p.View(); v.Flushed != end || fmt.Sprint(flushed) != "0" {
+					t.Fatalf("commit %d: %v, flushed to %d of %d", k, flushed, v.Flushed, end)
 				}
 			}
 			if got := s.disks[0].Count(storage.OpSyncVolume); got < 3 {
@@ -168,6 +184,7 @@ func TestCommitsDoNotWaitForAlignedLogs(t *testing.T) {
 			}
 		})
 	}
-	t.Run("first write", func(t *testing.T) { f(t, false) })
-	t.Run("between plain writes", func(t *testing.T) { f(t, true) })
+	t.Run("first write", func(t *testing.T) { f(t, false, false) })
+	t.Run("between plain writes", func(t *testing.T) { f(t, true, false) })
+	t.Run("written during the flush", func(t *testing.T) { f(t, true, true) })
 }

@@ -191,7 +191,8 @@ func (s *State) Plan(awaited bool, now mem.Now) (due bool, next time.Duration) {
 //
 // Interval mode starts at half of its limits, so that a healthy disk finishes before
 // an ack has to wait. Async mode starts when a byte reaches the age limit, and from
-// then on at the log's phase. Aligned logs all have the same phase.
+// then on at the log's phase. Aligned logs all have the same phase, except that one
+// which expects a commit waits for the age limit: at any phase it would join the merger.
 func (s *State) due(awaited bool) (at time.Duration, ok bool) {
 	if s.running || s.written == s.durable {
 		return 0, false
@@ -204,7 +205,7 @@ func (s *State) due(awaited bool) (at time.Duration, ok bool) {
 		return s.oldest + s.policy.Every/2, true
 	case s.policy.Mode == Async && unflushed < s.policy.Bytes && s.aligned && !s.expectsRequire():
 		return sched.Phase(0).Last(s.oldest+s.policy.Every, s.policy.Every), true
-	case s.policy.Mode == Async && unflushed < s.policy.Bytes && s.continuous:
+	case s.policy.Mode == Async && unflushed < s.policy.Bytes && !s.aligned && s.continuous:
 		return s.phase.Last(s.oldest+s.policy.Every, s.policy.Every), true
 	case s.policy.Mode == Async && unflushed < s.policy.Bytes:
 		return s.oldest + s.policy.Every, true

@@ -138,3 +138,23 @@ func TestFlushStateBugs(t *testing.T) {
 	f("a flush beyond the end", func(s *State) { s.start(false); s.done(10) })
 	f("a flush short of what it was asked for", func(s *State) { s.start(false); s.done(8) })
 }
+
+// A write that a commit's flush missed is flushed within the interval, even if no commit follows.
+func TestDueAfterRequiredFlush(t *testing.T) {
+	f := func(aligned bool, want time.Duration) {
+		t.Helper()
+		s := NewState(Policy{Every: time.Second}, 1<<31, 0)
+		s.aligned = aligned
+		s.appended(1, 1, at(5))
+		s.Require(1)
+		s.start(true)
+		s.appended(2, 1, at(50))
+		s.done(1)
+		if _, got := s.Plan(false, at(60)); got != want {
+			t.Errorf("aligned %t: due at %v, want %v", aligned, got, want)
+		}
+	}
+
+	f(false, 500*time.Millisecond) // the log's phase
+	f(true, 1050*time.Millisecond) // the age limit
+}
