@@ -32,7 +32,7 @@ func (b *Broker) securityService() (service, error) {
 		Enabled: c.Audit || c.requiresLogin(), Node: c.Node, Peers: b.node.Net(), Work: b.work, Log: b.log,
 		Topic: &internaltopic.Replicas{ID: coord.AuditTopic, Node: c.Node, Image: b.node.Image, Set: b.node.Set(), Now: b.node.Now},
 		Image: b.node.Image, Submit: b.node.Coord().Submit, Barrier: b.node.Barrier, Broadcast: b.node.NotifyAll, Now: b.env.Now, NewID: b.env.NewID,
-		FS: b.env.FS, Dir: b.node.Dirs().Metadata().Path(), Manual: b.env.Manual,
+		FS: b.env.FS, Dir: b.node.Dirs().Metadata().Path(), Manual: b.env.Manual, Incarnation: b.node.Incarnation(),
 	})
 	if err := trail.Recover(); err != nil {
 		return service{}, fmt.Errorf("look for audit events of the last run: %w", err)

@@ -172,4 +172,6 @@ var apis = [...]apiRow{
 	88:                  {"QueueAck", 0, 0, opaque(88), opaque(88), 40},
 	89:                  {"CheckBacklogs", 0, 0, opaque(89), opaque(89), 40},
 	90:                  {"FlushTxn", 0, 0, opaque(90), opaque(90), 4},
+	91:                  {"CopyAudit", 0, 0, opaque(91), opaque(91), 40},
+	92:                  {"FindAudit", 0, 0, opaque(92), opaque(92), 1},
 }

@@ -248,6 +248,6 @@ const (
 	// A role gives its members a tenant, and the metadata keeps that role for the owners of topics.
 	RoleTenants = 5
 
-	// Audit events wait in files of the data directory until they are committed.
+	// Audit events wait in files of the data directory, with copies on other brokers, until they are committed.
 	AuditSpool = 5
 )

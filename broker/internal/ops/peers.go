@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/broker/internal/ops/overrides"
+	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/feature"
@@ -24,6 +25,8 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.offsets", native: byListener(wire.APIListOffsets)},
 	{Name: "peer.lag", native: byListener(wire.APIPartitionLag)},
 	{Name: "peer.flush-audit", native: byListener(wire.APIReadAudit)},
+	{Name: "peer.audit.copy", Level: feature.AuditSpool, native: viaPeer(trail, (*audit.Trail).StoreCopies)},
+	{Name: "peer.audit.find", Level: feature.AuditSpool, native: viaPeer(trail, (*audit.Trail).FindCopy)},
 	{Name: "peer.backlog", Level: feature.Backlogs, native: viaPeer(groups, groupHandlers.exchangeBacklog)},
 	{Name: "peer.sizes", Level: feature.StorageQuotas, native: handle(serveSizes)},
 	{Name: "peer.changes", Level: feature.ChangeFeed, native: handle(serveChanges)},

@@ -21,6 +21,8 @@ const (
 	APIQueueAck        API = 88
 	APICheckBacklogs   API = 89
 	APIFlushTxn        API = 90
+	APICopyAudit       API = 91
+	APIFindAudit       API = 92
 )
 
 // NewRequest is API.NewRequest with the types of this package too.
@@ -56,6 +58,10 @@ func NewRequest(a API) Message {
 		return new(CheckBacklogsRequest)
 	case APIFlushTxn:
 		return new(FlushTxnRequest)
+	case APICopyAudit:
+		return new(CopyAuditRequest)
+	case APIFindAudit:
+		return new(FindAuditRequest)
 	}
 	return a.NewRequest()
 }
@@ -93,6 +99,10 @@ func NewResponse(a API) Message {
 		return new(CheckBacklogsResponse)
 	case APIFlushTxn:
 		return new(FlushTxnResponse)
+	case APICopyAudit:
+		return new(CopyAuditResponse)
+	case APIFindAudit:
+		return new(FindAuditResponse)
 	}
 	return a.NewResponse()
 }
@@ -1068,4 +1078,95 @@ func (m *FlushTxnResponse) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *FlushTxnResponse) Decode(r *Reader, v Version) {
 	m.Done = readSlice(r, m.Done)
+}
+
+// API implements Message.
+func (*CopyAuditRequest) API() API { return APICopyAudit }
+
+// AppendTo implements Message.
+func (m *CopyAuditRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.Origin)
+	dst = appendSlice(dst, m.Parts)
+	return dst
+}
+
+// Decode implements Message.
+func (m *CopyAuditRequest) Decode(r *Reader, v Version) {
+	m.Origin = NodeID(r.I32())
+	m.Parts = readSlice(r, m.Parts)
+}
+
+func (*AuditPart) least() int { return 18 }
+
+func (m *AuditPart) append(dst []byte) []byte {
+	dst = AppendString(dst, m.Stream)
+	dst = Append64(dst, m.Number)
+	dst = Append64(dst, m.Offset)
+	dst = AppendBytes(dst, m.Data)
+	return dst
+}
+
+func (m *AuditPart) decode(r *Reader) {
+	m.Stream = r.String()
+	m.Number = r.I64()
+	m.Offset = r.I64()
+	m.Data = r.Bytes()
+}
+
+// API implements Message.
+func (*CopyAuditResponse) API() API { return APICopyAudit }
+
+// AppendTo implements Message.
+func (m *CopyAuditResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendCount(dst, len(m.Sizes))
+	for j := range m.Sizes {
+		dst = Append64(dst, m.Sizes[j])
+	}
+	return dst
+}
+
+// Decode implements Message.
+func (m *CopyAuditResponse) Decode(r *Reader, v Version) {
+	m.Sizes = resize(m.Sizes, arrayLen(r, 8))
+	for j := range m.Sizes {
+		m.Sizes[j] = r.I64()
+	}
+}
+
+// API implements Message.
+func (*FindAuditRequest) API() API { return APIFindAudit }
+
+// AppendTo implements Message.
+func (m *FindAuditRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.Origin)
+	dst = AppendString(dst, m.Stream)
+	dst = Append64(dst, m.First)
+	dst = Append64(dst, m.Number)
+	dst = Append64(dst, m.Size)
+	return dst
+}
+
+// Decode implements Message.
+func (m *FindAuditRequest) Decode(r *Reader, v Version) {
+	m.Origin = NodeID(r.I32())
+	m.Stream = r.String()
+	m.First = r.I64()
+	m.Number = r.I64()
+	m.Size = r.I64()
+}
+
+// API implements Message.
+func (*FindAuditResponse) API() API { return APIFindAudit }
+
+// AppendTo implements Message.
+func (m *FindAuditResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendBool(dst, m.Wait)
+	dst = AppendBytes(dst, m.Rest)
+	return dst
+}
+
+// Decode implements Message.
+func (m *FindAuditResponse) Decode(r *Reader, v Version) {
+	m.Wait = r.Bool()
+	m.Rest = readClone(r)
 }

@@ -51,6 +51,10 @@ func samples() []wire.Message {
 		&CancelInShardResponse{Cancelled: 1, More: true, Found: []bool{false, true}, TakenUntil: 2},
 		&CheckBacklogsRequest{Topics: []string{"t"}},
 		&CheckBacklogsResponse{Warnings: []BacklogWarning{{Topic: "t", Group: "g", Kind: "k", Message: "m"}}},
+		&CopyAuditRequest{Origin: 1, Parts: []AuditPart{{"s", 2, 3, []byte("d")}}},
+		&CopyAuditResponse{Sizes: []int64{4}},
+		&FindAuditRequest{Origin: 1, Stream: "s", First: 2, Number: 3, Size: 4},
+		&FindAuditResponse{Wait: true, Rest: []byte("r")},
 		&FinalPartitionsRequest{Topic: id.Topic},
 		&FinalPartitionsResponse{Epochs: map[int32]wire.Epoch{0: 4, 2: 5}},
 	}

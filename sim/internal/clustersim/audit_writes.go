@@ -60,9 +60,6 @@ func (w *auditedWrites) check(records []wire.AuditRecord) {
 		}
 	}
 	for _, write := range w.acked {
-		if n := w.c.node(write.node); n.retired || write.sentAt <= n.diskLostAt {
-			continue
-		}
 		w.c.Count("audited write")
 		if !slices.ContainsFunc(records, func(r wire.AuditRecord) bool { return r.Node == write.node && r.Covers(0, write.offset) }) {
 			w.c.Violate("the audit trail lacks the write of offset %d at node %d, sent at %v", write.offset, write.node, write.sentAt)

@@ -72,6 +72,9 @@ func New(c Config, e Env) *Node {
 // ID returns the node's number.
 func (n *Node) ID() wire.NodeID { return n.config.ID }
 
+// Incarnation returns the id under which this process registers.
+func (n *Node) Incarnation() wire.UUID { return n.incarnation }
+
 // Cluster returns the id of the node's cluster.
 func (n *Node) Cluster() wire.UUID { return n.dirs.Metadata().Cluster() }
 

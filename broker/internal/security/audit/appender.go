@@ -34,6 +34,9 @@ func (t *Trail) Changed(image *coord.Image) {
 	if backlog(image, 1) > 0 {
 		t.appender.task.Wake()
 	}
+	if t.copies.bytes.Load() > 0 {
+		t.copies.task.Wake()
+	}
 }
 
 // drain starts the next step: create the topic, delete what it holds from the

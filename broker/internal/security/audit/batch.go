@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -85,14 +86,29 @@ func (b *batch) add(y *tally, e event) {
 	}
 }
 
+// A line is a finished record. Its number follows from its tally, and so is the same in
+// a longer or shorter copy of the batch. The numbers ascend, with gaps.
+type line struct {
+	number int32
+	text   []byte
+}
+
+const (
+	linesPerTally         = maxRanges/rangesPerRecord + 1
+	firstAnnouncementLine = 1 << 30
+	gapLine               = math.MaxInt32
+)
+
 // lines returns the batch's records. After a failure, the announced writes follow the others.
-func (b *batch) lines(failed bool) (all [][]byte) {
-	var announced [][]byte
+func (b *batch) lines(failed bool) (all []line) {
+	var announced []line
 	for _, y := range b.tallies {
 		if y.Count > 0 {
-			all = append(all, y.lines()...)
+			for i, text := range y.lines() {
+				all = append(all, line{int32(y.number*linesPerTally + i), text})
+			}
 		} else if failed && y.Detail == interruptedWrite {
-			announced = append(announced, y.lines()...)
+			announced = append(announced, line{int32(firstAnnouncementLine + y.number), appendLine(nil, y.AuditRecord)})
 		}
 	}
 	return append(all, announced...)

@@ -8,7 +8,9 @@
 //
 // A counted event is durable in its batch's file (eventlog.go) before the response leaves (sync.go),
 // and a writer's name before the append (announce.go).
-// Batches wait in a spool (spool.go), also across a crash, and are committed once (flush.go).
+// Batches wait in a spool (spool.go), also across a crash, and are committed once (flush.go, position.go).
+// The response also waits until two other brokers have a copy (copy_send.go, copy_store.go).
+// They commit it if the broker loses its disk (copy_recover.go).
 //
 // The controller copies the end of the chain to the object store (heads.go), where
 // access to the brokers' disks cannot change it.

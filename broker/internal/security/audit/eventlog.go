@@ -14,39 +14,77 @@ import (
 type eventLog struct {
 	fs   storage.FS
 	name string
+	id   batchID
 	seed uint32 // of the checksums
 
 	mu      sync.Mutex
-	pending []byte // not written yet
-	added   int64  // bytes
+	frames  []byte // all of them, since a new target needs a whole copy; nil once nobody does
+	synced  int    // bytes of frames
+	copying bool   // it is sealed, and its last round of copies has not ended
+	closed  bool   // changes under both locks
 	broken  error  // of a sync, after which the kernel may have dropped pages and yet report success
 
 	disk    chan struct{} // a lock for the fields below, which is held during I/O
 	file    storage.File  // nil until the first write
 	written int64         // bytes
 	named   bool          // its entry in the directory is durable
-	closed  bool
 }
 
-func newEventLog(fs storage.FS, name string) *eventLog {
-	return &eventLog{fs: fs, name: name, seed: nameSum(name), disk: make(chan struct{}, 1)}
+func newEventLog(fs storage.FS, name string, id batchID) *eventLog {
+	return &eventLog{fs: fs, name: name, id: id, seed: nameSum(name), disk: make(chan struct{}, 1)}
 }
 
 // add queues a frame. Only a batch that the full spool cannot take reaches the limit.
 func (l *eventLog) add(body []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.added < 2*maxLogBytes {
-		before := len(l.pending)
-		l.pending = appendFrame(l.pending, l.seed, body)
-		l.added += int64(len(l.pending) - before)
+	if len(l.frames) < 2*maxLogBytes && !l.closed {
+		l.frames = appendFrame(l.frames, l.seed, body)
 	}
+}
+
+// from returns the frames after an offset. They never change. l may be nil.
+func (l *eventLog) from(offset int64) []byte {
+	if l == nil {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.frames[min(offset, int64(len(l.frames))):]
+}
+
+// awaitsCopies reports whether the batch must not be committed yet. The commit ends its
+// announcements, so those of the next batch need their copies first. l may be nil.
+func (l *eventLog) awaitsCopies() bool {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.copying
+}
+
+func (l *eventLog) setAwaitsCopies(copying bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.copying = copying
+	l.freeIfDone()
+}
+
+func (l *eventLog) freeIfDone() {
+	if !l.closed || l.copying {
+		return
+	}
+	if l.synced < len(l.frames) {
+		l.broken = cmp.Or(l.broken, fs.ErrClosed)
+	}
+	l.frames, l.synced = nil, 0
 }
 
 func (l *eventLog) size() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.added
+	return int64(len(l.frames))
 }
 
 // usable reports whether further frames can become durable. It is true for nil.
@@ -67,7 +105,7 @@ func (l *eventLog) sync() error {
 	l.disk <- struct{}{}
 	defer func() { <-l.disk }()
 	l.mu.Lock()
-	frames, broken := l.pending, l.broken
+	frames, broken := l.frames[l.synced:], l.broken
 	l.mu.Unlock()
 	if len(frames) == 0 {
 		return broken
@@ -82,7 +120,7 @@ func (l *eventLog) sync() error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.pending = l.pending[len(frames):]
+	l.synced += len(frames)
 	l.broken = cmp.Or(l.broken, err)
 	return l.broken
 }
@@ -115,5 +153,8 @@ func (l *eventLog) close() {
 	if l.file != nil && !l.closed {
 		l.file.Close() // the sync has reported any loss
 	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.closed = true
+	l.freeIfDone()
 }

@@ -2,12 +2,12 @@ package audit
 
 import (
 	"cmp"
-	"fmt"
+	"errors"
+	"io/fs"
 	"slices"
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/wire"
 )
 
 const (
@@ -20,13 +20,6 @@ const (
 	maxWaiters = 64
 )
 
-// positionTable has, under NODE/STREAM, the numbers of the next batch and line to commit. They
-// change in the same entry as the records, so no retry, restart or old copy of a disk repeats one.
-const positionTable = "audit.positions"
-
-// maxStreams is how many positions are kept for a node.
-const maxStreams = 64
-
 // A flusher is the state of the commits. The recorder's lock guards it.
 type flusher struct {
 	waiters   []func() // for the open batch
@@ -36,6 +29,8 @@ type flusher struct {
 	inFlight  bool
 	failed    bool // the last command; flush has not seen that yet
 	closed    bool
+
+	repairUntil time.Duration // see maxRepairWait; whoever has set inFlight owns it
 }
 
 // Flush commits the observed events and outcomes now. It calls done afterwards, or once an attempt has failed.
@@ -67,7 +62,9 @@ func (t *Trail) Close() {
 	logs = slices.DeleteFunc(logs, func(l *eventLog) bool { return l == nil })
 	idle := !r.writing()
 	r.mu.Unlock()
+	t.copies.closed.Store(true)
 	t.abandonSync()
+	t.abandonCopies()
 	closeAll := func() {
 		for _, l := range logs {
 			if idle {
@@ -157,7 +154,7 @@ func (t *Trail) planRound() (plan round) {
 	}
 	if len(plan.queue) > 0 {
 		plan.late = f.failed || len(plan.queue) > 1 || now-plan.queue[0].since >= flushInterval
-		plan.commit = !f.inFlight && !f.failed
+		plan.commit = !f.inFlight && !f.failed && !plan.queue[0].log.awaitsCopies()
 		t.scheduleFlush()
 	}
 	f.failed = false
@@ -176,78 +173,55 @@ func (t *Trail) persist(plan round) (err error) {
 	for _, s := range plan.queue {
 		s.pack(failed)
 		// A position within a batch counts lines, which therefore must not change in a power loss.
-		if plan.late || failed && fitting(s.lines) < len(s.lines) {
+		if plan.late || failed && !fitOneCommand(s.lines) {
 			err = cmp.Or(err, t.store(s))
 		}
 	}
 	return err
 }
 
-// fitting returns how many of the lines one command takes.
-func fitting(lines [][]byte) int {
+func fitOneCommand(lines []line) bool {
 	size := 0
-	for n, line := range lines {
-		if size += len(line); size > coord.MaxValueBytes && n > 0 {
-			return n
-		}
+	for _, l := range lines {
+		size += len(l.text)
 	}
-	return len(lines)
+	return size <= coord.MaxValueBytes
 }
 
-// commit submits the next lines of s, or removes s if there are none. It returns the disk's errors.
+// commit takes the next step in the commit of s, and removes s at the end. It returns the disk's errors.
 func (t *Trail) commit(s *sealed) error {
-	image := t.Image()
-	ops, from, finished := t.position(image, s)
-	if !finished {
-		if err := t.load(s, from); err != nil {
+	image, id := t.Image(), copyID{t.Node, s.id}
+	at, alone := positionOf(image, id), len(image.Brokers()) <= 1
+	finished := at.passed(s.id.number, s.recovered())
+	if !finished && s.charge > 0 && s.lines == nil {
+		file, err := readFile(t.FS, t.fileOf(s.id))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			t.committed(err)
 			return err
 		}
+		if s.repaired != nil {
+			file = *s.repaired
+		} else if _, final := scanFile(t.seedOf(s.id), file); s.recovered() && !final && !alone {
+			t.repair(s, file)
+			return nil
+		}
+		s.lines = t.decode(id, file, err != nil)
 	}
-	if finished || from >= len(s.lines) {
+	// Even an empty batch moves the position, by which other brokers remove their copies.
+	if finished || len(s.lines) == 0 && alone {
 		t.remove(s)
 		t.committed(nil)
 		return nil
 	}
-	if backlog(image, maxBacklog) == maxBacklog {
-		t.committed(wire.CodeBusy)
-		return nil
-	}
-	to := from + fitting(s.lines[from:])
-	number, line := s.id.number, to
-	if to == len(s.lines) {
-		number, line = number+1, 0
-	}
-	ops[0].Value = wire.Append32(wire.Append64(nil, number), int32(line))
-	t.recorder.mu.Lock()
-	t.recorder.flusher.inFlight = true
-	t.recorder.mu.Unlock()
-	cmd := coord.As{Principal: Broker, Audit: slices.Concat(s.lines[from:to]...), Command: coord.Put{Ops: ops}}
-	t.Submit(cmd, func(_ coord.Result, err error) { t.committed(err) })
+	t.beginCommit()
+	t.submitLines(at, s.id.number, s.lines, t.committed)
 	return nil
 }
 
-// position returns the first line of s that is not committed. The first operation
-// moves the position, and fails if the image is out of date.
-func (t *Trail) position(image *coord.Image, s *sealed) (_ []coord.Op, line int, finished bool) {
-	prefix := fmt.Sprint(t.Node, "/")
-	move := coord.Op{Table: positionTable, Key: prefix + s.id.stream, Expect: coord.Absent}
-	if item, ok := image.Get(positionTable, move.Key); ok {
-		move.Expect = item.Version
-		in := wire.NewReader(item.Value)
-		number := in.I64()
-		if number == s.id.number {
-			line = int(in.I32())
-		}
-		return []coord.Op{move}, line, number > s.id.number
-	}
-	streams := slices.Collect(image.Items(positionTable, prefix))
-	if len(streams) < maxStreams {
-		return []coord.Op{move}, 0, false
-	}
-	// Only an old copy of the disk has a stream from before all that are remembered.
-	forgotten := s.log == nil && s.charge > 0 && move.Key < streams[0].Key
-	return []coord.Op{move, {Table: positionTable, Key: streams[0].Key, Delete: true}}, 0, forgotten
+func (t *Trail) beginCommit() {
+	t.recorder.mu.Lock()
+	defer t.recorder.mu.Unlock()
+	t.recorder.flusher.inFlight = true
 }
 
 func (t *Trail) committed(err error) {

@@ -3,6 +3,7 @@ package audit
 import (
 	"encoding/json"
 	"hash/crc32"
+	"iter"
 	"path"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
@@ -18,8 +19,8 @@ import (
 const (
 	kindTally = 1 // a record as JSON; tallies are numbered from 0
 	kindEvent = 2 // varints: tally, count, bytes; id string; to the end, varints: partition, first, last - first
-	kindLine  = 3 // a finished record as JSON
-	kindStop  = 4 // the broker has stopped with no write in progress
+	kindLine  = 3 // its number i32, and a finished record as JSON
+	kindStop  = 4 // the last frame of a file of lines, or of a broker that has stopped with no write in progress
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -48,31 +49,49 @@ func appendVarints(dst []byte, values ...int64) []byte {
 	return dst
 }
 
-func encodeLines(seed uint32, lines [][]byte) (file []byte) {
-	for _, line := range lines {
-		file = appendFrame(file, seed, append([]byte{kindLine}, line...))
+func encodeLines(seed uint32, lines []line) (file []byte) {
+	for _, l := range lines {
+		file = appendFrame(file, seed, append(wire.Append32([]byte{kindLine}, l.number), l.text...))
 	}
-	return file
+	return appendFrame(file, seed, []byte{kindStop})
+}
+
+// frames yields the end and the body of each frame before the first damaged one.
+func frames(seed uint32, file []byte) iter.Seq2[int, []byte] {
+	return func(yield func(int, []byte) bool) {
+		for in := wire.NewReader(file); in.Left() > 0; {
+			sum, body := in.U32(), in.Bytes()
+			if len(body) == 0 || sum != crc32.Update(seed, castagnoli, body) || !yield(len(file)-in.Left(), body) {
+				return
+			}
+		}
+	}
+}
+
+// scanFile returns the size of a file's intact frames, and whether no copy of a log can continue them.
+func scanFile(seed uint32, file []byte) (size int64, final bool) {
+	for end, body := range frames(seed, file) {
+		size, final = int64(end), body[0] == kindLine || body[0] == kindStop
+	}
+	return size, final
 }
 
 // decodeFile returns the records of a file up to its first damaged frame.
-func decodeFile(seed uint32, file []byte) (lines [][]byte, intact bool) {
+func decodeFile(seed uint32, file []byte) (lines []line, intact bool) {
 	var b batch
-	intact, crashed := true, true
-	for in := wire.NewReader(file); intact && in.Left() > 0; {
-		sum, body := in.U32(), in.Bytes()
-		switch {
-		case len(body) == 0 || sum != crc32.Update(seed, castagnoli, body):
-			intact = false
-		case body[0] == kindLine:
-			lines = append(lines, body[1:])
-		case body[0] == kindStop:
+	size, crashed := 0, true
+	for end, body := range frames(seed, file) {
+		if body[0] == kindLine && len(body) > 5 {
+			in := wire.NewReader(body[1:])
+			lines = append(lines, line{in.I32(), body[5:]})
+		} else if body[0] == kindStop {
 			crashed = false
-		default:
-			intact = b.replay(body[0], body[1:])
+		} else if !b.replay(body[0], body[1:]) {
+			break
 		}
+		size = end
 	}
-	return append(lines, b.lines(crashed)...), intact
+	return append(lines, b.lines(crashed)...), size == len(file)
 }
 
 // replay applies a frame of b's log, and reports whether it is valid.

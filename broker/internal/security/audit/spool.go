@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"path"
 	"strconv"
 	"strings"
@@ -41,9 +40,13 @@ type sealed struct {
 	since  time.Duration
 	log    *eventLog // nil for a recovered batch, or without a spool
 	batch  *batch    // until it has become lines
-	lines  [][]byte  // nil while they are only in the file
+	lines  []line    // nil while they are only in the file
 	charge int64     // in spool.bytes; 0 until it is stored
+
+	repaired *[]byte // replaces the file of a recovered batch; see Trail.repair
 }
+
+func (s *sealed) recovered() bool { return s.log == nil && s.charge > 0 }
 
 // A batchID orders the batches of a stream. Each run of a broker has streams of its own, whose
 // names begin with the version of the metadata, so that they sort by age whatever the clock says.
@@ -55,6 +58,8 @@ type batchID struct {
 func (t *Trail) fileOf(id batchID) string {
 	return path.Join(t.Dir, fmt.Sprintf("audit-%s.%012d", id.stream, id.number))
 }
+
+func (t *Trail) seedOf(id batchID) uint32 { return nameSum(t.fileOf(id)) }
 
 func parseFileName(name string) (id batchID, ok bool) {
 	name, ok = strings.CutPrefix(name, "audit-")
@@ -78,7 +83,7 @@ func (r *recorder) charge(bytes int64, inMemory int) {
 // Behind reports that audited reads and writes must be refused, since too many events wait or the disk fails.
 func (t *Trail) Behind() bool { return t.recorder.behind.Load() || t.recorder.syncer.failing.Load() }
 
-// Recover queues the batches that are on the disk at the start. Call it before the first event.
+// Recover finds the batches and copies that are on the disk at the start. Call it before any other method.
 func (t *Trail) Recover() error {
 	entries, err := t.FS.ReadDir(t.Dir)
 	r := &t.recorder
@@ -90,8 +95,11 @@ func (t *Trail) Recover() error {
 			r.spool.queue = append(r.spool.queue, s)
 			r.charge(s.charge, 0)
 			t.scheduleFlush()
+		} else if id, ok := parseCopyName(e.Name); ok && !e.Dir {
+			t.copies.reserve(id, e.Size)
 		}
 	}
+	t.copies.task.Wake()
 	return err
 }
 
@@ -108,13 +116,13 @@ func (t *Trail) ended(b *batch) bool {
 // begin adds a tally to b. The first one gives b its name and its log.
 func (t *Trail) begin(b *batch, r wire.AuditRecord) *tally {
 	if b.id.stream == "" {
-		b.id.stream = fmt.Sprintf("%016x-%v", t.Image().Version(), t.NewID())
+		b.id.stream = fmt.Sprintf("%016x-%v-%v", t.Image().Version(), t.Incarnation, t.NewID())
 	}
 	if len(b.tallies) == 0 {
 		b.begun = t.Now().Mono
 	}
 	if len(b.tallies) == 0 && t.spools() {
-		b.log = newEventLog(t.FS, t.fileOf(b.id))
+		b.log = newEventLog(t.FS, t.fileOf(b.id), b.id)
 	}
 	return b.begin(r)
 }
@@ -129,6 +137,7 @@ func (t *Trail) seal(b *batch) {
 	r.charge(0, 1)
 	r.task.Wake()
 	if b.log != nil && (b == &r.batch || b.log.usable()) { // an old failure of the repeats must not refuse anything now
+		b.log.setAwaitsCopies(true)
 		r.syncer.sealed = append(r.syncer.sealed, b.log)
 		r.syncer.task.Wake()
 	}
@@ -161,23 +170,15 @@ func (t *Trail) store(s *sealed) error {
 	return nil
 }
 
-// load reads the lines of a stored batch, of which so many are committed. Damage becomes a record.
-func (t *Trail) load(s *sealed, committed int) error {
-	if s.charge == 0 || s.lines != nil {
-		return nil
+// decode returns the lines of a batch's file. Damage, or a file that is missing, becomes a record.
+func (t *Trail) decode(id copyID, file []byte, missing bool) []line {
+	lines, intact := decodeFile(t.seedOf(id.batchID), file)
+	if intact && !missing {
+		return lines
 	}
-	file, err := readFile(t.FS, t.fileOf(s.id))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	lines, intact := decodeFile(nameSum(t.fileOf(s.id)), file)
-	if !intact || err != nil {
-		gap := wire.AuditRecord{Time: t.time(), Action: "audit.gap", Outcome: "unknown", Detail: "events that waited on the broker's disk are damaged or missing"}
-		lines = append(lines, make([][]byte, max(0, committed-len(lines)))...)
-		lines = append(lines, appendLine(nil, t.attribute(nil, gap)))
-	}
-	s.lines = lines
-	return nil
+	gap := wire.AuditRecord{Time: t.time(), Node: id.origin, Principal: Broker, Action: "audit.gap", Outcome: "unknown",
+		Detail: "events that waited on the broker's disk are damaged or missing"}
+	return append(lines, line{gapLine, appendLine(nil, gap)})
 }
 
 // readFile syncs the file first, so that a power loss cannot renumber lines that are committed in part.
@@ -211,8 +212,12 @@ func (t *Trail) remove(s *sealed) {
 	}
 }
 
-// Health reports events that are not committed in time, or that a crash would lose.
+// Health reports events that are not committed in time, or that a crash or a lost disk would lose.
 func (t *Trail) Health(report *health.Report) {
+	t.reportTargets(report)
+	if cause := t.copies.stuck.Load(); cause != nil && *cause != "" {
+		report.Warning("audit_behind", *cause, "teralog cluster status")
+	}
 	r := &t.recorder
 	r.mu.Lock()
 	defer r.mu.Unlock()

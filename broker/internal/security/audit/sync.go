@@ -79,29 +79,39 @@ func (t *Trail) unlockAndSync(b *batch, gate *transport.Gate, required bool) {
 	}
 }
 
-// sync makes all events so far durable, and lets their responses go.
+// sync makes all events so far durable, copies them meanwhile, and lets their responses go.
 func (t *Trail) sync() {
 	r, s := &t.recorder, &t.recorder.syncer
 	r.mu.Lock()
-	logs, repeats := append(s.sealed, r.log), r.repeats.log
+	sealed, open, repeats := s.sealed, r.log, r.repeats.log
 	s.sealed = nil
 	s.current, s.next = s.next, syncWaiters{}
 	s.deadline = t.Now().Mono + maxSyncWait
 	s.watchdog.WakeAt(s.deadline)
 	r.mu.Unlock()
 
+	var latch *transport.Latch
+	done := work.Countdown(2, func() { latch.Release() })
+	t.copyLogs(sealed, []*eventLog{open, repeats}, func() {
+		for _, l := range sealed {
+			l.setAwaitsCopies(false)
+			r.task.Wake()
+		}
+		done()
+	})
 	var err error
-	for _, l := range logs {
+	for _, l := range sealed {
 		err = cmp.Or(err, l.sync())
 	}
+	err = cmp.Or(err, open.sync())
 	repeats.sync() // none of its events is required, and after a failure it takes no more
 
 	r.mu.Lock()
 	s.deadline = 0
 	t.setSyncError(err)
-	latch := s.current.end(err)
+	latch = s.current.end(err)
 	r.mu.Unlock()
-	latch.Release()
+	done()
 }
 
 func (t *Trail) setSyncError(err error) {

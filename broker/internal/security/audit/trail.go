@@ -26,17 +26,18 @@ const (
 
 // Config connects a Trail to its broker. No function may block.
 type Config struct {
-	Enabled bool // record administrative changes
-	Node    wire.NodeID
-	Topic   *internaltopic.Replicas
-	Peers   peer.Caller
-	Work    *work.Set
-	Log     *slog.Logger
+	Enabled     bool // record administrative changes
+	Node        wire.NodeID
+	Incarnation wire.UUID // of this process, as in its registration
+	Topic       *internaltopic.Replicas
+	Peers       peer.Caller
+	Work        *work.Set
+	Log         *slog.Logger
 
 	// Counted events wait in the existing directory Dir. Without FS they wait only in memory.
 	FS  storage.FS
 	Dir string
-	// Manual has the callers sync the events themselves, so that nobody blocks at a gate.
+	// Manual has the callers sync the events themselves, so that nobody waits for the disk at a gate.
 	Manual bool
 
 	Image   func() *coord.Image
@@ -54,6 +55,8 @@ type Trail struct {
 	recorder recorder
 	outcomes pendingOutcomes
 	appender appender
+	sender   copySender
+	copies   copyStore
 }
 
 // New returns a trail that is idle until something is recorded.
@@ -67,6 +70,9 @@ func New(c Config) *Trail {
 	syncs := c.Work.NewDetachedQueue("the audit syncer", 2, 0)
 	t.recorder.syncer.task = syncs.NewTask(t.sync)
 	t.recorder.syncer.watchdog = syncs.NewTask(t.abandonSync)
+	t.sender.timer = syncs.NewTask(t.sendCopies)
+	t.copies.queue = c.Work.NewDetachedQueue("the audit copies", 1, maxCopyJobs)
+	t.copies.task = t.copies.queue.NewTask(t.settleCopies)
 	t.appender.task = c.Work.NewDetachedQueue("the audit appender", 1, 0).NewTask(t.drain)
 	return t
 }
@@ -150,7 +156,12 @@ func (t *Trail) WriteMetrics(w *metrics.Writer) {
 	t.recorder.mu.Lock()
 	spooled := t.recorder.spool.bytes
 	t.recorder.mu.Unlock()
+	t.sender.mu.Lock()
+	uncopied := t.sender.uncopied
+	t.sender.mu.Unlock()
 	w.Gauge("teralog_audit_spool_bytes", "Audit events that wait on this broker's disk. At 256 MiB it refuses audited reads and writes.", float64(spooled))
+	w.Gauge("teralog_audit_copy_bytes", "Copies of other brokers' uncommitted audit events on this broker's disk. At 256 MiB it takes no more.", float64(t.copies.bytes.Load()))
+	w.Counter("teralog_audit_uncopied_flushes_total", "Flushes of audit events of which no other broker of the cluster took a copy in time.", float64(uncopied))
 	w.Gauge("teralog_audit_pending", "Metadata entries whose audit records have not reached the audit topic.", float64(backlog(t.Image(), math.MaxInt)))
 	w.Counter("teralog_audit_records_total", "Audit records that this broker appended to the audit topic.", float64(t.appender.appended.Load()))
 	w.Counter("teralog_audit_overflow_total", "Events counted without their resource because too many were waiting.", float64(t.recorder.overflow.Load()))

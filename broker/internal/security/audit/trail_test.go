@@ -20,7 +20,7 @@ var ann = &admission.Caller{Principal: "ann"}
 
 func newTrail(h *nodetest.Host) *Trail {
 	trail := New(Config{
-		FS: h.FS, Dir: "a", Manual: true,
+		FS: h.FS, Dir: "a", Manual: true, Incarnation: h.NewID(),
 		Enabled: true, Node: 1, Work: h.Work, Log: h.Log, Image: h.Coord.Image, Submit: h.Coord.Submit, Now: h.Now, NewID: h.NewID,
 		Topic: &internaltopic.Replicas{ID: coord.AuditTopic, Node: 1, Image: h.Coord.Image, Set: h.Set, Now: h.Now},
 	})

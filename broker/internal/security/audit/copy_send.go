@@ -1,0 +1,286 @@
+package audit
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	// Responses wait for wantedCopies. Trying only maxTargets bounds the wait of an isolated broker.
+	wantedCopies, maxTargets = 2, 4
+	// A target that takes longer than copyTimeout is out of sync. The last one gets lastCopyTimeout.
+	copyTimeout, lastCopyTimeout = 250 * time.Millisecond, time.Second
+	probeInterval                = 500 * time.Millisecond
+	maxCopyRequestBytes          = 1 << 20
+)
+
+var errSlowCopy = errors.New("no response in time")
+
+// A copySender sends the logs of the batches to other brokers, so that they outlast this one's disk.
+// Each sync begins a round, which ends once the targets that are in sync have its events.
+type copySender struct {
+	timer *work.Task
+
+	mu       sync.Mutex
+	image    *coord.Image // that the targets were chosen from
+	targets  []*copyTarget
+	round    int64
+	open     []*eventLog
+	pending  []copyRound // oldest first; the time-outs bound them
+	closed   bool
+	uncopied int64 // rounds that ended without a copy, although the cluster has other brokers
+}
+
+type copyRound struct {
+	number int64
+	sealed []*eventLog
+	done   func()
+}
+
+// A copyTarget is a broker that gets copies. It has at most one request in flight.
+type copyTarget struct {
+	node     wire.NodeID
+	sizes    map[*eventLog]int64 // of its copies
+	round    int64               // the last whose events it has
+	inFlight bool
+	sentAt   time.Duration
+	behind   bool          // requests have been sent since it last completed a round
+	since    time.Duration // the first of those
+	err      error         // why it is out of sync, so that no round waits for it
+	failedAt time.Duration // since when
+}
+
+type copyCall struct {
+	to    *copyTarget
+	round int64
+	parts []brokerapi.AuditPart
+	logs  []*eventLog // by part
+	ends  []int64     // their sizes, which complete the round
+}
+
+// otherBrokers returns those that can have copies, beginning after self.
+func otherBrokers(image *coord.Image, self wire.NodeID) []*coord.Broker {
+	all := image.Brokers()
+	i, _ := slices.BinarySearchFunc(all, self, func(b *coord.Broker, n wire.NodeID) int { return cmp.Compare(b.Node, n) })
+	return slices.DeleteFunc(slices.Concat(all[i:], all[:i]), func(b *coord.Broker) bool {
+		return b.Node == self || b.Epoch == 0 || b.Witness()
+	})
+}
+
+// spread picks the targets in order of preference, each from the rack that has the fewest copies so far.
+func spread(others []*coord.Broker, ownRack string) (nodes []wire.NodeID) {
+	others = slices.DeleteFunc(others, func(b *coord.Broker) bool { return !b.Active() })
+	copies := map[string]int{ownRack: 1}
+	for len(others) > 0 && len(nodes) < maxTargets {
+		best := slices.MinFunc(others, func(a, b *coord.Broker) int { return cmp.Compare(copies[a.Rack], copies[b.Rack]) })
+		others = slices.DeleteFunc(others, func(b *coord.Broker) bool { return b == best })
+		copies[best.Rack]++
+		nodes = append(nodes, best.Node)
+	}
+	return nodes
+}
+
+func (s *copySender) choose(image *coord.Image, self wire.NodeID) {
+	if image == s.image || s.closed {
+		return
+	}
+	old := s.targets
+	s.image, s.targets = image, nil
+	for _, node := range spread(otherBrokers(image, self), image.Rack(self)) {
+		if i := slices.IndexFunc(old, func(to *copyTarget) bool { return to.node == node }); i >= 0 {
+			s.targets = append(s.targets, old[i])
+		} else {
+			s.targets = append(s.targets, &copyTarget{node: node, sizes: map[*eventLog]int64{}})
+		}
+	}
+}
+
+// inUse returns the first targets, as many as it takes to have wantedCopies in sync.
+func (s *copySender) inUse() (_ []*copyTarget, inSync int) {
+	for i, to := range s.targets {
+		if to.err == nil {
+			inSync++
+		}
+		if inSync == wantedCopies {
+			return s.targets[:i+1], inSync
+		}
+	}
+	return s.targets, inSync
+}
+
+func (s *copySender) timeout(to *copyTarget) time.Duration {
+	if slices.ContainsFunc(s.targets, func(other *copyTarget) bool { return other != to && other.err == nil }) {
+		return copyTimeout
+	}
+	return lastCopyTimeout
+}
+
+func (to *copyTarget) fail(err error, now time.Duration) {
+	if to.err == nil {
+		to.failedAt = now
+	}
+	to.err = err
+}
+
+// step returns the requests to send, the rounds that have ended, and when to call it again (0: on an event).
+func (s *copySender) step(now time.Duration) (calls []copyCall, ended []copyRound, next time.Duration) {
+	for _, to := range s.targets {
+		if to.err == nil && to.behind && now >= to.since+s.timeout(to) {
+			to.fail(errSlowCopy, now)
+		}
+	}
+	wakeAt := func(at time.Duration) { next = min(cmp.Or(next, at), at) }
+	targets, _ := s.inUse()
+	copied := s.round
+	for _, to := range targets {
+		mayCatchUp := to.round < s.round && (to.err == nil || to.err == errSlowCopy)
+		probeDue := to.err != nil && now >= to.sentAt+probeInterval
+		if !to.inFlight && (mayCatchUp || probeDue) {
+			calls = s.appendCall(calls, to, now)
+		}
+		switch {
+		case to.err == nil && to.behind:
+			copied = min(copied, to.round)
+			wakeAt(to.since + s.timeout(to))
+		case to.err != nil && !to.inFlight:
+			wakeAt(to.sentAt + probeInterval)
+		}
+	}
+	n := 0
+	for n < len(s.pending) && s.pending[n].number <= copied {
+		n++
+	}
+	ended = slices.Clone(s.pending[:n])
+	s.pending = slices.Delete(s.pending, 0, n)
+	return calls, ended, next
+}
+
+// appendCall adds the next request for a target, unless it is in sync and lacks nothing.
+func (s *copySender) appendCall(calls []copyCall, to *copyTarget, now time.Duration) []copyCall {
+	var logs []*eventLog
+	for _, r := range s.pending {
+		logs = append(logs, r.sealed...)
+	}
+	logs = append(logs, s.open...)
+	maps.DeleteFunc(to.sizes, func(l *eventLog, _ int64) bool { return !slices.Contains(logs, l) })
+	call, room := copyCall{to: to, round: s.round}, maxCopyRequestBytes
+	for _, l := range logs {
+		if rest := l.from(to.sizes[l]); len(rest) > 0 {
+			part := brokerapi.AuditPart{Stream: l.id.stream, Number: l.id.number, Offset: to.sizes[l], Data: rest[:min(room, len(rest))]}
+			room -= len(part.Data)
+			call.parts = append(call.parts, part)
+			call.logs = append(call.logs, l)
+			call.ends = append(call.ends, part.Offset+int64(len(rest)))
+		}
+	}
+	if len(call.parts) == 0 && to.err == nil {
+		to.round, to.behind = s.round, false
+		return calls
+	}
+	if !to.behind {
+		to.behind, to.since = true, now
+	}
+	to.inFlight, to.sentAt = true, now
+	return append(calls, call)
+}
+
+func (s *copySender) answered(call copyCall, sizes []int64, err error, now time.Duration) {
+	to := call.to
+	to.inFlight = false
+	if err == nil && len(sizes) != len(call.parts) {
+		err = wire.CodeInvalidRequest
+	}
+	if err != nil {
+		to.fail(err, now)
+		return
+	}
+	if to.err != nil {
+		to.err = errSlowCopy
+	}
+	complete := true
+	for i, l := range call.logs {
+		to.sizes[l] = max(sizes[i], 0)
+		complete = complete && sizes[i] >= call.ends[i]
+	}
+	if complete {
+		to.round, to.behind = call.round, false
+	}
+	if complete && now-to.sentAt < s.timeout(to) {
+		to.err = nil
+	}
+}
+
+// copyLogs sends the events that the logs have now, and then calls done. An open log may be nil.
+// It takes a few seconds at most, whatever the other brokers do.
+func (t *Trail) copyLogs(sealed, open []*eventLog, done func()) {
+	s := &t.sender
+	s.mu.Lock()
+	s.round++
+	s.open = open
+	s.pending = append(s.pending, copyRound{s.round, sealed, done})
+	s.mu.Unlock()
+	t.sendCopies()
+}
+
+func (t *Trail) sendCopies() {
+	s := &t.sender
+	s.mu.Lock()
+	s.choose(t.Image(), t.Node)
+	calls, ended, next := s.step(t.Now().Mono)
+	if _, inSync := s.inUse(); inSync == 0 && len(t.Image().Brokers()) > 1 {
+		s.uncopied += int64(len(ended))
+	}
+	if next != 0 {
+		s.timer.WakeAt(next)
+	}
+	s.mu.Unlock()
+	for _, call := range calls {
+		resp := new(brokerapi.CopyAuditResponse)
+		t.Peers.Call(call.to.node, peer.Service, &brokerapi.CopyAuditRequest{Origin: t.Node, Parts: call.parts}, resp, func(err error) {
+			s.mu.Lock()
+			s.answered(call, resp.Sizes, err, t.Now().Mono)
+			s.mu.Unlock()
+			t.sendCopies()
+		})
+	}
+	for _, r := range ended {
+		r.done()
+	}
+}
+
+// abandonCopies ends all rounds, now and later, since the timers stop with the broker.
+func (t *Trail) abandonCopies() {
+	s := &t.sender
+	s.mu.Lock()
+	s.closed, s.targets = true, nil
+	s.mu.Unlock()
+	t.sendCopies()
+}
+
+// reportTargets warns if brokers in service have left this one short of copies.
+func (t *Trail) reportTargets(report *health.Report) {
+	s := &t.sender
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.choose(t.Image(), t.Node)
+	targets, inSync := s.inUse()
+	for _, to := range targets {
+		if to.err != nil && inSync < wantedCopies && t.Now().Mono-to.failedAt > overdueAfter {
+			cause := fmt.Sprintf("node %d cannot copy its newest audit events to node %d: %v", t.Node, to.node, to.err)
+			report.Warning("audit_copy_failing", cause, "teralog cluster status")
+			return
+		}
+	}
+}

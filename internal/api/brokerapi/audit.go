@@ -1,0 +1,43 @@
+package brokerapi
+
+import "github.com/teralog/teralog/wire"
+
+// A CopyAuditRequest gives another broker copies of audit events that are not committed yet.
+//
+//wire:api 91
+type CopyAuditRequest struct {
+	Origin wire.NodeID
+	Parts  []AuditPart // none in a probe
+}
+
+// An AuditPart is a piece of the file of one batch of events.
+type AuditPart struct {
+	Stream string
+	Number int64
+	Offset int64
+	Data   []byte
+}
+
+// A CopyAuditResponse says where each file continues. A part beyond that was not taken.
+type CopyAuditResponse struct {
+	Sizes []int64 // by part
+}
+
+// A FindAuditRequest asks what a broker has of a batch of audit events that the sender is about to commit.
+//
+//wire:api 92 memory=1
+type FindAuditRequest struct {
+	Origin wire.NodeID
+	Stream string
+	First  int64 // the stream's first batch that is not committed
+	Number int64
+	Size   int64 // of the sender's intact frames
+}
+
+// A FindAuditResponse is empty if the broker has no more than the sender.
+//
+//wire:clone Rest
+type FindAuditResponse struct {
+	Wait bool   // it has an earlier batch, or is the origin and will commit this one itself
+	Rest []byte // its intact frames after Size
+}
