@@ -11,7 +11,7 @@ import (
 const auditedTopic = "audited"
 
 // auditedWrites produces to an audited topic. Each broker must record no more writes than it has
-// received, and all that it has acknowledged, unless its disk has lost or refused them.
+// received, and all that it has acknowledged, even if its disk is lost.
 type auditedWrites struct {
 	c      *cluster
 	client *client

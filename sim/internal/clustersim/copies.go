@@ -61,7 +61,6 @@ func (n *node) rollBack(snapshot *storage.MemFS, marked bool) {
 	n.c.Note("disk rolled back", int64(n.id))
 	n.c.Count("disk rolled back")
 	n.fs, n.rolledBack = snapshot, true
-	n.diskLostAt = n.c.Now.Mono
 	n.fs.SetCapacity(0)
 	if !marked {
 		return

@@ -172,7 +172,6 @@ func (inj *injector) wipe(n *node) bool {
 	inj.kill(n)
 	inj.c.Note("wipe", int64(n.id))
 	n.fs = storage.NewMemFS(inj.c.Rand("disks").Uint64())
-	n.diskLostAt = n.c.Now.Mono
 	return true
 }
 

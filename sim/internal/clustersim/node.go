@@ -44,7 +44,6 @@ type node struct {
 
 	stalledUntil   time.Duration // no flush completes before
 	disturbedUntil time.Duration // see cluster.disturb
-	diskLostAt     time.Duration // when its disk last lost flushed writes
 	diskFaulty     bool          // a disk fault is armed, so the process may give up
 	rolledBack     bool          // its disk was replaced by an older snapshot
 	hasStray       bool          // see plantStray

@@ -212,7 +212,6 @@ func (r rackRun) cutAndLose() {
 	for _, n := range r.anySite() {
 		n.crash(true)
 		n.fs = storage.NewMemFS(r.Rand("disks").Uint64())
-		n.diskLostAt = n.c.Now.Mono
 	}
 	r.pass(0, 2*time.Second) // the site may not even have missed a heartbeat
 	r.goOn()

@@ -42,7 +42,7 @@ func (n *Node) brokersChanged(old, image *coord.Image) {
 		wasUp := was != nil && !was.Fenced
 		if wasUp && (now.Fenced || now.Epoch != was.Epoch) {
 			n.env.Events.Record(events.BrokerFenced, node, slog.Int64("epoch", was.Epoch), slog.String("reason", whyFenced(was, now)))
-			for _, ch := range []peer.Channel{peer.Replication, peer.CatchUp, peer.Service} {
+			for _, ch := range []peer.Channel{peer.Replication, peer.CatchUp, peer.Service, peer.Audit} {
 				n.net.Reset(now.Node, ch) // or calls to a hung broker would wait out their timeouts
 			}
 		}

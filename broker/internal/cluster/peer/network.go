@@ -30,6 +30,7 @@ const (
 	CatchUp                     // fetches of lagging replicas, and repair
 	Service                     // coordinators and everything else
 	ReplicaProbe                // failure detection on a separate replica port
+	Audit                       // copies of audit events, for which responses wait
 	channels
 )
 
@@ -43,6 +44,7 @@ var timeouts = [channels]time.Duration{
 	CatchUp:      30 * time.Second,
 	Service:      30 * time.Second,
 	ReplicaProbe: 2 * time.Second,
+	Audit:        5 * time.Second,
 }
 
 // A Caller sends requests to brokers. See Network.Call.

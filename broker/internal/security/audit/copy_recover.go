@@ -21,9 +21,14 @@ import (
 // The logs and copies of a batch are all prefixes of the same bytes, and a commit of any ends the
 // batch. So whoever commits a batch of an ended process first collects the longest.
 
-// maxRepairWait bounds how long a restarted broker waits for absent ones. Its own logs lack
-// acknowledged events only if the disk was rolled back or damaged, and its new events wait behind them.
-const maxRepairWait = 2 * time.Second
+const (
+	// A restarted broker waits repairWait for absent ones, or maxRepairWait if they may have all
+	// the copies. Its own logs are complete unless the disk was rolled back or damaged, and its
+	// new events wait behind them.
+	repairWait, maxRepairWait = 2 * time.Second, overdueAfter
+	// removalWait lets a broker that was removed while it ran finish its requests and stop.
+	removalWait = time.Minute
+)
 
 // FindCopy serves another broker's request.
 func (t *Trail) FindCopy(req *brokerapi.FindAuditRequest, reply func(wire.Message, error)) {
@@ -65,46 +70,74 @@ func (t *Trail) willCommit(id batchID) bool {
 	})
 }
 
-// collect asks all other brokers for a batch, and calls done with file as their copies extend or
-// repair it. An error says that one did not respond or must commit first. A timeout of 0 is none.
-func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func([]byte, error)) {
+// sources returns the other brokers that may have a batch of origin.
+func (t *Trail) sources(image *coord.Image, origin wire.NodeID) []*coord.Broker {
+	return slices.DeleteFunc(slices.Clone(image.Brokers()), func(b *coord.Broker) bool {
+		return b.Node == t.Node || b.Lost() || b.Node != origin && !canHoldCopies(b)
+	})
+}
+
+// A collection is the result of asking all sources for a batch.
+type collection struct {
+	file   []byte        // the asker's, extended or repaired by the longest copy
+	absent []wire.NodeID // did not respond
+	wait   bool          // another broker must commit first
+}
+
+func (c collection) err() error {
+	if len(c.absent) > 0 {
+		return fmt.Errorf("node %d may have more of them, and does not respond", c.absent[0])
+	}
+	if c.wait {
+		return errors.New("another broker must commit its own first")
+	}
+	return nil
+}
+
+// collect asks the sources for more of a batch than file has. A timeout of 0 leaves only that of the calls.
+func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func(collection)) {
 	image := t.Image()
-	others := otherBrokers(image, t.Node)
-	size, _ := scanFile(t.seedOf(id.batchID), file)
-	var mu sync.Mutex
-	var rest []byte
-	var failure error
+	size, last := scanFile(t.seedOf(id.batchID), file)
+	req := brokerapi.FindAuditRequest{Origin: id.origin, Stream: id.stream, First: positionOf(image, id).number, Number: id.number, Size: size}
+	if last == kindLine {
+		req.Size = 0
+	}
+	sources := t.sources(image, id.origin)
+	responses := make([]atomic.Pointer[brokerapi.FindAuditResponse], len(sources))
 	finish := sync.OnceFunc(func() {
-		mu.Lock()
-		best, err := slices.Concat(file[:size], rest), failure
-		mu.Unlock()
-		done(append(best, file[min(len(best), len(file)):]...), err)
+		var c collection
+		var rest []byte
+		for i, b := range sources {
+			resp := responses[i].Load()
+			if resp == nil {
+				c.absent = append(c.absent, b.Node)
+				continue
+			}
+			c.wait = c.wait || resp.Wait
+			if len(resp.Rest) > len(rest) {
+				rest = resp.Rest
+			}
+		}
+		c.file = slices.Concat(file[:size], rest, file[min(int(size)+len(rest), len(file)):])
+		done(c)
 	})
 	if timeout > 0 {
 		t.Work.Wheel().At(t.Now().Mono+timeout, finish)
 	}
-	answered := work.Countdown(len(others)+1, finish)
-	for _, b := range others {
-		req := &brokerapi.FindAuditRequest{Origin: id.origin, Stream: id.stream, First: positionOf(image, id).number, Number: id.number, Size: size}
+	answered := work.Countdown(len(sources)+1, finish)
+	for i, b := range sources {
 		resp := new(brokerapi.FindAuditResponse)
-		t.Peers.Call(b.Node, peer.Service, req, resp, func(err error) {
-			mu.Lock()
-			if err == nil && len(resp.Rest) > len(rest) {
-				rest = resp.Rest
+		t.Peers.Call(b.Node, peer.Service, new(req), resp, func(err error) {
+			if err == nil {
+				responses[i].Store(resp)
 			}
-			if err != nil {
-				failure = fmt.Errorf("node %d may have more of them: %w", b.Node, err)
-			} else if resp.Wait {
-				failure = cmp.Or(failure, fmt.Errorf("node %d must commit its own first", b.Node))
-			}
-			mu.Unlock()
 			answered()
 		})
 	}
 	answered()
 }
 
-// repair sets s.repaired for a recovered batch with that file, and then resumes the commits.
+// repair tries to set s.repaired for a batch whose file has no proper end, and then resumes the commits.
 func (t *Trail) repair(s *sealed, file []byte) {
 	f := &t.recorder.flusher
 	t.beginCommit()
@@ -113,13 +146,18 @@ func (t *Trail) repair(s *sealed, file []byte) {
 			t.committed(err)
 			return
 		}
-		f.repairUntil = cmp.Or(f.repairUntil, t.Now().Mono+maxRepairWait)
-		t.collect(copyID{t.Node, s.id}, file, maxRepairWait, func(best []byte, err error) {
-			if err == nil || t.Now().Mono >= f.repairUntil {
-				s.repaired = &best
-				err = nil
+		f.repairSince = cmp.Or(f.repairSince, t.Now().Mono)
+		t.collect(copyID{t.Node, s.id}, file, repairWait, func(c collection) {
+			limit := repairWait
+			if c.wait || len(c.absent) >= wantedCopies {
+				limit = maxRepairWait
 			}
-			t.committed(err)
+			if c.err() != nil && t.Now().Mono-f.repairSince < limit {
+				t.committed(c.err())
+				return
+			}
+			s.repaired = &c.file
+			t.committed(nil)
 		})
 	})
 }
@@ -138,7 +176,8 @@ type takeover struct {
 // or has left the cluster. One that is merely away has the most complete log. If that is
 // overdue, it returns the reason.
 func (t *Trail) takeOver(image *coord.Image, c *storedCopy) (stuck string) {
-	if b := image.Broker(c.origin); b != nil && (b.Fenced || c.writtenBy(b.Incarnation)) {
+	b := image.Broker(c.origin)
+	if b != nil && !b.Lost() && (b.Fenced || c.writtenBy(b.Incarnation)) {
 		c.begun = false
 		return ""
 	}
@@ -149,14 +188,21 @@ func (t *Trail) takeOver(image *coord.Image, c *storedCopy) (stuck string) {
 	if result := c.result.Swap(nil); result != nil {
 		c.inFlight, c.err = false, *result
 	}
-	if !c.inFlight && (c.err == nil || now >= c.retryAt) {
-		c.inFlight, c.retryAt = true, now+probeInterval
+	t.copies.task.WakeOnTick(probeInterval)
+	sources := t.sources(image, c.origin)
+	fenced := slices.IndexFunc(sources, func(b *coord.Broker) bool { return b.Fenced })
+	switch {
+	case c.inFlight, b == nil && now-c.since < removalWait:
+	case fenced >= 0:
+		c.err = collection{absent: []wire.NodeID{sources[fenced].Node}}.err()
+	case c.err == nil || now >= c.retryAt:
+		c.inFlight = true
+		c.retryAt = now + min(max((now-c.since)/4, probeInterval), overdueAfter) // an attempt reads every copy
 		t.commitCopy(c.copyID, func(err error) {
 			c.result.Store(&err)
 			t.copies.task.Wake()
 		})
 	}
-	t.copies.task.WakeOnTick(probeInterval)
 	if c.err == nil || now-c.since <= overdueAfter {
 		return ""
 	}
@@ -177,12 +223,12 @@ func (t *Trail) commitCopy(id copyID, done func(error)) {
 			done(err)
 			return
 		}
-		t.collect(id, file, 0, func(best []byte, err error) {
-			then(err, func() {
+		t.collect(id, file, 0, func(c collection) {
+			then(c.err(), func() {
 				if at := positionOf(t.Image(), id); at.passed(id.number, true) {
 					done(nil)
 				} else {
-					t.submitLines(at, id.number, t.decode(id, best, len(best) == 0), done)
+					t.submitLines(at, id.number, t.decode(id, c.file, len(c.file) == 0), done)
 				}
 			})
 		})

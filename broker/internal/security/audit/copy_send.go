@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -70,18 +71,15 @@ type copyCall struct {
 	ends  []int64     // their sizes, which complete the round
 }
 
-// otherBrokers returns those that can have copies, beginning after self.
-func otherBrokers(image *coord.Image, self wire.NodeID) []*coord.Broker {
-	all := image.Brokers()
-	i, _ := slices.BinarySearchFunc(all, self, func(b *coord.Broker, n wire.NodeID) int { return cmp.Compare(b.Node, n) })
-	return slices.DeleteFunc(slices.Concat(all[i:], all[:i]), func(b *coord.Broker) bool {
-		return b.Node == self || b.Epoch == 0 || b.Witness()
-	})
-}
+// canHoldCopies reports whether b, which may be away, has a disk that takes copies.
+func canHoldCopies(b *coord.Broker) bool { return b.Epoch != 0 && !b.Witness() && !b.Lost() }
 
 // spread picks the targets in order of preference, each from the rack that has the fewest copies so far.
-func spread(others []*coord.Broker, ownRack string) (nodes []wire.NodeID) {
-	others = slices.DeleteFunc(others, func(b *coord.Broker) bool { return !b.Active() })
+func spread(all []*coord.Broker, self wire.NodeID, ownRack string) (nodes []wire.NodeID) {
+	others := slices.DeleteFunc(slices.Clone(all), func(b *coord.Broker) bool { return b.Node == self || !b.Active() || !canHoldCopies(b) })
+	// Each broker has an order of its own, or all would choose the first of a rack.
+	rank := func(b *coord.Broker) uint64 { return rand.NewPCG(uint64(self), uint64(b.Node)).Uint64() }
+	slices.SortFunc(others, func(a, b *coord.Broker) int { return cmp.Compare(rank(a), rank(b)) })
 	copies := map[string]int{ownRack: 1}
 	for len(others) > 0 && len(nodes) < maxTargets {
 		best := slices.MinFunc(others, func(a, b *coord.Broker) int { return cmp.Compare(copies[a.Rack], copies[b.Rack]) })
@@ -98,7 +96,7 @@ func (s *copySender) choose(image *coord.Image, self wire.NodeID) {
 	}
 	old := s.targets
 	s.image, s.targets = image, nil
-	for _, node := range spread(otherBrokers(image, self), image.Rack(self)) {
+	for _, node := range spread(image.Brokers(), self, image.Rack(self)) {
 		if i := slices.IndexFunc(old, func(to *copyTarget) bool { return to.node == node }); i >= 0 {
 			s.targets = append(s.targets, old[i])
 		} else {
@@ -248,7 +246,7 @@ func (t *Trail) sendCopies() {
 	s.mu.Unlock()
 	for _, call := range calls {
 		resp := new(brokerapi.CopyAuditResponse)
-		t.Peers.Call(call.to.node, peer.Service, &brokerapi.CopyAuditRequest{Origin: t.Node, Parts: call.parts}, resp, func(err error) {
+		t.Peers.Call(call.to.node, peer.Audit, &brokerapi.CopyAuditRequest{Origin: t.Node, Parts: call.parts}, resp, func(err error) {
 			s.mu.Lock()
 			s.answered(call, resp.Sizes, err, t.Now().Mono)
 			s.mu.Unlock()

@@ -20,6 +20,8 @@ import (
 // maxCopyJobs bounds the requests that wait for the disk. Each broker sends one at a time.
 const maxCopyJobs = 256
 
+const probeFile = "audit-probe"
+
 var errCopiesFull = wire.Errorf(wire.CodeBusy, "too many copies of audit events wait")
 
 // A copyStore has the copies of other brokers' batches until those are committed. Like a follower's
@@ -96,6 +98,14 @@ func (t *Trail) StoreCopies(req *brokerapi.CopyAuditRequest, reply func(wire.Mes
 	}
 	t.copies.serve(reply, func() (wire.Message, error) {
 		resp := new(brokerapi.CopyAuditResponse)
+		if t.copies.bytes.Load() >= maxSpoolBytes {
+			return nil, errCopiesFull
+		}
+		if len(parts) == 0 { // only a write shows that the disk works again
+			name := path.Join(t.Dir, probeFile)
+			defer t.FS.Remove(name)
+			return resp, writeAt(t.FS, name, 0, []byte{0})
+		}
 		for _, part := range parts {
 			size, err := t.storeCopy(copyID{origin, batchID{part.Stream, part.Number}}, part.Offset, part.Data)
 			if err != nil {
@@ -113,10 +123,8 @@ func (t *Trail) storeCopy(id copyID, offset int64, data []byte) (int64, error) {
 	if parsed, ok := parseCopyName(path.Base(name)); !ok || parsed != id || offset < 0 {
 		return 0, wire.Errorf(wire.CodeInvalidRequest, "%q is no stream of audit events, or the part is out of range", id.stream)
 	}
-	if s.bytes.Load() >= maxSpoolBytes {
-		return 0, errCopiesFull
-	}
 	c := s.reserve(id, 0)
+	c.begun = false // its broker still runs
 	if c.size == 0 {
 		s.task.Wake() // the batch may be committed already, or its broker gone
 	}
@@ -125,16 +133,20 @@ func (t *Trail) storeCopy(id copyID, offset int64, data []byte) (int64, error) {
 	}
 	end := offset + int64(len(data))
 	s.reserve(id, end)
-	f, err := t.FS.Open(name, storage.Create)
-	if err != nil {
-		return 0, err
-	}
-	_, err = f.WriteAt(data, offset)
-	if err = errors.Join(err, f.Close()); err != nil {
+	if err := writeAt(t.FS, name, offset, data); err != nil {
 		return 0, err
 	}
 	c.size = max(c.size, end)
 	return c.size, nil
+}
+
+func writeAt(disk storage.FS, name string, offset int64, data []byte) error {
+	f, err := disk.Open(name, storage.Create)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(data, offset)
+	return errors.Join(err, f.Close())
 }
 
 // settleCopies removes the copies of committed batches, and commits those that their broker has lost.

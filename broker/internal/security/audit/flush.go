@@ -30,7 +30,7 @@ type flusher struct {
 	failed    bool // the last command; flush has not seen that yet
 	closed    bool
 
-	repairUntil time.Duration // see maxRepairWait; whoever has set inFlight owns it
+	repairSince time.Duration // the first attempt of this process; whoever has set inFlight owns it
 }
 
 // Flush commits the observed events and outcomes now. It calls done afterwards, or once an attempt has failed.
@@ -201,7 +201,7 @@ func (t *Trail) commit(s *sealed) error {
 		}
 		if s.repaired != nil {
 			file = *s.repaired
-		} else if _, final := scanFile(t.seedOf(s.id), file); s.recovered() && !final && !alone {
+		} else if _, last := scanFile(t.seedOf(s.id), file); last != kindStop && !alone {
 			t.repair(s, file)
 			return nil
 		}

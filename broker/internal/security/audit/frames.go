@@ -68,15 +68,16 @@ func frames(seed uint32, file []byte) iter.Seq2[int, []byte] {
 	}
 }
 
-// scanFile returns the size of a file's intact frames, and whether no copy of a log can continue them.
-func scanFile(seed uint32, file []byte) (size int64, final bool) {
+// scanFile returns the size of a file's intact frames, and the kind of the last.
+func scanFile(seed uint32, file []byte) (size int64, last byte) {
 	for end, body := range frames(seed, file) {
-		size, final = int64(end), body[0] == kindLine || body[0] == kindStop
+		size, last = int64(end), body[0]
 	}
-	return size, final
+	return size, last
 }
 
-// decodeFile returns the records of a file up to its first damaged frame.
+// decodeFile returns the records of a file up to its first damaged frame. After a repair,
+// a copy of the log follows the intact lines, and supplies the others.
 func decodeFile(seed uint32, file []byte) (lines []line, intact bool) {
 	var b batch
 	size, crashed := 0, true
@@ -91,7 +92,13 @@ func decodeFile(seed uint32, file []byte) (lines []line, intact bool) {
 		}
 		size = end
 	}
-	return append(lines, b.lines(crashed)...), size == len(file)
+	intact = size == len(file) && (len(lines) == 0 || !crashed)
+	for _, l := range b.lines(crashed) {
+		if len(lines) == 0 || l.number > lines[len(lines)-1].number {
+			lines = append(lines, l)
+		}
+	}
+	return lines, intact
 }
 
 // replay applies a frame of b's log, and reports whether it is valid.

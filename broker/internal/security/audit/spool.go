@@ -43,7 +43,7 @@ type sealed struct {
 	lines  []line    // nil while they are only in the file
 	charge int64     // in spool.bytes; 0 until it is stored
 
-	repaired *[]byte // replaces the file of a recovered batch; see Trail.repair
+	repaired *[]byte // replaces the file; see Trail.repair
 }
 
 func (s *sealed) recovered() bool { return s.log == nil && s.charge > 0 }
@@ -97,6 +97,8 @@ func (t *Trail) Recover() error {
 			t.scheduleFlush()
 		} else if id, ok := parseCopyName(e.Name); ok && !e.Dir {
 			t.copies.reserve(id, e.Size)
+		} else if e.Name == probeFile {
+			t.FS.Remove(path.Join(t.Dir, probeFile)) // or else the next probe does
 		}
 	}
 	t.copies.task.Wake()

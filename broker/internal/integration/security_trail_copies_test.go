@@ -1,0 +1,168 @@
+package integration
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// deniedReads has alice log in at a node and be denied a read, so many times. It returns how long that took.
+// Her repeated logins stay uncommitted for minutes, and the denials for up to a second.
+func (s *secured) deniedReads(node, times int) time.Duration {
+	began := time.Now()
+	for range times {
+		s.web(node, "alice").get("fetch?topic=orders&offset=0", 403)
+	}
+	return time.Since(began)
+}
+
+// wantDeniedReads checks the trail's count of them once the broker's process has ended.
+func (s *secured) wantDeniedReads(node int, want int64) {
+	s.t.Helper()
+	got := map[string]int64{}
+	s.want(nil, s.admin.Operator().ScanAudit(s.t.Context(), client.AuditOptions{}, func(line []byte) error {
+		var r wire.AuditRecord
+		err := json.Unmarshal(line, &r)
+		if int(r.Node) == node && (r.Principal == "alice" || r.Action == "audit.gap") {
+			got[r.Outcome] += r.Count
+		}
+		return err
+	}))
+	if len(got) != 2 || got["ok"] != want || got["denied"] != want {
+		s.t.Errorf("events by outcome: %v, want %d logins and denials", got, want)
+	}
+	time.Sleep(3 * time.Second)
+	for n := 1; n <= 3; n++ {
+		if left := auditFiles(s.Disk(n)); len(left) > 0 {
+			s.t.Errorf("node %d keeps %q", n, left)
+		}
+	}
+}
+
+func auditFiles(disk *storage.MemFS) (names []string) {
+	for _, e := range must(disk.ReadDir("data")) {
+		if strings.HasPrefix(e.Name, "audit-") {
+			names = append(names, "data/"+e.Name)
+		}
+	}
+	return names
+}
+
+func (s *secured) beforeAuditCopy(node int, f func() error) {
+	s.Disk(node).BeforeOp(func(op storage.Op) error {
+		if op.Kind == storage.OpWrite && (strings.Contains(op.Name, ".node") || strings.HasSuffix(op.Name, "audit-probe")) {
+			return f()
+		}
+		return nil
+	})
+}
+
+func (s *secured) wantAuditFinding(kind string, want bool) {
+	s.t.Helper()
+	findings := must(s.admin.Health(s.t.Context())).Findings
+	if slices.ContainsFunc(findings, func(f wire.Finding) bool { return f.Kind == kind }) != want {
+		s.t.Errorf("want %s: %t, got %v", kind, want, findings)
+	}
+}
+
+func TestLostDiskLosesAndRepeatsNoAuditEvent(t *testing.T) {
+	testenv.Medium(t)
+	var clock wrongClock
+	f := func(name string, before, after func(*secured)) {
+		t.Run(name, func(t *testing.T) {
+			withLogins(t, 3, func(_ context.Context, s *secured) {
+				s.deniedReads(1, 3)
+				before(s)
+				s.deniedReads(1, 4)
+				s.Kill(1)
+				s.Disk(2).BeforeOp(nil)
+				s.Disk(3).BeforeOp(nil)
+				after(s)
+				s.Restart()
+				time.Sleep(10 * time.Second)
+				s.wantDeniedReads(1, 7)
+			}, clock.option)
+		})
+	}
+	nothing := func(*secured) {}
+	wipe := func(s *secured) { s.Wipe(1) }
+	f("crash", nothing, nothing)
+	f("lost disk", nothing, wipe)
+	f("all crash", nothing, func(s *secured) {
+		s.Kill(2)
+		s.Kill(3)
+		s.Wipe(1)
+	})
+	f("slow copies", func(s *secured) {
+		s.beforeAuditCopy(2, slowSync)
+		s.beforeAuditCopy(3, slowSync)
+	}, wipe)
+	for _, stale := range []int{2, 3} {
+		fill := func(s *secured) { s.beforeAuditCopy(stale, func() error { return syscall.ENOSPC }) }
+		f(fmt.Sprint("short copy at ", stale), fill, wipe)
+	}
+	f("only the own log is whole", func(s *secured) { s.Isolate(1) }, func(*secured) { time.Sleep(2 * time.Minute) })
+	f("short logs", nothing, func(s *secured) {
+		for _, name := range auditFiles(s.Disk(1)) {
+			file := must(s.Disk(1).Open(name, storage.ReadWrite))
+			s.want(nil, file.Truncate(must(file.Size())-20))
+			s.want(nil, file.Close())
+		}
+	})
+	f("wrong clock", func(*secured) { clock.set(-time.Hour) }, wipe)
+}
+
+func TestAuditEventsOfARemovedBroker(t *testing.T) {
+	testenv.Medium(t)
+	withLogins(t, 3, func(ctx context.Context, s *secured) {
+		gone := s.Join()
+		s.deniedReads(gone, 5)
+		s.Kill(gone)
+		s.want(nil, s.admin.DecommissionNode(ctx, wire.NodeID(gone), false))
+		s.Await("the removal", func() bool { return s.Broker(1).Image().Broker(wire.NodeID(gone)) == nil })
+		s.Kill(3)
+		time.Sleep(2 * time.Minute)
+		s.wantAuditFinding("audit_behind", true)
+		s.Restart(3)
+		time.Sleep(time.Minute)
+		s.wantAuditFinding("audit_behind", false)
+		s.wantDeniedReads(gone, 5)
+	})
+}
+
+func TestFailingAuditCopyDelaysOneResponse(t *testing.T) {
+	testenv.Medium(t)
+	f := func(hangs bool) {
+		withLogins(t, 3, func(_ context.Context, s *secured) {
+			mended := time.Now().Add(time.Minute)
+			s.beforeAuditCopy(2, func() error {
+				if hangs {
+					time.Sleep(time.Until(mended))
+				}
+				if time.Now().Before(mended) {
+					return syscall.ENOSPC
+				}
+				return nil
+			})
+			if took := s.deniedReads(1, 20); took > 300*time.Millisecond || hangs && took < 250*time.Millisecond {
+				t.Errorf("hangs %t: the requests took %v", hangs, took)
+			}
+			time.Sleep(40 * time.Second)
+			s.wantAuditFinding("audit_copy_failing", true)
+			time.Sleep(25 * time.Second)
+			s.wantAuditFinding("audit_copy_failing", false)
+		})
+	}
+	f(false)
+	f(true)
+}
