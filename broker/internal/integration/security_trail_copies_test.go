@@ -122,6 +122,35 @@ func TestLostDiskLosesAndRepeatsNoAuditEvent(t *testing.T) {
 	f("wrong clock", func(*secured) { clock.set(-time.Hour) }, wipe)
 }
 
+func TestLostAuditFileIsNotSkipped(t *testing.T) {
+	testenv.Medium(t)
+	withLogins(t, 5, func(_ context.Context, s *secured) {
+		s.Kill(5) // so that no other broker may commit its copies
+		time.Sleep(10 * time.Second)
+		s.Kill(4)
+		s.Kill(3)
+		for range 3 { // without a controller, each minute gets a file
+			s.deniedReads(1, 2)
+			time.Sleep(70 * time.Second)
+		}
+		s.Kill(1)
+		own := slices.DeleteFunc(auditFiles(s.Disk(1)), func(name string) bool { return strings.Contains(name, ".node") })
+		removed := 0
+		for i, name := range own[1:] {
+			if stream, _, _ := strings.Cut(name, "."); strings.HasPrefix(own[i], stream) {
+				s.want(nil, s.Disk(1).Remove(own[i]))
+				removed++
+			}
+		}
+		if removed < 2 {
+			t.Fatalf("too few files wait: %q", own)
+		}
+		s.Restart(1, 3, 4)
+		time.Sleep(time.Minute)
+		s.wantDeniedReads(1, 6)
+	})
+}
+
 func TestAuditEventsOfARemovedBroker(t *testing.T) {
 	testenv.Medium(t)
 	withLogins(t, 3, func(ctx context.Context, s *secured) {

@@ -50,6 +50,13 @@ func (w *auditedWrites) write() {
 	})
 }
 
+// awaitRemoved passes the minute after which others commit the last events of a removed broker.
+func (w *auditedWrites) awaitRemoved() {
+	if slices.ContainsFunc(w.acked, func(write auditedWrite) bool { return w.c.node(write.node).retired }) {
+		w.c.Run(w.c.Now.Mono + 70*time.Second)
+	}
+}
+
 // check takes the trail's records of the writes.
 func (w *auditedWrites) check(records []wire.AuditRecord) {
 	recorded := map[wire.NodeID]int64{}

@@ -79,7 +79,8 @@ func (t *Trail) sources(image *coord.Image, origin wire.NodeID) []*coord.Broker 
 
 // A collection is the result of asking all sources for a batch.
 type collection struct {
-	file   []byte        // the asker's, extended or repaired by the longest copy
+	file   []byte // the asker's, extended or repaired by the longest copy
+	asked  int
 	absent []wire.NodeID // did not respond
 	wait   bool          // another broker must commit first
 }
@@ -105,7 +106,7 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 	sources := t.sources(image, id.origin)
 	responses := make([]atomic.Pointer[brokerapi.FindAuditResponse], len(sources))
 	finish := sync.OnceFunc(func() {
-		var c collection
+		c := collection{asked: len(sources)}
 		var rest []byte
 		for i, b := range sources {
 			resp := responses[i].Load()
@@ -137,9 +138,9 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 	answered()
 }
 
-// repair tries to set s.repaired for a batch whose file has no proper end, and then resumes the commits.
+// repair tries to set s.repaired for a batch that lacks its end or its predecessor, and then resumes the commits.
 func (t *Trail) repair(s *sealed, file []byte) {
-	f := &t.recorder.flusher
+	f, id := &t.recorder.flusher, copyID{t.Node, s.id}
 	t.beginCommit()
 	t.Barrier(func(err error) {
 		if err != nil {
@@ -147,19 +148,34 @@ func (t *Trail) repair(s *sealed, file []byte) {
 			return
 		}
 		f.repairSince = cmp.Or(f.repairSince, t.Now().Mono)
-		t.collect(copyID{t.Node, s.id}, file, repairWait, func(c collection) {
+		t.collect(id, file, repairWait, func(c collection) {
 			limit := repairWait
-			if c.wait || len(c.absent) >= wantedCopies {
+			if len(c.absent) >= min(wantedCopies, c.asked) {
 				limit = maxRepairWait
 			}
-			if c.err() != nil && t.Now().Mono-f.repairSince < limit {
+			if len(c.absent) == 0 {
+				f.repairSince = 0
+			} else if t.Now().Mono-f.repairSince < limit {
 				t.committed(c.err())
 				return
 			}
-			s.repaired = &c.file
+			if next := positionOf(t.Image(), id).number; c.wait && next < id.number {
+				t.requeue(batchID{id.stream, next})
+			} else {
+				s.repaired = &c.file
+			}
 			t.committed(nil)
 		})
 	})
+}
+
+// requeue puts a batch whose file is lost at the front of the spool, since a later one's commit would end it.
+func (t *Trail) requeue(id batchID) {
+	r := &t.recorder
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.spool.queue = slices.Insert(r.spool.queue, 0, &sealed{id: id, since: t.Now().Mono, charge: minFileBytes})
+	r.charge(minFileBytes, 0)
 }
 
 // A takeover is the state of the attempts to commit a copy.

@@ -141,6 +141,11 @@ func (s *copySender) step(now time.Duration) (calls []copyCall, ended []copyRoun
 	}
 	wakeAt := func(at time.Duration) { next = min(cmp.Or(next, at), at) }
 	targets, _ := s.inUse()
+	for _, spare := range s.targets[len(targets):] {
+		if !spare.inFlight { // nothing probes it, so it must not keep an old failure
+			spare.err, spare.behind = nil, false
+		}
+	}
 	copied := s.round
 	for _, to := range targets {
 		mayCatchUp := to.round < s.round && (to.err == nil || to.err == errSlowCopy)

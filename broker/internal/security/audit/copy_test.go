@@ -86,6 +86,16 @@ func TestRoundWaitsForTheTargetsInSync(t *testing.T) {
 	f(1, []time.Duration{never, never, never, never}, copyTimeout+lastCopyTimeout, 0)
 }
 
+func TestSpareForgetsItsFailure(t *testing.T) {
+	s := copySender{targets: []*copyTarget{{}, {}, {err: errSlowCopy, behind: true}}}
+	s.step(0)
+	s.targets[0].fail(errSlowCopy, time.Hour)
+	s.step(time.Hour)
+	if _, inSync := s.inUse(); inSync != wantedCopies {
+		t.Fatalf("%d targets are in sync", inSync)
+	}
+}
+
 // manyRanges returns the log of a batch in which the first tally gains lines after the second has begun.
 func manyRanges() *eventLog {
 	b := batch{log: newEventLog(nil, "log", batchID{})}

@@ -30,7 +30,7 @@ type flusher struct {
 	failed    bool // the last command; flush has not seen that yet
 	closed    bool
 
-	repairSince time.Duration // the first attempt of this process; whoever has set inFlight owns it
+	repairSince time.Duration // the first of the attempts that have missed a broker; whoever has set inFlight owns it
 }
 
 // Flush commits the observed events and outcomes now. It calls done afterwards, or once an attempt has failed.
@@ -201,11 +201,11 @@ func (t *Trail) commit(s *sealed) error {
 		}
 		if s.repaired != nil {
 			file = *s.repaired
-		} else if _, last := scanFile(t.seedOf(s.id), file); last != kindStop && !alone {
+		} else if _, last := scanFile(t.seedOf(s.id), file); !alone && (last != kindStop || at.number < s.id.number) {
 			t.repair(s, file)
 			return nil
 		}
-		s.lines = t.decode(id, file, err != nil)
+		s.lines = t.decode(id, file, err != nil && len(file) == 0)
 	}
 	// Even an empty batch moves the position, by which other brokers remove their copies.
 	if finished || len(s.lines) == 0 && alone {
