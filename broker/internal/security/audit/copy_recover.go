@@ -208,7 +208,7 @@ func (t *Trail) takeOver(image *coord.Image, c *storedCopy) (stuck string) {
 	sources := t.sources(image, c.origin)
 	fenced := slices.IndexFunc(sources, func(b *coord.Broker) bool { return b.Fenced })
 	switch {
-	case c.inFlight, b == nil && now-c.since < removalWait:
+	case c.inFlight, b == nil && now-max(c.since, c.receivedAt) < removalWait:
 	case fenced >= 0:
 		c.err = collection{absent: []wire.NodeID{sources[fenced].Node}}.err()
 	case c.err == nil || now >= c.retryAt:

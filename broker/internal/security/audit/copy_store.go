@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -47,8 +48,9 @@ func (id copyID) sameStream(other copyID) bool {
 
 type storedCopy struct {
 	copyID
-	size   int64 // received by this process; a power loss may have damaged what came before
-	charge int64
+	size       int64 // received by this process; a power loss may have damaged what came before
+	receivedAt time.Duration
+	charge     int64
 	takeover
 }
 
@@ -124,7 +126,7 @@ func (t *Trail) storeCopy(id copyID, offset int64, data []byte) (int64, error) {
 		return 0, wire.Errorf(wire.CodeInvalidRequest, "%q is no stream of audit events, or the part is out of range", id.stream)
 	}
 	c := s.reserve(id, 0)
-	c.begun = false // its broker still runs
+	c.receivedAt = t.Now().Mono
 	if c.size == 0 {
 		s.task.Wake() // the batch may be committed already, or its broker gone
 	}
@@ -155,15 +157,20 @@ func (t *Trail) settleCopies() {
 	if s.closed.Load() {
 		return
 	}
-	var first *storedCopy // of a stream's copies that stay
+	var first *storedCopy   // of a stream's copies that stay
+	var removed *storedCopy // the last so far
 	var stuck string
 	s.copies = slices.DeleteFunc(s.copies, func(c *storedCopy) bool {
 		if first != nil && first.sameStream(c.copyID) {
 			return false
 		}
+		if removed != nil && removed.sameStream(c.copyID) { // a stream waits once for its broker
+			c.begun, c.since = removed.begun, removed.since
+		}
 		if positionOf(image, c.copyID).passed(c.number, true) {
 			t.FS.Remove(t.fileOfCopy(c.copyID)) // if the file stays, the next run finds it committed
 			s.bytes.Add(-c.charge)
+			removed = c
 			return true
 		}
 		first = c

@@ -159,3 +159,27 @@ func TestStoreTakesOnlyPartsThatContinueACopy(t *testing.T) {
 	trail.copies.bytes.Add(maxSpoolBytes)
 	f("s", 0, wire.CodeBusy, 0)
 }
+
+func TestCopiesOfARemovedBrokerShareOneWait(t *testing.T) {
+	h := nodetest.New(t)
+	trail := newTrail(h)
+	trail.Barrier = h.Node.Barrier
+	store := func(number int64) {
+		id := batchID{"s", number}
+		b := batch{log: newEventLog(nil, trail.fileOf(id), id)}
+		b.add(b.begin(wire.AuditRecord{Action: login}), event{count: 1})
+		_, err := trail.storeCopy(copyID{2, id}, 0, b.log.frames)
+		h.Must(err)
+	}
+	for number := range int64(3) {
+		store(number)
+	}
+	h.Advance(removalWait / 2)
+	store(3) // the broker still runs, and may add to this one
+	for _, want := range []int{3, 4} {
+		h.Advance(removalWait / 2)
+		if got := len(stored(h, trail)); got != want {
+			t.Fatalf("%d batches are committed, want %d", got, want)
+		}
+	}
+}
