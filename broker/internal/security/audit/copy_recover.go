@@ -23,8 +23,8 @@ import (
 
 const (
 	// A restarted broker waits repairWait for absent ones, or maxRepairWait if they may have all
-	// the copies. Its own logs are complete unless the disk was rolled back or damaged, and its
-	// new events wait behind them.
+	// the copies or its file is gone. Its own logs are complete unless the disk was rolled back
+	// or damaged, and its new events wait behind them.
 	repairWait, maxRepairWait = 2 * time.Second, overdueAfter
 	// removalWait lets a broker that was removed while it ran finish its requests and stop.
 	removalWait = time.Minute
@@ -115,7 +115,7 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 				continue
 			}
 			c.wait = c.wait || resp.Wait
-			if len(resp.Rest) > len(rest) {
+			if len(resp.Rest) > len(rest) && last != kindStop {
 				rest = resp.Rest
 			}
 		}
@@ -150,7 +150,7 @@ func (t *Trail) repair(s *sealed, file []byte) {
 		f.repairSince = cmp.Or(f.repairSince, t.Now().Mono)
 		t.collect(id, file, repairWait, func(c collection) {
 			limit := repairWait
-			if len(c.absent) >= min(wantedCopies, c.asked) {
+			if len(file) == 0 || len(c.absent) >= min(wantedCopies, c.asked) {
 				limit = maxRepairWait
 			}
 			if len(c.absent) == 0 {

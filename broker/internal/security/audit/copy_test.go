@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
@@ -182,4 +183,53 @@ func TestCopiesOfARemovedBrokerShareOneWait(t *testing.T) {
 			t.Fatalf("%d batches are committed, want %d", got, want)
 		}
 	}
+}
+
+// peerFunc answers each FindAuditRequest at once.
+type peerFunc func(to wire.NodeID, req *brokerapi.FindAuditRequest, resp *brokerapi.FindAuditResponse) error
+
+func (f peerFunc) Call(to wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+	done(f(to, req.(*brokerapi.FindAuditRequest), resp.(*brokerapi.FindAuditResponse)))
+}
+
+func TestRepairWithTheLongestCopyAway(t *testing.T) {
+	id := batchID{"s", 0}
+	b := batch{log: newEventLog(nil, new(Trail).fileOf(id), id)}
+	y := b.begin(wire.AuditRecord{Action: login})
+	for range 100 {
+		b.add(y, event{count: 1})
+	}
+	whole, lines := b.log.frames, encodeLines(b.log.seed, b.lines(false))
+	f := func(file []byte, away time.Duration, want []byte) {
+		t.Helper()
+		h := nodetest.New(t)
+		for _, node := range []wire.NodeID{2, 3} {
+			r := h.Coord.Image().Broker(1).Registration
+			r.Node, r.Incarnation, r.Listeners, r.Dirs = node, h.NewID(), nil, []coord.BrokerDir{{ID: h.NewID()}}
+			h.Must(h.Submit(coord.RegisterBroker{Registration: r}))
+		}
+		trail, back := newTrail(h), h.Now().Mono+away
+		trail.Barrier = h.Node.Barrier
+		trail.Peers = peerFunc(func(to wire.NodeID, req *brokerapi.FindAuditRequest, resp *brokerapi.FindAuditResponse) error {
+			if to == 3 && h.Now().Mono < back {
+				return wire.CodeTimeout
+			}
+			if to == 3 {
+				resp.Rest = whole[req.Size:]
+			}
+			return nil
+		})
+		s := &sealed{id: id}
+		for s.repaired == nil && h.Now().Mono < back+time.Minute {
+			trail.repair(s, file)
+			h.Advance(flushInterval)
+		}
+		if s.repaired == nil || !slices.Equal(*s.repaired, want) {
+			t.Errorf("a file of %d bytes, with the copy away for %v, did not become that of %d", len(file), away, len(want))
+		}
+	}
+	f(whole[:len(whole)/2], repairWait/2, whole)
+	f(nil, maxRepairWait/2, whole)
+	f(nil, 2*maxRepairWait, nil)
+	f(lines, 0, lines)
 }
