@@ -31,10 +31,12 @@ type Copy struct {
 	place                // written under the queue's mutex
 
 	waiting   atomic.Bool  // likewise
-	fruitless atomic.Int64 // the duration of the turns that have expired since the last gain
+	fruitless atomic.Int64 // the duration of the turns that have passed since the last lasting gain
 
 	since, deadline time.Duration // of the turn or its last gain; the deadline is 0 without a turn
 	lag             wire.Offset   // what a gain must stay below; 0: unknown
+	began           time.Duration // of the turn
+	best            wire.Offset   // the lag at the last lasting gain, or the first; 0: unknown
 	resumed         bool          // a turn has ended since its last result
 
 	refreshAt  time.Duration // 0 unless it waits
@@ -66,13 +68,13 @@ func (c *Copy) Update(class Class, leader wire.NodeID, now time.Duration) bool {
 	}
 	switch {
 	case class == None || class == Exempt:
-		c.deadline, c.lag = 0, 0
+		c.deadline, c.lag, c.best = 0, 0, 0
 		c.fruitless.Store(0)
 	case c.Waiting():
 		c.deadline, c.resumed = 0, true
 		return c.refreshes(now)
 	case c.deadline == 0:
-		c.since, c.deadline = now, now+patience
+		c.began, c.since, c.deadline = now, now, now+patience
 	}
 	c.refreshAt, c.refreshing = 0, false
 	return true
@@ -94,10 +96,19 @@ func (c *Copy) Appended(lag wire.Offset, now time.Duration) {
 	if gained || c.resumed || c.lag == 0 { // what was written during a wait does not count against the copy
 		c.lag, c.resumed = lag, false
 	}
-	if gained && c.deadline != 0 {
-		c.since, c.deadline = now, now+patience
-		c.fruitless.Store(0)
+	c.best = cmp.Or(c.best, lag)
+	if !gained || c.deadline == 0 {
+		return
 	}
+	// A copy that is too slow still leaps over what compaction or retention removes. So a
+	// gain lasts only if it is the best so far, or one of a series that has kept the turn.
+	if lag < c.best || now-c.began >= 2*patience {
+		c.best = lag
+		c.fruitless.Store(0)
+	} else {
+		c.fruitless.Add(int64(now - c.since))
+	}
+	c.since, c.deadline = now, now+patience
 }
 
 // Failed ends the turn at retryAt, after a result that the replica could not use.

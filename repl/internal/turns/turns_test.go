@@ -171,3 +171,26 @@ func TestWaitingCopyLearnsOfRetention(t *testing.T) {
 	}
 	r.expect("[0 1 2 3] 1")
 }
+
+// A copy that is too slow still leaps ahead whenever compaction or retention removes what it lacks.
+func TestLeapsDoNotHideAStuckCopy(t *testing.T) {
+	for _, period := range []int{3, 15, 25, 45} {
+		r := &rig{T: t}
+		r.add(1, Routine, 1)
+		c := r.replicas[0].copy
+		for second := range 90 {
+			c.Appended(wire.Offset(1000+100*(second%period)), r.now)
+			r.pass(time.Second)
+		}
+		if !c.Stuck() {
+			t.Errorf("not stuck with a leap every %d s", period)
+		}
+		for second := range wire.Offset(35) { // it gains steadily, though far behind its best
+			c.Appended(9000-second, r.now)
+			r.pass(time.Second)
+		}
+		if c.Stuck() {
+			t.Errorf("stuck despite steady gains, after a leap every %d s", period)
+		}
+	}
+}
