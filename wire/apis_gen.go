@@ -174,4 +174,5 @@ var apis = [...]apiRow{
 	90:                  {"FlushTxn", 0, 0, opaque(90), opaque(90), 4},
 	91:                  {"CopyAudit", 0, 0, opaque(91), opaque(91), 40},
 	92:                  {"FindAudit", 0, 0, opaque(92), opaque(92), 1},
+	93:                  {"ResendAudit", 0, 0, opaque(93), opaque(93), 40},
 }

@@ -26,6 +26,7 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.lag", native: byListener(wire.APIPartitionLag)},
 	{Name: "peer.flush-audit", native: byListener(wire.APIReadAudit)},
 	{Name: "peer.audit.copy", Level: feature.AuditSpool, native: viaPeer(trail, (*audit.Trail).StoreCopies)},
+	{Name: "peer.audit.resend", Level: feature.AuditSpool, native: viaPeer(trail, (*audit.Trail).ReplaceCopy)},
 	{Name: "peer.audit.find", Level: feature.AuditSpool, native: viaPeer(trail, (*audit.Trail).FindCopy)},
 	{Name: "peer.backlog", Level: feature.Backlogs, native: viaPeer(groups, groupHandlers.exchangeBacklog)},
 	{Name: "peer.sizes", Level: feature.StorageQuotas, native: handle(serveSizes)},

@@ -20,7 +20,23 @@ type AuditPart struct {
 
 // A CopyAuditResponse says where each file continues. A part beyond that was not taken.
 type CopyAuditResponse struct {
-	Sizes []int64 // by part
+	Sizes       []int64   // by part
+	Incarnation wire.UUID // a new process may have lost the earlier copies
+}
+
+// A ResendAuditRequest gives another broker the file of a batch of audit events whose commit is late.
+// The parts come in order, and the whole replaces a copy that has less.
+//
+//wire:api 93
+type ResendAuditRequest struct {
+	Origin wire.NodeID
+	Part   AuditPart
+	Last   bool
+}
+
+// A ResendAuditResponse names the process that has taken the part.
+type ResendAuditResponse struct {
+	Incarnation wire.UUID
 }
 
 // A FindAuditRequest asks what a broker has of a batch of audit events that the sender is about to commit.
@@ -31,13 +47,14 @@ type FindAuditRequest struct {
 	Stream string
 	First  int64 // the stream's first batch that is not committed
 	Number int64
-	Size   int64 // of the sender's intact frames
+	Size   int64 // of the sender's intact frames; -1 if they are the complete batch
 }
 
 // A FindAuditResponse is empty if the broker has no more than the sender.
 //
 //wire:clone Rest
 type FindAuditResponse struct {
-	Wait bool   // it has an earlier batch, or is the origin and will commit this one itself
-	Rest []byte // its intact frames after Size
+	Wait     bool   // it has an earlier batch, or is the origin and will commit this one itself
+	Rest     []byte // its intact frames after Size
+	Complete bool   // Rest is the complete batch instead
 }

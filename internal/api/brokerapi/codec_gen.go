@@ -23,6 +23,7 @@ const (
 	APIFlushTxn        API = 90
 	APICopyAudit       API = 91
 	APIFindAudit       API = 92
+	APIResendAudit     API = 93
 )
 
 // NewRequest is API.NewRequest with the types of this package too.
@@ -62,6 +63,8 @@ func NewRequest(a API) Message {
 		return new(CopyAuditRequest)
 	case APIFindAudit:
 		return new(FindAuditRequest)
+	case APIResendAudit:
+		return new(ResendAuditRequest)
 	}
 	return a.NewRequest()
 }
@@ -103,6 +106,8 @@ func NewResponse(a API) Message {
 		return new(CopyAuditResponse)
 	case APIFindAudit:
 		return new(FindAuditResponse)
+	case APIResendAudit:
+		return new(ResendAuditResponse)
 	}
 	return a.NewResponse()
 }
@@ -1122,6 +1127,7 @@ func (m *CopyAuditResponse) AppendTo(dst []byte, v Version) []byte {
 	for j := range m.Sizes {
 		dst = Append64(dst, m.Sizes[j])
 	}
+	dst = append(dst, m.Incarnation[:]...)
 	return dst
 }
 
@@ -1131,6 +1137,7 @@ func (m *CopyAuditResponse) Decode(r *Reader, v Version) {
 	for j := range m.Sizes {
 		m.Sizes[j] = r.I64()
 	}
+	m.Incarnation = r.UUID()
 }
 
 // API implements Message.
@@ -1162,6 +1169,7 @@ func (*FindAuditResponse) API() API { return APIFindAudit }
 func (m *FindAuditResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendBool(dst, m.Wait)
 	dst = AppendBytes(dst, m.Rest)
+	dst = AppendBool(dst, m.Complete)
 	return dst
 }
 
@@ -1169,4 +1177,37 @@ func (m *FindAuditResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *FindAuditResponse) Decode(r *Reader, v Version) {
 	m.Wait = r.Bool()
 	m.Rest = readClone(r)
+	m.Complete = r.Bool()
+}
+
+// API implements Message.
+func (*ResendAuditRequest) API() API { return APIResendAudit }
+
+// AppendTo implements Message.
+func (m *ResendAuditRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.Origin)
+	dst = m.Part.append(dst)
+	dst = AppendBool(dst, m.Last)
+	return dst
+}
+
+// Decode implements Message.
+func (m *ResendAuditRequest) Decode(r *Reader, v Version) {
+	m.Origin = NodeID(r.I32())
+	m.Part.decode(r)
+	m.Last = r.Bool()
+}
+
+// API implements Message.
+func (*ResendAuditResponse) API() API { return APIResendAudit }
+
+// AppendTo implements Message.
+func (m *ResendAuditResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = append(dst, m.Incarnation[:]...)
+	return dst
+}
+
+// Decode implements Message.
+func (m *ResendAuditResponse) Decode(r *Reader, v Version) {
+	m.Incarnation = r.UUID()
 }

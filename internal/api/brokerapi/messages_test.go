@@ -52,9 +52,11 @@ func samples() []wire.Message {
 		&CheckBacklogsRequest{Topics: []string{"t"}},
 		&CheckBacklogsResponse{Warnings: []BacklogWarning{{Topic: "t", Group: "g", Kind: "k", Message: "m"}}},
 		&CopyAuditRequest{Origin: 1, Parts: []AuditPart{{"s", 2, 3, []byte("d")}}},
-		&CopyAuditResponse{Sizes: []int64{4}},
+		&CopyAuditResponse{Sizes: []int64{4}, Incarnation: wire.UUID{5}},
 		&FindAuditRequest{Origin: 1, Stream: "s", First: 2, Number: 3, Size: 4},
-		&FindAuditResponse{Wait: true, Rest: []byte("r")},
+		&FindAuditResponse{Wait: true, Rest: []byte("r"), Complete: true},
+		&ResendAuditRequest{Origin: 1, Part: AuditPart{"s", 2, 3, []byte("d")}, Last: true},
+		&ResendAuditResponse{Incarnation: wire.UUID{5}},
 		&FinalPartitionsRequest{Topic: id.Topic},
 		&FinalPartitionsResponse{Epochs: map[int32]wire.Epoch{0: 4, 2: 5}},
 	}

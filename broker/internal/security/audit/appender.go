@@ -37,6 +37,9 @@ func (t *Trail) Changed(image *coord.Image) {
 	if t.copies.bytes.Load() > 0 {
 		t.copies.task.Wake()
 	}
+	if t.sender.needsTargets() { // one may have returned or left
+		t.sender.timer.Wake()
+	}
 }
 
 // drain starts the next step: create the topic, delete what it holds from the

@@ -18,8 +18,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// The logs and copies of a batch are all prefixes of the same bytes, and a commit of any ends the
-// batch. So whoever commits a batch of an ended process first collects the longest.
+// The files of a batch are either complete or prefixes of its log, and a commit of any ends the
+// batch. So whoever commits a batch of an ended process first collects a complete one, or the longest.
 
 const (
 	// A restarted broker waits repairWait for absent ones, or maxRepairWait if they may have all
@@ -32,7 +32,7 @@ const (
 
 // FindCopy serves another broker's request.
 func (t *Trail) FindCopy(req *brokerapi.FindAuditRequest, reply func(wire.Message, error)) {
-	id, first, size := copyID{req.Origin, batchID{req.Stream, req.Number}}, req.First, max(req.Size, 0)
+	id, first, size := copyID{req.Origin, batchID{req.Stream, req.Number}}, req.First, req.Size
 	if id.origin == t.Node {
 		reply(&brokerapi.FindAuditResponse{Wait: t.willCommit(id.batchID)}, nil)
 		return
@@ -42,16 +42,16 @@ func (t *Trail) FindCopy(req *brokerapi.FindAuditRequest, reply func(wire.Messag
 		earliest, _ := s.search(copyID{id.origin, batchID{id.stream, first}})
 		i, ok := s.search(id)
 		resp := &brokerapi.FindAuditResponse{Wait: earliest < i}
-		if !ok {
+		if !ok || size < 0 {
 			return resp, nil
 		}
-		file, err := readFile(t.FS, t.fileOfCopy(id))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
+		file, last, err := t.readCopy(id)
+		if last == kindStop {
+			resp.Rest, resp.Complete = file, true
+		} else if last != kindLine { // damaged lines do not continue a log
+			resp.Rest = file[min(size, int64(len(file))):]
 		}
-		intact, _ := scanFile(t.seedOf(id.batchID), file)
-		resp.Rest = file[min(size, intact):intact]
-		return resp, nil
+		return resp, err
 	})
 }
 
@@ -79,7 +79,7 @@ func (t *Trail) sources(image *coord.Image, origin wire.NodeID) []*coord.Broker 
 
 // A collection is the result of asking all sources for a batch.
 type collection struct {
-	file   []byte // the asker's, extended or repaired by the longest copy
+	file   []byte // the asker's, extended or repaired by the best copy
 	asked  int
 	absent []wire.NodeID // did not respond
 	wait   bool          // another broker must commit first
@@ -100,8 +100,11 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 	image := t.Image()
 	size, last := scanFile(t.seedOf(id.batchID), file)
 	req := brokerapi.FindAuditRequest{Origin: id.origin, Stream: id.stream, First: positionOf(image, id).number, Number: id.number, Size: size}
-	if last == kindLine {
+	switch last {
+	case kindLine:
 		req.Size = 0
+	case kindStop:
+		req.Size = -1
 	}
 	sources := t.sources(image, id.origin)
 	responses := make([]atomic.Pointer[brokerapi.FindAuditResponse], len(sources))
@@ -115,11 +118,15 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 				continue
 			}
 			c.wait = c.wait || resp.Wait
-			if len(resp.Rest) > len(rest) && last != kindStop {
+			if resp.Complete {
+				c.file = resp.Rest
+			} else if len(resp.Rest) > len(rest) {
 				rest = resp.Rest
 			}
 		}
-		c.file = slices.Concat(file[:size], rest, file[min(int(size)+len(rest), len(file)):])
+		if c.file == nil {
+			c.file = slices.Concat(file[:size], rest, file[min(int(size)+len(rest), len(file)):])
+		}
 		done(c)
 	})
 	if timeout > 0 {

@@ -8,9 +8,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
@@ -32,7 +32,8 @@ var errSlowCopy = errors.New("no response in time")
 // A copySender sends the logs of the batches to other brokers, so that they outlast this one's disk.
 // Each sync begins a round, which ends once the targets that are in sync have its events.
 type copySender struct {
-	timer *work.Task
+	timer   *work.Task
+	failing atomic.Bool // there are targets, and none is in sync
 
 	mu       sync.Mutex
 	image    *coord.Image // that the targets were chosen from
@@ -45,14 +46,21 @@ type copySender struct {
 }
 
 type copyRound struct {
-	number int64
-	sealed []*eventLog
-	done   func()
+	number   int64
+	sealed   []*eventLog
+	required gateSet   // fail unless a target has the events
+	result   copyState // once it has ended
+	done     func(copyState)
 }
 
 // A copyTarget is a broker that gets copies. It has at most one request in flight.
 type copyTarget struct {
 	node     wire.NodeID
+	epoch    int64 // of its registration
+	fallback bool  // it is used only while no target before it is in sync
+
+	process  wire.UUID           // that has responded last
+	probe    bool                // send a request even if it lacks nothing
 	sizes    map[*eventLog]int64 // of its copies
 	round    int64               // the last whose events it has
 	inFlight bool
@@ -72,17 +80,31 @@ type copyCall struct {
 }
 
 // canHoldCopies reports whether b, which may be away, has a disk that takes copies.
-func canHoldCopies(b *coord.Broker) bool { return b.Epoch != 0 && !b.Witness() && !b.Lost() }
+func canHoldCopies(b *coord.Broker) bool { return b.Epoch != 0 && !b.Lost() }
+
+// isFallback reports whether b is far away, as a witness is, or probably down. Without a
+// controller, the metadata does not show that a broker has returned.
+func isFallback(b *coord.Broker) bool { return b.Witness() || !b.Active() }
 
 // spread picks the targets in order of preference, each from the rack that has the fewest copies so far.
+// Witnesses and then brokers out of service fill the places that are left.
 func spread(all []*coord.Broker, self wire.NodeID, ownRack string) (nodes []wire.NodeID) {
-	others := slices.DeleteFunc(slices.Clone(all), func(b *coord.Broker) bool { return b.Node == self || !b.Active() || !canHoldCopies(b) })
+	others := slices.DeleteFunc(slices.Clone(all), func(b *coord.Broker) bool { return b.Node == self || !canHoldCopies(b) })
 	// Each broker has an order of its own, or all would choose the first of a rack.
 	rank := func(b *coord.Broker) uint64 { return rand.NewPCG(uint64(self), uint64(b.Node)).Uint64() }
 	slices.SortFunc(others, func(a, b *coord.Broker) int { return cmp.Compare(rank(a), rank(b)) })
 	copies := map[string]int{ownRack: 1}
+	cost := func(b *coord.Broker) int {
+		switch {
+		case !b.Active():
+			return 3 * maxTargets
+		case b.Witness():
+			return 2 * maxTargets
+		}
+		return copies[b.Rack]
+	}
 	for len(others) > 0 && len(nodes) < maxTargets {
-		best := slices.MinFunc(others, func(a, b *coord.Broker) int { return cmp.Compare(copies[a.Rack], copies[b.Rack]) })
+		best := slices.MinFunc(others, func(a, b *coord.Broker) int { return cmp.Compare(cost(a), cost(b)) })
 		others = slices.DeleteFunc(others, func(b *coord.Broker) bool { return b == best })
 		copies[best.Rack]++
 		nodes = append(nodes, best.Node)
@@ -97,10 +119,14 @@ func (s *copySender) choose(image *coord.Image, self wire.NodeID) {
 	old := s.targets
 	s.image, s.targets = image, nil
 	for _, node := range spread(image.Brokers(), self, image.Rack(self)) {
-		if i := slices.IndexFunc(old, func(to *copyTarget) bool { return to.node == node }); i >= 0 {
+		b := image.Broker(node)
+		unchanged := func(to *copyTarget) bool {
+			return to.node == node && to.epoch == b.Epoch && to.fallback == isFallback(b)
+		}
+		if i := slices.IndexFunc(old, unchanged); i >= 0 {
 			s.targets = append(s.targets, old[i])
 		} else {
-			s.targets = append(s.targets, &copyTarget{node: node, sizes: map[*eventLog]int64{}})
+			s.targets = append(s.targets, &copyTarget{node: node, epoch: b.Epoch, fallback: isFallback(b), sizes: map[*eventLog]int64{}})
 		}
 	}
 }
@@ -108,6 +134,9 @@ func (s *copySender) choose(image *coord.Image, self wire.NodeID) {
 // inUse returns the first targets, as many as it takes to have wantedCopies in sync.
 func (s *copySender) inUse() (_ []*copyTarget, inSync int) {
 	for i, to := range s.targets {
+		if to.fallback && inSync > 0 {
+			return s.targets[:i], inSync
+		}
 		if to.err == nil {
 			inSync++
 		}
@@ -119,7 +148,8 @@ func (s *copySender) inUse() (_ []*copyTarget, inSync int) {
 }
 
 func (s *copySender) timeout(to *copyTarget) time.Duration {
-	if slices.ContainsFunc(s.targets, func(other *copyTarget) bool { return other != to && other.err == nil }) {
+	substitute := func(other *copyTarget) bool { return other != to && other.err == nil && !other.fallback }
+	if slices.ContainsFunc(s.targets, substitute) {
 		return copyTimeout
 	}
 	return lastCopyTimeout
@@ -140,34 +170,62 @@ func (s *copySender) step(now time.Duration) (calls []copyCall, ended []copyRoun
 		}
 	}
 	wakeAt := func(at time.Duration) { next = min(cmp.Or(next, at), at) }
-	targets, _ := s.inUse()
+	targets, inSync := s.inUse()
+	s.failing.Store(len(targets) > 0 && inSync == 0)
 	for _, spare := range s.targets[len(targets):] {
 		if !spare.inFlight { // nothing probes it, so it must not keep an old failure
 			spare.err, spare.behind = nil, false
 		}
 	}
-	copied := s.round
+	finished := s.round
 	for _, to := range targets {
 		mayCatchUp := to.round < s.round && (to.err == nil || to.err == errSlowCopy)
-		probeDue := to.err != nil && now >= to.sentAt+probeInterval
+		probeDue := (to.err != nil || to.probe) && now >= to.sentAt+probeInterval
 		if !to.inFlight && (mayCatchUp || probeDue) {
 			calls = s.appendCall(calls, to, now)
 		}
 		switch {
 		case to.err == nil && to.behind:
-			copied = min(copied, to.round)
+			finished = min(finished, to.round)
 			wakeAt(to.since + s.timeout(to))
 		case to.err != nil && !to.inFlight:
 			wakeAt(to.sentAt + probeInterval)
 		}
 	}
 	n := 0
-	for n < len(s.pending) && s.pending[n].number <= copied {
+	for n < len(s.pending) && s.pending[n].number <= finished {
+		s.end(&s.pending[n])
 		n++
 	}
 	ended = slices.Clone(s.pending[:n])
 	s.pending = slices.Delete(s.pending, 0, n)
 	return calls, ended, next
+}
+
+// end sets the result of r. Its gates fail under the lock, since the latch of a later round may open them.
+func (s *copySender) end(r *copyRound) {
+	alone := len(s.targets) == 0 && !s.closed
+	if !alone && !slices.ContainsFunc(s.targets, func(to *copyTarget) bool { return to.round >= r.number }) {
+		r.result = notCopied
+		r.required.fail()
+		s.uncopied++
+	}
+}
+
+// failWaiters fails the required gates of all rounds that have not ended.
+func (s *copySender) failWaiters() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range s.pending {
+		r.required.fail()
+	}
+}
+
+// needsTargets reports whether a new target would get events, or end the refusals.
+func (s *copySender) needsTargets() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.failing.Load() || slices.ContainsFunc(s.open, func(l *eventLog) bool { return len(l.from(0)) > 0 })
 }
 
 // appendCall adds the next request for a target, unless it is in sync and lacks nothing.
@@ -188,19 +246,19 @@ func (s *copySender) appendCall(calls []copyCall, to *copyTarget, now time.Durat
 			call.ends = append(call.ends, part.Offset+int64(len(rest)))
 		}
 	}
-	if len(call.parts) == 0 && to.err == nil {
+	if len(call.parts) == 0 && to.err == nil && !to.probe {
 		to.round, to.behind = s.round, false
 		return calls
 	}
 	if !to.behind {
 		to.behind, to.since = true, now
 	}
-	to.inFlight, to.sentAt = true, now
+	to.inFlight, to.sentAt, to.probe = true, now, false
 	return append(calls, call)
 }
 
-func (s *copySender) answered(call copyCall, sizes []int64, err error, now time.Duration) {
-	to := call.to
+func (s *copySender) answered(call copyCall, resp *brokerapi.CopyAuditResponse, err error, now time.Duration) {
+	to, sizes := call.to, resp.Sizes
 	to.inFlight = false
 	if err == nil && len(sizes) != len(call.parts) {
 		err = wire.CodeInvalidRequest
@@ -213,6 +271,11 @@ func (s *copySender) answered(call copyCall, sizes []int64, err error, now time.
 		to.err = errSlowCopy
 	}
 	complete := true
+	if to.process != resp.Incarnation && len(to.sizes) > 0 { // it has restarted
+		clear(to.sizes)
+		to.round, complete = 0, false
+	}
+	to.process = resp.Incarnation
 	for i, l := range call.logs {
 		to.sizes[l] = max(sizes[i], 0)
 		complete = complete && sizes[i] >= call.ends[i]
@@ -227,12 +290,12 @@ func (s *copySender) answered(call copyCall, sizes []int64, err error, now time.
 
 // copyLogs sends the events that the logs have now, and then calls done. An open log may be nil.
 // It takes a few seconds at most, whatever the other brokers do.
-func (t *Trail) copyLogs(sealed, open []*eventLog, done func()) {
+func (t *Trail) copyLogs(sealed, open []*eventLog, required gateSet, done func(copyState)) {
 	s := &t.sender
 	s.mu.Lock()
 	s.round++
 	s.open = open
-	s.pending = append(s.pending, copyRound{s.round, sealed, done})
+	s.pending = append(s.pending, copyRound{number: s.round, sealed: sealed, required: required, done: done})
 	s.mu.Unlock()
 	t.sendCopies()
 }
@@ -242,9 +305,6 @@ func (t *Trail) sendCopies() {
 	s.mu.Lock()
 	s.choose(t.Image(), t.Node)
 	calls, ended, next := s.step(t.Now().Mono)
-	if _, inSync := s.inUse(); inSync == 0 && len(t.Image().Brokers()) > 1 {
-		s.uncopied += int64(len(ended))
-	}
 	if next != 0 {
 		s.timer.WakeAt(next)
 	}
@@ -253,13 +313,13 @@ func (t *Trail) sendCopies() {
 		resp := new(brokerapi.CopyAuditResponse)
 		t.Peers.Call(call.to.node, peer.Audit, &brokerapi.CopyAuditRequest{Origin: t.Node, Parts: call.parts}, resp, func(err error) {
 			s.mu.Lock()
-			s.answered(call, resp.Sizes, err, t.Now().Mono)
+			s.answered(call, resp, err, t.Now().Mono)
 			s.mu.Unlock()
 			t.sendCopies()
 		})
 	}
 	for _, r := range ended {
-		r.done()
+		r.done(r.result)
 	}
 }
 
@@ -272,18 +332,23 @@ func (t *Trail) abandonCopies() {
 	t.sendCopies()
 }
 
-// reportTargets warns if brokers in service have left this one short of copies.
-func (t *Trail) reportTargets(report *health.Report) {
+// copyFailure says why this broker has no target in sync, or has long had too few. It is empty otherwise.
+func (t *Trail) copyFailure() string {
 	s := &t.sender
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.choose(t.Image(), t.Node)
 	targets, inSync := s.inUse()
 	for _, to := range targets {
-		if to.err != nil && inSync < wantedCopies && t.Now().Mono-to.failedAt > overdueAfter {
-			cause := fmt.Sprintf("node %d cannot copy its newest audit events to node %d: %v", t.Node, to.node, to.err)
-			report.Warning("audit_copy_failing", cause, "teralog cluster status")
-			return
+		if to.err == nil {
+			continue
+		}
+		cause := fmt.Sprintf("node %d cannot copy its newest audit events to node %d: %v", t.Node, to.node, to.err)
+		if inSync == 0 {
+			return cause + "; with no other copy, it refuses any audited read or write"
+		}
+		if inSync < wantedCopies && t.Image().Broker(to.node).Active() && t.Now().Mono-to.failedAt > overdueAfter {
+			return cause
 		}
 	}
+	return ""
 }

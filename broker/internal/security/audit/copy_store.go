@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 	"strconv"
@@ -21,19 +22,23 @@ import (
 // maxCopyJobs bounds the requests that wait for the disk. Each broker sends one at a time.
 const maxCopyJobs = 256
 
-const probeFile = "audit-probe"
+// maxCopyBytes bounds the copies from one broker. Its own spool takes no more.
+const maxCopyBytes = 2 * maxSpoolBytes
+
+const probeFile, tempSuffix = "audit-probe", ".tmp"
 
 var errCopiesFull = wire.Errorf(wire.CodeBusy, "too many copies of audit events wait")
 
 // A copyStore has the copies of other brokers' batches until those are committed. Like a follower's
-// records, they are acknowledged from the page cache. Only the jobs of its queue use copies.
+// records, they are acknowledged from the page cache. Only the jobs of its queue use copies and byOrigin.
 type copyStore struct {
-	queue  *work.Queue
-	task   *work.Task    // runs settleCopies
-	copies []*storedCopy // sorted
-	bytes  atomic.Int64  // charged for them
-	stuck  atomic.Pointer[string]
-	closed atomic.Bool
+	queue    *work.Queue
+	task     *work.Task            // runs settleCopies
+	copies   []*storedCopy         // sorted
+	bytes    atomic.Int64          // charged for them
+	byOrigin map[wire.NodeID]int64 // the same
+	stuck    atomic.Pointer[string]
+	closed   atomic.Bool
 }
 
 // A copyID names a batch in the whole cluster.
@@ -51,6 +56,8 @@ type storedCopy struct {
 	size       int64 // received by this process; a power loss may have damaged what came before
 	receivedAt time.Duration
 	charge     int64
+	complete   bool // its file may have lines, which a late part of the log would damage
+	hasTemp    bool // a replacement has begun to arrive
 	takeover
 }
 
@@ -78,10 +85,17 @@ func (s *copyStore) reserve(id copyID, size int64) *storedCopy {
 		s.copies = slices.Insert(s.copies, i, &storedCopy{copyID: id})
 	}
 	c := s.copies[i]
-	charge := max(c.charge, size, minFileBytes)
-	s.bytes.Add(charge - c.charge)
-	c.charge = charge
+	s.setCharge(c, max(c.charge, size, minFileBytes))
 	return c
+}
+
+func (s *copyStore) setCharge(c *storedCopy, charge int64) {
+	s.bytes.Add(charge - c.charge)
+	s.byOrigin[c.origin] += charge - c.charge
+	if s.byOrigin[c.origin] == 0 {
+		delete(s.byOrigin, c.origin)
+	}
+	c.charge = charge
 }
 
 // serve replies with the result of f, which runs on the queue.
@@ -99,8 +113,8 @@ func (t *Trail) StoreCopies(req *brokerapi.CopyAuditRequest, reply func(wire.Mes
 		parts[i].Data = bytes.Clone(parts[i].Data)
 	}
 	t.copies.serve(reply, func() (wire.Message, error) {
-		resp := new(brokerapi.CopyAuditResponse)
-		if t.copies.bytes.Load() >= maxSpoolBytes {
+		resp := &brokerapi.CopyAuditResponse{Incarnation: t.Incarnation}
+		if t.copies.byOrigin[origin] >= maxCopyBytes {
 			return nil, errCopiesFull
 		}
 		if len(parts) == 0 { // only a write shows that the disk works again
@@ -119,27 +133,104 @@ func (t *Trail) StoreCopies(req *brokerapi.CopyAuditRequest, reply func(wire.Mes
 	})
 }
 
-// storeCopy returns the size of the copy. A batch's bytes never change, so a repeated part does no harm.
-func (t *Trail) storeCopy(id copyID, offset int64, data []byte) (int64, error) {
-	s, name := &t.copies, t.fileOfCopy(id)
-	if parsed, ok := parseCopyName(path.Base(name)); !ok || parsed != id || offset < 0 {
-		return 0, wire.Errorf(wire.CodeInvalidRequest, "%q is no stream of audit events, or the part is out of range", id.stream)
+// receive returns the copy for which a part has arrived.
+func (t *Trail) receive(id copyID, offset int64) (*storedCopy, error) {
+	parsed, ok := parseCopyName(path.Base(t.fileOfCopy(id)))
+	if !ok || parsed != id || offset < 0 || offset > maxCopyBytes {
+		return nil, wire.Errorf(wire.CodeInvalidRequest, "%q is no stream of audit events, or the part is out of range", id.stream)
 	}
-	c := s.reserve(id, 0)
+	_, known := t.copies.search(id)
+	c := t.copies.reserve(id, 0)
 	c.receivedAt = t.Now().Mono
-	if c.size == 0 {
-		s.task.Wake() // the batch may be committed already, or its broker gone
+	if !known {
+		t.copies.task.Wake() // the batch may be committed already, or its broker gone
+	} else if c.size == 0 && !c.complete {
+		_, last, err := t.readCopy(id)
+		c.complete = last == kindStop
+		return c, err
 	}
-	if offset > c.size {
+	return c, nil
+}
+
+// readCopy returns the intact frames of a copy, which may be missing, and the kind of the last.
+func (t *Trail) readCopy(id copyID) (_ []byte, last byte, _ error) {
+	file, err := readFile(t.FS, t.fileOfCopy(id))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, 0, err
+	}
+	size, last := scanFile(t.seedOf(id.batchID), file)
+	return file[:size], last, nil
+}
+
+// storeCopy returns the size of the copy. A log's bytes never change, so a repeated part does no harm.
+func (t *Trail) storeCopy(id copyID, offset int64, data []byte) (int64, error) {
+	c, err := t.receive(id, offset)
+	end := offset + int64(len(data))
+	switch {
+	case err != nil:
+		return 0, err
+	case c.complete:
+		return end, nil
+	case offset > c.size:
 		return c.size, nil
 	}
-	end := offset + int64(len(data))
-	s.reserve(id, end)
-	if err := writeAt(t.FS, name, offset, data); err != nil {
+	t.copies.reserve(id, end)
+	if err := writeAt(t.FS, t.fileOfCopy(id), offset, data); err != nil {
 		return 0, err
 	}
 	c.size = max(c.size, end)
 	return c.size, nil
+}
+
+// ReplaceCopy serves another broker's request.
+func (t *Trail) ReplaceCopy(req *brokerapi.ResendAuditRequest, reply func(wire.Message, error)) {
+	id := copyID{req.Origin, batchID{req.Part.Stream, req.Part.Number}}
+	offset, data, last := req.Part.Offset, bytes.Clone(req.Part.Data), req.Last
+	t.copies.serve(reply, func() (wire.Message, error) {
+		return &brokerapi.ResendAuditResponse{Incarnation: t.Incarnation}, t.storeReplacement(id, offset, data, last)
+	})
+}
+
+// storeReplacement collects the parts in a temporary file.
+func (t *Trail) storeReplacement(id copyID, offset int64, data []byte, last bool) error {
+	if _, known := t.copies.search(id); !known && t.copies.byOrigin[id.origin] >= maxCopyBytes {
+		return errCopiesFull
+	}
+	c, err := t.receive(id, offset)
+	if err != nil || c.complete {
+		return err
+	}
+	temp, end := t.fileOfCopy(id)+tempSuffix, offset+int64(len(data))
+	t.copies.reserve(id, c.size+end)
+	c.hasTemp = true
+	if err := writeAt(t.FS, temp, offset, data); err != nil || !last {
+		return err
+	}
+	defer t.FS.Remove(temp)
+	return t.replaceIfBetter(c, temp, end)
+}
+
+// replaceIfBetter renames a file of that size to c, if it is complete or a longer log.
+func (t *Trail) replaceIfBetter(c *storedCopy, temp string, size int64) error {
+	file, err := readFile(t.FS, temp)
+	if err != nil {
+		return err
+	}
+	intact, last := scanFile(t.seedOf(c.batchID), file)
+	if intact != size || int64(len(file)) != size || last == kindLine {
+		return wire.Errorf(wire.CodeInvalidRequest, "the parts do not make up a file of audit events")
+	}
+	if last != kindStop {
+		if old, oldLast, err := t.readCopy(c.copyID); err != nil || oldLast == kindLine || int64(len(old)) >= size {
+			return err
+		}
+	}
+	if err := t.FS.Rename(temp, t.fileOfCopy(c.copyID)); err != nil {
+		return err
+	}
+	c.size, c.complete = size, last == kindStop
+	t.copies.setCharge(c, max(size, minFileBytes))
+	return nil
 }
 
 func writeAt(disk storage.FS, name string, offset int64, data []byte) error {
@@ -169,7 +260,10 @@ func (t *Trail) settleCopies() {
 		}
 		if positionOf(image, c.copyID).passed(c.number, true) {
 			t.FS.Remove(t.fileOfCopy(c.copyID)) // if the file stays, the next run finds it committed
-			s.bytes.Add(-c.charge)
+			if c.hasTemp {
+				t.FS.Remove(t.fileOfCopy(c.copyID) + tempSuffix)
+			}
+			s.setCharge(c, 0)
 			removed = c
 			return true
 		}

@@ -67,7 +67,7 @@ func TestRoundWaitsForTheTargetsInSync(t *testing.T) {
 				inFlight = slices.DeleteFunc(inFlight, func(call copyCall) bool {
 					due := now >= call.to.sentAt+delays[call.to.node]
 					if due {
-						s.answered(call, []int64{call.parts[0].Offset + int64(len(call.parts[0].Data))}, nil, now)
+						s.answered(call, &brokerapi.CopyAuditResponse{Sizes: []int64{call.parts[0].Offset + int64(len(call.parts[0].Data))}}, nil, now)
 					}
 					return due
 				})
@@ -157,7 +157,9 @@ func TestStoreTakesOnlyPartsThatContinueACopy(t *testing.T) {
 	h.Restart(h.FS.Clone())
 	trail = newTrail(h)
 	f("s", 6, wire.CodeOK, 0)
-	trail.copies.bytes.Add(maxSpoolBytes)
+	trail.copies.reserve(copyID{origin: 3}, maxCopyBytes)
+	f("s", 0, wire.CodeOK, 3)
+	trail.copies.reserve(copyID{origin: 2}, maxCopyBytes)
 	f("s", 0, wire.CodeBusy, 0)
 }
 
@@ -214,7 +216,7 @@ func TestRepairWithTheLongestCopyAway(t *testing.T) {
 			if to == 3 && h.Now().Mono < back {
 				return wire.CodeTimeout
 			}
-			if to == 3 {
+			if to == 3 && req.Size >= 0 {
 				resp.Rest = whole[req.Size:]
 			}
 			return nil

@@ -17,12 +17,12 @@ type eventLog struct {
 	id   batchID
 	seed uint32 // of the checksums
 
-	mu      sync.Mutex
-	frames  []byte // all of them, since a new target needs a whole copy; nil once nobody does
-	synced  int    // bytes of frames
-	copying bool   // it is sealed, and its last round of copies has not ended
-	closed  bool   // changes under both locks
-	broken  error  // of a sync, after which the kernel may have dropped pages and yet report success
+	mu     sync.Mutex
+	frames []byte // all of them, since a new target needs a whole copy; nil once it is closed
+	synced int    // bytes of frames
+	copies copyState
+	closed bool  // changes under both locks
+	broken error // of a sync, after which the kernel may have dropped pages and yet report success
 
 	disk    chan struct{} // a lock for the fields below, which is held during I/O
 	file    storage.File  // nil until the first write
@@ -53,32 +53,30 @@ func (l *eventLog) from(offset int64) []byte {
 	return l.frames[min(offset, int64(len(l.frames))):]
 }
 
-// awaitsCopies reports whether the batch must not be committed yet. The commit ends its
-// announcements, so those of the next batch need their copies first. l may be nil.
-func (l *eventLog) awaitsCopies() bool {
+// A copyState is the result of a sealed log's last round of copies. Packing the batch
+// ends its announcements, so that waits until those of the next batch have their copies.
+type copyState uint8
+
+const (
+	copied copyState = iota // or it needs no copy
+	copying
+	notCopied
+)
+
+// copyState may be called on nil.
+func (l *eventLog) copyState() copyState {
 	if l == nil {
-		return false
+		return copied
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.copying
+	return l.copies
 }
 
-func (l *eventLog) setAwaitsCopies(copying bool) {
+func (l *eventLog) setCopyState(state copyState) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.copying = copying
-	l.freeIfDone()
-}
-
-func (l *eventLog) freeIfDone() {
-	if !l.closed || l.copying {
-		return
-	}
-	if l.synced < len(l.frames) {
-		l.broken = cmp.Or(l.broken, fs.ErrClosed)
-	}
-	l.frames, l.synced = nil, 0
+	l.copies = state
 }
 
 func (l *eventLog) size() int64 {
@@ -156,5 +154,8 @@ func (l *eventLog) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
-	l.freeIfDone()
+	if l.synced < len(l.frames) {
+		l.broken = cmp.Or(l.broken, fs.ErrClosed)
+	}
+	l.frames, l.synced = nil, 0
 }

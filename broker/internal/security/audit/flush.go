@@ -91,6 +91,7 @@ func (t *Trail) scheduleFlush() {
 // A round is what one run of flush has to do.
 type round struct {
 	queue  []*sealed
+	ready  []*sealed // the first of those, whose rounds of copies have ended
 	open   *eventLog
 	tick   bool // the first round of an interval
 	late   bool // the commits do not keep up, so the batches leave the memory
@@ -104,6 +105,9 @@ func (t *Trail) flush() {
 	err := t.persist(plan)
 	if plan.commit {
 		err = cmp.Or(t.commit(plan.queue[0]), err)
+	}
+	if plan.tick && plan.late {
+		t.resender.task.Wake()
 	}
 	if plan.tick || err != nil {
 		t.recorder.mu.Lock()
@@ -148,13 +152,17 @@ func (t *Trail) planRound() (plan round) {
 		t.rotate()
 	}
 	plan.queue = slices.Clone(r.spool.queue)
+	plan.ready = plan.queue
+	if i := slices.IndexFunc(plan.queue, func(s *sealed) bool { return s.log.copyState() == copying }); i >= 0 {
+		plan.ready = plan.queue[:i]
+	}
 	plan.open = r.log
 	if plan.tick && r.syncer.err != nil {
 		r.syncer.task.Wake()
 	}
 	if len(plan.queue) > 0 {
 		plan.late = f.failed || len(plan.queue) > 1 || now-plan.queue[0].since >= flushInterval
-		plan.commit = !f.inFlight && !f.failed && !plan.queue[0].log.awaitsCopies()
+		plan.commit = !f.inFlight && !f.failed && len(plan.ready) > 0
 		t.scheduleFlush()
 	}
 	f.failed = false
@@ -164,14 +172,15 @@ func (t *Trail) planRound() (plan round) {
 // persist packs the sealed batches. That drops their announcements, so the batches
 // that continue those writes must be durable first.
 func (t *Trail) persist(plan round) (err error) {
+	packs := slices.ContainsFunc(plan.ready, func(s *sealed) bool { return s.batch != nil })
 	for _, s := range plan.queue {
-		if s.batch != nil {
+		if packs && s.batch != nil {
 			err = cmp.Or(err, s.log.sync(), plan.open.sync())
 		}
 	}
 	failed := err != nil
-	for _, s := range plan.queue {
-		s.pack(failed)
+	for _, s := range plan.ready {
+		s.pack(failed || s.log.copyState() == notCopied)
 		// A position within a batch counts lines, which therefore must not change in a power loss.
 		if plan.late || failed && !fitOneCommand(s.lines) {
 			err = cmp.Or(err, t.store(s))

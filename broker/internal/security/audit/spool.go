@@ -44,6 +44,7 @@ type sealed struct {
 	charge int64     // in spool.bytes; 0 until it is stored
 
 	repaired *[]byte // replaces the file; see Trail.repair
+	resent   resendState
 }
 
 func (s *sealed) recovered() bool { return s.log == nil && s.charge > 0 }
@@ -80,8 +81,11 @@ func (r *recorder) charge(bytes int64, inMemory int) {
 	r.behind.Store(!r.spool.below(1))
 }
 
-// Behind reports that audited reads and writes must be refused, since too many events wait or the disk fails.
-func (t *Trail) Behind() bool { return t.recorder.behind.Load() || t.recorder.syncer.failing.Load() }
+// Behind reports that audited reads and writes must be refused, since too many events wait,
+// the disk fails, or no other broker takes a copy.
+func (t *Trail) Behind() bool {
+	return t.recorder.behind.Load() || t.recorder.syncer.failing.Load() || t.sender.failing.Load()
+}
 
 // Recover finds the batches and copies that are on the disk at the start. Call it before any other method.
 func (t *Trail) Recover() error {
@@ -97,8 +101,8 @@ func (t *Trail) Recover() error {
 			t.scheduleFlush()
 		} else if id, ok := parseCopyName(e.Name); ok && !e.Dir {
 			t.copies.reserve(id, e.Size)
-		} else if e.Name == probeFile {
-			t.FS.Remove(path.Join(t.Dir, probeFile)) // or else the next probe does
+		} else if e.Name == probeFile || strings.HasPrefix(e.Name, "audit-") && strings.HasSuffix(e.Name, tempSuffix) {
+			t.FS.Remove(path.Join(t.Dir, e.Name)) // or else the next run does
 		}
 	}
 	t.copies.task.Wake()
@@ -139,14 +143,14 @@ func (t *Trail) seal(b *batch) {
 	r.charge(0, 1)
 	r.task.Wake()
 	if b.log != nil && (b == &r.batch || b.log.usable()) { // an old failure of the repeats must not refuse anything now
-		b.log.setAwaitsCopies(true)
+		b.log.setCopyState(copying)
 		r.syncer.sealed = append(r.syncer.sealed, b.log)
 		r.syncer.task.Wake()
 	}
 	*b = batch{id: batchID{b.id.stream, b.id.number + 1}}
 }
 
-// pack turns a batch into lines. If the disk has failed, they include its announcements.
+// pack turns a batch into lines. If the disk or all copies have failed, they include its announcements.
 func (s *sealed) pack(failed bool) {
 	if s.batch != nil {
 		s.lines = s.batch.lines(failed)
@@ -216,7 +220,9 @@ func (t *Trail) remove(s *sealed) {
 
 // Health reports events that are not committed in time, or that a crash or a lost disk would lose.
 func (t *Trail) Health(report *health.Report) {
-	t.reportTargets(report)
+	if cause := cmp.Or(t.copyFailure(), t.resendFailure()); cause != "" {
+		report.Warning("audit_copy_failing", cause, "teralog cluster status")
+	}
 	if cause := t.copies.stuck.Load(); cause != nil && *cause != "" {
 		report.Warning("audit_behind", *cause, "teralog cluster status")
 	}

@@ -17,7 +17,7 @@ const maxSyncWait = 2 * time.Second
 var (
 	errStalled = fmt.Errorf("a flush has taken more than %v", maxSyncWait)
 	// errUnrecorded replaces a response. Its code leaves the outcome of the request open.
-	errUnrecorded = wire.Errorf(wire.CodeTimeout, "the access is audited, and the disk does not take its record; see `teralog cluster health`")
+	errUnrecorded = wire.Errorf(wire.CodeTimeout, "the access is audited, and its record cannot be stored safely; see `teralog cluster health`")
 )
 
 // A syncer makes events durable before their responses go. All that arrive during one
@@ -34,16 +34,22 @@ type syncer struct {
 
 // syncWaiters are the gates that wait for one sync.
 type syncWaiters struct {
-	latch    *transport.Latch         // nil: there are none
-	required map[*transport.Gate]bool // those that fail with it
+	latch    *transport.Latch // nil: there are none
+	required gateSet          // those that fail with it, or with its round of copies
+}
+
+type gateSet map[*transport.Gate]bool
+
+func (gates gateSet) fail() {
+	for gate := range gates {
+		gate.Fail(errUnrecorded)
+	}
 }
 
 // end empties w. The caller releases the latch once it has given up the recorder's lock.
 func (w *syncWaiters) end(err error) *transport.Latch {
 	if err != nil {
-		for gate := range w.required {
-			gate.Fail(errUnrecorded)
-		}
+		w.required.fail()
 	}
 	latch := w.latch
 	*w = syncWaiters{}
@@ -51,7 +57,7 @@ func (w *syncWaiters) end(err error) *transport.Latch {
 }
 
 // unlockAndSync ends a change of b, and holds gate, which may be nil, until that is durable. If
-// the disk fails, a required change fails the gate. Others do not, so that operators can still log in.
+// the disk or all copies fail, a required change fails the gate. Others do not, so that operators can still log in.
 func (t *Trail) unlockAndSync(b *batch, gate *transport.Gate, required bool) {
 	r, s := &t.recorder, &t.recorder.syncer
 	logged := b.log != nil
@@ -63,7 +69,7 @@ func (t *Trail) unlockAndSync(b *batch, gate *transport.Gate, required bool) {
 		}
 	case logged:
 		if s.next.latch == nil {
-			s.next = syncWaiters{transport.NewLatch(), map[*transport.Gate]bool{}}
+			s.next = syncWaiters{transport.NewLatch(), gateSet{}}
 		}
 		gate.Hold(s.next.latch)
 		if required {
@@ -86,15 +92,16 @@ func (t *Trail) sync() {
 	sealed, open, repeats := s.sealed, r.log, r.repeats.log
 	s.sealed = nil
 	s.current, s.next = s.next, syncWaiters{}
+	required := s.current.required
 	s.deadline = t.Now().Mono + maxSyncWait
 	s.watchdog.WakeAt(s.deadline)
 	r.mu.Unlock()
 
 	var latch *transport.Latch
 	done := work.Countdown(2, func() { latch.Release() })
-	t.copyLogs(sealed, []*eventLog{open, repeats}, func() {
+	t.copyLogs(sealed, []*eventLog{open, repeats}, required, func(result copyState) {
 		for _, l := range sealed {
-			l.setAwaitsCopies(false)
+			l.setCopyState(result)
 			r.task.Wake()
 		}
 		done()
@@ -130,6 +137,7 @@ func (t *Trail) abandonSync() {
 	r.mu.Lock()
 	if r.flusher.closed || s.deadline != 0 && t.Now().Mono >= s.deadline {
 		t.setSyncError(errStalled)
+		t.sender.failWaiters() // a gate that waits for earlier copies may hold one of these latches now
 		current, next = s.current.end(errStalled), s.next.end(errStalled)
 	}
 	r.mu.Unlock()

@@ -56,6 +56,7 @@ type Trail struct {
 	outcomes pendingOutcomes
 	appender appender
 	sender   copySender
+	resender resender
 	copies   copyStore
 }
 
@@ -67,10 +68,13 @@ func New(c Config) *Trail {
 	queue := c.Work.NewDetachedQueue("the audit recorder", 1, 0)
 	t.recorder.task = queue.NewTask(t.flush)
 	t.recorder.logins.task = queue.NewTask(t.EndLogins)
+	t.resender.task = queue.NewTask(t.resend)
+	t.resender.busy = map[wire.NodeID]bool{}
 	syncs := c.Work.NewDetachedQueue("the audit syncer", 2, 0)
 	t.recorder.syncer.task = syncs.NewTask(t.sync)
 	t.recorder.syncer.watchdog = syncs.NewTask(t.abandonSync)
 	t.sender.timer = syncs.NewTask(t.sendCopies)
+	t.copies.byOrigin = map[wire.NodeID]int64{}
 	t.copies.queue = c.Work.NewDetachedQueue("the audit copies", 1, maxCopyJobs)
 	t.copies.task = t.copies.queue.NewTask(t.settleCopies)
 	t.appender.task = c.Work.NewDetachedQueue("the audit appender", 1, 0).NewTask(t.drain)
@@ -160,7 +164,7 @@ func (t *Trail) WriteMetrics(w *metrics.Writer) {
 	uncopied := t.sender.uncopied
 	t.sender.mu.Unlock()
 	w.Gauge("teralog_audit_spool_bytes", "Audit events that wait on this broker's disk. At 256 MiB it refuses audited reads and writes.", float64(spooled))
-	w.Gauge("teralog_audit_copy_bytes", "Copies of other brokers' uncommitted audit events on this broker's disk. At 256 MiB it takes no more.", float64(t.copies.bytes.Load()))
+	w.Gauge("teralog_audit_copy_bytes", "Copies of other brokers' uncommitted audit events on this broker's disk. It takes up to 512 MiB from each.", float64(t.copies.bytes.Load()))
 	w.Counter("teralog_audit_uncopied_flushes_total", "Flushes of audit events of which no other broker of the cluster took a copy in time.", float64(uncopied))
 	w.Gauge("teralog_audit_pending", "Metadata entries whose audit records have not reached the audit topic.", float64(backlog(t.Image(), math.MaxInt)))
 	w.Counter("teralog_audit_records_total", "Audit records that this broker appended to the audit topic.", float64(t.appender.appended.Load()))
