@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
@@ -108,7 +109,7 @@ func TestLostDiskLosesAndRepeatsNoAuditEvent(t *testing.T) {
 		s.beforeAuditCopy(3, slowSync)
 	}, wipe)
 	for _, stale := range []int{2, 3} {
-		fill := func(s *secured) { s.beforeAuditCopy(stale, func() error { return syscall.ENOSPC }) }
+		fill := func(s *secured) { s.beforeAuditCopy(stale, diskFull) }
 		f(fmt.Sprint("short copy at ", stale), fill, wipe)
 	}
 	f("only the own log is whole", func(s *secured) { s.Isolate(1) }, func(*secured) { time.Sleep(2 * time.Minute) })
@@ -194,4 +195,175 @@ func TestFailingAuditCopyDelaysOneResponse(t *testing.T) {
 	}
 	f(false)
 	f(true)
+}
+
+func diskFull() error { return syscall.ENOSPC }
+
+func TestAuditedAccessStopsWhileNoBrokerTakesACopy(t *testing.T) {
+	testAuditedAccessStops(t, 3, "audit_copy_failing", func(s *secured, fault func() error) {
+		s.beforeAuditCopy(2, fault)
+		s.beforeAuditCopy(3, fault)
+	})
+}
+
+// loseDisk replaces the disk of a node at once, and starts all that are down.
+func (s *secured) loseDisk(node int) {
+	s.Kill(node)
+	s.Wipe(node)
+	s.Restart()
+	time.Sleep(time.Minute)
+}
+
+func (s *secured) wantWriteInTrail(offset wire.Offset) {
+	s.t.Helper()
+	writes := s.trail()["write orders"]
+	if !slices.ContainsFunc(writes, func(r wire.AuditRecord) bool { return r.Covers(0, offset) }) {
+		s.t.Errorf("offset %d is not in %+v", offset, writes)
+	}
+}
+
+func TestAuditCopiesWithAClientThatNeverReads(t *testing.T) {
+	testenv.Medium(t)
+	withLogins(t, 3, func(ctx context.Context, s *secured) {
+		s.auditedRequests()
+		p := must(s.alice.NewProducer(client.ProducerOptions{}))
+		defer p.Close()
+		defer s.fetchWithoutReading(ctx, p)()
+		began := time.Now()
+		written := must(p.Produce(ctx, client.Record{Topic: "orders"}))
+		if took := time.Since(began); took > 100*time.Millisecond {
+			t.Errorf("the write took %v", took)
+		}
+		s.loseDisk(1)
+		s.wantWriteInTrail(written.Offset)
+	})
+}
+
+func TestAuditCopiesWithAWitness(t *testing.T) {
+	testenv.Medium(t)
+	f := func(name string, run func(context.Context, *secured)) {
+		t.Run(name, func(t *testing.T) {
+			withLogins(t, 3, run, func(c *broker.Config, _ *broker.Env) { c.Witness = c.Node == 3 })
+		})
+	}
+	f("its own events", func(_ context.Context, s *secured) {
+		s.deniedReads(3, 5)
+		s.loseDisk(3)
+		s.wantDeniedReads(3, 5)
+	})
+	f("nobody waits for it", func(_ context.Context, s *secured) {
+		s.beforeAuditCopy(3, slowSync)
+		if took := s.deniedReads(1, 5); took > 100*time.Millisecond {
+			t.Errorf("the requests took %v", took)
+		}
+	})
+	f("it has the only copy", func(ctx context.Context, s *secured) {
+		s.auditedRequests()
+		s.beforeAuditCopy(2, diskFull)
+		s.web(1, "alice").post("records?topic=orders", `{}`, 200)
+		s.loseDisk(1)
+		s.wantWriteInTrail(1)
+	})
+}
+
+func TestAuditedAccessGoesOnThroughRestartsOfTheOthers(t *testing.T) {
+	testenv.Medium(t)
+	withLogins(t, 3, func(ctx context.Context, s *secured) {
+		s.auditedRequests()
+		conn, done := s.aliceConn(), make(chan struct{})
+		go func() {
+			defer close(done)
+			for _, stop := range []func(int){s.Stop, s.Kill} {
+				for _, n := range []int{2, 3} {
+					stop(n)
+					time.Sleep(5 * time.Second)
+					s.Restart(n)
+					time.Sleep(time.Second)
+				}
+			}
+			s.Join()
+		}()
+		from := []wire.FetchPartition{{Topic: s.orders, Epoch: -1, LastEpoch: -1, MaxBytes: 9999}}
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(50 * time.Millisecond):
+			}
+			var resp wire.FetchResponse
+			if err := conn.Do(ctx, &wire.FetchRequest{Replica: -1, MaxBytes: 9999, Partitions: from}, &resp); err != nil || resp.Partitions[0].Code != wire.CodeOK {
+				t.Errorf("got %+v, %v", resp, err)
+				<-done
+			}
+		}
+	})
+}
+
+// withoutController leaves the nodes 1 and 2 of five.
+func (s *secured) withoutController() {
+	s.Kill(3)
+	s.Kill(4)
+	s.Kill(5)
+}
+
+func TestLateAuditBatchesAreCopiedAgain(t *testing.T) {
+	testenv.Medium(t)
+	var clock wrongClock
+	withLogins(t, 5, func(_ context.Context, s *secured) {
+		s.withoutController()
+		s.beforeAuditCopy(2, diskFull)
+		for range 3 {
+			s.deniedReads(1, 2)
+			time.Sleep(70 * time.Second)
+		}
+		clock.set(-time.Hour)
+		s.Disk(2).BeforeOp(func(op storage.Op) error { // now only the older batches fail
+			if op.Kind == storage.OpWrite && strings.HasSuffix(op.Name, ".node1.tmp") {
+				return diskFull()
+			}
+			return nil
+		})
+		lacksOlder := func() bool {
+			time.Sleep(10 * time.Second)
+			return slices.ContainsFunc(must(s.admin.Health(s.t.Context())).Findings, func(f wire.Finding) bool {
+				return f.Kind == "audit_copy_failing" && strings.Contains(f.Cause, "older")
+			})
+		}
+		if !lacksOlder() {
+			t.Error("no warning while the batches are missing")
+		}
+		s.Disk(2).BeforeOp(nil)
+		if lacksOlder() {
+			t.Error("the warning stays")
+		}
+		s.loseDisk(1)
+		s.wantDeniedReads(1, 6)
+	}, clock.option)
+}
+
+func TestAuditCopiesStaySmallInALongOutage(t *testing.T) {
+	testenv.Medium(t)
+	withLogins(t, 5, func(_ context.Context, s *secured) {
+		s.withoutController()
+		const minutes, perMinute = 6, 500
+		for range minutes {
+			s.deniedReads(1, perMinute)
+			time.Sleep(time.Minute)
+		}
+		size := func(node int, ofNode1 func(name string) bool) (sum int64) {
+			for _, e := range must(s.Disk(node).ReadDir("data")) {
+				if strings.HasPrefix(e.Name, "audit-") && ofNode1(e.Name) {
+					sum += e.Size
+				}
+			}
+			return sum
+		}
+		time.Sleep(10 * time.Second)
+		own := size(1, func(name string) bool { return !strings.Contains(name, ".node") })
+		if copies := size(2, func(name string) bool { return strings.Contains(name, ".node1") }); copies != own {
+			t.Errorf("the spool has %d bytes, and its copies %d", own, copies)
+		}
+		s.loseDisk(1)
+		s.wantDeniedReads(1, minutes*perMinute)
+	})
 }

@@ -26,8 +26,9 @@ type auditedRequest struct {
 	served  string // a pattern that matches the response if and only if it has succeeded
 }
 
-// auditedRequests makes orders an audited topic with one record, which alice may read and write.
+// auditedRequests makes orders an audited topic with one record, which alice may read and write at node 1.
 func (s *secured) auditedRequests() []auditedRequest {
+	s.leadOrdersAt1()
 	s.want(nil, s.alter("orders", "audit=on", "flush=sync"))
 	s.allow(wire.OpAll)
 	s.web(1, "admin").post("records?topic=orders", `{"key":"k","value":"private"}`, 200)
@@ -46,6 +47,14 @@ func (s *secured) auditedRequests() []auditedRequest {
 		{viaGet("/api/fetch?topic=orders&offset=0"), "read", "private"},
 		{viaGet("/api/records?topic=orders&key=k"), "read", "private"},
 		{viaGet("/api/value?topic=orders&offset=0"), "read", "private"},
+	}
+}
+
+func (s *secured) leadOrdersAt1() {
+	leads := func() bool { return s.Broker(1).Image().Topic("orders").States[0].Leader == 1 }
+	if !leads() {
+		s.want(nil, s.admin.TransferLeader(s.t.Context(), wire.PartitionID{Topic: s.orders}, 1))
+		s.Await("the transfer", leads)
 	}
 }
 
@@ -116,12 +125,17 @@ func (s *secured) endOfOrders() wire.Offset {
 }
 
 func TestAuditedAccessStopsWhileItsEventsCannotBeFlushed(t *testing.T) {
+	testAuditedAccessStops(t, 1, "audit_spool_failing", (*secured).beforeAuditSync)
+}
+
+// testAuditedAccessStops has inject make an operation on a disk fail, and then hang.
+func testAuditedAccessStops(t *testing.T, nodes int, finding string, inject func(*secured, func() error)) {
 	testenv.Medium(t)
 	f := func(hangs bool) {
-		withLogins(t, 1, func(ctx context.Context, s *secured) {
+		withLogins(t, nodes, func(ctx context.Context, s *secured) {
 			var broken atomic.Bool
 			defer broken.Store(false)
-			s.beforeAuditSync(func() error {
+			inject(s, func() error {
 				for hangs && broken.Load() {
 					time.Sleep(time.Second)
 				}
@@ -146,12 +160,14 @@ func TestAuditedAccessStopsWhileItsEventsCannotBeFlushed(t *testing.T) {
 				try(alice, false)
 				try((&matrix{secured: s}).connect("alice"), false)
 				s.web(1, "admin").post("records?topic=plain", `{}`, 200)
+				s.wantAuditFinding(finding, true)
 				if s.endOfOrders() != end {
 					t.Errorf("%s, hangs %t: the write is stored", routeOf(r.request), hangs)
 				}
 				broken.Store(false)
 				time.Sleep(4 * time.Second)
 				try((&matrix{secured: s}).connect("alice"), true)
+				s.wantAuditFinding(finding, false)
 			}
 		}, withKafka)
 	}
@@ -270,19 +286,9 @@ func TestAuditFlushWithAWrongClockAndAClientThatNeverReads(t *testing.T) {
 		s.auditedRequests()
 		trail := &trailReader{secured: s}
 		for _, skew := range []time.Duration{time.Hour, -time.Hour} {
-			reader := &pausedReader{network: s.Net, resume: make(chan struct{})}
-			conn := must(wire.Dial(ctx, reader, s.Addrs()[0], wire.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: canary}}))
-			defer conn.Close()
-			defer close(reader.resume)
 			p := must(s.alice.NewProducer(client.ProducerOptions{}))
 			defer p.Close()
-			must(p.Produce(ctx, client.Record{Topic: "orders", Value: make([]byte, 512<<10)}))
-			reader.paused.Store(true)
-			from := []wire.FetchPartition{{Topic: s.orders, Epoch: -1, LastEpoch: -1, MaxBytes: 1 << 20}}
-			for range 50 {
-				must(conn.Begin(ctx, &wire.FetchRequest{Replica: -1, MaxBytes: 1 << 20, Partitions: from}, new(wire.FetchResponse)))
-			}
-			time.Sleep(4 * time.Second)
+			defer s.fetchWithoutReading(ctx, p)()
 
 			s.beforeAuditSync(func() error {
 				clock.set(skew)
@@ -296,4 +302,21 @@ func TestAuditFlushWithAWrongClockAndAClientThatNeverReads(t *testing.T) {
 			trail.wantAfterPowerLoss(skew.String(), fmt.Sprintf("alice write orders ok 0:%d", written.Offset))
 		}
 	}, clock.option)
+}
+
+// fetchWithoutReading fills a connection to node 1 with responses that have orders.
+func (s *secured) fetchWithoutReading(ctx context.Context, p *client.Producer) (stop func()) {
+	reader := &pausedReader{network: s.Net, resume: make(chan struct{})}
+	conn := must(wire.Dial(ctx, reader, s.Addrs()[0], wire.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: canary}}))
+	must(p.Produce(ctx, client.Record{Topic: "orders", Value: make([]byte, 512<<10)}))
+	reader.paused.Store(true)
+	from := []wire.FetchPartition{{Topic: s.orders, Epoch: -1, LastEpoch: -1, MaxBytes: 1 << 20}}
+	for range 50 {
+		must(conn.Begin(ctx, &wire.FetchRequest{Replica: -1, MaxBytes: 1 << 20, Partitions: from}, new(wire.FetchResponse)))
+	}
+	time.Sleep(4 * time.Second)
+	return func() {
+		close(reader.resume)
+		conn.Close()
+	}
 }

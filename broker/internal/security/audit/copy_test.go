@@ -205,11 +205,8 @@ func TestRepairWithTheLongestCopyAway(t *testing.T) {
 	f := func(file []byte, away time.Duration, want []byte) {
 		t.Helper()
 		h := nodetest.New(t)
-		for _, node := range []wire.NodeID{2, 3} {
-			r := h.Coord.Image().Broker(1).Registration
-			r.Node, r.Incarnation, r.Listeners, r.Dirs = node, h.NewID(), nil, []coord.BrokerDir{{ID: h.NewID()}}
-			h.Must(h.Submit(coord.RegisterBroker{Registration: r}))
-		}
+		register(h, 2)
+		register(h, 3)
 		trail, back := newTrail(h), h.Now().Mono+away
 		trail.Barrier = h.Node.Barrier
 		trail.Peers = peerFunc(func(to wire.NodeID, req *brokerapi.FindAuditRequest, resp *brokerapi.FindAuditResponse) error {
