@@ -37,7 +37,8 @@ type Copy struct {
 	lag             wire.Offset   // what a gain must stay below; 0: unknown
 	began           time.Duration // of the turn
 	best            wire.Offset   // the lag at the last lasting gain, or the first; 0: unknown
-	resumed         bool          // a turn has ended since its last result
+	waitingSince    time.Duration
+	resumed         bool // a turn has ended since its last result
 
 	refreshAt  time.Duration // 0 unless it waits
 	refreshing bool          // that time has come, and no result yet
@@ -71,9 +72,15 @@ func (c *Copy) Update(class Class, leader wire.NodeID, now time.Duration) bool {
 		c.deadline, c.lag, c.best = 0, 0, 0
 		c.fruitless.Store(0)
 	case c.Waiting():
+		if c.refreshAt == 0 {
+			c.waitingSince = now
+		}
 		c.deadline, c.resumed = 0, true
 		return c.refreshes(now)
 	case c.deadline == 0:
+		if c.refreshAt != 0 && now-c.waitingSince >= stuckAfter { // its old best may be far out of reach
+			c.best = 0
+		}
 		c.began, c.since, c.deadline = now, now, now+patience
 	}
 	c.refreshAt, c.refreshing = 0, false

@@ -194,3 +194,24 @@ func TestLeapsDoNotHideAStuckCopy(t *testing.T) {
 		}
 	}
 }
+
+func TestWritesDuringALongWaitDoNotHideGains(t *testing.T) {
+	r := &rig{T: t}
+	r.add(2, Routine, 1)
+	c := r.replicas[1].copy
+	c.Appended(1000, r.now)
+	r.add(Slots, Exempt, 1)
+	r.expect("[0 2 3 4 5] 1")
+	for n := range wire.Offset(600) {
+		r.replicas[0].copy.Appended(1000-n, r.now)
+		r.pass(time.Second)
+	}
+	r.set(None, 0, 2, 3, 4, 5)
+	for second := range wire.Offset(200) { // each burst of writes takes 12 s to make up
+		c.Appended(1e6-100*second+second/25*1200, r.now)
+		r.pass(time.Second)
+		if c.Stuck() {
+			t.Fatalf("stuck after %d s", second)
+		}
+	}
+}
