@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -239,11 +241,13 @@ func TestAuditCopiesWithAClientThatNeverReads(t *testing.T) {
 	})
 }
 
+func thirdIsWitness(c *broker.Config, _ *broker.Env) { c.Witness = c.Node == 3 }
+
 func TestAuditCopiesWithAWitness(t *testing.T) {
 	testenv.Medium(t)
 	f := func(name string, run func(context.Context, *secured)) {
 		t.Run(name, func(t *testing.T) {
-			withLogins(t, 3, run, func(c *broker.Config, _ *broker.Env) { c.Witness = c.Node == 3 })
+			withLogins(t, 3, run, thirdIsWitness)
 		})
 	}
 	f("its own events", func(_ context.Context, s *secured) {
@@ -266,35 +270,90 @@ func TestAuditCopiesWithAWitness(t *testing.T) {
 	})
 }
 
-func TestAuditedAccessGoesOnThroughRestartsOfTheOthers(t *testing.T) {
+// wantAuditedReadsDuring reads orders at node 1 over one connection while change runs.
+func (s *secured) wantAuditedReadsDuring(change func()) {
+	conn, done := s.aliceConn(), make(chan struct{})
+	go func() {
+		defer close(done)
+		change()
+	}()
+	from := []wire.FetchPartition{{Topic: s.orders, Epoch: -1, LastEpoch: -1, MaxBytes: 9999}}
+	for {
+		var resp wire.FetchResponse
+		err := conn.Do(s.t.Context(), &wire.FetchRequest{Replica: -1, MaxBytes: 9999, Partitions: from}, &resp)
+		if err != nil || resp.Partitions[0].Code != wire.CodeOK {
+			s.t.Errorf("got %+v, %v", resp, err)
+			<-done
+		}
+		select {
+		case <-done:
+			return
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
+}
+
+func TestOrdinaryOperationRefusesNoAuditedAccess(t *testing.T) {
 	testenv.Medium(t)
-	withLogins(t, 3, func(ctx context.Context, s *secured) {
-		s.auditedRequests()
-		conn, done := s.aliceConn(), make(chan struct{})
-		go func() {
-			defer close(done)
-			for _, stop := range []func(int){s.Stop, s.Kill} {
-				for _, n := range []int{2, 3} {
-					stop(n)
-					time.Sleep(5 * time.Second)
-					s.Restart(n)
-					time.Sleep(time.Second)
+	f := func(name string, nodes int, idle time.Duration, change func(*secured), options ...testcluster.Option) {
+		t.Run(name, func(t *testing.T) {
+			withLogins(t, nodes, func(_ context.Context, s *secured) {
+				s.auditedRequests()
+				if idle > 0 { // their logins would be events
+					s.admin.Close()
+					s.alice.Close()
+					time.Sleep(idle)
 				}
+				s.wantAuditedReadsDuring(func() {
+					change(s)
+					time.Sleep(time.Second)
+				})
+			}, options...)
+		})
+	}
+	restarts := func(s *secured) {
+		for _, stop := range []func(int){s.Stop, s.Kill} {
+			for _, n := range []int{2, 3} {
+				stop(n)
+				time.Sleep(5 * time.Second)
+				s.Restart(n)
+				time.Sleep(time.Second)
 			}
-			s.Join()
-		}()
-		from := []wire.FetchPartition{{Topic: s.orders, Epoch: -1, LastEpoch: -1, MaxBytes: 9999}}
-		for {
-			select {
-			case <-done:
-				return
-			case <-time.After(50 * time.Millisecond):
+		}
+	}
+	f("restarts", 3, 0, restarts)
+	f("restarts with a witness", 3, 0, restarts, thirdIsWitness)
+	f("idle connections were closed", 3, 11*time.Minute, func(*secured) {})
+	f("a slow second broker joins", 1, 0, func(s *secured) { s.Join() }, func(c *broker.Config, env *broker.Env) {
+		if c.Node == 2 {
+			env.FS.(*storage.MemFS).BeforeOp(func(op storage.Op) error {
+				if op.Kind == storage.OpSync {
+					time.Sleep(100 * time.Millisecond)
+				}
+				return nil
+			})
+		}
+	})
+}
+
+func TestSlowFlushAtTheHoldersDelaysNoCopy(t *testing.T) {
+	testenv.Medium(t)
+	withLogins(t, 5, func(_ context.Context, s *secured) {
+		s.withoutController()
+		var flushes atomic.Int64
+		beforeAuditSync(s.Disk(2), func() error {
+			flushes.Add(1)
+			time.Sleep(3 * time.Second)
+			return nil
+		})
+		for range 20 {
+			if took := s.deniedReads(1, 1); took > 100*time.Millisecond && flushes.Load() > 0 {
+				t.Errorf("a request took %v", took)
 			}
-			var resp wire.FetchResponse
-			if err := conn.Do(ctx, &wire.FetchRequest{Replica: -1, MaxBytes: 9999, Partitions: from}, &resp); err != nil || resp.Partitions[0].Code != wire.CodeOK {
-				t.Errorf("got %+v, %v", resp, err)
-				<-done
-			}
+			time.Sleep(time.Second)
+		}
+		if flushes.Load() == 0 {
+			t.Error("no batch was sent again")
 		}
 	})
 }

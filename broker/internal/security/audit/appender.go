@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -37,8 +38,8 @@ func (t *Trail) Changed(image *coord.Image) {
 	if t.copies.bytes.Load() > 0 {
 		t.copies.task.Wake()
 	}
-	if t.sender.needsTargets() { // one may have returned or left
-		t.sender.timer.Wake()
+	if image.Level() >= feature.AuditSpool {
+		t.sender.changed(image, t.Node)
 	}
 }
 

@@ -38,20 +38,24 @@ func (t *Trail) FindCopy(req *brokerapi.FindAuditRequest, reply func(wire.Messag
 		return
 	}
 	s := &t.copies
-	s.serve(reply, func() (wire.Message, error) {
+	s.run(s.queue, func(err error) { reply(nil, err) }, func() error {
 		earliest, _ := s.search(copyID{id.origin, batchID{id.stream, first}})
 		i, ok := s.search(id)
 		resp := &brokerapi.FindAuditResponse{Wait: earliest < i}
 		if !ok || size < 0 {
-			return resp, nil
+			reply(resp, nil)
+			return nil
 		}
-		file, last, err := t.readCopy(id)
-		if last == kindStop {
-			resp.Rest, resp.Complete = file, true
-		} else if last != kindLine { // damaged lines do not continue a log
-			resp.Rest = file[min(size, int64(len(file))):]
-		}
-		return resp, err
+		s.serve(s.reads, reply, func() (wire.Message, error) {
+			file, last, err := t.readCopy(id)
+			if last == kindStop {
+				resp.Rest, resp.Complete = file, true
+			} else if last != kindLine { // damaged lines do not continue a log
+				resp.Rest = file[min(size, int64(len(file))):]
+			}
+			return resp, err
+		})
+		return nil
 	})
 }
 
@@ -79,8 +83,8 @@ func (t *Trail) sources(image *coord.Image, origin wire.NodeID) []*coord.Broker 
 
 // A collection is the result of asking all sources for a batch.
 type collection struct {
-	file   []byte // the asker's, extended or repaired by the best copy
-	asked  int
+	file   []byte        // the asker's, extended or repaired by the best copy
+	asked  int           // without witnesses, which seldom have a copy
 	absent []wire.NodeID // did not respond
 	wait   bool          // another broker must commit first
 }
@@ -109,9 +113,12 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 	sources := t.sources(image, id.origin)
 	responses := make([]atomic.Pointer[brokerapi.FindAuditResponse], len(sources))
 	finish := sync.OnceFunc(func() {
-		c := collection{asked: len(sources)}
+		var c collection
 		var rest []byte
 		for i, b := range sources {
+			if !b.Witness() {
+				c.asked++
+			}
 			resp := responses[i].Load()
 			if resp == nil {
 				c.absent = append(c.absent, b.Node)
@@ -236,7 +243,7 @@ func (t *Trail) takeOver(image *coord.Image, c *storedCopy) (stuck string) {
 func (t *Trail) commitCopy(id copyID, done func(error)) {
 	then := func(err error, next func()) {
 		refuse := func() { done(cmp.Or(err, error(errCopiesFull))) }
-		if err != nil || !t.copies.queue.Submit(next, refuse) {
+		if err != nil || !t.copies.reads.Submit(next, refuse) {
 			refuse()
 		}
 	}

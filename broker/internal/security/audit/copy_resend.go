@@ -34,7 +34,7 @@ type resendResult struct {
 	retryAt time.Duration
 }
 
-// A holder is a target that is in sync.
+// A holder is a target that is in sync, or is full and so needs the smaller files.
 type holder struct {
 	node    wire.NodeID
 	process wire.UUID
@@ -52,7 +52,7 @@ func (s *copySender) holders(probe bool) (all []holder) {
 	targets, _ := s.inUse()
 	for _, to := range targets {
 		to.probe = to.probe || probe
-		if to.err == nil && to.process != (wire.UUID{}) {
+		if (to.err == nil || errors.Is(to.err, wire.CodeBusy)) && to.process != (wire.UUID{}) {
 			all = append(all, holder{to.node, to.process})
 		}
 	}

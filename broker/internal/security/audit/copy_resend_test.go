@@ -17,8 +17,9 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-func register(h *nodetest.Host, node wire.NodeID) {
+func register(h *nodetest.Host, node wire.NodeID, pool string) {
 	r := h.Coord.Image().Broker(1).Registration
+	r.Pool, r.Rack = pool, fmt.Sprint(node)
 	r.Node, r.Incarnation, r.Listeners, r.Dirs = node, h.NewID(), nil, []coord.BrokerDir{{ID: h.NewID()}}
 	h.Must(h.Submit(coord.RegisterBroker{Registration: r}))
 }
@@ -32,7 +33,7 @@ type pair struct {
 
 func newPair(t *testing.T) *pair {
 	p := &pair{Host: nodetest.New(t)}
-	register(p.Host, 2)
+	register(p.Host, 2, "")
 	p.startOrigin()
 	return p
 }
@@ -157,7 +158,8 @@ func TestOnlyABetterFileReplacesACopy(t *testing.T) {
 	long, lines := b.log.frames, encodeLines(b.log.seed, b.lines(false))
 	f := func(offset int64, part []byte, code wire.Code, want []byte) {
 		t.Helper()
-		h.Want(code, trail.storeReplacement(id, offset, part, true))
+		req := &brokerapi.ResendAuditRequest{Origin: id.origin, Part: brokerapi.AuditPart{Stream: id.stream, Offset: offset, Data: part}, Last: true}
+		h.Want(code, h.Wait(func(done func(error)) { trail.ReplaceCopy(req, replyInto(new(brokerapi.ResendAuditResponse), done)) }))
 		if got, err := readFile(h.FS, trail.fileOfCopy(id)); !bytes.Equal(got, want) {
 			t.Errorf("the copy has %d bytes, want %d: %v", len(got), len(want), err)
 		}
@@ -177,4 +179,36 @@ func TestOnlyABetterFileReplacesACopy(t *testing.T) {
 		h.Restart(h.FS.Clone())
 		trail = newTrail(h)
 	}
+}
+
+func TestFullHolderGetsTheSmallerFiles(t *testing.T) {
+	p := newPair(t)
+	p.startHolder()
+	p.origin.Observe(nil, wire.AuditRecord{Outcome: "ok"})
+	p.Settle()
+	p.holder.copies.reserve(p.holder.copies.copies[0].copyID, maxCopyBytes)
+	p.origin.Observe(nil, wire.AuditRecord{Outcome: "ok"})
+	p.Settle()
+	refused := p.origin.Behind()
+	p.Advance(5 * time.Second)
+	if !refused || p.origin.Behind() {
+		t.Errorf("refusing at first: %t, later: %t", refused, p.origin.Behind())
+	}
+}
+
+func TestSingleBrokerNeedsCopiesOnceASecondHasTakenOne(t *testing.T) {
+	p := &pair{Host: nodetest.New(t)}
+	p.startOrigin()
+	p.origin.Changed(p.Coord.Image())
+	register(p.Host, 2, "")
+	p.origin.Changed(p.Coord.Image())
+	write := func(topic string) error {
+		gate, _ := p.origin.BeginWrite(nil, topic, "")
+		return p.Wait(gate.Then)
+	}
+	p.Must(write("while it starts"))
+	p.startHolder()
+	p.Advance(time.Second)
+	p.holder = nil
+	p.Want(wire.CodeTimeout, write("after it has run"))
 }

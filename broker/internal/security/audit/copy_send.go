@@ -41,6 +41,7 @@ type copySender struct {
 	round    int64
 	open     []*eventLog
 	pending  []copyRound // oldest first; the time-outs bound them
+	alone    bool        // the cluster has no other broker, or only new ones that are starting; no copy is required
 	closed   bool
 	uncopied int64 // rounds that ended without a copy, although the cluster has other brokers
 }
@@ -64,6 +65,7 @@ type copyTarget struct {
 	sizes    map[*eventLog]int64 // of its copies
 	round    int64               // the last whose events it has
 	inFlight bool
+	retry    bool // the last request lost its connection, and is repeated once
 	sentAt   time.Duration
 	behind   bool          // requests have been sent since it last completed a round
 	since    time.Duration // the first of those
@@ -113,11 +115,12 @@ func spread(all []*coord.Broker, self wire.NodeID, ownRack string) (nodes []wire
 }
 
 func (s *copySender) choose(image *coord.Image, self wire.NodeID) {
-	if image == s.image || s.closed {
+	if s.closed || s.image != nil && image.Version() <= s.image.Version() {
 		return
 	}
 	old := s.targets
 	s.image, s.targets = image, nil
+	s.alone = s.alone || !slices.ContainsFunc(image.Brokers(), func(b *coord.Broker) bool { return b.Node != self && !b.Lost() })
 	for _, node := range spread(image.Brokers(), self, image.Rack(self)) {
 		b := image.Broker(node)
 		unchanged := func(to *copyTarget) bool {
@@ -126,7 +129,8 @@ func (s *copySender) choose(image *coord.Image, self wire.NodeID) {
 		if i := slices.IndexFunc(old, unchanged); i >= 0 {
 			s.targets = append(s.targets, old[i])
 		} else {
-			s.targets = append(s.targets, &copyTarget{node: node, epoch: b.Epoch, fallback: isFallback(b), sizes: map[*eventLog]int64{}})
+			s.targets = append(s.targets, &copyTarget{node: node, epoch: b.Epoch, fallback: isFallback(b),
+				probe: s.alone, sentAt: -probeInterval, sizes: map[*eventLog]int64{}})
 		}
 	}
 }
@@ -168,20 +172,23 @@ func (s *copySender) step(now time.Duration) (calls []copyCall, ended []copyRoun
 		if to.err == nil && to.behind && now >= to.since+s.timeout(to) {
 			to.fail(errSlowCopy, now)
 		}
+		if to.process != (wire.UUID{}) || to.err != nil && !to.fallback && now-to.failedAt > overdueAfter {
+			s.alone = false
+		}
 	}
 	wakeAt := func(at time.Duration) { next = min(cmp.Or(next, at), at) }
 	targets, inSync := s.inUse()
-	s.failing.Store(len(targets) > 0 && inSync == 0)
+	s.failing.Store(len(targets) > 0 && inSync == 0 && !s.alone)
 	for _, spare := range s.targets[len(targets):] {
 		if !spare.inFlight { // nothing probes it, so it must not keep an old failure
-			spare.err, spare.behind = nil, false
+			spare.err, spare.behind, spare.retry = nil, false, false
 		}
 	}
 	finished := s.round
 	for _, to := range targets {
 		mayCatchUp := to.round < s.round && (to.err == nil || to.err == errSlowCopy)
 		probeDue := (to.err != nil || to.probe) && now >= to.sentAt+probeInterval
-		if !to.inFlight && (mayCatchUp || probeDue) {
+		if !to.inFlight && (mayCatchUp || probeDue || to.retry) {
 			calls = s.appendCall(calls, to, now)
 		}
 		switch {
@@ -204,8 +211,8 @@ func (s *copySender) step(now time.Duration) (calls []copyCall, ended []copyRoun
 
 // end sets the result of r. Its gates fail under the lock, since the latch of a later round may open them.
 func (s *copySender) end(r *copyRound) {
-	alone := len(s.targets) == 0 && !s.closed
-	if !alone && !slices.ContainsFunc(s.targets, func(to *copyTarget) bool { return to.round >= r.number }) {
+	needsCopy := !s.alone && (len(s.targets) > 0 || s.closed)
+	if needsCopy && !slices.ContainsFunc(s.targets, func(to *copyTarget) bool { return to.round >= r.number }) {
 		r.result = notCopied
 		r.required.fail()
 		s.uncopied++
@@ -221,11 +228,17 @@ func (s *copySender) failWaiters() {
 	}
 }
 
-// needsTargets reports whether a new target would get events, or end the refusals.
-func (s *copySender) needsTargets() bool {
+// changed reacts to a new image, in which a target may have returned or left.
+func (s *copySender) changed(image *coord.Image, self wire.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.failing.Load() || slices.ContainsFunc(s.open, func(l *eventLog) bool { return len(l.from(0)) > 0 })
+	if s.alone || s.image == nil {
+		s.choose(image, self)
+	}
+	hasEvents := slices.ContainsFunc(s.open, func(l *eventLog) bool { return len(l.from(0)) > 0 })
+	if len(image.Brokers()) > 1 && (hasEvents || s.alone) || s.failing.Load() {
+		s.timer.Wake()
+	}
 }
 
 // appendCall adds the next request for a target, unless it is in sync and lacks nothing.
@@ -246,7 +259,7 @@ func (s *copySender) appendCall(calls []copyCall, to *copyTarget, now time.Durat
 			call.ends = append(call.ends, part.Offset+int64(len(rest)))
 		}
 	}
-	if len(call.parts) == 0 && to.err == nil && !to.probe {
+	if len(call.parts) == 0 && to.err == nil && !to.probe && !to.retry {
 		to.round, to.behind = s.round, false
 		return calls
 	}
@@ -262,6 +275,11 @@ func (s *copySender) answered(call copyCall, resp *brokerapi.CopyAuditResponse, 
 	to.inFlight = false
 	if err == nil && len(sizes) != len(call.parts) {
 		err = wire.CodeInvalidRequest
+	}
+	// Only a request shows that the target has closed an idle connection.
+	to.retry = !to.retry && to.err == nil && (errors.Is(err, wire.ErrNotSent) || errors.Is(err, wire.ErrConnLost))
+	if to.retry {
+		return
 	}
 	if err != nil {
 		to.fail(err, now)
@@ -343,7 +361,7 @@ func (t *Trail) copyFailure() string {
 			continue
 		}
 		cause := fmt.Sprintf("node %d cannot copy its newest audit events to node %d: %v", t.Node, to.node, to.err)
-		if inSync == 0 {
+		if s.failing.Load() {
 			return cause + "; with no other copy, it refuses any audited read or write"
 		}
 		if inSync < wantedCopies && t.Image().Broker(to.node).Active() && t.Now().Mono-to.failedAt > overdueAfter {

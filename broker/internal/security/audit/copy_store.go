@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path"
 	"slices"
@@ -33,6 +34,7 @@ var errCopiesFull = wire.Errorf(wire.CodeBusy, "too many copies of audit events 
 // records, they are acknowledged from the page cache. Only the jobs of its queue use copies and byOrigin.
 type copyStore struct {
 	queue    *work.Queue
+	reads    *work.Queue           // they flush the files first, for which no copy must wait
 	task     *work.Task            // runs settleCopies
 	copies   []*storedCopy         // sorted
 	bytes    atomic.Int64          // charged for them
@@ -56,8 +58,9 @@ type storedCopy struct {
 	size       int64 // received by this process; a power loss may have damaged what came before
 	receivedAt time.Duration
 	charge     int64
-	complete   bool // its file may have lines, which a late part of the log would damage
-	hasTemp    bool // a replacement has begun to arrive
+	complete   bool        // its file may have lines, which a late part of the log would damage
+	hasTemp    bool        // a replacement has begun to arrive
+	replacing  atomic.Bool // it has arrived, and is being checked
 	takeover
 }
 
@@ -98,12 +101,25 @@ func (s *copyStore) setCharge(c *storedCopy, charge int64) {
 	c.charge = charge
 }
 
-// serve replies with the result of f, which runs on the queue.
-func (s *copyStore) serve(reply func(wire.Message, error), f func() (wire.Message, error)) {
-	refuse := func() { reply(nil, errCopiesFull) }
-	if s.closed.Load() || !s.queue.Submit(func() { reply(f()) }, refuse) {
+// run runs job on one of the store's queues. It calls fail if that returns an error or cannot run.
+func (s *copyStore) run(queue *work.Queue, fail func(error), job func() error) {
+	refuse := func() { fail(errCopiesFull) }
+	try := func() {
+		if err := job(); err != nil {
+			fail(err)
+		}
+	}
+	if s.closed.Load() || !queue.Submit(try, refuse) {
 		refuse()
 	}
+}
+
+// serve replies with the result of f, which runs on a queue.
+func (s *copyStore) serve(queue *work.Queue, reply func(wire.Message, error), f func() (wire.Message, error)) {
+	s.run(queue, func(err error) { reply(nil, err) }, func() error {
+		reply(f())
+		return nil
+	})
 }
 
 // StoreCopies serves another broker's request.
@@ -112,7 +128,7 @@ func (t *Trail) StoreCopies(req *brokerapi.CopyAuditRequest, reply func(wire.Mes
 	for i := range parts {
 		parts[i].Data = bytes.Clone(parts[i].Data)
 	}
-	t.copies.serve(reply, func() (wire.Message, error) {
+	t.copies.serve(t.copies.queue, reply, func() (wire.Message, error) {
 		resp := &brokerapi.CopyAuditResponse{Incarnation: t.Incarnation}
 		if t.copies.byOrigin[origin] >= maxCopyBytes {
 			return nil, errCopiesFull
@@ -145,11 +161,23 @@ func (t *Trail) receive(id copyID, offset int64) (*storedCopy, error) {
 	if !known {
 		t.copies.task.Wake() // the batch may be committed already, or its broker gone
 	} else if c.size == 0 && !c.complete {
-		_, last, err := t.readCopy(id)
-		c.complete = last == kindStop
+		var err error
+		c.complete, err = t.isComplete(id)
 		return c, err
 	}
 	return c, nil
+}
+
+// isComplete checks a copy that an earlier run may have left. Responses wait, so it does not flush.
+func (t *Trail) isComplete(id copyID) (bool, error) {
+	f, err := t.FS.Open(t.fileOfCopy(id), storage.Create)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	file, err := io.ReadAll(io.NewSectionReader(f, 0, maxCopyBytes))
+	_, last := scanFile(t.seedOf(id.batchID), file)
+	return last == kindStop, err
 }
 
 // readCopy returns the intact frames of a copy, which may be missing, and the kind of the last.
@@ -180,57 +208,6 @@ func (t *Trail) storeCopy(id copyID, offset int64, data []byte) (int64, error) {
 	}
 	c.size = max(c.size, end)
 	return c.size, nil
-}
-
-// ReplaceCopy serves another broker's request.
-func (t *Trail) ReplaceCopy(req *brokerapi.ResendAuditRequest, reply func(wire.Message, error)) {
-	id := copyID{req.Origin, batchID{req.Part.Stream, req.Part.Number}}
-	offset, data, last := req.Part.Offset, bytes.Clone(req.Part.Data), req.Last
-	t.copies.serve(reply, func() (wire.Message, error) {
-		return &brokerapi.ResendAuditResponse{Incarnation: t.Incarnation}, t.storeReplacement(id, offset, data, last)
-	})
-}
-
-// storeReplacement collects the parts in a temporary file.
-func (t *Trail) storeReplacement(id copyID, offset int64, data []byte, last bool) error {
-	if _, known := t.copies.search(id); !known && t.copies.byOrigin[id.origin] >= maxCopyBytes {
-		return errCopiesFull
-	}
-	c, err := t.receive(id, offset)
-	if err != nil || c.complete {
-		return err
-	}
-	temp, end := t.fileOfCopy(id)+tempSuffix, offset+int64(len(data))
-	t.copies.reserve(id, c.size+end)
-	c.hasTemp = true
-	if err := writeAt(t.FS, temp, offset, data); err != nil || !last {
-		return err
-	}
-	defer t.FS.Remove(temp)
-	return t.replaceIfBetter(c, temp, end)
-}
-
-// replaceIfBetter renames a file of that size to c, if it is complete or a longer log.
-func (t *Trail) replaceIfBetter(c *storedCopy, temp string, size int64) error {
-	file, err := readFile(t.FS, temp)
-	if err != nil {
-		return err
-	}
-	intact, last := scanFile(t.seedOf(c.batchID), file)
-	if intact != size || int64(len(file)) != size || last == kindLine {
-		return wire.Errorf(wire.CodeInvalidRequest, "the parts do not make up a file of audit events")
-	}
-	if last != kindStop {
-		if old, oldLast, err := t.readCopy(c.copyID); err != nil || oldLast == kindLine || int64(len(old)) >= size {
-			return err
-		}
-	}
-	if err := t.FS.Rename(temp, t.fileOfCopy(c.copyID)); err != nil {
-		return err
-	}
-	c.size, c.complete = size, last == kindStop
-	t.copies.setCharge(c, max(size, minFileBytes))
-	return nil
 }
 
 func writeAt(disk storage.FS, name string, offset int64, data []byte) error {

@@ -202,11 +202,12 @@ func TestRepairWithTheLongestCopyAway(t *testing.T) {
 		b.add(y, event{count: 1})
 	}
 	whole, lines := b.log.frames, encodeLines(b.log.seed, b.lines(false))
+	var pool string // of the broker without a copy
 	f := func(file []byte, away time.Duration, want []byte) {
 		t.Helper()
 		h := nodetest.New(t)
-		register(h, 2)
-		register(h, 3)
+		register(h, 2, pool)
+		register(h, 3, "")
 		trail, back := newTrail(h), h.Now().Mono+away
 		trail.Barrier = h.Node.Barrier
 		trail.Peers = peerFunc(func(to wire.NodeID, req *brokerapi.FindAuditRequest, resp *brokerapi.FindAuditResponse) error {
@@ -231,4 +232,6 @@ func TestRepairWithTheLongestCopyAway(t *testing.T) {
 	f(nil, maxRepairWait/2, whole)
 	f(nil, 2*maxRepairWait, nil)
 	f(lines, 0, lines)
+	pool = wire.WitnessPool
+	f(whole[:len(whole)/2], maxRepairWait/2, whole)
 }

@@ -220,7 +220,7 @@ func (t *Trail) remove(s *sealed) {
 
 // Health reports events that are not committed in time, or that a crash or a lost disk would lose.
 func (t *Trail) Health(report *health.Report) {
-	if cause := cmp.Or(t.resendFailure(), t.copyFailure()); cause != "" {
+	if cause := strings.Trim(t.copyFailure()+"; "+t.resendFailure(), "; "); cause != "" {
 		report.Warning("audit_copy_failing", cause, "teralog cluster status")
 	}
 	if cause := t.copies.stuck.Load(); cause != nil && *cause != "" {

@@ -76,6 +76,7 @@ func New(c Config) *Trail {
 	t.sender.timer = syncs.NewTask(t.sendCopies)
 	t.copies.byOrigin = map[wire.NodeID]int64{}
 	t.copies.queue = c.Work.NewDetachedQueue("the audit copies", 1, maxCopyJobs)
+	t.copies.reads = c.Work.NewDetachedQueue("the reader of audit copies", 1, maxCopyJobs)
 	t.copies.task = t.copies.queue.NewTask(t.settleCopies)
 	t.appender.task = c.Work.NewDetachedQueue("the audit appender", 1, 0).NewTask(t.drain)
 	return t
