@@ -37,6 +37,7 @@ type Copy struct {
 	lag             wire.Offset   // what a gain must stay below; 0: unknown
 	began           time.Duration // of the turn
 	best            wire.Offset   // the lag at the last lasting gain, or the first; 0: unknown
+	bestReset       bool          // by a long wait, since the last series of gains
 	waitingSince    time.Duration
 	resumed         bool // a turn has ended since its last result
 
@@ -69,7 +70,7 @@ func (c *Copy) Update(class Class, leader wire.NodeID, now time.Duration) bool {
 	}
 	switch {
 	case class == None || class == Exempt:
-		c.deadline, c.lag, c.best = 0, 0, 0
+		c.deadline, c.lag, c.best, c.bestReset = 0, 0, 0, false
 		c.fruitless.Store(0)
 	case c.Waiting():
 		if c.refreshAt == 0 {
@@ -78,8 +79,9 @@ func (c *Copy) Update(class Class, leader wire.NodeID, now time.Duration) bool {
 		c.deadline, c.resumed = 0, true
 		return c.refreshes(now)
 	case c.deadline == 0:
-		if c.refreshAt != 0 && now-c.waitingSince >= stuckAfter { // its old best may be far out of reach
-			c.best = 0
+		// After a long wait its old best may be far out of reach. Forgetting it each time would make any leap a lasting gain.
+		if c.refreshAt != 0 && now-c.waitingSince >= stuckAfter && c.best != 0 && !c.bestReset {
+			c.best, c.bestReset = 0, true
 		}
 		c.began, c.since, c.deadline = now, now, now+patience
 	}
@@ -109,8 +111,8 @@ func (c *Copy) Appended(lag wire.Offset, now time.Duration) {
 	}
 	// A copy that is too slow still leaps over what compaction or retention removes. So a
 	// gain lasts only if it is the best so far, or one of a series that has kept the turn.
-	if lag < c.best || now-c.began >= 2*patience {
-		c.best = lag
+	if series := now-c.began >= 2*patience; lag < c.best || series {
+		c.best, c.bestReset = lag, c.bestReset && !series
 		c.fruitless.Store(0)
 	} else {
 		c.fruitless.Add(int64(now - c.since))

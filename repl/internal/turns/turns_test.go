@@ -215,3 +215,24 @@ func TestWritesDuringALongWaitDoNotHideGains(t *testing.T) {
 		}
 	}
 }
+
+func TestLeapsDoNotHideStuckCopiesInALongQueue(t *testing.T) {
+	r := &rig{T: t}
+	r.add(10*Slots, Routine, 1)
+	results := make([]int, len(r.replicas))
+	for range 1800 {
+		for i, p := range r.replicas {
+			if results[i]++; !p.fetches {
+				results[i] = 0
+			} else if results[i] == 1 {
+				p.copy.Appended(2000, r.now)
+			} else { // one leap in each turn
+				p.copy.Appended(1000, r.now)
+			}
+		}
+		r.pass(time.Second)
+	}
+	if !r.replicas[0].copy.Stuck() {
+		t.Error("not stuck")
+	}
+}
