@@ -53,6 +53,7 @@ func (w *audits) unsettled() string {
 }
 
 func (w *audits) check() {
+	w.writes.awaitLinks()
 	w.writes.awaitRemoved()
 	var chain wire.AuditChain
 	var writes []wire.AuditRecord

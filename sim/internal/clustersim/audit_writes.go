@@ -57,6 +57,13 @@ func (w *auditedWrites) awaitRemoved() {
 	}
 }
 
+// awaitLinks lets the last network faults run out, since a restarted broker asks all others before it commits.
+func (w *auditedWrites) awaitLinks() {
+	if c := w.c; c.net.cutsEnd > c.Now.Mono-time.Second {
+		c.Run(min(c.net.cutsEnd, c.Now.Mono+healTime) + time.Second)
+	}
+}
+
 // check takes the trail's records of the writes.
 func (w *auditedWrites) check(records []wire.AuditRecord) {
 	recorded := map[wire.NodeID]int64{}

@@ -25,6 +25,7 @@ const (
 type network struct {
 	c       *cluster
 	cuts    [maxNodes + 1][maxNodes + 1]int // from, to: how many faults block it
+	cutsEnd time.Duration                   // of the last
 	blocked []*pipe
 	jitter  bool // some messages take much longer
 	// blocks picks the connections that a firewall drops. May be nil.
@@ -118,6 +119,7 @@ func (nw *network) cut(from, to wire.NodeID, d time.Duration) {
 		c.losses.disturb(to, d)
 	}
 	nw.cuts[from][to]++
+	nw.cutsEnd = max(nw.cutsEnd, c.Now.Mono+d)
 	c.After(d, func() {
 		nw.cuts[from][to]--
 		nw.resumeNetwork()
