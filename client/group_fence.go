@@ -188,15 +188,41 @@ func (g *GroupConsumer) probe(ctx context.Context, topic string, id wire.Partiti
 	case !growth.Precedes(id.Partition, end.Epoch):
 		return errUnfinished // its leader still accepts the old routing
 	case from >= end.Offset:
-		return nil
+		return g.confirmEnd(ctx, topic, id, end)
 	default:
 		rest := unbounded(from)
 		rest.stop = end.Offset
 		epoch, err := g.firstEpoch(ctx, topic, id, rest)
-		if err == ErrEnd || err == nil && growth.Precedes(id.Partition, epoch) {
+		if err == ErrEnd {
+			return g.confirmEnd(ctx, topic, id, end)
+		}
+		if err == nil && growth.Precedes(id.Partition, epoch) {
 			return nil
 		}
 		return cmp.Or(err, errUnfinished)
+	}
+}
+
+var errEndUnconfirmed = errors.New("a replica that is out of sync may have more of its older records")
+
+// confirmEnd returns nil if no later leader can commit records of earlier epochs after end.
+// It claims to have read such a record, which the leader denies only once it is certain.
+func (g *GroupConsumer) confirmEnd(ctx context.Context, name string, id wire.PartitionID, end Found) error {
+	at := wire.FetchPartition{Topic: id.Topic, Partition: id.Partition, Epoch: end.Epoch, LastEpoch: end.Epoch - 1, Offset: end.Offset + 1, MaxBytes: 1}
+	var resp wire.FetchResponse
+	err := g.c.onLeader(ctx, name, id.Partition, id.Topic, func(conn *wire.Conn, _ *topic) error {
+		return conn.Do(ctx, &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: []wire.FetchPartition{at}}, &resp)
+	})
+	if err != nil || len(resp.Partitions) != 1 {
+		return cmp.Or(err, wire.ErrCorrupt)
+	}
+	switch code := resp.Partitions[0].Code; code {
+	case wire.CodeTruncated, wire.CodeOutOfRange, wire.CodeOK: // the last two if there is no earlier epoch
+		return nil
+	case wire.CodeOffsetNotAvailable:
+		return errEndUnconfirmed
+	default:
+		return code
 	}
 }
 
