@@ -122,6 +122,15 @@ func TestLostDiskLosesAndRepeatsNoAuditEvent(t *testing.T) {
 			s.want(nil, file.Close())
 		}
 	})
+	f("stalled disk", func(s *secured) {
+		time.Sleep(3 * time.Second)
+		until := time.Now().Add(20 * time.Second)
+		s.beforeAuditSync(func() error {
+			time.Sleep(time.Until(until))
+			return syscall.EIO
+		})
+		s.t.Cleanup(func() { time.Sleep(time.Until(until)) })
+	}, wipe)
 	f("wrong clock", func(*secured) { clock.set(-time.Hour) }, wipe)
 }
 

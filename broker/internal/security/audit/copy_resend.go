@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -52,7 +53,9 @@ func (s *copySender) holders(probe bool) (all []holder) {
 	targets, _ := s.inUse()
 	for _, to := range targets {
 		to.probe = to.probe || probe
-		if (to.err == nil || errors.Is(to.err, wire.CodeBusy)) && to.process != (wire.UUID{}) {
+		if errors.Is(to.err, wire.CodeBusy) {
+			all = append(all, holder{to.node, cmp.Or(to.process, s.image.Broker(to.node).Incarnation)})
+		} else if to.err == nil && to.process != (wire.UUID{}) {
 			all = append(all, holder{to.node, to.process})
 		}
 	}

@@ -114,13 +114,17 @@ func spread(all []*coord.Broker, self wire.NodeID, ownRack string) (nodes []wire
 	return nodes
 }
 
+func hasOthers(image *coord.Image, self wire.NodeID) bool {
+	return slices.ContainsFunc(image.Brokers(), func(b *coord.Broker) bool { return b.Node != self && !b.Lost() })
+}
+
 func (s *copySender) choose(image *coord.Image, self wire.NodeID) {
 	if s.closed || s.image != nil && image.Version() <= s.image.Version() {
 		return
 	}
 	old := s.targets
 	s.image, s.targets = image, nil
-	s.alone = s.alone || !slices.ContainsFunc(image.Brokers(), func(b *coord.Broker) bool { return b.Node != self && !b.Lost() })
+	s.alone = s.alone || !hasOthers(image, self)
 	for _, node := range spread(image.Brokers(), self, image.Rack(self)) {
 		b := image.Broker(node)
 		unchanged := func(to *copyTarget) bool {
@@ -172,7 +176,7 @@ func (s *copySender) step(now time.Duration) (calls []copyCall, ended []copyRoun
 		if to.err == nil && to.behind && now >= to.since+s.timeout(to) {
 			to.fail(errSlowCopy, now)
 		}
-		if to.process != (wire.UUID{}) || to.err != nil && !to.fallback && now-to.failedAt > overdueAfter {
+		if to.err == nil && to.process != (wire.UUID{}) || to.err != nil && !to.fallback && now-to.failedAt > overdueAfter {
 			s.alone = false
 		}
 	}
@@ -219,24 +223,16 @@ func (s *copySender) end(r *copyRound) {
 	}
 }
 
-// failWaiters fails the required gates of all rounds that have not ended.
-func (s *copySender) failWaiters() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, r := range s.pending {
-		r.required.fail()
-	}
-}
-
 // changed reacts to a new image, in which a target may have returned or left.
 func (s *copySender) changed(image *coord.Image, self wire.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.alone || s.image == nil {
+	others := hasOthers(image, self)
+	if !others {
 		s.choose(image, self)
 	}
 	hasEvents := slices.ContainsFunc(s.open, func(l *eventLog) bool { return len(l.from(0)) > 0 })
-	if len(image.Brokers()) > 1 && (hasEvents || s.alone) || s.failing.Load() {
+	if others && (hasEvents || s.alone) || s.failing.Load() {
 		s.timer.Wake()
 	}
 }
@@ -306,16 +302,14 @@ func (s *copySender) answered(call copyCall, resp *brokerapi.CopyAuditResponse, 
 	}
 }
 
-// copyLogs sends the events that the logs have now, and then calls done. An open log may be nil.
-// It takes a few seconds at most, whatever the other brokers do.
-func (t *Trail) copyLogs(sealed, open []*eventLog, required gateSet, done func(copyState)) {
-	s := &t.sender
+// begin adds a round for the events that the logs have now. An open log may be nil. The recorder's lock
+// orders the rounds, and sendCopies must follow. done runs within a few seconds, whatever the other brokers do.
+func (s *copySender) begin(sealed, open []*eventLog, required gateSet, done func(copyState)) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.round++
 	s.open = open
 	s.pending = append(s.pending, copyRound{number: s.round, sealed: sealed, required: required, done: done})
-	s.mu.Unlock()
-	t.sendCopies()
 }
 
 func (t *Trail) sendCopies() {

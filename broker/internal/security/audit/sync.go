@@ -3,6 +3,7 @@ package audit
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -66,6 +67,10 @@ func (t *Trail) unlockAndSync(b *batch, gate *transport.Gate, required bool) {
 	case r.flusher.closed || s.err == errStalled:
 		if required {
 			gate.Fail(errUnrecorded)
+		} else if !r.flusher.closed {
+			latch := transport.NewLatch()
+			gate.Hold(latch)
+			t.copyWithoutSync(latch)
 		}
 	case logged:
 		if s.next.latch == nil {
@@ -92,20 +97,20 @@ func (t *Trail) sync() {
 	sealed, open, repeats := s.sealed, r.log, r.repeats.log
 	s.sealed = nil
 	s.current, s.next = s.next, syncWaiters{}
-	required := s.current.required
 	s.deadline = t.Now().Mono + maxSyncWait
 	s.watchdog.WakeAt(s.deadline)
-	r.mu.Unlock()
-
 	var latch *transport.Latch
 	done := work.Countdown(2, func() { latch.Release() })
-	t.copyLogs(sealed, []*eventLog{open, repeats}, required, func(result copyState) {
+	t.sender.begin(sealed, []*eventLog{open, repeats}, s.current.required, func(result copyState) {
 		for _, l := range sealed {
 			l.setCopyState(result)
 			r.task.Wake()
 		}
 		done()
 	})
+	r.mu.Unlock()
+
+	t.sendCopies()
 	var err error
 	for _, l := range sealed {
 		err = cmp.Or(err, l.sync())
@@ -121,6 +126,18 @@ func (t *Trail) sync() {
 	done()
 }
 
+// copyWithoutSync copies the events while sync hangs on the disk, and then releases the latches.
+func (t *Trail) copyWithoutSync(latches ...*transport.Latch) {
+	r := &t.recorder
+	logs := append(slices.Clone(r.syncer.sealed), r.log, r.repeats.log)
+	t.sender.begin(nil, logs, nil, func(copyState) {
+		for _, latch := range latches {
+			latch.Release()
+		}
+	})
+	t.sender.timer.Wake()
+}
+
 func (t *Trail) setSyncError(err error) {
 	s := &t.recorder.syncer
 	s.err = err
@@ -130,17 +147,15 @@ func (t *Trail) setSyncError(err error) {
 	}
 }
 
-// abandonSync ends all waits if the disk hangs or the trail is closed.
+// abandonSync ends the waits for the disk if that hangs or the trail is closed.
 func (t *Trail) abandonSync() {
 	r, s := &t.recorder, &t.recorder.syncer
-	var current, next *transport.Latch
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.flusher.closed || s.deadline != 0 && t.Now().Mono >= s.deadline {
 		t.setSyncError(errStalled)
-		t.sender.failWaiters() // a gate that waits for earlier copies may hold one of these latches now
-		current, next = s.current.end(errStalled), s.next.end(errStalled)
+		if current, next := s.current.end(errStalled), s.next.end(errStalled); current != nil || next != nil {
+			t.copyWithoutSync(current, next)
+		}
 	}
-	r.mu.Unlock()
-	current.Release()
-	next.Release()
 }
