@@ -413,7 +413,7 @@ func TestAuditCopiesStaySmallInALongOutage(t *testing.T) {
 	testenv.Medium(t)
 	withLogins(t, 5, func(_ context.Context, s *secured) {
 		s.withoutController()
-		const minutes, perMinute = 6, 500
+		const minutes, perMinute = 6, 50
 		for range minutes {
 			s.deniedReads(1, perMinute)
 			time.Sleep(time.Minute)

@@ -208,7 +208,7 @@ func TestWritesDuringALongWaitDoNotHideGains(t *testing.T) {
 	}
 	r.set(None, 0, 2, 3, 4, 5)
 	for second := range wire.Offset(200) { // each burst of writes takes 12 s to make up
-		c.Appended(1e6-100*second+second/25*1200, r.now)
+		c.Appended(1e6-100*second+(second+12)/25*1200, r.now)
 		r.pass(time.Second)
 		if c.Stuck() {
 			t.Fatalf("stuck after %d s", second)
