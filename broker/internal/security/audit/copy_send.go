@@ -176,7 +176,8 @@ func (s *copySender) step(now time.Duration) (calls []copyCall, ended []copyRoun
 		if to.err == nil && to.behind && now >= to.since+s.timeout(to) {
 			to.fail(errSlowCopy, now)
 		}
-		if to.err == nil && to.process != (wire.UUID{}) || to.err != nil && !to.fallback && now-to.failedAt > overdueAfter {
+		responded := to.process != (wire.UUID{})
+		if to.err == nil && responded || to.err != nil && (responded || !to.fallback) && now-to.failedAt > overdueAfter {
 			s.alone = false
 		}
 	}
