@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -203,27 +204,15 @@ func (g *GroupConsumer) probe(ctx context.Context, topic string, id wire.Partiti
 	}
 }
 
-var errEndUnconfirmed = errors.New("a replica that is out of sync may have more of its older records")
-
 // confirmEnd returns nil if no later leader can commit records of earlier epochs after end.
-// It claims to have read such a record, which the leader denies only once it is certain.
 func (g *GroupConsumer) confirmEnd(ctx context.Context, name string, id wire.PartitionID, end Found) error {
-	at := wire.FetchPartition{Topic: id.Topic, Partition: id.Partition, Epoch: end.Epoch, LastEpoch: end.Epoch - 1, Offset: end.Offset + 1, MaxBytes: 1}
+	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: brokerapi.EndProbe(id, end.Epoch, end.Offset)}
 	var resp wire.FetchResponse
-	err := g.c.onLeader(ctx, name, id.Partition, id.Topic, func(conn *wire.Conn, _ *topic) error {
-		return conn.Do(ctx, &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: []wire.FetchPartition{at}}, &resp)
-	})
-	if err != nil || len(resp.Partitions) != 1 {
-		return cmp.Or(err, wire.ErrCorrupt)
+	err := g.c.onLeader(ctx, name, id.Partition, id.Topic, func(conn *wire.Conn, _ *topic) error { return conn.Do(ctx, req, &resp) })
+	if err != nil {
+		return err
 	}
-	switch code := resp.Partitions[0].Code; code {
-	case wire.CodeTruncated, wire.CodeOutOfRange, wire.CodeOK: // the last two if there is no earlier epoch
-		return nil
-	case wire.CodeOffsetNotAvailable:
-		return errEndUnconfirmed
-	default:
-		return code
-	}
+	return brokerapi.CheckEndProbe(resp.Partitions)
 }
 
 // firstEpoch returns the leader epoch of the first record within b, or ErrEnd.

@@ -60,9 +60,11 @@ func (v *View) Bound() wire.Offset {
 	return v.Start
 }
 
-// Final reports whether the log is complete: it refuses writes, is committed, and
-// has no open transaction.
-func (v *View) Final() bool { return v.sealed && v.Err == nil && v.Ready() && v.Stable == v.End }
+// Final reports whether the log is complete: it refuses writes, is committed, has no
+// open transaction, and no replica that could lead next has a longer one.
+func (v *View) Final() bool {
+	return v.sealed && v.Err == nil && v.Ready() && v.Stable == v.End && !v.MayLack(v.Epoch-1)
+}
 
 // forFetch returns what other replicas are served from.
 func (v *View) forFetch() fetch.View {

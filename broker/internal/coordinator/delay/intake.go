@@ -83,6 +83,7 @@ type intake struct {
 	heard       bool // the last response to a fetch was no error
 	heardEpoch  wire.Epoch
 	heardAt     time.Duration
+	end         endCheck
 	goal        goal
 	reachedTurn int // it has taken all that was written before that poll
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
@@ -102,7 +103,7 @@ func (s *intakes) forward(in *intake, until wire.Offset, req brokerapi.CancelInS
 // failing reports whether in, which may be nil, cannot take records or does not know whether there are any.
 func (s *intakes) failing(in *intake) bool {
 	now := s.m.shard.Now().Mono
-	if in == nil || !in.heard || in.stalled(now) || s.outdated(in.Source, in.heardEpoch) {
+	if in == nil || !in.heard || in.end.failed || in.stalled(now) || s.outdated(in.Source, in.heardEpoch) {
 		return true
 	}
 	leader, _ := s.m.c.config.Leader(in.Source)
@@ -118,9 +119,37 @@ func (s *intakes) outdated(source wire.PartitionID, epoch wire.Epoch) bool {
 // hear notes the response to a poll's fetch from an offset, after its records were taken or refused.
 func (s *intakes) hear(in *intake, turn int, from wire.Offset, r *wire.FetchResult) {
 	in.heard, in.heardEpoch, in.heardAt = r.Code == wire.CodeOK, r.Epoch, s.m.shard.Now().Mono
-	if in.heard && len(s.kept.batches) > 0 && !s.outdated(in.Source, r.Epoch) {
+	if in.heard && len(s.kept.batches) > 0 && !s.outdated(in.Source, r.Epoch) && s.confirmEnd(in, r) {
 		in.pursue(goal{turn, r.End}, max(from, in.stored.offset))
 	}
+}
+
+// An endCheck finds out, once for each leader of a source, that no later one can commit older records after its log.
+type endCheck struct {
+	epoch            wire.Epoch // the last that is confirmed
+	inFlight, failed bool
+}
+
+// confirmEnd reports whether r's leader has been checked, and otherwise asks it for the next poll.
+func (s *intakes) confirmEnd(in *intake, r *wire.FetchResult) bool {
+	epoch, config := r.Epoch, &s.m.c.config
+	leader, _ := config.Leader(in.Source)
+	if epoch <= in.end.epoch || in.end.inFlight || leader == wire.NoNode {
+		return epoch <= in.end.epoch
+	}
+	in.end.inFlight = true
+	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: brokerapi.EndProbe(in.Source, epoch, r.End)}
+	resp := new(wire.FetchResponse)
+	config.Net.Call(leader, peer.Service, req, resp, func(err error) {
+		confirmed := err == nil && brokerapi.CheckEndProbe(resp.Partitions) == nil
+		s.m.shard.Post(func() {
+			in.end.inFlight, in.end.failed = false, !confirmed
+			if confirmed {
+				in.end.epoch = epoch
+			}
+		})
+	})
+	return false
 }
 
 // stalled reports whether the intake is blocked by more than the usual wait for its own tombstones.

@@ -133,7 +133,7 @@ func (m *machine) awaitRecords(s *stream) bool {
 	}
 	if era := m.eraOf(s, v.Epoch); m.rules.Strict && era > 0 && v.MayLack(v.Epoch-1) {
 		m.wakeBy(m.now.Mono + tickInterval) // another leader could still commit records of an earlier era here
-	} else if s.q.Next() >= v.EpochStart {
+	} else if v.Leading && s.q.Next() >= v.EpochStart {
 		s.q.Reach(era)
 	}
 	if p.waiting { // only now, since a seek may have moved the scan back under the waiter

@@ -1,9 +1,13 @@
 package fetch
 
 import (
+	"fmt"
+
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -61,13 +65,53 @@ func (f fence) cut(r *wire.FetchResult, end wire.Offset) (reached bool) {
 	return max(end, r.LogStart) == r.End
 }
 
-// copyFence asks for the leader epoch in which p continues. It first waits for the
+// copyFence asks for the leader epoch in which a partition continues. It first waits for the
 // reconciler to add the source's new partitions.
-func (r *Fetcher) copyFence(p *partition, done func(error)) {
+func (r *Fetcher) copyFence(f fetched, done func(error)) {
+	p := f.partition
 	p.Drained, p.retryAt = false, r.Now().Mono+host.RetryDelay
 	if local := r.Image().TopicByID(p.ID.Topic); r.Stopped || local == nil || len(local.States) <= p.fence.from {
 		done(nil)
 		return
 	}
-	r.GoCommit(r.Submit, coord.CopyFence{ID: p.ID, Epoch: p.epoch, From: int32(p.fence.from)}, done)
+	r.confirmFence(f, host.OnSuccess(done, func() {
+		if r.Stopped {
+			done(nil)
+			return
+		}
+		r.GoCommit(r.Submit, coord.CopyFence{ID: p.ID, Epoch: p.epoch, From: int32(p.fence.from)}, done)
+	}))
+}
+
+// confirmFence fails if the fence is at the source's log end, and another leader could still add older records there.
+func (r *Fetcher) confirmFence(f fetched, done func(error)) {
+	if r.FromKafka() || f.fence.epoch == 0 || max(f.end, f.result.LogStart) < f.result.End {
+		done(nil)
+		return
+	}
+	if f.addr == "" {
+		done(wire.CodeNotLeader)
+		return
+	}
+	req := &wire.MirrorFetchRequest{MaxBytes: 1, Partitions: brokerapi.EndProbe(f.sourceID(), f.result.Epoch, f.result.End)}
+	resp := new(wire.MirrorFetchResponse)
+	r.Upstream.GoBuf(f.route(), req, resp, func(frame *mem.Buf, err error) {
+		if err == nil {
+			err = checkEndProbe(resp)
+			frame.Release()
+		}
+		done(err)
+	})
+}
+
+func checkEndProbe(resp *wire.MirrorFetchResponse) error {
+	results, buf, err := resp.Unpack()
+	if err != nil {
+		return err
+	}
+	defer buf.Release()
+	if err := brokerapi.CheckEndProbe(results); err != nil {
+		return fmt.Errorf("the source has added partitions: %w", err)
+	}
+	return nil
 }

@@ -311,7 +311,7 @@ func (r *Fetcher) appended(f fetched, done func(error)) {
 	}
 	r.followTrim(f)
 	if f.atFence {
-		r.copyFence(f.partition, done)
+		r.copyFence(f, done)
 		return
 	}
 	done(nil)
