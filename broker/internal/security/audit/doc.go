@@ -9,7 +9,7 @@
 // A counted event is durable in its batch's file (eventlog.go) before the response leaves (sync.go),
 // and a writer's name before the append (announce.go).
 // Batches wait in a spool (spool.go), also across a crash, and are committed once (flush.go, position.go).
-// The response also waits until two other brokers have a copy (copy_send.go, copy_store.go).
+// The response also waits until two other brokers have a copy (copy_targets.go, copy_send.go, copy_store.go).
 // A batch whose commit is late is sent again, as a whole (copy_resend.go, copy_replace.go).
 // The holders commit it if the broker loses its disk (copy_recover.go).
 //
