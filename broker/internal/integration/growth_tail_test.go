@@ -56,7 +56,8 @@ func withMirroredTail(t *testing.T, test func(a, b *site)) {
 func TestMirrorPutsALateTailBeforeAGrowth(t *testing.T) {
 	withMirroredTail(t, func(a, b *site) {
 		a.must(a.AddPartitions(a.ctx, "orders", 2, false))
-		time.Sleep(20 * time.Second)
+		time.Sleep(45 * time.Second)
+		b.wantFinding("mirror_stalled", true)
 		a.commitTail("orders")
 		a.must(a.write("orders", "after"))
 		b.promote("dr")

@@ -103,7 +103,7 @@ func (s *intakes) forward(in *intake, until wire.Offset, req brokerapi.CancelInS
 // failing reports whether in, which may be nil, cannot take records or does not know whether there are any.
 func (s *intakes) failing(in *intake) bool {
 	now := s.m.shard.Now().Mono
-	if in == nil || !in.heard || in.end.failed || in.stalled(now) || s.outdated(in.Source, in.heardEpoch) {
+	if in == nil || !in.heard || in.stalled(now) || s.outdated(in.Source, in.heardEpoch) {
 		return true
 	}
 	leader, _ := s.m.c.config.Leader(in.Source)

@@ -130,10 +130,10 @@ func (k *keptTombstones) keep(req *brokerapi.CancelInShardRequest) (refused bool
 	}
 	for i := 0; i < len(others) && k.bytes[req.Source] >= maxKeptBytes; i++ {
 		in := s.all[others[i]]
-		if s.failing(in) {
+		if s.failing(in) || in.end.failed {
 			return true, errSourceBlocked(req.Via, others[i])
 		}
-		if in.goal.turn != 0 && in.takenUntil < req.TakenUntil {
+		if (in.goal.turn != 0 || in.end.inFlight) && in.takenUntil < req.TakenUntil {
 			return true, nil
 		}
 	}

@@ -61,6 +61,11 @@ func (g *grownRig) Call(node wire.NodeID, ch peer.Channel, req, resp wire.Messag
 	switch req := req.(type) {
 	case *wire.FetchRequest:
 		n, from := req.Partitions[0].Partition, req.Partitions[0].Offset
+		if from > g.sources[n].end { // a probe of the end
+			resp.(*wire.FetchResponse).Partitions = []wire.FetchResult{{Code: wire.CodeTruncated}}
+			g.calls = append(g.calls, func() { done(nil) })
+			return
+		}
 		g.waits[n] = time.Duration(req.MaxWaitMillis) * time.Millisecond
 		g.fetches[n] = func() {
 			r := g.sources[n].read(from)

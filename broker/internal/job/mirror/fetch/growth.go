@@ -1,9 +1,11 @@
 package fetch
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
@@ -74,44 +76,51 @@ func (r *Fetcher) copyFence(f fetched, done func(error)) {
 		done(nil)
 		return
 	}
-	r.confirmFence(f, host.OnSuccess(done, func() {
-		if r.Stopped {
-			done(nil)
-			return
-		}
-		r.GoCommit(r.Submit, coord.CopyFence{ID: p.ID, Epoch: p.epoch, From: int32(p.fence.from)}, done)
-	}))
+	if f.unconfirmed != nil {
+		done(fmt.Errorf("the source has added partitions: %w", f.unconfirmed))
+		return
+	}
+	r.GoCommit(r.Submit, coord.CopyFence{ID: p.ID, Epoch: p.epoch, From: int32(p.fence.from)}, done)
 }
 
-// confirmFence fails if the fence is at the source's log end, and another leader could still add older records there.
-func (r *Fetcher) confirmFence(f fetched, done func(error)) {
-	if r.FromKafka() || f.fence.epoch == 0 || max(f.end, f.result.LogStart) < f.result.End {
-		done(nil)
+// confirmFences asks in one request about the fences that lie at the source's log ends,
+// where another leader could still add older records. It sets fetched.unconfirmed.
+func (r *Fetcher) confirmFences(to upstream.Route, all []fetched, done func()) {
+	req, resp := &wire.MirrorFetchRequest{MaxBytes: 1}, new(wire.MirrorFetchResponse)
+	var asked []*fetched
+	for i := range all {
+		if f := &all[i]; f.atFence && f.fence.epoch > 0 && max(f.next.end, f.result.LogStart) >= f.result.End {
+			asked = append(asked, f)
+			req.Partitions = append(req.Partitions, brokerapi.EndProbe(f.sourceID(), f.result.Epoch, f.result.End)...)
+		}
+	}
+	if len(asked) == 0 {
+		done()
 		return
 	}
-	if f.addr == "" {
-		done(wire.CodeNotLeader)
-		return
-	}
-	req := &wire.MirrorFetchRequest{MaxBytes: 1, Partitions: brokerapi.EndProbe(f.sourceID(), f.result.Epoch, f.result.End)}
-	resp := new(wire.MirrorFetchResponse)
-	r.Upstream.GoBuf(f.route(), req, resp, func(frame *mem.Buf, err error) {
+	r.Upstream.GoBuf(to, req, resp, func(frame *mem.Buf, err error) {
 		if err == nil {
-			err = checkEndProbe(resp)
+			err = checkEndProbes(resp, asked)
 			frame.Release()
 		}
-		done(err)
+		for _, f := range asked {
+			f.unconfirmed = cmp.Or(err, f.unconfirmed)
+		}
+		done()
 	})
 }
 
-func checkEndProbe(resp *wire.MirrorFetchResponse) error {
+func checkEndProbes(resp *wire.MirrorFetchResponse, asked []*fetched) error {
 	results, buf, err := resp.Unpack()
 	if err != nil {
 		return err
 	}
 	defer buf.Release()
-	if err := brokerapi.CheckEndProbe(results); err != nil {
-		return fmt.Errorf("the source has added partitions: %w", err)
+	if len(results) != len(asked) {
+		return upstream.ErrOtherPartitions
+	}
+	for i, f := range asked {
+		f.unconfirmed = brokerapi.CheckEndProbe(results[i : i+1])
 	}
 	return nil
 }

@@ -164,10 +164,11 @@ func (r *Fetcher) fetch(to upstream.Route, partitions []*partition, maxBytes int
 			defer frame.Release()
 			copies, buf, err := unpack(resp, answered, sent)
 			r.Then(host.OnSuccess(fail, func() {
-				r.applyAll(copies, func() {
+				end := func() {
 					buf.Release()
 					r.finish(to, r.rest(to, s, copies), nil)
-				})
+				}
+				r.confirmFences(to, copies, func() { r.applyAll(copies, end) })
 			}))(err)
 		}, nil)
 		if s.merged && len(resp.Woken) > 0 {
@@ -218,7 +219,8 @@ type fetched struct {
 	atFence bool // once data is appended
 	err     error
 
-	thinnedTo wire.Offset // the end of the last batch in data that lacks records
+	unconfirmed error       // why the fence may yet move
+	thinnedTo   wire.Offset // the end of the last batch in data that lacks records
 }
 
 // unpack runs on the pool. The positions of busy partitions do not change. It skips the results of nil partitions.

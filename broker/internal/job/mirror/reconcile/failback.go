@@ -159,7 +159,7 @@ func (t failback) checkFinal(co *task.Coro) error {
 			final[state.Leader] = epochs
 		}
 		if epoch, ok := epochs[int32(n)]; !ok || epoch != state.LeaderEpoch {
-			return fmt.Errorf("the failback waits until partition %d has a leader here and no open transaction", n)
+			return fmt.Errorf("the failback waits until partition %d has a leader here, enough replicas in sync and no open transaction", n)
 		}
 	}
 	return nil
