@@ -271,6 +271,12 @@ func TestDrillDoesNotEndInASourceThatLostItsHistory(t *testing.T) {
 		a.must(a.write("orders", "kept stranded"))
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		time.Sleep(time.Minute)
+		b.Disk(1).BeforeOp(func(op storage.Op) error { // so that nothing is copied again before the source is lost
+			if strings.Contains(op.Name, "quarantine") {
+				time.Sleep(10 * time.Millisecond)
+			}
+			return nil
+		})
 		a.loseUnflushed()
 		b.force("dr")
 		a.Restart()
@@ -294,5 +300,47 @@ func TestDrillWithAQueuesFirstDeadLetter(t *testing.T) {
 		b.settle("dr")
 		b.promote("dr")
 		b.want("accepted", value(workOff(b.ctx, b.Client, "orders", -1))(b), "[1 2]")
+	})
+}
+
+func TestRewindKeepsACompactedCopy(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		a.set("orders", "cleanup.policy", "compact")
+		a.set("orders", "compaction.lag", "1h")
+		copyUnflushed(a, b)
+		b.compactEagerly()
+		time.Sleep(time.Minute)
+		a.loseUnflushed()
+		a.Restart()
+		for b.Broker(1).Image().TableVersion(coord.LostTailTable) == 0 {
+			b.must(b.ctx.Err())
+			time.Sleep(time.Millisecond)
+		}
+		a.Kill(1)
+		b.force("dr")
+		b.holds("orders", "0:kept")
+	})
+}
+
+func (s *site) compactEagerly() {
+	s.set("orders", "compaction.lag", "0")
+	s.set("orders", "compaction.max.lag", "1s")
+}
+
+func TestCopyOfAnIdleSourceIsCompactedOnceThatHasFlushed(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		a.set("orders", "cleanup.policy", "compact")
+		a.set("orders", "compaction.lag", "1h")
+		a.set("orders", "flush.interval", "2m")
+		a.must(a.write("orders", "old new"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.compactEagerly()
+		time.Sleep(time.Minute)
+		b.holds("orders", "0:old 1:new")
+		time.Sleep(3 * time.Minute)
+		b.holds("orders", "1:new")
 	})
 }

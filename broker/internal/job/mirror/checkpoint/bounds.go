@@ -28,6 +28,9 @@ type boundSender struct {
 	base  standby.Topics
 	links links
 
+	flushes map[wire.TopicID]*flushWait // of the compacted topics
+	waiting []wire.TopicID              // those whose bounds will rise with time
+
 	sent map[wire.NodeID]*sentBounds
 }
 
@@ -49,11 +52,13 @@ func (k *Checkpointer) updateBounds() (observed bool) {
 	b, c := &k.bounds, k.copies()
 	due := slices.AppendSeq(append(k.base.Changed(b.base), changedLinks(c.links, b.links)...), c.absent.All())
 	b.all, b.base, b.links = cow.Fork(b.all), k.base.Topics, c.links
+	due, b.waiting = append(due, b.waiting...), nil
 	progress := cmp.Or(k.poller.before, &c.view)
 	for _, source := range cut.Distinct(due) {
 		l := c.link(source)
 		if l == nil {
 			cow.Set(&b.all, source, nil)
+			delete(b.flushes, source)
 			continue
 		}
 		t, bounds := k.base.For(source, l.Topic.ID), make([]fetch.Bound, len(l.Topic.States))
@@ -66,11 +71,28 @@ func (k *Checkpointer) updateBounds() (observed bool) {
 				observed = true
 			}
 		}
+		if t != nil && l.Topic.Config.Cleanup.Compacts() {
+			k.awaitFlush(source, bounds, k.base.TimeOf(t), l.Topic.Config.FlushInterval)
+		} else {
+			delete(b.flushes, source)
+		}
 		if old := cow.Get(b.all, source); old == nil || old.topic != l.Topic || !slices.Equal(old.bounds, bounds) {
 			cow.Set(&b.all, source, &topicBounds{l.Topic, bounds})
 		}
 	}
 	return observed
+}
+
+func (k *Checkpointer) awaitFlush(source wire.TopicID, bounds []fetch.Bound, at int64, interval time.Duration) {
+	b := &k.bounds
+	if b.flushes == nil {
+		b.flushes = map[wire.TopicID]*flushWait{}
+	}
+	b.flushes[source] = cmp.Or(b.flushes[source], new(flushWait))
+	if b.flushes[source].lower(bounds, k.r.Version, at, interval) {
+		b.waiting = append(b.waiting, source)
+		k.poller.changedAt = k.s.Now().Mono // no bounds are sent while the base is only renewed
+	}
 }
 
 // on yields the bounds of a broker's replicas. t may be nil.

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/wire"
 )
-
-// flushSlack allows for a slow flush. By default a broker refuses writes once one takes half as long.
-const flushSlack = 10 * time.Second
 
 // flushBounds say how much of a partition a power cut can take. The zero value is nothing.
 type flushBounds struct {
@@ -28,7 +26,7 @@ func flushBoundsOf(settings []wire.Setting) (b flushBounds) {
 			b.bytes = 2 * size // as much again arrives during the flush
 		case s.Key == "flush.interval":
 			interval, _ := wire.ParseDuration(s.Value)
-			b.age = interval + flushSlack
+			b.age = interval + checkpoint.FlushSlack
 		}
 	}
 	return b
@@ -46,7 +44,7 @@ func (b flushBounds) cover(log verify.Log, from, to wire.Offset, cutTime int64) 
 		tail.add(batch)
 		return b.allow(tail)
 	})
-	return err == nil && b.allow(tail) && cutTime >= tail.first-flushSlack.Milliseconds(), err
+	return err == nil && b.allow(tail) && cutTime >= tail.first-checkpoint.FlushSlack.Milliseconds(), err
 }
 
 // A tailSummary describes the batches that a source has lost. Times are the source's, in Unix milliseconds.

@@ -1,0 +1,27 @@
+package checkpoint
+
+import (
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
+	"github.com/teralog/teralog/wire"
+)
+
+func TestCompactionWaitsForTheSourcesFlush(t *testing.T) {
+	var w flushWait
+	f := func(version, second int64, stable, want wire.Offset) {
+		t.Helper()
+		bounds := []fetch.Bound{{Settled: stable}}
+		if waits := w.lower(bounds, version, second*1000, time.Second); bounds[0].Settled != want || waits != (want < stable) {
+			t.Errorf("at %d s: got %d, waits %t; want %d", second, bounds[0].Settled, waits, want)
+		}
+	}
+	f(1, 0, 10, 0)
+	f(1, 11, 20, 0)
+	f(1, 12, 30, 10)
+	f(1, 24, 30, 30)
+	f(1, 900, 40, 30)
+	f(2, 912, 40, 0) // these may be other records
+	f(2, 924, 40, 40)
+}
