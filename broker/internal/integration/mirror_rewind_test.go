@@ -271,12 +271,6 @@ func TestDrillDoesNotEndInASourceThatLostItsHistory(t *testing.T) {
 		a.must(a.write("orders", "kept stranded"))
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		time.Sleep(time.Minute)
-		b.Disk(1).BeforeOp(func(op storage.Op) error { // so that nothing is copied again before the source is lost
-			if strings.Contains(op.Name, "quarantine") {
-				time.Sleep(10 * time.Millisecond)
-			}
-			return nil
-		})
 		a.loseUnflushed()
 		b.force("dr")
 		a.Restart()
@@ -311,6 +305,12 @@ func TestRewindKeepsACompactedCopy(t *testing.T) {
 		copyUnflushed(a, b)
 		b.compactEagerly()
 		time.Sleep(time.Minute)
+		b.Disk(1).BeforeOp(func(op storage.Op) error { // so that nothing is copied again before the source is lost
+			if strings.Contains(op.Name, "quarantine") {
+				time.Sleep(10 * time.Millisecond)
+			}
+			return nil
+		})
 		a.loseUnflushed()
 		a.Restart()
 		for b.Broker(1).Image().TableVersion(coord.LostTailTable) == 0 {

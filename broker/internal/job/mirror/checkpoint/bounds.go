@@ -71,8 +71,8 @@ func (k *Checkpointer) updateBounds() (observed bool) {
 				observed = true
 			}
 		}
-		if t != nil && l.Topic.Config.Cleanup.Compacts() {
-			k.awaitFlush(source, bounds, k.base.TimeOf(t), l.Topic.Config.FlushInterval)
+		if l.Topic.Config.Cleanup.Compacts() {
+			k.awaitFlush(source, t, bounds, l.Topic.Config.FlushInterval)
 		} else {
 			delete(b.flushes, source)
 		}
@@ -83,13 +83,22 @@ func (k *Checkpointer) updateBounds() (observed bool) {
 	return observed
 }
 
-func (k *Checkpointer) awaitFlush(source wire.TopicID, bounds []fetch.Bound, at int64, interval time.Duration) {
+// awaitFlush lowers the bounds of a compacted topic. t is nil if the base lacks it.
+func (k *Checkpointer) awaitFlush(source wire.TopicID, t *standby.Topic, bounds []fetch.Bound, interval time.Duration) {
 	b := &k.bounds
 	if b.flushes == nil {
 		b.flushes = map[wire.TopicID]*flushWait{}
 	}
-	b.flushes[source] = cmp.Or(b.flushes[source], new(flushWait))
-	if b.flushes[source].lower(bounds, k.r.Version, at, interval) {
+	w := b.flushes[source]
+	if rewinds := k.s.Image().TableVersion(coord.RewindTable); w == nil || w.rewinds != rewinds {
+		w = &flushWait{rewinds: rewinds}
+		b.flushes[source] = w
+	}
+	version, at := int64(0), k.s.Now().Wall // a wait on this cluster's clock begins anew when the topic joins the base
+	if t != nil {
+		version, at = k.r.Version, k.base.TimeOf(t)
+	}
+	if w.lower(bounds, version, at, interval) {
 		b.waiting = append(b.waiting, source)
 		k.poller.changedAt = k.s.Now().Mono // no bounds are sent while the base is only renewed
 	}

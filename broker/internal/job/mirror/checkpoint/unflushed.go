@@ -15,15 +15,16 @@ const FlushSlack = 10 * time.Second
 type flushWait struct {
 	flushed []wire.Offset // by partition, the source has flushed the records below
 	next    []wire.Offset // replaces flushed once it is old enough; nil: nothing waits
-	nextAt  int64         // in the source's Unix milliseconds
+	nextAt  int64         // in Unix milliseconds
 	version int64         // of the mirror's record; under another, a rewind may have replaced the records of next
+	rewinds int64         // the version of coord.RewindTable for which flushed holds
 }
 
 // lower takes the bounds of a cut of the source at now, and lowers them to what is flushed.
 // It reports whether that holds any back, so that it must be called again as time passes.
 func (w *flushWait) lower(bounds []fetch.Bound, version, now int64, flushInterval time.Duration) (waits bool) {
 	if w.version != version {
-		*w = flushWait{version: version}
+		w.next, w.version = nil, version
 	}
 	if w.next != nil && now-w.nextAt > (flushInterval+FlushSlack).Milliseconds() {
 		w.flushed, w.next = w.next, nil

@@ -22,6 +22,6 @@ func TestCompactionWaitsForTheSourcesFlush(t *testing.T) {
 	f(1, 12, 30, 10)
 	f(1, 24, 30, 30)
 	f(1, 900, 40, 30)
-	f(2, 912, 40, 0) // these may be other records
+	f(2, 912, 40, 30) // these may be other records
 	f(2, 924, 40, 40)
 }

@@ -128,6 +128,9 @@ func (t *lostTail) examine(co *task.Coro) error {
 		return checkpoint.ErrUnreported
 	}
 	bounds, lost := flushBoundsOf(described.Settings), false
+	if local := t.link.Topic.Config; local.Cleanup.Compacts() { // older records may have replaced others in the copy
+		bounds.age = min(bounds.age, local.FlushInterval+checkpoint.FlushSlack)
+	}
 	for n, f := range t.forks {
 		if f.Shared == f.End {
 			continue
