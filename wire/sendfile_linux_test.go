@@ -452,12 +452,14 @@ func TestStormTCP(t *testing.T) {
 }
 
 // left returns how many buffers of p are out for good: a reader gives its buffer
-// up a moment after its last answer was read.
+// up a moment after its last answer was read. It may borrow one again for a read
+// that finds nothing, so the result is the reading that ended the wait.
 func left(p *mem.Pool) int64 {
-	for deadline := time.Now().Add(10 * time.Second); p.Stats().Live > 0 && time.Now().Before(deadline); {
-		runtime.Gosched()
+	for deadline := time.Now().Add(10 * time.Second); ; runtime.Gosched() {
+		if n := int64(p.Stats().Live); n == 0 || time.Now().After(deadline) {
+			return n
+		}
 	}
-	return int64(p.Stats().Live)
 }
 
 // TestLargeRequests sends frames of all sizes on one connection, so that the
