@@ -236,6 +236,7 @@ func (c *Compaction) Apply(now mem.Now) (done bool, err error) {
 
 // Close releases the files and buffers of the pass.
 func (c *Compaction) Close() {
+	c.view.home.compactingTo.Store(0)
 	c.closeRewrite()
 	f := c.filter
 	f.decoder.Release()

@@ -74,6 +74,7 @@ func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
 	if len(l.snapshots) > 0 { // replay from a snapshot must find the end of its open transactions
 		f.markerHorizon = min(horizon, l.snapshots[0])
 	}
+	l.home.compactingTo.Store(int64(to))
 	return &Compaction{log: l, view: v, cuts: l.flush.cuts.Load(), options: l.o, expired: expired,
 		mapBytes: orDefault(o.MapBytes, 64<<20), incremental: o.Incremental, filter: f, scanner: v.Scan(from, to), mapping: true}
 }

@@ -266,3 +266,38 @@ func TestCompactRandom(t *testing.T) {
 		}
 	}
 }
+
+func TestCompactedPast(t *testing.T) {
+	m := NewMemFS(1)
+	l := newTestLog(t, m, Options{})
+	appendKeyed(t, l, "a=1")
+	appendKeyed(t, l, "a=2")
+	noError(t, l.Roll())
+	mustPoint(t, l)
+	f := func(when string, to wire.Offset, want bool) {
+		t.Helper()
+		if got := l.View().CompactedPast(to); got != want {
+			t.Errorf("%s, offset %d: got %t", when, to, got)
+		}
+	}
+	c := l.PlanCompaction(CompactOptions{Stable: 2}, at(2000))
+	f("during a pass", 1, true)
+	c.Close()
+	f("after a pass that changed nothing", 1, false)
+
+	c = l.PlanCompaction(CompactOptions{Stable: 2}, at(2000))
+	_, err := c.Step(1 << 20)
+	noError(t, err)
+	_, err = c.Apply(at(2000))
+	noError(t, err)
+	c.Close()
+	f("after an unfinished pass", 1, true)
+	l = reopen(t, m.Crash(CrashNone), l.o, &l.point)
+	f("after a crash", 1, true)
+	f("after a crash", 2, false)
+
+	noError(t, l.PrepareCopy(mustContents(t, l.View()), 1))
+	f("while compacted batches are copied", 2, true)
+	noError(t, l.SettleCopies())
+	f("after the copy", 2, false)
+}

@@ -150,6 +150,9 @@ type home struct {
 	warmTail   atomic.Int64            // see SetWarmTail
 	probes     atomic.Int64            // index entries that look-ups compared
 
+	supersededEnd atomic.Int64 // Log.superseded.end, for other goroutines than the owner
+	compactingTo  atomic.Int64 // the offset that the running compaction may reach; 0: none runs
+
 	unreadable atomic.Bool // opening a segment has failed at some time
 
 	newNames bool // index files were made since the last recovery point; the owner's

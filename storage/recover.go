@@ -92,6 +92,7 @@ func (r *recovery) list() error {
 	}
 	h.newest.load(es)
 	r.log.superseded.load(es)
+	h.supersededEnd.Store(int64(r.log.superseded.end))
 	for _, e := range es {
 		r.has[e.Name] = e.Size
 		if base, ok := parseName(e, logSuffix); ok {

@@ -54,6 +54,7 @@ func (d *Dir) restartOpen(l *Log, at wire.Offset, producers []byte) error {
 		return err
 	}
 	l.superseded = supersededMarker{}
+	l.home.supersededEnd.Store(0)
 	l.flush.removed.Store(0)
 	l.Checkpointed(p)
 	return l.restoreProducers(at)

@@ -26,3 +26,10 @@ func (d *Dir) RewindOrRestartLog(l *Log, to, restart wire.Offset) error {
 	}
 	return d.TruncateLog(l, to)
 }
+
+// CompactedPast reports whether compaction, including a pass that is running, may make a rewind
+// to an offset empty the log. It describes the log as it is now, not as it was in v.
+func (v *View) CompactedPast(to wire.Offset) bool {
+	h := v.home // read in the order in which a pass sets them
+	return int64(to) < h.compactingTo.Load() || int64(to) < h.supersededEnd.Load() || to < h.latest.Load().Cleaned()
+}

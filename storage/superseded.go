@@ -66,6 +66,7 @@ func (l *Log) markSuperseded(epoch wire.Epoch, end wire.Offset) error {
 		return noRoom(err)
 	}
 	m.epoch, m.end = epoch, end
+	h.supersededEnd.Store(int64(end))
 	return nil
 }
 

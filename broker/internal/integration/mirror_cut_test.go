@@ -147,7 +147,7 @@ func TestCompactionWaitsForTheCut(t *testing.T) {
 		loseAfterCut(a, b)
 		soon := []wire.Setting{{Key: "compaction.max.lag", Value: "1s"}}
 		b.must(b.AlterTopic(b.ctx, "orders", client.TopicChange{Set: soon}))
-		time.Sleep(8 * time.Second)
+		time.Sleep(30 * time.Second) // longer than a copy waits for its source to flush
 		b.force("dr")
 		values := strings.Fields(b.values("orders"))
 		b.want("the key's value is the last one kept", slices.Contains(values, "safe") && !slices.Contains(values, "behind"), true)

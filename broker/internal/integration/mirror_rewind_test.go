@@ -344,3 +344,46 @@ func TestCopyOfAnIdleSourceIsCompactedOnceThatHasFlushed(t *testing.T) {
 		b.holds("orders", "1:new")
 	})
 }
+
+// Each case lets the copy compact in favour of records that the source then loses.
+func TestMirrorDoesNotEmptyACopyByItself(t *testing.T) {
+	testenv.Medium(t)
+	for name, change := range map[string]func(a, b *site){
+		"the copy has a shorter flush interval": func(a, b *site) {},
+		"the copy had a shorter flush interval": func(a, b *site) { b.set("orders", "flush.interval", "1h") },
+		"the copy is no longer compacted":       func(a, b *site) { b.set("orders", "cleanup.policy", "delete") },
+		"its broker has restarted": func(a, b *site) {
+			b.set("orders", "flush.interval", "1h")
+			b.Kill(1)
+			b.Restart()
+			b.settle("dr")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			twoSites(t, 1, func(a, b *site) {
+				a.set("orders", "cleanup.policy", "compact")
+				a.set("orders", "compaction.lag", "1h")
+				a.set("orders", "flush.interval", "1h")
+				p := value(a.NewProducer(client.ProducerOptions{}))(a)
+				defer p.Close()
+				value(p.Produce(a.ctx, client.Record{Topic: "orders", Pinned: true, Key: []byte("other"), Value: []byte("kept")}))(a)
+				a.must(a.write("orders", "old new"))
+				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+				b.settle("dr")
+				b.set("orders", "flush.interval", "1s")
+				b.compactEagerly()
+				time.Sleep(time.Minute)
+				b.holds("orders", "0:kept 2:new")
+				change(a, b)
+				a.loseUnflushed()
+				a.Restart()
+				time.Sleep(15 * time.Second)
+				b.fails(errors.New(b.status("dr").Error), "`teralog mirror resume dr --rewind`")
+				b.holds("orders", "0:kept 2:new")
+				b.must(b.Operator().Mirrors().Rewind(b.ctx, "dr"))
+				b.promote("dr")
+				b.holds("orders", "0:kept")
+			})
+		})
+	}
+}

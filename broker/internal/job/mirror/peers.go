@@ -15,7 +15,7 @@ func (s *Service) ServePeer(req *wire.MirrorCutRequest, reply func(wire.Message,
 	switch {
 	case err != nil:
 		reply(nil, err)
-	case req.Action >= checkpoint.ActCopies && req.Action != checkpoint.ActActivity && req.Action != checkpoint.ActCancel:
+	case req.Action >= checkpoint.ActCopies && req.Action < checkpoint.ActActivity:
 		o.ServeDelays(s.Host, req.Action, data, reply)
 	case !s.Requests.TryTake(1):
 		reply(nil, host.ErrBusy)
@@ -39,12 +39,18 @@ func (s *Service) serve(co *task.Coro, o *checkpoint.Request, action uint8, data
 	case action == checkpoint.ActProgress:
 		return cut.NewResponse(nil, r.fetcher.AppendProgress(nil, o.Topics)), nil
 	case action == checkpoint.ActBounds && len(data) == 1:
-		return cut.NewResponse(nil), s.bounds.Set(r.ID, o.BoundsBefore, o.Bounds, data[0])
+		return cut.NewResponse(nil), s.bounds.Set(r.ID, r.Version, o.BoundsBefore, o.Bounds, data[0])
 	case action == checkpoint.ActActivity:
 		return cut.NewResponse(k.Activity(r.hasTrouble())), nil
 	case action == checkpoint.ActScan:
 		err := r.fetcher.ScanTails(co, o.Tails)
 		return cut.NewResponse(o.Tails), err
+	case action == checkpoint.ActCompacted:
+		passed, err := r.fetcher.CompactedPast(o.Tails)
+		if !passed && err == nil {
+			s.bounds.Limit(r.ID, r.Version, o.Tails) // so that the answer stays true
+		}
+		return cut.NewResponse(passed), err
 	case action == checkpoint.ActCancel && k.Loaded():
 		return cut.NewResponse(nil), k.CancelExported(co, r.Instance)
 	case action == checkpoint.ActPreview && k.Loaded():

@@ -27,6 +27,7 @@ const (
 	actCount                                      // likewise; returns a delay.Count
 	ActActivity                                   // to all brokers, from feature.LargeCuts; returns a quiet
 	ActCancel                                     // to the checkpointer, from feature.DelayCancellations
+	ActCompacted                                  // to replicas, from feature.MirrorRewinds; returns whether compaction has passed the start of one of Tails
 )
 
 // A Request is refused unless the receiver has the same version of the mirror's record.

@@ -32,6 +32,7 @@ type BoundsVersion struct {
 type Bounds struct {
 	mu       sync.RWMutex
 	byMirror map[wire.UUID]mirrorBounds // by the record's id
+	limits   map[wire.UUID]limits       // likewise
 }
 
 type mirrorBounds struct {
@@ -39,8 +40,31 @@ type mirrorBounds struct {
 	all     map[wire.PartitionID]Bound
 }
 
+// limits cap Bound.Settled while a rewind is being decided. Either decision changes the mirror's record.
+type limits struct {
+	record  int64 // the version under which they were set
+	settled map[wire.PartitionID]wire.Offset
+}
+
+// Limit keeps Settled at or below the Next of each tail, until Set gets a later version of the mirror's record.
+func (b *Bounds) Limit(mirror wire.UUID, record int64, tails []Tail) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.limits == nil {
+		b.limits = map[wire.UUID]limits{}
+	}
+	settled := b.limits[mirror].settled
+	if settled == nil {
+		settled = map[wire.PartitionID]wire.Offset{}
+	}
+	for _, t := range tails {
+		settled[t.ID] = t.Next
+	}
+	b.limits[mirror] = limits{record, settled}
+}
+
 // Set applies results of AppendBound to a mirror's bounds, which must have the version before. If that is zero, it replaces them.
-func (b *Bounds) Set(mirror wire.UUID, before, version BoundsVersion, data []byte) error {
+func (b *Bounds) Set(mirror wire.UUID, record int64, before, version BoundsVersion, data []byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	all := b.byMirror[mirror].all
@@ -61,6 +85,9 @@ func (b *Bounds) Set(mirror wire.UUID, before, version BoundsVersion, data []byt
 		b.byMirror = map[wire.UUID]mirrorBounds{}
 	}
 	b.byMirror[mirror] = mirrorBounds{version, all}
+	if b.limits[mirror].record < record {
+		delete(b.limits, mirror)
+	}
 	return nil
 }
 
@@ -69,6 +96,7 @@ func (b *Bounds) Drop(mirror wire.UUID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.byMirror, mirror)
+	delete(b.limits, mirror)
 }
 
 // Of is zero for a copy until its checkpointer has sent another.
@@ -84,7 +112,15 @@ func (b *Bounds) Of(image *coord.Image, id wire.PartitionID) Bound {
 	if !linked || rec.FromKafka() || image.Level() < feature.MirrorCuts {
 		return none
 	}
+	return b.of(rec.ID, id)
+}
+
+func (b *Bounds) of(mirror wire.UUID, id wire.PartitionID) Bound {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	return b.byMirror[rec.ID].all[id]
+	bound := b.byMirror[mirror].all[id]
+	if limit, ok := b.limits[mirror].settled[id]; ok {
+		bound.Settled = min(bound.Settled, limit)
+	}
+	return bound
 }

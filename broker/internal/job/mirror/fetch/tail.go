@@ -100,3 +100,19 @@ func (r *Fetcher) ScanTails(co *task.Coro, tails []Tail) error {
 		return nil
 	})
 }
+
+// CompactedPast reports whether this broker has compacted one of its replicas beyond the Next
+// of its tail, or is allowed to. Removing that tail would empty the replica.
+func (r *Fetcher) CompactedPast(tails []Tail) (bool, error) {
+	image := r.Image()
+	for _, t := range tails {
+		topic, replica := image.TopicByID(t.ID.Topic), r.Data.Replicas.Replica(t.ID)
+		if topic == nil || replica == nil {
+			return false, wire.Errorf(wire.CodeBusy, "a replica of partition %d is not open yet", t.ID.Partition)
+		}
+		if topic.Config.Cleanup.Compacts() && t.Next < r.bounds.Of(image, t.ID).Settled || replica.View().Log.CompactedPast(t.Next) {
+			return true, nil
+		}
+	}
+	return false, nil
+}

@@ -65,9 +65,9 @@ func SearchLinks(links []Link, name string) (int, bool) {
 	return slices.BinarySearchFunc(links, name, func(l Link, name string) int { return cmp.Compare(l.Topic.Name, name) })
 }
 
-// sameLayout reports whether a checkpointer can ignore a copy's change from a to b, as it can those of settings and leaders.
+// sameLayout reports whether a checkpointer can ignore a copy's change from a to b, as it can those of leaders and most settings.
 func sameLayout(a, b *coord.Topic) bool {
-	return a.ID == b.ID && slices.EqualFunc(a.States, b.States, func(p, q *coord.Partition) bool {
+	return a.ID == b.ID && a.Config.Cleanup.Compacts() == b.Config.Cleanup.Compacts() && slices.EqualFunc(a.States, b.States, func(p, q *coord.Partition) bool {
 		added := slices.ContainsFunc(q.Replicas, func(n wire.NodeID) bool { return !slices.Contains(p.Replicas, n) })
 		return !added && p.LossEpoch == q.LossEpoch && (p.Leader == wire.NoNode) == (q.Leader == wire.NoNode)
 	})

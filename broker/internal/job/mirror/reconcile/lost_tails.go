@@ -3,10 +3,12 @@ package reconcile
 import (
 	"cmp"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
+	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
@@ -25,7 +27,7 @@ type lostTail struct {
 	source wire.TopicMeta
 	forks  []verify.Fork
 
-	unflushed bool // a power cut explains the loss
+	unflushed bool // a power cut explains the loss, and the copy can give up just those records
 	note      meta.LostTail
 	cmd       coord.MirrorTopic
 }
@@ -147,8 +149,30 @@ func (t *lostTail) examine(co *task.Coro) error {
 		}
 		lost = true
 	}
-	t.unflushed = lost
-	return nil
+	emptied, err := t.emptiesReplica(co)
+	t.unflushed = lost && !emptied && err == nil
+	return err
+}
+
+// emptiesReplica reports whether the rewind would empty an in-sync replica because of compaction.
+// The source has just failed and may not last until the refill ends, so that is for an operator to decide.
+func (t *lostTail) emptiesReplica(co *task.Coro) (emptied bool, err error) {
+	r, tails := t.r, map[wire.NodeID][]fetch.Tail{}
+	for n, f := range t.forks {
+		if state := r.Image().Partition(t.id(n)); state != nil && f.Shared < f.End {
+			for _, node := range state.ISR {
+				tails[node] = append(tails[node], fetch.Tail{ID: t.id(n), Next: f.Shared})
+			}
+		}
+	}
+	err = host.Each(co, slices.Sorted(maps.Keys(tails)), func(co *task.Coro, node wire.NodeID) error {
+		var passed bool
+		req := checkpoint.Request{Mirror: r.Name, Version: r.Version, Tails: tails[node]}
+		_, err := checkpoint.AskPeer(co, r.Host, node, checkpoint.ActCompacted, req, &passed)
+		emptied = emptied || passed
+		return err
+	})
+	return emptied, err
 }
 
 // sourceLosses returns the partitions in which the source has elected a leader that may lack records.
