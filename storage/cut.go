@@ -314,7 +314,8 @@ func (r *recovery) makeDurable() error {
 			return err
 		}
 	}
-	if r.names || r.in.Point == nil && r.in.Clean == nil {
+	renewed := r.in.Warm && r.log.tail.Size() == 0 // a kill may have interrupted renewActive
+	if r.names || (r.in.Point == nil || renewed) && r.in.Clean == nil {
 		if err := syncDir(r.log.home.fs, r.log.home.path); err != nil {
 			return err
 		}

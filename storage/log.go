@@ -97,6 +97,7 @@ type Log struct {
 	replica    replicaState
 	cleaned    cleanedState
 	superseded supersededMarker
+	oversized  bool // the active file still holds batches that a truncation has removed
 
 	view   atomic.Pointer[View]
 	place  func() *View // where the next view is written

@@ -247,21 +247,56 @@ func (l *Log) ensureSnapshot(to wire.Offset) error {
 // continueAt starts a new file at offset at, which is at least the log end, and
 // flushes the log.
 func (l *Log) continueAt(at wire.Offset) error {
-	if err := l.Roll(); err != nil {
+	wasEmpty := l.tail.Size() == 0
+	err := l.Roll()
+	switch {
+	case err != nil:
+	case at > l.active.base:
+		err = l.moveActive(at)
+	case wasEmpty:
+		err = l.renewActive()
+	}
+	if err != nil {
 		return err
 	}
+	l.dirty = true
+	l.resum()
+	_, err = l.Flush()
+	return err
+}
+
+// moveActive replaces the empty active segment by one at a later offset.
+func (l *Log) moveActive(at wire.Offset) error {
 	if err := l.home.unmarkAbove(l.active.base - 1); err != nil {
 		return err
 	}
 	if err := l.active.unlink(); err != nil {
 		return err
 	}
-	if err := l.begin(at); err != nil {
+	return l.begin(at)
+}
+
+// renewActive gives the empty active segment a new file. Its name never vanishes,
+// because recovery would take that for a loss.
+func (l *Log) renewActive() error {
+	h, name := l.home, l.active.name(logSuffix)
+	if err := writeSynced(h.fs, name+tempSuffix, Create, nil); err != nil {
 		return err
 	}
-	l.dirty = true
-	l.resum()
-	_, err := l.Flush()
+	if err := l.active.removeIndexes(); err != nil {
+		return err
+	}
+	h.files.forget(l.active)
+	if err := h.fs.Remove(l.active.name(keysSuffix)); err != nil && !notExist(err) {
+		return err
+	}
+	if err := h.fs.Rename(name+tempSuffix, name); err != nil {
+		return err
+	}
+	f, err := h.fs.Open(name, ReadWrite)
+	if err == nil {
+		l.writeTo(newSegment(h, l.active.base), f, 0)
+	}
 	return err
 }
 

@@ -212,3 +212,33 @@ func TestMissingSegmentKeepsNoUnconfirmedEpoch(t *testing.T) {
 		t.Fatalf("the log ends at %d in epoch %d, want 7 and 0", v.End(), v.EpochBefore(v.End()))
 	}
 }
+
+func TestRetriedTruncationShortensTheFile(t *testing.T) {
+	fs := NewMemFS(1)
+	_, l := openTestReplica(t, fs)
+	replicateEmpty(t, l, 0, 1, 1)
+	replicateEmpty(t, l, 1, 2, 1)
+	fs.Fail(OpTruncate, 1, syscall.ENOSPC)
+	if err := l.cut(1, false); !isDiskFull(err) {
+		t.Fatalf("got %v, want a full disk", err)
+	}
+	noError(t, l.cut(1, false))
+	if _, l = openTestReplica(t, fs.Clone()); l.View().End() != 1 {
+		t.Errorf("the log ends at %d after a restart", l.View().End())
+	}
+}
+
+func TestIndexRebuildDuringATruncationFindsNoDamage(t *testing.T) {
+	d, l := openTestReplica(t, NewMemFS(1))
+	replicateEmpty(t, l, 0, 1, 1)
+	replicateEmpty(t, l, 1, 2, 1)
+	s, size := l.active, l.tail.Size()
+	f, err := l.home.files.take(s)
+	noError(t, err)
+	defer s.done()
+	noError(t, d.TruncateLog(l, 1))
+	err = s.walk(f, 0, 0, size, 2, func(wire.Batch, int64) {})
+	if damage := l.home.damage.within(0, 2); err != errShortened || damage != nil {
+		t.Errorf("got %v and damage %v", err, damage)
+	}
+}

@@ -115,6 +115,9 @@ func (s *segment) walk(f io.ReaderAt, pos int64, next wire.Offset, size int64, e
 		case err == io.EOF, errors.Is(err, wire.ErrCorrupt):
 			from := w.next
 			found := err != io.EOF && w.resync(end)
+			if s.shortened.Load() {
+				return errShortened // the missing bytes are no damage
+			}
 			if !found {
 				s.home.damage.add(from, end)
 				return nil

@@ -122,6 +122,17 @@ func (s *segment) closeIndexes() {
 	}
 }
 
+// removeIndexes deletes the index files. Readers keep their maps, or rebuild the index in memory.
+func (s *segment) removeIndexes() error {
+	s.closeIndexes()
+	for _, k := range index.Kinds {
+		if err := s.home.fs.Remove(s.name(k.Suffix())); err != nil && !notExist(err) {
+			return err
+		}
+	}
+	return nil
+}
+
 // find searches t, an index of s, which the caller holds. If the index files are
 // unreadable or do not match the segment, it rebuilds the index first.
 func (s *segment) find(t *index.Index, p index.Query) (index.Entry, error) {

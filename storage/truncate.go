@@ -115,25 +115,8 @@ func (l *Log) cut(to wire.Offset, ours bool) error {
 	if err := l.home.unmarkAbove(to); err != nil {
 		return err
 	}
-	reopen := to < l.active.base // a sealed segment becomes the active one
-	for to < l.active.base {
-		if err := l.active.unlink(); err != nil {
-			return err
-		}
-		n := len(l.sealed) - 1
-		if n < 0 { // the files before it are missing
-			if err := l.begin(to); err != nil {
-				return err
-			}
-			reopen = false
-			break
-		}
-		l.active, l.tail, l.sealed = l.sealed[n], l.sealed[n].final, l.sealed[:n:n]
-	}
-	if l.tail.End() > to || reopen {
-		if err := l.cutActive(to); err != nil {
-			return err
-		}
+	if err := l.cutSegments(to); err != nil {
+		return err
 	}
 	// A cut inside a batch ends the log below to.
 	l.flush.flushed.Store(min(l.flush.flushed.Load(), int64(l.tail.End())))
@@ -162,24 +145,51 @@ func (l *Log) cut(to wire.Offset, ours bool) error {
 	return nil // the file has no epoch of the undone append; a Checkpoint writes the rest
 }
 
-// cutActive shortens the last segment. It gets a new segment value and new
-// index files, since old views and their maps go on with the old ones.
-func (l *Log) cutActive(to wire.Offset) error {
-	old := l.active
-	t, err := old.until(&l.tail, to)
-	if err != nil {
-		return err
+// cutSegments removes the segments that begin above to, and shortens the last that remains.
+func (l *Log) cutSegments(to wire.Offset) error {
+	if to >= l.tail.End() {
+		return l.shortenFile()
 	}
+	last, entries := l.active, &l.tail
+	for n := len(l.sealed) - 1; n >= 0 && to < last.base; n-- {
+		last, entries = l.sealed[n], &l.sealed[n].final
+	}
+	var kept index.Index
+	if last.base <= to { // while it still has its index files
+		var err error
+		if kept, err = last.until(entries, to); err != nil {
+			return err
+		}
+	}
+	for to < l.active.base {
+		n := len(l.sealed) - 1
+		if n >= 0 { // recovery takes a log that ends in a sealed segment for one that has lost a file
+			if err := l.sealed[n].removeIndexes(); err != nil {
+				return err
+			}
+		}
+		if err := l.active.unlink(); err != nil {
+			return err
+		}
+		if n < 0 { // the files before it are missing
+			return l.begin(to)
+		}
+		l.active, l.tail, l.sealed = l.sealed[n], l.sealed[n].final, l.sealed[:n:n]
+	}
+	return l.cutActive(kept)
+}
+
+// cutActive shortens the last segment to t. It gets a new segment value and new
+// index files, since old views and their maps go on with the old ones.
+func (l *Log) cutActive(t index.Index) error {
+	old := l.active
 	f, err := l.home.fs.Open(old.name(logSuffix), ReadWrite)
 	if err != nil {
 		return err
 	}
-	old.closeIndexes()
-	for _, x := range index.Kinds {
-		if err := l.home.fs.Remove(old.name(x.Suffix())); err != nil && !notExist(err) {
-			f.Close()
-			return err
-		}
+	if err := old.removeIndexes(); err != nil {
+		f.Close()
+		return err
 	}
 	old.shortened.Store(true)
 	l.home.files.forget(old)
@@ -189,10 +199,20 @@ func (l *Log) cutActive(to wire.Offset) error {
 	l.home.files.pin(s, f)
 	l.active, l.file, l.tail = s, f, t
 	l.space.Reset(0)
-	if err := f.Truncate(t.Size()); err != nil {
+	l.oversized = true
+	return l.shortenFile()
+}
+
+// shortenFile completes cutActive. It can be repeated after a full disk.
+func (l *Log) shortenFile() error {
+	if !l.oversized {
+		return nil
+	}
+	if err := l.file.Truncate(l.tail.Size()); err != nil {
 		return err
 	}
-	return l.home.syncs.file(f)
+	l.oversized = false
+	return l.home.syncs.file(l.file)
 }
 
 // until returns the picture of s up to the last batch boundary at or before to,

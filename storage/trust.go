@@ -118,8 +118,7 @@ func (r *recovery) distrust() error {
 
 // checkLastSegment distrusts a replica whose newest segment file is gone, even if no
 // recovery point names it. A segment is sealed only after the next one exists, so
-// the last file is not a sealed one. A power cut can break that order, and so can
-// an interrupted truncation, after which distrust is merely cautious.
+// the last file is not a sealed one. A power cut can break that order.
 func (r *recovery) checkLastSegment() error {
 	if !r.in.Replica || r.in.Reopened {
 		return nil
