@@ -7,7 +7,10 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -187,5 +190,29 @@ func TestLargeCutThroughARollingRestart(t *testing.T) {
 		b.want("topics in the cut", len(b.force("dr").Cut.Topics), 2)
 		b.want("offset", b.committed(), 3)
 		b.want("offsets of a large group", len(value(b.GroupOffsets(b.ctx, "g7", "orders-wide"))(b)), partitions)
+	})
+}
+
+func TestStoppedCompactedTopicLetsTheMirrorRest(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-other", 1)
+		a.set("orders", "cleanup.policy", "compact")
+		a.set("orders", "flush.interval", "1h")
+		a.must(a.write("orders", "stranded"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		a.keepBatches(0)
+		a.Restart()
+		time.Sleep(time.Minute)
+		b.want("diverged", strings.Contains(b.status("dr").Problem(), "diverged"), true)
+		item, _ := b.Broker(1).Image().Get(meta.MirrorsTable, "dr")
+		var resp wire.MirrorCutResponse
+		conn := value(wire.Dial(b.ctx, b.Net, "b"+testcluster.PeerAddr(1), wire.DialOptions{}))(b)
+		defer conn.Close()
+		b.must(conn.Do(b.ctx, cut.NewRequest(checkpoint.ActActivity, checkpoint.Request{Mirror: "dr", Version: item.Version}), &resp))
+		var activity checkpoint.Activity
+		value(cut.Decode(resp.Body, resp.Data, &activity))(b)
+		b.want("the cut is only renewed", activity.Base != 0, true)
 	})
 }

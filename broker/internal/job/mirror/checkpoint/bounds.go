@@ -100,7 +100,9 @@ func (k *Checkpointer) awaitFlush(source wire.TopicID, t *standby.Topic, bounds 
 	}
 	if w.lower(bounds, version, at, interval) {
 		b.waiting = append(b.waiting, source)
-		k.poller.changedAt = k.s.Now().Mono // no bounds are sent while the base is only renewed
+		if t == nil || k.r.FailureOf(t.Copy(0)) == nil { // a stopped topic's time stands still
+			k.poller.changedAt = k.s.Now().Mono // no bounds are sent while the base is only renewed
+		}
 	}
 }
 

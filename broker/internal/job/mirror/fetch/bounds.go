@@ -41,6 +41,7 @@ type mirrorBounds struct {
 }
 
 // limits cap Bound.Settled while a rewind is being decided. Either decision changes the mirror's record.
+// The rewind of one topic lifts the limits of all, but also makes all wait anew for their source's flush.
 type limits struct {
 	record  int64 // the version under which they were set
 	settled map[wire.PartitionID]wire.Offset
