@@ -314,8 +314,8 @@ func (r *recovery) makeDurable() error {
 			return err
 		}
 	}
-	renewed := r.in.Warm && r.log.tail.Size() == 0 // a kill may have interrupted renewActive
-	if r.names || (r.in.Point == nil || renewed) && r.in.Clean == nil {
+	// A killed process may have removed or renamed files, and nothing shows whether that is durable.
+	if r.names || (r.in.Point == nil || r.in.Warm) && r.in.Clean == nil {
 		if err := syncDir(r.log.home.fs, r.log.home.path); err != nil {
 			return err
 		}

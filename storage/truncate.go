@@ -167,6 +167,9 @@ func (l *Log) cutSegments(to wire.Offset) error {
 			if err := l.sealed[n].removeIndexes(); err != nil {
 				return err
 			}
+			if err := syncDir(l.home.fs, l.home.path); err != nil {
+				return err
+			}
 		}
 		if err := l.active.unlink(); err != nil {
 			return err
@@ -175,6 +178,10 @@ func (l *Log) cutSegments(to wire.Offset) error {
 			return l.begin(to)
 		}
 		l.active, l.tail, l.sealed = l.sealed[n], l.sealed[n].final, l.sealed[:n:n]
+		// If a power loss kept the next step and undid this one, recovery would find a gap.
+		if err := syncDir(l.home.fs, l.home.path); err != nil {
+			return err
+		}
 	}
 	return l.cutActive(kept)
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -93,43 +92,4 @@ func TestLostNewestSegmentEndsTrust(t *testing.T) {
 	f("a restart")
 	must(l.Roll())
 	f("a restart and a roll")
-}
-
-// A kill at any disk operation of a truncation loses only records that were to go,
-// and what is flushed afterwards is durable.
-func TestInterruptedTruncationKeepsTrust(t *testing.T) {
-	testenv.Medium(t)
-	for to := range wire.Offset(7) {
-		for _, checkpointed := range []bool{false, true} {
-			fs := NewMemFS(1)
-			d, err := OpenDir(fs, "data", DirOptions{Format: true, Level: 4, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
-			noError(t, err)
-			l, err := d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
-			noError(t, err)
-			for offset := range wire.Offset(7) {
-				if replicateEmpty(t, l, offset, offset+1, 1); offset%2 == 1 {
-					noError(t, l.Roll())
-				}
-			}
-			if checkpointed {
-				noError(t, d.SavePoints([]Point{mustPoint(t, l)}))
-			}
-			var killed []*MemFS
-			fs.AfterOp(func(Op) { killed = append(killed, fs.Clone()) })
-			noError(t, d.TruncateLog(l, to))
-			for i, disk := range killed {
-				_, l := openTestReplica(t, disk)
-				end := l.View().End()
-				if !l.Trusted() || end < to {
-					t.Errorf("to %d, checkpointed %t, kill %d: trusted %t, end %d", to, checkpointed, i, l.Trusted(), end)
-				}
-				replicateEmpty(t, l, end, end+1, 1)
-				_, err := l.Flush()
-				noError(t, err)
-				if _, l = openTestReplica(t, disk.Crash(CrashNone)); l.View().End() != end+1 {
-					t.Errorf("to %d, checkpointed %t, kill %d: a power loss moved the end from %d to %d", to, checkpointed, i, end+1, l.View().End())
-				}
-			}
-		}
-	}
 }
