@@ -97,7 +97,7 @@ func (l *Log) append(bs []wire.Batch, stamp int64) (Appended, error) {
 	for len(bs) > 0 {
 		n, size := l.fit(l.fill(), bs)
 		if n == 0 {
-			if err := l.roll(); err != nil {
+			if err := l.rollUnpublished(); err != nil {
 				return Appended{}, l.undo(a.First, err)
 			}
 			a.Rolled = true
@@ -229,18 +229,34 @@ func (l *Log) undo(to wire.Offset, err error) error {
 		l.broken = fmt.Errorf("%s: %w: an append failed (%w) and so did removing its segments: %w", l.home.path, ErrBroken, err, left)
 	}
 	if l.broken == nil && l.tail.End() > to {
-		if cut := l.cut(to, true); cut != nil {
+		// The cut replaces this segment, and a flush that is running then skips it.
+		cut := l.View().active.sync()
+		if cut == nil {
+			cut = l.cut(to, true)
+		}
+		if cut != nil {
 			l.broken = fmt.Errorf("%s: %w: an append failed (%w) and so did undoing it: %w", l.home.path, breakage(cut), err, cut)
 		}
 	}
 	if l.broken != nil {
 		return l.broken
 	}
+	l.publish() // a roll before the first write stays
 	return err
 }
 
 // roll seals the active segment and begins the next at the log's end.
 func (l *Log) roll() error {
+	if err := l.rollUnpublished(); err != nil {
+		return err
+	}
+	l.publish()
+	return nil
+}
+
+// rollUnpublished is roll inside an append. No view may show a part of an append,
+// or a flush would report offsets that undo then gives to other records.
+func (l *Log) rollUnpublished() error {
 	old, t := l.active, l.tail
 	if err := l.releaseUnused(); err != nil {
 		return fmt.Errorf("roll at offset %d: %w", t.End(), err)
@@ -258,7 +274,7 @@ func (l *Log) roll() error {
 	l.sealed = append(l.sealed[:len(l.sealed):len(l.sealed)], old)
 	l.unsnapped = l.o.SnapshotBytes // each roll asks for a producer snapshot
 	l.dirty = true
-	l.resum()
+	l.sumSealed()
 	return nil
 }
 

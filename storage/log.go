@@ -272,12 +272,16 @@ func (l *Log) publish() {
 
 // resum counts the sealed segments after they changed, and publishes.
 func (l *Log) resum() {
+	l.sumSealed()
+	l.publish()
+}
+
+func (l *Log) sumSealed() {
 	l.sums = sums{maxTime: math.MinInt64}
 	for _, s := range l.sealed {
 		l.sums.bytes += s.final.Size()
 		l.sums.maxTime = max(l.sums.maxTime, s.final.MaxTime())
 	}
-	l.publish()
 }
 
 // noRoom makes err wrap ErrDiskFull if the disk had no room, ErrNoFiles if the

@@ -109,7 +109,9 @@ func (l *Log) cut(to wire.Offset, ours bool) error {
 	if err := l.limitCleaned(to); err != nil {
 		return err
 	}
-	l.flush.cuts.Add(1)
+	if !ours { // no view has shown an append that is undone
+		l.flush.cuts.Add(1)
+	}
 	l.flush.flushed.Store(min(l.flush.flushed.Load(), int64(to)))
 	l.dirty = true
 	if err := l.home.unmarkAbove(to); err != nil {
