@@ -387,3 +387,36 @@ func TestMirrorDoesNotEmptyACopyByItself(t *testing.T) {
 		})
 	}
 }
+
+// The leader of the copy is down while its followers compact, so only they can object to the rewind.
+func TestMirrorDoesNotEmptyAFollowerByItself(t *testing.T) {
+	testenv.Medium(t)
+	testenv.Bubble(t, func(t *testing.T) {
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 3)
+		a.create("orders", 1)
+		a.set("orders", "cleanup.policy", "compact")
+		a.set("orders", "compaction.lag", "1h")
+		a.set("orders", "flush.interval", "1h")
+		a.must(a.write("orders", "old new"))
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		state := func() *coord.Partition { return b.Broker(1).Image().AnyTopic("orders").States[0] }
+		leader := state().Leader
+		b.Stop(int(leader))
+		b.set("orders", "flush.interval", "1s")
+		b.compactEagerly()
+		time.Sleep(time.Minute)
+		b.holds("orders", "1:new")
+		b.set("orders", "cleanup.policy", "delete")
+		b.Restart()
+		b.Await("the return of the leader", func() bool { return state().Leader == leader && len(state().ISR) == 3 })
+		b.settle("dr")
+		b.holds("orders", "0:old 1:new")
+		a.loseUnflushed()
+		a.Restart()
+		time.Sleep(15 * time.Second)
+		b.fails(errors.New(b.status("dr").Error), "`teralog mirror resume dr --rewind`")
+		b.holds("orders", "0:old 1:new")
+	})
+}

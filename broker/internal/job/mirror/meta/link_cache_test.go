@@ -46,3 +46,20 @@ func TestLinkCacheAgreesWithAScan(t *testing.T) {
 		t.Errorf("another topic has moved the version from %d to %d", version, c.Version)
 	}
 }
+
+func TestLayoutChangesWithCompactionButNotOtherSettings(t *testing.T) {
+	h := nodetest.New(t)
+	h.Must(h.Submit(coord.MirrorTopic{Name: "orders", Partitions: 1, Link: Link{Mirror: "dr", Source: 1}.Op("orders")}))
+	var c LinkCache
+	f := func(setting string, want bool) {
+		t.Helper()
+		before := c.Update(h.Node.Image(), "dr").Layout
+		h.Must(h.Submit(coord.AlterTopic{ID: c.Links[0].Topic.ID, Set: nodetest.Settings(setting)}))
+		if got := c.Update(h.Node.Image(), "dr").Layout != before; got != want {
+			t.Errorf("%s: changed %t, want %t", setting, got, want)
+		}
+	}
+	f("trash.period=1h", false)
+	f("cleanup.policy=compact", true)
+	f("cleanup.policy=delete", true)
+}
