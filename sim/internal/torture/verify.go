@@ -100,9 +100,10 @@ func (t *torture) askEpochStarts(ctx context.Context, topic loadTopic, p int32) 
 	}
 	defer conn.Close()
 	id := wire.PartitionID{Topic: topic.id, Partition: p}
+	ask := func(last wire.Epoch) (wire.Offset, wire.Epoch, error) { return askEpochEnd(ctx, conn, id, last) }
 	for epoch := d.Epoch; epoch > t.losses.epochs[id]; { // backwards, since elections skip numbers
 		f := epochStart{topic: topic, id: id, epoch: epoch}
-		if f.end, epoch, err = epochStartOffset(ctx, conn, id, epoch); err != nil {
+		if f.end, epoch, err = epochStartOffset(epoch, ask); err != nil {
 			return nil, err
 		}
 		f.skipped = f.epoch - 1 - max(epoch, t.losses.epochs[id])
@@ -112,11 +113,22 @@ func (t *torture) askEpochStarts(ctx context.Context, topic loadTopic, p int32) 
 	return all, nil
 }
 
-// epochStartOffset returns where leader epoch e began, and the epoch before it. It
-// fetches beyond that epoch's end, to which the leader responds with both.
-func epochStartOffset(ctx context.Context, conn *wire.Conn, id wire.PartitionID, e wire.Epoch) (wire.Offset, wire.Epoch, error) {
+// epochStartOffset returns where leader epoch e began, and the epoch before it. Only
+// for an epoch that the log has does ask return the exact end. For a skipped number it
+// may return the start of a possible loss, beyond which records can have survived.
+func epochStartOffset(e wire.Epoch, ask func(last wire.Epoch) (wire.Offset, wire.Epoch, error)) (wire.Offset, wire.Epoch, error) {
+	for last := e - 1; ; last-- {
+		if end, found, err := ask(last); err != nil || found == last || last == 0 {
+			return end, found, err
+		}
+	}
+}
+
+// askEpochEnd fetches beyond the end of epoch last. The leader responds with the offset
+// and the epoch up to which its log is sure to match that reader's.
+func askEpochEnd(ctx context.Context, conn *wire.Conn, id wire.PartitionID, last wire.Epoch) (wire.Offset, wire.Epoch, error) {
 	req := wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: []wire.FetchPartition{{
-		Topic: id.Topic, Partition: id.Partition, Offset: 1 << 60, Epoch: wire.NoEpoch, LastEpoch: e - 1, MaxBytes: 1}}}
+		Topic: id.Topic, Partition: id.Partition, Offset: 1 << 60, Epoch: wire.NoEpoch, LastEpoch: last, MaxBytes: 1}}}
 	var resp wire.FetchResponse
 	buf, err := conn.DoBuf(ctx, &req, &resp)
 	if err != nil {
@@ -125,7 +137,7 @@ func epochStartOffset(ctx context.Context, conn *wire.Conn, id wire.PartitionID,
 	buf.Release()
 	r := resp.Partitions[0]
 	if r.Code != wire.CodeTruncated {
-		return 0, 0, fmt.Errorf("a reader beyond the end of epoch %d gets %v", e-1, r.Code)
+		return 0, 0, fmt.Errorf("a reader beyond the end of epoch %d gets %v", last, r.Code)
 	}
 	return r.DivergeEnd, r.Diverge, nil
 }

@@ -37,3 +37,23 @@ func TestOffsetsReusedInAnErasedEpoch(t *testing.T) {
 		}
 	}
 }
+
+func TestEpochStartIsNotTheStartOfAPossibleLoss(t *testing.T) {
+	f := func(ends map[wire.Epoch]wire.Offset, loss wire.Offset, beforeLoss wire.Epoch, wantEnd wire.Offset, wantEpoch wire.Epoch) {
+		t.Helper()
+		end, epoch, err := epochStartOffset(93, func(last wire.Epoch) (wire.Offset, wire.Epoch, error) {
+			if end, ok := ends[last]; ok {
+				return end, last, nil
+			}
+			return loss, beforeLoss, nil
+		})
+		if end != wantEnd || epoch != wantEpoch || err != nil {
+			t.Errorf("got offset %d after epoch %d (%v), want %d after %d", end, epoch, err, wantEnd, wantEpoch)
+		}
+	}
+	f(map[wire.Epoch]wire.Offset{92: 506}, 496, 92, 506, 92)
+	f(map[wire.Epoch]wire.Offset{0: 506}, 496, 0, 506, 0)
+	f(map[wire.Epoch]wire.Offset{0: 500, 7: 506}, 496, 0, 506, 7)
+	f(map[wire.Epoch]wire.Offset{7: 506}, 0, wire.NoEpoch, 506, 7)
+	f(nil, 0, wire.NoEpoch, 0, wire.NoEpoch)
+}
