@@ -269,6 +269,11 @@ func (d *Dir) savePoints(ps []Point) error {
 	}
 	body := statefile.PatchPoints(d.pointsBody, changes)
 	if err := d.writeState(statefile.PointsFile, pointsName, body); err != nil {
+		if errors.Is(err, ErrNoFiles) { // the file may have either content, so the next save must write
+			d.mu.Lock()
+			d.forgotten = append(statefile.SortedPartitions(changes), d.forgotten[forgotten:]...)
+			d.mu.Unlock()
+		}
 		return err
 	}
 	d.mu.Lock()
