@@ -210,13 +210,15 @@ func (l *Log) put(bs []wire.Batch, size int64) (err error) {
 	return err
 }
 
-// unwrite cuts off what a failed write may have left.
+// unwrite durably cuts off what a failed write may have left, so that a power cut
+// cannot bring back refused batches.
 func (l *Log) unwrite(err error) error {
-	// Only an fsync of the file makes the cut durable, and keeps refused batches from
-	// reappearing behind later ones.
-	l.active.mustFlushTo.Store(l.tail.Size() + 1)
 	l.space.Truncated()
-	if cut := l.file.Truncate(l.tail.Size()); cut != nil {
+	cut := l.file.Truncate(l.tail.Size())
+	if cut == nil {
+		cut = l.home.syncs.file(l.file)
+	}
+	if cut != nil {
 		l.broken = fmt.Errorf("%s: %w: a write failed (%w) and so did cutting it off: %w", l.active.name(logSuffix), ErrBroken, err, cut)
 		return l.broken
 	}

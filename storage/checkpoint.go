@@ -72,7 +72,7 @@ func (l *Log) checkpoint(snapshot bool) *Checkpoint {
 			c.finished = append(c.finished, s)
 		}
 	}
-	c.snapshotRequired = l.newestSnapshot() < l.firstBase()
+	c.snapshotRequired = l.newestSnapshot() < max(l.firstBase(), l.View().startBase())
 	if (snapshot || c.snapshotRequired) && !l.producers.Empty() {
 		l.forgetAborted(min(l.durableStart, l.firstBase()))
 		c.txnIndex = l.producers.AbortedIndex()

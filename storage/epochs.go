@@ -53,12 +53,14 @@ func epochAt(list []epochStart, at wire.Offset) wire.Epoch {
 // wire.NoEpoch if it is not known. Unlike Epoch, it ignores epochs without records.
 func (v *View) EpochBefore(end wire.Offset) wire.Epoch { return epochAt(v.epochs, end-1) }
 
-// note takes in that a batch of epoch e stands at offset at. Newer epochs that
-// claim the offset wrote nothing that survived: this replica led them, and has
-// since copied another leader's batches.
+// note records that a batch of epoch e is at offset at, and drops the entries that
+// contradict it.
 func (h *epochs) note(e wire.Epoch, at wire.Offset) {
-	if e < h.last() && epochAt(h.list, at) > e {
+	switch known := epochAt(h.list, at); {
+	case known > e: // this replica led that epoch, and has since copied another leader's batches
 		h.truncate(at)
+	case known < e && known != wire.NoEpoch: // later entries are from a file that missed a truncation
+		h.truncate(at + 1)
 	}
 	h.begin(e, at)
 	h.dirty, h.idle = h.dirty || h.idle, false

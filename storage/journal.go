@@ -122,7 +122,7 @@ func (j *Journal) rangeOf(l *Log) (r journalRange, ok bool) {
 	switch {
 	case j.maxBytes == 0 || v.home.level() < feature.Journal || v.home.options.Load().Synced:
 		return r, false
-	case l.flush.err() != nil || s.flushedTo.Load() < s.mustFlushTo.Load():
+	case l.flush.err() != nil:
 		return r, false
 	case (!s.named.Load() || v.unmarked()) && !mem.Mutant("journal takes a new segment"):
 		return r, false

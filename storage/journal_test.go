@@ -145,17 +145,17 @@ func TestJournalGrowsToItsLimit(t *testing.T) {
 	}
 }
 
-func TestRefusedWriteIsCutDurablyByNextCommit(t *testing.T) {
+func TestRefusedWriteIsCutDurablyBeforeTheNextCommit(t *testing.T) {
 	r := newJournalRig(t)
 	r.fs.Fail("write:.log", 1, ShortWrite{500, syscall.ENOSPC})
 	refused := maker{id: journalID(0), value: 900}.batch(t)
 	if _, err := r.logs[0].Append([]wire.Batch{refused}, 0, dirNow); !errors.Is(err, ErrDiskFull) {
 		t.Fatalf("got %v, want a full disk", err)
 	}
-	r.round()
 	if got := r.fs.Unsynced(journaledSegment); len(got) > 0 {
 		t.Errorf("a power cut can bring the refused bytes back into %v", got)
 	}
+	r.round()
 	if !r.dir.Journal().Accepts(r.logs[0]) {
 		t.Error("the log does not return to the journal")
 	}

@@ -52,7 +52,7 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []str
 	if err := d.Journal().eraseLog(id); err != nil {
 		return nil, fmt.Errorf("create partition %v: %w", id, err)
 	}
-	if err := d.forgetDeleted(); err != nil {
+	if err := d.saveStalePoints(); err != nil {
 		return nil, fmt.Errorf("create partition %v: %w", id, err)
 	}
 	dir := partitionPath(d.path, topic, id)
@@ -74,9 +74,9 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []str
 	return l, nil
 }
 
-// forgetDeleted takes deleted partitions out of the recovery points on disk. A
-// replica can be created again, and its old point would describe the new log.
-func (d *Dir) forgetDeleted() error {
+// saveStalePoints rewrites recovery-points if it may hold points of deleted partitions or
+// of a failed save. Such a point would misdescribe a log that is created again or truncated.
+func (d *Dir) saveStalePoints() error {
 	d.mu.Lock()
 	stale := len(d.forgotten) > 0
 	d.mu.Unlock()
@@ -413,7 +413,7 @@ func (d *Dir) PurgeUntil(stop func() bool) (n int, err error) {
 		d.purgeDue.Store(true)
 		return 0, nil
 	}
-	if err := d.forgetDeleted(); err != nil && !Shortage(err) { // see forgetSetAside
+	if err := d.saveStalePoints(); err != nil && !Shortage(err) { // see forgetSetAside
 		return 0, err
 	}
 	for _, e := range es {

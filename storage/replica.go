@@ -94,6 +94,13 @@ func (v *View) FirstBase() wire.Offset {
 	return min(s.base, v.start)
 }
 
+// startBase returns where the segment that holds Start begins. Once that start is saved,
+// recovery deletes the earlier segments and cannot replay their batches.
+func (v *View) startBase() wire.Offset {
+	s, _ := v.picture(v.holds(v.start))
+	return min(s.base, v.start)
+}
+
 // IntactEnd returns End, less any damaged or missing records right before it.
 func (v *View) IntactEnd() wire.Offset {
 	if bad, _ := v.home.damage.ahead(v.End()-1, v.End()); bad != nil {
@@ -206,13 +213,10 @@ func (d *Dir) prepareCut(l *Log, p Point, rewound producer.Rewind, losesRecords 
 		p = Point(saved)
 		p.Snapshot = min(l.firstBase(), p.Offset) // retention may have passed the saved point
 	default:
-		return nil
+		return d.saveStalePoints()
 	}
-	if err := d.SavePoints([]Point{p}); err != nil {
-		return err
-	}
-	l.point, l.dirty = p, true
-	return nil
+	l.point, l.dirty = p, true // even a failed save may have lowered the point
+	return d.SavePoints([]Point{p})
 }
 
 // ensureSnapshot makes sure that the producer state at to can be rebuilt. It
@@ -230,7 +234,7 @@ func (l *Log) ensureSnapshot(to wire.Offset) error {
 			l.snapshots = append(l.snapshots, at)
 		}
 	}
-	first := l.View().FirstBase()
+	first := l.View().startBase()
 	i, _ := slices.BinarySearch(l.snapshots, first)
 	if first == 0 || i < len(l.snapshots) && l.snapshots[i] <= to {
 		return nil

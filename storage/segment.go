@@ -43,7 +43,6 @@ type segment struct {
 	written     atomic.Int64                   // up to where the last sync had the disk write .log
 	flushedTo   atomic.Int64                   // .log is durable at least up to this batch boundary
 	journaledTo atomic.Int64                   // likewise, with the help of the journal
-	mustFlushTo atomic.Int64                   // the journal is not used while flushedTo is below
 	evicted     pagecache.EvictMark            // how much of .log evictOld has dropped
 	recent      atomic.Pointer[index.Recent]   // recent batches of the segment sealed last
 	rebuilt     atomic.Pointer[index.Index]    // replaces index files that proved bad

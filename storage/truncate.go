@@ -138,13 +138,11 @@ func (l *Log) cut(to wire.Offset, ours bool) error {
 		return err
 	}
 	l.resum()
-	if !l.epochs.dirty {
+	// The file has no epoch of an undone append, and a Checkpoint may be writing it now.
+	if ours || !l.epochs.dirty {
 		return nil
 	}
-	if err := l.epochs.save(); !ours || !Shortage(err) {
-		return err
-	}
-	return nil // the file has no epoch of the undone append; a Checkpoint writes the rest
+	return l.epochs.save()
 }
 
 // cutSegments removes the segments that begin above to, and shortens the last that remains.
@@ -340,8 +338,10 @@ type Doomed []*segment
 // bytes, inclusive, or a larger one alone.
 func (l *Log) TakeDoomed(most int64) Doomed {
 	l.doom()
+	// Recovery needs the segment of the saved point, even if all its records are trimmed.
+	bound := min(l.durableStart, l.point.SegmentBase)
 	n := 0
-	for n < len(l.doomed) && (n == 0 || most >= l.doomed[n].final.Size()) && l.doomed[n].final.End() <= l.durableStart {
+	for n < len(l.doomed) && (n == 0 || most >= l.doomed[n].final.Size()) && l.doomed[n].final.End() <= bound {
 		most -= l.doomed[n].final.Size()
 		n++
 	}
