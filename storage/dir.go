@@ -89,6 +89,7 @@ func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	w := &waits{}
 	files := newOpenFiles(o.Files)
 	births, _ := fsys.(birthTimes)
+	caches, _ := fsys.(cacheIdentifier)
 	fsys = watchedFS{evictingFS{fsys, files}, w}
 	d := &Dir{fs: fsys, waits: w, path: path.Clean(name), files: files, saving: make(chan struct{}, 1), syncing: make(chan struct{}, 1),
 		open: map[wire.PartitionID]bool{}}
@@ -106,6 +107,9 @@ func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 		return nil, err
 	}
 	d.lock = lock
+	if caches != nil {
+		o.Boot = statefile.WithCache(o.Boot, caches.cacheID(d.path))
+	}
 	if d.volume, err = fsys.Volume(d.path); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return nil, errors.Join(err, lock.Close())
 	}

@@ -28,6 +28,7 @@ type MemFS struct {
 	seed     uint64
 	draws    uint64 // choices made so far; each takes its own number
 	effects  uint64 // effects made so far
+	crashes  uint64 // how often the page cache was lost
 	root     *memNode
 	locks    map[string]bool
 	used     int64 // blocks

@@ -92,8 +92,18 @@ func (m *MemFS) Crash(model CrashModel) *MemFS {
 			}
 		}
 	}
-	return m.successor(im.node(m.root))
+	return m.crashed(im.node(m.root))
 }
+
+// crashed returns a successor that has lost the page cache.
+func (m *MemFS) crashed(root *memNode) *MemFS {
+	s := m.successor(root)
+	s.crashes++
+	return s
+}
+
+// cacheID implements cacheIdentifier.
+func (m *MemFS) cacheID(string) string { return fmt.Sprint(m.crashes) }
 
 // stale returns bytes that some block may have held before it came to the file
 // that grew: a page of another file, or noise.
@@ -181,7 +191,7 @@ func (m *MemFS) crashKeeping(es []*effect, keep []bool) (string, *MemFS) {
 			kept = append(kept, e.String())
 		}
 	}
-	return fmt.Sprintf("kept %d of %d: %q", len(kept), len(es), kept), m.successor(im.node(m.root))
+	return fmt.Sprintf("kept %d of %d: %q", len(kept), len(es), kept), m.crashed(im.node(m.root))
 }
 
 // crashSets lists the sets of effects that make different disks, or stops with

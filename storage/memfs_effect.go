@@ -123,7 +123,7 @@ func (m *MemFS) Clone() *MemFS {
 
 // successor is a fresh MemFS around another tree.
 func (m *MemFS) successor(root *memNode) *MemFS {
-	s := &MemFS{seed: m.seed, draws: m.draws, effects: m.effects, capacity: m.capacity, root: root, locks: map[string]bool{}}
+	s := &MemFS{seed: m.seed, draws: m.draws, effects: m.effects, crashes: m.crashes, capacity: m.capacity, root: root, locks: map[string]bool{}}
 	s.adopt(root, map[*memNode]bool{})
 	return s
 }

@@ -18,14 +18,21 @@ type DirStart struct {
 	// it closed is exactly where it says.
 	Clean bool
 
-	// SameBoot: the machine has run on since, and no fsync had failed, so that
-	// what the last process wrote is there even if it was not synced.
+	// SameBoot: the machine has run on since, the file system has stayed mounted and no
+	// fsync had failed, so what the last process wrote is there even if it was not synced.
 	// Neither Clean nor SameBoot: unsynced bytes may be lost.
 	SameBoot bool
 
 	Empty bool // no partition lies here, and none is missing
 
 	warm bool // the machine may have run on since, whatever failed: its cache may show what the disk has not
+}
+
+// A cacheIdentifier is an FS that can tell when it has lost its page cache without a
+// reboot, as when a file system shuts down and is mounted again.
+type cacheIdentifier interface {
+	// cacheID returns an id that changes, within one boot, whenever dir loses its page cache.
+	cacheID(dir string) string
 }
 
 // begin is step 2 of recovery: it reads how the last start ended and makes it
@@ -62,7 +69,7 @@ func (d *Dir) begin(formatted bool, boot string) error {
 	if d.start.Clean {
 		d.ends = stop.Ends
 	}
-	if failed {
+	if failErr == nil {
 		d.say("start %d failed: %s", fail.Start, fail.Reason)
 	}
 	if !formatted {
@@ -171,10 +178,22 @@ func (d *Dir) Condemn(err error) (note func()) {
 		return func() {}
 	}
 	d.failed = err
-	return func() {
-		note := statefile.Failure{Start: d.start.Number, Reason: err.Error()}
-		d.writeState(statefile.FailedFile, failedName, note.Encode()) // a disk this ill may refuse
+	return func() { d.markFailed(err) }
+}
+
+// markFailed tells the next start that unsynced bytes may be lost. The marker need only reach the
+// page cache, because the next start assumes the same if that is gone. A file system
+// that refuses every step has shut down, and loses its cache when it is mounted again.
+func (d *Dir) markFailed(cause error) {
+	// An empty marker comes first, since the fsync of the full one is likely to fail or hang.
+	if f, err := d.fs.Open(d.in(failedName), Create); err == nil {
+		f.Close()
+	} else if running, err := loadState(d, statefile.RunningFile, runningName, statefile.DecodeRunning); err == nil {
+		running.Suspect = true // has the same effect, and needs no new inode or block
+		overwriteState(statefile.RunningFile, d.fs, d.in(runningName), running.Encode())
 	}
+	note := statefile.Failure{Start: d.start.Number, Reason: cause.Error()}
+	d.writeState(statefile.FailedFile, failedName, note.Encode()) // only adds the reason
 }
 
 // Failed returns the error that ended the directory, nil while it is well.

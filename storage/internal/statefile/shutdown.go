@@ -1,6 +1,8 @@
 package statefile
 
 import (
+	"strings"
+
 	"github.com/teralog/teralog/wire"
 )
 
@@ -12,7 +14,7 @@ type Running struct {
 	// that its recovery has not finished. A crash during that recovery must not
 	// look like the crash of a process that had lost nothing.
 	Suspect bool
-	Boot    string // the kernel's boot id; "" if unknown
+	Boot    string // the kernel's boot id, "" if unknown, or the result of WithCache
 	Journal bool   // the journal files are in use; only from feature level 4
 }
 
@@ -120,17 +122,35 @@ type Shutdown struct {
 	Warm     bool // the page cache may have survived, and may differ from the disk
 }
 
-// Shutdown interprets the markers under the current boot id. If either boot id is
-// unknown it assumes the worst: unsynced bytes are lost, and the cache hides it.
+// UnknownCache is a cache id that matches no id, not even itself.
+const UnknownCache = "unknown"
+
+const cacheSeparator = "#"
+
+// WithCache extends a boot id by the id of a file system's page cache, which can be lost
+// without a reboot. A release without cache ids takes the result for another boot.
+func WithCache(boot, cache string) string {
+	if boot == "" {
+		return ""
+	}
+	return boot + cacheSeparator + cache
+}
+
+// Shutdown interprets the markers under the current value of Running.Boot. If either boot id
+// is unknown it assumes the worst: unsynced bytes are lost, and the cache hides it.
+// If either start has no cache id, the boot ids decide alone.
 func (m Markers) Shutdown(boot string) Shutdown {
 	last := m.Running
 	if last == nil {
 		return Shutdown{}
 	}
 	known := boot != "" && last.Boot != ""
+	lastBoot, lastCache, _ := strings.Cut(last.Boot, cacheSeparator)
+	boot, cache, _ := strings.Cut(boot, cacheSeparator)
+	sameCache := lastCache == "" || cache == "" || cache == lastCache && cache != UnknownCache
 	return Shutdown{
 		Clean:    m.Stop != nil && m.Stop.Start == last.Start && !m.Failed,
-		SameBoot: known && last.Boot == boot && !last.Suspect && !m.Failed,
-		Warm:     !known || last.Boot == boot,
+		SameBoot: known && lastBoot == boot && sameCache && !last.Suspect && !m.Failed,
+		Warm:     !known || lastBoot == boot,
 	}
 }

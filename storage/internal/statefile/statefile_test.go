@@ -149,4 +149,15 @@ func TestShutdown(t *testing.T) {
 	f(Markers{nil, stop, false}, "a", Shutdown{})
 	f(Markers{run, stop, true}, "a", Shutdown{Warm: true})
 	f(Markers{&Running{2, true, "a", false}, nil, false}, "a", Shutdown{Warm: true}) // a crash during recovery
+
+	caches := func(last, current string, want Shutdown) {
+		t.Helper()
+		f(Markers{Running: &Running{Start: 2, Boot: last}}, current, want)
+	}
+	caches(WithCache("a", "1"), WithCache("a", "1"), Shutdown{SameBoot: true, Warm: true})
+	caches(WithCache("a", "1"), WithCache("a", "2"), Shutdown{Warm: true}) // mounted again
+	caches(WithCache("a", "1"), WithCache("b", "1"), Shutdown{})
+	caches(WithCache("", "1"), WithCache("", "1"), Shutdown{Warm: true})
+	caches(WithCache("a", UnknownCache), WithCache("a", UnknownCache), Shutdown{Warm: true})
+	caches("a", WithCache("a", "1"), Shutdown{SameBoot: true, Warm: true}) // an upgrade after a crash
 }
