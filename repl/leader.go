@@ -113,6 +113,7 @@ func (l *leader) readPositions() {
 	for i := range t.Followers {
 		f := &t.Followers[i]
 		f.Connected = false
+		f.AwaitFlush(l.writer.txns.awaited)
 		brokerEpoch, at, ok := l.source.Position(f.Node)
 		if !ok || at.LeaderEpoch != l.role.epoch || brokerEpoch < f.BrokerEpoch {
 			continue

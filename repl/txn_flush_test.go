@@ -113,6 +113,26 @@ func TestCommitOutlastsAFollowerThatCannotFlush(t *testing.T) {
 	c.wantFlushed("[2 2 2]")
 }
 
+// The followers' sessions end at some point of the isolation, before or after the commit arrives.
+func TestCommitWaitsForFollowersThatAreCutOff(t *testing.T) {
+	for _, isolated := range []wire.NodeID{1, 3} {
+		for _, millis := range []int{0, 1000, 2600, 5000} {
+			c := newTxnCluster(t)
+			c.want("write", c.writeTxn(1, 0, Write{DeferFlush: true}), 1)
+			c.frozen = true
+			c.isolate(isolated)
+			c.run(millis)
+			flush := c.flushTxns(0)
+			c.run(3000)
+			c.want("flush", flush, "waiting")
+			c.heal()
+			c.run(3000)
+			c.want("flush", flush, 0)
+			c.wantFlushed("[2 2 2]")
+		}
+	}
+}
+
 func TestFirstWriteThatOverlapsTheCommitIsFlushed(t *testing.T) {
 	c := newTxnCluster(t)
 	c.flushTxns(0)

@@ -50,6 +50,14 @@ func (f *Follower) Report(brokerEpoch int64, at wire.ReplicaPosition, flushedOnl
 	}
 }
 
+// AwaitFlush stops counting the follower's unflushed records if it has not flushed up to end.
+// It also applies to the last position of a follower that is no longer connected.
+func (f *Follower) AwaitFlush(end wire.Offset) {
+	if f.Position.Flushed < end {
+		f.counted = min(f.counted, f.Position.Flushed)
+	}
+}
+
 // Lag returns how long ago the leader had no more than the follower has now;
 // -1 if the follower has not caught up under this leader.
 func (f *Follower) Lag(now time.Duration) time.Duration {
