@@ -117,7 +117,7 @@ var apis = [...]apiRow{
 	APITxnOffsetCommit:  {"TxnOffsetCommit", 0, 0, fresh[TxnOffsetCommitRequest], fresh[TxnOffsetCommitResponse], 8},
 	APIListTxns:         {"ListTxns", 0, 0, fresh[ListTxnsRequest], fresh[ListTxnsResponse], 2},
 	APIAbortTxn:         {"AbortTxn", 0, 0, fresh[AbortTxnRequest], fresh[AbortTxnResponse], 2},
-	APIJoinTxn:          {"JoinTxn", 0, 2, fresh[JoinTxnRequest], fresh[JoinTxnResponse], 2},
+	APIJoinTxn:          {"JoinTxn", 0, 3, fresh[JoinTxnRequest], fresh[JoinTxnResponse], 2},
 	APIWriteMarkers:     {"WriteMarkers", 0, 0, fresh[WriteMarkersRequest], fresh[WriteMarkersResponse], 4},
 	APIResolveTxn:       {"ResolveTxn", 0, 0, fresh[ResolveTxnRequest], fresh[ResolveTxnResponse], 1},
 	APISchedule:         {"Schedule", 0, 0, fresh[ScheduleRequest], fresh[ScheduleResponse], 4},

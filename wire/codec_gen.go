@@ -2136,6 +2136,9 @@ func (m *JoinTxnRequest) AppendTo(dst []byte, v Version) []byte {
 		dst = AppendBool(dst, m.DefersFlush)
 		dst = Append32(dst, m.LeaderEpoch)
 	}
+	if v >= 3 {
+		dst = AppendBool(dst, m.CanFlushEach)
+	}
 	return dst
 }
 
@@ -2154,6 +2157,10 @@ func (m *JoinTxnRequest) Decode(r *Reader, v Version) {
 		m.DefersFlush = r.Bool()
 		m.LeaderEpoch = Epoch(r.I32())
 	}
+	m.CanFlushEach = false
+	if v >= 3 {
+		m.CanFlushEach = r.Bool()
+	}
 }
 
 // API implements Message.
@@ -2162,12 +2169,19 @@ func (*JoinTxnResponse) API() API { return APIJoinTxn }
 // AppendTo implements Message.
 func (m *JoinTxnResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = Append64(dst, m.Number)
+	if v >= 3 {
+		dst = AppendBool(dst, m.FlushEach)
+	}
 	return dst
 }
 
 // Decode implements Message.
 func (m *JoinTxnResponse) Decode(r *Reader, v Version) {
 	m.Number = r.I64()
+	m.FlushEach = false
+	if v >= 3 {
+		m.FlushEach = r.Bool()
+	}
 }
 
 // API implements Message.

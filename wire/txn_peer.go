@@ -3,9 +3,10 @@ package wire
 // JoinTxnRequest is sent by a partition's leader to a transaction coordinator
 // before the transaction's first write to that partition.
 //
-//wire:api 36 versions=0-2 memory=2
+//wire:api 36 versions=0-3 memory=2
 //wire:since 1 Target
 //wire:since 2 DefersFlush LeaderEpoch
+//wire:since 3 CanFlushEach
 type JoinTxnRequest struct {
 	Producer  TxnProducer
 	Partition PartitionID
@@ -16,10 +17,18 @@ type JoinTxnRequest struct {
 	// DefersFlush says that in LeaderEpoch the transaction's writes are acknowledged before they are flushed.
 	DefersFlush bool
 	LeaderEpoch Epoch
+	// CanFlushEach says that the leader obeys JoinTxnResponse.FlushEach.
+	CanFlushEach bool
 }
 
 // JoinTxnResponse promises the partition a marker with this number.
-type JoinTxnResponse struct{ Number int64 }
+//
+//wire:since 3 FlushEach
+type JoinTxnResponse struct {
+	Number int64
+	// FlushEach overrules DefersFlush: each write must be flushed before it is acknowledged.
+	FlushEach bool
+}
 
 // WriteMarkersRequest is sent by a coordinator to the leader of the partitions.
 //

@@ -101,7 +101,7 @@ func (h txnHandlers) abort(_ *admission.Caller, req *wire.AbortTxnRequest, reply
 }
 
 func (h txnHandlers) join(req *wire.JoinTxnRequest, reply Reply) {
-	h.txns.Join(*req, func(number int64, err error) { reply(&wire.JoinTxnResponse{Number: number}, err) })
+	h.txns.Join(*req, func(resp wire.JoinTxnResponse, err error) { reply(&resp, err) })
 }
 
 func (h txnHandlers) flush(req *brokerapi.FlushTxnRequest, reply Reply) {

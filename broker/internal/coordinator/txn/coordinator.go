@@ -156,8 +156,8 @@ func (c *Coordinator) Add(p Producer, ids []wire.PartitionID, done func(number i
 }
 
 // Join serves a Participant.
-func (c *Coordinator) Join(q wire.JoinTxnRequest, done func(number int64, err error)) {
-	c.do(q.Producer.TxnID, func(m *machine) { m.join(q, done) }, func(err error) { done(0, err) })
+func (c *Coordinator) Join(q wire.JoinTxnRequest, done func(wire.JoinTxnResponse, error)) {
+	c.do(q.Producer.TxnID, func(m *machine) { m.join(q, done) }, func(err error) { done(wire.JoinTxnResponse{}, err) })
 }
 
 // End decides p's transaction and returns the identity for the next one.

@@ -250,7 +250,7 @@ func TestVersion1(t *testing.T) {
 	p := r.claim(V1)
 	verify := func(id wire.PartitionID, want wire.Code) {
 		t.Helper()
-		ask(r, want, func(done func(int64, error)) {
+		ask(r, want, func(done func(wire.JoinTxnResponse, error)) {
 			r.c.Join(wire.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: true}, done)
 		})
 	}

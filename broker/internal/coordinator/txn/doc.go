@@ -14,6 +14,8 @@
 // Replicas flush markers before they acknowledge them, so no power cut undoes a later step. They
 // treat a transactional batch likewise, unless its leader has announced otherwise in step 1 of the
 // same leader epoch. So no deposed leader can vouch for what its successor has left unflushed.
+// The coordinator overrules that announcement for a Kafka client with a long time-out (join.go),
+// whose transaction then needs no step 2 and survives a power cut.
 //
 // A partition opens a transaction only for a number above that of the producer's
 // last marker, so a write that is verified but late cannot be left without one.

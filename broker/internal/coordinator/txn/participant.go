@@ -77,27 +77,27 @@ func (a *Participant) Verify(p Producer, id wire.PartitionID, done func(number i
 
 // VerifyFor is Verify for a delay shard that is about to change the records of target.
 func (a *Participant) VerifyFor(target wire.TopicID, p Producer, id wire.PartitionID, done func(number int64, err error)) {
-	a.join(p, wire.JoinTxnRequest{Partition: id, Target: target}, done)
+	a.join(p, wire.JoinTxnRequest{Partition: id, Target: target}, func(resp wire.JoinTxnResponse, err error) { done(resp.Number, err) })
 }
 
-func (a *Participant) join(p Producer, req wire.JoinTxnRequest, done func(number int64, err error)) {
+func (a *Participant) join(p Producer, req wire.JoinTxnRequest, done func(wire.JoinTxnResponse, error)) {
+	var resp wire.JoinTxnResponse
 	node := wire.NoNode
 	if n := a.Shards(); n > 0 {
 		node = a.Coordinator(wire.ShardOf(p.TxnID, n))
 	}
 	switch {
 	case p.ID < wire.FirstTxnProducer:
-		done(0, errUnknown)
+		done(resp, errUnknown)
 	case node == wire.NoNode:
-		done(0, errNoCoordinator)
+		done(resp, errNoCoordinator)
 	default:
-		var resp wire.JoinTxnResponse
 		req.Producer, req.VerifyOnly = p.Wire(), p.Protocol == V1
 		a.Net.Call(node, peer.Service, &req, &resp, func(err error) {
 			if code := wire.CodeOf(err); code.Retriable() && code != wire.CodeConcurrentTxn {
 				err = wire.Errorf(wire.CodeConcurrentTxn, "transaction coordinator on broker %d: %v", node, err)
 			}
-			done(resp.Number, err)
+			done(resp, err)
 		})
 	}
 }
@@ -159,8 +159,9 @@ func (a *Participant) enqueue(key stream, w pendingWrite) (ahead int) {
 // the result to the requests of that sender which follow it.
 func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 	p := first.producer
-	req := wire.JoinTxnRequest{Partition: key.partition, DefersFlush: a.DefersFlush(key.partition), LeaderEpoch: first.partition.View().Epoch}
-	verified := func(number int64, err error) {
+	req := wire.JoinTxnRequest{Partition: key.partition, DefersFlush: a.DefersFlush(key.partition), LeaderEpoch: first.partition.View().Epoch, CanFlushEach: true}
+	verified := func(resp wire.JoinTxnResponse, err error) {
+		number := resp.Number
 		w, ok := a.advance(key, 0)
 		for ; ok && w.producer == p; w, ok = a.advance(key, 1) {
 			if err == nil && p.Protocol == V1 && number > 1 {
@@ -168,7 +169,7 @@ func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 			}
 			for i := range w.writes {
 				if write := &w.writes[i]; !write.Fenced || write.Epoch == req.LeaderEpoch {
-					write.DeferFlush, write.Epoch = req.DefersFlush, req.LeaderEpoch
+					write.DeferFlush, write.Epoch = req.DefersFlush && !resp.FlushEach, req.LeaderEpoch
 				}
 			}
 			w.finish(number, err)
@@ -179,7 +180,7 @@ func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 	}
 	a.settle(first.partition, p.ID, func(err error) {
 		if err != nil {
-			verified(0, wire.Errorf(wire.CodeConcurrentTxn, "an earlier transaction may still be open: %v", err))
+			verified(wire.JoinTxnResponse{}, wire.Errorf(wire.CodeConcurrentTxn, "an earlier transaction may still be open: %v", err))
 			return
 		}
 		a.join(p, req, verified)

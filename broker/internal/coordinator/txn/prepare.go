@@ -30,43 +30,6 @@ type preparation struct {
 	round    *round
 }
 
-// noteLossEpochs must precede the addition of partitions to e's transaction, and so their first writes.
-func (m *machine) noteLossEpochs(e *entry, ids []wire.PartitionID) {
-	for _, id := range ids {
-		if epoch := m.c.config.LossEpoch(id); epoch > 0 && !e.includes(id) {
-			setEpoch(&e.lossEpochs, id, epoch)
-		}
-	}
-}
-
-func setEpoch(epochs *map[wire.PartitionID]wire.Epoch, id wire.PartitionID, epoch wire.Epoch) {
-	if *epochs == nil {
-		*epochs = map[wire.PartitionID]wire.Epoch{}
-	}
-	(*epochs)[id] = max((*epochs)[id], epoch)
-}
-
-// join serves a partition's leader.
-func (m *machine) join(q wire.JoinTxnRequest, done func(int64, error)) {
-	p := Native(q.Producer)
-	joined := func(number int64, err error) {
-		switch e := m.byName[p.TxnID]; {
-		case err != nil || !q.DefersFlush:
-		case e == nil || e.number != number || e.phase != wire.TxnOpen:
-			err = errConcurrent // it was decided meanwhile, so no flush would follow
-		default:
-			setEpoch(&e.unflushed, q.Partition, q.LeaderEpoch)
-		}
-		done(number, err)
-	}
-	if q.VerifyOnly {
-		p.Protocol = V1
-		m.verify(p, q.Partition, joined)
-	} else {
-		m.add(p, []wire.PartitionID{q.Partition}, q.Target, joined)
-	}
-}
-
 func (m *machine) prepareAndEnd(p Producer, commit bool, done func(Producer, error)) {
 	e, err := m.holder(p)
 	if err != nil || !commit || e.phase != wire.TxnOpen || e.flushed() {

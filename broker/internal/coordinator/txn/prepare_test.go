@@ -17,7 +17,7 @@ func (r *rig) joinUnflushed(p Producer, id wire.PartitionID, epoch wire.Epoch) {
 		r.add(p, ok, id)
 	}
 	q := wire.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: p.Protocol == V1, DefersFlush: true, LeaderEpoch: epoch}
-	ask(r, ok, func(done func(int64, error)) { r.c.Join(q, done) })
+	ask(r, ok, func(done func(wire.JoinTxnResponse, error)) { r.c.Join(q, done) })
 }
 
 func (r *rig) startCommit(p Producer) *wire.Code {
@@ -119,7 +119,7 @@ func TestJoinThatACommitOvertakesIsRefused(t *testing.T) {
 	p := r.claim(V2)
 	r.add(p, ok, a)
 	join := unanswered
-	r.c.Join(wire.JoinTxnRequest{Producer: p.Wire(), Partition: b, DefersFlush: true}, func(_ int64, err error) { join = wire.CodeOf(err) })
+	r.c.Join(wire.JoinTxnRequest{Producer: p.Wire(), Partition: b, DefersFlush: true}, func(_ wire.JoinTxnResponse, err error) { join = wire.CodeOf(err) })
 	r.end(p, true, ok)
 	r.wantCode(&join, wire.CodeConcurrentTxn)
 }

@@ -95,7 +95,10 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 	case mem.Mutant("old instance not fenced"):
 		m.assign(e, p, timeout, done)
 	case e.phase == wire.TxnOpen:
-		e.instance = wire.UUID{}
+		e.instance = p.Instance
+		if why == replaced {
+			e.instance = wire.UUID{} // the id has no holder until the abort is complete
+		}
 		m.decide(e, why)
 		m.init(p, timeout, done)
 	default:
@@ -110,6 +113,7 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 
 func (m *machine) assign(e *entry, p Producer, timeout time.Duration, done func(Producer, error)) {
 	e.protocol, e.instance, e.timeout, e.expected = cmp.Or(p.Protocol, e.protocol, V1), p.Instance, timeout, nil
+	e.lossEpochs = nil // a refused addition may have left some, by the rules for the previous holder
 	m.save(e)
 	m.grant(e.producer(), done)
 }

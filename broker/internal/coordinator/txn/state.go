@@ -62,7 +62,7 @@ type state struct {
 	rewinds     int64              // Config.Rewinds at that time
 	partitions  []wire.PartitionID // sorted; once decided, those that lack the marker
 	targets     []wire.TopicID     // of its schedules and cancellations, while it is open
-	// lossEpochs has that of each partition from when it was added, unless 0; nil once decided.
+	// lossEpochs has that of each partition from when it was added, unless 0, or flushedEach; nil once decided.
 	lossEpochs map[wire.PartitionID]wire.Epoch
 }
 

@@ -77,7 +77,7 @@ func TestSchedulesTieTheirTargetsAcrossAFailover(t *testing.T) {
 		p := r.claim(V2)
 		r.add(p, ok, a)
 		join := wire.JoinTxnRequest{Producer: p.Wire(), Partition: wire.PartitionID{Topic: coord.DelaysTopic, Partition: 1}, Target: target}
-		ask(r, ok, func(done func(int64, error)) { r.c.Join(join, done) })
+		ask(r, ok, func(done func(wire.JoinTxnResponse, error)) { r.c.Join(join, done) })
 		r.level4 = false
 		r.Elect()
 		r.end(p, true, ok)
