@@ -15,7 +15,7 @@ func Shortage(err error) bool {
 
 // ErrInterrupted says that a shortage stopped a change of a log halfway. It wraps
 // ErrBroken, but the data directory is healthy: closing and opening the log
-// recovers it, as after a crash.
+// recovers it, as after a crash. Until then no flush of the log may begin.
 var ErrInterrupted = fmt.Errorf("%w until it is reopened", ErrBroken)
 
 // breakage returns the state of a log whose change stopped halfway with err.
