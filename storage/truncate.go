@@ -177,11 +177,12 @@ func (l *Log) cutSegments(to wire.Offset) error {
 		if n < 0 { // the files before it are missing
 			return l.begin(to)
 		}
-		l.active, l.tail, l.sealed = l.sealed[n], l.sealed[n].final, l.sealed[:n:n]
 		// If a power loss kept the next step and undid this one, recovery would find a gap.
+		// After a shortage, a repeated cut must come here again.
 		if err := syncDir(l.home.fs, l.home.path); err != nil {
 			return err
 		}
+		l.active, l.tail, l.sealed = l.sealed[n], l.sealed[n].final, l.sealed[:n:n]
 	}
 	return l.cutActive(kept)
 }

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/teralog/teralog/mem"
@@ -20,18 +21,11 @@ const (
 
 // Append implements raft.Store.
 func (m *Store) Append(entries []raft.Entry) error {
-	switch first, end := entries[0].Index, m.log.View().End(); {
-	case OffsetOf(first) > end:
-		panic(fmt.Sprintf("BUG: entry %d after offset %d", first, end))
-	case OffsetOf(first) == end:
-	case len(m.snapshots) > 0 && first == m.snapshots[len(m.snapshots)-1].Index+1: // damage may stand before it
-		if err := m.restart(m.snapshots[len(m.snapshots)-1].Snapshot); err != nil {
-			return err
-		}
-	default:
-		if err := m.truncate(OffsetOf(first)); err != nil {
-			return err
-		}
+	if err := m.reopenIfInterrupted(); err != nil {
+		return err
+	}
+	if err := m.dropFrom(entries[0].Index); err != nil {
+		return err
 	}
 	// No entry may be durable under a term that is not: it could be given a
 	// second time.
@@ -46,6 +40,38 @@ func (m *Store) Append(entries []raft.Entry) error {
 		entries = entries[n:]
 	}
 	return nil
+}
+
+// dropFrom durably removes the entries from first on. A removal that a shortage has stopped
+// is repeated even if no such entry is left: a restart mark that stayed would make the next
+// start discard everything appended since.
+func (m *Store) dropFrom(first raft.Index) (err error) {
+	switch end, n := m.log.View().End(), len(m.snapshots); {
+	case OffsetOf(first) > end:
+		panic(fmt.Sprintf("BUG: entry %d after offset %d", first, end))
+	case OffsetOf(first) == end && !m.dropping:
+	case n > 0 && first == m.snapshots[n-1].Index+1: // damage may stand before it
+		err = m.restart(m.snapshots[n-1].Snapshot)
+	default:
+		err = m.truncate(OffsetOf(first))
+	}
+	m.dropping = err != nil
+	return err
+}
+
+// reopenIfInterrupted recovers the log if a shortage kept it from undoing an append.
+func (m *Store) reopenIfInterrupted() error {
+	if !m.interrupted {
+		return nil
+	}
+	m.log.Close() // only releases the files of a broken log
+	return m.withReserve(func() error {
+		log, err := m.dir.Open(metadataName, metadataID, logOptions, m.now)
+		if err == nil {
+			m.log, m.interrupted = log, false
+		}
+		return err
+	})
 }
 
 // appendSome writes as many entries as go into one write and returns how many.
@@ -103,6 +129,7 @@ func (m *Store) encode(e *raft.Entry, unsynced int64) (*mem.Buf, error) {
 func (m *Store) write(bs []wire.Batch) error {
 	return m.withReserve(func() error {
 		_, err := m.log.AppendStamped(bs)
+		m.interrupted = errors.Is(err, storage.ErrInterrupted)
 		return err
 	})
 }

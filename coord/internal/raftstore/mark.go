@@ -82,8 +82,8 @@ func (d *mark) remove(disk storage.FS, dir string) error {
 	if err := disk.Remove(d.name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := disk.SyncDir(dir); err != nil {
-		return fmt.Errorf("remove %s: %w: %w", d.name, storage.ErrSync, err)
+	if err := syncDir(disk, dir); err != nil {
+		return fmt.Errorf("remove %s: %w", d.name, err)
 	}
 	d.index = 0
 	return nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io/fs"
 	"path"
 	"slices"
 
@@ -151,14 +152,14 @@ func (m *Store) SavePrepared(s raft.Snapshot, outcome error, keepAfter raft.Inde
 		return m.classify(outcome)
 	}
 	return m.save(s, keepAfter, func() error {
-		if err := m.dir.FS().Rename(path.Join(m.path(), preparedName), m.snapshotPath(s.Index)); err != nil {
+		err := m.dir.FS().Rename(path.Join(m.path(), preparedName), m.snapshotPath(s.Index))
+		if errors.Is(err, fs.ErrNotExist) { // reopening the log after a shortage removes temporaries
+			return fmt.Errorf("%w: %w", raft.ErrNoRoom, err)
+		}
+		if err != nil {
 			return err
 		}
-		err := m.dir.FS().SyncDir(m.path())
-		if err != nil && !noFiles(err) {
-			return fmt.Errorf("%s: %w: %w", m.path(), storage.ErrSync, err)
-		}
-		return err
+		return syncDir(m.dir.FS(), m.path())
 	})
 }
 

@@ -23,7 +23,7 @@ func (m *Store) withReserve(step func() error) error {
 		case err == nil:
 			return nil
 		case isFull(err) && m.dir.Relieve():
-		case isFull(err), noFiles(err):
+		case isFull(err), noFiles(err), errors.Is(err, storage.ErrInterrupted):
 			m.full = fmt.Errorf("%w: %w", raft.ErrNoRoom, err)
 			return m.full
 		default:
@@ -72,16 +72,26 @@ func (m *Store) classify(err error) error {
 // LastShortage returns why the store last answered raft.ErrNoRoom, or nil.
 func (m *Store) LastShortage() error { return m.full }
 
-// isFull reports whether the disk had no space. One that only an fsync tells of is
-// a failed fsync.
+// syncDir fsyncs a directory. The error wraps storage.ErrSync unless it could not be
+// opened for lack of a descriptor.
+func syncDir(disk storage.FS, dir string) error {
+	err := disk.SyncDir(dir)
+	if err != nil && !noFiles(err) {
+		return fmt.Errorf("%s: %w: %w", dir, storage.ErrSync, err)
+	}
+	return err
+}
+
+// isFull reports whether the disk had no space, and the call may be repeated. That
+// excludes a failed fsync and a broken log.
 func isFull(err error) bool {
-	return !errors.Is(err, storage.ErrSync) &&
+	return !errors.Is(err, storage.ErrSync) && !errors.Is(err, storage.ErrBroken) &&
 		(errors.Is(err, wire.CodeDiskFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT))
 }
 
-// noFiles reports whether the process had too many files open.
+// noFiles reports whether the process had too many files open, and the call may be repeated.
 func noFiles(err error) bool {
-	return !errors.Is(err, storage.ErrSync) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE))
+	return storage.Shortage(err) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE))
 }
 
 // Level returns the feature level of the data directory.

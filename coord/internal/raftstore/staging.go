@@ -87,6 +87,7 @@ func (m *Store) Install(s raft.Snapshot) error {
 		if err := m.classify(m.finish()); err != nil {
 			return err
 		}
+		*g = staging{}
 		m.addSnapshot(s)
 	}
 	if err := m.restart(s); err != nil {
@@ -101,6 +102,9 @@ func (m *Store) Install(s raft.Snapshot) error {
 // finish makes the staged file the snapshot, durably.
 func (m *Store) finish() error {
 	fs, g := m.dir.FS(), &m.staging
+	if g.file == nil { // the last attempt has renamed it
+		return syncDir(fs, m.path())
+	}
 	if _, err := g.file.WriteAt(wire.Append32(nil, g.crc), g.at+int64(g.next)); err != nil {
 		return fmt.Errorf("write %s: %w", g.file.Name(), err)
 	}
@@ -111,12 +115,9 @@ func (m *Store) finish() error {
 		return err
 	}
 	err := g.file.Close()
-	*g = staging{}
+	g.file = nil
 	if err != nil {
 		return err
 	}
-	if err := fs.SyncDir(m.path()); err != nil {
-		return fmt.Errorf("%s: %w: %w", m.path(), storage.ErrSync, err)
-	}
-	return nil
+	return syncDir(fs, m.path())
 }

@@ -33,6 +33,8 @@ const metadataName = "metadata"
 // two snapshots cover their entries.
 const segmentBytes = 4 << 20
 
+var logOptions = storage.Options{SegmentBytes: segmentBytes, Synced: true}
+
 // A Store keeps what Raft must not forget in metadata/ of a data directory:
 // the log, an entry a batch, the vote, snapshots, and marks. It is used by one
 // goroutine; an fsync or a write that fails, fails the directory.
@@ -53,6 +55,10 @@ type Store struct {
 	damage    mark
 	renewal   mark // of the log, behind a snapshot
 	staging   staging
+
+	// What a shortage has left for the repeated Append to do.
+	interrupted bool // reopen the log
+	dropping    bool // finish the removal of conflicting entries
 
 	written atomic.Int64 // see Written
 	builder *wire.Builder
@@ -107,21 +113,20 @@ func (m *Store) open() error {
 
 // openLog opens the log, or makes it where there can have been none.
 func (m *Store) openLog() (err error) {
-	o := storage.Options{SegmentBytes: segmentBytes, Synced: true}
 	at := slices.IndexFunc(m.dir.Partitions(), func(p storage.FoundPartition) bool { return p.Path == m.path() })
 	switch {
 	case at >= 0:
 		if err := m.dir.Partitions()[at].Err; err != nil {
 			return fmt.Errorf("%w: %w", wire.ErrCorrupt, err)
 		}
-		if m.log, err = m.dir.Open(metadataName, metadataID, o, m.now); err != nil {
+		if m.log, err = m.dir.Open(metadataName, metadataID, logOptions, m.now); err != nil {
 			return err
 		}
 		if r := m.log.Recovery(); m.alone && (len(r.Damaged) > 0 || r.Lost > 0) {
 			return fmt.Errorf("%w: %v", wire.ErrCorrupt, r)
 		}
 	case m.dir.Start().Empty:
-		m.log, err = m.dir.Create(metadataName, metadataID, o, m.now)
+		m.log, err = m.dir.Create(metadataName, metadataID, logOptions, m.now)
 	default:
 		err = fmt.Errorf("%w: it is missing, but %s holds partitions", wire.ErrCorrupt, m.dir.Path())
 	}
@@ -223,11 +228,7 @@ func (m *Store) restart(s raft.Snapshot) error {
 
 // renewed says that the log may be believed again.
 func (m *Store) renewed() error {
-	if err := m.renewal.remove(m.dir.FS(), m.path()); err != nil {
-		m.dir.Fail(err)
-		return err
-	}
-	return nil
+	return m.withReserve(func() error { return m.renewal.remove(m.dir.FS(), m.path()) })
 }
 
 // truncate removes the entries from an offset on, durably.
@@ -257,6 +258,8 @@ func (m *Store) syncVote() error {
 
 func (m *Store) flush() error {
 	switch durable, err := m.log.Flush(); {
+	case noFiles(err):
+		return m.classify(err)
 	case err != nil:
 		m.dir.Fail(err)
 		return err
@@ -273,11 +276,7 @@ func (m *Store) SetVote(v raft.Vote) error {
 
 // Repaired implements raft.Store.
 func (m *Store) Repaired() error {
-	if err := m.damage.remove(m.dir.FS(), m.path()); err != nil {
-		m.dir.Fail(err)
-		return err
-	}
-	return nil
+	return m.withReserve(func() error { return m.damage.remove(m.dir.FS(), m.path()) })
 }
 
 // SetNow gives the time of the operations that follow.

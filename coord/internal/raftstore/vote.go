@@ -123,9 +123,7 @@ func (v *voteFile) load(fs storage.FS, dir string, self raft.Peer, fresh bool) e
 		return fmt.Errorf("%w: %w", storage.ErrSync, err)
 	}
 	if fresh {
-		if err := fs.SyncDir(dir); err != nil {
-			return fmt.Errorf("%w: %w", storage.ErrSync, err)
-		}
+		return syncDir(fs, dir)
 	}
 	return nil
 }
