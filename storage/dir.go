@@ -98,7 +98,7 @@ func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	}
 	files.journal = newJournal(d, o.Journal)
 	d.origin = origin{fs: fsys, births: births, dir: d.path}
-	d.reserve = reserve{fsys, d.in(reserveName), o.Reserve}
+	d.reserve = reserve{fsys, d.in(reserveName), o.Reserve, make(chan struct{}, 1)}
 	if err := prepareDir(fsys, d.path, o.Format); err != nil {
 		return nil, err
 	}

@@ -10,10 +10,18 @@ import (
 
 // A machine is what outlives a process: the disk, and what each log on it must hold.
 type machine struct {
-	fs   *MemFS
-	boot int
-	logs []logModel
+	fs    *MemFS
+	boot  int
+	logs  []logModel
+	cause string // of the last crash
 }
+
+// The kinds of crashes. A remount loses the page cache, as a power cut does, but keeps the boot id.
+const (
+	kill     = "a kill"
+	powerCut = "a power cut"
+	remount  = "a remount"
+)
 
 func (m *machine) openDir(reserve int64) (*Dir, error) {
 	o := testDir(fmt.Sprint(m.boot))
@@ -58,7 +66,7 @@ func (p *process) main() {
 		return
 	}
 	j := p.dir.Journal()
-	p.tasks.addLocks(p.dir.saving, p.dir.syncing, j.maintaining, j.writing)
+	p.tasks.addLocks(p.dir.saving, p.dir.syncing, p.dir.reserve.resizing, j.maintaining, j.writing)
 	for i := range p.logs {
 		o := &logOwner{p: p, logModel: &p.logs[i]}
 		p.owners = append(p.owners, o)
@@ -121,26 +129,28 @@ func (p *process) report(violation error) {
 func (p *process) end(cause string) {
 	if !p.ended() {
 		p.next = p.crash()
-		p.print("END after", cause, "with power cut:", p.next.boot != p.boot)
+		p.print("END after", cause, "by", p.next.cause)
 	}
 }
 
 func (p *process) ended() bool { return p.next != nil }
 
-// crash returns the machine that a kill or a power cut would leave now.
+// crash returns the machine that some kind of crash would leave now.
 func (p *process) crash() *machine {
 	m := &machine{boot: p.boot, logs: slices.Clone(p.logs)}
-	powerCut := !p.oneIn(3)
-	if powerCut {
-		m.fs = p.fs.Crash([]CrashModel{CrashNone, CrashPrefix, CrashPages, CrashTorn}[p.rand.IntN(4)])
+	m.cause = []string{kill, kill, powerCut, powerCut, powerCut, remount}[p.rand.IntN(6)]
+	if m.cause == powerCut {
 		m.boot++
+	}
+	if m.cause != kill {
+		m.fs = p.fs.Crash([]CrashModel{CrashNone, CrashPrefix, CrashPages, CrashTorn}[p.rand.IntN(4)])
 	} else {
 		m.fs = p.fs.Clone()
 	}
 	m.fs.SetCapacity(0)
 	for i := range m.logs {
 		log := &m.logs[i]
-		log.mayDistrust = log.mayDistrust || p.disk.failed || powerCut && mayTear(p.fs, log.path())
+		log.mayDistrust = log.mayDistrust || p.disk.failed || m.cause != kill && mayTear(p.fs, log.path())
 	}
 	return m
 }
@@ -169,7 +179,7 @@ func (p *process) probe(partition int32) {
 	p.reached["crash checked"]++
 	m := p.crash()
 	if err := p.checkRecovery(m, &m.logs[partition]); err != nil {
-		p.report(fmt.Errorf("%w (partition %d, power cut: %t)", err, partition, m.boot != p.boot))
+		p.report(fmt.Errorf("%w (partition %d, after %s)", err, partition, m.cause))
 	}
 }
 

@@ -12,6 +12,10 @@ type reserve struct {
 	fs   FS
 	name string
 	size int64 // bytes when full
+
+	// resizing holds a token from reading the file's length to setting it. A length
+	// derived from an outdated one would extend the file without any blocks.
+	resizing chan struct{}
 }
 
 const (
@@ -25,6 +29,8 @@ func (r reserve) fill() error {
 	if r.size <= 0 {
 		return nil // no reserve is wanted
 	}
+	r.resizing <- struct{}{}
+	defer func() { <-r.resizing }()
 	f, err := r.fs.Open(r.name, Create)
 	if err != nil {
 		return err
@@ -54,6 +60,8 @@ func (r reserve) fill() error {
 // give frees one step of it; false: nothing was left. The sync lets the file
 // system hand the blocks out at once.
 func (r reserve) give() (bool, error) {
+	r.resizing <- struct{}{}
+	defer func() { <-r.resizing }()
 	f, err := r.fs.Open(r.name, ReadWrite)
 	if notExist(err) {
 		return false, nil
