@@ -53,6 +53,9 @@ func (l *Log) NextRetention(now mem.Now) int64 {
 
 // NextCompaction returns the wall time at which PlanCompaction may next find work in an unchanged log.
 func (l *Log) NextCompaction(o CompactOptions, now mem.Now) int64 {
+	if l.start > l.durableStart { // a pass waits for the next recovery point
+		return now.Wall
+	}
 	next := l.View().NextAge(now, o.MinLag, o.MaxLag)
 	for _, pass := range l.cleaned.passes {
 		next = min(next, reaches(pass.time, o.TombstoneRetention, now))

@@ -23,6 +23,7 @@ type recordFilter struct {
 	horizon       wire.Offset    // tombstones below it have expired
 	markerHorizon wire.Offset    // at most horizon
 	producers     map[wire.ProducerID]producer.Retained
+	unstable      map[wire.ProducerID]wire.Offset // see watchUnstable; the last batch learned of each, or 0
 
 	expiring wire.Offset // the first tombstone or marker kept for being at or above horizon
 	removed  int64       // records
@@ -40,6 +41,17 @@ type recordFilter struct {
 type keyedRecord struct {
 	index, delta int32 // within the batch: its number, and its offset less the base
 	tombstone    bool
+}
+
+// watchUnstable finds the producers whose remembered batches may all be truncated. Their
+// last batch in the pass keeps its sequence, from which they would then continue.
+func (f *recordFilter) watchUnstable(stable wire.Offset) {
+	f.unstable = map[wire.ProducerID]wire.Offset{}
+	for id, p := range f.producers {
+		if stable <= p.BatchesFrom && p.BatchesFrom < f.view.End() {
+			f.unstable[id] = 0
+		}
+	}
 }
 
 // learn adds the keys of the next batch, or returns false if they may not fit.
@@ -61,6 +73,10 @@ func (f *recordFilter) learn(b wire.Batch) bool {
 		for _, k := range f.keys {
 			f.latest.Put(k)
 		}
+	}
+	id, _, _ := b.RestoreProducer().Producer()
+	if _, unstable := f.unstable[id]; unstable && !b.Control() {
+		f.unstable[id] = b.BaseOffset()
 	}
 	f.to = b.NextOffset()
 	return true
@@ -105,6 +121,9 @@ func (f *recordFilter) apply(b wire.Batch) (wire.Batch, error) {
 	case kept == 0:
 		id, _, _ := b.RestoreProducer().Producer()
 		p, live := f.producers[id]
+		if last, unstable := f.unstable[id]; unstable {
+			p.BatchesFrom = last
+		}
 		keepProducer := live && !b.Control() && b.BaseOffset() >= p.BatchesFrom
 		if keepProducer {
 			f.kept.abandon() // a later pass drops the producer

@@ -53,6 +53,11 @@ func (v *View) SealedBytes(from, to wire.Offset) (n int64) {
 // PlanCompaction returns the next pass over the log, or nil if none is due. The
 // owner calls it, and runs at most one pass at a time.
 func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
+	// A pass skips trimmed records. If a crash undid the trim, they would return
+	// without the tombstones and aborts that hide them.
+	if l.start > l.durableStart {
+		return nil
+	}
 	v := l.View()
 	from := max(l.cleaned.end(), l.start)
 	// Only records that neither a failover nor a power cut can take back may
@@ -71,6 +76,7 @@ func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
 	}
 	f := &recordFilter{view: v, from: from, to: from, horizon: horizon, markerHorizon: horizon,
 		expiring: math.MaxInt64, producers: l.producers.Retained(now), decoder: wire.Decoder{MaxRecords: maxRelative}}
+	f.watchUnstable(o.Stable)
 	if len(l.snapshots) > 0 { // replay from a snapshot must find the end of its open transactions
 		f.markerHorizon = min(horizon, l.snapshots[0])
 	}

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -196,4 +198,81 @@ func TestRefusedWriteStaysOutAfterAPowerCut(t *testing.T) {
 	for _, disk := range r.fs.Crashes(50) {
 		requireComplete(t, startReplica(t, disk).log, 0)
 	}
+}
+
+// compact runs a pass if one is due, with tombstones that expire in their second pass.
+func (r *testReplica) compact(stable wire.Offset) (ran bool) {
+	r.t.Helper()
+	c := r.log.PlanCompaction(CompactOptions{Stable: stable, CleanedByAll: stable}, at(1))
+	if c == nil {
+		return false
+	}
+	defer c.Close()
+	for done := false; !done; {
+		_, err := c.Step(1 << 20)
+		noError(r.t, err)
+		done, err = c.Apply(at(1))
+		noError(r.t, err)
+	}
+	return true
+}
+
+func TestCompactionWaitsUntilATrimIsDurable(t *testing.T) {
+	r := startReplica(t, NewMemFS(1))
+	abort := wire.Marker{Producer: wire.FirstTxnProducer, Number: 1}.Batch(orders3, 1)
+	mustAppend(t, r.log, 1, stampedBatch(0, 0, 10, wire.FirstTxnProducer), abort)
+	noError(t, r.log.Roll())
+	r.add(1, 3000, 3000)
+	noError(t, r.dir.savePoint(r.log))
+	noError(t, r.log.Trim(2))
+	r.compact(4)
+	if v := r.afterKill().View(); v.Start() != 0 || len(v.Aborted(nil, 0, 1)) != 1 {
+		t.Errorf("after a kill the log starts at %d, with the aborted transactions %v", v.Start(), v.Aborted(nil, 0, 1))
+	}
+	if next := r.log.NextCompaction(CompactOptions{}, at(1)); next != 1 {
+		t.Errorf("the next attempt is due at %d, not at once", next)
+	}
+	noError(t, r.dir.savePoint(r.log))
+	if !r.compact(4) {
+		t.Error("no pass follows the recovery point")
+	}
+}
+
+// All batches that the log remembers of a producer are uncommitted, and are then truncated.
+func TestCompactionKeepsTheLastCommittedSequence(t *testing.T) {
+	r := startReplica(t, NewMemFS(1))
+	committed := maker{producer: 7}.batch(t)
+	mustAppend(t, r.log, 1, committed, maker{}.batch(t))
+	noError(t, r.log.Roll())
+	for n := range int32(6) {
+		mustAppend(t, r.log, 1, maker{producer: 7, seq: 1 + n}.batch(t))
+	}
+	noError(t, r.dir.savePoint(r.log))
+	if !r.compact(2) {
+		t.Fatal("no pass is due")
+	}
+	noError(t, r.dir.TruncateLog(r.log, 2))
+	if _, _, err := r.afterKill().Producers().Stage(maker{producer: 7, seq: 1}.batch(t), 2, at(1)); err != nil {
+		t.Errorf("the producer cannot send its truncated batch again: %v", err)
+	}
+}
+
+func TestConcurrentUsesOfTheReserveAddUp(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		fs := NewMemFS(1)
+		d := mustOpenDir(t, fs, "one boot")
+		fs.BeforeOp(func(op Op) error {
+			if op.Kind == OpTruncate {
+				fs.BeforeOp(nil)
+				go d.Relieve()
+				synctest.Wait()
+			}
+			return nil
+		})
+		d.Relieve()
+		synctest.Wait()
+		if left, err := d.Reserved(); left != (reserveSteps-2)*pageSize || err != nil {
+			t.Errorf("%d of %d steps are left after two uses: %v", left/pageSize, reserveSteps, err)
+		}
+	})
 }
