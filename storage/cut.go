@@ -243,7 +243,9 @@ func (r *recovery) settleIndex() error {
 		if err := s.replaceIndexes(t, false); errors.Is(err, ErrSync) {
 			return err
 		} else if err != nil {
-			return nil // no room: they stay in the heap
+			// Without space the entries stay in memory. The old files may have the trailers of
+			// a roll that was lost, from which the next start would infer a missing segment.
+			return s.removeIndexes()
 		}
 	}
 	t.MarkPagesWritten(0)

@@ -24,7 +24,7 @@ type logOwner struct {
 
 func (o *logOwner) run() {
 	p := o.p
-	maxDelay := int64(1000) << (3 * p.rand.IntN(4)) // from one disk call to a few checkpoints
+	maxDelay := int64(1000) << (3 * p.rand.IntN(5)) // from one disk call to a few checkpoints
 	for ; p.steps < stepsPerProcess && !p.ended(); p.steps++ {
 		p.tasks.sleep(p.rand.Int64N(maxDelay))
 		if o.log == nil || o.log.broken != nil {
@@ -43,17 +43,20 @@ func (o *logOwner) step() {
 		o.apply()
 	case o.saved != nil && p.oneIn(2):
 		o.reclaim()
+		if p.oneIn(2) {
+			o.startRewrite()
+		}
 	case n < 20:
 		o.append()
 	case n < 31:
 		p.startFlush()
-	case n < 39:
+	case n < 41:
 		o.checkpoint()
-	case n < 43:
+	case n < 44:
 		o.saveProgress()
-	case n < 47:
+	case n < 49:
 		o.trim()
-	case n < 51:
+	case n < 52:
 		o.truncate()
 	case n < 57:
 		o.startRewrite()

@@ -276,3 +276,59 @@ func TestConcurrentUsesOfTheReserveAddUp(t *testing.T) {
 		}
 	})
 }
+
+// syncSeal makes the first segment and its index trailers durable, but no name in the folder.
+func (r *testReplica) syncSeal() {
+	noError(r.t, r.log.sealed[0].sync())
+	noError(r.t, r.log.sealed[0].syncIndexes())
+}
+
+// A power cut keeps the trailers of a roll and loses its new segment. The next start has no
+// space to replace the indexes, and is then killed.
+func TestLostRollLeavesNoTrailers(t *testing.T) {
+	r := startReplica(t, NewMemFS(1))
+	r.add(1, 10)
+	noError(t, r.dir.savePoint(r.log))
+	noError(t, r.log.Roll())
+	r.syncSeal()
+	disk := r.fs.Crash(CrashNone)
+	disk.Fail("write:"+offsetSuffix, 0, syscall.ENOSPC)
+	r = startReplica(t, disk)
+	requireComplete(t, r.log, 1)
+	noError(t, r.dir.Recovered())
+	requireComplete(t, r.afterKill(), 1)
+}
+
+func TestEmptySegmentOfARefusedAppendIsNoLoss(t *testing.T) {
+	r := startReplica(t, NewMemFS(1))
+	r.add(1, 10)
+	noError(t, r.dir.savePoint(r.log))
+	r.fs.Fail("write:.log", 1, syscall.ENOSPC)
+	requireError(t, r.tryAdd(1, 3000, 3000), ErrDiskFull)
+	r.add(1, 10, 10)
+	noError(t, r.log.Roll())
+	r.syncSeal()
+	for _, disk := range r.fs.Crashes(50) {
+		requireComplete(t, startReplica(t, disk).log, 3)
+	}
+}
+
+func TestResumedRestartIsAtomic(t *testing.T) {
+	r := startReplica(t, NewMemFS(1))
+	r.add(1, 3000, 3000)
+	noError(t, r.dir.savePoint(r.log))
+	r.fs.Fail(OpSyncDir, 1, syscall.EMFILE)
+	requireError(t, r.dir.RestartLog(r.log, 9, nil), ErrInterrupted)
+	r.log.Close()
+	r.fs.AfterOp(func(op Op) {
+		if op.Kind != OpRemove || !strings.HasSuffix(op.Name, logSuffix) {
+			return
+		}
+		for what, disk := range r.fs.Crashes(10) {
+			if l := startReplica(t, disk).log; l.View().Start() != 9 {
+				t.Fatalf("after a power cut that %s: %v", what, l.Recovery())
+			}
+		}
+	})
+	r.open()
+}

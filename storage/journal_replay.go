@@ -2,10 +2,12 @@ package storage
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"path"
 	"slices"
+	"syscall"
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
@@ -95,6 +97,8 @@ func (j *Journal) replay() error {
 		folder, whole := d.paths[id], false
 		if folder != "" {
 			whole, err = j.replaySegment(segmentName(folder, entries[0].Base, logSuffix), entries)
+		} else {
+			err = unreadManifest(d.unfit) // the entries may be that folder's, and a later start may read it
 		}
 		if err != nil {
 			return err
@@ -117,6 +121,16 @@ func (j *Journal) replay() error {
 		h := home{fs: d.fs, path: p.Path}
 		if err := d.withReserve(func() error { return h.setMarker(distrustName, true) }); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// unreadManifest returns the error of a manifest that exists but that the system failed to read, or nil.
+func unreadManifest(unfit []FoundPartition) error {
+	for _, p := range unfit {
+		if _, failed := errors.AsType[syscall.Errno](p.Err); failed && !notExist(p.Err) {
+			return p.Err
 		}
 	}
 	return nil

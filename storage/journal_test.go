@@ -229,3 +229,14 @@ func TestTruncationsShareOneErasure(t *testing.T) {
 		write(truncated)
 	}
 }
+
+func TestJournalOutlivesAStartThatCannotReadAManifest(t *testing.T) {
+	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.EACCES, syscall.EIO} {
+		r := newJournalRig(t)
+		disk := r.fs.Crash(CrashNone)
+		disk.Fail("open:"+manifestName, 1, errno)
+		_, err := openJournalDir(disk, "/data", "next boot")
+		requireError(t, err, errno)
+		noError(t, r.check(disk.Clone()))
+	}
+}

@@ -206,6 +206,7 @@ func (d *Dir) openState(id wire.PartitionID) openState {
 	if p, ok := d.points[id]; ok {
 		s.Point = (*Point)(&p)
 	}
+	s.IgnoreSeals = d.suspect && d.Level() >= feature.NewestMarker
 	s.Untrimmed = s.Replica && s.Point == nil && !d.noPoints
 	if e, ok := d.ends[id]; ok {
 		s.Clean = &CleanEnd{Point(e.Point), e.Position, e.HeaderCRC}

@@ -27,6 +27,10 @@ type openState struct {
 	Replica     bool                     // a cut is recorded for the decision on trust
 	Untrimmed   bool                     // it has never saved a recovery point, which precedes any deletion
 	WithReserve func(func() error) error // retries on a full disk; set with Replica
+
+	// IgnoreSeals says that a sealed segment does not prove a later one, because the page cache
+	// was lost. Only a replica in sync mode is trusted then, and its newestMarker reveals a loss.
+	IgnoreSeals bool
 }
 
 // A recovery opens one log: steps 3 to 7 of doc.go.

@@ -74,6 +74,9 @@ func (d *Dir) resumeRestart(dir string, id wire.PartitionID) error {
 	if r.Err() != nil || at < 0 {
 		return fmt.Errorf("%s/%s: %w: no offset", dir, restartName, wire.ErrCorrupt)
 	}
+	if err := syncDir(d.fs, dir); err != nil { // the file's name may not be durable yet
+		return err
+	}
 	_, err = d.completeRestart(dir, id, at, r.Raw(r.Left()))
 	return err
 }

@@ -127,8 +127,7 @@ func (r *recovery) checkLastSegment() error {
 		if !r.in.Warm || r.in.Clean != nil {
 			return nil
 		}
-		last := r.found[n-1]
-		if _, sealed := r.readTrailers(newSegment(r.log.home, last.base), last.size); !sealed {
+		if !r.hadSuccessor(r.found[n-1]) {
 			return nil
 		}
 	}
@@ -144,9 +143,13 @@ func (r *recovery) onlyPrepared(i int) bool {
 	if i == 0 || slices.ContainsFunc(r.found[i:], func(f foundLog) bool { return f.size > 0 }) {
 		return false
 	}
-	before := r.found[i-1]
-	_, sealed := r.readTrailers(newSegment(r.log.home, before.base), before.size)
-	return !sealed
+	return !r.hadSuccessor(r.found[i-1])
+}
+
+// hadSuccessor reports whether the index trailers of f prove that a segment followed it.
+func (r *recovery) hadSuccessor(f foundLog) bool {
+	_, sealed := r.readTrailers(newSegment(r.log.home, f.base), f.size)
+	return sealed && !r.in.IgnoreSeals
 }
 
 // endsInsideBatch reports whether the active file, of size bytes, ends within the
