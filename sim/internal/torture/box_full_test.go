@@ -18,7 +18,7 @@ import (
 // and again, deletes a topic, and wants everything to go on by itself.
 func TestFullDisk(t *testing.T) {
 	asked(t)
-	b := newBox(t, 64<<20)
+	b := newBox(t, newLoopDisk(t, ext4, t.TempDir(), 64<<20))
 	b.serve(t, "127.0.0.1:0")
 	b.dial(t)
 	b.makeFullTopics(t)
@@ -67,7 +67,7 @@ func TestFailedFsync(t *testing.T) {
 		t.Skipf("mount a tmpfs: %v", err)
 	}
 	t.Cleanup(func() { syscall.Unmount(small, 0) })
-	b := newBoxOn(t, small, 256<<20)
+	b := newBox(t, newLoopDisk(t, ext4, small, 256<<20))
 	b.serve(t, "127.0.0.1:0")
 	b.dial(t)
 	b.makeFullTopics(t)
@@ -88,13 +88,11 @@ func TestFailedFsync(t *testing.T) {
 	if err := os.Rename(b.log(), b.log()+".failed"); err != nil {
 		t.Fatal(err)
 	}
-	command(t, "umount", b.mountpoint())
+	command(t, "umount", b.disk.point)
 	if err := syscall.Mount("tmpfs", small, "tmpfs", syscall.MS_REMOUNT, "size=400m"); err != nil {
 		t.Fatal(err)
 	}
-	if !b.mount(t) {
-		t.Fatal("the image cannot be mounted again")
-	}
+	b.disk.mount(t)
 	b.serve(t, "127.0.0.1:0")
 	b.dial(t)
 	b.look(t, 0, nil)
@@ -113,7 +111,7 @@ func TestFailedFsync(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.askPositions(t, ctx, 1)
-	b.readBack(t)
+	b.readBack(t, logPossibleLoss)
 	t.Logf("acknowledged records lost: %v, positions answered TRUNCATED: %v", b.lost, b.told)
 }
 
@@ -157,7 +155,7 @@ var zeros [64 << 10]byte
 
 func (b *box) free(t *testing.T) int64 {
 	var st syscall.Statfs_t
-	if err := syscall.Statfs(b.mountpoint(), &st); err != nil {
+	if err := syscall.Statfs(b.disk.point, &st); err != nil {
 		t.Fatal(err)
 	}
 	return int64(st.Bavail) * st.Bsize

@@ -133,16 +133,16 @@ func (b *box) askPositions(t *testing.T, ctx context.Context, n int) {
 
 // end reads everything back.
 func (b *box) end(t *testing.T) {
-	b.readBack(t)
+	b.readBack(t, logPossibleLoss)
 	t.Logf("acknowledged records lost: %v; positions answered TRUNCATED: %v", b.lost, b.told)
-	if b.lost["async"] == 0 || b.found["cut"]+b.found["zero bytes"] == 0 {
+	if !b.lostAndTore() {
 		t.Error("nothing was lost, or no tail was torn: the power was not really cut")
 	}
 }
 
 // readBack reads everything back, stops the broker and holds all that happened
-// against what may.
-func (b *box) readBack(t *testing.T) {
+// against what may. The broker may have logged only the expected errors.
+func (b *box) readBack(t *testing.T, expected ...string) {
 	l := &load{h: b.h, c: b.c}
 	for _, topic := range b.topics {
 		for p := range topic.partitions {
@@ -167,7 +167,7 @@ func (b *box) readBack(t *testing.T) {
 	for _, w := range b.h.violations() {
 		t.Error(w)
 	}
-	_, err := checkLog(b.log(), 0)
+	_, err := checkLog(b.log(), 0, expected...)
 	var said strings.Builder
 	damaged, verr := storage.VerifyPath(&said, storage.OS(), b.data())
 	if err != nil || verr != nil || damaged > 0 {

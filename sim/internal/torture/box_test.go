@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -18,24 +17,30 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// TestPowerCuts cuts the power of a real file system: the broker runs on an
-// ext4 image, is frozen under load, the image is copied as it is without what
-// the page cache holds, and the next broker starts on the copy. It needs root
-// and changes a setting of the whole machine while it runs, so it has to be
-// asked for: TERALOG_BOX=1, or the number of cuts.
+// TestPowerCuts cuts the power of a real file system: the broker is frozen under load, its
+// file system shuts down, and the next broker starts on what has reached the image.
+// It needs root, so it has to be asked for: TERALOG_BOX=1, or the number of cuts.
 func TestPowerCuts(t *testing.T) {
 	cuts := asked(t)
 	if cuts == 1 {
 		cuts = 24
 	}
-	b := newBox(t, 256<<20)
-	b.keepUnwritten(t)
-	b.start(t)
-	b.makeTopics(t)
-	for n := range cuts {
-		b.cut(t, n)
-	}
-	b.end(t)
+	onEachFileSystem(t, func(t *testing.T, fs fileSystem) {
+		b := newBox(t, newLoopDisk(t, fs, t.TempDir(), 512<<20))
+		b.start(t)
+		b.makeTopics(t)
+		for n := 0; n < cuts || n < cuts+maxExtraCuts && !b.lostAndTore(); n++ {
+			b.cut(t, n)
+		}
+		b.end(t)
+	})
+}
+
+// maxExtraCuts bounds the wait for a cut that loses records, and for one that tears a tail.
+const maxExtraCuts = 50
+
+func (b *box) lostAndTore() bool {
+	return b.lost["async"] > 0 && b.found["cut"]+b.found["zero bytes"] > 0
 }
 
 // asked returns how much of a box test is wanted, and skips it if none is.
@@ -53,7 +58,7 @@ type box struct {
 	seed  uint64
 	rnd   *rand.Rand
 	boots int
-	image string // the disk
+	disk  *loopDisk
 
 	p      *process
 	h      *history
@@ -84,95 +89,24 @@ const (
 	boxFlushEvery = 200 // ms
 )
 
-// Mounts that forget in different ways: with or without allocation delayed, and
-// with file sizes that may be durable before the bytes are. None makes renames
-// wait for data, as ext4 does to help careless programs, and none writes by
-// itself within a test.
-var mounts = []string{
-	"data=ordered,noauto_da_alloc,commit=300",
-	"data=writeback,noauto_da_alloc,commit=300",
-	"data=writeback,nodelalloc,noauto_da_alloc,commit=300",
-}
-
-func newBox(t *testing.T, size int64) *box { return newBoxOn(t, t.TempDir(), size) }
-
-// newBoxOn makes a box whose disk lies in a folder of its own.
-func newBoxOn(t *testing.T, disks string, size int64) *box {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount an image")
-	}
-	for _, tool := range []string{"mkfs.ext4", "mount", "umount", "cp"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("needs %s: %v", tool, err)
-		}
-	}
+func newBox(t *testing.T, disk *loopDisk) *box {
 	seed := uint64(time.Now().UnixNano())
 	if s, err := strconv.ParseUint(os.Getenv("TERALOG_SEED"), 10, 64); err == nil {
 		seed = s
 	}
 	t.Logf("seed %d", seed)
-	b := &box{dir: t.TempDir(), seed: seed, rnd: rand.New(rand.NewPCG(seed, 0xB0C5)), h: newHistory(uint32(seed) | 1),
+	b := &box{dir: t.TempDir(), disk: disk, seed: seed, rnd: rand.New(rand.NewPCG(seed, 0xB0C5)), h: newHistory(uint32(seed) | 1),
 		ends: map[wire.PartitionID]wire.Offset{}, acked: map[wire.PartitionID][]ackedRecord{}, lost: map[string]int{}, told: map[string]int{}, found: map[string]int{}}
-	b.image = filepath.Join(disks, "disk-0")
-	if err := os.WriteFile(b.image, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Truncate(b.image, size); err != nil {
-		t.Fatal(err)
-	}
-	command(t, "mkfs.ext4", "-q", "-F", "-E", "lazy_itable_init=0,lazy_journal_init=0", b.image)
-	if err := os.Mkdir(b.mountpoint(), 0o755); err != nil {
-		t.Fatal(err)
-	}
 	t.Cleanup(func() {
 		if b.p != nil {
 			b.p.kill()
 		}
-		syscall.Unmount(b.mountpoint(), 0)
 	})
-	if !b.mount(t) {
-		t.Skip("needs loop devices and ext4")
-	}
 	return b
 }
 
-func command(t *testing.T, name string, args ...string) {
-	t.Helper()
-	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
-	}
-}
-
-// keepUnwritten stops the kernel from writing dirty pages by itself until the
-// test is over.
-func (b *box) keepUnwritten(t *testing.T) {
-	const setting = "/proc/sys/vm/dirty_writeback_centisecs"
-	old, err := os.ReadFile(setting)
-	if err != nil {
-		t.Skip(err)
-	}
-	t.Cleanup(func() {
-		if err := os.WriteFile(setting, old, 0o644); err != nil {
-			t.Errorf("%s stays at 0, it was %s: %v", setting, old, err)
-		}
-	})
-	if err := os.WriteFile(setting, []byte("0"), 0o644); err != nil {
-		t.Skip(err)
-	}
-}
-
-func (b *box) mountpoint() string { return filepath.Join(b.dir, "mnt") }
-func (b *box) data() string       { return filepath.Join(b.mountpoint(), "data") }
-func (b *box) log() string        { return filepath.Join(b.dir, "broker.log") }
-
-func (b *box) mount(t *testing.T) bool {
-	options := "loop," + mounts[b.boots%len(mounts)]
-	out, err := exec.Command("mount", "-t", "ext4", "-o", options, b.image, b.mountpoint()).CombinedOutput()
-	if err != nil {
-		t.Logf("mount -o %s: %v\n%s", options, err, out)
-	}
-	return err == nil
-}
+func (b *box) data() string { return filepath.Join(b.disk.point, "data") }
+func (b *box) log() string  { return filepath.Join(b.dir, "broker.log") }
 
 // launch starts a broker on a machine that was just switched on.
 func (b *box) launch(t *testing.T) {
@@ -279,7 +213,7 @@ func (b *box) cut(t *testing.T, n int) {
 	}
 }
 
-// power freezes the broker, copies the disk as it is, and goes on with the copy.
+// power freezes the broker, and goes on with what its disk holds.
 func (b *box) power(t *testing.T) {
 	t.Helper()
 	pid := b.p.PID
@@ -290,19 +224,12 @@ func (b *box) power(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	b.scatter(t)
-	next := filepath.Join(b.dir, fmt.Sprintf("disk-%d", b.boots))
-	command(t, "cp", "--sparse=always", b.image, next)
-	if err := b.p.kill(); err != nil {
-		t.Fatal(err)
+	if b.rnd.IntN(2) == 0 {
+		b.disk.commitLog(t)
 	}
-	command(t, "umount", b.mountpoint())
-	if err := os.Remove(b.image); err != nil {
-		t.Fatal(err)
-	}
-	b.image = next
-	if !b.mount(t) {
-		t.Fatal("the copy cannot be mounted")
-	}
+	b.disk.shutDown(t)
+	noError(t, b.p.kill())
+	b.disk.remount(t)
 }
 
 // frozen reports whether every thread of a process has stopped, so that no call

@@ -52,6 +52,7 @@ func ServeBroker(ctx context.Context, args []string, in io.Reader, out, notes io
 	power := f.Bool("power-cut", false, "the power was cut since the last process")
 	space := f.String("full", "", "BYTES seen|hidden: capacity of that disk")
 	seed := f.Uint64("seed", 0, "chooses what a power cut loses")
+	logsSyncfs := f.Bool("log-syncfs", false, "")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -82,6 +83,9 @@ func ServeBroker(ctx context.Context, args []string, in io.Reader, out, notes io
 		peers := &faultDialer{Dialer: env.Dial}
 		env.FS, env.Dial = disk.FS(), peers
 		go runCommands(in, disk, peers)
+	}
+	if *logsSyncfs {
+		env.FS = syncfsLogger{env.FS, env.Log}
 	}
 	return broker.ServeIn(ctx, c, env, out)
 }
