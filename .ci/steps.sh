@@ -3,7 +3,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 only=${STEPS:-.} # a pattern for the names of the steps to run
-latest_release=5c403bf
+latest_release=ca0b16f
 simulator=./sim/internal/clustersim
 integration=./broker/internal/integration
 bin=$(mktemp -d)
