@@ -94,7 +94,7 @@ func (p *pkg) callee(call *ast.CallExpr) (full, short string) {
 // diskCalls holds the full names of the functions that reach the disk, directly or not.
 type diskCalls map[string]bool
 
-var diskMethod = regexp.MustCompile(`^\((.*\.(FS|File|Volume|Storage)|io\.(Reader|Writer)At)\)\.`)
+var diskMethod = regexp.MustCompile(`^\((.*\.(FS|File|Volume|Store)|io\.(Reader|Writer)At)\)\.`)
 
 func (d diskCalls) has(name string) bool {
 	if diskMethod.MatchString(name) {

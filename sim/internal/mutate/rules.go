@@ -12,11 +12,14 @@ import (
 
 // The rules go by names, and for guards by the names of types too.
 var (
-	syncName  = regexp.MustCompile(`^(f?[sS]ync|[fF]lush|Require|makeDurable)`)
+	syncName  = regexp.MustCompile(`^(f?[sS]ync|[fF]lush|makeDurable)`)
 	waitName  = regexp.MustCompile(`^([wW]ait|[aA]wait)`)
 	waitState = regexp.MustCompile(`(?i)running|inflight|quiesce|\bbusy|await`)
 	guarded   = regexp.MustCompile(`(?i)epoch|term\b|commit|watermark|flushed|durable|persisted|stable|counted|\.(applied|match|vote|cuts)\b`)
 )
+
+// chosenMutant matches the switches of the build tag "mutants", which are off here.
+var chosenMutant = regexp.MustCompile(`^(mem\.M|m)utant\(`)
 
 // A mutant is one fault. Its id is its position in the list of all, from 1.
 type mutant struct {
@@ -115,7 +118,7 @@ func (p *planter) dropStatement(s *ast.ExprStmt, parent ast.Node) {
 	kind, what := "wait", s.X // unless it is a call, it receives from a channel
 	if call, ok := s.X.(*ast.CallExpr); ok {
 		what = call.Fun
-		if _, name := p.pkg.callee(call); syncName.MatchString(name) {
+		if _, name := p.pkg.callee(call); syncName.MatchString(name) || strings.HasPrefix(name, "Require") { // repl's word for demanding a flush
 			kind = "sync"
 		} else if !waitName.MatchString(name) {
 			return
@@ -172,7 +175,7 @@ func (p *planter) dropGuard(term ast.Expr, parents []ast.Node) {
 	}
 	words := p.text(term)
 	dropped, ok := neutralValue(term, parents)
-	if !ok || strings.HasPrefix(words, "mem.Mutant(") {
+	if !ok || chosenMutant.MatchString(words) {
 		return
 	}
 	switch x := term.(type) {
