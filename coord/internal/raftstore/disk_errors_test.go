@@ -1,0 +1,127 @@
+package raftstore
+
+import (
+	"errors"
+	"log/slog"
+	"path"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+type namedCall struct {
+	name string // empty for a step of the set-up, which never fails
+	call func() error
+}
+
+// everyCall returns a sequence that takes each path of a store to its disk.
+func everyCall(disk *storage.MemFS) []namedCall {
+	var dir *storage.Dir
+	var m *Store
+	self := raft.Peer{ID: 1, Incarnation: raft.UUID{1}}
+	state := []byte("state")
+	snapshot := func(i raft.Index) raft.Snapshot {
+		return raft.Snapshot{Index: i, Term: 2, Members: raft.Members{Voters: []raft.Peer{self}}, Size: uint64(len(state))}
+	}
+	add := func(i raft.Index, term raft.Term, size int) namedCall {
+		return namedCall{"Append", func() error {
+			return m.Append([]raft.Entry{{Index: i, Term: term, Kind: raft.Command, Data: make([]byte, size)}})
+		}}
+	}
+	vote := func(term raft.Term) namedCall {
+		return namedCall{"SetVote", func() error { return m.SetVote(raft.Vote{Term: term}) }}
+	}
+	open := namedCall{"Open", func() (err error) {
+		m, err = Open(dir, self, false, slog.New(slog.DiscardHandler), mem.Now{})
+		return err
+	}}
+	start := namedCall{"", func() (err error) {
+		if dir != nil {
+			dir.Abandon()
+		}
+		dir, err = storage.OpenDir(disk, "/data", storage.DirOptions{Node: 1, Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+		return err
+	}}
+	load := namedCall{"Load", func() error { return errorOf(m.Load()) }}
+	sync := namedCall{"Sync", func() error { return m.Sync() }}
+	stop := namedCall{"Close", func() error { return errorOf(m.Close()) }}
+	mark := func(name string, i raft.Index) namedCall {
+		return namedCall{"", func() error { return storage.ReplaceFile(dir.FS(), m.path()+"/"+name, appendMark(nil, i)) }}
+	}
+	return []namedCall{
+		start, open, load, vote(1), sync, add(1, 1, 10), add(2, 1, togetherBytes),
+		vote(2), add(2, 2, 10), add(3, 2, 10), sync,
+		{"RaiseLevel", func() error { return m.RaiseLevel(2) }},
+		{"SaveSnapshot", func() error { return m.SaveSnapshot(snapshot(2), state, 0) }},
+		{"SavePrepared", func() error { return m.SavePrepared(snapshot(3), m.Prepare(snapshot(3), state), 2) }},
+		{"State", func() error { return errorOf(m.State()) }},
+		{"Chunk", func() error { return errorOf(m.Chunk(3, 0, 100)) }},
+		vote(3),
+		{"Stage", func() error { return m.Stage(snapshot(9), 0, state) }},
+		{"Install", func() error { return m.Install(snapshot(9)) }},
+		add(10, 2, 10), add(10, 3, 10), sync,
+		stop, mark(restartName, 20), start, open, load, // an installation that did not reach its rename
+		stop, mark(restartName, 9), start, open, load, // one that did
+		stop, mark(restartName, unknownIndex), start, open, load,
+		stop, start, open, load,
+		{"Repaired", func() error { return m.Repaired() }},
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+// dispensable reports whether a call may succeed although op has failed.
+func dispensable(call string, op storage.Op) bool {
+	switch op.Kind {
+	case storage.OpClose, storage.OpDropCache, storage.OpAllocate, storage.OpSpace, storage.OpStat:
+		return true
+	}
+	switch path.Ext(op.Name) {
+	case ".log":
+		return op.Kind == storage.OpRead && call != "Load" // for a timestamp or for producer state
+	case ".tmp":
+		if op.Kind == storage.OpRemove {
+			return true
+		}
+	}
+	return strings.Contains(op.Name, "index") || strings.Contains(op.Name, ".producers") // they can be made again
+}
+
+func TestEveryDiskErrorReachesTheCaller(t *testing.T) {
+	for nth := 1; ; nth++ {
+		disk := storage.NewMemFS(1)
+		var failed *storage.Op
+		count := 0
+		for _, c := range everyCall(disk) {
+			disk.BeforeOp(func(op storage.Op) error {
+				if c.name == "" || dispensable(c.name, op) {
+					return nil
+				}
+				count++
+				if count != nth {
+					return nil
+				}
+				failed = &op
+				return syscall.EIO
+			})
+			err := c.call()
+			if failed != nil && !errors.Is(err, syscall.EIO) {
+				t.Errorf("%s of %s failed, and %s returned %v", failed.Kind, failed.Name, c.name, err)
+			}
+			if failed != nil {
+				break
+			}
+			if err != nil {
+				t.Fatalf("%s without a fault: %v", c.name, err)
+			}
+		}
+		if failed == nil {
+			return
+		}
+	}
+}
