@@ -96,6 +96,9 @@ func (o *logOwner) flushed(method string, before *View, end wire.Offset) {
 		p.report(fmt.Errorf("flushed segment has no marker: %d", before.active.base))
 	}
 	end = max(end, o.log.Flushed())
+	if v := o.log.flush.durable.Load(); v != nil && v.active == o.log.View().active {
+		end = max(end, v.End()) // what a Progress would claim
+	}
 	if end > o.durable {
 		o.durable = end
 		if end > before.End() || p.oneIn(2) {

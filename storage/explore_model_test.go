@@ -166,7 +166,7 @@ func (m *logModel) checkBatch(v *View, b wire.Batch) error {
 	if got := v.EpochBefore(offset + 1); got != want.batch.LeaderEpoch() || got != b.LeaderEpoch() {
 		return fmt.Errorf("wrong epoch: offset %d has %d, not %d", offset, got, want.batch.LeaderEpoch())
 	}
-	if b.Count() > 0 && want.inTxn() && offset >= m.start {
+	if b.Count() > 0 && want.inTxn() {
 		hidden := b.Transactional() && len(v.Aborted(nil, offset, offset+1)) > 0
 		if hidden != m.aborted(offset, v.End()) {
 			return fmt.Errorf("wrong outcome of a transaction: offset %d, aborted %t", offset, hidden)

@@ -332,3 +332,17 @@ func TestResumedRestartIsAtomic(t *testing.T) {
 	})
 	r.open()
 }
+
+func TestTruncationAfterAnUnsavedTrimKeepsAborts(t *testing.T) {
+	r := startReplica(t, NewMemFS(1))
+	abort := wire.Marker{Producer: wire.FirstTxnProducer, Number: 1}.Batch(orders3, 1)
+	mustAppend(t, r.log, 1, stampedBatch(0, 0, 10, wire.FirstTxnProducer), abort)
+	noError(t, r.log.Roll())
+	r.add(1, 10, 10)
+	noError(t, r.dir.savePoint(r.log))
+	noError(t, r.log.Trim(2))
+	noError(t, r.dir.TruncateLog(r.log, 3))
+	if v := r.afterKill().View(); v.Start() == 0 && len(v.Aborted(nil, 0, 1)) == 0 {
+		t.Error("after a kill the aborted record is back, and counts as committed")
+	}
+}

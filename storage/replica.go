@@ -197,6 +197,15 @@ func (d *Dir) prepareCut(l *Log, p Point, rewound producer.Rewind, losesRecords 
 			return err
 		}
 	}
+	// The cut rebuilds the producer state without the trimmed segments. If a crash undid the
+	// trim, their aborted records would count as committed.
+	if l.View().startBase() > l.durableStart && !l.producers.Empty() {
+		err := d.withReserve(func() error { return d.savePoint(l) })
+		l.dirty = true // the caller has yet to get a point with this start
+		if err != nil {
+			return err
+		}
+	}
 	if err := d.withReserve(func() error { return l.ensureSnapshot(p.Offset) }); err != nil {
 		return err
 	}

@@ -23,7 +23,9 @@ func newShortageRig(t *testing.T) *shortageRig {
 	if r.store, err = r.start(); err != nil {
 		t.Fatal(err)
 	}
-	r.replace(0, 12)
+	for after := range raft.Index(12) {
+		r.replace(after, 1)
+	}
 	s, state := r.synced.snapshot(2)
 	r.retry(func() error { return r.store.SaveSnapshot(s, state, 0) })
 	r.snapshot = 2
