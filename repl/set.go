@@ -52,6 +52,8 @@ type Set struct {
 	delays    syncmap.Map  // *isr.Delays by follower
 	times     Times
 	count     replicationCounters
+
+	flushing bool // a manual set is inside a StepFlushStart
 }
 
 // NewSet returns a set over the directories of c that hosts nothing yet.

@@ -24,7 +24,7 @@ type StepKind uint8
 // a hung disk.
 const (
 	StepTurn       StepKind = iota + 1 // a partition runs one iteration of its event loop
-	StepFlushStart                     // a log that wants a flush has got a slot
+	StepFlushStart                     // a log that wants a flush may begin it
 	StepFlushDone                      // a flush finishes
 	StepTidy                           // a directory's checkpointer makes a round
 )
@@ -62,8 +62,11 @@ func (s *Set) Steps(dst []Step, now mem.Now) []Step {
 }
 
 // Step lets st happen. A step that is not possible any more does nothing.
+// A disk call of a StepFlushStart may itself take a StepTurn, at the same time.
 func (s *Set) Step(st Step, now mem.Now) {
-	s.advance(now)
+	if !s.flushing { // background work could wait for that flush
+		s.advance(now)
+	}
 	p := s.get(st.ID)
 	switch {
 	case st.Kind == StepTidy:
@@ -72,7 +75,9 @@ func (s *Set) Step(st Step, now mem.Now) {
 	case st.Kind == StepTurn:
 		p.Turn(now)
 	case st.Kind == StepFlushStart:
+		s.flushing = true
 		p.log.flush.StepStart()
+		s.flushing = false
 	case st.Kind == StepFlushDone:
 		p.log.flush.StepDone()
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 const (
@@ -25,6 +26,7 @@ func maxMergedTime(logs int) time.Duration {
 // syncfs costs only as much as a few. It is slower than any one of them, so it
 // serves only async logs that are due by age. Scheduler.mu guards the merger.
 type merger struct {
+	minLogs     int           // constant; see mergeThreshold
 	running     bool          // the runMerged goroutine exists
 	logs        []*Log        // for the next syncfs; empty unless running
 	since       time.Duration // the start of the window that count covers
@@ -45,7 +47,7 @@ func (m *merger) offer(l *Log, aligned bool, now time.Duration) bool {
 		if now-m.since > mergeEvery {
 			m.since, m.count = now, 0
 		}
-		if m.count++; m.count < minMerged {
+		if m.count++; m.count < m.minLogs {
 			return false
 		}
 	}
@@ -53,13 +55,19 @@ func (m *merger) offer(l *Log, aligned bool, now time.Duration) bool {
 	return true
 }
 
+// stop forgets the collected logs and the offers.
+func (m *merger) stop() {
+	m.running, m.logs = false, nil
+	m.since, m.count = 0, 0
+}
+
 // takeMerged returns the collected logs. If they are too few, merging ends.
 func (s *Scheduler) takeMerged() (logs []*Log, tooFew bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	logs, s.merger.logs = s.merger.logs, nil
-	if tooFew = len(logs) < minMerged/4; tooFew {
-		s.merger = merger{pausedUntil: s.merger.pausedUntil}
+	if tooFew = 4*len(logs) < s.merger.minLogs; tooFew {
+		s.merger.stop()
 	}
 	return logs, tooFew
 }
@@ -69,7 +77,8 @@ func (s *Scheduler) pauseMerging(until time.Duration) {
 	s.alignedUntil.Store(0)
 	s.mu.Lock()
 	logs := s.merger.logs
-	s.merger = merger{pausedUntil: until}
+	s.merger.stop()
+	s.merger.pausedUntil = until
 	s.mu.Unlock()
 	startEach(logs)
 }
@@ -86,39 +95,53 @@ func (l *Log) startUnmerged() {
 	l.Start()
 }
 
-// flushMerged flushes the collected logs and reports whether merging goes on. It
+// A mergedFlush is the outcome of one syncfs.
+type mergedFlush struct {
+	logs  []*Log
+	began time.Duration
+	ends  []wire.Offset // see storage.Dir.FlushLogs
+	ok    bool          // likewise
+}
+
+// flushMerged flushes the collected logs, or returns nil if merging has ended. It
 // takes no slot, because the duration of a syncfs says nothing about the disk's health.
-func (s *Scheduler) flushMerged() (took time.Duration, again bool) {
-	began := s.rt.Mono()
+func (s *Scheduler) flushMerged() *mergedFlush {
 	logs, tooFew := s.takeMerged()
 	if tooFew {
 		startEach(logs)
-		return 0, false
+		return nil
 	}
 	stored := make([]*storage.Log, len(logs))
 	for i, l := range logs {
 		stored[i] = l.log
 	}
-	ends, ok := s.disk.Dir().FlushLogs(stored)
-	took = s.rt.Mono() - began
+	m := &mergedFlush{logs: logs, began: s.rt.Mono()}
+	m.ends, m.ok = s.disk.Dir().FlushLogs(stored)
+	return m
+}
+
+// finishMerged delivers the results of m, and reports whether and how soon another syncfs follows.
+func (s *Scheduler) finishMerged(m *mergedFlush) (wait time.Duration, again bool) {
+	now := s.rt.Mono()
+	took := now - m.began
 	switch {
-	case !ok:
+	case !m.ok:
 		s.pauseMerging(math.MaxInt64)
-	case took > maxMergedTime(len(logs)):
-		s.pauseMerging(began + took + mergePause)
+	case took > maxMergedTime(len(m.logs)):
+		s.pauseMerging(now + mergePause)
 	default:
 		again = true
-		if len(logs) >= minMerged {
-			s.alignedUntil.Store(int64(began + took + asyncEvery + mergeEvery))
+		if len(m.logs) >= s.merger.minLogs {
+			s.alignedUntil.Store(int64(now + asyncEvery + mergeEvery))
 		}
 	}
-	for i, l := range logs {
-		if !ok || ends[i] < 0 {
+	for i, l := range m.logs {
+		if !m.ok || m.ends[i] < 0 {
 			l.startUnmerged()
-		} else if l.complete(result{to: ends[i]}) {
+		} else if l.complete(result{to: m.ends[i]}) {
 			l.Start()
 		}
 		l.loop.AfterIteration()
 	}
-	return took, again
+	return mergeEvery - took, again
 }

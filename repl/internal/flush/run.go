@@ -9,17 +9,17 @@ import (
 
 // Start runs the planned flush on another goroutine, or queues it.
 func (l *Log) Start() {
-	if s := l.scheduler; s.rt.Manual() || !l.usesJournal() {
+	if s := l.scheduler; !l.usesJournal() {
 		l.startAlone()
 	} else if s.join(l, s.rt.Mono()) {
-		go s.runRound(nil)
+		s.spawnRound()
 	}
 }
 
 // startAlone is Start without the journal.
 func (l *Log) startAlone() {
 	if s := l.scheduler; s.acquire(l, s.rt.Mono()) {
-		go s.runSlot(l)
+		s.spawnSlot(l)
 	}
 }
 
@@ -27,23 +27,54 @@ func (l *Log) startAlone() {
 // caller must call Loop.AfterIteration afterwards.
 func (l *Log) StartInline(now mem.Now) {
 	s := l.scheduler
-	if !s.rt.Manual() && l.usesJournal() {
+	if s.rt.Manual() {
+		l.Start()
+	} else if l.usesJournal() {
 		if s.join(l, now.Mono) {
 			s.runRound(l)
 		}
-	} else if s.acquire(l, now.Mono) && s.flush(l) {
+	} else if s.acquire(l, now.Mono) && s.finishSlot(l, l.sync()) {
 		l.Start() // the next flush serves other writers
 	}
 }
 
-// runRound commits the waiting logs. The next round is written while it delivers the
-// results. inline is the log of StartInline, or nil.
+// spawnSlot, spawnRound and spawnMerged start a goroutine. With a manual runtime, Steps offers its work instead.
+func (s *Scheduler) spawnSlot(l *Log) {
+	if !s.rt.Manual() {
+		go s.runSlot(l)
+	}
+}
+
+func (s *Scheduler) spawnRound() {
+	if !s.rt.Manual() {
+		go s.runRound(nil)
+	}
+}
+
+func (s *Scheduler) spawnMerged(now time.Duration) {
+	wait := mergeEvery
+	if s.aligned(now) {
+		wait = alignedWait
+	}
+	if s.rt.Manual() {
+		s.stepped.mergeAt = now + wait
+		return
+	}
+	go s.runMerged(wait)
+}
+
+// runRound commits the waiting logs. inline is the log of StartInline, or nil.
 func (s *Scheduler) runRound(inline *Log) {
 	defer s.disk.FailOnPanic("journal")
 	r := s.takeRound()
 	s.commit(r)
+	s.finishRound(r, inline)
+}
+
+// finishRound delivers the results of r while the next round is written.
+func (s *Scheduler) finishRound(r *round, inline *Log) {
 	if s.endRound(r, s.rt.Mono()) {
-		go s.runRound(nil)
+		s.spawnRound()
 	}
 	r.deliver(inline)
 }
@@ -52,7 +83,7 @@ func (s *Scheduler) runRound(inline *Log) {
 // and gets one. Under load, one goroutine commits group after group.
 func (s *Scheduler) runSlot(l *Log) {
 	for again := true; again; {
-		due := s.flush(l)
+		due := s.finishSlot(l, l.sync())
 		if due && l.usesJournal() {
 			l.Start()
 			due = false
@@ -62,22 +93,17 @@ func (s *Scheduler) runSlot(l *Log) {
 	}
 }
 
-// flush flushes l once, passes its slot on, and reports whether another flush is due.
-func (s *Scheduler) flush(l *Log) (flushDue bool) {
-	r := l.sync()
+// finishSlot passes l's slot on, delivers r, and reports whether another flush is due.
+func (s *Scheduler) finishSlot(l *Log, r result) (flushDue bool) {
 	if next := s.release(l, s.rt.Mono()); next != nil {
-		go s.runSlot(next)
+		s.spawnSlot(next)
 	}
 	return l.complete(r)
 }
 
-// runMerged calls flushMerged periodically until merging ends.
-func (s *Scheduler) runMerged() {
+// runMerged flushes the collected logs after wait, and then periodically until merging ends.
+func (s *Scheduler) runMerged(wait time.Duration) {
 	defer s.disk.FailOnPanic("flush of many logs")
-	wait := mergeEvery
-	if s.aligned(s.rt.Mono()) {
-		wait = alignedWait
-	}
 	pause := time.NewTimer(wait)
 	defer pause.Stop()
 	for {
@@ -86,11 +112,15 @@ func (s *Scheduler) runMerged() {
 		case <-s.rt.Stopped():
 		case <-s.disk.Failed():
 		}
-		took, again := s.flushMerged()
+		m := s.flushMerged()
+		if m == nil {
+			return
+		}
+		next, again := s.finishMerged(m)
 		if !again {
 			return
 		}
-		pause.Reset(mergeEvery - took)
+		pause.Reset(next)
 	}
 }
 

@@ -30,11 +30,13 @@ type Scheduler struct {
 
 	// A log with a started flush is in at most one of these.
 	mu         sync.Mutex
-	running    []slot          // at most slots, and the logs of simulated rounds
+	running    []slot          // at most slots
 	queue      *mem.Ring[*Log] // waiting for any slot
 	background *mem.Ring[*Log] // waiting for a background slot; while any does, a flush runs
 	merger     merger
 	rounds     roundQueue
+
+	stepped stepped // only with a manual runtime
 }
 
 // A slot is a running flush.
@@ -42,7 +44,7 @@ type slot struct {
 	log        *Log
 	since      time.Duration
 	background bool
-	simulated  result // held from StepStart to StepDone
+	stepped    *result // held from StepStart to StepDone
 }
 
 // NewScheduler returns a scheduler. dirtyLimit is in bytes; 0 means no limit.
@@ -54,6 +56,7 @@ func NewScheduler(rt *sched.Runtime, d *disk.Monitor, slots int, dirtyLimit int6
 		maintenance: make(chan struct{}, 1),
 		queue:       newQueue(),
 		background:  newQueue(),
+		merger:      merger{minLogs: mergeThreshold(rt, slots)},
 		writeBack:   writeBack{limit: dirtyLimit, manual: rt.Manual(), queue: newQueue(), wake: make(chan struct{}, 1)},
 	}
 }
@@ -64,12 +67,10 @@ func (s *Scheduler) acquire(l *Log, now time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.rt.Manual():
-		s.queue.Push(l)
 	case l.mergeable && s.merger.offer(l, s.aligned(now), now):
 		if !s.merger.running {
 			s.merger.running = true
-			s.rt.Spawn(s.runMerged)
+			s.spawnMerged(now)
 		}
 	case l.background && !s.backgroundSlotFree():
 		s.background.Push(l)
@@ -110,8 +111,6 @@ func (s *Scheduler) release(l *Log, now time.Duration) (next *Log) {
 	s.running = slices.Delete(s.running, i, i+1)
 	background := s.background.Len() > 0 && s.backgroundSlotFree()
 	switch {
-	case s.rt.Manual():
-		return nil
 	case s.queue.Len() > 0 && (wasBackground || !background): // alternate, so that neither queue starves
 		next, _ = s.queue.Pop()
 		background = false
@@ -133,11 +132,13 @@ func (s *Scheduler) BusySince(now time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	since := now
-	if s.rounds.running {
+	if s.rounds.running && s.begun(s.stepped.round != nil) {
 		since = min(since, s.rounds.since)
 	}
-	for i := range s.running {
-		since = min(since, s.running[i].since)
+	for _, r := range s.running {
+		if s.begun(r.stepped != nil) {
+			since = min(since, r.since)
+		}
 	}
 	return since
 }

@@ -84,6 +84,7 @@ func TestSlotAlternatesBetweenQueues(t *testing.T) {
 func TestMergingNeedsABurst(t *testing.T) {
 	f := func(m merger, gap time.Duration, merged bool) {
 		t.Helper()
+		m.minLogs = minMerged
 		for i := range time.Duration(minMerged) {
 			want(t, "accepted", m.offer(nil, false, i*gap), merged && i == minMerged-1)
 		}
@@ -92,4 +93,33 @@ func TestMergingNeedsABurst(t *testing.T) {
 	f(merger{}, time.Millisecond, true)
 	f(merger{}, 10*time.Millisecond, false)
 	f(merger{pausedUntil: time.Second}, time.Millisecond, false)
+}
+
+// A closed log leaves the merger, and another's syncfs covers only what preceded it.
+func TestSteppedMerge(t *testing.T) {
+	f := logtest.New(t)
+	s := NewScheduler(f.Runtime, f.Disk, 1, 0)
+	l := s.NewLog(logtest.Name.ID, f.Log, Policy{}, f.Guard, f)
+	closed := s.NewLog(logtest.Name.ID, f.Log, Policy{}, f.Guard, f)
+	bytes := f.Append(0).Bytes
+	f.Runtime.Advance(at(1000))
+	for _, l := range []*Log{l, closed} {
+		l.Appended(1, bytes, at(0))
+		l.Plan(false, at(1000))
+		l.Start()
+	}
+	closed.StepCancel()
+	l.StepStart()
+	want(t, "waiting before the syncfs is due", s.Waiting(), 1)
+
+	f.Runtime.Advance(at(1250))
+	f.FS.AfterOp(func(op storage.Op) {
+		if op.Kind == storage.OpSyncVolume {
+			l.Appended(2, f.Append(0).Bytes, at(1250))
+		}
+	})
+	l.StepStart()
+	l.StepDone()
+	want(t, "collected", l.Collect(false, at(1250)), true)
+	want(t, "flushed and end", fmt.Sprint(l.Flushed(), l.End()), "1 2")
 }

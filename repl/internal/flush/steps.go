@@ -1,82 +1,128 @@
 package flush
 
 import (
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/wire"
 )
 
-// With a manual runtime, Start only queues a flush. The simulator then runs it
-// in two steps, so that anything can happen in between.
+// With a manual runtime the scheduler makes the same decisions, but starts no goroutine.
+// The simulator runs the work of each in two steps, so that anything can happen in between.
+// A step of a journal round or a merged flush may be taken through any of its logs.
 
-// Steps visits the logs that are ready for StepStart, then those ready for StepDone.
+// stepped holds what the goroutines for rounds and merged flushes would.
+type stepped struct {
+	round   *round        // from StepStart to StepDone
+	merged  *mergedFlush  // likewise
+	mergeAt time.Duration // when the next syncfs is due, while the merger runs
+}
+
+// mergeThreshold returns how many flushes start the merging. A simulated broker has too few
+// logs for minMerged, so with fewer than the default slots, their number is the threshold.
+func mergeThreshold(rt *sched.Runtime, slots int) int {
+	const defaultSlots = 8
+	if rt.Manual() && slots < defaultSlots {
+		return slots
+	}
+	return minMerged
+}
+
+// Steps visits the logs that are ready for StepStart or, if started, for StepDone.
 func (s *Scheduler) Steps(visit func(id wire.PartitionID, started bool)) {
-	if len(s.running) < s.slots {
-		for i := range s.queue.Len() {
-			visit((*s.queue.At(i)).id, false)
+	visitAll := func(logs []*Log, started bool) {
+		for _, l := range logs {
+			visit(l.id, started)
 		}
 	}
-	for i := range s.running {
-		visit(s.running[i].log.id, true)
+	for _, r := range s.running {
+		visit(r.log.id, r.stepped != nil)
+	}
+	if r := s.stepped.round; r != nil {
+		visitAll(r.logs, true)
+	} else {
+		visitAll(s.rounds.waiting, false)
+	}
+	switch {
+	case s.stepped.merged != nil:
+		visitAll(s.stepped.merged.logs, true)
+	case !s.mergeDue():
+	case len(s.merger.logs) == 0:
+		s.flushMerged() // ends the merging
+	default:
+		visitAll(s.merger.logs, false)
 	}
 }
 
-// StepStart flushes a queued log if a slot is free, and withholds the result. If it
-// uses the journal, so do all other queued logs that can.
+// begun reports whether a flush has reached the disk, which in a simulation takes a step.
+func (s *Scheduler) begun(stepped bool) bool { return stepped || !s.rt.Manual() }
+
+func (s *Scheduler) mergeDue() bool {
+	return s.merger.running && s.stepped.merged == nil && s.rt.Mono() >= s.stepped.mergeAt
+}
+
+// StepStart makes the disk calls of the log's flush, if that may begin, and withholds the result.
+// Event loops may iterate during those calls.
 func (l *Log) StepStart() {
 	s := l.scheduler
-	if len(s.running) >= s.slots || !s.dequeue(l) {
-		return
+	if s.mergeDue() && slices.Contains(s.merger.logs, l) {
+		s.stepped.merged = s.flushMerged()
 	}
-	if l.usesJournal() {
-		s.stepRound(l)
-	}
-	if s.slotOf(l) < 0 {
-		s.running = append(s.running, slot{log: l, since: s.rt.Mono(), simulated: l.sync()})
-	}
-}
-
-func (s *Scheduler) stepRound(first *Log) {
-	r := round{logs: []*Log{first}}
-	for i := range s.queue.Len() {
-		if l := *s.queue.At(i); l.usesJournal() {
-			r.logs = append(r.logs, l)
+	if s.stepped.round == nil && slices.Contains(s.rounds.waiting, l) {
+		s.rounds.since = s.rt.Mono()
+		r := s.takeRound()
+		s.commit(r)
+		s.stepped.round = r
+		if r.err == nil && slices.Max(r.ends) < 0 { // it has not waited for the disk
+			l.StepDone()
 		}
 	}
-	s.commit(&r)
-	for i, l := range r.logs {
-		if outcome, ok := r.result(i); ok {
-			s.dequeue(l)
-			s.running = append(s.running, slot{log: l, since: s.rt.Mono(), simulated: outcome})
-		}
+	if i := s.slotOf(l); i >= 0 && s.running[i].stepped == nil {
+		s.running[i].since = s.rt.Mono()
+		r := l.sync()
+		s.running[i].stepped = &r
 	}
 }
 
 // StepDone delivers the result of StepStart, if there is one.
 func (l *Log) StepDone() {
 	s := l.scheduler
-	if i := s.slotOf(l); i >= 0 {
-		r := s.running[i].simulated
-		s.release(l, s.rt.Mono())
-		l.complete(r)
+	if i := s.slotOf(l); i >= 0 && s.running[i].stepped != nil {
+		s.finishSlot(l, *s.running[i].stepped)
+	}
+	if r := s.stepped.round; r != nil && slices.Contains(r.logs, l) {
+		s.stepped.round = nil
+		s.finishRound(r, nil)
+	}
+	if m := s.stepped.merged; m != nil && slices.Contains(m.logs, l) {
+		s.stepped.merged = nil
+		wait, _ := s.finishMerged(m)
+		s.stepped.mergeAt = s.rt.Mono() + wait
 	}
 }
 
-// StepCancel withdraws the log's flush before the log is closed.
+// StepCancel precedes the close of the log. It withdraws its flush, and finishes it for the logs that share it.
 func (l *Log) StepCancel() {
+	l.StepDone()
+	l.finished.Store(false)
 	s := l.scheduler
-	s.dequeue(l)
+	same := func(other *Log) bool { return other == l }
+	s.merger.logs = slices.DeleteFunc(s.merger.logs, same)
+	s.rounds.waiting = slices.DeleteFunc(s.rounds.waiting, same)
+	s.rounds.running = len(s.rounds.waiting) > 0 || s.stepped.round != nil
+	dequeue(s.queue, l)
+	dequeue(s.background, l)
 	if s.slotOf(l) >= 0 {
 		s.release(l, s.rt.Mono())
 	}
 }
 
-func (s *Scheduler) dequeue(l *Log) (found bool) {
-	for range s.queue.Len() {
-		q, _ := s.queue.Pop()
-		if q == l && !found {
-			found = true
-			continue
+func dequeue(queue *mem.Ring[*Log], l *Log) {
+	for range queue.Len() {
+		if other, _ := queue.Pop(); other != l {
+			queue.Push(other)
 		}
-		s.queue.Push(q)
 	}
-	return found
 }
