@@ -77,6 +77,21 @@ func AwaitClose(s Simulator, c <-chan struct{}) {
 	})
 }
 
+// Lock locks a mutex whose holder may wait. It returns false, without the lock, if the simulated
+// process ends first. s may be nil.
+func Lock(s Simulator, mu *sync.Mutex) bool {
+	if s == nil {
+		mu.Lock()
+		return true
+	}
+	for !mu.TryLock() {
+		if !s.Sleep(time.Millisecond) {
+			return false
+		}
+	}
+	return true
+}
+
 // Sleep waits for d of real time, and returns false if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	select {

@@ -34,7 +34,8 @@ type Stats struct {
 // queue it in one step. Methods that end in Locked need that mutex; the others must
 // be called without it. It is never held during a write.
 type SendQueue struct {
-	Gate *Gate // may be nil; set it before the first push
+	Gate *Gate        // may be nil; set it before the first push
+	Go   func(func()) // if set, likewise, it replaces the go statement; for the simulator
 
 	observer   Observer
 	background func() // drainBlocking, bound once so that starting it does not allocate
@@ -143,6 +144,10 @@ func (q *SendQueue) Flush() { q.drain(false) }
 // queue is empty.
 func (q *SendQueue) FlushAsync() {
 	q.batch.stats.Writers.Add(1)
+	if q.Go != nil {
+		q.Go(q.background)
+		return
+	}
 	go q.background()
 }
 

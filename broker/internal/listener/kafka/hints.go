@@ -125,11 +125,11 @@ func (h *produceHandler) complete(p *produce, within *repl.Partition) {
 	switch {
 	case !p.failed || !p.takesHints():
 	case p.awaitsSuccessor():
-		go func() {
+		task.Go(h.simulator, func() {
 			h.hints.await(&h.hints.transferCooldown, maxTransferWait, p.awaitsSuccessor)
 			p.addHints()
 			h.pipeline.complete(p, nil)
-		}()
+		})
 		return
 	default:
 		p.addHints()

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -210,7 +211,7 @@ func (h *produceHandler) convert(buf []byte, t *coord.Topic, q protocol.ProduceP
 func (p *produce) appended(err error) {
 	h := p.handler
 	if err == nil && slices.ContainsFunc(p.Results, mayBeRebuilt) && h.memory.TryTake(p.bytes) {
-		go h.settle(p)
+		task.Go(h.simulator, func() { h.settle(p) })
 		return
 	}
 	for i, b := range p.accepted {

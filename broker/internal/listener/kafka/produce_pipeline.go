@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -34,6 +35,8 @@ type pipeline struct {
 	flush    func() // out.Flush, bound once
 	results  resultMemory
 
+	simulator task.Simulator // nil in production
+
 	mu       sync.Mutex
 	requests *mem.Ring[*produce] // until the socket has taken their responses
 	answered int                 // leading requests whose responses are in out
@@ -51,6 +54,10 @@ func (s *Server) newPipeline(socket *transport.Socket) *pipeline {
 	}
 	pl.out.Init(socket, &pl.mu, s.buffers, pl, &s.sendStats)
 	pl.flush = pl.out.Flush
+	if s.simulator != nil {
+		pl.simulator = s.simulator
+		pl.out.Go = s.simulator.Go
+	}
 	return pl
 }
 
@@ -86,6 +93,9 @@ func (pl *pipeline) await(holds func(*pipeline) bool) error {
 		pl.mu.Unlock()
 		if done {
 			return err
+		}
+		if pl.simulator != nil && !pl.simulator.Until(func() bool { return len(pl.changed) > 0 }) {
+			return errClosed
 		}
 		select {
 		case <-pl.changed:

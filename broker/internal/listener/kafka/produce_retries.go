@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,7 +19,9 @@ func mayBeRebuilt(r wire.ProduceResult) bool { return r.Code == wire.CodeSequenc
 // settle completes a request with batches that may be rebuilt, whose bytes are charged to memory.
 // It waits for partitions, and so has a goroutine of its own.
 func (h *produceHandler) settle(p *produce) {
-	h.settling.Lock()
+	if !task.Lock(h.simulator, &h.settling) {
+		return
+	}
 	defer h.settling.Unlock()
 	for i, b := range p.accepted {
 		if mayBeRebuilt(p.Results[i]) {
