@@ -199,19 +199,28 @@ func (t *teller) end(a *ledger.Attempt, end int64, commit bool) {
 	})
 }
 
-// maybeBlackOut cuts all power just before or after a commit's decision, once in a run. The
-// brokers return before the transaction's time-out.
+// maybeBlackOut cuts all power, or shuts all file systems down, just before or after a commit's
+// decision, once in a run. The brokers return before the transaction's time-out.
 func (w *bank) maybeBlackOut() {
 	c := w.c
 	if w.blackedOut || !c.blackouts || c.healed || c.faults.ended || !c.OneIn("blackout at a commit", 8) {
 		return
 	}
 	w.blackedOut = true
-	c.Count("blackout at a commit")
+	power := c.OneIn("kind of blackout", 2)
+	if power {
+		c.Count("blackout at a commit")
+	} else {
+		c.Count("file system shutdown at a commit")
+	}
 	for _, n := range c.nodes {
-		if !n.retired {
-			n.crash(true)
+		if n.retired {
+			continue
 		}
+		if !power {
+			n.shutDownFS()
+		}
+		n.crash(power)
 	}
 	for _, n := range c.nodes {
 		if !n.retired {

@@ -26,6 +26,8 @@ type client struct {
 	leaders   map[wire.PartitionID]route
 	failed    wire.NodeID // where callAny last got a retriable error
 
+	kafka *kafkaClient // if not nil, history.produce uses it
+
 	rack     string                           // of its fetches, if any
 	referred map[wire.PartitionID]wire.NodeID // the followers that it reads from
 }

@@ -70,12 +70,21 @@ func runs[W workload](c *cluster) bool {
 	return slices.ContainsFunc(c.workloads, func(w workload) bool { _, ok := w.(W); return ok })
 }
 
+// frequent lists what must happen in 200 seeds.
+var frequent = []string{
+	"append inside a single flush", "append inside a merged flush", "append inside a journal round", "flushed offset checked",
+	"file system shutdown", "shutdown of all file systems",
+	"plain Kafka batch acknowledged", "idempotent Kafka batch acknowledged",
+	"Kafka transaction committed in version 1", "Kafka transaction committed in version 2",
+}
+
 // Rare lists what must happen in a few thousand seeds, or the simulation has
 // stopped reaching it.
-var Rare = []string{
+var Rare = append([]string{
 	"offset committed", "group offset rewound", "stale commit refused", "Kafka consumer fenced", "classic member in a consumer group",
 	"blackout", "broker fenced", "clean stop", "crash inside a disk operation", "election from the ELR",
 	"journal full", "journal replayed",
+	"file system shutdown at a commit",
 	"follower truncated", "kill", "last-known election", "one-way partition", "pause", "power cut", "wipe",
 	"unclean election", "damage with a blackout", "damage in a compacted log", "damage in an internal log", "coordinator log compacted",
 	"slow broker demoted", "faults with a demoted slow broker",
@@ -91,7 +100,7 @@ var Rare = []string{
 	"share groups after a restore", "share groups after a failback",
 	"standby returned from a drill", "standby gave up a lost tail",
 	"HTTP append in conflict", "HTTP append with an unknown outcome", "HTTP seek",
-}
+}, frequent...)
 
 // A cluster is the run of one seed.
 type cluster struct {
@@ -109,6 +118,10 @@ type cluster struct {
 	blackouts bool
 	// lasting says that the run has a single fault, which stays; see runLasting.
 	lasting bool
+	// mergesFlushes says that a few background flushes are enough to share a syncfs.
+	mergesFlushes bool
+	// kafkaProducers says that some producers and tellers use the Kafka listener.
+	kafkaProducers bool
 	// evenClocks makes all monotonic clocks run at the same rate, for a run that checks times closely.
 	evenClocks bool
 	// siteTimeout, if not 0, is how long the other site's brokers wait for a response.
@@ -168,6 +181,7 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	c.blackouts = c.OneIn("plan", 4) && !c.lasting
 	return c.play(func() {
 		c.chooseWorkloads(func(k workloadKind) bool { return !c.lasting || !k.bringsFaults() })
+		c.chooseWritePath()
 		if c.lasting {
 			c.runLasting(size.nodes, size.voters, lastingFaults[c.Rand("plan lasting").IntN(len(lastingFaults))])
 			return
@@ -186,6 +200,20 @@ func (c *cluster) chooseWorkloads(allowed func(workloadKind) bool) {
 		if kind.chosen(c.World) && allowed(kind) {
 			c.workloads = append(c.workloads, kind.make(c))
 		}
+	}
+}
+
+// chooseWritePath draws whether brokers merge flushes, and whether producers use Kafka's protocol.
+func (c *cluster) chooseWritePath() {
+	c.mergesFlushes = c.OneIn("plan merged flushes", 2)
+	if c.mergesFlushes {
+		// In a manual broker, so few flushers also lower the number of logs that start the merging.
+		flushers := []int{1, 1, 1, 2, 5}[c.Rand("plan merged flushes").IntN(5)]
+		c.configure = append(c.configure, func(config *broker.Config, _ *broker.Env) { config.Flushers = flushers })
+	}
+	c.kafkaProducers = c.OneIn("plan Kafka producers", 2)
+	if c.kafkaProducers {
+		c.listenForKafka()
 	}
 }
 

@@ -12,10 +12,21 @@ import (
 
 var seedCount = flag.Uint64("seeds", 0, "how many seeds TestSeeds and TestOne run; 0: 2, or 10 with TEST_LONG")
 
-func TestSeeds(t *testing.T) { runSeeds(t, "cluster", Run) }
-func TestOne(t *testing.T)   { runSeeds(t, "one", RunOne) }
+func TestSeeds(t *testing.T) {
+	seen := runSeeds(t, "cluster", Run)
+	for _, event := range frequent {
+		if *seedCount >= 200 && seen[event] == 0 {
+			t.Errorf("no seed has reached: %s", event)
+		}
+		t.Logf("%s: %d seeds", event, seen[event])
+	}
+}
 
-func runSeeds(t *testing.T, command string, run func(uint64, io.Writer) world.Report) {
+func TestOne(t *testing.T) { runSeeds(t, "one", RunOne) }
+
+// runSeeds returns in how many seeds each event happened.
+func runSeeds(t *testing.T, command string, run func(uint64, io.Writer) world.Report) map[string]int {
+	seen := map[string]int{}
 	seeds := cmp.Or(*seedCount, testenv.Cases(uint64(10)))
 	var previous world.Report
 	for seed := range seeds {
@@ -24,6 +35,9 @@ func runSeeds(t *testing.T, command string, run func(uint64, io.Writer) world.Re
 			t.Fatalf("seed %d repeats the run of the seed before it", seed)
 		}
 		previous = r
+		for event := range r.Seen {
+			seen[event]++
+		}
 		if r.Violation != "" {
 			t.Errorf("%s\nrun it again: teralog sim %s -seed %d -trace", r.Last, command, seed)
 		}
@@ -31,6 +45,7 @@ func runSeeds(t *testing.T, command string, run func(uint64, io.Writer) world.Re
 			t.Fatalf("seed %d gives two different runs", seed)
 		}
 	}
+	return seen
 }
 
 // These seeds reached rare states when they were recorded. Changes to the

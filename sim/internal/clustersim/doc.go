@@ -7,8 +7,9 @@
 //
 // Faults that destroy data stay within what replication promises to survive:
 // one broker at a time, until it is back in every ISR. Only blackout runs cut
-// the power of several brokers. There, topics with flush=sync must still lose
-// nothing, and the others must report any loss and converge.
+// the power, or shut down the file systems, of several brokers. There,
+// topics with flush=sync must still lose nothing, and the others must report
+// any loss and converge.
 //
 // A single broker (RunOne) gets more frequent faults and a heavier load, and is
 // held to the promises of each flush mode; see durability.

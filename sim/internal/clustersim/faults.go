@@ -26,6 +26,8 @@ type injector struct {
 	// and forfeited is the one that the operator has given up on.
 	expendable []string
 	forfeited  wire.TopicID
+	// aborted lists the producers whose transactions the operator has tried to abort.
+	aborted []wire.TxnProducer
 }
 
 // A fault is something that can go wrong. A seed enables each kind with a chance of
@@ -41,6 +43,8 @@ var clusterFaults = []fault{
 	{"kill", 2, 1500 * time.Millisecond, (*injector).kill},
 	{"power cut", 2, time.Second, (*injector).cutPower},
 	{"blackout", 1, 4 * time.Second, (*injector).blackOut},
+	{"file system shutdown", 5, time.Second, (*injector).loseCache},
+	{"shutdown of all file systems", 2, 4 * time.Second, (*injector).loseAllCaches},
 	{"wipe", 4, time.Second, (*injector).wipe},
 	{"disk snapshot", 3, 700 * time.Millisecond, (*injector).staleCopy},
 	{"clone", 6, 2 * time.Second, (*injector).startClone},
@@ -61,6 +65,9 @@ var clusterFaults = []fault{
 	{"armed crash", 4, time.Second, (*injector).armCrash},
 	{"failed fsync", 8, 2 * time.Second, (*injector).failSync},
 	{"slow disk", 3, time.Second, (*injector).stallDisk},
+	{"long flushes", 2, 300 * time.Millisecond, (*injector).prolongFlushes},
+	{"long merged flush", 1, 300 * time.Millisecond, (*injector).prolongMerged},
+	{"failed syncfs", 8, 2 * time.Second, (*injector).failSyncfs},
 	{"limited bandwidth", 6, 3 * time.Second, (*injector).limitBandwidth},
 	{"clock jump", 4, 2 * time.Second, (*injector).jumpClock},
 }
@@ -160,6 +167,33 @@ func (inj *injector) blackOut(*node) bool {
 	for _, n := range inj.c.nodes {
 		if inj.c.blackouts && !n.retired {
 			inj.cutPower(n)
+		}
+	}
+	return inj.c.blackouts
+}
+
+// loseCache shuts a file system down. Its broker is killed at once, or has time to notice.
+func (inj *injector) loseCache(n *node) bool {
+	if !inj.mayCutPower(n) {
+		return false
+	}
+	c, p := inj.c, n.process
+	n.shutDownFS()
+	if p == nil || c.OneIn("remount", 2) {
+		return inj.kill(n)
+	}
+	c.After(c.Between("remount", 0, time.Second), func() {
+		if !p.dead {
+			inj.kill(n)
+		}
+	})
+	return true
+}
+
+func (inj *injector) loseAllCaches(*node) bool {
+	for _, n := range inj.c.nodes {
+		if inj.c.blackouts && !n.retired {
+			inj.loseCache(n)
 		}
 	}
 	return inj.c.blackouts

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -22,13 +23,14 @@ func (c *cluster) listenForKafka() {
 	})
 }
 
-// A kafkaConn is a client's connection to a Kafka listener, with one request in flight.
+// A kafkaConn is a client's connection to a Kafka listener.
 type kafkaConn struct {
 	c        *cluster
 	far      *conn
 	server   *socket
-	written  []byte // by the server, of the next response
-	call     *kafkaCall
+	written  []byte        // by the server, of the next response
+	calls    []*kafkaCall  // in flight, oldest first
+	answered int           // leading calls whose responses the server has written
 	closed   bool          // the client knows
 	vanished bool          // with the client's machine, so the broker sees no end
 	endedAt  time.Duration // when a running broker could first see its end, or never
@@ -63,12 +65,14 @@ func (c *cluster) dialKafka(to wire.NodeID) *kafkaConn {
 	return k
 }
 
-// send writes a request in a flexible version.
+// send writes a request in a flexible version. call is nil if it gets no response.
 func (k *kafkaConn) send(key, version int16, body kafkaWriter, call *kafkaCall) {
 	frame := kafkaWriter{}.int32(0).int16(key).int16(version).int32(0).int16(-1).end()
 	frame = append(frame, body...)
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
-	k.call = call
+	if call != nil {
+		k.calls = append(k.calls, call)
+	}
 	k.far.up.send(0, func() {
 		if !k.far.broken && !k.server.ended {
 			k.server.unread.Write(frame)
@@ -76,7 +80,7 @@ func (k *kafkaConn) send(key, version int16, body kafkaWriter, call *kafkaCall) 
 		}
 	})
 	k.c.After(kafkaTimeout, func() {
-		if k.call == call && !k.vanished {
+		if slices.Contains(k.calls, call) && !k.vanished {
 			k.close()
 		}
 	})
@@ -90,8 +94,8 @@ func (k *kafkaConn) close() {
 func (k *kafkaConn) fail() {
 	if !k.closed {
 		k.closed = true
-		if k.call != nil {
-			k.call.done(false)
+		for _, call := range k.calls {
+			call.done(false)
 		}
 	}
 }
@@ -115,26 +119,44 @@ func (s kafkaServerEnd) Write(p []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	k.written = append(k.written, p...)
-	if len(k.written) < 4 || len(k.written) < 4+int(binary.BigEndian.Uint32(k.written)) {
-		return len(p), nil
+	for len(k.written) >= 4 {
+		size := 4 + int(binary.BigEndian.Uint32(k.written))
+		if len(k.written) < size {
+			break
+		}
+		k.respond(&kafkaReader{rest: k.written[:size]})
+		k.written = k.written[size:]
 	}
-	call, r := k.call, &kafkaReader{rest: k.written}
-	k.written = nil
+	return len(p), nil
+}
+
+// TryWrite lets the broker send without a background writer, unless the socket seems full.
+func (s kafkaServerEnd) TryWrite(p []byte) (int, error) {
+	if s.k.c.OneIn("full socket", 8) {
+		return 0, nil
+	}
+	return s.Write(p)
+}
+
+// respond passes a response that the broker has written to the oldest call without one.
+func (k *kafkaConn) respond(r *kafkaReader) {
+	call := k.calls[k.answered]
+	k.answered++
 	r.take(8) // the length and the correlation id
 	r.end()
 	call.decode(r)
 	if r.failed || len(r.rest) > 0 {
-		k.c.Violate("node %d sent a malformed Kafka response", s.owner.id)
+		k.c.Violate("node %d sent a malformed Kafka response", k.server.owner.id)
 	}
 	if !k.far.broken {
 		k.far.down.send(0, func() {
 			if !k.closed {
-				k.call = nil
+				k.calls = k.calls[1:]
+				k.answered--
 				call.done(true)
 			}
 		})
 	}
-	return len(p), nil
 }
 
 func (s kafkaServerEnd) Close() error {

@@ -20,7 +20,7 @@ const (
 // kafkaGroups runs a group of Kafka consumers that leave, crash and stall, and that
 // rolling restarts move between the classic and the consumer protocol. It checks what
 // groups does, and that the group ends in the protocol of its members. Their requests
-// go to the coordinator directly, since the Kafka listener needs goroutines.
+// go to the coordinator directly.
 type kafkaGroups struct {
 	c       *cluster
 	commits *groups // only for its offsets

@@ -15,6 +15,8 @@ type losses struct {
 	elections map[wire.PartitionID][]loss
 	// durable is what a replica had both committed and flushed when its broker ended.
 	durable map[replicaID]commit
+	// led holds the leader epochs of each replica, ascending.
+	led map[replicaID][]wire.Epoch
 	// deposed holds the leader epochs that ended although no fault explains it.
 	deposed map[wire.PartitionID][]wire.Epoch
 	// renewed holds the leader epochs after which an undisturbed leader continued, or handed over.
@@ -26,6 +28,7 @@ func newLosses(c *cluster) losses {
 		c:         c,
 		elections: map[wire.PartitionID][]loss{},
 		durable:   map[replicaID]commit{},
+		led:       map[replicaID][]wire.Epoch{},
 		deposed:   map[wire.PartitionID][]wire.Epoch{},
 		renewed:   map[wire.PartitionID][]wire.Epoch{},
 	}
@@ -112,6 +115,8 @@ func (ls *losses) disturb(id wire.NodeID, d time.Duration) {
 // faults that cut it off from all its followers, excuse a loss.
 func (ls *losses) noteLeaderChange(id wire.PartitionID, old, p *coord.Partition) {
 	c := ls.c
+	r := replicaID{id, p.Leader}
+	ls.led[r] = append(ls.led[r], p.LeaderEpoch)
 	if old.Leader == wire.NoNode {
 		return
 	}

@@ -43,8 +43,11 @@ type node struct {
 	skew     int64    // of its wall clock, ms
 
 	stalledUntil   time.Duration // no flush completes before
+	prolongedUntil time.Duration // see prolongFlushes
+	prolongsNext   bool          // see prolongMerged
 	disturbedUntil time.Duration // see cluster.disturb
 	diskFaulty     bool          // a disk fault is armed, so the process may give up
+	fsDown         bool          // see shutDownFS
 	rolledBack     bool          // its disk was replaced by an older snapshot
 	hasStray       bool          // see plantStray
 
@@ -210,10 +213,10 @@ func (p *process) step() {
 	c, r := p.c, p.c.Rand("step")
 	c.steps = p.b.Steps(c.steps[:0])
 	r.Shuffle(len(c.steps), func(i, j int) { c.steps[i], c.steps[j] = c.steps[j], c.steps[i] })
-	more := false
+	more := p.appendInsideFlush(c.steps)
 	for _, s := range c.steps {
 		switch {
-		case s.Kind == broker.StepSet && s.Set.Kind == repl.StepFlushStart && c.Now.Mono < p.stalledUntil:
+		case startsFlush(s) && c.Now.Mono < max(p.stalledUntil, p.prolongedUntil):
 		case p.withholds(s):
 		case s.Kind == broker.StepCoord:
 			p.metadataIdle = p.metadataIdle || !p.b.Step(s)
@@ -296,22 +299,37 @@ func (p *process) stop() {
 	p.wake()
 }
 
+// shutDownFS makes all disk calls fail until the process ends. The next one finds
+// what a power cut would have left, but the same boot id.
+func (n *node) shutDownFS() {
+	n.c.Note("file system shuts down", int64(n.id))
+	if !n.c.standalone() {
+		n.c.losses.noteDurable(n)
+	}
+	n.diskFaulty, n.fsDown = true, true
+	n.fs.Fail("", 0, syscall.EIO)
+}
+
 // crash ends the process, and with power the machine.
 func (n *node) crash(power bool) {
 	if n.c.standalone() {
-		n.c.durability.beforeCrash(n, power)
+		n.c.durability.beforeCrash(n, power || n.fsDown)
 	} else {
 		n.c.losses.noteDurable(n)
 	}
 	n.c.losses.disturb(n.id, 0)
-	if power {
+	switch {
+	case power:
 		n.c.Note("power cut", int64(n.id))
 		n.fs, n.boot, n.off = n.fs.Crash(storage.CrashAny), n.boot+1, true
-	} else {
+	case n.fsDown:
+		n.c.Note("file system mounted again", int64(n.id))
+		n.fs = n.fs.Crash(storage.CrashAny)
+	default:
 		n.c.Note("process ends", int64(n.id))
 		n.fs = n.fs.Clone()
 	}
-	n.diskFaulty = false
+	n.diskFaulty, n.fsDown = false, false
 	if p := n.process; p != nil {
 		n.process = nil
 		p.end()

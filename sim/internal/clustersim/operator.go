@@ -62,6 +62,7 @@ func (w *operator) inspect(id wire.PartitionID) {
 		list := new(wire.ListTxnsResponse)
 		w.ask(id, &wire.ListTxnsRequest{Shard: id.Partition, ActiveOnly: true}, list, func() {
 			if len(list.Txns) > 0 && !w.c.lasting && w.c.OneIn("operator", 2) { // canaries expect to commit
+				w.c.faults.aborted = append(w.c.faults.aborted, list.Txns[0].Producer)
 				w.ask(id, &wire.AbortTxnRequest{Producer: list.Txns[0].Producer}, new(wire.AbortTxnResponse), func() { w.c.Count("operator aborted a transaction") })
 			}
 		})

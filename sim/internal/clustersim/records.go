@@ -103,11 +103,11 @@ func (w *records) use(id wire.PartitionID, retains bool) {
 		producers, interval = 3, 25*time.Millisecond
 	}
 	for i := range producers {
-		p := &producer{history: h, client: c.newClient(), number: uint32(len(w.producers) + 1), leaderAck: i == 1}
+		p := &producer{history: h, client: c.newClient().maybeKafka(), number: uint32(len(w.producers) + 1), leaderAck: i == 1}
 		w.producers = append(w.producers, p)
 		c.every("produce", interval, p.burst)
 	}
-	plain := &plainProducer{history: h, client: c.newClient()}
+	plain := &plainProducer{history: h, client: c.newClient().maybeKafka()}
 	c.every("produce", 300*time.Millisecond, plain.send)
 	reader := &consumer{history: h, client: c.newClient().maybeInRack(), epoch: wire.NoEpoch}
 	w.consumers = append(w.consumers, reader)

@@ -44,6 +44,10 @@ func (p *producer) pump() {
 	if p.waiting {
 		return
 	}
+	// Kafka lets an unknown producer begin at any sequence, so a batch must not overtake one on another connection.
+	if p.client.kafka != nil && slices.ContainsFunc(p.batches, func(b *pending) bool { return b.flying }) {
+		return
+	}
 	if p.session == 0 {
 		p.waiting = true
 		resp := new(wire.InitProducerResponse)
@@ -66,11 +70,21 @@ func (p *producer) pump() {
 			p.sequence += b.id.records()
 		}
 		if !b.flying && !b.acked {
+			p.maybeRebuild(b)
 			b.flying = true
 			var next bool
 			p.produce(p.client, b.id, b.bytes, acks, func(r wire.ProduceResult) { p.settle(b, next, r) })
 			next = i == 0 && p.leaderIsCurrent()
 		}
+	}
+}
+
+// maybeRebuild gives a retry new timestamps, as sarama does. The Kafka listener recognizes it
+// as long as it can read the original.
+func (p *producer) maybeRebuild(b *pending) {
+	if p.client.kafka != nil && b.inDoubt && p.retains && p.c.OneIn("rebuilt retry", 2) {
+		_, _, sequence := b.bytes.Producer()
+		b.bytes = p.encode(b.id, p.session, sequence)
 	}
 }
 
@@ -98,6 +112,9 @@ func (p *producer) settle(b *pending, next bool, r wire.ProduceResult) {
 		for len(p.batches) > 0 && p.batches[0].acked {
 			p.batches = p.batches[1:]
 		}
+		if p.client.kafka != nil {
+			p.pump()
+		}
 		return
 	case gap && next && slices.ContainsFunc(p.acked, func(at commit) bool { return c.losses.mayHaveLost(p.id, at) }):
 		c.Count("producer session lost with its records")
@@ -121,6 +138,19 @@ func (p *producer) settle(b *pending, next bool, r wire.ProduceResult) {
 
 // produce makes one attempt, and records an acknowledgement.
 func (h *history) produce(cl *client, id batchID, b wire.Batch, acks int8, done func(wire.ProduceResult)) {
+	note := func(r wire.ProduceResult) {
+		h.c.Note("produced: "+r.Code.Error(), int64(id.producer), int64(id.number), int64(r.Base), int64(r.Epoch))
+		if r.Code == wire.CodeOK && (acks == wire.AcksAll || h.c.standalone()) {
+			h.learn(fact{id, r.Base, r.Epoch})
+		} else if r.Code == wire.CodeOK {
+			h.leaderAcks = append(h.leaderAcks, fact{id, r.Base, r.Epoch})
+		}
+		done(r)
+	}
+	if cl.kafka != nil {
+		cl.kafka.produce(b, acks, "", note)
+		return
+	}
 	if h.c.net.jitter && h.c.OneIn("busy", 60) { // as from a full queue, while later batches pass
 		h.c.After(time.Millisecond, func() { done(wire.ProduceResult{Code: wire.CodeBusy}) })
 		return
@@ -131,13 +161,7 @@ func (h *history) produce(cl *client, id batchID, b wire.Batch, acks int8, done 
 		if err == nil {
 			r = resp.Results[0]
 		}
-		h.c.Note("produced: "+r.Code.Error(), int64(id.producer), int64(id.number), int64(r.Base), int64(r.Epoch))
-		if r.Code == wire.CodeOK && (acks == wire.AcksAll || h.c.standalone()) {
-			h.learn(fact{id, r.Base, r.Epoch})
-		} else if r.Code == wire.CodeOK {
-			h.leaderAcks = append(h.leaderAcks, fact{id, r.Base, r.Epoch})
-		}
-		done(r)
+		note(r)
 	})
 }
 
@@ -152,6 +176,9 @@ type plainProducer struct {
 func (p *plainProducer) send() {
 	p.made++
 	id, acks := batchID{0, p.made}, []int8{wire.AcksLeader, wire.AcksAll}[p.c.Rand("acks").IntN(2)]
+	if p.client.kafka != nil && p.c.OneIn("no acks", 5) {
+		acks = wire.AcksNone
+	}
 	p.produce(p.client, id, p.encode(id, 0, 0), acks, func(r wire.ProduceResult) {
 		if p.refused[id] = r.Code.Definite(); r.Code != wire.CodeOK && !r.Code.Retriable() {
 			p.c.Violate("%s: produce: %v: %s", p.c.name(p.id), r.Code, r.Message)

@@ -11,11 +11,14 @@ import (
 var standaloneFaults = []fault{
 	{"kill", 2, 500 * time.Millisecond, (*injector).kill},
 	{"power cut", 2, 500 * time.Millisecond, (*injector).cutPower},
+	{"file system shutdown", 4, time.Second, (*injector).loseCache},
 	{"armed crash", 2, 300 * time.Millisecond, (*injector).armCrash},
 	{"crash during start", 2, 500 * time.Millisecond, (*injector).armStartCrash},
 	{"failed fsync", 4, time.Second, (*injector).failSync},
 	{"full disk", 4, time.Second, (*injector).fillDisk},
 	{"slow disk", 2, 400 * time.Millisecond, (*injector).stallDisk},
+	{"long flushes", 2, 300 * time.Millisecond, (*injector).prolongFlushes},
+	{"long merged flush", 1, 300 * time.Millisecond, (*injector).prolongMerged},
 	{"SIGTERM", 2, 800 * time.Millisecond, (*injector).terminate},
 	{"connection reset", 2, 30 * time.Millisecond, (*injector).resetConn},
 	{"clock jump", 4, time.Second, (*injector).jumpClock},
@@ -29,6 +32,7 @@ func RunOne(seed uint64, trace io.Writer) world.Report {
 	c.durability, c.blackouts = newDurability(c), true
 	return c.play(func() {
 		c.chooseWorkloads(func(k workloadKind) bool { return k.name != "growth" && k.name != "mirroring" })
+		c.chooseWritePath()
 		c.durability.crashAtStart = c.OneIn("plan first start", 4)
 		c.found(1, 1)
 		c.faults.scheduleFaults()
