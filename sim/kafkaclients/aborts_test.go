@@ -32,8 +32,8 @@ type doomedTxn struct {
 	writesOn      bool // between the mishap and the commit
 }
 
-// beginDoomed leaves a record in partition 1 of a new topic, and none in partition 0.
-func (c *cluster) beginDoomed(client, topic string, timeout time.Duration, writesOn bool) *doomedTxn {
+// newDoomed creates a topic with two partitions, and its producer.
+func (c *cluster) newDoomed(client, topic string, timeout time.Duration, writesOn bool) *doomedTxn {
 	c.teralog("", "topic create -p 2 "+topic)
 	d := &doomedTxn{client: client, topic: topic, writesOn: writesOn}
 	if client == franzGo || client == franzUnconnected {
@@ -45,8 +45,14 @@ func (c *cluster) beginDoomed(client, topic string, timeout time.Duration, write
 	if client != franzUnconnected {
 		d.do("init")
 	}
-	d.do("begin", "send 1 doomed")
 	return d
+}
+
+// beginAll leaves a record in partition 1 of each topic, and none in partition 0.
+func beginAll(all []*doomedTxn) {
+	for _, d := range all {
+		d.do("begin", "send 1 doomed")
+	}
 }
 
 // failAndRepeat requires that the commit fails, and that only the next transaction becomes visible.
@@ -57,6 +63,9 @@ func (d *doomedTxn) failAndRepeat() {
 	result := d.step("commit")
 	d.Logf("%s: commit: %s", d.topic, result)
 	switch {
+	case d.client == javaClient && !d.writesOn: // Streams and Flink recover from this exception
+		d.contains(result, "fatal org.apache.kafka.common.errors.ProducerFencedException")
+		d.do("new", "init")
 	case strings.HasPrefix(result, "abortable"):
 		d.do("abort")
 	case strings.HasPrefix(result, "fatal") && d.client == librdkafka: // it has only transaction version 1
@@ -75,7 +84,8 @@ func TestAbortAfterTimeout(t *testing.T) {
 	withEachClient(t, func(t *testing.T, client string) {
 		const timeout = 10 * time.Second
 		c := startCluster(t, 3)
-		all := []*doomedTxn{c.beginDoomed(client, "commits", timeout, false), c.beginDoomed(client, "joins", timeout, true), c.beginDoomed(client, "writes", timeout, true)}
+		all := []*doomedTxn{c.newDoomed(client, "commits", timeout, false), c.newDoomed(client, "joins", timeout, true), c.newDoomed(client, "writes", timeout, true)}
+		beginAll(all)
 		all[2].do("send 0 doomed")
 		c.eventually("the time-outs", func() bool { return strings.Count(c.teralog("", "txn ls"), "aborted") == len(all) })
 		for _, d := range all {
@@ -96,8 +106,9 @@ func TestAbortAfterLostBatch(t *testing.T) {
 			})
 			return files
 		}
-		const timeout = 2 * patience
-		all := []*doomedTxn{c.beginDoomed(client, "commits", timeout, false), c.beginDoomed(client, "gap", timeout, true), c.beginDoomed(client, "forgotten", timeout, true)}
+		const timeout = 59 * time.Second // from a minute on, each write is flushed
+		all := []*doomedTxn{c.newDoomed(client, "commits", timeout, false), c.newDoomed(client, "gap", timeout, true), c.newDoomed(client, "forgotten", timeout, true)}
+		beginAll(all)
 		all[0].do("send 0 doomed")
 		all[1].do("send 0 doomed")
 

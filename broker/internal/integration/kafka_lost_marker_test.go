@@ -196,7 +196,7 @@ func TestKafkaTransactionThatLostAWriteCannotCommit(t *testing.T) {
 			lose := c.markLog(cluster)
 			c.write(1)
 			lose()
-			c.expect(c.tryEnd(true), protocol.TransactionAbortable)
+			c.expect(c.tryEnd(true), protocol.ProducerFenced)
 			c.end(false)
 			c.expectAborted(0)
 		}, withoutJournal)
@@ -219,7 +219,7 @@ func TestLostMarkerBeforeAnUnflushedTransaction(t *testing.T) {
 			c.begin()
 			lose()
 			c.write(4)
-			c.expect(c.tryEnd(true), protocol.TransactionAbortable)
+			c.expect(c.tryEnd(true), protocol.ProducerFenced)
 			c.expectAborted(aborted...)
 		}, withoutJournal)
 	}

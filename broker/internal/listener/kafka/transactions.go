@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
@@ -30,9 +31,11 @@ func (h *txnHandler) txnProducer(txnID string, id int64, epoch int16) txn.Produc
 }
 
 // txnCode translates an error of the coordinator for an API that has
-// PRODUCER_FENCED from the given version on.
+// PRODUCER_FENCED from the given version on. It reports a transaction that the coordinator
+// has aborted as fenced: from that error Kafka Streams and Flink both recover.
 func (h *txnHandler) txnCode(err error, firstFencedVersion int16) protocol.Code {
-	if errors.Is(err, wire.CodeFencedProducer) && h.header.Version >= firstFencedVersion {
+	fenced := errors.Is(err, wire.CodeFencedProducer) || errors.Is(err, wire.CodeTxnAborted)
+	if fenced && h.header.Version >= firstFencedVersion {
 		return protocol.ProducerFenced
 	}
 	return txnErrors.code(err)
@@ -82,7 +85,12 @@ func (h *txnHandler) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *prot
 	p := h.txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
 	topics := commit(h.request, req.Topics, func(offsets []wire.GroupOffset) error {
-		return h.ops.StageOffsets(p, group.TxnCommit{GroupMember: member, Offsets: offsets})
+		err := h.ops.StageOffsets(p, group.TxnCommit{GroupMember: member, Offsets: offsets})
+		if errors.Is(err, wire.CodeInvalidTxnState) {
+			// A time-out may overtake the request, and INVALID_TXN_STATE would shut Kafka Streams down.
+			return wire.CodeFencedProducer
+		}
+		return err
 	})
 	return &protocol.TxnOffsetCommitResponse{Topics: topics}
 }
@@ -90,14 +98,23 @@ func (h *txnHandler) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *prot
 // firstAbortableEndTxn is the first version of EndTxn whose clients know TRANSACTION_ABORTABLE.
 const firstAbortableEndTxn = 4
 
+// wantsAbortable reports whether a client's commit of an aborted transaction gets TRANSACTION_ABORTABLE.
+// No code suits all clients. franz-go recovers only from this one, whereas it shuts Kafka Streams
+// down, and makes Flink repeat the commit at every restart.
+func wantsAbortable(software string) bool {
+	name, _, _ := strings.Cut(software, " ")
+	return name == "kgo"
+}
+
 func (h *txnHandler) endTxn(req *protocol.EndTxnRequest) *protocol.TxnResponse {
 	p := h.txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	next, err := h.ops.EndTxn(p, req.Commit)
 	code := h.txnCode(err, 2)
 	if wire.CodeOf(err) == wire.CodeTxnAborted && h.header.Version >= firstAbortableEndTxn {
-		if req.Commit {
+		switch {
+		case req.Commit && wantsAbortable(h.software):
 			code = protocol.TransactionAbortable
-		} else if p.Protocol == txn.V1 {
+		case !req.Commit && p.Protocol == txn.V1:
 			code = protocol.OK // the client gets its new epoch from InitProducerID, and cannot write until then
 		}
 	}
