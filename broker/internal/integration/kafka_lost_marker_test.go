@@ -22,11 +22,14 @@ type txnClient struct {
 	v2       bool // the transaction version
 }
 
+// txnClientTimeoutMillis is below a minute, so that writes are not flushed before the commit.
+const txnClientTimeoutMillis = 59_000
+
 func newTxnClient(c *kafkaClient) *txnClient {
 	call[protocol.FindCoordinatorResponse](c, protocol.FindCoordinator, &protocol.FindCoordinatorRequest{Key: "x", Type: 1})
 	time.Sleep(time.Second)
 	p := call[protocol.InitProducerIDResponse](c, protocol.InitProducerID,
-		&protocol.InitProducerIDRequest{TransactionalID: new("x"), TimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1})
+		&protocol.InitProducerIDRequest{TransactionalID: new("x"), TimeoutMillis: txnClientTimeoutMillis, ProducerID: -1, ProducerEpoch: -1})
 	c.expect(p.Code, protocol.OK)
 	return &txnClient{kafkaClient: c, id: p.ProducerID, epoch: p.ProducerEpoch}
 }
