@@ -23,7 +23,7 @@
 //	siblings        * in the node's first directory: the ids of all that it has used
 //	origin          * its own creation time, which reveals a copied directory
 //	restored          created by an operator after restoring a snapshot
-//	running         * this start's number, the kernel's boot id, and whether there is a journal
+//	running         * this start's number, the boot and cache ids, and whether there is a journal
 //	clean           * a clean shutdown: the start's number and every log's end
 //	failed          * an fsync failed, so the page cache cannot be trusted
 //	recovery-points * every log's recovery point and high watermark
@@ -69,7 +69,7 @@
 // clean or running is damaged, the shutdown counts as unclean. Without
 // recovery-points, logs are scanned from their start.
 //
-//	running  clean of that start  failed  boot id   meaning
+//	running  clean of that start  failed  both ids  meaning
 //	yes      yes                  no      any       clean: logs end where it says
 //	yes      no                   no      equal     process crash: unsynced bytes survive
 //	any other combination                           unsynced bytes may be lost

@@ -95,10 +95,11 @@ func (j *Journal) replay() error {
 	for _, entries := range segments {
 		id := entries[0].ID
 		folder, whole := d.paths[id], false
+		if folder == "" {
+			folder, err = d.unreadFolderOf(entries[0])
+		}
 		if folder != "" {
 			whole, err = j.replaySegment(segmentName(folder, entries[0].Base, logSuffix), entries)
-		} else {
-			err = unreadManifest(d.unfit) // the entries may be that folder's, and a later start may read it
 		}
 		if err != nil {
 			return err
@@ -126,14 +127,34 @@ func (j *Journal) replay() error {
 	return nil
 }
 
-// unreadManifest returns the error of a manifest that exists but that the system failed to read, or nil.
-func unreadManifest(unfit []FoundPartition) error {
-	for _, p := range unfit {
-		if _, failed := errors.AsType[syscall.Errno](p.Err); failed && !notExist(p.Err) {
-			return p.Err
+// unreadFolderOf looks for the segment of e in the folders whose manifest the system failed to
+// read, and returns its folder or "". If the cause can be cured, it returns that error instead,
+// so that the journal stays for the next start. A bad sector must not stop the other partitions.
+func (d *Dir) unreadFolderOf(e journal.Entry) (string, error) {
+	for _, p := range d.unfit {
+		errno, unread := errors.AsType[syscall.Errno](p.Err)
+		switch {
+		case !unread || notExist(errno):
+		case noDescriptors(errno) || errno == syscall.ENOMEM || errno == syscall.EACCES || errno == syscall.EPERM:
+			return "", p.Err
+		case hasSegment(d.fs, p.Path, e.ID, e.Base):
+			return p.Path, nil
 		}
 	}
-	return nil
+	return "", nil
+}
+
+// hasSegment reports whether a folder's segment at base begins with a batch of partition id.
+func hasSegment(fs FS, folder string, id wire.PartitionID, base wire.Offset) bool {
+	f, err := fs.Open(segmentName(folder, base, logSuffix), Read)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	w := newWalker(f, id, 0, base, maxRelative, wire.HeaderSize)
+	defer w.close()
+	_, err = w.header()
+	return err == nil
 }
 
 // replaySegment durably writes entries into their file, and reports whether all had a

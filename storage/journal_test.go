@@ -231,12 +231,33 @@ func TestTruncationsShareOneErasure(t *testing.T) {
 }
 
 func TestJournalOutlivesAStartThatCannotReadAManifest(t *testing.T) {
-	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.EACCES, syscall.EIO} {
+	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.EACCES} {
 		r := newJournalRig(t)
 		disk := r.fs.Crash(CrashNone)
 		disk.Fail("open:"+manifestName, 1, errno)
 		_, err := openJournalDir(disk, "/data", "next boot")
 		requireError(t, err, errno)
 		noError(t, r.check(disk.Clone()))
+	}
+}
+
+func TestBadSectorInAManifestDoesNotStopTheDirectory(t *testing.T) {
+	// afterward returns the log that is found once the manifest can be read again.
+	afterward := func(r *diskRig) *Log {
+		r.journalRecord()
+		r.fs = r.fs.Crash(CrashNone)
+		r.fs.Fail("read:"+manifestName, 0, syscall.EIO)
+		noError(t, r.openDir())
+		requireError(t, r.dir.Partitions()[0].Err, syscall.EIO)
+		r.fs = r.fs.Crash(CrashNone)
+		noError(t, r.start())
+		return r.log
+	}
+	requireComplete(t, afterward(newDiskRig(t, false)), 13)
+
+	r := newDiskRig(t, false)
+	noError(t, r.log.Roll())
+	if l := afterward(r); l.Trusted() { // an empty segment does not identify its partition
+		t.Errorf("the replica is trusted without its journal: %v", l.Recovery())
 	}
 }

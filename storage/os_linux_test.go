@@ -525,3 +525,19 @@ func TestBlindCachestat(t *testing.T) {
 
 // needPageCache skips a test in the portable build only.
 func needPageCache(*testing.T) {}
+
+// Only the kernel's refusal shows that a sync was called.
+func TestSyncsReachTheKernel(t *testing.T) {
+	f, err := os.OpenFile(t.TempDir(), unix.O_PATH, 0)
+	noError(t, err)
+	defer f.Close()
+	for call, err := range map[string]error{
+		"syncfs":    osVolume{f}.Sync(),
+		"fdatasync": watchedSysFile{osFile{f}, &waits{}}.Sync(),
+	} {
+		if refusal, ok := errors.AsType[*fs.PathError](err); !ok || refusal.Op != call || refusal.Err != unix.EBADF {
+			t.Errorf("%s of a mere path: %v", call, err)
+		}
+	}
+	requireError(t, OS().SyncDir(os.DevNull), unix.EINVAL)
+}

@@ -109,7 +109,7 @@ func (d *Dir) clearLeftover(dir string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := d.fs.Stat(dir + "/" + manifestName); !notExist(err) || holdsBytes(es) {
+	if holdsBytes(es) || slices.ContainsFunc(es, func(e Entry) bool { return e.Name == manifestName }) {
 		return fmt.Errorf("%s: %w", dir, fs.ErrExist)
 	}
 	return d.fs.RemoveAll(dir)
@@ -354,6 +354,8 @@ func (d *Dir) Orphan(dir string) error {
 	m, err := readManifest(d.fs, dir)
 	if err == nil {
 		name = fmt.Sprintf("%s.%v", m.Topic, m.ID)
+	} else {
+		m.ID = d.partitionIn(dir) // the start may have read it
 	}
 	to, err := d.unused(path.Join(d.in(orphansName), name))
 	d.mu.Lock()
@@ -373,6 +375,18 @@ func (d *Dir) Orphan(dir string) error {
 		d.forget(m.ID)
 	}
 	return nil
+}
+
+// partitionIn returns the partition that is known to lie in a folder, or the zero id.
+func (d *Dir) partitionIn(folder string) wire.PartitionID {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for id, known := range d.paths {
+		if known == folder {
+			return id
+		}
+	}
+	return wire.PartitionID{}
 }
 
 // unused returns name, or name with the first number that makes it new.

@@ -296,9 +296,8 @@ func (r *recovery) scan() error {
 		r.due, r.log.report.Lost = r.point.Offset, r.point.Offset
 	}
 	for i, f := range r.found {
-		if f.base > r.due && r.log.o.Synced && r.proven(i, r.due) {
-			r.log.home.damage.add(r.due, f.base)
-			r.due = f.base
+		if err := r.skipProvenGap(i); err != nil {
+			return err
 		}
 		if f.base != r.due {
 			return r.cutFrom(i, fmt.Sprintf("a segment begins at offset %d", f.base))
@@ -314,11 +313,32 @@ func (r *recovery) scan() error {
 			return err
 		}
 		r.due = r.log.tail.End()
-		if bad != nil && !(r.log.o.Synced && r.proven(i+1, r.due)) {
+		if bad == nil {
+			continue
+		}
+		durable, err := r.proven(i+1, r.due)
+		if err != nil {
+			return err
+		}
+		if !durable {
 			return r.cutAt(i, bad)
 		}
 	}
 	return nil
+}
+
+// skipProvenGap marks the offsets that are missing before file i as damage, if they were durable once.
+func (r *recovery) skipProvenGap(i int) error {
+	base := r.found[i].base
+	if base <= r.due {
+		return nil
+	}
+	durable, err := r.proven(i, r.due)
+	if durable {
+		r.log.home.damage.add(r.due, base)
+		r.due = base
+	}
+	return err
 }
 
 // push makes f the active segment, and the one before a sealed one.
@@ -390,8 +410,8 @@ func (r *recovery) scanActive(i int) (bad, err error) {
 		case err == io.EOF:
 			return nil, nil
 		case errors.Is(err, wire.ErrCorrupt):
-			if !r.log.o.Synced || !r.step(&w, i) {
-				return err, nil
+			if stepped, readErr := r.step(&w, i); !stepped || readErr != nil {
+				return err, readErr
 			}
 		case err != nil:
 			return nil, err
@@ -414,22 +434,28 @@ func (r *recovery) take(b wire.Batch) {
 
 // step moves a walk through file i of an always-synced log behind bad bytes, if
 // what follows proves that they were durable once: then they are damage.
-func (r *recovery) step(w *walker, i int) bool {
+func (r *recovery) step(w *walker, i int) (bool, error) {
 	from, at := w.next, w.pos
-	for w.resync(math.MaxInt64) {
+	for r.log.o.Synced && w.resync(math.MaxInt64) {
 		if _, err := w.batch(); err != nil {
 			w.next = from
 			continue
 		}
 		pos, next := w.pos, w.next
-		if !w.proves(from) && !r.proven(i+1, from) {
-			break
+		if !w.proves(from) {
+			durable, err := r.proven(i+1, from)
+			if err != nil {
+				return false, err
+			}
+			if !durable {
+				break
+			}
 		}
 		w.pos, w.next = pos, next
 		r.log.home.damage.add(from, next)
 		r.log.tail.SkipTo(pos, next)
-		return true
+		return true, w.readErr
 	}
 	w.pos, w.next = at, from
-	return false
+	return false, w.readErr
 }

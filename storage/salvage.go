@@ -100,7 +100,7 @@ func (s *segment) eachIntact(from wire.Offset, size int64, end wire.Offset, keep
 		case corrupt && w.resync(end):
 			continue
 		case corrupt || err == io.EOF:
-			return nil
+			return w.readErr
 		case err != nil:
 			return err
 		case header.NextOffset() <= from:

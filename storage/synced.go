@@ -65,20 +65,23 @@ func (w *walker) proves(from wire.Offset) bool {
 }
 
 // proven reports whether a good batch in the files found from number i on shows
-// that what lay at offset from was durable.
-func (r *recovery) proven(i int, from wire.Offset) bool {
+// that what lay at offset from was durable. Only an always-synced log has such proofs.
+func (r *recovery) proven(i int, from wire.Offset) (bool, error) {
+	if !r.log.o.Synced {
+		return false, nil
+	}
 	for _, f := range r.found[i:] {
 		file, err := r.log.home.fs.Open(segmentName(r.log.home.path, f.base, logSuffix), Read)
 		if err != nil {
-			return false
+			return false, err
 		}
 		w := newWalker(file, r.log.home.id, 0, f.base, f.size, scanBytes)
 		yes := w.proves(from)
 		w.close()
 		file.Close()
-		if yes {
-			return true
+		if yes || w.readErr != nil {
+			return yes, w.readErr
 		}
 	}
-	return false
+	return false, nil
 }

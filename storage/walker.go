@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -25,6 +26,8 @@ type walker struct {
 	buf    *mem.Buf
 	window []byte // the file's bytes from lo on
 	lo     int64
+
+	readErr error // the disk's last error; after one, a failed search proves nothing
 }
 
 // newWalker returns a walker that reads window bytes at once; close it.
@@ -49,6 +52,7 @@ func (w *walker) peek(pos int64, n int) ([]byte, error) {
 	case err == nil || err == io.EOF:
 		return nil, fmt.Errorf("%w: the file ends at byte %d, not %d", wire.ErrCorrupt, pos+int64(got), w.size)
 	}
+	w.readErr = err
 	return nil, err
 }
 
@@ -89,7 +93,11 @@ func (w *walker) batch() (wire.Batch, error) {
 	}
 	n := b.Len()
 	if n > len(w.buf.B) {
-		return b, checkRecords(w.f, w.pos, b)
+		err := checkRecords(w.f, w.pos, b)
+		if err != nil && !errors.Is(err, wire.ErrCorrupt) {
+			w.readErr = err
+		}
+		return b, err
 	}
 	p, err := w.peek(w.pos, n)
 	if err != nil {
