@@ -112,6 +112,13 @@ func (r *diskRig) journalRecord() {
 	r.must(inOrder(r.commit, r.maintain, r.commit))
 }
 
+func (r *diskRig) requireUnlocked() {
+	j := r.dir.Journal()
+	if len(r.dir.saving)+len(j.writing)+len(j.maintaining) > 0 {
+		r.t.Error("a lock is still held")
+	}
+}
+
 func (r *diskRig) remove(names ...string) { r.must(removeSynced(r.fs, rigFolder, names...)) }
 
 func (r *diskRig) damage(base wire.Offset, position int64) {
@@ -265,9 +272,11 @@ func (c diskCase) runHealthy(t *testing.T) (h healthyRun) {
 		t.Errorf("not durable: %v", left)
 	}
 	h.after, h.served = r.recovered(r.fs.Crash(CrashNone)), factsOf(r.log)
+	healthyRun{before: h.before, after: r.recovered(r.fs.Clone())}.requireKept(t, "a power cut afterwards", h.after)
 	for when, got := range crashes {
 		h.requireKept(t, when, got)
 	}
+	r.requireUnlocked()
 	return h
 }
 

@@ -166,6 +166,14 @@ func TestDiskErrorsInRecovery(t *testing.T) {
 		prepare:  (*diskRig).kill,
 		run:      func(r *diskRig) error { return errorOf(r.dir.OpenReplica("orders", orders3, r.options, false, at(1))) },
 		optional: recoveryOptional,
+	}, diskCase{
+		name: "compacted beyond the end",
+		prepare: func(r *diskRig) {
+			r.must(r.log.saveCleaned(cleanedState{passes: []cleanedPass{{end: 20}}}))
+			r.must(inOrder(r.stop, r.openDir))
+		},
+		run:      (*diskRig).openLog,
+		optional: recoveryOptional,
 	})
 }
 
@@ -267,6 +275,23 @@ func TestDiskErrorsInRecoveryOfSyncedLog(t *testing.T) {
 		},
 		run:      (*diskRig).openLog,
 		optional: recoveryOptional,
+	}, diskCase{
+		name:   "damage that only the next segment proves",
+		synced: true,
+		prepare: func(r *diskRig) {
+			w := wire.NewBuilder(wire.BuilderOptions{Topic: orders3.Topic, Partition: orders3.Partition})
+			r.must(errorOf(w.Add(1, nil, nil, []wire.Header{Unsynced(1)})))
+			sameFlush, err := w.Build()
+			r.must(err)
+			defer sameFlush.Release()
+			r.must(r.log.Roll())
+			mustAppend(r.t, r.log, 1, maker{value: 200}.batch(r.t), sameFlush.B, maker{value: 4000}.batch(r.t))
+			r.must(r.flush())
+			r.damage(12, 200)
+			r.kill()
+		},
+		run:      (*diskRig).openLog,
+		optional: recoveryOptional,
 	})
 }
 
@@ -322,6 +347,14 @@ func TestDiskErrorsInRecoveryOfInterruptedEdit(t *testing.T) {
 	})
 }
 
+// unlessRefused turns the expected shortage into a success.
+func unlessRefused(err error) error {
+	if Shortage(err) {
+		return nil
+	}
+	return cmp.Or(err, errors.New("not refused"))
+}
+
 func TestDiskErrorsInAppend(t *testing.T) {
 	failEachCall(t, diskCase{
 		name:     "with rolls",
@@ -351,14 +384,9 @@ func TestDiskErrorsInAppend(t *testing.T) {
 		run:      func(r *diskRig) error { return errorOf(r.log.AppendStamped([]wire.Batch{stampedBatch(12, 2, 10, 0)})) },
 		unsynced: `\.log$|index$`,
 	}, diskCase{
-		name:    "refused and undone",
-		prepare: func(r *diskRig) { r.fs.Fail("write:13.log", 1, ShortWrite{500, syscall.ENOSPC}) },
-		run: func(r *diskRig) error {
-			if err := r.append(10, 4000, 4000); !Shortage(err) {
-				return cmp.Or(err, errors.New("not refused"))
-			}
-			return nil
-		},
+		name:     "refused and undone",
+		prepare:  func(r *diskRig) { r.fs.Fail("write:13.log", 1, ShortWrite{500, syscall.ENOSPC}) },
+		run:      func(r *diskRig) error { return unlessRefused(r.append(10, 4000, 4000)) },
 		optional: `^truncate`,
 	}, diskCase{
 		name:     "roll",
@@ -370,6 +398,19 @@ func TestDiskErrorsInAppend(t *testing.T) {
 		run:      func(r *diskRig) error { return errorOf(r.log.RollIdle(at(1 << 40))) },
 		unsynced: `\.log$|index$`,
 		optional: `^truncate`,
+	}, diskCase{
+		name:    "refused in the active segment",
+		prepare: func(r *diskRig) { r.fs.Fail("write:.log", 1, ShortWrite{500, syscall.ENOSPC}) },
+		run:     func(r *diskRig) error { return unlessRefused(r.append(10, 1000)) },
+	}, diskCase{
+		name: "into a preallocated file",
+		prepare: func(r *diskRig) {
+			putFile(r.t, r.fs, rigFolder+"/"+nextSegmentName, nil)
+			r.log.next.state.Store(nextReady)
+		},
+		run:      func(r *diskRig) error { return cmp.Or(r.append(4000), r.flush()) },
+		optional: `^truncate`,
+		unsynced: `index$`,
 	})
 }
 
@@ -678,13 +719,18 @@ func TestDiskErrorsInRelocation(t *testing.T) {
 			var err error
 			target, err = r.openDirAt("/target")
 			r.must(err)
+			target.files.level.Store(1)
 			r.must(mkdirSynced(r.fs, "/target/"+movingName))
+			r.log.SetHighWatermark(8)
 		},
 		run: func(r *diskRig) error {
 			l := r.log
 			r.log = nil
 			move := &Relocation{from: r.dir, to: target, topic: "orders", id: orders3, buf: make([]byte, pageSize)}
 			if _, _, err := move.Step(l.View(), 700); err != nil {
+				return err
+			}
+			if err := writeSynced(r.fs, "/target/moving/outdated", Create, nil); err != nil {
 				return err
 			}
 			end, err := l.Close()
@@ -819,6 +865,13 @@ func TestDiskErrorsInStateFiles(t *testing.T) {
 			return cmp.Or(errorOf(Formatted(r.fs, "/data")), errorOf(Owner(r.fs, "/data")), errorOf(r.dir.Siblings()),
 				errorOf(r.dir.Reserved()), errorOf(r.log.View().UnlinkPending(4)))
 		},
+	}, diskCase{
+		name:    "level for an internal topic",
+		prepare: func(r *diskRig) { r.dir.files.level.Store(1) },
+		run: func(r *diskRig) error {
+			return errorOf(r.dir.Create("@internal", wire.PartitionID{Topic: 2}, r.options, at(1)))
+		},
+		optional: `^stat`,
 	})
 }
 
@@ -827,20 +880,30 @@ func TestDiskErrorsInReads(t *testing.T) {
 	for name, read := range map[string]func(v *View) []any{
 		"find":     func(v *View) []any { return results(contents(v, 1, 9, 500)) },
 		"scan":     func(v *View) []any { return results(v.Scan(5, 9).Next()) },
-		"time":     func(v *View) []any { return results(v.From(5).FindTime(EventTime, 1000, 9, nil)) },
-		"greatest": func(v *View) []any { return results(v.From(5).FindGreatest(9, nil)) },
-		"backlog":  func(v *View) []any { return results(v.Backlog(1, 9, 5)) },
+		"time":     func(v *View) []any { return results(v.From(5).FindTime(EventTime, 3000, 15, nil)) },
+		"greatest": func(v *View) []any { return results(v.From(5).FindGreatest(14, nil)) },
+		"backlog":  func(v *View) []any { return results(v.Backlog(1, 15, 20)) },
 		"unread":   func(v *View) []any { return results(v.Unread(1, 9)) },
-		"scrub":    func(v *View) []any { return results(v.Scrub(5, 1<<20)) },
-		"intact":   func(v *View) []any { return results(v.IntactBatch(5, 7)) },
+		"check": func(v *View) []any {
+			found, err := v.Find(4, 7, 1<<20)
+			if err != nil {
+				return results(err)
+			}
+			defer found.Done()
+			return results(found.Check())
+		},
+		"scrub":  func(v *View) []any { return results(v.Scrub(5, 1<<20)) },
+		"intact": func(v *View) []any { return results(v.IntactBatch(5, 7)) },
 	} {
 		r := newDiskRig(t, false)
+		mustAppend(t, r.log, 1, maker{times: []int64{2000, 3000, 4000}}.batch(t))
 		r.must(r.stop())
 		stopped := r.fs
 		for _, indexed := range []bool{true, false} {
 			var want string
-			for n, calls := 0, 0; n <= calls; n++ { // at 0 no call fails
-				r.fs, calls = stopped.Clone(), 0
+			for n, total := 0, 0; n <= total; n++ { // at 0 no call fails
+				r.fs = stopped.Clone()
+				calls := 0
 				r.must(r.start())
 				r.fs.BeforeOp(func(op Op) error {
 					calls++
@@ -853,7 +916,7 @@ func TestDiskErrorsInReads(t *testing.T) {
 				err, _ := got[len(got)-1].(error)
 				if n == 0 {
 					r.must(err)
-					want = fmt.Sprint(got)
+					want, total = fmt.Sprint(got), calls
 				}
 				if fmt.Sprint(got) != want && !errors.Is(err, syscall.EIO) {
 					t.Errorf("%s, call %d fails: got %v, want %s", name, n, got, want)

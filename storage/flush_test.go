@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"strings"
 	"syscall"
 	"testing"
 
@@ -63,4 +64,82 @@ func TestFullDiskRefusesAppendsWithoutFailingTheLog(t *testing.T) {
 	r.must(r.flush())
 	r.fs.SetCapacity(0)
 	requireComplete(t, startReplica(t, r.fs.Crash(CrashNone)).log, 13)
+}
+
+// during runs work once, before the next call of a kind on a file whose name ends in suffix.
+func (r *diskRig) during(kind, suffix string, work func()) {
+	r.fs.BeforeOp(func(op Op) error {
+		if op.Kind == kind && strings.HasSuffix(op.Name, suffix) {
+			r.fs.BeforeOp(nil)
+			work()
+		}
+		return nil
+	})
+}
+
+func TestFlushThatATruncationOvertakesVouchesForNothing(t *testing.T) {
+	r := newDiskRig(t, false)
+	r.must(r.append(10, 4000))
+	r.during(OpSyncDir, "", func() { r.must(r.log.Truncate(12)) })
+	r.must(r.flush())
+	if got := r.log.Flushed(); got != 12 {
+		t.Errorf("flushed to %d, want 12", got)
+	}
+	requireComplete(t, startReplica(t, r.fs.Clone()).log, 12)
+}
+
+// The undo replaces the active segment, so a flush that began earlier skips it.
+func TestFlushInsideTheUndoOfAnAppend(t *testing.T) {
+	r := newDiskRig(t, false)
+	r.must(r.append(10))
+	r.fs.Fail("write:.log", 2, syscall.ENOSPC)
+	r.during(OpRemove, logSuffix, func() {
+		r.during(OpTruncate, logSuffix, func() {
+			r.must(r.flush())
+			if end := startReplica(t, r.fs.Crash(CrashNone)).log.View().End(); end < 13 {
+				t.Errorf("the log ends at %d after a flush to 13", end)
+			}
+		})
+	})
+	requireError(t, r.append(10, 4000), ErrDiskFull)
+	if got := r.log.Flushed(); got != 13 {
+		t.Errorf("flushed to %d, want 13", got)
+	}
+}
+
+func TestFailedWriteAheadFailsTheFlush(t *testing.T) {
+	for nth := 1; nth <= 3; nth++ { // two pieces are started, and the first is awaited
+		r := newDiskRig(t, false)
+		r.must(r.append(10))
+		r.must(r.log.file.Truncate(aheadFrom + 1))
+		r.log.active.written.Store(0)
+		r.fs.Fail(OpWriteBack, nth, syscall.EIO)
+		requireError(t, r.flush(), ErrSync)
+	}
+}
+
+func TestSavedHighWatermark(t *testing.T) {
+	r := newDiskRig(t, false)
+	requireSaved := func(want wire.Offset) {
+		t.Helper()
+		if got := startReplica(t, r.fs.Crash(CrashNone)).log.Recovery().Committed; got != want {
+			t.Errorf("a start finds the high watermark %d, want %d", got, want)
+		}
+	}
+	progress := func(to wire.Offset) {
+		r.must(errorOf(r.dir.SaveProgress(nil, []Progress{{ID: orders3, Committed: to}})))
+	}
+	r.log.SetHighWatermark(3)
+	r.must(r.dir.SavePoints([]Point{mustPoint(t, r.log)}))
+	requireSaved(3)
+	r.log.SetHighWatermark(3)
+	if r.log.Checkpoint(at(1)) != nil {
+		t.Error("an unchanged high watermark asks for a checkpoint")
+	}
+	progress(5)
+	requireSaved(5)
+	progress(4)
+	requireSaved(5)
+	r.must(r.dir.TruncateLog(r.log, 8))
+	requireSaved(5)
 }

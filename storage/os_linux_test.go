@@ -541,3 +541,21 @@ func TestSyncsReachTheKernel(t *testing.T) {
 	}
 	requireError(t, OS().SyncDir(os.DevNull), unix.EINVAL)
 }
+
+func TestRealFilesPassOnErrors(t *testing.T) {
+	f, err := watchedFS{OS(), &waits{}}.Open(t.TempDir()+"/closed", Create)
+	noError(t, err)
+	noError(t, f.Close())
+	for call, err := range map[string]error{
+		"WriteAt":    errorOf(f.WriteAt([]byte{1}, 0)),
+		"WriteParts": errorOf(f.WriteParts([][]byte{{1}}, 0)),
+		"WriteBack":  f.WriteBack(0, 1, true),
+		"Size":       errorOf(f.Size()),
+		"Map":        errorOf(f.Map(1)),
+		"Scattered":  f.Scattered(),
+	} {
+		if err == nil {
+			t.Errorf("%s succeeds on a closed file", call)
+		}
+	}
+}
