@@ -150,8 +150,11 @@ func (p *replayPhase) advance(from replayPhase) {
 // MarkReplay durably notes that a Replay is due. The owner calls it before it
 // swaps in batches that the producer state has missed.
 func (l *Log) MarkReplay() error {
+	if err := l.home.setMarker(replayName, true); err != nil {
+		return err
+	}
 	l.replayPhase = replayDue
-	return l.home.setMarker(replayName, true)
+	return nil
 }
 
 // ReplayDue reports whether a Replay has yet to follow MarkReplay, also across restarts.

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ type replica struct {
 	donor        *Donor
 	peer         *replica
 	repaired     []wire.Offset // the bounds of the restored ranges
+	requests     int           // sent to peer
+	garbled      bool          // the network changes a bit of each response
 }
 
 func newReplica(t *testing.T) *replica {
@@ -70,8 +73,13 @@ func (r *replica) Send(m checkpoint.Message) bool {
 
 func (r *replica) Call(_ wire.NodeID, _ fetch.Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
 	var err error = wire.CodeTimeout
+	read := resp.(*wire.ReplicaReadResponse)
+	r.requests++
 	if r.peer != nil {
-		*resp.(*wire.ReplicaReadResponse), err = r.peer.donor.read(req.(*wire.ReplicaReadRequest))
+		*read, err = r.peer.donor.read(req.(*wire.ReplicaReadRequest))
+	}
+	if r.garbled {
+		read.Data[wire.HeaderSize] ^= 1
 	}
 	done(nil, err)
 }
@@ -160,4 +168,142 @@ func TestWaitForSuccessorIsBounded(t *testing.T) {
 	}
 	want(t, "at the end", fmt.Sprint(r.AwaitSuccessor(5, time.Hour)), "false false")
 	want(t, "at a new high watermark", fmt.Sprint(r.AwaitSuccessor(6, time.Hour)), "true true")
+}
+
+func TestGarbledResponseIsNoLoss(t *testing.T) {
+	r := damaged(t)
+	r.peer, r.garbled = newReplica(t), true
+	r.run(20)
+	r.wantState(true, false)
+}
+
+func TestOneJobAtATime(t *testing.T) {
+	r := damaged(t)
+	r.peer = newReplica(t)
+	r.run(2)
+	r.repairer.Plan(false, r.Runtime.Now())
+	r.Pass(0)
+	want(t, "repaired, requests", []any{r.repaired, r.requests}, "[[1 2] 1]")
+}
+
+func TestRepairOutlastsAShortageAtEachStep(t *testing.T) {
+	for _, kind := range []string{storage.OpOpen, storage.OpWrite} {
+		for nth := 1; ; nth++ {
+			r := damaged(t)
+			r.peer = newReplica(t)
+			r.FS.ResetCounts()
+			r.FS.Fail(kind, nth, syscall.ENOSPC)
+			for range 20 {
+				r.run(1)
+				_, lost := r.repairer.Lost(1)
+				want(t, "lost", lost, false)
+			}
+			if r.Err() == nil && r.Disk.Err() == nil {
+				want(t, fmt.Sprint("repaired after ", kind, " ", nth), r.repaired, "[1 2]")
+			}
+			if r.FS.Count(kind) < nth {
+				break
+			}
+		}
+	}
+}
+
+func TestFailedRollPostponesTheRepair(t *testing.T) {
+	r := damaged(t)
+	r.FS.Fail(storage.OpOpen, 0, syscall.EMFILE)
+	r.repairer.Plan(false, r.Pass(0))
+	want(t, "next attempt", r.repairer.Deadline(), minPause)
+}
+
+func TestRepairWaitsForACorrectedEpoch(t *testing.T) {
+	r := damaged(t)
+	r.run(1)
+	r.checkpointer.Round(r.Pass(time.Second))
+	r.Log.CorrectEpoch(1, 2)
+	r.repairer.Plan(false, r.Pass(0))
+	want(t, "running before a checkpoint", r.repairer.running, false)
+	r.checkpoints.MarkChanged()
+	r.run(1)
+	want(t, "running after it", r.repairer.running, true)
+}
+
+func TestOnlyTheCurrentLeaderCorrectsAnEpoch(t *testing.T) {
+	for leaderEpoch, corrected := range []wire.Epoch{1, 0} {
+		r := damaged(t)
+		r.peer = newReplica(t)
+		want(t, "truncate", r.peer.Log.Truncate(1), nil)
+		r.peer.Append(1)
+		r.run(2)
+		r.repairer.assignment.LeaderEpoch = wire.Epoch(leaderEpoch)
+		r.Pass(0)
+		want(t, "epoch of the damaged batch", r.Log.View().EpochBefore(2), corrected)
+	}
+}
+
+const replayMarker = "data/topics/t/partition-0000/replay-due"
+
+// Without the marker, a start from a snapshot would take the state for complete, and accept duplicates.
+func TestReplayMarkerIsWrittenAfterAShortage(t *testing.T) {
+	r := damaged(t)
+	r.repairer.Recovered()
+	r.FS.Fail("open:"+replayMarker, 0, syscall.EMFILE)
+	r.repairer.Plan(true, r.Pass(0))
+	want(t, "inconclusive", r.repairer.Inconclusive(), true)
+	r.FS.Heal()
+	r.repairer.Plan(true, r.Pass(0))
+	_, err := r.FS.Crash(storage.CrashNone).Stat(replayMarker)
+	want(t, "marker", err, nil)
+}
+
+func TestStateStaysIncompleteAfterAFailedInstall(t *testing.T) {
+	r := newReplica(t)
+	want(t, "mark", r.Log.MarkReplay(), nil)
+	r.repairer.Recovered()
+	r.run(1)
+	r.Pass(0)
+	r.Append(0)
+	r.FS.Fail("", 0, syscall.EMFILE)
+	r.repairer.Plan(false, r.Pass(0))
+	want(t, "incomplete", r.repairer.Incomplete(), true)
+	r.FS.Heal()
+	r.run(5)
+	want(t, "incomplete after another replay", r.repairer.Incomplete(), false)
+}
+
+func TestDonorRefusals(t *testing.T) {
+	r := newReplica(t)
+	r.Append(2)
+	f := func(req wire.ReplicaReadRequest, result string) {
+		t.Helper()
+		req.To = 4
+		resp, err := r.donor.read(&req)
+		want(t, "next, error", []any{resp.Next, wire.CodeOf(err)}, result)
+	}
+
+	f(wire.ReplicaReadRequest{RewindEpoch: 2}, "[3 OK]") // it has followed that failback, and sends one epoch
+	f(wire.ReplicaReadRequest{RewindEpoch: 3}, "[0 BUSY]")
+	f(wire.ReplicaReadRequest{Cleaned: 2}, "[0 BUSY]")
+}
+
+// An empty response would say that the donor lacks the records.
+func TestFailedReadIsNoAbsence(t *testing.T) {
+	for _, to := range []wire.Offset{1, 3} {
+		for nth := 1; ; nth++ {
+			r := newReplica(t)
+			for range 600 { // so that finding an early batch takes a read
+				r.Append(0)
+			}
+			r.FS.ResetCounts()
+			r.FS.Fail(storage.OpRead, nth, syscall.EMFILE)
+			data, _, err := ReadVerified(r.Log.View(), 1, to)
+			if err == nil {
+				b, err := wire.ParseHeader(data)
+				want(t, fmt.Sprint("header after read ", nth), err, nil)
+				want(t, "offset", b.BaseOffset(), 1)
+			}
+			if r.FS.Count(storage.OpRead) < nth {
+				break
+			}
+		}
+	}
 }

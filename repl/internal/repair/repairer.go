@@ -72,6 +72,7 @@ type progress struct {
 	missed     bool            // the producer state was built without some damaged batches
 	needReplay bool            // and such batches were repaired
 	replayed   *finishedReplay // to be installed, or nil
+	markFailed bool            // the marker could not be written; each Plan tries again, without another warning
 }
 
 // NewRepairer returns a repairer for the editor's log.

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"errors"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -43,9 +44,11 @@ func (r *Repairer) updateReplayMarker() {
 		r.target.Log.CancelReplay()
 		r.target.Checkpoints.MarkChanged()
 	case len(r.assignment.Replicas) > 1:
-		if err := r.target.Log.MarkReplay(); err != nil {
+		err := r.target.Log.MarkReplay()
+		if err != nil && (!r.markFailed || errors.Is(err, storage.ErrSync)) {
 			r.failed(err)
 		}
+		r.markFailed = err != nil
 	}
 }
 
