@@ -2,8 +2,10 @@ package repl
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
@@ -322,4 +324,39 @@ func TestDamagedTailWaitsForASuccessor(t *testing.T) {
 	f("new damage", idle, idle)
 	f("old damage", func(c *cluster) { c.run(40_000) }, idle)
 	f("changing metadata", idle, func(c *cluster) { c.setISR(c.state.ISR...) })
+}
+
+func TestNoRepairWithoutTheReplayMarker(t *testing.T) {
+	c := newCluster(t, smallSegments)
+	c.send(7, 0)
+	c.write(1, acksAll, 9)
+	c.run(4000)
+	c.kill(3)
+	c.setISR(1, 2)
+	c.must(c.nodes[3].fs.Remove(segmentPath(0)))
+	c.nodes[3].fs.Fail("open:replay-due", 0, syscall.EMFILE)
+	c.start(3)
+	c.run(8000)
+	c.want("repaired", c.ranges(3, LogRepaired), "")
+	c.nodes[3].fs.Heal()
+	c.converge()
+}
+
+// Silence or an empty response would let the requester give the records up.
+func TestDonorSaysWhyItSendsNothing(t *testing.T) {
+	c := newCluster(t, Settings{})
+	c.write(1, acksAll, 1)
+	read := func(req wire.ReplicaReadRequest) *outcome {
+		o := &outcome{"waiting"}
+		req.ID, req.To = testID, 1
+		wire.CallLocal(c.nodes[1].set.ServePeer, &req, new(wire.ReplicaReadResponse), func(_ *mem.Buf, err error) { o.set(0, err) })
+		return o
+	}
+	o := read(wire.ReplicaReadRequest{RewindEpoch: 1})
+	c.run(0)
+	c.want("before it has followed a failback", o, "BUSY")
+	for range 17 {
+		o = read(wire.ReplicaReadRequest{})
+	}
+	c.want("beside 16 other reads", o, "BUSY")
 }

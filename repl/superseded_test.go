@@ -2,6 +2,7 @@ package repl
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 
 	"github.com/teralog/teralog/internal/feature"
@@ -124,6 +125,41 @@ var waysToLoseAValue = map[string]func(*cluster){
 		c.compact(1, true)
 		c.loseFirstSegment()
 	},
+	"a copy inside the ISR": func(c *cluster) {
+		c.compact(1, true)
+		c.wipe(2)
+		c.start(2)
+		c.run(8000)
+	},
+	"a copy that meets a full disk": func(c *cluster) {
+		c.compact(1, true)
+		c.copyWithFault("open:superseded", syscall.ENOSPC)
+	},
+	"a repair that meets a full disk": func(c *cluster) {
+		c.compact(1, true)
+		c.seal(2)
+		c.kill(2)
+		c.must(c.nodes[2].fs.Remove(segmentPath(0)))
+		c.nodes[2].fs.Fail("open:superseded", 1, syscall.ENOSPC)
+		c.start(2)
+		c.run(15_000)
+	},
+}
+
+// copyWithFault is copyFromLeader onto a disk that fails one call.
+func (c *cluster) copyWithFault(call string, err error) {
+	c.wipe(2)
+	c.nodes[2].fs.Fail(call, 1, err)
+	c.setISR(1, 3)
+	c.start(2)
+	c.run(8000)
+}
+
+func TestFailedUpdateOfTheSupersededMarker(t *testing.T) {
+	c := overwritten(t)
+	c.compact(1, true)
+	c.copyWithFault("rename:superseded", syscall.EIO)
+	c.want("error", wire.CodeOf(c.view(2).Err), "OFFLINE")
 }
 
 func TestVoidedRecordsGiveBackTheValuesTheyReplaced(t *testing.T) {

@@ -38,3 +38,41 @@ func TestTrimOvertakesOtherCheckpoints(t *testing.T) {
 		}
 	})
 }
+
+func TestTrimRefusals(t *testing.T) {
+	c := newTxnCluster(t)
+	f := func(before wire.Offset, want string) {
+		t.Helper()
+		o := c.trim(before)
+		c.run(3000)
+		c.want("trim", o, want)
+	}
+	c.writeTxn(1, 0, Write{})
+	f(2, "OUT_OF_RANGE") // a transaction is open
+	c.isolate(3)
+	c.write(1, acksOne, 1)
+	c.frozen = true
+	c.elect(1, 2, 3)
+	f(3, "OFFSET_NOT_AVAILABLE") // it may be committed
+	f(0, "waiting")
+}
+
+func TestEvictionAndManualRetentionAreFenced(t *testing.T) {
+	for name, drop := range map[string]func(*Partition, wire.Epoch){
+		"evict":  func(p *Partition, epoch wire.Epoch) { p.Evict(epoch, 20, func() {}) },
+		"retain": func(p *Partition, epoch wire.Epoch) { p.Retain(epoch, 20) },
+	} {
+		st := smallSegments
+		st.Flush, st.ManualRetention, st.Log.RetentionBytes = Sync, true, 1
+		c := newCluster(t, st)
+		c.write(1, acksAll, 4)
+		c.writeTxn(1, 0, Write{})
+		c.write(1, acksAll, 15)
+		drop(c.nodes[1].p, 1)
+		c.run(0)
+		c.want(name+" in another epoch", c.view(1).Start, 0)
+		drop(c.nodes[1].p, 0)
+		c.run(0)
+		c.want(name+" up to the open transaction", []any{c.view(1).Err, c.view(1).Start}, "[<nil> 4]")
+	}
+}

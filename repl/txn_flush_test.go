@@ -208,3 +208,27 @@ func TestCommitsDoNotWaitForAlignedLogs(t *testing.T) {
 	t.Run("between plain writes", func(t *testing.T) { f(t, true, false) })
 	t.Run("written during the flush", func(t *testing.T) { f(t, true, true) })
 }
+
+func TestFollowerFlushesDeferredBatchesWhenMoreArrive(t *testing.T) {
+	c := newTxnCluster(t)
+	c.writeTxn(1, 0, Write{DeferFlush: true})
+	c.isolate(3)
+	c.write(1, acksOne, 1)
+	c.apply(3, wire.ReplicaResult{Data: c.read(1, 2, 3), DeferFrom: 2})
+	c.wantFlushed("[0 0 3]")
+}
+
+// The restarted leader no longer knows that it deferred a batch.
+func TestLateFollowerDefersNoBatchOfAnEarlierEpoch(t *testing.T) {
+	c := newTxnCluster(t)
+	c.writeTxn(1, 0, Write{})
+	c.isolate(3)
+	c.writeTxn(1, 1, Write{DeferFlush: true})
+	c.kill(1)
+	c.elect(1, 2, 3)
+	c.start(1)
+	c.writeTxn(1, 2, Write{DeferFlush: true, Epoch: 1})
+	c.heal()
+	c.run(3000)
+	c.wantFlushed("[3 3 4]")
+}

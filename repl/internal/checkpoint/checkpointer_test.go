@@ -214,3 +214,31 @@ func TestPurgeWaitsUntilADeletionIsDurable(t *testing.T) {
 	purge()
 	want(t, "purged during and after the deletion", purged, []int{0, 1})
 }
+
+func TestEditMakesNoTrimDurable(t *testing.T) {
+	r := newRig(t)
+	r.l.Edited()
+	want(t, "durable start", r.l.DurableStart(), 0)
+}
+
+func TestFailedFsyncOfAReclaimedCheckpoint(t *testing.T) {
+	r := newRig(t)
+	r.l.Capture(r.Pass(0))
+	r.l.Reclaim()
+	r.FS.Fail(storage.OpSync, 1, syscall.EIO)
+	want(t, "reported", errors.Is(r.l.SyncReclaimed(), storage.ErrSync), true)
+}
+
+func TestFailedFsyncOfADeletionFailsDirectory(t *testing.T) {
+	r := newRig(t)
+	r.FS.Fail("remove:.log", 1, storage.ErrSync)
+	r.round()
+	r.round()
+	want(t, "events of an unlink", r.Events, "[failed]")
+
+	r = newRig(t)
+	want(t, "delete", r.Disk.Dir().Delete(r.Sibling(1).Name.ID), nil)
+	r.FS.Fail("syncdir:deleted", 1, syscall.EIO)
+	r.c.purge(time.Second)
+	want(t, "events of a purge", r.Events, "[failed]")
+}

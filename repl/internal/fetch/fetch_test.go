@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
@@ -34,7 +35,7 @@ type pair struct {
 
 func newPair(t *testing.T) *pair {
 	p := &pair{Fixture: logtest.New(t)}
-	p.source = NewSource(p, p, nil, p.Guard, sched.NewPool(p.Runtime))
+	p.source = NewSource(p, p, p, p.Guard, sched.NewPool(p.Runtime))
 	p.server = NewServer(p.Runtime, func(wire.PartitionID) *Source { return p.source })
 	p.cursor = NewClient(p.Runtime, 2, p, []*disk.Monitor{p.Disk}).NewCursor(logtest.Name.ID, p.Disk, p)
 	p.Append(0)
@@ -210,4 +211,61 @@ func TestSkippedTokensVoidResultsSentAhead(t *testing.T) {
 		}
 		last = next
 	}
+}
+
+func TestPositionOfTheNewestBrokerEpochAndToken(t *testing.T) {
+	p := newPair(t)
+	for i, x := range [][2]int{{1, 9}, {2, 5}, {2, 4}, {1, 10}} {
+		p.source.set(&feed{
+			session: &session{route: route{node: 2}, brokerEpoch: int64(x[0])},
+			at:      wire.ReplicaPosition{Token: uint64(x[1]), End: wire.Offset(i)},
+		}, true)
+	}
+	epoch, at, _ := p.source.Position(2)
+	want(t, "broker epoch, end", []any{epoch, at.End}, "[2 1]")
+}
+
+func TestSessionBelongsToOneBrokerEpoch(t *testing.T) {
+	p := newPair(t)
+	p.report(1)
+	p.run(0)
+	p.cursor.client.SetBrokerEpoch(2)
+	p.run(fetchWait)
+	epoch, _, _ := p.source.Position(2)
+	want(t, "broker epoch after a registration", epoch, 2)
+
+	delayed := p.requests[len(p.requests)-1]
+	delayed.BrokerEpoch = 1
+	_, _, err := p.server.sessionFor(&delayed)
+	want(t, "a request of an earlier broker epoch", err, errNoSession)
+}
+
+func TestFetchedByOneLeaderEpoch(t *testing.T) {
+	p := newPair(t)
+	p.report(1)
+	p.run(0)
+	want(t, "in its epoch", p.server.FetchedBy(logtest.Name.ID, 2, 0), true)
+	want(t, "in another", p.server.FetchedBy(logtest.Name.ID, 2, 1), false)
+}
+
+// Resolve passes on the code of a miss.
+func (p *pair) Resolve(m Miss, res *wire.ReplicaResult, done func()) {
+	res.Code = m.Code
+	done()
+}
+
+func TestUnreadableBatchesAreNotSent(t *testing.T) {
+	f := func(fault func(p *pair, file string), code wire.Code) {
+		t.Helper()
+		p := newPair(t)
+		want(t, "roll", p.Log.Roll(), nil)
+		fault(p, "data/topics/t/partition-0000/00000000000000000000.log")
+		p.cursor.Report(1, LaneSync, wire.ReplicaPosition{ID: logtest.Name.ID, Verify: true}, p.Runtime.Now())
+		p.cursor.Send()
+		p.run(0)
+		want(t, "results", p.results, []wire.Code{code})
+	}
+
+	f(func(p *pair, file string) { p.FS.Fail("read:"+file, 0, syscall.EMFILE) }, wire.CodeStorageError)
+	f(func(p *pair, file string) { want(t, "flip", p.FS.FlipBit(file, wire.HeaderSize+3, 1), nil) }, wire.CodeCorrupt)
 }

@@ -1,6 +1,7 @@
 package flush
 
 import (
+	"syscall"
 	"testing"
 	"time"
 
@@ -81,4 +82,27 @@ func TestTruncationAwaitsNoSyncfs(t *testing.T) {
 	w.fill()
 	want(t, "truncate", w.logs[0].Log.Truncate(1), nil)
 	want(t, "syncfs calls", w.FS.Count(storage.OpSyncVolume), 0)
+}
+
+func TestFailedRoundFailsDirectory(t *testing.T) {
+	w := newWideJournal(t)
+	f := w.logs[0]
+	l := w.scheduler.NewLog(f.Name.ID, f.Log, Policy{Mode: Sync}, f.Guard, f)
+	a := f.Append(0)
+	l.Appended(a.Last+1, a.Bytes, at(0))
+	l.Plan(false, at(0))
+	w.FS.Fail("sync:journal", 1, syscall.EIO)
+	l.Start()
+	l.StepStart()
+	l.StepDone()
+	want(t, "collected", l.Collect(false, at(0)), false)
+	want(t, "events", w.Events, "[failed]")
+}
+
+func TestFailedMaintenanceFailsDirectory(t *testing.T) {
+	w := newWideJournal(t)
+	w.fill()
+	w.FS.Fail("sync:journal", 1, syscall.EIO)
+	w.scheduler.maintain()
+	want(t, "events", w.Events, "[failed]")
 }

@@ -158,3 +158,18 @@ func TestDueAfterRequiredFlush(t *testing.T) {
 	f(false, 500*time.Millisecond) // the log's phase
 	f(true, 1050*time.Millisecond) // the age limit
 }
+
+func TestRequireDeferredReachesTheFirstUnflushedBatch(t *testing.T) {
+	f := func(flushed, below, required wire.Offset) {
+		t.Helper()
+		s := NewState(Policy{}, 0, flushed)
+		s.Defer(1, 2)
+		s.Defer(5, 6)
+		s.RequireDeferred(below)
+		want(t, "required", s.Required(), required)
+	}
+
+	f(0, 4, 4)
+	f(0, 9, 6)
+	f(2, 4, 0) // the first batch is durable, and the second is not asked for
+}

@@ -193,3 +193,10 @@ func TestTrimmedAndCleaned(t *testing.T) {
 	want(t, "Trimmed with node 3 about to join", l.Trimmed(30), 10)
 	want(t, "Cleaned", l.Cleaned(60), 40)
 }
+
+func TestAwaitedFlushNeverRaisesTheBound(t *testing.T) {
+	l := newLeader(t, 1, 2)
+	l.follower(2).Report(7, wire.ReplicaPosition{End: 50, Flushed: 60}, false)
+	l.follower(2).AwaitFlush(100)
+	l.step(0, 50, "")
+}

@@ -1,11 +1,15 @@
 package repair
 
 import (
+	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -39,4 +43,36 @@ func TestFailedEdit(t *testing.T) {
 	f(func() error { return storage.ErrInterrupted }, true, false)
 	f(func() error { panic("in the edit") }, true, false)
 	f(func() error { return syscall.EIO }, true, true)
+}
+
+func TestEditWaitsForOtherWork(t *testing.T) {
+	r := newReplica(t)
+	r.editor.StartJob("job", func() error { return nil }, func(mem.Now, error) {})
+	want(t, "ready during a job", r.editor.Ready(r.Runtime.Now()), false)
+	r.checkpoints.Capture(r.Pass(0))
+	r.checkpointer.BeginSync(r.checkpoints)
+	want(t, "may start during a checkpoint", r.editor.Quiesce(false), false)
+}
+
+// A recovery point from before a truncation must not overwrite the one that the truncation saves.
+func TestEditWaitsForASaveOfRecoveryPoints(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		r, resume, edited := newReplica(t), make(chan struct{}), false
+		r.FS.BeforeOp(func(op storage.Op) error {
+			if strings.Contains(op.Name, "recovery-points") {
+				<-resume
+			}
+			return nil
+		})
+		go r.checkpointer.Round(r.Pass(time.Second))
+		synctest.Wait()
+		r.editor.Schedule(Edit{Work: func() error { edited = true; return nil }, Done: func() {}})
+		r.editor.StartEdit(func(bool) {})
+		go r.Runtime.RunSpawned()
+		synctest.Wait()
+		early := edited
+		close(resume)
+		synctest.Wait()
+		want(t, "edited during and after the save", []bool{early, edited}, "[false true]")
+	})
 }
