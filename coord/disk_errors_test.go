@@ -1,11 +1,20 @@
 package coord
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"log/slog"
+	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 // A founder may send its first entries to others as soon as Open returns.
@@ -22,20 +31,88 @@ func TestFoundingIsDurable(t *testing.T) {
 }
 
 func TestFoundingNeverEndsAtAnotherLevel(t *testing.T) {
-	for nth := 1; ; nth++ {
-		disk := storage.NewMemFS(1)
-		disk.Fail(storage.OpWrite, nth, syscall.EIO)
-		n, err := start(disk, "a", Options{Level: Level2})
-		if err == nil && (n.coord.Image().Level() != Level2 || n.dir.Level() != int(Level2)) {
-			t.Errorf("write %d failed: level %d in a directory of level %d", nth, n.coord.Image().Level(), n.dir.Level())
-		}
-		if disk.Count(storage.OpWrite) < nth {
-			if err != nil {
-				t.Fatal(err)
+	for kind, fault := range map[string]error{storage.OpWrite: syscall.EIO, storage.OpOpen: syscall.EMFILE, storage.OpRead: syscall.EMFILE} {
+		for nth := 1; ; nth++ {
+			disk := storage.NewMemFS(1)
+			disk.Fail(kind, nth, fault)
+			n, err := start(disk, "a", Options{Level: Level2})
+			if err == nil && (n.coord.Image().Level() != Level2 || n.dir.Level() != int(Level2)) {
+				t.Errorf("%s %d failed: level %d in a directory of level %d", kind, nth, n.coord.Image().Level(), n.dir.Level())
 			}
-			return
+			if disk.Count(kind) < nth {
+				if err != nil {
+					t.Fatal(err)
+				}
+				break
+			}
 		}
 	}
+}
+
+// bootstrapped returns a disk whose log has only its first entry, with a vote of that term.
+func bootstrapped(t *testing.T, term raft.Term, others ...raft.Peer) *storage.MemFS {
+	disk := storage.NewMemFS(1)
+	dir, err := storage.OpenDir(disk, dataDir, storage.DirOptions{Node: 7, Boot: "a", Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	self := raft.Peer{ID: 7, Incarnation: raft.UUID(dir.ID())}
+	store, err := OpenStore(dir, self, slog.New(slog.DiscardHandler), mem.Now{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(raft.Bootstrap(store, raft.Members{Voters: append(others, self)}), store.SetVote(raft.Vote{Term: term}), store.Sync()); err != nil {
+		t.Fatal(err)
+	}
+	return disk.Clone()
+}
+
+// Another node may have committed a different second entry.
+func TestNoFoundingAfterTheFirstTerm(t *testing.T) {
+	for term, want := range map[raft.Term]Level{1: Level2, 2: Level1} {
+		if got := mustStart(t, bootstrapped(t, term), "a", Options{Level: Level2}).coord.Image().Level(); got != want {
+			t.Errorf("level %d after a start in term %d, want %d", got, term, want)
+		}
+	}
+}
+
+func TestOneOfSeveralVotersDoesNotStartAlone(t *testing.T) {
+	_, err := start(bootstrapped(t, 1, raft.Peer{ID: 1, Incarnation: raft.UUID{2}}), "a", Options{})
+	if err == nil || !strings.Contains(err.Error(), "without peers") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestOpenStoreReturnsDiskErrors(t *testing.T) {
+	for _, failing := range []string{"sync:vote", "open:running"} {
+		disk := bootstrapped(t, 1)
+		if err := disk.Remove(dataDir + "/running"); err != nil { // a start of unknown kind has to be concluded
+			t.Fatal(err)
+		}
+		dir := openDataDir(t, disk)
+		disk.Fail(failing, 1, syscall.EIO)
+		if _, err := OpenStore(dir, raft.Peer{ID: 7}, slog.New(slog.DiscardHandler), mem.Now{}); !errors.Is(err, syscall.EIO) {
+			t.Errorf("%s fails: %v", failing, err)
+		}
+	}
+}
+
+func TestRunWaitsForABackgroundSnapshot(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		c := mustStart(t, storage.NewMemFS(1), "a", Options{Clock: mem.NewClock()}).coord
+		ctx, cancel := context.WithCancel(t.Context())
+		resume, ended := make(chan struct{}), make(chan error, 1)
+		go func() { ended <- c.Run(ctx) }()
+		synctest.Wait()
+		c.loop.spawn(func() { <-resume })
+		cancel()
+		synctest.Wait()
+		if len(ended) > 0 {
+			t.Error("Run has returned while a file is written")
+		}
+		close(resume)
+		<-ended
+	})
 }
 
 func TestFailedBackgroundSnapshotKeepsTheLog(t *testing.T) {

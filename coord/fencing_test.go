@@ -121,3 +121,29 @@ func TestNewControllerAppliesItsLogBeforeItDecides(t *testing.T) {
 		t.Errorf("got producer id %d after %d, %v", second.First, first.result.First, first.err)
 	}
 }
+
+func TestResetOfProgressNeverLowersTheLeaderEpoch(t *testing.T) {
+	x := transition{Partition: Partition{Leader: 1, LeaderEpoch: 9}, old: &Partition{Leader: 1, LeaderEpoch: 3}}
+	if x.resetProgress(); x.LeaderEpoch != 9 {
+		t.Errorf("leader epoch %d, want 9", x.LeaderEpoch)
+	}
+}
+
+// Consumers go back to the loss offset, so one that is too low repeats records.
+func TestEarlierLossCountsOnlyForALogThatMissedIt(t *testing.T) {
+	for _, missed := range []bool{true, false} {
+		s := replicated(t)
+		elect := func(lastEpoch wire.Epoch, end wire.Offset) wire.Offset {
+			s.fence(1, 2, 3)
+			s.restartAll(false)
+			s.do(s.logEnd(1, lastEpoch, end), s.logEnd(2, lastEpoch, end), s.logEnd(3, lastEpoch, end))
+			return s.Partition(p0).LossOffset
+		}
+		s.equal(elect(0, 50), 50)
+		if missed {
+			s.equal(elect(0, 70), 50)
+		} else {
+			s.equal(elect(s.Partition(p0).LossEpoch, 70), 70)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -123,4 +124,25 @@ func TestRecoveryKeepsEveryTopicThroughDiskErrors(t *testing.T) {
 			t.Fatalf("operation %d failed (%v): version %d in term %d", nth, err, image.version, after.Term)
 		}
 	}
+}
+
+func TestRecoveryWritesNoLogThatCannotBeUsed(t *testing.T) {
+	f := func(name string, disk *storage.MemFS) {
+		t.Helper()
+		s, err := OpenSurvivor(openDataDir(t, disk), mem.Now{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s.Recover(nil, nil, mem.Now{}) == nil {
+			t.Errorf("recovered although %s", name)
+		}
+	}
+	f("too few terms are left", bootstrapped(t, raft.MaxTerm-termGap))
+
+	disk := bootstrapped(t, 1)
+	if err := storage.ReplaceFile(disk, dataDir+"/metadata/damaged", []byte("unreadable")); err != nil {
+		t.Fatal(err)
+	}
+	disk.Fail("remove:damaged", 0, syscall.EMFILE)
+	f("the damage mark stays", disk)
 }

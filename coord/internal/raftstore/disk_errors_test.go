@@ -69,6 +69,10 @@ func everyCall(disk *storage.MemFS) []namedCall {
 		stop, mark(restartName, 9), start, open, load, // one that did
 		stop, mark(restartName, unknownIndex), start, open, load,
 		stop, start, open, load,
+		{"", func() error {
+			return storage.ReplaceFile(dir.FS(), m.snapshotPath(30), appendSnapshot(nil, snapshot(30), state))
+		}},
+		stop, start, open, load, // the log ends before the snapshot
 		{"Repaired", func() error { return m.Repaired() }},
 	}
 }
@@ -124,4 +128,103 @@ func TestEveryDiskErrorReachesTheCaller(t *testing.T) {
 			return
 		}
 	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// oneEntry returns a store with a durable vote and entry of term 1.
+func oneEntry(t *testing.T) (*storage.MemFS, *keeper) {
+	disk := storage.NewMemFS(1)
+	k, err := keep(disk, "a")
+	must(t, err)
+	must(t, k.SetVote(raft.Vote{Term: 1}))
+	must(t, k.Append([]raft.Entry{{Index: 1, Term: 1, Kind: raft.Command, Data: make([]byte, 100)}}))
+	must(t, k.Sync())
+	return disk, k
+}
+
+// A large entry says that those before it are durable, and a start believes it.
+func TestLargeEntryFollowsAFlush(t *testing.T) {
+	_, k := oneEntry(t)
+	must(t, k.Append([]raft.Entry{{Index: 2, Term: 1, Kind: raft.NoOp}, {Index: 3, Term: 1, Kind: raft.Command, Data: make([]byte, togetherBytes)}}))
+	if got := k.log.Flushed(); got != OffsetOf(3) {
+		t.Errorf("flushed to offset %d, want %d", got, OffsetOf(3))
+	}
+}
+
+func TestLoadRefusesWhatRaftCannotUse(t *testing.T) {
+	f := func(e raft.Entry, want error) {
+		t.Helper()
+		_, k := oneEntry(t)
+		must(t, k.Append([]raft.Entry{e}))
+		if _, err := k.Load(); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	}
+
+	f(raft.Entry{Index: 2, Term: 1, Kind: 99}, storage.ErrNewer)
+	f(raft.Entry{Index: 2, Term: 2, Kind: raft.NoOp}, raft.ErrState) // the vote of term 2 is lost
+}
+
+func TestLoadFailsWithoutTheDamageMark(t *testing.T) {
+	disk, k := oneEntry(t)
+	must(t, k.Append([]raft.Entry{{Index: 2, Term: 1, Kind: raft.NoOp}}))
+	must(t, k.stop())
+	must(t, disk.FlipBit(k.path()+"/00000000000000000000.log", wire.HeaderSize+20, 1))
+	k, err := keep(disk, "a")
+	must(t, err)
+	disk.Fail("open:"+damagedName, 1, syscall.EMFILE)
+	if s, err := k.Load(); !errors.Is(err, syscall.EMFILE) {
+		t.Errorf("got %d entries, damage up to %d, %v", len(s.Entries), s.Damaged, err)
+	}
+}
+
+func TestCheckpointFailsAfterItHasUsedTheReserve(t *testing.T) {
+	disk, k := oneEntry(t)
+	errs := []error{syscall.ENOSPC, syscall.EIO}
+	disk.BeforeOp(func(op storage.Op) (err error) {
+		if len(errs) > 0 && op.Kind == storage.OpOpen && strings.Contains(op.Name, "leader-epoch") {
+			err, errs = errs[0], errs[1:]
+		}
+		return err
+	})
+	must(t, k.SetVote(raft.Vote{Term: 2}))
+	must(t, k.Append([]raft.Entry{{Index: 2, Term: 2, Kind: raft.NoOp}}))
+	if err := k.Checkpoint(); !errors.Is(err, syscall.EIO) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestSnapshotCountsOnlyAfterItsVoteAndItsName(t *testing.T) {
+	f := func(name string, fails func(k *keeper, op storage.Op) error) {
+		t.Helper()
+		disk, k := oneEntry(t)
+		s := raft.Snapshot{Index: 9, Term: 2, Members: raft.Members{Voters: []raft.Peer{k.self}}, Size: 1}
+		must(t, k.SetVote(raft.Vote{Term: 2}))
+		must(t, k.Stage(s, 0, []byte{1}))
+		disk.BeforeOp(func(op storage.Op) error { return fails(k, op) })
+		for range 2 {
+			if err := k.Install(s); err == nil || len(k.snapshots) > 0 {
+				t.Fatalf("%s is not durable: %d snapshots, %v", name, len(k.snapshots), err)
+			}
+		}
+	}
+
+	f("the vote", func(_ *keeper, op storage.Op) error {
+		if op.Kind == storage.OpSync && path.Base(op.Name) == "vote" {
+			return syscall.EIO
+		}
+		return nil
+	})
+	f("the name", func(k *keeper, op storage.Op) error {
+		if op.Kind == storage.OpSyncDir && k.staging.file == nil {
+			return syscall.EMFILE
+		}
+		return nil
+	})
 }
