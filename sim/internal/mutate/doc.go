@@ -8,6 +8,7 @@
 // No source file changes. An overlay compiles all mutants into the test binaries at once, and an
 // environment variable selects one. A first run of each test records the mutants that would
 // have made a difference in it, so that a mutant meets only the tests that can kill it.
+// A test kills it by failing, by using far more CPU time than without it, or by hanging twice.
 //
 // The run fails if a mutant survives that testdata/TREE.txt does not list. A list has one
 // mutant a line, in groups under a comment that says why they lose and repeat no record.

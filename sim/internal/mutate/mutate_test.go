@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -55,5 +56,13 @@ log: 3 of 6 mutants killed
 `
 	if out.String() != want || err == nil || !strings.HasPrefix(err.Error(), "2 survivors") {
 		t.Errorf("got %v after\n%s", err, &out)
+	}
+}
+
+func TestSlowMachineKillsNoMutant(t *testing.T) {
+	s := &suite{scratch: t.TempDir()}
+	slow := &test{binary: "true", elapsed: -time.Hour} // the first limit has passed before the test starts
+	if failed, err := s.fails(slow, mutant{id: 1}); failed || err != nil {
+		t.Errorf("killed: %t, %v", failed, err)
 	}
 }

@@ -18,7 +18,11 @@ import (
 	"time"
 )
 
-const switchPackage = "internal/mutantswitch"
+const (
+	switchPackage = "internal/mutantswitch"
+	noMutant      = 0                // the id that selects none
+	maxTestTime   = 10 * time.Minute // without a mutant
+)
 
 //go:embed testdata/switch.go
 var switchSource []byte
@@ -121,15 +125,14 @@ func (s *suite) command(ctx context.Context, t *test, cpu time.Duration, setting
 
 // survey runs a test without a mutant, and records its cost and the mutants that it reaches.
 func (s *suite) survey(t *test) error {
-	const limit = 10 * time.Minute
 	hits := t.binary + "-" + t.name
 	if err := os.WriteFile(hits, nil, 0o600); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	ctx, cancel := context.WithTimeout(context.Background(), maxTestTime)
 	defer cancel()
 	began := time.Now()
-	cmd := s.command(ctx, t, limit, "MUTANT_HITS="+hits)
+	cmd := s.command(ctx, t, maxTestTime, "MUTANT_HITS="+hits)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s fails without a mutant: %w\n%s", t.name, err, out)
 	}
@@ -153,18 +156,49 @@ func (s *suite) killer(m mutant) (*test, error) {
 	tests := slices.SortedFunc(slices.Values(s.reachedBy[m.id]), func(a, b *test) int { return cmp.Compare(cost(a), cost(b)) })
 	s.mu.Unlock()
 	for _, t := range tests {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*t.elapsed+5*time.Second)
-		err := s.command(ctx, t, 4*t.cpu+2*time.Second, fmt.Sprint("MUTANT=", m.id)).Run()
-		cancel()
-		if _, failed := errors.AsType[*exec.ExitError](err); failed {
+		failed, err := s.fails(t, m)
+		if err != nil {
+			return nil, err
+		}
+		if failed {
 			s.mu.Lock()
 			t.kills[m.at.Filename]++
 			s.mu.Unlock()
 			return t, nil
 		}
-		if err != nil {
-			return nil, err
-		}
 	}
 	return nil, nil
+}
+
+// fails reports whether t fails or hangs with the mutant. The machine may be busier than it was
+// during the survey, so a time-out counts only if it recurs under a limit from a new measurement.
+func (s *suite) fails(t *test, m mutant) (bool, error) {
+	err := s.try(t, m.id, hangLimit(t.elapsed))
+	if err == errTimeout {
+		began := time.Now()
+		if err := s.try(t, noMutant, maxTestTime); err != nil {
+			return false, fmt.Errorf("%s fails without a mutant: %w", t.name, err)
+		}
+		err = s.try(t, m.id, hangLimit(time.Since(began)))
+	}
+	if _, exited := errors.AsType[*exec.ExitError](err); exited || err == errTimeout {
+		return true, nil
+	}
+	return false, err
+}
+
+// hangLimit returns how long a test may take with a mutant, given how long it took without.
+func hangLimit(elapsed time.Duration) time.Duration { return 10*elapsed + 5*time.Second }
+
+var errTimeout = errors.New("timed out")
+
+// try runs t with the mutant of that id. The error is errTimeout if it exceeds the limit.
+func (s *suite) try(t *test, id int, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	err := s.command(ctx, t, 4*t.cpu+2*time.Second, fmt.Sprint("MUTANT=", id)).Run()
+	if err != nil && ctx.Err() != nil {
+		return errTimeout
+	}
+	return err
 }
