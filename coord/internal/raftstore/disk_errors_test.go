@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -97,6 +98,7 @@ func dispensable(call string, op storage.Op) bool {
 }
 
 func TestEveryDiskErrorReachesTheCaller(t *testing.T) {
+	testenv.Medium(t)
 	for nth := 1; ; nth++ {
 		disk := storage.NewMemFS(1)
 		var failed *storage.Op

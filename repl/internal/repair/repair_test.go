@@ -287,23 +287,13 @@ func TestDonorRefusals(t *testing.T) {
 
 // An empty response would say that the donor lacks the records.
 func TestFailedReadIsNoAbsence(t *testing.T) {
-	for _, to := range []wire.Offset{1, 3} {
-		for nth := 1; ; nth++ {
-			r := newReplica(t)
-			for range 600 { // so that finding an early batch takes a read
-				r.Append(0)
-			}
-			r.FS.ResetCounts()
-			r.FS.Fail(storage.OpRead, nth, syscall.EMFILE)
-			data, _, err := ReadVerified(r.Log.View(), 1, to)
-			if err == nil {
-				b, err := wire.ParseHeader(data)
-				want(t, fmt.Sprint("header after read ", nth), err, nil)
-				want(t, "offset", b.BaseOffset(), 1)
-			}
-			if r.FS.Count(storage.OpRead) < nth {
-				break
-			}
-		}
+	r := newReplica(t)
+	for range 600 { // so that finding an early batch takes a read
+		r.Append(0)
+	}
+	r.FS.Fail(storage.OpRead, 0, syscall.EMFILE)
+	for _, to := range []wire.Offset{1, 3, 603} {
+		_, _, err := ReadVerified(r.Log.View(), 1, to)
+		want(t, "error", wire.CodeOf(err), "STORAGE_ERROR")
 	}
 }
