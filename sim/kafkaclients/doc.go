@@ -2,7 +2,7 @@
 // against real broker processes. It is a module of its own, so that Teralog does
 // not depend on them.
 //
-// With -short only the Go clients run. The other tests need kcat, Java 17 and
+// With -short only the Go clients run. The other tests need kcat, a JDK 17 and
 // Maven on the PATH, and are skipped without them. TERALOG_TEST_BINARY names a
 // teralog to use instead of building one, and KAFKA_JARS a directory with
 // Kafka's jars to use instead of downloading them.

@@ -52,23 +52,32 @@ var fetchLogger = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("mvn", "-B", "-q", "-f", "testdata/pom.xml", "dependency:copy", "-Dartifact=org.slf4j:slf4j-simple:1.7.36", "-DoutputDirectory="+workDir+"/logger").CombinedOutput()
 })
 
+func (c *cluster) loggerJars() string {
+	if out, err := fetchLogger(); err != nil {
+		c.Fatalf("%v: %s", err, out)
+	}
+	return workDir + "/logger/*"
+}
+
 // startApplication starts one with Java's client or librdkafka, which writes a debug log.
 func (c *cluster) startApplication(client, topic string, settings ...string) *application {
 	args := append([]string{topic, "bootstrap.servers=" + c.bootstrap}, settings...)
 	var cmd *exec.Cmd
 	if client == javaClient {
-		if out, err := fetchLogger(); err != nil {
-			c.Fatalf("%v: %s", err, out)
-		}
 		args = append([]string{"-Dorg.slf4j.simpleLogger.defaultLogLevel=debug"}, c.java("testdata/Steps.java", args...)...)
 		classPath := &args[slices.Index(args, "-cp")+1]
-		*classPath = workDir + "/logger/*:" + *classPath
+		*classPath = c.loggerJars() + ":" + *classPath
 		cmd = exec.CommandContext(c.ctx, "java", args...)
 	} else {
 		args = append(args, "debug=topic,metadata,eos")
 		cmd = exec.CommandContext(c.ctx, "python3", append([]string{"testdata/steps.py"}, args...)...)
 		cmd.Env = append(os.Environ(), c.pythonPath())
 	}
+	return c.startSteps(cmd)
+}
+
+// startSteps starts a program that reads a step from each line of its input, and prints a line with its result.
+func (c *cluster) startSteps(cmd *exec.Cmd) *application {
 	out, err := cmd.StdoutPipe()
 	c.must(err)
 	a := &application{cluster: c, log: c.file()}
