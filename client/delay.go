@@ -71,12 +71,14 @@ func (t *TxnProducer) ScheduleAll(ctx context.Context, rs []DelayedRecord) ([]De
 	return ids, t.write(func() error { return t.p.schedule(ctx, t.identity, rs, ids) })
 }
 
-// maxScheduling is for how many partitions one call has requests in flight.
-const maxScheduling = 16
+// maxScheduling is for how many partitions of one delay shard a call has requests in flight.
+// Those that arrive together share an append, and the step that adds the shard to a transaction.
+const maxScheduling = 32
 
 // A delayPlan is the records of one call that go to one partition.
 type delayPlan struct {
 	target  wire.PartitionID
+	shard   int32 // of the delay coordinator
 	indexes []int
 	times   []wire.DelayTime
 	inDoubt bool // an attempt at its next batch may have been carried out
@@ -94,15 +96,27 @@ func (p *Producer) schedule(ctx context.Context, txn wire.TxnProducer, rs []Dela
 	if err != nil {
 		return err
 	}
+	if len(plans) == 0 {
+		return nil
+	}
+	shards, err := p.c.coordinators.shardCount(ctx, wire.DelayCoordinator, true)
+	if err != nil {
+		return err
+	}
 	var senders sync.WaitGroup
-	slots, errs := make(chan struct{}, maxScheduling), make([]error, len(plans))
+	slots, errs := map[int32]chan struct{}{}, make([]error, len(plans))
 	for i, plan := range plans {
-		slots <- struct{}{}
+		plan.shard = wire.ShardOf(plan.target.String(), shards)
+		if slots[plan.shard] == nil {
+			slots[plan.shard] = make(chan struct{}, maxScheduling)
+		}
+		inFlight := slots[plan.shard]
 		senders.Go(func() {
+			inFlight <- struct{}{}
 			for len(plan.indexes) > 0 && errs[i] == nil {
 				errs[i] = p.scheduleBatch(ctx, txn, plan, rs, ids)
 			}
-			<-slots
+			<-inFlight
 		})
 	}
 	senders.Wait()
@@ -184,11 +198,11 @@ func (p *Producer) scheduleBatch(ctx context.Context, txn wire.TxnProducer, plan
 		return retry.Final(err)
 	}
 	defer buf.Release()
-	req := wire.ScheduleRequest{Session: p.c.delaySessions.take(), Txn: txn, Times: plan.times[:n], Batch: buf.B}
-	defer p.c.delaySessions.put(req.Session)
+	req := wire.ScheduleRequest{Session: p.c.delaySessions.take(plan.shard), Txn: txn, Times: plan.times[:n], Batch: buf.B}
+	defer p.c.delaySessions.put(plan.shard, req.Session)
 	var resp wire.ScheduleResponse
-	call := shardCall{c: p.c, conns: p.c.conns, kind: wire.DelayCoordinator, inDoubt: &plan.inDoubt}
-	if err := call.byKey(ctx, plan.target.String(), &req, &resp); err != nil {
+	call := shardCall{c: p.c, conns: p.c.conns, kind: wire.DelayCoordinator, shard: plan.shard, inDoubt: &plan.inDoubt}
+	if err := call.do(ctx, &req, &resp); err != nil {
 		p.delayTopics.Delete(name)
 		return fmt.Errorf("schedule for %s/%d: %w", name, plan.target.Partition, err)
 	}
@@ -199,17 +213,20 @@ func (p *Producer) scheduleBatch(ctx context.Context, txn wire.TxnProducer, plan
 	return nil
 }
 
-// delaySessions holds the sessions that have no request in flight.
+// delaySessions holds the sessions that have no request in flight. A shard remembers a limited
+// number of them, so those that schedule stay with one shard.
 type delaySessions struct {
 	mu   sync.Mutex
-	idle []wire.DelaySession
+	idle map[int32][]wire.DelaySession // by shard, or anyShard
 }
 
-func (d *delaySessions) take() (s wire.DelaySession) {
+const anyShard = -1
+
+func (d *delaySessions) take(shard int32) (s wire.DelaySession) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if n := len(d.idle); n > 0 {
-		s, d.idle = d.idle[n-1], d.idle[:n-1]
+	if idle := d.idle[shard]; len(idle) > 0 {
+		s, d.idle[shard] = idle[len(idle)-1], idle[:len(idle)-1]
 	} else {
 		s.ID = newRequest()
 	}
@@ -217,10 +234,13 @@ func (d *delaySessions) take() (s wire.DelaySession) {
 	return s
 }
 
-func (d *delaySessions) put(s wire.DelaySession) {
+func (d *delaySessions) put(shard int32, s wire.DelaySession) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.idle = append(d.idle, s)
+	if d.idle == nil {
+		d.idle = map[int32][]wire.DelaySession{}
+	}
+	d.idle[shard] = append(d.idle[shard], s)
 }
 
 // CancelDelay removes a delayed record, which is then never delivered. It fails
@@ -229,8 +249,8 @@ func (d *delaySessions) put(s wire.DelaySession) {
 func (c *Client) CancelDelay(ctx context.Context, id DelayID) error {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	req := wire.CancelDelayRequest{Session: c.delaySessions.take(), ID: id}
-	defer c.delaySessions.put(req.Session)
+	req := wire.CancelDelayRequest{Session: c.delaySessions.take(anyShard), ID: id}
+	defer c.delaySessions.put(anyShard, req.Session)
 	ctx, change := beginChange(ctx, req.API())
 	err := c.coordinators.ask(ctx, wire.DelayCoordinator, id.Target.String(), &req, new(wire.CancelDelayResponse))
 	switch {

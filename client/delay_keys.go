@@ -56,7 +56,7 @@ func (k keyCanceller) cancel(ctx context.Context, keys [][]byte) (cancelled int6
 		return 0, errNullDelayKey
 	}
 	for len(keys) > 0 {
-		req := brokerapi.CancelKeysRequest{Txn: k.txn, Keys: firstKeys(keys)}
+		req := brokerapi.CancelKeysRequest{Txn: k.txn, Keys: firstKeys(keys), FirstAttempt: true}
 		resp, err := k.send(ctx, &req)
 		if err != nil {
 			return cancelled, fmt.Errorf("cancel delayed records of %s by key: %w", k.topic, err)
@@ -87,8 +87,8 @@ func firstKeys(keys [][]byte) []brokerapi.CancelledKey {
 func (k keyCanceller) send(ctx context.Context, req *brokerapi.CancelKeysRequest) (resp brokerapi.CancelKeysResponse, err error) {
 	ctx, cancel := k.c.bounded(ctx)
 	defer cancel()
-	req.Session = k.c.delaySessions.take()
-	defer k.c.delaySessions.put(req.Session)
+	req.Session = k.c.delaySessions.take(anyShard)
+	defer k.c.delaySessions.put(anyShard, req.Session)
 	ctx, change := beginChange(ctx, req.API())
 	stale := false
 	err = k.c.meta.try(ctx, func(ctx context.Context, addr string) error {
@@ -99,6 +99,7 @@ func (k keyCanceller) send(ctx context.Context, req *brokerapi.CancelKeysRequest
 			}
 			req.Topic = t.id
 			err = k.c.meta.askAt(ctx, addr, req, &resp)
+			req.FirstAttempt = false
 			if stale || !errors.Is(err, wire.CodeUnknownTopic) && !errors.Is(err, wire.CodeTopicRecreated) {
 				return err
 			}

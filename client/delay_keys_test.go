@@ -25,8 +25,12 @@ func TestCancelDelaysByKeyRequests(t *testing.T) {
 				if c.API != req.API() || c.Decode(&req) != nil {
 					return false
 				}
+				attempt := fmt.Sprintf("%d:%d", req.Session.Sequence, len(req.Keys))
+				if req.FirstAttempt == slices.Contains(requests, attempt) {
+					t.Errorf("after %v, %s has FirstAttempt %v", requests, attempt, req.FirstAttempt)
+				}
 				outcome := append(outcomes, nil)[min(len(requests), len(outcomes))]
-				requests = append(requests, fmt.Sprintf("%d:%d", req.Session.Sequence, len(req.Keys)))
+				requests = append(requests, attempt)
 				if outcome == nil || outcome == more {
 					c.Reply(&brokerapi.CancelKeysResponse{Cancelled: 1, More: outcome == more})
 				} else {

@@ -164,8 +164,8 @@ var apis = [...]apiRow{
 	80:                  {"Sizes", 0, 0, opaque(80), opaque(80), 2},
 	81:                  {"FinalPartitions", 0, 0, opaque(81), opaque(81), 2},
 	82:                  {"Changes", 0, 0, opaque(82), opaque(82), 1},
-	83:                  {"CancelKeys", 0, 0, opaque(83), opaque(83), 40},
-	84:                  {"CancelInShard", 0, 0, opaque(84), opaque(84), 40},
+	83:                  {"CancelKeys", 0, 1, opaque(83), opaque(83), 40},
+	84:                  {"CancelInShard", 0, 1, opaque(84), opaque(84), 40},
 	85:                  {"DescribeQueue", 0, 0, opaque(85), opaque(85), 2},
 	86:                  {"QueueHeartbeat", 0, 0, opaque(86), opaque(86), 40},
 	87:                  {"QueueFetch", 0, 0, opaque(87), opaque(87), 4},
@@ -175,4 +175,5 @@ var apis = [...]apiRow{
 	91:                  {"CopyAudit", 0, 0, opaque(91), opaque(91), 40},
 	92:                  {"FindAudit", 0, 0, opaque(92), opaque(92), 1},
 	93:                  {"ResendAudit", 0, 0, opaque(93), opaque(93), 40},
+	94:                  {"AwaitDelays", 0, 0, opaque(94), opaque(94), 4},
 }

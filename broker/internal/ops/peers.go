@@ -41,6 +41,7 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.delay.release", native: viaPeer(delays, (*coordinators.Delays).Release)},
 	{Name: "peer.delay.cancel", native: viaPeer(delays, (*coordinators.Delays).CancelHere)},
 	{Name: "peer.delay.cancel-keys", Level: feature.DelayCancellations, native: viaPeer(delays, (*coordinators.Delays).CancelInShard)},
+	{Name: "peer.delay.await", native: viaPeer(delays, (*coordinators.Delays).Await)},
 
 	// Mirrors.
 	{Name: "peer.mirror.offsets", native: handle(commitMirrored)},

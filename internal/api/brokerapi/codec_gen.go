@@ -24,6 +24,7 @@ const (
 	APICopyAudit       API = 91
 	APIFindAudit       API = 92
 	APIResendAudit     API = 93
+	APIAwaitDelays     API = 94
 )
 
 // NewRequest is API.NewRequest with the types of this package too.
@@ -65,6 +66,8 @@ func NewRequest(a API) Message {
 		return new(FindAuditRequest)
 	case APIResendAudit:
 		return new(ResendAuditRequest)
+	case APIAwaitDelays:
+		return new(AwaitDelaysRequest)
 	}
 	return a.NewRequest()
 }
@@ -108,6 +111,8 @@ func NewResponse(a API) Message {
 		return new(FindAuditResponse)
 	case APIResendAudit:
 		return new(ResendAuditResponse)
+	case APIAwaitDelays:
+		return new(AwaitDelaysResponse)
 	}
 	return a.NewResponse()
 }
@@ -556,6 +561,9 @@ func (m *CancelKeysRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append16(dst, m.Txn.Epoch)
 	dst = Append64(dst, m.Topic)
 	dst = appendSlice(dst, m.Keys)
+	if v >= 1 {
+		dst = AppendBool(dst, m.FirstAttempt)
+	}
 	return dst
 }
 
@@ -568,6 +576,10 @@ func (m *CancelKeysRequest) Decode(r *Reader, v Version) {
 	m.Txn.Epoch = r.I16()
 	m.Topic = TopicID(r.U64())
 	m.Keys = readSlice(r, m.Keys)
+	m.FirstAttempt = false
+	if v >= 1 {
+		m.FirstAttempt = r.Bool()
+	}
 }
 
 func (*CancelledKey) least() int { return 9 }
@@ -620,6 +632,10 @@ func (m *CancelInShardRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.Partitions)
 	dst = Append64(dst, m.TakenUntil)
 	dst = Append64(dst, m.Appended)
+	if v >= 1 {
+		dst = AppendBool(dst, m.FirstAttempt)
+		dst = Append32(dst, m.Epoch)
+	}
 	return dst
 }
 
@@ -641,6 +657,12 @@ func (m *CancelInShardRequest) Decode(r *Reader, v Version) {
 	m.Partitions = r.I32()
 	m.TakenUntil = r.I64()
 	m.Appended = r.I64()
+	m.FirstAttempt = false
+	m.Epoch = 0
+	if v >= 1 {
+		m.FirstAttempt = r.Bool()
+		m.Epoch = Epoch(r.I32())
+	}
 }
 
 // API implements Message.
@@ -1210,4 +1232,63 @@ func (m *ResendAuditResponse) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *ResendAuditResponse) Decode(r *Reader, v Version) {
 	m.Incarnation = r.UUID()
+}
+
+// API implements Message.
+func (*AwaitDelaysRequest) API() API { return APIAwaitDelays }
+
+// AppendTo implements Message.
+func (m *AwaitDelaysRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = appendSlice(dst, m.Partitions)
+	dst = Append32(dst, m.MaxWaitMillis)
+	dst = Append64(dst, m.Until)
+	dst = AppendCount(dst, len(m.Keys))
+	for j := range m.Keys {
+		dst = Append32(dst, m.Keys[j])
+	}
+	return dst
+}
+
+// Decode implements Message.
+func (m *AwaitDelaysRequest) Decode(r *Reader, v Version) {
+	m.Partitions = readSlice(r, m.Partitions)
+	m.MaxWaitMillis = r.U32()
+	m.Until = r.I64()
+	m.Keys = resize(m.Keys, arrayLen(r, 4))
+	for j := range m.Keys {
+		m.Keys[j] = r.U32()
+	}
+}
+
+func (*AwaitedPartition) least() int { return 28 }
+
+func (m *AwaitedPartition) append(dst []byte) []byte {
+	dst = Append64(dst, m.ID.Topic)
+	dst = Append32(dst, m.ID.Partition)
+	dst = Append64(dst, m.Offset)
+	dst = Append32(dst, m.LastEpoch)
+	dst = Append32(dst, m.MaxBatchBytes)
+	return dst
+}
+
+func (m *AwaitedPartition) decode(r *Reader) {
+	m.ID.Topic = TopicID(r.U64())
+	m.ID.Partition = r.I32()
+	m.Offset = Offset(r.I64())
+	m.LastEpoch = Epoch(r.I32())
+	m.MaxBatchBytes = r.U32()
+}
+
+// API implements Message.
+func (*AwaitDelaysResponse) API() API { return APIAwaitDelays }
+
+// AppendTo implements Message.
+func (m *AwaitDelaysResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendBool(dst, m.Urgent)
+	return dst
+}
+
+// Decode implements Message.
+func (m *AwaitDelaysResponse) Decode(r *Reader, v Version) {
+	m.Urgent = r.Bool()
 }

@@ -10,12 +10,15 @@ const (
 
 // A CancelKeysRequest asks any broker to cancel the delayed records of some keys, in all partitions of a topic.
 //
-//wire:api 83 memory=40
+//wire:api 83 versions=0-1 memory=40
+//wire:since 1 FirstAttempt
 type CancelKeysRequest struct {
 	Session wire.DelaySession
 	Txn     wire.TxnProducer // TxnID is empty outside a transaction
 	Topic   wire.TopicID
 	Keys    []CancelledKey
+	// FirstAttempt says that the client has not sent this sequence of the session before.
+	FirstAttempt bool
 }
 
 // A CancelKeysResponse promises that so many records are never released, or not if the transaction commits.
@@ -34,7 +37,8 @@ type CancelledKey struct {
 
 // A CancelInShardRequest is one delay shard's part of a cancellation by key.
 //
-//wire:api 84 memory=40
+//wire:api 84 versions=0-1 memory=40
+//wire:since 1 FirstAttempt Epoch
 type CancelInShardRequest struct {
 	Shard   int32
 	Session wire.DelaySession // unused with Via, where a repeat is harmless
@@ -55,6 +59,10 @@ type CancelInShardRequest struct {
 	Partitions int32        // that both topics have
 	TakenUntil int64        // the append time up to which Partition has been taken
 	Appended   int64        // no tombstone has a later append time
+
+	// With FirstAttempt, a shard that has none of the keys and is led in Epoch writes nothing.
+	FirstAttempt bool       // as in CancelKeysRequest
+	Epoch        wire.Epoch // of the shard's leader, at some time after the client sent its request
 }
 
 // A CancelInShardResponse is like a CancelKeysResponse.
@@ -65,3 +73,26 @@ type CancelInShardResponse struct {
 	Behind     bool   // the shard cannot keep the tombstones yet, so the request must be repeated
 	TakenUntil int64  // the least among its partitions of Via that have more to take
 }
+
+// An AwaitDelaysRequest asks the leader of some partitions of delay topics to respond when their committed
+// records are worth fetching: one is urgent, they fill a batch, or MaxWaitMillis have passed.
+// A record is urgent if it is due by Until, is undeliverable, or is a tombstone for one of Keys.
+//
+//wire:api 94 memory=4
+type AwaitDelaysRequest struct {
+	Partitions    []AwaitedPartition
+	MaxWaitMillis uint32
+	Until         int64    // ms since the epoch, by the clock of due times
+	Keys          []uint32 // the CRC-32C of each, ascending
+}
+
+// An AwaitedPartition is where a delay coordinator will continue to read.
+type AwaitedPartition struct {
+	ID            wire.PartitionID
+	Offset        wire.Offset
+	LastEpoch     wire.Epoch // of the record before Offset
+	MaxBatchBytes uint32     // of the target; a larger record is undeliverable
+}
+
+// An AwaitDelaysResponse carries no records. The request fails if any partition cannot be read.
+type AwaitDelaysResponse struct{ Urgent bool }

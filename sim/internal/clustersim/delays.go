@@ -79,6 +79,7 @@ func (w *delays) cancel(n int, id wire.DelayID) {
 func (w *delays) cancelKey(n int, key []byte, due int64) {
 	c, resp := w.c, new(brokerapi.CancelKeysResponse)
 	req := &brokerapi.CancelKeysRequest{Session: wire.DelaySession{ID: c.newID()}, Topic: w.topic, Keys: []brokerapi.CancelledKey{{Key: key}}}
+	req.FirstAttempt = c.OneIn("delay key attempts", 2) // also in the retries, since no key is scheduled twice
 	finish := func(outcome ledger.Promise) {
 		w.calls--
 		if resp.Cancelled > 0 {

@@ -25,7 +25,7 @@ func (d *Delays) CancelKeys(who *admission.Caller, req *brokerapi.CancelKeysRequ
 			reply(nil, err)
 			return
 		}
-		all := brokerapi.CancelInShardRequest{Session: req.Session, Txn: req.Txn, Topic: req.Topic, Keys: req.Keys}
+		all := brokerapi.CancelInShardRequest{Session: req.Session, Txn: req.Txn, Topic: req.Topic, Keys: req.Keys, FirstAttempt: req.FirstAttempt}
 		d.coordinator.CancelKeys(all, func(sum brokerapi.CancelInShardResponse, err error) {
 			reply(&brokerapi.CancelKeysResponse{Cancelled: sum.Cancelled, More: sum.More}, err)
 		})

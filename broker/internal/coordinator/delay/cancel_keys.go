@@ -21,7 +21,7 @@ const (
 )
 
 // CancelKeys carries out req in each shard that the topic's partitions use, and adds up the responses.
-// After an error it may have taken effect in some.
+// After an error it may have taken effect in some. req.FirstAttempt requires a barrier since the request arrived.
 func (c *Coordinator) CancelKeys(req brokerapi.CancelInShardRequest, done func(brokerapi.CancelInShardResponse, error)) {
 	image := c.config.Topics.Image()
 	topic, store := image.TopicByID(req.Topic), image.TopicByID(coord.DelaysTopic)
@@ -46,7 +46,7 @@ func (c *Coordinator) CancelKeys(req brokerapi.CancelInShardRequest, done func(b
 	})
 	for i, s := range shards {
 		part, leader := req, store.States[s].Leader
-		part.Shard = s
+		part.Shard, part.Epoch = s, store.States[s].LeaderEpoch
 		respond := func(err error) {
 			errs[i] = err
 			finished()
@@ -83,23 +83,47 @@ func (c *Coordinator) countMisses(found []bool) {
 // CancelInShard serves a request of CancelKeys.
 func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done func(brokerapi.CancelInShardResponse, error)) {
 	fail := func(err error) { done(brokerapi.CancelInShardResponse{}, err) }
-	c.shards.DoAt(req.Shard, func(m *machine) {
-		if req.Via != "" && len(req.Keys) == 0 {
-			done(m.intakes.report(req))
-			return
-		}
-		k := newKeyCancellation(m, req)
-		known := func(key brokerapi.CancelledKey) bool { return len(m.index.find(hashKey(req.Topic, key.Key))) > 0 }
-		if req.Txn.TxnID == "" || !slices.ContainsFunc(req.Keys, known) { // most shards need not join the transaction
-			k.serve(done)
-			return
-		}
-		m.verify(req.Txn, req.Topic, fail, func(txn transaction) {
+	switch {
+	case req.Via == "":
+		c.doCaughtUp(req.Shard, req.Topic, func(m *machine) { m.cancelKeys(req, done) }, fail)
+	case len(req.Keys) == 0:
+		c.shards.DoAt(req.Shard, func(m *machine) { done(m.intakes.report(req)) }, fail)
+	default:
+		c.shards.DoAt(req.Shard, func(m *machine) { newKeyCancellation(m, req).serve(done) }, fail)
+	}
+}
+
+// cancelKeys serves a client. Most shards have none of the keys, and need not join its transaction.
+func (m *machine) cancelKeys(req *brokerapi.CancelInShardRequest, done func(brokerapi.CancelInShardResponse, error)) {
+	k := newKeyCancellation(m, req)
+	known := slices.ContainsFunc(req.Keys, func(key brokerapi.CancelledKey) bool { return len(m.index.find(hashKey(req.Topic, key.Key))) > 0 })
+	switch {
+	case !known && k.mayWriteNothing():
+		m.shard.Commit(func(err error) { done(k.resp, err) }) // the removal of a key's last page may be in flight
+	case !known || req.Txn.TxnID == "":
+		k.serve(done)
+	default:
+		m.verify(req.Txn, req.Topic, func(err error) { done(brokerapi.CancelInShardResponse{}, err) }, func(txn transaction) {
 			k.staged = &stagedCancel{txn: txn}
 			k.serve(done)
 		})
-	}, fail)
+	}
 }
+
+// mayWriteNothing reports whether a request that finds nothing can do without the append of serve, which has two purposes:
+//
+//   - It proves that no successor has the keys. So does an epoch that was current after the client sent the request.
+//   - It stores the session, so that a late copy of the request spares the records scheduled after the response.
+//     A first attempt has no copy unless it fails, and then the next attempt stores the session.
+func (k *keyCancellation) mayWriteNothing() bool {
+	m, req := k.m, k.req
+	last, known := m.sessions[req.Session.ID]
+	ordinary := !known || req.Session.Sequence > last.sequence && !continues(last.result)
+	return req.FirstAttempt && req.Epoch == m.shard.Epoch() && ordinary && m.frozen(wire.PartitionID{Topic: req.Topic}) == nil
+}
+
+// continues reports whether a session's last result was a cancellation with More.
+func continues(last wire.ScheduleResponse) bool { return last.First == 1 }
 
 // A keyCancellation is one request's work in a shard.
 type keyCancellation struct {
@@ -136,7 +160,7 @@ func (k *keyCancellation) serve(done func(brokerapi.CancelInShardResponse, error
 		k.resp.Behind, why = m.intakes.kept.keep(k.req)
 	}
 	if why == nil && hasSession {
-		k.settleMisses(m.sessions[k.req.Session.ID].result.First == 1)
+		k.settleMisses(continues(m.sessions[k.req.Session.ID].result))
 		result := wire.ScheduleResponse{Now: k.resp.Cancelled}
 		if k.resp.More {
 			result.First = 1

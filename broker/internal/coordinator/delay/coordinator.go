@@ -157,7 +157,12 @@ func (c *Coordinator) Schedule(s Schedule, done func(wire.ScheduleResponse, erro
 
 // Cancel removes a record whose release has not begun.
 func (c *Coordinator) Cancel(req wire.CancelDelayRequest, done func(error)) {
-	c.shards.DoAt(c.Shard(req.ID.Target), func(m *machine) { m.cancel(req, done) }, done)
+	c.doCaughtUp(c.Shard(req.ID.Target), req.ID.Target.Topic, func(m *machine) { m.cancel(req, done) }, done)
+}
+
+// doCaughtUp runs f in a shard that has taken the records which batching has left in the delay topics of a target.
+func (c *Coordinator) doCaughtUp(shard int32, target wire.TopicID, f func(*machine), fail func(error)) {
+	c.shards.DoAt(shard, func(m *machine) { m.intakes.catchUp(target, fail, func() { f(m) }) }, fail)
 }
 
 // EndTxn applies a transaction's outcome to what it scheduled in one shard. It
@@ -168,7 +173,7 @@ func (c *Coordinator) EndTxn(shard int32, producer wire.ProducerID, number int64
 
 // List describes what is pending in one shard.
 func (c *Coordinator) List(req wire.ListDelaysRequest, done func(*wire.ListDelaysResponse, error)) {
-	c.shards.DoAt(req.Shard, func(m *machine) {
+	c.doCaughtUp(req.Shard, req.Topic, func(m *machine) {
 		resp := m.list(req)
 		m.shard.Commit(func(err error) { done(resp, err) })
 	}, func(err error) { done(nil, err) })

@@ -27,6 +27,7 @@
 // A shard also reads the delay topics of its targets (intake.go). It stores their records
 // and its position in one append, and only then lets their leaders trim them. A Claim
 // passes the position on when the target changes. A tombstone there cancels by key (intake_cancel.go, intake_growth.go).
+// A stream of distant records is taken in batches, while its leader watches for urgent ones (intake_batch.go).
 //
 // A page holds the records of one Writer, whose rights are checked before step 1. The
 // pages of a denied writer wait behind all others (writers.go).

@@ -87,6 +87,12 @@ type intake struct {
 	goal        goal
 	reachedTurn int // it has taken all that was written before that poll
 
+	deferred     bool  // see intake_batch.go
+	coveredUntil int64 // the tombstones that a deferral has left cancel no record that is due by then
+	wantedTurn   int   // the poll from which a fetch is owed
+	hurriedAt    time.Duration
+	heardTurn    int // of the last fetch that has ended
+
 	lag       int64 // offsets below the last stable one that are not taken
 	blocked   error
 	blockedAt time.Duration
@@ -114,19 +120,23 @@ type intakes struct {
 	m       *machine
 	all     map[Route]*intake            // kept while both topics exist, since a route can return
 	busy    map[wire.NodeID]*intakeFetch // a fetch, or the commit of its records, is under way
-	trimAt  map[wire.NodeID]time.Duration
-	timer   *shard.Timer // calls poll
-	turn    int          // counts polls; it rotates the order, so that a backlog starves no other route
+	streams []*stream                    // one for each broker that was asked
+	timer   *shard.Timer                 // calls poll
+	turn    int                          // counts polls; it rotates the order, so that a backlog starves no other route
 	sweepAt time.Duration
 	kept    keptTombstones
 	surveys map[feed]*survey
+
+	catchUps     []catchUp // oldest first
+	catchUpTimer *shard.Timer
 
 	forwards int  // intakes that are forwarding
 	claiming bool // a change of claims is under way
 }
 
 func (s *intakes) init(m *machine) {
-	*s = intakes{m: m, all: map[Route]*intake{}, busy: map[wire.NodeID]*intakeFetch{}, trimAt: map[wire.NodeID]time.Duration{}, timer: m.shard.NewTimer(s.poll)}
+	*s = intakes{m: m, all: map[Route]*intake{}, busy: map[wire.NodeID]*intakeFetch{}, timer: m.shard.NewTimer(s.poll)}
+	s.catchUpTimer = m.shard.NewTimer(s.resumeCatchUps)
 	s.surveys = map[feed]*survey{}
 	s.kept.init(m)
 }
@@ -147,8 +157,9 @@ func (s *intakes) replay(key, value *wire.Reader) {
 	}
 }
 
-// wake has all routes fetched afresh, without waiting for the resting fetches.
+// wake has all routes fetched afresh, without waiting for the resting fetches or the deferrals.
 func (s *intakes) wake() {
+	s.stopBatching()
 	for _, in := range s.all {
 		in.empty = false
 		if in.fetch != nil && in.fetch.resting {
@@ -176,7 +187,7 @@ func (s *intakes) poll() {
 			s.all[r] = &intake{Route: r, stored: position{0, wire.NoEpoch}}
 		}
 		in := s.all[r]
-		if in.fetch != nil && in.fetch.resting {
+		if in.fetch != nil && in.fetch.resting || in.deferred && in.caughtUp() {
 			continue
 		}
 		status.add(in, now)
@@ -201,7 +212,11 @@ func (s *intakes) poll() {
 	keeping := len(s.kept.batches) > 0
 	resting := s.advanceClaims(routes) && len(leftOut) == 0 && !keeping
 	for _, f := range fetches {
-		f.resting = !keeping && !leftOut[f.node] && !slices.ContainsFunc(f.intakes, func(in *intake) bool { return !in.empty })
+		complete := !keeping && !leftOut[f.node]
+		if complete && s.maybeDefer(f) {
+			continue
+		}
+		f.resting = complete && !slices.ContainsFunc(f.intakes, func(in *intake) bool { return !in.empty || in.deferred || in.hurried() })
 		resting = resting && f.resting
 		s.send(f)
 	}
@@ -228,15 +243,16 @@ func (f *intakeFetch) add(in *intake) {
 
 func (s *intakes) send(f *intakeFetch) {
 	f.req.MaxWaitMillis, f.req.MinBytes, f.req.MaxBytes, f.req.ReadCommitted = uint32(intakeWait.Milliseconds()), 1, intakeBytes, true
-	if slices.ContainsFunc(f.intakes, func(in *intake) bool { return in.awaitedUntil > f.sent }) {
+	if slices.ContainsFunc(f.intakes, func(in *intake) bool { return in.awaitedUntil > f.sent || in.deferred || in.hurried() }) {
 		f.req.MaxWaitMillis = 0
 	} else if f.resting {
 		f.req.MaxWaitMillis = uint32(restingWait.Milliseconds())
 	} else if s.forwards > 0 {
 		f.req.MaxWaitMillis = uint32(forwardingWait.Milliseconds())
 	}
-	if f.req.Replica = wire.NoNode; f.sent >= s.trimAt[f.node] {
-		f.req.Replica, s.trimAt[f.node] = f.node, f.sent+trimInterval // asks the leader to trim
+	f.req.Replica = wire.NoNode
+	if s.stream(f.node).maybeTrim(f.sent) {
+		f.req.Replica = f.node // asks the leader to trim
 	}
 	s.busy[f.node] = f
 	var resp wire.FetchResponse
@@ -262,7 +278,8 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 		if in.fetch != f {
 			continue
 		}
-		if in.fetch = nil; size >= maxStepBytes { // compressed batches can expand a thousandfold
+		in.fetch, in.heardTurn = nil, f.turn
+		if size >= maxStepBytes { // compressed batches can expand a thousandfold
 			in.lag = max(int64(results[i].Stable-f.req.Partitions[i].Offset), 0)
 			continue
 		}
@@ -270,6 +287,9 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 		if err == nil {
 			err = s.take(in, &step, &results[i])
 			s.hear(in, f.turn, f.req.Partitions[i].Offset, &results[i])
+		}
+		if failure == nil && results[i].Code == wire.CodeOK && !in.deferred {
+			in.coveredUntil = 0
 		}
 		in.empty = err == nil && results[i].Code == wire.CodeOK && results[i].LogStart >= results[i].End
 		if err == errUnfinished {
@@ -284,10 +304,14 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 			in.retryAt = now + maxRetryPause
 			continue
 		}
-		in.takenUntil = cmp.Or(step.appended, in.takenUntil)
+		if step.appended != 0 {
+			in.takenUntil = step.appended
+			s.stream(f.node).took(step.bytes, step.urgent(step.now+(batchWait+urgentWithin).Milliseconds()), now)
+		}
 		s.setBehind(in, in.lag > 0)
 		in.committing, taken, size = true, append(taken, in), size+step.bytes
 	}
+	s.resumeCatchUps()
 	s.m.shard.Commit(func(err error) {
 		if err == nil {
 			for _, in := range taken {

@@ -113,7 +113,7 @@ func (s *intakes) start() {
 // mayCancel reports whether in is about to take a tombstone that preceded the due time of p's head. The target is not frozen.
 func (s *intakes) mayCancel(in *intake, p *page) bool {
 	via, now := p.writer.Value().Via, s.m.shard.Now().Mono
-	if via == "" || via != cmp.Or(in.writer.Via, via) || p.head.due <= in.takenUntil {
+	if via == "" || via != cmp.Or(in.writer.Via, via) || p.head.due <= max(in.takenUntil, in.coveredUntil) {
 		return false
 	}
 	if in.refused && s.m.c.config.Authorize(cmp.Or(in.writer, p.writer.Value()), in.Target) == nil {

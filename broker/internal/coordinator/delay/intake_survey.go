@@ -66,7 +66,7 @@ func (s *intakes) report(req *brokerapi.CancelInShardRequest) (resp brokerapi.Ca
 		switch in := s.all[r]; {
 		case s.failing(in):
 			return resp, errSourceBlocked(req.Via, r)
-		case in.lag > 0:
+		case in.lag > 0 || in.deferred: // this broker has yet to learn of the growth
 			resp.TakenUntil = min(resp.TakenUntil, in.takenUntil)
 		}
 	}

@@ -101,6 +101,7 @@ func (m *machine) takeDue(t *target) bool {
 		return false // its end sets the timer
 	}
 	limit, horizon := releaseBytes, m.horizon()
+	m.intakes.endOverdueDeferrals(horizon)
 	if m.intentBytes > maxIntentBytes {
 		limit = smallReleaseBytes
 	}

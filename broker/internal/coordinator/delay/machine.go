@@ -37,6 +37,7 @@ type machine struct {
 
 	staged       map[wire.ProducerID][]stagedPage
 	verifying    []*verification
+	unverified   int                         // the requests that wait for those
 	replayedTxns map[wire.Offset]transaction // until Start
 
 	unwritten   []shard.Record
@@ -163,6 +164,9 @@ func (m *machine) Close(err error) {
 	for _, v := range m.verifying {
 		v.fail(err)
 	}
+	for _, c := range m.intakes.catchUps {
+		c.fail(err)
+	}
 }
 
 // tick moves the targets that are nearly due onto the timing wheel. Since it
@@ -171,6 +175,7 @@ func (m *machine) tick() {
 	now := m.c.Now()
 	var late backlogAge
 	var denied []DeniedTarget
+	m.intakes.endOverdueDeferrals(now.Wall)
 	m.watch.sweep(m.targets, now.Wall, m.c.deletions.Load())
 	for _, t := range m.watch.targets {
 		copies{m}.dropUnused(t)

@@ -23,12 +23,17 @@ func (t *trial) Fatalf(format string, args ...any) {
 }
 
 func TestModelFindsMutants(t *testing.T) {
-	defer mem.Plant("")
-	for _, name := range []string{
+	findMutants(t, runModel,
 		"cancellation not stored", "cancellation by key repeated", "aborted cancellation applied",
 		"release overtakes a transaction's cancellation", "tombstone cancels a later record", "promotion ignores holes",
 		"delay topic position not stored", "delayed record released early",
-	} {
+	)
+	findMutants(t, runStreamModel, "deferral ignores the due records")
+}
+
+func findMutants(t *testing.T, runModel func(testing.TB, uint64), names ...string) {
+	defer mem.Plant("")
+	for _, name := range names {
 		mem.Plant(name)
 		try := &trial{TB: t}
 		for seed := uint64(0); seed < *modelSeeds && try.failure == ""; seed++ {

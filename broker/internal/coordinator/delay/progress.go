@@ -15,6 +15,7 @@ func (c *Coordinator) ReleaseDue(by int64, done func(Progress, error)) {
 	p := Progress{Taken: map[wire.PartitionID]wire.Offset{}}
 	c.shards.Each(func(m *machine) {
 		p.Shards++
+		m.intakes.stopBatching()
 		for _, t := range m.targets {
 			if m.arm(t); t.deliverable() && t.nextDue() <= by && m.frozen(t.id) == nil {
 				p.Due++

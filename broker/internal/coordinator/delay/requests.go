@@ -78,6 +78,9 @@ func (m *machine) schedule(s Schedule, txn transaction, done func(wire.ScheduleR
 	t := m.target(s.target())
 	m.logSession(s.Session, result)
 	m.store(t, unique.Make(Writer{User: s.User}), es, txn)
+	if pages := m.staged[txn.producer]; len(es) > 0 && len(pages) > 0 {
+		pages[len(pages)-1].joined = s.Txn
+	}
 	m.shard.Commit(func(err error) {
 		if err == nil {
 			m.c.scheduled.Add(int64(len(s.Times)))

@@ -71,6 +71,9 @@ func (c *Coordinator) Snapshot(
 			taken(Snapshot{}, &wire.Error{Code: wire.CodeQuota, Message: "cuts have held deliveries for as long as they may", RetryAfter: wait})
 			return
 		}
+		if !holes { // such a standby needs a cut without untaken tombstones
+			m.intakes.stopBatching()
+		}
 		s, err := m.snapshot(topics, routes)
 		if err == nil && !holes {
 			err = m.splitAtHoles(s.Targets)

@@ -76,7 +76,7 @@ func (m *machine) place(p *page, txn transaction) {
 		return
 	}
 	if txn.producer != 0 {
-		m.staged[txn.producer] = append(m.staged[txn.producer], stagedPage{p, txn.number})
+		m.staged[txn.producer] = append(m.staged[txn.producer], stagedPage{page: p, number: txn.number})
 		t.staged += int64(p.count)
 		return
 	}

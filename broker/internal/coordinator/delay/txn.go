@@ -4,11 +4,15 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/wire"
 )
 
 const maxVerifying = 1 << 12 // requests per shard
+
+// maxVerificationAge keeps a client's retry from waiting for a coordinator that has stopped responding.
+const maxVerificationAge = 500 * time.Millisecond
 
 var errTxnEnded = wire.Errorf(wire.CodeInvalidTxnState, "the transaction has already ended")
 
@@ -22,36 +26,72 @@ type transaction struct {
 type stagedPage struct {
 	*page
 	number int64
+	joined wire.TxnProducer // for which the shard was added to the transaction; zero if that is not known
 }
 
-// A verification is a request that waits for its transaction coordinator.
+// A verification is a request to a transaction coordinator, and the requests that wait for it.
 type verification struct {
-	producer wire.ProducerID
+	producer wire.TxnProducer
+	target   wire.TopicID
+	sent     time.Duration
 	ended    int64 // the producer's highest transaction that ended meanwhile
-	fail     func(error)
+	waiters  []verifyWaiter
 }
 
-// verify calls then once the shard is part of p's open transaction, or else fail.
+type verifyWaiter struct {
+	fail func(error)
+	then func(transaction)
+}
+
+func (v *verification) fail(err error) {
+	for _, w := range v.waiters {
+		w.fail(err)
+	}
+}
+
+// verify calls then once the shard is part of p's open transaction, or else fail. The producer's epoch
+// identifies that transaction, so its requests for one target topic share a verification. They need
+// none while it has staged pages, since its outcome has yet to arrive then.
 func (m *machine) verify(p wire.TxnProducer, target wire.TopicID, fail func(error), then func(transaction)) {
-	v := &verification{producer: p.ID, fail: fail}
-	if len(m.verifying) >= maxVerifying {
-		v.fail(wire.Errorf(wire.CodeBusy, "too many requests wait for transaction coordinators"))
+	if pages := m.staged[p.ID]; len(pages) > 0 {
+		if last := pages[len(pages)-1]; last.joined == p && last.target.id.Topic == target {
+			then(transaction{p.ID, last.number})
+			return
+		}
+	}
+	if m.unverified >= maxVerifying {
+		fail(wire.Errorf(wire.CodeBusy, "too many requests wait for transaction coordinators"))
 		return
 	}
+	m.unverified++
+	w, now := verifyWaiter{fail, then}, m.shard.Now().Mono
+	shared := func(v *verification) bool {
+		return v.producer == p && v.target == target && now-v.sent < maxVerificationAge
+	}
+	if i := slices.IndexFunc(m.verifying, shared); i >= 0 {
+		m.verifying[i].waiters = append(m.verifying[i].waiters, w)
+		return
+	}
+	v := &verification{producer: p, target: target, sent: now, waiters: []verifyWaiter{w}}
 	m.verifying = append(m.verifying, v)
 	m.c.config.Verify(p, m.shard.Partition(), target, func(number int64, err error) {
-		m.shard.Post(func() {
-			m.verifying = slices.DeleteFunc(m.verifying, func(other *verification) bool { return other == v })
-			switch {
-			case err != nil:
-				v.fail(err)
-			case number <= v.ended:
-				v.fail(errTxnEnded)
-			default:
-				then(transaction{v.producer, number})
-			}
-		})
+		m.shard.Post(func() { m.verified(v, number, err) })
 	})
+}
+
+func (m *machine) verified(v *verification, number int64, err error) {
+	m.verifying = slices.DeleteFunc(m.verifying, func(other *verification) bool { return other == v })
+	m.unverified -= len(v.waiters)
+	if err == nil && number <= v.ended {
+		err = errTxnEnded
+	}
+	if err != nil {
+		v.fail(err)
+		return
+	}
+	for _, w := range v.waiters {
+		w.then(transaction{v.producer.ID, number})
+	}
 }
 
 // ListStaged is a txn.ListFunc for the staged pages and cancellations.
@@ -74,7 +114,7 @@ func (c *Coordinator) ListStaged(visit func(shard int32, producer wire.ProducerI
 // it succeeds. Pages of earlier transactions have lost their outcome and are dropped.
 func (m *machine) endTxn(txn transaction, commit bool, done func(error)) {
 	for _, v := range m.verifying {
-		if v.producer == txn.producer {
+		if v.producer.ID == txn.producer {
 			v.ended = max(v.ended, txn.number)
 		}
 	}
