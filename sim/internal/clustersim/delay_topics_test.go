@@ -5,7 +5,10 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/sim/internal/ledger"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -48,6 +51,59 @@ func testNewTarget(t *testing.T, recreate bool) {
 		s.within(0, "the second shard waits", func() bool { return !taken() })
 		alter("later.invalid", coord.KeyMirrorRole, "none")
 		s.within(10*time.Second, "it goes on", taken)
+		w.check()
+	})
+}
+
+// A seeded run is rarely calm for long enough that a coordinator begins to batch.
+func TestDelayBatchesSurviveCrashes(t *testing.T) {
+	testenv.Medium(t)
+	quiet(t, nil, func(s scenario) {
+		create := func(name string, settings ...string) (id wire.TopicID) {
+			s.await("a topic", func(done func()) {
+				s.createTopic(name, delayPartitions, settings, func(created wire.TopicID) { id = created; done() })
+			})
+			return id
+		}
+		s.within(time.Minute, "the upgrade", func() bool { return s.image.Level() >= feature.DelayCancellations })
+		w := &delayTopics{c: s.cluster, client: s.newClient(), target: create("alarms", "flush=sync")}
+		w.source = create("later", "delay.target=alarms")
+		deferrals := 0
+		s.net.hold = func(_, _ wire.NodeID, req wire.Message) time.Duration {
+			if req.API() == brokerapi.APIAwaitDelays {
+				deferrals++
+			}
+			return 0
+		}
+		order := func(id wire.PartitionID, paid bool) {
+			n, key := w.valid.Add(s.Now.Wall + 40_000)
+			w.produce(id, wire.Record{Key: key, Value: key, Headers: []wire.Header{{Key: []byte("delay"), Value: []byte("41s")}}}, func(acknowledged bool) {
+				if acknowledged && !paid {
+					w.valid.Set(n, ledger.Scheduled)
+				} else if acknowledged {
+					w.produce(id, wire.Record{Key: key}, func(acknowledged bool) {
+						if acknowledged {
+							w.valid.Set(n, ledger.Cancelled)
+						}
+					})
+				}
+			})
+		}
+		stream := func(d time.Duration) {
+			for i := range d / (100 * time.Millisecond) {
+				order(wire.PartitionID{Topic: w.source, Partition: int32(i) % delayPartitions}, i%3 > 0)
+				s.pass(100 * time.Millisecond)
+			}
+		}
+		for _, n := range s.nodes {
+			stream(5 * time.Second)
+			n.crash(true)
+			stream(2 * time.Second)
+			n.start()
+		}
+		s.within(0, "a deferral", func() bool { return deferrals > 0 })
+		s.pass(42 * time.Second)
+		s.within(0, "the delay topic is empty", func() bool { return w.unsettled() == "" })
 		w.check()
 	})
 }
