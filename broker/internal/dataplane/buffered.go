@@ -97,6 +97,28 @@ func (f *Fetch) copySpans() {
 	f.finish(nil)
 }
 
+// ReadCached is a fetch of one position by the broker itself, on the caller's goroutine. It passes
+// the result to use, unless the position is at the end. The result's Data is valid during that call.
+// ReadCached returns false if use does, or if only Fetch can serve the position or report its error.
+func (d *Plane) ReadCached(at wire.FetchPartition, readCommitted bool, use func(*wire.FetchResult) bool) bool {
+	v, _, err := d.Reader(partitionOf(at))
+	if err != nil || at.Offset < v.Log.Start() {
+		return false
+	}
+	if bound := readBound(v, readCommitted); at.Offset >= bound {
+		return at.Offset == bound && v.Err == nil
+	}
+	f := &Fetch{plane: d, Positions: []wire.FetchPartition{at}, MaxBytes: int64(at.MaxBytes), ReadCommitted: readCommitted, CopyBelow: maxCachedCopy}
+	defer f.Release()
+	f.locate(d.Now())
+	f.copyCached()
+	if len(f.spans) == 0 || !f.spans[0].copied || !use(&f.Results[0]) {
+		return false
+	}
+	f.commit()
+	return true
+}
+
 // maxCachedCopy bounds the bytes that copyCached takes for one response.
 const maxCachedCopy = 1 << 20
 

@@ -16,6 +16,9 @@ import (
 // maxUnreadQueueBytes keeps a client that does not read from using up the memory for responses.
 const maxUnreadQueueBytes = 2 << 20
 
+// queueRecordOverhead is about how much longer a record is in a response than in its batch.
+const queueRecordOverhead = 48
+
 var errQueueMemory = &wire.Error{
 	Code: wire.CodeBusy, Message: "the broker has no memory for the response", RetryAfter: 100 * time.Millisecond, Limit: wire.LimitMemory,
 }
@@ -34,14 +37,18 @@ func (s *Services) encodeShares(who *admission.Caller, resp *share.Response, idl
 		return none, errQueueMemory
 	}
 	out := &brokerapi.QueueFetchResponse{LockMillis: uint32(resp.Lock.Milliseconds()), IdleMillis: idle.Milliseconds(), Reclaimed: resp.Reclaimed}
+	estimate := 0
 	for _, d := range resp.Deliveries {
+		for _, p := range d.Picks {
+			estimate += min(len(p.Bytes()), wire.MaxBatchBytes) + queueRecordOverhead
+		}
 		records, err := queueRecords(d.Picks)
 		if err != nil {
 			return none, err
 		}
 		out.Partitions = append(out.Partitions, brokerapi.QueuePartition{ID: d.ID, Code: wire.CodeOf(d.Err), Redriven: d.Redriven, Records: records})
 	}
-	body := out.AppendTo(nil, 0)
+	body := out.AppendTo(make([]byte, 0, estimate), 0)
 	size := int64(len(body))
 	if !s.Data.Responses.TryTake(size) {
 		return none, errQueueMemory
@@ -64,12 +71,15 @@ func (s *Services) EndShareSession(group string, session state.Holder) {
 }
 
 func queueRecords(picks []queue.Pick) ([]brokerapi.QueueRecord, error) {
-	keep := func(b []byte) brokerapi.NullableBytes {
-		return brokerapi.NullableBytes{Null: b == nil, Bytes: bytes.Clone(b)}
-	}
 	records := make([]brokerapi.QueueRecord, len(picks))
 	err := queue.Visit(picks, func(i int, r *wire.Record) error {
 		p := picks[i]
+		keep := func(b []byte) brokerapi.NullableBytes {
+			if p.Batch.Stored.Codec() != wire.None { // b is in the decoder's buffer
+				b = bytes.Clone(b)
+			}
+			return brokerapi.NullableBytes{Null: b == nil, Bytes: b}
+		}
 		omitted := len(p.Bytes()) > wire.MaxBatchBytes // only compression can have stored it
 		if omitted {
 			r = &wire.Record{Time: r.Time}

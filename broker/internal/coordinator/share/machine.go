@@ -51,6 +51,7 @@ type machine struct {
 	byID       map[wire.PartitionID]*partition
 	calls      []*call
 	reading    int // reads in flight
+	readAheads int // bytes that readAhead has decoded in this turn
 	firstRead  int // the stream whose turn it is if they are too many
 	store      store
 	mover      mover
@@ -88,7 +89,7 @@ func (m *machine) turn() {
 	m.mailbox = nil
 	m.mailboxMu.Unlock()
 
-	m.now, m.wakeAt = m.Node.Now(), queue.Never
+	m.now, m.wakeAt, m.readAheads = m.Node.Now(), queue.Never, 0
 	m.guard(m.follow)
 	for _, f := range messages {
 		m.guard(f)
@@ -191,6 +192,9 @@ func (m *machine) follow() {
 	m.stirred = changed || m.stirred && !ticks // the local replicas may lag behind the image
 	if changed || ticks {
 		m.followPartitions()
+		for _, r := range m.requests { // so that a long poll reports a partition that has moved
+			r.tried = false
+		}
 	}
 	m.letters.followLog()
 	for _, c := range slices.Clone(m.calls) {

@@ -6,8 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -60,11 +58,7 @@ func TestFetchAheadIsHalved(t *testing.T) {
 
 func TestFetchEndsIfRecordsWaitForItsMember(t *testing.T) {
 	r := newRig(t)
-	settings, order := group.SettingsOf(r.Node.Image(), "g"), "key"
-	r.Must(settings.Set("share.order", &order))
-	op, err := settings.Store("g")
-	r.Must(err)
-	r.Must(r.Submit(coord.Put{Ops: []coord.Op{op}}))
+	r.setOrder("key")
 	r.Append(r.p, "a=1", "a=2")
 	r.expect(r.send("m", 9), "got 0:1")
 	own, other := r.send("m", 9), r.send("other", 9)

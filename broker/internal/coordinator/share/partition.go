@@ -57,8 +57,9 @@ type stream struct {
 	checkAt    time.Duration // when to ask whether the token is still valid
 	savedStart wire.Offset
 	trimmed    wire.Offset
-	end        wire.Offset // of the log, at the last read
+	end        wire.Offset // of the log, at the last look
 	reading    bool
+	warm       bool   // readAhead has served the last fetch, so new records are left to the next one
 	savedTable string // the state.TableOf that the coordinator has
 
 	// Strict order.

@@ -14,6 +14,8 @@ import (
 const (
 	readBytes     = 256 << 10
 	maxGroupReads = maxReads / 4
+	// maxReadAhead bounds the uncompressed bytes that the machine itself decodes in one turn.
+	maxReadAhead = 1 << 20
 	// redrivePause is the time between looks at a retry topic that has nothing new.
 	redrivePause = time.Second
 )
@@ -29,6 +31,41 @@ type reading struct {
 	code       wire.Code
 	start, end wire.Offset
 	batches    []*queue.Batch
+}
+
+// readAhead caches the next batches of a source just before a fetch takes so many records, if
+// the log has them in memory. A background read would only serve the fetch after this one.
+func (m *machine) readAhead(s *stream, records int) {
+	from, missing := s.q.FirstMissing(records)
+	if s.reading || !missing {
+		return
+	}
+	r := reading{from: from, readCommitted: m.settings.ReadCommitted}
+	s.warm = m.readAheads < maxReadAhead && m.Data.ReadCached(m.position(s.id, from), r.readCommitted, func(result *wire.FetchResult) bool {
+		for b, err := range wire.Batches(result.Data) {
+			if err != nil {
+				return false
+			}
+			m.readAheads += b.RecordsLength()
+		}
+		return m.readAheads <= maxReadAhead && r.decode(result) == nil
+	})
+	if s.warm && len(r.batches) > 0 {
+		s.receiving.note(nil, m.now.Mono)
+		m.cache(s, &r)
+	}
+}
+
+// refreshEnds brings the sources' ends up to date for fairShare.
+func (m *machine) refreshEnds() {
+	for _, p := range m.partitions {
+		if p.dry || !p.loaded() {
+			continue
+		}
+		if v, _, err := m.Data.Reader(p.id); err == nil {
+			p.streams[source].end = v.End
+		}
+	}
 }
 
 // startReads gives the streams their turns, within the limits of the group and the broker.
@@ -62,7 +99,7 @@ func (m *machine) endRead() {
 // read starts the read that a stream needs and returns true, or else waits for new records.
 func (m *machine) read(s *stream) bool {
 	atEnd := !s.isRedriven() && m.awaitRecords(s)
-	purpose, from, ok := s.q.NextRead(atEnd, m.now.Mono)
+	purpose, from, ok := s.q.NextRead(atEnd || s.warm, m.now.Mono)
 	if !ok {
 		return false
 	}
@@ -72,17 +109,20 @@ func (m *machine) read(s *stream) bool {
 	return true
 }
 
+func (m *machine) position(id wire.PartitionID, from wire.Offset) wire.FetchPartition {
+	return wire.FetchPartition{
+		Topic: id.Topic, Partition: id.Partition, Offset: from,
+		Epoch: m.image.Partition(id).LeaderEpoch, LastEpoch: wire.NoEpoch, MaxBytes: readBytes,
+	}
+}
+
 // fetch fills r from a partition's leader. inspect, if set, runs after that outside the machine.
 func (m *machine) fetch(id wire.PartitionID, r *reading, inspect func() error, done func(error)) {
 	to, finish := m.begin(id, done)
 	if to == wire.NoNode {
 		return
 	}
-	at := wire.FetchPartition{
-		Topic: id.Topic, Partition: id.Partition, Offset: r.from,
-		Epoch: m.image.Partition(id).LeaderEpoch, LastEpoch: wire.NoEpoch, MaxBytes: readBytes,
-	}
-	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: readBytes, ReadCommitted: r.readCommitted, Partitions: []wire.FetchPartition{at}}
+	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: readBytes, ReadCommitted: r.readCommitted, Partitions: []wire.FetchPartition{m.position(id, r.from)}}
 	resp := new(wire.FetchResponse)
 	m.Node.Net().CallBuf(to, peer.Service, req, resp, func(frame *mem.Buf, err error) {
 		if err != nil {
@@ -91,7 +131,10 @@ func (m *machine) fetch(id wire.PartitionID, r *reading, inspect func() error, d
 		}
 		decode := func() {
 			defer frame.Release()
-			err := r.decode(resp)
+			var err error = wire.CodeInternal
+			if len(resp.Partitions) == 1 {
+				err = r.decode(&resp.Partitions[0])
+			}
 			if err == nil && inspect != nil {
 				err = inspect()
 			}
@@ -104,11 +147,7 @@ func (m *machine) fetch(id wire.PartitionID, r *reading, inspect func() error, d
 	})
 }
 
-func (r *reading) decode(resp *wire.FetchResponse) (err error) {
-	if len(resp.Partitions) != 1 {
-		return wire.CodeInternal
-	}
-	result := &resp.Partitions[0]
+func (r *reading) decode(result *wire.FetchResult) (err error) {
 	r.code, r.start, r.end = result.Code, result.LogStart, result.End
 	if r.code != wire.CodeOK && r.code != wire.CodeOutOfRange {
 		return r.code
@@ -172,16 +211,20 @@ func (m *machine) finishRead(s *stream, r *reading, err error) {
 		m.restart(s, st)
 		return
 	case len(r.batches) > 0:
-		for _, b := range r.batches {
-			if b.Stored != nil && !s.isRedriven() {
-				b.Era = m.eraOf(s, b.Stored.LeaderEpoch())
-			}
-		}
-		s.end = r.end
-		s.q.Add(r.batches, m.now.Mono)
+		m.cache(s, r)
 		return
 	case s.isRedriven():
 		pause = redrivePause
 	}
 	s.q.Postpone(r.purpose, m.now.Mono+pause)
+}
+
+func (m *machine) cache(s *stream, r *reading) {
+	for _, b := range r.batches {
+		if b.Stored != nil && !s.isRedriven() {
+			b.Era = m.eraOf(s, b.Stored.LeaderEpoch())
+		}
+	}
+	s.end = r.end
+	s.q.Add(r.batches, m.now.Mono)
 }

@@ -3,6 +3,7 @@ package share
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,6 +31,7 @@ func newReadRig(t *testing.T, partitions int32, records int) *readRig {
 	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{brokerapi.APILoadShares: r.load, brokerapi.APISaveShares: r.save, wire.APIFetch: r.fetch})
 	r.Must(r.Submit(coord.CreateInternalTopic{ID: coord.GroupsTopic, Partitions: 1}))
 	r.Must(r.Submit(coord.CreateTopic{Name: "t", Partitions: partitions}))
+	r.s.Data.Responses.TryTake(r.s.Data.Responses.Max()/2 + 1) // too little is left for readAhead
 	r.Settle()
 	for n := range partitions {
 		r.ids = append(r.ids, wire.PartitionID{Topic: r.Node.Image().Topic("t").ID, Partition: n})
@@ -109,4 +111,30 @@ func TestStreamsTakeTurnsWithOneRead(t *testing.T) {
 	if len(r.read) != 4 {
 		t.Errorf("got the reads %v, want some of both partitions and of their retries", r.read)
 	}
+}
+
+func TestFetchTakesWhatHasArrivedSinceTheLastOne(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a=1")
+	r.expect(r.send("m", 10), "got 0:1")
+	for _, record := range []string{"b=1", "c=1", "d=1"} {
+		r.Append(r.p, record)
+		r.Settle()
+	}
+	r.expect(r.send("m", 10), "got 1:1 2:1 3:1")
+	if r.backgroundReads != 0 {
+		t.Errorf("%d background reads of records that were in memory", r.backgroundReads)
+	}
+}
+
+func TestScanPassesBlockedRecordsWithoutTicks(t *testing.T) {
+	r := newRig(t)
+	r.setOrder("key")
+	large := "a=" + strings.Repeat("x", readBytes/2)
+	for range 3 * maxReadAhead / (readBytes / 2) {
+		r.Append(r.p, large)
+	}
+	r.Append(r.p, "b=1")
+	r.expect(r.send("m", 1), "got 0:1")
+	r.expect(r.send("m", 1), "got 24:1")
 }

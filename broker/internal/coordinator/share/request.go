@@ -18,8 +18,6 @@ const (
 	errorWait = 100 * time.Millisecond
 	// storeTimeout is shorter than the time for which clients wait beyond MaxWait.
 	storeTimeout = 8 * time.Second
-	// minAckWait is the least for which a fetch waits while its member works on the records that it waits for.
-	minAckWait = 2 * time.Millisecond
 )
 
 // A Request is a ShareFetch or a ShareAcknowledge.
@@ -32,7 +30,7 @@ type Request struct {
 
 	MaxRecords, MaxBytes int // 0 records: it does not fetch
 	MaxWait              time.Duration
-	Concurrent           bool // the member acknowledges while this fetch waits
+	Concurrent           bool // the member acknowledges while its fetch waits, and fetches while its acknowledgement does
 	Reclaim              bool // it takes only the locks of the member's earlier sessions
 }
 
@@ -81,15 +79,10 @@ type request struct {
 	tried   bool          // in every partition, and the member has no inherited locks
 	until   time.Duration // end of the current wait
 	checkAt time.Duration // when to ask whether it holds up an acknowledgement
-	stores  []ackStore
-	refused []Delivery // partitions that the session could not keep
-}
+	refused []Delivery    // partitions that the session could not keep
 
-// An ackStore is a change that a request's acknowledgements wait for.
-type ackStore struct {
-	index  int // in Acks; -1: none reports its failure
-	stream *stream
-	change uint64
+	stores       []ackStore
+	lingersUntil time.Duration // see lingers
 }
 
 func (r *request) fail(err error) {
@@ -117,6 +110,9 @@ func (m *machine) accept(req *Request, done func(*Response, error)) {
 	for i, acks := range req.Acks {
 		r.AckErrors = append(r.AckErrors, m.acknowledge(r, i, acks))
 	}
+	if req.Epoch != CloseEpoch {
+		r.lingersUntil = m.now.Mono + m.lingerOf(req)
+	}
 	switch {
 	case req.Epoch == CloseEpoch:
 		m.endSession(s, nil)
@@ -134,58 +130,6 @@ func (m *machine) accept(req *Request, done func(*Response, error)) {
 	}
 }
 
-// acknowledge applies one partition's acknowledgements.
-func (m *machine) acknowledge(r *request, index int, acks Acks) error {
-	if err := cmp.Or(m.authorize(r.Caller, acks.ID.Topic), m.absence(acks.ID)); err != nil {
-		return err
-	}
-	p := m.byID[acks.ID]
-	if p == nil || p.err != nil {
-		_, _, err := m.Data.Reader(acks.ID)
-		return cmp.Or(err, queue.ErrNotHeld)
-	}
-	if !m.settings.Renew && slices.ContainsFunc(acks.Acks, func(a queue.Ack) bool { return slices.Contains(a.Types, queue.Renew) }) {
-		return ErrRenewOff
-	}
-	e := r.session.byID[acks.ID]
-	parts := [2][]queue.Ack{source: acks.Acks}
-	if e != nil && len(e.labels) > 0 {
-		parts = splitAcks(acks.Acks, e.labels)
-	}
-	for i, s := range p.streams {
-		if len(parts[i]) > 0 && (s == nil || s.q == nil || s.q.Check(r.Session, parts[i]) != nil) {
-			return queue.ErrNotHeld
-		}
-	}
-	for i, s := range p.streams {
-		if len(parts[i]) > 0 {
-			r.session.pace.acknowledged(s.q.Apply(parts[i], m.now.Mono), m.rules.Lock)
-			r.stores = append(r.stores, ackStore{index, s, s.await()})
-		}
-	}
-	p.dry = false
-	return nil
-}
-
-// splitAcks moves the acknowledgements of redriven records to their offsets in the retry topic.
-func splitAcks(acks []queue.Ack, labels map[wire.Offset]wire.Offset) (parts [2][]queue.Ack) {
-	left := 2 * state.MaxRecords
-	for _, a := range acks {
-		if a.Last-a.First >= wire.Offset(left) {
-			return [2][]queue.Ack{source: acks} // more than can be held, so the source refuses them
-		}
-		for offset := a.First; offset <= a.Last; offset++ {
-			to, at := source, offset
-			if retry, ok := labels[offset]; ok {
-				to, at = redriven, retry
-			}
-			parts[to] = append(parts[to], queue.Ack{First: at, Last: at, Types: []int8{a.TypeAt(offset)}, Reason: a.Reason})
-			left--
-		}
-	}
-	return parts
-}
-
 // handOut gives records to the idle members before those that fetch ahead, and else to the longest wait first.
 func (m *machine) handOut() {
 	wet, idle := m.hasRecords(), 0
@@ -193,6 +137,9 @@ func (m *machine) handOut() {
 		if r.taking && !r.session.pace.working {
 			idle++
 		}
+	}
+	if wet && idle > 1 {
+		m.refreshEnds()
 	}
 	for _, working := range []bool{false, true} {
 		for _, r := range m.requests {
@@ -212,7 +159,7 @@ func (m *machine) handOut() {
 func (m *machine) serveRequests() {
 	m.handOut()
 	for _, r := range m.requests {
-		if r.taking && (len(r.Deliveries) > 0 || m.due(r.until) || m.blocksAck(r)) {
+		if r.taking && (len(r.Deliveries) > 0 || m.due(r.until) || !r.Concurrent && m.blocksAck(r)) {
 			r.taking, r.until = false, m.now.Mono+storeTimeout
 			m.addErrors(r)
 		}
@@ -221,37 +168,6 @@ func (m *machine) serveRequests() {
 		}
 	}
 	m.requests = slices.DeleteFunc(m.requests, func(r *request) bool { return r.done == nil })
-}
-
-// nextAckCheck spaces the checks by the time that the member has been working, so that a long job costs few fetches.
-func (m *machine) nextAckCheck(s *session) time.Duration {
-	if s.pace.records == 0 {
-		return queue.Never
-	}
-	return m.now.Mono + max((m.now.Mono-s.pace.sentAt)/4, minAckWait)
-}
-
-// blocksAck reports whether records wait for an acknowledgement of r's member. Clients that fetch
-// ahead send none while a fetch is in flight.
-func (m *machine) blocksAck(r *request) bool {
-	if r.Concurrent || !m.due(r.checkAt) {
-		return false
-	}
-	r.checkAt = queue.Never
-	own := func(h state.Holder) bool { return h == r.Session }
-	for _, p := range m.partitions { // also those that it has ceased to fetch
-		for i, s := range p.streams {
-			if s == nil || s.q == nil || !s.q.Holds(own) {
-				continue
-			}
-			if s.q.Awaits(r.Session) || i == redriven && m.rules.ByKey {
-				return true
-			}
-			r.checkAt = m.nextAckCheck(r.session)
-		}
-	}
-	m.wakeBy(r.checkAt)
-	return false
 }
 
 func (m *machine) hasRecords() bool {
@@ -323,6 +239,9 @@ func (m *machine) takeFrom(r *request, e *entry, t *queue.Taker) {
 		if s == nil {
 			continue
 		}
+		if i == source && !r.Reclaim {
+			m.readAhead(s, t.Records)
+		}
 		t.Refuses, t.Inherits = m.exclusion(e, i, t.Holder), false
 		picks := s.q.Take(t, m.now.Mono)
 		if !t.Inherits {
@@ -343,6 +262,7 @@ func (m *machine) takeFrom(r *request, e *entry, t *queue.Taker) {
 	if r.Reclaim { // it has not looked for other records
 		return
 	}
+	p.streams[source].warm = p.streams[source].warm && served
 	if p.dry = !served && len(e.labels) == 0; !p.streams[source].q.Full() {
 		p.fullFrom = 0
 	} else if p.fullFrom == 0 {

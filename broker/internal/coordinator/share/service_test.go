@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
+	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/dataplane"
@@ -26,12 +27,14 @@ type rig struct {
 	s *Service
 	p *repl.Partition
 
-	stored  brokerapi.ShareState
-	stalled bool     // the coordinator responds only at resume
-	held    []func() // its responses
-	failing bool
-	saves   int
-	epochs  map[string]int32
+	stored     brokerapi.ShareState
+	stalled    bool     // the coordinator responds only at resume
+	held       []func() // its responses
+	failing    bool
+	concurrent bool // as Request.Concurrent
+	epochs     map[string]int32
+
+	saves, backgroundReads int
 }
 
 func newRig(t *testing.T, settings ...string) *rig {
@@ -47,6 +50,7 @@ func newRig(t *testing.T, settings ...string) *rig {
 func (r *rig) fetch(c *wire.Call) {
 	var req wire.FetchRequest
 	r.Must(c.Decode(&req))
+	r.backgroundReads++
 	f := &dataplane.Fetch{Positions: req.Partitions, MaxBytes: int64(req.MaxBytes), Form: dataplane.Bytes}
 	f.Done = func(err error) {
 		r.Must(err)
@@ -86,6 +90,14 @@ func (r *rig) coordinate(c *wire.Call) {
 	}
 }
 
+func (r *rig) setOrder(order string) {
+	settings := group.SettingsOf(r.Node.Image(), "g")
+	r.Must(settings.Set("share.order", &order))
+	op, err := settings.Store("g")
+	r.Must(err)
+	r.Must(r.Submit(coord.Put{Ops: []coord.Op{op}}))
+}
+
 func (r *rig) resume() {
 	held := r.held
 	r.stalled, r.held = false, nil
@@ -100,7 +112,8 @@ type outcome struct{ text string }
 // send makes a request of a member, which accepts some offsets and fetches so many records.
 func (r *rig) send(member string, records int, accepted ...wire.Offset) *outcome {
 	req := &Request{
-		Caller: new(admission.Caller), Group: "g", Member: member, Epoch: r.epochs[member],
+		Concurrent: r.concurrent,
+		Caller:     new(admission.Caller), Group: "g", Member: member, Epoch: r.epochs[member],
 		Add: []wire.PartitionID{r.p.ID()}, MaxRecords: records, MaxBytes: 1 << 20, MaxWait: time.Second,
 	}
 	r.epochs[member]++

@@ -184,20 +184,34 @@ func (m *machine) noteSaved(s *stream, st brokerapi.ShareState) {
 	}
 }
 
+func (m *machine) needsCheck(s *stream) bool {
+	return s.partition.sessions > 0 && m.now.Mono >= s.checkAt
+}
+
+func (m *machine) needsSave() (needed bool) {
+	m.eachStream(func(s *stream) {
+		needed = needed || !s.moving && (s.awaited > s.saved || s.q.Changes() > s.saved && m.due(s.savedAt+lazySave) || m.needsCheck(s))
+	})
+	return needed
+}
+
+// save stores all changed streams once any of them needs it.
 func (m *machine) save() {
 	if m.store.saving || !m.due(m.store.notBefore) {
 		return
 	}
+	if !m.needsSave() {
+		m.endLingers()
+		if !m.needsSave() {
+			return
+		}
+	}
 	var due []*stream
 	m.eachStream(func(s *stream) {
-		changed := s.q.Changes() > s.saved
-		if !s.moving && (s.awaited > s.saved || changed && m.due(s.savedAt+lazySave) || s.partition.sessions > 0 && m.now.Mono >= s.checkAt) {
+		if !s.moving && (s.q.Changes() > s.saved || m.needsCheck(s)) {
 			due = append(due, s)
 		}
 	})
-	if len(due) == 0 {
-		return
-	}
 	req := brokerapi.SaveSharesRequest{Group: m.group}
 	var streams []*stream
 	for size := 0; len(streams) < len(due) && size < maxSaveBytes; {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
@@ -32,11 +31,7 @@ func newStrictRig(t *testing.T) *strictRig {
 		brokerapi.APILoadShares: r.load, brokerapi.APISaveShares: r.save,
 		wire.APIFetch: r.fetch, wire.APIListOffsets: r.listOffsets, wire.APIOffsetFetch: r.fetchProgress,
 	})
-	settings, order := group.SettingsOf(r.Node.Image(), "g"), "strict"
-	r.Must(settings.Set("share.order", &order))
-	op, err := settings.Store("g")
-	r.Must(err)
-	r.Must(r.Submit(coord.Put{Ops: []coord.Op{op}}))
+	r.setOrder("strict")
 	r.letters, r.retries = r.Create(wire.DeadLetterTopic("g")), r.Create(wire.RetryTopic("g", "t"))
 	r.Append(r.p, "a=paid", "a=shipped")
 	r.appendLetter(r.letters)

@@ -156,10 +156,15 @@ const tick = 100 * time.Millisecond
 // Advance lets d pass, rounded up to a tenth of a second.
 func (h *Host) Advance(d time.Duration) {
 	for h.Settle(); d > 0; d -= tick {
-		h.now.Mono += tick
-		h.now.Wall += tick.Milliseconds()
-		h.Settle()
+		h.Step(tick)
 	}
+}
+
+// Step lets time pass at once, for waits that are shorter than the steps of Advance.
+func (h *Host) Step(d time.Duration) {
+	h.now.Mono += d
+	h.now.Wall += d.Milliseconds()
+	h.Settle()
 }
 
 // Wait starts op and returns its outcome, letting up to a minute pass if needed.

@@ -154,7 +154,7 @@ func (s *Server) maybeOpenQueue(conn *session, req *brokerapi.QueueFetchRequest)
 
 func (s *Server) queueAck(c *wire.Call) {
 	var req brokerapi.QueueAckRequest
-	settle := new(share.Request)
+	settle := &share.Request{Concurrent: true}
 	err := c.Decode(&req)
 	if err == nil {
 		settle.Acks, err = parseAcks(req.Sets)

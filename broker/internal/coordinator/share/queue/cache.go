@@ -107,6 +107,24 @@ func (q *Queue) NextRead(atEnd bool, now time.Duration) (_ Purpose, from wire.Of
 	return 0, 0, false
 }
 
+// FirstMissing returns where to read, if the cache would not do for a Take of so many records.
+// Records that are to be delivered again come before new ones.
+func (q *Queue) FirstMissing(records int) (from wire.Offset, missing bool) {
+	for i := 0; i < len(q.records) && records > 0; i++ {
+		if r := &q.records[i]; r.kind == state.Available && !r.blocked && r.offset >= q.logStart {
+			if q.cache.find(r.offset) == nil {
+				return r.offset, true
+			}
+			records--
+		}
+	}
+	from = q.next
+	if span := q.cache.span(q.next); len(span) > 0 {
+		from = span[len(span)-1].Next
+	}
+	return from, from-q.next < wire.Offset(records) && !q.Full()
+}
+
 // WantsRead reports whether NextRead may have a read now or later.
 func (q *Queue) WantsRead() bool {
 	w := &q.cache.wants
