@@ -55,6 +55,11 @@ type RetryPolicy struct {
 	Forever bool
 }
 
+// isLastRetry reports whether an attempt is the last of several.
+func (p *RetryPolicy) isLastRetry(attempt int) bool {
+	return attempt > 1 && attempt > len(p.Delays) && !p.Forever
+}
+
 // delay returns the wait after a failed attempt, or false if it was the last.
 func (p *RetryPolicy) delay(attempt int, err error) (time.Duration, bool) {
 	if _, permanent := errors.AsType[permanentError](err); permanent || attempt > len(p.Delays) && !p.Forever {
@@ -84,7 +89,7 @@ type Failure struct {
 	RetryAfter time.Duration // otherwise
 }
 
-// HandlerOptions configure Handle.
+// HandlerOptions configure Handle and HandleBatch.
 type HandlerOptions struct {
 	// GroupOptions select the records. Handle commits by itself and always reads
 	// committed transactions only. The group cannot be Temporary.
@@ -92,7 +97,7 @@ type HandlerOptions struct {
 
 	Retry RetryPolicy
 
-	// Workers is how many records are handled at once; 0 is 1. Records of one
+	// Workers is how many calls of the handler run at once; 0 is 1. Records of one
 	// partition with the same key are handled in order. Null keys have no order.
 	Workers int
 
@@ -101,6 +106,9 @@ type HandlerOptions struct {
 
 	// OnFailure reports every failed attempt, for logs and metrics. It must not block.
 	OnFailure func(Failure)
+
+	// MaxBatch is the most records in a call of a BatchHandler: up to 10,000, and 100 if it is 0.
+	MaxBatch int
 }
 
 func (o *HandlerOptions) fill() error {
@@ -109,6 +117,8 @@ func (o *HandlerOptions) fill() error {
 	switch {
 	case o.Workers < 0 || o.Timeout < 0 || o.Retry.Mode > RetryOrdered:
 		return errors.New("client: a handler's Workers, Timeout or retry mode is out of range")
+	case o.MaxBatch < 1 || o.MaxBatch > maxMaxBatch:
+		return fmt.Errorf("client: a handler's MaxBatch must be between 1 and %d", maxMaxBatch)
 	case slices.ContainsFunc(o.Retry.Delays, func(d time.Duration) bool { return d < 0 || d > wire.MaxDelay }):
 		return wire.Errorf(wire.CodeInvalidRequest, "retry delays must be between 0 and %s", wire.FormatDuration(wire.MaxDelay))
 	case o.Retry.Forever && len(o.Retry.Delays) == 0:
@@ -140,13 +150,21 @@ func (o *HandlerOptions) fill() error {
 // of End, and Consumer.ReadCommitted if the queue agrees; any other is an error.
 func (c *Client) Handle(ctx context.Context, o HandlerOptions, h Handler) error {
 	if h == nil {
-		return errors.New("client: the handler is nil")
+		return errNilHandler
 	}
+	if o.MaxBatch > 1 {
+		return errors.New("client: MaxBatch needs HandleBatch")
+	}
+	o.MaxBatch = 1
+	return c.handle(ctx, o, c.tracing.handler(h).asBatch)
+}
+
+func (c *Client) handle(ctx context.Context, o HandlerOptions, h BatchHandler) error {
 	given := o
 	if err := o.fill(); err != nil {
 		return err
 	}
-	d, err := c.newDispatcher(ctx, o, c.tracing.handler(h))
+	d, err := c.newDispatcher(ctx, o, h)
 	if err != nil {
 		return err
 	}
@@ -165,21 +183,32 @@ func (c *Client) Handle(ctx context.Context, o HandlerOptions, h Handler) error 
 	return member.work(ctx, o, queue.Rules, d.handler)
 }
 
-// attempt calls the handler and then done, however the handler ends.
-func (h Handler) attempt(ctx context.Context, d Delivery, timeout time.Duration, done func(error)) {
+func (h Handler) asBatch(ctx context.Context, batch []Delivery) []error {
+	return []error{h(ctx, batch[0])}
+}
+
+// attempt calls the handler and then done, however the handler ends. h must return an outcome for each record.
+func (h BatchHandler) attempt(ctx context.Context, batch []Delivery, timeout time.Duration, done func([]error)) {
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
-	err := errHandlerExited
+	var outcomes []error
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v", p)
+			outcomes = failAll(batch, fmt.Errorf("panic: %v", p))
+		} else if outcomes == nil {
+			outcomes = failAll(batch, errHandlerExited)
 		}
-		done(err)
+		done(outcomes)
 	}()
-	err = h(ctx, d)
+	outcomes = h(ctx, batch)
 }
 
-var errHandlerExited = errors.New("the handler's goroutine exited")
+func failAll(batch []Delivery, err error) []error { return slices.Repeat([]error{err}, len(batch)) }
+
+var (
+	errNilHandler    = errors.New("client: the handler is nil")
+	errHandlerExited = errors.New("the handler's goroutine exited")
+)

@@ -20,7 +20,7 @@ const (
 type dispatcher struct {
 	c       *Client
 	o       HandlerOptions
-	handler Handler
+	handler BatchHandler
 	g       *GroupConsumer
 	ctx     context.Context
 	stop    context.CancelCauseFunc
@@ -43,7 +43,7 @@ type dispatcher struct {
 	nextCheck  time.Duration // for the end of the range
 }
 
-func (c *Client) newDispatcher(ctx context.Context, o HandlerOptions, h Handler) (d *dispatcher, err error) {
+func (c *Client) newDispatcher(ctx context.Context, o HandlerOptions, h BatchHandler) (d *dispatcher, err error) {
 	d = &dispatcher{c: c, o: o, handler: h, partitions: map[TopicPartition]*handledPartition{}, windows: map[TopicPartition]*window{}}
 	group := o.GroupOptions
 	group.ManualCommit, group.fenceOnCommits, group.Consumer.ReadCommitted = true, true, true
@@ -100,8 +100,8 @@ func (d *dispatcher) advance() {
 	for len(d.queue) > 0 && d.running < d.o.Workers && d.ctx.Err() == nil && d.g.leased() {
 		w := popFront(&d.queue)
 		w.queued = false
-		if j := w.take(); j != nil && !w.owner.draining {
-			d.start(j)
+		if jobs := w.take(d.o.MaxBatch, &d.o.Retry); len(jobs) > 0 && !w.owner.draining {
+			d.start(jobs)
 			d.enqueue(w)
 		}
 	}
@@ -172,24 +172,33 @@ func (d *dispatcher) admit(j *job) {
 	}
 }
 
-func (d *dispatcher) start(j *job) {
-	p := j.window.owner
-	if j.Attempt++; j.Attempt > 1 {
-		d.g.session.retries.Add(1)
+// start calls the handler for jobs of one window.
+func (d *dispatcher) start(jobs []*job) {
+	p := jobs[0].window.owner
+	batch := make([]Delivery, len(jobs))
+	for i, j := range jobs {
+		if j.Attempt++; j.Attempt > 1 {
+			d.g.session.retries.Add(1)
+		}
+		batch[i] = j.Delivery
 	}
 	d.running++
 	p.running++
 	d.tasks.Go(func() {
-		d.handler.attempt(p.ctx, j.Delivery, d.o.Timeout, func(err error) {
-			d.post(func() { d.attempted(j, err) })
+		d.handler.attempt(p.ctx, batch, d.o.Timeout, func(outcomes []error) {
+			d.post(func() {
+				d.running--
+				p.running--
+				for i, j := range jobs {
+					d.attempted(j, outcomes[i])
+				}
+			})
 		})
 	})
 }
 
 func (d *dispatcher) attempted(j *job, err error) {
 	w := j.window
-	d.running--
-	w.owner.running--
 	if w.owner.dropped || err != nil && (w.owner.ctx.Err() != nil || !d.failed(j, err)) {
 		return
 	}

@@ -84,15 +84,22 @@ func (w *window) makeReady(j *job) {
 	w.ready = slices.Insert(w.ready, i, j)
 }
 
-// take returns the next job to start, or nil.
-func (w *window) take() *job {
-	switch {
-	case len(w.due) > 0:
-		return popFront(&w.due)
-	case len(w.ready) > 0 && w.blocked == 0:
-		return popFront(&w.ready)
+// take returns the jobs of the next call, at most limit. Each is the first of its key.
+func (w *window) take(limit int, retry *RetryPolicy) (jobs []*job) {
+	from := &w.due
+	if len(w.due) == 0 && w.blocked == 0 {
+		from = &w.ready
 	}
-	return nil
+	for len(*from) > 0 && len(jobs) < limit {
+		if retry.isLastRetry((*from)[0].Attempt + 1) {
+			if len(jobs) > 0 {
+				break
+			}
+			limit = 1
+		}
+		jobs = append(jobs, popFront(from))
+	}
+	return jobs
 }
 
 func (w *window) block(j *job) {

@@ -64,7 +64,7 @@ func (o *HandlerOptions) checkForQueue(rules brokerapi.QueueRules) error {
 type queueHost struct {
 	c       *Client
 	o       HandlerOptions
-	handler Handler
+	handler BatchHandler
 	conns   *conns // to the leaders
 	member  *queueMember
 	stop    context.CancelCauseFunc
@@ -72,7 +72,7 @@ type queueHost struct {
 }
 
 // work runs h as the member's handler.
-func (m *queueMember) work(ctx context.Context, o HandlerOptions, rules brokerapi.QueueRules, h Handler) error {
+func (m *queueMember) work(ctx context.Context, o HandlerOptions, rules brokerapi.QueueRules, h BatchHandler) error {
 	c := m.c
 	m.id, m.stale, m.views = randomName(), make(chan struct{}, 1), make(chan worker.View)
 	ctx, stop := context.WithCancelCause(ctx)
@@ -100,7 +100,7 @@ func (m *queueMember) work(ctx context.Context, o HandlerOptions, rules brokerap
 			close(drain)
 		})
 	}
-	return worker.Run(ctx, worker.Config{Host: host, Group: o.Group, Member: m.id, Workers: o.Workers,
+	return worker.Run(ctx, worker.Config{Host: host, Group: o.Group, Member: m.id, Workers: o.Workers, MaxBatch: o.MaxBatch,
 		Timeout: o.Timeout, RequestTimeout: c.o.RequestTimeout, Views: m.views, Drain: drain})
 }
 
@@ -126,12 +126,16 @@ func (h *queueHost) Suspect() { h.member.suspect() }
 
 func (h *queueHost) Trouble(err error) { h.c.causes.set(&h.cause, err) }
 
-func (h *queueHost) Handle(ctx context.Context, r *worker.Record, done func(error)) {
-	if r.Omitted {
-		done(wire.Errorf(wire.CodeTooLarge, "the uncompressed record exceeds %s", wire.FormatSize(wire.MaxBatchBytes)))
+func (h *queueHost) Handle(ctx context.Context, records []worker.Record, done func([]error)) {
+	if records[0].Omitted {
+		done([]error{wire.Errorf(wire.CodeTooLarge, "the uncompressed record exceeds %s", wire.FormatSize(wire.MaxBatchBytes))})
 		return
 	}
-	h.handler.attempt(ctx, queueDelivery(r), h.o.Timeout, done)
+	batch := make([]Delivery, len(records))
+	for i := range records {
+		batch[i] = queueDelivery(&records[i])
+	}
+	h.handler.attempt(ctx, batch, h.o.Timeout, done)
 }
 
 func (h *queueHost) Failed(r *worker.Record, rules brokerapi.QueueRules, err error) (ackType uint8, reason string) {

@@ -316,3 +316,44 @@ func TestQueueStopCostsNoAttempt(t *testing.T) {
 		r.wantOnce(&seen)
 	})
 }
+
+// After a quiet while its polls are long, and must delay neither a record, a new leader nor the stop.
+func TestIdleQueueWorkerStaysResponsive(t *testing.T) {
+	withGroupRig(t, 3, 1, func(r *groupRig) {
+		r.makeQueue("order=strict")
+		ctx, stop := context.WithCancel(r.ctx)
+		defer stop()
+		handled, ended := make(chan client.Delivery), make(chan error)
+		o := queueOptions(1)
+		o.Range = client.Range{}
+		go func() {
+			ended <- r.c.Handle(ctx, o, func(_ context.Context, d client.Delivery) error {
+				handled <- d
+				return nil
+			})
+		}()
+		promptly := func(what string, limit time.Duration, step func()) {
+			t.Helper()
+			time.Sleep(40 * time.Second)
+			began := time.Now()
+			if step(); time.Since(began) > limit {
+				t.Errorf("%s took %v", what, time.Since(began))
+			}
+		}
+		deliver := func() {
+			r.produce(1, 1)
+			r.equal("attempt", (<-handled).Attempt, 1)
+		}
+		promptly("a record", 100*time.Millisecond, deliver)
+		promptly("a transfer", time.Second, func() {
+			topics, err := r.c.DescribeTopics(r.ctx, "t")
+			r.ok(err)
+			r.ok(r.c.TransferLeader(r.ctx, wire.PartitionID{Topic: topics[0].ID}, topics[0].Partitions[0].Leader%3+1))
+			deliver()
+		})
+		promptly("the stop", 200*time.Millisecond, func() {
+			stop()
+			r.fails(<-ended, context.Canceled)
+		})
+	})
+}

@@ -15,6 +15,7 @@ type Tracer interface {
 	Inject(ctx context.Context) TraceContext
 	// StartHandler is called before each attempt of a Handler, with the record's
 	// trace context. It returns the handler's context and receives its outcome.
+	// For a BatchHandler it is called for each record, and its context is not used.
 	StartHandler(ctx context.Context, parent TraceContext, d Delivery) (_ context.Context, end func(error))
 }
 
@@ -94,5 +95,26 @@ func (tr tracing) handler(h Handler) Handler {
 		err = errHandlerExited // stays if h panics
 		defer func() { end(err) }()
 		return h(ctx, d)
+	}
+}
+
+// batchHandler reports an attempt for each record. The handler's context belongs to none of them.
+func (tr tracing) batchHandler(h BatchHandler) BatchHandler {
+	if tr.tracer == nil {
+		return h
+	}
+	return func(ctx context.Context, batch []Delivery) []error {
+		ends := make([]func(error), len(batch))
+		for i, d := range batch {
+			_, ends[i] = tr.tracer.StartHandler(ctx, TraceContextOf(d.Headers), d)
+		}
+		outcomes := failAll(batch, errHandlerExited) // stays if h panics
+		defer func() {
+			for i, end := range ends {
+				end(outcomes[i])
+			}
+		}()
+		outcomes = h(ctx, batch)
+		return outcomes
 	}
 }

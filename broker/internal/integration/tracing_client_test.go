@@ -84,5 +84,22 @@ func TestTracerFromProducerToHandler(t *testing.T) {
 		if slices.Sort(got); !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
+
+		all := client.GroupOptions{Group: "batches", Topics: []string{"t"}, Range: client.Range{To: client.End()}}
+		must(nil, c.HandleBatch(t.Context(), client.HandlerOptions{GroupOptions: all}, func(_ context.Context, batch []client.Delivery) []error {
+			outcomes := make([]error, len(batch))
+			for i, d := range batch {
+				if string(d.Value) == "failing" {
+					outcomes[i] = errors.New("down")
+				}
+			}
+			return outcomes
+		}))
+		for got = nil; len(spans) > 0; {
+			got = append(got, <-spans)
+		}
+		if slices.Sort(got); !slices.Equal(got, slices.Compact(want)) {
+			t.Errorf("in batches: got %q", got)
+		}
 	})
 }

@@ -16,7 +16,7 @@ func (w *worker) maybeAcknowledge(s *session) {
 	case !s.ack.ready(w.now):
 	case len(s.due) > 0, len(s.held) > 0 && w.now.Sub(s.ack.sent) > s.keepAlive && w.now.Sub(s.fetch.sent) > s.keepAlive:
 		w.acknowledge(s)
-	case w.needs(s) || s.fetch.busy:
+	case w.needs(s) || s.fetch.busy || s.interrupt.busy:
 	case s.conn == nil:
 		w.endSession(s)
 	default:

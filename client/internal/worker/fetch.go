@@ -14,6 +14,9 @@ import (
 const (
 	shortPoll = 10 * time.Millisecond
 	longPoll  = 500 * time.Millisecond // a stopping worker waits for it, to give its records back
+	// Each long poll that brings nothing is followed by one twice as long. So a busy
+	// worker soon notices a frozen broker, and an idle one costs next to nothing.
+	maxIdlePoll = 16 * time.Second
 )
 
 // startFetches divides the capacity among the brokers that have records, which take turns. The
@@ -29,7 +32,7 @@ func (w *worker) startFetches() {
 		switch {
 		case s.fetch.busy && !s.fetch.overdue(w.now):
 			free -= s.reserved
-		case s.closing || !s.fetch.ready(w.now):
+		case s.closing || s.interrupt.busy || !s.fetch.ready(w.now):
 		case len(s.orphans) > 0 && !w.now.Before(s.reclaimAt):
 			w.reclaim(s)
 		case capacity > 0 && len(w.assigned[s.node]) > 0:
@@ -41,6 +44,9 @@ func (w *worker) startFetches() {
 		switch {
 		case s.dry:
 			s.reserved = 0
+			w.fetch(s, capacity, s.poll)
+		case len(w.assigned) == 1: // no other broker needs a turn
+			s.reserved = capacity
 			w.fetch(s, capacity, longPoll)
 		case free > 0:
 			s.reserved = min(free, (capacity+productive-1)/productive)
@@ -52,11 +58,26 @@ func (w *worker) startFetches() {
 
 func (w *worker) fetch(s *session, records int, wait time.Duration) {
 	w.lastFetch++
-	s.turn = w.lastFetch
+	s.turn, s.rerouted, s.fetch.wait = w.lastFetch, false, max(wait-longPoll, 0)
 	req, resp := w.newFetch(s, w.assigned[s.node], records, wait), new(brokerapi.QueueFetchResponse)
 	w.send(s, &s.fetch, req, resp, func() {
-		s.dry = w.fetched(s, req, resp) == 0
+		s.dry, s.poll = w.fetched(s, req, resp) == 0, longPoll
+		if s.dry && len(resp.Partitions) == 0 {
+			s.poll = min(max(2*wait, longPoll), maxIdlePoll)
+		}
 	})
+}
+
+// maybeInterrupt ends an idle poll that is in the way. Any later fetch of the session does that,
+// and one that only reclaims takes no new records. It is repeated, since it may overtake the poll.
+func (w *worker) maybeInterrupt(s *session) {
+	if !s.idle() || !s.interrupt.ready(w.now) || !w.stopping() && !s.rerouted && len(s.orphans) == 0 {
+		return
+	}
+	req := &brokerapi.QueueFetchRequest{Group: w.Group, Member: w.Member, Session: s.number, MaxRecords: 1, Reclaim: true}
+	resp := new(brokerapi.QueueFetchResponse)
+	s.interrupt.notBefore = w.now.Add(tickInterval)
+	w.send(s, &s.interrupt, req, resp, func() { w.fetched(s, req, resp) })
 }
 
 // reclaim asks for the locks of the orphans, also in partitions that are no longer assigned.
@@ -66,7 +87,7 @@ func (w *worker) reclaim(s *session) {
 		partitions = append(partitions, j.ID)
 	}
 	req, resp := w.newFetch(s, partitions, brokerapi.MaxQueueRecords, retryPause), new(brokerapi.QueueFetchResponse)
-	req.Reclaim, s.reserved = true, 0
+	req.Reclaim, s.reserved, s.fetch.wait = true, 0, 0
 	w.send(s, &s.fetch, req, resp, func() {
 		if w.fetched(s, req, resp) == 0 {
 			s.reclaimAt = w.now.Add(retryPause)
@@ -101,6 +122,7 @@ func (w *worker) newFetch(s *session, partitions []wire.PartitionID, records int
 }
 
 func (w *worker) fetched(s *session, req *brokerapi.QueueFetchRequest, resp *brokerapi.QueueFetchResponse) (records int) {
+	w.responses++
 	for _, id := range req.Add {
 		s.partitions[id] = true
 	}

@@ -2,6 +2,9 @@ package worker
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,16 +15,22 @@ import (
 // An idleHost's handlers never finish by themselves.
 type idleHost struct{ Host }
 
-func (idleHost) Handle(context.Context, *Record, func(error)) {}
+func (idleHost) Handle(context.Context, []Record, func([]error)) {}
 
 func (idleHost) Failed(*Record, brokerapi.QueueRules, error) (uint8, string) {
 	return brokerapi.AckRelease, ""
 }
 
+func newIdleWorker(t *testing.T, workers, maxBatch int) *worker {
+	w := newWorker(Config{Host: idleHost{}, Workers: workers, MaxBatch: maxBatch})
+	w.ctx = t.Context()
+	w.idle = slices.Repeat([]runner{make(runner, 100)}, 100)
+	return w
+}
+
 // withRunningJob returns a worker of an ordered queue that has started offset 0.
 func withRunningJob(t *testing.T) (*worker, *job) {
-	w := &worker{Config: Config{Host: idleHost{}, Workers: 4}, ctx: t.Context(), pace: maxBuffered, sessions: map[wire.NodeID]*session{},
-		jobs: map[position]*job{}, running: map[position]*job{}, runningKeys: map[recordKey]int{}}
+	w := newIdleWorker(t, 4, 1)
 	w.view.Rules.ByKey = true
 	return w, deliver(w, 0, false)
 }
@@ -57,12 +66,12 @@ func TestKeyWaitsForAHandlerWithoutALock(t *testing.T) {
 	w, first := withRunningJob(t)
 	w.drop(first)
 	second := deliver(w, 1, false)
-	if second.cancel != nil {
+	if second.call != nil {
 		t.Fatal("two records of a key run at once")
 	}
 	w.attempted(first, nil, true)
 	w.startJobs()
-	if second.cancel == nil {
+	if second.call == nil {
 		t.Fatal("the key has not moved on")
 	}
 }
@@ -75,4 +84,54 @@ func TestCapacityFollowsThePace(t *testing.T) {
 			t.Errorf("at %v a job: got %d, want %d", pace, got, want)
 		}
 	}
+}
+
+// A few quick calls among slow ones must not make it fetch what it would have to give back.
+func TestPaceAveragesUnevenCalls(t *testing.T) {
+	w := newIdleWorker(t, 8, 1)
+	for n := range 2000 {
+		w.calls++
+		took := time.Duration(n/20%2) * 4 * time.Millisecond
+		w.returned(&call{started: w.now.Add(-took)}, nil, false)
+		if wait := time.Duration(w.callsAhead()) * 2 * time.Millisecond / 8; n > 100 && wait > maxBuffered/2 {
+			t.Fatalf("after %d calls it fetches %v ahead", n, wait)
+		}
+	}
+}
+
+// Each response lists its records as KEY or KEY*DELIVERIES. The key - is null, and ! is an omitted record.
+func TestFormingOfCalls(t *testing.T) {
+	f := func(workers, maxBatch int, want string, responses ...string) {
+		t.Helper()
+		w, offset := newIdleWorker(t, workers, maxBatch), wire.Offset(0)
+		started := w.idle[0]
+		for _, response := range responses {
+			w.responses++
+			for text := range strings.FieldsSeq(response) {
+				r := brokerapi.QueueRecord{Offset: offset, Deliveries: 1, Omitted: text == "!"}
+				r.Key = brokerapi.NullableBytes{Null: text == "-", Bytes: []byte(text[:1])}
+				fmt.Sscanf(text[1:], "*%d", &r.Deliveries)
+				w.receive(w.sessionOn(1), Record{QueueRecord: r}, 1000)
+				offset++
+			}
+		}
+		w.startJobs()
+		var calls [][]wire.Offset
+		for range len(started) {
+			var offsets []wire.Offset
+			for _, r := range (<-started).records {
+				offsets = append(offsets, r.Offset)
+			}
+			calls = append(calls, offsets)
+		}
+		if got := fmt.Sprint(calls, len(w.waiting)); got != want {
+			t.Errorf("calls and waiting jobs: got %s, want %s", got, want)
+		}
+	}
+
+	f(2, 2, "[[0 1] [2 3]] 1", "a b c", "d e")
+	f(1, 9, "[[0 2 3 4]] 2", "a a b - - b")
+	f(9, 9, "[[0 2] [1 3]] 0", "a a b b")
+	f(9, 9, "[[0] [1 2] [3] [4 5]] 0", "a", "b*3 c", "d*5", "e", "f")
+	f(9, 9, "[[0] [1] [2]] 0", "a ! b")
 }

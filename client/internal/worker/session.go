@@ -10,8 +10,9 @@ import (
 )
 
 const (
-	retryPause   = 100 * time.Millisecond
-	overdueAfter = longPoll + time.Second
+	retryPause = 100 * time.Millisecond
+	// overdueAfter is how much longer than its wait a request takes before the broker is suspected.
+	overdueAfter = time.Second
 )
 
 // A session is the member's share session on one broker. It ends with its connection.
@@ -20,12 +21,15 @@ type session struct {
 	number     uint64
 	conn       *wire.Conn // nil until the first response
 	fetch, ack slot
+	interrupt  slot  // for the request that ends an idle poll
 	err        error // of the last request
 	closing    bool
 	keepAlive  time.Duration
 
 	partitions map[wire.PartitionID]bool // that the broker may have; true if that is certain
 	dry        bool                      // the last fetch found no record
+	poll       time.Duration             // the wait of the next fetch, if it is dry
+	rerouted   bool                      // its partitions have changed since the last fetch
 	reserved   int                       // of the worker's capacity, for the fetch in flight
 	turn       uint64                    // worker.lastFetch at its last fetch
 	reclaimAt  time.Time
@@ -39,16 +43,22 @@ type session struct {
 type slot struct {
 	busy            bool
 	sent, notBefore time.Time
+	wait            time.Duration // that the request allows the broker, beyond longPoll
 }
 
-func (s *slot) ready(now time.Time) bool   { return !s.busy && !now.Before(s.notBefore) }
-func (s *slot) overdue(now time.Time) bool { return s.busy && now.Sub(s.sent) > overdueAfter }
+func (s *slot) ready(now time.Time) bool { return !s.busy && !now.Before(s.notBefore) }
+func (s *slot) overdue(now time.Time) bool {
+	return s.busy && now.Sub(s.sent) > longPoll+s.wait+overdueAfter
+}
+
+// idle reports whether s waits in a poll that is longer than longPoll.
+func (s *session) idle() bool { return s.fetch.busy && s.fetch.wait > 0 }
 
 // sessionOn returns the session on a broker, which it adds if necessary. It is nil for NoNode.
 func (w *worker) sessionOn(node wire.NodeID) *session {
 	if w.sessions[node] == nil && node != wire.NoNode {
 		w.lastSession++
-		w.sessions[node] = &session{node: node, number: w.lastSession, partitions: map[wire.PartitionID]bool{},
+		w.sessions[node] = &session{node: node, number: w.lastSession, poll: longPoll, partitions: map[wire.PartitionID]bool{},
 			held: map[*job]bool{}, due: map[*job]bool{}, orphans: map[*job]bool{}}
 	}
 	return w.sessions[node]
@@ -76,9 +86,9 @@ func (w *worker) endSession(s *session) {
 // send calls done after a success, unless the session has ended by then.
 func (w *worker) send(s *session, in *slot, req, resp wire.Message, done func()) {
 	in.busy, in.sent = true, w.now
-	conn := s.conn
+	conn, timeout := s.conn, longPoll+in.wait+w.RequestTimeout/2
 	w.tasks.Go(func() {
-		ctx, cancel := context.WithTimeout(w.requests, longPoll+w.RequestTimeout/2)
+		ctx, cancel := context.WithTimeout(w.requests, timeout)
 		defer cancel()
 		var err error
 		if conn == nil {

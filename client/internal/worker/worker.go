@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,8 +30,9 @@ type Host interface {
 	Suspect()
 	// Trouble reports why the worker is held up, or nil.
 	Trouble(error)
-	// Handle processes a record and then calls done, however the handler ends.
-	Handle(ctx context.Context, r *Record, done func(error))
+	// Handle processes records and then calls done with an outcome for each, however the handler ends.
+	// An Omitted record comes alone.
+	Handle(ctx context.Context, records []Record, done func([]error))
 	// Failed reports a failed attempt, and returns how to acknowledge it.
 	Failed(r *Record, rules brokerapi.QueueRules, err error) (ackType uint8, reason string)
 }
@@ -59,7 +61,8 @@ func (v *View) leader(id wire.PartitionID) wire.NodeID {
 type Config struct {
 	Host           Host
 	Group, Member  string
-	Workers        int
+	Workers        int           // calls at once
+	MaxBatch       int           // records of a call
 	Timeout        time.Duration // of an attempt; its lock is not renewed beyond that
 	RequestTimeout time.Duration
 
@@ -83,26 +86,37 @@ type worker struct {
 	sessions    map[wire.NodeID]*session
 	lastSession uint64
 	lastFetch   uint64
+	responses   uint64 // to fetches
 
 	jobs           map[position]*job // whose locks it may hold
 	waiting        []*job            // to start, in order of arrival
 	running        map[position]*job // also those that have lost their locks
 	runningKeys    map[recordKey]int
-	pace           time.Duration // moving average of the attempts
+	callKeys       map[uint64]bool // the hashes in the call that is being formed
+	calls          int             // that are running
+	idle           []runner
+	pace           time.Duration // moving average of the calls
 	unacknowledged int           // outcomes that were given up during the stop
+}
+
+func newWorker(c Config) *worker {
+	return &worker{Config: c, events: make(chan func(), min(c.Workers, maxAhead)+64), pace: maxBuffered, sessions: map[wire.NodeID]*session{},
+		jobs: map[position]*job{}, running: map[position]*job{}, runningKeys: map[recordKey]int{}, callKeys: map[uint64]bool{}}
 }
 
 // Run works until ctx ends, c.Drain is closed, or a broker refuses it for good. It returns the
 // cause, or nil after a drain, once the handlers have returned and their outcomes are acknowledged.
 func Run(ctx context.Context, c Config) error {
-	w := &worker{Config: c, events: make(chan func(), 64), pace: maxBuffered, sessions: map[wire.NodeID]*session{},
-		jobs: map[position]*job{}, running: map[position]*job{}, runningKeys: map[recordKey]int{}}
+	w := newWorker(c)
 	w.ctx, w.fail = context.WithCancelCause(ctx)
 	defer w.fail(nil)
 	requests, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	w.requests = requests
 	w.loop()
 	abandon()
+	for _, r := range w.idle {
+		close(r)
+	}
 	w.tasks.Wait()
 	w.Host.Trouble(nil)
 	for _, j := range w.jobs {
@@ -118,7 +132,7 @@ func (w *worker) loop() {
 	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
 	stop, drain := w.ctx.Done(), w.Drain
-	lastWork := time.Now()
+	lastWork, interval := time.Now(), tickInterval
 	for {
 		event := func() {}
 		select {
@@ -137,15 +151,36 @@ func (w *worker) loop() {
 			lastWork = w.now
 		}
 		event()
+		for range len(w.events) { // so that the outcomes at hand share an acknowledgement and a fetch
+			(<-w.events)()
+		}
 		w.startJobs()
 		for _, s := range w.sessions {
 			w.maybeAcknowledge(s)
+			w.maybeInterrupt(s)
 		}
 		w.startFetches()
 		if w.stopping() && len(w.running) == 0 && w.settled(w.now.Sub(lastWork)) {
 			return
 		}
+		if next := w.tickInterval(); next != interval {
+			interval = next
+			ticker.Reset(interval)
+		}
 	}
+}
+
+// tickInterval is long while the worker only waits for the end of idle polls.
+func (w *worker) tickInterval() time.Duration {
+	if len(w.jobs) > 0 || w.stopping() || len(w.sessions) == 0 {
+		return tickInterval
+	}
+	for _, s := range w.sessions {
+		if !s.idle() || s.rerouted {
+			return tickInterval
+		}
+	}
+	return overdueAfter
 }
 
 func (w *worker) stopping() bool { return w.draining || w.ctx.Err() != nil }
@@ -156,7 +191,7 @@ func (w *worker) settled(waited time.Duration) bool {
 	if len(w.jobs) > 0 {
 		return waited > min(w.RequestTimeout, maxWait)
 	}
-	return len(w.sessions) == 0 || waited > overdueAfter
+	return len(w.sessions) == 0 || waited > longPoll+overdueAfter
 }
 
 // post runs f on the worker's goroutine, unless that has ended.
@@ -169,6 +204,7 @@ func (w *worker) post(f func()) {
 
 // route follows a new view.
 func (w *worker) route() {
+	before := w.assigned
 	w.assigned = map[wire.NodeID][]wire.PartitionID{}
 	for _, id := range w.view.Assigned {
 		node := w.view.leader(id)
@@ -176,6 +212,9 @@ func (w *worker) route() {
 		if !w.stopping() {
 			w.sessionOn(node)
 		}
+	}
+	for node, s := range w.sessions {
+		s.rerouted = s.rerouted || !slices.Equal(before[node], w.assigned[node])
 	}
 	for _, j := range w.jobs {
 		if node := w.view.leader(j.ID); node != wire.NoNode && node != j.session.node {
@@ -199,7 +238,7 @@ func (w *worker) tick() {
 		case !w.needs(s), len(s.held)+len(s.orphans) == 0 && w.capacity() <= 0: // no request would clear its error
 		case s.err != nil:
 			trouble = s.err
-		case s.fetch.overdue(w.now) || s.ack.overdue(w.now):
+		case s.fetch.overdue(w.now) || s.ack.overdue(w.now) || s.interrupt.overdue(w.now):
 			trouble = wire.Errorf(wire.CodeTimeout, "broker %d does not respond", s.node)
 		}
 	}

@@ -1,0 +1,198 @@
+package worker
+
+import (
+	"context"
+	"time"
+
+	"github.com/teralog/teralog/internal/api/brokerapi"
+)
+
+const (
+	// A worker fetches ahead what it expects to start within lookAhead, up to maxAhead records.
+	lookAhead = 25 * time.Millisecond
+	maxAhead  = brokerapi.MaxQueueRecords
+	// maxBuffered is how long a record may wait to start before it goes back to the other workers.
+	maxBuffered = 100 * time.Millisecond
+)
+
+// A call is one run of the handler, for at most Config.MaxBatch jobs with different keys.
+type call struct {
+	jobs    []*job
+	records []Record // parallel to jobs; the handler's copy
+	repeats bool     // one of them has been delivered before
+	started time.Time
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+}
+
+// A runner is a goroutine that makes one call after the other, and so keeps the stack that the handler needs.
+type runner chan *call
+
+// callsAhead returns how many more calls the workers are expected to start within lookAhead.
+func (w *worker) callsAhead() int {
+	return int(min(int64(w.Workers)*int64(lookAhead/max(w.pace, time.Microsecond)), maxAhead))
+}
+
+// capacity returns how many records to ask for.
+func (w *worker) capacity() int {
+	idle, ahead := w.Workers-w.calls, min(w.callsAhead()*w.MaxBatch, maxAhead)
+	if w.stopping() || idle == 0 && len(w.waiting) > ahead/2 {
+		return 0
+	}
+	return idle*w.MaxBatch + ahead - len(w.waiting)
+}
+
+// startJobs passes the waiting jobs to the idle workers, and gives back those that have waited too long.
+func (w *worker) startJobs() {
+	for len(w.waiting) > 0 && w.dismiss(w.waiting[0]) {
+		w.waiting[0], w.waiting = nil, w.waiting[1:]
+	}
+	for w.calls < w.Workers {
+		c := w.nextCall()
+		if c == nil {
+			return
+		}
+		w.start(c)
+	}
+}
+
+// dismiss reports whether a waiting job will never start. It gives back one that must not.
+func (w *worker) dismiss(j *job) bool {
+	switch {
+	case w.jobs[j.position()] != j:
+	case w.stopping() || w.now.Sub(j.arrived) > maxBuffered:
+		j.finish(brokerapi.AckGiveBack, "")
+		w.pace = max(w.pace, maxBuffered)
+	default:
+		return false
+	}
+	return true
+}
+
+// nextCall takes the first waiting jobs that may run together, or returns nil.
+func (w *worker) nextCall() *call {
+	var c *call
+	var passed []*job
+	clear(w.callKeys)
+	seen := 0
+	for _, j := range w.waiting {
+		if c != nil && (len(c.jobs) == w.MaxBatch || !c.mayAdd(j)) {
+			break
+		}
+		seen++
+		switch {
+		case w.dismiss(j):
+		case !w.mayStart(j) || !j.Key.Null && w.callKeys[j.key().hash]:
+			passed = append(passed, j)
+		default:
+			if c == nil {
+				c = &call{started: w.now}
+			}
+			w.add(c, j)
+		}
+	}
+	clear(w.waiting[:seen])
+	w.waiting = w.waiting[seen-len(passed):]
+	copy(w.waiting, passed)
+	return c
+}
+
+// mayAdd keeps a repeated delivery to the records of its response. The broker makes those fewer
+// each time, so that a record which fails its whole call takes no others to the dead letters.
+func (c *call) mayAdd(j *job) bool {
+	first := c.jobs[0]
+	sameResponse := first.response == j.response && j.response == c.jobs[len(c.jobs)-1].response
+	return !first.Omitted && !j.Omitted && (sameResponse || !c.repeats && j.Deliveries <= 1)
+}
+
+func (w *worker) mayStart(j *job) bool {
+	ordered := w.view.Rules.ByKey && !j.Key.Null
+	return j.session.held[j] && w.running[j.position()] == nil && (!ordered || w.runningKeys[j.key()] == 0)
+}
+
+func (w *worker) add(c *call, j *job) {
+	c.jobs, c.repeats = append(c.jobs, j), c.repeats || j.Deliveries > 1
+	j.call, w.running[j.position()] = c, j
+	if j.Key.Null {
+		return
+	}
+	w.runningKeys[j.key()]++
+	if w.MaxBatch > 1 {
+		w.callKeys[j.key().hash] = true
+	}
+}
+
+func (w *worker) start(c *call) {
+	c.records = make([]Record, len(c.jobs))
+	for i, j := range c.jobs {
+		c.records[i] = j.Record
+	}
+	c.ctx, c.cancel = context.WithCancelCause(w.ctx)
+	w.calls++
+	if len(w.idle) == 0 {
+		r := make(runner, 1)
+		w.idle = append(w.idle, r)
+		w.tasks.Go(func() { w.serve(r) })
+	}
+	last := len(w.idle) - 1
+	w.idle[last] <- c
+	w.idle = w.idle[:last]
+}
+
+// serve is the goroutine of a runner. It ends when r is closed.
+func (w *worker) serve(r runner) {
+	exited := true
+	defer func() {
+		if exited { // the handler has called runtime.Goexit
+			w.tasks.Go(func() { w.serve(r) })
+		}
+	}()
+	for c := range r {
+		w.Host.Handle(context.WithValue(c.ctx, contextKey{}, &c.records[0]), c.records, func(errs []error) {
+			interrupted := c.ctx.Err() != nil
+			c.cancel(nil)
+			w.post(func() {
+				w.idle = append(w.idle, r)
+				w.returned(c, errs, interrupted)
+			})
+		})
+	}
+	exited = false
+}
+
+type contextKey struct{}
+
+// RecordOf returns the first record of a handler's context, or nil if it is not from a queue.
+func RecordOf(ctx context.Context) *Record {
+	r, _ := ctx.Value(contextKey{}).(*Record)
+	return r
+}
+
+// returned takes the outcome of a call. errs is parallel to its jobs.
+func (w *worker) returned(c *call, errs []error, interrupted bool) {
+	w.calls--
+	// The more it fetches ahead, the more calls it averages, since a few quick ones say little about the rest.
+	w.pace += (w.now.Sub(c.started) - w.pace) / time.Duration(max(w.callsAhead()/4, 4))
+	for i, j := range c.jobs {
+		w.attempted(j, errs[i], interrupted)
+	}
+}
+
+func (w *worker) attempted(j *job, err error, interrupted bool) {
+	delete(w.running, j.position())
+	if key := j.key(); !j.Key.Null {
+		w.runningKeys[key]--
+		if w.runningKeys[key] == 0 {
+			delete(w.runningKeys, key)
+		}
+	}
+	switch {
+	case w.jobs[j.position()] != j:
+	case err == nil:
+		j.finish(brokerapi.AckAccept, "")
+	case interrupted:
+		j.finish(brokerapi.AckGiveBack, "")
+	default:
+		j.finish(w.Host.Failed(&j.Record, w.view.Rules, err))
+	}
+}
