@@ -42,6 +42,7 @@ func TestOrderServices(t *testing.T) {
 		s.pay(open)
 		s.retry(log)
 		s.everyOutcome(func() {})
+		s.unknownEvents()
 		open = s.create("created 1h")
 		s.awaitState(open, "open")
 		s.awaitTimeouts(open)
@@ -71,8 +72,10 @@ func (s *shop) everyOutcome(fault func()) {
 	unpaid := s.create("created 1s")
 	blocked := s.create("created 1h", "paid", "packed NZ", "delivered")
 	repeated := s.create("created 1h", "created 1h", "paid", "timeout", "paid", "packed DE", "delivered")
+	early := s.create("delivered", "paid", "created 1h", "packed DE")
 	fault()
 
+	s.awaitState(early, "closed")
 	s.awaitState(repeated, "closed")
 	s.awaitState(unpaid, "expired")
 	s.send(unpaid, "paid")
@@ -81,9 +84,26 @@ func (s *shop) everyOutcome(fault func()) {
 
 	s.awaitLetters(strings.Repeat("packed NZ\n", len(blocked)))
 	s.awaitState(blocked, "paid")
+	for _, order := range blocked {
+		s.equal("a delivery that has passed the letter", strings.Contains(s.readFile(filepath.Join(s.db, order)), "delivered"), false)
+	}
 	s.setCountries("DE\nNZ\n")
 	s.teralog("", "dlq redrive fulfilment --yes")
-	s.awaitState(blocked, "closed") // a "delivered" that had passed the letter would have been ignored
+	s.awaitState(blocked, "closed")
+	s.awaitLetters("")
+}
+
+// unknownEvents checks that an event which the service does not understand stops its order.
+func (s *shop) unknownEvents() {
+	cancelled := s.create("created 1h", "paid", "cancelled", "packed DE")
+	s.awaitLetters(strings.Repeat("cancelled\n", len(cancelled)))
+	s.awaitState(cancelled, "paid")
+	s.teralog("", "dlq discard fulfilment --yes")
+	s.awaitState(cancelled, "shipped")
+
+	malformed := s.create("created PT30M")
+	s.awaitLetters(strings.Repeat("created PT30M\n", len(malformed)))
+	s.teralog("", "dlq discard fulfilment --yes")
 	s.awaitLetters("")
 }
 
@@ -135,8 +155,8 @@ func (s *shop) awaitState(orders []string, want string) {
 	s.Helper()
 	for _, order := range orders {
 		s.eventually(order+" to be "+want, func() bool {
-			state, _ := os.ReadFile(filepath.Join(s.db, order))
-			return string(state) == want
+			text, _ := os.ReadFile(filepath.Join(s.db, order))
+			return strings.HasPrefix(string(text), want+"\n")
 		})
 	}
 }

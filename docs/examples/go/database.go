@@ -8,28 +8,34 @@ import (
 	"strings"
 )
 
+type order struct {
+	state  string
+	events []string // all that it has received
+}
+
 // A database is a directory with a file for each order. It stands in for a real one.
 type database string
 
 func (db database) path(name string) string { return filepath.Join(string(db), name) }
 
-func (db database) state(order string) (string, error) {
-	text, err := os.ReadFile(db.path(order))
+func (db database) load(id string) (order, error) {
+	text, err := os.ReadFile(db.path(id))
 	if errors.Is(err, fs.ErrNotExist) {
-		return "new", nil
+		return order{state: "new"}, nil
 	}
-	return string(text), err
+	lines := strings.Split(string(text), "\n")
+	return order{state: lines[0], events: lines[1:]}, err
 }
 
-func (db database) save(order, state string) error {
-	draft := db.path(order + ".tmp")
-	if err := os.WriteFile(draft, []byte(state), 0o644); err != nil {
+func (db database) save(id string, o order) error {
+	draft := db.path(id + ".tmp")
+	if err := os.WriteFile(draft, []byte(o.state+"\n"+strings.Join(o.events, "\n")), 0o644); err != nil {
 		return err
 	}
-	return os.Rename(draft, db.path(order))
+	return os.Rename(draft, db.path(id))
 }
 
-// countries returns those that have a carrier.
+// countries returns the countries that have a carrier.
 func (db database) countries() ([]string, error) {
 	text, err := os.ReadFile(db.path("countries.txt"))
 	return strings.Fields(string(text)), err

@@ -70,47 +70,67 @@ type service struct {
 	db       database
 }
 
-var orderID = regexp.MustCompile(`^[\w-]{1,64}$`)
+var (
+	orderID    = regexp.MustCompile(`^[\w-]{1,64}$`)
+	knownEvent = regexp.MustCompile(`^(created \d{1,3}[smh]|paid|timeout|packed [A-Z]{2}|delivered)$`)
+)
 
-// handle applies one event to its order. The queue retries the event after an error,
+// transitions maps a state and an event to the next state.
+var transitions = map[[2]string]string{
+	{"new", "created"}:       "open",
+	{"open", "paid"}:         "paid",
+	{"open", "timeout"}:      "expired",
+	{"expired", "paid"}:      "refunded",
+	{"paid", "packed"}:       "shipped",
+	{"shipped", "delivered"}: "closed",
+}
+
+// handle adds one event to its order. The queue retries the event after an error,
 // and makes it a dead letter after a permanent one.
 func (s service) handle(ctx context.Context, d client.Delivery) error {
-	order := string(d.Key)
-	if !orderID.MatchString(order) {
-		return client.Permanent(errors.New("the key is not an order id"))
+	id, event := string(d.Key), string(d.Value)
+	if !orderID.MatchString(id) || !knownEvent.MatchString(event) {
+		return client.Permanent(errors.New("not an order id and a known event"))
 	}
-	state, err := s.db.state(order)
+	o, err := s.db.load(id)
 	if err != nil {
 		return err
 	}
-
-	event, detail, _ := strings.Cut(string(d.Value), " ")
-	switch {
-	case state == "new" && event == "created":
-		state, err = "open", s.startTimeout(ctx, d.Key, detail)
-	case state == "open" && event == "paid":
-		state, err = "paid", s.cancelTimeout(ctx, d.Key)
-	case state == "open" && event == "timeout":
-		state = "expired"
-	case state == "expired" && event == "paid":
-		state = "refunded"
-	case state == "paid" && event == "packed":
-		state, err = "shipped", s.ship(detail)
-	case state == "shipped" && event == "delivered":
-		state = "closed"
-	default: // such as a second delivery, or a time-out that was cancelled too late
-		fmt.Printf("%s: %s ignored\n", order, d.Value)
+	if slices.Contains(o.events, event) {
+		fmt.Printf("%s: %s is a repeat\n", id, event)
 		return nil
 	}
-	if err != nil {
-		return err
+
+	// An event that came early takes effect once the order's state fits it.
+	o.events = append(o.events, event)
+	for i := 0; i < len(o.events); i++ {
+		name, detail, _ := strings.Cut(o.events[i], " ")
+		if next, fits := transitions[[2]string{o.state, name}]; fits {
+			if err := s.enter(ctx, d.Key, next, detail); err != nil {
+				return err
+			}
+			o.state, i = next, -1
+		}
 	}
 
-	// Saving comes last, so that a crash repeats the step above instead of skipping it.
-	if err := s.db.save(order, state); err != nil {
+	// Saving comes last, so that a crash repeats the steps above instead of skipping them.
+	if err := s.db.save(id, o); err != nil {
 		return err
 	}
-	fmt.Printf("%s: %s -> %s\n", order, d.Value, state)
+	fmt.Printf("%s: %s -> %s\n", id, event, o.state)
+	return nil
+}
+
+// enter does the work for an order's next state.
+func (s service) enter(ctx context.Context, order []byte, state, detail string) error {
+	switch state {
+	case "open":
+		return s.startTimeout(ctx, order, detail)
+	case "paid":
+		return s.cancelTimeout(ctx, order)
+	case "shipped":
+		return s.ship(detail)
+	}
 	return nil
 }
 

@@ -13,6 +13,16 @@ from pathlib import Path
 
 from confluent_kafka import AcknowledgeType, KafkaException, Producer, ShareConsumer
 
+KNOWN_EVENT = r"created \d{1,3}[smh]|paid|timeout|packed [A-Z]{2}|delivered"
+TRANSITIONS = {
+    ("new", "created"): "open",
+    ("open", "paid"): "paid",
+    ("open", "timeout"): "expired",
+    ("expired", "paid"): "refunded",
+    ("paid", "packed"): "shipped",
+    ("shipped", "delivered"): "closed",
+}
+
 
 class PermanentError(Exception):
     """A failure that no retry can mend."""
@@ -24,79 +34,85 @@ class Database:
     def __init__(self, directory):
         self.directory = Path(directory)
 
-    def state(self, order):
+    def load(self, order):
+        """Return an order's state, and all events that it has received."""
         try:
-            return (self.directory / order).read_text()
+            state, *events = (self.directory / order).read_text().split("\n")
+            return state, events
         except FileNotFoundError:
-            return "new"
+            return "new", []
 
-    def save(self, order, state):
+    def save(self, order, state, events):
         draft = self.directory / f"{order}.tmp"
-        draft.write_text(state)
+        draft.write_text("\n".join([state, *events]))
         draft.replace(self.directory / order)
 
     def countries(self):
-        """Return those that have a carrier."""
+        """Return the countries that have a carrier."""
         return (self.directory / "countries.txt").read_text().split()
 
 
-class Service:
-    def __init__(self, producer, db):
-        self.producer = producer
-        self.db = db
+class Change:
+    """What an event does to its order. It is saved once its writes are stored."""
 
-    def process(self, record):
-        """Handle a record, and return what the queue is to do with it."""
-        order = (record.key() or b"").decode(errors="replace")
-        value = (record.value() or b"").decode(errors="replace")
+    def __init__(self, record, producer, db):
+        self.record, self.producer, self.db = record, producer, db
+        self.order = (record.key() or b"").decode(errors="replace")
+        self.event = (record.value() or b"").decode(errors="replace")
+        self.failure = None
         try:
-            self.handle(order, value)
-            return AcknowledgeType.ACCEPT
-        except PermanentError as error:
-            print(f"{order}: {value} failed: {error}")
-            return AcknowledgeType.REJECT  # a dead letter
-        except (KafkaException, OSError) as error:
-            print(f"{order}: {value} failed: {error}")
-            return AcknowledgeType.RELEASE  # a retry
+            self.apply()
+        except (PermanentError, KafkaException, BufferError, OSError) as error:
+            self.failure = error
 
-    def handle(self, order, value):
-        if not re.fullmatch(r"[\w-]{1,64}", order, re.ASCII):
-            raise PermanentError("the key is not an order id")
+    def apply(self):
+        if not re.fullmatch(r"[\w-]{1,64}", self.order, re.ASCII) or not re.fullmatch(KNOWN_EVENT, self.event, re.ASCII):
+            raise PermanentError("not an order id and a known event")
+        self.state, self.events = self.db.load(self.order)
+        self.repeat = self.event in self.events
+        if not self.repeat:
+            self.events.append(self.event)
+            while self.step():  # an event that came early takes effect once the order's state fits it
+                pass
 
-        event, _, detail = value.partition(" ")
-        match self.db.state(order), event:
-            case "new", "created":
-                self.send_later(order, "timeout", headers={"delay": detail})
-                state = "open"
-            case "open", "paid":
-                self.send_later(order, None)  # a tombstone cancels the time-out
-                state = "paid"
-            case "open", "timeout":
-                state = "expired"
-            case "expired", "paid":
-                state = "refunded"
-            case "paid", "packed":
-                if detail not in self.db.countries():
-                    raise PermanentError(f"no carrier for {detail}")
-                state = "shipped"
-            case "shipped", "delivered":
-                state = "closed"
-            case _:  # such as a second delivery, or a time-out that was cancelled too late
-                print(f"{order}: {value} ignored")
-                return
+    def step(self):
+        for event in self.events:
+            name, _, detail = event.partition(" ")
+            if state := TRANSITIONS.get((self.state, name)):
+                self.enter(state, detail)
+                return True
+        return False
 
-        # Saving comes last, so that a crash repeats the step above instead of skipping it.
-        self.db.save(order, state)
-        print(f"{order}: {value} -> {state}")
+    def enter(self, state, detail):
+        """Start the work for the order's next state."""
+        if state == "open":
+            self.producer.produce("orders-later", "timeout", self.order, headers={"delay": detail}, on_delivery=self.written)
+        elif state == "paid":  # a tombstone cancels the time-out
+            self.producer.produce("orders-later", None, self.order, on_delivery=self.written)
+        elif state == "shipped" and detail not in self.db.countries():
+            raise PermanentError(f"no carrier for {detail}")
+        self.state = state
 
-    def send_later(self, order, value, headers=None):
-        """Write to the delay topic, and wait until the record is stored."""
-        errors = []
-        self.producer.produce("orders-later", key=order, value=value, headers=headers,
-                              on_delivery=lambda error, _: errors.append(error))
-        self.producer.flush()
-        if errors[0]:
-            raise KafkaException(errors[0])
+    def written(self, error, _):
+        self.failure = self.failure or error and KafkaException(error)
+
+    def finish(self):
+        """Save the change, and return what the queue is to do with its event."""
+        try:
+            if self.failure:
+                raise self.failure
+            # Saving comes last, so that a crash repeats the writes instead of skipping them.
+            self.db.save(self.order, self.state, self.events)
+        except Exception as error:
+            print(f"{self.order}: {self.event} failed: {error}")
+            return AcknowledgeType.REJECT if isinstance(error, PermanentError) else AcknowledgeType.RELEASE
+        print(f"{self.order}: {self.event} " + ("is a repeat" if self.repeat else f"-> {self.state}"))
+        return AcknowledgeType.ACCEPT
+
+
+def acknowledged(offsets, error):
+    if error:
+        print(f"not acknowledged, so they may come again: {offsets}: {error}")
 
 
 def main():
@@ -115,9 +131,10 @@ def main():
     consumer = ShareConsumer(connection | {
         "group.id": "fulfilment",
         "share.acknowledgement.mode": "explicit",
-        "max.poll.records": 20,  # few enough to finish before their locks run out
+        "max.poll.records": 100,  # few enough to finish before their locks run out
     })
-    service = Service(producer, Database(os.environ["ORDERS_DB"]))
+    consumer.set_acknowledgement_commit_callback(acknowledged)
+    db = Database(os.environ["ORDERS_DB"])
 
     stopping = threading.Event()
     for number in signal.SIGINT, signal.SIGTERM:
@@ -127,10 +144,15 @@ def main():
     with consumer:
         consumer.subscribe(["orders"])
         while not stopping.is_set():
+            # A strict queue hands out one event of an order at a time, so those of a poll are independent.
+            changes = []
             for record in consumer.poll(1.0):
                 if record.error():
                     raise KafkaException(record.error())
-                consumer.acknowledge(record, service.process(record))
+                changes.append(Change(record, producer, db))
+            producer.flush()
+            for change in changes:
+                consumer.acknowledge(change.record, change.finish())
 
 
 if __name__ == "__main__":
