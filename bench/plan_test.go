@@ -42,10 +42,30 @@ func TestPlan(t *testing.T) {
 
 func TestPlanUsage(t *testing.T) {
 	for _, bad := range []string{"messages-per-day=0", "messages-per-day=NaN", "messages-per-day=1,5", "peak=0.5", "utilization=70",
-		"replicas=0", "readers=-1", "retention=0s", "cores=0", "disk=0", "size=0", "rounds=0", "network=Inf", "duration=0s"} {
+		"replicas=0", "readers=-1", "retention=0s", "cores=0", "disk=0", "size=0", "rounds=0", "network=Inf", "duration=0s", "audit=true"} {
 		err := Run(t.Context(), []string{"plan", "--messages-per-day=2T", "--" + bad}, nil, nil, io.Discard, io.Discard)
 		if name, _, _ := strings.Cut(bad, "="); exitcode.Of(err) != exitcode.Usage || !strings.Contains(err.Error(), name) {
 			t.Errorf("--%s: %v", bad, err)
 		}
+	}
+}
+
+func TestPlanForOrders(t *testing.T) {
+	testenv.Long(t)
+	if testing.Short() {
+		t.Skip("starts seven brokers")
+	}
+	var out bytes.Buffer
+	args := strings.Fields("plan --messages-per-day 1e11 --size 300 --orders --tls --audit --rate 2k --duration 2s --disk-rate 2GB -o json --dir")
+	if err := Run(t.Context(), append(args, t.TempDir()), StartChild, nil, &out, io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	var r suite.PlanReport
+	if err := json.Unmarshal(out.Bytes(), &r); err != nil {
+		t.Fatal(err)
+	}
+	// The second reader is the upload to object storage.
+	if m := r.Measured; m.OrderCPU <= 0 || r.Cluster.Needs[0].Amount != r.Cluster.PeakRate*(m.OrderCPU+m.Read) {
+		t.Fatal(out.String())
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/bench/internal/orders"
 	"github.com/teralog/teralog/bench/internal/scored"
 	"github.com/teralog/teralog/bench/internal/suite"
 	"github.com/teralog/teralog/wire"
@@ -64,6 +65,7 @@ var workloads = []workload{
 	{"produce", "produce throughput and acknowledgement latency", loadgen.RunProduce},
 	{"consume", "consume throughput", loadgen.RunConsume},
 	{"e2e", "latency from producer to consumer", loadgen.RunE2E},
+	{"orders", "the tutorial's order service: a strict queue with time-outs", orders.Run},
 	{"idle", "memory per idle connection", loadgen.RunIdle},
 	{"backlog", "cold reads and their effect on producers", loadgen.RunBacklog},
 	{"failover", "write stall after a leader is killed, suspended or stopped", scored.RunFailover},

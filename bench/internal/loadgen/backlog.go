@@ -55,7 +55,7 @@ func (b *Backlog) text(line func(name, format string, args ...any)) {
 }
 
 func measureBacklog(ctx context.Context, t *Target, l *Load, d *Display) (*Result, error) {
-	if err := t.prepare(ctx, l); err != nil {
+	if err := t.Prepare(ctx, l); err != nil {
 		return nil, err
 	}
 	flat := *l

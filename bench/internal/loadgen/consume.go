@@ -52,7 +52,7 @@ func (l *Load) someConsumers() error {
 
 // measureConsume reads a backlog, writing it before if there is none.
 func measureConsume(ctx context.Context, t *Target, l *Load, d *Display) (*Result, error) {
-	if err := t.prepare(ctx, l); err != nil {
+	if err := t.Prepare(ctx, l); err != nil {
 		return nil, err
 	}
 	if l.follow {

@@ -91,7 +91,7 @@ func (a *arrival) take(messages []client.Message) {
 
 // measureE2E sends records to consumers that wait for them.
 func measureE2E(ctx context.Context, t *Target, l *Load, d *Display) (*Result, error) {
-	if err := t.prepare(ctx, l); err != nil {
+	if err := t.Prepare(ctx, l); err != nil {
 		return nil, err
 	}
 	rs, err := openReaders(ctx, t, l, client.Range{From: client.End()})

@@ -39,7 +39,7 @@ func RunIdle(ctx context.Context, args []string, start Start, _ io.Reader, out, 
 	}
 	most := limit - idleSpare
 	conns := min(10_000, most)
-	l.brokerFlags(f)
+	l.BrokerFlags(f)
 	l.outputFlags(f)
 	f.Var(cmdline.Var(&conns, cmdline.ParseCount, cmdline.FormatCount), "connections", "connections to open")
 	l.Duration = 5 * time.Second

@@ -80,7 +80,7 @@ func NewLoad(workload string) *Load {
 // newRecordLoad returns the load and flags that the workloads which write records share.
 func newRecordLoad(workload, help string) (*Load, *cmdline.Flags) {
 	l, f := NewLoad(workload), cmdline.NewFlags(help)
-	l.brokerFlags(f)
+	l.BrokerFlags(f)
 	l.TopicFlags(f)
 	l.ProducerFlags(f)
 	l.outputFlags(f)
@@ -92,15 +92,28 @@ var (
 	FlushWords = []string{"async", "interval", "sync"}
 )
 
-func (l *Load) brokerFlags(f *cmdline.Flags) {
+// BrokerFlags adds the flags that name running brokers, or choose those to start.
+func (l *Load) BrokerFlags(f *cmdline.Flags) {
 	f.StringVar(&l.server, "server", "", "running brokers, host:port separated by commas (by default brokers are started)")
 	f.IntVar(&l.pid, "broker-pid", 0, "pid of a local broker, to report its CPU and memory")
 	f.StringVar(&l.http, "broker-http", "", "host:port of that broker's metrics")
 	wire.AliasFlag(f.FlagSet, "server", "servers")
 	l.tlsFiles.Flags(f.FlagSet)
+	f.Lookup("tls").Usage += "; started brokers use it among themselves too"
 	f.BoolVar(&l.keep, "keep", false, "keep the started brokers' directory and print its path")
 	f.BoolVar(&l.sharedCores, "shared-cores", false, "let the client and a single started broker share all cores (by default each gets half)")
 	l.ClusterFlags(f)
+}
+
+// UseTLS is the flag --tls.
+func (l *Load) UseTLS(on bool) { l.tlsFiles.On = on }
+
+// DefaultNodes returns n, or 1 if the load names running brokers.
+func (l *Load) DefaultNodes(n int) int {
+	if l.server != "" {
+		return 1
+	}
+	return n
 }
 
 // ClusterFlags adds the flags that choose the brokers.
@@ -198,8 +211,8 @@ func (l *Load) Check() error {
 		err = errors.New("--duration must be more than 0")
 	case l.server == "" && (l.pid != 0 || l.http != ""):
 		err = errors.New("--broker-pid and --broker-http go with --server")
-	case l.server == "" && l.tlsFiles != (client.TLSFiles{}):
-		err = errors.New("TLS flags require --server")
+	case l.server == "" && l.tlsFiles != (client.TLSFiles{On: l.tlsFiles.On}):
+		err = errors.New("TLS flags other than --tls require --server")
 	case l.server != "" && (l.Dir != "" || l.keep):
 		err = errors.New("--dir and --keep cannot be used with --server")
 	}

@@ -134,6 +134,18 @@ func (t *Target) mark(ctx context.Context) (m mark, err error) {
 	return m, err
 }
 
+// A Usage is what the brokers and this process have used so far. What cannot be measured is zero.
+type Usage struct {
+	Brokers, Client time.Duration // CPU time
+	Metrics         map[string]float64
+}
+
+// Usage fails only if the brokers do not show their metrics.
+func (t *Target) Usage(ctx context.Context) (Usage, error) {
+	m, err := t.mark(ctx)
+	return Usage{m.broker, m.client, m.page}, err
+}
+
 func (t *Target) Metrics(ctx context.Context) (map[string]float64, error) {
 	sum := map[string]float64{}
 	for _, b := range t.Brokers() {

@@ -38,7 +38,7 @@ func RunProduce(ctx context.Context, args []string, start Start, _ io.Reader, ou
 
 // MeasureProduce writes records with tails attached.
 func MeasureProduce(ctx context.Context, t *Target, l *Load, d *Display) (*Result, error) {
-	if err := t.prepare(ctx, l); err != nil {
+	if err := t.Prepare(ctx, l); err != nil {
 		return nil, err
 	}
 	tails, err := openReaders(ctx, t, l, client.Range{From: client.End()})

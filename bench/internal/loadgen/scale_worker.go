@@ -56,7 +56,7 @@ func (w *scaleWorker) open(ctx context.Context, args []string) (err error) {
 	if w.target, err = w.load.Open(nil); err != nil {
 		return err
 	}
-	if err := w.target.prepare(ctx, w.load); err != nil {
+	if err := w.target.Prepare(ctx, w.load); err != nil {
 		return err
 	}
 	w.producers, err = openProducers(w.target, w.load)

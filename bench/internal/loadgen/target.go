@@ -49,10 +49,15 @@ func (l *Load) Open(start Start) (*Target, error) {
 			return nil, err
 		}
 		t.Process, t.Servers, t.Dir, t.keep = (*cluster.Process)(t.Local.Process(1)), t.Local.Servers(), t.Local.dir, l.keep
+		if t.Local.tls != nil {
+			first := *t.Process
+			first.Addr = t.Local.tlsServers[0]
+			t.Process, t.Servers, t.tls = &first, t.Local.tlsServers, t.Local.tls
+		}
 	} else if t.Addr, err = firstListening(t.Servers); err != nil {
 		return nil, fmt.Errorf("no broker listens at %s: %w", l.server, err) // the client would keep trying
 	}
-	c, err := client.New(client.Options{Servers: t.Servers, TLS: t.tls, Credentials: l.Login, Name: "teralog-bench"})
+	c, err := t.NewClient(l)
 	if err != nil {
 		return nil, errors.Join(cmdline.Usage(err), t.Close())
 	}
@@ -60,8 +65,15 @@ func (l *Load) Open(start Start) (*Target, error) {
 	return t, nil
 }
 
+// NewClient returns a client with connections of its own, which the caller closes.
+func (t *Target) NewClient(l *Load) (*client.Client, error) {
+	return client.New(client.Options{Servers: t.Servers, TLS: t.tls, Credentials: l.Login, Name: "teralog-bench"})
+}
+
 func (t *Target) startLocal(l *Load, start Start) (err error) {
-	launch := func() { t.Local, err = StartCluster(context.Background(), start, l.Dir, max(l.Nodes, 1), l.Serve...) }
+	launch := func() {
+		t.Local, err = startCluster(context.Background(), start, l.Dir, max(l.Nodes, 1), l.tlsFiles.On, l.Serve)
+	}
 	if l.sharedCores || l.Nodes > 1 {
 		launch()
 	} else if t.separate = host.Separate(launch); err != nil || t.Local.Process(1).PID == os.Getpid() {
@@ -111,9 +123,9 @@ func (t *Target) Brokers() []*cluster.Process {
 // of ten thousand partitions.
 const prepareTime = 5 * time.Minute
 
-// prepare makes the topic, or sees that the one there is fits. Partitions and
+// Prepare makes the topic, or sees that the one there is fits. Partitions and
 // flush mode of the load are those of the topic from then on.
-func (t *Target) prepare(ctx context.Context, l *Load) error {
+func (t *Target) Prepare(ctx context.Context, l *Load) error {
 	c, err := client.New(client.Options{Servers: []string{t.Addr}, TLS: t.tls, Credentials: l.Login, Name: "teralog-bench", RequestTimeout: prepareTime})
 	if err != nil {
 		return err
@@ -196,7 +208,7 @@ func WithTopic[T any](ctx context.Context, l *Load, start Start, f func(*Target)
 	if err != nil {
 		return result, err
 	}
-	if err = t.prepare(ctx, l); err == nil {
+	if err = t.Prepare(ctx, l); err == nil {
 		result, err = f(t)
 	}
 	return result, errors.Join(err, t.Close())

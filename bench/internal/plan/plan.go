@@ -27,10 +27,18 @@ type Costs struct {
 	Replicate   float64 `json:"replicate_cpu_seconds"` // leader and follower, per follower
 	Read        float64 `json:"read_cpu_seconds"`      // per reader
 	StoredBytes float64 `json:"stored_bytes"`
+
+	// For an event of the order service, OrderCPU replaces the costs of its write, its followers and one reader.
+	// OrderBytes are those of time-outs, queue states and audit records, which are replicated but not counted as stored.
+	OrderCPU   float64 `json:"order_cpu_seconds,omitempty"`
+	OrderBytes float64 `json:"order_bytes,omitempty"`
 }
 
 // CPU returns the seconds that all brokers together spend on one record.
 func (c Costs) CPU(replicas, readers int) float64 {
+	if c.OrderCPU > 0 {
+		return c.OrderCPU + float64(max(readers-1, 0))*c.Read
+	}
 	return c.Produce + float64(replicas-1)*c.Replicate + float64(readers)*c.Read
 }
 
@@ -69,11 +77,11 @@ func Size(w Workload, h Hardware, c Costs) Cluster {
 			s.Brokers, s.LimitedBy = brokers+spare, resource
 		}
 	}
-	traffic := s.PeakRate * c.StoredBytes
+	traffic, written := s.PeakRate*c.StoredBytes, s.PeakRate*(c.StoredBytes+c.OrderBytes)
 	need("CPU", s.PeakRate*c.CPU(w.Replicas, readers), float64(h.Cores), "cores", 1)
-	need("network in", traffic*replicas, h.Network, "Gbit/s", Gigabit)
-	need("network out", traffic*(replicas-1+float64(readers)), h.Network, "Gbit/s", Gigabit)
-	need("disk writes", traffic*replicas, h.DiskRate, "GB/s", 1e9)
+	need("network in", written*replicas, h.Network, "Gbit/s", Gigabit)
+	need("network out", written*(replicas-1)+traffic*float64(readers), h.Network, "Gbit/s", Gigabit)
+	need("disk writes", written*replicas, h.DiskRate, "GB/s", 1e9)
 	need("disk space", average*c.StoredBytes*replicas*min(w.LocalRetention, w.Retention), h.Disk, "TB", 1e12)
 	return s
 }

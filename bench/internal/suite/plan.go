@@ -15,9 +15,11 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/baseline"
+	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/bench/internal/orders"
 	"github.com/teralog/teralog/bench/internal/plan"
 )
 
@@ -29,6 +31,7 @@ will use. Each figure is marked as measured, given or extrapolated.
 
   teralog bench plan --messages-per-day 1e12 --size 1KiB --replicas 3 --retention 7d
   teralog bench plan --messages-per-day 50G --size 200 --batch 16KiB --check
+  teralog bench plan --messages-per-day 5G --size 300 --orders --tls --audit
 `
 
 // A planner is one run of `bench plan`.
@@ -37,6 +40,8 @@ type planner struct {
 	load    *loadgen.Load
 	rounds  int
 	check   bool
+	orders  bool // the records are events of the order service
+	audit   bool
 	start   loadgen.Start
 	display *loadgen.Display
 }
@@ -67,6 +72,9 @@ func RunPlan(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 	f.Var(cmdline.Duration(&l.Duration), "duration", "length of each measurement")
 	f.IntVar(&p.rounds, "rounds", 1, "repeat the measurements and use their medians")
 	f.BoolVar(&p.check, "check", false, "also run three brokers, and compare their CPU use with the prediction")
+	f.BoolVar(&p.orders, "orders", false, "plan for the load of teralog bench orders: flush=sync, a strict queue and time-outs")
+	f.BoolVar(&p.audit, "audit", false, "with --orders: reads and writes are audited")
+	f.BoolVar(&p.TLS, "tls", false, "measure with TLS, for clients and between brokers")
 	f.StringVar(&l.Dir, "dir", os.TempDir(), "directory on the disk to measure")
 	f.Var(cmdline.OneOf(&l.Format, "text", "json"), "o", "text or json")
 	f.BoolVar(&l.Quiet, "q", false, "show no progress")
@@ -77,6 +85,7 @@ func RunPlan(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 			return err
 		}
 		l.Rate, l.WarmUp = cmp.Or(l.Rate, min(100e6/l.Carried(), 500_000)), l.Duration/4
+		l.UseTLS(p.TLS)
 		l.Settings = l.Settings.Or("max.batch.bytes", loadgen.Text(max(l.Batch, l.Size+1<<10)))
 		p.Machine, p.RecordBytes, p.display = loadgen.MachineOf(l.Dir), l.Size, loadgen.NewDisplay(notes, l.Quiet)
 		if err := p.measure(ctx); err != nil {
@@ -103,6 +112,9 @@ func (p *planner) validate() error {
 	w, h := p.Workload, p.Hardware
 	if w.MessagesPerDay == 0 {
 		return cmdline.Usage(errors.New("--messages-per-day is required, for example --messages-per-day 1e12"))
+	}
+	if p.audit && !p.orders || p.orders && (p.check || w.Replicas > cluster.MaxNodes) {
+		return cmdline.Usage(fmt.Errorf("--audit needs --orders, which excludes --check and more than %d --replicas", cluster.MaxNodes))
 	}
 	if w.Readers < 0 {
 		return cmdline.Usage(errors.New("--readers must not be negative"))
@@ -146,10 +158,37 @@ func (p *planner) measure(ctx context.Context) error {
 	if p.check {
 		p.Check = &planCheck{m.CPU(3, 1) * m.Rate, cpu(3) * m.Rate}
 	}
+	if p.orders {
+		if err := p.measureOrders(ctx); err != nil {
+			return err
+		}
+	}
 	if p.Hardware.DiskRate > 0 {
 		return nil
 	}
 	return p.measureDisk(ctx)
+}
+
+// measureOrders runs the order service at full speed, since its batches grow with the load as they would at the peak.
+func (p *planner) measureOrders(ctx context.Context) error {
+	o := orders.Defaults()
+	l := o.Load
+	l.Nodes, l.Replicas, l.Size, l.Duration, l.Dir = p.Workload.Replicas, p.Workload.Replicas, p.load.Size, p.load.Duration, p.load.Dir
+	l.UseTLS(p.TLS)
+	o.Audit = p.audit
+	var cpu, bytes, rates []float64
+	for range p.rounds {
+		p.display.Say("measuring the order service on %s", loadgen.Plural(l.Nodes, "broker"))
+		r, err := orders.Measure(ctx, o, p.start, loadgen.NewDisplay(nil, true))
+		if err != nil {
+			return err
+		}
+		cpu, bytes, rates = append(cpu, r.BrokerCPU), append(bytes, r.Bytes), append(rates, r.Rate)
+	}
+	m := &p.Measured
+	m.OrderCPU, m.OrderRate = loadgen.SpreadOf(cpu).Median, loadgen.SpreadOf(rates).Median
+	m.OrderBytes = max(loadgen.SpreadOf(bytes).Median-m.StoredBytes, 0)
+	return nil
 }
 
 func (p *planner) cpuPerRecord(ctx context.Context, brokers, readers int) (seconds float64, err error) {

@@ -3,6 +3,7 @@
 package suite
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -16,11 +17,13 @@ import (
 type PlanReport struct {
 	Machine     loadgen.Machine `json:"machine"`
 	RecordBytes int64           `json:"record_bytes"`
+	TLS         bool            `json:"tls,omitempty"`
 	Workload    plan.Workload   `json:"workload"`
 	Hardware    plan.Hardware   `json:"broker"`
 	Measured    struct {
 		plan.Costs
 		Rate       float64 `json:"at_records_per_second"`
+		OrderRate  float64 `json:"at_order_events_per_second,omitempty"`
 		BatchBytes float64 `json:"batch_bytes"`
 		DiskRate   float64 `json:"disk_bytes_per_second,omitempty"`
 	} `json:"measured"`
@@ -62,6 +65,9 @@ func (r *PlanReport) Write(out io.Writer, format string) error {
 	line("  load\t%s records/s in batches of %s KiB", loadgen.Thousands(int64(m.Rate)), loadgen.Short(m.BatchBytes/1024))
 	line("  CPU per record\t%s µs to produce, %s µs per follower, %s µs per reader", loadgen.Short(m.Produce*1e6), loadgen.Short(m.Replicate*1e6), loadgen.Short(m.Read*1e6))
 	line("  stored per record\t%s bytes", loadgen.Short(m.StoredBytes))
+	if m.OrderCPU > 0 {
+		line("  order service\t%s µs and %s further bytes per event, at %s events/s", loadgen.Short(m.OrderCPU*1e6), loadgen.Short(m.OrderBytes), loadgen.Thousands(int64(m.OrderRate)))
+	}
 	if m.DiskRate > 0 {
 		line("  disk writes\t%s MB/s, taken as the rate of a broker (see --disk-rate)", loadgen.Short(m.DiskRate/1e6))
 	}
@@ -69,14 +75,18 @@ func (r *PlanReport) Write(out io.Writer, format string) error {
 		line("  three brokers\t%s cores; predicted %s (%+.0f %%)", loadgen.Short(k.Measured), loadgen.Short(k.Predicted), 100*(loadgen.Over(k.Predicted, k.Measured)-1))
 	}
 
-	line("\nExtrapolated to %s records/s, %s times the measured load", loadgen.Short(c.PeakRate), loadgen.Short(c.PeakRate/m.Rate))
+	line("\nExtrapolated to %s records/s, %s times the measured load", loadgen.Short(c.PeakRate), loadgen.Short(c.PeakRate/cmp.Or(m.OrderRate, m.Rate)))
 	for _, n := range c.Needs {
 		line("  %s\t%s %s\t%s", n.Resource, loadgen.Short(n.Amount), n.Unit, loadgen.Plural(int(n.Brokers), "broker"))
 	}
 	line("  object storage\t%s TB", loadgen.Short(c.ObjectBytes/1e12))
 	line("  cluster\t%s, determined by %s", loadgen.Plural(int(c.Brokers), "broker"), c.LimitedBy)
 	line("\nA replicated cluster is sized to carry the peak with one broker down. Uploads count as one")
-	line("more reader. TLS, compression, network drivers and kernel write-back are not included.")
+	excluded := "TLS, compression"
+	if r.TLS {
+		excluded = "Compression"
+	}
+	line("more reader. %s, network drivers and kernel write-back are not included.", excluded)
 	for _, warning := range r.Warnings {
 		line("Warning: %s", warning)
 	}

@@ -20,7 +20,7 @@ const (
 // "orders" and whose partitions all end at offset 100.
 type rig struct {
 	*shardtest.Host
-	t          *testing.T
+	t          testing.TB
 	c          *Coordinator
 	image      *coord.Image
 	orders     Topic
@@ -33,7 +33,7 @@ type rig struct {
 	announced  Topic // by ChangedTopics
 }
 
-func newRig(t *testing.T, partitions int) *rig {
+func newRig(t testing.TB, partitions int) *rig {
 	r := &rig{Host: shardtest.New(1), t: t, image: new(coord.Image), orders: Topic{"orders", ordersID, partitions}}
 	r.c = New(Config{Shard: r.Config(), Cluster: r, Retention: 2 * time.Minute,
 		Image: func() *coord.Image { return r.image },
@@ -120,7 +120,7 @@ func (p *reply[T]) ok() T {
 	return p.want(wire.CodeOK)
 }
 
-func equal[T comparable](t *testing.T, what string, got, want T) {
+func equal[T comparable](t testing.TB, what string, got, want T) {
 	t.Helper()
 	if got != want {
 		t.Fatalf("%s is %v, want %v", what, got, want)
