@@ -79,7 +79,9 @@ func (s *Service) Changed(image *coord.Image) {
 		case id == coord.GroupsTopic: // a new coordinator lacks the sizes
 			s.wakeAll()
 		case watched(after) && w == nil:
-			s.watchers.Store(id, &watcher{s: s, id: id, expiredRemote: map[int32]wire.Offset{}})
+			w = &watcher{s: s, id: id, expiredRemote: map[int32]wire.Offset{}}
+			w.timer.F = w.wake
+			s.watchers.Store(id, w)
 			s.count.Add(1)
 		case watched(after) && before.Config != after.Config: // tiered storage says again what has expired
 			w.forgetExpired()

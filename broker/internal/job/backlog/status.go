@@ -45,7 +45,7 @@ type dirStatus struct {
 }
 
 // growth turns a topic's sizes into rates.
-type growth struct{ older, newer sample }
+type growth struct{ older, newer, last sample }
 
 type sample struct {
 	at       time.Duration
@@ -61,6 +61,7 @@ func (g *growth) add(s sample) {
 	case s.at-g.newer.at >= growthWindow:
 		g.older, g.newer = g.newer, s
 	}
+	g.last = s
 	for i := range s.dirs {
 		d := &s.dirs[i]
 		for _, old := range g.older.dirs {
@@ -70,6 +71,14 @@ func (g *growth) add(s sample) {
 			}
 		}
 	}
+}
+
+// nextChange returns when a sample would give other rates, although the sizes stay as they are.
+func (g *growth) nextChange() (at time.Duration, due bool) {
+	changes := func(d dirStatus) bool {
+		return d.rate > 0 || slices.ContainsFunc(g.newer.dirs, func(old dirStatus) bool { return old.dir == d.dir && old.bytes < d.bytes })
+	}
+	return g.newer.at + growthWindow, slices.ContainsFunc(g.last.dirs, changes)
 }
 
 func (w *watcher) describe(t *coord.Topic, replicas []replica, released map[int32]wire.Offset, now time.Duration) *status {

@@ -1,7 +1,9 @@
 package backlog
 
 import (
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -14,5 +16,26 @@ func TestTombstonesWaitForASilentCoordinator(t *testing.T) {
 	st.groups[1].err = errNoResponse
 	if got := st.needed(0); got != 0 {
 		t.Fatalf("with one missing: got %d, want 0", got)
+	}
+}
+
+// A resting watcher takes only the samples that nextChange asks for.
+func TestRateOfGrowthReturnsToZero(t *testing.T) {
+	var g growth
+	var rates []float64
+	add := func(at time.Duration, bytes int64) {
+		g.add(sample{at, 1, []dirStatus{{bytes: bytes, backlog: bytes}}})
+		rates = append(rates, g.last.dirs[0].rate)
+	}
+	add(0, 0)
+	if _, due := g.nextChange(); due {
+		t.Error("a topic that has not grown wants another sample")
+	}
+	add(time.Second, 100)
+	for at, due := g.nextChange(); due && len(rates) < 10; at, due = g.nextChange() {
+		add(at, 100)
+	}
+	if want := []float64{0, 0, 10, 0}; !slices.Equal(rates, want) {
+		t.Errorf("got the rates %v, want %v", rates, want)
 	}
 }

@@ -22,8 +22,8 @@ const (
 	limitedRound = 250 * time.Millisecond // between the rounds of a topic with backlog.bytes
 	plainRound   = time.Second
 	askTimeout   = 2 * time.Second
-	// restAfter is for how long the rounds go on without a change. The rate of growth is 0 by then.
-	restAfter = 3 * growthWindow
+	// roundsPerWake has a second round, which reports the sizes that follow from the offsets of the first.
+	roundsPerWake = 2
 )
 
 var errNoResponse = wire.Errorf(wire.CodeTimeout, "no response")
@@ -44,6 +44,7 @@ type watcher struct {
 	// These belong to run.
 	groups []*group
 	growth growth
+	timer  mem.Timer // wakes it when its rates of growth change
 }
 
 // A replica is a local partition during one round.
@@ -54,7 +55,7 @@ type replica struct {
 	expired wire.Offset // where retention alone would then have started the log
 }
 
-// wake makes the rounds go on for restAfter. w may be nil.
+// wake asks for roundsPerWake more rounds. w may be nil.
 func (w *watcher) wake() {
 	if w != nil && !w.woken.Load() && !w.woken.Swap(true) && !w.running.Swap(true) {
 		w.s.loops().Go(w.run, func(error) {})
@@ -62,11 +63,13 @@ func (w *watcher) wake() {
 }
 
 func (w *watcher) run(co *task.Coro) error {
-	for restAt := time.Duration(0); w.s.watcher(w.id) == w; {
-		now := w.s.Node.Now().Mono
+	for left := 0; w.s.watcher(w.id) == w; left-- {
 		if w.woken.Swap(false) {
-			restAt = now + restAfter
-		} else if now >= restAt {
+			left = roundsPerWake
+		} else if left <= 0 {
+			if at, due := w.growth.nextChange(); due {
+				w.s.Work.Wheel().Set(&w.timer, at)
+			}
 			if w.running.Store(false); !w.woken.Load() || w.running.Swap(true) {
 				return nil
 			}
