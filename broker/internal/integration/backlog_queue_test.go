@@ -121,6 +121,7 @@ func TestStrictQueueGivesWayOnlyIfThatFreesSpace(t *testing.T) {
 	testenv.Medium(t)
 	f := func(rule string, wantKept bool) {
 		withWaitingKey(t, 3, "retention.age=10s "+rule, func(r *backlogRig) {
+			time.Sleep(2 * time.Minute)     // an idle topic must notice too
 			r.nearlyFill(r.leader(0)%3 + 1) // a follower
 			time.Sleep(20 * time.Second)
 			if start := r.offset(0, client.Start()); start <= 21 != wantKept {

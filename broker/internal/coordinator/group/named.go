@@ -86,7 +86,7 @@ func (s *machine) noteBacklog(image *coord.Image, t *coord.Topic, req *brokerapi
 	return sizes
 }
 
-// lowSpaceFor is how long a report of low space counts. A broker repeats it while its topic grows.
+// lowSpaceFor is how long a report of low space counts. A broker repeats it while its disk stays so full.
 const lowSpaceFor = 10 * time.Second
 
 // lowSpace holds when brokers last reported a nearly full disk, by topic. The zero value is empty.

@@ -94,8 +94,10 @@ func (s *Service) Changed(image *coord.Image) {
 	s.seen = image
 }
 
-// dispatch wakes the watchers whose topics are active here, on another leader or at a coordinator.
+// dispatch wakes the watchers whose topics are active here, on another leader or at a coordinator,
+// and all of them when a disk runs low.
 func (s *Service) dispatch(co *task.Coro) error {
+	lowSpace := 0 // directories
 	for cursor := s.Changes.NewCursor(); ; co.Sleep(plainRound) {
 		if s.count.Load() == 0 {
 			continue
@@ -104,13 +106,24 @@ func (s *Service) dispatch(co *task.Coro) error {
 			s.watcher(p.ID().Topic).wake()
 		}
 		changed := cursor.Await(co)
-		if changed.All {
+		before := lowSpace
+		lowSpace = s.countNearlyFull()
+		if changed.All || lowSpace > before {
 			s.wakeAll()
 		}
 		for _, id := range changed.IDs {
 			s.watcher(id).wake()
 		}
 	}
+}
+
+func (s *Service) countNearlyFull() (n int) {
+	for _, dir := range s.Node.Dirs().Open() {
+		if s.Data.Admission.DiskNearlyFull(dir) {
+			n++
+		}
+	}
+	return n
 }
 
 func (s *Service) wakeAll() {

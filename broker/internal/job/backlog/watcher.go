@@ -130,8 +130,8 @@ func (w *watcher) round(co *task.Coro, t *coord.Topic, version wire.Offset) {
 	for _, r := range led {
 		w.s.watch.AddAt(r.Partition, r.view.Log.NextAge(now, t.Config.RetentionAge))
 	}
-	// Nothing announces that space runs out, or that a queue is no longer strict.
-	unsettled := func(g *group) bool { return g.err != nil || !g.named && g.held > 0 }
+	// Nothing announces that space runs out, or that a queue is no longer strict. A report of low space expires.
+	unsettled := func(g *group) bool { return g.err != nil || !g.named && (g.held > 0 || lowSpace) }
 	if reading.partial || len(deletable) > 0 || slices.ContainsFunc(w.groups, unsettled) {
 		w.wake()
 	}
