@@ -14,6 +14,24 @@ const minFlushEachTimeout = time.Minute
 // before it acknowledges it. No loss epoch is higher, so no power cut aborts the transaction.
 const flushedEach wire.Epoch = math.MaxInt32
 
+// storedFlushedEach is the form of flushedEach in the log. A coordinator of an older build lets leaders defer
+// their flushes whatever it finds there, so it must read a loss epoch that any loss exceeds.
+const storedFlushedEach = -1
+
+func encodeLossEpoch(epoch wire.Epoch) int64 {
+	if epoch == flushedEach {
+		return storedFlushedEach
+	}
+	return int64(epoch)
+}
+
+func decodeLossEpoch(stored int64) wire.Epoch {
+	if stored == storedFlushedEach {
+		return flushedEach
+	}
+	return wire.Epoch(stored)
+}
+
 // needsEachFlush reports whether the holder may be unable to repeat acknowledged writes, as
 // Flink is once it has taken a checkpoint. Kafka clients are the holders without an instance.
 func (s *state) needsEachFlush() bool {

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"bytes"
 	"testing"
 	"time"
 
@@ -69,4 +70,22 @@ func TestNativeProducerDefersFlushesAfterItsOwnInit(t *testing.T) {
 	r.join(p, a, false)
 	p.Instance = wire.UUID{2}
 	r.join(r.init(p, ok), a, false)
+}
+
+// An older coordinator takes the last number of the record for the partition's loss epoch, and aborts above it.
+func TestOlderCoordinatorTrustsNoStoredPromiseToFlush(t *testing.T) {
+	r := newRig(t)
+	r.join(r.claim(V2), a, true)
+	end := r.State(0).End
+	batch, _, err := r.Read(0, end-1, end, 1<<20)
+	var value []byte
+	if err == nil {
+		err = wire.Batch(batch).Records(new(wire.Decoder), func(record *wire.Record) error {
+			value = bytes.Clone(record.Value)
+			return nil
+		})
+	}
+	if err != nil || !bytes.HasSuffix(value, wire.AppendVarint(nil, -1)) {
+		t.Errorf("the record %x does not end with a loss epoch below all others: %v", value, err)
+	}
 }

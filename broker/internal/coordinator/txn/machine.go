@@ -140,7 +140,7 @@ func (m *machine) save(e *entry) {
 		value = appendTopics(value, s.targets)
 	}
 	for i := 0; losses && i < len(s.partitions); i++ {
-		value = wire.AppendVarint(value, int64(e.lossEpochs[s.partitions[i]]))
+		value = wire.AppendVarint(value, encodeLossEpoch(e.lossEpochs[s.partitions[i]]))
 	}
 	m.shard.Append(shard.Record{Key: []byte(e.name), Value: value})
 	m.index(e)

@@ -288,7 +288,7 @@ func decodeState(b []byte) (s state, err error) {
 	}
 	if r.Left() > 0 { // from feature.DeferredTxnFlush
 		for _, id := range s.partitions {
-			setEpoch(&s.lossEpochs, id, wire.Epoch(r.Varint()))
+			setEpoch(&s.lossEpochs, id, decodeLossEpoch(r.Varint()))
 		}
 	}
 	return s, r.Finish()
