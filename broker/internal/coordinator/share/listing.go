@@ -18,6 +18,7 @@ type listing struct {
 	m         *machine
 	pending   int // commands
 	notBefore time.Duration
+	retries   bool // the last round has found topics that do not list the queue
 	trouble   trouble
 }
 
@@ -31,7 +32,7 @@ func (l *listing) advance() {
 	if !slices.ContainsFunc(unlisted, func(t *coord.Topic) bool { return exposes(t, m.group) }) {
 		l.trouble = trouble{}
 	}
-	l.pending = len(unlisted)
+	l.pending, l.retries = len(unlisted), len(unlisted) > 0
 	for _, t := range unlisted {
 		m.Node.Submit(coord.ListQueue{ID: t.ID, Group: m.group}, func(_ coord.Result, err error) {
 			m.post(func() { l.finish(t, err) })

@@ -50,9 +50,7 @@ type machine struct {
 	partitions []*partition
 	byID       map[wire.PartitionID]*partition
 	calls      []*call
-	reading    int // reads in flight
-	readAheads int // bytes that readAhead has decoded in this turn
-	firstRead  int // the stream whose turn it is if they are too many
+	reader     reader
 	store      store
 	mover      mover
 	letters    letterWatch
@@ -64,7 +62,7 @@ type machine struct {
 
 func (s *Service) newMachine(name string) *machine {
 	m := &machine{Service: s, group: name, sessions: map[uint64]*session{}, byID: map[wire.PartitionID]*partition{}, watched: map[string]bool{}}
-	m.letters.m, m.surveyor.m, m.listing.m = m, m, m
+	m.reader.m, m.letters.m, m.surveyor.m, m.listing.m = m, m, m, m
 	m.task = s.queue.NewTask(m.turn)
 	return m
 }
@@ -89,7 +87,7 @@ func (m *machine) turn() {
 	m.mailbox = nil
 	m.mailboxMu.Unlock()
 
-	m.now, m.wakeAt, m.readAheads = m.Node.Now(), queue.Never, 0
+	m.now, m.wakeAt, m.reader.decoded = m.Node.Now(), queue.Never, 0
 	m.guard(m.follow)
 	for _, f := range messages {
 		m.guard(f)
@@ -149,7 +147,7 @@ func (m *machine) advance() {
 	m.serveRequests()
 	m.moveLetters()
 	m.surveyor.advance()
-	m.startReads()
+	m.reader.advance()
 	m.eachStream(func(s *stream) {
 		m.account(s)
 		m.wakeBy(s.q.Deadline())

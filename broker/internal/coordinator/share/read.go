@@ -20,6 +20,14 @@ const (
 	redrivePause = time.Second
 )
 
+// A reader feeds a machine's queues from their logs.
+type reader struct {
+	m        *machine
+	inFlight int // reads in the background
+	first    int // the stream whose turn it is if they are too many
+	decoded  int // bytes, by readAhead in this turn
+}
+
 // A reading is one read of a stream's log.
 type reading struct {
 	purpose       queue.Purpose
@@ -35,29 +43,31 @@ type reading struct {
 
 // readAhead caches the next batches of a source just before a fetch takes so many records, if
 // the log has them in memory. A background read would only serve the fetch after this one.
-func (m *machine) readAhead(s *stream, records int) {
+func (rd *reader) readAhead(s *stream, records int) {
+	m := rd.m
 	from, missing := s.q.FirstMissing(records)
 	if s.reading || !missing {
 		return
 	}
 	r := reading{from: from, readCommitted: m.settings.ReadCommitted}
-	s.warm = m.readAheads < maxReadAhead && m.Data.ReadCached(m.position(s.id, from), r.readCommitted, func(result *wire.FetchResult) bool {
+	s.warm = rd.decoded < maxReadAhead && m.Data.ReadCached(rd.position(s.id, from), r.readCommitted, func(result *wire.FetchResult) bool {
 		for b, err := range wire.Batches(result.Data) {
 			if err != nil {
 				return false
 			}
-			m.readAheads += b.RecordsLength()
+			rd.decoded += b.RecordsLength()
 		}
-		return m.readAheads <= maxReadAhead && r.decode(result) == nil
+		return rd.decoded <= maxReadAhead && r.decode(result) == nil
 	})
 	if s.warm && len(r.batches) > 0 {
 		s.receiving.note(nil, m.now.Mono)
-		m.cache(s, &r)
+		rd.cache(s, &r)
 	}
 }
 
 // refreshEnds brings the sources' ends up to date for fairShare.
-func (m *machine) refreshEnds() {
+func (rd *reader) refreshEnds() {
+	m := rd.m
 	for _, p := range m.partitions {
 		if p.dry || !p.loaded() {
 			continue
@@ -68,48 +78,52 @@ func (m *machine) refreshEnds() {
 	}
 }
 
-// startReads gives the streams their turns, within the limits of the group and the broker.
+// advance gives the streams their turns, within the limits of the group and the broker.
 // One read is outside the broker's limit, so that slow reads of other groups stop none.
-func (m *machine) startReads() {
+func (rd *reader) advance() {
+	m := rd.m
 	const each = len(partition{}.streams)
 	streams := each * len(m.partitions)
 	for n := range streams {
-		at := (m.firstRead + n) % streams
+		at := (rd.first + n) % streams
 		s := m.partitions[at/each].streams[at%each]
 		if s == nil || s.q == nil || s.reading || !s.q.WantsRead() {
 			continue
 		}
-		if m.reading == maxGroupReads || m.reading > 0 && !m.reads.TryTake(1) {
-			m.firstRead = at
+		if rd.inFlight == maxGroupReads || rd.inFlight > 0 && !m.reads.TryTake(1) {
+			rd.first = at
 			m.wakeBy(m.now.Mono + retryPause)
 			return
 		}
-		if m.reading++; !m.read(s) {
-			m.endRead()
+		if rd.inFlight++; !rd.read(s) {
+			rd.endRead()
 		}
 	}
 }
 
-func (m *machine) endRead() {
-	if m.reading--; m.reading > 0 {
+func (rd *reader) endRead() {
+	m := rd.m
+	if rd.inFlight--; rd.inFlight > 0 {
 		m.reads.Give(1)
 	}
 }
 
 // read starts the read that a stream needs and returns true, or else waits for new records.
-func (m *machine) read(s *stream) bool {
-	atEnd := !s.isRedriven() && m.awaitRecords(s)
+func (rd *reader) read(s *stream) bool {
+	m := rd.m
+	atEnd := !s.isRedriven() && rd.awaitRecords(s)
 	purpose, from, ok := s.q.NextRead(atEnd || s.warm, m.now.Mono)
 	if !ok {
 		return false
 	}
 	r := &reading{purpose: purpose, from: from, readCommitted: m.settings.ReadCommitted || s.isRedriven(), redriven: s.isRedriven()}
 	s.reading = true
-	m.fetch(s.id, r, nil, func(err error) { m.finishRead(s, r, err) })
+	m.fetch(s.id, r, nil, func(err error) { rd.finishRead(s, r, err) })
 	return true
 }
 
-func (m *machine) position(id wire.PartitionID, from wire.Offset) wire.FetchPartition {
+func (rd *reader) position(id wire.PartitionID, from wire.Offset) wire.FetchPartition {
+	m := rd.m
 	return wire.FetchPartition{
 		Topic: id.Topic, Partition: id.Partition, Offset: from,
 		Epoch: m.image.Partition(id).LeaderEpoch, LastEpoch: wire.NoEpoch, MaxBytes: readBytes,
@@ -122,7 +136,7 @@ func (m *machine) fetch(id wire.PartitionID, r *reading, inspect func() error, d
 	if to == wire.NoNode {
 		return
 	}
-	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: readBytes, ReadCommitted: r.readCommitted, Partitions: []wire.FetchPartition{m.position(id, r.from)}}
+	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: readBytes, ReadCommitted: r.readCommitted, Partitions: []wire.FetchPartition{m.reader.position(id, r.from)}}
 	resp := new(wire.FetchResponse)
 	m.Node.Net().CallBuf(to, peer.Service, req, resp, func(frame *mem.Buf, err error) {
 		if err != nil {
@@ -157,7 +171,8 @@ func (r *reading) decode(result *wire.FetchResult) (err error) {
 }
 
 // awaitRecords reports whether the scan has reached the end of the local log, and then waits for more.
-func (m *machine) awaitRecords(s *stream) bool {
+func (rd *reader) awaitRecords(s *stream) bool {
+	m := rd.m
 	p := s.partition
 	v, replica, err := m.Data.Reader(p.id)
 	if err != nil {
@@ -189,8 +204,9 @@ func (m *machine) awaitRecords(s *stream) bool {
 	return true
 }
 
-func (m *machine) finishRead(s *stream, r *reading, err error) {
-	m.endRead()
+func (rd *reader) finishRead(s *stream, r *reading, err error) {
+	m := rd.m
+	rd.endRead()
 	if s.reading = false; s.closed != nil {
 		return
 	}
@@ -211,7 +227,7 @@ func (m *machine) finishRead(s *stream, r *reading, err error) {
 		m.restart(s, st)
 		return
 	case len(r.batches) > 0:
-		m.cache(s, r)
+		rd.cache(s, r)
 		return
 	case s.isRedriven():
 		pause = redrivePause
@@ -219,7 +235,8 @@ func (m *machine) finishRead(s *stream, r *reading, err error) {
 	s.q.Postpone(r.purpose, m.now.Mono+pause)
 }
 
-func (m *machine) cache(s *stream, r *reading) {
+func (rd *reader) cache(s *stream, r *reading) {
+	m := rd.m
 	for _, b := range r.batches {
 		if b.Stored != nil && !s.isRedriven() {
 			b.Era = m.eraOf(s, b.Stored.LeaderEpoch())

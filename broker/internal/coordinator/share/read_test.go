@@ -138,3 +138,10 @@ func TestScanPassesBlockedRecordsWithoutTicks(t *testing.T) {
 	r.expect(r.send("m", 1), "got 0:1")
 	r.expect(r.send("m", 1), "got 24:1")
 }
+
+func TestReadAheadEvictsNoBatchThatExceedsTheCache(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a="+strings.Repeat("x", 5<<20))
+	r.Append(r.p, slices.Repeat([]string{"b=" + strings.Repeat("x", readBytes/2)}, 8)...)
+	r.expect(r.send("m", 100), "got 0:1")
+}

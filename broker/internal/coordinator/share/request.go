@@ -139,7 +139,7 @@ func (m *machine) handOut() {
 		}
 	}
 	if wet && idle > 1 {
-		m.refreshEnds()
+		m.reader.refreshEnds()
 	}
 	for _, working := range []bool{false, true} {
 		for _, r := range m.requests {
@@ -240,7 +240,7 @@ func (m *machine) takeFrom(r *request, e *entry, t *queue.Taker) {
 			continue
 		}
 		if i == source && !r.Reclaim {
-			m.readAhead(s, t.Records)
+			m.reader.readAhead(s, t.Records)
 		}
 		t.Refuses, t.Inherits = m.exclusion(e, i, t.Holder), false
 		picks := s.q.Take(t, m.now.Mono)

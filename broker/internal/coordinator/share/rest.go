@@ -79,22 +79,21 @@ func (m *machine) unwatch() {
 	clear(m.watched)
 }
 
-// nextTick ends a turn. While the members have only waited for new records since the
-// last tick, the next one is left until the tokens are to be checked.
+// restInterval is the time between the ticks of a machine whose members only wait for new records.
+// Their requests wake it in between, and it then checks its tokens.
+const restInterval = 30 * time.Second
+
+// nextTick ends a turn.
 func (m *machine) nextTick() time.Duration {
-	soon, check := m.tickedAt+tickInterval, m.tickedAt+checkInterval
-	m.stirred = m.stirred || m.mover.move != nil || m.mover.trouble.err != nil
-	for _, p := range m.partitions {
-		if m.stirred || !p.caughtUp() {
-			m.stirred = true
-			break
-		}
-		check = min(check, p.streams[source].checkAt)
+	busy := func(p *partition) bool { return !p.caughtUp() }
+	m.stirred = m.stirred || m.mover.move != nil || m.mover.trouble.err != nil || slices.ContainsFunc(m.partitions, busy)
+	switch {
+	case m.stirred:
+		return m.tickedAt + tickInterval
+	case len(m.partitions) == 0 || m.listing.retries:
+		return m.tickedAt + checkInterval
 	}
-	if m.stirred {
-		return soon
-	}
-	return max(soon, check)
+	return m.tickedAt + restInterval
 }
 
 // caughtUp reports whether nothing can happen in p before its waiter wakes. A retry topic has no waiter.

@@ -18,7 +18,7 @@ func TestWaitingGroupRests(t *testing.T) {
 		r.Advance(tickInterval)
 		ticks[m.tickedAt] = true
 	}
-	if limit := int(time.Minute/checkInterval) + 1; len(ticks) > limit {
+	if limit := int(time.Minute/restInterval) + 1; len(ticks) > limit {
 		t.Errorf("%d ticks in a minute, want at most %d", len(ticks), limit)
 	}
 

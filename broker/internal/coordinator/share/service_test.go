@@ -50,7 +50,9 @@ func newRig(t *testing.T, settings ...string) *rig {
 func (r *rig) fetch(c *wire.Call) {
 	var req wire.FetchRequest
 	r.Must(c.Decode(&req))
-	r.backgroundReads++
+	if r.backgroundReads++; r.backgroundReads > 1000 {
+		r.t.Fatal("it reads in a circle")
+	}
 	f := &dataplane.Fetch{Positions: req.Partitions, MaxBytes: int64(req.MaxBytes), Form: dataplane.Bytes}
 	f.Done = func(err error) {
 		r.Must(err)

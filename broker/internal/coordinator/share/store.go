@@ -14,7 +14,7 @@ import (
 const (
 	// lazySave is how long a change may stay unstored if no request waits for it.
 	lazySave = 500 * time.Millisecond
-	// checkInterval bounds for how long a seek goes unnoticed while there is nothing to store.
+	// checkInterval bounds for how long a seek goes unnoticed while there is nothing to store, unless the machine rests.
 	checkInterval = 5 * time.Second
 
 	maxLoadStreams = 32

@@ -32,7 +32,11 @@ func (h *Host) Create(name string, settings ...string) *repl.Partition {
 
 // Batch returns a batch of one record, given as "key=value", or as "key" for a tombstone.
 func (h *Host) Batch(id wire.PartitionID, record string) wire.Batch {
-	b := wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition})
+	o := wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition}
+	if len(record) > wire.DefaultMaxBatch { // it fits only when compressed
+		o.MaxBytes, o.Codec = wire.MaxBatchBytes, wire.Zstd
+	}
+	b := wire.NewBuilder(o)
 	key, value, _ := bytes.Cut([]byte(record), []byte("="))
 	_, err := b.Add(h.now.Wall, key, value, nil)
 	h.Must(err)

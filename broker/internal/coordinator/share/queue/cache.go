@@ -110,6 +110,9 @@ func (q *Queue) NextRead(atEnd bool, now time.Duration) (_ Purpose, from wire.Of
 // FirstMissing returns where to read, if the cache would not do for a Take of so many records.
 // Records that are to be delivered again come before new ones.
 func (q *Queue) FirstMissing(records int) (from wire.Offset, missing bool) {
+	if q.cache.bytes > maxCacheBytes { // Add would evict what the Take needs
+		return 0, false
+	}
 	for i := 0; i < len(q.records) && records > 0; i++ {
 		if r := &q.records[i]; r.kind == state.Available && !r.blocked && r.offset >= q.logStart {
 			if q.cache.find(r.offset) == nil {
