@@ -156,15 +156,24 @@ func (c *Client) Handle(ctx context.Context, o HandlerOptions, h Handler) error 
 		return errors.New("client: MaxBatch needs HandleBatch")
 	}
 	o.MaxBatch = 1
-	return c.handle(ctx, o, c.tracing.handler(h).asBatch)
+	return handling{c, o, c.tracing.handler(h).asBatch}.join(ctx)
 }
 
-func (c *Client) handle(ctx context.Context, o HandlerOptions, h BatchHandler) error {
-	given := o
-	if err := o.fill(); err != nil {
+// A handling is one call of Handle or HandleBatch.
+type handling struct {
+	c       *Client
+	o       HandlerOptions
+	handler BatchHandler // it returns an outcome for each record
+}
+
+// join works in the group as a consumer group, and else as a queue.
+func (h handling) join(ctx context.Context) error {
+	given := h.o
+	if err := h.o.fill(); err != nil {
 		return err
 	}
-	d, err := c.newDispatcher(ctx, o, h)
+	c, o := h.c, h.o
+	d, err := newDispatcher(ctx, h)
 	if err != nil {
 		return err
 	}

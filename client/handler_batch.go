@@ -31,7 +31,7 @@ func (c *Client) HandleBatch(ctx context.Context, o HandlerOptions, h BatchHandl
 		return errNilHandler
 	}
 	orDefault(&o.MaxBatch, defaultMaxBatch)
-	return c.handle(ctx, o, c.tracing.batchHandler(h.checked))
+	return handling{c, o, c.tracing.batchHandler(h.checked)}.join(ctx)
 }
 
 var errBatchChanged = errors.New("the handler has reordered its batch, so it is unclear which records have failed")

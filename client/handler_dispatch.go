@@ -18,13 +18,11 @@ const (
 // A dispatcher is the state of one call of Handle. It belongs to the goroutine in
 // run; handlers, timers and network calls report back through post.
 type dispatcher struct {
-	c       *Client
-	o       HandlerOptions
-	handler BatchHandler
-	g       *GroupConsumer
-	ctx     context.Context
-	stop    context.CancelCauseFunc
-	tasks   sync.WaitGroup
+	handling
+	g     *GroupConsumer
+	ctx   context.Context
+	stop  context.CancelCauseFunc
+	tasks sync.WaitGroup
 
 	mu     sync.Mutex
 	posted []func()
@@ -43,8 +41,9 @@ type dispatcher struct {
 	nextCheck  time.Duration // for the end of the range
 }
 
-func (c *Client) newDispatcher(ctx context.Context, o HandlerOptions, h BatchHandler) (d *dispatcher, err error) {
-	d = &dispatcher{c: c, o: o, handler: h, partitions: map[TopicPartition]*handledPartition{}, windows: map[TopicPartition]*window{}}
+func newDispatcher(ctx context.Context, h handling) (d *dispatcher, err error) {
+	c, o := h.c, h.o
+	d = &dispatcher{handling: h, partitions: map[TopicPartition]*handledPartition{}, windows: map[TopicPartition]*window{}}
 	group := o.GroupOptions
 	group.ManualCommit, group.fenceOnCommits, group.Consumer.ReadCommitted = true, true, true
 	group.CommitInterval = min(o.CommitInterval, endCheckInterval) // its ticks wake the loop
