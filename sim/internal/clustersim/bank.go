@@ -85,7 +85,7 @@ func (w *bank) start() {
 			w.topic, w.ready = id, true
 			c.repeatPeerCalls(wire.APIJoinTxn, new(brokerapi.FlushTxnRequest).API(), wire.APIWriteMarkers)
 			for n := range int32(bankTellers) {
-				if c.kafkaProducers && c.OneIn("plan Kafka teller", 2) {
+				if c.writePath.kafkaProducers && c.OneIn("plan Kafka teller", 2) {
 					w.hireKafka(n, nil)
 				} else {
 					w.hire(n, nil)

@@ -117,11 +117,8 @@ type cluster struct {
 	// blackouts says that topics without flush=sync may lose acknowledged records.
 	blackouts bool
 	// lasting says that the run has a single fault, which stays; see runLasting.
-	lasting bool
-	// mergesFlushes says that a few background flushes are enough to share a syncfs.
-	mergesFlushes bool
-	// kafkaProducers says that some producers and tellers use the Kafka listener.
-	kafkaProducers bool
+	lasting   bool
+	writePath writePath
 	// evenClocks makes all monotonic clocks run at the same rate, for a run that checks times closely.
 	evenClocks bool
 	// siteTimeout, if not 0, is how long the other site's brokers wait for a response.
@@ -181,7 +178,7 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	c.blackouts = c.OneIn("plan", 4) && !c.lasting
 	return c.play(func() {
 		c.chooseWorkloads(func(k workloadKind) bool { return !c.lasting || !k.bringsFaults() })
-		c.chooseWritePath()
+		c.writePath.choose(c)
 		if c.lasting {
 			c.runLasting(size.nodes, size.voters, lastingFaults[c.Rand("plan lasting").IntN(len(lastingFaults))])
 			return
@@ -200,20 +197,6 @@ func (c *cluster) chooseWorkloads(allowed func(workloadKind) bool) {
 		if kind.chosen(c.World) && allowed(kind) {
 			c.workloads = append(c.workloads, kind.make(c))
 		}
-	}
-}
-
-// chooseWritePath draws whether brokers merge flushes, and whether producers use Kafka's protocol.
-func (c *cluster) chooseWritePath() {
-	c.mergesFlushes = c.OneIn("plan merged flushes", 2)
-	if c.mergesFlushes {
-		// In a manual broker, so few flushers also lower the number of logs that start the merging.
-		flushers := []int{1, 1, 1, 2, 5}[c.Rand("plan merged flushes").IntN(5)]
-		c.configure = append(c.configure, func(config *broker.Config, _ *broker.Env) { config.Flushers = flushers })
-	}
-	c.kafkaProducers = c.OneIn("plan Kafka producers", 2)
-	if c.kafkaProducers {
-		c.listenForKafka()
 	}
 }
 

@@ -14,6 +14,25 @@ import (
 // maxFlushChecks bounds the calls of checkFlushed in a run, for each kind of flush.
 const maxFlushChecks = 3
 
+// A writePath says how the records of a run reach the disks.
+type writePath struct {
+	mergesFlushes  bool // a few background flushes are enough to share a syncfs
+	kafkaProducers bool // some producers and tellers use the Kafka listener
+}
+
+func (p *writePath) choose(c *cluster) {
+	p.mergesFlushes = c.OneIn("plan merged flushes", 2)
+	if p.mergesFlushes {
+		// In a manual broker, so few flushers also lower the number of logs that start the merging.
+		flushers := []int{1, 1, 1, 2, 5}[c.Rand("plan merged flushes").IntN(5)]
+		c.configure = append(c.configure, func(config *broker.Config, _ *broker.Env) { config.Flushers = flushers })
+	}
+	p.kafkaProducers = c.OneIn("plan Kafka producers", 2)
+	if p.kafkaProducers {
+		c.listenForKafka()
+	}
+}
+
 // prolongFlushes makes each flush of a broker, for a while, last until its partition has more work.
 func (inj *injector) prolongFlushes(n *node) bool {
 	n.prolongedUntil = inj.c.Now.Mono + inj.c.Between("long flushes", 10*time.Millisecond, 200*time.Millisecond)
@@ -22,7 +41,7 @@ func (inj *injector) prolongFlushes(n *node) bool {
 
 // prolongMerged is prolongFlushes from the next background flush on, since those are rare.
 func (inj *injector) prolongMerged(n *node) bool {
-	n.prolongsNext = inj.c.mergesFlushes
+	n.prolongsNext = inj.c.writePath.mergesFlushes
 	return n.prolongsNext
 }
 

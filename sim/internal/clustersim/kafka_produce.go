@@ -54,7 +54,7 @@ func (cl *client) newKafka() *kafkaClient {
 
 // maybeKafka makes some producers use Kafka's protocol.
 func (cl *client) maybeKafka() *client {
-	if cl.c.kafkaProducers && cl.c.OneIn("plan Kafka producer", 2) {
+	if cl.c.writePath.kafkaProducers && cl.c.OneIn("plan Kafka producer", 2) {
 		cl.kafka = cl.newKafka()
 	}
 	return cl

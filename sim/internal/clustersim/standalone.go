@@ -32,7 +32,7 @@ func RunOne(seed uint64, trace io.Writer) world.Report {
 	c.durability, c.blackouts = newDurability(c), true
 	return c.play(func() {
 		c.chooseWorkloads(func(k workloadKind) bool { return k.name != "growth" && k.name != "mirroring" })
-		c.chooseWritePath()
+		c.writePath.choose(c)
 		c.durability.crashAtStart = c.OneIn("plan first start", 4)
 		c.found(1, 1)
 		c.faults.scheduleFaults()

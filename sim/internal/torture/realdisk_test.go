@@ -46,8 +46,8 @@ func TestRemountIsNoMereCrash(t *testing.T) {
 func (c *loopCluster) payAcross(value string, fault func()) error {
 	tx := c.txnProducer()
 	noError(c.t, tx.Begin())
-	noError(c.t, pay(c.ctx, tx, value))
 	c.produce("orders", 1, value)
+	noError(c.t, pay(c.ctx, tx, value)) // last, so that no sync leaves a trace of the credit on the disk
 	fault()
 	c.start()
 	return tx.Commit(c.ctx)
