@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"hash/crc32"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -192,6 +193,27 @@ func TestManualHandler(t *testing.T) {
 	})
 	if context.Cause(ctx) != charged {
 		t.Fatalf("the handler ended before it was called: %v", err)
+	}
+}
+
+func TestManualBatchHandler(t *testing.T) {
+	ctx, c := t.Context(), oneBroker(t).Client()
+	placeOrder(t, c)
+	inserted := 0
+	insertAll := func(_ context.Context, batch []client.Delivery) error {
+		inserted += len(batch)
+		return nil
+	}
+	options := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "billing", Topics: []string{"orders"}, Range: client.Range{To: client.End()}}}
+	err := c.HandleBatch(ctx, options, func(ctx context.Context, batch []client.Delivery) []error {
+		if err := insertAll(ctx, batch); err != nil {
+			return slices.Repeat([]error{err}, len(batch))
+		}
+		return nil
+	})
+	check(t, err)
+	if inserted != 1 {
+		t.Fatalf("%d records were inserted", inserted)
 	}
 }
 
