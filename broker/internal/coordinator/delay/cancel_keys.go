@@ -85,7 +85,9 @@ func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done fu
 	fail := func(err error) { done(brokerapi.CancelInShardResponse{}, err) }
 	switch {
 	case req.Via == "":
-		c.doCaughtUp(req.Shard, req.Topic, func(m *machine) { m.cancelKeys(req, done) }, fail)
+		c.shards.DoAt(req.Shard, func(m *machine) {
+			m.intakes.catchUp(catchUp{topic: req.Topic, patient: true, fail: fail, then: func(unanswered bool) { m.cancelKeys(req, unanswered, done) }})
+		}, fail)
 	case len(req.Keys) == 0:
 		c.shards.DoAt(req.Shard, func(m *machine) { done(m.intakes.report(req)) }, fail)
 	default:
@@ -94,11 +96,12 @@ func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done fu
 }
 
 // cancelKeys serves a client. Most shards have none of the keys, and need not join its transaction.
-func (m *machine) cancelKeys(req *brokerapi.CancelInShardRequest, done func(brokerapi.CancelInShardResponse, error)) {
+func (m *machine) cancelKeys(req *brokerapi.CancelInShardRequest, unanswered bool, done func(brokerapi.CancelInShardResponse, error)) {
 	k := newKeyCancellation(m, req)
+	k.unanswered = unanswered
 	known := slices.ContainsFunc(req.Keys, func(key brokerapi.CancelledKey) bool { return len(m.index.find(hashKey(req.Topic, key.Key))) > 0 })
 	switch {
-	case !known && k.mayWriteNothing():
+	case !known && !unanswered && k.mayWriteNothing():
 		m.shard.Commit(func(err error) { done(k.resp, err) }) // the removal of a key's last page may be in flight
 	case !known || req.Txn.TxnID == "":
 		k.serve(done)
@@ -133,7 +136,8 @@ type keyCancellation struct {
 	staged *stagedCancel // nil outside a transaction
 	pages  int           // that had a match
 
-	outlasted bool // the tombstones may have waited here while another cluster scheduled records
+	outlasted  bool // the tombstones may have waited here while another cluster scheduled records
+	unanswered bool // a delay topic may hold postponed records of the keys, so the client must ask again
 }
 
 func newKeyCancellation(m *machine, req *brokerapi.CancelInShardRequest) *keyCancellation {
@@ -161,6 +165,7 @@ func (k *keyCancellation) serve(done func(brokerapi.CancelInShardResponse, error
 	}
 	if why == nil && hasSession {
 		k.settleMisses(continues(m.sessions[k.req.Session.ID].result))
+		k.resp.More = k.resp.More || k.unanswered
 		result := wire.ScheduleResponse{Now: k.resp.Cancelled}
 		if k.resp.More {
 			result.First = 1

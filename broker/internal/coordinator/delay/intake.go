@@ -91,7 +91,8 @@ type intake struct {
 	coveredUntil int64 // the tombstones that a deferral has left cancel no record that is due by then
 	wantedTurn   int   // the poll from which a fetch is owed
 	hurriedAt    time.Duration
-	heardTurn    int // of the last fetch that has ended
+	heardTurn    int // of the last fetch that has failed, or has left nothing to take
+	answeredTurn int // of the last one that the source has served
 
 	lag       int64 // offsets below the last stable one that are not taken
 	blocked   error
@@ -187,6 +188,9 @@ func (s *intakes) poll() {
 			s.all[r] = &intake{Route: r, stored: position{0, wire.NoEpoch}}
 		}
 		in := s.all[r]
+		if in.wantedTurn == 0 { // a predecessor may have been deferring
+			in.wantedTurn, in.hurriedAt = s.turn, now
+		}
 		if in.fetch != nil && in.fetch.resting || in.deferred && in.caughtUp() {
 			continue
 		}
@@ -278,7 +282,7 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 		if in.fetch != f {
 			continue
 		}
-		in.fetch, in.heardTurn = nil, f.turn
+		in.fetch = nil
 		if size >= maxStepBytes { // compressed batches can expand a thousandfold
 			in.lag = max(int64(results[i].Stable-f.req.Partitions[i].Offset), 0)
 			continue
@@ -288,8 +292,14 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 			err = s.take(in, &step, &results[i])
 			s.hear(in, f.turn, f.req.Partitions[i].Offset, &results[i])
 		}
-		if failure == nil && results[i].Code == wire.CodeOK && !in.deferred {
-			in.coveredUntil = 0
+		if failure == nil && results[i].Code == wire.CodeOK {
+			in.answeredTurn = f.turn
+			if !in.deferred {
+				in.coveredUntil = 0
+			}
+		}
+		if err == nil && in.lag == 0 || err != nil && err != errUnfinished {
+			in.heardTurn = f.turn
 		}
 		in.empty = err == nil && results[i].Code == wire.CodeOK && results[i].LogStart >= results[i].End
 		if err == errUnfinished {

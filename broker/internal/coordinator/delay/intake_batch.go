@@ -101,6 +101,11 @@ func (in *intake) postponed(now time.Duration) bool {
 	return in.deferred || in.hurried() && now < in.hurriedAt+maxIntakeSilence
 }
 
+// unanswered reports whether the source has responded to no fetch that a request from that poll needs, for a time that a failover explains.
+func (in *intake) unanswered(turn int, now time.Duration) bool {
+	return in.answeredTurn < min(turn, in.wantedTurn) && now < in.hurriedAt+urgentWithin
+}
+
 // maybeDefer sends a deferral in place of f, which has all the routes of its broker.
 func (s *intakes) maybeDefer(f *intakeFetch) bool {
 	m, st := s.m, s.stream(f.node)
@@ -240,21 +245,27 @@ func (s *intakes) hurry(in *intake) {
 
 // A catchUp is a request that waits for postponed records.
 type catchUp struct {
+	topic   wire.TopicID // the target; 0 means all
+	patient bool         // it also waits for a source that fails
+	then    func(unanswered bool)
+	fail    func(error)
+
 	intakes  []*intake
 	turn     int // of the first poll after its arrival
 	deadline time.Duration
-	then     func()
-	fail     func(error)
 }
 
-// catchUp calls then once the postponed records of a target topic have been fetched, or else fail.
-// Topic 0 means all. It waits for at most maxIntakeSilence.
-func (s *intakes) catchUp(topic wire.TopicID, fail func(error), then func()) {
+// catchUp calls c.then once the postponed records have been fetched, or else c.fail. It waits for at most maxIntakeSilence.
+func (s *intakes) catchUp(c catchUp) {
 	now := s.m.shard.Now().Mono
-	c := catchUp{turn: s.turn + 1, deadline: now + maxIntakeSilence, then: then, fail: fail}
-	for _, st := range s.streams {
-		for _, in := range st.deferred {
-			if (topic == 0 || topic == in.Target) && in.postponed(now) {
+	c.turn, c.deadline = s.turn+1, now+maxIntakeSilence
+	if topics := s.m.c.config.Topics; topics != nil {
+		for _, r := range topics.Routes(s.m.shard.Partition()) {
+			in := s.all[r]
+			if in == nil || in.blocked == errUnclaimed || c.topic != 0 && c.topic != r.Target {
+				continue
+			}
+			if in.postponed(now) || c.patient && in.unanswered(c.turn, now) {
 				s.hurry(in)
 				c.intakes = append(c.intakes, in)
 			}
@@ -262,9 +273,9 @@ func (s *intakes) catchUp(topic wire.TopicID, fail func(error), then func()) {
 	}
 	switch {
 	case len(c.intakes) == 0:
-		then()
+		c.then(false)
 	case len(s.catchUps) >= maxCatchUps:
-		fail(errCatchUps)
+		c.fail(errCatchUps)
 	default:
 		s.catchUps = append(s.catchUps, c)
 		s.catchUpTimer.Reset(max(s.catchUps[0].deadline-now, 0))
@@ -277,10 +288,11 @@ func (s *intakes) resumeCatchUps() {
 	s.catchUps = nil
 	for _, c := range waiting {
 		unheard := func(in *intake) bool { return in.hurried() && in.heardTurn < c.turn }
-		if now < c.deadline && slices.ContainsFunc(c.intakes, unheard) {
+		unanswered := c.patient && slices.ContainsFunc(c.intakes, func(in *intake) bool { return in.unanswered(c.turn, now) })
+		if now < c.deadline && (unanswered || slices.ContainsFunc(c.intakes, unheard)) {
 			s.catchUps = append(s.catchUps, c)
 		} else {
-			c.then()
+			c.then(unanswered)
 		}
 	}
 	if len(s.catchUps) > 0 {

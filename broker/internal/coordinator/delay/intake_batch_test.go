@@ -28,6 +28,8 @@ type streamRig struct {
 	old    bool        // or knows no deferrals
 	orders int
 
+	segmentEnd wire.Offset // no read goes across it
+
 	requests, trims, appends int
 }
 
@@ -46,6 +48,9 @@ func (r *streamRig) read(from wire.Offset) []wire.FetchResult {
 	first, _ := slices.BinarySearchFunc(r.topic.batches, from, func(b wire.Batch, o wire.Offset) int { return int(b.NextOffset() - 1 - o) })
 	for _, b := range r.topic.batches[first:] {
 		result.Data = append(result.Data, b...)
+		if b.NextOffset() == r.segmentEnd {
+			break
+		}
 	}
 	return []wire.FetchResult{result}
 }
@@ -320,6 +325,60 @@ func TestRequestsSeePostponedRecords(t *testing.T) {
 		r.Settle()
 		r.Elect()
 	})
+}
+
+// cancelAll cancels a key as a client does, and calls meanwhile once the first request is on its way.
+func (r *streamRig) cancelAll(key string, meanwhile func()) (cancelled int64, took time.Duration) {
+	r.t.Helper()
+	began, finished := r.Now().Mono, false
+	var send func()
+	send = func() {
+		r.c.CancelInShard(r.firstAttempt(key), func(resp brokerapi.CancelInShardResponse, err error) {
+			if err != nil {
+				r.t.Errorf("cancel: %v", err)
+			}
+			cancelled, finished = cancelled+resp.Cancelled, !resp.More
+			if resp.More {
+				send()
+			}
+		})
+	}
+	send()
+	meanwhile()
+	for !finished && r.Now().Mono-began < 2*urgentWithin {
+		r.run(roundTrip)
+	}
+	return cancelled, r.Now().Mono - began
+}
+
+func TestCancellationFindsPostponedRecordsAfterAFault(t *testing.T) {
+	f := func(name string, fault func(*streamRig), outage time.Duration, want int64, limit time.Duration) {
+		t.Run(name, func(t *testing.T) {
+			r := newStreamRig(t)
+			r.untilDeferred()
+			r.stream(time.Second, 50)
+			r.produce(timeout("k", "k", halfAnHour))
+			r.run(2 * time.Second)
+			fault(r)
+			got, took := r.cancelAll("k", func() {
+				r.Settle()
+				r.run(outage)
+				if want > 0 {
+					r.down, r.silent = false, false
+				}
+			})
+			if got != want || took > limit {
+				t.Errorf("cancelled %d records in %v, want %d within %v", got, took, want, limit)
+			}
+		})
+	}
+	crash := func(r *streamRig) { r.down = true; r.run(3 * roundTrip) }
+	f("shard fails over", func(r *streamRig) { r.Elect() }, 0, 1, 2*roundTrip)
+	f("source crashes", crash, 5*time.Second, 1, 6*time.Second)
+	f("source freezes", func(r *streamRig) { r.silent = true }, 5*time.Second, 1, 6*time.Second)
+	f("both crash", func(r *streamRig) { r.down = true; r.Elect() }, 5*time.Second, 1, 6*time.Second)
+	f("source stays down", crash, 0, 0, urgentWithin+2*maxIntakeSilence)
+	f("batch spans segments", func(r *streamRig) { r.segmentEnd = r.topic.end - 1 }, 0, 1, 4*roundTrip)
 }
 
 // runStreamModel mixes urgent records and tombstones into a steady stream, through failovers of the shard and
