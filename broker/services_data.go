@@ -154,6 +154,7 @@ func (b *Broker) coordinatorService() (service, error) {
 		c.DelayTime = b.faults.DelayTime
 	}
 	s := coordinators.New(c)
+	b.topics.TakePostponed = s.Delays.TakePostponed
 	if b.coordinators = s; b.faults != nil {
 		b.faults.Coordinators = s
 	}

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -72,6 +73,50 @@ func TestDelayTopicIsTakenInBatches(t *testing.T) {
 		if d, err := r.admin.DescribeTopics(r.ctx, "later"); err != nil || d[0].Partitions[0].Start < d[0].Partitions[0].End {
 			t.Errorf("the idle delay topic is not empty: %+v, %v", d, err)
 		}
+	})
+}
+
+func TestDelayTopicIsTakenBeforeItsRouteEnds(t *testing.T) {
+	f := func(name string, end func(timeoutRig, wire.TopicID) error) {
+		t.Run(name, func(t *testing.T) {
+			withTimeouts(t, func(r timeoutRig) {
+				r.createTopic(r.admin, "others")
+				r.createTopic(r.admin, "later", wire.Setting{Key: "delay.target", Value: "orders"})
+				p, headers := r.producer(), []wire.Header{{Key: []byte("delay"), Value: []byte("30m")}}
+				for i := range 30 {
+					key := []byte(fmt.Sprint(i))
+					_, err := p.Produce(r.ctx, client.Record{Topic: "later", Key: key, Value: key, Headers: headers})
+					r.want(nil, err)
+					time.Sleep(100 * time.Millisecond)
+				}
+				_, err := p.Produce(r.ctx, client.Record{Topic: "later", Key: []byte("0")})
+				r.want(nil, err)
+				r.want(nil, end(r, r.Broker(1).Image().Topic("later").ID))
+				r.wantPending("0")
+				r.wantPending("29", "0:29")
+			})
+		})
+	}
+	f("delete", func(r timeoutRig, id wire.TopicID) error { return r.admin.DeleteTopic(r.ctx, id) })
+	f("set", func(r timeoutRig, _ wire.TopicID) error {
+		return r.admin.AlterTopic(r.ctx, "later", client.TopicChange{Set: []wire.Setting{{Key: "delay.target", Value: "others"}}})
+	})
+	f("unset", func(r timeoutRig, _ wire.TopicID) error {
+		return r.admin.AlterTopic(r.ctx, "later", client.TopicChange{Unset: []string{"delay.target"}})
+	})
+}
+
+func TestDelayTopicIsDeletedWithoutItsCoordinator(t *testing.T) {
+	withTimeouts(t, func(r timeoutRig) {
+		r.createTopic(r.admin, "later", wire.Setting{Key: "delay.target", Value: "orders"})
+		r.schedule("k", "k", time.Hour)
+		image := r.Broker(1).Image()
+		shards := image.TopicByID(coord.DelaysTopic).States
+		lost := int(shards[wire.ShardOf(wire.PartitionID{Topic: image.Topic("orders").ID}.String(), len(shards))].Leader)
+		r.Isolate(lost)
+		ctx, cancel := context.WithTimeout(r.ctx, 20*time.Second)
+		defer cancel()
+		r.want(nil, r.client("admin").DeleteTopic(ctx, image.Topic("later").ID))
 	})
 }
 

@@ -1,11 +1,14 @@
 package coordinators
 
 import (
+	"sync"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,4 +37,25 @@ func (d *Delays) scanNext(scan *delay.Scan, deadline time.Duration, reply func(w
 		}
 	}
 	d.data.Fetch(f)
+}
+
+// takeTimeout is for how long TakePostponed waits for a coordinator that does not respond.
+const takeTimeout = 3 * time.Second
+
+// TakePostponed calls done once the available coordinators have stored what batching has left in a delay topic.
+func (d *Delays) TakePostponed(source *coord.Topic, done func()) {
+	image := d.node.Image()
+	target := image.Topic(source.Config.DelayTarget)
+	if target == nil || image.Level() < feature.DelayCancellations { // below it, nothing is batched
+		done()
+		return
+	}
+	done = sync.OnceFunc(done)
+	cancel := d.node.After(takeTimeout, done)
+	// A shard catches up before any cancellation, and this one has no keys.
+	req := brokerapi.CancelInShardRequest{Topic: target.ID, FirstAttempt: true}
+	d.coordinator.CancelKeys(req, func(brokerapi.CancelInShardResponse, error) {
+		cancel()
+		done()
+	})
 }

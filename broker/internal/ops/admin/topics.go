@@ -31,6 +31,8 @@ type Topics struct {
 	Admission *admission.Controller
 	Security  *security.Service
 	HasStore  bool // the broker has an object store
+	// TakePostponed, unless nil, has the coordinators take what batching has left in a delay topic.
+	TakePostponed func(source *coord.Topic, done func())
 
 	changes atomic.Int32 // in progress, at most MaxChanges
 }
@@ -101,6 +103,35 @@ func (s *Topics) Change(cmd coord.Command, done func(coord.Result, error)) {
 		done(coord.Result{}, errChanges)
 		return
 	}
+	if source := endedRoute(s.Node.Image(), cmd); source != nil && s.TakePostponed != nil {
+		s.TakePostponed(source, func() { s.submit(cmd, done) })
+		return
+	}
+	s.submit(cmd, done)
+}
+
+// endedRoute returns the delay topic that cmd deletes or gives another target, or nil.
+func endedRoute(image *coord.Image, cmd coord.Command) *coord.Topic {
+	const key = "delay.target"
+	t := setBy(image, cmd, key)
+	switch c := cmd.(type) {
+	case coord.As:
+		return endedRoute(image, c.Command)
+	case coord.DeleteTopic:
+		t = image.TopicByID(c.ID)
+	case coord.AlterTopic:
+		if !c.ValidateOnly && slices.Contains(c.Unset, key) {
+			t = image.TopicByID(c.ID)
+		}
+	}
+	if t == nil || t.Config.DelayTarget == "" {
+		return nil
+	}
+	return t
+}
+
+// submit carries out a change that has been counted.
+func (s *Topics) submit(cmd coord.Command, done func(coord.Result, error)) {
 	s.Node.Submit(cmd, func(r coord.Result, err error) {
 		var ids []wire.PartitionID
 		image := s.Node.Image()
