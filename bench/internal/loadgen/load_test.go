@@ -192,7 +192,7 @@ func TestShortRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer tg.Close()
-	if err := tg.prepare(t.Context(), l); err != nil {
+	if err := tg.Prepare(t.Context(), l); err != nil {
 		t.Fatal(err)
 	}
 	n, err := tg.fill(t.Context(), l, NewDisplay(io.Discard, true))
