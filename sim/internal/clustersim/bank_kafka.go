@@ -14,17 +14,18 @@ import (
 // that is not retriable, a new instance takes over.
 type kafkaTeller struct {
 	*bank
-	instance  ledger.Instance
-	kafka     *kafkaClient
-	number    int32
-	timeout   time.Duration
-	producer  wire.TxnProducer
-	sequences [bankPartitions]int32
-	next      int64         // transfer
-	began     time.Duration // the current transaction
-	level     coord.Level   // of the cluster at that time
-	inDoubt   bool          // one of its requests has an unknown outcome
-	replaced  bool
+	instance    ledger.Instance
+	kafka       *kafkaClient
+	number      int32
+	timeout     time.Duration
+	producer    wire.TxnProducer
+	sequences   [bankPartitions]int32
+	next        int64         // transfer
+	began       time.Duration // the current transaction
+	level       coord.Level   // of the cluster at that time
+	inDoubt     bool          // one of its requests has an unknown outcome
+	replaced    bool
+	hiredAtLoss wire.Epoch // coordinatorLoss before it was hired
 }
 
 // hireKafka starts an instance, which fences the one before.
@@ -36,6 +37,7 @@ func (w *bank) hireKafka(number int32, before *kafkaTeller) {
 		t.timeout = time.Minute
 	}
 	t.producer.TxnID = fmt.Sprint("teller-", number)
+	t.hiredAtLoss = t.coordinatorLoss()
 	body := kafkaWriter{}.text(t.producer.TxnID).int32(int32(t.timeout.Milliseconds())).int64(-1).int16(-1).end()
 	t.askForProducer(kafkaInitProducer, body, func() {
 		if before != nil {
@@ -153,6 +155,14 @@ func (t *kafkaTeller) coordinator() wire.PartitionID {
 	return t.c.shardOf(coord.TransactionsTopic, t.producer.TxnID)
 }
 
+// coordinatorLoss returns the epoch of the last loss that was reported for its coordinator's log.
+func (t *kafkaTeller) coordinatorLoss() wire.Epoch {
+	if p := t.c.image.Partition(t.coordinator()); p != nil {
+		return p.LossEpoch
+	}
+	return wire.NoEpoch
+}
+
 // declare sends a request that only transaction version 1 needs.
 func (t *kafkaTeller) declare(req kafkaRequest, done func()) {
 	if t.kafka.txnVersion == 1 {
@@ -217,6 +227,8 @@ func (t *kafkaTeller) mustSucceed() bool {
 	c := t.c
 	switch {
 	case t.replaced, t.lossy(), slices.Contains(c.faults.aborted, t.producer):
+		return false
+	case c.standalone() && t.coordinatorLoss() > t.hiredAtLoss: // a torn batch in its only copy looks like damage, which fences all producers
 		return false
 	case c.standalone() && c.faults.greatestSkew > 0: // a restart measures the transaction's age by that clock
 		return false
