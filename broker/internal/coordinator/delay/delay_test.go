@@ -19,6 +19,8 @@ import (
 
 // A rig is a coordinator with one shard, and targets that detect duplicates.
 type rig struct {
+	answersCatchUps bool // the delay topic responds to a request that waits for it, as after a failover
+
 	*shardtest.Host
 	t        testing.TB
 	topic    fakeTopic
@@ -114,9 +116,13 @@ func (r *rig) expect(want wire.Code, call func(done func(error))) {
 		r.Settle()
 		r.Elect()
 	}
-	got := fmt.Errorf("no response")
+	none := fmt.Errorf("no response")
+	got := none
 	call(func(err error) { got = err })
-	if r.Settle(); wire.CodeOf(got) != want {
+	if r.Settle(); got == none && r.answersCatchUps {
+		r.takeAll()
+	}
+	if wire.CodeOf(got) != want {
 		r.t.Fatalf("got %v, want %v", got, want)
 	}
 }

@@ -214,7 +214,7 @@ func (m *model) promote(holes bool) {
 		req := brokerapi.CancelInShardRequest{Keys: keys, Via: b.Writer.Via, Below: b.FirstSerial}
 		repeat(func(done func(bool, error)) { to.c.CancelCopied(b.TargetPartition(), req, unfenced, done) })
 	}
-	m.rig, to.mirroring.Role = to, coord.MirrorNone
+	m.rig, to.mirroring.Role, to.answersCatchUps = to, coord.MirrorNone, true
 	m.endTxn(false)
 	for _, r := range slices.Concat(m.records, m.cancelled) {
 		r.id.Serial -= MoveShift
@@ -246,6 +246,7 @@ func (m *model) wantErased() {
 
 func runModel(t testing.TB, seed uint64) {
 	m := &model{rig: newRig(t), rnd: rand.New(rand.NewPCG(seed, 0)), txnNumber: 1}
+	m.answersCatchUps = true
 	m.level--
 	m.scheduleSome()
 	const steps = 600
