@@ -14,18 +14,19 @@ import (
 // that is not retriable, a new instance takes over.
 type kafkaTeller struct {
 	*bank
-	instance    ledger.Instance
-	kafka       *kafkaClient
-	number      int32
-	timeout     time.Duration
-	producer    wire.TxnProducer
-	sequences   [bankPartitions]int32
-	next        int64         // transfer
-	began       time.Duration // the current transaction
-	level       coord.Level   // of the cluster at that time
-	inDoubt     bool          // one of its requests has an unknown outcome
-	replaced    bool
-	hiredAtLoss wire.Epoch // coordinatorLoss before it was hired
+	instance     ledger.Instance
+	kafka        *kafkaClient
+	number       int32
+	timeout      time.Duration
+	producer     wire.TxnProducer
+	leaderEpochs [bankPartitions]wire.Epoch // the highest in which a batch was acknowledged
+	sequences    [bankPartitions]int32
+	next         int64         // transfer
+	began        time.Duration // the current transaction
+	level        coord.Level   // of the cluster at that time
+	inDoubt      bool          // one of its requests has an unknown outcome
+	replaced     bool
+	hiredAtLoss  wire.Epoch // coordinatorLoss before it was hired
 }
 
 // hireKafka starts an instance, which fences the one before.
@@ -87,7 +88,17 @@ func (t *kafkaTeller) post(postings []ledger.Posting, done func()) {
 	}, []byte(postings[0].String()))
 	t.sequences[id.Partition]++
 	produce := func(done func(wire.Code)) {
-		t.kafka.produce(b, wire.AcksAll, t.producer.TxnID, func(r wire.ProduceResult) { done(r.Code) })
+		t.kafka.produce(b, wire.AcksAll, t.producer.TxnID, func(r wire.ProduceResult) {
+			acknowledged := &t.leaderEpochs[id.Partition]
+			switch {
+			case r.Code == wire.CodeOK:
+				*acknowledged = max(*acknowledged, r.Epoch)
+			case r.Code == wire.CodeOutOfOrderSequence && r.Epoch < *acknowledged:
+				// A deposed leader lacks its successor's batches. Real clients ignore the stale metadata that leads back to it.
+				r.Code = wire.CodeNotLeader
+			}
+			done(r.Code)
+		})
 	}
 	t.declare(kafkaRequest{kafkaAddPartitions, 3, t.header().partition(t.c, id).end().end(), decodeTxnPartition}, func() {
 		t.insist(kafkaProduce, produce, func() { t.post(postings[1:], done) })
