@@ -135,7 +135,7 @@ func (h *queueHost) Handle(ctx context.Context, records []worker.Record, done fu
 	for i := range records {
 		batch[i] = queueDelivery(&records[i])
 	}
-	h.handler.attempt(ctx, batch, h.o.Timeout, done)
+	h.handler.attempt(ctx, batch, 0, done) // ctx has the time-out
 }
 
 func (h *queueHost) Failed(r *worker.Record, rules brokerapi.QueueRules, err error) (ackType uint8, reason string) {

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -14,7 +13,7 @@ import (
 func (w *worker) maybeAcknowledge(s *session) {
 	switch {
 	case !s.ack.ready(w.now):
-	case len(s.due) > 0, len(s.held) > 0 && w.now.Sub(s.ack.sent) > s.keepAlive && w.now.Sub(s.fetch.sent) > s.keepAlive:
+	case len(s.dueJobs()) > 0, s.held > 0 && w.now.Sub(s.ack.sent) > s.keepAlive && w.now.Sub(s.fetch.sent) > s.keepAlive:
 		w.acknowledge(s)
 	case w.needs(s) || s.fetch.busy || s.interrupt.busy:
 	case s.conn == nil:
@@ -27,8 +26,8 @@ func (w *worker) maybeAcknowledge(s *session) {
 }
 
 func (w *worker) acknowledge(s *session) {
-	jobs := slices.Collect(maps.Keys(s.due))
-	jobs = jobs[:min(len(jobs), brokerapi.MaxQueueRecords)]
+	jobs := slices.Clone(s.due[:min(len(s.due), brokerapi.MaxQueueRecords)])
+	s.due = append(s.due[len(jobs):], jobs...) // or those that keep failing would hold up the rest
 	slices.SortFunc(jobs, func(a, b *job) int {
 		return cmp.Or(cmp.Compare(a.ID.Topic, b.ID.Topic), cmp.Compare(a.ID.Partition, b.ID.Partition), cmp.Compare(a.Offset, b.Offset))
 	})
@@ -48,7 +47,7 @@ func (w *worker) acknowledge(s *session) {
 		}
 		for i, set := range req.Sets {
 			for _, j := range jobs[:len(set.Acks)] {
-				if s.held[j] {
+				if j.held && j.session == s {
 					w.acknowledged(j, resp.Results[i].Code, resp.LockMillis)
 				}
 			}
@@ -64,7 +63,7 @@ func (w *worker) acknowledged(j *job, code wire.Code, lockMillis uint32) {
 	case code == wire.CodeOK:
 		j.lock(s.ack.sent, lockMillis)
 		if j.outcome == 0 {
-			delete(s.due, j)
+			j.due = false
 		}
 	case code == wire.CodeConflict && !j.alone: // the cause may be another record of its set
 		j.alone = true

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"context"
 	"time"
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -21,8 +20,7 @@ type call struct {
 	records []Record // parallel to jobs; the handler's copy
 	repeats bool     // one of them has been delivered before
 	started time.Time
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
+	ctx     callContext
 }
 
 // A runner is a goroutine that makes one call after the other, and so keeps the stack that the handler needs.
@@ -59,7 +57,7 @@ func (w *worker) startJobs() {
 // dismiss reports whether a waiting job will never start. It gives back one that must not.
 func (w *worker) dismiss(j *job) bool {
 	switch {
-	case w.jobs[j.position()] != j:
+	case j.dropped:
 	case w.stopping() || w.now.Sub(j.arrived) > maxBuffered:
 		j.finish(brokerapi.AckGiveBack, "")
 		w.pace = max(w.pace, maxBuffered)
@@ -82,7 +80,7 @@ func (w *worker) nextCall() *call {
 		seen++
 		switch {
 		case w.dismiss(j):
-		case !w.mayStart(j) || !j.Key.Null && w.callKeys[j.key().hash]:
+		case !w.mayStart(j) || !j.Key.Null && w.callKeys[j.key.hash]:
 			passed = append(passed, j)
 		default:
 			if c == nil {
@@ -107,18 +105,18 @@ func (c *call) mayAdd(j *job) bool {
 
 func (w *worker) mayStart(j *job) bool {
 	ordered := w.view.Rules.ByKey && !j.Key.Null
-	return j.session.held[j] && w.running[j.position()] == nil && (!ordered || w.runningKeys[j.key()] == 0)
+	return j.held && !w.unlocked[j.position()] && (!ordered || w.runningKeys[j.key] == 0)
 }
 
 func (w *worker) add(c *call, j *job) {
 	c.jobs, c.repeats = append(c.jobs, j), c.repeats || j.Deliveries > 1
-	j.call, w.running[j.position()] = c, j
+	j.call, j.running = c, true
 	if j.Key.Null {
 		return
 	}
-	w.runningKeys[j.key()]++
+	w.runningKeys[j.key]++
 	if w.MaxBatch > 1 {
-		w.callKeys[j.key().hash] = true
+		w.callKeys[j.key.hash] = true
 	}
 }
 
@@ -127,7 +125,10 @@ func (w *worker) start(c *call) {
 	for i, j := range c.jobs {
 		c.records[i] = j.Record
 	}
-	c.ctx, c.cancel = context.WithCancelCause(w.ctx)
+	c.ctx.parent, c.ctx.record = w.ctx, &c.records[0]
+	if w.Timeout > 0 {
+		c.ctx.deadline = c.started.Add(w.Timeout)
+	}
 	w.calls++
 	if len(w.idle) == 0 {
 		r := make(runner, 1)
@@ -148,9 +149,8 @@ func (w *worker) serve(r runner) {
 		}
 	}()
 	for c := range r {
-		w.Host.Handle(context.WithValue(c.ctx, contextKey{}, &c.records[0]), c.records, func(errs []error) {
-			interrupted := c.ctx.Err() != nil
-			c.cancel(nil)
+		w.Host.Handle(&c.ctx, c.records, func(errs []error) {
+			interrupted := c.ctx.cancel(nil)
 			w.post(func() {
 				w.idle = append(w.idle, r)
 				w.returned(c, errs, interrupted)
@@ -158,14 +158,6 @@ func (w *worker) serve(r runner) {
 		})
 	}
 	exited = false
-}
-
-type contextKey struct{}
-
-// RecordOf returns the first record of a handler's context, or nil if it is not from a queue.
-func RecordOf(ctx context.Context) *Record {
-	r, _ := ctx.Value(contextKey{}).(*Record)
-	return r
 }
 
 // returned takes the outcome of a call. errs is parallel to its jobs.
@@ -179,15 +171,15 @@ func (w *worker) returned(c *call, errs []error, interrupted bool) {
 }
 
 func (w *worker) attempted(j *job, err error, interrupted bool) {
-	delete(w.running, j.position())
-	if key := j.key(); !j.Key.Null {
-		w.runningKeys[key]--
-		if w.runningKeys[key] == 0 {
-			delete(w.runningKeys, key)
-		}
+	j.running = false
+	if n := w.runningKeys[j.key]; !j.Key.Null && n > 1 {
+		w.runningKeys[j.key] = n - 1
+	} else if !j.Key.Null {
+		delete(w.runningKeys, j.key)
 	}
 	switch {
-	case w.jobs[j.position()] != j:
+	case j.dropped:
+		delete(w.unlocked, j.position())
 	case err == nil:
 		j.finish(brokerapi.AckAccept, "")
 	case interrupted:

@@ -27,11 +27,18 @@ var keySeed = maphash.MakeSeed()
 // A job is a record from its delivery until its acknowledgement or the loss of its lock.
 type job struct {
 	Record
+	key              recordKey
 	session          *session // that holds it, or is to reclaim it
 	response         uint64   // worker.responses at its arrival
 	arrived          time.Time
 	renewAt, expires time.Time
 	call             *call // nil until it starts
+
+	held    bool // by its session
+	due     bool // it is held, and is to be acknowledged or renewed
+	listed  bool // in its session's list of those
+	running bool
+	dropped bool // the worker has forgotten it
 
 	outcome uint8 // a type of acknowledgement; 0: none yet
 	reason  string
@@ -40,7 +47,6 @@ type job struct {
 }
 
 func (j *job) position() position { return position{j.ID, j.Offset} }
-func (j *job) key() recordKey     { return recordKey{j.ID.Topic, maphash.Bytes(keySeed, j.Key.Bytes)} }
 
 // lock notes that the lock runs from about since. The margin ends the handler before the broker ends the lock.
 func (j *job) lock(since time.Time, millis uint32) {
@@ -49,23 +55,38 @@ func (j *job) lock(since time.Time, millis uint32) {
 }
 
 func (j *job) detach() {
-	delete(j.session.held, j)
-	delete(j.session.due, j)
+	if j.held {
+		j.session.held--
+	}
+	j.held, j.due = false, false
 	delete(j.session.orphans, j)
+}
+
+// moveTo detaches j, and makes it belong to s.
+func (j *job) moveTo(s *session) {
+	j.detach()
+	if j.listed && j.session != s {
+		j.session.dueJobs()
+	}
+	j.session = s
+}
+
+// setDue has j acknowledged or renewed, if its session holds it.
+func (j *job) setDue() {
+	if j.due = j.held; j.due && !j.listed {
+		j.listed, j.session.due = true, append(j.session.due, j)
+	}
 }
 
 // orphan leaves it to s to find out whether the member still has the lock.
 func (j *job) orphan(s *session) {
-	j.detach()
-	j.session = s
+	j.moveTo(s)
 	s.orphans[j] = true
 }
 
 func (j *job) finish(outcome uint8, reason string) {
 	j.outcome, j.reason = outcome, reason
-	if j.session.held[j] {
-		j.session.due[j] = true
-	}
+	j.setDue()
 }
 
 // receive takes a delivery. If the worker has that record, the delivery only carries its lock on.
@@ -76,16 +97,16 @@ func (w *worker) receive(s *session, r Record, lockMillis uint32) {
 		j = nil
 	}
 	if j == nil {
-		j = &job{Record: r, session: s, response: w.responses, arrived: w.now}
+		j = &job{Record: r, key: recordKey{r.ID.Topic, maphash.Bytes(keySeed, r.Key.Bytes)}, session: s, response: w.responses, arrived: w.now}
 		w.jobs[j.position()] = j
 		w.waiting = append(w.waiting, j)
 	}
-	j.detach()
-	j.session, j.Deliveries = s, r.Deliveries
+	j.moveTo(s)
+	j.Deliveries, j.held = r.Deliveries, true
 	j.lock(w.now, lockMillis)
-	s.held[j] = true
+	s.held++
 	if j.outcome != 0 {
-		s.due[j] = true
+		j.setDue()
 	}
 }
 
@@ -93,8 +114,9 @@ func (w *worker) receive(s *session, r Record, lockMillis uint32) {
 func (w *worker) drop(j *job) {
 	j.detach()
 	delete(w.jobs, j.position())
-	if w.running[j.position()] == j {
-		j.call.cancel(errLockLost)
+	if j.dropped = true; j.running {
+		w.unlocked[j.position()] = true
+		j.call.ctx.cancel(errLockLost)
 		w.Host.Failed(&j.Record, w.view.Rules, errLockLost)
 	}
 }
@@ -115,7 +137,7 @@ func (w *worker) checkLock(j *job) {
 		}
 	case w.now.After(j.expires):
 		w.drop(j)
-	case w.view.Rules.Renew && j.session.held[j] && w.now.After(j.renewAt) && j.call != nil && w.now.Sub(j.call.started) < w.Timeout:
-		j.session.due[j] = true
+	case w.view.Rules.Renew && j.held && w.now.After(j.renewAt) && j.call != nil && w.now.Sub(j.call.started) < w.Timeout:
+		j.setDue()
 	}
 }

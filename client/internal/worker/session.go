@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
@@ -34,9 +35,18 @@ type session struct {
 	turn       uint64                    // worker.lastFetch at its last fetch
 	reclaimAt  time.Time
 
-	held    map[*job]bool
-	due     map[*job]bool // those of held to acknowledge or renew
+	held    int           // jobs
+	due     []*job        // see dueJobs
 	orphans map[*job]bool // to reclaim
+}
+
+// dueJobs returns the jobs to acknowledge or renew. The others leave the list only now, which keeps each step cheap.
+func (s *session) dueJobs() []*job {
+	s.due = slices.DeleteFunc(s.due, func(j *job) bool {
+		j.listed = j.due
+		return !j.due
+	})
+	return s.due
 }
 
 // A slot admits one request at a time.
@@ -59,13 +69,13 @@ func (w *worker) sessionOn(node wire.NodeID) *session {
 	if w.sessions[node] == nil && node != wire.NoNode {
 		w.lastSession++
 		w.sessions[node] = &session{node: node, number: w.lastSession, poll: longPoll, partitions: map[wire.PartitionID]bool{},
-			held: map[*job]bool{}, due: map[*job]bool{}, orphans: map[*job]bool{}}
+			orphans: map[*job]bool{}}
 	}
 	return w.sessions[node]
 }
 
 func (w *worker) needs(s *session) bool {
-	return len(s.held)+len(s.orphans) > 0 || !w.stopping() && len(w.assigned[s.node]) > 0
+	return s.held+len(s.orphans) > 0 || !w.stopping() && len(w.assigned[s.node]) > 0
 }
 
 // endSession replaces s, if the worker still needs its broker.

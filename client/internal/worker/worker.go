@@ -63,7 +63,7 @@ type Config struct {
 	Group, Member  string
 	Workers        int           // calls at once
 	MaxBatch       int           // records of a call
-	Timeout        time.Duration // of an attempt; its lock is not renewed beyond that
+	Timeout        time.Duration // ends a call's context, and the renewal of its locks
 	RequestTimeout time.Duration
 
 	Views <-chan View
@@ -90,7 +90,7 @@ type worker struct {
 
 	jobs           map[position]*job // whose locks it may hold
 	waiting        []*job            // to start, in order of arrival
-	running        map[position]*job // also those that have lost their locks
+	unlocked       map[position]bool // of the jobs that still run, although they have lost their locks
 	runningKeys    map[recordKey]int
 	callKeys       map[uint64]bool // the hashes in the call that is being formed
 	calls          int             // that are running
@@ -101,7 +101,7 @@ type worker struct {
 
 func newWorker(c Config) *worker {
 	return &worker{Config: c, events: make(chan func(), min(c.Workers, maxAhead)+64), pace: maxBuffered, sessions: map[wire.NodeID]*session{},
-		jobs: map[position]*job{}, running: map[position]*job{}, runningKeys: map[recordKey]int{}, callKeys: map[uint64]bool{}}
+		jobs: map[position]*job{}, unlocked: map[position]bool{}, runningKeys: map[recordKey]int{}, callKeys: map[uint64]bool{}}
 }
 
 // Run works until ctx ends, c.Drain is closed, or a broker refuses it for good. It returns the
@@ -147,7 +147,7 @@ func (w *worker) loop() {
 			drain, w.draining = nil, true
 		}
 		w.now = time.Now()
-		if !w.stopping() || len(w.running) > 0 {
+		if !w.stopping() || w.calls > 0 {
 			lastWork = w.now
 		}
 		event()
@@ -160,7 +160,7 @@ func (w *worker) loop() {
 			w.maybeInterrupt(s)
 		}
 		w.startFetches()
-		if w.stopping() && len(w.running) == 0 && w.settled(w.now.Sub(lastWork)) {
+		if w.stopping() && w.calls == 0 && w.settled(w.now.Sub(lastWork)) {
 			return
 		}
 		if next := w.tickInterval(); next != interval {
@@ -235,7 +235,7 @@ func (w *worker) tick() {
 	}
 	for _, s := range w.sessions {
 		switch {
-		case !w.needs(s), len(s.held)+len(s.orphans) == 0 && w.capacity() <= 0: // no request would clear its error
+		case !w.needs(s), s.held+len(s.orphans) == 0 && w.capacity() <= 0: // no request would clear its error
 		case s.err != nil:
 			trouble = s.err
 		case s.fetch.overdue(w.now) || s.ack.overdue(w.now) || s.interrupt.overdue(w.now):
