@@ -23,6 +23,7 @@ type dispatcher struct {
 	ctx   context.Context
 	stop  context.CancelCauseFunc
 	tasks sync.WaitGroup
+	calls chan func() // to the goroutines that have finished one, and keep the stack that the handler needs
 
 	mu     sync.Mutex
 	posted []func()
@@ -43,7 +44,7 @@ type dispatcher struct {
 
 func newDispatcher(ctx context.Context, h handling) (d *dispatcher, err error) {
 	c, o := h.c, h.o
-	d = &dispatcher{handling: h, partitions: map[TopicPartition]*handledPartition{}, windows: map[TopicPartition]*window{}}
+	d = &dispatcher{handling: h, calls: make(chan func()), partitions: map[TopicPartition]*handledPartition{}, windows: map[TopicPartition]*window{}}
 	group := o.GroupOptions
 	group.ManualCommit, group.fenceOnCommits, group.Consumer.ReadCommitted = true, true, true
 	group.CommitInterval = min(o.CommitInterval, endCheckInterval) // its ticks wake the loop
@@ -71,6 +72,7 @@ func (d *dispatcher) run() error {
 		}
 	}
 	d.drain(slices.Collect(maps.Keys(d.partitions)))
+	close(d.calls)
 	d.tasks.Wait()
 	d.committer.close()
 	if cause := context.Cause(d.ctx); d.commitErr == nil && cause != ErrEnd {
@@ -183,7 +185,7 @@ func (d *dispatcher) start(jobs []*job) {
 	}
 	d.running++
 	p.running++
-	d.tasks.Go(func() {
+	call := func() {
 		d.handler.attempt(p.ctx, batch, d.o.Timeout, func(outcomes []error) {
 			d.post(func() {
 				d.running--
@@ -193,7 +195,17 @@ func (d *dispatcher) start(jobs []*job) {
 				}
 			})
 		})
-	})
+	}
+	select {
+	case d.calls <- call:
+	default:
+		d.tasks.Go(func() {
+			call()
+			for next := range d.calls {
+				next()
+			}
+		})
+	}
 }
 
 func (d *dispatcher) attempted(j *job, err error) {
