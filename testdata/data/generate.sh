@@ -20,9 +20,10 @@ racks=() # by node
 start_all() {
 	for n in $(seq "$nodes"); do
 		: >"$work/out$n"
-		local kafka=()
-		((level < 4)) || kafka=(--kafka-listen "127.0.0.1:$((port + 30 + n))")
-		"$bin" serve --node "$n" --peers "$peers" --data-dir "$n" --listen "127.0.0.1:$((port + n))" "${kafka[@]}" \
+		local extra=()
+		((level < 4)) || extra=(--kafka-listen "127.0.0.1:$((port + 30 + n))")
+		((level < 5)) || extra+=(--audit)
+		"$bin" serve --node "$n" --peers "$peers" --data-dir "$n" --listen "127.0.0.1:$((port + n))" "${extra[@]}" \
 			${racks[n]:+--rack "${racks[n]}"} --reserve 0 --log-level error >"$work/out$n" &
 		pids[n]=$!
 	done
@@ -193,6 +194,14 @@ if ((level >= 4)); then
 	share_group
 	"$bin" topic create journaled -c flush=sync
 	for first in $(seq 0 10 90); do seq "$first" $((first + 9)) | "$bin" produce journaled -q; done
+fi
+
+if ((level >= 5)); then # audit events that node 1 has no time to commit
+	"$bin" topic create audited -c audit=on
+	"$bin" partition transfer-leader audited/0 --to 1
+	sleep 3
+	seq 0 9 | "$bin" produce audited -q
+	"$bin" consume audited --until-end >/dev/null
 fi
 
 # The first of several nodes crashes, so that the sample also needs recovery.
