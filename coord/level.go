@@ -20,6 +20,7 @@ const (
 	Level3 Level = 3 // brokers act on partial failures
 	Level4 Level = 4 // protection against wrong clocks, copied disks and superseded clusters
 	Level5 Level = 5 // binary messages between brokers for share groups, backlogs and sizes
+	Level6 Level = 6 // notices in the audit trail
 
 	MaxLevel Level = feature.MaxLevel
 )

@@ -78,6 +78,7 @@ func (d *decision) keepProtections(t *Topic) {
 		}
 	}
 	keep("audit", t.Config.Audit != 0)
+	keep("audit.flush", t.Config.Audit != 0 && !t.Config.AuditAhead && d.image.level >= feature.AuditNotices)
 	keep(KeyHold, t.Config.Hold)
 	keep("protected", t.Config.Protected)
 	keep("trash.period", t.Config.TrashPeriod > 0)

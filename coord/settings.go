@@ -116,6 +116,7 @@ type TopicConfig struct {
 	Validate    Validation
 	Priority    Priority
 	Audit       AuditMode
+	AuditAhead  bool   // audit.flush=ahead
 	Owner       string // the user whose partition quota the topic uses; "": none
 	Protected   bool
 	Mirror      MirrorRole
@@ -162,7 +163,7 @@ var nameSettings = []string{"owner", keyDelayTarget, keyIndexHeaders, keyBacklog
 
 // topicSettings has one row per key, ascending. A bound may be moved in a later
 // version: it holds for what is asked, not for what is already stored.
-var topicSettings = sortSettings(level1Settings, level2Settings, level3Settings, level4Settings, level5Settings)
+var topicSettings = sortSettings(level1Settings, level2Settings, level3Settings, level4Settings, level5Settings, level6Settings)
 
 // sortSettings merges the settings of each feature level, from level 1 on.
 func sortSettings(levels ...[]TopicSetting) (all []TopicSetting) {
@@ -306,6 +307,11 @@ var level4Settings = []TopicSetting{
 	holdUntilSetting,
 	indexHeadersSetting,
 	indexKeysSetting,
+}
+
+var level6Settings = []TopicSetting{
+	toggle("audit.flush", "sync", "ahead", func(c *TopicConfig) *bool { return &c.AuditAhead },
+		"what an audited read or write waits for: its own record, or a notice that covers the next few seconds"),
 }
 
 // TopicSettings lists every key a topic's settings may have, ascending.

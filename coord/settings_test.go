@@ -65,7 +65,7 @@ func TestSettingsRefused(t *testing.T) {
 
 	f(`did you mean "retention.age"?`, "retention.ago=7d")
 	f(`did you mean "flush.bytes"?`, "flush.byte=1MiB")
-	f("valid settings are audit, backlog.bytes, backlog.groups", "compaction=on")
+	f("valid settings are audit, audit.flush, backlog.bytes, backlog.groups", "compaction=on")
 	f("valid settings are", "=")
 	f("flush is set twice", "flush=sync", "time.type=event", "flush=sync")
 	f("not one of async, interval, sync", "flush=always")

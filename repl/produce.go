@@ -29,8 +29,11 @@ type Write struct {
 	// Times, if not nil, is filled in by the partition. Only Done may read it.
 	Times *WriteTimes
 	// At, if not nil, is set once the batch is in the log, so it also places a write
-	// whose acknowledgement fails. Only Done may read it.
+	// whose acknowledgement fails. Only Placed and Done may read it.
 	At *storage.Appended
+	// Placed, if not nil, is called before Done, and under its rules, once the batch or its
+	// original is in the log at a known offset. It need not be flushed or replicated yet.
+	Placed func()
 	// Body holds the memory of Batch, with a reference for this write that the
 	// partition releases as soon as the batch is appended or refused. nil: none.
 	Body *mem.Buf

@@ -174,6 +174,9 @@ func (wr *writer) queueAck(s *stagedWrite, written int64, hasFollowers bool) {
 	if w.At != nil {
 		*w.At = s.at
 	}
+	if w.Placed != nil && s.at.First >= 0 {
+		w.Placed()
+	}
 	if w.Acks == wire.AcksNone || s.duplicate && mem.Mutant("duplicate answered before its original is durable") {
 		w.Done(s.at, nil)
 		return

@@ -10,7 +10,7 @@ package feature
 
 // MaxLevel is the highest level that this build supports. It supports all from 1, at which a
 // partition has one replica and brokers do not register.
-const MaxLevel = 5
+const MaxLevel = 6
 
 // Level 2.
 const (
@@ -250,4 +250,10 @@ const (
 
 	// Audit events wait in files of the data directory, with copies on other brokers, until they are committed.
 	AuditSpool = 5
+)
+
+// Level 6.
+const (
+	// The files of audit events end in padding, and with audit.flush=ahead they hold notices with offsets.
+	AuditNotices = 6
 )

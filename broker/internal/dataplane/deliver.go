@@ -135,6 +135,7 @@ func (f *Fetch) commit() {
 	}
 	d, now := f.plane, f.plane.Now()
 	var total, charged int64
+	var reads accessRun
 	for i := range f.spans {
 		s := &f.spans[i]
 		bytes := int64(f.Results[s.index].Bytes)
@@ -150,12 +151,13 @@ func (f *Fetch) commit() {
 		s.quota.Charge(now, cost, 1)
 		if f.Caller != nil {
 			d.Fetched.add(wire.PartitionID{Topic: s.topic.ID, Partition: f.Positions[s.index].Partition}, bytes)
+			f.noteRead(&reads, s, bytes)
 		}
-		f.noteRead(s, bytes)
 		if f.Timed && s.Appended > 0 {
 			d.delivery.of(s.topic).Record(time.Duration(now.Wall-s.Appended) * time.Millisecond)
 		}
 	}
+	d.noteRun(f.Caller, reads.Access, nil)
 	if d.Tracer.Sample() {
 		f.exportTrace(total, now)
 	}
@@ -164,11 +166,11 @@ func (f *Fetch) commit() {
 }
 
 // noteRead audits what the client receives: whole batches, or the matches of a filter.
-func (f *Fetch) noteRead(s *span, bytes int64) {
+func (f *Fetch) noteRead(reads *accessRun, s *span, bytes int64) {
+	f.plane.noteRun(f.Caller, reads.begin(f.plane, wire.OpRead, s.topic), nil)
 	if f.Filter != nil {
-		f.plane.NoteAccess(f.Caller, wire.OpRead, s.topic, bytes, "", s.matches...)
-		return
+		reads.add(bytes, s.matches...)
+	} else {
+		reads.add(bytes, OffsetRange{f.Positions[s.index].Partition, s.First, f.Results[s.index].Next - 1})
 	}
-	sent := OffsetRange{f.Positions[s.index].Partition, s.First, f.Results[s.index].Next - 1}
-	f.plane.NoteAccess(f.Caller, wire.OpRead, s.topic, bytes, "", sent)
 }

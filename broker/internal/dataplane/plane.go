@@ -66,7 +66,7 @@ type Plane struct {
 	// Audit receives the reads and writes of audited topics.
 	Audit Auditor
 	// InheritedAudit, if set, returns the audit settings and the names of the topics whose records a topic holds.
-	InheritedAudit func(wire.TopicID) (mode coord.AuditMode, origins string)
+	InheritedAudit func(wire.TopicID) (_ AuditRules, origins string)
 
 	Tracer *trace.Exporter
 	// Remote serves offsets that are no longer on the local disk. It may be nil.

@@ -62,6 +62,7 @@ type Produce struct {
 	endAudits  []func()     // of Auditor.BeginWrite
 	charged    int64        // bytes taken from the memory budget
 	pending    atomic.Int32 // unfinished writes, plus one while they are dispatched
+	unplaced   atomic.Int32 // entries
 	decoder    wire.Decoder
 	onValidate func()   // bound once
 	next       *Produce // in Stream
@@ -81,6 +82,8 @@ type entry struct {
 	bytes, records int64                         // the batch may be freed before its ack
 	at             storage.Appended              // see repl.Write.At
 	announced      *transport.Gate               // nil unless the write is audited
+	unplaced       bool                          // it is audited, and has neither been appended nor failed
+	noted          bool                          // by Produce.notePlaced
 	done           func(storage.Appended, error) // finish, bound once
 }
 
@@ -254,7 +257,12 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 			Batch: p.Batches[e.index], Acks: p.Acks, Rules: rules, Deadline: deadline, Since: p.began.Mono, Body: p.retain(),
 			MinTime: p.MinTime, At: &e.at, Done: e.done,
 		})
-		e.fence.applyTo(&p.writes[len(p.writes)-1])
+		w := &p.writes[len(p.writes)-1]
+		e.fence.applyTo(w)
+		if e.unplaced = e.unplaced && e.refusal == nil; e.unplaced {
+			w.Placed = e.place
+			p.unplaced.Add(1)
+		}
 	}
 	p.startTrace()
 	p.pending.Store(int32(len(p.entries)) + 1)
@@ -322,26 +330,16 @@ func (e *entry) finish(at storage.Appended, err error) {
 		p.plane.count.bytes.Add(e.bytes)
 		p.plane.count.records.Add(e.records)
 	}
+	if e.unplaced {
+		e.leaveUnplaced()
+	}
 	if !wire.CodeOf(err).Definite() && err != ErrRetryUnrecorded { // stored, or possibly so
-		e.noteWrite(at, err)
+		e.noteOutcome(err)
 	}
 	if e.trace != nil {
 		e.exportTrace()
 	}
 	p.finishOne(ackedBy)
-}
-
-func (e *entry) noteWrite(at storage.Appended, err error) {
-	p, detail := e.request, ""
-	if err != nil {
-		at, detail = e.at, "not acknowledged"
-	}
-	if at.First < 0 { // such as an old duplicate, whose original has its own record
-		p.plane.NoteAccess(p.Caller, wire.OpWrite, e.topic, e.bytes, detail)
-		return
-	}
-	stored := OffsetRange{e.partition.ID().Partition, at.First, at.Last}
-	p.plane.NoteAccess(p.Caller, wire.OpWrite, e.topic, e.bytes, detail, stored)
 }
 
 func (p *Produce) finishOne(ackedBy *repl.Partition) {
@@ -355,6 +353,7 @@ func (p *Produce) finishOne(ackedBy *repl.Partition) {
 func (p *Produce) complete(err error) {
 	for _, e := range p.entries {
 		e.partition, e.topic, e.trace, e.announced = nil, nil, nil, nil
+		e.unplaced, e.noted = false, false
 	}
 	for _, end := range p.endAudits {
 		end()

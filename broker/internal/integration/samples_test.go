@@ -30,6 +30,13 @@ import (
 
 // openSample starts a cluster on the frozen data directories of a feature level.
 func openSample(t *testing.T, level, nodes int) clusterRig {
+	r := loadSample(t, level, nodes)
+	r.Restart()
+	return r
+}
+
+// loadSample is openSample without the start.
+func loadSample(t *testing.T, level, nodes int) clusterRig {
 	c := testcluster.New(t, nodes, func(c *broker.Config, _ *broker.Env) { c.PeerListen = "" })
 	r := connectTo(t, c, c.Addrs()...)
 	packed, err := os.ReadFile(fmt.Sprintf("../../../testdata/data/level%d-nodes%d.tar.gz", level, nodes))
@@ -51,7 +58,6 @@ func openSample(t *testing.T, level, nodes int) clusterRig {
 		r.ok(err)
 		r.ok(storage.ReplaceFile(disk, name, content))
 	}
-	c.Restart()
 	return r
 }
 
@@ -141,6 +147,7 @@ func TestLevel2Sample(t *testing.T) {
 
 func TestLevel3Sample(t *testing.T) { checkSample(t, coord.Level3) }
 func TestLevel4Sample(t *testing.T) { checkSample(t, coord.Level4) }
+func TestLevel5Sample(t *testing.T) { checkSample(t, coord.Level5) }
 
 // checkSample checks what the samples have from level 3 on.
 func checkSample(t *testing.T, level coord.Level) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -59,6 +60,16 @@ func auditFiles(disk *storage.MemFS) (names []string) {
 		}
 	}
 	return names
+}
+
+func sizeWithoutPadding(disk *storage.MemFS, name string) int64 {
+	file := must(disk.Open(name, storage.ReadWrite))
+	defer file.Close()
+	content := must(io.ReadAll(io.NewSectionReader(file, 0, must(file.Size()))))
+	for len(content) > 0 && content[len(content)-1] == 0xff {
+		content = content[:len(content)-1]
+	}
+	return int64(len(content))
 }
 
 func (s *secured) beforeAuditCopy(node int, f func() error) {
@@ -118,7 +129,14 @@ func TestLostDiskLosesAndRepeatsNoAuditEvent(t *testing.T) {
 	f("short logs", nothing, func(s *secured) {
 		for _, name := range auditFiles(s.Disk(1)) {
 			file := must(s.Disk(1).Open(name, storage.ReadWrite))
-			s.want(nil, file.Truncate(must(file.Size())-20))
+			s.want(nil, file.Truncate(sizeWithoutPadding(s.Disk(1), name)-20))
+			s.want(nil, file.Close())
+		}
+	})
+	f("padding lost in a power cut", nothing, func(s *secured) {
+		for _, name := range slices.DeleteFunc(auditFiles(s.Disk(1)), func(name string) bool { return strings.Contains(name, ".node") }) {
+			file, from := must(s.Disk(1).Open(name, storage.ReadWrite)), sizeWithoutPadding(s.Disk(1), name)-20
+			must(file.WriteAt(make([]byte, 4096), from))
 			s.want(nil, file.Close())
 		}
 	})
@@ -421,7 +439,7 @@ func TestAuditCopiesStaySmallInALongOutage(t *testing.T) {
 		size := func(node int, ofNode1 func(name string) bool) (sum int64) {
 			for _, e := range must(s.Disk(node).ReadDir("data")) {
 				if strings.HasPrefix(e.Name, "audit-") && ofNode1(e.Name) {
-					sum += e.Size
+					sum += sizeWithoutPadding(s.Disk(node), "data/"+e.Name)
 				}
 			}
 			return sum

@@ -137,7 +137,7 @@ func TestTrailLocatesAWriteThatTimedOut(t *testing.T) {
 		s.want(nil, s.callAsAdmin(leader, &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 50, Batches: []wire.Batch{batch}}))
 		s.Kill(follower)
 		time.Sleep(15 * time.Second)
-		trail.wantNews("the write", dataActions, "admin write orders ok 0:0-1 not acknowledged")
+		trail.wantNews("the write", dataActions, "admin write orders ok 0:0-1", "admin write orders ok 0:0-1 not acknowledged")
 	})
 }
 

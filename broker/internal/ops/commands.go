@@ -170,7 +170,7 @@ func (c *check) needBacklogGroups(old []string, set []wire.Setting) {
 }
 
 // operatorSettings would let a topic's owner escape its isolation, its audit or its hold.
-var operatorSettings = []string{"audit", coord.KeyHold, coord.KeyHoldUntil, "owner", "pool", "priority", "quota.bytes", "quota.requests"}
+var operatorSettings = []string{"audit", "audit.flush", coord.KeyHold, coord.KeyHoldUntil, "owner", "pool", "priority", "quota.bytes", "quota.requests"}
 
 // changesOperatorSettings compares the settings given with those in force.
 func changesOperatorSettings(old *coord.Topic, set []wire.Setting, unset []string) bool {

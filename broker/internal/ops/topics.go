@@ -18,7 +18,7 @@ var kafkaAlterConfigs = keys{protocol.AlterConfigs, protocol.IncrementalAlterCon
 
 var alterTopic = via(brokers, (*admin.Service).AlterTopic)
 
-const settingsNote = "`alter` on the cluster to set `audit`, `owner`, `pool`, `priority`, a hold or a quota; " +
+const settingsNote = "`alter` on the cluster to set `audit`, `audit.flush`, `owner`, `pool`, `priority`, a hold or a quota; " +
 	"[more](../develop/delays.md#rights) for a delay topic"
 
 var topicOps = []*Operation{

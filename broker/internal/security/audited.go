@@ -13,44 +13,44 @@ import (
 
 // auditedCopies caches which topics of one image hold records of audited topics.
 type auditedCopies struct {
-	image  *coord.Image
-	byMode [(coord.AuditReads | coord.AuditWrites) + 1]int // the number of topics
-	topics syncmap.Map                                     // inheritedAudit by wire.TopicID
+	image   *coord.Image
+	byRules [dataplane.AllAuditRules + 1]int // the number of topics
+	topics  syncmap.Map                      // inheritedAudit by wire.TopicID
 }
 
 // next returns an empty cache for image. c may be nil.
 func (c *auditedCopies) next(image *coord.Image) *auditedCopies {
 	c = cmp.Or(c, new(auditedCopies))
-	next := &auditedCopies{image: image, byMode: c.byMode}
+	next := &auditedCopies{image: image, byRules: c.byRules}
 	for before, after := range image.TopicChanges(c.image) {
 		if before != nil {
-			next.byMode[before.Config.Audit]--
+			next.byRules[dataplane.AuditRulesOf(before)]--
 		}
 		if after != nil {
-			next.byMode[after.Config.Audit]++
+			next.byRules[dataplane.AuditRulesOf(after)]++
 		}
 	}
 	return next
 }
 
 // strictest combines the audit settings of all topics.
-func (c *auditedCopies) strictest() (all coord.AuditMode) {
-	for mode, topics := range c.byMode {
+func (c *auditedCopies) strictest() (all dataplane.AuditRules) {
+	for rules, topics := range c.byRules {
 		if topics > 0 {
-			all |= coord.AuditMode(mode)
+			all |= dataplane.AuditRules(rules)
 		}
 	}
 	return all
 }
 
 type inheritedAudit struct {
-	mode    coord.AuditMode
+	rules   dataplane.AuditRules
 	origins string
 }
 
 // InheritedAudit returns the combined audit settings of the topics whose records a retry,
 // dead-letter or delay topic holds, and the names of those that are audited.
-func (s *Service) InheritedAudit(id wire.TopicID) (mode coord.AuditMode, origins string) {
+func (s *Service) InheritedAudit(id wire.TopicID) (rules dataplane.AuditRules, origins string) {
 	// Update runs after an image is in use, so it would miss the first access to a new copy.
 	image, copies := s.Image(), s.auditedCopies.Load()
 	if copies == nil || copies.image != image {
@@ -67,28 +67,28 @@ func (s *Service) InheritedAudit(id wire.TopicID) (mode coord.AuditMode, origins
 		copies.topics.Store(id, cached)
 	}
 	found := cached.(inheritedAudit)
-	return found.mode, found.origins
+	return found.rules, found.origins
 }
 
-func (s *Service) findInheritedAudit(image *coord.Image, id wire.TopicID, strictest coord.AuditMode) inheritedAudit {
+func (s *Service) findInheritedAudit(image *coord.Image, id wire.TopicID, strictest dataplane.AuditRules) inheritedAudit {
 	t := image.TopicByID(id)
 	if t == nil || !dataplane.MayHoldCopies(t) {
 		return inheritedAudit{}
 	}
-	var mode coord.AuditMode
+	var rules dataplane.AuditRules
 	origins := s.OwnersIn(image).Origins(t.Name)
 	if n := len(origins) - 1; n > 0 && origins[n] == wire.Wildcard && !s.Enforced {
 		origins = origins[:n] // without logins no broker confirms that the known ones are all
 	}
 	origins = slices.DeleteFunc(origins, func(name string) bool {
-		var own coord.AuditMode
+		var own dataplane.AuditRules
 		if name == wire.Wildcard { // it may hold the records of any topic
 			own = strictest
 		} else if origin := image.AnyTopic(name); origin != nil {
-			own = origin.Config.Audit
+			own = dataplane.AuditRulesOf(origin)
 		}
-		mode |= own
+		rules |= own
 		return own == 0
 	})
-	return inheritedAudit{mode, strings.Join(origins, " ")}
+	return inheritedAudit{rules, strings.Join(origins, " ")}
 }

@@ -241,6 +241,10 @@ func invalidSettings(t *coord.Topic) []wire.Setting {
 		switch s.Key {
 		case "audit", "flush", "max.batch.bytes", "owner", "pool", "segment.bytes":
 			settings = append(settings, s)
+		case "audit.flush":
+			if t.Config.AuditAhead { // a lower feature level refuses even the default
+				settings = append(settings, s)
+			}
 		case coord.KeyMinRacks:
 			if slices.Contains(t.Settings, s) { // a copy of the default would not be lowered with it
 				settings = append(settings, s)

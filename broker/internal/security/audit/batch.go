@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,10 +30,10 @@ type batch struct {
 	tallies []*tally
 	index   map[wire.AuditRecord]*tally // by record, without time and totals
 	counted int                         // tallies with events
-	ranges  int                         // in all tallies
+	ranges  int                         // in those
 }
 
-// A tally is the sum of equal events. One without events announces writes; see Trail.BeginWrite.
+// A tally is the sum of equal events. One without events belongs to a notice.
 type tally struct {
 	wire.AuditRecord
 	number int // in its batch
@@ -40,7 +41,7 @@ type tally struct {
 	ids    []string // become the Detail
 }
 
-// An event is what one occurrence adds to its tally.
+// An event is what one occurrence adds to its tally. One without a count adds offsets to a notice.
 type event struct {
 	bytes  int64
 	count  int64
@@ -67,6 +68,15 @@ func (b *batch) begin(r wire.AuditRecord) *tally {
 }
 
 func (b *batch) add(y *tally, e event) {
+	if b.log != nil {
+		b.log.add(eventFrame(y.number, e))
+	}
+	if e.count == 0 { // a notice takes no ranges away from the events
+		for _, r := range e.ranges {
+			y.ranges.add(r, len(y.ranges) < maxRanges)
+		}
+		return
+	}
 	if y.Count == 0 {
 		b.counted++
 	}
@@ -81,9 +91,6 @@ func (b *batch) add(y *tally, e event) {
 		y.Widened = y.Widened || widened || y.Resource == ""
 		b.ranges += len(y.ranges) - n
 	}
-	if b.log != nil {
-		b.log.add(eventFrame(y.number, e))
-	}
 }
 
 // A line is a finished record. Its number follows from its tally, and so is the same in
@@ -94,24 +101,33 @@ type line struct {
 }
 
 const (
-	linesPerTally         = maxRanges/rangesPerRecord + 1
-	firstAnnouncementLine = 1 << 30
-	gapLine               = math.MaxInt32
+	linesPerTally = maxRanges/rangesPerRecord + 1
+	// Notices without offsets have one line each. Those with offsets follow them.
+	firstWriterLine, firstWidenedLine = 1 << 30, 3 << 29
+	gapLine                           = math.MaxInt32
 )
 
-// lines returns the batch's records. After a failure, the announced writes follow the others.
-func (b *batch) lines(failed bool) (all []line) {
-	var announced []line
+// lines returns the batch's records. After a failure, its notices follow the others.
+func (b *batch) lines(failed bool) []line {
+	var events, writers, widened []line
 	for _, y := range b.tallies {
-		if y.Count > 0 {
-			for i, text := range y.lines() {
-				all = append(all, line{int32(y.number*linesPerTally + i), text})
-			}
-		} else if failed && y.Detail == interruptedWrite {
-			announced = append(announced, line{int32(firstAnnouncementLine + y.number), appendLine(nil, y.AuditRecord)})
+		switch {
+		case y.Count > 0:
+			events = y.appendLines(events, y.number*linesPerTally)
+		case failed && y.Widened && !mem.Mutant("audit notice dropped at recovery"):
+			widened = y.appendLines(widened, firstWidenedLine+y.number*linesPerTally)
+		case failed && y.Detail == interruptedWrite:
+			writers = y.appendLines(writers, firstWriterLine+y.number)
 		}
 	}
-	return append(all, announced...)
+	return slices.Concat(events, writers, widened)
+}
+
+func (y *tally) appendLines(all []line, first int) []line {
+	for i, text := range y.lines() {
+		all = append(all, line{int32(first + i), text})
+	}
+	return all
 }
 
 // lines returns the tally as one record, or as several if it has many ranges.

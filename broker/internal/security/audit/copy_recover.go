@@ -84,7 +84,7 @@ func (t *Trail) sources(image *coord.Image, origin wire.NodeID) []*coord.Broker 
 // A collection is the result of asking all sources for a batch.
 type collection struct {
 	file   []byte        // the asker's, extended or repaired by the best copy
-	asked  int           // without witnesses, which seldom have a copy
+	asked  int           // without witnesses and drained or demoted brokers, which seldom have a copy
 	absent []wire.NodeID // did not respond
 	wait   bool          // another broker must commit first
 }
@@ -116,7 +116,7 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 		var c collection
 		var rest []byte
 		for i, b := range sources {
-			if !b.Witness() {
+			if !b.Witness() && reluctanceOf(image, b) != avoided {
 				c.asked++
 			}
 			resp := responses[i].Load()
@@ -132,7 +132,11 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 			}
 		}
 		if c.file == nil {
-			c.file = slices.Concat(file[:size], rest, file[min(int(size)+len(rest), len(file)):])
+			damaged := file[min(int(size)+len(rest), len(file)):]
+			if len(rest) > 0 && len(c.absent) == 0 && isLostPadding(damaged) {
+				damaged = nil
+			}
+			c.file = slices.Concat(file[:size], rest, damaged)
 		}
 		done(c)
 	})

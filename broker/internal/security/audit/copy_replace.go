@@ -58,6 +58,7 @@ func (t *Trail) replaceIfBetter(c *storedCopy, size int64, done func(error)) {
 		}
 		s.run(s.queue, end, func() error {
 			if removed := c.charge == 0; !removed && (complete || longer && size > c.size) {
+				s.files.release(c.copyID)
 				if err := t.FS.Rename(name+tempSuffix, name); err != nil {
 					return err
 				}

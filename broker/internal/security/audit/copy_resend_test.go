@@ -119,7 +119,7 @@ func TestBatchKeepsItsWritersIfTheNextHasNoCopy(t *testing.T) {
 		p := newPair(t)
 		p.startHolder()
 		p.origin.recorder.flusher.nextFlush = p.Now().Mono + time.Second
-		gate, _ := p.origin.BeginWrite(nil, "orders", "")
+		gate, _ := p.origin.BeginWrite(nil, writeTo("orders"))
 		p.Settle()
 		p.Must(gate.Wait())
 		if !up {
@@ -136,7 +136,7 @@ func TestBatchKeepsItsWritersIfTheNextHasNoCopy(t *testing.T) {
 func TestCloseFailsWhatWaitsForACopy(t *testing.T) {
 	p := newPair(t)
 	p.startHolder()
-	gate, _ := p.origin.BeginWrite(nil, "orders", "")
+	gate, _ := p.origin.BeginWrite(nil, writeTo("orders"))
 	later := transport.NewLatch()
 	p.origin.recorder.syncer.next.latch = later
 	gate.Hold(later)
@@ -203,7 +203,7 @@ func TestSingleBrokerNeedsCopiesOnceASecondHasTakenOne(t *testing.T) {
 	register(p.Host, 2, "")
 	p.origin.Changed(p.Coord.Image())
 	write := func(topic string) error {
-		gate, _ := p.origin.BeginWrite(nil, topic, "")
+		gate, _ := p.origin.BeginWrite(nil, writeTo(topic))
 		return p.Wait(gate.Then)
 	}
 	p.Must(write("while it starts"))

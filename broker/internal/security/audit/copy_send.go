@@ -55,9 +55,9 @@ type copyRound struct {
 
 // A copyTarget is a broker that gets copies. It has at most one request in flight.
 type copyTarget struct {
-	node     wire.NodeID
-	epoch    int64 // of its registration
-	fallback bool  // it is used only while no target before it is in sync
+	node       wire.NodeID
+	epoch      int64 // of its registration
+	reluctance reluctance
 
 	process  wire.UUID           // that has responded last
 	probe    bool                // send a request even if it lacks nothing
@@ -81,7 +81,7 @@ type copyCall struct {
 }
 
 func (s *copySender) timeout(to *copyTarget) time.Duration {
-	substitute := func(other *copyTarget) bool { return other != to && other.err == nil && !other.fallback }
+	substitute := func(other *copyTarget) bool { return other != to && other.err == nil && other.reluctance <= avoided }
 	if slices.ContainsFunc(s.targets, substitute) {
 		return copyTimeout
 	}
@@ -102,7 +102,7 @@ func (s *copySender) step(now time.Duration) (calls []copyCall, ended []copyRoun
 			to.fail(errSlowCopy, now)
 		}
 		responded := to.process != (wire.UUID{})
-		if to.err == nil && responded || to.err != nil && (responded || !to.fallback) && now-to.failedAt > overdueAfter {
+		if to.err == nil && responded || to.err != nil && (responded || to.reluctance == willing) && now-to.failedAt > overdueAfter {
 			s.alone = false
 		}
 	}

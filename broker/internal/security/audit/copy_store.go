@@ -39,6 +39,7 @@ type copyStore struct {
 	copies   []*storedCopy         // sorted
 	bytes    atomic.Int64          // charged for them
 	byOrigin map[wire.NodeID]int64 // the same
+	files    copyFiles
 	stuck    atomic.Pointer[string]
 	closed   atomic.Bool
 }
@@ -73,6 +74,11 @@ func parseCopyName(name string) (copyID, bool) {
 	origin, err := strconv.ParseInt(digits, 10, 32)
 	id, ok := parseFileName(name)
 	return copyID{wire.NodeID(origin), id}, ok && err == nil
+}
+
+func (t *Trail) hasValidName(id copyID) bool {
+	parsed, ok := parseCopyName(path.Base(t.fileOfCopy(id)))
+	return ok && parsed == id
 }
 
 func (s *copyStore) search(id copyID) (int, bool) {
@@ -151,11 +157,10 @@ func (t *Trail) StoreCopies(req *brokerapi.CopyAuditRequest, reply func(wire.Mes
 
 // receive returns the copy for which a part has arrived.
 func (t *Trail) receive(id copyID, offset int64) (*storedCopy, error) {
-	parsed, ok := parseCopyName(path.Base(t.fileOfCopy(id)))
-	if !ok || parsed != id || offset < 0 || offset > maxCopyBytes {
+	_, known := t.copies.search(id)
+	if !known && !t.hasValidName(id) || offset < 0 || offset > maxCopyBytes {
 		return nil, wire.Errorf(wire.CodeInvalidRequest, "%q is no stream of audit events, or the part is out of range", id.stream)
 	}
-	_, known := t.copies.search(id)
 	c := t.copies.reserve(id, 0)
 	c.receivedAt = t.Now().Mono
 	if !known {
@@ -203,7 +208,7 @@ func (t *Trail) storeCopy(id copyID, offset int64, data []byte) (int64, error) {
 		return c.size, nil
 	}
 	t.copies.reserve(id, end)
-	if err := writeAt(t.FS, t.fileOfCopy(id), offset, data); err != nil {
+	if err := t.writeCopy(id, offset, data); err != nil {
 		return 0, err
 	}
 	c.size = max(c.size, end)
@@ -236,6 +241,7 @@ func (t *Trail) settleCopies() {
 			c.begun, c.since = removed.begun, removed.since
 		}
 		if positionOf(image, c.copyID).passed(c.number, true) {
+			s.files.release(c.copyID)
 			t.FS.Remove(t.fileOfCopy(c.copyID)) // if the file stays, the next run finds it committed
 			if c.hasTemp {
 				t.FS.Remove(t.fileOfCopy(c.copyID) + tempSuffix)

@@ -19,10 +19,11 @@ func TestTargetsAreSpreadOverRacksAndBrokers(t *testing.T) {
 	for n := range 99 {
 		all = append(all, &coord.Broker{Registration: coord.Registration{Node: wire.NodeID(n), Rack: fmt.Sprint(n / 33)}, Epoch: 1, Fenced: n == 7})
 	}
+	image := nodetest.New(t).Coord.Image()
 	load := make([]int, len(all))
 	for _, b := range all {
 		racks := map[string]bool{b.Rack: true}
-		for _, node := range spread(all, b.Node, b.Rack)[:wantedCopies] {
+		for _, node := range spread(all, b.Node, b.Rack, func(b *coord.Broker) reluctance { return reluctanceOf(image, b) })[:wantedCopies] {
 			racks[all[node].Rack] = true
 			load[node]++
 		}
@@ -33,6 +34,33 @@ func TestTargetsAreSpreadOverRacksAndBrokers(t *testing.T) {
 	if load[7] > 0 || slices.Max(load) > 4*wantedCopies {
 		t.Errorf("copies by node: %v", load)
 	}
+}
+
+func TestDrainedOrDemotedBrokerIsTheLastTarget(t *testing.T) {
+	f := func(cmd func(*coord.Broker) coord.Command) {
+		for _, node := range []wire.NodeID{2, 3} {
+			h := nodetest.New(t)
+			for _, n := range []wire.NodeID{2, 3} {
+				register(h, n, "")
+				h.Must(h.Submit(coord.UnfenceBroker{Node: n, Epoch: h.Coord.Image().Broker(n).Epoch}))
+			}
+			h.Must(h.Submit(cmd(h.Coord.Image().Broker(node))))
+			var s copySender
+			s.choose(h.Coord.Image(), 1)
+			used, _ := s.inUse()
+			if len(used) != 1 || used[0].node == node || s.timeout(used[0]) != copyTimeout {
+				t.Fatalf("node %d: %d targets are used, the first is %+v", node, len(used), used[0])
+			}
+			used[0].fail(errSlowCopy, 0)
+			if used, _ = s.inUse(); len(used) != 2 {
+				t.Errorf("node %d is no substitute", node)
+			}
+		}
+	}
+	f(func(b *coord.Broker) coord.Command { return coord.DrainBroker{Node: b.Node} })
+	f(func(b *coord.Broker) coord.Command {
+		return coord.DemoteBroker{Node: b.Node, Epoch: b.Epoch, Demotion: coord.Demotion{Slow: true}}
+	})
 }
 
 func TestRoundWaitsForTheTargetsInSync(t *testing.T) {

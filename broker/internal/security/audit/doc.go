@@ -7,7 +7,8 @@
 // so a new leader knows where to resume, and none is lost or repeated.
 //
 // A counted event is durable in its batch's file (eventlog.go) before the response leaves (sync.go),
-// and a writer's name before the append (announce.go).
+// and a writer's name before the append (notice.go). With audit.flush=ahead, a durable notice
+// with a window of offsets (window.go) stands in for the event until that is synced.
 // Batches wait in a spool (spool.go), also across a crash, and are committed once (flush.go, position.go).
 // The response also waits until two other brokers have a copy (copy_targets.go, copy_send.go, copy_store.go).
 // A batch whose commit is late is sent again, as a whole (copy_resend.go, copy_replace.go).

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io/fs"
 	"path"
+	"slices"
 	"sync"
 
 	"github.com/teralog/teralog/storage"
@@ -16,6 +17,8 @@ type eventLog struct {
 	name string
 	id   batchID
 	seed uint32 // of the checksums
+	// padded has the file grow in steps, so that most syncs change neither its size nor its blocks.
+	padded bool
 
 	mu     sync.Mutex
 	frames []byte // all of them, since a new target needs a whole copy; nil once it is closed
@@ -26,7 +29,8 @@ type eventLog struct {
 
 	disk    chan struct{} // a lock for the fields below, which is held during I/O
 	file    storage.File  // nil until the first write
-	written int64         // bytes
+	written int64         // bytes of frames
+	length  int64         // of the file
 	named   bool          // its entry in the directory is durable
 }
 
@@ -54,7 +58,7 @@ func (l *eventLog) from(offset int64) []byte {
 }
 
 // A copyState is the result of a sealed log's last round of copies. Packing the batch
-// ends its announcements, so that waits until those of the next batch have their copies.
+// ends its notices, so that waits until those of the next batch have their copies.
 type copyState uint8
 
 const (
@@ -83,6 +87,16 @@ func (l *eventLog) size() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return int64(len(l.frames))
+}
+
+// unsynced reports whether frames wait for a sync. l may be nil.
+func (l *eventLog) unsynced() bool {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.synced < len(l.frames)
 }
 
 // usable reports whether further frames can become durable. It is true for nil.
@@ -134,10 +148,15 @@ func (l *eventLog) write(frames []byte) error {
 		}
 		l.file = f
 	}
+	end := l.written + int64(len(frames))
+	if l.padded && end > l.length {
+		frames = slices.Concat(frames, padding[end%int64(len(padding)):])
+	}
 	if _, err := l.file.WriteAt(frames, l.written); err != nil {
 		return err
 	}
-	l.written += int64(len(frames))
+	l.length = max(l.length, l.written+int64(len(frames)))
+	l.written = end
 	return nil
 }
 

@@ -15,7 +15,8 @@ const (
 	// maxBatchAge replaces flushInterval while batches wait, since each takes a file.
 	maxBatchAge = time.Minute
 	// maxBacklog leaves the rest of the metadata table to administrative changes.
-	maxBacklog = 1024
+	// maxBacklogBytes keeps the metadata's snapshots small, since writing them delays elections.
+	maxBacklog, maxBacklogBytes = 1024, 4 << 20
 	// maxWaiters bounds the callers of Flush that wait.
 	maxWaiters = 64
 )
@@ -66,13 +67,18 @@ func (t *Trail) Close() {
 	t.abandonSync()
 	t.abandonCopies()
 	closeAll := func() {
+		// The last frame ends a log's notices, which may cover events in the next one.
+		for _, l := range logs {
+			idle = l.sync() == nil && idle
+		}
 		for _, l := range logs {
 			if idle {
 				l.add([]byte{kindStop})
+				l.sync() // after a failure the next run takes it for a crash
 			}
-			l.sync() // nobody is left to act on a failure
 			l.close()
 		}
+		t.copies.files.close()
 	}
 	if t.Manual {
 		closeAll()
@@ -141,7 +147,9 @@ func (t *Trail) planRound() (plan round) {
 	case len(r.spool.queue) == 0:
 		plan.done = f.notify
 		f.notify, f.waiters = f.waiters, nil
-		if plan.tick || len(f.notify) > 0 {
+		if plan.tick && len(f.notify) == 0 && r.resting(now) {
+			t.scheduleFlush()
+		} else if plan.tick || len(f.notify) > 0 {
 			t.rotate()
 		}
 		if len(f.notify) > 0 {
@@ -157,7 +165,7 @@ func (t *Trail) planRound() (plan round) {
 		plan.ready = plan.queue[:i]
 	}
 	plan.open = r.log
-	if plan.tick && r.syncer.err != nil {
+	if plan.tick && (r.syncer.err != nil || r.log.unsynced()) { // nothing else syncs the events that notices cover
 		r.syncer.task.Wake()
 	}
 	if len(plan.queue) > 0 {
@@ -169,8 +177,8 @@ func (t *Trail) planRound() (plan round) {
 	return plan
 }
 
-// persist packs the sealed batches. That drops their announcements, so the batches
-// that continue those writes must be durable first.
+// persist packs the sealed batches. That drops their notices, so the batches
+// that renew those must be durable first.
 func (t *Trail) persist(plan round) (err error) {
 	packs := slices.ContainsFunc(plan.ready, func(s *sealed) bool { return s.batch != nil })
 	for _, s := range plan.queue {

@@ -1,10 +1,12 @@
 package audit
 
 import (
+	"bytes"
 	"encoding/json"
 	"hash/crc32"
 	"iter"
 	"path"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/wire"
@@ -16,12 +18,30 @@ import (
 //
 // The CRC covers the file's name and the body, since a power loss can leave blocks of an older file.
 // A body begins with its kind. A file has either tallies and events, or lines.
+// From feature level 6 a log may end in padding.
 const (
 	kindTally = 1 // a record as JSON; tallies are numbered from 0
 	kindEvent = 2 // varints: tally, count, bytes; id string; to the end, varints: partition, first, last - first
 	kindLine  = 3 // its number i32, and a finished record as JSON
 	kindStop  = 4 // the last frame of a file of lines, or of a broker that has stopped with no write in progress
 )
+
+// padByte is the last byte of no frame. Zeros would hide a block that the disk has lost.
+const padByte = 0xff
+
+var padding = bytes.Repeat([]byte{padByte}, 16<<10)
+
+func withoutPadding(file []byte) []byte {
+	for len(file) > 0 && file[len(file)-1] == padByte {
+		file = file[:len(file)-1]
+	}
+	return file
+}
+
+// isLostPadding reports whether the end of a file may be padding of which a power loss has left zeros.
+func isLostPadding(end []byte) bool {
+	return len(end) <= len(padding) && !slices.ContainsFunc(end, func(b byte) bool { return b != 0 && b != padByte })
+}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 

@@ -47,7 +47,7 @@ func (p position) passed(number int64, otherProcess bool) bool {
 
 // submitLines commits as many of a batch's remaining lines as one command takes. There may be none.
 func (t *Trail) submitLines(at position, number int64, lines []line, done func(error)) {
-	if backlog(t.Image(), maxBacklog) == maxBacklog {
+	if backlogIsFull(t.Image()) {
 		done(wire.CodeBusy)
 		return
 	}
@@ -67,4 +67,14 @@ func (t *Trail) submitLines(at position, number int64, lines []line, done func(e
 	at.ops[0].Value = wire.Append32(wire.Append64(nil, next.number), next.line)
 	cmd := coord.As{Principal: Broker, Audit: text, Command: coord.Put{Ops: at.ops}}
 	t.Submit(cmd, func(_ coord.Result, err error) { done(err) })
+}
+
+func backlogIsFull(image *coord.Image) bool {
+	items, size := 0, 0
+	for item := range image.Items(coord.AuditTable, "") {
+		if items, size = items+1, size+len(item.Value); items == maxBacklog || size >= maxBacklogBytes {
+			return true
+		}
+	}
+	return false
 }

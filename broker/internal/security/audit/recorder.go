@@ -29,8 +29,9 @@ type recorder struct {
 	logins     repeatedLogins
 	refusals   map[class]int
 	renewAt    time.Duration                // of refusals
-	writers    map[wire.AuditRecord]*writer // by their announcement
-	lastWriter int64                        // numbers them
+	notices    map[wire.AuditRecord]*notice // by their record
+	lastNotice int64                        // numbers them
+	windows    int                          // in all notices
 	syncer     syncer
 	spool      spool
 	flusher    flusher
@@ -47,11 +48,22 @@ func (t *Trail) Observe(who *admission.Caller, r wire.AuditRecord) {
 	t.count(who, t.attribute(who, r), event{}, false)
 }
 
-// Access counts a read or a write of an audited topic.
+// Access counts reads or writes of an audited topic, and holds their gate unless a notice covers them.
 func (t *Trail) Access(who *admission.Caller, a dataplane.Access) {
-	r := wire.AuditRecord{Action: a.Op.String(), ResourceType: "topic", Resource: a.Topic, Origins: a.Origins,
-		Outcome: "ok", Detail: a.Detail, Bytes: a.Bytes}
-	t.count(who, t.attribute(who, r), event{ranges: a.Ranges}, true)
+	r, record := &t.recorder, t.accessRecord(who, a)
+	r.mu.Lock()
+	t.addEvent(record, event{ranges: a.Ranges}, true)
+	if a.Ahead && t.noticed(record, a) {
+		t.scheduleFlush()
+		r.mu.Unlock()
+		return
+	}
+	t.unlockAndSync(&r.batch, cmp.Or(a.Gate, gateOf(who)), true)
+}
+
+func (t *Trail) accessRecord(who *admission.Caller, a dataplane.Access) wire.AuditRecord {
+	return t.attribute(who, wire.AuditRecord{Action: a.Op.String(), ResourceType: "topic", Resource: a.Topic, Origins: a.Origins,
+		Outcome: "ok", Detail: a.Detail, Count: a.Count, Bytes: a.Bytes})
 }
 
 // ObserveID counts an operation that ended with err, and lists the id of its object in the
@@ -73,19 +85,24 @@ func (t *Trail) rotateIfEnded() {
 // rotate seals the open batch, and begins the next.
 func (t *Trail) rotate() {
 	t.seal(&t.recorder.batch)
-	t.carryWriters()
+	t.carryNotices()
 	if t.recorder.syncer.err != nil { // only a write shows that the disk works again; this one yields no record
 		t.announce(wire.AuditRecord{})
 	}
 }
 
-// count adds an attributed record to its tally, and holds the caller's gate until that is durable.
-// A record without a count and a time is a single event that happens now. A required event
+// count adds an event, and holds the caller's gate until that is durable. A required event
 // is an access to an audited topic: its id is always listed, and it has no response without its record.
 func (t *Trail) count(who *admission.Caller, record wire.AuditRecord, e event, required bool) {
 	r := &t.recorder
 	r.mu.Lock()
-	defer t.unlockAndSync(&r.batch, gateOf(who), required)
+	t.addEvent(record, e, required)
+	t.unlockAndSync(&r.batch, gateOf(who), required)
+}
+
+// addEvent adds an attributed record to its tally. One without a count and a time is a single event that happens now.
+func (t *Trail) addEvent(record wire.AuditRecord, e event, required bool) {
+	r := &t.recorder
 	t.rotateIfEnded()
 	key := keyOf(record)
 	if r.index[key] == nil {

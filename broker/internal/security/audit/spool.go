@@ -129,6 +129,7 @@ func (t *Trail) begin(b *batch, r wire.AuditRecord) *tally {
 	}
 	if len(b.tallies) == 0 && t.spools() {
 		b.log = newEventLog(t.FS, t.fileOf(b.id), b.id)
+		b.log.padded = t.Image().Level() >= feature.AuditNotices
 	}
 	return b.begin(r)
 }
@@ -150,7 +151,7 @@ func (t *Trail) seal(b *batch) {
 	*b = batch{id: batchID{b.id.stream, b.id.number + 1}}
 }
 
-// pack turns a batch into lines. If the disk or all copies have failed, they include its announcements.
+// pack turns a batch into lines. If the disk or all copies have failed, they include its notices.
 func (s *sealed) pack(failed bool) {
 	if s.batch != nil {
 		s.lines = s.batch.lines(failed)
@@ -187,7 +188,8 @@ func (t *Trail) decode(id copyID, file []byte, missing bool) []line {
 	return append(lines, line{gapLine, appendLine(nil, gap)})
 }
 
-// readFile syncs the file first, so that a power loss cannot renumber lines that are committed in part.
+// readFile returns a file without its padding. It syncs the file first,
+// so that a power loss cannot renumber lines that are committed in part.
 func readFile(disk storage.FS, name string) ([]byte, error) {
 	f, err := disk.Open(name, storage.ReadWrite)
 	if err != nil {
@@ -198,7 +200,8 @@ func readFile(disk storage.FS, name string) ([]byte, error) {
 	if err = errors.Join(err, f.Sync()); err != nil {
 		return nil, err
 	}
-	return io.ReadAll(io.NewSectionReader(f, 0, size))
+	file, err := io.ReadAll(io.NewSectionReader(f, 0, size))
+	return withoutPadding(file), err
 }
 
 // remove drops s, the first batch of the queue, once it is committed.

@@ -167,9 +167,9 @@ func TestDamageInTheSpoolIsRecorded(t *testing.T) {
 func TestCrashDuringAWriteNamesTheWriter(t *testing.T) {
 	h := nodetest.New(t)
 	trail := newTrail(h)
-	_, end := trail.BeginWrite(ann, "ended", "")
+	_, end := trail.BeginWrite(ann, writeTo("ended"))
 	end()
-	trail.BeginWrite(ann, "open", "")
+	trail.BeginWrite(ann, writeTo("open"))
 	h.Advance(5 * flushInterval)
 	all := slices.DeleteFunc(restart(h, h.FS.Clone()), func(r wire.AuditRecord) bool { return r.Action != "write" })
 	if len(all) != 1 || all[0].Resource != "open" || all[0].Principal != "ann" || all[0].Outcome != "unknown" {
@@ -258,7 +258,7 @@ func TestOutageKeepsTimesAndACleanStopIsNoCrash(t *testing.T) {
 		h.Advance(maxBatchAge + 2*flushInterval)
 		readTopics(trail, 0, 1)
 	}
-	_, end := trail.BeginWrite(ann, "t", "")
+	_, end := trail.BeginWrite(ann, writeTo("t"))
 	end()
 	trail.Close()
 	all := slices.DeleteFunc(restart(h, h.FS.Crash(storage.CrashNone)), func(r wire.AuditRecord) bool { return r.ResourceType == "" })

@@ -37,6 +37,7 @@ type syncer struct {
 type syncWaiters struct {
 	latch    *transport.Latch // nil: there are none
 	required gateSet          // those that fail with it, or with its round of copies
+	notices  *transport.Gate  // one of those; see Trail.nextSync
 }
 
 type gateSet map[*transport.Gate]bool
@@ -44,6 +45,16 @@ type gateSet map[*transport.Gate]bool
 func (gates gateSet) fail() {
 	for gate := range gates {
 		gate.Fail(errUnrecorded)
+	}
+}
+
+func (w *syncWaiters) add(gate *transport.Gate, required bool) {
+	if w.latch == nil {
+		w.latch, w.required = transport.NewLatch(), gateSet{}
+	}
+	gate.Hold(w.latch)
+	if required {
+		w.required[gate] = true
 	}
 }
 
@@ -73,13 +84,7 @@ func (t *Trail) unlockAndSync(b *batch, gate *transport.Gate, required bool) {
 			t.copyWithoutSync(latch)
 		}
 	case logged:
-		if s.next.latch == nil {
-			s.next = syncWaiters{transport.NewLatch(), gateSet{}}
-		}
-		gate.Hold(s.next.latch)
-		if required {
-			s.next.required[gate] = true
-		}
+		s.next.add(gate, required)
 	}
 	t.scheduleFlush()
 	r.mu.Unlock()
@@ -88,6 +93,23 @@ func (t *Trail) unlockAndSync(b *batch, gate *transport.Gate, required bool) {
 	} else if logged {
 		s.task.Wake()
 	}
+}
+
+// nextSync begins a sync soon, and returns a gate that opens once all that the open batch has
+// until the recorder's lock is released is durable. The gate fails if the disk or all copies do.
+func (t *Trail) nextSync() *transport.Gate {
+	r, s := &t.recorder, &t.recorder.syncer
+	if r.flusher.closed || s.err == errStalled {
+		gate := new(transport.Gate)
+		gate.Fail(errUnrecorded)
+		return gate
+	}
+	if s.next.notices == nil {
+		s.next.notices = new(transport.Gate)
+		s.next.add(s.next.notices, true)
+		s.task.Wake()
+	}
+	return s.next.notices
 }
 
 // sync makes all events so far durable, copies them meanwhile, and lets their responses go.

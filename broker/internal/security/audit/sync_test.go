@@ -98,9 +98,9 @@ func TestPowerLossDuringAWriteNamesTheWriter(t *testing.T) {
 	f := func(failure error) {
 		h := nodetest.New(t)
 		trail := newTrail(h)
-		_, end := trail.BeginWrite(ann, "ended", "")
+		_, end := trail.BeginWrite(ann, writeTo("ended"))
 		end()
-		trail.BeginWrite(ann, "open", "")
+		trail.BeginWrite(ann, writeTo("open"))
 		h.Advance(3 * flushInterval)
 		var disks []*storage.MemFS
 		onSpool(h, storage.OpWrite, func() error { return failure })
@@ -126,7 +126,7 @@ func TestSteadyWriterWaitsOnceAndAnIdleOneCostsNothing(t *testing.T) {
 	trail := newTrail(h)
 	trail.Manual = false
 	for n := range 10 {
-		gate, end := trail.BeginWrite(ann, "t", "")
+		gate, end := trail.BeginWrite(ann, writeTo("t"))
 		if waits := gate.Latch() != nil; waits != (n == 0) {
 			t.Fatalf("write %d waits: %t", n, waits)
 		}
@@ -134,7 +134,7 @@ func TestSteadyWriterWaitsOnceAndAnIdleOneCostsNothing(t *testing.T) {
 		h.Advance(flushInterval / 2)
 	}
 	h.Advance(3 * flushInterval)
-	if len(trail.recorder.writers) > 0 || len(spoolFiles(h)) > 0 || trail.recorder.flusher.scheduled {
-		t.Fatalf("an idle trail has %d writers and the files %q", len(trail.recorder.writers), spoolFiles(h))
+	if len(trail.recorder.notices) > 0 || len(spoolFiles(h)) > 0 || trail.recorder.flusher.scheduled {
+		t.Fatalf("an idle trail has %d notices and the files %q", len(trail.recorder.notices), spoolFiles(h))
 	}
 }

@@ -64,7 +64,7 @@ type Trail struct {
 func New(c Config) *Trail {
 	t := &Trail{Config: c}
 	t.recorder.refusals = map[class]int{}
-	t.recorder.writers = map[wire.AuditRecord]*writer{}
+	t.recorder.notices = map[wire.AuditRecord]*notice{}
 	queue := c.Work.NewDetachedQueue("the audit recorder", 1, 0)
 	t.recorder.task = queue.NewTask(t.flush)
 	t.recorder.logins.task = queue.NewTask(t.EndLogins)
@@ -75,6 +75,7 @@ func New(c Config) *Trail {
 	t.recorder.syncer.watchdog = syncs.NewTask(t.abandonSync)
 	t.sender.timer = syncs.NewTask(t.sendCopies)
 	t.copies.byOrigin = map[wire.NodeID]int64{}
+	t.copies.files.byOrigin = map[wire.NodeID]openCopy{}
 	t.copies.queue = c.Work.NewDetachedQueue("the audit copies", 1, maxCopyJobs)
 	t.copies.reads = c.Work.NewDetachedQueue("the reader of audit copies", 1, maxCopyJobs)
 	t.copies.task = t.copies.queue.NewTask(t.settleCopies)

@@ -104,7 +104,7 @@ func (r *round) alterApart(co *task.Coro, local *coord.Topic, set []wire.Setting
 }
 
 func protects(s wire.Setting) bool {
-	return slices.Contains([]string{"audit", coord.KeyHold, coord.KeyHoldUntil, "protected", "trash.period"}, s.Key)
+	return slices.Contains([]string{"audit", "audit.flush", coord.KeyHold, coord.KeyHoldUntil, "protected", "trash.period"}, s.Key)
 }
 
 // alterCopy adds a change of the protections to this cluster's audit trail.
@@ -140,6 +140,10 @@ func weakness(copied, source []wire.Setting) (lacks []string) {
 		if want != weakest && have != want && have != strongest {
 			lacks = append(lacks, key+"="+want)
 		}
+	}
+	audited := cmp.Or(valueOf(source, "audit"), "off") != "off"
+	if audited && valueOf(source, "audit.flush") != "ahead" && valueOf(copied, "audit.flush") == "ahead" {
+		lacks = append(lacks, "audit.flush=sync")
 	}
 	return lacks
 }

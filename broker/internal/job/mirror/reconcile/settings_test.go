@@ -10,7 +10,7 @@ import (
 )
 
 // A new setting belongs here or in localSettings. If it guards access or audit, add it to weakness too.
-const followed = `audit backlog.bytes backlog.groups backlog.queues backlog.strict cache.bytes cleanup.policy compaction.dirty.ratio
+const followed = `audit audit.flush backlog.bytes backlog.groups backlog.queues backlog.strict cache.bytes cleanup.policy compaction.dirty.ratio
 	compaction.lag compaction.max.lag flush flush.bytes flush.interval hold hold.until index.headers index.interval index.keys
 	local.retention.age local.retention.bytes max.batch.bytes owner priority producer.retention protected replica.lag.records
 	replica.lag.time retention.age retention.bytes segment.age segment.bytes tier time.max.ahead time.max.behind time.type
@@ -40,4 +40,18 @@ func TestWeakness(t *testing.T) {
 	f("reads", "reads", "")
 	f("on", "reads", "")
 	f("reads", "off", "")
+}
+
+func TestWeaknessOfAuditFlush(t *testing.T) {
+	on, ahead := wire.Setting{Key: "audit", Value: "on"}, wire.Setting{Key: "audit.flush", Value: "ahead"}
+	f := func(copied, source []wire.Setting, want string) {
+		t.Helper()
+		if got := strings.Join(weakness(copied, source), ""); got != want {
+			t.Errorf("%v for %v: got %q, want %q", copied, source, got, want)
+		}
+	}
+	f([]wire.Setting{on, ahead}, []wire.Setting{on}, "audit.flush=sync")
+	f([]wire.Setting{on, ahead}, []wire.Setting{on, ahead}, "")
+	f([]wire.Setting{on}, []wire.Setting{on, ahead}, "")
+	f([]wire.Setting{on, ahead}, nil, "")
 }

@@ -1,0 +1,255 @@
+package audit
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/transport"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+func writeTo(topic string) dataplane.Access { return dataplane.Access{Op: wire.OpWrite, Topic: topic} }
+
+// newGatedTrail returns a trail whose callers wait for a task to sync their events.
+func newGatedTrail(h *nodetest.Host) *Trail {
+	trail := newTrail(h)
+	trail.Manual = false
+	return trail
+}
+
+// readAhead records a read of a topic with audit.flush=ahead, and returns its gate.
+func readAhead(trail *Trail, ranges ...dataplane.OffsetRange) *transport.Gate {
+	who := &admission.Caller{Principal: "ann", Gate: new(transport.Gate)}
+	trail.Access(who, dataplane.Access{Op: wire.OpRead, Topic: "t", Ranges: ranges, Ahead: true})
+	return who.Gate
+}
+
+func TestSteadyReaderWaitsOnlyAtFirst(t *testing.T) {
+	f := func(step wire.Offset, interval time.Duration) {
+		t.Helper()
+		h := nodetest.New(t)
+		trail := newGatedTrail(h)
+		syncs, began := 0, h.Now().Mono
+		onSpool(h, storage.OpSync, func() error { syncs++; return nil })
+		const reads, warmUp = 200, 20
+		for n := range wire.Offset(reads) {
+			if waits := !isOpen(readAhead(trail, offsets(3, n*step, n*step+step-1))); waits != (n == 0) {
+				t.Fatalf("%d offsets each %v: read %d waits: %t", step, interval, n, waits)
+			}
+			if h.Advance(interval); n == warmUp {
+				syncs = 0
+			}
+		}
+		if seconds := int((h.Now().Mono - began) / time.Second); syncs > 2*seconds+4 {
+			t.Errorf("%d offsets each %v: %d syncs in %d s", step, interval, syncs, seconds)
+		}
+		for _, r := range stored(h, trail) {
+			if r.Outcome != "ok" || r.Widened {
+				t.Errorf("without a fault, got %+v", r)
+			}
+		}
+	}
+	f(1, 100*time.Millisecond)
+	f(100_000, 100*time.Millisecond)
+	f(50, 3*time.Second)
+}
+
+func TestIdleReaderRenewsNothing(t *testing.T) {
+	h := nodetest.New(t)
+	trail := newGatedTrail(h)
+	readAhead(trail, offsets(0, 0, 0))
+	h.Advance(2 * flushInterval)
+	writes := 0
+	onSpool(h, storage.OpWrite, func() error { writes++; return nil })
+	h.Advance(noticeLifetime)
+	if r := &trail.recorder; writes > 0 || len(r.notices)+r.windows+len(spoolFiles(h)) > 0 {
+		t.Errorf("%d writes, %d notices, %d windows and the files %q", writes, len(r.notices), r.windows, spoolFiles(h))
+	}
+	if h.Advance(2 * flushInterval); trail.recorder.flusher.scheduled {
+		t.Error("a timer is left")
+	}
+}
+
+// Readers move, seek and pause, and the disk is slow or fails. Each disk operation is a point of a power loss.
+func TestPowerLossAtAnyPointMissesNoRead(t *testing.T) {
+	f := func(seed uint64, failure error) {
+		h := nodetest.New(t)
+		trail, random := newGatedTrail(h), rand.New(rand.NewPCG(seed, 0))
+		type read struct {
+			dataplane.OffsetRange
+			gate *transport.Gate
+		}
+		var reads []read
+		type moment struct {
+			disk      *storage.MemFS
+			delivered []read
+		}
+		var moments []moment
+		var next [2]wire.Offset
+		step := func() {
+			partition := random.Int32N(2)
+			if random.IntN(15) == 0 {
+				next[partition] += 1_000_000
+			}
+			r := offsets(partition, next[partition], next[partition]+wire.Offset(random.IntN(200)))
+			next[partition] = r.Last + 1
+			reads = append(reads, read{r, readAhead(trail, r)})
+			if random.IntN(4) == 0 {
+				moments = append(moments, moment{h.FS.Clone(), slices.DeleteFunc(slices.Clone(reads), func(r read) bool { return !isOpen(r.gate) })})
+			}
+		}
+		onSpool(h, storage.OpSync, func() error {
+			if random.IntN(2) == 0 { // during the sync
+				step()
+			}
+			if random.IntN(6) == 0 {
+				return failure
+			}
+			return nil
+		})
+		for range 40 {
+			step()
+			h.Advance(time.Duration(random.IntN(3)*random.IntN(200)) * time.Millisecond)
+		}
+		h.FS.BeforeOp(nil)
+		for _, m := range moments {
+			records := restart(h, m.disk.Crash(storage.CrashNone))
+			for _, r := range m.delivered {
+				covers := func(a wire.AuditRecord) bool {
+					return a.Principal == "ann" && a.Action == "read" && a.Covers(r.Partition, r.First) && a.Covers(r.Partition, r.Last)
+				}
+				if !slices.ContainsFunc(records, covers) {
+					t.Fatalf("seed %d, error %v: no record has %+v: %+v", seed, failure, r.OffsetRange, records)
+				}
+			}
+		}
+	}
+	for seed := range uint64(3) {
+		f(seed, nil)
+		f(seed, syscall.EIO)
+	}
+}
+
+func TestNoticeOverstatesOnlyAFewSeconds(t *testing.T) {
+	h := nodetest.New(t)
+	trail := newGatedTrail(h)
+	const perSecond, seconds = 10_000, 30
+	for n := range wire.Offset(10 * seconds) {
+		readAhead(trail, offsets(0, n*perSecond/10, (n+1)*perSecond/10-1))
+		h.Advance(100 * time.Millisecond)
+	}
+	notices := slices.DeleteFunc(restart(h, h.FS.Clone()), func(r wire.AuditRecord) bool { return r.Outcome != "unknown" })
+	if len(notices) != 1 {
+		t.Fatalf("got %+v, want one notice", notices)
+	}
+	n := notices[0]
+	if !n.Widened || n.Detail != interruptedRead || !n.Covers(0, seconds*perSecond) || n.Covers(0, (seconds-3)*perSecond) || n.Covers(0, (seconds+6)*perSecond) {
+		t.Errorf("got %+v", n)
+	}
+}
+
+func TestAccessBeyondTheLimitsWaits(t *testing.T) {
+	h := nodetest.New(t)
+	trail := newGatedTrail(h)
+	for round := range wire.Offset(2) {
+		for n := range wire.Offset(windowsPerPartition + 1) {
+			at := n<<20 + round
+			if waits := !isOpen(readAhead(trail, offsets(0, at, at))); waits != (round == 0 || n == windowsPerPartition) {
+				t.Errorf("offset %d waits: %t", at, waits)
+			}
+		}
+		h.Settle()
+	}
+	for n := range maxNotices + 10 {
+		trail.Access(ann, dataplane.Access{Op: wire.OpRead, Topic: fmt.Sprint(n), Ahead: true})
+	}
+	if got := len(trail.recorder.notices); got != maxNotices {
+		t.Errorf("%d notices", got)
+	}
+}
+
+func TestWriteWaitsForANoticeWithItsOffsets(t *testing.T) {
+	h := nodetest.New(t)
+	trail := newGatedTrail(h)
+	f := func(r dataplane.OffsetRange, wantWait bool) {
+		t.Helper()
+		gate, end := trail.BeginWrite(ann, dataplane.Access{Op: wire.OpWrite, Topic: "t", Ranges: []dataplane.OffsetRange{r}, Ahead: true})
+		defer end()
+		if waits := !isOpen(gate); waits != wantWait {
+			t.Errorf("%+v waits: %t", r, waits)
+		}
+		h.Settle()
+	}
+	f(offsets(0, 10, 19), true)
+	f(offsets(0, 100, 109), false) // others have written meanwhile
+	f(offsets(1, 0, 0), true)
+	f(offsets(0, 110, 10_000), true)
+}
+
+func TestFileIsPaddedFromLevel6(t *testing.T) {
+	f := func(level coord.Level, wantPadding bool) {
+		h := nodetest.NewAtLevel(t, level)
+		trail := newTrail(h)
+		var sizes []int64
+		for n := range 3 {
+			readTopics(trail, n, n+1)
+			file, err := h.FS.Open(spoolFiles(h)[0], storage.ReadWrite)
+			h.Must(err)
+			content, err := io.ReadAll(io.NewSectionReader(file, 0, 1<<20))
+			h.Must(err)
+			h.Must(file.Close())
+			if sizes = append(sizes, int64(len(content))); bytes.HasSuffix(content, []byte{padByte}) != wantPadding {
+				t.Errorf("level %d: the file ends in %x", level, content[len(content)-1])
+			}
+		}
+		if grows := sizes[0] != sizes[2]; grows == wantPadding {
+			t.Errorf("level %d: sizes %d", level, sizes)
+		}
+		wantReads(t, restart(h, h.FS.Clone()), 3)
+	}
+	f(coord.Level5, false)
+	f(coord.Level6, true)
+}
+
+func TestRareWriterToABusyPartitionDoesNotWait(t *testing.T) {
+	h := nodetest.New(t)
+	trail := newGatedTrail(h)
+	for n := range wire.Offset(10) {
+		a := dataplane.Access{Op: wire.OpWrite, Topic: "t", Ranges: []dataplane.OffsetRange{offsets(0, n*100_000, n*100_000)}, Ahead: true}
+		gate, end := trail.BeginWrite(ann, a)
+		if waits := !isOpen(gate); waits != (n < 2) {
+			t.Errorf("write %d waits: %t", n, waits)
+		}
+		trail.Access(ann, a)
+		end()
+		h.Advance(2 * flushInterval)
+	}
+}
+
+func TestCloseKeepsTheNoticeOfAnEventThatItCannotSync(t *testing.T) {
+	h := nodetest.New(t)
+	trail := newGatedTrail(h)
+	trail.recorder.flusher.nextFlush = h.Now().Mono + flushInterval
+	readAhead(trail, offsets(0, 0, 0))
+	h.Settle()
+	trail.rotate()
+	if !isOpen(readAhead(trail, offsets(0, 1, 1))) {
+		t.Fatal("the read waits")
+	}
+	onSpool(h, storage.OpOpen, func() error { return syscall.ENOSPC })
+	trail.Close()
+	if all := restart(h, h.FS.Clone()); !slices.ContainsFunc(all, func(r wire.AuditRecord) bool { return r.Covers(0, 1) }) {
+		t.Errorf("records %+v", all)
+	}
+}
