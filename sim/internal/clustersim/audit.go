@@ -20,15 +20,15 @@ type audits struct {
 	client  *client
 	busy    bool
 	changes int
-	writes  auditedWrites
+	access  auditedAccess
 }
 
 func newAudits(c *cluster) workload {
-	return &audits{c: c, client: c.newClient(), writes: auditedWrites{c: c, client: c.newClient(), sent: map[wire.NodeID]int64{}}}
+	return &audits{c: c, client: c.newClient(), access: auditedAccess{c: c, client: c.newClient(), sent: map[accessKind]int64{}}}
 }
 
 func (w *audits) start() {
-	w.writes.start()
+	w.access.start()
 	w.c.every("audits", 500*time.Millisecond, func() {
 		if w.busy {
 			return
@@ -53,10 +53,10 @@ func (w *audits) unsettled() string {
 }
 
 func (w *audits) check() {
-	w.writes.awaitLinks()
-	w.writes.awaitRemoved()
+	w.access.awaitLinks()
+	w.access.awaitRemoved()
 	var chain wire.AuditChain
-	var writes []wire.AuditRecord
+	var accesses []wire.AuditRecord
 	seen, heads := 0, w.readHeads()
 	for line := range bytes.Lines(w.readTrail()) {
 		var r wire.AuditRecord
@@ -64,8 +64,8 @@ func (w *audits) check() {
 			w.c.Violate("audit trail: %v", err)
 		}
 		heads = slices.DeleteFunc(heads, func(h wire.AuditChain) bool { return h == chain })
-		if r.Action == "write" && r.Resource == auditedTopic {
-			writes = append(writes, r)
+		if (r.Action == "write" || r.Action == "read") && r.Resource == auditedTopic {
+			accesses = append(accesses, r)
 		}
 		if r.Action != "quota.set" || r.ResourceType != string(wire.QuotaUser) { // clusterFiles sets the other kinds
 			continue
@@ -75,7 +75,7 @@ func (w *audits) check() {
 		}
 		seen++
 	}
-	w.writes.check(writes)
+	w.access.check(accesses)
 	if seen != w.changes {
 		w.c.Violate("the audit trail has %d of %d changes", seen, w.changes)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
 )
@@ -243,7 +244,7 @@ func (t *kafkaTeller) mustSucceed() bool {
 		return false
 	case c.standalone() && c.faults.greatestSkew > 0: // a restart measures the transaction's age by that clock
 		return false
-	case t.level < c.image.Level() && t.lost(t.topic): // at previousLevel, the coordinator cannot store that each write was flushed
+	case t.level < min(c.image.Level(), feature.DeferredTxnFlush) && t.lost(t.topic): // at level 4, the coordinator cannot store that each write was flushed
 		return false
 	}
 	return t.timeout >= time.Minute && c.Now.Mono-t.began < t.timeout/2

@@ -99,6 +99,7 @@ var Rare = append([]string{
 	"keys passed many waiting ones", "keys passed a window of failing ones",
 	"share groups after a restore", "share groups after a failback",
 	"standby returned from a drill", "standby gave up a lost tail",
+	"audited read in a notice", "audited write in a notice",
 	"HTTP append in conflict", "HTTP append with an unknown outcome", "HTTP seek",
 }, frequent...)
 
@@ -163,6 +164,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	}
 	if c.OneIn("plan backlogs", 32) {
 		return runBacklogs(seed, trace)
+	}
+	if c.OneIn("plan audit faults", 32) {
+		return runAudits(seed, trace)
 	}
 	if c.OneIn("plan holds", 40) {
 		return runHolds(seed, trace)

@@ -177,7 +177,7 @@ func TestLateReplicaRepeatsTheElection(t *testing.T) {
 	f := func(name string, i int, level coord.Level) {
 		t.Run(name, func(t *testing.T) {
 			quiet(t, nil, func(s scenario) {
-				s.keepsLevel = level == previousLevel
+				s.keepsLevel = level == coord.Level4
 				atLevel := func() bool { return s.image.Level() == level }
 				s.within(time.Minute, "the level is reached", atLevel)
 				stale, intact := s.node(1), []*node{s.addNode(), s.addNode()}
@@ -205,8 +205,8 @@ func TestLateReplicaRepeatsTheElection(t *testing.T) {
 
 	f("not eligible", 0, coord.MaxLevel)
 	f("eligible", 1, coord.MaxLevel)
-	f("not eligible, before the upgrade", 0, previousLevel)
-	f("eligible, before the upgrade", 1, previousLevel)
+	f("not eligible, before the upgrade", 0, coord.Level4)
+	f("eligible, before the upgrade", 1, coord.Level4)
 }
 
 func TestHealthShowsATransferWithoutAQuorum(t *testing.T) {

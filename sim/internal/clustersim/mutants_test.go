@@ -146,6 +146,11 @@ func TestBacklogMutants(t *testing.T) {
 	findMutants(t, mutants, runBacklogs)
 }
 
+func TestAuditMutants(t *testing.T) {
+	findMutants(t, []string{"write acknowledged before its audit event", "audit notice trusted before it is durable", "audit notice covers any offset",
+		"audit notice left out of the next batch", "audit notice dropped at recovery", "audit.flush=sync treated as ahead"}, runAudits)
+}
+
 // TestShareMutants wants each bug found by the check of the promise that it breaks.
 func TestShareMutants(t *testing.T) {
 	for _, m := range []struct{ name, finding string }{

@@ -4,20 +4,22 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
-// previousLevel is that of the last release. It has every feature that the workloads use.
-const previousLevel = feature.PeerMessages - 1
+// olderLevels are those of the last releases. They have every feature that the workloads need.
+var olderLevels = []coord.Level{feature.PeerMessages - 1, feature.AuditNotices - 1}
 
-// maybeFoundOlder founds some clusters at previousLevel, and upgrades them while the workloads run.
+// maybeFoundOlder founds some clusters at an older level, and upgrades them while the workloads run.
 func (c *cluster) maybeFoundOlder() {
-	if !c.OneIn("plan upgrade", 6) || c.minLevel > previousLevel {
+	level := olderLevels[c.Rand("plan older level").IntN(len(olderLevels))]
+	if !c.OneIn("plan upgrade", 6) || c.minLevel > int(level) {
 		return
 	}
-	c.configure = append(c.configure, func(_ *broker.Config, env *broker.Env) { env.Level = previousLevel })
+	c.configure = append(c.configure, func(_ *broker.Config, env *broker.Env) { env.Level = level })
 	c.After(c.Between("upgrade", 2*time.Second, 2*faultTime), func() {
 		if c.keepsLevel {
 			return
