@@ -24,6 +24,8 @@ var brokerStarters = map[string]string{
 	"broker/serve_test.go": "tests of the command",
 	"broker/http_test.go":  "the command's exit code when its port is taken",
 	"broker/tls_test.go":   "the command's exit code when its certificate has expired",
+
+	"broker/audit_bench_test.go": "it feeds further trails into a broker's own metadata client",
 }
 
 // startsBroker reports whether a file calls a function that opens a broker.
