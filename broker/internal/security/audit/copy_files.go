@@ -2,6 +2,7 @@ package audit
 
 import (
 	"io/fs"
+	"path"
 	"sync"
 
 	"github.com/teralog/teralog/storage"
@@ -58,11 +59,28 @@ func (files *copyFiles) release(id copyID) {
 	}
 }
 
-func (files *copyFiles) close() {
+// closeCopies flushes the copies, so that they outlast a power loss after a clean stop. It
+// ignores errors: the broker is stopping, and no copy was promised to be on the disk.
+func (t *Trail) closeCopies() {
+	files := &t.copies.files
 	files.mu.Lock()
 	defer files.mu.Unlock()
 	files.closed = true
 	for origin := range files.byOrigin {
 		files.drop(origin)
 	}
+	if t.copies.bytes.Load() == 0 {
+		return
+	}
+	entries, _ := t.FS.ReadDir(t.Dir)
+	for _, e := range entries {
+		if _, isCopy := parseCopyName(e.Name); !isCopy {
+			continue
+		}
+		if f, err := t.FS.Open(path.Join(t.Dir, e.Name), storage.ReadWrite); err == nil {
+			f.Sync()
+			f.Close()
+		}
+	}
+	t.FS.SyncDir(t.Dir)
 }

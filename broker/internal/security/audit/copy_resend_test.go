@@ -212,3 +212,15 @@ func TestSingleBrokerNeedsCopiesOnceASecondHasTakenOne(t *testing.T) {
 	p.holder = nil
 	p.Want(wire.CodeTimeout, write("after it has run"))
 }
+
+func TestCopiesOutlastAPowerLossAfterACleanStop(t *testing.T) {
+	p := newPair(t)
+	p.startHolder()
+	p.origin.Observe(nil, wire.AuditRecord{Outcome: "ok"})
+	p.Settle()
+	p.holder.Close()
+	p.holder.FS = p.holder.FS.(*storage.MemFS).Crash(storage.CrashNone)
+	if got := p.held(); len(got) != 1 {
+		t.Errorf("the holder has %d records", len(got))
+	}
+}

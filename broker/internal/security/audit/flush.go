@@ -78,7 +78,7 @@ func (t *Trail) Close() {
 			}
 			l.close()
 		}
-		t.copies.files.close()
+		t.closeCopies()
 	}
 	if t.Manual {
 		closeAll()
