@@ -49,6 +49,9 @@ func (w *audits) unsettled() string {
 	if w.busy {
 		return "a quota is being set"
 	}
+	if w.access.pending > 0 { // the trail must be read after it
+		return "an audited request has no response"
+	}
 	return ""
 }
 

@@ -22,6 +22,7 @@ type auditedAccess struct {
 	id      wire.PartitionID
 	targets bool // faults strike brokers right after their responses
 	ahead   bool // has been asked for
+	pending int  // requests
 	sent    map[accessKind]int64
 	unread  []wire.Offset // the first of each acknowledged batch
 	served  []access
@@ -97,22 +98,25 @@ func (w *auditedAccess) call(action string, req, resp wire.Message, accessed fun
 	n := c.node(a.node)
 	spooled := n.process.b.Image().Level() >= feature.AuditSpool
 	w.sent[a.accessKind]++
+	w.pending++
 	w.client.call(a.node, req, resp, func(err error) {
-		if err != nil {
+		if w.pending--; err != nil {
 			return
 		}
 		var ok bool
 		if a.first, a.last, ok = accessed(); ok && spooled {
 			a.exact = !w.ahead || c.image.Level() < feature.AuditNotices
 			w.served = append(w.served, a)
-			w.maybeStrike(n)
+			w.maybeStrike(n, a.last-a.first > 200)
 		}
 	})
 }
 
-func (w *auditedAccess) maybeStrike(n *node) {
+// maybeStrike prefers a large access, which has probably needed a new notice.
+func (w *auditedAccess) maybeStrike(n *node, large bool) {
 	c := w.c
-	if !w.targets || c.healed || n.process == nil || !c.OneIn("audit strikes", 25) || c.unhealthy() != "" {
+	strikes := c.OneIn("audit strikes", 40) || large && c.OneIn("audit strikes", 3)
+	if !w.targets || !strikes || c.healed || n.process == nil || c.unhealthy() != "" {
 		return
 	}
 	faults := []func(*node) bool{c.faults.kill, c.faults.cutPower, c.faults.wipe, c.faults.wipe}
@@ -121,8 +125,8 @@ func (w *auditedAccess) maybeStrike(n *node) {
 
 func (w *auditedAccess) write() {
 	c, resp, records := w.c, new(wire.ProduceResponse), 1
-	if c.OneIn("audited writes", 3) { // which may pass the end of a notice
-		records += c.Rand("audited writes").IntN(350)
+	if c.OneIn("audited writes", 12) { // which may pass the end of a notice
+		records += 100 + c.Rand("audited writes").IntN(300)
 	}
 	batch := c.keyedBatch(wire.BuilderOptions{Topic: w.id.Topic}, make([][]byte, records)...)
 	w.call("write", &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, Batches: []wire.Batch{batch}}, resp, func() (_, _ wire.Offset, ok bool) {
