@@ -50,6 +50,7 @@ func (p *pair) startHolder() {
 	c := p.origin.Config
 	c.Node, c.Incarnation, c.FS = 2, p.NewID(), storage.NewMemFS(1)
 	p.Must(c.FS.Mkdir(c.Dir))
+	p.Must(c.FS.SyncDir("."))
 	p.holder = New(c)
 }
 
