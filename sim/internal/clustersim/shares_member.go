@@ -292,7 +292,7 @@ func (s *shareSession) observe(req shareRequest, resp shareResponse, askedAt tim
 					t.delivery = &delivery{
 						value: value, partition: p.number, offset: offset, count: run.count, session: s,
 						askedAt: askedAt, sentAt: c.Now.Mono, prompt: server.resumedAt <= askedAt,
-						leaderEpoch: server.b.Image().Partition(w.partition(p.number)).LeaderEpoch,
+						leaderEpoch: server.lastLedEpoch(w.partition(p.number)),
 					}
 					w.noteDelivery(m.group, t.delivery)
 				}
@@ -376,4 +376,14 @@ func (m *shareMember) plan(t *shareTask) {
 	case n < 28: // it may be too late
 		t.doneAt, t.renewAt = t.doneAt+c.Between("shares", lock*3/4, lock*5/4), never
 	}
+}
+
+// lastLedEpoch returns the latest epoch in which the process can have led a partition. A
+// response may leave after its metadata has named a successor.
+func (p *process) lastLedEpoch(id wire.PartitionID) wire.Epoch {
+	state := p.b.Image().Partition(id)
+	if state.Leader != p.id {
+		return state.LeaderEpoch - 1
+	}
+	return state.LeaderEpoch
 }
