@@ -107,6 +107,8 @@ func TestOrdersThroughAnUpgrade(t *testing.T) {
 		task.Sleep(ctx, 3*time.Second) // so that the brokers begin to batch the time-outs
 		must(nil, errors.Join(nodes.AwaitHealthy(ctx), nodes.Stop(node), nodes.Restart(node)))
 	}
+	must(nil, nodes.AwaitHealthy(ctx))
+	must(nil, c.UpgradeCluster(ctx, false))
 	close(stop)
 	must(nil, <-streamed)
 

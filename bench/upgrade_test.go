@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/bench/internal/scored"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -69,7 +70,11 @@ func TestRollingUpgrade(t *testing.T) {
 		restart(holder, release)
 		restart(holder, this)
 		restart((holder+1)%3+1, this)
-		must(c.UpgradeCluster(ctx, false))
+		err = c.UpgradeCluster(ctx, false)
+		for errors.Is(err, wire.CodeUnsupported) && task.Sleep(ctx, 100*time.Millisecond) { // a node is ready before it has registered its version
+			err = c.UpgradeCluster(ctx, false)
+		}
+		must(err)
 		must(c.AlterTopic(ctx, l.Topic, client.TopicChange{Replication: 3}))
 		for node := 1; node <= 3; node++ {
 			must(nodes.AwaitHealthy(ctx))
