@@ -60,7 +60,7 @@ func (l *ledger) now() time.Duration { return time.Since(l.began) }
 
 func (l *ledger) key(order int64) []byte { return strconv.AppendInt(slices.Clip(l.prefix), order, 10) }
 
-// decode returns false for a time-out, and for what an earlier run has left in the topic.
+// decode returns false for a time-out, and for what a previous benchmark has left in the topic.
 func (l *ledger) decode(d client.Delivery) (_ event, ours bool) {
 	if !bytes.HasPrefix(d.Key, l.prefix) || len(d.Value) < eventHeader {
 		return event{}, false
