@@ -73,6 +73,7 @@ func (t *Trail) BeginWrite(who *admission.Caller, a dataplane.Access) (_ *transp
 	if a.Ahead && r.log != nil {
 		if durable, _ := t.cover(n, a); !durable {
 			gate = t.nextSync()
+			r.unnoticed++
 		}
 	}
 	r.mu.Unlock()

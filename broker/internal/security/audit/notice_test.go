@@ -54,6 +54,9 @@ func TestSteadyReaderWaitsOnlyAtFirst(t *testing.T) {
 		if seconds := int((h.Now().Mono - began) / time.Second); syncs > 2*seconds+4 {
 			t.Errorf("%d offsets each %v: %d syncs in %d s", step, interval, syncs, seconds)
 		}
+		if got := trail.recorder.unnoticed; got != 1 {
+			t.Errorf("%d waits are counted", got)
+		}
 		for _, r := range stored(h, trail) {
 			if r.Outcome != "ok" || r.Widened {
 				t.Errorf("without a fault, got %+v", r)

@@ -32,6 +32,7 @@ type recorder struct {
 	notices    map[wire.AuditRecord]*notice // by their record
 	lastNotice int64                        // numbers them
 	windows    int                          // in all notices
+	unnoticed  int64                        // accesses with audit.flush=ahead that have waited
 	syncer     syncer
 	spool      spool
 	flusher    flusher
@@ -57,6 +58,9 @@ func (t *Trail) Access(who *admission.Caller, a dataplane.Access) {
 		t.scheduleFlush()
 		r.mu.Unlock()
 		return
+	}
+	if a.Ahead {
+		r.unnoticed++
 	}
 	t.unlockAndSync(&r.batch, cmp.Or(a.Gate, gateOf(who)), true)
 }

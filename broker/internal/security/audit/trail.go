@@ -160,7 +160,7 @@ func backlog(image *coord.Image, limit int) (n int) {
 // WriteMetrics writes the state of the trail.
 func (t *Trail) WriteMetrics(w *metrics.Writer) {
 	t.recorder.mu.Lock()
-	spooled := t.recorder.spool.bytes
+	spooled, notices, unnoticed := t.recorder.spool.bytes, len(t.recorder.notices), t.recorder.unnoticed
 	t.recorder.mu.Unlock()
 	t.sender.mu.Lock()
 	uncopied := t.sender.uncopied
@@ -168,6 +168,8 @@ func (t *Trail) WriteMetrics(w *metrics.Writer) {
 	w.Gauge("teralog_audit_spool_bytes", "Audit events that wait on this broker's disk. At 256 MiB it refuses audited reads and writes.", float64(spooled))
 	w.Gauge("teralog_audit_copy_bytes", "Copies of other brokers' uncommitted audit events on this broker's disk. It takes up to 512 MiB from each.", float64(t.copies.bytes.Load()))
 	w.Counter("teralog_audit_uncopied_flushes_total", "Flushes of audit events of which no other broker of the cluster took a copy in time.", float64(uncopied))
+	w.Gauge("teralog_audit_notices", "Open notices of users who are reading or writing audited topics at this broker.", float64(notices))
+	w.Counter("teralog_audit_notice_waits_total", "Waits for a flush despite audit.flush=ahead, because no durable notice covered the access.", float64(unnoticed))
 	w.Gauge("teralog_audit_pending", "Metadata entries whose audit records have not reached the audit topic.", float64(backlog(t.Image(), math.MaxInt)))
 	w.Counter("teralog_audit_records_total", "Audit records that this broker appended to the audit topic.", float64(t.appender.appended.Load()))
 	w.Counter("teralog_audit_overflow_total", "Events counted without their resource because too many were waiting.", float64(t.recorder.overflow.Load()))
