@@ -33,6 +33,13 @@ func stored(h *nodetest.Host, trail *Trail) (all []wire.AuditRecord) {
 	h.Advance(3 * flushInterval)
 	trail.Changed(h.Coord.Image())
 	h.Advance(time.Second)
+	for range 10 { // the metadata takes only some megabytes at a time
+		if len(trail.recorder.spool.queue)+backlog(h.Coord.Image(), 1) > 0 {
+			h.Advance(flushInterval)
+			trail.Changed(h.Coord.Image())
+			h.Advance(time.Second)
+		}
+	}
 	state := trail.Topic.State(0)
 	batches, _, err := trail.Topic.Read(0, state.Start, state.End, 64<<20)
 	h.Must(err)
