@@ -135,3 +135,30 @@ func TestFormingOfCalls(t *testing.T) {
 	f(9, 9, "[[0] [1 2] [3] [4 5]] 0", "a", "b*3 c", "d*5", "e", "f")
 	f(9, 9, "[[0] [1] [2]] 0", "a ! b")
 }
+
+// The acknowledgements of a failing partition stay due, and may fill a whole request.
+func TestEveryDueJobGetsItsTurn(t *testing.T) {
+	w := newIdleWorker(t, 1, 1)
+	requests, stop := context.WithCancel(t.Context())
+	stop()
+	w.requests, w.Host = requests, unreachableHost{}
+	defer w.tasks.Wait()
+	s := w.sessionOn(1)
+	for offset := range wire.Offset(brokerapi.MaxQueueRecords + 1) {
+		w.receive(s, Record{QueueRecord: brokerapi.QueueRecord{Offset: offset}}, 1000)
+		w.jobs[position{offset: offset}].finish(brokerapi.AckAccept, "")
+	}
+	w.acknowledge(s)
+	w.acknowledge(s)
+	for at, j := range w.jobs {
+		if !j.sent {
+			t.Errorf("offset %d was not sent", at.offset)
+		}
+	}
+}
+
+type unreachableHost struct{ idleHost }
+
+func (unreachableHost) Connect(context.Context, wire.NodeID) (*wire.Conn, error) {
+	return nil, wire.ErrNotSent
+}
