@@ -191,6 +191,13 @@ func (d *delayTopics) Put(ops []coord.Op, done func(error)) {
 
 func (d *delayTopics) Current(r delay.Route) bool { return d.target(r) != nil }
 
+func (d *delayTopics) Replicas(r delay.Route) (inSync, assigned int) {
+	if p := d.node.Image().Partition(r.Source); p != nil && d.Current(r) {
+		return len(p.ISR), len(p.Replicas)
+	}
+	return 0, 0
+}
+
 // target returns the target of r, or nil if the route has ended.
 func (d *delayTopics) target(r delay.Route) *coord.Topic {
 	image := d.node.Image()

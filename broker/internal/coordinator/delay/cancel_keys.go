@@ -86,7 +86,7 @@ func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done fu
 	switch {
 	case req.Via == "":
 		c.shards.DoAt(req.Shard, func(m *machine) {
-			m.intakes.catchUp(catchUp{topic: req.Topic, patient: true, fail: fail, then: func(unanswered bool) { m.cancelKeys(req, unanswered, done) }})
+			m.intakes.catchUp(catchUp{topic: req.Topic, patient: true, fail: fail, then: func(o outage) { m.cancelKeys(req, o, done) }})
 		}, fail)
 	case len(req.Keys) == 0:
 		c.shards.DoAt(req.Shard, func(m *machine) { done(m.intakes.report(req)) }, fail)
@@ -96,12 +96,12 @@ func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done fu
 }
 
 // cancelKeys serves a client. Most shards have none of the keys, and need not join its transaction.
-func (m *machine) cancelKeys(req *brokerapi.CancelInShardRequest, unanswered bool, done func(brokerapi.CancelInShardResponse, error)) {
+func (m *machine) cancelKeys(req *brokerapi.CancelInShardRequest, o outage, done func(brokerapi.CancelInShardResponse, error)) {
 	k := newKeyCancellation(m, req)
-	k.unanswered = unanswered
+	k.outage = o
 	known := slices.ContainsFunc(req.Keys, func(key brokerapi.CancelledKey) bool { return len(m.index.find(hashKey(req.Topic, key.Key))) > 0 })
 	switch {
-	case !known && !unanswered && k.mayWriteNothing():
+	case !known && o == noOutage && k.mayWriteNothing():
 		m.shard.Commit(func(err error) { done(k.resp, err) }) // the removal of a key's last page may be in flight
 	case !known || req.Txn.TxnID == "":
 		k.serve(done)
@@ -136,8 +136,8 @@ type keyCancellation struct {
 	staged *stagedCancel // nil outside a transaction
 	pages  int           // that had a match
 
-	outlasted  bool // the tombstones may have waited here while another cluster scheduled records
-	unanswered bool // a delay topic may hold postponed records of the keys, so the client must ask again
+	outlasted bool   // the tombstones may have waited here while another cluster scheduled records
+	outage    outage // of a delay topic: the client must ask again, or gets an error
 }
 
 func newKeyCancellation(m *machine, req *brokerapi.CancelInShardRequest) *keyCancellation {
@@ -163,9 +163,12 @@ func (k *keyCancellation) serve(done func(brokerapi.CancelInShardResponse, error
 	if why == nil {
 		k.resp.Behind, why = m.intakes.kept.keep(k.req)
 	}
+	if why == nil && k.outage == longOutage {
+		why = errStranded
+	}
 	if why == nil && hasSession {
 		k.settleMisses(continues(m.sessions[k.req.Session.ID].result))
-		k.resp.More = k.resp.More || k.unanswered
+		k.resp.More = k.resp.More || k.outage == shortOutage
 		result := wire.ScheduleResponse{Now: k.resp.Cancelled}
 		if k.resp.More {
 			result.First = 1

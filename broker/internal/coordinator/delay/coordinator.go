@@ -162,7 +162,7 @@ func (c *Coordinator) Cancel(req wire.CancelDelayRequest, done func(error)) {
 
 // doCaughtUp runs f in a shard that has taken the records which batching has left in the delay topics of a target.
 func (c *Coordinator) doCaughtUp(shard int32, target wire.TopicID, f func(*machine), fail func(error)) {
-	c.shards.DoAt(shard, func(m *machine) { m.intakes.catchUp(catchUp{topic: target, fail: fail, then: func(bool) { f(m) }}) }, fail)
+	c.shards.DoAt(shard, func(m *machine) { m.intakes.catchUp(catchUp{topic: target, fail: fail, then: func(outage) { f(m) }}) }, fail)
 }
 
 // EndTxn applies a transaction's outcome to what it scheduled in one shard. It

@@ -47,6 +47,8 @@ type Topics interface {
 	Claimed(shard int32) []wire.PartitionID
 	// Current reports whether the route is in the metadata now.
 	Current(Route) bool
+	// Replicas counts the replicas of a current route's source, and is zero for any other route.
+	Replicas(Route) (inSync, assigned int)
 	// Image returns the metadata, and Put changes it.
 	Image() *coord.Image
 	Put(ops []coord.Op, done func(error))

@@ -14,6 +14,9 @@ import (
 // A steady stream of records that are due much later is taken in batches. Between two fetches, the shard
 // defers: it has the leader of the sources read what arrives (Scan), and respond once that is urgent or
 // fills a batch. The records are durable in the delay topic meanwhile, and a deferral stores nothing.
+//
+// A deferral needs a second replica in sync, so that one fault cannot strand those records. If all replicas
+// fail, what the stranded tombstones might cancel waits until the source is read again.
 
 const (
 	batchWait       = 5 * time.Second // the longest deferral
@@ -38,7 +41,10 @@ const (
 	maxCatchUps = 1 << 12 // requests per shard
 )
 
-var errCatchUps = wire.Errorf(wire.CodeBusy, "too many requests wait for the records of a delay topic")
+var (
+	errCatchUps = wire.Errorf(wire.CodeBusy, "too many requests wait for the records of a delay topic")
+	errStranded = wire.Errorf(wire.CodeOffline, "a partition of a delay topic is unavailable, and may hold records of the keys")
+)
 
 // A stream is what a shard takes from one broker.
 type stream struct {
@@ -101,16 +107,26 @@ func (in *intake) postponed(now time.Duration) bool {
 	return in.deferred || in.hurried() && now < in.hurriedAt+maxIntakeSilence
 }
 
-// unanswered reports whether the source has responded to no fetch that a request from that poll needs, for a time that a failover explains.
-func (in *intake) unanswered(turn int, now time.Duration) bool {
-	return in.answeredTurn < min(turn, in.wantedTurn) && now < in.hurriedAt+urgentWithin
+// stranded reports whether in's source may hold postponed records, and has served no fetch that a request from that poll needs.
+func (s *intakes) stranded(in *intake, turn int) bool {
+	if in.answeredTurn >= min(turn, in.wantedTurn) || in.blocked == errUnclaimed {
+		return false
+	}
+	_, assigned := s.m.c.config.Topics.Replicas(in.Route)
+	return assigned > 1 // else no predecessor was deferring
+}
+
+// lacksSpare reports whether one fault could take in's source offline.
+func (s *intakes) lacksSpare(in *intake) bool {
+	inSync, _ := s.m.c.config.Topics.Replicas(in.Route)
+	return inSync < 2
 }
 
 // maybeDefer sends a deferral in place of f, which has all the routes of its broker.
 func (s *intakes) maybeDefer(f *intakeFetch) bool {
 	m, st := s.m, s.stream(f.node)
 	if st.deferral != nil || !st.steady(f.sent) || !m.c.marksCancellations() ||
-		slices.ContainsFunc(f.intakes, func(in *intake) bool { return !in.caughtUp() }) {
+		slices.ContainsFunc(f.intakes, func(in *intake) bool { return !in.caughtUp() || s.lacksSpare(in) }) {
 		return false
 	}
 	req := s.newDeferral(f)
@@ -235,6 +251,15 @@ func (s *intakes) endOverdueDeferrals(now int64) {
 	}
 }
 
+// endUnsafeDeferrals follows the loss of a replica.
+func (s *intakes) endUnsafeDeferrals() {
+	for _, st := range s.streams {
+		if st.deferral != nil && slices.ContainsFunc(st.deferred, s.lacksSpare) {
+			s.endDeferral(st, false)
+		}
+	}
+}
+
 // hurry asks for one fetch of a deferred route. The deferral stays in force.
 func (s *intakes) hurry(in *intake) {
 	if in.deferred {
@@ -243,11 +268,20 @@ func (s *intakes) hurry(in *intake) {
 	}
 }
 
+// An outage says whether a request has missed postponed records because their source is unavailable.
+type outage uint8
+
+const (
+	noOutage    outage = iota
+	shortOutage        // a failover explains it
+	longOutage
+)
+
 // A catchUp is a request that waits for postponed records.
 type catchUp struct {
 	topic   wire.TopicID // the target; 0 means all
 	patient bool         // it also waits for a source that fails
-	then    func(unanswered bool)
+	then    func(outage)
 	fail    func(error)
 
 	intakes  []*intake
@@ -265,7 +299,7 @@ func (s *intakes) catchUp(c catchUp) {
 			if in == nil || in.blocked == errUnclaimed || c.topic != 0 && c.topic != r.Target {
 				continue
 			}
-			if in.postponed(now) || c.patient && in.unanswered(c.turn, now) {
+			if in.postponed(now) || c.patient && s.stranded(in, c.turn) {
 				s.hurry(in)
 				c.intakes = append(c.intakes, in)
 			}
@@ -273,7 +307,7 @@ func (s *intakes) catchUp(c catchUp) {
 	}
 	switch {
 	case len(c.intakes) == 0:
-		c.then(false)
+		c.then(noOutage)
 	case len(s.catchUps) >= maxCatchUps:
 		c.fail(errCatchUps)
 	default:
@@ -288,11 +322,20 @@ func (s *intakes) resumeCatchUps() {
 	s.catchUps = nil
 	for _, c := range waiting {
 		unheard := func(in *intake) bool { return in.hurried() && in.heardTurn < c.turn }
-		unanswered := c.patient && slices.ContainsFunc(c.intakes, func(in *intake) bool { return in.unanswered(c.turn, now) })
-		if now < c.deadline && (unanswered || slices.ContainsFunc(c.intakes, unheard)) {
+		worst := noOutage
+		for _, in := range c.intakes {
+			switch {
+			case !c.patient || !s.stranded(in, c.turn):
+			case now < in.hurriedAt+urgentWithin:
+				worst = max(worst, shortOutage)
+			default:
+				worst = longOutage
+			}
+		}
+		if now < c.deadline && (worst != noOutage || slices.ContainsFunc(c.intakes, unheard)) {
 			s.catchUps = append(s.catchUps, c)
 		} else {
-			c.then(unanswered)
+			c.then(worst)
 		}
 	}
 	if len(s.catchUps) > 0 {

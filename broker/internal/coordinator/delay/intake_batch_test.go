@@ -35,7 +35,7 @@ type streamRig struct {
 
 func newStreamRig(t testing.TB) *streamRig {
 	r := &streamRig{rig: newRig(t)}
-	r.c.config.Net = r
+	r.c.config.Net, r.topic.followers = r, 2
 	r.produce(timeout("first", "first", halfAnHour))
 	r.routesChanged()
 	return r
@@ -363,9 +363,7 @@ func TestCancellationFindsPostponedRecordsAfterAFault(t *testing.T) {
 			got, took := r.cancelAll("k", func() {
 				r.Settle()
 				r.run(outage)
-				if want > 0 {
-					r.down, r.silent = false, false
-				}
+				r.down, r.silent = false, false
 			})
 			if got != want || took > limit {
 				t.Errorf("cancelled %d records in %v, want %d within %v", got, took, want, limit)
@@ -377,8 +375,70 @@ func TestCancellationFindsPostponedRecordsAfterAFault(t *testing.T) {
 	f("source crashes", crash, 5*time.Second, 1, 6*time.Second)
 	f("source freezes", func(r *streamRig) { r.silent = true }, 5*time.Second, 1, 6*time.Second)
 	f("both crash", func(r *streamRig) { r.down = true; r.Elect() }, 5*time.Second, 1, 6*time.Second)
-	f("source stays down", crash, 0, 0, urgentWithin+2*maxIntakeSilence)
 	f("batch spans segments", func(r *streamRig) { r.segmentEnd = r.topic.end - 1 }, 0, 1, 4*roundTrip)
+}
+
+func TestCancellationFailsWhileRecordsAreStranded(t *testing.T) {
+	f := func(followers int, want wire.Code) {
+		t.Helper()
+		r := newStreamRig(t)
+		r.topic.followers = followers
+		r.stream(3*batchAfter, 50)
+		r.down = true
+		r.Elect()
+		r.run(urgentWithin + time.Second)
+		got := fmt.Errorf("no response")
+		r.c.CancelInShard(r.firstAttempt("first"), func(_ brokerapi.CancelInShardResponse, err error) { got = err })
+		r.run(maxIntakeSilence + roundTrip)
+		if cancelled, _ := r.cancelAll("first", func() { r.down = false }); wire.CodeOf(got) != want || cancelled != 0 {
+			t.Errorf("got %v, want %v; the request left %d records that it could reach", got, want, cancelled)
+		}
+	}
+	f(2, wire.CodeOffline)
+	f(0, wire.CodeOK) // nothing was postponed
+}
+
+func TestLastReplicaInSyncHoldsNothingBack(t *testing.T) {
+	// The source fails for good, soon after it has taken a record and a tombstone that are not urgent.
+	f := func(name string, before, after func(*streamRig)) {
+		t.Run(name, func(t *testing.T) {
+			r, due := newPaidRig(t)
+			before(r)
+			r.produce(tombstone("paid"), timeout("new", "new", due-r.now().Wall+1000))
+			after(r)
+			r.down = true
+			r.run(time.Duration(due-r.now().Wall)*time.Millisecond + 2*roundTrip)
+			r.wantAfter(0, 0, "unpaid")
+			r.run(time.Second)
+			r.wantAfter(0, 0, "unpaid", "new")
+		})
+	}
+	moment := func(r *streamRig) { r.run(2 * roundTrip) }
+	f("one replica", func(r *streamRig) { r.topic.followers = 0; r.stream(3*batchAfter, 50) }, moment)
+	f("followers lag", func(r *streamRig) { r.topic.lagging = 2; r.stream(3*batchAfter, 50) }, moment)
+	f("followers fail first", (*streamRig).untilDeferred, func(r *streamRig) { r.topic.lagging = 2; r.run(tickInterval + 2*roundTrip) })
+}
+
+func TestRecordsWaitForStrandedTombstones(t *testing.T) {
+	f := func(name string, fault func(*streamRig)) {
+		t.Run(name, func(t *testing.T) {
+			r, _ := newPaidRig(t)
+			r.untilDeferred()
+			r.produce(tombstone("paid"))
+			fault(r)
+			r.run(3 * time.Minute)
+			r.wantAfter(0, 0)
+			if late := r.c.Stats().Overdue; late < overdueAfter {
+				t.Errorf("health sees a delay of %v", late)
+			}
+			r.down, r.silent = false, false
+			r.run(intakeTimeout + time.Second)
+			r.wantAfter(0, 0, "unpaid")
+		})
+	}
+	f("all replicas crash", func(r *streamRig) { r.down = true })
+	f("all replicas freeze", func(r *streamRig) { r.silent = true })
+	f("the shard fails too", func(r *streamRig) { r.down = true; r.Elect() })
 }
 
 // runStreamModel mixes urgent records and tombstones into a steady stream, through failovers of the shard and

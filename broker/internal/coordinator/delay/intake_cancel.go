@@ -119,7 +119,7 @@ func (s *intakes) mayCancel(in *intake, p *page) bool {
 	if in.refused && s.m.c.config.Authorize(cmp.Or(in.writer, p.writer.Value()), in.Target) == nil {
 		in.refused, in.awaitedUntil = false, now+maxIntakeSilence
 	}
-	return !in.cancelling.overdue(now) && (in.forwarding || now < in.awaitedUntil)
+	return s.stranded(in, math.MaxInt) || !in.cancelling.overdue(now) && (in.forwarding || now < in.awaitedUntil)
 }
 
 // setBehind says whether in has records to take after in.takenUntil.

@@ -20,11 +20,17 @@ type fakeTopic struct {
 	end     wire.Offset
 	asked   wire.Offset // by the last fetch that got a response
 	respond func()      // to the waiting fetch
+
+	followers, lagging int
 }
 
 func (f *fakeTopic) Routes(int32) []Route { return []Route{laterRoute}[:min(f.end, 1)] }
 
 func (*fakeTopic) Claimed(int32) []wire.PartitionID { return nil }
+
+func (f *fakeTopic) Replicas(Route) (inSync, assigned int) {
+	return 1 + f.followers - f.lagging, 1 + f.followers
+}
 
 func (*fakeTopic) Image() *coord.Image { return new(coord.Image) }
 

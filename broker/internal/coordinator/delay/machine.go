@@ -176,6 +176,7 @@ func (m *machine) tick() {
 	var late backlogAge
 	var denied []DeniedTarget
 	m.intakes.endOverdueDeferrals(now.Wall)
+	m.intakes.endUnsafeDeferrals()
 	m.watch.sweep(m.targets, now.Wall, m.c.deletions.Load())
 	for _, t := range m.watch.targets {
 		copies{m}.dropUnused(t)

@@ -53,6 +53,8 @@ func (g *grownRig) Image() *coord.Image { return g.image }
 
 func (g *grownRig) Current(Route) bool { return true }
 
+func (g *grownRig) Replicas(Route) (inSync, assigned int) { return 3, 3 }
+
 func (g *grownRig) Routes(shard int32) []Route {
 	return slices.DeleteFunc(slices.Clone(g.routes[:]), func(r Route) bool { return g.c.Shard(r.TargetPartition()) != shard })
 }
