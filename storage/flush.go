@@ -85,6 +85,9 @@ func (l *Log) Flushed() wire.Offset { return wire.Offset(l.flush.flushed.Load())
 // system tells an error once. The file it stands for may be of a log that is not
 // among these, and whose lost pages a later call would call durable.
 func (d *Dir) FlushLogs(logs []*Log) (ends []wire.Offset, ok bool) {
+	if d.mayMerge() {
+		writeLogsGently(logs)
+	}
 	views, cuts := make([]*View, len(logs)), make([]int64, len(logs))
 	for i, l := range logs {
 		cuts[i] = l.flush.cuts.Load()
@@ -106,6 +109,9 @@ func (d *Dir) FlushLogs(logs []*Log) (ends []wire.Offset, ok bool) {
 	}
 	return ends, true
 }
+
+// mayMerge reports whether syncVolume can succeed.
+func (d *Dir) mayMerge() bool { return d.volume != nil && !d.doubted.Load() }
 
 // syncVolume reports whether it has made the whole file system durable; see FlushLogs. Calls take
 // turns, since of two that overlap only one would get an error that concerns both.

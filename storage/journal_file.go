@@ -1,8 +1,9 @@
 package storage
 
 import (
-	"errors"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
@@ -12,7 +13,7 @@ import (
 // A syncfs also waits for all other writes to the file system. It must replace many
 // fsyncs, and add little to write for each.
 const (
-	minSegmentsForSyncfs  = 256
+	minSegmentsForSyncfs  = 32
 	maxDirtyBytesPerFsync = maxJournalEntry
 )
 
@@ -99,7 +100,11 @@ func (f *journalFile) retire(size int64) error {
 // syncTogether is Journal.SyncTogether for the holder of f's token.
 func (f *journalFile) syncTogether(d *Dir, dirtyBytes int64) (segments int) {
 	due := slices.DeleteFunc(slices.Clone(f.segments), func(s *segment) bool { return !s.needsJournal() })
-	if len(due) < minSegmentsForSyncfs || dirtyBytes > int64(len(due))*maxDirtyBytesPerFsync || !d.syncVolume() {
+	if len(due) < minSegmentsForSyncfs || dirtyBytes > int64(len(due))*maxDirtyBytesPerFsync || !d.mayMerge() {
+		return 0
+	}
+	writeGently(f.unwritten())
+	if !d.syncVolume() {
 		return 0
 	}
 	// A log whose own fsync has failed may have lost pages that now count as clean.
@@ -110,18 +115,46 @@ func (f *journalFile) syncTogether(d *Dir, dirtyBytes int64) (segments int) {
 	return len(due)
 }
 
-// syncSegments starts all writes before it waits for any, so that the file system can
-// commit them together.
-func (f *journalFile) syncSegments() error {
+// unwritten returns what the disk may still have to write of the file's segments.
+func (f *journalFile) unwritten() (all []extent) {
 	for _, s := range f.segments {
-		if !s.needsJournal() {
-			continue
-		}
-		err := s.home.writeBack(s.extent(s.flushedTo.Load(), s.journaledTo.Load()), false)
-		if errors.Is(err, ErrSync) {
-			return err
+		if s.needsJournal() {
+			all = append(all, s.unwritten(s.journaledTo.Load()))
 		}
 	}
+	return all
+}
+
+// startWrites precedes the fsyncs of the segments, so that the file system can commit them together.
+func (f *journalFile) startWrites() {
+	writeGently(f.unwritten())
+	for _, x := range f.unwritten() {
+		x.Segment.(*segment).home.writeBack(x, false) // the fsync reports a failure
+	}
+}
+
+// syncApart is Journal.SyncApart for the holder of f's token.
+func (f *journalFile) syncApart(workers int) {
+	f.startWrites()
+	var next atomic.Int64
+	var wg sync.WaitGroup
+	synced := make([]bool, len(f.segments))
+	for range min(workers, len(f.segments)) {
+		wg.Go(func() {
+			for i := int(next.Add(1)) - 1; i < len(f.segments); i = int(next.Add(1)) - 1 {
+				synced[i] = f.segments[i].syncJournaled() == nil
+			}
+		})
+	}
+	wg.Wait()
+	for i, s := range f.segments {
+		f.tracked[s] = !synced[i]
+	}
+	f.segments = slices.DeleteFunc(f.segments, func(s *segment) bool { return !f.tracked[s] })
+}
+
+func (f *journalFile) syncSegments() error {
+	f.startWrites()
 	for _, s := range f.segments {
 		if err := s.syncJournaled(); err != nil {
 			return err

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -34,6 +35,9 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 			fault(r)
 			r.fs.ResetCounts()
 			j.SyncTogether(0)
+			if strings.HasSuffix(name, "apart") {
+				j.SyncApart(4)
+			}
 			err = j.Maintain()
 			const ownSyncs = 2 // of the journal's file, as it grows and gets a new header
 			if syncs := int(r.fs.Count(OpSync)) - ownSyncs; !errors.Is(err, wantErr) || err == nil && syncs != wantSyncs {
@@ -53,6 +57,8 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 
 	f("no fault", func(*journalRig) {}, nil, 0)
 	f("no syncfs", func(r *journalRig) { r.dir.volume = nil }, nil, minSegmentsForSyncfs)
+	f("no syncfs, apart", func(r *journalRig) { r.dir.volume = nil }, nil, minSegmentsForSyncfs)
+	f("a failed fsync, apart", func(r *journalRig) { r.dir.volume = nil; r.fs.Fail(OpSync, 5, syscall.EIO) }, ErrSync, 0)
 	f("another program's error", func(r *journalRig) { r.fs.Fail(OpSyncVolume, 1, ErrElsewhere) }, nil, minSegmentsForSyncfs)
 	f("lost pages", func(r *journalRig) { r.fs.Fail(OpSyncVolume, 1, syscall.EIO) }, ErrSync, 0)
 	f("an error that an earlier syncfs took", func(r *journalRig) {
@@ -65,4 +71,41 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 			r.t.Fatal("the flush succeeded")
 		}
 	}, ErrSync, 0)
+}
+
+func TestMergedFlushWritesLittleAtATime(t *testing.T) {
+	const logs, failing = 40, 7
+	for _, fault := range []error{nil, syscall.EIO, errors.ErrUnsupported} {
+		r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+		var err error
+		r.dir, err = OpenDir(r.fs, "/data", testDir("boot"))
+		r.must(err)
+		var dirty, started, awaited int64
+		for n := range logs {
+			r.logs = append(r.logs, r.create(n))
+			r.append(n, 100<<10)
+			dirty += r.logs[n].View().tail.Size()
+		}
+		r.fs.BeforeOp(func(op Op) error {
+			switch {
+			case op.Kind != OpWriteBack:
+			case op.Wait && strings.HasPrefix(op.Name, r.logs[failing].home.path+"/") && fault != nil:
+				return fault
+			case op.Wait:
+				awaited += op.N
+			default:
+				if started += op.N; started-awaited > maxGentleBytes {
+					t.Errorf("%d bytes are in flight", started-awaited)
+				}
+			}
+			return nil
+		})
+		ends, ok := r.dir.FlushLogs(r.logs)
+		if fault == nil && awaited != dirty {
+			t.Errorf("%d of %d bytes were written before the syncfs", awaited, dirty)
+		}
+		if _, err := r.logs[failing].Flush(); errors.Is(err, ErrSync) != (fault == syscall.EIO) || ok && ends[failing] >= 0 != (err == nil) {
+			t.Errorf("after a write-back with the error %v: ends %v, and the next flush returns %v", fault, ends, err)
+		}
+	}
 }

@@ -58,6 +58,16 @@ func (j *Journal) SyncTogether(dirtyBytes int64) (segments int) {
 	return j.spare.syncTogether(j.dir, dirtyBytes)
 }
 
+// SyncApart may precede Maintain too, and makes its fsyncs of segments on so many goroutines.
+// It leaves failures to Maintain.
+func (j *Journal) SyncApart(workers int) {
+	j.maintaining <- struct{}{}
+	defer func() { <-j.maintaining }()
+	if state, spareFree := j.status(); state == journalOpen && !spareFree && j.dir.usable() == nil {
+		j.spare.syncApart(workers)
+	}
+}
+
 // exclusively runs work with the maintaining token. On a full disk it gives up the files.
 func (j *Journal) exclusively(work func() error) error {
 	j.maintaining <- struct{}{}

@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"syscall"
 
@@ -120,4 +121,78 @@ func writeRange(f File, x pagecache.Span, wait bool) error {
 		return fmt.Errorf("%w: %w", ErrSync, err)
 	}
 	return nil
+}
+
+// A syncfs hands the disk all dirty bytes at once, and an fsync that something waits for queues up
+// behind them. So the bulk is written beforehand, with little in flight.
+const (
+	maxGentleBytes = 1 << 20  // in flight; with 4 MiB, small fsyncs on XFS waited three times as long
+	minGentleTotal = 2 << 20  // less is left to the sync
+	minGentleBytes = 32 << 10 // of one file; less is not worth two more calls
+)
+
+// unwritten returns the part of s, up to size, that the disk may not have written.
+func (s *segment) unwritten(size int64) extent {
+	return s.extent(min(max(s.written.Load(), s.flushedTo.Load()), size), size)
+}
+
+// writeLogsGently writes most of the dirty bytes of logs, and again what was appended
+// meanwhile, as long as each pass has at most half of the one before.
+func writeLogsGently(logs []*Log) {
+	var dirty []extent
+	for limit := int64(math.MaxInt64); ; {
+		dirty = dirty[:0]
+		for _, l := range logs {
+			v := l.View()
+			for i := len(v.sealed); i >= 0 && (i == len(v.sealed) || !v.sealed[i].synced.Load()); i-- {
+				s, x := v.picture(i)
+				if part := s.unwritten(x.Size()); part.To-part.From >= minGentleBytes {
+					dirty = append(dirty, part)
+				}
+			}
+		}
+		total := extentBytes(dirty)
+		if total > limit || !writeGently(dirty) {
+			return
+		}
+		limit = total / 2
+	}
+}
+
+func extentBytes(extents []extent) (bytes int64) {
+	for _, x := range extents {
+		bytes += x.To - x.From
+	}
+	return bytes
+}
+
+// writeGently writes the larger of the extents, if they are worth it, and reports whether it has.
+// It makes nothing durable. A log remembers a failure, which its next flush reports.
+func writeGently(extents []extent) bool {
+	extents = slices.DeleteFunc(extents, func(x extent) bool { return x.To-x.From < minGentleBytes })
+	if extentBytes(extents) < minGentleTotal {
+		return false
+	}
+	var started []extent
+	ok, inFlight := true, int64(0)
+	awaitUntil := func(bytes int64) {
+		for ; inFlight > bytes; started = started[1:] {
+			x := started[0]
+			s := x.Segment.(*segment)
+			if ok = ok && s.home.writeBack(x, true) == nil; ok {
+				s.hasWritten(x.To)
+			}
+			inFlight -= x.To - x.From
+		}
+	}
+	for _, x := range extents {
+		for s := x.Segment.(*segment); ok && x.From < x.To; {
+			piece := s.extent(x.From, min(x.From+maxGentleBytes/2, x.To))
+			awaitUntil(maxGentleBytes - (piece.To - piece.From))
+			ok = ok && s.home.writeBack(piece, false) == nil
+			started, inFlight, x.From = append(started, piece), inFlight+piece.To-piece.From, piece.To
+		}
+	}
+	awaitUntil(0)
+	return ok
 }

@@ -141,6 +141,9 @@ func (s *Scheduler) requestMaintenance(now time.Duration) {
 func (s *Scheduler) maintain() {
 	defer s.disk.FailOnPanic("journal")
 	s.syncJournaled()
+	if !s.rt.Manual() {
+		s.journal.SyncApart(s.slots)
+	}
 	if err := s.journal.Maintain(); err != nil && !storage.Shortage(err) {
 		s.disk.Fail(err)
 	}
