@@ -22,24 +22,52 @@ func TestOneRequestPerRound(t *testing.T) {
 	c.want("requests of two followers, empty responses", []int{c.requests, c.empty}, "[60 0]")
 }
 
-func TestAckTakesOneRoundTrip(t *testing.T) {
-	const roundTrip = 4
-	longest := func(version0 bool) (ms int) {
-		c := newDelayedCluster(t, Settings{}, roundTrip/2)
-		c.version0 = version0
-		for i := range 100 {
-			sent := c.ms
-			c.nodes[1].p.Submit([]Write{{Acks: acksAll, Batch: testBatch(c, 0, 0, 1, 100, "v"), Done: func(storage.Appended, error) {
-				if i >= 50 {
-					ms = max(ms, c.ms-sent)
-				}
-			}}})
-			c.run(1)
-		}
-		return ms
+// longestAck writes every millisecond for d, and returns the longest wait in the last quarter, in ms.
+func (c *cluster) longestAck(d int) (ms int) {
+	for i := range d {
+		sent := c.ms
+		c.nodes[1].p.Submit([]Write{{Acks: acksAll, Batch: testBatch(c, 0, 0, 1, 100, "v"), Done: func(storage.Appended, error) {
+			if i >= d*3/4 {
+				ms = max(ms, c.ms-sent)
+			}
+		}}})
+		c.run(1)
 	}
-	if old, now := longest(true), longest(false); now != roundTrip || old <= now {
-		t.Errorf("the longest ack took %d ms with credits and %d ms without; the round trip is %d ms", now, old, roundTrip)
+	for range 8 * c.delay {
+		c.run(1)
+	}
+	return ms
+}
+
+func TestAckTakesOneRoundTrip(t *testing.T) {
+	f := func(roundTrip, slack int, oldLeader func(*cluster)) {
+		t.Helper()
+		c, old := newDelayedCluster(t, Settings{}, roundTrip/2), newDelayedCluster(t, Settings{}, roundTrip/2)
+		oldLeader(old)
+		if before, now := old.longestAck(25*roundTrip), c.longestAck(25*roundTrip); now > roundTrip+slack || before <= now {
+			t.Errorf("the longest ack took %d ms, and %d ms with an old leader; the round trip is %d ms", now, before, roundTrip)
+		}
+	}
+	fourCredits := func(c *cluster) { c.tamper = func(r *wire.ReplicaFetchResponse) { r.MaxKeep = 0 } }
+	f(4, 0, func(c *cluster) { c.version0 = true })
+	f(30, 1, fourCredits)
+	f(60, 1, fourCredits)
+}
+
+func TestWindowFollowsTheLink(t *testing.T) {
+	c := newDelayedCluster(t, Settings{}, 5)
+	c.longestAck(100)
+	for _, c.delay = range []int{12, 21} {
+		c.run(2000)
+		if got := c.longestAck(60 * c.delay); got > 2*c.delay+1 {
+			t.Errorf("an ack took %d ms after the round trip rose to %d ms", got, 2*c.delay)
+		}
+	}
+	c.run(1000)
+	c.requests = 0
+	c.run(1000)
+	if c.requests > 8 {
+		t.Errorf("two idle followers sent %d requests in a second", c.requests)
 	}
 }
 
@@ -48,7 +76,7 @@ func TestResultsSentAhead(t *testing.T) {
 	ahead := 0
 	for seed := range testenv.Cases(uint64(60)) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
-		c := newDelayedCluster(t, Settings{Flush: []FlushMode{Async, Sync}[seed%2], Log: smallSegments.Log}, 2)
+		c := newDelayedCluster(t, Settings{Flush: []FlushMode{Async, Sync}[seed%2], Log: smallSegments.Log}, []int{2, 2, 6}[seed%3])
 		c.tamper = func(resp *wire.ReplicaFetchResponse) {
 			for i := range resp.Results {
 				r := &resp.Results[i]

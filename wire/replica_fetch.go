@@ -9,7 +9,7 @@ import "slices"
 // waits up to MaxWaitMillis for news, or until a later one of its session
 // displaces it. CONFLICT means that the session is gone: the follower starts a new one.
 //
-//wire:api 29 versions=0-2 memory=4
+//wire:api 29 versions=0-3 memory=4
 //wire:since 1 Keep Ahead
 //wire:since 0 Positions
 //wire:since 1 Positions[].Readers
@@ -57,6 +57,7 @@ type ReplicaPosition struct {
 // all results follow the last result.
 //
 //wire:manual v1+ credits bool, heldMicros u32
+//wire:manual v3+ maxKeep u8
 //wire:manual results []ReplicaResult
 //wire:manual v2+ defers bool; if set, for each of results: deferFrom i64
 //wire:manual for each of results: its batches, as long as its field "bytes" says
@@ -66,6 +67,8 @@ type ReplicaFetchResponse struct {
 	// From version 1.
 	Credits    bool   // the leader honours Keep, and HeldMicros is set
 	HeldMicros uint32 // how long the request waited at the leader
+
+	MaxKeep uint8 // from version 3, with Credits: the greatest Keep that the leader honours; 0 means 3
 }
 
 // A ReplicaResult answers one token. Code selects what the follower does:
@@ -128,6 +131,9 @@ func (m *ReplicaFetchResponse) AppendTo(dst []byte, v Version) []byte {
 	if v >= 1 {
 		dst = Append32(AppendBool(dst, m.Credits), m.HeldMicros)
 	}
+	if v >= 3 {
+		dst = append(dst, m.MaxKeep)
+	}
 	dst = appendSlice(dst, m.Results)
 	if v >= 2 {
 		defers := slices.ContainsFunc(m.Results, func(r ReplicaResult) bool { return r.DeferFrom != 0 })
@@ -145,6 +151,9 @@ func (m *ReplicaFetchResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *ReplicaFetchResponse) Decode(r *Reader, v Version) {
 	if m.Credits, m.HeldMicros = false, 0; v >= 1 {
 		m.Credits, m.HeldMicros = r.Bool(), r.U32()
+	}
+	if m.MaxKeep = 0; v >= 3 {
+		m.MaxKeep = r.U8()
 	}
 	m.Results = readSlice(r, m.Results)
 	if v >= 2 && r.Bool() {

@@ -62,6 +62,7 @@ func (c *Client) fetcherFor(leader wire.NodeID, lane Lane) *fetcher {
 	if c.fetchers[r] == nil {
 		f := &fetcher{client: c, route: r, pending: map[*disk.Monitor]int{}, links: map[wire.PartitionID]*link{}}
 		f.retry.F, f.resume.F = f.release, f.send
+		f.appender.rt, f.appender.watchdog.F, f.appender.finished = c.rt, f.appender.check, func() { f.delivered(true) }
 		c.fetchers[r] = f
 	}
 	return c.fetchers[r]

@@ -12,7 +12,7 @@ const maxFeedBytes = 4 << 20
 
 // maxAheadBytes bounds a result sent ahead, so that a slow partition cannot fill
 // the follower's backlog.
-const maxAheadBytes = maxFeedBytes / maxAhead
+const maxAheadBytes = maxFeedBytes / baseCredits
 
 // maxPrefetchFeeds is the largest session that reads ahead. In a larger one, the
 // reads and appends of different partitions overlap anyway.
@@ -34,6 +34,8 @@ type feed struct {
 	sent    wire.Offset          // where the next result starts; if 0, none is sent ahead
 	loading bool                 // a worker is preparing the result
 	loaded  *wire.ReplicaResult  // by that worker; with CodeOK, the batches below Offset are in memory
+
+	prefetched wire.Offset // where serveAhead has last tried to load batches
 }
 
 // bind connects the feed to src, which may be nil.
@@ -130,15 +132,19 @@ func (f *feed) serve(r *response, lazy bool) {
 }
 
 // serveAhead continues the last result before the follower has asked, if the batches
-// are in memory. Every other case waits for the follower's position.
+// are in memory. The catch-up lane tries once to load them. Every other case waits for the follower's position.
 func (f *feed) serveAhead(r *response, v View) {
 	if f.served-f.at.Token >= f.session.ahead || f.sent < max(v.Start, 1) || f.sent >= v.End {
 		return
 	}
 	res := f.result(f.served+1, v)
 	res.Offset = f.sent
-	if found, ok := f.locate(v, min(r.maxBytes-r.bytes, maxAheadBytes)); ok && f.fit(r, v, &res, found) {
+	switch found, ok := f.locate(v, min(r.maxBytes-r.bytes, maxAheadBytes)); {
+	case ok && f.fit(r, v, &res, found):
 		f.add(r, res)
+	case !ok && f.session.lane == LaneCatchUp && f.prefetched != f.sent:
+		f.prefetched = f.sent
+		f.prefetch(v, f.sent, min(r.maxBytes, maxAheadBytes))
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 const (
 	fetchWait       = 250 * time.Millisecond // long poll
 	maxPendingBytes = 4 * maxFetchBytes      // fetched and not yet appended, per fetcher and directory
-	maxInlineBytes  = 1 << 20                // of a response that the receiving goroutine appends itself
+	maxInlineBytes  = 1 << 20                // of a response that one goroutine appends
 
 	// A silent leader is probed for up to maxProbing after its last partition has
 	// moved away, so that leadership does not return to it.
@@ -33,6 +33,8 @@ type fetcher struct {
 	route
 	retry  mem.Timer // ends the hold after a failure
 	resume mem.Timer // sends the request that ends the parking
+
+	appender appender
 
 	mu          sync.Mutex
 	links       map[wire.PartitionID]*link
@@ -147,12 +149,12 @@ func (f *fetcher) nextRequest() *exchange {
 		Session:       f.session,
 		Sequence:      f.sequence,
 		MaxWaitMillis: uint32(wait.Milliseconds()),
-		MaxBytes:      uint32(min(int(bytes), f.limit.bytes()/most)),
+		MaxBytes:      uint32(min(int(bytes), f.limit.bytes(), max(f.limit.bytes()/most, minCreditBytes))),
 		Keep:          uint8(f.keep),
 		Positions:     slices.Grow(x.req.Positions[:0], n)[:n],
 	}
-	if f.lane == LaneSync {
-		x.req.Ahead = maxAhead
+	if f.lane == LaneSync || most > 1 {
+		x.req.Ahead = uint8(max(most, baseCredits))
 	}
 	for i, l := range f.changed[:n] {
 		x.req.Positions[i], l.queued = l.at, false
@@ -165,9 +167,10 @@ func (f *fetcher) nextRequest() *exchange {
 	return x
 }
 
-// credits is window.credits. One request is enough while bandwidth or a disk sets the pace.
+// credits is window.credits. One request is enough while bandwidth, a throttle or a disk sets the pace.
 func (f *fetcher) credits() (least, most int) {
-	if least, most = f.window.credits(); most > 1 && (f.lane != LaneSync || f.limit.bytes() < maxFetchBytes || f.backlogged()) {
+	least, most = f.window.credits()
+	if most > 1 && (f.lane != LaneSync && (!f.window.long() || f.client.throttle() != nil) || f.limit.bytes() < maxFetchBytes || f.backlogged()) {
 		return 1, 1
 	}
 	return least, most
@@ -227,8 +230,7 @@ func (f *fetcher) failed(session uint64, took time.Duration, err error) {
 }
 
 // received hands the results to their partitions. Those of a small response are
-// appended here, so that a single request reports them all, unless a disk that
-// hangs would then stop the replicas on other disks.
+// appended together, so that a single request reports them all.
 func (f *fetcher) received(session uint64, took time.Duration, resp *wire.ReplicaFetchResponse, body *mem.Buf) {
 	results, bytes := resp.Results, 0
 	for i := range results {
@@ -236,40 +238,54 @@ func (f *fetcher) received(session uint64, took time.Duration, resp *wire.Replic
 	}
 	f.client.Charge(f.lane, bytes)
 	held := time.Duration(resp.HeldMicros) * time.Microsecond
-	inline := bytes <= maxInlineBytes && len(*f.client.disks.Load()) == 1
 	f.mu.Lock()
 	if session == f.session {
 		f.inFlight--
 		f.backoff, f.silentSince = 0, 0
 		if resp.Credits {
-			f.window.received(took-held, len(results))
+			f.window.received(min(int(resp.MaxKeep)+1, maxCredits), took-held, held, len(results))
 		}
 	}
 	f.limit.received(bytes, took-max(held-fetchWait, 0)) // parking says nothing about bandwidth
 	f.holds++
 	f.mu.Unlock()
 	for i := range results {
-		f.deliver(&results[i], body, inline)
+		f.deliver(&results[i], body, bytes <= maxInlineBytes)
 	}
 	if body != nil {
 		body.Release()
 	}
+	if !f.appender.maybeStart() {
+		f.delivered(bytes > 0)
+	}
+}
+
+// delivered ends the hold of received.
+func (f *fetcher) delivered(records bool) {
 	f.mu.Lock()
-	if f.holds--; bytes > 0 {
+	if f.holds--; records {
 		f.window.deferred = slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.pending[d] > 0 })
 	}
 	f.mu.Unlock()
 	f.send()
 }
 
-// deliver sends r to its partition's event loop, and keeps body until it is applied.
-func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, inline bool) {
+// deliver sends r to its partition's event loop, and keeps body until it is applied. The receiving goroutine
+// appends small responses itself, unless a disk that hangs would then stop the replicas on other disks.
+func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, small bool) {
 	c := f.claim(r)
 	if c == nil {
 		return
 	}
-	if d := newDelivery(f, c, r, body); !c.follower.Deliver(d.run, len(r.Data), inline) {
+	d, bytes := newDelivery(f, c, r, body), len(r.Data)
+	switch ok, reserved := c.follower.Deliver(d.run); {
+	case !ok:
 		d.release()
+	case !reserved:
+	case small && bytes > 0 && len(*f.client.disks.Load()) > 1:
+		f.appender.add(c.follower, bytes)
+	default:
+		c.follower.Run(bytes, small)
 	}
 }
 

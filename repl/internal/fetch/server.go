@@ -161,7 +161,7 @@ func (s *Server) sessionFor(req *wire.ReplicaFetchRequest) (ses, replaced *sessi
 		return nil, nil, errTooManySessions
 	}
 	ses = &session{server: s, route: r, brokerEpoch: req.BrokerEpoch, id: req.Session, feeds: map[wire.PartitionID]*feed{}}
-	ses.timer.F, ses.lazy.slot = ses.tick, 1
+	ses.timer.F, ses.spacer.F, ses.lazy.slot = ses.tick, ses.endSpacing, 1
 	all = maps.Clone(all)
 	all[r] = ses
 	s.sessions.Store(&all)

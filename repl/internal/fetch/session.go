@@ -23,6 +23,7 @@ type session struct {
 	brokerEpoch int64       // the follower's
 	id          uint64      // with brokerEpoch, orders the sessions of a route
 	timer       mem.Timer   // calls tick
+	spacer      mem.Timer   // calls endSpacing
 	waiting     atomic.Bool // the oldest credit may get results; written under mu
 	collecting  atomic.Bool // a goroutine in respond is building or sending a response
 
@@ -40,6 +41,8 @@ type session struct {
 	deadline time.Duration // of the oldest credit; without one, of the session
 	armed    time.Duration // when timer fires, at most deadline; 0: it is not set
 	lazyAt   time.Duration // lazy is not served before
+	spaces   bool          // the follower's window has grown; see creditInterval
+	spacing  bool          // spacer is set, and no result is sent before it fires
 	closed   bool
 }
 
@@ -73,7 +76,7 @@ func (s *session) accept(c *wire.Call, req *request) error {
 	}
 	now := s.server.rt.Mono()
 	wait := s.grantWait(time.Duration(req.MaxWaitMillis)*time.Millisecond, now)
-	s.ahead = uint64(req.Ahead)
+	s.ahead, s.spaces = uint64(req.Ahead), req.Keep >= baseCredits
 	s.setCredits(append(s.credits, credit{c, int(min(req.MaxBytes, maxFetchBytes)), now, now + wait, wait > fetchWait}), now)
 	return nil
 }
@@ -83,7 +86,7 @@ func (s *session) setCredits(credits []credit, now time.Duration) {
 	if s.credits = credits; len(credits) > 0 {
 		oldest = credits[0]
 	}
-	s.waiting.Store(oldest.maxBytes > 0)
+	s.waiting.Store(oldest.maxBytes > 0 && !s.spacing)
 	s.setDeadline(oldest.deadline)
 }
 
@@ -154,7 +157,7 @@ func (s *session) respond() {
 		s.reply()
 	}
 	for n := 0; s.waiting.Load() && s.urgent.length.Load() > 0; n++ {
-		if n == 2*maxCredits { // the caller has work of its own
+		if n == 2*baseCredits { // the caller has work of its own
 			s.server.rt.Spawn(s.respond)
 			return
 		}
@@ -208,7 +211,11 @@ func (s *session) collect() (c *wire.Call, r *response) {
 			s.lazy.pop().serve(r, true)
 		}
 	}
-	r.Credits, r.HeldMicros = true, uint32((now - oldest.arrived).Microseconds())
+	r.Credits, r.MaxKeep, r.HeldMicros = true, maxCredits-1, uint32((now - oldest.arrived).Microseconds())
+	if s.spaces && len(r.Results) > 0 && r.bytes < oldest.maxBytes/2 && !r.full() {
+		s.spacing = true
+		s.server.rt.Wheel.Set(&s.spacer, now.Truncate(creditInterval)+creditInterval)
+	}
 	s.setCredits(slices.Delete(s.credits, 0, 1), now)
 	switch {
 	case !oldest.parked:
@@ -218,6 +225,17 @@ func (s *session) collect() (c *wire.Call, r *response) {
 		s.setDeadline(now + parkedTimeout)
 	}
 	return oldest.call, r
+}
+
+// endSpacing sends what has gathered since the last response.
+func (s *session) endSpacing() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.spacing = false
+	s.waiting.Store(len(s.credits) > 0 && s.credits[0].maxBytes > 0)
+	if s.urgent.length.Load() > 0 {
+		s.server.rt.Spawn(s.respond)
+	}
 }
 
 // close ends the session. Its partitions start counting the follower's lag.
