@@ -53,38 +53,35 @@ func (t *Tier) getBlock(id wire.PartitionID, r ref) (*block, error) {
 	return t.checkBlock(id, r, buf, err)
 }
 
-// getPart downloads the batches that begin in the first window bytes of r and end within limit, which
-// may be none. If anything is wrong with them, it leaves the matter to getBlock.
-func (t *Tier) getPart(id wire.PartitionID, r ref, window, limit int64) (*block, error) {
-	if window >= r.size {
-		return t.getBlock(id, r)
+// getPart downloads the batches that end within the first limit bytes of r, which may be none. head has
+// bytes of r that are known. If anything is wrong with the batches, it leaves the matter to getBlock.
+func (t *Tier) getPart(id wire.PartitionID, r ref, head []byte, limit int64) (*block, error) {
+	size := min(limit, r.size)
+	buf, missing := t.buffers.Get(int(size)), r
+	known := int64(copy(buf.B, head))
+	missing.pos, missing.size = r.pos+known, size-known
+	var err error
+	if missing.size > 0 {
+		err = t.getInto(missing, buf.B[known:])
 	}
-	head, part := t.buffers.Get(int(window)), r
-	defer head.Release()
-	part.size = window
-	err := t.getInto(part, head.B)
 	if err != nil && !errors.Is(err, objstore.ErrAltered) {
+		buf.Release()
 		return nil, err
 	}
-	var last int64 // bytes of a batch
-	for part.size, part.end = 0, r.base; part.size+wire.HeaderSize <= window; {
-		b := wire.Batch(head.B[part.size:])
+	part, last := r, int64(0) // bytes of a batch
+	for part.size, part.end = 0, r.base; part.size+wire.HeaderSize <= size; {
+		b := wire.Batch(buf.B[part.size:])
 		last = max(int64(b.Len()), wire.HeaderSize)
-		if part.size+last > limit {
+		if part.size+last > size {
 			break
 		}
 		part.size, part.end = part.size+last, b.NextOffset()
 	}
-	if err != nil || part.size > r.size || part.end < r.base || part.end > r.end {
+	if err != nil || part.end < r.base || part.end > r.end || (part.end == r.end) != (part.size == r.size) || size == r.size && part.size < size {
+		buf.Release()
 		return t.getBlock(id, r)
 	}
-	buf := t.buffers.Get(int(part.size))
-	if n := int64(copy(buf.B, head.B)); n < part.size {
-		tail := part
-		tail.pos, tail.size = part.pos+n, part.size-n
-		err = t.getInto(tail, buf.B[n:])
-	}
-	k, err := t.checkBlock(id, part, buf, err)
+	k, err := t.checkBlock(id, part, buf, nil)
 	if err != nil {
 		k.release()
 		return t.getBlock(id, r)
@@ -92,6 +89,9 @@ func (t *Tier) getPart(id wire.PartitionID, r ref, window, limit int64) (*block,
 	k.maxBatchBytes = max(k.maxBatchBytes, last)
 	return k, nil
 }
+
+// remainder returns the start of the batch that has not fitted into a part.
+func (k *block) remainder() []byte { return k.buf.B[k.bounds[len(k.bounds)-1].pos:] }
 
 func bufferSize(bytes int64) int64 { return 1 << bits.Len64(uint64(bytes-1)) }
 
@@ -104,7 +104,7 @@ func (k *block) position(at wire.Offset) int64 {
 
 // checkBlock finds the batches in a download that has ended with err.
 func (t *Tier) checkBlock(id wire.PartitionID, r ref, buf *mem.Buf, err error) (*block, error) {
-	data := buf.B
+	data := buf.B[:r.size]
 	restored := !strings.HasPrefix(r.key, t.dataPrefix(id))
 	belongs := func(b wire.Batch) bool {
 		ofTopic := b.Topic() == id.Topic || restored && strings.Contains(r.key, fmt.Sprintf("-%d/", b.Topic()))

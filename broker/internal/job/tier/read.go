@@ -61,7 +61,7 @@ func (t *Tier) readPart(id wire.PartitionID, ptr pointer, f *wire.Filter, from, 
 		t.blocks.demote(id, visit.entry)
 	}
 	if f == nil {
-		visit.advance(ptr.manifest, k, from, next)
+		visit.advance(ptr.manifest, k, from, next, bound)
 	}
 	data := wire.FileRange{R: bytes.NewReader(batches), Len: int64(len(batches)), Done: k.release}
 	return data, wire.Batch(batches).BaseOffset(), next, abortedIn(path[0].node, path[len(path)-1].node, from, next), nil
@@ -111,8 +111,8 @@ func keepPath(nodes *cache[*node], id wire.PartitionID, path []ancestor, err err
 	}
 }
 
-func (t *Tier) prefetch(id wire.PartitionID, root ref, from wire.Offset, blocks int64) {
-	for n := int64(0); n < min(blocks, prefetchBlocks) && from < root.end; n++ {
+func (t *Tier) prefetch(id wire.PartitionID, root ref, from, bound wire.Offset, blocks int64) {
+	for n := int64(0); n < min(blocks, prefetchBlocks) && from < min(root.end, bound); n++ {
 		r, _, err := t.locate(id, root, from)
 		if err != nil {
 			return

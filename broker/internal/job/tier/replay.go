@@ -1,6 +1,8 @@
 package tier
 
 import (
+	"bytes"
+	"maps"
 	"sync"
 	"time"
 
@@ -15,8 +17,10 @@ const (
 	// A generation of bookmarks ends at that age or size.
 	bookmarkLifetime = 30 * time.Second
 	maxBookmarks     = 1 << 13
-	minPartBytes     = 64 << 10
-	minBatchSpace    = 1 << 10
+	// A reader keeps its share for a few times its longest pause so far, within these bounds.
+	minShareTime, maxShareTime = 2 * time.Second, bookmarkLifetime
+	minPartBytes               = 64 << 10
+	minBatchSpace              = 1 << 10
 	// kindPart marks a cache entry with the first batches of its ref. It is never stored.
 	kindPart kind = 127
 )
@@ -32,14 +36,23 @@ type bookmark struct {
 	entry  ref   // has the next batch, if it is still cached
 	rest   ref   // of the block, from that batch on
 	batch  int64 // bytes of the largest batch in the entry that was read
+	activity
 }
 
 // bookmarks remembers the recent reads. The zero value is ready, and it is safe for concurrent use.
 type bookmarks struct {
 	mu      sync.Mutex
 	marks   [2]map[place]bookmark // the newer generation first
-	readers [2]map[place]bool
 	began   time.Duration
+	readers map[place]activity // the sequential ones; at most maxBookmarks
+	sweptAt time.Duration
+}
+
+// An activity tells a reader that has left from a slow one.
+type activity struct{ readAt, longestPause time.Duration }
+
+func (a activity) ended(now time.Duration) bool {
+	return now-a.readAt > min(max(4*a.longestPause, minShareTime), maxShareTime)
 }
 
 // find returns the bookmark at a place or a new one, and the number of sequential readers. A seek
@@ -47,11 +60,15 @@ type bookmarks struct {
 func (b *bookmarks) find(at place, startsBlock bool, now time.Duration) (m bookmark, found bool, readers int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.marks[0] == nil || now-b.began > bookmarkLifetime || len(b.marks[0])+len(b.readers[0]) >= maxBookmarks {
-		if now-b.began > 2*bookmarkLifetime {
-			b.readers[0] = nil
-		}
-		b.marks, b.readers, b.began = [...]map[place]bookmark{{}, b.marks[0]}, [...]map[place]bool{{}, b.readers[0]}, now
+	if b.readers == nil {
+		b.readers = map[place]activity{}
+	}
+	if b.marks[0] == nil || now-b.began > bookmarkLifetime || len(b.marks[0]) >= maxBookmarks {
+		b.marks, b.began = [...]map[place]bookmark{{}, b.marks[0]}, now
+	}
+	if now-b.sweptAt >= minShareTime/4 {
+		b.sweptAt = now
+		maps.DeleteFunc(b.readers, func(_ place, a activity) bool { return a.ended(now) })
 	}
 	for _, marks := range b.marks {
 		if m, found = marks[at]; found {
@@ -61,10 +78,21 @@ func (b *bookmarks) find(at place, startsBlock bool, now time.Duration) (m bookm
 	if !found {
 		m.reader = at
 	}
-	if found || startsBlock {
-		b.readers[0][m.reader] = true
+	if found {
+		m.longestPause = max(m.longestPause, now-m.readAt)
 	}
-	return m, found, max(len(b.readers[0]), len(b.readers[1]), 1)
+	m.readAt = now
+	if _, known := b.readers[m.reader]; known || (found || startsBlock) && len(b.readers) < maxBookmarks {
+		b.readers[m.reader] = m.activity
+	}
+	return m, found, max(len(b.readers), 1)
+}
+
+// leave gives up the share of a reader that has reached the end of tiered storage.
+func (b *bookmarks) leave(reader place) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.readers, reader)
 }
 
 func (b *bookmarks) put(at place, m bookmark) {
@@ -80,6 +108,7 @@ type visit struct {
 	whole, entry ref // the block, and what of it is read
 
 	reader    place
+	activity  activity
 	continues bool
 	share     int64 // of the cache
 	batch     int64 // see bookmark; 0: unknown
@@ -96,7 +125,7 @@ func (v *visit) crowded() bool { return v.share < 2*v.whole.size }
 func (v *visit) plan(from wire.Offset) {
 	m, found, readers := v.bookmarks.find(place{v.id, from}, from == v.whole.base, v.Now().Mono)
 	v.reader, v.continues, v.share = m.reader, found, v.blocks.capacity/int64(readers)
-	v.batch = m.batch
+	v.batch, v.activity = m.batch, m.activity
 	if from == v.whole.base {
 		m.rest = asPart(v.whole)
 	}
@@ -112,7 +141,7 @@ func (v *visit) plan(from wire.Offset) {
 // load is Tier.block for the entry.
 func (v *visit) load(from wire.Offset) (*block, error) {
 	if v.entry.kind == kindPart {
-		k, err := v.part(v.entry, false)
+		k, err := v.part(v.entry, nil)
 		if k == nil {
 			return nil, v.countDamage(err)
 		}
@@ -125,19 +154,23 @@ func (v *visit) load(from wire.Offset) (*block, error) {
 	return v.block(v.id, v.entry, false)
 }
 
-// part leaves a quarter of its buffer for the batch that the window cuts, or more if the reader has met
-// larger ones. To allow for any size would evict what others are reading.
-func (v *visit) part(r ref, prefetch bool) (*block, error) {
+// part gets the first batches of r, in a buffer that fits the reader's share or else the largest batch
+// that it has met. To allow for any size would evict what others are reading. head is as for getPart.
+func (v *visit) part(r ref, head []byte) (*block, error) {
 	t, id, charged := v.Tier, v.id, r
-	window := max(bufferSize(v.share/3+1)/4*3, min(minPartBytes, v.whole.size/4), wire.HeaderSize)
-	charged.size = bufferSize(min(r.size, window+max(v.batch, minBatchSpace)))
-	return t.blocks.get(id, charged, prefetch, func() (*block, error) { return t.getPart(id, r, window, charged.size) })
+	share := v.share * 2 / 3 // the first readers have taken whole blocks
+	if !v.continues { // readers start together, and the later ones are not counted yet
+		share /= 2
+	}
+	limit := max(bufferSize(share+1)/2, min(minPartBytes, v.whole.size/4), v.batch, minBatchSpace)
+	charged.size = bufferSize(min(r.size, limit))
+	return t.blocks.get(id, charged, false, func() (*block, error) { return t.getPart(id, r, head, charged.size) })
 }
 
 // advance follows a read of k. It leaves a bookmark, and starts the next downloads of a sequential reader.
-func (v *visit) advance(root ref, k *block, from, next wire.Offset) {
+func (v *visit) advance(root ref, k *block, from, next, bound wire.Offset) {
 	v.batch = k.maxBatchBytes
-	m := bookmark{reader: v.reader, batch: v.batch}
+	m := bookmark{reader: v.reader, batch: v.batch, activity: v.activity}
 	if next < v.whole.end {
 		read := k.position(next)
 		m.rest = asPart(v.entry)
@@ -148,11 +181,13 @@ func (v *visit) advance(root ref, k *block, from, next wire.Offset) {
 	}
 	v.bookmarks.put(place{v.id, next}, m)
 	switch {
+	case next >= root.end:
+		v.bookmarks.leave(v.reader)
+	case next == k.end() && next < v.whole.end: // the next part takes this one's place in the cache
+		ahead, _ := v.part(m.rest, bytes.Clone(k.remainder()))
+		ahead.release()
 	case !v.continues:
 	case !v.crowded() && from == v.whole.base:
-		v.prefetch(v.id, root, v.whole.end, v.share/bufferSize(v.whole.size)-1)
-	case next == k.end() && next < v.whole.end:
-		ahead, _ := v.part(m.rest, true)
-		ahead.release()
+		v.prefetch(v.id, root, v.whole.end, bound, v.share/bufferSize(v.whole.size)-1)
 	}
 }

@@ -128,7 +128,7 @@ func TestPartStaysWithinItsCharge(t *testing.T) {
 	batch, _ := r.log.Scan(0, 3).Next()
 	size := int64(len(batch))
 	for limit, want := range map[int64]wire.Offset{size - 1: 0, size: 3} {
-		k, err := r.getPart(r.id, whole, wire.HeaderSize, limit)
+		k, err := r.getPart(r.id, whole, nil, limit)
 		noError(t, err)
 		if k.end() != want || k.maxBatchBytes != size {
 			t.Errorf("limit %d: the part ends at %d and expects %d bytes, want %d and %d", limit, k.end(), k.maxBatchBytes, want, size)
@@ -167,4 +167,45 @@ func TestReadersAdvanceWhenTheirPathsDoNotFit(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestPartTakesOneRequest(t *testing.T) {
+	batch, _ := newTreeRig(t).log.Scan(0, 3).Next()
+	const batches = 100
+	r := newSizedRig(t, batches, limits{1 << 30, 1 << 20, 256}, keyindex.Spec{})
+	for at := range wire.Offset(1000) {
+		r.bookmarks.find(place{at: at}, true, 0)
+	}
+	var whole ref
+	r.finish(func() (err error) { whole, _, err = r.locate(r.id, r.ptr.manifest, 0); return err })
+	gets, downloaded := r.count.gets.Load(), r.count.downloaded.Load()
+	for at := wire.Offset(0); at < r.log.End(); at += 3 {
+		var data wire.FileRange
+		r.finish(func() (err error) { data, _, _, _, err = r.read(r.id, r.ptr, at, r.log.End(), 1); return err })
+		data.Done()
+	}
+	gets, downloaded = r.count.gets.Load()-gets, r.count.downloaded.Load()-downloaded
+	if part := bufferSize(whole.size/4) - int64(len(batch)); downloaded != whole.size || gets < 2 || gets > whole.size/part+1 {
+		t.Errorf("%d requests read %d bytes of %d, in parts of at least %d", gets, downloaded, whole.size, part)
+	}
+	if _, _, readers := r.bookmarks.find(place{at: 1}, true, 0); readers != 1000 {
+		t.Errorf("%d readers are counted beside 1,000, after one has reached the end", readers)
+	}
+}
+
+func TestReaderThatHasLeftLosesItsShare(t *testing.T) {
+	f := func(pause, absence time.Duration, want int) {
+		t.Helper()
+		var b bookmarks
+		m, _, _ := b.find(place{at: 1}, true, 0)
+		b.put(place{at: 2}, m)
+		b.find(place{at: 2}, false, pause)
+		if _, _, got := b.find(place{at: 100}, true, pause+absence); got != want {
+			t.Errorf("%v after a pause of %v, %d readers are counted, want %d", absence, pause, got, want)
+		}
+	}
+	f(time.Millisecond, time.Second, 2)
+	f(time.Millisecond, 3*time.Second, 1)
+	f(5*time.Second, 15*time.Second, 2) // it is only slow
+	f(20*time.Second, 31*time.Second, 1)
 }
