@@ -1,10 +1,12 @@
 package dataplane
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -23,21 +25,11 @@ func (f *Fetch) deliver() {
 	if f.CopyBelow > 0 {
 		f.copyCached()
 	}
-	for i := range f.spans {
-		switch s := &f.spans[i]; {
-		case s.verified():
-			continue
-		case f.allowed >= onDisk:
-			f.verify()
-		default:
-			f.continueOn(f.diskOf(s).io, onDisk, f.verify)
-		}
-		return
-	}
-	f.convert()
+	f.verifyPasses = 0
+	f.verify()
 }
 
-func (s *span) verified() bool { return s.remote || s.copied || s.Sound() }
+func (s *span) verified() bool { return s.checked || s.remote || s.copied || s.Sound() }
 
 func (f *Fetch) diskOf(s *span) *disk { return f.plane.disks.Get(f.partitions[s.index].Dir()) }
 
@@ -55,40 +47,59 @@ func (f *Fetch) Fill(p []byte) bool {
 	return true
 }
 
-// verify checks the CRCs of the spans that come from the disk. The log
-// remembers any damage, so locating again yields a span that ends before it.
+// verify checks the CRCs of the spans that come from a disk, each on a worker of that disk, and then completes
+// the fetch. The log remembers any damage, so locating again yields a span that ends before it.
 func (f *Fetch) verify() {
-	for range maxVerifyPasses {
-		if f.verifySpans() {
+	for ; f.verifyPasses < maxVerifyPasses; f.verifyPasses++ {
+		switch next, intact := f.verifySpans(); {
+		case !intact:
+			f.locate(f.plane.Now())
+			continue
+		case next != nil:
+			f.continueOn(next.io, onDisk, f.verify)
+		default:
 			f.convert()
-			return
 		}
-		f.locate(f.plane.Now())
+		return
 	}
 	f.finish(errTooDamaged)
 }
 
 var errTooDamaged = wire.Errorf(wire.CodeStorageError, "the log is damaged in too many places")
 
-// throttleCold waits until a client may read so many bytes from the disk of s.
-func (f *Fetch) throttleCold(s *span, bytes int64) {
-	if d := f.plane; f.Caller != nil && d.Sleep != nil {
-		t := f.diskOf(s).throttle
-		t.pause(t.delay(bytes, d.Stats().Batches, d.Now()), d.Sleep)
+// checkCold is r.Check for a range on the disk of s. A client's read also waits for the throttle and the backoff.
+func (f *Fetch) checkCold(s *span, r *storage.Range) error {
+	d := f.plane
+	if f.Caller == nil || d.Sleep == nil {
+		return r.Check()
 	}
+	t := f.diskOf(s).throttle
+	t.pause(t.delay(r.Len, d.count.batches.Load(), d.Now()), d.Sleep)
+	began := d.Now().Mono
+	d.backoff.beginRead(began)
+	err := r.Check()
+	now := d.Now()
+	if pause := d.backoff.endRead(began, now.Mono, t.applies(d.count.batches.Load(), now)); pause > 0 {
+		d.Sleep(pause)
+	}
+	return err
 }
 
-// verifySpans reports whether it found no damage. An unreadable partition gets
-// an error result and does not affect the others.
-func (f *Fetch) verifySpans() bool {
+// verifySpans checks the spans that the current goroutine may read, and returns a disk that has others, or nil.
+// intact says that it found no damage. An unreadable partition gets an error result and does not affect the others.
+func (f *Fetch) verifySpans() (next *disk, intact bool) {
 	for i := 0; i < len(f.spans); i++ {
 		s := &f.spans[i]
-		if s.verified() {
+		if s.checked = s.verified(); s.checked {
 			continue
 		}
-		f.throttleCold(s, s.Len)
-		if err := s.Check(); errors.Is(err, wire.CodeCorrupt) {
-			return false
+		if d := f.diskOf(s); !f.mayWaitFor(d) {
+			next = cmp.Or(next, d)
+			continue
+		}
+		s.checked = true
+		if err := f.checkCold(s, &s.Range); errors.Is(err, wire.CodeCorrupt) {
+			return nil, false
 		} else if err != nil {
 			f.reject(s.index, err)
 			f.total -= s.Len
@@ -97,7 +108,7 @@ func (f *Fetch) verifySpans() bool {
 			i--
 		}
 	}
-	return true
+	return next, true
 }
 
 // convert completes the fetch with verified spans in the requested form.

@@ -72,7 +72,10 @@ type Fetch struct {
 	deadline     time.Duration
 	resumed      time.Duration // arrival, or the end of the last wait for records
 	finished     bool
-	allowed      blocking // what the current goroutine may wait for
+	allowed      blocking    // what the current goroutine may wait for
+	worker       *work.Queue // that it belongs to; nil in Read
+	visited      []*disk     // whose workers have located since the last wait
+	verifyPasses int
 	session      *Session // appends to Positions,
 	maxPositions int      // up to this length
 	located
@@ -105,7 +108,7 @@ func (d *Plane) Fetch(f *Fetch) {
 func (f *Fetch) serve() {
 	now := f.plane.Now()
 	if f.allowed == nonBlocking {
-		f.resumed = now.Mono
+		f.resumed, f.visited = now.Mono, f.visited[:0]
 	}
 	mayWait := len(f.Positions) > 0
 	if f.session != nil {
@@ -113,12 +116,13 @@ func (f *Fetch) serve() {
 	}
 	f.locate(now)
 	switch {
-	case f.needs > f.allowed:
-		f.continueOn(f.queue, f.needs, f.serve)
+	case f.needs != nil:
+		f.visited = append(f.visited, f.needs)
+		f.continueOn(f.needs.io, onDisk, f.serve)
 	case f.session == nil && f.overQuota():
 		f.finish(f.lastErr) // unlike a result's code, the error names the quota
 	case f.Filter != nil && len(f.spans) > 0:
-		f.continueOn(f.diskOf(&f.spans[0]).searches, onDisk, f.search)
+		f.continueOn(f.diskOf(&f.spans[f.plane.searchTurn.Add(1)%uint64(len(f.spans))]).searches, onDisk, f.search)
 	case len(f.pending) > 0 && f.total == 0 && mayWait && !f.urgent && now.Mono < f.began+minRemoteWait && !f.cancelled():
 		f.wait(now)
 	case f.urgent || f.total >= f.MinBytes || f.deadline <= now.Mono || !mayWait || f.cancelled():
@@ -130,10 +134,16 @@ func (f *Fetch) serve() {
 
 // continueOn moves the fetch to a worker.
 func (f *Fetch) continueOn(q *work.Queue, allowed blocking, step func()) {
-	f.allowed = allowed
+	f.allowed, f.worker = allowed, q
 	if !q.Submit(step, f.abort) {
 		f.refuse(errBusy)
 	}
+}
+
+// mayWaitFor reports whether the current goroutine may read from d. A worker reads
+// only its own disk, or a slow disk would occupy the workers of the others.
+func (f *Fetch) mayWaitFor(d *disk) bool {
+	return f.allowed == onDisk && (f.worker == nil || f.worker == d.io)
 }
 
 // overQuota reports whether a quota refused every partition.

@@ -3,8 +3,8 @@ package dataplane
 import (
 	"cmp"
 	"errors"
+	"slices"
 
-	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -23,8 +23,7 @@ type located struct {
 	urgent     bool          // waiting is pointless: there is an error, or more than fits
 	full       bool          // a batch has not fitted
 	lastErr    error         // of any partition
-	needs      blocking      // what a complete pass has to wait for,
-	queue      *work.Queue   // and where it may
+	needs      *disk         // that a complete pass has to wait for, or nil
 }
 
 // A span is the batches located in one partition.
@@ -32,6 +31,7 @@ type span struct {
 	storage.Range
 	index   int               // in Positions and Results
 	remote  bool              // the bytes are verified, and the methods of Range do not apply
+	checked bool              // no further check of its CRCs is due
 	copied  bool              // to its result's Data; the range is closed
 	aborted []wire.AbortedTxn // of a remote span
 	topic   *coord.Topic
@@ -50,12 +50,6 @@ func (l *located) dropSpans() {
 	}
 	clear(l.spans)
 	l.spans, l.total = l.spans[:0], 0
-}
-
-func (l *located) require(b blocking, q *work.Queue) {
-	if b > l.needs {
-		l.needs, l.queue = b, q
-	}
 }
 
 // locate fills Results and spans without reading any records.
@@ -244,8 +238,9 @@ func (f *Fetch) find(s *span, v *repl.View, bound wire.Offset, maxBytes int) (er
 	if s.Range, err = v.Log.FindCached(from, bound, maxBytes); err != storage.ErrNotCached {
 		return err
 	}
-	if f.allowed < onDisk {
-		f.require(onDisk, f.plane.IO(p.Dir()))
+	// What a worker of that disk has just read is in memory, even if FindCached cannot tell.
+	if d := f.plane.disks.Get(p.Dir()); !f.mayWaitFor(d) && !slices.Contains(f.visited, d) {
+		f.needs = cmp.Or(f.needs, d)
 		return nil
 	}
 	s.Range, err = v.Log.Find(from, bound, maxBytes)

@@ -77,6 +77,8 @@ type Plane struct {
 	watches     *mem.Budget // of all fetch sessions
 	disks       work.PerDir[*disk]
 	catchUpRate atomic.Int64 // the CatchUpRate in force
+	backoff     backoff
+	searchTurn  atomic.Uint64 // rotates the disk that a search reads
 	shards      []shard
 	count       struct {
 		batches, bytes, records, fetched, fetchedRecords mem.Counter

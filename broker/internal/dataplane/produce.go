@@ -345,6 +345,9 @@ func (e *entry) finish(at storage.Appended, err error) {
 func (p *Produce) finishOne(ackedBy *repl.Partition) {
 	if p.pending.Add(-1) == 0 {
 		p.plane.Memory.Give(p.charged)
+		if p.Timed {
+			p.plane.backoff.wrote(p.began.Mono, p.plane.Now().Mono)
+		}
 		p.AckedBy = ackedBy
 		p.complete(nil)
 	}

@@ -64,6 +64,9 @@ func (f *Fetch) searchSpans() error {
 		if f.cancelled() || len(f.files) > 0 && x.exhausted() {
 			break
 		}
+		if f.diskOf(&f.spans[i]).searches != f.worker { // a later fetch takes it
+			continue
+		}
 		if err := x.serve(&f.spans[i]); err != nil {
 			return err
 		}
@@ -269,8 +272,7 @@ func (x *search) findVerified(s *span, at, bound wire.Offset, maxBytes int) (sto
 		if err != nil || r.Len == 0 || r.Sound() {
 			return r, err
 		}
-		x.throttleCold(s, r.Len)
-		if err = r.Check(); err == nil {
+		if err = x.checkCold(s, &r); err == nil {
 			return r, nil
 		}
 		closeRange(&r.FileRange)

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
@@ -46,7 +47,7 @@ func (d *Plane) WriteMetrics(w *metrics.Writer) {
 	w.Gauge("teralog_response_memory_bytes", "Memory held by fetch responses that clients have yet to read.", float64(d.Responses.Used()))
 	w.Gauge("teralog_parked_fetches", "Fetches waiting for records.", float64(d.Delayed()))
 	w.Gauge("teralog_fetch_session_partitions", "Partition slots reserved by consumer fetch sessions.", float64(d.watches.Used()))
-	w.Counter("teralog_cold_pause_seconds_total", "Deprecated and always 0: CPU pressure does not pause readers.", 0)
+	w.Counter("teralog_cold_pause_seconds_total", "Time for which reads from disk have paused, because they were slowing writes down.", time.Duration(d.backoff.paused.Load()).Seconds())
 	w.Family("teralog_handover_seconds", metrics.Histogram, "Time from append to delivery to a consumer, sampled one in seven. Topics beyond the first 100 share the empty name.", "topic")
 	d.delivery.each(func(topic string, l *mem.Latency) { w.Histogram(l, topic) })
 }

@@ -53,16 +53,18 @@ func (d *Plane) SetCatchUpRate(bytesPerSecond int64) {
 // delay charges a read and returns how long it must wait. produced is the
 // broker's total of produced batches.
 func (t *throttle) delay(bytes, produced int64, now mem.Now) time.Duration {
-	if t.bucket.Rate() == 0 {
-		return 0
-	}
-	if t.produced.Swap(produced) != produced {
-		t.producedAt.Store(int64(now.Mono))
-	}
-	if now.Mono-time.Duration(t.producedAt.Load()) > producerIdle {
+	if !t.applies(produced, now) {
 		return 0
 	}
 	wait := t.bucket.Wait(now)
 	t.bucket.Take(now, bytes)
 	return wait
+}
+
+// applies reports whether the throttle has a rate, and clients have just produced.
+func (t *throttle) applies(produced int64, now mem.Now) bool {
+	if t.produced.Swap(produced) != produced {
+		t.producedAt.Store(int64(now.Mono))
+	}
+	return t.bucket.Rate() != 0 && now.Mono-time.Duration(t.producedAt.Load()) <= producerIdle
 }

@@ -58,3 +58,37 @@ func TestNewRateEndsAPause(t *testing.T) {
 		t.Errorf("slept %v", slept)
 	}
 }
+
+func TestBackoffFollowsWriters(t *testing.T) {
+	const read = 2 * time.Millisecond
+	var b backoff
+	now := time.Hour
+	// run returns the share of d in which a reader reads. A write takes calm, or beside a read disturbed.
+	run := func(d, calm, disturbed time.Duration, producing bool) float64 {
+		var reading time.Duration
+		for until := now + d; now < until; reading += read {
+			b.beginRead(now)
+			b.wrote(now, now+disturbed)
+			now += read
+			for end := now + b.endRead(now-read, now, producing); now < end; now = min(now+time.Millisecond, end) {
+				if end-now > read {
+					b.wrote(now, now+calm)
+				}
+			}
+		}
+		return float64(reading) / float64(d)
+	}
+	f := func(name string, calm, disturbed time.Duration, producing bool, least, most float64) {
+		t.Helper()
+		run(2*restEvery, calm, disturbed, producing)
+		if got := run(restEvery, calm, disturbed, producing); got < least || got > most {
+			t.Errorf("%s: the reader has %.2f of its rate, want %.2f to %.2f", name, got, least, most)
+		}
+	}
+	f("the replay began before any write", time.Millisecond, time.Millisecond, true, 0.99, 1.01)
+	f("it delays writes", time.Millisecond, 3*time.Millisecond, true, 0.48, 0.5)
+	f("writers have left", time.Millisecond, 3*time.Millisecond, false, 0.99, 1.01)
+	f("writes are slow for another reason", 9*time.Millisecond, 9*time.Millisecond, true, 0.99, 1.01)
+	f("it delays them again", 9*time.Millisecond, 20*time.Millisecond, true, 0.48, 0.5)
+	f("it no longer does", 9*time.Millisecond, 9*time.Millisecond, true, 0.99, 1.01)
+}
