@@ -138,7 +138,8 @@ type Config struct {
 	StoreRefusePlain bool   // read no object that is not encrypted
 }
 
-// DefaultConfig is what `teralog serve` runs with when nothing is configured.
+// DefaultConfig is what `teralog serve` runs with when nothing is configured, before
+// that command sizes Memory, TierCache, Journal and ReadWorkers for its host.
 // It listens on loopback only, since logins are off.
 func DefaultConfig() Config {
 	return Config{

@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/teralog/teralog/broker/internal/base/config"
+	"github.com/teralog/teralog/broker/internal/base/host"
 	"github.com/teralog/teralog/internal/exitcode"
 )
 
@@ -49,6 +50,7 @@ func readServe(args, environ []string) (Config, error) {
 		return c, exitcode.With(exitcode.Usage, fmt.Errorf("%w (teralog serve --help lists the flags)", err))
 	}
 	if err = l.Load(flags, environ); err == nil {
+		c.sizeFor(host.Probe(c.DataDirs))
 		err = c.Check()
 	}
 	if err != nil {

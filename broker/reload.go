@@ -47,7 +47,7 @@ func (b *Broker) reloadSettings(c *Config) error {
 	}
 	base.IgnoreOverrides = c.IgnoreOverrides
 	for _, k := range Keys {
-		if k.get(c) != k.get(base) && k.Name != "data-dir" {
+		if k.get(c) != k.get(base) && k.Name != "data-dir" && (c.From[k.Name] != fromHost || base.From[k.Name] != fromHost) {
 			b.log.Warn("a changed setting needs a restart", "name", k.Name)
 		}
 	}

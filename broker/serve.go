@@ -96,6 +96,7 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer, reread func(
 	for _, w := range c.warnings() {
 		log.Warn(w)
 	}
+	c.logSizes(log)
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP) // from here on it does not end the process
 	defer signal.Stop(hangups)
