@@ -10,9 +10,10 @@ import (
 const (
 	// Writers suffer once their typical wait has risen by this factor.
 	sufferingFactor = 1.3
-	// The pause after a cold read grows, in so many steps, to the time that the read took. So readers keep half their rate.
+	// The pause after a cold read grows in so many steps, until the reader has half its rate.
 	backoffSteps    = 8
 	backoffInterval = 100 * time.Millisecond // between two steps
+	maxBackoffPause = time.Second
 	// coldAfterglow is for how long after a cold read a write counts as disturbed.
 	coldAfterglow = 50 * time.Millisecond
 	// Readers that back off also rest now and then. That shows whether writers would be slow without them.
@@ -55,17 +56,26 @@ func (b *backoff) wrote(began, now time.Duration) {
 	}
 }
 
+// charge returns what a read of so many bytes costs at the throttle: up to twice as much. The pauses
+// alone would spread a reader's work evenly, but let several readers fill each other's gaps.
+func (b *backoff) charge(bytes int64) int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return bytes + bytes*int64(b.step)/backoffSteps
+}
+
 // beginRead notes that a cold read begins.
 func (b *backoff) beginRead(now time.Duration) { b.coldUntil.Store(int64(now + coldAfterglow)) }
 
-// endRead returns the pause after a cold read. producing says whether clients have just written.
-func (b *backoff) endRead(began, now time.Duration, producing bool) (pause time.Duration) {
+// endRead returns the pause after a cold read. allowed is the time that its bytes take at
+// the throttle's rate, or 0 if no throttle applies.
+func (b *backoff) endRead(began, now, allowed time.Duration) (pause time.Duration) {
 	b.coldUntil.Store(int64(now + coldAfterglow))
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	suffering := b.disturbed.load() > sufferingFactor*b.calm.load()
 	switch {
-	case !producing || now-b.steppedAt > restEvery:
+	case allowed == 0 || now-b.steppedAt > restEvery:
 		b.step, b.steppedAt = 0, now
 	case now-b.steppedAt < backoffInterval:
 	case suffering:
@@ -79,7 +89,9 @@ func (b *backoff) endRead(began, now time.Duration, producing bool) (pause time.
 	case now-b.restUntil >= restEvery:
 		b.restUntil = now + restTime
 	}
-	pause = max((now-began)*time.Duration(b.step)/backoffSteps, b.restUntil-now)
+	took := now - began
+	halving := min(2*max(took, allowed)-took, maxBackoffPause)
+	pause = max(halving*time.Duration(b.step)/backoffSteps, b.restUntil-now)
 	b.paused.Add(int64(pause))
 	return pause
 }

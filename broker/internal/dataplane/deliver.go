@@ -74,12 +74,12 @@ func (f *Fetch) checkCold(s *span, r *storage.Range) error {
 		return r.Check()
 	}
 	t := f.diskOf(s).throttle
-	t.pause(t.delay(r.Len, d.count.batches.Load(), d.Now()), d.Sleep)
+	t.pause(t.delay(d.backoff.charge(r.Len), d.count.batches.Load(), d.Now()), d.Sleep)
 	began := d.Now().Mono
 	d.backoff.beginRead(began)
 	err := r.Check()
 	now := d.Now()
-	if pause := d.backoff.endRead(began, now.Mono, t.applies(d.count.batches.Load(), now)); pause > 0 {
+	if pause := d.backoff.endRead(began, now.Mono, t.allows(r.Len, d.count.batches.Load(), now)); pause > 0 {
 		d.Sleep(pause)
 	}
 	return err

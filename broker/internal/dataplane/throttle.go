@@ -53,7 +53,7 @@ func (d *Plane) SetCatchUpRate(bytesPerSecond int64) {
 // delay charges a read and returns how long it must wait. produced is the
 // broker's total of produced batches.
 func (t *throttle) delay(bytes, produced int64, now mem.Now) time.Duration {
-	if !t.applies(produced, now) {
+	if t.allows(bytes, produced, now) == 0 {
 		return 0
 	}
 	wait := t.bucket.Wait(now)
@@ -61,10 +61,14 @@ func (t *throttle) delay(bytes, produced int64, now mem.Now) time.Duration {
 	return wait
 }
 
-// applies reports whether the throttle has a rate, and clients have just produced.
-func (t *throttle) applies(produced int64, now mem.Now) bool {
+// allows returns the time that bytes take at the throttle's rate, or 0 if it has none or no client has just produced.
+func (t *throttle) allows(bytes, produced int64, now mem.Now) time.Duration {
 	if t.produced.Swap(produced) != produced {
 		t.producedAt.Store(int64(now.Mono))
 	}
-	return t.bucket.Rate() != 0 && now.Mono-time.Duration(t.producedAt.Load()) <= producerIdle
+	rate := t.bucket.Rate()
+	if rate == 0 || now.Mono-time.Duration(t.producedAt.Load()) > producerIdle {
+		return 0
+	}
+	return max(time.Duration(float64(bytes)/float64(rate)*float64(time.Second)), 1)
 }

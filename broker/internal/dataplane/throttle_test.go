@@ -64,13 +64,13 @@ func TestBackoffFollowsWriters(t *testing.T) {
 	var b backoff
 	now := time.Hour
 	// run returns the share of d in which a reader reads. A write takes calm, or beside a read disturbed.
-	run := func(d, calm, disturbed time.Duration, producing bool) float64 {
+	run := func(d, calm, disturbed, allowed time.Duration) float64 {
 		var reading time.Duration
 		for until := now + d; now < until; reading += read {
 			b.beginRead(now)
 			b.wrote(now, now+disturbed)
 			now += read
-			for end := now + b.endRead(now-read, now, producing); now < end; now = min(now+time.Millisecond, end) {
+			for end := now + b.endRead(now-read, now, allowed); now < end; now = min(now+time.Millisecond, end) {
 				if end-now > read {
 					b.wrote(now, now+calm)
 				}
@@ -78,17 +78,20 @@ func TestBackoffFollowsWriters(t *testing.T) {
 		}
 		return float64(reading) / float64(d)
 	}
-	f := func(name string, calm, disturbed time.Duration, producing bool, least, most float64) {
+	f := func(name string, calm, disturbed, allowed time.Duration, least, most float64) {
 		t.Helper()
-		run(2*restEvery, calm, disturbed, producing)
-		if got := run(restEvery, calm, disturbed, producing); got < least || got > most {
+		run(2*restEvery, calm, disturbed, allowed)
+		if got := run(restEvery, calm, disturbed, allowed); got < least || got > most {
 			t.Errorf("%s: the reader has %.2f of its rate, want %.2f to %.2f", name, got, least, most)
 		}
 	}
-	f("the replay began before any write", time.Millisecond, time.Millisecond, true, 0.99, 1.01)
-	f("it delays writes", time.Millisecond, 3*time.Millisecond, true, 0.48, 0.5)
-	f("writers have left", time.Millisecond, 3*time.Millisecond, false, 0.99, 1.01)
-	f("writes are slow for another reason", 9*time.Millisecond, 9*time.Millisecond, true, 0.99, 1.01)
-	f("it delays them again", 9*time.Millisecond, 20*time.Millisecond, true, 0.48, 0.5)
-	f("it no longer does", 9*time.Millisecond, 9*time.Millisecond, true, 0.99, 1.01)
+	f("the replay began before any write", time.Millisecond, time.Millisecond, read/2, 0.99, 1.01)
+	f("it delays writes", time.Millisecond, 3*time.Millisecond, read/2, 0.48, 0.5)
+	if got := b.charge(100); got != 200 {
+		t.Errorf("100 bytes cost %d at the throttle", got)
+	}
+	f("writers have left", time.Millisecond, 3*time.Millisecond, 0, 0.99, 1.01)
+	f("writes are slow for another reason", 9*time.Millisecond, 9*time.Millisecond, read/2, 0.99, 1.01)
+	f("it delays them again", 9*time.Millisecond, 20*time.Millisecond, read/2, 0.48, 0.5)
+	f("it no longer does", 9*time.Millisecond, 9*time.Millisecond, read/2, 0.99, 1.01)
 }

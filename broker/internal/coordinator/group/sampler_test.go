@@ -26,7 +26,7 @@ func TestStoppedGroupsRest(t *testing.T) {
 
 	d := call(r, func(done func(*wire.GroupDescription, error)) { r.c.Describe("g", done) }).ok()
 	equal(t, "samples in two minutes", len(d.History), 24)
-	equal(t, "the last one", d.History[23].Lag, wire.Lag{Records: 60, Millis: 110_000})
+	equal(t, "the last one", d.History[23].Lag, wire.Lag{Records: 60, Millis: 115_000})
 	var out strings.Builder
 	w := metrics.NewWriter(&out)
 	r.c.WriteMetrics(w)
