@@ -26,7 +26,7 @@ func (c *Config) sizeFor(r host.Resources) {
 	within := func(n, least, most int64) int64 { return min(max(n, least), most) / mib * mib }
 	dirs := max(len(c.DataDirs), 1)
 	if r.Memory > 0 && unset("memory") {
-		c.Memory = max(within(r.Memory/32, within(r.Memory/8, 64*mib, 512*mib), 4096*mib), c.ConnMemory)
+		c.Memory = max(within(r.Memory/32, within(r.Memory/8, 128*mib, 512*mib), 4096*mib), c.ConnMemory)
 	}
 	if r.Memory > 0 && unset("tier-cache") {
 		c.TierCache = within(r.Memory/32, within(r.Memory/16, 32*mib, 128*mib), 8192*mib)

@@ -141,6 +141,7 @@ func (f *journalFile) syncApart(workers int) {
 	synced := make([]bool, len(f.segments))
 	for range min(workers, len(f.segments)) {
 		wg.Go(func() {
+			defer func() { _ = recover() }() // Maintain meets it again, on a goroutine that fails the directory
 			for i := int(next.Add(1)) - 1; i < len(f.segments); i = int(next.Add(1)) - 1 {
 				synced[i] = f.segments[i].syncJournaled() == nil
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -72,9 +73,9 @@ type Fetch struct {
 	deadline     time.Duration
 	resumed      time.Duration // arrival, or the end of the last wait for records
 	finished     bool
-	allowed      blocking    // what the current goroutine may wait for
-	worker       *work.Queue // that it belongs to; nil in Read
-	visited      []*disk     // whose workers have located since the last wait
+	allowed      blocking                 // what the current goroutine may wait for
+	worker       *work.Queue              // that it belongs to; nil in Read
+	loaded       map[*repl.Partition]bool // whose positions a worker has read since the last wait
 	verifyPasses int
 	session      *Session // appends to Positions,
 	maxPositions int      // up to this length
@@ -108,7 +109,7 @@ func (d *Plane) Fetch(f *Fetch) {
 func (f *Fetch) serve() {
 	now := f.plane.Now()
 	if f.allowed == nonBlocking {
-		f.resumed, f.visited = now.Mono, f.visited[:0]
+		f.resumed, f.loaded = now.Mono, nil
 	}
 	mayWait := len(f.Positions) > 0
 	if f.session != nil {
@@ -117,12 +118,12 @@ func (f *Fetch) serve() {
 	f.locate(now)
 	switch {
 	case f.needs != nil:
-		f.visited = append(f.visited, f.needs)
 		f.continueOn(f.needs.io, onDisk, f.serve)
 	case f.session == nil && f.overQuota():
 		f.finish(f.lastErr) // unlike a result's code, the error names the quota
 	case f.Filter != nil && len(f.spans) > 0:
-		f.continueOn(f.diskOf(&f.spans[f.plane.searchTurn.Add(1)%uint64(len(f.spans))]).searches, onDisk, f.search)
+		turn := f.plane.searchTurn.Add(1) + uint64(now.Mono/time.Microsecond) // with the count alone, readers in lockstep would keep their disks
+		f.continueOn(f.diskOf(&f.spans[turn%uint64(len(f.spans))]).searches, onDisk, f.search)
 	case len(f.pending) > 0 && f.total == 0 && mayWait && !f.urgent && now.Mono < f.began+minRemoteWait && !f.cancelled():
 		f.wait(now)
 	case f.urgent || f.total >= f.MinBytes || f.deadline <= now.Mono || !mayWait || f.cancelled():

@@ -3,7 +3,6 @@ package dataplane
 import (
 	"cmp"
 	"errors"
-	"slices"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
@@ -239,10 +238,14 @@ func (f *Fetch) find(s *span, v *repl.View, bound wire.Offset, maxBytes int) (er
 		return err
 	}
 	// What a worker of that disk has just read is in memory, even if FindCached cannot tell.
-	if d := f.plane.disks.Get(p.Dir()); !f.mayWaitFor(d) && !slices.Contains(f.visited, d) {
+	if d := f.plane.disks.Get(p.Dir()); !f.mayWaitFor(d) && !f.loaded[p] {
 		f.needs = cmp.Or(f.needs, d)
 		return nil
 	}
+	if f.loaded == nil {
+		f.loaded = map[*repl.Partition]bool{}
+	}
+	f.loaded[p] = true
 	s.Range, err = v.Log.Find(from, bound, maxBytes)
 	return err
 }

@@ -24,7 +24,7 @@ type appender struct {
 	watchdog mem.Timer // calls check
 
 	mu          sync.Mutex
-	queue       []reservation // each partition at most once
+	queue       []reservation // from next on, each partition at most once
 	next        int           // in queue
 	running     uint64        // the number of the goroutine that serves queue; 0: none
 	started     uint64        // goroutines so far

@@ -101,7 +101,12 @@ func (c *Cursor) apply(r *wire.ReplicaResult, now mem.Now) {
 }
 
 // Delay asks for no further result before the given time.
-func (c *Cursor) Delay(until time.Duration) { c.retryAt = max(c.retryAt, until) }
+func (c *Cursor) Delay(until time.Duration) {
+	c.retryAt = max(c.retryAt, until)
+	if f := c.fetcher.Load(); f != nil {
+		f.narrow(until)
+	}
+}
 
 // Deadline returns the end of the last Delay, when Report must be called again.
 func (c *Cursor) Deadline() time.Duration { return c.retryAt }

@@ -14,7 +14,7 @@ const maxFeedBytes = 4 << 20
 // the follower's backlog.
 const maxAheadBytes = maxFeedBytes / baseCredits
 
-// maxPrefetchFeeds is the largest session that reads ahead. In a larger one, the
+// maxPrefetchFeeds is the largest session with one credit that reads ahead. In a larger one, the
 // reads and appends of different partitions overlap anyway.
 const maxPrefetchFeeds = 4
 

@@ -15,7 +15,7 @@ import (
 
 const (
 	fetchWait       = 250 * time.Millisecond // long poll
-	maxPendingBytes = 4 * maxFetchBytes      // fetched and not yet appended, per fetcher and directory
+	maxPendingBytes = 4 * maxFetchBytes      // fetched and not yet appended, per fetcher and directory; see pendingLimit
 	maxInlineBytes  = 1 << 20                // of a response that one goroutine appends
 
 	// A silent leader is probed for up to maxProbing after its last partition has
@@ -53,6 +53,7 @@ type fetcher struct {
 	silentSince time.Duration // when a request timed out, unless the leader has responded since; else 0
 	idle        int           // requests in a row without positions
 	parkedUntil time.Duration // when the response to a parked request is late; 0: none is parked
+	narrowUntil time.Duration // see narrow
 }
 
 // A link is one partition of a fetcher, whose mutex guards it.
@@ -170,15 +171,33 @@ func (f *fetcher) nextRequest() *exchange {
 // credits is window.credits. One request is enough while bandwidth, a throttle or a disk sets the pace.
 func (f *fetcher) credits() (least, most int) {
 	least, most = f.window.credits()
-	if most > 1 && (f.lane != LaneSync && (!f.window.long() || f.client.throttle() != nil) || f.limit.bytes() < maxFetchBytes || f.backlogged()) {
+	if most > 1 && (f.lane != LaneSync && !f.mayCatchUpAhead() || f.limit.bytes() < maxFetchBytes || f.backlogged()) {
 		return 1, 1
 	}
 	return least, most
 }
 
+// pendingLimit exceeds the bytes of a full window, which one slow partition may hold.
+func (f *fetcher) pendingLimit() int {
+	return maxPendingBytes + (f.window.maxSize()-baseCredits)*minCreditBytes
+}
+
+// mayCatchUpAhead reports whether the catch-up lane is worth a window.
+func (f *fetcher) mayCatchUpAhead() bool {
+	return f.window.long() && f.client.throttle() == nil && f.client.rt.Mono() >= f.narrowUntil
+}
+
+// narrow keeps the catch-up lane at one credit until a while after a partition's
+// delay, which discards all results that were sent ahead.
+func (f *fetcher) narrow(delayEnd time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.narrowUntil = max(f.narrowUntil, delayEnd+slowFetch)
+}
+
 // backlogged reports whether a working disk has too many bytes left to append.
 func (f *fetcher) backlogged() bool {
-	return slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.pending[d] >= maxPendingBytes && !d.Stalled() })
+	return slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.pending[d] >= f.pendingLimit() && !d.Stalled() })
 }
 
 // beginSession starts a session and queues every position for it.
@@ -243,7 +262,7 @@ func (f *fetcher) received(session uint64, took time.Duration, resp *wire.Replic
 		f.inFlight--
 		f.backoff, f.silentSince = 0, 0
 		if resp.Credits {
-			f.window.received(min(int(resp.MaxKeep)+1, maxCredits), took-held, held, len(results))
+			f.window.received(min(max(int(resp.MaxKeep)+1, baseCredits), maxCredits), took-held, held, len(results))
 		}
 	}
 	f.limit.received(bytes, took-max(held-fetchWait, 0)) // parking says nothing about bandwidth
@@ -298,7 +317,7 @@ func (f *fetcher) claim(r *wire.ReplicaResult) *Cursor {
 	if l == nil || r.Token < l.at.Token {
 		return nil
 	}
-	if d := l.cursor.disk; f.pending[d] >= maxPendingBytes && d.Stalled() {
+	if d := l.cursor.disk; f.pending[d] >= f.pendingLimit() && d.Stalled() {
 		r.Code, r.Data = wire.CodeDiskSlow, nil
 	}
 	f.pending[l.cursor.disk] += len(r.Data)

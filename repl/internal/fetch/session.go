@@ -42,7 +42,7 @@ type session struct {
 	armed    time.Duration // when timer fires, at most deadline; 0: it is not set
 	lazyAt   time.Duration // lazy is not served before
 	spaces   bool          // the follower's window has grown; see creditInterval
-	spacing  bool          // spacer is set, and no result is sent before it fires
+	spacing  bool          // spacer is set, and only an expired request is answered before it fires
 	closed   bool
 }
 

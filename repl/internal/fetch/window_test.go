@@ -3,6 +3,9 @@ package fetch
 import (
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/repl/internal/logtest"
+	"github.com/teralog/teralog/wire"
 )
 
 // A leader with a backlog fills each credit, and the responses share a link of a given rate.
@@ -41,4 +44,24 @@ func TestWindowFillsALinkWithoutFloodingIt(t *testing.T) {
 	f(100*ms, 300, 290, 250*ms)
 	f(30*ms, 100, 98, 170*ms)
 	f(30*ms, 12, 11, 700*ms) // no more than maxFetchBytes are in flight
+}
+
+func TestCatchUpUsesAWindowUnlessHeldBack(t *testing.T) {
+	p := newPair(t)
+	p.cursor.Report(1, LaneCatchUp, wire.ReplicaPosition{ID: logtest.Name.ID}, p.Runtime.Now())
+	f := p.cursor.fetcher.Load()
+	credits := func() int {
+		least, _ := f.credits()
+		return least
+	}
+	f.window.received(maxCredits, 100*time.Millisecond, 0, 1)
+	want(t, "credits on a long link", credits(), baseCredits+1)
+	f.pending[p.Disk] = f.window.maxSize() * minCreditBytes
+	want(t, "beside one slow partition", credits(), baseCredits+1)
+	p.cursor.Delay(p.Runtime.Mono() + time.Millisecond)
+	want(t, "after a delay", credits(), 1)
+	p.Pass(2 * slowFetch)
+	want(t, "later", credits(), baseCredits+1)
+	f.client.SetCatchUpRate(1 << 20)
+	want(t, "with a throttle", credits(), 1)
 }

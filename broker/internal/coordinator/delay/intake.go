@@ -94,7 +94,8 @@ type intake struct {
 	wantedTurn   int   // the poll from which a fetch is owed
 	hurriedAt    time.Duration
 	heardTurn    int // of the last fetch that has failed, or has left nothing to take
-	answeredTurn int // of the last one that the source has served
+	answeredTurn int // of the last one that the source has served in full
+	leader       sourceLeader
 
 	lag       int64 // offsets below the last stable one that are not taken
 	blocked   error
@@ -294,7 +295,7 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 			err = s.take(in, &step, &results[i])
 			s.hear(in, f.turn, f.req.Partitions[i].Offset, &results[i])
 		}
-		if failure == nil && results[i].Code == wire.CodeOK {
+		if failure == nil && results[i].Code == wire.CodeOK && in.settles(&results[i], err, now) {
 			in.answeredTurn = f.turn
 			if !in.deferred {
 				in.coveredUntil = 0
@@ -320,7 +321,9 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 			in.takenUntil = step.appended
 			s.stream(f.node).took(step.bytes, step.urgent(step.now+(batchWait+urgentWithin).Milliseconds()), now)
 		}
-		s.setBehind(in, in.lag > 0)
+		if in.lag > 0 || !s.stranded(in, f.turn) {
+			s.setBehind(in, in.lag > 0)
+		}
 		in.committing, taken, size = true, append(taken, in), size+step.bytes
 	}
 	s.resumeCatchUps()

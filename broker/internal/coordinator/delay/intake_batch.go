@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"cmp"
 	"hash/crc32"
 	"slices"
 	"time"
@@ -109,11 +110,35 @@ func (in *intake) postponed(now time.Duration) bool {
 
 // stranded reports whether in's source may hold postponed records, and has served no fetch that a request from that poll needs.
 func (s *intakes) stranded(in *intake, turn int) bool {
-	if in.answeredTurn >= min(turn, in.wantedTurn) || in.blocked == errUnclaimed {
+	if in.answeredTurn >= min(turn, in.wantedTurn) || in.blocked == errUnclaimed || !s.m.c.marksCancellations() {
 		return false
 	}
 	_, assigned := s.m.c.config.Topics.Replicas(in.Route)
 	return assigned > 1 // else no predecessor was deferring
+}
+
+// A sourceLeader is what an intake has seen of the current leader of its source.
+type sourceLeader struct {
+	known     bool
+	epoch     wire.Epoch
+	firstEnd  wire.Offset   // its log end in the first response
+	patientTo time.Duration // see settles; 0: the last response was complete
+}
+
+// settles reports whether a response, and the outcome of taking it, end the wait for postponed records.
+// A new leader may not show all committed records yet, and a step may have to be repeated. Neither
+// holds up releases for longer than urgentWithin, since too few replicas or a full disk can last.
+func (in *intake) settles(r *wire.FetchResult, taken error, now time.Duration) bool {
+	l := &in.leader
+	if !l.known || l.epoch != r.Epoch {
+		*l = sourceLeader{known: true, epoch: r.Epoch, firstEnd: r.End}
+	}
+	if r.Committed >= l.firstEnd && (taken == nil || taken == errUnfinished) || taken == errFull || in.refused {
+		l.patientTo = 0
+		return true
+	}
+	l.patientTo = cmp.Or(l.patientTo, now+urgentWithin)
+	return now >= l.patientTo
 }
 
 // lacksSpare reports whether one fault could take in's source offline.

@@ -28,6 +28,9 @@ type streamRig struct {
 	old    bool        // or knows no deferrals
 	orders int
 
+	epoch   wire.Epoch
+	unready bool // its high watermark stays at the reader's position
+
 	segmentEnd wire.Offset // no read goes across it
 
 	requests, trims, appends int
@@ -44,7 +47,11 @@ func newStreamRig(t testing.TB) *streamRig {
 func (r *streamRig) routesChanged() { r.c.RoutesChanged(0, func(error) {}) }
 
 func (r *streamRig) read(from wire.Offset) []wire.FetchResult {
-	result := wire.FetchResult{LogStart: r.start, Stable: r.topic.end, End: r.topic.end}
+	result := wire.FetchResult{Epoch: r.epoch, LogStart: r.start, Stable: r.topic.end, Committed: r.topic.end, End: r.topic.end}
+	if r.unready {
+		result.Stable, result.Committed = from, from
+		return []wire.FetchResult{result}
+	}
 	first, _ := slices.BinarySearchFunc(r.topic.batches, from, func(b wire.Batch, o wire.Offset) int { return int(b.NextOffset() - 1 - o) })
 	for _, b := range r.topic.batches[first:] {
 		result.Data = append(result.Data, b...)
@@ -68,7 +75,7 @@ func (r *streamRig) Call(node wire.NodeID, ch peer.Channel, req, resp wire.Messa
 				r.trims++
 			}
 			resp.(*wire.FetchResponse).Partitions = r.read(from)
-			return from < r.topic.end || expired(req.MaxWaitMillis), nil
+			return from < r.topic.end && !r.unready || expired(req.MaxWaitMillis), nil
 		}
 	case *brokerapi.AwaitDelaysRequest:
 		scan := r.c.NewScan(req)
@@ -431,14 +438,31 @@ func TestRecordsWaitForStrandedTombstones(t *testing.T) {
 			if late := r.c.Stats().Overdue; late < overdueAfter {
 				t.Errorf("health sees a delay of %v", late)
 			}
-			r.down, r.silent = false, false
-			r.run(intakeTimeout + time.Second)
+			r.down, r.silent, r.unready = false, false, true
+			r.epoch++
+			r.run(urgentWithin / 2)
+			r.wantAfter(0, 0)
+			r.unready, r.topic.refusal = false, wire.CodeBusy
+			r.run(time.Second)
+			r.wantAfter(0, 0)
+			r.topic.refusal = nil
+			r.run(time.Second)
 			r.wantAfter(0, 0, "unpaid")
 		})
 	}
 	f("all replicas crash", func(r *streamRig) { r.down = true })
 	f("all replicas freeze", func(r *streamRig) { r.silent = true })
 	f("the shard fails too", func(r *streamRig) { r.down = true; r.Elect() })
+}
+
+func TestSourceThatCannotCommitHoldsRecordsOnlySoLong(t *testing.T) {
+	r, due := newPaidRig(t)
+	r.streamUntil(due - 1000)
+	r.unready = true
+	r.Elect()
+	r.produce(timeout("uncommitted", "", halfAnHour))
+	r.run(urgentWithin + time.Second)
+	r.wantAfter(0, 0, "paid", "unpaid")
 }
 
 // runStreamModel mixes urgent records and tombstones into a steady stream, through failovers of the shard and

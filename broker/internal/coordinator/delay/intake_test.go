@@ -22,6 +22,7 @@ type fakeTopic struct {
 	respond func()      // to the waiting fetch
 
 	followers, lagging int
+	refusal            error // of Admit
 }
 
 func (f *fakeTopic) Routes(int32) []Route { return []Route{laterRoute}[:min(f.end, 1)] }
@@ -34,7 +35,9 @@ func (f *fakeTopic) Replicas(Route) (inSync, assigned int) {
 
 func (*fakeTopic) Image() *coord.Image { return new(coord.Image) }
 
-func (*fakeTopic) Admit(Route) (int, Writer, error) { return 64 << 10, Writer{Via: "later"}, nil }
+func (f *fakeTopic) Admit(Route) (int, Writer, error) {
+	return 64 << 10, Writer{Via: "later"}, f.refusal
+}
 
 func (*fakeTopic) Invalid(Route) (wire.PartitionID, error) {
 	return wire.PartitionID{Topic: 2001, Partition: 1}, nil

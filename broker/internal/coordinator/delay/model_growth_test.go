@@ -53,6 +53,8 @@ func (g *grownRig) Image() *coord.Image { return g.image }
 
 func (g *grownRig) Current(Route) bool { return true }
 
+func (g *grownRig) Admit(r Route) (int, Writer, error) { return new(fakeTopic).Admit(r) }
+
 func (g *grownRig) Replicas(Route) (inSync, assigned int) { return 3, 3 }
 
 func (g *grownRig) Routes(shard int32) []Route {
@@ -72,7 +74,7 @@ func (g *grownRig) Call(node wire.NodeID, ch peer.Channel, req, resp wire.Messag
 		g.fetches[n] = func() {
 			r := g.sources[n].read(from)
 			r.End, r.Stable, r.Epoch = r.Stable, cmp.Or(g.openAt[n], r.Stable), g.image.Partition(g.routes[n].Source).LeaderEpoch
-			if from >= r.Stable {
+			if r.Committed = r.End; from >= r.Stable {
 				r.Data = nil
 			}
 			resp.(*wire.FetchResponse).Partitions = []wire.FetchResult{r}

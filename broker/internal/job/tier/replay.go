@@ -159,7 +159,7 @@ func (v *visit) load(from wire.Offset) (*block, error) {
 func (v *visit) part(r ref, head []byte) (*block, error) {
 	t, id, charged := v.Tier, v.id, r
 	share := v.share * 2 / 3 // the first readers have taken whole blocks
-	if !v.continues { // readers start together, and the later ones are not counted yet
+	if !v.continues {        // readers start together, and the later ones are not counted yet
 		share /= 2
 	}
 	limit := max(bufferSize(share+1)/2, min(minPartBytes, v.whole.size/4), v.batch, minBatchSpace)
