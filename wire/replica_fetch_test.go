@@ -43,8 +43,22 @@ func replicationMessages() []Message {
 	id := PartitionID{4711, 3}
 	return []Message{
 		&ReplicaFetchRequest{2, 77, true, 5, 9, 250, 1 << 20, []ReplicaPosition{{id, 12, 4, 6, 3, 10, 50, 45, 20, 40, 11, 15, true, true, true, false}}, 0, 0},
-		&ReplicaFetchResponse{[]ReplicaResult{{id, 12, CodeTruncated, 10, 40, 15, 3, 48, []byte("state"), 4, []byte("data"), 0}}, false, 0},
+		&ReplicaFetchResponse{[]ReplicaResult{{id, 12, CodeTruncated, 10, 40, 15, 3, 48, []byte("state"), 4, []byte("data"), 0}}, false, 0, 0},
 		&ReplicaReadRequest{id, 20, 30, 3, 15, false, 0},
 		&ReplicaReadResponse{25, []byte("data")},
+	}
+}
+
+func TestMaxKeepNeedsVersion3(t *testing.T) {
+	var got ReplicaFetchResponse // reused, as by a fetcher
+	for _, c := range []struct {
+		v    Version
+		want uint8
+	}{{3, 127}, {2, 0}} {
+		r := NewReader((&ReplicaFetchResponse{Credits: true, MaxKeep: 127}).AppendTo(nil, c.v))
+		got.Decode(r, c.v)
+		if err := r.Finish(); err != nil || got.MaxKeep != c.want {
+			t.Errorf("version %d: got %+v, %v", c.v, got, err)
+		}
 	}
 }
