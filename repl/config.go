@@ -15,6 +15,8 @@ import (
 // Zero fields stand for the defaults named.
 type SetConfig struct {
 	Dirs []*storage.Dir
+	// MetadataDir, if set, is one of Dirs in which no partition is created.
+	MetadataDir *storage.Dir
 	Self wire.NodeID
 	// Clock is what the loops in run.go read. A manual set has none.
 	Clock *mem.Clock

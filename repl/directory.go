@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/flush"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 // A directory holds the services that the partitions of one data directory share.
@@ -80,7 +82,10 @@ func (s *Set) AddDir(dir *storage.Dir) {
 	d := newDirectory(s, dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.fetchClient.AddDisk(d.disk)
+	isReplica := func(p storage.FoundPartition) bool { return p.ID.Topic != wire.MetadataTopic }
+	if dir != s.config.MetadataDir || slices.ContainsFunc(dir.Partitions(), isReplica) { // followers with one disk append inline
+		s.fetchClient.AddDisk(d.disk)
+	}
 	s.directories.Store(new(append(s.dirs(), d)))
 	if s.running != nil {
 		d.startLoops(s.running)

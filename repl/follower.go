@@ -121,18 +121,18 @@ func (f *follower) backlogAtRisk() bool {
 func (f *follower) needsFlush() bool { return f.caughtUp && f.backlogAtRisk() }
 
 // Deliver implements fetch.Follower. Any goroutine may call it.
-func (f *follower) Deliver(apply func(mem.Now)) (ok, reserved bool) {
-	ok = f.loop.completions.push(apply)
-	return ok, ok && f.loop.signal()
-}
-
-// Run implements fetch.Follower. The caller owns the event loop, and ceases to.
-func (f *follower) Run(bytes int, inline bool) {
-	if bytes == 0 || inline && f.log.canAppendInline(int64(bytes)) {
+func (f *follower) Deliver(apply func(mem.Now), bytes int, inline bool) bool {
+	if !f.loop.completions.push(apply) {
+		return false
+	}
+	switch owner := f.loop.signal(); {
+	case !owner:
+	case bytes == 0 || inline && f.log.canAppendInline(int64(bytes)):
 		f.loop.runInline()
-	} else {
+	default:
 		f.loop.handOff()
 	}
+	return true
 }
 
 // Apply acts on the leader's result for the current position; see fetch.Follower.

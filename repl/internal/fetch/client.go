@@ -22,7 +22,7 @@ type Client struct {
 	rt        *sched.Runtime
 	self      wire.NodeID
 	transport Transport
-	disks     atomic.Pointer[[]*disk.Monitor] // all of the node's
+	disks     atomic.Pointer[[]*disk.Monitor] // those that may have replicas
 
 	brokerEpoch atomic.Int64             // 0 until the broker is registered
 	tokens      atomic.Uint64            // the highest number given to a session or a token
@@ -62,7 +62,6 @@ func (c *Client) fetcherFor(leader wire.NodeID, lane Lane) *fetcher {
 	if c.fetchers[r] == nil {
 		f := &fetcher{client: c, route: r, pending: map[*disk.Monitor]int{}, links: map[wire.PartitionID]*link{}}
 		f.retry.F, f.resume.F = f.release, f.send
-		f.appender.rt, f.appender.watchdog.F, f.appender.finished = c.rt, f.appender.check, func() { f.delivered(true) }
 		c.fetchers[r] = f
 	}
 	return c.fetchers[r]

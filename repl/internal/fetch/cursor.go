@@ -11,12 +11,10 @@ import (
 
 // A Follower applies the results for one partition.
 type Follower interface {
-	// Deliver queues apply for the partition's event loop, unless that is closed.
-	// If the loop was idle it is reserved, and waits for Run.
-	Deliver(apply func(mem.Now)) (ok, reserved bool)
-	// Run starts a reserved loop that has so many bytes to append. Only with
-	// inline may it append them on the calling goroutine.
-	Run(bytes int, inline bool)
+	// Deliver runs apply in the partition's event loop, or returns false if that is
+	// closed. apply appends so many bytes; only with inline may it do so on the
+	// calling goroutine.
+	Deliver(apply func(mem.Now), bytes int, inline bool) bool
 	// Apply is called in the loop with the result for the current position.
 	// r is valid only during the call. It reports whether r was OK and wholly
 	// appended, so that a result which continues it applies too.

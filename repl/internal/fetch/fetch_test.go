@@ -65,9 +65,7 @@ func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*me
 	p.network = append(p.network, func() { wire.CallLocal(serve, req, resp, read) })
 }
 
-func (p *pair) Deliver(apply func(mem.Now)) (ok, reserved bool) { return p.Post(apply), false }
-
-func (p *pair) Run(int, bool) {}
+func (p *pair) Deliver(apply func(mem.Now), _ int, _ bool) bool { return p.Post(apply) }
 
 func (p *pair) Apply(r *wire.ReplicaResult, _ mem.Now) bool {
 	p.results = append(p.results, r.Code)

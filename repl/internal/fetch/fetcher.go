@@ -16,7 +16,7 @@ import (
 const (
 	fetchWait       = 250 * time.Millisecond // long poll
 	maxPendingBytes = 4 * maxFetchBytes      // fetched and not yet appended, per fetcher and directory; see pendingLimit
-	maxInlineBytes  = 1 << 20                // of a response that one goroutine appends
+	maxInlineBytes  = 1 << 20                // of a response that the receiving goroutine appends itself
 
 	// A silent leader is probed for up to maxProbing after its last partition has
 	// moved away, so that leadership does not return to it.
@@ -33,8 +33,6 @@ type fetcher struct {
 	route
 	retry  mem.Timer // ends the hold after a failure
 	resume mem.Timer // sends the request that ends the parking
-
-	appender appender
 
 	mu          sync.Mutex
 	links       map[wire.PartitionID]*link
@@ -249,7 +247,8 @@ func (f *fetcher) failed(session uint64, took time.Duration, err error) {
 }
 
 // received hands the results to their partitions. Those of a small response are
-// appended together, so that a single request reports them all.
+// appended here, so that a single request reports them all, unless a disk that
+// hangs would then stop the replicas on other disks.
 func (f *fetcher) received(session uint64, took time.Duration, resp *wire.ReplicaFetchResponse, body *mem.Buf) {
 	results, bytes := resp.Results, 0
 	for i := range results {
@@ -257,6 +256,7 @@ func (f *fetcher) received(session uint64, took time.Duration, resp *wire.Replic
 	}
 	f.client.Charge(f.lane, bytes)
 	held := time.Duration(resp.HeldMicros) * time.Microsecond
+	inline := bytes <= maxInlineBytes && len(*f.client.disks.Load()) == 1
 	f.mu.Lock()
 	if session == f.session {
 		f.inFlight--
@@ -269,42 +269,27 @@ func (f *fetcher) received(session uint64, took time.Duration, resp *wire.Replic
 	f.holds++
 	f.mu.Unlock()
 	for i := range results {
-		f.deliver(&results[i], body, bytes <= maxInlineBytes)
+		f.deliver(&results[i], body, inline)
 	}
 	if body != nil {
 		body.Release()
 	}
-	if !f.appender.maybeStart() {
-		f.delivered(bytes > 0)
-	}
-}
-
-// delivered ends the hold of received.
-func (f *fetcher) delivered(records bool) {
 	f.mu.Lock()
-	if f.holds--; records {
+	if f.holds--; bytes > 0 {
 		f.window.deferred = slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.pending[d] > 0 })
 	}
 	f.mu.Unlock()
 	f.send()
 }
 
-// deliver sends r to its partition's event loop, and keeps body until it is applied. The receiving goroutine
-// appends small responses itself, unless a disk that hangs would then stop the replicas on other disks.
-func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, small bool) {
+// deliver sends r to its partition's event loop, and keeps body until it is applied.
+func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, inline bool) {
 	c := f.claim(r)
 	if c == nil {
 		return
 	}
-	d, bytes := newDelivery(f, c, r, body), len(r.Data)
-	switch ok, reserved := c.follower.Deliver(d.run); {
-	case !ok:
+	if d := newDelivery(f, c, r, body); !c.follower.Deliver(d.run, len(r.Data), inline) {
 		d.release()
-	case !reserved:
-	case small && bytes > 0 && len(*f.client.disks.Load()) > 1:
-		f.appender.add(c.follower, bytes)
-	default:
-		c.follower.Run(bytes, small)
 	}
 }
 

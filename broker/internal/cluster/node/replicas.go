@@ -18,6 +18,9 @@ const openAtOnce = 16
 func (n *Node) newReplicaSet() *repl.Set {
 	c := n.config.Replicas
 	c.Self, c.Dirs, c.MaxHosted = n.config.ID, n.dirs.Open(), n.config.MaxFiles.maxReplicas()
+	if n.config.MetadataOnly {
+		c.MetadataDir = c.Dirs[0]
+	}
 	c.Clock, c.Manual, c.Log = n.env.Clock, n.env.Manual, n.env.Log
 	c.OnEvent, c.Call = n.onReplicaEvent, transport{n.net}.callReplica
 	c.ProposeISR = func(change repl.ISRChange, done func(error)) { n.reconciler.ProposeISR(change, done) }
