@@ -65,6 +65,12 @@ func (rd *reader) readAhead(s *stream, records int) {
 	}
 }
 
+// lags reports whether a source has records that its queue has yet to get from a read.
+func (rd *reader) lags(s *stream) bool {
+	v, _, err := rd.m.Data.Reader(s.id)
+	return s.reading || err == nil && s.q.WantsRead() && s.q.Next() < v.Bound()
+}
+
 // refreshEnds brings the sources' ends up to date for fairShare.
 func (rd *reader) refreshEnds() {
 	m := rd.m

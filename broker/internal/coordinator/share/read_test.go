@@ -23,6 +23,9 @@ type readRig struct {
 	ids   []wire.PartitionID
 	reads []func()
 	read  map[wire.PartitionID]int
+
+	slow      wire.TopicID // its reads go to slowReads
+	slowReads []func()
 }
 
 func newReadRig(t *testing.T, partitions int32, records int) *readRig {
@@ -63,7 +66,11 @@ func (r *readRig) fetch(c *wire.Call) {
 		c.Reply(&wire.FetchResponse{Partitions: f.Results})
 		f.Release()
 	}
-	r.reads = append(r.reads, func() { r.s.Data.Fetch(f) })
+	if read := func() { r.s.Data.Fetch(f) }; req.Partitions[0].Topic == r.slow {
+		r.slowReads = append(r.slowReads, read)
+	} else {
+		r.reads = append(r.reads, read)
+	}
 }
 
 func (r *readRig) finish() {
@@ -144,4 +151,44 @@ func TestReadAheadEvictsNoBatchThatExceedsTheCache(t *testing.T) {
 	r.Append(r.p, "a="+strings.Repeat("x", 5<<20))
 	r.Append(r.p, slices.Repeat([]string{"b=" + strings.Repeat("x", readBytes/2)}, 8)...)
 	r.expect(r.send("m", 100), "got 0:1")
+}
+
+// One partition's batches are too large for readAhead, and take longer to read. The cache ages out between two polls.
+func TestSlowMemberGetsEachPartitionInTurn(t *testing.T) {
+	r := &readRig{Host: nodetest.New(t), read: map[wire.PartitionID]int{}}
+	r.s = New(Config{Node: r.Node, Data: r.NewPlane(admission.Config{}), Work: r.Work, NewID: r.NewID})
+	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{brokerapi.APILoadShares: r.load, brokerapi.APISaveShares: r.save, wire.APIFetch: r.fetch})
+	r.Must(r.Submit(coord.CreateInternalTopic{ID: coord.GroupsTopic, Partitions: 1}))
+	for i, size := range []int{1, 2 * maxReadAhead} {
+		p := r.Create(fmt.Sprint("t", i))
+		r.Append(p, slices.Repeat([]string{"k=" + strings.Repeat("x", size)}, 11)...)
+		r.ids, r.slow = append(r.ids, p.ID()), p.ID().Topic
+	}
+	polls := map[wire.PartitionID]int{}
+	for epoch := range int32(11) {
+		answered := false
+		r.s.Serve(&Request{
+			Caller: new(admission.Caller), Group: "g", Member: "m", Epoch: epoch, Add: r.ids, MaxRecords: 1, MaxBytes: 8 << 20, MaxWait: time.Second,
+		}, func(resp *Response, err error) {
+			r.Must(err)
+			if answered = true; epoch > 0 {
+				polls[resp.Deliveries[0].ID]++
+			}
+		})
+		for range 55 {
+			r.Settle()
+			slow := r.slowReads
+			r.slowReads = nil
+			r.finish()
+			r.reads = append(r.reads, slow...)
+			r.finish()
+			r.Advance(100 * time.Millisecond)
+		}
+		if !answered {
+			t.Fatal("a poll got no response")
+		}
+	}
+	if polls[r.ids[0]] != 5 || polls[r.ids[1]] != 5 {
+		t.Errorf("ten polls served %v", polls)
+	}
 }

@@ -16,6 +16,9 @@ const (
 	maxWait = time.Minute
 	// errorWait keeps a client from spinning on a partition that it has yet to drop.
 	errorWait = 100 * time.Millisecond
+	// readWait is for how long the fetch of a slow member waits for the partition whose turn it is. The cache has
+	// aged out since its last fetch, so the partitions that need a background read would never be served.
+	readWait = 100 * time.Millisecond
 	// storeTimeout is shorter than the time for which clients wait beyond MaxWait.
 	storeTimeout = 8 * time.Second
 )
@@ -72,14 +75,15 @@ var (
 type request struct {
 	*Request
 	Response
-	done    func(*Response, error) // nil once it is answered
-	session *session
-	taken   int           // records
-	taking  bool          // it waits for records
-	tried   bool          // in every partition, and the member has no inherited locks
-	until   time.Duration // end of the current wait
-	checkAt time.Duration // when to ask whether it holds up an acknowledgement
-	refused []Delivery    // partitions that the session could not keep
+	done      func(*Response, error) // nil once it is answered
+	session   *session
+	taken     int           // records
+	taking    bool          // it waits for records
+	tried     bool          // in every partition, and the member has no inherited locks
+	until     time.Duration // end of the current wait
+	checkAt   time.Duration // when to ask whether it holds up an acknowledgement
+	readUntil time.Duration // see readWait
+	refused   []Delivery    // partitions that the session could not keep
 
 	stores       []ackStore
 	lingersUntil time.Duration // see lingers
@@ -126,6 +130,9 @@ func (m *machine) accept(req *Request, done func(*Response, error)) {
 		r.checkAt = m.nextAckCheck(s)
 		if m.backlog && m.leaders > 1 && !req.Concurrent {
 			r.until = min(r.until, m.now.Mono+s.pace.patience(m.now.Mono))
+		}
+		if s.pace.records > 0 && m.now.Mono-s.pace.sentAt >= queue.MaxCacheAge {
+			r.readUntil = m.now.Mono + min(readWait, (r.until-m.now.Mono)/2)
 		}
 	}
 }
@@ -210,15 +217,22 @@ func (m *machine) take(r *request, records int) {
 		if p != nil {
 			p.want()
 		}
-		if p == nil || !p.loaded() || p.dry && e.settled == p.streams {
+		if p == nil || !p.loaded() {
 			continue
 		}
-		limit, err := m.Data.AdmitRead(r.Caller, m.image, e.id, int64(t.Bytes), m.now)
-		if err == nil { // else a quota is used up, and the next tick tries again
-			t.Bytes = int(limit)
-			m.takeFrom(r, e, &t)
+		if !p.dry || e.settled != p.streams {
+			limit, err := m.Data.AdmitRead(r.Caller, m.image, e.id, int64(t.Bytes), m.now)
+			if err == nil { // else a quota is used up, and the next tick tries again
+				t.Bytes = int(limit)
+				m.takeFrom(r, e, &t)
+			}
+			r.tried = r.tried && e.settled == p.streams
 		}
-		r.tried = r.tried && e.settled == p.streams
+		if t.Taken == 0 && m.now.Mono < r.readUntil && m.reader.lags(p.streams[source]) {
+			r.tried = false
+			m.wakeBy(r.readUntil)
+			return
+		}
 	}
 	if t.Taken > 0 {
 		r.taken = t.Taken

@@ -11,8 +11,8 @@ import (
 
 const (
 	maxCacheBytes = 4 << 20 // of one queue, apart from its last read
-	// maxCacheAge bounds for how long a record can be delivered after compaction has removed it.
-	maxCacheAge = 5 * time.Second
+	// MaxCacheAge bounds for how long a record can be delivered after compaction has removed it.
+	MaxCacheAge = 5 * time.Second
 )
 
 // A Purpose is why the queue needs a read. Purposes take turns, so none starves another.
@@ -178,7 +178,7 @@ func (q *Queue) needs(b *Batch) bool {
 
 // Evict drops the batches that are old or not needed.
 func (q *Queue) Evict(now time.Duration) {
-	q.cache.drop(func(b cached) bool { return now-b.readAt > maxCacheAge || !q.needs(b.Batch) })
+	q.cache.drop(func(b cached) bool { return now-b.readAt > MaxCacheAge || !q.needs(b.Batch) })
 }
 
 // EvictAll empties the cache.

@@ -75,6 +75,7 @@ type Queue struct {
 	reasons    map[wire.Offset]string // of dead records
 	persistent bool                   // the window may have a persistent record
 	retried    bool                   // the last record handed out was a persistent one
+	recovered  int                    // shrunken deliveries accepted since the last repeated failure; see maxDelivery
 
 	// Order by key.
 	orderedFrom wire.Offset      // see state.State

@@ -78,6 +78,9 @@ func (q *Queue) settle(r *record, ackType int8, now time.Duration) {
 	switch ackType {
 	case Accept:
 		q.Counts.Accepted++
+		if r.deliveries > shrinkAfter {
+			q.recovered = min(q.recovered+1, state.MaxRecords)
+		}
 		q.finish(r)
 	case Reject:
 		q.Counts.Rejected++
@@ -104,6 +107,9 @@ func (q *Queue) settle(r *record, ackType int8, now time.Duration) {
 func (q *Queue) unlock(r *record, last state.Kind, now time.Duration) {
 	r.kind, r.until = state.Available, now
 	q.changes++
+	if r.deliveries >= shrinkAfter {
+		q.recovered = 0
+	}
 	if q.exhausted(r) {
 		q.kill(r, last)
 	}

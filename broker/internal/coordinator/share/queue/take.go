@@ -61,8 +61,8 @@ func (r *record) persistent() bool {
 	return r.deliveries >= persistentAfter && r.kind == state.Available
 }
 
-// takePersistent takes the persistent record that has waited longest.
-func (q *Queue) takePersistent(t *Taker) []Pick {
+// takePersistent takes the persistent records that have waited longest.
+func (q *Queue) takePersistent(t *Taker) (picks []Pick) {
 	if !q.persistent || t.Taken > 0 || t.Records == 0 {
 		return nil
 	}
@@ -76,19 +76,21 @@ func (q *Queue) takePersistent(t *Taker) []Pick {
 			due = append(due, r)
 		}
 	}
-	for len(due) > 0 {
-		r := slices.MinFunc(due, func(a, b *record) int { return cmp.Compare(a.until, b.until) })
-		p, gone := q.locate(r, ToDeliver)
-		if gone {
+	slices.SortStableFunc(due, func(a, b *record) int { return cmp.Compare(a.until, b.until) })
+	for _, r := range due {
+		if t.Records == 0 {
+			break
+		}
+		if p, gone := q.locate(r, ToDeliver); gone {
 			q.skip(r)
 		} else if p.Batch == nil {
-			return nil
-		} else if picks := q.offer(t, r, p, nil); len(picks) > 0 {
-			return picks
+			break
+		} else {
+			picks = q.offer(t, r, p, picks)
 		}
-		due = slices.DeleteFunc(due, func(other *record) bool { return other == r })
 	}
-	return nil
+	slices.SortFunc(picks, func(a, b Pick) int { return cmp.Compare(a.Ref().Offset, b.Ref().Offset) })
+	return picks
 }
 
 func (q *Queue) takeOthers(t *Taker, now time.Duration) []Pick {
@@ -155,16 +157,20 @@ func (q *Queue) takeTracked(t *Taker) (picks []Pick) {
 	return picks
 }
 
+// shrinkAfter is the number of failed deliveries from which a record's next one is small.
+const shrinkAfter = 2
+
 // maxDelivery returns how many records may be sent together with r, itself included. Late deliveries
-// shrink, so that a record which fails its whole poll makes no dead letters of the others.
+// shrink, so that a record which fails its whole poll makes no dead letters of the others. They double
+// again while such records are accepted, as after an outage. A last delivery is always alone.
 func (q *Queue) maxDelivery(r *record) int {
 	switch {
-	case r.deliveries == 0:
-		return math.MaxInt32
-	case r.deliveries >= 4 || q.rules.MaxDeliveries > 1 && r.deliveries >= q.rules.MaxDeliveries-1:
+	case r.deliveries > 0 && q.rules.MaxDeliveries > 1 && r.deliveries >= q.rules.MaxDeliveries-1:
 		return 1
+	case r.deliveries < shrinkAfter:
+		return math.MaxInt32
 	}
-	return [...]int{1: math.MaxInt32, 2: 64, 3: 8}[r.deliveries]
+	return max([...]int{64, 8, 1}[min(r.deliveries-shrinkAfter, 2)], q.recovered+1)
 }
 
 // offer adds r to picks if t takes it.
