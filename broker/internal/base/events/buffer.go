@@ -39,7 +39,8 @@ type Event struct {
 	record *slog.Record // nil once logged
 }
 
-// A Buffer holds the newest events. It is safe for concurrent use, and the zero
+// A Buffer holds the newest events. Once it is full, the kind that takes most of it gives up its oldest,
+// so a frequent kind crowds out no rare one. It is safe for concurrent use, and the zero
 // value is empty.
 //
 // The JSON lives in a circular arena, because long-lived strings scattered
@@ -66,11 +67,13 @@ type slot struct {
 	record *slog.Record
 	at     uint64 // in the arena, before wrapping
 	len    int
+	kind   *kindState
 }
 
 type kindState struct {
 	count, suppressed int64
 	throttle          *mem.Bucket
+	events, bytes     int // kept
 }
 
 // Add records an event, shortening long fields. It never waits for a reader.
@@ -92,7 +95,7 @@ func (b *Buffer) Add(kind Kind, fields []slog.Attr, now mem.Now) {
 	record := slog.NewRecord(time.UnixMilli(now.Wall), kind.Level, kind.Message, 0)
 	record.AddAttrs(fields...)
 	b.last++
-	b.put(Event{b.last, encode(b.last, kind.Name, fields, now.Wall), &record})
+	b.put(Event{b.last, encode(b.last, kind.Name, fields, now.Wall), &record}, k)
 	if b.changed != nil {
 		close(b.changed)
 		b.changed = nil
@@ -110,19 +113,50 @@ func (b *Buffer) stateOf(kind string) *kindState {
 	return b.kinds[kind]
 }
 
-// put stores e, evicting the oldest events as needed.
-func (b *Buffer) put(e Event) {
+// put stores e, evicting other events as needed.
+func (b *Buffer) put(e Event, kind *kindState) {
 	if b.arena == nil {
 		b.arena = make([]byte, arenaBytes)
 	}
-	end := b.written + uint64(len(e.JSON))
-	for b.first < b.added && (b.added-b.first == Capacity || end-b.slot(b.first).at > arenaBytes) {
-		b.first++
+	if b.added-b.first == Capacity {
+		b.evict(func(k *kindState) int { return k.events })
 	}
-	n := copy(b.arena[b.written%arenaBytes:], e.JSON)
-	copy(b.arena, e.JSON[n:])
-	*b.slot(b.added) = slot{e.Seq, e.record, b.written, len(e.JSON)}
+	end := b.written + uint64(len(e.JSON))
+	for b.first < b.added && end-b.slot(b.first).at > arenaBytes {
+		b.evict(func(k *kindState) int { return k.bytes })
+	}
+	b.write([]byte(e.JSON), b.written)
+	*b.slot(b.added) = slot{e.Seq, e.record, b.written, len(e.JSON), kind}
 	b.added, b.written = b.added+1, end
+	kind.events, kind.bytes = kind.events+1, kind.bytes+len(e.JSON)
+}
+
+// evict drops the oldest event of the kind with the greatest share. The events before it close the gap.
+func (b *Buffer) evict(share func(*kindState) int) {
+	most := 0
+	for _, k := range b.kinds {
+		most = max(most, share(k))
+	}
+	n := b.first
+	for share(b.slot(n).kind) < most {
+		n++
+	}
+	gone := *b.slot(n)
+	gone.kind.events, gone.kind.bytes = gone.kind.events-1, gone.kind.bytes-gone.len
+	var line []byte
+	for ; n > b.first; n-- {
+		s := b.slot(n)
+		*s = *b.slot(n - 1)
+		line = b.appendJSON(line[:0], s)
+		s.at += uint64(gone.len)
+		b.write(line, s.at)
+	}
+	b.first++
+}
+
+func (b *Buffer) write(line []byte, at uint64) {
+	n := copy(b.arena[at%arenaBytes:], line)
+	copy(b.arena, line[n:])
 }
 
 func (b *Buffer) slot(n uint64) *slot { return &b.slots[n%Capacity] }

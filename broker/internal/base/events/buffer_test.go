@@ -202,3 +202,30 @@ var (
 	plain     = Kind{Name: "topic_created", Message: "topic created"}
 	throttled = Kind{Name: "client_refused", Throttled: true}
 )
+
+func TestFrequentKindCrowdsOutNoOther(t *testing.T) {
+	for _, size := range []int{1, maxFieldBytes} { // the number of events is the limit, or their bytes
+		var b Buffer
+		var want, got []string
+		for n := range 5 * Capacity {
+			b.Add(plain, []slog.Attr{slog.String("topic", strings.Repeat("x", size))}, mem.Now{})
+			if fields := []slog.Attr{slog.Int("node", n)}; n%100 == 0 {
+				b.Add(BrokerFenced, fields, mem.Now{})
+				want = append(want, encode(b.last, BrokerFenced.Name, fields, 0))
+			}
+		}
+		seen := uint64(0)
+		for seen < b.Last() {
+			found, lost, _ := b.After(seen, Capacity)
+			seen += lost + uint64(len(found))
+			for _, e := range found {
+				if strings.Contains(e.JSON, BrokerFenced.Name) {
+					got = append(got, e.JSON)
+				}
+			}
+		}
+		if seen != b.Last() || fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Errorf("%d of %d rare events are kept, or they have changed", len(got), len(want))
+		}
+	}
+}

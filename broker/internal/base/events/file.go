@@ -34,6 +34,7 @@ const (
 // A savedLine is an event, or the trailer of a clean stop.
 type savedLine struct {
 	Seq  uint64
+	Kind string
 	Next uint64
 }
 
@@ -54,7 +55,7 @@ func (f *file) load(e *Buffer) error {
 			next = v.Next
 			break
 		}
-		e.put(Event{Seq: v.Seq, JSON: string(line)})
+		e.put(Event{Seq: v.Seq, JSON: string(line)}, e.stateOf(v.Kind))
 		f.size += int64(len(line)) + 1
 		newest, next = v.Seq, v.Seq+1+crashGap
 		text = rest
