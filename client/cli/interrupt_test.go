@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,8 @@ import (
 	"testing"
 	"testing/iotest"
 	"time"
+
+	"github.com/teralog/teralog/internal/harness/inproc"
 )
 
 // A step is a reader or a writer that does something when it is used.
@@ -119,6 +122,18 @@ func TestProduceInterruptedGivesUp(t *testing.T) {
 	mustBeInterrupted(t, err)
 	if text := err.Error(); !strings.Contains(text, "were not") && !strings.Contains(text, "none of") {
 		t.Fatalf("nothing is said of what was not acknowledged: %v", err)
+	}
+}
+
+func TestProduceStopsIfNoBrokerDescribesTheTopic(t *testing.T) {
+	cluster := inproc.Start(t, 1)
+	t.Setenv("TERALOG_SERVERS", cluster.Servers()[0])
+	s := shell{t}
+	s.run("topic create t", "")
+	stop := step(func([]byte) (int, error) { return 0, cmp.Or(cluster.Stop(), io.EOF) })
+	_, notes, code := s.try("produce t --delivery-timeout 50ms", io.MultiReader(stop, strings.NewReader(strings.Repeat("line\n", 100))))
+	if code == 0 || !strings.Contains(notes, "gave up at line 1; what follows was not sent") || strings.Contains(notes, "line 2") {
+		t.Fatalf("exit status %d:\n%s", code, notes)
 	}
 }
 

@@ -27,6 +27,8 @@ type refreshState struct {
 // resolve fetches a topic's metadata, and releases both locks meanwhile. It bypasses the
 // cache, which could bind the sender to the id of a deleted topic.
 func (s *Sender) resolve(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, s.config.DeliveryTimeout)
+	defer cancel()
 	s.unlockBoth()
 	t, err := s.cluster.Topic(ctx, name)
 	s.lockBoth()
