@@ -76,8 +76,9 @@ func topicAddPartitions(ctx context.Context, args []string, in io.Reader, out, n
 
 Grows a topic; it can never shrink. Keys map to other partitions afterwards.
 Native producers and consumer groups keep each key in order across the change.
-In a compacted topic, a key that moves leaves its old value behind, where no later
-tombstone reaches it. At a terminal, the command then asks first.
+Kafka producers do so only if you stop them for it. In a compacted topic, a key that
+moves leaves its old value behind, where no later tombstone reaches it. At a terminal,
+the command asks first if the topic is compacted or a strict queue reads it.
 
   teralog topic add-partitions orders -p 24
 `, out)

@@ -68,6 +68,11 @@ func (c Change) Consequences(ctx context.Context, groups Groups) (all []Conseque
 // Growth returns the consequences of adding partitions to the topic as the change leaves it.
 func (c Change) Growth() []Consequence {
 	all := []Consequence{{Text: "Keys will map to other partitions, and partitions cannot be removed again."}}
+	if queues := valueOf(c.Before.Settings, "backlog.queues", none); queues != none && queues != "" {
+		const format = "The strict queues of %s (%s) keep a key in order only if no Kafka producer still uses the old number of partitions. " +
+			"Stop those producers first, and start them again afterwards."
+		all = append(all, Consequence{fmt.Sprintf(format, c.Before.Name, queues), true})
+	}
 	if !c.mayHaveRecords() {
 		return all
 	}

@@ -62,5 +62,7 @@ func TestGrowth(t *testing.T) {
 	f("cleanup.policy=compact", "", -1, true) // offline
 	f("cleanup.policy=delete", "", 1, false)
 	f("cleanup.policy=delete", "cleanup.policy=compact", 1, true)
+	f("backlog.queues=shipping", "", 1, true)
+	f("backlog.queues=none", "", 1, false)
 	f("", "", -1, true) // not described
 }

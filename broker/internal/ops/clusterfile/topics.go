@@ -208,6 +208,9 @@ func (p *planner) alterTopic(s *section, t *coord.Topic, partitions, factor coun
 		if t.Config.Cleanup.Compacts() {
 			warning = " (warning: the topic is compacted, so each key that moves leaves its old value behind)"
 		}
+		if len(t.Queues()) > 0 {
+			warning += " (warning: a strict queue reads the topic, so stop its Kafka producers during the change)"
+		}
 		change := s.change(partitions.line, "alter", "partitions: %d -> %d%s", old, partitions.n, warning)
 		p.add(phaseAlter, coord.AddPartitions{ID: t.ID, Total: int32(partitions.n)}, nil, change)
 	} else if partitions.n != 0 && partitions.n < old {
