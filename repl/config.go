@@ -17,7 +17,7 @@ type SetConfig struct {
 	Dirs []*storage.Dir
 	// MetadataDir, if set, is one of Dirs in which no partition is created.
 	MetadataDir *storage.Dir
-	Self wire.NodeID
+	Self        wire.NodeID
 	// Clock is what the loops in run.go read. A manual set has none.
 	Clock *mem.Clock
 	// Manual says that no goroutine exists: work is only queued, and things
