@@ -17,7 +17,7 @@ const (
 	// stoppedOffsets is from how many offsets on a round takes no further group without members. A
 	// broker's restart concerns nearly all of them at once.
 	stoppedOffsets = 8 * sampleOffsets
-	// restAfter is how many samples in a row must follow no change. One is enough for a group without members.
+	// restAfter is how many samples in a row must follow no change.
 	restAfter = 2
 )
 
@@ -263,8 +263,7 @@ func (s *sampler) maybeRest(g *group, sample []wire.GroupPartition) {
 	busy := rebalancing(g.state) || len(g.pending)+len(g.reservedIDs) > 0
 	nearLimit := offsetLimit.Near(len(g.offsets)) || memberLimit.Near(len(g.members))
 	unmeasured := slices.ContainsFunc(sample, func(p wire.GroupPartition) bool { return p.Code != wire.CodeOK })
-	settled := g.rest.quiet >= restAfter || g.rest.quiet > 0 && len(g.members) == 0
-	if !settled || busy || unmeasured || nearLimit {
+	if g.rest.quiet < restAfter || busy || unmeasured || nearLimit {
 		return
 	}
 	g.rest.awake = false

@@ -21,12 +21,12 @@ func TestStoppedGroupsRest(t *testing.T) {
 	for _, name := range []string{"g", "h", "i"} {
 		r.commit(wire.GroupMember{Group: name}, at(0, 40)).ok()
 	}
-	equal(t, "queries for three new groups", queriesInAMinute(), 1)
+	equal(t, "queries for three new groups", queriesInAMinute(), restAfter)
 	equal(t, "queries while nothing changes", queriesInAMinute(), 0)
 
 	d := call(r, func(done func(*wire.GroupDescription, error)) { r.c.Describe("g", done) }).ok()
 	equal(t, "samples in two minutes", len(d.History), 24)
-	equal(t, "the last one", d.History[23].Lag, wire.Lag{Records: 60, Millis: 115_000})
+	equal(t, "the last one", d.History[23].Lag, wire.Lag{Records: 60, Millis: 110_000})
 	var out strings.Builder
 	w := metrics.NewWriter(&out)
 	r.c.WriteMetrics(w)
@@ -36,9 +36,9 @@ func TestStoppedGroupsRest(t *testing.T) {
 	r.changed = []wire.TopicID{ordersID + 1}
 	equal(t, "queries after a change of another topic", queriesInAMinute(), 0)
 	r.changed = []wire.TopicID{ordersID}
-	equal(t, "queries after a change of theirs", queriesInAMinute(), 1)
+	equal(t, "queries after a change of theirs", queriesInAMinute(), restAfter)
 	r.commit(nobody, at(0, 50)).ok()
-	equal(t, "queries after a commit", queriesInAMinute(), 1)
+	equal(t, "queries after a commit", queriesInAMinute(), restAfter)
 
 	r.Advance(54 * time.Minute)
 	equal(t, "groups expired early", len(r.expired), 0)
@@ -63,7 +63,7 @@ func TestManyStoppedGroupsTakeTurns(t *testing.T) {
 	}
 	for n := range 3 * perRound {
 		d := call(r, func(done func(*wire.GroupDescription, error)) { r.c.Describe(fmt.Sprint("g", n), done) }).ok()
-		equal(t, "each group has had its turn", len(d.History) > 0, true)
+		equal(t, "samples of each group", len(d.History), 1)
 	}
 }
 
