@@ -66,7 +66,7 @@ func (f *follower) upToDate() bool {
 	return f.near || !f.behind && f.role.inSync() && f.role.current.Leader != wire.NoNode
 }
 
-// leftISR moves the follower to the catch-up lane.
+// leftISR moves the follower off the sync lane.
 func (f *follower) leftISR() { f.near = false }
 
 // report queues the replica's position for the leader.
@@ -79,11 +79,17 @@ func (f *follower) report(now mem.Now) {
 		f.truncate(o.highWatermark)
 		return
 	}
-	lane := fetch.LaneCatchUp
-	if f.near || f.role.inSync() {
-		lane = fetch.LaneSync
+	f.cursor.Report(leader, f.lane(), f.position(now), now)
+}
+
+func (f *follower) lane() fetch.Lane {
+	switch a := f.role.current; {
+	case f.near || f.role.inSync():
+		return fetch.LaneSync
+	case a.ThrottleOnlyNew && !a.Adding && !f.backfill.created:
+		return fetch.LaneUnthrottled
 	}
-	f.cursor.Report(leader, lane, f.position(now), now)
+	return fetch.LaneCatchUp
 }
 
 func (f *follower) position(now mem.Now) wire.ReplicaPosition {

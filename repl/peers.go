@@ -67,8 +67,8 @@ func (s *Set) FetchedBy(id wire.PartitionID, node wire.NodeID, epoch wire.Epoch)
 }
 
 // SetCatchUpRate limits the bytes per second that this node fetches for replicas
-// outside the ISR and for repair; 0 removes the limit. It takes effect with the
-// next request.
+// outside the ISR, but see Assignment.ThrottleOnlyNew; 0 removes the limit. It takes
+// effect with the next request.
 func (s *Set) SetCatchUpRate(rate int64) { s.fetchClient.SetCatchUpRate(rate) }
 
 // SilentLeaders returns, in order, the brokers that have not responded for a session

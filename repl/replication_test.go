@@ -370,6 +370,26 @@ func TestCatchUpThrottle(t *testing.T) {
 	c.want("ISR", c.state.ISR, "[1 2 3]")
 }
 
+func TestCatchUpThrottleSparesOldReplicas(t *testing.T) {
+	c := newCluster(t, Settings{})
+	c.state.ThrottleOnlyNew = true
+	c.write(1, acksAll, 1)
+	c.kill(3)
+	c.setISR(1, 2)
+	c.write(1, acksAll, 200)
+	c.start(3)
+	c.nodes[3].set.SetCatchUpRate(1)
+	c.run(500)
+	c.want("ISR with an old replica", c.state.ISR, "[1 2 3]")
+
+	c.wipe(3)
+	c.setISR(1, 2)
+	c.start(3)
+	c.nodes[3].set.SetCatchUpRate(4000)
+	c.run(2000)
+	c.want("ISR with a new replica", c.state.ISR, "[1 2]")
+}
+
 func TestIdlePartitionCostsNothing(t *testing.T) {
 	c := newCluster(t, Settings{})
 	c.write(1, acksAll, 1)

@@ -36,6 +36,9 @@ type Assignment struct {
 	// Adding says that a move is adding this replica, and may delete another as
 	// soon as this one is in sync.
 	Adding bool
+	// ThrottleOnlyNew exempts a replica that has only fallen behind from the catch-up rate.
+	// The leader must know version 3 of ReplicaFetch.
+	ThrottleOnlyNew bool
 	// HandOver makes the leader refuse writes, and propose an empty ISR once its
 	// in-sync followers have its whole log.
 	HandOver bool

@@ -1778,6 +1778,9 @@ func (m *ReplicaFetchRequest) AppendTo(dst []byte, v Version) []byte {
 		dst = Append8(dst, m.Keep)
 		dst = Append8(dst, m.Ahead)
 	}
+	if v >= 3 {
+		dst = AppendBool(dst, m.Unthrottled)
+	}
 	dst = appendSlice(dst, m.Positions)
 	if v >= 1 {
 		for i := range m.Positions {
@@ -1801,6 +1804,10 @@ func (m *ReplicaFetchRequest) Decode(r *Reader, v Version) {
 	if v >= 1 {
 		m.Keep = r.U8()
 		m.Ahead = r.U8()
+	}
+	m.Unthrottled = false
+	if v >= 3 {
+		m.Unthrottled = r.Bool()
 	}
 	m.Positions = readSlice(r, m.Positions)
 	if v >= 1 {

@@ -11,12 +11,13 @@ import "slices"
 //
 //wire:api 29 versions=0-3 memory=4
 //wire:since 1 Keep Ahead
+//wire:since 3 Unthrottled
 //wire:since 0 Positions
 //wire:since 1 Positions[].Readers
 type ReplicaFetchRequest struct {
 	Replica       NodeID
 	BrokerEpoch   int64
-	CatchUp       bool   // which of the follower's two sessions: true for the throttled one
+	CatchUp       bool   // the session is for replicas that are not near the ISR
 	Session       uint64 // rises within a broker epoch
 	Sequence      uint64 // 0 starts the session; then rises by one
 	MaxWaitMillis uint32
@@ -26,6 +27,8 @@ type ReplicaFetchRequest struct {
 	// From version 1.
 	Keep  uint8 // how many earlier requests stay waiting, each a credit of its MaxBytes
 	Ahead uint8 // how many tokens after a position's the leader may answer too
+
+	Unthrottled bool // from version 3, with CatchUp: a third session, for replicas that have only fallen behind
 }
 
 // A ReplicaPosition is a follower's state in one partition.

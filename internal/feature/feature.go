@@ -256,4 +256,7 @@ const (
 const (
 	// The files of audit events end in padding, and with audit.flush=ahead they hold notices with offsets.
 	AuditNotices = 6
+
+	// Replicas that have only fallen behind catch up in a fetch session of their own, which no move throttles.
+	UnthrottledCatchUp = 6
 )

@@ -79,6 +79,27 @@ func TestMovesTakeTurns(t *testing.T) {
 	})
 }
 
+func TestThrottleSparesReplicasThatFellBehind(t *testing.T) {
+	withAdminRig(t, 3, func(r *adminRig) {
+		r.create(4, 3)
+		r.createOn("idle", 2<<20, 1)
+		r.must(r.c.SetMoveThrottle(r.ctx, 8<<10))
+		r.moveTo(r.partitions("idle"), 3)
+		r.Stop(3)
+		r.fillPartitions(4, 512<<10)
+		r.Restart(3)
+		time.Sleep(5 * time.Second)
+		for _, p := range r.Broker(1).Image().Topic(adminTopic).States {
+			if len(p.ISR) != 3 {
+				r.t.Errorf("ISR %v five seconds after the restart", p.ISR)
+			}
+		}
+		if !r.Broker(1).Image().Topic("idle").States[0].Moving() {
+			r.t.Error("the move has ignored the throttle")
+		}
+	})
+}
+
 func TestMovesThatRestoreRedundancyGoFirst(t *testing.T) {
 	testenv.Long(t)
 	withAdminRig(t, 3, func(r *adminRig) {

@@ -105,8 +105,11 @@ func (c *Client) CountBackfill(begins bool) {
 	}
 }
 
-// throttle returns the limit in force, or nil.
-func (c *Client) throttle() *throttle {
+// throttle returns the limit in force on lane, or nil.
+func (c *Client) throttle(lane Lane) *throttle {
+	if lane != LaneCatchUp {
+		return nil
+	}
 	if t := c.catchUp.Load(); t != nil || c.backfills.Load() == 0 {
 		return t
 	}
@@ -125,22 +128,12 @@ func setRate(t *atomic.Pointer[throttle], rate int64) {
 // Charge counts n bytes received on lane, also against its rate limit.
 func (c *Client) Charge(lane Lane, n int) {
 	c.bytesIn.Add(int64(n))
-	if t := c.throttle(); t != nil && lane == LaneCatchUp {
+	if t := c.throttle(lane); t != nil {
 		t.Take(mem.Now{Mono: c.rt.Mono()}, int64(n))
 	}
 }
 
-// AfterThrottle calls f once the catch-up bytes fetched so far are paid for.
-func (c *Client) AfterThrottle(f func()) {
-	t, now := c.throttle(), mem.Now{Mono: c.rt.Mono()}
-	if t == nil {
-		f()
-		return
-	}
-	c.rt.Wheel.At(now.Mono+t.Wait(now), f)
-}
-
-// Read sends a repair's request on the catch-up lane. resp is valid until done
+// Read sends a repair's request on the catch-up connection. resp is valid until done
 // releases body, which may be nil.
 func (c *Client) Read(donor wire.NodeID, req *wire.ReplicaReadRequest, resp *wire.ReplicaReadResponse, done func(body *mem.Buf, err error)) {
 	c.transport.Call(donor, LaneCatchUp, req, resp, done)

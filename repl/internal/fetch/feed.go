@@ -142,7 +142,7 @@ func (f *feed) serveAhead(r *response, v View) {
 	switch found, ok := f.locate(v, min(r.maxBytes-r.bytes, maxAheadBytes)); {
 	case ok && f.fit(r, v, &res, found):
 		f.add(r, res)
-	case !ok && f.session.lane == LaneCatchUp && f.prefetched != f.sent:
+	case !ok && f.session.lane != LaneSync && f.prefetched != f.sent:
 		f.prefetched = f.sent
 		f.prefetch(v, f.sent, min(r.maxBytes, maxAheadBytes))
 	}
@@ -185,7 +185,7 @@ func (f *feed) fit(r *response, v View, res *wire.ReplicaResult, found storage.R
 	case found.Next >= v.End:
 	case s.ahead > 0:
 		s.urgent.push(f)
-	case s.lane == LaneCatchUp && len(s.feeds) <= maxPrefetchFeeds:
+	case s.lane != LaneSync && len(s.feeds) <= maxPrefetchFeeds:
 		f.prefetch(v, found.Next, min(r.maxBytes, maxFeedBytes))
 	}
 	return true

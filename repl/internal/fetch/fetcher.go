@@ -97,7 +97,7 @@ func (f *fetcher) enqueue(l *link) {
 // send starts the requests that are due. It is called outside event loops.
 func (f *fetcher) send() {
 	for x := f.nextRequest(); x != nil; x = f.nextRequest() {
-		f.client.transport.Call(f.node, f.lane, &x.req, &x.resp, x.done)
+		f.client.transport.Call(f.node, min(f.lane, LaneCatchUp), &x.req, &x.resp, x.done)
 		f.mu.Lock()
 		f.holds--
 		f.mu.Unlock()
@@ -144,7 +144,8 @@ func (f *fetcher) nextRequest() *exchange {
 	x.req = wire.ReplicaFetchRequest{
 		Replica:       f.client.self,
 		BrokerEpoch:   f.epoch,
-		CatchUp:       f.lane == LaneCatchUp,
+		CatchUp:       f.lane != LaneSync,
+		Unthrottled:   f.lane == LaneUnthrottled,
 		Session:       f.session,
 		Sequence:      f.sequence,
 		MaxWaitMillis: uint32(wait.Milliseconds()),
@@ -180,9 +181,9 @@ func (f *fetcher) pendingLimit() int {
 	return maxPendingBytes + (f.window.maxSize()-baseCredits)*minCreditBytes
 }
 
-// mayCatchUpAhead reports whether the catch-up lane is worth a window.
+// mayCatchUpAhead reports whether a lane for catching up is worth a window.
 func (f *fetcher) mayCatchUpAhead() bool {
-	return f.window.long() && f.client.throttle() == nil && f.client.rt.Mono() >= f.narrowUntil
+	return f.window.long() && f.client.throttle(f.lane) == nil && f.client.rt.Mono() >= f.narrowUntil
 }
 
 // narrow keeps the catch-up lane at one credit until a while after a partition's
@@ -211,11 +212,11 @@ func (f *fetcher) beginSession(brokerEpoch int64) {
 // allowance returns the limits of the next request. A fetcher that must pause
 // asks for no bytes, which keeps its session alive.
 func (f *fetcher) allowance() (wait time.Duration, bytes int64) {
-	t := f.client.throttle()
+	t := f.client.throttle(f.lane)
 	switch {
 	case f.backlogged():
 		return fetchWait, 0
-	case t == nil || f.lane == LaneSync:
+	case t == nil:
 		return fetchWait, maxFetchBytes
 	}
 	if debt := t.Wait(mem.Now{Mono: f.client.rt.Mono()}); debt > 0 {

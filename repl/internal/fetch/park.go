@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -23,10 +24,12 @@ func (c *Client) SetParking(on bool) { c.parking.Store(on) }
 
 // Active reports whether this node fetches from leader, or tries to, other than by a parked request.
 func (c *Client) Active(leader wire.NodeID) bool {
-	c.mu.Lock()
-	inSync, catchUp := c.fetchers[route{leader, LaneSync}], c.fetchers[route{leader, LaneCatchUp}]
-	c.mu.Unlock()
-	return inSync.active() || catchUp.active()
+	return slices.ContainsFunc(lanes, func(lane Lane) bool {
+		c.mu.Lock()
+		f := c.fetchers[route{leader, lane}]
+		c.mu.Unlock()
+		return f.active()
+	})
 }
 
 func (f *fetcher) active() bool {
@@ -73,8 +76,10 @@ func (s *Server) SetParking(on bool) {
 // Active reports whether follower has a session that is not parked, or whose next request is late.
 func (s *Server) Active(follower wire.NodeID) bool {
 	all := *s.sessions.Load()
-	ses := all[route{follower, LaneSync}]
-	return all[route{follower, LaneCatchUp}] != nil || ses != nil && int64(s.rt.Mono()) >= ses.parkedUntil.Load()
+	return slices.ContainsFunc(lanes, func(lane Lane) bool {
+		ses := all[route{follower, lane}]
+		return ses != nil && int64(s.rt.Mono()) >= ses.parkedUntil.Load()
+	})
 }
 
 // grantWait returns how long a new request may wait.

@@ -6,14 +6,17 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A Lane is one of the two connections from a follower to a leader; see repl.Lane.
+// A Lane is one of the sessions between a follower and a leader.
 type Lane uint8
 
-// The lanes, with the values of repl.Lane.
+// The first two lanes have the values of repl.Lane, and a connection each.
 const (
-	LaneSync Lane = iota
-	LaneCatchUp
+	LaneSync        Lane = iota
+	LaneCatchUp          // the only one that is throttled
+	LaneUnthrottled      // for catching up too, on the connection of LaneCatchUp
 )
+
+var lanes = []Lane{LaneSync, LaneCatchUp, LaneUnthrottled}
 
 // A route names a fetcher by its leader, or a session by its follower.
 type route struct {

@@ -63,16 +63,18 @@ func (s *Server) ServesOnly(accept func(wire.NodeID) bool) bool {
 
 // FetchedBy reports whether a session of node has a position in that leader epoch.
 func (s *Server) FetchedBy(id wire.PartitionID, node wire.NodeID, epoch wire.Epoch) bool {
-	return slices.ContainsFunc([]Lane{LaneSync, LaneCatchUp}, func(lane Lane) bool {
+	return slices.ContainsFunc(lanes, func(lane Lane) bool {
 		ses := (*s.sessions.Load())[route{node, lane}]
 		return ses != nil && ses.fetches(id, epoch)
 	})
 }
 
-// Throttled reports whether node has lately declined records on its catch-up lane.
+// Throttled reports whether node has lately declined records while catching up.
 func (s *Server) Throttled(node wire.NodeID) bool {
-	ses := (*s.sessions.Load())[route{node, LaneCatchUp}]
-	return ses != nil && int64(s.rt.Mono()) < ses.throttledUntil.Load()
+	return slices.ContainsFunc(lanes, func(lane Lane) bool {
+		ses := (*s.sessions.Load())[route{node, lane}]
+		return ses != nil && int64(s.rt.Mono()) < ses.throttledUntil.Load()
+	})
 }
 
 // A request is the reusable state of one Serve call.
@@ -137,7 +139,9 @@ func (s *Server) Serve(c *wire.Call) error {
 // sessionFor returns the request's session, and the older one if it starts a new one.
 func (s *Server) sessionFor(req *wire.ReplicaFetchRequest) (ses, replaced *session, err error) {
 	r := route{req.Replica, LaneSync}
-	if req.CatchUp {
+	if req.Unthrottled {
+		r.lane = LaneUnthrottled
+	} else if req.CatchUp {
 		r.lane = LaneCatchUp
 	}
 	if ses := (*s.sessions.Load())[r]; ses != nil && ses.brokerEpoch == req.BrokerEpoch && ses.id == req.Session {

@@ -91,17 +91,15 @@ func (j *job) ask() error {
 	}
 	donor, resp := j.donors[0], new(wire.ReplicaReadResponse)
 	j.donors = j.donors[1:]
-	j.peers.AfterThrottle(func() {
-		j.peers.Read(donor, &j.request, resp, func(body *mem.Buf, err error) {
-			if err == nil {
-				resp.Data = slices.Clone(resp.Data)
-				j.peers.Charge(fetch.LaneCatchUp, len(resp.Data))
-			}
-			if body != nil {
-				body.Release()
-			}
-			j.step(func() error { return j.received(donor, resp, err) })
-		})
+	j.peers.Read(donor, &j.request, resp, func(body *mem.Buf, err error) {
+		if err == nil {
+			resp.Data = slices.Clone(resp.Data)
+			j.peers.Charge(fetch.LaneUnthrottled, len(resp.Data))
+		}
+		if body != nil {
+			body.Release()
+		}
+		j.step(func() error { return j.received(donor, resp, err) })
 	})
 	return nil
 }

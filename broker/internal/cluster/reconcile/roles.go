@@ -152,7 +152,7 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, RewindRestart: r.image.RewindRestart(rep.id),
 		Adding:   slices.Contains(state.Adding, r.self),
 		HandOver: state.HandingOver(), Disputes: r.image.Level() >= feature.StaleCopies, UnverifiedEpoch: state.UnverifiedEpoch,
-		DoubtsLeader: doubts,
+		DoubtsLeader: doubts, ThrottleOnlyNew: r.image.Level() >= feature.UnthrottledCatchUp,
 	})
 	r.changing[rep.id] = true
 }
