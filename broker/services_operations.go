@@ -37,6 +37,7 @@ func (b *Broker) isolationService() (service, error) {
 	probe := func(r *health.Report) {
 		b.node.Detector().Probe(r)
 		b.node.ProbeForeign(r)
+		b.node.ProbeAddresses(r)
 		for _, node := range b.node.OldQuorum() {
 			r.Problem("old_quorum_running", fmt.Sprintf("node %d still runs in the old quorum, and may accept writes that will be lost; stop or upgrade it", node), "teralog node ls")
 		}

@@ -46,7 +46,7 @@ type Options struct {
 	Logger  *slog.Logger
 	Metrics func(Sample)
 
-	// DialTimeout bounds one attempt to connect, Hello included. 0 is 10 s.
+	// DialTimeout bounds one attempt to connect, Hello included. 0 is 10 s after the look-up of the name.
 	DialTimeout time.Duration
 
 	// RequestTimeout bounds an admin call with its retries (CreateTopic gets 10 ms
@@ -87,7 +87,6 @@ func (o *Options) fill() error {
 		o.Dialer = &net.Dialer{}
 	}
 	orDefault(&o.Name, "teralog-go")
-	orDefault(&o.DialTimeout, 10*time.Second)
 	orDefault(&o.RequestTimeout, 30*time.Second)
 	orDefault(&o.MetadataMaxAge, 15*time.Second)
 	orDefault(&o.BackoffMin, 20*time.Millisecond)

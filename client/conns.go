@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -98,15 +99,23 @@ func (s *conns) look(addr string) (k *slot, dialing <-chan struct{}, conn *wire.
 	return k, nil, nil, nil
 }
 
+const defaultDialTimeout = 10 * time.Second
+
 // dial connects to addr on behalf of all who wait for the slot.
 func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, error) {
-	bounded, cancel := context.WithTimeout(ctx, s.c.o.DialTimeout)
+	wanted, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.mu.Lock()
 	k.cancelDial = cancel
 	s.mu.Unlock()
 	began := s.c.now()
-	conn, err := wire.Dial(bounded, s.c.o.Dialer, addr, wire.DialOptions{Client: s.c.o.Name, Software: "teralog " + build.Version(), Pool: frames, TLS: s.c.o.TLS, Credentials: s.c.o.Credentials})
+	dialer, timeout := s.c.o.Dialer, s.c.o.DialTimeout
+	if timeout == 0 {
+		dialer, timeout = transport.Resolve(wanted, dialer, addr), defaultDialTimeout
+	}
+	bounded, stop := context.WithTimeout(wanted, timeout)
+	defer stop()
+	conn, err := wire.Dial(bounded, dialer, addr, wire.DialOptions{Client: s.c.o.Name, Software: "teralog " + build.Version(), Pool: frames, TLS: s.c.o.TLS, Credentials: s.c.o.Credentials})
 	if err == nil {
 		err = s.c.meta.admit(conn)
 	}

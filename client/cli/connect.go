@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/client/oauth"
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -163,6 +164,8 @@ func (n *connection) advise(err error) error {
 	switch {
 	case errors.As(err, &cert):
 		return fmt.Errorf("%w (--tls-ca sets the trusted CAs, --tls-server-name the expected name)", err)
+	case errors.As(err, new(*net.DNSError)):
+		return fmt.Errorf("%w; check the name (--servers or TERALOG_SERVERS) and this host's name servers", err)
 	case errors.As(err, &dial) && dial.Op != "remote error", errors.Is(err, context.DeadlineExceeded): // a TLS alert comes from a running server
 		return fmt.Errorf("%w; is a broker running at %s? (--servers or TERALOG_SERVERS)", err, n.servers)
 	case n.tls == (client.TLSFiles{}) && wire.CodeOf(err) == wire.CodeUnsupported && errors.Is(err, wire.ErrNotSent):
@@ -193,8 +196,6 @@ func reach(ctx context.Context, o client.Options) (err error) {
 
 // handshake opens a connection to addr and closes it.
 func handshake(ctx context.Context, o client.Options, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
 	c, err := dial(ctx, o, addr)
 	if err == nil {
 		c.Close()
@@ -203,5 +204,8 @@ func handshake(ctx context.Context, o client.Options, addr string) error {
 }
 
 func dial(ctx context.Context, o client.Options, addr string) (*wire.Conn, error) {
-	return wire.Dial(ctx, &net.Dialer{}, addr, wire.DialOptions{Client: o.Name, Software: build.Version(), TLS: o.TLS, Credentials: o.Credentials})
+	d := transport.Resolve(ctx, &net.Dialer{}, addr)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	return wire.Dial(ctx, d, addr, wire.DialOptions{Client: o.Name, Software: build.Version(), TLS: o.TLS, Credentials: o.Credentials})
 }

@@ -138,7 +138,7 @@ func (d *delivery) send(ctx, sending context.Context, to sink, s *source, in rec
 		if err != nil {
 			d.outcomes <- outcome{line: line, err: err}
 		}
-		if errors.Is(err, context.DeadlineExceeded) { // no broker has described the topic, and each line would wait as long
+		if errors.Is(err, context.DeadlineExceeded) { // no broker responds, and the next lines would wait as long
 			return n, fmt.Errorf("gave up at line %d; what follows was not sent: %w", line, err)
 		}
 	}

@@ -137,6 +137,25 @@ func TestProduceStopsIfNoBrokerDescribesTheTopic(t *testing.T) {
 	}
 }
 
+func TestDeliveryTimeoutBoundsEveryMode(t *testing.T) {
+	for flags, want := range map[string]string{
+		"--delay 1h":             "what follows was not sent",
+		"-p 0 --expect-offset 0": "deadline exceeded",
+	} {
+		cluster := inproc.Start(t, 1)
+		t.Setenv("TERALOG_SERVERS", cluster.Servers()[0])
+		s := shell{t}
+		s.run("topic create t", "")
+		stop := step(func([]byte) (int, error) { return 0, cmp.Or(cluster.Stop(), io.EOF) })
+		lines := map[bool]int{true: 5000, false: 1}[strings.Contains(flags, "delay")]
+		input := io.MultiReader(stop, strings.NewReader(strings.Repeat(strings.Repeat("x", 1000)+"\n", lines)))
+		_, notes, code := s.try("produce t --request-timeout 1h --delivery-timeout 50ms "+flags, input)
+		if code == 0 || !strings.Contains(notes, want) {
+			t.Errorf("%s: exit status %d:\n%.1000s", flags, code, notes)
+		}
+	}
+}
+
 // TestProduceInputFails breaks an input after every byte: half a line is no record.
 func TestProduceInputFails(t *testing.T) {
 	s := newShell(t)

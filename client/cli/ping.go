@@ -82,13 +82,13 @@ func pingAll(ctx context.Context, o client.Options, addrs []string) []pingResult
 }
 
 func (r *pingResult) measure(ctx context.Context, o client.Options) error {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
 	c, err := dial(ctx, o, r.Address)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
 	var resp wire.MetadataResponse
 	start := time.Now()
 	if err := c.Do(ctx, &wire.MetadataRequest{}, &resp); err != nil {

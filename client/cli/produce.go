@@ -53,7 +53,7 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 	if i := slices.Index(args, "-K="); i >= 0 { // like -K:, not an empty delimiter
 		args = slices.Concat(args[:i], []string{"-K=="}, args[i+1:])
 	}
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
+	produce := func(c *client.Client, args []string) (err error) {
 		if err := oneOf("--acks", *acks, "0", "1", "all", "-1"); err != nil {
 			return err
 		}
@@ -83,5 +83,11 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 		return produceRun{mode, c, o, d, func(sending context.Context, to sink) (int64, error) {
 			return d.send(ctx, sending, to, s, s.reader(interruptible(ctx, in)), progress)
 		}}.run(ctx)
+	}
+	return f.runLocal(ctx, args, 1, 1, func(args []string) error {
+		if f.isSet("expect-offset") && f.isSet("delivery-timeout") && *timeout > 0 { // a conditional append is one request
+			f.requestTimeout = *timeout
+		}
+		return f.connect(ctx, func(c *client.Client) error { return produce(c, args) })
 	})
 }

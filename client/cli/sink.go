@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -98,6 +100,8 @@ type delaySink struct {
 	next  chan *heldRecords // capacity 1; add takes it back to extend it
 	taken chan struct{}     // capacity 1
 	done  chan struct{}
+
+	timedOut atomic.Pointer[error] // of the first call that used up the delivery time-out
 }
 
 const delayChunkBytes = 1 << 20
@@ -114,6 +118,9 @@ func (s *delaySink) start(ctx context.Context) {
 }
 
 func (s *delaySink) add(_ context.Context, line int64, r client.Record) error {
+	if err := s.timedOut.Load(); err != nil {
+		return *err
+	}
 	var h *heldRecords
 	select {
 	case h = <-s.next:
@@ -139,6 +146,9 @@ func (s *delaySink) schedule(ctx context.Context, records []client.Record, lines
 		delayed[i] = client.DelayedRecord{Record: r, At: s.at, After: s.after}
 	}
 	ids, err := s.p.ScheduleAll(ctx, delayed)
+	if errors.Is(err, context.DeadlineExceeded) && !slices.ContainsFunc(ids, func(id client.DelayID) bool { return id != client.DelayID{} }) {
+		s.timedOut.CompareAndSwap(nil, new(fmt.Errorf("no record could be scheduled in time: %w", context.DeadlineExceeded)))
+	}
 	// One bad record fails its whole request, so the others are tried on their own.
 	code := wire.CodeOf(err)
 	separate := len(records) > 1 && !s.d.atomic && (code == wire.CodeTooLarge || code == wire.CodeInvalidBatch || code == wire.CodeUnknownPartition) && !errors.Is(err, client.ErrIndefinite)

@@ -142,7 +142,7 @@ groups:
           summary: "{{ $labels.instance }} refuses {{ $value }} requests a second: {{ $labels.reason }}"
           runbook: "docs/monitor/alerts.md#load"
       - alert: TeralogConnectionsRefused
-        expr: increase(teralog_connections_refused_total[5m]) > 0
+        expr: increase(teralog_connections_refused_total[5m]) > 0 or increase(teralog_kafka_connections_rejected_total[5m]) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -282,6 +282,20 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "group {{ $labels.group }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}; see teralog group why"
+          runbook: "docs/monitor/alerts.md#applications-and-mirrors"
+      - alert: TeralogGroupStopped
+        expr: max by (job, group) (teralog_group_stopped) == 1
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "records wait for group {{ $labels.group }}, which has no members; start its service"
+          runbook: "docs/monitor/findings.md#group_stopped"
+      - alert: TeralogWorkOverdue
+        expr: max by (job, group) (teralog_group_oldest_unfinished_seconds) > 900
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "group {{ $labels.group }} has not finished a record from {{ $value | humanizeDuration }} ago; see teralog group why"
           runbook: "docs/monitor/alerts.md#applications-and-mirrors"
       - alert: TeralogBacklogFull
         expr: max by (job, topic) (teralog_backlog_bytes) >= max by (job, topic) (teralog_backlog_limit_bytes)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -98,9 +99,10 @@ func (c Cluster) ask(ctx context.Context, addr string, req Request) (s Status, _
 }
 
 func (c Cluster) call(ctx context.Context, addr string, req, resp wire.Message) error {
+	d := transport.Resolve(ctx, &net.Dialer{}, addr)
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	conn, err := wire.Dial(ctx, &net.Dialer{}, addr, c.Options)
+	conn, err := wire.Dial(ctx, d, addr, c.Options)
 	if err == nil {
 		defer conn.Close()
 		err = conn.Do(ctx, req, resp)

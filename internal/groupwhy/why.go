@@ -160,8 +160,23 @@ func (d *diagnosis) checkPartition(p wire.GroupPartition) {
 	case p.Member == "" && d.State == wire.GroupStable:
 		d.add("unassigned", "no member reads %s, which has a lag of %d records; `group delete --topic` drops unused offsets", name, p.Records)
 	case p.Member != "" && idle > stalledAfter.Milliseconds():
-		d.add("stalled", "%s has not committed %s for %s; it is stuck at or after offset %d", d.member(p.Member), name, FormatMillis(idle), max(p.Offset, p.Start))
+		const format = "%s has not committed %s for %s; it is stuck at or after offset %d%s"
+		d.add("stalled", format, d.member(p.Member), name, FormatMillis(idle), max(p.Offset, p.Start), d.otherCause(p))
 	}
+}
+
+// otherCause names what else than a stuck member can keep a partition's offset where it is.
+func (d *diagnosis) otherCause(p wire.GroupPartition) string {
+	olderLags := func(o wire.GroupPartition) bool {
+		return o.Topic == p.Topic && o.Records > 0 && o.Millis > p.Millis
+	}
+	switch native := d.ProtocolType == wire.NativeProtocol; {
+	case !native && p.Offset < 0:
+		return ", unless it started at the end and has had no record since; without an offset, the lag counts from the log start"
+	case native && slices.ContainsFunc(d.Partitions, olderLags):
+		return ", unless partitions were added and it waits for the group to finish older records in other partitions"
+	}
+	return ""
 }
 
 // trend compares the lag with that of up to a minute ago.

@@ -30,9 +30,23 @@ func TestGroupWhyNamesTheCause(t *testing.T) {
 	f("OFFLINE", func(p P, _ M) { p.Code = wire.CodeOffline })
 	f("no member reads t/0", func(p P, _ M) { p.Member = "" })
 	f("has not committed t/0 for 1m0s", func(p P, _ M) { p.Millis = 60_000 })
+	f("unless it started at the end", func(p P, _ M) { p.Offset, p.Millis = -1, 60_000 })
 	f("no heartbeat", func(_ P, m M) { m.Overdue = true })
 	f("waits for member m", func(_ P, m M) { m.Blocking = true })
 	f("topic u does not exist", func(_ P, m M) { m.Topics = []string{"u"} })
+}
+
+func TestMemberMayWaitForOlderPartitions(t *testing.T) {
+	d := diagnosis{now: 100_000, GroupDescription: &wire.GroupDescription{GroupSummary: wire.GroupSummary{State: wire.GroupStable, ProtocolType: wire.NativeProtocol}}}
+	d.Members = []wire.MemberDescription{{ID: "m"}}
+	for n, millis := range []int64{90_000, 60_000} {
+		lag := wire.PartitionLag{Stable: 9, End: 9, Lag: wire.Lag{Records: 9, Millis: millis}}
+		d.Partitions = append(d.Partitions, wire.GroupPartition{Topic: "t", ID: wire.PartitionID{Partition: int32(n)}, Member: "m", Pending: wire.NoProducer, PartitionLag: lag})
+	}
+	const want = "unless partitions were added"
+	if d.diagnose(); len(d.reasons) != 2 || strings.Contains(d.reasons[0].Message, want) || !strings.Contains(d.reasons[1].Message, want) {
+		t.Errorf("reasons %v, want only the second with %q", d.reasons, want)
+	}
 }
 
 func TestWhyOfAShareGroup(t *testing.T) {

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// Timeout bounds one request to a provider.
-	Timeout          = 5 * time.Second
+	// Timeout bounds one request to a provider. A resolver may take 5 s to turn to its second name server.
+	Timeout          = 10 * time.Second
 	maxResponseBytes = 1 << 20
 )
 

@@ -28,6 +28,31 @@ func TestKcat(t *testing.T) {
 	})
 }
 
+// The steps are those of "Added partitions" in queues.md: no Kafka producer runs during the growth.
+func TestKcatAndAGrowingStrictQueue(t *testing.T) {
+	require(t, "kcat")
+	c := startCluster(t, 1)
+	c.teralog("", "topic create orders -p 2")
+	c.teralog("", "group alter shipping -c share.order=strict")
+	produce := func(event string) {
+		var text string
+		for n := range 20 {
+			text += fmt.Sprintf("order-%d:%s\n", n, event)
+		}
+		c.run(text, "kcat", "-b", c.bootstrap, "-P", "-t", "orders", "-K", ":", "-X", "partitioner=murmur2_random", "-X", "enable.idempotence=true")
+	}
+	produce("paid")
+	c.teralog("", "topic add-partitions orders -p 4 --yes")
+	produce("shipped")
+
+	seen := filepath.Join(c.TempDir(), "seen")
+	worker := c.file("#!/bin/sh", "cat >>"+seen, "exit 3")
+	c.must(os.Chmod(worker, 0o700))
+	c.teralog("", "consume orders -g shipping --until-end --permanent-exit 3 --exec "+worker)
+	text := string(c.readFile(seen))
+	c.equal("rejected payments, and shipments", fmt.Sprint(strings.Count(text, "paid"), strings.Count(text, "shipped")), "20 0")
+}
+
 var fetchJars = sync.OnceValues(func() ([]byte, error) {
 	return exec.Command("mvn", "-B", "-q", "-f", "testdata/pom.xml", "dependency:copy-dependencies", "-DoutputDirectory="+workDir).CombinedOutput()
 })

@@ -89,6 +89,9 @@ func (c *Cluster) Join() int {
 	return n
 }
 
+// TryJoin is like Join, but returns why the broker did not start.
+func (c *Cluster) TryJoin() error { return c.TryRestart(c.add()) }
+
 // Restart starts the given brokers, or all that are down, and waits until they
 // are serving.
 func (c *Cluster) Restart(numbers ...int) {

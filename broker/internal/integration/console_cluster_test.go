@@ -228,10 +228,13 @@ func (v *tour) administer() {
 	job, err := backups.Create(ctx, "file://"+v.t.TempDir(), client.BackupOptions{})
 	v.ok(job, err)
 	v.ok(backups.Wait(ctx, job, nil))
+	job, err = backups.Create(ctx, "file://"+v.t.TempDir(), client.BackupOptions{DryRun: true})
+	v.ok(job, err)
+	v.ok(backups.Wait(ctx, job, nil))
 	for _, page := range [][2]string{
 		{"access", "admin – – superuser.*billing deny read group " + markup},
 		{"audit", "admin 127.0.0.1 dlq.discard group " + markup},
-		{"backups", "create.*done.*manual"},
+		{"backups", `create \(dry run\) – .*done.*create .*done.*manual`},
 		{"clients", markup + `\S+ admin 127.0.0.1 native`},
 		{"cluster", "controller"},
 		{"mirrors", "No mirrors"},

@@ -144,7 +144,7 @@ func (v *tour) followQueue() {
 		".*bad.* ship: dead letter .*next.* ship: waiting behind the dead letter of offset 3 .*bad.* ship: dead letter")
 	v.sees("Retries .*ship 0/0 1 – slow backing off")
 	v.look("timeline-queue")
-	v.visit("groups/ship", "Keys that have waited longest .*jobs/0 offset 3 1")
+	v.visit("groups/ship", "Keys that have waited longest .* b jobs/0 offset 3 1")
 	v.look("group-strict")
 
 	v.ok(v.admin.Redrive(v.t.Context(), "ship", client.RedriveOptions{Filter: func(l *client.DeadLetter) bool { return l.Offset == 3 }}))

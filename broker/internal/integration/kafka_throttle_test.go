@@ -36,6 +36,23 @@ func TestThrottlingFollowsTheResponse(t *testing.T) {
 	}, withByteQuota)
 }
 
+func TestRaisedQuotaEndsAPause(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
+		c.create()
+		c.expect(c.setQuota(protocol.QuotaOp{Key: wire.ProduceRate, Value: 1000}, slowClient), protocol.OK)
+		slow, h := dialKafka(c.T, cluster, 1), protocol.Header{Key: protocol.Produce, Version: 9, ClientID: "slow"}
+		produce := func(records []byte) int32 {
+			slow.send(h, &protocol.ProduceRequest{Acks: 1, Topics: inTopic(protocol.ProducePartition{Records: records})})
+			return receive[protocol.ProduceResponse](slow, h).ThrottleMillis
+		}
+		c.expect(produce(worth(0, 100)) > 90_000, true)
+		start := time.Now()
+		c.expect(c.setQuota(protocol.QuotaOp{Key: wire.ProduceRate, Remove: true}, slowClient), protocol.OK)
+		c.expect(produce(batch(1, "v")), 0)
+		c.expect(time.Since(start) < 3*time.Second, true)
+	})
+}
+
 func TestAbandonedWritesAreNotStored(t *testing.T) {
 	for acks, stored := range map[int16]int{-1: 1, 1: 1, 0: 2} {
 		onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"time"
+
+	"github.com/teralog/teralog/internal/transport"
 )
 
 // stallTimeout is how long a request may move no byte. Its duration has no limit.
@@ -14,7 +16,7 @@ const stallTimeout = time.Minute
 type progressConn struct{ net.Conn }
 
 func dialWithProgress(ctx context.Context, network, addr string) (net.Conn, error) {
-	c, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, network, addr)
+	c, err := transport.Resolve(ctx, &net.Dialer{Timeout: 5 * time.Second}, addr).DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ const (
 	maxQueued      = 4096
 	maxBatch       = 512
 	exportInterval = 250 * time.Millisecond
-	exportTimeout  = 5 * time.Second
+	exportTimeout  = 10 * time.Second // a resolver may take 5 s to turn to its second name server
 	firstBackoff   = time.Second
 	maxAttempts    = 6
 	stopTimeout    = 200 * time.Millisecond

@@ -1,6 +1,8 @@
 package liveness
 
 import (
+	"errors"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -213,6 +215,9 @@ func (d *Detector) dialClientPort(p *clientPort) {
 	d.dial(p.Addr, func(err error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
+		if lookup, ok := errors.AsType[*net.DNSError](err); ok && !lookup.IsNotFound {
+			err = nil // this broker's name servers say nothing about the port
+		}
 		p.finish(err)
 	})
 }

@@ -25,7 +25,7 @@ func (n *Node) openPeers(dial peer.Dialer) (err error) {
 	}
 	n.net = peer.New(peer.Config{
 		Self: c.ID, Cluster: n.guard.PeerID(), Foreign: n.meetForeign, Address: n.peerAddr, Dial: dial,
-		Local: n.ServePeer, Wheel: n.control.work.Wheel(), Now: n.env.Now,
+		Local: n.ServePeer, Wheel: n.control.work.Wheel(), Now: n.env.Now, Log: n.env.Log,
 		Level: func() coord.Level { return n.Image().Level() },
 	})
 	n.peerID.Store(new(n.guard.PeerID()))

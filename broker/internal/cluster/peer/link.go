@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -61,7 +62,8 @@ type link struct {
 	config  *Config
 	to      wire.NodeID
 	channel Channel
-	expiry  mem.Timer // checks the oldest call's deadline
+	lookup  *atomic.Pointer[net.DNSError] // shared by the links to a node; see Network.FailedLookup
+	expiry  mem.Timer                     // checks the oldest call's deadline
 	redial  mem.Timer
 
 	mu       sync.Mutex
@@ -175,8 +177,19 @@ func (l *link) connected(conn Conn, err error) {
 	if err == nil && closed {
 		conn.Close()
 	}
+	if !closed {
+		l.noteLookup(err)
+	}
 	l.fail(failed, err)
 	l.send()
+}
+
+// noteLookup takes the outcome of a dial, and logs the first of a run of failed look-ups.
+func (l *link) noteLookup(err error) {
+	failure, failed := errors.AsType[*net.DNSError](err)
+	if previous := l.lookup.Swap(failure); failed && previous == nil && l.config.Log != nil {
+		l.config.Log.Warn("cannot look up the name of a broker", "node", l.to, "err", failure)
+	}
 }
 
 func (l *link) finish(conn Conn, c *call, buf *mem.Buf, err error) {

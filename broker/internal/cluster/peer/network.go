@@ -3,10 +3,12 @@ package peer
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/coord"
@@ -66,7 +68,7 @@ type Dialer func(to wire.NodeID, addr string, done func(Conn, error))
 // once, within about a second.
 type Prober func(addr string, done func(error))
 
-// Config holds what a Network needs. All fields but Foreign and Level are required.
+// Config holds what a Network needs. All fields but Foreign, Level and Log are required.
 type Config struct {
 	Self    wire.NodeID
 	Cluster wire.UUID
@@ -81,6 +83,7 @@ type Config struct {
 	Foreign func(to wire.NodeID, conn Conn)
 	// Level returns the cluster's feature level. Only the messages of package brokerapi need it.
 	Level func() coord.Level
+	Log   *slog.Logger
 }
 
 // A Network is one broker's connections to the others. It is safe for
@@ -158,8 +161,10 @@ func (n *Network) linksTo(to wire.NodeID) *[channels]link {
 	links := n.links[to]
 	if links == nil {
 		links = new([channels]link)
+		lookup := new(atomic.Pointer[net.DNSError])
 		for ch := range channels {
 			links[ch].init(&n.config, to, ch)
+			links[ch].lookup = lookup
 		}
 		n.links[to] = links
 		n.open.Store(to, links)
@@ -172,6 +177,15 @@ func (n *Network) linksTo(to wire.NodeID) *[channels]link {
 func (n *Network) TakeTrouble(to wire.NodeID, ch Channel, patience time.Duration) bool {
 	links := n.linksTo(to)
 	return links != nil && links[ch].takeTrouble(patience)
+}
+
+// FailedLookup returns the error of a dial to a node that could not resolve its name, unless
+// a dial on any channel has resolved it since.
+func (n *Network) FailedLookup(to wire.NodeID) *net.DNSError {
+	if links := n.linksTo(to); links != nil {
+		return links[Raft].lookup.Load()
+	}
+	return nil
 }
 
 var errReset = errors.New("connection reset by this broker")

@@ -59,7 +59,7 @@ func (r *Reconciler) advancePhase() {
 	case registering:
 		if self != nil && self.Incarnation == r.Registration.Incarnation {
 			r.registered(self.Epoch)
-		} else if r.free(s) && !r.contested(self) {
+		} else if r.free(s) && !r.contested(self) && !r.addressTaken(self) {
 			r.register(self)
 		}
 	case unfencing:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -34,6 +35,7 @@ type stats struct {
 type status struct {
 	wire.GroupSummary
 	topics      []topicLag
+	duty        duty
 	retries     int64 // waiting
 	retried     uint64
 	restsSince  time.Duration // 0 while it is sampled
@@ -47,8 +49,8 @@ type topicLag struct {
 	wire.Lag
 }
 
-func (s *stats) set(group wire.GroupSummary, retried uint64, partitions, deadLetters []wire.GroupPartition) {
-	st := status{GroupSummary: group, retried: retried}
+func (s *stats) set(group wire.GroupSummary, retried uint64, d duty, partitions, deadLetters []wire.GroupPartition) {
+	st := status{GroupSummary: group, retried: retried, duty: d}
 	for _, p := range deadLetters {
 		st.deadLetters += p.Records
 	}
@@ -108,6 +110,9 @@ func (s *stats) reportWaiting(r *health.Report) {
 	for _, group := range slices.Sorted(maps.Keys(s.waiting)) {
 		s.waiting[group].report(r, group)
 	}
+	for _, g := range s.groups {
+		g.reportStalls(r)
+	}
 }
 
 func (s *stats) sampled() []status {
@@ -159,6 +164,18 @@ func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
 	w.Family("teralog_group_retries_total", metrics.Counter, "Repeated attempts of the group's handlers, in every retry mode.", "group")
 	for _, g := range groups {
 		w.Sample(float64(g.retried), g.Name)
+	}
+
+	writeStalls(w, groups, s.now())
+	w.Family("teralog_share_backlog_records", metrics.Gauge, "Records that a share group has not finished, inside and beyond its windows.", "group")
+	for _, g := range groups {
+		if g.ProtocolType == kafkagroup.ShareType {
+			var records int64
+			for _, t := range g.topics {
+				records += t.Records
+			}
+			w.Sample(float64(records), g.Name)
+		}
 	}
 
 	now := s.now().Mono

@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/internal/bearer"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -69,9 +70,10 @@ type turn struct {
 	previous chan struct{} // closed once the response before it has been read
 }
 
-// Dial connects and logs in within dialTimeout. The connection ends with ctx. All
+// Dial connects and logs in within dialTimeout of the look-up. The connection ends with ctx. All
 // connections to a cluster share topics. o.Pool and o.Silence must be set.
 func Dial(ctx context.Context, d wire.Dialer, addr string, o wire.DialOptions, topics *Topics) (*Conn, error) {
+	d = transport.Resolve(ctx, d, addr)
 	limited, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	raw, err := d.DialContext(limited, "tcp", addr)

@@ -36,7 +36,7 @@ func (b *Broker) listBackups(q *Query) (any, error) {
 		list.URL = status.Schedule.URL
 	}
 	for _, job := range status.Jobs {
-		if job.State == backupapi.Done {
+		if job.State == backupapi.Done && !job.DryRun {
 			list.URL = cmp.Or(list.URL, job.URL)
 		}
 	}

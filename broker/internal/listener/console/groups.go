@@ -55,6 +55,8 @@ type GroupPage struct {
 	Settings []manageapi.GroupSetting `json:"settings,omitempty"` // the group's own
 	Waiting  []manageapi.WaitingKey   `json:"waiting,omitempty"`  // those that have waited longest
 	Reasons  []groupwhy.Reason        `json:"reasons,omitempty"`
+
+	DeadLetterTopic string `json:"dead_letter_topic,omitempty"` // with Waiting; its letters have the keys
 }
 
 type groupPartition struct {
@@ -168,6 +170,9 @@ func (b *Broker) addDetails(q *Query, page *GroupPage) (manageapi.Details, error
 		return details, err
 	}
 	page.Settings, page.Waiting = details.Settings, details.Waiting
+	if len(page.Waiting) > 0 {
+		page.DeadLetterTopic = wire.DeadLetterTopic(page.Name)
+	}
 	for i, p := range page.Partitions {
 		same := func(s manageapi.SharePartition) bool { return s.Partition == p.Partition && s.Topic == p.Topic }
 		if at := slices.IndexFunc(details.Shares, same); at >= 0 {

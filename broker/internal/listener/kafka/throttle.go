@@ -80,10 +80,23 @@ func (rs *responder) awaitQuota() {
 		return
 	}
 	began := time.Now()
-	if rs.pauseWhileConnected(until.Sub(began)) {
-		rs.pauseWhileConnected(min(admission.RetryAfter(rs.admission.Debt(rs.caller, rs.traffic())), maxDebt) + nativeHeadStart)
+	if rs.pauseInDebt(until.Sub(began)) {
+		rs.pauseInDebt(min(admission.RetryAfter(rs.admission.Debt(rs.caller, rs.traffic())), maxDebt) + nativeHeadStart)
 	}
 	rs.quota.paused = time.Since(began)
+}
+
+// pauseInDebt is pauseWhileConnected, but ends early if a change of the quota has cleared the debt.
+func (rs *responder) pauseInDebt(d time.Duration) bool {
+	for ; d > 2*time.Second; d -= time.Second {
+		if !rs.pauseWhileConnected(time.Second) {
+			return false
+		}
+		if rs.admission.Debt(rs.caller, rs.traffic()) == nil {
+			return true
+		}
+	}
+	return rs.pauseWhileConnected(d)
 }
 
 // finish throttles, times and sends the response to the current request.

@@ -356,3 +356,14 @@ func TestPlanWarnsOfGrowingACompactedTopic(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanWarnsOfGrowingAStrictQueue(t *testing.T) {
+	r := newRig(t)
+	r.apply("[topic a]")
+	r.Must(r.Wait(func(done func(error)) {
+		r.Node.Submit(coord.ListQueue{ID: r.Node.Image().Topic("a").ID, Group: "ship"}, func(_ coord.Result, err error) { done(err) })
+	}))
+	if plan, err := ask(r, r.s.Plan, "[topic a]|partitions = 2", nil); err != nil || !strings.Contains(fmt.Sprint(plan.Changes), "stop its Kafka producers") {
+		t.Errorf("%v, %v", plan.Changes, err)
+	}
+}

@@ -6,8 +6,8 @@ export default function () {
   const schedule = h("p", { class: "summary" }), store = h("p", { class: "summary" });
   const jobs = table([
     { title: "Started", text: (j) => moment(j.started_ms) },
-    { title: "Job", text: (j) => j.action },
-    { title: "Backup", text: (j) => j.id || "–" },
+    { title: "Job", text: (j) => (j.dry_run ? `${j.action} (dry run)` : j.action) },
+    { title: "Backup", text: (j) => (j.dry_run && j.action === "create" ? "–" : j.id || "–") },
     { title: "Store", wrap: true, text: (j) => j.url },
     { title: "State", text: (j) => j.state, bad: (j) => j.state === "failed" || j.state === "blocked" },
     { title: "Partitions", number: true, text: (j) => `${count(j.finished_partitions)} of ${count(j.partitions)}` },

@@ -6,8 +6,8 @@ import { discard, redrive } from "./actions.js";
 
 const address = (topic) => `#/dead-letters/${encodeURIComponent(topic)}`;
 const brief = (text) => (text.length > 120 ? `${text.slice(0, 120)}…` : text);
-const origin = ({ history: o }) => (o.topic ? `${o.topic}/${o.partition}@${o.offset}` : "an unknown topic");
-const shown = (b) => (b === null ? "(null)" : b.size === 0 ? "(empty)" : brief(b.text ?? `0x${b.hex}`));
+export const origin = ({ history: o }) => (o.topic ? `${o.topic}/${o.partition}@${o.offset}` : "an unknown topic");
+export const shown = (b) => (b === null ? "(null)" : b.size === 0 ? "(empty)" : brief(b.text ?? `0x${b.hex}`));
 
 function allTopics() {
   const rows = table([

@@ -1,9 +1,10 @@
 // Consumer groups and share groups, and the lag of one over time.
-import { h, say, amount, bytes, count, duration, moment } from "./dom.js";
+import { h, ask, say, amount, bytes, count, duration, moment } from "./dom.js";
 import { chart } from "./chart.js";
 import { heading, subheading, sections, table, reasonList, refreshing } from "./live.js";
 import { actionButton } from "./dialog.js";
 import { alterGroup, seek } from "./actions.js";
+import { origin, shown } from "./dead-letters.js";
 
 const lagColumns = [
   { title: "Lag", number: true, text: (r) => (r.status && r.status !== "OK" ? r.status : (r.lag_complete === false ? "≥ " : "") + count(r.lag)) },
@@ -45,10 +46,29 @@ function partitionTable(kind) {
   return { kind, ...table(columns, name.text, "No offsets.") };
 }
 
-// A key is given by its position, since the key itself takes the right to read the topic.
+const letterOf = (k) => `${k.topic}/${k.partition}@${k.offset}`;
+
+// The keys come from the oldest dead letters, which takes the right to read them. Each read may
+// be audited, so it is repeated only for a letter that has not been looked for.
+function keyNames() {
+  const names = new Map();
+  return async ({ waiting = [], dead_letter_topic: topic }) => {
+    if (waiting.every((k) => names.has(letterOf(k)))) return names;
+    for (const k of waiting) names.set(letterOf(k), names.get(letterOf(k)));
+    for (let pages = 0, offset = 0; pages < 4; pages++) {
+      const page = await ask("/api/dead-letters", { topic, offset }).catch(() => ({ letters: [] }));
+      for (const l of page.letters) if (names.has(origin(l))) names.set(origin(l), shown(l.key));
+      if (!page.more) break;
+      offset = page.next;
+    }
+    return names;
+  };
+}
+
 function waitingTable() {
   const place = (k) => `${k.topic}/${k.partition}`;
   return table([
+    { title: "Key", wrap: true, text: (k) => k.key ?? "–" },
     { title: "Partition", text: place },
     { title: "Behind the dead letter of", text: (k) => (k.offset < 0 ? "a lost record" : `offset ${count(k.offset)}`),
       link: (k) => `#/records?${new URLSearchParams({ topic: k.topic, partition: k.partition, offset: Math.max(k.offset, 0) })}` },
@@ -78,11 +98,11 @@ function oneGroup(name) {
     ], (s) => s.name, "No settings of its own that you may see."),
   };
   const summary = h("p", { class: "summary" }), reasons = reasonList();
-  const keys = waitingTable(), waiting = h("div", { hidden: true }, sections({ "Keys that have waited longest": keys }));
+  const keys = waitingTable(), namesOf = keyNames(), waiting = h("div", { hidden: true }, sections({ "Keys that have waited longest": keys }));
   const { notice, refresh, tick } = refreshing("/api/group", () => ({ group: name }), (g) => {
     reasons.draw(g.reasons);
     waiting.hidden = !g.waiting;
-    keys.draw(g.waiting?.map((k, rank) => ({ ...k, rank })));
+    namesOf(g).then((names) => keys.draw(g.waiting?.map((k, rank) => ({ ...k, rank, key: names.get(letterOf(k)) }))));
     if (g.kind !== tables.Partitions.kind) {
       const next = partitionTable(g.kind);
       tables.Partitions.element.replaceWith(next.element);

@@ -1,0 +1,87 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/netip"
+	"time"
+)
+
+const (
+	// lookupTimeout lets a resolver with default settings ask each of three name servers twice.
+	lookupTimeout = 30 * time.Second
+	// nextAddressAfter is how long an address may be silent before the next one is tried too.
+	nextAddressAfter = 300 * time.Millisecond
+)
+
+// A Dialer is a wire.Dialer.
+type Dialer interface {
+	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+// Resolve looks up the host of addr, and returns a Dialer that connects to the result or returns
+// the error of the look-up. Call it before the time-out of a dial starts: a resolver turns to
+// its second name server only after 5 s. It returns d itself unless that is a *net.Dialer.
+func Resolve(ctx context.Context, d Dialer, addr string) Dialer {
+	dialer, standard := d.(*net.Dialer)
+	host, port, err := net.SplitHostPort(addr)
+	if _, notIP := netip.ParseAddr(host); !standard || err != nil || host == "" || notIP == nil {
+		return d
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	ips, err := dialer.Resolver.LookupIPAddr(ctx, host)
+	return resolved{dialer, ips, port, err}
+}
+
+type resolved struct {
+	dialer *net.Dialer
+	ips    []net.IPAddr
+	port   string
+	err    error // of the look-up
+}
+
+// DialContext returns the first connection that succeeds, or the first error.
+func (r resolved) DialContext(ctx context.Context, network, _ string) (net.Conn, error) {
+	if r.err != nil || len(r.ips) == 0 {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: cmp.Or[error](r.err, &net.AddrError{Err: "no address"})}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		conn net.Conn
+		err  error
+	}
+	results, returned := make(chan result), make(chan struct{})
+	defer close(returned)
+	dial := func(ip net.IPAddr) {
+		conn, err := r.dialer.DialContext(ctx, network, net.JoinHostPort(ip.String(), r.port))
+		select {
+		case results <- result{conn, err}:
+		case <-returned:
+			if err == nil {
+				conn.Close()
+			}
+		}
+	}
+	var first error
+	for started, failed := 0, 0; failed < len(r.ips); {
+		var next <-chan time.Time
+		if started < len(r.ips) {
+			go dial(r.ips[started])
+			started++
+			next = time.After(nextAddressAfter)
+		}
+		select {
+		case <-next:
+		case res := <-results:
+			if res.err == nil {
+				return res.conn, nil
+			}
+			first = cmp.Or(first, res.err)
+			failed++
+		}
+	}
+	return nil, first
+}

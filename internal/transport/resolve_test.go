@@ -1,0 +1,61 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func TestResolvedDialerTriesEachAddress(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	_, port, _ := net.SplitHostPort(ln.Addr().String())
+	// No attempt but that at the listener's address reaches the network.
+	dialer := &net.Dialer{ControlContext: func(ctx context.Context, _, addr string, _ syscall.RawConn) error {
+		switch {
+		case strings.HasPrefix(addr, "127.0.0.2"):
+			return syscall.ECONNREFUSED
+		case strings.HasPrefix(addr, "127.0.0.3"): // silent
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		return nil
+	}}
+	f := func(want error, hosts ...byte) {
+		t.Helper()
+		r := resolved{dialer: dialer, port: port}
+		for _, h := range hosts {
+			r.ips = append(r.ips, net.IPAddr{IP: net.IPv4(127, 0, 0, h)})
+		}
+		conn, err := r.DialContext(t.Context(), "tcp", "")
+		if !errors.Is(err, want) {
+			t.Fatalf("%v: got %v, want %v", hosts, err, want)
+		}
+		if err == nil {
+			conn.Close()
+		}
+	}
+	f(nil, 1)
+	f(nil, 2, 2, 1)
+	f(nil, 3, 1)
+	f(syscall.ECONNREFUSED, 2, 2)
+}
+
+func TestResolve(t *testing.T) {
+	d := &net.Dialer{Resolver: &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }}}
+	for _, addr := range []string{"127.0.0.1:1", "[fe80::1%lo]:1", ":1", "no port"} {
+		if got := Resolve(t.Context(), d, addr); got != Dialer(d) {
+			t.Errorf("%s was looked up", addr)
+		}
+	}
+	_, err := Resolve(t.Context(), d, "broker.test.:1").DialContext(t.Context(), "tcp", "")
+	if lookup, ok := errors.AsType[*net.DNSError](err); !ok || lookup.Name != "broker.test." {
+		t.Errorf("got %v, want the error of the look-up", err)
+	}
+}
