@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/internal/transport"
+	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -111,7 +111,7 @@ func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, err
 	began := s.c.now()
 	dialer, timeout := s.c.o.Dialer, s.c.o.DialTimeout
 	if timeout == 0 {
-		dialer, timeout = transport.Resolve(wanted, dialer, addr), defaultDialTimeout
+		dialer, timeout = resolve.Addr(wanted, dialer, addr), defaultDialTimeout
 	}
 	bounded, stop := context.WithTimeout(wanted, timeout)
 	defer stop()

@@ -42,7 +42,7 @@ func TestDeferredFlushNeedsVersion2(t *testing.T) {
 func replicationMessages() []Message {
 	id := PartitionID{4711, 3}
 	return []Message{
-		&ReplicaFetchRequest{2, 77, true, 5, 9, 250, 1 << 20, []ReplicaPosition{{id, 12, 4, 6, 3, 10, 50, 45, 20, 40, 11, 15, true, true, true, false}}, 0, 0},
+		&ReplicaFetchRequest{2, 77, true, 5, 9, 250, 1 << 20, []ReplicaPosition{{id, 12, 4, 6, 3, 10, 50, 45, 20, 40, 11, 15, true, true, true, false}}, 0, 0, false},
 		&ReplicaFetchResponse{[]ReplicaResult{{id, 12, CodeTruncated, 10, 40, 15, 3, 48, []byte("state"), 4, []byte("data"), 0}}, false, 0, 0},
 		&ReplicaReadRequest{id, 20, 30, 3, 15, false, 0},
 		&ReplicaReadResponse{25, []byte("data")},

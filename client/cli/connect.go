@@ -16,7 +16,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/client/oauth"
 	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/internal/transport"
+	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -204,7 +204,7 @@ func handshake(ctx context.Context, o client.Options, addr string) error {
 }
 
 func dial(ctx context.Context, o client.Options, addr string) (*wire.Conn, error) {
-	d := transport.Resolve(ctx, &net.Dialer{}, addr)
+	d := resolve.Addr(ctx, &net.Dialer{}, addr)
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	return wire.Dial(ctx, d, addr, wire.DialOptions{Client: o.Name, Software: build.Version(), TLS: o.TLS, Credentials: o.Credentials})

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -99,7 +99,7 @@ func (c Cluster) ask(ctx context.Context, addr string, req Request) (s Status, _
 }
 
 func (c Cluster) call(ctx context.Context, addr string, req, resp wire.Message) error {
-	d := transport.Resolve(ctx, &net.Dialer{}, addr)
+	d := resolve.Addr(ctx, &net.Dialer{}, addr)
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	conn, err := wire.Dial(ctx, d, addr, c.Options)

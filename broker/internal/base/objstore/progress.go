@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/teralog/teralog/internal/transport"
+	"github.com/teralog/teralog/internal/resolve"
 )
 
 // stallTimeout is how long a request may move no byte. Its duration has no limit.
@@ -16,7 +16,7 @@ const stallTimeout = time.Minute
 type progressConn struct{ net.Conn }
 
 func dialWithProgress(ctx context.Context, network, addr string) (net.Conn, error) {
-	c, err := transport.Resolve(ctx, &net.Dialer{Timeout: 5 * time.Second}, addr).DialContext(ctx, network, addr)
+	c, err := resolve.Addr(ctx, &net.Dialer{Timeout: 5 * time.Second}, addr).DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/internal/transport"
+	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,7 +19,7 @@ const dialTimeout = 2 * time.Second
 func NewDialer(ctx context.Context, d wire.Dialer, self wire.NodeID, tlsFor func(wire.NodeID) *tls.Config) Dialer {
 	return func(to wire.NodeID, addr string, done func(Conn, error)) {
 		go func() {
-			d := transport.Resolve(ctx, d, addr)
+			d := resolve.Addr(ctx, d, addr)
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
 			conn, err := wire.Dial(ctx, d, addr, wire.DialOptions{

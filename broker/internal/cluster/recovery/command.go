@@ -16,7 +16,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/feature"
-	"github.com/teralog/teralog/internal/transport"
+	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -107,7 +107,7 @@ func (p *Plan) checkStopped(ctx context.Context, dialer wire.Dialer) error {
 		}
 		probes.Go(func() {
 			probed := make(chan error)
-			peer.NewProber(ctx, transport.Resolve(ctx, dialer, addr))(addr, func(err error) { probed <- err })
+			peer.NewProber(ctx, resolve.Addr(ctx, dialer, addr))(addr, func(err error) { probed <- err })
 			if <-probed == nil {
 				running[i] = fmt.Errorf("node %d accepts connections at %s; stop every broker first, or just start this one if the cluster works again", b.Node, addr)
 			}

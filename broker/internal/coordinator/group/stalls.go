@@ -34,7 +34,7 @@ type duty struct {
 	failing  manageapi.SharePartition // with the most deliveries of a record that has no limit on them
 }
 
-func (g *group) duty(sample []wire.GroupPartition) duty {
+func dutyOf(g *group, sample []wire.GroupPartition) duty {
 	image := g.shard.config.Image()
 	settings := SettingsOf(image, g.name)
 	d, strict := duty{lastUsed: g.lastUsed}, g.isShare() && settings.strict()

@@ -16,8 +16,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/internal/bearer"
+	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -73,7 +73,7 @@ type turn struct {
 // Dial connects and logs in within dialTimeout of the look-up. The connection ends with ctx. All
 // connections to a cluster share topics. o.Pool and o.Silence must be set.
 func Dial(ctx context.Context, d wire.Dialer, addr string, o wire.DialOptions, topics *Topics) (*Conn, error) {
-	d = transport.Resolve(ctx, d, addr)
+	d = resolve.Addr(ctx, d, addr)
 	limited, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	raw, err := d.DialContext(limited, "tcp", addr)

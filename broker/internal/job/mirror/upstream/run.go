@@ -8,8 +8,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,7 +19,7 @@ const dialTimeout = 5 * time.Second
 func NewDialer(ctx context.Context, d wire.Dialer) host.Dialer {
 	return func(addr string, o wire.DialOptions, done func(peer.Conn, error)) {
 		go func() {
-			d := transport.Resolve(ctx, d, addr)
+			d := resolve.Addr(ctx, d, addr)
 			limited, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
 			conn, err := wire.Dial(limited, d, addr, o)

@@ -1,4 +1,4 @@
-package transport
+package resolve
 
 import (
 	"cmp"
@@ -20,10 +20,10 @@ type Dialer interface {
 	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// Resolve looks up the host of addr, and returns a Dialer that connects to the result or returns
+// Addr looks up the host of addr, and returns a Dialer that connects to the result or returns
 // the error of the look-up. Call it before the time-out of a dial starts: a resolver turns to
 // its second name server only after 5 s. It returns d itself unless that is a *net.Dialer.
-func Resolve(ctx context.Context, d Dialer, addr string) Dialer {
+func Addr(ctx context.Context, d Dialer, addr string) Dialer {
 	dialer, standard := d.(*net.Dialer)
 	host, port, err := net.SplitHostPort(addr)
 	if _, notIP := netip.ParseAddr(host); !standard || err != nil || host == "" || notIP == nil {

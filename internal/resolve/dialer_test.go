@@ -1,4 +1,4 @@
-package transport
+package resolve
 
 import (
 	"context"
@@ -47,14 +47,14 @@ func TestResolvedDialerTriesEachAddress(t *testing.T) {
 	f(syscall.ECONNREFUSED, 2, 2)
 }
 
-func TestResolve(t *testing.T) {
+func TestAddrLooksUpOnlyNames(t *testing.T) {
 	d := &net.Dialer{Resolver: &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }}}
 	for _, addr := range []string{"127.0.0.1:1", "[fe80::1%lo]:1", ":1", "no port"} {
-		if got := Resolve(t.Context(), d, addr); got != Dialer(d) {
+		if got := Addr(t.Context(), d, addr); got != Dialer(d) {
 			t.Errorf("%s was looked up", addr)
 		}
 	}
-	_, err := Resolve(t.Context(), d, "broker.test.:1").DialContext(t.Context(), "tcp", "")
+	_, err := Addr(t.Context(), d, "broker.test.:1").DialContext(t.Context(), "tcp", "")
 	if lookup, ok := errors.AsType[*net.DNSError](err); !ok || lookup.Name != "broker.test." {
 		t.Errorf("got %v, want the error of the look-up", err)
 	}
