@@ -251,7 +251,7 @@ func (s *sampler) record(g *group, partitions, deadLetters []wire.GroupPartition
 	g.followLogStarts(partitions)
 	shares{g}.sampleProgress(partitions)
 	shares{g}.sampleLoad(partitions)
-	s.shard.stats.set(g.summary(), g.retries, dutyOf(g, partitions), partitions, deadLetters)
+	s.shard.stats.set(g.summary(), g.retries, s.duty(g, partitions), partitions, deadLetters)
 	s.shard.stats.setWaiting(g.name, shares{g}.waitingKeys())
 }
 

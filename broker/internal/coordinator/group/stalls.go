@@ -34,8 +34,8 @@ type duty struct {
 	failing  manageapi.SharePartition // with the most deliveries of a record that has no limit on them
 }
 
-func dutyOf(g *group, sample []wire.GroupPartition) duty {
-	image := g.shard.config.Image()
+func (s *sampler) duty(g *group, sample []wire.GroupPartition) duty {
+	image := s.shard.config.Image()
 	settings := SettingsOf(image, g.name)
 	d, strict := duty{lastUsed: g.lastUsed}, g.isShare() && settings.strict()
 	var t *coord.Topic
