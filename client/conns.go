@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"sync"
 	"time"
 
@@ -29,9 +31,10 @@ type slot struct {
 	conn       *wire.Conn
 	dialing    chan struct{} // not nil while somebody dials; closed at the end of it
 	cancelDial context.CancelFunc
-	err        error         // why the last dial failed
-	failures   int           // dials that failed in a row
-	until      time.Duration // no further dial before this
+	lookup     chan resolve.Dialer // of a look-up whose result no dial has used yet; it belongs to the dialling goroutine
+	err        error               // why the last dial failed
+	failures   int                 // dials that failed in a row
+	until      time.Duration       // no further dial before this
 }
 
 // abandoned reports whether k has no connection, and no recent failure to remember.
@@ -101,6 +104,25 @@ func (s *conns) look(addr string) (k *slot, dialing <-chan struct{}, conn *wire.
 
 const defaultDialTimeout = 10 * time.Second
 
+// resolve leaves a slow look-up to the next dial if ctx ends, since some callers wait for only a second or two.
+func (s *conns) resolve(ctx context.Context, addr string, k *slot) resolve.Dialer {
+	if k.lookup == nil {
+		result := make(chan resolve.Dialer, 1)
+		k.lookup = result
+		go func() { result <- resolve.Addr(s.c.ctx, s.c.o.Dialer, addr) }()
+	}
+	select {
+	case dialer := <-k.lookup:
+		k.lookup = nil
+		return dialer
+	case <-ctx.Done():
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		k.until = max(k.until, s.c.now()) // keeps the slot
+		return s.c.o.Dialer
+	}
+}
+
 // dial connects to addr on behalf of all who wait for the slot.
 func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, error) {
 	wanted, cancel := context.WithCancel(ctx)
@@ -110,10 +132,10 @@ func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, err
 	s.mu.Unlock()
 	began := s.c.now()
 	dialer, timeout := s.c.o.Dialer, s.c.o.DialTimeout
-	if timeout == 0 {
-		dialer, timeout = resolve.Addr(wanted, dialer, addr), defaultDialTimeout
+	if _, standard := dialer.(*net.Dialer); standard && timeout == 0 {
+		dialer = s.resolve(wanted, addr, k)
 	}
-	bounded, stop := context.WithTimeout(wanted, timeout)
+	bounded, stop := context.WithTimeout(wanted, cmp.Or(timeout, defaultDialTimeout))
 	defer stop()
 	conn, err := wire.Dial(bounded, dialer, addr, wire.DialOptions{Client: s.c.o.Name, Software: "teralog " + build.Version(), Pool: frames, TLS: s.c.o.TLS, Credentials: s.c.o.Credentials})
 	if err == nil {

@@ -79,9 +79,15 @@ func TestDialsOutlastASlowLookUp(t *testing.T) {
 	upstream.NewDialer(ctx, d)(addr, wire.DialOptions{}, expect("a mirror"))
 	c := must(client.New(client.Options{Servers: []string{addr}, Dialer: d}))
 	defer c.Close()
-	if _, err := c.ListTopics(ctx); err != nil {
-		t.Errorf("a client: %v", err)
+	var err error
+	for range 20 { // no attempt outlasts the look-up
+		brief, cancel := context.WithTimeout(ctx, 2*time.Second)
+		_, err = c.ListTopics(brief)
+		if cancel(); err == nil {
+			return
+		}
 	}
+	t.Errorf("a client: %v", err)
 }
 
 // A namelessDialer fails every look-up while it is on.

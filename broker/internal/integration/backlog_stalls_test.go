@@ -98,8 +98,14 @@ func TestStoppedServiceIsReported(t *testing.T) {
 func TestCommitsWithoutMembersAreNoStop(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
-		r.create(1, "")
-		r.write(0, 3)
+		r.create(2, "")
+		stop := r.serve(acceptJob) // the group's earlier user
+		time.Sleep(10 * time.Second)
+		stop()
+		time.Sleep(time.Second)
+		r.ok(r.c.AddPartitions(r.ctx, "hot", 3))
+		r.write(0, 2)
+		r.write(2, 1) // it has no offset there
 		r.commit("payments", 0, 1)
 		time.Sleep(10 * time.Minute)
 		r.wantWarning("group_stopped", "")

@@ -62,7 +62,7 @@ type link struct {
 	config  *Config
 	to      wire.NodeID
 	channel Channel
-	lookup  *atomic.Pointer[net.DNSError] // shared by the links to a node; see Network.FailedLookup
+	lookup  *atomic.Pointer[failedLookup] // shared by the links to a node; see Network.FailedLookup
 	expiry  mem.Timer                     // checks the oldest call's deadline
 	redial  mem.Timer
 
@@ -170,6 +170,9 @@ func (l *link) connected(conn Conn, err error) {
 	if err != nil {
 		failed, l.queued, l.failed = l.queued, nil, true
 	} else if !closed {
+		for _, c := range l.queued { // after a slow look-up, an expiry would close the new connection
+			c.deadline = max(c.deadline, now+time.Second)
+		}
 		// Half, since a connection may free a call's slot after its callback.
 		l.conn, l.window = conn, max(min(int(conn.Hello().MaxInFlight), MaxInFlight)/2, 1)
 	}
@@ -178,16 +181,27 @@ func (l *link) connected(conn Conn, err error) {
 		conn.Close()
 	}
 	if !closed {
-		l.noteLookup(err)
+		l.noteLookup(err, now)
 	}
 	l.fail(failed, err)
 	l.send()
 }
 
+// A failedLookup is the latest of a run of failures to resolve a node's name.
+type failedLookup struct {
+	err *net.DNSError
+	at  time.Duration
+}
+
+// recent reports whether f, which may be nil, is younger than the slowest look-up and its retry.
+func (f *failedLookup) recent(now time.Duration) bool { return f != nil && now-f.at < time.Minute }
+
 // noteLookup takes the outcome of a dial, and logs the first of a run of failed look-ups.
-func (l *link) noteLookup(err error) {
+func (l *link) noteLookup(err error, now time.Duration) {
 	failure, failed := errors.AsType[*net.DNSError](err)
-	if previous := l.lookup.Swap(failure); failed && previous == nil && l.config.Log != nil {
+	if err == nil {
+		l.lookup.Store(nil)
+	} else if failed && !l.lookup.Swap(&failedLookup{failure, now}).recent(now) && l.config.Log != nil {
 		l.config.Log.Warn("cannot look up the name of a broker", "node", l.to, "err", failure)
 	}
 }

@@ -161,7 +161,7 @@ func (n *Network) linksTo(to wire.NodeID) *[channels]link {
 	links := n.links[to]
 	if links == nil {
 		links = new([channels]link)
-		lookup := new(atomic.Pointer[net.DNSError])
+		lookup := new(atomic.Pointer[failedLookup])
 		for ch := range channels {
 			links[ch].init(&n.config, to, ch)
 			links[ch].lookup = lookup
@@ -179,11 +179,13 @@ func (n *Network) TakeTrouble(to wire.NodeID, ch Channel, patience time.Duration
 	return links != nil && links[ch].takeTrouble(patience)
 }
 
-// FailedLookup returns the error of a dial to a node that could not resolve its name, unless
-// a dial on any channel has resolved it since.
+// FailedLookup returns the error of a recent dial to a node that could not resolve its name, unless
+// a dial on any channel has succeeded since.
 func (n *Network) FailedLookup(to wire.NodeID) *net.DNSError {
 	if links := n.linksTo(to); links != nil {
-		return links[Raft].lookup.Load()
+		if f := links[Raft].lookup.Load(); f.recent(n.config.Now().Mono) {
+			return f.err
+		}
 	}
 	return nil
 }

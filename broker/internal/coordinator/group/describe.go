@@ -108,12 +108,24 @@ func (m *member) describeConsumer() kafkagroup.MemberDescription {
 }
 
 // partitions lists what the group subscribes to or has offsets for, with the
-// owners among members.
+// owners among members. A topic whose retention waits for the group counts whole.
 func (g *group) partitions(members []wire.MemberDescription) []wire.GroupPartition {
 	ids, owners := g.storedPartitions(true), map[wire.PartitionID]string{}
+	whole := map[wire.TopicID]int{}
+	for id := range ids {
+		whole[id.Topic] = 0
+	}
+	for id := range whole {
+		if t := g.shard.config.Image().TopicByID(id); t != nil && slices.Contains(t.AwaitedGroups(), g.name) {
+			whole[id] = len(t.States)
+		}
+	}
 	for _, t := range g.subscriptions() {
-		for p := range int32(t.Partitions) {
-			ids[wire.PartitionID{Topic: t.ID, Partition: p}] = true
+		whole[t.ID] = int(t.Partitions)
+	}
+	for id, partitions := range whole {
+		for p := range int32(partitions) {
+			ids[wire.PartitionID{Topic: id, Partition: p}] = true
 		}
 	}
 	for _, m := range members {

@@ -21,6 +21,7 @@ type group struct {
 	protocol     string
 	temporary    bool
 	lastUsed     int64         // when it last had a member or a commit, in stamp-clock milliseconds
+	emptyAt      int64         // likewise, when its last member left under this coordinator
 	overdue      time.Duration // since when it has looked expired, or 0
 	suspectFor   time.Duration // for how long it has had suspect offsets
 
@@ -158,6 +159,7 @@ func (g *group) becomeEmpty() {
 	g.generation++
 	g.protocol, g.leader, g.topics, g.heirs, g.unreconciled = "", "", nil, nil, nil
 	g.touch()
+	g.emptyAt = g.lastUsed
 	g.settle(wire.GroupEmpty)
 }
 

@@ -31,6 +31,7 @@ type duty struct {
 	named    wire.Lag                 // in backlog.groups
 	topic    string                   // of named, with the oldest record
 	lastUsed int64                    // see group
+	alone    bool                     // that was a commit without members
 	failing  manageapi.SharePartition // with the most deliveries of a record that has no limit on them
 }
 
@@ -49,6 +50,7 @@ func (s *sampler) duty(g *group, sample []wire.GroupPartition) duty {
 			continue
 		}
 		d.owed, d.all = true, d.all.Add(p.Lag)
+		d.alone = d.alone || !g.isShare() && p.CommitTime >= g.lastUsed && p.CommitTime > g.emptyAt
 		if named && p.Records > 0 {
 			if p.Millis >= d.named.Millis {
 				d.topic = t.Name
@@ -78,7 +80,7 @@ func (s status) age(lag wire.Lag, now mem.Now) time.Duration {
 // stopped reports whether records have waited for a named group that nothing runs.
 func (s status) stopped(now mem.Now) bool {
 	patience := waitingAfter
-	if s.ProtocolType == "" {
+	if s.duty.alone {
 		patience = silentAfter
 	}
 	return s.MemberCount == 0 && s.age(s.duty.named, now) >= waitingAfter && now.Age(s.duty.lastUsed) >= patience.Milliseconds()
