@@ -103,7 +103,7 @@ func TestCommitsWithoutMembersAreNoStop(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		stop()
 		time.Sleep(time.Second)
-		r.ok(r.c.AddPartitions(r.ctx, "hot", 3))
+		r.ok(r.c.AddPartitions(r.ctx, "hot", 3, false))
 		r.write(0, 2)
 		r.write(2, 1) // it has no offset there
 		r.commit("payments", 0, 1)
