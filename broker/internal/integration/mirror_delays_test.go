@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
@@ -115,7 +114,7 @@ func TestForceEndsAMoveThatCannotFinish(t *testing.T) {
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
 		a.Kill(1)
-		b.must(b.submit(mirror.BeginMove(b.Broker(1).Image(), "dr")))
+		b.must(b.submit(beginMove(b.Broker(1).Image(), "dr")))
 		b.startPromotion(40 * time.Second)
 		b.want("finding", value(b.Health(b.ctx))(b).Findings[0].Kind, "mirror_stalled")
 		m := b.status("dr")

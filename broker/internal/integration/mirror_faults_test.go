@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
 	"github.com/teralog/teralog/broker/internal/job/mirror/reconcile"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
@@ -47,8 +46,7 @@ func TestInterruptedForkKeepsItsOffset(t *testing.T) {
 			b.settle("dr")
 			b.must(b.PauseMirror(b.ctx, "dr"))
 			replica, appended := b.Broker(1).Set().Replica(b.status("dr").Partitions[0].ID), make(chan error, 1)
-			data := fetch.ForkBatches(replica)
-			replica.AppendMirrored(replica.View().Epoch, data[:markers*wire.Batch(data).Len()], time.Second, func(err error) { appended <- err })
+			replica.AppendMirrored(replica.View().Epoch, forkMarkers(replica, markers), time.Second, func(err error) { appended <- err })
 			b.must(<-appended)
 			b.Kill(1)
 			b.Restart()

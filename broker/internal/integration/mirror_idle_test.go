@@ -31,9 +31,9 @@ func TestIdleSourceIsNotCutAgain(t *testing.T) {
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
 		var f cut.Follower
-		ask := func(action uint8, body, result any) ([][]byte, error) {
+		ask := func(body, result any) ([][]byte, error) {
 			var resp wire.MirrorCutResponse
-			a.must(a.call(1, cut.NewRequest(action, body), &resp))
+			a.must(a.call(1, cut.NewRequest(cut.Actions, body), &resp))
 			return cut.Decode(resp.Body, resp.Data, result)
 		}
 		topics, req := cut.SetOf(a.Broker(1).Image().Topic("orders").ID), cut.Request{Groups: []string{"*"}, Incremental: true}
@@ -210,7 +210,7 @@ func TestStoppedCompactedTopicLetsTheMirrorRest(t *testing.T) {
 		var resp wire.MirrorCutResponse
 		conn := value(wire.Dial(b.ctx, b.Net, "b"+testcluster.PeerAddr(1), wire.DialOptions{}))(b)
 		defer conn.Close()
-		b.must(conn.Do(b.ctx, cut.NewRequest(checkpoint.ActActivity, checkpoint.Request{Mirror: "dr", Version: item.Version}), &resp))
+		b.must(conn.Do(b.ctx, cut.NewRequest(checkpoint.Actions, checkpoint.ActivityRequest{Address: checkpoint.Address{Mirror: "dr", Version: item.Version}}), &resp))
 		var activity checkpoint.Activity
 		value(cut.Decode(resp.Body, resp.Data, &activity))(b)
 		b.want("the cut is only renewed", activity.Base != 0, true)

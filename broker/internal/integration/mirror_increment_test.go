@@ -18,9 +18,9 @@ import (
 
 // cutText takes a cut in which every topic is available, and returns what does not depend on how it was sent.
 func (s *site) cutText(f *cut.Follower, broker int, topics cut.Set, incremental, loseResponse bool) (text string) {
-	ask := func(action uint8, body, result any) ([][]byte, error) {
+	ask := func(body, result any) ([][]byte, error) {
 		var resp wire.MirrorCutResponse
-		if err := s.call(broker, cut.NewRequest(action, body), &resp); err != nil || loseResponse {
+		if err := s.call(broker, cut.NewRequest(cut.Actions, body), &resp); err != nil || loseResponse {
 			loseResponse = false
 			return nil, cmp.Or[error](err, wire.CodeTimeout)
 		}
@@ -35,10 +35,13 @@ func (s *site) cutText(f *cut.Follower, broker int, topics cut.Set, incremental,
 	})
 	for t := range cow.Values(f.Topics) {
 		text += fmt.Sprintln(t.Name, t.Volatile, t.Routed, t.Lineage, t.Ends)
-		_, groups, delays := cut.SplitParts(t.Parts)
-		for _, p := range slices.Concat(groups, delays) {
-			text += fmt.Sprintln(" ", p.Name, p.Offsets, p.Spans)
+		for _, p := range t.Groups {
+			text += fmt.Sprintln(" ", p.Group, p.Offsets)
 		}
+		for _, p := range t.Pending {
+			text += fmt.Sprintln(" ", p.Spans)
+		}
+		text += fmt.Sprintln(" ", len(t.Untaken), len(t.Cancelled))
 	}
 	return text + fmt.Sprint(slices.Collect(f.Others.All()))
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/cut"
-	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -38,7 +37,7 @@ func TestLandingKeepsTheOffsetsOfAnExpiredLog(t *testing.T) {
 		retain("1s")
 		b.Await("the records expire", func() bool { return value(b.Offset(b.ctx, "orders", 0, client.Start()))(b).Offset == 4 })
 		retain("1h")
-		b.must(b.submit(mirror.Land(b.Broker(1).Image(), "dr", "orders", 2, 0)))
+		b.must(b.submit(land(b.Broker(1).Image(), "dr", "orders", 2, 0)))
 		b.want("end", b.force("dr").Partitions[0].End, 2)
 		b.must(b.write("orders", "own"))
 		b.Restart(late)
@@ -83,7 +82,7 @@ func TestAbandonedLandingLeavesDelaysWithOneCluster(t *testing.T) {
 		})
 	}
 	f("another topic is stuck", 1, func(*site) {})
-	f("during the activation", 0, func(b *site) { b.must(b.submit(mirror.InterruptActivation(b.Broker(1).Image(), "dr", "orders"))) })
+	f("during the activation", 0, func(b *site) { b.must(b.submit(interruptActivation(b.Broker(1).Image(), "dr", "orders"))) })
 }
 
 // losePage has the standby lose one of two copied pages, as skipped damage in @delays would.
@@ -105,10 +104,10 @@ func dropCopiedPage(b *site) {
 	shard := wire.ShardOf(id.String(), len(image.TopicByID(coord.DelaysTopic).States))
 	var resp wire.MirrorCutResponse
 	var lists []delay.CopyList
-	b.must(b.askPeer(mirror.ChangeCopies(image, "dr", delay.CopyChange{Shard: shard, List: []wire.TopicID{id.Topic}}), &resp))
+	b.must(b.askPeer(changeCopies(image, "dr", delay.CopyChange{Shard: shard, List: []wire.TopicID{id.Topic}}), &resp))
 	value(cut.Decode(resp.Body, nil, &lists))(b)
 	page := delay.PageID{Target: id, Number: lists[0].Numbers[0]}
-	b.must(b.callPeer(mirror.ChangeCopies(image, "dr", delay.CopyChange{Shard: shard, Drop: []delay.PageID{page}})))
+	b.must(b.callPeer(changeCopies(image, "dr", delay.CopyChange{Shard: shard, Drop: []delay.PageID{page}})))
 }
 
 func TestPlannedPromotionReplacesLostPages(t *testing.T) {
@@ -153,7 +152,7 @@ func TestAbandonedLandingSparesTheStandbysOwnDelays(t *testing.T) {
 		own := value(b.ListDelays(b.ctx, "", 100))(b).Records
 		forceWithStuckTopic(a, b)
 		b.want("pending before and during the landing", []int{len(own), b.pending()}, "[2 3]")
-		b.must(b.submit(mirror.InterruptActivation(b.Broker(1).Image(), "dr", "orders")))
+		b.must(b.submit(interruptActivation(b.Broker(1).Image(), "dr", "orders")))
 		value(b.Operator().Mirrors().PromoteWithoutCut(b.ctx, "dr"))(b)
 		b.want("pending", value(b.ListDelays(b.ctx, "", 100))(b).Records, own)
 	})

@@ -44,9 +44,9 @@ func TestMirrorSessionsEndWithARole(t *testing.T) {
 	withSignOn(t, 1, func(ctx context.Context, r signOnRig) {
 		claims := inAnHour()
 		conn := r.conn(r.idp.Token("ann", claims, nil))
-		ask := func(action uint8, body, result any) ([][]byte, error) {
+		ask := func(body, result any) ([][]byte, error) {
 			var resp wire.MirrorCutResponse
-			r.want(nil, conn.Do(ctx, cut.NewRequest(action, body), &resp))
+			r.want(nil, conn.Do(ctx, cut.NewRequest(cut.Actions, body), &resp))
 			return cut.Decode(resp.Body, resp.Data, result)
 		}
 		var f cut.Follower

@@ -598,7 +598,7 @@ func operationCases(x *subject) map[string]operationCase {
 		"mirror.list-group-settings": {requests: []any{manageapi.Request(manageapi.MirrorGroupSettings, nil)}},
 		"mirror.list-handlers":       {requests: []any{manageapi.Request(manageapi.MirrorHandlers, nil)}},
 		"mirror.cut": {also: allowances(ops.Rights{Topic: wire.OpAlterConfigs}), requests: []any{
-			cut.NewRequest(cut.ReadPages, []delay.PageID{{Target: wire.PartitionID{Topic: x.id}}}),
+			cut.NewRequest(cut.Actions, cut.PagesRequest{{Target: wire.PartitionID{Topic: x.id}}}),
 		}},
 		"mirror.hold-tombstones": {requests: []any{&wire.MirrorHoldRequest{Topic: x.id}}},
 		"mirror.move-delays": {also: allowances(ops.Rights{Topic: wire.OpAlterConfigs}), requests: []any{

@@ -130,7 +130,7 @@ func holdForMirror(s *Services, _ *admission.Caller, req *wire.MirrorHoldRequest
 func cuts(s *Services) *cut.Service { return s.Cuts }
 
 func (s *Services) cutForPeer(req *wire.MirrorCutRequest, reply Reply) {
-	if req.Action < cut.FirstStandbyAction {
+	if cut.Actions[req.Action] != nil {
 		s.Cuts.ServePeer(req, reply)
 	} else {
 		s.Mirrors.ServePeer(req, reply)

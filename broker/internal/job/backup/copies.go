@@ -53,8 +53,7 @@ func (c *cut) hasMirrorCuts() bool {
 // It leaves a failure to readMirrorCuts.
 func (c *cut) pauseMirrorCuts() error {
 	if leader, _ := checkpoint.StoreLeader(c.before); leader != wire.NoNode && c.hasMirrorCuts() {
-		c.order.Round = pauseCuts
-		_, c.unpaused = c.d.broadcast([]wire.NodeID{leader}, c.order)
+		_, c.unpaused = c.d.broadcast([]wire.NodeID{leader}, pauseOrder{c.attempt})
 	}
 	return nil
 }
@@ -87,9 +86,8 @@ func (c *cut) fetchSnapshot() error {
 		return c.unpaused
 	}
 	var data []byte
-	o := c.order
-	for o.Round = mirrorCuts; ; o.From = len(data) {
-		reports, err := c.d.broadcast([]wire.NodeID{leader}, o)
+	for {
+		reports, err := c.d.broadcast([]wire.NodeID{leader}, pageOrder{c.attempt, len(data)})
 		if err != nil {
 			return err
 		}
@@ -102,7 +100,7 @@ func (c *cut) fetchSnapshot() error {
 }
 
 // serveSnapshot takes a snapshot for the first page, and keeps it until the last.
-func (c *cutter) serveSnapshot(o order, respond func(report, error)) {
+func (c *cutter) serveSnapshot(o pageOrder, respond func(report, error)) {
 	if o.From != 0 {
 		respond(c.page(o.From))
 		return

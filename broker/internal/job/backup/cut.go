@@ -41,9 +41,9 @@ const (
 // A barrier then shows that no partition has had another leader, so none of the brokers
 // was deposed. No step relies on a clock.
 type cut struct {
-	d     *driver
-	nodes []wire.NodeID
-	order order
+	d       *driver
+	nodes   []wire.NodeID
+	attempt cutAttempt
 
 	before    *coord.Image // from before the first round
 	image     *coord.Image // from after the hold
@@ -55,14 +55,13 @@ type cut struct {
 func (d *driver) newCut() *cut {
 	image := d.s.Node.Image()
 	limit := cmp.Or(time.Duration(d.job.Request.MaxPause)*time.Millisecond, defaultHold)
-	o := order{Job: d.job.Job.Job, Metadata: image.Version(), Token: d.s.NewID(), Limit: limit}
-	return &cut{d: d, nodes: d.s.Node.LiveNodes(image), order: o, before: image,
+	return &cut{d: d, nodes: d.s.Node.LiveNodes(image), attempt: cutAttempt{d.envelope(image), d.s.NewID(), limit}, before: image,
 		positions: map[wire.PartitionID]repo.Position{}}
 }
 
 // take returns the plan of the backup.
 func (c *cut) take() (*repo.Manifest, error) {
-	if err := c.d.steps(c.round(survey), c.pauseMirrorCuts, c.underHold, c.readMirrorCuts); err != nil {
+	if err := c.d.steps(c.round(surveyOrder{c.attempt}), c.pauseMirrorCuts, c.underHold, c.readMirrorCuts); err != nil {
 		return nil, err
 	}
 	if err := c.d.co.Wait(c.d.s.Node.Barrier); err != nil {
@@ -93,35 +92,33 @@ func (d *driver) checkReady() error {
 	return checkNoneVoid(image)
 }
 
-func (c *cut) round(r round) func() error {
+func (c *cut) round(o any) func() error {
 	return func() error {
-		c.order.Round = r
-		_, err := c.d.broadcast(c.nodes, c.order)
+		_, err := c.d.broadcast(c.nodes, o)
 		return err
 	}
 }
 
 func (c *cut) underHold() error {
 	began := c.d.s.Node.Now().Mono
-	failure := c.d.steps(c.round(hold), c.round(markGroups), c.round(markDelays), c.round(markTopics))
-	lapse := c.d.steps(c.round(release))
+	failure := c.d.steps(c.round(holdOrder{c.attempt}), c.round(markGroupsOrder{c.attempt}), c.round(markDelaysOrder{c.attempt}), c.round(markTopicsOrder{c.attempt}))
+	lapse := c.d.steps(c.round(releaseOrder{c.attempt}))
 	took := c.d.s.Node.Now().Mono - began
-	c.d.pause = max(c.d.pause, min(took, c.order.Limit))
+	c.d.pause = max(c.d.pause, min(took, c.attempt.Limit))
 	if mem.Mutant("lapsed hold accepted") {
 		lapse = nil
 	}
 	err := cmp.Or(failure, lapse)
-	if err != nil && took >= c.order.Limit {
-		return waiting("the cut took over %v; if disks or links are that slow, raise --max-pause (%v)", c.order.Limit, err)
+	if err != nil && took >= c.attempt.Limit {
+		return waiting("the cut took over %v; if disks or links are that slow, raise --max-pause (%v)", c.attempt.Limit, err)
 	}
 	return err
 }
 
 // collect asks for the positions until all are committed.
 func (c *cut) collect() error {
-	c.order.Round = collect
 	for attempt := 0; ; attempt++ {
-		reports, err := c.d.broadcast(c.nodes, c.order)
+		reports, err := c.d.broadcast(c.nodes, collectOrder{c.attempt})
 		problem := ""
 		for _, r := range reports {
 			problem = cmp.Or(problem, r.Problem)

@@ -42,31 +42,37 @@ func included(image *coord.Image) iter.Seq[*coord.Topic] {
 	}
 }
 
-func (c *cutter) serve(o order, respond func(report, error)) {
+func (c *cutter) serve(order cutOrder, respond func(report, error)) {
 	done := func(err error) { respond(report{}, err) }
-	switch {
-	case o.Round == survey:
-		done(c.survey(o))
-	case o.Token != c.token:
+	if _, first := order.(surveyOrder); !first && order.token() != c.token {
 		done(errStale)
-	case o.Round == hold, o.Round == release:
-		c.holdOrRelease(o, done)
-	case o.Round == markGroups, o.Round == markDelays, o.Round == markTopics:
-		done(c.mark(o.Round))
-	case o.Round == pauseCuts:
+		return
+	}
+	switch o := order.(type) {
+	case surveyOrder:
+		done(c.survey(o))
+	case holdOrder:
+		c.eachHolder(done, func(h Holder, n int32, done func(error)) { h.Hold(n, o.Token, min(o.Limit, maxHold), done) })
+	case markGroupsOrder:
+		done(c.mark(coord.GroupsTopic))
+	case markDelaysOrder:
+		done(c.mark(coord.DelaysTopic))
+	case markTopicsOrder:
+		done(c.mark(wire.FirstUserTopic))
+	case releaseOrder:
+		c.eachHolder(done, func(h Holder, n int32, done func(error)) { h.Release(n, o.Token, done) })
+	case pauseOrder:
 		c.s.Mirrors.Pause(o.Token, done)
-	case o.Round == mirrorCuts:
+	case pageOrder:
 		c.serveSnapshot(o, respond)
-	case o.Round == collect:
+	case collectOrder:
 		respond(c.collect())
-	default:
-		done(invalid("there is no round %.40q", o.Round))
 	}
 }
 
 // survey notes the partitions led here and their starts. These precede the cut, so no
 // trim that rests on a later commit can have moved them.
-func (c *cutter) survey(o order) error {
+func (c *cutter) survey(o surveyOrder) error {
 	c.token, c.led, c.snapshot = wire.UUID{}, nil, nil
 	if j := &c.s.state().Job; j.Job.Job != o.Job || j.Phase != cutting {
 		return errStale
@@ -122,7 +128,7 @@ func (p *ledPartition) view() (*repl.View, error) {
 	return nil, waiting("the leader of %s/%d is not ready", p.topic.Name, p.ID.Partition)
 }
 
-func (c *cutter) holdOrRelease(o order, done func(error)) {
+func (c *cutter) eachHolder(done func(error), f func(h Holder, shard int32, done func(error))) {
 	var shards []wire.PartitionID
 	for _, p := range c.led {
 		if c.s.Holders[p.ID.Topic] != nil && !mem.Mutant("backup skips the cut") {
@@ -132,34 +138,30 @@ func (c *cutter) holdOrRelease(o order, done func(error)) {
 	errs := make([]error, len(shards))
 	finished := work.Countdown(len(shards)+1, func() { done(cmp.Or(errs...)) })
 	for i, id := range shards {
-		end := func(err error) {
+		f(c.s.Holders[id.Topic], id.Partition, func(err error) {
 			errs[i] = err
 			finished()
-		}
-		if h := c.s.Holders[id.Topic]; o.Round == hold {
-			h.Hold(id.Partition, o.Token, min(o.Limit, maxHold), end)
-		} else {
-			h.Release(id.Partition, o.Token, end)
-		}
+		})
 	}
 	finished()
 }
 
-func markedIn(topic wire.TopicID) round {
+// markedWith returns the topic that stands for the round in which a topic's ends are noted.
+func markedWith(topic wire.TopicID) wire.TopicID {
 	switch {
-	case topic == coord.GroupsTopic, topic == coord.DelaysTopic && mem.Mutant("delays cut with the groups"):
-		return markGroups
-	case topic == coord.DelaysTopic:
-		return markDelays
+	case topic == coord.DelaysTopic && mem.Mutant("delays cut with the groups"):
+		return coord.GroupsTopic
+	case topic == coord.GroupsTopic, topic == coord.DelaysTopic:
+		return topic
 	}
-	return markTopics
+	return wire.FirstUserTopic
 }
 
 // mark notes the ends of the topics of one round. It takes the log end and
 // not the high watermark, since acks=1 acknowledges the records between them.
-func (c *cutter) mark(r round) error {
+func (c *cutter) mark(round wire.TopicID) error {
 	for i := range c.led {
-		if p := &c.led[i]; markedIn(p.ID.Topic) == r {
+		if p := &c.led[i]; markedWith(p.ID.Topic) == round {
 			v, err := p.view()
 			if err != nil {
 				return err

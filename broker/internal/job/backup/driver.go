@@ -263,8 +263,7 @@ func (d *driver) loadPlan() (err error) {
 // with their most serious problem, unless nothing is left.
 func (d *driver) poll(image *coord.Image) error {
 	nodes := d.s.Node.LiveNodes(image)
-	o := order{Round: copyRecords, Job: d.job.Job.Job, Metadata: image.Version(), Plan: d.job.Plan, Done: d.done}
-	reports, problem := d.broadcast(nodes, o)
+	reports, problem := d.broadcast(nodes, copyOrder{d.envelope(image), d.job.Plan, d.done})
 	before := d.progress
 	for i, r := range reports {
 		if r.Bytes > 0 {

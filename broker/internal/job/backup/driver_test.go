@@ -55,7 +55,7 @@ func TestOnlyACancellationWaitsForADamagedDelayShard(t *testing.T) {
 	apply := func(refusal error) error {
 		r.refusal = refusal
 		return r.run(func() error {
-			_, err := r.d.askDelays(r.d.co, order{Round: applyDelays})
+			_, err := r.d.askDelays(r.d.co, wire.PartitionID{}, []byte("part"))
 			return err
 		})
 	}

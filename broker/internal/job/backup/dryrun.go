@@ -40,8 +40,7 @@ func (d *driver) rehearseRestore() error {
 			}
 		}
 	}
-	o := order{Round: probe, Job: d.job.Job.Job, Metadata: image.Version()}
-	reports, err := d.broadcast(live, o)
+	reports, err := d.broadcast(live, probeOrder{d.envelope(image)})
 	for _, r := range reports {
 		free += r.Free
 	}
@@ -74,7 +73,7 @@ func (d *driver) previewTopics(image *coord.Image, live []wire.NodeID) (_ *coord
 }
 
 // probe checks that this broker can read the backup, and reports its free space.
-func (s *Service) probe(o order) (result report, _ error) {
+func (s *Service) probe(o probeOrder) (result report, _ error) {
 	j := &s.state().Job
 	if j.Job.Job != o.Job {
 		return result, errStale

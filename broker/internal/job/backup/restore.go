@@ -115,7 +115,7 @@ func (d *driver) checkEmpty(image *coord.Image) error {
 	if _, err := cutOffsets(d.plan.Manifest); err != nil {
 		return err
 	}
-	if _, err := cutDelays(d.plan.Manifest); err != nil {
+	if _, err := cutDelays(d.plan.Manifest, d.s.Node.Image()); err != nil {
 		return err
 	}
 	for _, item := range d.plan.Items {

@@ -103,7 +103,7 @@ func (w *worker) mayNeed(id wire.PartitionID) bool {
 	return x.plan == nil || x.unfinished[id]
 }
 
-func (w *worker) poll(o order) (report, error) {
+func (w *worker) poll(o copyOrder) (report, error) {
 	w.dropStale()
 	w.mu.Lock()
 	defer w.mu.Unlock()

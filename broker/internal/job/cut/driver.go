@@ -124,7 +124,7 @@ func (d *driver) runRounds(co *task.Coro) error {
 		err = d.broadcast(co, order{Round: r, Found: findings{Releases: d.found.Releases}})
 	}
 	if err != nil {
-		abandon := NewRequest(step, order{Round: cancel, Token: d.next.id})
+		abandon := NewRequest(Actions, order{Round: cancel, Token: d.next.id})
 		d.s.Node.Broadcast(d.nodes, abandon, func(int, wire.Message, error) {}, func() {})
 		return err
 	}
@@ -140,17 +140,17 @@ func (d *driver) survey(co *task.Coro, node wire.NodeID) error {
 			o.Scope.Offsets[l.id.Partition] = mark
 		}
 	}
-	found, err := d.call(co, node, 2*maxHold, NewRequest(step, o))
+	found, err := d.call(co, node, 2*maxHold, NewRequest(Actions, o))
 	if found.NoScope {
 		o.Scope.From, o.Scope.Topics, o.Scope.Removed = wire.UUID{}, slices.Collect(d.next.covered.All()), nil
-		_, err = d.call(co, node, 2*maxHold, NewRequest(step, o))
+		_, err = d.call(co, node, 2*maxHold, NewRequest(Actions, o))
 	}
 	return err
 }
 
 func (d *driver) broadcast(co *task.Coro, o order) error {
 	o.Token = d.next.id
-	req, limit := NewRequest(step, o), 2*maxHold
+	req, limit := NewRequest(Actions, o), 2*maxHold
 	if o.Round == finish {
 		limit = callTimeout
 	}

@@ -15,26 +15,26 @@ const maxHave = 128 << 10
 
 var errResponse = errors.New("the source's response does not fit the previous cut")
 
-// An Ask sends a request to the source, and decodes the response. Until it fails, it should use the same broker.
-type Ask func(action uint8, body, result any) (data [][]byte, err error)
+// An Ask sends the body of one of Actions to the source, and decodes the response. Until it fails, it should use the same broker.
+type Ask func(body, result any) (data [][]byte, err error)
 
 // A Follower assembles one mirror's successive cuts. The zero value has none. It is not safe for concurrent use.
 type Follower struct {
 	// These describe the latest cut. A topic that has not changed is the same as in the cut before.
-	Topics   cow.Map[wire.TopicID, *Topic]
+	Topics   cow.Map[wire.TopicID, *State]
 	Others   Set  // see Response
 	Same     bool // no topic has changed
 	Received int  // parts
 
 	size     int
-	compared []*Part // those that the source compares by their hashes
+	compared []Part  // those that the source compares by their hashes
 	cursor   *Cursor // nil unless it was an Increment
 	asked    Set
 	session  wire.UUID
 	current  bool // the broker is expected to know session
 }
 
-// HasSession reports whether the source kept one for the latest cut. Only such a source serves Watch.
+// HasSession reports whether the source kept one for the latest cut. Only such a source serves a WatchRequest.
 func (f *Follower) HasSession() bool { return f.session != wire.UUID{} }
 
 // Redirected says that the next request may reach another broker.
@@ -43,7 +43,7 @@ func (f *Follower) Redirected() { f.current = false }
 // Take asks for the next cut of some topics. After an error, the latest cut is as it was.
 func (f *Follower) Take(ask Ask, topics Set, req Request) (resp Response, err error) {
 	sent := f.complete(req, topics)
-	data, err := ask(Take, sent, &resp)
+	data, err := ask(sent, &resp)
 	if errors.Is(err, wire.CodeInvalidRequest) { // it may be too large
 		f.cursor, f.compared = nil, nil
 	}
@@ -78,7 +78,7 @@ func (f *Follower) Take(ask Ask, topics Set, req Request) (resp Response, err er
 // complete adds to a request what f has.
 func (f *Follower) complete(req Request, topics Set) Request {
 	for _, p := range f.compared[:min(len(f.compared), maxHave)] {
-		req.Have = append(req.Have, p.Hash[:]...)
+		req.Have = append(req.Have, p.header().Hash[:]...)
 	}
 	var asked Set
 	switch {
@@ -98,9 +98,9 @@ func (f *Follower) complete(req Request, topics Set) Request {
 }
 
 // readParts returns those of a response, and of its further pages. inc may be nil.
-func readParts(ask Ask, inc *Increment, data [][]byte) (parts []*Part, _ error) {
+func readParts(ask Ask, inc *Increment, data [][]byte) (parts []Part, _ error) {
 	for inc != nil && len(data) < inc.Parts {
-		more, err := ask(readMore, inc.Session, nil)
+		more, err := ask(moreRequest(inc.Session), nil)
 		if err != nil || len(more) == 0 || sizeOf(data) > maxPagedBytes {
 			return nil, cmp.Or(err, errResponse)
 		}
@@ -117,7 +117,7 @@ func readParts(ask Ask, inc *Increment, data [][]byte) (parts []*Part, _ error) 
 }
 
 // assemble turns the topics of old into those of a response.
-func (f *Follower) assemble(old *Follower, resp Response, parts []*Part) error {
+func (f *Follower) assemble(old *Follower, resp Response, parts []Part) error {
 	if len(resp.Kept) > len(old.compared) || resp.NoSession {
 		return errResponse
 	}
@@ -135,12 +135,12 @@ func (f *Follower) assemble(old *Follower, resp Response, parts []*Part) error {
 		}
 	}
 	if inc != nil {
-		f.compared = slices.Clone(slices.DeleteFunc(parts, func(p *Part) bool { return p.Kind < DelaysPart }))
+		f.compared = slices.Clone(slices.DeleteFunc(parts, func(p Part) bool { return !isDelayed(p.header().Encoded) }))
 		f.cursor, f.session, f.current = &inc.Cursor, inc.Session, inc.Session != wire.UUID{}
 		return f.update(inc, changes, old.compared)
 	}
 	f.compared = parts
-	topics, err := Topics(parts)
+	topics, err := States(parts)
 	for _, t := range topics {
 		f.put(t.Topic, t)
 	}
@@ -148,29 +148,29 @@ func (f *Follower) assemble(old *Follower, resp Response, parts []*Part) error {
 }
 
 // update applies an increment. The topics of the outdated parts may have changed without getting any.
-func (f *Follower) update(inc *Increment, changes map[wire.TopicID][]*Part, outdated []*Part) error {
+func (f *Follower) update(inc *Increment, changes map[wire.TopicID][]Part, outdated []Part) error {
 	for _, id := range inc.Dropped {
 		f.put(id, nil)
 	}
 	due := slices.Collect(maps.Keys(changes))
 	for _, p := range outdated {
-		if cow.Get(f.Topics, p.Topic) != nil {
-			due = append(due, p.Topic)
+		if id := p.header().Topic; cow.Get(f.Topics, id) != nil {
+			due = append(due, id)
 		}
 	}
 	shards := len(inc.Cursor.Groups)
-	void := func(p *Part) bool {
-		return p.Kind == GroupPart && (shards == 0 || slices.Contains(inc.WholeShards, wire.ShardOf(p.Name, shards)))
+	void := func(p *GroupPart) bool {
+		return shards == 0 || slices.Contains(inc.WholeShards, wire.ShardOf(p.Group, shards))
 	}
 	if len(inc.WholeShards) > 0 {
 		for t := range cow.Values(f.Topics) {
-			if slices.ContainsFunc(t.Parts, void) {
+			if slices.ContainsFunc(t.Groups, void) {
 				due = append(due, t.Topic)
 			}
 		}
 	}
 	for _, id := range Distinct(due) {
-		t, err := cmp.Or(cow.Get(f.Topics, id), new(Topic)).updated(changes[id], void)
+		t, err := cmp.Or(cow.Get(f.Topics, id), new(State)).updated(changes[id], void)
 		if err != nil {
 			return err
 		}
@@ -183,9 +183,9 @@ func (f *Follower) update(inc *Increment, changes map[wire.TopicID][]*Part, outd
 }
 
 // put takes nil to remove a topic.
-func (f *Follower) put(id wire.TopicID, t *Topic) {
+func (f *Follower) put(id wire.TopicID, t *State) {
 	old := cow.Get(f.Topics, id)
-	if old == t || old != nil && t != nil && SameParts(old.Parts, t.Parts) {
+	if SameParts(old.Parts(), t.Parts()) {
 		return
 	}
 	cow.Set(&f.Topics, id, t)
@@ -195,7 +195,7 @@ func (f *Follower) put(id wire.TopicID, t *Topic) {
 // Check returns a time of the source, after the call, at which that was still as in the latest cut; 0 if it cannot tell.
 func (f *Follower) Check(ask Ask) (at int64, err error) {
 	if f.current {
-		_, err = ask(check, f.session, &at)
+		_, err = ask(checkRequest(f.session), &at)
 	}
 	return at, err
 }

@@ -27,11 +27,12 @@ func newFakeSource(t *testing.T) *fakeSource {
 }
 
 func (s *fakeSource) drive(req *wire.MirrorCutRequest, found findings, parts []Part) (*wire.MirrorCutResponse, error) {
-	if req.Action == readMore {
-		return s.service.resume(nil, nil, req)
+	body, err := parse(req)
+	s.Must(err)
+	if more, ok := body.(moreRequest); ok {
+		return NewResponse(nil, s.service.sessions.use(wire.UUID(more), nil, 0).nextPage()...), nil
 	}
-	d := driver{s: &s.service}
-	Decode(req.Body, nil, &d.req)
+	d := driver{s: &s.service, req: body.(Request)}
 	if !d.resume(s.image, 0) {
 		return NewResponse(Response{NoSession: true}), nil
 	}
@@ -40,15 +41,15 @@ func (s *fakeSource) drive(req *wire.MirrorCutRequest, found findings, parts []P
 	s.Must(d.plan(chosen))
 	d.found, d.found.Offsets = found, map[int32]group.SnapshotMark{0: {}}
 	for _, p := range parts {
-		d.parts = append(d.parts, p.Encode())
+		d.parts = append(d.parts, Encode(p))
 	}
 	return d.respond(1, chosen)
 }
 
 func (s *fakeSource) take(f *Follower, found findings, parts ...Part) error {
 	s.bytes = 0
-	_, err := f.Take(func(action uint8, body, result any) ([][]byte, error) {
-		req := NewRequest(action, body)
+	_, err := f.Take(func(body, result any) ([][]byte, error) {
+		req := NewRequest(Actions, body)
 		resp, err := s.drive(req, found, parts)
 		if err != nil {
 			return nil, err
@@ -63,18 +64,17 @@ func (s *fakeSource) take(f *Follower, found findings, parts ...Part) error {
 	return err
 }
 
-func describe(t *Topic) (text string) {
+func describe(t *State) (text string) {
 	if t == nil {
 		return "none"
 	}
 	for _, e := range t.Ends {
 		text += fmt.Sprint(e.Start, "-", e.End, map[bool]string{true: "+"}[e.Released], " ")
 	}
-	_, groups, delays := SplitParts(t.Parts)
-	for _, p := range groups {
-		text += fmt.Sprint(p.Name, p.Offsets[0].Offset, " ")
+	for _, p := range t.Groups {
+		text += fmt.Sprint(p.Group, p.Offsets[0].Offset, " ")
 	}
-	return strings.TrimSpace(text + strings.Repeat("delays ", len(delays)))
+	return strings.TrimSpace(text + strings.Repeat("delays ", len(t.Pending)))
 }
 
 func TestFollowerAppliesIncrements(t *testing.T) {
@@ -82,12 +82,12 @@ func TestFollowerAppliesIncrements(t *testing.T) {
 	id := s.create("orders", 2, 1)
 	s.topics = SetOf(id)
 	end := func(n int32, start, end wire.Offset, released bool) Part {
-		return Part{Kind: EndsPart, Topic: id, Ends: []End{{Partition: n, Start: start, End: end, Released: released}}}
+		return &EndsPart{Header: Header{Topic: id}, Ends: []End{{Partition: n, Start: start, End: end, Released: released}}}
 	}
 	offset := func(name string, n wire.Offset) Part {
-		return Part{Kind: GroupPart, Topic: id, Name: name, Offsets: []wire.GroupOffset{{Offset: n}}}
+		return &GroupPart{Header: Header{Topic: id}, Group: name, Offsets: []wire.GroupOffset{{Offset: n}}}
 	}
-	delays := Part{Kind: DelaysPart, Topic: id}
+	delays := &PendingPart{Header: Header{Topic: id}}
 	f := func(name, want string, found findings, parts ...Part) {
 		t.Helper()
 		before := describe(cow.Get(follower.Topics, id))
@@ -102,7 +102,7 @@ func TestFollowerAppliesIncrements(t *testing.T) {
 	s.service.sessions = nil
 	f("another driver", "1-6 0-0 a3 b2 delays", findings{}, offset("a", 3), delays)
 	f("no more delays", "1-6 0-0 a3 b2", findings{})
-	f("a deleted group", "1-6 0-0 b2", findings{}, Part{Kind: GroupPart, Topic: id, Name: "a"})
+	f("a deleted group", "1-6 0-0 b2", findings{}, &GroupPart{Header: Header{Topic: id}, Group: "a"})
 	f("a new coordinator", "1-6 0-0", findings{WholeShards: []int32{0}})
 	f("unavailable", "none", findings{Unavailable: ids{id}}, end(0, 1, 7, false))
 	if err := s.take(follower, findings{}, end(0, 1, 7, false)); err != errIncomplete || follower.cursor != nil {
@@ -122,11 +122,11 @@ func TestCutOf100000PartitionsAndAMillionOffsets(t *testing.T) {
 		s.topics = s.topics.With(id)
 		var offsets []wire.GroupOffset
 		for p := range int32(5) { // each has another leader
-			parts = append(parts, Part{Kind: EndsPart, Topic: id, Ends: []End{{p, 1 << 30, 1 << 31, 1 << 31, false, false}}})
+			parts = append(parts, &EndsPart{Header: Header{Topic: id}, Ends: []End{{p, 1 << 30, 1 << 31, 1 << 31, false, false}}})
 			offsets = append(offsets, wire.GroupOffset{ID: wire.PartitionID{Partition: p}, Offset: 1 << 31})
 		}
 		for g := range 10 {
-			parts = append(parts, Part{Kind: GroupPart, Topic: id, Name: fmt.Sprint("billing-service-", g), Offsets: offsets})
+			parts = append(parts, &GroupPart{Header: Header{Topic: id}, Group: fmt.Sprint("billing-service-", g), Offsets: offsets})
 		}
 	}
 	take := func(name string, maxBytes int, parts ...Part) {
@@ -138,7 +138,7 @@ func TestCutOf100000PartitionsAndAMillionOffsets(t *testing.T) {
 		}
 	}
 	take("the first cut", maxPagedBytes, parts...)
-	parts[0].Ends[0].End++
+	parts[0].(*EndsPart).Ends[0].End++
 	take("one change", 2<<10, parts[0])
 	s.service.sessions = nil
 	take("another driver", 2<<20)

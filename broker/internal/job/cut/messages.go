@@ -6,31 +6,30 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/base/action"
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
-// The actions of a wire.MirrorCutRequest that a source serves. Those from FirstStandbyAction
-// on are for the brokers of the mirror's own cluster.
-const (
-	// Take has a Request, and returns a Response with the changed parts as data.
-	Take uint8 = iota
-	// ReadPages has ascending delay.PageIDs of one shard, and returns the first few pages as data.
-	ReadPages
-	step // between the source's brokers
-	// readMore has a session's id, and returns the next of the changed parts as data.
-	readMore
-	// check has a session's id. It returns a time at which the source was still as in that cut, or 0.
-	check
-	// Watch has the Session of the last TopicChanges, if any, and returns the next.
-	Watch
+// Actions are the released actions of a wire.MirrorCutRequest that a source serves.
+// Package checkpoint has those between the brokers of a standby.
+var Actions = action.Table[uint8]{0: Request{}, 1: PagesRequest{}, 2: order{}, 3: moreRequest{}, 4: checkRequest{}, 5: WatchRequest{}}
 
-	FirstStandbyAction uint8 = 16
+type (
+	// A PagesRequest names ascending pages of one shard. The response has the first few as data.
+	PagesRequest []delay.PageID
+	// A moreRequest names a session. The response has the next of its changed parts as data.
+	moreRequest wire.UUID
+	// A checkRequest names a session. The response is a time at which the source was still as in its cut, or 0.
+	checkRequest wire.UUID
+	// A WatchRequest has the Session of the last TopicChanges, if any. The response is the next.
+	WatchRequest wire.UUID
 )
 
-// A Request asks for a cut. That leaves out topics and groups for which the caller lacks
+// A Request asks for a cut, and gets a Response with the changed parts as data. The cut leaves out topics and groups for which the caller lacks
 // the right, and topics that are copies themselves.
 type Request struct {
 	Topics []wire.TopicID
@@ -81,8 +80,8 @@ type Cursor struct {
 
 // An Increment makes a Response the difference from the cut of the request's Cursor.
 //
-// A TopicPart or GroupPart then replaces the one before, and each End that of its partition. A TopicPart has
-// the number of partitions in Partition. A GroupPart without offsets is a deletion. An End has a negative
+// A TopicPart or GroupPart then replaces the one before, and each End that of its partition.
+// A GroupPart without offsets is a deletion. An End has a negative
 // Start if that stays. Only the parts of delayed records are complete, and are compared with Request.Have.
 type Increment struct {
 	Cursor      Cursor
@@ -92,13 +91,26 @@ type Increment struct {
 	NoOthers []byte `json:",omitempty"`
 
 	Session wire.UUID `json:",omitzero"`
-	Parts   int       // in this response and those to readMore
+	Parts   int       // in this response and those to a moreRequest
 }
 
-// NewRequest encodes a request.
-func NewRequest(action uint8, body any, data ...[]byte) *wire.MirrorCutRequest {
+// NewRequest encodes the body of one of some actions.
+func NewRequest(actions action.Table[uint8], body any, data ...[]byte) *wire.MirrorCutRequest {
 	r := NewResponse(body, data...)
-	return &wire.MirrorCutRequest{Action: action, Body: r.Body, Data: r.Data}
+	return &wire.MirrorCutRequest{Action: actions.Selector(body), Body: r.Body, Data: r.Data}
+}
+
+// ParseRequest is the inverse of NewRequest.
+func ParseRequest(actions action.Table[uint8], req *wire.MirrorCutRequest) (body any, data [][]byte, err error) {
+	if body, err = actions.Decode(req.Action, req.Body); err != nil {
+		return nil, nil, malformed(err)
+	}
+	data, err = Decode(nil, req.Data, nil)
+	return body, data, err
+}
+
+func malformed(err error) error {
+	return wire.Errorf(wire.CodeInvalidRequest, "a message about a cut is malformed: %.200v", err)
 }
 
 // NewResponse encodes a response.
@@ -128,7 +140,7 @@ func Decode(body, data []byte, v any) (pieces [][]byte, err error) {
 		err = json.Unmarshal(body, v)
 	}
 	if err != nil {
-		return nil, wire.Errorf(wire.CodeInvalidRequest, "a message about a cut is malformed: %.200v", err)
+		return nil, malformed(err)
 	}
 	return pieces, nil
 }

@@ -2,8 +2,6 @@ package cut
 
 import (
 	"crypto/sha256"
-	"fmt"
-	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -19,169 +17,89 @@ func HashOf(encoded []byte) Hash {
 	return Hash(sum[:])
 }
 
-// A Kind says which fields of a Part are set.
-type Kind uint8
+// A Part is the unit in which a cut is sent, compared and stored: a pointer to one of the six
+// types below. Once decoded it is immutable.
+type Part interface{ header() *Header }
 
-// The kinds.
-const (
-	TopicPart   Kind = iota // Name, Volatile, Hidden, Sealed, Routed, Undrainable and Lineage; one for each topic
-	EndsPart                // Ends, of some of its partitions
-	GroupPart               // Name and Offsets
-	DelaysPart              // Partition, Shard, Lineage, Staged, Spans and Releasing
-	UntakenPart             // Partition, and either Untaken or Cancelled, Below, Grown and the Name of the delay topic
-)
+// A Header is what all parts have. Only ParsePart sets Hash and Encoded.
+type Header struct {
+	Topic   wire.TopicID // in the source
+	Hash    Hash
+	Encoded []byte
+}
 
-// A Part is a piece of a cut that concerns one topic of the source. Once decoded it is immutable.
-// Standbys store its encoding, to which fields may only be appended.
-type Part struct {
-	Kind  Kind
-	Topic wire.TopicID
-	Name  string
+func (h *Header) header() *Header { return h }
+
+// HeaderOf returns the header of a part.
+func HeaderOf(p Part) *Header { return p.header() }
+
+// A TopicPart describes a topic. Each topic of a cut has exactly one.
+type TopicPart struct {
+	Header
+	Name       string
+	Partitions int32 // only in an Increment
+	Lineage    int64 // changes when offsets of the topic may come to hold other records
+	Routes     int32 // a checksum of the ids of its delay topics
 
 	Volatile    bool // compaction or a handler removes records that a cut may need
 	Hidden      bool // the topic has delayed records that the caller may not read
 	Sealed      bool // since before the cut, so its delayed records were frozen
 	Routed      bool // it is the target of a delay topic
 	Undrainable bool // the caller may not seal such a delay topic
-	Ends        []End
-	Offsets     []wire.GroupOffset
+}
 
-	Partition, Shard int32
-	Lineage          int64 // changes when offsets of the topic, or of the shard, may come to hold something else
-	Staged           bool
-	Spans, Releasing []delay.Span
-	Untaken          []wire.MovedDelay
-	Cancelled        []brokerapi.CancelledKey
-	Below            int64 // the serial that the first untaken record would get
-	Grown            bool
-
-	Hash    Hash // set by ParsePart, like Encoded
-	Encoded []byte
+// An EndsPart has the ends of some of a topic's partitions.
+type EndsPart struct {
+	Header
+	Ends []End
 }
 
 // An End is a partition at a cut.
 type End struct {
 	Partition          int32
 	Start, Stable, End wire.Offset
-	Released           bool // it has the Releasing of its DelaysPart
+	Released           bool // the log has the Releasing of the partition's PendingPart
 	Final              bool // it is sealed, and its transactions have ended
 }
 
-func appendInts(b []byte, ns ...int64) []byte {
-	for _, n := range ns {
-		b = wire.AppendVarint(b, n)
-	}
-	return b
+// A GroupPart has one group's offsets in a topic.
+type GroupPart struct {
+	Header
+	Group   string
+	Offsets []wire.GroupOffset
 }
 
-func appendList[T any](b []byte, items []T, appendItem func([]byte, T) []byte) []byte {
-	b = appendInts(b, int64(len(items)))
-	for _, item := range items {
-		b = appendItem(b, item)
-	}
-	return b
+// A PendingPart locates the delayed records that wait for a partition in the pages of a shard of @delays.
+type PendingPart struct {
+	Header
+	Partition, Shard int32
+	Lineage          int64 // changes when offsets of the shard may come to hold other pages
+	Staged           bool  // open transactions have scheduled more
+	Spans            []delay.Span
+	Releasing        []delay.Span // being delivered; see End.Released
 }
 
-func readList[T any](r *wire.Reader, readItem func() T) (items []T) {
-	for n := r.Varint(); n > 0 && r.Err() == nil; n-- {
-		items = append(items, readItem())
-	}
-	return items
-}
+// CopyNumber returns the number under which a standby keeps the page of one of p's spans.
+func (p *PendingPart) CopyNumber(s delay.Span) int64 { return p.Lineage ^ int64(s.Page) }
 
-// Encode returns the bytes of p.
-func (p *Part) Encode() []byte {
-	b := make([]byte, 0, 32+len(p.Name)+20*len(p.Ends)+8*len(p.Offsets)) // usually enough
-	b = wire.AppendString(appendInts(b, int64(p.Kind), int64(p.Topic)), p.Name)
-	for _, flag := range []bool{p.Volatile, p.Hidden, p.Sealed, p.Routed, p.Staged, p.Undrainable} {
-		b = wire.AppendBool(b, flag)
-	}
-	b = appendInts(b, int64(p.Partition), int64(p.Shard), p.Lineage)
-	b = appendList(b, p.Ends, func(b []byte, e End) []byte {
-		b = appendInts(b, int64(e.Partition), int64(e.Start), int64(e.Stable), int64(e.End))
-		return wire.AppendBool(wire.AppendBool(b, e.Released), e.Final)
-	})
-	b = appendList(b, p.Offsets, func(b []byte, o wire.GroupOffset) []byte {
-		return wire.AppendBytes(appendInts(b, int64(o.ID.Partition), int64(o.Offset)), []byte(o.Metadata))
-	})
-	appendSpan := func(b []byte, s delay.Span) []byte {
-		return wire.AppendBool(appendInts(b, int64(s.Page), int64(s.Position), int64(s.Count)), s.Denied)
-	}
-	b = appendList(appendList(b, p.Spans, appendSpan), p.Releasing, appendSpan)
-	b = appendList(b, p.Untaken, func(b []byte, d wire.MovedDelay) []byte {
-		return wire.AppendString(wire.AppendString(wire.AppendBytes(appendInts(b, d.Due, d.Serial), d.Body), d.User), d.Via)
-	})
-	return p.appendCancellations(b)
-}
-
-// appendCancellations appends nothing to a part that has none.
-func (p *Part) appendCancellations(b []byte) []byte {
-	spans := slices.Concat(p.Spans, p.Releasing)
-	if len(p.Cancelled) == 0 && !slices.ContainsFunc(spans, func(s delay.Span) bool { return s.Holes != "" }) {
-		return b
-	}
+// Count returns the number of records in some spans.
+func Count(spans []delay.Span) (n int64) {
 	for _, s := range spans {
-		b = wire.AppendString(b, string(s.Holes))
+		n += int64(s.Count)
 	}
-	return appendList(wire.AppendBool(appendInts(b, p.Below), p.Grown), p.Cancelled, func(b []byte, k brokerapi.CancelledKey) []byte {
-		return appendInts(wire.AppendBytes(b, k.Key), k.Time)
-	})
+	return n
 }
 
-func (p *Part) readCancellations(r *wire.Reader) {
-	for _, spans := range [][]delay.Span{p.Spans, p.Releasing} {
-		for i := range spans {
-			spans[i].Holes = delay.Holes(r.String())
-		}
-	}
-	p.Below, p.Grown = r.Varint(), r.Bool()
-	p.Cancelled = readList(r, func() brokerapi.CancelledKey { return brokerapi.CancelledKey{Key: r.Bytes(), Time: r.Varint()} })
+// An UntakenPart has the records for a partition that were still in a delay topic.
+type UntakenPart struct {
+	Header
+	Partition int32
+	Records   []wire.MovedDelay
 }
 
-// readHeading reads what says whom a part concerns.
-func readHeading(r *wire.Reader) Part {
-	return Part{Kind: Kind(r.Varint()), Topic: wire.TopicID(r.Varint()), Name: r.String()}
+// A CancelPart has the tombstones from a partition of a delay topic that the source had not applied yet.
+type CancelPart struct {
+	Header
+	Request brokerapi.CancelInShardRequest // its Keys, Via, Partition, Below and Grown
+	Keeper  int32                          // the shard that keeps forwarded tombstones; it only tells their parts apart
 }
-
-// ParsePart decodes a part, which keeps the bytes.
-func ParsePart(encoded []byte) (*Part, error) {
-	r := wire.NewReader(encoded)
-	offset := func() wire.Offset { return wire.Offset(r.Varint()) }
-	number := func() int32 {
-		n := int32(r.Varint())
-		if n < 0 {
-			r.Failf("the number %d", n)
-		}
-		return n
-	}
-	p := readHeading(r)
-	p.Volatile, p.Hidden, p.Sealed, p.Routed, p.Staged = r.Bool(), r.Bool(), r.Bool(), r.Bool(), r.Bool()
-	p.Undrainable = r.Bool()
-	p.Partition, p.Shard, p.Lineage = number(), number(), r.Varint()
-	p.Ends = readList(r, func() End { return End{number(), offset(), offset(), offset(), r.Bool(), r.Bool()} })
-	p.Offsets = readList(r, func() wire.GroupOffset {
-		id := wire.PartitionID{Topic: p.Topic, Partition: number()}
-		return wire.GroupOffset{ID: id, Offset: offset(), Metadata: string(r.Bytes())}
-	})
-	readSpan := func() delay.Span {
-		return delay.Span{Page: offset(), Position: number(), Count: number(), Denied: r.Bool()}
-	}
-	p.Spans, p.Releasing = readList(r, readSpan), readList(r, readSpan)
-	p.Untaken = readList(r, func() wire.MovedDelay {
-		return wire.MovedDelay{Due: r.Varint(), Serial: r.Varint(), Body: r.Bytes(), User: r.String(), Via: r.String()}
-	})
-	if r.Left() > 0 {
-		p.readCancellations(r)
-	}
-	if r.Err() != nil {
-		return nil, fmt.Errorf("a part of a cut is malformed: %w", r.Err())
-	}
-	p.Hash, p.Encoded = HashOf(encoded), encoded
-	return &p, nil
-}
-
-// CopyNumber returns the number under which a standby keeps one of a DelaysPart's pages.
-func (p *Part) CopyNumber(s delay.Span) int64 { return p.Lineage ^ int64(s.Page) }
-
-// Routes returns a checksum of the delay topics of a TopicPart, which has no other use for Shard.
-func (p *Part) Routes() int32 { return p.Shard }

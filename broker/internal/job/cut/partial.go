@@ -32,8 +32,8 @@ func (m Marks) Follow(earlier Marks) bool {
 	return len(earlier) > 0 && len(m) >= len(earlier)
 }
 
-// ServesGroup reports whether a TopicPart is that of a group's retries or dead letters.
-func (p *Part) ServesGroup() bool { return isHandlerTopic(p.Name) }
+// ServesGroup reports whether the topic holds a group's retries or dead letters.
+func (p *TopicPart) ServesGroup() bool { return isHandlerTopic(p.Name) }
 
 // describe sets a response's Marks, Ties and Unavailable. They name no topic outside the scope.
 func (f *findings) describe(resp *Response, s *selection) {

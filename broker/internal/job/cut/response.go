@@ -61,7 +61,7 @@ func (r *Request) compare(parts [][]byte) (kept []byte, changed [][]byte) {
 		index[Hash(h)], kept = len(kept), append(kept, 0)
 	}
 	return kept, slices.DeleteFunc(parts, func(p []byte) bool {
-		if r.Incremental && Kind(wire.NewReader(p).Varint()) < DelaysPart {
+		if r.Incremental && !isDelayed(p) {
 			return false
 		}
 		i, has := index[HashOf(p)]
@@ -76,7 +76,7 @@ func (r *Request) compare(parts [][]byte) (kept []byte, changed [][]byte) {
 func (d *driver) unauditable() (topics []wire.TopicID) {
 	for _, encoded := range d.parts {
 		p := readHeading(wire.NewReader(encoded))
-		if p.Kind == UntakenPart && d.s.Data.CheckAudit(d.who, wire.OpRead, d.next.selection.image.TopicByID(p.Topic)) != nil {
+		if p.Kind == untakenKind && d.s.Data.CheckAudit(d.who, wire.OpRead, d.next.selection.image.TopicByID(p.Topic)) != nil {
 			topics = append(topics, p.Topic)
 		}
 	}
@@ -90,10 +90,10 @@ func (d *driver) permittedParts() (parts [][]byte, _ error) {
 		p := readHeading(wire.NewReader(encoded))
 		switch t := d.next.selection.image.TopicByID(p.Topic); {
 		case !d.next.known.Has(p.Topic):
-		case p.Kind == GroupPart && !d.who.May(wire.OpDescribe, wire.ResourceGroup, p.Name):
-		case p.Kind >= DelaysPart && !d.who.May(delayRight, wire.ResourceTopic, t.Name):
+		case p.Kind == groupKind && !d.who.May(wire.OpDescribe, wire.ResourceGroup, p.Name):
+		case p.Kind >= pendingKind && !d.who.May(delayRight, wire.ResourceTopic, t.Name):
 			hidden = append(hidden, p.Topic)
-		case p.Kind == UntakenPart:
+		case p.Kind == untakenKind:
 			if err := d.s.Data.CheckAudit(d.who, wire.OpRead, t); err != nil {
 				return nil, err
 			}
@@ -107,7 +107,7 @@ func (d *driver) permittedParts() (parts [][]byte, _ error) {
 	return parts, nil
 }
 
-// topicParts returns those of the added topics, and those that may have changed.
+// topicParts returns the encoded TopicParts of the added topics, and of the topics that may have changed.
 func (d *driver) topicParts(added []wire.TopicID) (parts [][]byte) {
 	s := d.next.selection
 	due := slices.Concat(added, s.changed, d.next.hidden.Since(d.old.hidden).IDs())
@@ -117,7 +117,7 @@ func (d *driver) topicParts(added []wire.TopicID) (parts [][]byte) {
 		}
 	}
 	undrainable := map[wire.TopicID]bool{} // has every routed topic
-	routes := map[wire.TopicID]int32{}     // see Part.Routes
+	routes := map[wire.TopicID]int32{}     // see TopicPart.Routes
 	for _, r := range s.routes {
 		if r.Source.Partition == 0 {
 			routes[r.Target] ^= int32(r.Source.Topic & math.MaxInt32)
@@ -129,14 +129,14 @@ func (d *driver) topicParts(added []wire.TopicID) (parts [][]byte) {
 			continue
 		}
 		t := s.image.TopicByID(id)
-		p := Part{Kind: TopicPart, Topic: id, Name: t.Name, Hidden: d.next.hidden.Has(id), Sealed: t.Config.Mirror == coord.MirrorSealed}
+		p := &TopicPart{Header: Header{Topic: id}, Name: t.Name, Hidden: d.next.hidden.Has(id), Sealed: t.Config.Mirror == coord.MirrorSealed}
 		p.Undrainable, p.Routed = undrainable[id]
-		p.Lineage, p.Shard = Losses(t), routes[id]
+		p.Lineage, p.Routes = Losses(t), routes[id]
 		p.Volatile = t.Config.Cleanup.Compacts() || isHandlerTopic(t.Name)
 		if d.req.Incremental {
-			p.Partition = int32(len(t.States))
+			p.Partitions = int32(len(t.States))
 		}
-		parts = append(parts, p.Encode())
+		parts = append(parts, Encode(p))
 	}
 	return parts
 }

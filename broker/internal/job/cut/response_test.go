@@ -31,8 +31,8 @@ func TestCutLeavesOutOnlyWhatCannotBeAudited(t *testing.T) {
 		d := driver{s: s, who: new(admission.Caller), scope: scope{Partial: partial},
 			old: &session{selection: new(selection)}, next: &session{selection: chosen}}
 		// Only an UntakenPart shows records.
-		for _, p := range []Part{{Kind: UntakenPart, Topic: orders}, {Kind: DelaysPart, Topic: bills}, {Kind: UntakenPart, Topic: logs}} {
-			d.parts = append(d.parts, p.Encode())
+		for _, p := range []Part{&UntakenPart{Header: Header{Topic: orders}}, &PendingPart{Header: Header{Topic: bills}}, &UntakenPart{Header: Header{Topic: logs}}} {
+			d.parts = append(d.parts, Encode(p))
 		}
 		return d.respond(c.Now().Wall, chosen)
 	}

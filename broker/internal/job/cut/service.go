@@ -1,6 +1,7 @@
 package cut
 
 import (
+	"cmp"
 	"math"
 	"sync/atomic"
 	"time"
@@ -31,7 +32,7 @@ const (
 	maxPagedBytes = 80 << 20
 	// maxShareBytes bounds one broker's parts as they are sent.
 	maxShareBytes = wire.MaxFrame - 1<<20
-	// MaxPages bounds the ids of a ReadPages request.
+	// MaxPages bounds the ids of a PagesRequest.
 	MaxPages = 1024
 
 	callTimeout = 3 * time.Second
@@ -99,44 +100,46 @@ func (s *Service) run(limit *mem.Budget, reply func(wire.Message, error), f func
 // Serve answers another cluster's mirror.
 func (s *Service) Serve(who *admission.Caller, req *wire.MirrorCutRequest, reply func(wire.Message, error)) {
 	s.run(s.requests, reply, func(co *task.Coro) (*wire.MirrorCutResponse, error) {
-		switch err := s.Node.Image().Require(feature.MirrorCuts, "the cuts of mirrors"); {
-		case err != nil:
+		if err := s.Node.Image().Require(feature.MirrorCuts, "the cuts of mirrors"); err != nil {
 			return nil, err
-		case len(req.Body) > maxRequestBytes || len(req.Data) > 0 || req.Action == step || req.Action > Watch:
+		}
+		if len(req.Body) > maxRequestBytes || len(req.Data) > 0 || Actions[req.Action] == nil {
 			return nil, errRequest
-		case req.Action == ReadPages:
-			return s.forwardRead(co, who, req)
-		case req.Action != Take:
-			return s.resume(co, who, req)
 		}
-		d := &driver{s: s, who: who}
-		if _, err := Decode(req.Body, nil, &d.req); err != nil {
-			return nil, err
+		body, err := parse(req)
+		now := s.Node.Now()
+		switch q := body.(type) {
+		case Request:
+			return (&driver{s: s, who: who, req: q}).take(co)
+		case PagesRequest:
+			return s.forwardRead(co, who, q)
+		case WatchRequest:
+			return s.watch(co, who, wire.UUID(q))
+		case checkRequest:
+			if x := s.sessions.use(wire.UUID(q), who, now.Mono); x != nil && x.basis.holds(co, s, who) {
+				return NewResponse(now.Wall), nil
+			}
+			return NewResponse(0), nil
+		case moreRequest:
+			if x := s.sessions.use(wire.UUID(q), who, now.Mono); x != nil {
+				return NewResponse(nil, x.nextPage()...), nil
+			}
+			return nil, errMovedOn
 		}
-		return d.take(co)
+		return nil, cmp.Or(err, errRequest) // only a broker may send an order
 	})
 }
 
-// resume serves the requests that name a session.
-func (s *Service) resume(co *task.Coro, who *admission.Caller, req *wire.MirrorCutRequest) (*wire.MirrorCutResponse, error) {
-	var id wire.UUID
-	if _, err := Decode(req.Body, nil, &id); err != nil {
-		return nil, err
+// parse decodes the body of a request, and applies the limits of a PagesRequest.
+func parse(req *wire.MirrorCutRequest) (any, error) {
+	if _, pages := Actions[req.Action].(PagesRequest); pages && len(req.Body) > MaxPages<<7 {
+		return nil, errRequest
 	}
-	if req.Action == Watch {
-		return s.watch(co, who, id)
+	body, _, err := ParseRequest(Actions, req)
+	if ids, pages := body.(PagesRequest); pages && (len(ids) == 0 || len(ids) > MaxPages) {
+		return nil, errRequest
 	}
-	now := s.Node.Now()
-	x := s.sessions.use(id, who, now.Mono)
-	switch {
-	case req.Action == check && x != nil && x.basis.holds(co, s, who):
-		return NewResponse(now.Wall), nil
-	case req.Action == check:
-		return NewResponse(0), nil
-	case x == nil:
-		return nil, errMovedOn
-	}
-	return NewResponse(nil, x.nextPage()...), nil
+	return body, err
 }
 
 func (s *Service) expireSessions() {
@@ -158,38 +161,24 @@ func (s *Service) expireSessions() {
 // ServePeer answers the broker that a mirror has asked.
 func (s *Service) ServePeer(req *wire.MirrorCutRequest, reply func(wire.Message, error)) {
 	s.run(s.steps, reply, func(co *task.Coro) (*wire.MirrorCutResponse, error) {
-		if req.Action != ReadPages {
-			return s.step(co, req)
+		body, err := parse(req)
+		switch q := body.(type) {
+		case order:
+			return s.step(co, q)
+		case PagesRequest:
+			pages, err := task.Await(co, func(done func([][]byte, error)) { s.delays().ReadPages(q, done) })
+			return NewResponse(nil, pages...), err
 		}
-		ids, err := pageIDs(req)
-		if err != nil {
-			return nil, err
-		}
-		pages, err := task.Await(co, func(done func([][]byte, error)) { s.delays().ReadPages(ids, done) })
-		return NewResponse(nil, pages...), err
+		return nil, cmp.Or(err, errRequest)
 	})
 }
 
 func (s *Service) delays() *delay.Coordinator { return s.Coordinators.Delays.Coordinator() }
 
-func pageIDs(req *wire.MirrorCutRequest) (ids []delay.PageID, err error) {
-	if len(req.Body) > MaxPages<<7 {
-		return nil, errRequest
-	}
-	if _, err = Decode(req.Body, nil, &ids); err == nil && (len(ids) == 0 || len(ids) > MaxPages) {
-		err = errRequest
-	}
-	return ids, err
-}
-
 // delayRight is needed besides read, which alone shows no record before it is due.
 const delayRight = wire.OpAlterConfigs
 
-func (s *Service) forwardRead(co *task.Coro, who *admission.Caller, req *wire.MirrorCutRequest) (*wire.MirrorCutResponse, error) {
-	ids, err := pageIDs(req)
-	if err != nil {
-		return nil, err
-	}
+func (s *Service) forwardRead(co *task.Coro, who *admission.Caller, ids PagesRequest) (_ *wire.MirrorCutResponse, err error) {
 	image, topics := s.Node.Image(), make([]*coord.Topic, len(ids))
 	for i, id := range ids {
 		if topics[i], err = s.Data.ResolveFor(who, wire.OpRead, image, id.Target); err != nil {
@@ -203,7 +192,7 @@ func (s *Service) forwardRead(co *task.Coro, who *admission.Caller, req *wire.Mi
 	if shard == nil || shard.Leader == wire.NoNode {
 		return nil, wire.CodeCoordinatorUnavailable
 	}
-	pages, err := Call(co, s.Node.Net(), shard.Leader, callTimeout, req, nil)
+	pages, err := Call(co, s.Node.Net(), shard.Leader, callTimeout, NewRequest(Actions, ids), nil)
 	for i, page := range pages {
 		s.Data.NoteAccess(who, wire.OpRead, topics[i], int64(len(page)), dataplane.Delayed)
 	}

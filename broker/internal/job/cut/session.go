@@ -25,7 +25,7 @@ type session struct {
 	covered   Set        // the topics of its scope
 	// What the Follower has since.
 	known, others Set
-	hidden        Set // see Part.Hidden
+	hidden        Set // see TopicPart.Hidden
 }
 
 func userOf(who *admission.Caller) string {

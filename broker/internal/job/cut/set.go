@@ -1,6 +1,7 @@
 package cut
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
@@ -92,7 +93,7 @@ func ReadHalves(b []byte) (ids []wire.TopicID) {
 }
 
 // Distinct sorts ids and removes the repeated ones.
-func Distinct(ids []wire.TopicID) []wire.TopicID {
+func Distinct[ID cmp.Ordered](ids []ID) []ID {
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }

@@ -95,8 +95,7 @@ type share struct {
 	byID       map[wire.PartitionID]*partition
 
 	surveyed     brokerapi.FeedPosition
-	groups       []group.TopicOffsets
-	parts        []Part // of delays
+	parts        []Part // of groups and delays
 	found        findings
 	unreplicated atomic.Int32 // snapshots of delay shards, and marks
 	unavailable  []wire.TopicID
@@ -125,11 +124,7 @@ func (p *partition) check(v *repl.View) error {
 	return nil
 }
 
-func (s *Service) step(co *task.Coro, req *wire.MirrorCutRequest) (*wire.MirrorCutResponse, error) {
-	var o order
-	if _, err := Decode(req.Body, nil, &o); err != nil {
-		return nil, err
-	}
+func (s *Service) step(co *task.Coro, o order) (*wire.MirrorCutResponse, error) {
 	if o.Round == survey {
 		found, err := s.survey(co, o)
 		return NewResponse(found), err
@@ -259,7 +254,9 @@ func (h *share) wantsOffsets(name string, topic wire.TopicID) bool {
 func (h *share) noteGroups(co *task.Coro, n int32, found *findings) error {
 	req := group.SnapshotRequest{Wanted: h.wantsOffsets, Since: h.scope.Offsets[n], Topics: h.scope.Unknown, NewID: h.token}
 	snapshot, err := task.Await(co, func(done func(group.Snapshot, error)) { h.s.Coordinators.Groups.Snapshot(n, req, done) })
-	h.groups = append(h.groups, snapshot.Offsets...)
+	for _, g := range snapshot.Offsets {
+		h.parts = append(h.parts, &GroupPart{Header{Topic: g.Topic}, g.Group, g.Offsets})
+	}
 	found.add(findings{Offsets: map[int32]group.SnapshotMark{n: snapshot.Mark}})
 	if snapshot.Whole {
 		found.WholeShards = append(found.WholeShards, n)
@@ -275,8 +272,8 @@ func (h *share) noteDelays(co *task.Coro, n int32) error {
 	shards := h.image.TopicByID(coord.DelaysTopic)
 	lineage := HashOf(fmt.Append(nil, h.s.Node.Cluster(), shards.Created, h.image.ImportEpoch(shards.ID), shards.States[n].LossEpoch))
 	for _, t := range snapshot.Targets {
-		h.parts = append(h.parts, Part{
-			Kind: DelaysPart, Topic: t.Target.Topic, Partition: t.Target.Partition, Shard: n,
+		h.parts = append(h.parts, &PendingPart{
+			Header: Header{Topic: t.Target.Topic}, Partition: t.Target.Partition, Shard: n,
 			Lineage: int64(binary.LittleEndian.Uint64(lineage[:])), Staged: t.Staged, Spans: t.Spans, Releasing: t.Releasing,
 		})
 		if t.Header != nil && !mem.Mutant("cut ignores releases under way") {
@@ -351,36 +348,20 @@ func (h *share) finish(co *task.Coro, backlogs []delay.Backlog) (*wire.MirrorCut
 	return h.respond()
 }
 
-// allParts yields the share's parts. Each is valid until the next.
-func (h *share) allParts(yield func(*Part) bool) {
-	var p Part
-	for _, g := range h.groups {
-		p = Part{Kind: GroupPart, Topic: g.Topic, Name: g.Group, Offsets: g.Offsets}
-		if !yield(&p) {
-			return
-		}
-	}
-	for i := range h.parts {
-		if !yield(&h.parts[i]) {
-			return
-		}
-	}
+func (h *share) respond() (*wire.MirrorCutResponse, error) {
 	for rest := h.partitions; len(rest) > 0; {
-		p = Part{Kind: EndsPart, Topic: rest[0].id.Topic, Ends: p.Ends[:0]}
+		p := &EndsPart{Header: Header{Topic: rest[0].id.Topic}}
 		for ; len(rest) > 0 && rest[0].id.Topic == p.Topic; rest = rest[1:] {
 			p.Ends = append(p.Ends, rest[0].at)
 		}
-		if h.topics.Has(p.Topic) && !yield(&p) {
-			return
+		if h.topics.Has(p.Topic) {
+			h.parts = append(h.parts, p)
 		}
 	}
-}
-
-func (h *share) respond() (*wire.MirrorCutResponse, error) {
 	var encoded [][]byte
 	size := 0
-	for p := range h.allParts {
-		b := p.Encode()
+	for _, p := range h.parts {
+		b := Encode(p)
 		encoded, size = append(encoded, b), size+len(b)+binary.MaxVarintLen32
 		if size > maxShareBytes {
 			return nil, tooLarge("one broker's share of a cut", maxShareBytes)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -36,13 +37,11 @@ func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
 		return errOldStandby
 	}
 	for _, keys := range untaken.Cancelled {
-		h.parts = append(h.parts, Part{
-			Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Name: b.Writer.Via,
-			Below: b.FirstSerial, Grown: b.Grown, Cancelled: keys,
-		})
+		req := brokerapi.CancelInShardRequest{Keys: keys, Via: b.Writer.Via, Partition: b.Source.Partition, Below: b.FirstSerial, Grown: b.Grown}
+		h.parts = append(h.parts, &CancelPart{Header{Topic: b.Target}, req, 0})
 	}
 	for _, records := range untaken.Records {
-		h.parts = append(h.parts, Part{Kind: UntakenPart, Topic: b.Target, Partition: b.Source.Partition, Untaken: records})
+		h.parts = append(h.parts, &UntakenPart{Header{Topic: b.Target}, b.Source.Partition, records})
 	}
 	return err
 }
@@ -53,10 +52,8 @@ func (h *share) noteKept(shard int32, kept []delay.Forwarded) error {
 		return busy("a delay topic: %v", errOldStandby)
 	}
 	for _, f := range kept {
-		h.parts = append(h.parts, Part{
-			Kind: UntakenPart, Topic: f.Target, Partition: f.Source.Partition, Shard: shard, Name: f.Via,
-			Below: math.MinInt64 + delay.MoveShift, Grown: true, Cancelled: f.Keys,
-		})
+		req := brokerapi.CancelInShardRequest{Keys: f.Keys, Via: f.Via, Partition: f.Source.Partition, Below: math.MinInt64 + delay.MoveShift, Grown: true}
+		h.parts = append(h.parts, &CancelPart{Header{Topic: f.Target}, req, shard})
 	}
 	return nil
 }

@@ -15,8 +15,8 @@ const (
 	watchLifetime   = 10 * time.Minute // a mirror may describe all topics between two requests
 )
 
-// TopicChanges says how the topics that a mirror may describe have changed between two Watch
-// requests to one broker. It includes every change that was made before the second.
+// TopicChanges says how the topics that a mirror may describe have changed between two
+// WatchRequests to one broker. It includes every change that was made before the second.
 type TopicChanges struct {
 	Session wire.UUID
 	All     bool     `json:",omitzero"`  // any topic's description may have changed

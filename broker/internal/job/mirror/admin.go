@@ -53,8 +53,7 @@ func (s *Service) Alter(req *wire.AlterMirrorRequest, submit host.Submit, done f
 func (s *Service) acceptGaps(co *task.Coro, image *coord.Image, req *wire.AlterMirrorRequest, submit host.Submit) error {
 	name := req.Spec.Name
 	ops := meta.DropGaps(image, name)
-	item, exists := image.Get(meta.MirrorsTable, name)
-	switch rec := meta.ReadRecord(item); {
+	switch rec, exists := meta.Find(image, name); {
 	case !exists:
 		return host.UnknownMirror(name)
 	case meta.GapsNumber(rec, ops) > req.Gaps:

@@ -50,7 +50,7 @@ func relay(report any, err error) (any, error) {
 }
 
 func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query) (any, error) {
-	item, exists := s.Image().Get(meta.MirrorsTable, spec.Name)
+	rec, exists := meta.Find(s.Image(), spec.Name)
 	l, linked := meta.LinkOf(s.Image(), spec.Name, q.Topic)
 	switch r := s.mirrors[spec.Name]; {
 	case q.Kind == mirrorcheck.KindPlan:
@@ -65,7 +65,7 @@ func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query
 	case q.Kind == mirrorcheck.KindPromotion:
 		return reconcile.CheckPromotion(co, s.Host, spec), nil
 	case q.Kind == mirrorcheck.KindTakeover:
-		return reconcile.PreviewForced(co, s.Host, meta.ReadRecord(item)), nil
+		return reconcile.PreviewForced(co, s.Host, rec), nil
 	case r == nil:
 		return nil, host.ErrBusy
 	case q.Kind == mirrorcheck.KindTopics:

@@ -1,60 +1,60 @@
 package mirror
 
 import (
+	"slices"
+
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
-	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
-// ServePeer carries out an order of another broker.
+// ServePeer carries out one of checkpoint.Actions for another broker.
 func (s *Service) ServePeer(req *wire.MirrorCutRequest, reply func(wire.Message, error)) {
-	var o checkpoint.Request
-	data, err := cut.Decode(req.Body, req.Data, &o)
+	body, data, err := cut.ParseRequest(checkpoint.Actions, req)
 	switch {
 	case err != nil:
 		reply(nil, err)
-	case req.Action >= checkpoint.ActCopies && req.Action < checkpoint.ActActivity:
-		o.ServeDelays(s.Host, req.Action, data, reply)
-	case !s.Requests.TryTake(1):
-		reply(nil, host.ErrBusy)
+	case checkpoint.ServeDelays(s.Host, body, data, reply):
 	default:
 		var resp *wire.MirrorCutResponse
-		s.Coroutines.Go(func(co *task.Coro) (err error) {
-			resp, err = s.serve(co, &o, req.Action, data)
+		s.Admit(func(co *task.Coro) (err error) {
+			resp, err = s.serve(co, body, data)
 			return err
-		}, func(err error) {
-			s.Requests.Give(1)
-			reply(resp, err)
-		})
+		}, func(err error) { reply(resp, err) })
 	}
 }
 
-func (s *Service) serve(co *task.Coro, o *checkpoint.Request, action uint8, data [][]byte) (*wire.MirrorCutResponse, error) {
-	r, k := s.mirrors[o.Mirror], s.checkpointers.Find(o.Mirror)
-	switch {
-	case r == nil || r.Version != o.Version:
+func (s *Service) serve(co *task.Coro, body any, data [][]byte) (*wire.MirrorCutResponse, error) {
+	to := body.(interface{ Addressee() checkpoint.Address }).Addressee()
+	r, k := s.mirrors[to.Mirror], s.checkpointers.Find(to.Mirror)
+	if r == nil || r.Version != to.Version {
 		return nil, checkpoint.ErrOtherVersion
-	case action == checkpoint.ActProgress:
-		return cut.NewResponse(nil, r.fetcher.AppendProgress(nil, o.Topics)), nil
-	case action == checkpoint.ActBounds && len(data) == 1:
-		return cut.NewResponse(nil), s.bounds.Set(r.ID, r.Version, o.BoundsBefore, o.Bounds, data[0])
-	case action == checkpoint.ActActivity:
+	}
+	switch q := body.(type) {
+	case checkpoint.ProgressRequest:
+		return cut.NewResponse(nil, r.fetcher.AppendProgress(nil, q.Topics)), nil
+	case checkpoint.BoundsRequest:
+		return cut.NewResponse(nil), s.bounds.Set(r.ID, r.Version, q.BoundsBefore, q.Bounds, slices.Concat(data...))
+	case checkpoint.ActivityRequest:
 		return cut.NewResponse(k.Activity(r.hasTrouble())), nil
-	case action == checkpoint.ActScan:
-		err := r.fetcher.ScanTails(co, o.Tails)
-		return cut.NewResponse(o.Tails), err
-	case action == checkpoint.ActCompacted:
-		passed, err := r.fetcher.CompactedPast(o.Tails)
+	case checkpoint.ScanRequest:
+		err := r.fetcher.ScanTails(co, q.Tails)
+		return cut.NewResponse(q.Tails), err
+	case checkpoint.CompactedRequest:
+		passed, err := r.fetcher.CompactedPast(q.Tails)
 		if !passed && err == nil {
-			s.bounds.Limit(r.ID, r.Version, o.Tails) // so that the answer stays true
+			s.bounds.Limit(r.ID, r.Version, q.Tails) // so that the answer stays true
 		}
 		return cut.NewResponse(passed), err
-	case action == checkpoint.ActCancel && k.Loaded():
-		return cut.NewResponse(nil), k.CancelExported(co, r.Instance)
-	case action == checkpoint.ActPreview && k.Loaded():
-		return cut.NewResponse(k.Preview(co, r.Instance)), nil
+	case checkpoint.CancelRequest:
+		if k.Loaded() {
+			return cut.NewResponse(nil), k.CancelExported(co, r.Instance)
+		}
+	case checkpoint.PreviewRequest:
+		if k.Loaded() {
+			return cut.NewResponse(k.Preview(co, r.Instance)), nil
+		}
 	}
 	return nil, wire.Errorf(wire.CodeBusy, "%v", checkpoint.ErrUnreported)
 }

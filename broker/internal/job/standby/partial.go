@@ -165,9 +165,9 @@ func (x *queued) holds(base *Cut) holdSet {
 			s.add(t, "it awaits its first cut")
 		case !known:
 			s.add(t, "the source cannot tell which topics share its transactions")
-		case old.Rewound(), old.Parts != nil && old.Lineage != t.Lineage:
+		case old.Rewound(), old.Encoded != nil && old.Lineage != t.Lineage:
 			s.add(t, "the source may have lost records below its group offsets")
-		case t.Routed && t.Routes() != old.Routes():
+		case t.Routed && t.Routes != old.Routes:
 			s.add(t, "it has got a delay topic, which may have had another target")
 		case t.ServesGroup():
 			s.add(t, "it belongs with its group's offsets")

@@ -15,14 +15,14 @@ const orders, logs, bills, letters wire.TopicID = 2001, 2002, 2003, 2004
 
 // cutAt returns a cut in which every end, offset and mark is n.
 func cutAt(t *testing.T, n wire.Offset) *Cut {
-	var parts []*cut.Part
+	var parts []cut.Part
 	for i, name := range []string{"orders", "logs", "bills", wire.DeadLetterTopic("g")} {
-		id := orders + wire.TopicID(i)
+		h := cut.Header{Topic: orders + wire.TopicID(i)}
 		for _, p := range []cut.Part{
-			{Topic: id, Name: name}, {Kind: cut.EndsPart, Topic: id, Ends: []cut.End{{End: n}}},
-			{Kind: cut.GroupPart, Topic: id, Name: "g", Offsets: []wire.GroupOffset{{Offset: n}}},
+			&cut.TopicPart{Header: h, Name: name}, &cut.EndsPart{Header: h, Ends: []cut.End{{End: n}}},
+			&cut.GroupPart{Header: h, Group: "g", Offsets: []wire.GroupOffset{{Offset: n}}},
 		} {
-			parsed, _ := cut.ParsePart(p.Encode())
+			parsed, _ := cut.ParsePart(cut.Encode(p))
 			parts = append(parts, parsed)
 		}
 	}
@@ -55,7 +55,7 @@ func wantState(t *testing.T, name string, base *Cut, want string) {
 		if got := base.TimeOf(topic); got != int64(topic.End(0).End) {
 			t.Errorf("%s: %s has the time %d with the state of %d", name, topic.Name, got, topic.End(0).End)
 		}
-		for _, p := range topic.Groups() {
+		for _, p := range topic.Groups {
 			ends, offsets = append(ends, topic.End(0).End), append(offsets, p.Offsets[0].Offset)
 		}
 	}
@@ -95,7 +95,7 @@ func TestWhatALaggingTopicHoldsBack(t *testing.T) {
 	f("a forgotten tie", "[10 10 10 10]", tie(15, txn.AnyTopic))
 	f("an older source", "[10 10 10 10]", func(c *Cut) { c.Marks = nil })
 	f("a coordinator has lost records", "[10 10 10 10]", func(c *Cut) { c.Marks[0].LossEpoch++ })
-	f("a new delay topic", "[10 10 20 10]", func(c *Cut) { c.Find(orders).Routed, c.Find(orders).Shard = true, 7 })
+	f("a new delay topic", "[10 10 20 10]", func(c *Cut) { c.Find(orders).Routed, c.Find(orders).Routes = true, 7 })
 	f("a topic has", "[10 10 20 10]", func(c *Cut) { c.Find(orders).Lineage++ })
 }
 

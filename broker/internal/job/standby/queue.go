@@ -115,7 +115,7 @@ func (x *queued) measure(previous Topics) {
 	x.bytes = entryBytes*min(chunkEntries*len(changed), x.Len()) + needBytes*len(x.needs) + cut.PartOverhead*len(x.void)
 	for _, id := range changed {
 		if t := x.Find(id); t != nil {
-			x.bytes += (&cut.Topic{Parts: t.Parts}).Size()
+			x.bytes += t.Size()
 		}
 	}
 	for _, tie := range x.Ties {

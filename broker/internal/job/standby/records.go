@@ -28,13 +28,6 @@ const (
 	straysKey      = 's'
 )
 
-func appendInts(b []byte, ns ...int64) []byte {
-	for _, n := range ns {
-		b = wire.AppendVarint(b, n)
-	}
-	return b
-}
-
 // An encoding is a base in one of the two forms.
 type encoding struct {
 	base     *Cut
@@ -54,7 +47,7 @@ func (e *encoding) parts(topics, others []wire.TopicID) map[cut.Hash][]byte {
 	all := map[cut.Hash][]byte{}
 	addEntry := func(ns ...int64) {
 		if e.itemized {
-			b := appendInts(nil, ns...)
+			b := cut.AppendInts(nil, ns...)
 			all[cut.HashOf(b)] = b
 		}
 	}
@@ -64,8 +57,8 @@ func (e *encoding) parts(topics, others []wire.TopicID) map[cut.Hash][]byte {
 			continue
 		}
 		addEntry(copyEntry, int64(id), int64(t.Local), t.time, t.Version)
-		for _, p := range t.Parts {
-			all[p.Hash] = p.Encoded
+		for _, p := range t.Parts() {
+			all[cut.HeaderOf(p).Hash] = cut.HeaderOf(p).Encoded
 		}
 	}
 	for _, half := range others {
@@ -96,16 +89,16 @@ func (e *encoding) follow(s *stored) (fresh, unused map[cut.Hash][]byte) {
 func (e *encoding) header() []byte {
 	c := e.base
 	if e.itemized {
-		b := append(appendInts(nil, itemizedHeader, c.Time, c.TakenAt, c.Number, c.ahead), e.sum[:]...)
+		b := append(cut.AppendInts(nil, itemizedHeader, c.Time, c.TakenAt, c.Number, c.ahead), e.sum[:]...)
 		for _, m := range c.Marks {
-			b = appendInts(b, int64(m.LossEpoch), int64(m.Offset))
+			b = cut.AppendInts(b, int64(m.LossEpoch), int64(m.Offset))
 		}
 		return b
 	}
-	b := wire.AppendBytes(appendInts(nil, c.Time, c.TakenAt, c.Number), cut.AppendHalves(nil, slices.Collect(c.Others.All())))
+	b := wire.AppendBytes(cut.AppendInts(nil, c.Time, c.TakenAt, c.Number), cut.AppendHalves(nil, slices.Collect(c.Others.All())))
 	b = append(b, e.sum[:]...)
 	for t := range c.All() {
-		b = appendInts(b, int64(t.Local), c.Time-c.TimeOf(t), t.Version)
+		b = cut.AppendInts(b, int64(t.Local), c.Time-c.TimeOf(t), t.Version)
 	}
 	return b
 }
@@ -134,7 +127,7 @@ func (s *stored) decode() *Cut {
 
 // decodeParts returns a cut without what the header says.
 func (s *stored) decodeParts() (_ *Cut, complete bool) {
-	var parts []*cut.Part
+	var parts []cut.Part
 	var others []wire.TopicID
 	copies := map[wire.TopicID]*wire.Reader{}
 	for _, encoded := range s.parts {
@@ -152,9 +145,9 @@ func (s *stored) decodeParts() (_ *Cut, complete bool) {
 		}
 	}
 	c := &Cut{Others: cut.SetOf(cut.Distinct(others)...)}
-	topics, err := cut.Topics(parts)
+	topics, err := cut.States(parts)
 	for _, sorted := range topics {
-		t := NewTopic(sorted, 0, 0)
+		t := &Topic{State: *sorted}
 		if r := copies[t.Topic]; r != nil {
 			t.Local, t.time, t.Version = wire.TopicID(r.Varint()), r.Varint(), r.Varint()
 		}

@@ -14,11 +14,11 @@ const localShift = 100 // from a topic's id to its copy's
 // newCut returns a cut of the topics 1, 2 and so on, each with one partition. Topic 2 is compacted.
 func newCut(t *testing.T, time int64, ends ...wire.Offset) *Cut {
 	t.Helper()
-	var parts []*cut.Part
+	var parts []cut.Part
 	for i, end := range ends {
 		id := wire.TopicID(i + 1)
-		for _, p := range []cut.Part{{Kind: cut.EndsPart, Topic: id, Ends: []cut.End{{End: end}}}, {Topic: id, Volatile: id == 2}} {
-			parsed, err := cut.ParsePart(p.Encode())
+		for _, p := range []cut.Part{&cut.EndsPart{Header: cut.Header{Topic: id}, Ends: []cut.End{{End: end}}}, &cut.TopicPart{Header: cut.Header{Topic: id}, Volatile: id == 2}} {
+			parsed, err := cut.ParsePart(cut.Encode(p))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -28,15 +28,15 @@ func newCut(t *testing.T, time int64, ends ...wire.Offset) *Cut {
 	return cutOf(t, time, localShift, parts)
 }
 
-func cutOf(t *testing.T, time int64, shift wire.TopicID, parts []*cut.Part) *Cut {
+func cutOf(t *testing.T, time int64, shift wire.TopicID, parts []cut.Part) *Cut {
 	t.Helper()
-	topics, err := cut.Topics(parts)
+	topics, err := cut.States(parts)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &Cut{Time: time}
 	for _, topic := range topics {
-		c.Put(topic.Topic, NewTopic(topic, topic.Topic+shift, 0))
+		c.Put(topic.Topic, &Topic{State: *topic, Local: topic.Topic + shift})
 	}
 	return c
 }

@@ -74,9 +74,9 @@ func TestLargeBaseIsReplacedAtomically(t *testing.T) {
 	testenv.Medium(t)
 	old, large := newCut(t, 1, 10, 20), newCut(t, 2, 11, 20)
 	for n := range int64(3) {
-		p, _ := cut.ParsePart((&cut.Part{Kind: cut.GroupPart, Topic: 1, Lineage: n, Name: "g",
-			Offsets: []wire.GroupOffset{{Metadata: strings.Repeat("m", 6<<20)}}}).Encode())
-		large.Find(1).Parts = append(large.Find(1).Parts, p)
+		p, _ := cut.ParsePart(cut.Encode(&cut.GroupPart{Header: cut.Header{Topic: 1}, Group: string(rune('a' + n)),
+			Offsets: []wire.GroupOffset{{Metadata: strings.Repeat("m", 6<<20)}}}))
+		large.Find(1).Groups = append(large.Find(1).Groups, p.(*cut.GroupPart))
 	}
 	if err := newStoreRig(t).save(feature.LargeCuts-1, large); err != errTooLarge {
 		t.Errorf("at an earlier level: got %v, want %v", err, errTooLarge)

@@ -3,7 +3,6 @@ package standby
 import (
 	"cmp"
 	"iter"
-	"slices"
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/internal/cow"
@@ -12,19 +11,12 @@ import (
 
 // A Topic is one topic of a Cut. It is immutable, and successive cuts share it until it changes.
 type Topic struct {
-	*cut.Part              // its TopicPart
-	Local     wire.TopicID // the copy; 0: none yet
-	Version   int64        // of the mirror's record, when its cut was taken
-	Ends      []cut.End    // by partition
-	Parts     []*cut.Part
-	Shared    []cut.End // by partition, after a rewind; see Refilled. It is not stored.
+	cut.State
+	Local   wire.TopicID // the copy; 0: none yet
+	Version int64        // of the mirror's record, when its cut was taken
+	Shared  []cut.End    // by partition, after a rewind; see Refilled. It is not stored.
 
 	time int64 // 0: the Newest of its Cut
-}
-
-// NewTopic returns a topic of the source with its copy.
-func NewTopic(t *cut.Topic, local wire.TopicID, version int64) *Topic {
-	return &Topic{Part: t.Part, Local: local, Version: version, Ends: t.Ends, Parts: t.Parts}
 }
 
 // at returns t, which may be nil, as of a time that does not follow its cut's.
@@ -37,23 +29,13 @@ func (t *Topic) at(time int64) *Topic {
 	return &dated
 }
 
-// Groups returns t's GroupParts, by name. t may be nil.
-func (t *Topic) Groups() []*cut.Part {
-	if t == nil {
-		return nil
-	}
-	_, groups, _ := cut.SplitParts(t.Parts)
-	return groups
-}
-
 // withOffsetsOf returns t with the group offsets of another state, which may be nil.
 func (t *Topic) withOffsetsOf(other *Topic) *Topic {
-	if cut.SameParts(t.Groups(), other.Groups()) {
+	mixed := *t
+	mixed.Groups = cmp.Or(other, new(Topic)).Groups
+	if cut.SameParts(t.Groups, mixed.Groups) {
 		return t
 	}
-	mixed := *t
-	logs, _, delays := cut.SplitParts(t.Parts)
-	mixed.Parts = slices.Concat(logs, other.Groups(), delays)
 	return &mixed
 }
 
@@ -71,7 +53,7 @@ func (s *Topics) Put(source wire.TopicID, t *Topic) {
 		return
 	}
 	cow.Set(&s.all, source, t)
-	if t != nil && !t.Hidden && t.Parts[len(t.Parts)-1].Kind < cut.DelaysPart {
+	if t != nil && !t.Hidden && len(t.Pending)+len(t.Untaken)+len(t.Cancelled) == 0 {
 		t = nil
 	}
 	cow.Set(&s.delayed, source, t)

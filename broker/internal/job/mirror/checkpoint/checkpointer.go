@@ -141,8 +141,8 @@ func (k *Checkpointer) setup() setup {
 	return s
 }
 
-func (k *Checkpointer) order(r *upstream.Instance) Request {
-	return Request{Mirror: r.Name, Version: r.Version, Epoch: k.epoch}
+func (k *Checkpointer) address(r *upstream.Instance) Address {
+	return Address{r.Name, r.Version, k.epoch}
 }
 
 // advance makes the newest cut that the copy has reached the base, and then lets single topics go ahead.

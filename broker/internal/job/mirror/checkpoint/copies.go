@@ -116,9 +116,7 @@ func (k *Checkpointer) poll(co *task.Coro, r *upstream.Instance) error {
 	delete(byLeader, wire.NoNode)
 	progress, lagging := map[wire.PartitionID]standby.Progress{}, map[wire.TopicID]bool{}
 	err := host.Each(co, slices.Sorted(maps.Keys(byLeader)), func(co *task.Coro, node wire.NodeID) error {
-		o := k.order(r)
-		o.Topics = slices.Compact(byLeader[node])
-		data, err := AskPeer(co, k.s, node, ActProgress, o, nil)
+		data, err := AskPeer(co, k.s, node, ProgressRequest{k.address(r), slices.Compact(byLeader[node])}, nil)
 		for _, b := range data {
 			fetch.ReadProgress(b, progress, lagging)
 		}

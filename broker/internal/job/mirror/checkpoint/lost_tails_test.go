@@ -22,8 +22,8 @@ func TestBaseAfterARewind(t *testing.T) {
 		tail := meta.LostTail{Ranges: []meta.LostRange{{From: from, To: 12, Shared: shared}}}
 		image, err = image.Preview(coord.Put{Ops: []coord.Op{tail.Op(local.ID)}}, h.Now())
 		h.Must(err)
-		base, head := &standby.Cut{Time: 1}, &cut.Part{Topic: 1}
-		base.Put(1, &standby.Topic{Part: head, Parts: []*cut.Part{head}, Local: local.ID, Ends: []cut.End{{End: 9}}})
+		base, head := &standby.Cut{Time: 1}, &cut.TopicPart{Header: cut.Header{Topic: 1}}
+		base.Put(1, &standby.Topic{State: cut.State{TopicPart: head, Ends: []cut.End{{End: 9}}}, Local: local.ID})
 		for range 2 {
 			base = withoutLostTails(base, standby.Topics{}, image)
 			topic := base.For(1, local.ID)

@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"maps"
@@ -66,9 +67,9 @@ func (c *offsetCopier) due(base standby.Topics, linked links) map[string][]wire.
 	}
 	for _, id := range cut.Distinct(append(base.Changed(c.base), changedLinks(linked, c.links)...)) {
 		old, oldLink, t, l := c.base.Find(id), cow.Get(c.links, id), base.Find(id), cow.Get(linked, id)
-		for _, p := range t.Groups() {
-			if !slices.Equal(appendOffsets(nil, l, t, p.Name), appendOffsets(nil, oldLink, old, p.Name)) {
-				c.owed[p.Name] = append(c.owed[p.Name], id)
+		for _, p := range cmp.Or(t, new(standby.Topic)).Groups {
+			if !slices.Equal(appendOffsets(nil, l, t, p.Group), appendOffsets(nil, oldLink, old, p.Group)) {
+				c.owed[p.Group] = append(c.owed[p.Group], id)
 			}
 		}
 	}
@@ -92,11 +93,10 @@ func (c *offsetCopier) due(base standby.Topics, linked links) map[string][]wire.
 
 // appendOffsets appends those that a group gets in a copy. l and t may be nil.
 func appendOffsets(all []wire.GroupOffset, l *meta.Link, t *standby.Topic, group string) []wire.GroupOffset {
-	p := cut.FindGroup(t.Groups(), group)
-	if p == nil || l == nil || l.Topic.ID != t.Local {
+	if t == nil || l == nil || l.Topic.ID != t.Local || t.Group(group) == nil {
 		return all
 	}
-	for _, o := range p.Offsets {
+	for _, o := range t.Group(group).Offsets {
 		if n := o.ID.Partition; int(n) < len(l.Topic.States) {
 			o.ID, o.Epoch = t.Copy(n), wire.NoEpoch
 			o.Offset, o.Metadata = state.Clip(o.Offset, o.Metadata, t.End(n).End)

@@ -26,9 +26,9 @@ func TestOnlyChangedOffsetsAreDue(t *testing.T) {
 	}
 	put := func(id wire.TopicID, end, offset wire.Offset) {
 		offsets := []wire.GroupOffset{{Offset: offset}, {ID: wire.PartitionID{Partition: 1}}}
-		parts := []*cut.Part{{Topic: id}, {Kind: cut.GroupPart, Name: "g", Offsets: offsets}}
+		state := cut.State{TopicPart: &cut.TopicPart{Header: cut.Header{Topic: id}}, Groups: []*cut.GroupPart{{Group: "g", Offsets: offsets}}, Ends: []cut.End{{End: end}}}
 		base = base.Fork()
-		base.Put(id, &standby.Topic{Part: parts[0], Parts: parts, Local: id, Ends: []cut.End{{End: end}}})
+		base.Put(id, &standby.Topic{State: state, Local: id})
 	}
 	f := func(name string, stored bool, want ...wire.Offset) {
 		t.Helper()

@@ -45,9 +45,9 @@ type wantedPage struct {
 
 func pagesIn(t *standby.Topic) iter.Seq[wantedPage] {
 	return func(yield func(wantedPage) bool) {
-		for _, p := range t.Parts {
+		for _, p := range t.Pending {
 			source := wire.PartitionID{Topic: p.Topic, Partition: p.Partition}
-			for _, s := range t.Pending(p) {
+			for _, s := range t.Spans(p) {
 				local := delay.PageID{Target: t.Copy(p.Partition), Number: p.CopyNumber(s)}
 				if !yield(wantedPage{delay.PageID{Target: source, Number: int64(s.Page)}, local, p.Shard}) {
 					return
@@ -132,9 +132,7 @@ func (x pageSync) change(co *task.Coro, change delay.CopyChange, pages ...[]byte
 	if shard == nil || shard.Leader == wire.NoNode || x.k.stopped {
 		return nil, wire.CodeCoordinatorUnavailable
 	}
-	o := x.k.order(x.r)
-	o.Change = change
-	_, err = AskPeer(co, x.k.s, shard.Leader, ActCopies, o, &lists, pages...)
+	_, err = AskPeer(co, x.k.s, shard.Leader, CopiesRequest{x.k.address(x.r), change}, &lists, pages...)
 	return lists, err
 }
 
@@ -234,7 +232,7 @@ func (x pageSync) copy(co *task.Coro, wanted []wantedPage) error {
 		if !x.awaitRate(co) {
 			return nil
 		}
-		pages, err := x.k.poller.ask(co, cut.ReadPages, source, nil)
+		pages, err := x.k.poller.ask(co, cut.PagesRequest(source), nil)
 		if err != nil || len(pages) == 0 || len(pages) > len(source) {
 			return cmp.Or(err, upstream.ErrOtherPartitions)
 		}

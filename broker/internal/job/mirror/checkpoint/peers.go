@@ -1,8 +1,11 @@
 package checkpoint
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/base/action"
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/cut"
@@ -10,51 +13,89 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
-// The actions of a wire.MirrorCutRequest within a mirror's cluster. Each has an order.
-const (
-	ActProgress   = cut.FirstStandbyAction + iota // to leaders; returns their progress as data
-	ActBounds                                     // to all brokers, with bounds as data
-	ActScan                                       // to leaders; returns Tails
-	ActPreview                                    // to the checkpointer; returns a mirrorcheck.Takeover
-	ActCopies                                     // to a delay coordinator, with pages as data; returns []delay.CopyList
-	actActivate                                   // likewise, with a cut.Part of spans; returns whether more remains
-	ActQuarantine                                 // likewise; returns whether more remains
-	actCount                                      // likewise; returns a delay.Count
-	ActActivity                                   // to all brokers, from feature.LargeCuts; returns a quiet
-	ActCancel                                     // to the checkpointer, from feature.DelayCancellations
-	ActCompacted                                  // to replicas, from feature.MirrorRewinds; returns whether compaction has passed the start of one of Tails
-)
-
-// A Request is refused unless the receiver has the same version of the mirror's record.
-type Request struct {
-	Mirror  string
-	Version int64
-	Epoch   wire.Epoch       // of the checkpointer; for ActCopies, actActivate and actCount
-	Tails   []fetch.Tail     `json:",omitzero"`
-	Change  delay.CopyChange `json:",omitzero"`
-	Target  wire.PartitionID `json:",omitzero"`
-
-	Boundary wire.Offset `json:",omitzero"`  // for ActQuarantine
-	Topics   []string    `json:",omitempty"` // for ActProgress; without any, or on a broker of level 4, all
-
-	BoundsBefore, Bounds fetch.BoundsVersion `json:",omitzero"` // for ActBounds, from feature.LargeCuts
+// Actions are the released actions of a wire.MirrorCutRequest between the brokers of a standby.
+var Actions = action.Table[uint8]{
+	16: ProgressRequest{}, 17: BoundsRequest{}, 18: ScanRequest{}, 19: PreviewRequest{}, 20: CopiesRequest{}, 21: activateRequest{},
+	22: QuarantineRequest{}, 23: countRequest{}, 24: ActivityRequest{}, 25: CancelRequest{}, 26: CompactedRequest{},
 }
 
-// ErrOtherVersion refuses a Request for another version of the record.
+// An Address says for which version of a mirror's record a request is. A broker with another refuses it.
+type Address struct {
+	Mirror  string
+	Version int64
+	Epoch   wire.Epoch // of the checkpointer; only a delay coordinator checks it
+}
+
+// AddressOf returns the address of a record.
+func AddressOf(r meta.Record) Address { return Address{Mirror: r.Name, Version: r.Version} }
+
+// Addressee returns the Address of the request that embeds it.
+func (a Address) Addressee() Address { return a }
+
+// The requests to the brokers that copy records.
+type (
+	// A ProgressRequest gets a leader's progress as data. Without topics, or at level 4, it covers all.
+	ProgressRequest struct {
+		Address
+		Topics []string `json:",omitempty"`
+	}
+	// A BoundsRequest has the arguments of fetch.Bounds.Set, with the bounds as data.
+	BoundsRequest struct {
+		Address
+		BoundsBefore, Bounds fetch.BoundsVersion `json:",omitzero"`
+	}
+	// A ScanRequest gets its tails back from their leader, advanced by fetch.Fetcher.ScanTails.
+	ScanRequest struct {
+		Address
+		Tails []fetch.Tail
+	}
+	// A CompactedRequest asks a replica whether compaction has passed the start of one of the tails.
+	CompactedRequest ScanRequest
+	// An ActivityRequest gets any broker's Activity.
+	ActivityRequest struct{ Address }
+	// A PreviewRequest gets a mirrorcheck.Takeover from the checkpointer.
+	PreviewRequest struct{ Address }
+	// A CancelRequest makes the checkpointer run CancelExported.
+	CancelRequest struct{ Address }
+)
+
+// The requests to a delay coordinator.
+type (
+	// A CopiesRequest has the pages that it adds as data, and gets a list of delay.CopyList.
+	CopiesRequest struct {
+		Address
+		Change delay.CopyChange
+	}
+	// An activateRequest has a part for ApplyPart as data. The response says whether to repeat it.
+	activateRequest struct {
+		Address
+		Target   wire.PartitionID
+		Boundary wire.Offset `json:",omitzero"`
+	}
+	// A QuarantineRequest sets aside a partition's pending records. The response says whether to repeat it.
+	QuarantineRequest activateRequest
+	// A countRequest gets a delay.Count.
+	countRequest struct {
+		Address
+		Target wire.PartitionID
+	}
+)
+
+// ErrOtherVersion refuses a request with another Address.
 var ErrOtherVersion = wire.Errorf(wire.CodeBusy, "a broker has another version of the mirror")
 
-// AskPeer sends a Request to a broker of this cluster, decodes the response into result, and returns its data.
-func AskPeer(co *task.Coro, s *host.Host, node wire.NodeID, action uint8, o Request, result any, data ...[]byte) ([][]byte, error) {
+// AskPeer sends one of Actions to a broker of this cluster, decodes the response into result, and returns its data.
+func AskPeer(co *task.Coro, s *host.Host, node wire.NodeID, body, result any, data ...[]byte) ([][]byte, error) {
 	limit := fetch.AppendTimeout
-	if action == ActProgress || action == ActActivity {
+	switch body.(type) {
+	case ProgressRequest, ActivityRequest:
 		limit = time.Second
 	}
-	return cut.Call(co, s.Net, node, limit, cut.NewRequest(action, o, data...), result)
+	return cut.Call(co, s.Net, node, limit, cut.NewRequest(Actions, body, data...), result)
 }
 
 func delayCoordinator(co *task.Coro, s *host.Host, target wire.PartitionID) (wire.NodeID, error) {
@@ -63,57 +104,60 @@ func delayCoordinator(co *task.Coro, s *host.Host, target wire.PartitionID) (wir
 	})
 }
 
-// AskDelays repeats an order to the delay coordinator of its target until nothing remains.
-func AskDelays(co *task.Coro, s *host.Host, action uint8, o Request, data ...[]byte) error {
-	node, err := delayCoordinator(co, s, o.Target)
+// AskDelays repeats a request to the delay coordinator of a partition until nothing remains.
+func AskDelays(co *task.Coro, s *host.Host, target wire.PartitionID, body any, data ...[]byte) error {
+	node, err := delayCoordinator(co, s, target)
 	for more := true; more && err == nil; {
-		_, err = AskPeer(co, s, node, action, o, &more, data...)
+		_, err = AskPeer(co, s, node, body, &more, data...)
 	}
 	return err
 }
 
-// ServeDelays carries out an action for a local delay coordinator. Any goroutine may call it.
-func (o *Request) ServeDelays(s *host.Host, action uint8, data [][]byte, reply func(wire.Message, error)) {
-	fence := func() error {
+// fence returns the check that a delay coordinator makes before it acts for the checkpointer at a.
+func (a Address) fence(s *host.Host, change delay.CopyChange) func() error {
+	return func() error {
 		image := s.Image()
-		item, _ := image.Get(meta.MirrorsTable, o.Mirror)
-		if store := image.Partition(meta.StorePartition); item.Version != o.Version || store == nil || store.LeaderEpoch != o.Epoch {
+		item, _ := image.Get(meta.MirrorsTable, a.Mirror)
+		if store := image.Partition(meta.StorePartition); item.Version != a.Version || store == nil || store.LeaderEpoch != a.Epoch {
 			return ErrOtherVersion
 		}
-		if p, err := s.Data.Leader(wire.PartitionID{Topic: coord.DelaysTopic, Partition: o.Change.Shard}); err == nil && len(o.Change.Add) > 0 {
+		if p, err := s.Data.Leader(wire.PartitionID{Topic: coord.DelaysTopic, Partition: change.Shard}); err == nil && len(change.Add) > 0 {
 			return s.Data.Admission.CheckDisk(p.Dir(), admission.Refuse)
 		}
 		return nil
 	}
-	respond := func(more bool, err error) { reply(cut.NewResponse(more), err) }
-	switch c := s.Coordinators.Delays.Coordinator(); {
-	case action == ActCopies:
-		c.ChangeCopies(o.Change, data, fence, func(lists []delay.CopyList, err error) { reply(cut.NewResponse(lists), err) })
-	case action == actCount:
-		c.CountPending(o.Target, fence, func(n delay.Count, err error) { reply(cut.NewResponse(n), err) })
-	case action == ActQuarantine:
-		c.Quarantine(o.Target, o.Boundary, respond)
-	case action == actActivate && len(data) == 1:
-		if p, err := cut.ParsePart(data[0]); err != nil {
-			reply(nil, err)
-		} else {
-			ApplyPart(c, o.Target, p, o.Boundary, fence, respond)
-		}
-	default:
-		reply(nil, host.Invalid("there is no action %d on a cut", action))
-	}
 }
 
-// ApplyPart makes the records of a part pending for a target, or applies its tombstones in that
-// target's shard. The caller repeats it while done reports more.
-func ApplyPart(c *delay.Coordinator, target wire.PartitionID, p *cut.Part, boundary wire.Offset, fence func() error, done func(more bool, err error)) {
-	switch {
-	case len(p.Cancelled) > 0:
-		req := brokerapi.CancelInShardRequest{Keys: p.Cancelled, Via: p.Name, Partition: p.Partition, Below: p.Below, Grown: p.Grown}
-		c.CancelCopied(target, req, fence, done)
-	case len(p.Untaken) > 0:
-		c.Import(&wire.ImportDelaysRequest{Target: target, Records: p.Untaken}, fence, func(err error) { done(false, err) })
+// ServeDelays carries out a request if it is for a delay coordinator, and reports whether it is. Any goroutine may call it.
+func ServeDelays(s *host.Host, body any, data [][]byte, reply func(wire.Message, error)) bool {
+	c, respond := s.Coordinators.Delays.Coordinator(), func(more bool, err error) { reply(cut.NewResponse(more), err) }
+	switch q := body.(type) {
+	case CopiesRequest:
+		c.ChangeCopies(q.Change, data, q.fence(s, q.Change), func(lists []delay.CopyList, err error) { reply(cut.NewResponse(lists), err) })
+	case countRequest:
+		c.CountPending(q.Target, q.fence(s, delay.CopyChange{}), func(n delay.Count, err error) { reply(cut.NewResponse(n), err) })
+	case QuarantineRequest:
+		c.Quarantine(q.Target, q.Boundary, respond)
+	case activateRequest:
+		ApplyPart(c, q.Target, slices.Concat(data...), q.Boundary, func(bool) func() error { return q.fence(s, delay.CopyChange{}) }, respond)
 	default:
-		c.Activate(target, p.Spans, boundary, fence, done)
+		return false
+	}
+	return true
+}
+
+// ApplyPart makes the records of an encoded part pending for a target, or applies its tombstones in that
+// target's shard. fence is told which of the two it guards. The caller repeats the call while done reports more.
+func ApplyPart(c *delay.Coordinator, target wire.PartitionID, encoded []byte, boundary wire.Offset, fence func(cancels bool) func() error, done func(more bool, err error)) {
+	part, err := cut.ParsePart(encoded)
+	switch p := part.(type) {
+	case *cut.CancelPart:
+		c.CancelCopied(target, p.Request, fence(true), done)
+	case *cut.UntakenPart:
+		c.Import(&wire.ImportDelaysRequest{Target: target, Records: p.Records}, fence(false), func(err error) { done(false, err) })
+	case *cut.PendingPart:
+		c.Activate(target, p.Spans, boundary, fence(false), done)
+	default:
+		done(false, cmp.Or(err, host.Invalid("the part has no delayed records")))
 	}
 }

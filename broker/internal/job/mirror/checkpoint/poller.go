@@ -113,11 +113,11 @@ func (t *poller) step(co *task.Coro) {
 }
 
 // ask makes one attempt, since each may hold the source's commits.
-func (t *poller) ask(co *task.Coro, action uint8, body, result any) (data [][]byte, err error) {
+func (t *poller) ask(co *task.Coro, body, result any) (data [][]byte, err error) {
 	var resp wire.MirrorCutResponse
 	source := t.source
 	source.TryBrokers(func(addr string) error {
-		if err = source.Call(co, addr, cut.NewRequest(action, body), &resp); errors.Is(err, wire.ErrNotSent) {
+		if err = source.Call(co, addr, cut.NewRequest(cut.Actions, body), &resp); errors.Is(err, wire.ErrNotSent) {
 			return err
 		}
 		return nil
@@ -134,7 +134,7 @@ func (t *poller) ask(co *task.Coro, action uint8, body, result any) (data [][]by
 }
 
 func (t *poller) asker(co *task.Coro) cut.Ask {
-	return func(action uint8, body, result any) ([][]byte, error) { return t.ask(co, action, body, result) }
+	return func(body, result any) ([][]byte, error) { return t.ask(co, body, result) }
 }
 
 // maybeRenew gives the base a later time if the source has not changed since. A promotion always takes a cut.
@@ -245,12 +245,13 @@ func (t *poller) noteOmitted(c *standby.Cut, asked cut.Set, before standby.Copie
 func (t *poller) checkDelayCopies(c *standby.Cut) error {
 	waiting := map[wire.TopicID]string{}
 	for topic := range c.Delayed() {
-		for _, p := range topic.Parts {
-			if p.Kind < cut.DelaysPart || t.k.s.Image().Partition(topic.Copy(p.Partition)) != nil {
+		for _, p := range topic.Delays.All() {
+			n := cut.PartitionOf(p)
+			if t.k.s.Image().Partition(topic.Copy(n)) != nil {
 				continue
 			}
 			if len(c.Marks) == 0 {
-				return fmt.Errorf("%s/%d has no copy yet", topic.Name, p.Partition)
+				return fmt.Errorf("%s/%d has no copy yet", topic.Name, n)
 			}
 			waiting[topic.Topic] = topic.Name
 		}

@@ -72,8 +72,8 @@ func (x recovery) previewPages(co *task.Coro, topics []recoveryTopic) (losses []
 	}
 	for _, t := range topics {
 		lost := 0
-		for _, p := range t.at.Parts {
-			for _, s := range t.at.Pending(p) {
+		for _, p := range t.at.Pending {
+			for _, s := range t.at.Spans(p) {
 				if !pages.held[delay.PageID{Target: t.at.Copy(p.Partition), Number: p.CopyNumber(s)}] {
 					lost += int(s.Count)
 				}

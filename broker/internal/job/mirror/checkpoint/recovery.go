@@ -92,7 +92,7 @@ func (x recovery) record(co *task.Coro) error {
 			return nil
 		}
 		at := min(x.k.base.TimeOf(t.at), x.k.base.Time) // that of its offsets; the latest of these is reported for the whole mirror
-		on := meta.Recovered{MirrorCutTopic: wire.MirrorCutTopic{Time: at, Delays: t.at.Delays()}, Age: x.k.Age()}
+		on := meta.Recovered{MirrorCutTopic: wire.MirrorCutTopic{Time: at, Delays: t.at.CountDelays()}, Age: x.k.Age()}
 		if s.Image().Level() >= feature.PartialCuts {
 			on.Ahead = x.k.base.TimeOf(t.at) - at
 		}
@@ -156,18 +156,29 @@ func (x recovery) activate(co *task.Coro) error {
 }
 
 func (x recovery) activateParts(co *task.Coro, t recoveryTopic, on *meta.Recovered) error {
-	err := host.Each(co, t.at.Parts, func(co *task.Coro, p *cut.Part) error {
-		if p.Kind == cut.UntakenPart && on.Sealed { // a planned promotion cannot delete them from the source
-			on.Delays -= int64(len(p.Untaken))
-			return nil
+	err := host.Each(co, t.at.Parts(), func(co *task.Coro, part cut.Part) (err error) {
+		id := t.at.Copy(cut.PartitionOf(part))
+		switch p := part.(type) {
+		case *cut.PendingPart:
+			if copied := copiedPart(t.at, p); len(copied.Spans) > 0 {
+				req := activateRequest{x.k.address(x.r), id, on.Boundaries[x.k.s.Coordinators.Delays.Coordinator().Shard(id)]}
+				err = AskDelays(co, x.k.s, id, req, cut.Encode(copied))
+			}
+		case *cut.UntakenPart:
+			if on.Sealed { // a planned promotion cannot delete them from the source
+				on.Delays -= int64(len(p.Records))
+				return nil
+			}
+			req := &wire.ImportDelaysRequest{Mirror: x.r.Name, Version: x.r.Version, Target: id, Records: p.Records}
+			err = co.Wait(func(done func(error)) { x.k.s.CallCoordinator(wire.DelayCoordinator, id.String(), req, done) })
 		}
-		return host.About(fmt.Sprintf("delayed records of %s/%d", t.Topic.Name, p.Partition), x.activatePart(co, t.at, p, on))
+		return host.About(fmt.Sprintf("delayed records of %s/%d", t.Topic.Name, id.Partition), err)
 	})
 	if err != nil {
 		return err
 	}
 	pending, _, err := x.countPending(co, t)
-	on.Count(pending, t.at.Parts)
+	on.Count(pending, len(t.at.Cancelled) > 0)
 	return err
 }
 
@@ -182,14 +193,10 @@ func (x recovery) cancelUntaken(co *task.Coro, t recoveryTopic, on meta.Recovere
 	for n := range int32(len(t.Topic.States)) {
 		byShard[wire.ShardOf(t.at.Copy(n).String(), len(shards.States))] = n
 	}
-	return host.Each(co, t.at.Parts, func(co *task.Coro, p *cut.Part) error {
-		if len(p.Cancelled) == 0 {
-			return nil
-		}
+	return host.Each(co, t.at.Cancelled, func(co *task.Coro, p *cut.CancelPart) error {
 		return host.Each(co, slices.Sorted(maps.Values(byShard)), func(co *task.Coro, partition int32) error {
-			o := x.k.order(x.r)
-			o.Target = t.at.Copy(partition)
-			return host.About("cancelled records of "+t.Topic.Name, AskDelays(co, x.k.s, actActivate, o, p.Encoded))
+			req := activateRequest{Address: x.k.address(x.r), Target: t.at.Copy(partition)}
+			return host.About("cancelled records of "+t.Topic.Name, AskDelays(co, x.k.s, req.Target, req, p.Encoded))
 		})
 	})
 }
@@ -209,19 +216,20 @@ func (k *Checkpointer) CancelExported(co *task.Coro, in *upstream.Instance) erro
 func (x recovery) countPending(co *task.Coro, t recoveryTopic) (sum int64, boundaries map[int32]wire.Offset, _ error) {
 	boundaries = map[int32]wire.Offset{}
 	var partitions []int32
-	for _, p := range t.at.Parts {
-		if len(p.Untaken)+len(t.at.Pending(p)) > 0 {
+	for _, p := range t.at.Pending {
+		if len(t.at.Spans(p)) > 0 {
 			partitions = append(partitions, p.Partition)
 		}
 	}
-	slices.Sort(partitions)
-	err := host.Each(co, slices.Compact(partitions), func(co *task.Coro, partition int32) error {
+	for _, p := range t.at.Untaken {
+		partitions = append(partitions, p.Partition)
+	}
+	err := host.Each(co, cut.Distinct(partitions), func(co *task.Coro, partition int32) error {
 		var n delay.Count
-		o := x.k.order(x.r)
-		o.Target = t.at.Copy(partition)
-		node, err := delayCoordinator(co, x.k.s, o.Target)
+		req := countRequest{x.k.address(x.r), t.at.Copy(partition)}
+		node, err := delayCoordinator(co, x.k.s, req.Target)
 		if err == nil {
-			_, err = AskPeer(co, x.k.s, node, actCount, o, &n)
+			_, err = AskPeer(co, x.k.s, node, req, &n)
 		}
 		sum += n.Pending
 		boundaries[n.Shard] = n.Boundary
@@ -230,28 +238,15 @@ func (x recovery) countPending(co *task.Coro, t recoveryTopic) (sum int64, bound
 	return sum, boundaries, err
 }
 
-func (x recovery) activatePart(co *task.Coro, t *standby.Topic, p *cut.Part, on *meta.Recovered) error {
-	o := x.k.order(x.r)
-	o.Target = t.Copy(p.Partition)
-	if len(p.Untaken) > 0 {
-		req := &wire.ImportDelaysRequest{Mirror: o.Mirror, Version: o.Version, Target: o.Target, Records: p.Untaken}
-		return co.Wait(func(done func(error)) { x.k.s.CallCoordinator(wire.DelayCoordinator, o.Target.String(), req, done) })
-	}
-	wanted := cut.Part{Spans: copiedSpans(t, p)}
-	if len(wanted.Spans) == 0 {
-		return nil
-	}
-	o.Boundary = on.Boundaries[x.k.s.Coordinators.Delays.Coordinator().Shard(o.Target)]
-	return AskDelays(co, x.k.s, actActivate, o, wanted.Encode())
-}
-
-// copiedSpans returns the pending records of a part, by the numbers of their copied pages.
-func copiedSpans(t *standby.Topic, p *cut.Part) (spans []delay.Span) {
-	for _, span := range t.Pending(p) {
+// copiedPart returns the undelivered records of a part as this cluster has them: in the copy, and in the copied pages.
+func copiedPart(t *standby.Topic, p *cut.PendingPart) *cut.PendingPart {
+	copied := *p
+	copied.Header, copied.Spans, copied.Releasing = cut.Header{Topic: t.Local}, nil, nil
+	for _, span := range t.Spans(p) {
 		span.Page = wire.Offset(p.CopyNumber(span))
-		spans = append(spans, span)
+		copied.Spans = append(copied.Spans, span)
 	}
-	return spans
+	return &copied
 }
 
 // scan returns the finished tail of each partition.
@@ -267,9 +262,8 @@ func (x recovery) scan(co *task.Coro, t recoveryTopic) ([]fetch.Tail, error) {
 		byLeader[p.Leader] = append(byLeader[p.Leader], start)
 	}
 	return all, host.Each(co, slices.Sorted(maps.Keys(byLeader)), func(co *task.Coro, node wire.NodeID) error {
-		o := x.k.order(x.r)
-		for o.Tails = byLeader[node]; len(o.Tails) > 0; {
-			if _, err := AskPeer(co, x.k.s, node, ActScan, o, &o.Tails); err != nil {
+		for o := (ScanRequest{x.k.address(x.r), byLeader[node]}); len(o.Tails) > 0; {
+			if _, err := AskPeer(co, x.k.s, node, o, &o.Tails); err != nil {
 				return err
 			}
 			for _, tail := range o.Tails {

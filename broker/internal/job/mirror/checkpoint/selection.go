@@ -22,14 +22,14 @@ type selection struct {
 	unlinked cut.Set // in the source's cut, without a copy
 
 	// What those are made of.
-	source   cow.Map[wire.TopicID, *cut.Topic]
+	source   cow.Map[wire.TopicID, *cut.State]
 	links    links
 	version  int64
 	handlers map[string]int // by the names of their groups' retry and dead-letter topics, counts the GroupParts in source
 }
 
 // update looks at the topics that have changed in the source or here.
-func (s *selection) update(source cow.Map[wire.TopicID, *cut.Topic], linked links, r *meta.Record, image *coord.Image) {
+func (s *selection) update(source cow.Map[wire.TopicID, *cut.State], linked links, r *meta.Record, image *coord.Image) {
 	if s.handlers == nil {
 		s.handlers = map[string]int{}
 	}
@@ -64,19 +64,19 @@ func (s *selection) update(source cow.Map[wire.TopicID, *cut.Topic], linked link
 	s.unwanted, s.unlinked = s.unwanted.Apply(unwanted), s.unlinked.Apply(unlinked)
 }
 
-func (s *selection) put(t *cut.Topic, local wire.TopicID) {
-	if old := s.topics.Find(t.Topic); old == nil || old.Local != local || !slices.Equal(old.Parts, t.Parts) {
-		s.topics.Put(t.Topic, standby.NewTopic(t, local, s.version))
+func (s *selection) put(t *cut.State, local wire.TopicID) {
+	if old := s.topics.Find(t.Topic); old == nil || old.Local != local || !cut.SameParts(old.Parts(), t.Parts()) {
+		s.topics.Put(t.Topic, &standby.Topic{State: *t, Local: local, Version: s.version})
 	}
 }
 
 // countHandlers counts the groups that t has, and other lacks. Either may be nil.
-func (s *selection) countHandlers(t, other *cut.Topic, sign int) {
-	for _, p := range t.Groups() {
-		if cut.FindGroup(other.Groups(), p.Name) != nil && other.Name == t.Name {
+func (s *selection) countHandlers(t, other *cut.State, sign int) {
+	for _, p := range cmp.Or(t, new(cut.State)).Groups {
+		if other.Group(p.Group) != nil && other.Name == t.Name {
 			continue
 		}
-		for _, name := range []string{wire.DeadLetterTopic(p.Name), wire.RetryTopic(p.Name, t.Name)} {
+		for _, name := range []string{wire.DeadLetterTopic(p.Group), wire.RetryTopic(p.Group, t.Name)} {
 			s.handlers[name] += sign
 			if s.handlers[name] == 0 {
 				delete(s.handlers, name)

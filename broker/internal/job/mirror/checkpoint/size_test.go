@@ -18,10 +18,10 @@ import (
 )
 
 // largeTopic has five partitions and ten groups, which have all read up to end.
-func largeTopic(id wire.TopicID, end wire.Offset) *cut.Topic {
-	var parts []*cut.Part
+func largeTopic(id wire.TopicID, end wire.Offset) *cut.State {
+	var parts []cut.Part
 	add := func(p cut.Part) {
-		parsed, _ := cut.ParsePart(p.Encode())
+		parsed, _ := cut.ParsePart(cut.Encode(p))
 		parts = append(parts, parsed)
 	}
 	var ends []cut.End
@@ -30,12 +30,12 @@ func largeTopic(id wire.TopicID, end wire.Offset) *cut.Topic {
 		ends = append(ends, cut.End{Partition: n, Stable: end, End: end})
 		offsets = append(offsets, wire.GroupOffset{ID: wire.PartitionID{Partition: n}, Offset: end})
 	}
-	add(cut.Part{Topic: id, Name: fmt.Sprint("events-", id)})
-	add(cut.Part{Kind: cut.EndsPart, Topic: id, Ends: ends})
+	add(&cut.TopicPart{Header: cut.Header{Topic: id}, Name: fmt.Sprint("events-", id)})
+	add(&cut.EndsPart{Header: cut.Header{Topic: id}, Ends: ends})
 	for g := range wire.TopicID(10) {
-		add(cut.Part{Kind: cut.GroupPart, Topic: id, Name: fmt.Sprint("billing-", id/20*10+g), Offsets: offsets})
+		add(&cut.GroupPart{Header: cut.Header{Topic: id}, Group: fmt.Sprint("billing-", id/20*10+g), Offsets: offsets})
 	}
-	topics, _ := cut.Topics(parts)
+	topics, _ := cut.States(parts)
 	return topics[0]
 }
 
@@ -46,7 +46,7 @@ func allocationsOfACut(t *testing.T, topics wire.TopicID) float64 {
 	h.Elect()
 	store.Refresh()
 	h.Advance(5 * time.Second)
-	var source cow.Map[wire.TopicID, *cut.Topic]
+	var source cow.Map[wire.TopicID, *cut.State]
 	k := &Checkpointer{base: new(standby.Cut)}
 	c := &k.catalog
 	for id := topics; id > 0; id-- {

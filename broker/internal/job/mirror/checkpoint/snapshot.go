@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
@@ -95,12 +96,17 @@ func (ks *Set) Snapshot(token wire.UUID, done func(Snapshot, error)) {
 func (k *Checkpointer) addTo(all Snapshot) {
 	for l, t := range k.covered() {
 		c := CopyState{Hidden: t.Hidden}
-		for _, p := range t.Parts {
-			local := *p
-			local.Topic, local.Spans, local.Releasing = t.Local, copiedSpans(t, p), nil
-			if len(local.Spans)+len(local.Untaken)+len(local.Cancelled) > 0 {
-				c.Delays = append(c.Delays, local.Encode())
+		for _, p := range t.Pending {
+			if copied := copiedPart(t, p); len(copied.Spans) > 0 {
+				c.Delays = append(c.Delays, cut.Encode(copied))
 			}
+		}
+		local := cut.Header{Topic: t.Local}
+		for _, p := range t.Untaken {
+			c.Delays = append(c.Delays, cut.Encode(&cut.UntakenPart{Header: local, Partition: p.Partition, Records: p.Records}))
+		}
+		for _, p := range t.Cancelled {
+			c.Delays = append(c.Delays, cut.Encode(&cut.CancelPart{Header: local, Request: p.Request, Keeper: p.Keeper}))
 		}
 		for n := range int32(len(l.Topic.States)) {
 			c.Stable, c.End = append(c.Stable, t.Refilled(n).Stable), append(c.End, t.Refilled(n).End)

@@ -69,7 +69,7 @@ func (k *Checkpointer) Status() wire.MirrorCut {
 	for _, l := range k.links() {
 		topic := wire.MirrorCutTopic{Name: l.Topic.Name}
 		if t := k.base.For(l.Source, l.Topic.ID); t != nil {
-			topic.Time, topic.Delays, topic.Sealed = k.base.TimeOf(t), t.Delays(), t.Final() && t.Version == k.r.Version
+			topic.Time, topic.Delays, topic.Sealed = k.base.TimeOf(t), t.CountDelays(), t.Final() && t.Version == k.r.Version
 			c.Time, c.AgeMillis = k.base.Time, k.Age().Milliseconds()
 		} else if !k.awaits(l) {
 			continue
@@ -114,7 +114,7 @@ type Activity struct {
 	// log or group of the mirror changes in the source, and the checkpointer's setup stays.
 	Base      int64
 	Complete  bool // the cuts succeed, and have exactly the topics that are being copied
-	Watchable bool // the source serves cut.Watch
+	Watchable bool // the source serves a cut.WatchRequest
 	Trouble   bool
 }
 
@@ -139,7 +139,7 @@ func AskActivity(co *task.Coro, in *upstream.Instance) Activity {
 		return Activity{}
 	}
 	ask := func(co *task.Coro, node wire.NodeID) (q Activity) {
-		if _, err := AskPeer(co, in.Host, node, ActActivity, Request{Mirror: in.Name, Version: in.Version}, &q); err != nil {
+		if _, err := AskPeer(co, in.Host, node, ActivityRequest{AddressOf(in.Record)}, &q); err != nil {
 			return Activity{Trouble: true}
 		}
 		return q

@@ -108,8 +108,7 @@ func (b *Bounds) Of(image *coord.Image, id wire.PartitionID) Bound {
 		return none
 	}
 	item, _ := image.Get(meta.LinksTable, t.Name)
-	item, linked := image.Get(meta.MirrorsTable, wire.NewReader(item.Value).String())
-	rec := meta.ReadRecord(item)
+	rec, linked := meta.Find(image, wire.NewReader(item.Value).String())
 	if !linked || rec.FromKafka() || image.Level() < feature.MirrorCuts {
 		return none
 	}

@@ -166,10 +166,3 @@ func (p *partition) forkBatches(f wire.Fork, now int64) (data []byte) {
 	add(f.Batch(p.ID, now))
 	return data
 }
-
-// ForkBatches returns what a promotion would now append to a replica.
-func ForkBatches(replica *repl.Partition) []byte {
-	v := replica.View()
-	p := &partition{MirrorPartition: wire.MirrorPartition{ID: replica.ID()}, replica: replica, epoch: v.Epoch, position: position{end: v.End}}
-	return p.forkBatches(wire.Fork{Offset: v.End}, 0)
-}

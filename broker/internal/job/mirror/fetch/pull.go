@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
@@ -260,18 +261,14 @@ func unpack(resp *wire.MirrorFetchResponse, partitions []*partition, sent int64)
 
 // applyAll appends to all partitions at once, and calls done when all are committed.
 func (r *Fetcher) applyAll(all []fetched, done func()) {
-	left := len(all)
-	if left == 0 {
-		done()
-	}
+	applied := work.Countdown(len(all)+1, done)
+	defer applied()
 	for _, f := range all {
 		r.apply(f, func(err error) {
 			if err != nil {
 				r.fail(f.partition, err)
 			}
-			if left--; left == 0 {
-				done()
-			}
+			applied()
 		})
 	}
 }

@@ -14,27 +14,28 @@ var ErrLocalMembers = Refusef("it has members in this cluster, so it cannot take
 
 // CheckMembers refuses groups that have members in this cluster.
 func (s *Host) CheckMembers(co *task.Coro, groups []string) error {
-	shards := s.Image().TopicByID(coord.GroupsTopic)
-	if shards == nil {
-		return nil
-	}
 	return Each(co, groups, func(co *task.Coro, group string) error {
-		leader := shards.States[wire.ShardOf(group, len(shards.States))].Leader
-		return About(fmt.Sprintf("offsets of group %q", group), s.checkGroup(co, leader, group))
+		d, err := s.DescribeGroup(co, group)
+		if wire.CodeOf(err) == wire.CodeUnknownGroup {
+			return nil
+		} else if err == nil && len(d.Members) > 0 {
+			err = ErrLocalMembers
+		}
+		return About(fmt.Sprintf("offsets of group %q", group), err)
 	})
 }
 
-func (s *Host) checkGroup(co *task.Coro, leader wire.NodeID, group string) error {
+// DescribeGroup asks a group's coordinator in this cluster.
+func (s *Host) DescribeGroup(co *task.Coro, group string) (d wire.DescribeGroupResponse, err error) {
+	shards := s.Image().TopicByID(coord.GroupsTopic)
+	if shards == nil {
+		return d, wire.CodeUnknownGroup
+	}
+	leader := shards.States[wire.ShardOf(group, len(shards.States))].Leader
 	if leader == wire.NoNode {
-		return wire.CodeCoordinatorUnavailable
+		return d, wire.CodeCoordinatorUnavailable
 	}
-	var resp wire.DescribeGroupResponse
-	err := s.CallPeer(co, leader, &wire.DescribeGroupRequest{Group: group}, &resp)
-	switch {
-	case wire.CodeOf(err) == wire.CodeUnknownGroup:
-		return nil
-	case err == nil && len(resp.Members) > 0:
-		return ErrLocalMembers
-	}
-	return err
+	err = s.CallPeer(co, leader, &wire.DescribeGroupRequest{Group: group}, &d)
+	d.Coordinator = leader
+	return d, err
 }

@@ -36,13 +36,13 @@ type Host struct {
 	// bounds both queues.
 	Serial, Pool *work.Queue
 	Coroutines   *task.Group // on serial
-	Requests     *mem.Budget
+	requests     *mem.Budget
 	Closed       atomic.Bool
 }
 
 // New adds two queues to c.Work.
 func New(c Config) *Host {
-	s := &Host{Config: c, Requests: mem.NewBudget(maxRequests)}
+	s := &Host{Config: c, requests: mem.NewBudget(maxRequests)}
 	s.Serial = c.Work.NewQueue("mirror", 1, math.MaxInt32)
 	s.Pool = c.Work.NewDetachedQueue("mirror data", min(runtime.GOMAXPROCS(0), 16), math.MaxInt32)
 	s.Coroutines = s.Serial.NewGroup()
@@ -75,19 +75,23 @@ func (s *Host) PutAll(co *task.Coro, submit Submit, ops []coord.Op) error {
 	})
 }
 
-// Request admits a request and runs it on the serial queue with current metadata.
-func (s *Host) Request(done func(error), run func(*task.Coro) error) {
-	if !s.Requests.TryTake(1) {
+// Admit runs a request on the serial queue, unless too many are under way.
+func (s *Host) Admit(run func(*task.Coro) error, done func(error)) {
+	if !s.requests.TryTake(1) {
 		done(ErrBusy)
 		return
 	}
-	s.Coroutines.Go(func(co *task.Coro) error {
-		if err := co.Wait(s.Barrier); err != nil {
-			return err
-		}
-		return run(co)
+	s.Coroutines.Go(run, func(err error) {
+		s.requests.Give(1)
+		done(err)
+	})
+}
+
+// Request is Admit with current metadata.
+func (s *Host) Request(done func(error), run func(*task.Coro) error) {
+	s.Admit(func(co *task.Coro) error {
+		return co.Steps(func(co *task.Coro) error { return co.Wait(s.Barrier) }, run)
 	}, func(err error) {
-		s.Requests.Give(1)
 		if wire.CodeOf(err) == wire.CodeConflict {
 			err = wire.Errorf(wire.CodeBusy, "the mirror changed during the request")
 		}

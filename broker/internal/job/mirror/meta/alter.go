@@ -27,10 +27,7 @@ const (
 
 // Altered returns the record after a request.
 func Altered(image *coord.Image, req *wire.AlterMirrorRequest, keys *objstore.Keyring) (rec Record, changed bool, err error) {
-	item, exists := image.Get(MirrorsTable, req.Spec.Name)
-	if exists {
-		rec = ReadRecord(item)
-	}
+	rec, exists := Find(image, req.Spec.Name)
 	switch creates := req.Action == wire.MirrorCreate; {
 	case creates && exists && rec.ID == req.Request:
 		return rec, false, nil

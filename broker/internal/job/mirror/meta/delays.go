@@ -32,19 +32,13 @@ func (Metadata) CopyOf(image *coord.Image, source wire.TopicID) *coord.Topic {
 
 // VoidsDelays returns which delayed records of a copy a failback has yet to quarantine.
 func (Metadata) VoidsDelays(image *coord.Image, topic string) delay.Void {
-	item, _ := image.Get(LinksTable, topic)
-	l, _ := ReadLink(image, item)
+	l, _ := FindLink(image, topic)
 	return l.VoidsDelays
 }
 
 // Promoting reports whether the mirror of a copy has begun to make topics writable.
 func (Metadata) Promoting(image *coord.Image, topic string) bool {
-	item, _ := image.Get(LinksTable, topic)
-	l, _ := ReadLink(image, item)
-	item, ok := image.Get(MirrorsTable, l.Mirror)
-	if !ok {
-		return false
-	}
-	rec := ReadRecord(item)
+	l, _ := FindLink(image, topic)
+	rec, _ := Find(image, l.Mirror)
 	return rec.Forks() || rec.Recovers()
 }

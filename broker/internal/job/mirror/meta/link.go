@@ -19,7 +19,8 @@ type Link struct {
 
 	VoidsDelays delay.Void // stored in place of local, since no user's topic has so low an id; level 4
 
-	Topic *coord.Topic // not stored
+	Topic   *coord.Topic // not stored
+	Version int64        // of the item
 }
 
 // Promoted reports whether the topic has become writable.
@@ -36,10 +37,17 @@ func (l Link) Op(topic string) coord.Op {
 	return coord.Op{Table: LinksTable, Key: topic, Value: AppendOffsets(b, offsets)}
 }
 
+// Update stores a link that was read, unless its item has changed since.
+func (l Link) Update() coord.Op {
+	op := l.Op(l.Topic.Name)
+	op.Expect = l.Version
+	return op
+}
+
 // ReadLink returns false if the link's topic has been deleted.
 func ReadLink(image *coord.Image, item coord.Item) (l Link, ok bool) {
 	r := wire.NewReader(item.Value)
-	l = Link{Mirror: r.String(), Source: wire.TopicID(r.U64()), Local: wire.TopicID(r.U64()), Topic: image.Topic(item.Key)}
+	l = Link{Mirror: r.String(), Source: wire.TopicID(r.U64()), Local: wire.TopicID(r.U64()), Topic: image.Topic(item.Key), Version: item.Version}
 	if l.Local < wire.FirstUserTopic {
 		l.Local, l.VoidsDelays = 0, delay.Void(l.Local)
 	}
@@ -61,10 +69,15 @@ func LinksOf(image *coord.Image, mirror string) (all []Link) {
 	return all
 }
 
+// FindLink is ReadLink for the item of a topic.
+func FindLink(image *coord.Image, topic string) (Link, bool) {
+	item, _ := image.Get(LinksTable, topic)
+	return ReadLink(image, item)
+}
+
 // LinkOf returns a topic's link if it belongs to that mirror.
 func LinkOf(image *coord.Image, mirror, topic string) (Link, bool) {
-	item, _ := image.Get(LinksTable, topic)
-	l, ok := ReadLink(image, item)
+	l, ok := FindLink(image, topic)
 	return l, ok && l.Mirror == mirror
 }
 

@@ -2,9 +2,12 @@ package meta
 
 import (
 	"encoding/binary"
+	"fmt"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -49,36 +52,34 @@ func (r Record) Op() coord.Op {
 	return coord.Op{Table: MirrorsTable, Key: r.Name, Value: b, Expect: r.Version}
 }
 
-// The flags of a stored record.
+// The flags of a stored record, by bit. All but the first are of level 4.
 const (
-	flagMovesDelays = 1 << iota
-	flagAccess      // ACLs with a Teralog source; level 4
+	flagMovesDelays = iota
+	flagAccess      // ACLs with a Teralog source
 	flagChoosing
-	flagLanding
+	flagRecovering
 	flagEncrypted
-	flagTokens // OAUTHBEARER with a Teralog source; level 4
+	flagTokens // OAUTHBEARER with a Teralog source
 )
 
 func (r Record) flags() (flags uint8) {
-	if r.MovesDelays {
-		flags |= flagMovesDelays
-	}
-	if r.ACLs && !r.FromKafka() {
-		flags |= flagAccess
-	}
-	if r.choosing {
-		flags |= flagChoosing
-	}
-	if r.recovering {
-		flags |= flagLanding
-	}
-	if r.secrets.key != 0 {
-		flags |= flagEncrypted
-	}
-	if r.Access.Mechanism == wire.OAuthBearer && !r.FromKafka() {
-		flags |= flagTokens
+	for bit, set := range []bool{
+		flagMovesDelays: r.MovesDelays, flagChoosing: r.choosing, flagRecovering: r.recovering, flagEncrypted: r.secrets.key != 0,
+		flagAccess: r.ACLs && !r.FromKafka(), flagTokens: r.Access.Mechanism == wire.OAuthBearer && !r.FromKafka(),
+	} {
+		if set {
+			flags |= 1 << bit
+		}
 	}
 	return flags
+}
+
+// Find returns the record of a mirror, which is zero if there is none.
+func Find(image *coord.Image, name string) (rec Record, exists bool) {
+	if item, exists := image.Get(MirrorsTable, name); exists {
+		return ReadRecord(item), true
+	}
+	return rec, false
 }
 
 // ReadRecord decodes an item of MirrorsTable.
@@ -88,12 +89,13 @@ func ReadRecord(item coord.Item) (rec Record) {
 	rec.ID, rec.SourceCluster, rec.State, rec.Forced, rec.Failure = r.UUID(), r.UUID(), wire.MirrorState(r.U8()), r.Bool(), r.String()
 	if r.Left() > 0 {
 		flags := r.U8()
-		rec.MovesDelays, rec.ACLs = flags&flagMovesDelays != 0, flags&flagAccess != 0
-		rec.choosing, rec.recovering = flags&flagChoosing != 0, flags&flagLanding != 0
-		if flags&flagEncrypted != 0 {
+		has := func(bit int) bool { return flags>>bit&1 != 0 }
+		rec.MovesDelays, rec.ACLs = has(flagMovesDelays), has(flagAccess)
+		rec.choosing, rec.recovering = has(flagChoosing), has(flagRecovering)
+		if has(flagEncrypted) {
 			rec.secrets = encryptedSecrets{objstore.KeyID(r.U64()), r.Bytes()}
 		}
-		if flags&flagTokens != 0 {
+		if has(flagTokens) {
 			rec.Access.Mechanism = wire.OAuthBearer
 		}
 	}
@@ -123,4 +125,46 @@ func (r Record) CommitOrder(base int64) wire.CommitOrder {
 		Sender:   binary.LittleEndian.Uint64(r.ID[:]) | 1,
 		Sequence: uint64(r.Version)<<baseBits | uint64(base)%(1<<baseBits),
 	}
+}
+
+// MaxFailedTopics keeps a record within the size of an item. One more stops the mirror.
+const MaxFailedTopics = 128
+
+// A FailedCopy is a copy that cannot continue the source's log. It stays as it is
+// until it is deleted or the mirror is resumed. Of a Kafka source it is one partition,
+// and otherwise the whole topic.
+type FailedCopy struct {
+	ID        wire.TopicID
+	Partition int32
+	Reason    string
+}
+
+// FailureOf returns nil for a partition that has not been stopped.
+func (r *Record) FailureOf(id wire.PartitionID) *FailedCopy {
+	stops := func(f FailedCopy) bool { return f.ID == id.Topic && (f.Partition == id.Partition || !r.FromKafka()) }
+	if i := slices.IndexFunc(r.FailedCopies, stops); i >= 0 {
+		return &r.FailedCopies[i]
+	}
+	return nil
+}
+
+// HasFailed reports whether the mirror or one of its topics has stopped.
+func (r *Record) HasFailed() bool { return r.State == wire.MirrorFailed || len(r.FailedCopies) > 0 }
+
+// MarkFailed shows the stored failures in a status.
+func (r *Record) MarkFailed(partitions []wire.MirrorPartition) {
+	for i := range partitions {
+		p := &partitions[i]
+		if f := r.FailureOf(p.ID); f != nil && f.Partition == p.ID.Partition {
+			p.Fatal, p.Error = true, f.Reason
+		} else if f != nil && !p.Fatal {
+			p.Error = fmt.Sprintf("stopped, because partition %d has failed", f.Partition)
+		}
+	}
+}
+
+// Splittable reports whether the copy can go on by leaving out records of one batch.
+func (f FailedCopy) Splittable() bool {
+	_, ok := kafkasource.Splittable(f.Reason)
+	return ok
 }

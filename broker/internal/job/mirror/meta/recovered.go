@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -32,10 +31,10 @@ const Counted = -1
 
 // Count takes the number of pending records after the activation. The records stay the source's until
 // the tombstones are applied, since --no-cut may end the recovery before that.
-func (l *Recovered) Count(pending int64, parts []*cut.Part) {
+func (l *Recovered) Count(pending int64, hasTombstones bool) {
 	taken := min(max(pending-l.Own, 0), l.Delays)
 	l.Delays, l.Lost = taken, l.Delays-taken
-	l.Activating = slices.ContainsFunc(parts, func(p *cut.Part) bool { return len(p.Cancelled) > 0 })
+	l.Activating = hasTombstones
 	if l.Activating {
 		l.Own = Counted
 	}

@@ -64,7 +64,7 @@ func originsVersion(image *coord.Image) int64 {
 
 // watch makes one attempt, since a listing follows a failure.
 func (c *changeTracker) watch(co *task.Coro, source *upstream.Client, q checkpoint.Activity) (found cut.TopicChanges) {
-	addr, req := c.addr, cut.NewRequest(cut.Watch, c.session)
+	addr, req := c.addr, cut.NewRequest(cut.Actions, cut.WatchRequest(c.session))
 	c.addr, c.session = "", wire.UUID{}
 	if !q.Watchable {
 		return cut.TopicChanges{All: true}

@@ -82,7 +82,7 @@ func (h delayTransfer) cancelExported(co *task.Coro) error {
 	if store == nil || image.Level() < feature.DelayCancellations || !slices.ContainsFunc(meta.LinksOf(image, r.Name), lostCopies) {
 		return nil
 	}
-	_, err := checkpoint.AskPeer(co, r.Host, store.Leader, checkpoint.ActCancel, checkpoint.Request{Mirror: r.Name, Version: r.Version}, nil)
+	_, err := checkpoint.AskPeer(co, r.Host, store.Leader, checkpoint.CancelRequest{Address: checkpoint.AddressOf(r.Record)}, nil)
 	return host.About("the tombstones of delay topics", err)
 }
 

@@ -2,14 +2,17 @@ package reconcile
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -84,25 +87,115 @@ func (h delayTransfer) voidDelays(co *task.Coro) error {
 	r, image := h.r, h.r.Image()
 	void := slices.DeleteFunc(meta.LinksOf(image, r.Name), func(l meta.Link) bool { return l.VoidsDelays == delay.VoidNone })
 	return host.Each(co, void, func(co *task.Coro, l meta.Link) error {
-		var orders []checkpoint.Request
+		var orders []checkpoint.QuarantineRequest
 		on, _ := meta.RecoveredOf(image, r.ID, l.Topic)
 		for n := 0; n < len(l.Topic.States) && image.TopicByID(coord.DelaysTopic) != nil; n++ {
 			id := wire.PartitionID{Topic: l.Topic.ID, Partition: int32(n)}
 			boundary, activated := on.Boundaries[wire.ShardOf(id.String(), len(image.TopicByID(coord.DelaysTopic).States))]
 			if activated || l.VoidsDelays != delay.VoidActivated {
-				orders = append(orders, checkpoint.Request{Target: id, Boundary: boundary})
+				orders = append(orders, checkpoint.QuarantineRequest{Target: id, Boundary: boundary})
 			}
 		}
-		err := host.Each(co, orders, func(co *task.Coro, o checkpoint.Request) error {
-			return checkpoint.AskDelays(co, r.Host, checkpoint.ActQuarantine, o)
+		err := host.Each(co, orders, func(co *task.Coro, o checkpoint.QuarantineRequest) error {
+			return checkpoint.AskDelays(co, r.Host, o.Target, o)
 		})
 		if err != nil {
 			return host.About("quarantine the delayed records of "+l.Topic.Name, err)
 		}
-		item, _ := image.Get(meta.LinksTable, l.Topic.Name)
 		l.VoidsDelays = delay.VoidNone
-		op := l.Op(l.Topic.Name)
-		op.Expect = item.Version
-		return r.Commit(co, r.Submit, coord.Put{Ops: []coord.Op{op}})
+		return r.Commit(co, r.Submit, coord.Put{Ops: []coord.Op{l.Update()}})
 	})
+}
+
+// A delayedPartition is a mirrored partition and its delay coordinator in the source.
+type delayedPartition struct {
+	name          string
+	source, local wire.PartitionID
+	shard         int32
+	addr          string
+}
+
+// eachDelayed calls step for every observed partition, unless the source has never
+// had a delayed record.
+func (r *round) eachDelayed(co *task.Coro, step func(*task.Coro, delayedPartition) error) error {
+	var found wire.FindCoordinatorResponse
+	r.Upstream.NextBroker++ // the last broker may have stale metadata
+	err := r.Upstream.Ask(co, &wire.FindCoordinatorRequest{Kind: wire.DelayCoordinator}, &found)
+	if err != nil || len(found.Shards) == 0 {
+		return err
+	}
+	return host.Each(co, r.status.Partitions, func(co *task.Coro, m wire.MirrorPartition) error {
+		p := delayedPartition{name: fmt.Sprint(m.Topic, "/", m.ID.Partition), local: m.ID}
+		p.source = wire.PartitionID{Topic: m.SourceTopic, Partition: m.ID.Partition}
+		p.shard = wire.ShardOf(p.source.String(), len(found.Shards))
+		if p.addr = found.Shards[p.shard].Addr; p.addr == "" {
+			return fmt.Errorf("delayed records of %s: their coordinator in the source has no leader", p.name)
+		}
+		return host.About("delayed records of "+p.name, step(co, p))
+	})
+}
+
+// checkDelays finds out whether the sealed source has delayed records, and refuses
+// the promotion if they cannot move.
+func (r *round) checkDelays(co *task.Coro) error {
+	var left []string
+	err := r.eachDelayed(co, func(co *task.Coro, p delayedPartition) error {
+		n, exportable, err := r.countDelays(co, p)
+		if err != nil || n <= 0 {
+			return err
+		}
+		r.hasDelays = true
+		if !exportable || r.Image().Level() < feature.DelayMoves {
+			left = append(left, fmt.Sprint(n, " for ", p.name))
+		}
+		return nil
+	})
+	if len(left) == 0 {
+		return err
+	}
+	slices.Sort(left)
+	return host.Refusef("delayed records would stay in the source (%.400s); moving them needs feature level 3 "+
+		"in both clusters: upgrade, wait until they are due, or use --force", strings.Join(left, ", "))
+}
+
+func (r *round) countDelays(co *task.Coro, p delayedPartition) (n int64, exportable bool, err error) {
+	var resp wire.ExportDelaysResponse
+	err = r.Upstream.Call(co, p.addr, &wire.ExportDelaysRequest{Target: p.source, CountOnly: true}, &resp)
+	unsealed := r.dryRun && errors.Is(err, wire.CodeBusy) // the source exports only once it is sealed
+	if !unsealed && !errors.Is(err, wire.CodeUnsupported) && !errors.Is(err, wire.CodeUnsupportedVersion) {
+		return resp.Pending, true, err
+	}
+	var list wire.ListDelaysResponse
+	err = r.Upstream.Call(co, p.addr, &wire.ListDelaysRequest{Shard: p.shard, Topic: p.source.Topic}, &list)
+	for _, t := range list.Targets {
+		if t.ID == p.source {
+			n = t.Pending + t.Staged
+		}
+	}
+	return n, unsealed, err
+}
+
+// moveDelays runs when the promotion can no longer be cancelled, and before the
+// copies are writable, so neither cluster delivers or cancels a record meanwhile.
+func (r *round) moveDelays(co *task.Coro, p delayedPartition) error {
+	if (delayTransfer{r}).tookAll(p.local.Topic) {
+		return r.Upstream.Call(co, p.addr, &wire.ExportDelaysRequest{Target: p.source, RemoveAll: true}, new(wire.ExportDelaysResponse))
+	}
+	var stored []wire.MovedDelay // here, so the next export deletes them from the source
+	for {
+		var resp wire.ExportDelaysResponse
+		err := r.Upstream.Call(co, p.addr, &wire.ExportDelaysRequest{Target: p.source, Remove: stored}, &resp)
+		if err != nil || len(resp.Records) == 0 {
+			return err
+		}
+		req := &wire.ImportDelaysRequest{Mirror: r.Name, Version: r.Version, Target: p.local, Records: resp.Records}
+		err = co.Wait(func(done func(error)) { r.CallCoordinator(wire.DelayCoordinator, p.local.String(), req, done) })
+		if err != nil {
+			return err
+		}
+		stored = nil
+		for _, d := range resp.Records {
+			stored = append(stored, wire.MovedDelay{Due: d.Due, Serial: d.Serial})
+		}
+	}
 }

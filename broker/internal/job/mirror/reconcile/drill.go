@@ -26,13 +26,11 @@ type drill struct {
 // drilledLink returns the link by which the local topic was promoted from the source's, unless
 // the source has been promoted from it since. mirrors are the source's.
 func (r *round) drilledLink(mirrors []wire.MirrorStatus, source wire.TopicMeta) (meta.Link, bool) {
-	image := r.Image()
-	item, _ := image.Get(meta.LinksTable, source.Name)
-	l, ok := meta.ReadLink(image, item)
+	l, ok := meta.FindLink(r.Image(), source.Name)
 	if !ok || !l.Promoted() || l.Source != source.ID {
 		return l, false
 	}
-	if !r.dryRun && r.ranBefore(item.Version) { // this mirror's --failback was not meant for that promotion
+	if !r.dryRun && r.ranBefore(l.Version) { // this mirror's --failback was not meant for that promotion
 		return l, false
 	}
 	reversed := false
@@ -81,8 +79,8 @@ func (d drill) end(co *task.Coro, mirrors []wire.MirrorStatus) error {
 
 func (d drill) check(co *task.Coro) error {
 	image := d.r.Image()
-	item, _ := image.Get(meta.MirrorsTable, d.link.Mirror)
-	switch old, here, there := meta.ReadRecord(item), len(d.link.Topic.States), len(d.source.Partitions); {
+	old, _ := meta.Find(image, d.link.Mirror)
+	switch here, there := len(d.link.Topic.States), len(d.source.Partitions); {
 	case old.ID != d.r.ID && (old.State != wire.MirrorPromoted || !old.Forced):
 		return fmt.Errorf("it exists in this cluster, and mirror %s was not promoted by force; run the failback against the old source", d.link.Mirror)
 	case !d.r.Failback:
@@ -108,11 +106,7 @@ func (d drill) check(co *task.Coro) error {
 // checkHistory refuses if this cluster may have the only copy of records from before the promotion.
 func (d drill) checkHistory(co *task.Coro, bounds flushBounds) error {
 	r, local := d.r, d.link.Topic
-	source, err := verify.CurrentTopic(co, r.Upstream, d.source.Name, d.source.ID)
-	if err != nil {
-		return err
-	}
-	found, err := verify.FindForks(co, r.Instance, local.ID, source, d.link.Forks)
+	_, found, err := verify.FindForks(co, r.Instance, local.ID, d.source, d.link.Forks)
 	if err != nil {
 		return err
 	}
@@ -133,13 +127,7 @@ func (d drill) checkHistory(co *task.Coro, bounds flushBounds) error {
 
 // ranBefore reports whether the mirror was copying some topic before a version of the metadata's items.
 func (r *round) ranBefore(version int64) bool {
-	return r.Version < version || slices.ContainsFunc(r.links, func(l meta.Link) bool {
-		if l.Promoted() {
-			return false
-		}
-		item, _ := r.Image().Get(meta.LinksTable, l.Topic.Name)
-		return item.Version < version
-	})
+	return r.Version < version || slices.ContainsFunc(r.links, func(l meta.Link) bool { return !l.Promoted() && l.Version < version })
 }
 
 // forks returns from where each partition must be copied again.
@@ -180,8 +168,7 @@ func (d drill) held(mirrors []wire.MirrorStatus) map[int32]wire.Offset {
 
 // checkReplacement refuses to take a promoted mirror's name without all its topics, whose forks a failback needs.
 func (r *round) checkReplacement(*task.Coro) error {
-	item, exists := r.Image().Get(meta.MirrorsTable, r.Name)
-	if !exists || meta.ReadRecord(item).ID == r.ID {
+	if old, exists := meta.Find(r.Image(), r.Name); !exists || old.ID == r.ID {
 		return nil
 	}
 	selected := map[wire.TopicID]bool{}

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
+	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
@@ -64,11 +65,7 @@ func (t failback) command(co *task.Coro, forks []wire.Offset) (none coord.Mirror
 // includeLost moves forks back to where the logs really part. The cluster that was the source may
 // have lost records that had been copied, and given their offsets to others.
 func (t failback) includeLost(co *task.Coro, forks []wire.Offset) error {
-	source, err := verify.CurrentTopic(co, t.r.Upstream, t.source.Name, t.source.ID)
-	if err != nil {
-		return err
-	}
-	found, err := verify.FindForks(co, t.r.Instance, t.topic, source, forks)
+	_, found, err := verify.FindForks(co, t.r.Instance, t.topic, t.source, forks)
 	if err != nil {
 		return err
 	}
@@ -89,7 +86,7 @@ func (t failback) includeTrimmed(co *task.Coro, forks []wire.Offset) error {
 		return err
 	}
 	for n, start := range starts[t.source.ID][:min(len(forks), len(starts[t.source.ID]))] {
-		local, err := t.r.localStart(co, wire.PartitionID{Topic: t.topic, Partition: int32(n)})
+		local, err := t.r.localOffset(co, wire.PartitionID{Topic: t.topic, Partition: int32(n)}, wire.Earliest, 0)
 		if err != nil {
 			return fmt.Errorf("the start of partition %d: %w", n, err)
 		}
@@ -100,14 +97,14 @@ func (t failback) includeTrimmed(co *task.Coro, forks []wire.Offset) error {
 	return nil
 }
 
-// localStart asks a partition's leader in this cluster.
-func (r *round) localStart(co *task.Coro, id wire.PartitionID) (wire.Offset, error) {
+// localOffset asks a partition's leader in this cluster. Only the kinds by time use at.
+func (r *round) localOffset(co *task.Coro, id wire.PartitionID, kind wire.OffsetKind, at int64) (wire.Offset, error) {
 	state := r.Image().Partition(id)
 	if state == nil {
 		return 0, wire.CodeUnknownPartition
 	}
 	var resp wire.ListOffsetsResponse
-	q := wire.OffsetQuery{Topic: id.Topic, Partition: id.Partition, Epoch: state.LeaderEpoch, Kind: wire.Earliest}
+	q := wire.OffsetQuery{Topic: id.Topic, Partition: id.Partition, Epoch: state.LeaderEpoch, Kind: kind, Time: at}
 	if err := r.CallPeer(co, state.Leader, &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{q}}, &resp); err != nil {
 		return 0, err
 	}
@@ -229,8 +226,7 @@ func (u uncopiedOffsets) clear(co *task.Coro) error {
 	for _, l := range meta.RewoundLinks(r.Image(), r.Name) {
 		sources[l.Topic.ID] = l.Source
 	}
-	shards := r.Image().TopicByID(coord.GroupsTopic)
-	if len(sources) == r.reconciler.cleared || len(r.Groups) == 0 || shards == nil || !r.Failback {
+	if len(sources) == r.reconciler.cleared || len(r.Groups) == 0 || r.Image().TopicByID(coord.GroupsTopic) == nil || !r.Failback {
 		return nil
 	}
 	groups, err := r.listGroups(co)
@@ -238,7 +234,7 @@ func (u uncopiedOffsets) clear(co *task.Coro) error {
 		return err
 	}
 	err = eachGroup(co, groups, func(co *task.Coro, g sourceGroup) error {
-		err := u.clearGroup(co, g, shards.States[wire.ShardOf(g.name, len(shards.States))].Leader, sources)
+		err := u.clearGroup(co, g, sources)
 		if errors.Is(err, wire.CodeUnknownGroup) || errors.Is(err, wire.CodeGroupNotEmpty) {
 			return nil
 		}
@@ -250,15 +246,10 @@ func (u uncopiedOffsets) clear(co *task.Coro) error {
 	return err
 }
 
-func (u uncopiedOffsets) clearGroup(
-	co *task.Coro, g sourceGroup, leader wire.NodeID, sources map[wire.TopicID]wire.TopicID,
-) error {
+func (u uncopiedOffsets) clearGroup(co *task.Coro, g sourceGroup, sources map[wire.TopicID]wire.TopicID) error {
 	r := u.r
-	if leader == wire.NoNode {
-		return wire.CodeCoordinatorUnavailable
-	}
-	var local wire.DescribeGroupResponse
-	if err := r.CallPeer(co, leader, &wire.DescribeGroupRequest{Group: g.name}, &local); err != nil {
+	local, err := r.DescribeGroup(co, g.name)
+	if err != nil {
 		return err
 	}
 	offsets, err := r.fetchOffsets(co, g)
@@ -276,5 +267,85 @@ func (u uncopiedOffsets) clearGroup(
 	if err != nil || r.Stopped || len(req.Offsets) == 0 {
 		return err
 	}
-	return r.CallPeer(co, leader, req, new(wire.OffsetCommitResponse))
+	return r.CallPeer(co, local.Coordinator, req, new(wire.OffsetCommitResponse))
+}
+
+// adoptTopic reverses an earlier mirror: the source's topic must have been
+// promoted from the local one, or the local one from it in a drill.
+func (r *round) adoptTopic(co *task.Coro, t wire.TopicMeta, local *coord.Topic) error {
+	if local.Config.Mirror == coord.MirrorTarget {
+		return errors.New("another mirror writes it")
+	}
+	var resp wire.DescribeMirrorsResponse
+	if err := r.Upstream.Ask(co, &wire.DescribeMirrorsRequest{}, &resp); err != nil {
+		return fmt.Errorf("it exists in this cluster, and the source does not say where its own came from: %w", err)
+	}
+	if l, ok := r.drilledLink(resp.Mirrors, t); ok {
+		return drill{r, l, t}.end(co, resp.Mirrors)
+	}
+	forks, shared, err := r.forksOf(resp.Mirrors, t, local)
+	if err != nil {
+		return err
+	}
+	if local.Config.Cleanup.Compacts() {
+		includeAborted(forks, resp.Mirrors, t.Name)
+	}
+	cmd, err := failback{r: r, topic: local.ID, source: t}.command(co, forks)
+	if err != nil || r.dryRun {
+		return err
+	}
+	cmd.Partitions = shared
+	if _, err := r.copyOrigins(co, t, local); err != nil {
+		return err
+	}
+	return r.linkTopic(co, t, local.Config.Cleanup.Compacts(), tookDelays(resp.Mirrors, t), cmd)
+}
+
+// includeAborted moves forks back to the start of the transactions that the promotion has aborted. The
+// old source may have committed them, after which compaction makes their records plain ones.
+func includeAborted(forks []wire.Offset, mirrors []wire.MirrorStatus, topic string) {
+	for _, m := range mirrors {
+		if t := meta.CutTopic(&m.Cut, topic); t != nil {
+			for n, stable := range t.StableEnds[:min(len(forks), len(t.StableEnds))] {
+				forks[n] = min(forks[n], max(stable, 0))
+			}
+		}
+	}
+}
+
+// forksOf returns where each partition of local parts from the source's topic, and
+// how many partitions that had at its promotion.
+func (r *round) forksOf(mirrors []wire.MirrorStatus, source wire.TopicMeta, local *coord.Topic) (forks []wire.Offset, shared int32, err error) {
+	forks, forced := make([]wire.Offset, len(local.States)), false
+	for _, m := range mirrors {
+		for _, p := range m.Partitions {
+			if m.State == wire.MirrorPromoted && m.SourceCluster == r.Cluster && p.ID.Topic == source.ID && p.SourceTopic == local.ID &&
+				uint(p.ID.Partition) < uint(len(forks)) && p.End >= 0 {
+				forks[p.ID.Partition], shared, forced = p.End, max(shared, p.ID.Partition+1), m.Forced
+			}
+		}
+	}
+	switch {
+	case shared == 0:
+		return nil, 0, errors.New("it exists in this cluster, and the source's was not promoted from it; delete it or narrow --topics or --groups")
+	case !r.Failback && (forced || local.Config.Mirror != coord.MirrorSealed):
+		return nil, 0, errors.New("it may have records that the source lacks; --failback moves them to quarantine")
+	case len(source.Partitions) < len(forks): // the others would never drain
+		return nil, 0, fmt.Errorf("it has %d partitions in this cluster and %d in the source; add partitions at the source first", len(forks), len(source.Partitions))
+	}
+	return forks, shared, nil
+}
+
+// Rewind returns the command that voids a topic's records from the forks on. It
+// fails if an upload is committed first; its new leader epochs fence later ones.
+func Rewind(image *coord.Image, topic wire.TopicID, forks []wire.Offset) (coord.MirrorTopic, error) {
+	cmd := coord.MirrorTopic{ID: topic, Rewind: forks}
+	for n, fork := range forks {
+		id := wire.PartitionID{Topic: topic, Partition: int32(n)}
+		if end, _ := tier.Archived(image, id); end > fork {
+			return cmd, fmt.Errorf("tiered storage holds records of partition %d beyond the fork at offset %d; feature level 4 sets them aside", n, fork)
+		}
+		cmd.If = append(cmd.If, tier.Unchanged(image, id))
+	}
+	return cmd, nil
 }

@@ -52,8 +52,7 @@ func (v voidHandlers) find(co *task.Coro) error {
 // unlinked returns those of x's topics that are undecided, and that no mirror of this cluster has ever written.
 func (v voidHandlers) unlinked(image *coord.Image, x handler) (topics []*coord.Topic) {
 	for _, name := range x.topics {
-		item, _ := image.Get(meta.LinksTable, name)
-		_, linked := meta.ReadLink(image, item)
+		_, linked := meta.FindLink(image, name)
 		if t := image.Topic(name); t != nil && !linked && !v.has(t) {
 			topics = append(topics, t)
 		}
@@ -147,19 +146,12 @@ func (v voidHandlers) beginsAfter(co *task.Coro, t *coord.Topic, at int64) (bool
 	if t.Created >= at || t.Created < at-newTopicMillis {
 		return t.Created >= at, nil
 	}
-	for n, state := range t.States {
-		end := wire.OffsetQuery{Topic: t.ID, Partition: int32(n), Epoch: state.LeaderEpoch, Kind: wire.Latest}
-		first := end
-		first.Kind, first.Time = wire.AtAppendTime, at
-		var resp wire.ListOffsetsResponse
-		if err := v.r.CallPeer(co, state.Leader, &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{end, first}}, &resp); err != nil {
+	for n := range int32(len(t.States)) {
+		id := wire.PartitionID{Topic: t.ID, Partition: n}
+		end, failure := v.r.localOffset(co, id, wire.Latest, 0)
+		first, err := v.r.localOffset(co, id, wire.AtAppendTime, at)
+		if err = cmp.Or(failure, err); err != nil || end != 0 && first != 0 {
 			return false, err
-		}
-		if code := cmp.Or(resp.Results[0].Code, resp.Results[1].Code); code != wire.CodeOK {
-			return false, code
-		}
-		if resp.Results[0].Offset != 0 && resp.Results[1].Offset != 0 {
-			return false, nil
 		}
 	}
 	return true, nil

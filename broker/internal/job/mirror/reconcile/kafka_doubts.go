@@ -98,11 +98,8 @@ func (x doubtResolver) conclude(co *task.Coro, d meta.Doubt, result mirrorcheck.
 	}
 	l.Starts = append(l.Starts, make([]wire.Offset, max(len(l.Topic.States)-len(l.Starts), 0))...)
 	l.Starts[d.Partition] = starts[l.Source][d.Partition]
-	link := l.Op(l.Topic.Name)
-	stored, _ := r.Image().Get(link.Table, link.Key)
-	link.Expect = stored.Version
 	cmd := coord.MirrorTopic{ID: l.Topic.ID, Rewind: slices.Repeat([]wire.Offset{-1}, len(l.Topic.States)),
-		If: []coord.Op{r.Record.Op(), link}, Link: drop}
+		If: []coord.Op{r.Record.Op(), l.Update()}, Link: drop}
 	cmd.Rewind[d.Partition] = 0
 	if err := r.Commit(co, r.Submit, cmd); err != nil {
 		return err

@@ -228,7 +228,7 @@ func (d *drain) localStarts(co *task.Coro) (map[mark]wire.Offset, error) {
 		if _, selected := r.reconciler.still.marks[at]; !selected || state == nil {
 			return nil
 		}
-		start, err := r.localStart(co, p.ID)
+		start, err := r.localOffset(co, p.ID, wire.Earliest, 0)
 		starts[at] = start
 		return host.About(fmt.Sprintf("the start of %s/%d", p.Topic, p.ID.Partition), err)
 	})

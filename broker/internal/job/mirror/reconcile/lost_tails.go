@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
@@ -72,8 +73,7 @@ func (r *round) followPowerCuts(co *task.Coro) error {
 // RewindDiverged rewinds the copies that have stopped because they diverged, whatever the source has lost.
 func RewindDiverged(co *task.Coro, s *host.Host, name string) error {
 	image := s.Image()
-	item, exists := image.Get(meta.MirrorsTable, name)
-	rec := meta.ReadRecord(item)
+	rec, exists := meta.Find(image, name)
 	switch {
 	case !exists:
 		return host.UnknownMirror(name)
@@ -167,8 +167,8 @@ func (t *lostTail) emptiesReplica(co *task.Coro) (emptied bool, err error) {
 	}
 	err = host.Each(co, slices.Sorted(maps.Keys(tails)), func(co *task.Coro, node wire.NodeID) error {
 		var passed bool
-		req := checkpoint.Request{Mirror: r.Name, Version: r.Version, Tails: tails[node]}
-		_, err := checkpoint.AskPeer(co, r.Host, node, checkpoint.ActCompacted, req, &passed)
+		req := checkpoint.CompactedRequest{Address: checkpoint.AddressOf(r.Record), Tails: tails[node]}
+		_, err := checkpoint.AskPeer(co, r.Host, node, req, &passed)
 		emptied = emptied || passed
 		return err
 	})
@@ -225,13 +225,12 @@ func (t *lostTail) prepare(co *task.Coro) error {
 	if t.cmd, err = r.rewindWithStore(co, t.link.Topic.ID, offsets, false); err != nil {
 		return err
 	}
-	image := r.Image()
-	item, _ := image.Get(meta.LinksTable, t.source.Name)
-	l, _ := meta.ReadLink(image, item)
+	l, linked := meta.FindLink(r.Image(), t.source.Name)
+	if !linked {
+		return wire.CodeUnknownTopic
+	}
 	l.Starts = starts[t.source.ID] // for a log that restarts empty
-	op := l.Op(t.source.Name)
-	op.Expect = item.Version
-	t.cmd.If = append(t.cmd.If, op)
+	t.cmd.If = append(t.cmd.If, l.Update())
 	return nil
 }
 
@@ -257,4 +256,57 @@ func (r *round) commitRewinds(co *task.Coro, tails []*lostTail) error {
 		record.Expect = cmp.Or(stored.Version, record.Expect)
 	}
 	return nil
+}
+
+// flushBounds say how much of a partition a power cut can take. The zero value is nothing.
+type flushBounds struct {
+	bytes int64
+	age   time.Duration
+}
+
+// flushBoundsOf takes a source topic's settings.
+func flushBoundsOf(settings []wire.Setting) (b flushBounds) {
+	for _, s := range settings {
+		switch {
+		case s.Key == "flush" && s.Value == "sync":
+			return flushBounds{}
+		case s.Key == "flush.bytes":
+			size, _ := wire.ParseSize(s.Value)
+			b.bytes = 2 * size // as much again arrives during the flush
+		case s.Key == "flush.interval":
+			interval, _ := wire.ParseDuration(s.Value)
+			b.age = interval + checkpoint.FlushSlack
+		}
+	}
+	return b
+}
+
+func (b flushBounds) allow(t tailSummary) bool {
+	return !t.flushed && t.bytes <= b.bytes && t.lastSeen-t.first <= b.age.Milliseconds()
+}
+
+// cover reports whether a power cut can have taken the batches in [from, to). The copy's last cut shows
+// for how long the source ran with them, unless that is much older than they are.
+func (b flushBounds) cover(log verify.Log, from, to wire.Offset, cutTime int64) (bool, error) {
+	tail := tailSummary{lastSeen: cutTime}
+	err := log.Scan(from, to, func(batch wire.Batch) bool {
+		tail.add(batch)
+		return b.allow(tail)
+	})
+	return err == nil && b.allow(tail) && cutTime >= tail.first-checkpoint.FlushSlack.Milliseconds(), err
+}
+
+// A tailSummary describes the batches that a source has lost. Times are the source's, in Unix milliseconds.
+type tailSummary struct {
+	bytes    int64
+	first    int64 // append time
+	lastSeen int64 // when the source is last known to have run with them
+	flushed  bool  // one is of a kind that is flushed before a mirror can read it
+}
+
+func (t *tailSummary) add(b wire.Batch) {
+	producer, _, _ := b.Producer()
+	t.flushed = t.flushed || b.Control() || producer == wire.ReleaseProducer
+	t.bytes += int64(len(b))
+	t.first, t.lastSeen = cmp.Or(t.first, b.AppendTime()), max(t.lastSeen, b.AppendTime())
 }

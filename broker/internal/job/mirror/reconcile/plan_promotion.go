@@ -138,7 +138,7 @@ func PreviewForced(co *task.Coro, s *host.Host, rec meta.Record) (t mirrorcheck.
 	case store.Leader == wire.NoNode:
 		t.Warnings = []string{"@mirrors has no leader, so a forced promotion would wait, unless it has --no-cut"}
 	default:
-		if _, err := checkpoint.AskPeer(co, s, store.Leader, checkpoint.ActPreview, checkpoint.Request{Mirror: rec.Name, Version: rec.Version}, &t); err != nil {
+		if _, err := checkpoint.AskPeer(co, s, store.Leader, checkpoint.PreviewRequest{Address: checkpoint.AddressOf(rec)}, &t); err != nil {
 			t.Warnings = []string{"the cut could not be examined: " + err.Error()}
 		}
 	}

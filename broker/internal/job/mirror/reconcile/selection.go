@@ -7,9 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/job/mirror/export"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -125,11 +127,8 @@ func readings(name string) iter.Seq2[string, string] {
 // copiedElsewhere reports whether t is left to another mirror, which has other topics
 // of the same group. A sealed copy has been handed back since.
 func (h handlerTopics) copiedElsewhere(t wire.TopicMeta) bool {
-	r := h.r
-	image := r.Image()
-	item, _ := image.Get(meta.LinksTable, t.Name)
-	l, ok := meta.ReadLink(image, item)
-	return ok && l.Mirror != r.Name && l.Source == t.ID && l.Topic.Config.Mirror != coord.MirrorSealed
+	l, ok := meta.FindLink(h.r.Image(), t.Name)
+	return ok && l.Mirror != h.r.Name && l.Source == t.ID && l.Topic.Config.Mirror != coord.MirrorSealed
 }
 
 // awaitNew repeats a drain during which a group has got its first dead letter. Its new topics were not
@@ -187,4 +186,40 @@ func (h handlerTopics) checkReadable(co *task.Coro, t wire.TopicMeta) (bool, err
 		m.unreadable = append(m.unreadable, t.Name)
 	}
 	return !denied, nil
+}
+
+// findHidden notes the handlers' topics that belong to the mirror, but that its user cannot
+// see. They refuse a planned promotion.
+func (h handlerTopics) findHidden(co *task.Coro) error {
+	r := h.r
+	draining := r.State == wire.MirrorDraining
+	if r.FromKafka() || len(r.Groups) == 0 || !draining && (!r.refresh || r.State != wire.MirrorRunning) {
+		return nil
+	}
+	groups, err := r.listGroups(co)
+	if err != nil {
+		return err
+	}
+	var names, found []string
+	for _, g := range groups {
+		names = append(names, g.name)
+	}
+	for some := range slices.Chunk(names, export.MaxHandlerGroups) {
+		var hidden []manageapi.HiddenTopic
+		err := r.Upstream.IfSupported(func() error { return r.Upstream.Manage(co, manageapi.MirrorHandlers, some, &hidden) })
+		if err != nil {
+			return err
+		}
+		for _, h := range hidden {
+			if slices.ContainsFunc(r.topics, func(t wire.TopicMeta) bool { return t.Name == h.Source }) {
+				found = append(found, h.Name)
+			}
+		}
+	}
+	r.reconciler.hidden = found
+	if draining && len(found) > 0 {
+		return fmt.Errorf("topic %s would stay in the source, since the mirror's user cannot see it: %w",
+			slices.Max(found), wire.CodeDenied)
+	}
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -231,3 +232,54 @@ func (m *Client) CallKafka(co *task.Coro, to Route, f func(*kafkasource.Conn) er
 func (m *Client) AskKafka(co *task.Coro, f func(*kafkasource.Conn) error) error {
 	return m.TryBrokers(func(addr string) error { return m.CallKafka(co, Route{addr, AdminRoute}, f) })
 }
+
+// Unsupported reports whether the source is too old for a request.
+func Unsupported(err error) bool {
+	return errors.Is(err, wire.CodeUnsupported) || errors.Is(err, wire.CodeUnsupportedVersion)
+}
+
+// IfSupported runs an action that needs no right, and passes over a source that is too old for it.
+// Such a source may also deny it, and audits that, so it is not asked again for a while.
+func (m *Client) IfSupported(ask func() error) error {
+	if m.Now().Mono < m.oldUntil {
+		return nil
+	}
+	err := ask()
+	if Unsupported(err) || errors.Is(err, wire.CodeDenied) {
+		m.oldUntil = m.Now().Mono + 10*time.Minute
+		return nil
+	}
+	return err
+}
+
+// Manage sends an action of package manageapi to any broker.
+func (m *Client) Manage(co *task.Coro, action string, in, out any) error {
+	var resp wire.ManageResponse
+	if err := m.Ask(co, manageapi.Request(action, in), &resp); err != nil {
+		return err
+	}
+	return manageapi.Decode(resp.Body, out)
+}
+
+// FetchWait is for how long a source holds a fetch that finds no records.
+const FetchWait = 500 * time.Millisecond
+
+// A Route is one connection to the source. It has one fetch at a time, which ends
+// when its batches are committed here.
+type Route struct {
+	Addr   string
+	Number int
+}
+
+// Compare orders routes by address and number.
+func (r Route) Compare(other Route) int {
+	return cmp.Or(cmp.Compare(r.Addr, other.Addr), cmp.Compare(r.Number, other.Number))
+}
+
+func (r Route) key() string { return fmt.Sprint(r.Addr, "#", r.Number) }
+
+// The numbers of the routes that do not copy.
+const (
+	AdminRoute = -1
+	CheckRoute = -2
+)

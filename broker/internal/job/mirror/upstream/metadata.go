@@ -51,23 +51,19 @@ func (m *Client) MetadataAt(co *task.Coro, addr string, names []string) ([]wire.
 // controller. Of the requests that need only describe on some topic, a listing of
 // its moves is the one that fails otherwise. Kafka has no such request, so
 // there it is only the view of another broker.
-func (m *Client) CurrentMetadata(co *task.Coro, someTopic string, names []string) ([]wire.TopicMeta, error) {
+func (m *Client) CurrentMetadata(co *task.Coro, someTopic string, names []string) (topics []wire.TopicMeta, err error) {
 	if m.kafka != nil {
 		return m.Metadata(co, names)
 	}
-	var resp wire.MetadataResponse
-	err := m.TryBrokers(func(addr string) error {
+	err = m.TryBrokers(func(addr string) error {
 		moves := &wire.ListPartitionsRequest{Topic: someTopic, Filter: wire.MovingPartition}
 		err := m.Call(co, addr, moves, new(wire.ListPartitionsResponse))
-		if err != nil && !errors.Is(err, wire.CodeUnknownTopic) {
-			return err
+		if err == nil || errors.Is(err, wire.CodeUnknownTopic) {
+			topics, err = m.MetadataAt(co, addr, names)
 		}
-		return m.Call(co, addr, &wire.MetadataRequest{All: names == nil, Topics: names}, &resp)
+		return err
 	})
-	if err == nil {
-		m.Brokers = resp.Nodes
-	}
-	return resp.Topics, err
+	return topics, err
 }
 
 // OffsetsByTopic holds an offset for each partition of some source topics.
@@ -133,6 +129,75 @@ func (m *Client) DeniesReading(co *task.Coro, t wire.TopicMeta) (bool, error) {
 func (m *Client) Addr(node wire.NodeID) string {
 	if i := slices.IndexFunc(m.Brokers, func(n wire.NodeAddr) bool { return n.ID == node }); i >= 0 {
 		return m.Brokers[i].Addr
+	}
+	return ""
+}
+
+// describeBatch is how many topics one request describes.
+const describeBatch = 128
+
+// EachDescribed is each for an f that calls describe. It saves a round trip to the source for each topic,
+// but the descriptions may lack their origins.
+func (m *Client) EachDescribed(co *task.Coro, topics []wire.TopicMeta, f func(*task.Coro, wire.TopicMeta) error) (err error) {
+	if m.kafka != nil {
+		return host.Each(co, topics, f)
+	}
+	for batch := range slices.Chunk(topics, describeBatch) {
+		m.descriptions = m.describeAll(co, batch)
+		err = cmp.Or(err, host.Each(co, batch, f))
+	}
+	m.descriptions = nil
+	return err
+}
+
+// describeAll leaves out what fails, since a request for one topic gives the better error.
+func (m *Client) describeAll(co *task.Coro, topics []wire.TopicMeta) map[wire.TopicID]wire.TopicDescription {
+	var req wire.DescribeTopicsRequest
+	var resp wire.DescribeTopicsResponse
+	for _, t := range topics {
+		req.Topics = append(req.Topics, t.Name)
+	}
+	if len(topics) <= host.MaxParallel || m.Ask(co, &req, &resp) != nil || resp.Stale {
+		return nil
+	}
+	found := map[wire.TopicID]wire.TopicDescription{}
+	for _, d := range resp.Topics {
+		if d.Code == wire.CodeOK {
+			found[d.ID] = d
+		}
+	}
+	return found
+}
+
+// Describe fails with ErrNotDescribed if the topic is gone, hidden or has another id.
+func (m *Client) Describe(co *task.Coro, t wire.TopicMeta) (none wire.TopicDescription, _ error) {
+	if d, ok := m.descriptions[t.ID]; ok {
+		delete(m.descriptions, t.ID) // the caller may change it
+		return d, nil
+	}
+	var resp wire.DescribeTopicsResponse
+	if err := m.Ask(co, &wire.DescribeTopicsRequest{Topics: []string{t.Name}}, &resp); err != nil {
+		return none, err
+	}
+	if len(resp.Topics) != 1 || resp.Topics[0].Code != wire.CodeOK || resp.Topics[0].ID != t.ID {
+		return none, ErrNotDescribed
+	}
+	if resp.Stale {
+		m.StaleDescriptions++
+	}
+	return resp.Topics[0], nil
+}
+
+// IsDelayTopic reports whether a source topic is a delay topic. Those are not copied:
+// the copy would deliver again what the source has delivered.
+func IsDelayTopic(settings []wire.Setting) bool { return DelayTarget(settings) != "" }
+
+// DelayTarget returns the delay.target among settings, or "".
+func DelayTarget(settings []wire.Setting) string {
+	for _, s := range settings {
+		if s.Key == "delay.target" && s.Value != "none" {
+			return s.Value
+		}
 	}
 	return ""
 }

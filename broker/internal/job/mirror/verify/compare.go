@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
@@ -55,20 +54,14 @@ func Report(co *task.Coro, in *upstream.Instance, l meta.Link, partition int32, 
 	return page, err
 }
 
-func (c *comparison) request(topic wire.TopicID, epoch wire.Epoch) *wire.FetchRequest {
-	return &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: pageBytes, ReadCommitted: true, MinBytes: 1, MaxWaitMillis: 10,
-		Partitions: []wire.FetchPartition{{Topic: topic, Partition: c.partition, Offset: c.from, Epoch: epoch, LastEpoch: wire.NoEpoch, MaxBytes: pageBytes}}}
+func (c *comparison) request(topic wire.TopicID) *wire.FetchRequest {
+	req := logRequest(wire.PartitionID{Topic: topic, Partition: c.partition}, c.from, pageBytes)
+	req.ReadCommitted, req.MaxWaitMillis = true, 10
+	return req
 }
 
 func (c *comparison) readCopy(co *task.Coro) error {
-	state, resp := c.link.Topic.States[c.partition], new(wire.FetchResponse)
-	if state.Leader == wire.NoNode {
-		return errors.New("the partition has no leader in this cluster")
-	}
-	req := c.request(c.link.Topic.ID, state.LeaderEpoch)
-	result, err := task.Await(co, func(done func(wire.FetchResult, error)) {
-		c.r.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
-	})
+	result, err := fetchLocal(co, c.r.Host, c.request(c.link.Topic.ID))
 	if err == nil {
 		err = c.digest(co, &c.copied, result)
 	}
@@ -119,23 +112,17 @@ func (c *comparison) readSource(co *task.Coro) error {
 	case t.ID != c.link.Source:
 		return upstream.ErrRecreated
 	default:
-		return c.fetchSource(co, source.Addr(t.Partitions[c.partition].Leader), t.Partitions[c.partition].Epoch)
+		return c.readLeader(co, t)
 	}
 }
 
-func (c *comparison) fetchSource(co *task.Coro, addr string, epoch wire.Epoch) error {
-	if addr == "" {
-		return errors.New("the source partition has no leader")
+func (c *comparison) readLeader(co *task.Coro, t wire.TopicMeta) error {
+	leader := t.Partitions[c.partition]
+	to := upstream.Route{Addr: c.r.Upstream.Addr(leader.Leader), Number: upstream.CheckRoute}
+	if c.r.FromKafka() && to.Addr != "" {
+		return c.r.Upstream.CallKafka(co, to, func(conn *kafkasource.Conn) error { return c.readKafka(conn, leader.Epoch) })
 	}
-	to, resp := upstream.Route{Addr: addr, Number: upstream.CheckRoute}, new(wire.FetchResponse)
-	if c.r.FromKafka() {
-		return c.r.Upstream.CallKafka(co, to, func(conn *kafkasource.Conn) error { return c.readKafka(conn, epoch) })
-	}
-	buf, err := c.r.Upstream.CallBuf(co, to, c.request(c.link.Source, epoch), resp)
-	result, err := soleResult(resp, err)
-	if buf != nil {
-		buf.Release()
-	}
+	result, err := fetchSource(co, c.r.Upstream, t, c.request(t.ID))
 	if err == nil {
 		err = c.digest(co, &c.source, result)
 	}

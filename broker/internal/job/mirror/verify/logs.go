@@ -18,46 +18,58 @@ import (
 // LocalLog reads from a partition's leader in this cluster.
 func LocalLog(co *task.Coro, h *host.Host, id wire.PartitionID) Log {
 	return func(from wire.Offset, maxBytes uint32) (wire.FetchResult, error) {
-		state := h.Image().Partition(id)
-		if state == nil || state.Leader == wire.NoNode {
-			return wire.FetchResult{}, errors.New("the partition has no leader in this cluster")
-		}
-		req, resp := logRequest(id, state.LeaderEpoch, from, maxBytes), new(wire.FetchResponse)
-		return served(task.Await(co, func(done func(wire.FetchResult, error)) {
-			h.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
-		}))
+		return served(fetchLocal(co, h, logRequest(id, from, maxBytes)))
 	}
 }
 
-// SourceLog reads from a partition's leader in a Teralog source.
-func SourceLog(co *task.Coro, source *upstream.Client, t wire.TopicMeta, partition int32) Log {
-	return func(from wire.Offset, maxBytes uint32) (wire.FetchResult, error) {
-		if int(partition) >= len(t.Partitions) {
-			return wire.FetchResult{}, upstream.ErrSourceGone
-		}
-		p, resp := t.Partitions[partition], new(wire.FetchResponse)
-		to := upstream.Route{Addr: source.Addr(p.Leader), Number: upstream.CheckRoute}
-		if to.Addr == "" {
-			return wire.FetchResult{}, errors.New("the source partition has no leader")
-		}
-		buf, err := source.CallBuf(co, to, logRequest(wire.PartitionID{Topic: t.ID, Partition: partition}, p.Epoch, from, maxBytes), resp)
-		if buf != nil {
-			defer buf.Release()
-		}
-		return served(soleResult(resp, err))
+// fetchLocal sends a fetch of one partition to its leader in this cluster. It sets the leader epoch.
+func fetchLocal(co *task.Coro, h *host.Host, req *wire.FetchRequest) (wire.FetchResult, error) {
+	at, resp := &req.Partitions[0], new(wire.FetchResponse)
+	state := h.Image().Partition(wire.PartitionID{Topic: at.Topic, Partition: at.Partition})
+	if state == nil || state.Leader == wire.NoNode {
+		return wire.FetchResult{}, errors.New("the partition has no leader in this cluster")
 	}
+	at.Epoch = state.LeaderEpoch
+	return task.Await(co, func(done func(wire.FetchResult, error)) {
+		h.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
+	})
 }
 
-// FindForks calls FindFork for each partition that has a limit. source must be current metadata.
-func FindForks(co *task.Coro, in *upstream.Instance, local wire.TopicID, source wire.TopicMeta, limits []wire.Offset) ([]Fork, error) {
+// fetchSource is fetchLocal for a topic of a Teralog source.
+func fetchSource(co *task.Coro, source *upstream.Client, t wire.TopicMeta, req *wire.FetchRequest) (wire.FetchResult, error) {
+	at, resp := &req.Partitions[0], new(wire.FetchResponse)
+	if int(at.Partition) >= len(t.Partitions) {
+		return wire.FetchResult{}, upstream.ErrSourceGone
+	}
+	to := upstream.Route{Addr: source.Addr(t.Partitions[at.Partition].Leader), Number: upstream.CheckRoute}
+	if to.Addr == "" {
+		return wire.FetchResult{}, errors.New("the source partition has no leader")
+	}
+	at.Epoch = t.Partitions[at.Partition].Epoch
+	buf, err := source.CallBuf(co, to, req, resp)
+	if buf != nil {
+		defer buf.Release()
+	}
+	return soleResult(resp, err)
+}
+
+// FindForks calls FindFork for each partition that has a limit. It also returns current metadata of the source's topic.
+func FindForks(co *task.Coro, in *upstream.Instance, local wire.TopicID, source wire.TopicMeta, limits []wire.Offset) (wire.TopicMeta, []Fork, error) {
+	source, err := CurrentTopic(co, in.Upstream, source.Name, source.ID)
+	if err != nil {
+		return source, nil, err
+	}
 	forks, ids := make([]Fork, len(limits)), make([]wire.PartitionID, len(limits))
 	for n := range ids {
 		ids[n] = wire.PartitionID{Topic: local, Partition: int32(n)}
 	}
-	return forks, host.Each(co, ids, func(co *task.Coro, id wire.PartitionID) (err error) {
+	return source, forks, host.Each(co, ids, func(co *task.Coro, id wire.PartitionID) (err error) {
 		n := id.Partition
+		sourceLog := func(from wire.Offset, maxBytes uint32) (wire.FetchResult, error) {
+			return served(fetchSource(co, in.Upstream, source, logRequest(wire.PartitionID{Topic: source.ID, Partition: n}, from, maxBytes)))
+		}
 		if limits[n] > 0 {
-			forks[n], err = FindFork(LocalLog(co, in.Host, id), SourceLog(co, in.Upstream, source, n), limits[n])
+			forks[n], err = FindFork(LocalLog(co, in.Host, id), sourceLog, limits[n])
 		}
 		return host.About(fmt.Sprintf("compare partition %d with the source", n), err)
 	})
@@ -65,13 +77,8 @@ func FindForks(co *task.Coro, in *upstream.Instance, local wire.TopicID, source 
 
 // CopyForks compares all of a copy with its source.
 func CopyForks(co *task.Coro, in *upstream.Instance, l meta.Link) (wire.TopicMeta, []Fork, error) {
-	source, err := CurrentTopic(co, in.Upstream, l.Topic.Name, l.Source)
-	if err != nil {
-		return source, nil, err
-	}
 	limits := slices.Repeat([]wire.Offset{math.MaxInt64}, len(l.Topic.States))
-	forks, err := FindForks(co, in, l.Topic.ID, source, limits)
-	return source, forks, err
+	return FindForks(co, in, l.Topic.ID, wire.TopicMeta{Name: l.Topic.Name, ID: l.Source}, limits)
 }
 
 // CurrentTopic returns a source topic's leaders as its controller knows them. A deposed one shows an old log.
@@ -97,8 +104,8 @@ func ReadLocal(co *task.Coro, h *host.Host, id wire.PartitionID, from wire.Offse
 	return result.Data, err
 }
 
-func logRequest(id wire.PartitionID, epoch wire.Epoch, from wire.Offset, maxBytes uint32) *wire.FetchRequest {
-	at := wire.FetchPartition{Topic: id.Topic, Partition: id.Partition, Offset: from, Epoch: epoch, LastEpoch: wire.NoEpoch, MaxBytes: maxBytes}
+func logRequest(id wire.PartitionID, from wire.Offset, maxBytes uint32) *wire.FetchRequest {
+	at := wire.FetchPartition{Topic: id.Topic, Partition: id.Partition, Offset: from, LastEpoch: wire.NoEpoch, MaxBytes: maxBytes}
 	return &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: maxBytes, MinBytes: 1, MaxWaitMillis: 500, Partitions: []wire.FetchPartition{at}}
 }
 

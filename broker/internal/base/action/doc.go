@@ -1,0 +1,2 @@
+// Package action serves the released requests that carry one of several JSON bodies.
+package action
