@@ -179,7 +179,7 @@ func (b *Broker) mirrorService() (service, error) {
 		CallCoordinator: b.coordinators.Locator.Call, Tiered: b.config.TierURL != "", StateChanged: b.reportMirror,
 		DialKafka: b.env.kafkaDialer(ctx), AlterACLs: b.security.AlterACLs, Trail: b.security.Trail, Tier: b.tier, Keys: b.keys,
 		Coordinators: b.coordinators, Store: b.coordinators.MirrorStore, Tokens: tokens, Stale: func() bool { return n.Detector().Stale() },
-		Protections: b.config.protections(),
+		Protections: b.config.protections(), Dirs: n.Dirs().Open,
 		Logins: host.Logins{
 			Required: b.logins.Required, Passwords: b.logins.Passwords, Subjects: b.logins.CertificateField == "subject",
 			CertificateField: certificateField, Issuer: b.config.OIDCIssuer, TokenSettings: b.config.tokenSettings(),

@@ -33,7 +33,8 @@ type (
 )
 
 const (
-	verifyWorkers = 8
+	verifyWorkers = 8  // partitions at once
+	sharedWorkers = 64 // once a page is mirrorcheck.Page.Shared
 	verifyPause   = 250 * time.Millisecond
 	verifyPauses  = 60 // in a row, after which a copy that is behind counts as different
 )
@@ -169,7 +170,16 @@ func (m Mirrors) Verify(ctx context.Context, name string, patterns []string, pro
 	defer cancel(nil)
 	var mu sync.Mutex
 	var workers sync.WaitGroup
-	finished, slots := 0, make(chan struct{}, verifyWorkers)
+	finished, slots := 0, make(chan struct{}, sharedWorkers)
+	for range sharedWorkers - verifyWorkers {
+		slots <- struct{}{}
+	}
+	keySlots := make(chan struct{}, verifyWorkers) // the tally of a compacted partition can take 100 MB
+	widen := sync.OnceFunc(func() {
+		for range sharedWorkers - verifyWorkers {
+			<-slots
+		}
+	})
 	for i, first := range slices.Clone(all) {
 		report := func(r MirrorComparison, final bool) {
 			mu.Lock()
@@ -186,7 +196,21 @@ func (m Mirrors) Verify(ctx context.Context, name string, patterns []string, pro
 		}
 		workers.Go(func() {
 			defer func() { <-slots }()
-			if err := m.compare(ctx, name, mirrorcheck.Tally{Result: first}, report); err != nil {
+			hasKeys := false
+			paged := func(p mirrorcheck.Page) {
+				if p.Shared {
+					widen()
+				}
+				if len(p.Keys) > 0 && !hasKeys {
+					hasKeys = true
+					keySlots <- struct{}{}
+				}
+			}
+			err := m.compare(ctx, name, mirrorcheck.Tally{Result: first}, report, paged)
+			if hasKeys {
+				<-keySlots
+			}
+			if err != nil {
 				cancel(fmt.Errorf("%s/%d: %w", first.Topic, first.Partition, err))
 			}
 		})
@@ -244,13 +268,14 @@ func (m Mirrors) awaitPartitions(ctx context.Context, name string, source map[st
 	}
 }
 
-func (m Mirrors) compare(ctx context.Context, name string, t mirrorcheck.Tally, report func(r MirrorComparison, final bool)) error {
+func (m Mirrors) compare(ctx context.Context, name string, t mirrorcheck.Tally, report func(r MirrorComparison, final bool), paged func(mirrorcheck.Page)) error {
 	for pauses, final := 0, t.Difference != ""; !final; {
 		var page mirrorcheck.Page
 		q := mirrorcheck.Query{Kind: mirrorcheck.KindCompare, Topic: t.Topic, Partition: t.Partition, From: t.Next}
 		if err := m.check(ctx, wire.MirrorSpec{Name: name}, q, &page); err != nil {
 			return err
 		}
+		paged(page)
 		switch final = t.Add(page); {
 		case final || t.Next > q.From:
 			pauses = 0

@@ -57,7 +57,8 @@ func (p *Partition) handleRequests(now mem.Now) {
 
 // stageWrites passes each queued write to the writer, or refuses it.
 func (p *Partition) stageWrites(now mem.Now) {
-	tooDirty := p.dir.flusher.OverDirtyLimit()
+	tooDirty, settings := p.dir.flusher.OverDirtyLimit(), p.configured.Load()
+	omitAborts := settings.Sealed && p.hasNoTxns()
 	for i := range p.tasks {
 		t := &p.tasks[i]
 		p.loop.dequeued(t)
@@ -65,11 +66,15 @@ func (p *Partition) stageWrites(now mem.Now) {
 		for len(t.writes) > 0 {
 			w := &t.writes[0]
 			err := p.leader.refusal(w)
-			readOnly, readOnlyErr := p.configured.Load().readOnly(w.Batch)
+			readOnly, readOnlyErr := settings.readOnly(w.Batch)
 			switch {
 			case err != nil:
 			case readOnly:
 				err = readOnlyErr
+			case omitAborts && p.leader.omitted.add(w.Batch):
+				readOnly = true
+			case p.leader.omitted.ended(w):
+				err = errTxnAborted
 			case tooDirty:
 				err = errDirty
 			default:

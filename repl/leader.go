@@ -33,6 +33,7 @@ type leader struct {
 	trims   pending.Trims // empty unless leading
 	drain   drain         // ends with the leader epoch
 	unfitIn *Assignment   // under which LeaderUnfit was last reported
+	omitted omittedAborts // outlasts the leader epoch
 
 	handOvers handOvers // because of an unreadable segment; outlasts the leader epoch
 }

@@ -30,3 +30,28 @@ func TestMirroredAppendWaitsForTheISR(t *testing.T) {
 	c.converge()
 	c.want("with it", o, 0)
 }
+
+func TestSealedLogOmitsAbortsThatEndNothing(t *testing.T) {
+	c := newCluster(t, Settings{})
+	seal := func(on bool) {
+		for _, n := range c.nodes[1:] {
+			n.p.Configure(Settings{Sealed: on})
+		}
+	}
+	abort := func(number int64) *outcome {
+		defer c.run(0)
+		return c.submit(1, Write{Acks: acksAll, Batch: wire.Marker{Producer: wire.FirstTxnProducer, Number: number}.Batch(testID, at(0).Wall)})
+	}
+	c.want("write", c.writeTxn(1, 0, Write{}), 0)
+	seal(true)
+	c.want("abort of an open transaction", abort(1), 1)
+	for number := int64(2); number < 10; number++ {
+		c.want("write while sealed", c.writeTxn(number, 1, Write{}), "READ_ONLY")
+		abort(number)
+	}
+	c.want("end", c.view(1).End, 2)
+
+	seal(false)
+	c.want("late write of an aborted transaction", c.writeTxn(9, 1, Write{}), "INVALID_TXN_STATE")
+	c.want("next transaction", c.writeTxn(10, 1, Write{}), 2)
+}

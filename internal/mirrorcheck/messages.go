@@ -68,6 +68,8 @@ type Page struct {
 	Equal      int64       `json:"equal"`         // records
 	Difference string      `json:"difference"`    // the first
 	Gap        string      `json:"gap,omitempty"` // what the source deleted before it was copied, which no comparison finds
+	// Shared says that the broker shrinks its pages as more are asked for at once.
+	Shared bool `json:"shared,omitempty"`
 	// Keys has an entry for each record with a key, if the topic is compacted:
 	//
 	//	| key hash u64 | offset i64 | side u8 |

@@ -194,7 +194,6 @@ func TestCutHasUntakenRecordsOfDelayTopics(t *testing.T) {
 		a.must(write("committed").Commit(a.ctx))
 		b.settle("dr")
 		a.Kill(1)
-		b.fails(b.takeover("dr"), "a delay topic for orders")
 		b.force("dr")
 		a.Restart()
 		a.failBackFrom(b)

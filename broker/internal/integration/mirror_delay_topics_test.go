@@ -87,7 +87,6 @@ func TestDelayTopicIsDrainedByAPromotion(t *testing.T) {
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		a.writeDelayed(delayed("before", "0"), delayed("pending", "30s"))
 		b.settle("dr")
-		b.create(later, 2, toOrders)
 		open := a.beginDelayed("untaken", "30s")
 		b.startPromotion(4 * time.Second)
 		a.must(open.Commit(a.ctx))
@@ -318,5 +317,75 @@ func TestHealthNamesTheTombstonesThatStopCuts(t *testing.T) {
 		setRole("none")
 		time.Sleep(15 * time.Second)
 		b.wantFinding("mirror_cut", false)
+	})
+}
+
+func TestStandbyHasTheDelayTopics(t *testing.T) {
+	for _, name := range []string{later, "unselected"} {
+		securedSites(t, func(a, b *site) {
+			rules := []wire.ACL{
+				{Principal: "shop", Host: "*", Op: wire.OpWrite, Type: wire.ResourceTopic, Name: "orders"},
+				{Principal: "shop", Host: "*", Op: wire.OpWrite, Type: wire.ResourceTopic, Name: name},
+			}
+			setTimeout := func(s *site, text string) error {
+				shop := value(client.New(client.Options{Servers: s.addrs, Dialer: s.Net, Credentials: &wire.Credentials{User: "shop", Password: "password"}}))(s)
+				defer shop.Close()
+				p := value(shop.NewProducer(client.ProducerOptions{}))(s)
+				defer p.Close()
+				r := delayed(text, "1s")
+				r.Topic = name
+				_, err := p.Produce(s.ctx, r)
+				time.Sleep(10 * time.Second)
+				return err
+			}
+			a.addUsers("password", "shop")
+			a.must(a.CreateACLs(a.ctx, rules...))
+			a.create(name, 1, toOrders, wire.Setting{Key: "owner", Value: "shop"})
+			a.create("other", 1)
+			a.create("other-later", 1, wire.Setting{Key: "delay.target", Value: "other"})
+			b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+			b.settle("dr")
+			for _, topic := range []string{"orders", name} {
+				a.must(a.AddPartitions(a.ctx, topic, 2, false))
+			}
+			a.must(a.AlterTopic(a.ctx, name, client.TopicChange{Set: settings("max.batch.bytes=64KiB")}))
+			time.Sleep(time.Minute)
+			twin := b.Broker(1).Image().Topic(name)
+			b.want("partitions, owner and limit", []any{len(twin.States), twin.Config.Owner, twin.Config.MaxBatchBytes}, "[2 shop 65536]")
+			b.want("the delay topic of another target", b.Broker(1).Image().Topic("other-later") != nil, false)
+			b.wantRules(rules...)
+			b.fails(setTimeout(b, "early"), "sealed")
+			for _, f := range value(b.Health(b.ctx))(b).Findings {
+				b.want("finding "+f.Cause, f.Kind, "configuration")
+			}
+
+			b.force("dr")
+			b.must(setTimeout(b, "drill"))
+			b.want("delivered in the drill", b.values("orders"), "drill")
+			b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
+			b.settle("dr")
+			b.fails(setTimeout(b, "late"), "sealed")
+
+			b.promote("dr")
+			b.must(setTimeout(b, "standby"))
+			a.must(a.CreateMirror(a.ctx, b.accessSpec("back")))
+			a.promote("back")
+			a.must(setTimeout(a, "home"))
+			a.want("delivered", a.values("orders"), "standby home")
+		})
+	}
+}
+
+func TestMirrorLeavesTheStandbysOwnDelayTopic(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create(later, 2, toOrders)
+		b.create("own", 1)
+		b.create(later, 1, wire.Setting{Key: "delay.target", Value: "own"})
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.writeDelayed(delayed("mine", "0"))
+		time.Sleep(3 * time.Second)
+		b.holds("own", "0:mine")
+		b.want("partitions", len(b.Broker(1).Image().Topic(later).States), 1)
 	})
 }

@@ -3,7 +3,9 @@ package integration
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -76,4 +78,103 @@ func TestDrainTakesAQueuesFirstDeadLetter(t *testing.T) {
 			s.want("dead letters", len(letters), 1)
 		}
 	})
+}
+
+// retryTransactions writes to "orders" and its delay topic until stop, which returns the commits.
+func (s *site) retryTransactions(producers int) (stop func() int) {
+	ctx, cancel := context.WithCancel(s.ctx)
+	var running sync.WaitGroup
+	var commits atomic.Int64
+	for i := range producers {
+		p := value(s.NewTxnProducer(ctx, fmt.Sprint("retrying", i), client.TxnOptions{}))(s)
+		running.Go(func() {
+			defer p.Close()
+			for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+				s.must(p.Begin())
+				_, err1 := p.Produce(s.ctx, record("orders", "created"))
+				_, err2 := p.Produce(s.ctx, delayed("time-out", "1h"))
+				if errors.Join(err1, err2) == nil && p.Commit(s.ctx) == nil {
+					commits.Add(1)
+				} else {
+					s.must(p.Abort(s.ctx))
+				}
+			}
+		})
+	}
+	return func() int { cancel(); running.Wait(); return int(commits.Load()) }
+}
+
+func TestRetriedTransactionsDoNotProlongAPromotion(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create(later, 2, toOrders)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		a.Net.SetDelay(2 * time.Millisecond)
+		stop := a.retryTransactions(3)
+		time.Sleep(time.Second)
+		began := time.Now()
+		end := value(b.PromoteMirror(b.ctx, "dr", false))(b).Partitions[0].End
+		b.want("promoted within 5 s", time.Since(began) < 5*time.Second, true)
+		commits := stop()
+		orders, _ := b.read("orders")
+		b.want("orders and time-outs", []int{len(orders), len(value(b.ListDelays(b.ctx, "", 1000))(b).Records)}, []int{commits, commits})
+		a.want("end of the source", value(a.Offset(a.ctx, "orders", 0, client.End()))(a).Offset, end)
+	})
+}
+
+func TestOpenTransactionDoesNotProlongAPromotion(t *testing.T) {
+	testenv.Medium(t)
+	for _, r := range []client.Record{record("orders", "open"), delayed("open", "1h")} {
+		f := func(timeout time.Duration, check func(a, b *site, open *client.TxnProducer, err error)) {
+			twoSites(t, 1, func(a, b *site) {
+				a.create(later, 2, toOrders)
+				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+				b.settle("dr")
+				open := value(a.NewTxnProducer(a.ctx, "slow", client.TxnOptions{Timeout: timeout}))(a)
+				defer open.Close()
+				a.must(open.Begin())
+				value(open.Produce(a.ctx, r))(a)
+				began := time.Now()
+				_, err := b.PromoteMirror(b.ctx, "dr", false)
+				b.want("ended within 20 s", time.Since(began) < 20*time.Second, true)
+				check(a, b, open, err)
+			})
+		}
+		f(time.Minute, func(a, b *site, open *client.TxnProducer, err error) {
+			b.must(err)
+			a.want("the commit fails", open.Commit(a.ctx) != nil, true)
+			b.holds("orders", "")
+			b.want("pending", b.pending(), 0)
+		})
+		f(10*time.Minute, func(a, b *site, open *client.TxnProducer, err error) { // it may be prepared, as in Flink
+			b.fails(err, `transaction "slow" is still open`)
+			time.Sleep(time.Second)
+			a.must(a.write("orders", "unsealed"))
+			a.writeDelayed(delayed("unsealed", "1h"))
+			a.must(open.Commit(a.ctx))
+			b.promote("dr")
+		})
+	}
+}
+
+func TestPromotionOutlastsALeaderChangeInTheSource(t *testing.T) {
+	testenv.Medium(t)
+	for n := 1; n <= 3; n++ {
+		for _, after := range []time.Duration{0, 15 * time.Millisecond, 60 * time.Millisecond, 400 * time.Millisecond} {
+			twoSites(t, 3, func(a, b *site) {
+				a.create(later, 2, toOrders)
+				a.must(a.write("orders", "one"))
+				a.writeDelayed(delayed("pending", "1h"))
+				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+				b.settle("dr")
+				a.Net.SetDelay(time.Millisecond)
+				killed := make(chan struct{})
+				time.AfterFunc(after, func() { a.Kill(n); close(killed) })
+				b.promote("dr")
+				<-killed
+				b.holds("orders", "0:one")
+				b.want("pending", b.pending(), 1)
+			})
+		}
+	}
 }

@@ -127,7 +127,9 @@ func (r *pairRun) flow() {
 	if r.has(pairMirroring) {
 		_, err := last.admin.PromoteMirror(r.ctx, "dr", false)
 		r.ok(err)
-		r.createDelayTopic(last)
+		if r.has(pairFromKafka) {
+			r.createDelayTopic(last)
+		}
 	}
 	if r.has(pairBackups) {
 		last = r.restore(last)

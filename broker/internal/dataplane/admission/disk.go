@@ -88,6 +88,9 @@ func (c *Controller) DiskHeadroom(d *storage.Dir) (bytes int64, known bool) {
 	return max(c.disks.Get(d).free.Load()-reserved, 0), total > 0
 }
 
+// DiskBytes returns the size of the disk of d at the last poll, or 0.
+func (c *Controller) DiskBytes(d *storage.Dir) int64 { return c.disks.Get(d).total.Load() }
+
 // CheckDisk returns DISK_FULL if d has reached limit.
 func (c *Controller) CheckDisk(d *storage.Dir, limit Level) error {
 	if c.DiskLevel(d) < limit {

@@ -14,8 +14,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// maxChecks bounds the dry runs and comparisons that a broker serves at a time.
-const maxChecks = 16
+// maxChecks bounds the dry runs that a broker serves at a time. Comparisons may go beyond it, up to maxComparisons.
+const maxChecks, maxComparisons = 16, 128
 
 // Check answers a query of package mirrorcheck.
 func (s *Service) Check(_ *admission.Caller, req *wire.CheckMirrorRequest, reply func(wire.Message, error)) {
@@ -26,7 +26,7 @@ func (s *Service) Check(_ *admission.Caller, req *wire.CheckMirrorRequest, reply
 	}
 	resp := new(wire.CheckMirrorResponse)
 	s.Request(func(err error) { reply(resp, err) }, func(co *task.Coro) error {
-		if s.checks == maxChecks {
+		if s.checks == maxComparisons || s.checks >= maxChecks && q.Kind != mirrorcheck.KindCompare {
 			return host.ErrBusy
 		}
 		s.checks++
@@ -75,6 +75,6 @@ func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query
 	case !linked || q.From < 0 || q.Partition < 0 || int(q.Partition) >= len(l.Topic.States) || l.Promoted() && int(q.Partition) >= len(l.Forks):
 		return nil, host.Invalid("mirror %s has no offset %d in partition %d of %.60q", spec.Name, q.From, q.Partition, q.Topic)
 	default:
-		return relay(verify.Report(co, r.Instance, l, q.Partition, q.From))
+		return relay(verify.Report(co, r.Instance, l, q.Partition, q.From, s.checks))
 	}
 }

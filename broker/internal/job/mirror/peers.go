@@ -35,7 +35,8 @@ func (s *Service) serve(co *task.Coro, body any, data [][]byte) (*wire.MirrorCut
 	case checkpoint.ProgressRequest:
 		return cut.NewResponse(nil, r.fetcher.AppendProgress(nil, q.Topics)), nil
 	case checkpoint.BoundsRequest:
-		return cut.NewResponse(nil), s.bounds.Set(r.ID, r.Version, q.BoundsBefore, q.Bounds, slices.Concat(data...))
+		err := s.bounds.Set(r.ID, r.Version, q.BoundsBefore, q.Bounds, slices.Concat(data...))
+		return cut.NewResponse(r.fetcher.Crowding()), err
 	case checkpoint.ActivityRequest:
 		return cut.NewResponse(k.Activity(r.hasTrouble())), nil
 	case checkpoint.ScanRequest:

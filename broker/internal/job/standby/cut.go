@@ -37,6 +37,17 @@ func (c *Cut) Renewed(time, takenAt int64) *Cut {
 	return &next
 }
 
+// Without returns the base that follows c, and says nothing about some topics.
+func (c *Cut) Without(sources []wire.TopicID) *Cut {
+	next := *c
+	next.Number, next.Topics = c.Number+1, c.Fork()
+	for _, id := range sources {
+		next.Put(id, nil)
+		next.Others = next.Others.With(cut.Half(id))
+	}
+	return &next
+}
+
 // Then returns the base that follows c, with those topics that have the given copies.
 func (c *Cut) Then(next *Cut, copies Copies) *Cut {
 	base := &Cut{Time: next.Time, TakenAt: next.TakenAt, Number: c.Number + 1, Topics: next.Fork(), Others: next.Others, Marks: next.Marks}

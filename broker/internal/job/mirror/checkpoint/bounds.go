@@ -42,9 +42,10 @@ type topicBounds struct {
 }
 
 type sentBounds struct {
-	all     boundMap
-	version fetch.BoundsVersion
-	busy    bool
+	all      boundMap
+	version  fetch.BoundsVersion
+	busy     bool
+	crowding []wire.TopicID // its last response
 }
 
 // updateBounds reports whether one of them rests on observed progress.
@@ -171,14 +172,45 @@ func (k *Checkpointer) sendBoundsTo(node wire.NodeID, sent *sentBounds, r *upstr
 	}
 	req := cut.NewRequest(Actions, o, encodeBounds(node, sent.all, all))
 	sent.busy = true
-	k.s.Net.Call(node, peer.Service, req, new(wire.MirrorCutResponse), k.s.Then(func(err error) {
-		*sent = sentBounds{}
+	resp := new(wire.MirrorCutResponse)
+	var crowding []wire.TopicID
+	finish := k.s.Then(func(err error) {
+		*sent = sentBounds{crowding: crowding}
 		if err != nil {
 			keepSending()
 		} else if o.Bounds != (fetch.BoundsVersion{}) {
 			sent.all, sent.version = all, o.Bounds
 		}
-	}))
+	})
+	k.s.Net.Call(node, peer.Service, req, resp, func(err error) {
+		if err == nil {
+			_, err = cut.Decode(resp.Body, nil, &crowding)
+		}
+		finish(err)
+	})
+}
+
+// releaseCrowding takes out of the base the topics whose records beyond it fill a disk. The copy could
+// otherwise never reach the next cut. They are then uploaded and compacted as in a first copy, and join again later.
+// Without a source nothing more arrives, and the base is worth most, so it then stays.
+func (k *Checkpointer) releaseCrowding(co *task.Coro) error {
+	stuck := len(k.queue.Cuts()) > 0 && k.s.Now().Mono-k.baseAt > failingAfter
+	if !stuck || k.poller.problem != nil || k.stopped || !k.r.Pulls() {
+		return nil
+	}
+	var crowding []wire.TopicID
+	for _, sent := range k.bounds.sent {
+		crowding = append(crowding, sent.crowding...)
+	}
+	crowding = slices.DeleteFunc(cut.Distinct(crowding), k.released.Has)
+	if len(crowding) == 0 {
+		return nil
+	}
+	if err := k.save(co, k.base.Without(crowding)); err != nil {
+		return err
+	}
+	k.released, k.endedIn = k.released.With(crowding...), k.r.Version
+	return nil
 }
 
 // FlushSlack allows for a slow flush in the source. By default a broker refuses writes once one takes half as long.

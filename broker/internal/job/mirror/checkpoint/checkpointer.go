@@ -37,6 +37,8 @@ type Checkpointer struct {
 	endedIn int64 // the version of the record under which a topic's cuts last ended
 	noted   int64 // the number of the last base that endedIn accounts for
 
+	released cut.Set // by releaseCrowding, and not in the base again
+
 	poller  poller
 	offsets offsetCopier
 	bounds  boundSender
@@ -98,7 +100,7 @@ func (k *Checkpointer) step(co *task.Coro) {
 	case k.s.Now().Mono < k.pause.until:
 	case len(k.queue.Cuts()) > 0 || k.s.Now().Mono >= k.bounds.dueAt && !k.poller.renewed:
 		unknown := k.poll(co, r) // the other brokers' figures may suffice
-		k.problem = cmp.Or(k.advance(co), k.sendBounds(co, r), unknown)
+		k.problem = cmp.Or(k.advance(co), k.releaseCrowding(co), k.sendBounds(co, r), unknown)
 	}
 	k.pause.begin(k.s.Now().Mono)
 }
@@ -116,6 +118,11 @@ func (k *Checkpointer) inherit(base *standby.Cut) {
 func (k *Checkpointer) setBase(base *standby.Cut) {
 	k.base, k.noted, k.hidden = withoutLostTails(base, k.catalog.base, k.s.Image()), base.Number, ""
 	k.copies().followBase(k.base.Topics)
+	for id := range k.released.All() {
+		if !k.catalog.absent.Has(id) {
+			k.released = k.released.Without(id)
+		}
+	}
 	for t := range base.Delayed() {
 		if t.Hidden {
 			k.hidden = cmp.Or(k.hidden, t.Name)
@@ -195,5 +202,5 @@ func (k *Checkpointer) save(co *task.Coro, base *standby.Cut) error {
 // awaits reports whether a topic that the base lacks is expected in one of the next cuts.
 func (k *Checkpointer) awaits(l meta.Link) bool {
 	failed := k.r.FailureOf(wire.PartitionID{Topic: l.Topic.ID}) != nil
-	return !failed && !k.catalog.lagging.Has(l.Source) && !k.poller.omitted.Has(l.Source) && !k.poller.failing() && !k.poller.staysPartial()
+	return !failed && !k.released.Has(l.Source) && !k.catalog.lagging.Has(l.Source) && !k.poller.omitted.Has(l.Source) && !k.poller.failing() && !k.poller.staysPartial()
 }

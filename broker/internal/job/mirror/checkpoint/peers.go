@@ -43,7 +43,7 @@ type (
 		Address
 		Topics []string `json:",omitempty"`
 	}
-	// A BoundsRequest has the arguments of fetch.Bounds.Set, with the bounds as data.
+	// A BoundsRequest has the arguments of fetch.Bounds.Set, with the bounds as data. It gets fetch.Fetcher.Crowding.
 	BoundsRequest struct {
 		Address
 		BoundsBefore, Bounds fetch.BoundsVersion `json:",omitzero"`

@@ -28,8 +28,21 @@ func (k *Checkpointer) why() string {
 		return ""
 	case k.poller.problem != nil:
 		return k.poller.problem.Error()
+	case k.releasedText() != "":
+		return k.releasedText()
 	case k.s.Now().Mono-k.baseAt > failingAfter:
 		return cmp.Or(k.held(), k.queue.Waiting)
+	}
+	return ""
+}
+
+// releasedText says what a running mirror has given up to free a disk; "" if nothing.
+func (k *Checkpointer) releasedText() string {
+	for id := range k.released.All() {
+		if l := k.catalog.link(id); l != nil && k.r.State == wire.MirrorRunning {
+			const format = "%d topics, such as %s, have left the cut until they catch up, since a disk is nearly full; a forced promotion would keep the copied records, but cost each %s"
+			return fmt.Sprintf(format, k.released.Len(), l.Topic.Name, LossWithoutCut)
+		}
 	}
 	return ""
 }
@@ -92,6 +105,8 @@ func (k *Checkpointer) Trouble() string {
 		return "has had no new cut for over " + host.StalledAfter.String() + ": " + cmp.Or(k.why(), "it is copying delayed records")
 	case k.offsets.problem != nil && k.s.Now().Mono-k.offsets.copiedAt > host.StalledAfter:
 		return "cannot copy the " + k.offsets.problem.Error()
+	case k.releasedText() != "":
+		return "is catching up: " + k.releasedText()
 	case k.hidden != "":
 		return "does not copy " + hiddenDelays(k.hidden)
 	}

@@ -2,12 +2,14 @@ package fetch
 
 import (
 	"math"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -123,4 +125,30 @@ func (b *Bounds) of(mirror wire.UUID, id wire.PartitionID) Bound {
 		bound.Settled = min(bound.Settled, limit)
 	}
 	return bound
+}
+
+// Crowding returns the copies, by their ids in the source, whose bounds keep this broker from freeing a
+// nearly full disk: those that are tiered or compacted, if their records beyond the cut take a twentieth of it.
+func (r *Fetcher) Crowding() (sources []wire.TopicID) {
+	full := slices.DeleteFunc(slices.Clone(r.Dirs()), func(d *storage.Dir) bool { return !r.Data.Admission.DiskNearlyFull(d) })
+	for _, dir := range full {
+		var topics []wire.TopicID
+		var bytes int64
+		for _, l := range r.linked.Links {
+			before := bytes
+			for n := 0; n < len(l.Topic.States) && (l.Topic.Config.Tiered || l.Topic.Config.Cleanup.Compacts()); n++ {
+				id := wire.PartitionID{Topic: l.Topic.ID, Partition: int32(n)}
+				if p := r.Data.Replicas.Replica(id); p != nil && p.Dir() == dir && p.View().Err == nil {
+					bytes += p.View().Log.SealedBytes(r.bounds.of(r.ID, id).Settled, math.MaxInt64)
+				}
+			}
+			if bytes > before {
+				topics = append(topics, l.Source)
+			}
+		}
+		if bytes >= r.Data.Admission.DiskBytes(dir)/20 {
+			sources = append(sources, topics...)
+		}
+	}
+	return sources
 }

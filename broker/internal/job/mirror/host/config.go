@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,6 +26,7 @@ type Config struct {
 	Wheel       *mem.Wheel
 	Now         func() mem.Now
 	Data        *dataplane.Plane
+	Dirs        func() []*storage.Dir // the open ones
 	Net         peer.Caller
 	Dial        Dialer
 	DialKafka   KafkaDialer                              // nil: Kafka sources are refused

@@ -1,93 +1,150 @@
 package reconcile
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
-	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
 var errDelaysNotTaken = errors.New("this delay topic still holds records; if that lasts, `teralog cluster health` in the source says why")
 
-// drainDelayTopics seals the source's delay topics and waits until they are empty, while
-// their targets still take records. Those then move as pending ones.
-func (r *round) drainDelayTopics(co *task.Coro) error {
-	holdsRecords := func(p wire.PartitionDescription) bool { return p.Code != wire.CodeOK || p.Start < p.End }
-	unselected, err := delayTransfer{r}.unselectedDelayTopics(co)
-	if err != nil {
-		return err
+// delayTopics holds a round's steps for the source's delay topics whose targets are mirrored. The mirror
+// copies none of their records. It gives each an empty twin, which is sealed until the promotion.
+type delayTopics struct{ r *round }
+
+// A sourceDelayTopic is what a reconciler knows of one of the source's topics without a copy.
+type sourceDelayTopic struct {
+	target      string        // empty: it is no delay topic
+	sealedEnds  []wire.Offset // when it was first seen sealed; only markers can follow
+	undrainable bool          // no pattern names it, and the mirror's user may not seal it
+}
+
+// find sets r.delayTopics. It describes each topic once, and again if the copies' settings are in doubt.
+func (h delayTopics) find(co *task.Coro) error {
+	r, m := h.r, h.r.reconciler
+	if r.refresh && !r.described && r.State == wire.MirrorRunning {
+		clear(m.delayTopics)
 	}
-	return host.Each(co, slices.Concat(r.topics, unselected), func(co *task.Coro, t wire.TopicMeta) error {
-		if _, linked := r.activeLink(t.Name); linked {
+	uncopied := slices.DeleteFunc(slices.Concat(r.topics, r.others), func(t wire.TopicMeta) bool {
+		_, linked := r.activeLink(t.Name)
+		return linked
+	})
+	unknown := slices.DeleteFunc(slices.Clone(uncopied), func(t wire.TopicMeta) bool { return m.delayTopics[t.ID] != nil })
+	err := r.Upstream.EachDescribed(co, unknown, func(co *task.Coro, t wire.TopicMeta) error {
+		d, err := r.Upstream.Describe(co, t)
+		if err != nil && err != upstream.ErrNotDescribed && !errors.Is(err, wire.CodeDenied) {
+			return host.About("topic "+t.Name, err)
+		}
+		if err == nil || !r.MatchesTopic(t.Name) {
+			m.delayTopics[t.ID] = &sourceDelayTopic{target: upstream.DelayTarget(d.Settings)}
+			return nil
+		}
+		return host.About("topic "+t.Name, err) // if it is a delay topic, sealing its target would strand its records
+	})
+	r.delayTopics = slices.DeleteFunc(uncopied, func(t wire.TopicMeta) bool {
+		known := m.delayTopics[t.ID]
+		if known == nil || known.target == "" {
+			return true
+		}
+		return !r.MatchesTopic(t.Name) && !slices.ContainsFunc(r.topics, func(t wire.TopicMeta) bool { return t.Name == known.target })
+	})
+	return err
+}
+
+// sync creates the twins, and lets them follow. It adopts a delay topic with the same name and target, as after a drill.
+func (h delayTopics) sync(co *task.Coro) error {
+	r := h.r
+	failure := h.find(co)
+	return cmp.Or(failure, host.Each(co, r.delayTopics, func(co *task.Coro, t wire.TopicMeta) error {
+		local, target := r.Image().AnyTopic(t.Name), r.reconciler.delayTopics[t.ID].target
+		_, linked := r.activeLink(target)
+		twin := local != nil && !local.Trashed() && local.Config.DelayTarget == target
+		switch {
+		case !linked || r.Stopped || local != nil && !twin:
+			return nil
+		case twin && local.Config.Mirror != coord.MirrorSealed:
+			return r.Commit(co, r.Submit, coord.AlterTopic{ID: local.ID, Set: []wire.Setting{sealed}})
+		case twin && len(t.Partitions) <= len(local.States) && !r.refresh:
 			return nil
 		}
 		d, err := r.Upstream.Describe(co, t)
-		switch {
-		case err != nil: // if it is a delay topic, sealing its target would strand its records
-		case !upstream.IsDelayTopic(d.Settings):
-		case !slices.Contains(d.Settings, sealed):
-			req := &wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{sealed}}
-			if err = r.Upstream.Ask(co, req, new(wire.AlterTopicResponse)); err == nil {
+		switch n := int32(len(t.Partitions)); {
+		case err != nil || r.Stopped:
+		case local == nil:
+			settings := append(r.settingsOfNew(d.Settings), wire.Setting{Key: "delay.target", Value: target}, sealed)
+			err = r.Commit(co, r.Submit, coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings})
+		case len(t.Partitions) > len(local.States):
+			err = r.Commit(co, r.Submit, coord.AddPartitions{ID: local.ID, Total: n})
+		default:
+			err = r.alterCopy(co, t.Name, coord.AlterTopic{ID: local.ID, Set: r.settingChanges(local, d.Settings)})
+		}
+		return host.About("delay topic "+t.Name, err)
+	}))
+}
+
+// drain seals the delay topics and waits until their records have been taken, while their targets still take
+// records. Those then move as pending ones. It leaves out what it may not seal, of which the dry run warns.
+func (h delayTopics) drain(co *task.Coro) error {
+	r := h.r
+	return host.Each(co, r.delayTopics, func(co *task.Coro, t wire.TopicMeta) error {
+		known := r.reconciler.delayTopics[t.ID]
+		if known.undrainable {
+			return nil
+		}
+		d, err := r.Upstream.Describe(co, t)
+		if err == nil && !slices.Contains(d.Settings, sealed) {
+			err = r.Upstream.Ask(co, &wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{sealed}}, new(wire.AlterTopicResponse))
+			if known.undrainable = errors.Is(err, wire.CodeDenied) && !r.MatchesTopic(t.Name); known.undrainable {
+				return nil
+			}
+			known.sealedEnds = nil
+			return cmp.Or(host.About("topic "+t.Name, err), host.ErrWait)
+		}
+		if err == nil && !known.taken(d.Partitions) {
+			if err = errDelaysNotTaken; r.drainedFor() < quickDrain {
 				return host.ErrWait
 			}
-		case slices.ContainsFunc(d.Partitions, holdsRecords):
-			err = errDelaysNotTaken
 		}
 		return host.About("topic "+t.Name, err)
 	})
 }
 
-// unselectedDelayTopics returns the source's delay topics that no pattern names, though their targets are
-// mirrored. It leaves out those that the mirror's user may not seal, of which the dry run warns.
-func (h delayTransfer) unselectedDelayTopics(co *task.Coro) ([]wire.TopicMeta, error) {
-	r, m := h.r, h.r.reconciler
-	if m.drains == nil {
-		m.drains = map[wire.TopicID]bool{}
+// taken reports whether a sealed delay topic has been trimmed past all its records.
+func (t *sourceDelayTopic) taken(partitions []wire.PartitionDescription) bool {
+	if slices.ContainsFunc(partitions, func(p wire.PartitionDescription) bool { return p.Code != wire.CodeOK }) {
+		return false
 	}
-	err := host.Each(co, r.others, func(co *task.Coro, t wire.TopicMeta) error {
-		if _, known := m.drains[t.ID]; known {
-			return nil
+	for _, p := range partitions[min(len(t.sealedEnds), len(partitions)):] {
+		t.sealedEnds = append(t.sealedEnds, p.End)
+	}
+	for n, p := range partitions {
+		if p.Start < t.sealedEnds[n] {
+			return false
 		}
-		d, err := r.Upstream.Describe(co, t)
-		target := upstream.DelayTarget(d.Settings)
-		feeds := target != "" && slices.ContainsFunc(r.topics, func(t wire.TopicMeta) bool { return t.Name == target })
-		if feeds {
-			req := &wire.AlterTopicRequest{Name: t.Name, Set: []wire.Setting{sealed}, ValidateOnly: true}
-			err = r.Upstream.Ask(co, req, new(wire.AlterTopicResponse))
-		}
-		if err != nil && err != upstream.ErrNotDescribed && !errors.Is(err, wire.CodeDenied) {
-			return host.About("topic "+t.Name, err)
-		}
-		m.drains[t.ID] = feeds && err == nil
-		return nil
-	})
-	return slices.DeleteFunc(slices.Clone(r.others), func(t wire.TopicMeta) bool { return !m.drains[t.ID] }), err
+	}
+	return true
 }
 
-// CancelExported has the checkpointer apply the cut's tombstones to the records that came by export.
-func (h delayTransfer) cancelExported(co *task.Coro) error {
-	r, image := h.r, h.r.Image()
-	lostCopies := func(l meta.Link) bool {
-		on, _ := meta.RecoveredOf(image, r.ID, l.Topic)
-		return on.Lost > 0
-	}
-	store := image.Partition(meta.StorePartition)
-	if store == nil || image.Level() < feature.DelayCancellations || !slices.ContainsFunc(meta.LinksOf(image, r.Name), lostCopies) {
-		return nil
-	}
-	_, err := checkpoint.AskPeer(co, r.Host, store.Leader, checkpoint.CancelRequest{Address: checkpoint.AddressOf(r.Record)}, nil)
-	return host.About("the tombstones of delay topics", err)
+// unseal opens those that drain has sealed. The selected ones are among r.topics too.
+func (h delayTopics) unseal(co *task.Coro) error {
+	failure := h.find(co)
+	unselected := slices.DeleteFunc(h.r.delayTopics, func(t wire.TopicMeta) bool { return h.r.MatchesTopic(t.Name) })
+	return cmp.Or(failure, host.Each(co, unselected, func(co *task.Coro, t wire.TopicMeta) error {
+		if err := h.r.setSourceRole(co, []wire.TopicMeta{t}, "none"); !errors.Is(err, wire.CodeDenied) {
+			return err
+		}
+		return nil // the source's operator has sealed it
+	}))
 }
 
-// reopenDelayTopics unseals this cluster's delay topics whose targets return to it.
-func (h delayTransfer) reopenDelayTopics(co *task.Coro) error {
+// reopen unseals this cluster's delay topics whose targets return to it.
+func (h delayTopics) reopen(co *task.Coro) error {
 	r := h.r
 	var commands []coord.AlterTopic
 	for t := range r.Image().AllTopics() {

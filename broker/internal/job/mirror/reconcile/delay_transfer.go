@@ -199,3 +199,18 @@ func (r *round) moveDelays(co *task.Coro, p delayedPartition) error {
 		}
 	}
 }
+
+// cancelExported has the checkpointer apply the cut's tombstones to the records that came by export.
+func (h delayTransfer) cancelExported(co *task.Coro) error {
+	r, image := h.r, h.r.Image()
+	lostCopies := func(l meta.Link) bool {
+		on, _ := meta.RecoveredOf(image, r.ID, l.Topic)
+		return on.Lost > 0
+	}
+	store := image.Partition(meta.StorePartition)
+	if store == nil || image.Level() < feature.DelayCancellations || !slices.ContainsFunc(meta.LinksOf(image, r.Name), lostCopies) {
+		return nil
+	}
+	_, err := checkpoint.AskPeer(co, r.Host, store.Leader, checkpoint.CancelRequest{Address: checkpoint.AddressOf(r.Record)}, nil)
+	return host.About("the tombstones of delay topics", err)
+}

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/broker/internal/job/tier"
@@ -174,23 +172,10 @@ func (t failback) abortTxns(co *task.Coro) (err error) {
 }
 
 func (t failback) abortInShard(co *task.Coro, leader wire.NodeID, shard int32) error {
-	inTopic := func(id wire.PartitionID) bool { return id.Topic == t.topic }
-	for req := (wire.ListTxnsRequest{Shard: shard, ActiveOnly: true}); ; {
-		var page wire.ListTxnsResponse
-		if err := t.r.CallPeer(co, leader, &req, &page); err != nil {
-			return err
-		}
-		err := host.Each(co, page.Txns, func(co *task.Coro, d wire.TxnDescription) error {
-			if d.State != wire.TxnOpen || !slices.ContainsFunc(d.Partitions, inTopic) {
-				return nil
-			}
-			return t.r.CallPeer(co, leader, &wire.AbortTxnRequest{Producer: d.Producer}, new(wire.AbortTxnResponse))
-		})
-		if err != nil || page.Next == "" {
-			return err
-		}
-		req.After = page.Next
-	}
+	call := func(co *task.Coro, req, resp wire.Message) error { return t.r.CallPeer(co, leader, req, resp) }
+	return eachOpenTxn(co, call, shard, map[wire.TopicID]bool{t.topic: true}, func(co *task.Coro, d wire.TxnDescription) error {
+		return call(co, &wire.AbortTxnRequest{Producer: d.Producer}, new(wire.AbortTxnResponse))
+	})
 }
 
 // rewindWithStore is Rewind that also sets aside what tiered storage holds beyond the forks. aborts says

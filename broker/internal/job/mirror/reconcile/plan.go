@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
@@ -104,7 +105,7 @@ func (p *planner) describe(t wire.TopicDescription) {
 		}
 	}
 	if upstream.IsDelayTopic(t.Settings) {
-		p.note("topic "+t.Name, "not copied: it is a delay topic")
+		p.note("topic "+t.Name, "a delay topic: it is created without its records if its target is copied")
 	}
 	for _, kv := range t.Settings {
 		if n, _ := strconv.Atoi(kv.Value); kv.Key == kafkaconfig.Prefix+"max.message.bytes" && p.r.FromKafka() {
@@ -266,22 +267,36 @@ func (p *planner) finish() *mirrorcheck.Plan {
 func CheckSource(co *task.Coro, s *host.Host, rec *meta.Record) error {
 	r := newDryRun(s, *rec)
 	defer r.Close()
+	deadline := s.Now().Mono + checkFor
+	for ; ; co.Sleep(host.RetryDelay) {
+		err := r.checkSource(co)
+		if err == nil {
+			rec.SourceCluster = r.Upstream.SourceCluster
+			return nil
+		}
+		_, refused := errors.AsType[host.Refusal](err)
+		mayPass := rec.State == wire.MirrorDraining && !refused && !errors.Is(err, wire.CodeDenied)
+		if reached := len(r.Upstream.Brokers) > 0; mayPass && !reached {
+			err = errors.Join(err, errors.New("if the source is gone, promote with --force"))
+		} else if mayPass && s.Now().Mono < deadline {
+			continue
+		}
+		return host.Invalid("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
+	}
+}
+
+// checkFor is how long the check before a promotion waits for a source that responds, but is electing leaders.
+const checkFor = 10 * time.Second
+
+func (r *round) checkSource(co *task.Coro) error {
 	err := co.Steps(r.listSource, r.checkReplacement, r.syncTopics)
-	if err == nil && rec.FromKafka() {
+	if err == nil && r.FromKafka() {
 		err = access.KafkaCopier(r.copier()).Sync(co)
-	} else if err == nil && rec.State == wire.MirrorDraining {
+	} else if err == nil && r.State == wire.MirrorDraining {
 		err = r.sealSource(co)
 	}
-	if err == nil && !rec.FromKafka() {
+	if err == nil && !r.FromKafka() {
 		err = r.copier().SyncAccess(co)
 	}
-	if err == nil {
-		rec.SourceCluster = r.Upstream.SourceCluster
-		return nil
-	}
-	_, refused := errors.AsType[host.Refusal](err)
-	if !refused && rec.State == wire.MirrorDraining && !errors.Is(err, wire.CodeDenied) {
-		err = errors.Join(err, errors.New("if the source is gone, promote with --force"))
-	}
-	return host.Invalid("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
+	return err
 }

@@ -3,7 +3,9 @@ package reconcile
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
@@ -12,10 +14,78 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+const (
+	// quickDrain is for how long a drain repeats its checks at once, and reports no problem.
+	quickDrain = 3 * time.Second
+	// txnGrace is for how long a drain waits for the transactions that are open in its topics.
+	txnGrace = 10 * time.Second
+	// maxAbortedTimeout is the default time-out of Kafka's clients. A longer one suggests a two-phase
+	// commit, as in Flink, which loses records if its transaction is aborted.
+	maxAbortedTimeout = time.Minute
+)
+
+func (r *round) drainedFor() time.Duration { return r.Now().Mono - r.reconciler.began }
+
+// endTransactions keeps a client from holding both clusters closed. It aborts the overdue
+// transactions, or refuses the promotion if that is unsafe or denied.
+func (r *round) endTransactions(co *task.Coro) error {
+	if r.drainedFor() < txnGrace {
+		return nil
+	}
+	var found wire.FindCoordinatorResponse
+	if err := r.Upstream.Ask(co, &wire.FindCoordinatorRequest{Kind: wire.TxnCoordinator}, &found); err != nil {
+		return err
+	}
+	drained := map[wire.TopicID]bool{}
+	for _, t := range slices.Concat(r.topics, r.delayTopics) {
+		drained[t.ID] = true
+	}
+	for n, shard := range found.Shards {
+		call := func(co *task.Coro, req, resp wire.Message) error { return r.Upstream.Call(co, shard.Addr, req, resp) }
+		err := eachOpenTxn(co, call, int32(n), drained, func(co *task.Coro, d wire.TxnDescription) error {
+			const format = "transaction %.100q is still open in the source, and %s; promote again once it has ended, or run `teralog txn abort` there"
+			if time.Duration(d.AgeMillis)*time.Millisecond < txnGrace {
+				return nil
+			}
+			if timeout := time.Duration(d.TimeoutMillis) * time.Millisecond; timeout > maxAbortedTimeout {
+				return host.Refusef(format, d.Producer.TxnID, fmt.Sprint("its time-out is ", timeout))
+			}
+			err := call(co, &wire.AbortTxnRequest{Producer: d.Producer}, new(wire.AbortTxnResponse))
+			if errors.Is(err, wire.CodeDenied) {
+				return host.Refusef(format, d.Producer.TxnID, "the mirror's user may not abort it")
+			}
+			return err
+		})
+		if _, refused := errors.AsType[host.Refusal](err); refused { // after other errors the drain may still succeed
+			return err
+		}
+	}
+	return nil
+}
+
+// eachOpenTxn calls f for the open transactions of one shard that include one of some topics. call reaches the shard's leader.
+func eachOpenTxn(co *task.Coro, call func(co *task.Coro, req, resp wire.Message) error, shard int32, topics map[wire.TopicID]bool,
+	f func(*task.Coro, wire.TxnDescription) error) error {
+	for req := (wire.ListTxnsRequest{Shard: shard, ActiveOnly: true}); ; {
+		var page wire.ListTxnsResponse
+		if err := call(co, &req, &page); err != nil {
+			return err
+		}
+		open := slices.DeleteFunc(page.Txns, func(d wire.TxnDescription) bool {
+			return d.State != wire.TxnOpen || !slices.ContainsFunc(d.Partitions, func(id wire.PartitionID) bool { return topics[id.Topic] })
+		})
+		if err := host.Each(co, open, f); err != nil || page.Next == "" {
+			return err
+		}
+		req.After = page.Next
+	}
+}
+
 // drainSource is the part of a planned promotion that can be cancelled.
 func (r *round) drainSource(co *task.Coro) error {
 	return co.Steps(
-		r.listSource, r.syncTopics, delayTransfer{r}.voidDelays, r.drainDelayTopics, r.sealSource, r.observe, r.awaitDrained,
+		r.listSource, r.syncTopics, delayTopics{r}.sync, delayTransfer{r}.voidDelays, r.endTransactions,
+		delayTopics{r}.drain, r.sealSource, r.observe, r.awaitDrained,
 		r.listSource, r.syncTopics, r.observe, r.awaitDrained, // what the source has added meanwhile
 		r.checkDelays, delayTransfer{r}.awaitCut, r.syncGroups, handlerTopics{r}.awaitNew, r.copier().Sync, r.releaseHolds,
 	)
@@ -35,7 +105,7 @@ func (r *round) promote(co *task.Coro) error {
 		}
 		return r.enter(co, r.Next()) // the next version of the record fences late imports
 	}
-	if err := co.Steps(delayTransfer{r}.reopenDelayTopics, r.promoteTopics); err != nil {
+	if err := co.Steps(delayTopics{r}.reopen, r.promoteTopics); err != nil {
 		return err
 	}
 	return r.enter(co, r.Next())
@@ -61,8 +131,7 @@ var sealed = wire.Setting{Key: coord.KeyMirrorRole, Value: "sealed"}
 func (r *round) sealSource(co *task.Coro) error { return r.setSourceRole(co, r.topics, "sealed") }
 
 func (r *round) unsealSource(co *task.Coro) error {
-	unselected, err := delayTransfer{r}.unselectedDelayTopics(co)
-	return cmp.Or(r.setSourceRole(co, slices.Concat(r.topics, unselected), "none"), err)
+	return cmp.Or(r.setSourceRole(co, r.topics, "none"), delayTopics{r}.unseal(co))
 }
 
 // setSourceRole seals or unseals the source's topics.

@@ -38,24 +38,26 @@ type Reconciler struct {
 	void                       map[wire.TopicID]voidTopic    // see voidHandlers
 	weakened                   map[wire.TopicID]string       // copies that lack a protection of their source
 	changes                    changeTracker
-	cleared                    int                   // topics; see uncopiedOffsets
-	drains                     map[wire.TopicID]bool // the findings of unselectedDelayTopics
-	inquiry                    inquiry               // of a Kafka source
-	still                      standstill            // of a Kafka source that is being drained
+	cleared                    int                                // topics; see uncopiedOffsets
+	delayTopics                map[wire.TopicID]*sourceDelayTopic // by their ids in the source
+	began                      time.Duration                      // its first round
+	inquiry                    inquiry                            // of a Kafka source
+	still                      standstill                         // of a Kafka source that is being drained
 }
 
 // A round is one run of the reconciler. Its steps can be repeated, so a new
 // controller simply starts another one.
 type round struct {
 	*upstream.Instance
-	reconciler *Reconciler
-	dryRun     bool             // change nothing
-	refresh    bool             // also copy settings and holds
-	topics     []wire.TopicMeta // of the source, that match or are linked
-	others     []wire.TopicMeta // the rest, without those of handlers
-	links      []meta.Link
-	status     wire.MirrorStatus
-	problem    error // of a step that does not end the round
+	reconciler  *Reconciler
+	dryRun      bool             // change nothing
+	refresh     bool             // also copy settings and holds
+	topics      []wire.TopicMeta // of the source, that match or are linked
+	others      []wire.TopicMeta // the rest, without those of handlers
+	delayTopics []wire.TopicMeta // of topics and others; see delayTopics.find
+	links       []meta.Link
+	status      wire.MirrorStatus
+	problem     error // of a step that does not end the round
 
 	described   bool     // the copies have their settings already
 	unlisted    bool     // the round has skipped listSource
@@ -73,7 +75,7 @@ func newDryRun(s *host.Host, rec meta.Record) *round {
 
 // New returns one that does nothing until Tick.
 func New(in *upstream.Instance) *Reconciler {
-	return &Reconciler{in: in, weakened: map[wire.TopicID]string{}, void: map[wire.TopicID]voidTopic{}}
+	return &Reconciler{in: in, weakened: map[wire.TopicID]string{}, void: map[wire.TopicID]voidTopic{}, delayTopics: map[wire.TopicID]*sourceDelayTopic{}}
 }
 
 // LeftOut names a topic of a handler that the mirror's user may not copy, or returns "".
@@ -90,7 +92,10 @@ func (r *round) copier() access.Copier {
 		if r.unlisted {
 			err = r.listSource(co)
 		}
-		return r.topics, err
+		if err == nil && !r.FromKafka() && r.delayTopics == nil {
+			err = delayTopics{r}.find(co)
+		}
+		return slices.Concat(r.topics, r.delayTopics), err
 	}
 	return access.Copier{Instance: r.Instance, Listings: &r.reconciler.listings, DryRun: r.dryRun, Refresh: r.refresh, Selected: topics}
 }
@@ -105,7 +110,7 @@ func (m *Reconciler) Tick() {
 		m.copied, m.recopyAt = map[string][]wire.GroupOffset{}, now+checkpoint.RecopyEvery
 	}
 	x := &round{Instance: r, reconciler: m, refresh: now >= m.refreshAt || r.State == wire.MirrorDraining}
-	m.busy = true
+	m.busy, m.began = true, cmp.Or(m.began, now)
 	r.Coroutines.Go(x.run, func(err error) {
 		m.busy, m.Problem, m.dueAt = false, "", r.Now().Mono+manageEvery
 		if !x.unlisted && r.State == wire.MirrorRunning && !r.FromKafka() {
@@ -149,7 +154,7 @@ func (r *round) run(co *task.Coro) error {
 	case meta.Choosing, meta.Recovering, meta.MovingDelays, meta.Forking:
 		return co.Steps(r.Confirm, delayTransfer{r}.giveBack, delayTransfer{r}.voidDelays, r.observe, r.promote)
 	case meta.Deleting:
-		return co.Steps(r.Confirm, delayTransfer{r}.giveBack, delayTransfer{r}.voidDelays, r.observe, r.promoteTopics,
+		return co.Steps(r.Confirm, delayTransfer{r}.giveBack, delayTransfer{r}.voidDelays, r.observe, delayTopics{r}.reopen, r.promoteTopics,
 			r.tolerate(r.releaseHolds), r.Confirm, r.forget)
 	}
 	return nil
@@ -171,7 +176,8 @@ func (m *Reconciler) followSource(co *task.Coro, r *round) error {
 	c.forgetListing()
 	stale := r.Upstream.StaleDescriptions
 	err := co.Steps(r.Confirm, r.observe, r.followPowerCuts, r.recordFailures, r.tolerate(delayTransfer{r}.voidDelays), r.listSource,
-		r.tolerate(r.syncTopics), r.tolerate(r.syncGroups), r.tolerate(r.copier().Sync), r.tolerate(r.compareProtections), r.renewHolds)
+		r.tolerate(r.syncTopics), r.tolerate(delayTopics{r}.sync),
+		r.tolerate(r.syncGroups), r.tolerate(r.copier().Sync), r.tolerate(r.compareProtections), r.renewHolds)
 	if err != nil || r.problem != nil {
 		return err
 	}

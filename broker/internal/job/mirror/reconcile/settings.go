@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -156,4 +157,19 @@ func (r *round) compareProtections(co *task.Coro) error {
 	}
 	maps.DeleteFunc(m.weakened, func(id wire.TopicID, _ string) bool { return r.Image().TopicByID(id) == nil })
 	return r.copier().NoteProtections(co, slices.Sorted(maps.Values(m.weakened)))
+}
+
+// settingsOfNew reduces a source topic's settings to those with which this cluster creates its own.
+func (r *round) settingsOfNew(settings []wire.Setting) []wire.Setting {
+	known, level := coord.TopicSettings(), r.Image().Level()
+	if level < feature.Kafka44Settings {
+		settings = kafkaconfig.WithoutKafka44(settings)
+	}
+	return slices.DeleteFunc(settings, func(s wire.Setting) bool {
+		if kafkaconfig.Stored(s.Key) != nil { // of a native source, it has no effect and is kept for Kafka's tools
+			return level < feature.KafkaSettings || strings.HasSuffix(s.Key, ".throttled.replicas")
+		}
+		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool { return k.Key == s.Key && k.Default != s.Value && k.Level <= level })
+		return !differs || r.isLocal(s.Key)
+	})
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -106,17 +105,7 @@ func (r *round) createTopic(co *task.Coro, t wire.TopicMeta) error {
 	if r.FromKafka() {
 		settings = kafkaSettings(settings, r.Tiered)
 	}
-	known, level := coord.TopicSettings(), r.Image().Level()
-	if level < feature.Kafka44Settings {
-		settings = kafkaconfig.WithoutKafka44(settings)
-	}
-	settings = slices.DeleteFunc(settings, func(s wire.Setting) bool {
-		if kafkaconfig.Stored(s.Key) != nil { // of a native source, it has no effect and is kept for Kafka's tools
-			return level < feature.KafkaSettings || strings.HasSuffix(s.Key, ".throttled.replicas")
-		}
-		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool { return k.Key == s.Key && k.Default != s.Value && k.Level <= level })
-		return !differs || r.isLocal(s.Key)
-	})
+	settings = r.settingsOfNew(settings)
 	n := int32(len(t.Partitions))
 	if r.dryRun {
 		return r.validateTopic(co, coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings, ValidateOnly: true})

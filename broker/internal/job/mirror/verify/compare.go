@@ -16,8 +16,13 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// pageBytes is how much a comparison reads from each side.
-const pageBytes = 2 << 20
+const (
+	// pageBytes is the most that a comparison reads from each side.
+	pageBytes = 2 << 20
+	// sharedBytes is divided among the comparisons in progress. Small tiered segments cost
+	// round trips and few bytes, so many partitions must be read at once.
+	sharedBytes = 16 << 20
+)
 
 // A comparison reads one page of a partition from both clusters. It reads the copy first,
 // which therefore cannot be ahead of an intact source.
@@ -26,6 +31,7 @@ type comparison struct {
 	link      meta.Link
 	partition int32
 	from      wire.Offset
+	maxBytes  uint32 // of each side
 
 	copied, source reading
 	page           mirrorcheck.Page
@@ -40,22 +46,24 @@ type reading struct {
 
 // ComparePage compares a partition from an offset on. It also returns the bytes that it has fetched from Kafka.
 func ComparePage(co *task.Coro, in *upstream.Instance, l meta.Link, partition int32, from wire.Offset) (*mirrorcheck.Page, int, error) {
-	c := &comparison{r: in, link: l, partition: partition, from: from}
+	c := &comparison{r: in, link: l, partition: partition, from: from, maxBytes: pageBytes}
 	err := co.Steps(c.readCopy, c.readSource, c.compare)
 	return &c.page, c.source.bytes, err
 }
 
-// Report is ComparePage with a fatal error as the page's difference.
-func Report(co *task.Coro, in *upstream.Instance, l meta.Link, partition int32, from wire.Offset) (*mirrorcheck.Page, error) {
-	page, _, err := ComparePage(co, in, l, partition, from)
+// Report compares a page as one of n comparisons in progress. A fatal error becomes the page's difference.
+func Report(co *task.Coro, in *upstream.Instance, l meta.Link, partition int32, from wire.Offset, n int) (*mirrorcheck.Page, error) {
+	c := &comparison{r: in, link: l, partition: partition, from: from, maxBytes: uint32(min(pageBytes, sharedBytes/n))}
+	c.page.Shared = true
+	err := co.Steps(c.readCopy, c.readSource, c.compare)
 	if _, ok := errors.AsType[host.Fatal](err); ok {
 		return &mirrorcheck.Page{Next: from, Difference: err.Error()}, nil
 	}
-	return page, err
+	return &c.page, err
 }
 
 func (c *comparison) request(topic wire.TopicID) *wire.FetchRequest {
-	req := logRequest(wire.PartitionID{Topic: topic, Partition: c.partition}, c.from, pageBytes)
+	req := logRequest(wire.PartitionID{Topic: topic, Partition: c.partition}, c.from, c.maxBytes)
 	req.ReadCommitted, req.MaxWaitMillis = true, 10
 	return req
 }
@@ -136,7 +144,7 @@ func (c *comparison) readKafka(conn *kafkasource.Conn, epoch wire.Epoch) error {
 	if c.from >= c.page.CopyEnd {
 		wait = 0
 	}
-	resp, err := conn.Fetch([]kafkasource.Position{at}, pageBytes, wait)
+	resp, err := conn.Fetch([]kafkasource.Position{at}, int32(c.maxBytes), wait)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,97 @@
+package integration
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// writeNoise sends n batches of one record with 64 KiB that do not compress, and with one of ten keys.
+func (s *site) writeNoise(topic string, n int) {
+	p := value(s.NewProducer(client.ProducerOptions{}))(s)
+	defer p.Close()
+	for i := range n {
+		r := client.Record{Topic: topic, Pinned: true, Key: fmt.Append(nil, i%10), Value: make([]byte, 64<<10)}
+		rand.Read(r.Value)
+		value(p.Produce(s.ctx, r))(s)
+	}
+}
+
+func TestStandbyCatchesUpWithMoreThanItsDiskHolds(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-big", 1, settings("tier=on segment.bytes=2MiB local.retention.bytes=1")...)
+		b.Disk(1).SetCapacity(100e6)
+		spec := a.spec("dr")
+		spec.Rate = 4e6
+		b.must(b.CreateMirror(b.ctx, spec))
+		a.writeNoise("orders-big", 1)
+		b.settle("dr")
+
+		b.must(b.PauseMirror(b.ctx, "dr"))
+		a.writeNoise("orders-big", 120e6>>16)
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		told := ""
+		for range 200 {
+			time.Sleep(time.Second)
+			if m := b.status("dr"); strings.Contains(m.Cut.Error, "left the cut") {
+				told = m.Cut.Error
+				b.fails(b.takeover("dr"), "orders-big")
+			}
+		}
+		b.fails(errors.New(told), "a forced promotion would keep the copied records")
+		a.must(a.write("orders", "other"))
+		b.settle("dr")
+		b.holds("orders", "0:other")
+		cut := b.status("dr").Cut
+		b.want("the cut", []any{cut.Error, cut.Topics[1].Name, cut.Topics[1].Time == cut.Time}, "[ orders-big true]")
+		a.Kill(1)
+		b.want("end", b.force("dr").Partitions[2].End, 1+120e6>>16)
+	})
+}
+
+func TestVerifyReadsManySmallSegmentsAtOnce(t *testing.T) {
+	testenv.Medium(t)
+	testenv.Bubble(t, func(t *testing.T) {
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1)
+		const partitions, segments = 128, 4
+		a.create("orders", partitions, settings("audit=on tier=on segment.age=10s local.retention.age=1s")...)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		p := value(a.NewTxnProducer(a.ctx, "shop", client.TxnOptions{}))(a)
+		defer p.Close()
+		for range segments {
+			a.must(p.Begin())
+			for n := range int32(partitions) {
+				value(p.Produce(a.ctx, client.Record{Topic: "orders", Pinned: true, Partition: n, Value: key}))(a)
+			}
+			a.must(p.Commit(a.ctx))
+			time.Sleep(20 * time.Second)
+		}
+		a.awaitUpload(2 * segments)
+		b.awaitUpload(2 * segments)
+		time.Sleep(time.Minute)
+		store.ResetCounts()
+		store.BeforeOp(func(op storage.Op) error {
+			if op.Kind == "read" {
+				time.Sleep(30 * time.Millisecond)
+			}
+			return nil
+		})
+		network.SetDelay(time.Millisecond)
+		began := time.Now()
+		b.want("differences", b.differences(), "[]")
+		atOnce := time.Duration(store.Count("read")) * 30 * time.Millisecond / time.Since(began)
+		if atOnce < 32 {
+			t.Fatalf("%d reads of the store took %v, so %d ran at once", store.Count("read"), time.Since(began), atOnce)
+		}
+	})
+}

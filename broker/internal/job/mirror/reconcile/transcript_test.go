@@ -1,0 +1,137 @@
+package reconcile
+
+import "testing"
+
+// These transcripts show a mirror's rounds; see play.
+
+const copying = `
+	west mirror   => running
+	west round    => west/orders: copy
+	west copy
+`
+
+func TestPlannedPromotionAndReturn(t *testing.T) {
+	play(t, copying+`
+		east write orders b
+		west promote         => draining
+		west round           => east/orders: sealed
+		east write orders c  => READ_ONLY
+		west round           =>                      # west lacks b
+		west write orders c  => READ_ONLY            # never are both writable
+		west copy
+		west round           => forking
+		west round           => west/orders: writable; promoted
+		west write orders c
+
+		east mirror          => running              # east is sealed and has nothing to give up, so no flag is needed
+		east round           => east/orders: copy; void from 2
+		east copy
+		east promote
+		east round           => west/orders: sealed; forking
+		east round           => east/orders: writable; promoted
+		east read            => a; b; c
+	`)
+}
+
+func TestDelayTopicIsDrainedBeforeItsTarget(t *testing.T) {
+	play(t, `
+		east delay-topic later
+		west mirror
+		west round           => west/orders: copy; west/later: sealed
+		west copy
+		east write later x
+		west promote
+		west round           => east/later: sealed
+		west round           =>                      # x has not been taken, and a sealed target would refuse it
+		east write orders b  =>
+		east wait 3s
+		west round           => problem: topic later: this delay topic still holds records; if that lasts, `+"`teralog cluster health`"+` in the source says why
+		east take later
+		west round           => east/orders: sealed
+		west copy
+		west round           => forking
+		west round           => west/later: writable; west/orders: writable; promoted
+	`)
+}
+
+func TestResumeCancelsADrain(t *testing.T) {
+	play(t, `east delay-topic later
+		west mirror
+		west round
+		west promote
+		west round           => east/later: sealed
+		west restart
+		west round           => east/orders: sealed
+		west resume          => resuming
+		west restart
+		west round           => east/orders: writable; east/later: writable; running
+	`)
+}
+
+func TestRefusedPromotionUnsealsTheSource(t *testing.T) {
+	play(t, copying+`
+		east deny
+		west promote
+		west round           => resuming: the source refused the promotion: topic orders: source east:1: DENIED
+		west round           => running: the source refused the promotion: topic orders: source east:1: DENIED
+		east write orders b  =>
+	`)
+}
+
+func TestDrainAbortsAnOverdueTransaction(t *testing.T) {
+	play(t, copying+`
+		east begin 1m
+		west promote
+		west round           => east/orders: sealed
+		east wait 9s
+		west round           =>                      # the client may still commit
+		east wait 2s
+		west round           => east aborts; forking
+	`)
+}
+
+func TestDrainSparesALongTransaction(t *testing.T) {
+	const reason = "transaction \"pay\" is still open in the source, and its time-out is 1h0m0s; promote again once it has ended, or run `teralog txn abort` there"
+	play(t, copying+`
+		east begin 1h
+		west promote
+		west round           => east/orders: sealed
+		east wait 11s
+		west round           => resuming: `+reason+`
+		west round           => east/orders: writable; running: `+reason)
+}
+
+func TestForcedPromotionAndFailback(t *testing.T) {
+	play(t, copying+`
+		east write orders b
+		east down
+		west promote         => INVALID_REQUEST: source east:1: connection lost; if the source is gone, promote with --force
+		west force           => forking
+		west round           => west/orders: writable; promoted
+		west write orders c
+		east up
+
+		east mirror          => INVALID_REQUEST: topic orders: it may have records that the source lacks; --failback moves them to quarantine
+		east mirror --failback
+		east begin 1m
+		east round           => east/orders: sealed; east aborts; east/orders: copy; void from 1  # or a late commit would complete void records
+		east copy
+		east read            => a; c
+	`)
+}
+
+func TestEndOfADrill(t *testing.T) {
+	play(t, `east delay-topic later
+		west mirror
+		west round
+		west copy
+		west force
+		west round           => west/later: writable; west/orders: writable; promoted
+		west write orders x
+		east write orders b  =>                      # the source stays in service
+		west mirror --failback
+		west round           => west/orders: sealed; west/orders: copy; void from 1; west/later: sealed
+		west copy
+		west read            => a; b
+	`)
+}
