@@ -28,6 +28,8 @@ type trial struct {
 	port  int // the first of three each for clients, Kafka clients, HTTP and peers
 	ca    string
 	nodes []*exec.Cmd
+
+	program string // of the brokers
 }
 
 // newTrial chooses the ports and puts teralog on the PATH of commands. It starts nothing.
@@ -45,21 +47,29 @@ func newTrial(t *testing.T) *trial {
 	return c
 }
 
-func startTrial(t *testing.T) *trial {
+func startTrial(t *testing.T) *trial { return startTrialOf(t, binary) }
+
+// startTrialOf takes the brokers' program. Commands still use this build.
+func startTrialOf(t *testing.T, program string) *trial {
 	c, dir := newTrial(t), t.TempDir()
-	c.teralog("", "cluster init --hosts localhost,localhost,localhost --dir "+dir+" "+c.portFlags())
-	c.ca = filepath.Join(dir, "ca.crt")
+	c.run("", program, strings.Fields("cluster init --hosts localhost,localhost,localhost --dir "+dir+" "+c.portFlags())...)
+	c.ca, c.program = filepath.Join(dir, "ca.crt"), program
 	c.env = append(c.env, "TERALOG_CLIENT_PROFILES="+filepath.Join(dir, "profiles.json"))
+	c.startBrokers()
+	return c
+}
+
+func (c *trial) startBrokers() {
 	var logs []string
+	c.nodes = nil
 	for n := range 3 {
 		log := c.file()
 		logs = append(logs, log)
-		c.nodes = append(c.nodes, c.startShell(dir, log, fmt.Sprintf("exec teralog serve --config node%d/teralog.conf", n+1)))
+		c.nodes = append(c.nodes, c.startShell(filepath.Dir(c.ca), log, fmt.Sprintf("exec %s serve --config node%d/teralog.conf", c.program, n+1)))
 	}
 	for _, log := range logs {
 		c.eventually("a broker", func() bool { return strings.Contains(c.readFile(log), "ready:") })
 	}
-	return c
 }
 
 // freePorts returns the first of n consecutive ports that are free.

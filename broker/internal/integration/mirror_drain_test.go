@@ -178,3 +178,25 @@ func TestPromotionOutlastsALeaderChangeInTheSource(t *testing.T) {
 		}
 	}
 }
+
+func TestPromotionGivesUpOnATransactionThatItMayNotEnd(t *testing.T) {
+	for op, want := range map[wire.Op]string{wire.OpDescribe: "may not abort it", 0: "orders/0 has an open transaction"} {
+		securedSites(t, func(a, b *site) {
+			a.addUsers("password", "dr")
+			a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpAll}))
+			if op != 0 {
+				a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: wire.ResourceTxnID, Name: "open", Op: op}))
+			}
+			spec := a.spec("dr")
+			spec.Access = wire.MirrorAccess{User: "dr", Password: "password"}
+			b.must(b.CreateMirror(b.ctx, spec))
+			b.settle("dr")
+			open := a.begin("open")
+			_, err := b.PromoteMirror(b.ctx, "dr", false)
+			b.fails(err, want)
+			time.Sleep(time.Second)
+			a.must(a.write("orders", "unsealed"))
+			a.must(open.Commit(a.ctx))
+		})
+	}
+}

@@ -1,5 +1,5 @@
 // Package mirror copies topics from another cluster, with their offsets, times and
-// transactions, and promotes the copies when that cluster is given up.
+// transactions, and promotes the copies when that cluster is given up. Begin with docs/contribute/mirror.md.
 //
 // # The state machine
 //

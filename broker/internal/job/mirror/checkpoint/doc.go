@@ -6,5 +6,6 @@
 // While a topic lags or is offline, those that nothing ties to it go ahead of the base.
 //
 // A promotion recovers the logs, offsets and delayed records to the base (recovery.go).
-// Until then no broker compacts, uploads or trims a copy beyond it; see fetch.Bounds.
+// Until then no broker compacts, uploads or trims a copy beyond it; see fetch.Bounds. Topics that
+// fill a disk for that reason leave the base (bounds.go).
 package checkpoint

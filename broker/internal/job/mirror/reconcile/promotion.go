@@ -60,6 +60,26 @@ func (r *round) endTransactions(co *task.Coro) error {
 			return err
 		}
 	}
+	return r.checkHiddenTxns(co)
+}
+
+// checkHiddenTxns refuses if records stay undecided for a second txnGrace. The mirror's user may not see their transaction.
+func (r *round) checkHiddenTxns(co *task.Coro) error {
+	m, topics := r.reconciler, slices.Concat(r.topics, r.delayTopics)
+	if m.overdue == nil {
+		if ends, err := r.Upstream.Offsets(co, topics, wire.Latest, false); err == nil {
+			m.overdue, m.overdueAt = ends, r.Now().Mono+txnGrace
+		}
+	} else if r.Now().Mono >= m.overdueAt {
+		stable, err := r.Upstream.Offsets(co, topics, wire.Latest, true)
+		for _, t := range topics {
+			for n, end := range m.overdue[t.ID] {
+				if err == nil && stable[t.ID][n] < end {
+					return host.Refusef("%s/%d has an open transaction that the mirror cannot end; see `teralog txn ls` in the source, and promote again", t.Name, n)
+				}
+			}
+		}
+	}
 	return nil
 }
 

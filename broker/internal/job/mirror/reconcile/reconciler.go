@@ -41,8 +41,10 @@ type Reconciler struct {
 	cleared                    int                                // topics; see uncopiedOffsets
 	delayTopics                map[wire.TopicID]*sourceDelayTopic // by their ids in the source
 	began                      time.Duration                      // its first round
-	inquiry                    inquiry                            // of a Kafka source
-	still                      standstill                         // of a Kafka source that is being drained
+	overdue                    upstream.OffsetsByTopic            // the ends of a drained source, which must be stable at overdueAt
+	overdueAt                  time.Duration
+	inquiry                    inquiry    // of a Kafka source
+	still                      standstill // of a Kafka source that is being drained
 }
 
 // A round is one run of the reconciler. Its steps can be repeated, so a new
