@@ -149,7 +149,7 @@ func (c *trial) awaitCut(name string) {
 
 // check expects each order once, with its reminder, and in its last state.
 func (s *sites) check() {
-	events, reminders := s.teralog("", `consume orders --until-end --read-committed -f %k:%s\n`), s.teralog("", "delay ls orders --limit 100000")
+	events, reminders := s.teralog("", `consume orders --until-end --read-committed -f %k:%s\n`), s.teralog("", "delay ls orders --limit 10000")
 	s.equal("a record of the drill", strings.Contains(events, "order-"), false)
 	for _, order := range s.kept {
 		s.equal("creations and reminders of "+order, []int{strings.Count(events, order+":created"), strings.Count(reminders, order+"-reminder")}, "[1 1]")
