@@ -81,6 +81,8 @@ type Config struct {
 	KafkaAutoCreate bool   // their metadata requests may create topics
 	KafkaPartitions int    // of a topic that they create without a count; 0: 1
 
+	KafkaListeners []KafkaListener // besides that of KafkaListen
+
 	Auth              string  // none (or empty), scram or cert
 	AdminPasswordFile string  // read only while the user admin does not exist
 	AllowInsecureAuth bool    // accept Auth with plaintext listeners
@@ -226,7 +228,7 @@ func (c *Config) Check() error {
 	case c.ConnMemory > c.Memory:
 		return fmt.Errorf("connection-memory %s is more than memory, %s", wire.FormatSize(c.ConnMemory), wire.FormatSize(c.Memory))
 	}
-	return cmp.Or(c.checkWatermarks(), c.checkListeners(), c.checkSecurity())
+	return cmp.Or(c.checkWatermarks(), c.checkKafkaListeners(), c.checkListeners(), c.checkSecurity())
 }
 
 func (c *Config) checkWatermarks() error {
@@ -238,6 +240,9 @@ func (c *Config) checkWatermarks() error {
 
 // checkListeners sees that nobody believes in encryption that is not there.
 func (c *Config) checkListeners() error {
+	kafka := c.kafkaListeners()
+	kafkaUsesCert := slices.ContainsFunc(kafka, func(l KafkaListener) bool { return l.TLS && l.Cert == "" })
+	kafkaUsesCA := slices.ContainsFunc(kafka, func(l KafkaListener) bool { return l.ClientCA == "" && l.clientCA(c) != "" })
 	switch {
 	case c.Listen == "" && c.TLSListen == "":
 		return fmt.Errorf("set listen or tls-listen, or no client can connect")
@@ -251,7 +256,7 @@ func (c *Config) checkListeners() error {
 		return fmt.Errorf("kafka-tls and kafka-advertise require kafka-listen")
 	case c.KafkaTLS && (c.TLSCert == "" || c.TLSKey == ""):
 		return fmt.Errorf("kafka-tls requires tls-cert and tls-key")
-	case c.TLSListen == "" && (c.TLSAdvertise != "" || c.TLSClientCA != "" && !c.KafkaTLS), !c.KafkaTLS && !c.HTTPTLS && c.TLSListen+c.PeerCA == "" && c.TLSCert+c.TLSKey != "":
+	case c.TLSListen == "" && (c.TLSAdvertise != "" || c.TLSClientCA != "" && !kafkaUsesCA), !kafkaUsesCert && !c.HTTPTLS && c.TLSListen+c.PeerCA == "" && c.TLSCert+c.TLSKey != "":
 		return fmt.Errorf("TLS settings without tls-listen: nothing would be encrypted")
 	}
 	return nil

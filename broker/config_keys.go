@@ -19,9 +19,9 @@ type Key struct {
 	// only: others see a command line, and an environment is handed on.
 	Secret bool
 
-	set          func(*Config, string) error
-	get          func(*Config) string
-	boolean, raw bool // see config.Setting
+	set                    func(*Config, string) error
+	get                    func(*Config) string
+	boolean, raw, repeated bool // see config.Setting
 }
 
 // Env returns the environment variable that sets k.
@@ -50,6 +50,9 @@ var Keys = []Key{
 	optionalAddr("kafka-listen", "address for Kafka clients; empty: off", func(c *Config) *string { return &c.KafkaListen }),
 	optionalAddr("kafka-advertise", "address given to Kafka clients; empty: derived from kafka-listen", func(c *Config) *string { return &c.KafkaAdvertise }),
 	toggle("kafka-tls", "use TLS on kafka-listen, with tls-cert, tls-key and tls-client-ca", func(c *Config) *bool { return &c.KafkaTLS }),
+	repeatable(key("kafka-listener", "a further Kafka listener; repeat it, or separate several by semicolons: NAME listen=host:port [advertise=host:port] [tls=true] "+
+		"[cert=FILE key=FILE] [client-ca=FILE] [client-certs=MODE] [cert-login=false] [sasl=LIST] [anonymous=true] [allow-insecure-auth=true]",
+		setKafkaListeners, joinKafkaListeners)),
 	toggle("kafka-auto-create", "create a missing topic when a Kafka client asks for it", func(c *Config) *bool { return &c.KafkaAutoCreate }),
 	count("kafka-partitions", "partitions of a topic that a Kafka client creates without a count", 1, 10_000, func(c *Config) *int { return &c.KafkaPartitions }),
 	optionalAddr("http", "address for the console, /metrics, /healthz, /readyz, /events, /recovery and /config; empty: off",

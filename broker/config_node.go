@@ -83,10 +83,12 @@ func (c *Config) advertised() []node.Listener {
 	all := []node.Listener{
 		{Name: coord.ListenerClient, Addr: cmp.Or(c.Advertise, c.Listen)},
 		{Name: coord.ListenerTLS, Addr: cmp.Or(c.TLSAdvertise, c.TLSListen), TLS: true},
-		{Name: coord.ListenerKafka, Addr: cmp.Or(c.KafkaAdvertise, c.KafkaListen), TLS: c.KafkaTLS},
 		{Name: coord.ListenerHTTP, Addr: c.HTTP, TLS: c.HTTPTLS},
 		{Name: coord.ListenerPeer, Addr: cmp.Or(c.PeerAdvertise, c.listedAddr(c.Node), c.PeerListen)},
 		{Name: coord.ListenerReplica, Addr: cmp.Or(c.ReplicaAdvertise, c.ReplicaListen)},
+	}
+	for _, l := range c.kafkaListeners() {
+		all = append(all, node.Listener{Name: coord.KafkaListener(l.Name), Addr: cmp.Or(l.Advertise, l.Listen), TLS: l.TLS})
 	}
 	for _, t := range c.Tenants {
 		all = append(all, node.Listener{Name: coord.TenantListener(t.Name), Addr: cmp.Or(t.Advertise, t.Listen), TLS: t.TLS})

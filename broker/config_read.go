@@ -27,7 +27,7 @@ func (c *Config) ReadEnv(environ []string) error { return c.loader().ReadEnv(env
 
 func (c *Config) loader() (l config.Loader) {
 	for _, k := range Keys {
-		l = append(l, config.Setting{Name: k.Name, Secret: k.Secret, Bool: k.boolean, Raw: k.raw, Set: func(value, source string) error {
+		l = append(l, config.Setting{Name: k.Name, Secret: k.Secret, Bool: k.boolean, Raw: k.raw, Repeated: k.repeated, Set: func(value, source string) error {
 			if err := k.set(c, value); err != nil {
 				return err
 			}

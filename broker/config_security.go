@@ -22,6 +22,9 @@ func (c *Config) plaintextListeners() (all []string) {
 	}
 	add(c.Listen != "", `listen %s (use tls-listen and set listen to "")`, c.Listen)
 	add(c.KafkaListen != "" && !c.KafkaTLS, "kafka-listen %s (set kafka-tls)", c.KafkaListen)
+	for _, l := range c.KafkaListeners {
+		add(l.exposesLogins() && !l.AllowInsecureAuth, "kafka-listener %s (add tls=true, or allow-insecure-auth=true for it alone)", l.Name)
+	}
 	add(c.clustered() && c.PeerCA == "", "the peer port %s (set peer-ca)", c.peerListen())
 	add(c.HTTP != "" && !c.HTTPTLS && !config.IsLoopback(c.HTTP), "http %s (set http-tls)", c.HTTP)
 	for _, t := range c.Tenants {

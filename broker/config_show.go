@@ -42,12 +42,15 @@ func (c *Config) InForce() []Setting {
 // writeSettings writes settings as a configuration file, with where each comes
 // from behind it.
 func writeSettings(w io.Writer, all []Setting) error {
+	const maxAligned = 100 // a longer line must not push all comments off the screen
 	width := 0
 	for _, s := range all {
-		width = max(width, len(s.Name)+len(s.Value))
+		if n := len(s.Name) + len(s.Value); n <= maxAligned {
+			width = max(width, n)
+		}
 	}
 	for _, s := range all {
-		if _, err := fmt.Fprintf(w, "%s = %-*s  # %s\n", s.Name, width-len(s.Name), config.Quote(s.Value), s.From); err != nil {
+		if _, err := fmt.Fprintf(w, "%s = %-*s  # %s\n", s.Name, max(width-len(s.Name), 0), config.Quote(s.Value), s.From); err != nil {
 			return err
 		}
 	}

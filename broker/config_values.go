@@ -37,6 +37,12 @@ func keepQuotes(k Key) Key {
 	return k
 }
 
+// repeatable lets k be given in several lines or flags.
+func repeatable(k Key) Key {
+	k.repeated = true
+	return k
+}
+
 func verbatim(s string) string { return s }
 
 func joinList[T any](items []T) string {

@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/config"
 )
@@ -16,9 +17,9 @@ func (c *Config) warnings() (all []string) {
 		}
 	}
 	for _, addr := range []string{c.peerListen(), c.ReplicaListen} {
-		if addr != "" && c.PeerCA == "" && (c.TLSClientCA != "" || !config.IsLoopback(addr)) {
+		if addr != "" && c.PeerCA == "" && (c.verifiesClients() || !config.IsLoopback(addr)) {
 			all = append(all, fmt.Sprintf("the peer port %s is plaintext and unauthenticated, so anyone who reaches it can read and delete topics; set peer-ca, tls-cert and tls-key on every broker", addr))
 		}
 	}
-	return append(all, c.securityWarnings()...)
+	return slices.Concat(all, c.securityWarnings(), c.kafkaWarnings())
 }

@@ -9,8 +9,9 @@ import (
 // Clusters of different versions compare the texts, so those must stay as they are.
 func (c *Config) protections() (all []string) {
 	plainTenant := slices.ContainsFunc(c.Tenants, func(t Tenant) bool { return !t.TLS })
+	plainKafka := slices.ContainsFunc(c.kafkaListeners(), func(l KafkaListener) bool { return !l.TLS })
 	for text, applies := range map[string]bool{
-		"only TLS listeners for clients": c.Listen == "" && (c.KafkaListen == "" || c.KafkaTLS) && !plainTenant,
+		"only TLS listeners for clients": c.Listen == "" && !plainKafka && !plainTenant,
 		"tls-client-ca":                  c.TLSClientCA != "",
 		"auth = cert":                    c.Auth == "cert",
 		"peer-ca":                        c.PeerCA != "",
@@ -21,7 +22,7 @@ func (c *Config) protections() (all []string) {
 		"store-key-file":                 c.StoreKeyFile != "",
 		"store-refuse-plain":             c.StoreRefusePlain,
 
-		"kafka-listen, without which Kafka clients cannot move": c.KafkaListen != "",
+		"kafka-listen, without which Kafka clients cannot move": len(c.kafkaListeners()) > 0,
 
 		// With another claim, a denial of a user or a role would not bind.
 		"oidc-user-claim = " + cmp.Or(c.OIDCUserClaim, "sub"): c.OIDCIssuer != "",

@@ -170,7 +170,7 @@ func (b *Broker) mirrorService() (service, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	n := b.node
 	certificateField := ""
-	if b.config.TLSClientCA != "" && b.logins.CertificateField != "none" {
+	if b.config.verifiesClients() && b.logins.CertificateField != "none" {
 		certificateField = b.logins.CertificateField
 	}
 	s := mirror.New(host.Config{

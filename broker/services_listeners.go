@@ -76,45 +76,61 @@ func (b *Broker) nativeService() (service, error) {
 	}}, nil
 }
 
-// kafkaService opens the Kafka listener. Its drain waits for requests in
+// kafkaService opens the Kafka listeners. Its drain waits for requests in
 // progress, so it must follow the services that complete long polls.
 func (b *Broker) kafkaService() (service, error) {
 	c := &b.config
-	if c.KafkaListen == "" {
+	configured := c.kafkaListeners()
+	if len(configured) == 0 {
 		return service{}, nil
-	}
-	if s := b.env.simulator; s != nil {
-		s.Listen(b.newKafkaServer().ServeConn)
-		return service{}, nil
-	}
-	ln, err := b.env.Listen(c.KafkaListen)
-	if err != nil {
-		return service{}, fmt.Errorf("kafka-listen: %w", err)
-	}
-	b.node.AdvertiseBound(coord.ListenerKafka, c.KafkaAdvertise, ln.Addr())
-	b.log.Info("listening for Kafka clients", "addr", ln.Addr(), "advertised", b.node.ListenerAddr(c.Node, coord.ListenerKafka), "tls", c.KafkaTLS)
-	var secure func() *tls.Config
-	if c.KafkaTLS {
-		secure = b.certs.Clients
 	}
 	server := b.newKafkaServer()
-	port := server.NewPort(ln, b.env.Listen, secure)
+	if s := b.env.simulator; s != nil { // it has one port for each broker
+		s.Listen(server.AddListener(configured[0].Name, nil, configured[0].policy()).ServeConn)
+		return service{}, nil
+	}
+	var ports kafka.Ports
+	for i, l := range configured {
+		ln, err := b.env.Listen(l.Listen)
+		if err != nil {
+			ports.Close()
+			if i == 0 && c.KafkaListen != "" {
+				return service{}, fmt.Errorf("kafka-listen: %w", err)
+			}
+			return service{}, fmt.Errorf("kafka-listener %s: %w", l.Name, err)
+		}
+		name := coord.KafkaListener(l.Name)
+		b.node.AdvertiseBound(name, l.Advertise, ln.Addr())
+		b.log.Info("listening for Kafka clients", "addr", ln.Addr(), "advertised", b.node.ListenerAddr(c.Node, name), "tls", l.TLS, "listener", l.Name)
+		var secure func() *tls.Config
+		if l.TLS {
+			secure = func() *tls.Config { return b.certs.Listener(name) }
+		}
+		ports = append(ports, server.AddListener(l.Name, secure, l.policy()).NewPort(ln, b.env.Listen))
+	}
 	if c.clustered() {
-		update := func() { port.Update(b.node.Detector().Replaced()) }
+		update := func() { ports.Update(b.node.Detector().Replaced()) }
 		b.work.Every(b.work.NewQueue("the Kafka port", 1, 1), liveness.HeartbeatInterval, update)
 	}
 	return service{
 		metrics: server.Metrics,
 		health: func(r *health.Report) {
-			monitor.CheckConnections(r, "Kafka", server.Connections(), b.admission.Defaults().MaxConnections)
+			for _, l := range server.Listeners() {
+				label := "Kafka"
+				if l.Name() != coord.DefaultKafkaListener {
+					label = l.Name() + " Kafka"
+				}
+				monitor.CheckConnections(r, label, l.Connections(), b.admission.Defaults().MaxConnections)
+				l.Health(r)
+			}
 		},
-		run: func(context.Context) { port.Start() },
+		run: func(context.Context) { ports.Start() },
 		drain: func() {
 			ctx, cancel := context.WithTimeout(context.Background(), c.DrainTimeout)
 			defer cancel()
 			server.Shutdown(ctx)
 		},
-		close: port.Close,
+		close: ports.Close,
 	}, nil
 }
 

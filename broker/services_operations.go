@@ -38,6 +38,7 @@ func (b *Broker) isolationService() (service, error) {
 		b.node.Detector().Probe(r)
 		b.node.ProbeForeign(r)
 		b.node.ProbeAddresses(r)
+		b.node.ProbeKafkaListeners(r)
 		for _, node := range b.node.OldQuorum() {
 			r.Problem("old_quorum_running", fmt.Sprintf("node %d still runs in the old quorum, and may accept writes that will be lost; stop or upgrade it", node), "teralog node ls")
 		}
@@ -140,7 +141,7 @@ func (b *Broker) statusMetrics(w *metrics.Writer) {
 	for _, d := range b.node.Dirs().Status() {
 		w.Sample(metrics.Bool(d.Err == nil), d.Path)
 	}
-	w.Family("teralog_tls_certificate_expires_seconds", metrics.Gauge, "Unix time of the earliest expiry in the certificate chain.")
+	w.Family("teralog_tls_certificate_expires_seconds", metrics.Gauge, "Unix time of the earliest expiry in the certificate chains of all listeners.")
 	if b.certs != nil {
 		w.Sample(float64(b.certs.Expires().Unix()))
 	}

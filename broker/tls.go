@@ -15,6 +15,7 @@ import (
 
 func (c *Config) keyFiles() certs.Files {
 	f := certs.Files{Cert: c.TLSCert, Key: c.TLSKey, ClientCA: c.TLSClientCA, PeerCA: c.PeerCA, Credentials: os.Getenv("CREDENTIALS_DIRECTORY")}
+	f.Listeners = c.kafkaKeyFiles()
 	if c.bindsPeers() {
 		f.Node = c.Node
 	}
@@ -23,7 +24,7 @@ func (c *Config) keyFiles() certs.Files {
 
 // openCerts returns nil if c configures no certificate.
 func openCerts(c Config) (*certs.Store, error) {
-	if c.TLSListen+c.PeerCA+c.TLSCert == "" {
+	if c.TLSListen+c.PeerCA+c.TLSCert == "" && len(c.kafkaKeyFiles()) == 0 {
 		return nil, nil
 	}
 	s, err := certs.Open(c.keyFiles(), time.Now())

@@ -1,6 +1,10 @@
 package coord
 
-import "github.com/teralog/teralog/wire"
+import (
+	"strings"
+
+	"github.com/teralog/teralog/wire"
+)
 
 // The names of a broker's listeners.
 const (
@@ -15,8 +19,27 @@ const (
 // TenantListener returns the name of a tenant's listener.
 func TenantListener(tenant string) string { return "tenant/" + tenant }
 
+// DefaultKafkaListener is what users call ListenerKafka.
+const DefaultKafkaListener = "default"
+
+// KafkaListener returns the name under which a broker registers a Kafka listener.
+func KafkaListener(name string) string {
+	if name == DefaultKafkaListener {
+		return ListenerKafka
+	}
+	return ListenerKafka + "/" + name
+}
+
 // A Listener is an advertised address.
 type Listener struct{ Name, Addr string }
+
+// KafkaName is the inverse of KafkaListener. It reports whether l is for Kafka clients.
+func (l Listener) KafkaName() (string, bool) {
+	if l.Name == ListenerKafka {
+		return DefaultKafkaListener, true
+	}
+	return strings.CutPrefix(l.Name, ListenerKafka+"/")
+}
 
 // A BrokerDir is one of a broker's data directories.
 type BrokerDir struct {

@@ -2,13 +2,14 @@ package wire
 
 // DescribeClusterRequest asks any broker for the state of the whole cluster.
 //
-//wire:api 43 versions=0-1 memory=1
+//wire:api 43 versions=0-2 memory=1
 type DescribeClusterRequest struct{}
 
 // DescribeClusterResponse describes the cluster. Its partition counts include
 // internal topics.
 //
 //wire:since 1 TopicDefaults NodeThrottles
+//wire:since 2 KafkaListeners
 type DescribeClusterResponse struct {
 	Cluster         UUID
 	Controller      NodeID // NoNode: there is no quorum, and the rest may be out of date
@@ -28,6 +29,15 @@ type DescribeClusterResponse struct {
 	// Since version 1.
 	TopicDefaults []Setting
 	NodeThrottles []NodeThrottle // of the brokers that differ from Throttle
+
+	// Since version 2.
+	KafkaListeners []NodeListener // ascending by node and name
+}
+
+// A NodeListener is the address that one listener of a broker advertises.
+type NodeListener struct {
+	Node       NodeID
+	Name, Addr string
 }
 
 // A NodeThrottle has the bytes per second that one broker copies for moves; 0: no limit.

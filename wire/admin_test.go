@@ -14,7 +14,7 @@ func adminMessages() []Message {
 		&DescribeClusterRequest{},
 		&DescribeClusterResponse{uuid, 1, 1, 2, 1 << 20, 9, 1, 2, 3, 4,
 			[]NodeDescription{{1, "a:7400", "r1", "ssd", false, "stopped", true, true, false, 9, 3, dirs}},
-			[]TrashedTopic{{"orders", 4711, 1_700_000_000_000}}, []string{"one replica"}, nil, nil},
+			[]TrashedTopic{{"orders", 4711, 1_700_000_000_000}}, []string{"one replica"}, nil, nil, nil},
 		&ListPartitionsRequest{"orders", MovingPartition, id},
 		&ListPartitionsResponse{[]PartitionStatus{{id, "orders", "ssd", 1, 5, 2, replicas,
 			[]NodeID{1}, []NodeID{2}, []NodeID{3}, []NodeID{1, 4}, []NodeID{4}, 3, 7, "", 0, false}}, id},

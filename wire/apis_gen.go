@@ -124,7 +124,7 @@ var apis = [...]apiRow{
 	APICancelDelay:      {"CancelDelay", 0, 0, fresh[CancelDelayRequest], fresh[CancelDelayResponse], 1},
 	APIListDelays:       {"ListDelays", 0, 1, fresh[ListDelaysRequest], fresh[ListDelaysResponse], 4},
 	APIRelease:          {"Release", 0, 1, fresh[ReleaseRequest], fresh[ReleaseResponse], 1},
-	APIDescribeCluster:  {"DescribeCluster", 0, 1, fresh[DescribeClusterRequest], fresh[DescribeClusterResponse], 1},
+	APIDescribeCluster:  {"DescribeCluster", 0, 2, fresh[DescribeClusterRequest], fresh[DescribeClusterResponse], 1},
 	APIListPartitions:   {"ListPartitions", 0, 1, fresh[ListPartitionsRequest], fresh[ListPartitionsResponse], 2},
 	APIAlterTopic:       {"AlterTopic", 0, 1, fresh[AlterTopicRequest], fresh[AlterTopicResponse], 40},
 	APIAlterCluster:     {"AlterCluster", 0, 0, fresh[AlterClusterRequest], fresh[AlterClusterResponse], 8},

@@ -2571,6 +2571,9 @@ func (m *DescribeClusterResponse) AppendTo(dst []byte, v Version) []byte {
 		dst = appendSlice(dst, m.TopicDefaults)
 		dst = appendSlice(dst, m.NodeThrottles)
 	}
+	if v >= 2 {
+		dst = appendSlice(dst, m.KafkaListeners)
+	}
 	return dst
 }
 
@@ -2594,6 +2597,10 @@ func (m *DescribeClusterResponse) Decode(r *Reader, v Version) {
 	if v >= 1 {
 		m.TopicDefaults = readSlice(r, m.TopicDefaults)
 		m.NodeThrottles = readSlice(r, m.NodeThrottles)
+	}
+	m.KafkaListeners = nil
+	if v >= 2 {
+		m.KafkaListeners = readSlice(r, m.KafkaListeners)
 	}
 }
 
@@ -2679,6 +2686,21 @@ func (m *NodeThrottle) decode(r *Reader) {
 	m.Node = NodeID(r.I32())
 	m.Moves = r.I64()
 	m.DirMoves = r.I64()
+}
+
+func (*NodeListener) least() int { return 6 }
+
+func (m *NodeListener) append(dst []byte) []byte {
+	dst = Append32(dst, m.Node)
+	dst = AppendString(dst, m.Name)
+	dst = AppendString(dst, m.Addr)
+	return dst
+}
+
+func (m *NodeListener) decode(r *Reader) {
+	m.Node = NodeID(r.I32())
+	m.Name = r.String()
+	m.Addr = r.String()
 }
 
 // API implements Message.

@@ -34,6 +34,8 @@ type nodeRow struct {
 	Replicas    int32       `json:"replicas"`
 	Bytes       *int64      `json:"bytes"`
 	Directories []dirRow    `json:"directories"`
+
+	KafkaListeners map[string]string `json:"kafka_listeners"` // addresses by name
 }
 
 type dirRow struct {
@@ -73,15 +75,18 @@ func nodeLs(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) e
 	f := newFlags(`Usage: teralog node ls [flags]
 
   teralog node ls --dirs
+  teralog node ls --listeners
 `, out)
 	showDirs := f.Bool("dirs", false, "also list the data directories")
+	showListeners := f.Bool("listeners", false, "also list the addresses of the Kafka listeners")
 	return runOn(ctx, f, args, (*client.Client).DescribeCluster,
 		func(_ *client.Client, d *wire.DescribeClusterResponse) error {
 			var rows []nodeRow
 			nodes := newTable("NODE", "ADDRESS", "STATE", "ROLE", "RACK", "POOL", "LEADERS", "REPLICAS", "BYTES")
 			dirs := newTable("NODE", "DIRECTORY", "ID", "FAILED", "REPLICAS", "BYTES", "FREE")
+			listeners := newTable("NODE", "KAFKA-LISTENER", "ADDRESS")
 			for _, n := range d.Nodes {
-				row := nodeRow{n.ID, n.Addr, nodeState(n), n.Up, n.Voter, n.ID == d.Controller, n.Rack, n.Pool, n.Leaders, n.Replicas, jsonFigure(nodeBytes(n)), []dirRow{}}
+				row := nodeRow{n.ID, n.Addr, nodeState(n), n.Up, n.Voter, n.ID == d.Controller, n.Rack, n.Pool, n.Leaders, n.Replicas, jsonFigure(nodeBytes(n)), []dirRow{}, map[string]string{}}
 				role := "observer"
 				if row.Controller {
 					role = "controller"
@@ -93,12 +98,22 @@ func nodeLs(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) e
 					row.Directories = append(row.Directories, dirRow{dir.ID.String(), dir.Path, dir.Failed, dir.Replicas, jsonFigure(dir.Bytes), jsonFigure(dir.Free)})
 					dirs.row(n.ID, cmp.Or(dir.Path, "unknown"), dir.ID, dir.Failed, dir.Replicas, roughSize(dir.Bytes), roughSize(dir.Free))
 				}
+				for _, l := range d.KafkaListeners {
+					if l.Node == n.ID {
+						row.KafkaListeners[l.Name] = l.Addr
+						listeners.row(n.ID, l.Name, l.Addr)
+					}
+				}
 				rows = append(rows, row)
 			}
+			tables := []*table{nodes}
 			if *showDirs {
-				return f.print(rows, nodes, dirs)
+				tables = append(tables, dirs)
 			}
-			return f.print(rows, nodes)
+			if *showListeners {
+				tables = append(tables, listeners)
+			}
+			return f.print(rows, tables...)
 		})
 }
 

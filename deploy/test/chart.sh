@@ -38,6 +38,20 @@ expect 0 '"dns":"log3.example"' render 'external.type=LoadBalancer,external.host
 expect 0 'value: "$$(POD_NAME): \"x\""' render 'settings.pool=$(POD_NAME): "x"'
 expect 0 'value: "20000000"' render kafka=false --set-json settings.memory=20000000
 
+listeners() { render "${2:-kafka=true}" --set-json "kafkaListeners=[$1]"; }
+outside='{"name": "outside", "port": 9093, "basePort": 31900, "options": "sasl=plain,scram-sha-512"}'
+both=$outside', {"name": "old", "port": 9094, "tls": false, "options": "anonymous=true"}'
+expect 0 'value: "outside 9093 31900 tls=true sasl=plain,scram-sha-512;old 9094 0 tls=false anonymous=true"' listeners "$both"
+for part in 'kafka-9094, containerPort: 9094' 'port: kafka-9094' 'kafka-9094, port: 9094' $'targetPort: kafka-9093\n      port: 31902'; do
+	expect 0 "$part" listeners "$both" external.type=NodePort,external.host=a
+done
+expect 1 '' grep 'targetPort: kafka-9094' <(listeners "$both" external.type=NodePort,external.host=a)
+expect 1 'is taken' listeners '{"name": "a", "port": 9092}'
+expect 1 'is taken' listeners '{"name": "default", "port": 9093}'
+expect 1 overlap listeners "$outside" external.kafkaBasePort=31902
+expect 1 'needs tls' listeners '{"name": "a", "port": 9093, "basePort": 31900, "tls": false}' external.type=NodePort,external.host=a
+expect 1 'settings.kafka-listener cannot' render settings.kafka-listener=a
+
 # The broker accepts a group-readable secret only as a credential.
 expect 0 'TERALOG_STORE_KEY_FILE, value: "credential:store.keys"' render storeKeySecret=keys
 expect 0 'path: store.keys' render storeKeySecret=keys,secure=false
@@ -70,7 +84,7 @@ expect 0 '{name: "own", key: ca.crt}' render $monitor,tlsSecret=own
 expect 0 'labels: {"release":"prometheus"}' render $monitor,serviceMonitor.labels.release=prometheus
 expect 1 interval render $monitor,serviceMonitor.interval=often
 # After helm upgrade --reuse-values, the values that an older chart lacked are missing.
-expect 0 StatefulSet render serviceMonitor=null,podLabels=null,extraVolumes=null,storeKeySecret=null,oidcSecret=null
+expect 0 StatefulSet render serviceMonitor=null,podLabels=null,kafkaListeners=null,extraVolumes=null,storeKeySecret=null,oidcSecret=null
 
 # The command prints its arguments or OUTPUT, and LATER once a hook has slept.
 printf '#!/bin/sh\ncat output 2>/dev/null || echo "${OUTPUT:-$*}"\n' >teralog
@@ -81,6 +95,8 @@ expect 0 'has no rack' teralog-pod serve
 expect 0 '--rack zone' env POD_ZONE=zone teralog-pod serve
 expect 0 '--rack b' env POD_NAME=log-2 POD_ZONE=zone POD_RACKS=a,b,c teralog-pod serve
 expect 0 'advertise=log12.example:112' env 'POD_EXTERNAL_HOST=log{n}.example' POD_EXTERNAL_BASE_PORT=100 teralog-pod serve
+expect 0 '--kafka-listener a listen=0.0.0.0:9093 advertise=log12.example:212 tls=true cert=/12.crt --kafka-listener b listen=0.0.0.0:9094 advertise=log-12.log.test.svc:9094 tls=false' \
+	env 'POD_EXTERNAL_HOST=log{n}.example' POD_EXTERNAL_BASE_PORT=100 'POD_KAFKA_LISTENERS=a 9093 200 tls=true cert=/{n}.crt;b 9094 0 tls=false' teralog-pod serve
 expect 0 'node undrain 12' teralog-pod started # the volume is new
 mkdir data
 expect 0 '' teralog-pod serve

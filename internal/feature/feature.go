@@ -257,6 +257,9 @@ const (
 	// The files of audit events end in padding, and with audit.flush=ahead they hold notices with offsets.
 	AuditNotices = 6
 
+	// A relayed DescribeCluster asks for the Kafka listeners. They need no level themselves: any build stores their names.
+	RelayedListeners = 6
+
 	// Replicas that have only fallen behind catch up in a fetch session of their own, which no move throttles.
 	UnthrottledCatchUp = 6
 )

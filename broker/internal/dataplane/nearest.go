@@ -83,7 +83,9 @@ func (f *Fetch) sendBack(i int) {
 		return
 	}
 	r.Code = wire.CodeNotLeader
-	if p := f.plane.Image().Partition(partitionOf(q)); p != nil && p.LeaderEpoch == q.Epoch && p.Leader != wire.NoNode && p.Leader != f.plane.Node {
+	image := f.plane.Image()
+	p := image.Partition(partitionOf(q))
+	if p != nil && p.LeaderEpoch == q.Epoch && p.Leader != wire.NoNode && p.Leader != f.plane.Node && f.Referrals.reaches(image.Broker(p.Leader)) {
 		r.Referred, r.Replica = true, p.Leader
 	}
 }
@@ -98,6 +100,9 @@ func (f *Fetch) refer(image *coord.Image, i int, v *repl.View, now mem.Now) bool
 	state := image.Partition(partitionOf(q))
 	for _, at := range f.partitions[i].AppendProgress(make([]repl.ReplicaProgress, 0, coord.DefaultReplication)) {
 		if at.Start > q.Offset || at.End < q.Offset || at.Lag > maxFollowerLag || !servesNearby(image, state, at.Node, f.Rack) {
+			continue
+		}
+		if !f.Referrals.reaches(image.Broker(at.Node)) {
 			continue
 		}
 		if f.Referrals.allow(q, now.Mono) {

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -20,8 +21,16 @@ const (
 // reach it. So if the reader returns without progress, the leader serves it for a while,
 // twice as long each time. The zero value is ready, and safe for concurrent use.
 type Referrals struct {
+	// Listener, if set before the first use, excludes the brokers that have not registered it.
+	Listener string
+
 	mu   sync.Mutex
 	last map[wire.PartitionID]referral
+}
+
+// reaches reports whether the reader can connect to b. The receiver may be nil.
+func (s *Referrals) reaches(b *coord.Broker) bool {
+	return s == nil || s.Listener == "" || b.Addr(s.Listener) != ""
 }
 
 type referral struct {

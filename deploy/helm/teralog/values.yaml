@@ -21,12 +21,20 @@ oidcSecret: "" # with the key "client-secret"; empty: it is a public client
 # Serve Kafka's protocol on port 9092.
 kafka: true
 
+# Further Kafka listeners, each with a name and a port.
+kafkaListeners: []
+#  - name: outside
+#    port: 9093
+#    basePort: 31900 # broker N is at external.host, on basePort + N; without it, at its name inside Kubernetes
+#    tls: true # by default as secure
+#    options: sasl=scram-sha-512 # further ones from docs/kafka/listeners.md
+
 # The addresses given to clients outside Kubernetes. The defaults suit kubectl port-forward.
 external:
   type: "" # LoadBalancer or NodePort creates a Service for each broker
   host: localhost # {n} stands for the broker's number
   basePort: 31400 # broker N is at basePort + N
-  kafkaBasePort: 0 # the same for all Kafka clients, also those inside; 0: they are all inside
+  kafkaBasePort: 0 # the same for all clients of port 9092, also those inside; see kafkaListeners instead
   annotations: {} # of the Services; {n} as above
   sourceRanges: [] # networks that a load balancer admits; empty: all
 

@@ -23,12 +23,26 @@ type Files struct {
 	ClientCA    string      // empty: clients need no certificate
 	PeerCA      string      // empty: peers use plaintext
 	Credentials string      // the directory of systemd's credentials
-	Node        wire.NodeID // if not 0, Cert must be bound to it
+	Node        wire.NodeID // if not 0, peers require that Cert is bound to it
+	Listeners   []Listener
+}
+
+// A Listener has a TLS configuration of its own. Its empty files are those of Files.
+type Listener struct {
+	Name                string // for Store.Listener
+	Setting             string // names it in errors
+	Cert, Key, ClientCA string
+
+	NoClientCerts       bool // ask for none, even if there is a client CA
+	OptionalClientCerts bool // verify those that clients present, but require none
 }
 
 // Available reports whether this process can reach the files. Only a process
 // started by systemd has credentials.
-func (f Files) Available() bool { return f.Reaches(f.Cert, f.Key, f.ClientCA, f.PeerCA) }
+func (f Files) Available() bool {
+	unreachable := func(l Listener) bool { return !f.Reaches(l.Cert, l.Key, l.ClientCA) }
+	return f.Reaches(f.Cert, f.Key, f.ClientCA, f.PeerCA) && !slices.ContainsFunc(f.Listeners, unreachable)
+}
 
 // Reaches is Available for the values of any settings.
 func (f Files) Reaches(values ...string) bool {
@@ -78,31 +92,13 @@ func (f Files) ReadFile(setting, value string, private bool) (text []byte, err e
 }
 
 func (f Files) read(now time.Time) (*bundle, error) {
-	cert, err := f.ReadFile("tls-cert", f.Cert, false)
-	if err != nil {
-		return nil, err
+	k := &bundle{config: newConfig(nil), listeners: map[string]*tls.Config{}}
+	var err error
+	if f.Cert != "" || len(f.Listeners) == 0 { // else each listener has its own
+		if k.config.Certificates, err = f.keyPair(k, "tls-", f.Cert, f.Key, now); err != nil {
+			return nil, err
+		}
 	}
-	key, err := f.ReadFile("tls-key", f.Key, true)
-	if err != nil {
-		return nil, err
-	}
-	pair, err := tls.X509KeyPair(cert, key)
-	if err != nil {
-		return nil, fmt.Errorf("tls-cert %s with tls-key %s: %w", f.Cert, f.Key, err)
-	}
-	expires, err := checkChain(pair.Certificate, now)
-	if err == nil && f.Node != 0 {
-		err = CheckNode(pair.Leaf, f.Node)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("tls-cert %s: %w", f.Cert, err)
-	}
-	k := &bundle{expires: expires, config: &tls.Config{
-		Certificates:                []tls.Certificate{pair},
-		MinVersion:                  tls.VersionTLS12,
-		DynamicRecordSizingDisabled: true, // a partial frame is of no use to the receiver
-	}}
-	k.expiries = []expiry{{"the certificate chain in tls-cert", expires, true}}
 	if f.ClientCA != "" {
 		if k.config.ClientCAs, err = f.authorities(k, "tls-client-ca", f.ClientCA, now); err != nil {
 			return nil, err
@@ -110,17 +106,99 @@ func (f Files) read(now time.Time) (*bundle, error) {
 		k.config.ClientAuth = tls.RequireAndVerifyClientCert
 	}
 	if f.PeerCA != "" {
-		if !usable(pair.Leaf, x509.ExtKeyUsageClientAuth) {
-			return nil, fmt.Errorf("tls-cert %s: the certificate of %s lacks the extended key usage clientAuth, which peer connections need", f.Cert, nameOf(pair.Leaf))
-		}
-		pool, err := f.authorities(k, "peer-ca", f.PeerCA, now)
-		if err != nil {
+		if k.peer, err = f.peerConfig(k, now); err != nil {
 			return nil, err
 		}
-		k.peer = &tls.Config{Certificates: k.config.Certificates, MinVersion: tls.VersionTLS12, DynamicRecordSizingDisabled: true,
-			ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: pool, RootCAs: pool}
+	}
+	for _, l := range f.Listeners {
+		if k.listeners[l.Name], err = f.listenerConfig(k, l, now); err != nil {
+			return nil, err
+		}
 	}
 	return k, nil
+}
+
+// newConfig returns a configuration with session ticket keys of its own, so that
+// a session of one listener cannot be resumed on another.
+func newConfig(certificates []tls.Certificate) *tls.Config {
+	return &tls.Config{
+		Certificates:                certificates,
+		MinVersion:                  tls.VersionTLS12,
+		DynamicRecordSizingDisabled: true, // a partial frame is of no use to the receiver
+	}
+}
+
+// keyPair reads the settings "cert" and "key" that begin with prefix, and adds their expiry to k.
+func (f Files) keyPair(k *bundle, prefix, certFile, keyFile string, now time.Time) ([]tls.Certificate, error) {
+	cert, err := f.ReadFile(prefix+"cert", certFile, false)
+	if err != nil {
+		return nil, err
+	}
+	key, err := f.ReadFile(prefix+"key", keyFile, true)
+	if err != nil {
+		return nil, err
+	}
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return nil, fmt.Errorf("%scert %s with %[1]skey %[3]s: %w", prefix, certFile, keyFile, err)
+	}
+	expires, err := checkChain(pair.Certificate, now)
+	if err != nil {
+		return nil, fmt.Errorf("%scert %s: %w", prefix, certFile, err)
+	}
+	if k.expires.IsZero() || expires.Before(k.expires) {
+		k.expires = expires
+	}
+	k.expiries = append(k.expiries, expiry{"the certificate chain in " + prefix + "cert", expires, true})
+	return []tls.Certificate{pair}, nil
+}
+
+func (f Files) peerConfig(k *bundle, now time.Time) (*tls.Config, error) {
+	if len(k.config.Certificates) == 0 {
+		return nil, errors.New("peer-ca needs tls-cert and tls-key")
+	}
+	leaf := k.config.Certificates[0].Leaf
+	if f.Node != 0 {
+		if err := CheckNode(leaf, f.Node); err != nil {
+			return nil, fmt.Errorf("tls-cert %s: %w", f.Cert, err)
+		}
+	}
+	if !usable(leaf, x509.ExtKeyUsageClientAuth) {
+		return nil, fmt.Errorf("tls-cert %s: the certificate of %s lacks the extended key usage clientAuth, which peer connections need", f.Cert, nameOf(leaf))
+	}
+	pool, err := f.authorities(k, "peer-ca", f.PeerCA, now)
+	if err != nil {
+		return nil, err
+	}
+	c := newConfig(k.config.Certificates)
+	c.ClientAuth, c.ClientCAs, c.RootCAs = tls.RequireAndVerifyClientCert, pool, pool
+	return c, nil
+}
+
+func (f Files) listenerConfig(k *bundle, l Listener, now time.Time) (c *tls.Config, err error) {
+	c = newConfig(k.config.Certificates)
+	if l.Cert != "" || len(c.Certificates) == 0 {
+		if c.Certificates, err = f.keyPair(k, l.Setting+" ", l.Cert, l.Key, now); err != nil {
+			return nil, err
+		}
+	}
+	if l.NoClientCerts {
+		return c, nil
+	}
+	c.ClientCAs = k.config.ClientCAs
+	if l.ClientCA != "" {
+		if c.ClientCAs, err = f.authorities(k, l.Setting+" client-ca", l.ClientCA, now); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case c.ClientCAs == nil:
+	case l.OptionalClientCerts:
+		c.ClientAuth = tls.VerifyClientCertIfGiven
+	default:
+		c.ClientAuth = tls.RequireAndVerifyClientCert
+	}
+	return c, nil
 }
 
 // authorities reads the CAs of a setting, and adds their expiries to k.

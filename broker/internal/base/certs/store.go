@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"strings"
 	"sync/atomic"
@@ -24,7 +25,8 @@ type bundle struct {
 	peer    *tls.Config // for both ends of a peer connection; nil: plaintext
 	expires time.Time
 
-	expiries []expiry
+	listeners map[string]*tls.Config // by Listener.Name
+	expiries  []expiry
 }
 
 // An expiry is the end of a certificate in use.
@@ -80,6 +82,12 @@ func (s *Store) Health(r *health.Report) {
 // Clients returns the configuration for a client listener.
 func (s *Store) Clients() *tls.Config { return s.current.Load().config }
 
+// Listener returns the configuration for one of Files.Listeners, and otherwise that of Clients.
+func (s *Store) Listener(name string) *tls.Config {
+	k := s.current.Load()
+	return cmp.Or(k.listeners[name], k.config)
+}
+
 // Peers returns the configuration for peer connections, or nil for plaintext. s may be nil.
 func (s *Store) Peers() *tls.Config {
 	if s == nil {
@@ -88,18 +96,18 @@ func (s *Store) Peers() *tls.Config {
 	return s.current.Load().peer
 }
 
-// CoveredHost returns host, unless the certificate is not valid for it and has
+// CoveredHost returns host, unless the listener's certificate is not valid for it and has
 // exactly one name. Several names may be those of several brokers.
-func (s *Store) CoveredHost(host string) string {
+func (s *Store) CoveredHost(listener, host string) string {
 	if s == nil {
 		return host
 	}
-	leaf := s.Clients().Certificates[0].Leaf
+	leaf := s.Listener(listener).Certificates[0].Leaf
 	if len(leaf.DNSNames) == 1 && !strings.Contains(leaf.DNSNames[0], "*") && leaf.VerifyHostname(host) != nil {
 		return leaf.DNSNames[0]
 	}
 	return host
 }
 
-// Expires returns the earliest expiry in the certificate chain.
+// Expires returns the earliest expiry in the certificate chains.
 func (s *Store) Expires() time.Time { return s.current.Load().expires }

@@ -34,6 +34,9 @@ type Setting struct {
 	Secret bool // accepted only from a file, and never shown in errors
 	Bool   bool // the flag may be given without a value
 	Raw    bool // Set receives the value with its quotes
+	// Repeated allows several lines or flags. Set receives all that its source has given so far,
+	// as Entries reads them, so a later source replaces the entries of an earlier one.
+	Repeated bool
 	// Set parses and stores a value. source names the line, variable or flag.
 	Set func(value, source string) error
 }
@@ -70,6 +73,10 @@ func (l Loader) names() (names []string) {
 	return names
 }
 
+func (l Loader) repeated(name string) bool {
+	return slices.ContainsFunc(l, func(s Setting) bool { return s.Name == name && s.Repeated })
+}
+
 // Set sets one setting by name.
 func (l Loader) Set(name, value, source string) error {
 	names := l.names()
@@ -99,17 +106,23 @@ func (l Loader) Read(file string, r io.Reader) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
-	seen := map[string]int{}
+	seen, entries := map[string]int{}, map[string][]Entry{}
 	for i, line := range lines {
 		if line = stripComment(line); line == "" {
 			continue
 		}
 		source := fmt.Sprintf("%s:%d", file, i+1)
 		name, value, err := splitLine(line)
-		if err == nil && seen[name] != 0 {
+		switch {
+		case err != nil:
+		case l.repeated(name):
+			var added []Entry
+			added, err = fileEntries(value, file)
+			entries[name] = append(entries[name], added...)
+			value = JoinEntries(entries[name])
+		case seen[name] != 0:
 			err = fmt.Errorf("%s is set twice, first in line %d", name, seen[name])
-		}
-		if err == nil {
+		default:
 			value, err = expandConfigDir(name, value, file)
 		}
 		if err == nil {
@@ -198,7 +211,10 @@ func (l Loader) ParseFlags(args []string) (map[string]string, error) {
 	set, values := flag.NewFlagSet("serve", flag.ContinueOnError), map[string]string{}
 	for _, name := range append(l.names(), "config") {
 		set.Func(name, "", func(v string) error {
-			if _, twice := values[name]; twice {
+			switch earlier, twice := values[name]; {
+			case l.repeated(name):
+				v = earlier + entrySeparator + wire.Unquote(v)
+			case twice:
 				return errors.New("the flag is given twice")
 			}
 			values[name] = v

@@ -25,6 +25,11 @@ func (v *view) evidence(s *session, m coord.Demotion) string {
 	if m.NoClients {
 		voters := v.countSessions(func(p *session) bool { return p.serving() && slices.Contains(p.report.NoClientPort, s.Node) })
 		all = append(all, fmt.Sprintf("%d of %d voters could not connect for at least %v", voters, len(v.voters), elapsed(clientPortTicks)))
+		for _, p := range s.clientPorts {
+			if name, forKafka := p.KafkaName(); forKafka && p.blocked {
+				all = append(all, fmt.Sprintf("its Kafka listener %s at %s is unreachable", name, p.Addr))
+			}
+		}
 	}
 	for _, dir := range s.Dirs {
 		if slices.Contains(m.Dirs, dir.ID) {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/broker/internal/base/health"
@@ -29,6 +30,29 @@ func (n *Node) ProbeAddresses(r *health.Report) {
 			r.Warning("duplicate_address", cause, "teralog node ls")
 		default:
 			r.Problem("duplicate_address", cause, "teralog node ls")
+		}
+	}
+}
+
+// ProbeKafkaListeners reports the live brokers that lack one of this one's Kafka listeners. Of the
+// brokers that have it, the lowest reports, since the others may run a version that does not check.
+func (n *Node) ProbeKafkaListeners(r *health.Report) {
+	image := n.Image()
+	self, brokers := image.Broker(n.config.ID), image.Brokers()
+	if !self.Active() {
+		return
+	}
+	for _, l := range self.Listeners {
+		name, forKafka := l.KafkaName()
+		reportsInstead := func(b *coord.Broker) bool { return b.Node < self.Node && b.Active() && b.Addr(l.Name) != "" }
+		if !forKafka || slices.ContainsFunc(brokers, reportsInstead) {
+			continue
+		}
+		for _, b := range brokers {
+			if b.Active() && !b.Witness() && b.Addr(l.Name) == "" {
+				cause := fmt.Sprintf("node %d lacks the Kafka listener %s, whose clients cannot reach the partitions and groups that it leads", b.Node, name)
+				r.Warning("listener_missing", cause, "teralog node ls --listeners")
+			}
 		}
 	}
 }

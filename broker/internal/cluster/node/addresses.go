@@ -29,7 +29,7 @@ func (a *addresses) advertise(listener, addr string) string {
 	if name, port, err := net.SplitHostPort(addr); err == nil && wildcard(name) {
 		name = a.reachableHost()
 		if slices.ContainsFunc(a.config.Listeners, func(l Listener) bool { return l.Name == listener && l.TLS }) {
-			name = a.config.Certs.CoveredHost(name)
+			name = a.config.Certs.CoveredHost(listener, name)
 		}
 		addr = net.JoinHostPort(name, port)
 	}

@@ -43,7 +43,7 @@ func (r *Reconciler) addressTaken(previous *coord.Broker) bool {
 		now := r.Now().Mono
 		if r.contestEnds = cmp.Or(r.contestEnds, now+contestTimeout); now >= r.contestEnds {
 			r.fail(exitcode.With(exitcode.Config, fmt.Errorf(
-				"node %d already advertises %s; give this broker its own advertise, tls-advertise and kafka-advertise", other.Node, addr)))
+				"node %d already advertises %s; give this broker its own advertise, tls-advertise and kafka-advertise, and advertise= in each kafka-listener", other.Node, addr)))
 		}
 		return true
 	}

@@ -42,7 +42,7 @@ type conn struct {
 }
 
 // accept completes the TLS handshake, if there is one, and begins the login.
-func (s *Server) accept(socket net.Conn) (*conn, error) {
+func (s *Server) accept(l *Listener, socket net.Conn) (*conn, error) {
 	var state *tls.ConnectionState
 	underlying := socket // closing it never blocks
 	if secure, ok := socket.(*transport.TLSConn); ok {
@@ -56,10 +56,10 @@ func (s *Server) accept(socket net.Conn) (*conn, error) {
 	if err := s.Image().Require(feature.KafkaListener, "the Kafka listener"); err != nil {
 		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
-	login := s.Logins.Accept(admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { underlying.Close() })
+	login := s.Logins.AcceptUnder(l.policy, admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { underlying.Close() })
 	login.Gate = new(transport.Gate)
 	login.Introduce("kafka", "", "")
-	return s.newConn(socket, login), nil
+	return s.newConn(l, socket, login), nil
 }
 
 func (s *Server) handshake(secure *transport.TLSConn) error {
@@ -75,11 +75,11 @@ func (s *Server) handshake(secure *transport.TLSConn) error {
 	return secure.Accept(first)
 }
 
-func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
+func (s *Server) newConn(l *Listener, nc net.Conn, login *auth.Conn) *conn {
 	socket := transport.NewSocket(nc, ioTimeout)
 	rq := &request{
 		lifetime: &s.lifetime, unserved: &s.unserved, socket: socket, node: s.Node, now: s.Now, image: s.Image,
-		log: s.Log, newID: s.NewID,
+		log: s.Log, newID: s.NewID, listener: l,
 	}
 	rs := &responder{
 		request: rq, out: frameWriter{socket: socket, gate: login.Gate, buffers: s.buffers}, admission: s.Admission,
@@ -93,7 +93,7 @@ func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 	c.in.reader.Init(socket, s.buffers)
 	c.in.reader.LimitBuffers()
 	c.login = loginHandler{request: rq, out: &rs.out, auth: login}
-	hints := &leaderHints{server: s}
+	hints := &leaderHints{server: s, listener: l}
 	c.produce = produceHandler{
 		responder: rs, in: c.in, sequencesReused: &s.stats.sequencesReused,
 		pipeline: s.newPipeline(socket), buffers: s.buffers, memory: s.Memory, data: s.Data,
@@ -105,6 +105,7 @@ func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 		responder: rs, fetches: fetchsession.Session{Data: s.Data, Budget: s.sessions}, data: s.Data,
 		buffers: s.buffers, hints: hints,
 	}
+	c.fetch.referrals.Listener = l.registered
 	c.shares = shareFetchHandler{responder: rs, auth: login, data: s.Data, buffers: s.buffers}
 	c.offsets = offsetHandler{request: rq, replicas: s.Replicas, data: s.Data}
 	c.groups = groupHandler{request: rq, connection: s.accepted.Add(1)}
@@ -160,6 +161,7 @@ func (c *conn) serveRequest() (err error) {
 		return c.unsupported()
 	}
 	r.requests.Add(1)
+	c.listener.requests.Add(1)
 	if !precedesLogin(key) {
 		if err := c.login.identify(); err != nil {
 			return err

@@ -2,6 +2,9 @@
 // coordinators. It translates and decides nothing: a handler decodes, calls
 // an operation through its request's ops.Call, and encodes.
 //
+// A Server has one or more Listeners (listener.go). Each decides how its clients log in, and
+// supplies every address in their responses.
+//
 // A conn reads frames (frames.go) and routes each request (routes.go) to the handler for
 // its subject. Produce, Fetch and ListOffsets go straight to the data plane.
 //

@@ -29,7 +29,8 @@ const (
 
 // leaderHints are one connection's. They are safe for concurrent use.
 type leaderHints struct {
-	server *Server
+	server   *Server
+	listener *Listener
 	// Until these monotonic times there is no wait of that kind.
 	transferCooldown, metadataCooldown atomic.Int64
 }
@@ -45,7 +46,7 @@ func (l *leaderHints) hint(id wire.PartitionID, code protocol.Code, endpoints *[
 	if state == nil || l.server.Replicas.Isolated() || state.Leader == l.server.Node && code != protocol.FencedLeaderEpoch {
 		return leader
 	}
-	e, live := endpoint(image.Broker(state.Leader))
+	e, live := l.listener.endpoint(image.Broker(state.Leader))
 	if !live {
 		return leader
 	}

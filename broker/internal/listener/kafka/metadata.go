@@ -3,9 +3,7 @@ package kafka
 import (
 	"errors"
 	"math"
-	"net"
 	"slices"
-	"strconv"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/coord"
@@ -16,36 +14,6 @@ import (
 
 // noOperations says that a response does not list authorized operations.
 const noOperations = math.MinInt32
-
-// endpoint returns the Kafka listener of a broker, if it is live and has one.
-func endpoint(b *coord.Broker) (protocol.Broker, bool) {
-	e, ok := address(b)
-	return e, ok && !b.Fenced
-}
-
-// address is endpoint for a broker that need not be live.
-func address(b *coord.Broker) (protocol.Broker, bool) {
-	if b == nil {
-		return protocol.Broker{}, false
-	}
-	host, port, _ := net.SplitHostPort(b.Addr(coord.ListenerKafka))
-	n, err := strconv.ParseUint(port, 10, 16)
-	return protocol.Broker{Node: int32(b.Node), Host: host, Port: int32(n), Rack: b.Rack}, err == nil
-}
-
-// brokers lists the live brokers other than except. Any of them takes admin requests,
-// so the first is named as the controller.
-func brokers(image *coord.Image, except ...wire.NodeID) (all []protocol.Broker, controller int32) {
-	for _, b := range image.Brokers() {
-		if e, ok := endpoint(b); ok && !slices.Contains(except, b.Node) && image.Listed(b) {
-			all = append(all, e)
-		}
-	}
-	if len(all) == 0 {
-		return nil, -1
-	}
-	return all, all[0].Node
-}
 
 func nodeSet(all []protocol.Broker) map[wire.NodeID]bool {
 	set := map[wire.NodeID]bool{}
@@ -71,7 +39,7 @@ func (h *metadataHandler) hidden(topics []*coord.Topic) wire.NodeID {
 	if !h.replicas.Isolated() {
 		return wire.NoNode
 	}
-	if others, _ := brokers(h.image(), h.node); len(others) == 0 {
+	if others, _ := h.listener.brokers(h.image(), h.node); len(others) == 0 {
 		return wire.NoNode
 	}
 	hidden := h.node
@@ -101,7 +69,7 @@ func (h *metadataHandler) hiddenSite(topics []*coord.Topic) (site []wire.NodeID)
 			site = append(site, b.Node)
 		}
 	}
-	if others, _ := brokers(image, site...); len(others) == 0 {
+	if others, _ := h.listener.brokers(image, site...); len(others) == 0 {
 		return nil
 	}
 	return site
@@ -121,12 +89,12 @@ func (h *metadataHandler) describeCluster(req *protocol.DescribeClusterRequest) 
 		resp.Brokers = append(resp.Brokers, protocol.ClusterBroker{Node: b.Node, Host: b.Host, Port: b.Port, Rack: b.Rack, Fenced: fenced})
 	}
 	image := h.image()
-	live, controller := brokers(image, h.hidden(nil))
+	live, controller := h.listener.brokers(image, h.hidden(nil))
 	for _, b := range live {
 		add(b, false)
 	}
 	for _, b := range image.Brokers() {
-		if e, ok := address(b); ok && req.Fenced && !slices.Contains(live, e) {
+		if e, ok := h.listener.address(b); ok && req.Fenced && !slices.Contains(live, e) {
 			add(e, true)
 		}
 	}
@@ -156,7 +124,7 @@ func (h *metadataHandler) metadata(req *protocol.MetadataRequest) *protocol.Meta
 			topics, seen[t.ID] = append(topics, t), true
 		}
 	}
-	resp.Brokers, resp.Controller = brokers(h.image(), append(h.hiddenSite(topics), h.hidden(topics))...)
+	resp.Brokers, resp.Controller = h.listener.brokers(h.image(), append(h.hiddenSite(topics), h.hidden(topics))...)
 	live := nodeSet(resp.Brokers)
 	for _, t := range topics {
 		m := h.topicMetadata(t, live)
@@ -221,9 +189,9 @@ func (h *metadataHandler) coordinator(req *protocol.FindCoordinatorRequest) (pro
 		return protocol.Broker{}, h.notServed(protocol.InvalidRequest, "coordinator type %d", req.Type)
 	}
 	node, err := h.ops.FindCoordinator(kind, req.Key)
-	e, ok := endpoint(h.image().Broker(node))
+	e, ok := h.listener.endpoint(h.image().Broker(node))
 	if err == nil && !ok {
-		err = errorf(protocol.CoordinatorNotAvailable, "node %d is down or runs without --kafka-listen", node)
+		err = errorf(protocol.CoordinatorNotAvailable, "node %d is down or lacks the Kafka listener %s", node, h.listener.name)
 	}
 	return e, err
 }

@@ -12,7 +12,7 @@ import (
 const maxPagePartitions = 2000
 
 func (h *metadataHandler) describeTopicPartitions(req *protocol.DescribeTopicPartitionsRequest) *protocol.DescribeTopicPartitionsResponse {
-	all, _ := brokers(h.image(), wire.NoNode)
+	all, _ := h.listener.brokers(h.image(), wire.NoNode)
 	resp, live, space := new(protocol.DescribeTopicPartitionsResponse), nodeSet(all), int(min(max(req.MaxPartitions, 1), maxPagePartitions))
 	for _, name := range h.remainingTopics(req) {
 		t, err := h.findOrCreate(protocol.MetadataQuery{Name: name}, false)

@@ -2,19 +2,17 @@ package kafka
 
 import (
 	"context"
-	"crypto/tls"
 	"net"
 	"sync"
 )
 
-// A Port is a server's listening socket, and sends clients away from a broker with a hung disk.
+// A Port is a listener's socket, and sends clients away from a broker with a hung disk.
 // Kafka clients look for a new leader only once a request has failed, and a request that is
 // blocked in a write cannot be made to fail. It is safe for concurrent use.
 type Port struct {
-	server *Server
-	addr   string
-	listen func(addr string) (net.Listener, error)
-	secure func() *tls.Config
+	listener *Listener
+	addr     string
+	listen   func(addr string) (net.Listener, error)
 
 	mu       sync.Mutex
 	ln       net.Listener // nil while it refuses connections
@@ -24,9 +22,9 @@ type Port struct {
 	failing  bool // the last attempt to listen failed
 }
 
-// NewPort takes over ln, which listen can open again. secure is as for Serve.
-func (s *Server) NewPort(ln net.Listener, listen func(addr string) (net.Listener, error), secure func() *tls.Config) *Port {
-	return &Port{server: s, addr: ln.Addr().String(), listen: listen, secure: secure, ln: ln}
+// NewPort takes over ln, which listen can open again.
+func (l *Listener) NewPort(ln net.Listener, listen func(addr string) (net.Listener, error)) *Port {
+	return &Port{listener: l, addr: ln.Addr().String(), listen: listen, ln: ln}
 }
 
 // Start begins to accept connections, until Close or the server's Shutdown.
@@ -34,7 +32,7 @@ func (p *Port) Start() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.started = true
-	go p.server.Serve(p.ln, p.secure)
+	go p.listener.serve(p.ln)
 }
 
 // Update is to be called periodically. It cuts all connections when other brokers have replaced
@@ -48,14 +46,14 @@ func (p *Port) Update(replaced, uninformed bool) {
 	}
 	switch {
 	case uninformed && p.ln != nil:
-		p.server.Log.Warn("refusing Kafka clients while the disk with the metadata hangs")
+		p.listener.server.Log.Warn("refusing Kafka clients while the disk with the metadata hangs", "listener", p.listener.name)
 		p.ln.Close()
 		p.ln = nil
 	case !uninformed && p.ln == nil:
 		p.reopen()
 	}
 	if replaced && !p.replaced {
-		p.server.current.Swap(newGeneration(p.server.closed)).end()
+		p.listener.current.Swap(newGeneration(p.listener.server.closed)).end()
 	}
 	p.replaced = replaced
 }
@@ -64,9 +62,9 @@ func (p *Port) reopen() {
 	ln, err := p.listen(p.addr)
 	if err == nil {
 		p.ln = ln
-		go p.server.Serve(ln, p.secure)
+		go p.listener.serve(ln)
 	} else if !p.failing {
-		p.server.Log.Error("cannot listen for Kafka clients again; still trying", "addr", p.addr, "err", err)
+		p.listener.server.Log.Error("cannot listen for Kafka clients again; still trying", "addr", p.addr, "err", err)
 	}
 	p.failing = err != nil
 }
@@ -78,6 +76,27 @@ func (p *Port) Close() {
 	p.closed = true
 	if p.ln != nil {
 		p.ln.Close()
+	}
+}
+
+// Ports are those of all listeners. Each method calls that of every Port.
+type Ports []*Port
+
+func (all Ports) Start() {
+	for _, p := range all {
+		p.Start()
+	}
+}
+
+func (all Ports) Update(replaced, uninformed bool) {
+	for _, p := range all {
+		p.Update(replaced, uninformed)
+	}
+}
+
+func (all Ports) Close() {
+	for _, p := range all {
+		p.Close()
 	}
 }
 

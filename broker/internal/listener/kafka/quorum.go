@@ -40,7 +40,7 @@ func (h *clusterHandler) describeQuorum(req *protocol.DescribeQuorumRequest) *pr
 		}
 	})
 	for _, m := range q.Members {
-		if e, ok := address(h.image().Broker(m.Node)); ok && m.Voter {
+		if e, ok := h.listener.address(h.image().Broker(m.Node)); ok && m.Voter {
 			resp.Nodes = append(resp.Nodes, protocol.QuorumNode{Node: e.Node, Listeners: []protocol.Listener{{Name: h.listenerName(), Host: e.Host, Port: int16(e.Port)}}})
 		}
 	}

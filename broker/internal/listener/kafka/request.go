@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
@@ -20,6 +21,7 @@ import (
 // one: authorize it, resolve its names, and wait for the broker.
 type request struct {
 	*lifetime
+	listener *Listener
 	unserved *notices
 	node     wire.NodeID
 	now      func() mem.Now
@@ -105,8 +107,11 @@ func controllerError(err error) error {
 	return err
 }
 
-// listenerName returns the security protocol of the listener.
+// listenerName returns the name of the listener as Kafka spells it. The default one goes by its security protocol.
 func (rq *request) listenerName() string {
+	if name := rq.listener.name; name != coord.DefaultKafkaListener {
+		return strings.ToUpper(name)
+	}
 	name := "PLAINTEXT"
 	if rq.caller.Encrypted {
 		name = "SSL"

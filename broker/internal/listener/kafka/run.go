@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"time"
@@ -14,9 +13,9 @@ import (
 	"github.com/teralog/teralog/mem"
 )
 
-// Serve accepts connections until Shutdown closes ln. secure returns the
-// current TLS configuration; nil means plaintext.
-func (s *Server) Serve(ln net.Listener, secure func() *tls.Config) {
+// serve accepts connections until ln is closed, as it is by Shutdown.
+func (l *Listener) serve(ln net.Listener) {
+	s := l.server
 	defer context.AfterFunc(s.draining, func() { ln.Close() })()
 	var accepts ratelimit.Limiter
 	for began := time.Now(); ; {
@@ -36,36 +35,37 @@ func (s *Server) Serve(ln net.Listener, secure func() *tls.Config) {
 		if wait := accepts.Wait(now); wait > 0 {
 			s.pause(wait) // register notices a shutdown
 		}
-		if !s.register() {
-			s.stats.rejected.Add(1)
+		if !l.register() {
+			l.countRejection()
 			socket.Close()
 			continue
 		}
 		go func() {
-			defer s.unregister()
+			defer l.unregister()
 			defer socket.Close()
 			defer context.AfterFunc(s.draining, func() { socket.SetReadDeadline(time.Now()) })()
-			defer context.AfterFunc(s.current.Load().ended, func() { socket.Close() })()
-			if secure != nil {
-				encrypted := transport.ServerTLS(socket, secure(), s.buffers, ioTimeout, nil)
+			defer context.AfterFunc(l.current.Load().ended, func() { socket.Close() })()
+			if l.secure != nil {
+				encrypted := transport.ServerTLS(socket, l.secure(), s.buffers, ioTimeout, nil)
 				defer encrypted.Close()
-				s.ServeConn(encrypted)
+				l.ServeConn(encrypted)
 			} else {
-				s.ServeConn(socket)
+				l.ServeConn(socket)
 			}
 		}()
 	}
 }
 
 // ServeConn serves requests until the connection must end. The caller closes the socket.
-func (s *Server) ServeConn(socket net.Conn) {
-	endLogin, ok := s.beginLogin(socket)
+func (l *Listener) ServeConn(socket net.Conn) {
+	s := l.server
+	endLogin, ok := l.beginLogin(socket)
 	if !ok {
-		s.stats.rejected.Add(1)
+		l.countRejection()
 		return
 	}
 	defer endLogin()
-	c, err := s.accept(socket)
+	c, err := s.accept(l, socket)
 	if err == nil {
 		defer c.login.auth.Close()
 		defer c.fetch.fetches.Close()
@@ -88,24 +88,27 @@ func (s *Server) ServeConn(socket net.Conn) {
 			c.produce.pipeline.await((*pipeline).empty)
 		}
 	}
-	s.noteClose(socket.RemoteAddr(), err)
+	s.noteClose(l.name, socket.RemoteAddr(), err)
 }
 
 // register counts a connection, unless there are too many or the server stops.
-func (s *Server) register() bool {
+func (l *Listener) register() bool {
+	s := l.server
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if limit := s.Admission.Defaults().MaxConnections; s.draining.Err() != nil || limit > 0 && s.stats.connections.Load() >= int64(limit) {
+	if limit := s.Admission.Defaults().MaxConnections; s.draining.Err() != nil || limit > 0 && l.connections.Load() >= int64(limit) {
 		return false
 	}
+	l.connections.Add(1)
 	s.stats.connections.Add(1)
 	s.conns.Add(1)
 	return true
 }
 
-func (s *Server) unregister() {
-	s.stats.connections.Add(-1)
-	s.conns.Done()
+func (l *Listener) unregister() {
+	l.connections.Add(-1)
+	l.server.stats.connections.Add(-1)
+	l.server.conns.Done()
 }
 
 // Shutdown stops reading requests and waits for the responses in progress. When

@@ -23,7 +23,8 @@ const (
 
 // beginLogin counts a connection as unidentified until end is called, and closes
 // it if that takes too long. It fails if too many others are unidentified.
-func (s *Server) beginLogin(socket net.Conn) (end func(), ok bool) {
+func (l *Listener) beginLogin(socket net.Conn) (end func(), ok bool) {
+	s := l.server
 	if !s.Logins.Required {
 		return func() {}, true
 	}
@@ -32,21 +33,21 @@ func (s *Server) beginLogin(socket net.Conn) (end func(), ok bool) {
 		limit = min(limit, max(all/2, 4))
 	}
 	source := auth.Source(socket.RemoteAddr().String())
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.pending >= limit || s.pendingFrom[source] >= limit/4 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.pending >= limit || l.pendingFrom[source] >= limit/4 {
 		return nil, false
 	}
-	s.pending++
-	s.pendingFrom[source]++
+	l.pending++
+	l.pendingFrom[source]++
 	timer := time.AfterFunc(loginTimeout, func() { socket.Close() })
 	return sync.OnceFunc(func() {
 		timer.Stop()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.pending--
-		if s.pendingFrom[source]--; s.pendingFrom[source] == 0 {
-			delete(s.pendingFrom, source)
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.pending--
+		if l.pendingFrom[source]--; l.pendingFrom[source] == 0 {
+			delete(l.pendingFrom, source)
 		}
 	}), true
 }

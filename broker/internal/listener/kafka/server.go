@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"net/netip"
 	"runtime"
 	"slices"
 	"sync"
@@ -59,7 +58,7 @@ type Config struct {
 	IdleTimeout       time.Duration
 }
 
-// A Server is a broker's Kafka listener. It is safe for concurrent use.
+// A Server serves a broker's Kafka listeners. It is safe for concurrent use.
 type Server struct {
 	Config
 	lifetime
@@ -72,9 +71,9 @@ type Server struct {
 	decoders  chan *wire.Decoder // bounds the batches being decompressed
 	stats     struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
 	unserved  notices
-	accepted  atomic.Uint64              // connections, ever
-	lastWarn  atomic.Int64               // Unix seconds
-	current   atomic.Pointer[generation] // of new connections; it ends with closed at the latest
+	accepted  atomic.Uint64 // connections, ever
+	lastWarn  atomic.Int64  // Unix seconds
+	listeners []*Listener
 
 	produces  sync.Pool // of *produce
 	sendStats transport.Stats
@@ -84,9 +83,7 @@ type Server struct {
 	// pacedFrames is the part that requests may hold while they wait for a backlog.
 	pacedFrames *mem.Budget
 
-	mu           sync.Mutex         // orders conns.Add before drain, and guards the next two
-	pending      int                // connections that have yet to log in
-	pendingFrom  map[netip.Addr]int // by source
+	mu           sync.Mutex // orders conns.Add before drain
 	conns        sync.WaitGroup
 	drain, close context.CancelFunc
 }
@@ -112,10 +109,8 @@ func NewServer(c Config) *Server {
 	}
 	s.simulator = c.Simulator
 	s.clusterID = base64.RawURLEncoding.EncodeToString(c.Cluster[:])
-	s.pendingFrom = map[netip.Addr]int{}
 	s.draining, s.drain = context.WithCancel(context.Background())
 	s.closed, s.close = context.WithCancel(context.Background())
-	s.current.Store(newGeneration(s.closed))
 	return s
 }
 
@@ -123,6 +118,7 @@ func NewServer(c Config) *Server {
 func (s *Server) Metrics(w *metrics.Writer) {
 	w.Gauge("teralog_kafka_connections", "Open connections of Kafka clients.", float64(s.stats.connections.Load()))
 	w.Counter("teralog_kafka_connections_rejected_total", "Kafka connections closed because of max-connections or too many pending logins.", float64(s.stats.rejected.Load()))
+	writeListenerMetrics(w, s.listeners)
 	w.Counter("teralog_kafka_protocol_errors_total", "Kafka connections closed for a malformed or unsupported request.", float64(s.stats.violations.Load()))
 	w.Gauge("teralog_kafka_sequences_held", "Places that connections hold for the sequences of unanswered and refused batches; at most 1,048,576.", float64(s.sequences.Used()))
 	w.Counter("teralog_kafka_sequences_reused_total", "Batches refused because a producer sent other records under a sequence it had used.", float64(s.stats.sequencesReused.Load()))
@@ -138,15 +134,15 @@ func (s *Server) Metrics(w *metrics.Writer) {
 var errProtocol = errors.New("protocol error")
 
 // noteClose logs protocol errors, one a second at most.
-func (s *Server) noteClose(remote net.Addr, err error) {
+func (s *Server) noteClose(listener string, remote net.Addr, err error) {
 	if !errors.Is(err, errProtocol) {
 		return
 	}
 	s.stats.violations.Add(1)
 	if now := time.Now().Unix(); err != errUnserved && s.lastWarn.Swap(now) != now {
-		s.Log.Warn("closed a Kafka connection", "remote", remote, "err", err)
+		s.Log.Warn("closed a Kafka connection", "remote", remote, "err", err, "listener", listener)
 	}
 }
 
-// Connections returns the number of open connections.
-func (s *Server) Connections() int { return int(s.stats.connections.Load()) }
+// Listeners returns the results of AddListener.
+func (s *Server) Listeners() []*Listener { return s.listeners }

@@ -96,7 +96,7 @@ func (h *configHandler) staticConfigs() (entries []protocol.ConfigEntry) {
 	}
 	replicas, minISR := defaultReplication(h.image())
 	for name, value := range map[string]any{
-		"advertised.listeners":                     h.listenerName() + "://" + self.Addr(coord.ListenerKafka),
+		"advertised.listeners":                     h.listenerName() + "://" + self.Addr(h.listener.registered),
 		"auto.create.topics.enable":                h.broker.AutoCreate,
 		"auto.leader.rebalance.enable":             true,
 		"broker.id":                                int32(h.node),

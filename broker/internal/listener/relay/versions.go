@@ -13,10 +13,16 @@ var level3Versions = map[wire.API]wire.Version{
 	wire.APIAlterUser: 0, wire.APIListUsers: 0,
 }
 
+// level5Versions is the same for a broker of level 5.
+var level5Versions = map[wire.API]wire.Version{wire.APIDescribeCluster: 1}
+
 // version returns the newest version of an API that every broker understands. A relayed
 // request has no handshake of its own.
 func (r Relay) version(api wire.API) wire.Version {
 	if v, ok := level3Versions[api]; ok && r.Node.Image().Level() < feature.RelayedVersions {
+		return v
+	}
+	if v, ok := level5Versions[api]; ok && r.Node.Image().Level() < feature.RelayedListeners {
 		return v
 	}
 	return api.MaxVersion()

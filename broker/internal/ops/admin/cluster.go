@@ -53,12 +53,27 @@ func (s *Service) description(image *coord.Image, controller wire.NodeID, querie
 	resp := &wire.DescribeClusterResponse{
 		Cluster: s.Node.Cluster(), Controller: controller, Level: int16(image.Level()), MaxLevel: int16(coord.MaxLevel), Throttle: Throttle(image),
 		Warnings: warnings(image, voters), TopicDefaults: image.TopicDefaults(), NodeThrottles: nodeThrottles(image),
+		KafkaListeners: kafkaListeners(image),
 	}
 	countPartitions(resp, image)
 	for _, q := range queries {
 		addNode(resp, image, q, slices.Contains(voters, q.node))
 	}
 	return resp
+}
+
+func kafkaListeners(image *coord.Image) (all []wire.NodeListener) {
+	for _, b := range image.Brokers() {
+		for _, l := range b.Listeners {
+			if name, ok := l.KafkaName(); ok {
+				all = append(all, wire.NodeListener{Node: b.Node, Name: name, Addr: l.Addr})
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b wire.NodeListener) int {
+		return cmp.Or(cmp.Compare(a.Node, b.Node), cmp.Compare(a.Name, b.Name))
+	})
+	return all
 }
 
 func countPartitions(resp *wire.DescribeClusterResponse, image *coord.Image) {

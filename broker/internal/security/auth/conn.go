@@ -31,6 +31,7 @@ type Conn struct {
 	Gate *transport.Gate // of its callers; the listener sets it before any other call
 
 	logins       *Logins
+	policy       Policy
 	tenant, addr string
 	encrypted    bool
 	certificate  *x509.Certificate // verified, and usable as a principal; or nil
@@ -43,7 +44,7 @@ type Conn struct {
 	mechanism wire.Mechanism // empty until an exchange begins
 	scram     *scram         // set between its two steps
 	verifying bool           // a token is being checked
-	token     string         // the identity that its token gives, if it has one
+	token     string         // the identity that its token gives, or that of Anonymous; else empty
 	name      string
 	user      User
 	err       error // final
@@ -55,8 +56,13 @@ type Conn struct {
 // nil for plaintext. hangUp closes the connection without blocking. The listener
 // must call Close at the end.
 func (l *Logins) Accept(tenant, addr string, state *tls.ConnectionState, hangUp func()) *Conn {
-	c := &Conn{logins: l, tenant: tenant, addr: addr, encrypted: state != nil, hangUp: hangUp}
-	if l.Required && l.CertificateField != "none" && state != nil && len(state.VerifiedChains) > 0 {
+	return l.AcceptUnder(Policy{}, tenant, addr, state, hangUp)
+}
+
+// AcceptUnder is Accept for a listener with a policy of its own.
+func (l *Logins) AcceptUnder(p Policy, tenant, addr string, state *tls.ConnectionState, hangUp func()) *Conn {
+	c := &Conn{logins: l, policy: p, tenant: tenant, addr: addr, encrypted: state != nil, hangUp: hangUp}
+	if l.Required && l.CertificateField != "none" && !p.IgnoreCertificate && state != nil && len(state.VerifiedChains) > 0 {
 		c.certificate = state.VerifiedChains[0][0]
 	}
 	return c
@@ -70,24 +76,12 @@ func (c *Conn) Introduce(protocol, software, client string) {
 }
 
 // NeedsLogin reports whether Caller can only succeed after a SASL exchange.
-func (c *Conn) NeedsLogin() bool { return c.logins.Required && c.certificate == nil }
-
-// Mechanisms returns the SASL mechanisms on offer.
-func (c *Conn) Mechanisms() (names []string) {
-	if c.logins.Passwords {
-		names = append(names, string(wire.SCRAMSHA256), string(wire.SCRAMSHA512))
-		if c.encrypted {
-			names = append(names, string(wire.SASLPlain))
-		}
-	}
-	if c.logins.Tokens != nil { // a plaintext listener needs allow-insecure-auth
-		names = append(names, string(wire.OAuthBearer))
-	}
-	return names
+func (c *Conn) NeedsLogin() bool {
+	return c.logins.Required && c.certificate == nil && !c.policy.Anonymous
 }
 
 // Caller returns who sends the connection's requests. Without a SASL login,
-// the first call takes the principal from the client certificate.
+// the first call takes the principal from the client certificate, or else from the Policy.
 func (c *Conn) Caller() (*admission.Caller, error) {
 	c.endIfExpired()
 	expired := c.certificate != nil && c.logins.Now().Wall > c.certificate.NotAfter.UnixMilli()
@@ -103,8 +97,10 @@ func (c *Conn) Caller() (*admission.Caller, error) {
 	case c.caller.Load() != nil:
 	case !c.logins.Required:
 		c.connect()
-	case c.certificate == nil || c.mechanism != "":
+	case c.NeedsLogin() || c.mechanism != "":
 		c.fail(errLoginRequired)
+	case c.certificate == nil:
+		c.admitAnonymous()
 	default:
 		c.useCertificate()
 	}
@@ -131,7 +127,7 @@ func (c *Conn) Step(mechanism string, message []byte, done func(reply []byte, co
 		done(nil, false, wire.Errorf(wire.CodeUnsupported, "this broker has no logins"))
 		return
 	}
-	if wire.Mechanism(mechanism) == wire.OAuthBearer && c.logins.Tokens != nil {
+	if wire.Mechanism(mechanism) == wire.OAuthBearer && slices.Contains(c.Mechanisms(), mechanism) {
 		c.stepToken(string(message), func(err error) { done(nil, err == nil, err) })
 		return
 	}
@@ -163,7 +159,7 @@ func (c *Conn) step(m wire.Mechanism, message string) (reply, password string) {
 	case c.mechanism != "" || c.caller.Load() != nil:
 		ok = false
 	case !slices.Contains(c.Mechanisms(), string(m)):
-		c.fail(unauthenticated("unsupported mechanism; this listener offers %s", cmp.Or(strings.Join(c.Mechanisms(), ", "), "client certificates only")))
+		c.fail(unauthenticated("unsupported mechanism; this listener offers %s", cmp.Or(strings.Join(c.Mechanisms(), ", "), "no SASL mechanism")))
 	case m == wire.SASLPlain:
 		c.name, password, ok = parsePlain(message)
 	default:
@@ -251,8 +247,12 @@ func (c *Conn) identity() string { return cmp.Or(c.token, c.name) }
 
 func (c *Conn) countLogin() {
 	c.logins.succeeded.Add(1)
+	withoutSASL := "certificate"
+	if c.certificate == nil {
+		withoutSASL = "anonymous"
+	}
 	if c.logins.OnLogin != nil {
-		c.logins.OnLogin(c.newCaller(), cmp.Or(string(c.mechanism), "certificate"))
+		c.logins.OnLogin(c.newCaller(), cmp.Or(string(c.mechanism), withoutSASL))
 	}
 }
 

@@ -34,7 +34,7 @@ type Config struct {
 	NewID     func() wire.UUID // unpredictable
 	// OnFailure reports a failed login. who.Principal is the name claimed.
 	OnFailure func(who *admission.Caller, reason string)
-	// OnLogin, unless nil, reports a successful login by a SASL mechanism or by "certificate".
+	// OnLogin, unless nil, reports a successful login by a SASL mechanism, by "certificate" or as "anonymous".
 	OnLogin func(who *admission.Caller, mechanism string)
 }
 

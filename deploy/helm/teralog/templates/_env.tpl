@@ -14,6 +14,14 @@
 {{- with .Values.external.kafkaBasePort }}
 - {name: POD_EXTERNAL_KAFKA_BASE_PORT, value: {{ quote . }}}
 {{- end }}
+{{- $listeners := list }}
+{{- range .Values.kafkaListeners }}
+{{- $tls := hasKey . "tls" | ternary .tls $.Values.secure }}
+{{- $listeners = append $listeners (printf "%s %d %d tls=%t %s" .name (int .port) (int .basePort) $tls (.options | default "") | trim) }}
+{{- end }}
+{{- with $listeners }}
+- {name: POD_KAFKA_LISTENERS, value: {{ join ";" . | replace "$" "$$" | quote }}}
+{{- end }}
 # The founders. Further pods join them; do not extend the list.
 - name: TERALOG_PEERS
   value: "1@{{ $name }}-1.$(POD_DOMAIN):7401,2@{{ $name }}-2.$(POD_DOMAIN):7401,3@{{ $name }}-3.$(POD_DOMAIN):7401"

@@ -24,11 +24,32 @@
     {{- fail "the ports after external.basePort and external.kafkaBasePort overlap" }}
   {{- end }}
 {{- end }}
+{{- $names := ternary (list "default") list .Values.kafka }}
+{{- $ports := concat (list 7400 7401 7402 7480) (ternary (list 9092) list .Values.kafka) }}
+{{- $bases := compact (list $external.basePort $external.kafkaBasePort) }}
+{{- range $l := .Values.kafkaListeners }}
+  {{- if or (has .name $names) (has (int .port) $ports) }}
+    {{- fail (printf "kafkaListeners: the name %s or the port %d is taken" .name (int .port)) }}
+  {{- end }}
+  {{- $names = append $names .name }}
+  {{- $ports = append $ports (int .port) }}
+  {{- if .basePort }}
+    {{- range $bases }}
+      {{- if lt (max (sub . $l.basePort) (sub $l.basePort .)) (int64 $.Values.replicas) }}
+        {{- fail (printf "kafkaListeners: the ports after the basePort of %s overlap with others" $l.name) }}
+      {{- end }}
+    {{- end }}
+    {{- $bases = append $bases .basePort }}
+    {{- if and $external.type (hasKey . "tls") (not .tls) }}
+      {{- fail (printf "kafkaListeners: %s needs tls, since external.type exposes it" .name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- if and .Values.racks (lt (len .Values.racks) (int .Values.replicas)) }}
   {{- fail "racks needs an entry for every broker" }}
 {{- end }}
 {{- range $key, $_ := .Values.settings }}
-  {{- if regexMatch "^(node|data-dir|rack|peers|join|peer-ca|auth|admin-password-file|tenants|http|http-pprof|(http|kafka)-tls|tls-(cert|key|client-ca)|(.*-)?(listen|advertise))$" $key }}
+  {{- if regexMatch "^(node|data-dir|rack|peers|join|peer-ca|auth|admin-password-file|tenants|kafka-listener|http|http-pprof|(http|kafka)-tls|tls-(cert|key|client-ca)|(.*-)?(listen|advertise))$" $key }}
     {{- fail (printf "settings.%s cannot be set: the chart's ports and hooks depend on it" $key) }}
   {{- end }}
 {{- end }}

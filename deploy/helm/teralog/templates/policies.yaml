@@ -22,6 +22,9 @@ spec:
         {{- if .Values.kafka }}
         - port: kafka
         {{- end }}
+        {{- range .Values.kafkaListeners }}
+        - port: kafka-{{ int .port }}
+        {{- end }}
         {{- if .Values.external.type }}
         - port: external
         {{- end }}

@@ -25,6 +25,12 @@ spec:
     - {name: kafka, port: 9092}
     {{- end }}
 {{- $external := .Values.external }}
+{{- $bases := dict "external" $external.basePort "kafka" $external.kafkaBasePort }}
+{{- range .Values.kafkaListeners }}
+    {{- $port := print "kafka-" (int .port) }}
+    {{- $_ := set $bases $port .basePort }}
+    - {name: {{ $port }}, port: {{ int .port }}}
+{{- end }}
 {{- if $external.type }}
 {{- range $i := until (int .Values.replicas) }}
 {{- $n := add1 $i }}
@@ -43,7 +49,7 @@ spec:
   {{- end }}
   selector: {statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $n }}}
   ports:
-    {{- range $port, $base := dict "external" $external.basePort "kafka" $external.kafkaBasePort }}
+    {{- range $port, $base := $bases }}
     {{- if $base }}
     - name: {{ $port }}
       targetPort: {{ $port }}

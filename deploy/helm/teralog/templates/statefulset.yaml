@@ -71,6 +71,9 @@ spec:
             {{- if .Values.kafka }}
             - {name: kafka, containerPort: 9092}
             {{- end }}
+            {{- range .Values.kafkaListeners }}
+            - {name: kafka-{{ int .port }}, containerPort: {{ int .port }}}
+            {{- end }}
           # Recovery and catching up may take a day; a restart would not speed them up.
           startupProbe:
             exec: {command: [teralog-pod, started]}
