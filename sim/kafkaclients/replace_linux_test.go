@@ -100,7 +100,7 @@ func (r *replacement) connectOutside() {
 	r.eventually("the outside namespace", func() bool { return r.readFile("/proc/"+pid+"/comm") == "sleep\n" })
 	r.outside = []string{"nsenter", "--net", "--target", pid}
 	r.run("", "bash", "-ec", fmt.Sprintf(`ip link set lo up
-		ip link add public type veth peer name outside netns %s
+		ip link add name public type veth peer name outside netns %s
 		ip address add %s/30 dev public
 		ip link set public up
 		%s sh -ec 'ip address add %s/30 dev outside; ip link set outside up; ip link set lo up'`,

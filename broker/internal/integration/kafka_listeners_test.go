@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/bearer"
+	"github.com/teralog/teralog/internal/testidp"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
@@ -281,7 +282,7 @@ func TestKafkaListenersOfferTheirOwnLogins(t *testing.T) {
 			expect("a certificate", c.certificate, func() string { return dial(carol).whoAmI() })
 			expect("a partner's certificate", c.partner, func() string { return dial(pat).whoAmI() })
 			expect("PLAIN", c.plain, bySASL("PLAIN", "\x00alice\x00"+canary))
-			expect("a token", c.token, bySASL("OAUTHBEARER", bearer.Message(r.idp.Token("ann", nil, nil))))
+			expect("a token", c.token, bySASL("OAUTHBEARER", bearer.Message(r.idp.Token("ann", testidp.Claims{"roles": []string{}}, nil))))
 			if c.plain == "alice" { // a failed login falls back neither to the certificate nor to ANONYMOUS
 				expect("a wrong password", "closed", bySASL("PLAIN", fmt.Sprint("\x00user", i, "\x00wrong")))
 			}
