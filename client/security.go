@@ -24,6 +24,16 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 	return c.alterUser(ctx, wire.UserSetPassword, wire.User{Name: name}, password)
 }
 
+// ImportUser creates a user with verifiers that were derived elsewhere, one for each SCRAM
+// mechanism by which it can log in. With replace the user must exist, and only its password changes.
+func (c *Client) ImportUser(ctx context.Context, name string, verifiers []wire.Verifier, replace bool) error {
+	req := &wire.AlterUserRequest{Request: newRequest(), Action: wire.UserCreate, User: wire.User{Name: name}, Verifiers: verifiers}
+	if replace {
+		req.Action = wire.UserSetPassword
+	}
+	return sendChange(ctx, c.askAny, req, new(wire.AlterUserResponse))
+}
+
 // AlterUser sets a user's Tenant and Superuser, also for its open connections.
 func (c *Client) AlterUser(ctx context.Context, u wire.User) error {
 	return c.alterUser(ctx, wire.UserAlter, u, "")

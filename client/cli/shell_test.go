@@ -23,7 +23,7 @@ func newShell(t *testing.T, setup ...func(*inproc.Node)) shell {
 
 // commands are those of main that talk to a broker.
 var commands = map[string]func(context.Context, []string, io.Reader, io.Writer, io.Writer) error{
-	"topic": Topic, "produce": Produce, "consume": Consume, "offsets": Offsets,
+	"user": User, "topic": Topic, "produce": Produce, "consume": Consume, "offsets": Offsets,
 }
 
 // split cuts a command line at blanks; what stands between ' is one argument.

@@ -15,6 +15,7 @@ import (
 func User(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	return dispatch(ctx, "user", []subcommand{
 		{"create|add", "create a user", userCreate},
+		{"import", "create Kafka's users with their passwords, from a dump of its metadata", userImport},
 		{"ls|list", "list the users", userLs},
 		{"passwd", "replace a user's password", userPasswd},
 		{"alter", "change a user's roles, tenant or superuser status", userAlter},
