@@ -113,6 +113,9 @@ type TopicConfig struct {
 	TombstoneRetention time.Duration
 	DirtyRatio         float64
 
+	Compression  wire.Codec // for batches that arrive uncompressed; it applies from feature level 6
+	uncompressed bool       // only so that the setting reads back
+
 	Validate    Validation
 	Priority    Priority
 	Audit       AuditMode
@@ -312,6 +315,7 @@ var level4Settings = []TopicSetting{
 var level6Settings = []TopicSetting{
 	toggle("audit.flush", "sync", "ahead", func(c *TopicConfig) *bool { return &c.AuditAhead },
 		"what an audited read or write waits for: its own record, or a notice that covers the next few seconds"),
+	compressionSetting,
 }
 
 // TopicSettings lists every key a topic's settings may have, ascending.

@@ -74,7 +74,7 @@ func CanonicalSettings(given []wire.Setting) []wire.Setting {
 			value = trimItems(value)
 		}
 		if s != nil && (len(kv.Value) <= maxSettingValue || key == keyBacklogGroups) {
-			settings[n] = wire.Setting{Key: s.Key, Value: s.canonical(value, strings.HasSuffix(key, ".ms"))}
+			settings[n] = wire.Setting{Key: s.storedKey(), Value: s.canonical(value, strings.HasSuffix(key, ".ms"))}
 		}
 		// A name that only Kafka has takes every value that the Kafka listener would.
 		if kafka != nil && (s == nil || s.Key != key && kafka.Check(value) == nil && !s.takes(settings[n].Value)) {
@@ -119,7 +119,9 @@ func (i *Image) acceptSettings(given []wire.Setting, inherited ...wire.Setting) 
 		err = i.Require(feature.UnicodeNames, "an owner whose name is not ASCII")
 	}
 	for _, kv := range settings {
-		if s := findSetting(kv.Key); s == nil { // one of Kafka's
+		if kv == (wire.Setting{Key: keyKafkaCompression, Value: compressionSetting.Default}) && i.level < feature.KafkaSettings {
+			settings = withoutSetting(settings, kv.Key)
+		} else if s := findSetting(kv.Key); s == nil { // one of Kafka's
 			err = cmp.Or(err, i.requireKafkaSetting(kv.Key))
 		} else if s.Level > i.level {
 			if kv.Value != s.Default {

@@ -99,7 +99,7 @@ func pinned(config TopicConfig, own, inherited []wire.Setting) []wire.Setting {
 	unpinned, _, _ := readSettings(own, inherited...)
 	for _, s := range topicSettings {
 		if value := s.format(&config); value != s.format(&unpinned) && s.Key != KeyMirrorRole && s.Key != KeyMinRacks {
-			own = append(kafkaconfig.Without(own, s.Key), wire.Setting{Key: s.Key, Value: value})
+			own = append(kafkaconfig.Without(own, s.Key), wire.Setting{Key: s.storedKey(), Value: value})
 		}
 	}
 	return own

@@ -106,12 +106,12 @@ func (b Batch) appendSubset(dst []byte, d *Decoder, keep []bool, attr uint16) ([
 }
 
 // recompress compresses records in place if that shortens them, and returns the
-// codec and length. Zstd stands in for codecs that can only be read.
+// codec and length. Zstd stands in for Xerial, which can only be read.
 func recompress(c Codec, records []byte) (Codec, int) {
 	if c == None {
 		return None, len(records)
 	}
-	if !c.Known() {
+	if c == Xerial {
 		c = Zstd
 	}
 	var room []byte

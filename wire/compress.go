@@ -19,7 +19,7 @@ import (
 // A Codec names how the records section of a batch is compressed.
 type Codec uint8
 
-// The codecs. LZ4 and Xerial are written by Kafka clients only.
+// The codecs. Native producers write neither LZ4 nor Xerial.
 const (
 	None   Codec = 0
 	Gzip   Codec = 1 // one member
@@ -56,6 +56,20 @@ func ParseCodec(s string) (Codec, error) {
 	return None, fmt.Errorf("unknown codec %.40q: none, gzip, snappy and zstd are known", s)
 }
 
+// Compress compresses the records of the verified batch b in place, and returns the shorter
+// batch. It returns b unchanged if that has a codec or would not shrink. Zstd stands in for Xerial.
+func (b Batch) Compress(c Codec) Batch {
+	if b.Codec() != None {
+		return b
+	}
+	c, n := recompress(c, b[HeaderSize:])
+	if c != None {
+		b = b[:HeaderSize+n]
+		b.setRecords(b.Count(), b.RecordsLength(), b.Attributes()|uint16(c))
+	}
+	return b
+}
+
 // compressBound returns the room compress needs for a section of n bytes: the
 // longest form of any codec, and what a zstd encoder writes before it finds
 // that a block does not shrink and takes it back.
@@ -71,6 +85,8 @@ func (c Codec) compress(dst, src []byte) int {
 		n = gzipEncode(dst, src)
 	case Snappy:
 		n = inPlace(dst, s2.EncodeSnappy(dst, src))
+	case LZ4:
+		n = inPlace(dst, lz4.Append(dst[:0], src))
 	case Zstd:
 		e := zstdEncoders.Get().(*zstd.Encoder)
 		n = inPlace(dst, e.EncodeAll(src, dst[:0]))

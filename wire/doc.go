@@ -5,7 +5,8 @@
 // # Batches
 //
 // One form of a batch serves producer, leader, log file and consumer. The
-// leader stamps the header in place. It validates the records without changing them.
+// leader stamps the header in place. It validates the records, and changes them only
+// to apply a topic's compression.type.
 //
 //	 0 magic "TLB\x01"      4 headerCRC u32          8 batchLength u32     12 recordsCRC u32
 //	16 baseOffset i64                               24 appendTime i64
@@ -17,7 +18,7 @@
 //
 // headerCRC covers bytes 8 to 95 and is renewed by the stamp, which sets
 // baseOffset, appendTime, leaderEpoch and the time type. recordsCRC covers
-// everything from byte 96 on, as stored, and stays the producer's.
+// everything from byte 96 on, as stored.
 // recordsLength is the length of the records once uncompressed. Attributes:
 //
 //	| codec: bits 0-2 | append time is the records' time: 3 | transactional: 4 | control: 5 | 0 |

@@ -259,4 +259,7 @@ const (
 
 	// Replicas that have only fallen behind catch up in a fetch session of their own, which no move throttles.
 	UnthrottledCatchUp = 6
+
+	// Leaders apply compression.type. An older leader would refuse the retry of a batch that was compressed.
+	LeaderCompression = 6
 )

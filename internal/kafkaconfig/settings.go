@@ -10,9 +10,10 @@ const Prefix = "kafka."
 
 // The settings that have rules of their own.
 const (
-	CleanupPolicy = "cleanup.policy"
-	MinISR        = "min.insync.replicas"
-	RemoteStorage = "remote.storage.enable"
+	CleanupPolicy   = "cleanup.policy"
+	CompressionType = "compression.type"
+	MinISR          = "min.insync.replicas"
+	RemoteStorage   = "remote.storage.enable"
 
 	flushMessages = "flush.messages"
 	flushMillis   = "flush.ms"
@@ -39,7 +40,7 @@ var All = []Setting{
 	{Name: CleanupPolicy, Broker: "log.cleanup.policy", Native: CleanupPolicy, Values: policies},
 	{Name: "compression.gzip.level", Broker: "compression.gzip.level", Default: "-1", Values: integers(-1, 9)},
 	{Name: "compression.lz4.level", Broker: "compression.lz4.level", Default: "9", Values: integers(1, 17)},
-	{Name: "compression.type", Broker: "compression.type", Default: "producer", Values: words("producer", "uncompressed", "gzip", "lz4", "snappy", "zstd")},
+	{Name: CompressionType, Broker: CompressionType, Native: CompressionType, Values: words("producer", "uncompressed", "gzip", "lz4", "snappy", "zstd")},
 	{Name: "compression.zstd.level", Broker: "compression.zstd.level", Default: "3", Values: integers(-131072, 22)},
 	{Name: "delete.retention.ms", Broker: "log.cleaner.delete.retention.ms", Native: "tombstone.retention", Values: longs(0).millis(0, century)},
 	{Name: "errors.deadletterqueue.group.enable", Default: "false", Kafka44: true, Values: booleans},

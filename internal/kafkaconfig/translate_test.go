@@ -30,7 +30,8 @@ func TestTranslate(t *testing.T) {
 	f("flush.messages="+maxLong+";flush.ms="+maxLong, "[{flush.interval 1s}]")
 	f("cleanup.policy=delete, compact,delete", "[{cleanup.policy compact,delete}]")
 	f("cleanup.policy=;retention.ms=5", "[{cleanup.policy delete} {retention.age none} {retention.bytes none}]")
-	f("compression.type=lz4;preallocate=TRUE;leader.replication.throttled.replicas=0:1, 1:2", "[] <nil>")
+	f("compression.type=lz4", "[{compression.type lz4}]")
+	f("compression.lz4.level=1;preallocate=TRUE;leader.replication.throttled.replicas=0:1, 1:2", "[] <nil>")
 
 	f("retention.ms=-2", "retention.ms takes -1 to")
 	f("compression.type=brotli", "compression.type takes")

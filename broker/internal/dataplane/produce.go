@@ -26,7 +26,7 @@ type Produce struct {
 	Stream  *Stream // orders a connection's requests; nil: no order
 	Acks    int8
 	Timeout time.Duration // 0: none
-	Batches []wire.Batch  // each names its partition and is stamped in place
+	Batches []wire.Batch  // each names its partition, and is compressed and stamped in place
 	Body    *mem.Buf      // holds Batches and is retained as needed; may be nil
 
 	Routing []int32 // as in wire.ProduceRequest
@@ -41,6 +41,7 @@ type Produce struct {
 	// Admitted lists the batches that have passed AdmitBacklog, ascending.
 	Admitted []int
 	// NameOriginals gives a SEQUENCE_REUSED result the Base of the batch with the same sequences, if there is one.
+	// The listener must then compare their records, which a leader may have compressed.
 	NameOriginals bool
 
 	Validated bool // the listener has already checked the batches, their sizes and their records
@@ -76,6 +77,9 @@ type entry struct {
 	topic          *coord.Topic
 	trace          *writeTrace // nil unless sampled
 	unchecked      bool        // its compressed records await validation
+	compressible   bool        // this or another leader may have compressed it, in any attempt
+	codec          wire.Codec  // that a worker has yet to apply
+	sentCRC        uint32      // of its records as they arrived
 	partition      *repl.Partition
 	fence          routingFence
 	refusal        error                         // see storage.Rules.Refusal
@@ -166,6 +170,7 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	e.fence, e.refusal = fence, refusal
 	e.index, e.partition, e.bytes, e.records = i, partition, int64(len(batch)), int64(batch.Count())
 	e.topic, e.unchecked = topic, p.validates(topic) && compressed(batch)
+	e.planCompression(image, batch)
 	p.charged += e.bytes
 	return nil
 }
@@ -239,10 +244,7 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 	if p.Timed {
 		p.plane.verify.Record(p.plane.Now().Mono - p.began.Mono)
 	}
-	var deadline time.Duration
-	if p.Timeout > 0 {
-		deadline = p.began.Mono + p.Timeout
-	}
+	deadline := p.deadline()
 	for _, e := range p.entries {
 		if e.announced.Err() != nil {
 			e.refusal = errAuditBehind
@@ -274,6 +276,14 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 		p.append(partition, p.writes[from:to:to], postpone)
 	}
 	p.finishOne(nil)
+}
+
+// deadline is repl.Write.Deadline.
+func (p *Produce) deadline() time.Duration {
+	if p.Timeout <= 0 {
+		return 0
+	}
+	return p.began.Mono + p.Timeout
 }
 
 func (p *Produce) append(partition *repl.Partition, writes []repl.Write, postpone func(wire.Later)) {
@@ -312,6 +322,9 @@ func (p *Produce) reject(i int, err error) {
 }
 
 func (e *entry) finish(at storage.Appended, err error) {
+	if err != nil && e.maybeCompareOriginal(err) {
+		return
+	}
 	p := e.request
 	var ackedBy *repl.Partition
 	if err == nil && e.refusal == errAuditBehind {

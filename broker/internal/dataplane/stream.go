@@ -6,8 +6,8 @@ import (
 )
 
 // A Stream keeps the produce requests of one connection in order while workers
-// validate them in parallel. The memory budget bounds its length. The zero
-// value is ready to use.
+// validate or compress them in parallel. The memory budget bounds its length. The
+// zero value is ready to use.
 type Stream struct {
 	undispatched atomic.Int32
 

@@ -10,7 +10,7 @@ import (
 const (
 	// maxValidations bounds the produce requests that wait for a validator.
 	maxValidations = 1 << 14
-	// validateSlice is how many decompressed bytes a request gets before it
+	// validateSlice is how many uncompressed bytes a request gets before it
 	// goes to the back of the queue.
 	validateSlice = 16 << 20
 )
@@ -49,10 +49,10 @@ func (p *Produce) checkRecords(batch wire.Batch, t *coord.Topic) error {
 func compressed(b wire.Batch) bool { return b.Codec() != wire.None }
 
 func (p *Produce) needsWorker() bool {
-	return slices.ContainsFunc(p.entries, func(e *entry) bool { return e.unchecked })
+	return slices.ContainsFunc(p.entries, func(e *entry) bool { return e.unchecked || e.codec != wire.None })
 }
 
-// validateLater releases p in its stream once its compressed batches are checked, and its writes announced.
+// validateLater releases p in its stream once its batches are checked and compressed, and its writes announced.
 func (p *Produce) validateLater() {
 	switch gate := p.pendingAnnouncement(); {
 	case p.needsWorker():
@@ -86,6 +86,10 @@ func (p *Produce) validateSome() {
 	defer p.decoder.Release()
 	for i, bytes := 0, 0; i < len(p.entries) && bytes < validateSlice; i++ {
 		e := p.entries[i]
+		if e.codec != wire.None {
+			bytes += int(e.bytes)
+			e.compress()
+		}
 		if !e.unchecked {
 			continue
 		}

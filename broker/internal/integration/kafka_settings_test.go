@@ -67,10 +67,10 @@ func TestSettingsReadBackUnchanged(t *testing.T) {
 		c.expect(c.configure(topicResource, "t", names...), protocol.OK) // as MirrorMaker does
 		c.expect(cluster.Broker(1).Image().Topic("t") == image.Topic("t"), true)
 
-		c.configure(topicResource, "t", "compression.type=lz4", "retention.ms=0")
+		c.configure(topicResource, "t", "compression.type=lz4", "compression.lz4.level=1", "retention.ms=0")
 		var d wire.DescribeTopicsResponse
 		c.expect(cluster.Call(1, &wire.DescribeTopicsRequest{}, &d), nil)
-		c.expect(d.Topics[0].Settings[len(coord.TopicSettings()):], "[{kafka.compression.type lz4}]")
+		c.expect(d.Topics[0].Settings[len(coord.TopicSettings()):], "[{kafka.compression.lz4.level 1}]")
 	})
 }
 

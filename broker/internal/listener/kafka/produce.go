@@ -219,7 +219,7 @@ func (p *produce) appended(err error) {
 		case err != nil:
 			p.fail(b.result, err)
 		case mayBeRebuilt(p.Results[i]): // there is no memory to keep the batch
-			p.fail(b.result, errOriginalUnread)
+			p.fail(b.result, dataplane.ErrOriginalUnread)
 		default:
 			h.setProduceResult(p, b, &p.Results[i])
 		}

@@ -10,8 +10,9 @@ import (
 )
 
 // A partition recognizes a retry by its sequences and its CRC, and Kafka by the sequences
-// alone. sarama builds a retry anew, with new timestamps. Trusting the sequences would
-// acknowledge and drop other records too, so the listener compares with the stored batch.
+// alone. sarama builds a retry anew, with new timestamps, and a leader may have compressed
+// the original in another way. Trusting the sequences would acknowledge and drop other
+// records too, so the listener compares with the stored batch.
 
 // mayBeRebuilt reports whether a batch was refused for having the sequences of the one at r.Base.
 func mayBeRebuilt(r wire.ProduceResult) bool { return r.Code == wire.CodeSequenceReused && r.Base >= 0 }
@@ -54,15 +55,13 @@ func (h *produceHandler) settleRebuilt(p *produce, i int) error {
 		h.data.Fetch(f)
 	})
 	if err != nil {
-		return errOriginalUnread
+		return dataplane.ErrOriginalUnread
 	}
-	stored, code := wire.Batch(slices.Clone(f.Results[0].Data)), f.Results[0].Code
+	stored := wire.Batch(slices.Clone(f.Results[0].Data))
 	f.Release()
 	switch {
-	case code == wire.CodeOutOfRange || code == wire.CodeCorrupt:
-		return nil // nothing is left to compare with, so the refusal stands
-	case len(stored) == 0:
-		return errOriginalUnread
+	case !dataplane.IsWhole(stored, at.Offset): // a refusal would claim that the records were never stored
+		return dataplane.ErrOriginalUnread
 	case !h.sameRecords(stored, retry):
 		return nil
 	}
@@ -89,8 +88,6 @@ func (h *produceHandler) settleRebuilt(p *produce, i int) error {
 	}
 	return nil
 }
-
-var errOriginalUnread = wire.Errorf(wire.CodeTimeout, "the batch that this one may repeat cannot be read yet")
 
 // sameRecords reports whether two batches differ only in timestamps and compression.
 func (h *produceHandler) sameRecords(a, b wire.Batch) bool {

@@ -218,6 +218,7 @@ func (h *topicHandler) topicSettings(configs []protocol.Config) (settings []wire
 // level2Settings rewrites settings for a controller that knows only those of level 2.
 func level2Settings(image *coord.Image, given []wire.Setting) ([]wire.Setting, error) {
 	settings, err := kafkaconfig.Translate(given)
+	settings = kafkaconfig.Without(settings, kafkaconfig.CompressionType) // it has no effect at this level
 	for _, s := range coord.TopicSettings() {
 		if at := slices.IndexFunc(settings, func(kv wire.Setting) bool { return kv.Key == s.Key }); at >= 0 && s.Level > feature.KafkaListener {
 			if settings[at].Value != s.Default {

@@ -72,6 +72,10 @@ func describedSettings(t *coord.Topic, level coord.Level) (all []wire.Setting) {
 			all = append(all, s)
 		}
 	}
+	compression := kafkaconfig.Named(kafkaconfig.CompressionType)
+	if value, ok := compression.In(t.Settings); ok && level < feature.LeaderCompression {
+		all = append(all, wire.Setting{Key: compression.Key(), Value: value})
+	}
 	for _, s := range kafkaconfig.Ineffective(t.Settings) {
 		if len(s.Value) > maxBytes {
 			s.Value = s.Value[:maxBytes] + "..."

@@ -1,0 +1,104 @@
+package dataplane
+
+import (
+	"errors"
+	"hash/crc32"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A leader applies compression.type on a validator, and in the request's own memory.
+//
+// A partition recognizes a retry by the CRC of its stored bytes. Those differ if the setting has
+// changed since the original, or if another leader's encoder has written it. The partition then
+// refuses the retry as SEQUENCE_REUSED, and the leader compares the records of the original.
+
+// minCompressedBytes is the size of records below which a codec saves too little to pay for a worker.
+const minCompressedBytes = 128
+
+// ErrOriginalUnread is indefinite, because the batch may be a retry of one that was stored.
+var ErrOriginalUnread = wire.Errorf(wire.CodeTimeout, "the batch that this one may repeat cannot be read")
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// planCompression notes what is to happen to the batch of e. It leaves the broker's own
+// batches alone, since a coordinator looks for them in the log by their CRC.
+func (e *entry) planCompression(image *coord.Image, batch wire.Batch) {
+	e.codec, e.sentCRC = wire.None, batch.RecordsCRC()
+	e.compressible = e.request.Caller != nil && !compressed(batch) &&
+		batch.RecordsLength() >= minCompressedBytes && image.Level() >= feature.LeaderCompression
+	if e.compressible {
+		e.codec = e.topic.Config.Compression
+	}
+}
+
+// compress runs on a worker.
+func (e *entry) compress() {
+	batch := &e.request.Batches[e.index]
+	*batch = batch.Compress(e.codec)
+	e.codec, e.bytes = wire.None, int64(len(*batch))
+}
+
+// maybeCompareOriginal takes over a refusal that compression may have caused, and reports
+// whether it did. It then calls finish again.
+func (e *entry) maybeCompareOriginal(refusal error) bool {
+	p := e.request
+	reused, ok := errors.AsType[reusedSequences](refusal)
+	if !ok || reused.Original() < 0 || !e.compressible || p.NameOriginals {
+		return false
+	}
+	e.compressible = false
+	id := e.partition.ID()
+	at := wire.FetchPartition{
+		Topic: id.Topic, Partition: id.Partition, Offset: reused.Original(), Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1,
+	}
+	f := &Fetch{Positions: []wire.FetchPartition{at}, MinBytes: 1, MaxBytes: 1, MaxWait: p.Timeout, Form: Bytes}
+	end := func(at storage.Appended, err error) {
+		f.Release()
+		e.finish(at, err)
+	}
+	f.Done = func(err error) {
+		if err != nil || !p.plane.validators.Submit(func() { e.compareOriginal(f, refusal, end) }, nil) {
+			end(storage.Appended{}, ErrOriginalUnread)
+		}
+	}
+	// The caller is the partition's event loop, which must not read.
+	if !p.plane.validators.Submit(func() { p.plane.Fetch(f) }, nil) {
+		e.finish(storage.Appended{}, ErrOriginalUnread)
+	}
+	return true
+}
+
+// compareOriginal ends the write as a retry if f has read its records, and with the refusal if it has read others.
+func (e *entry) compareOriginal(f *Fetch, refusal error, end func(storage.Appended, error)) {
+	p, stored := e.request, wire.Batch(f.Results[0].Data)
+	var decoder wire.Decoder
+	defer decoder.Release()
+	if !IsWhole(stored, f.Positions[0].Offset) {
+		end(storage.Appended{}, ErrOriginalUnread)
+		return
+	}
+	stored = stored[:stored.Len()]
+	switch records, err := decoder.Section(stored); {
+	case err != nil:
+		end(storage.Appended{}, ErrOriginalUnread)
+	case crc32.Checksum(records, castagnoli) != e.sentCRC:
+		end(storage.Appended{}, refusal)
+	default:
+		// The partition decides about fencing and acks as for any retry. The Refusal keeps it from appending.
+		w := repl.Write{
+			Batch: stored, Acks: p.Acks, Rules: storage.Rules{Refusal: ErrOriginalUnread},
+			Deadline: p.deadline(), Since: p.began.Mono, At: &e.at, Done: end,
+		}
+		p.append(e.partition, []repl.Write{w}, nil)
+	}
+}
+
+// IsWhole reports whether fetched bytes begin with the batch at an offset, and compaction has left all its records.
+func IsWhole(fetched wire.Batch, base wire.Offset) bool {
+	return len(fetched) >= wire.HeaderSize && fetched.BaseOffset() == base && fetched.Count() > int(fetched.LastOffsetDelta())
+}

@@ -1,0 +1,217 @@
+package integration
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A compressedTopic is partition 0 of the topic "t", through the native protocol.
+type compressedTopic struct {
+	*kafkaClient
+	cluster *testcluster.Cluster
+	id      wire.TopicID
+	leader  int
+	site    string
+}
+
+func onCompressedTopic(t *testing.T, nodes int, codec string, f func(*compressedTopic), options ...testcluster.Option) {
+	onCluster(t, nodes, func(cluster *testcluster.Cluster, c *kafkaClient) {
+		c.expect(c.create("compression.type", codec).Message, "")
+		leader := int(c.describe().Partitions[0].Leader)
+		f(&compressedTopic{dialKafka(c.T, cluster, leader), cluster, cluster.Broker(1).Image().Topic("t").ID, leader, ""})
+	}, options...)
+}
+
+func compressible(n int) string { return strings.Repeat(fmt.Sprint("order ", n), 200) }
+
+// request returns a write of one record by producer 2.
+func (c *compressedTopic) request(sequence int32, value string, codec wire.Codec) *wire.ProduceRequest {
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: c.id, Producer: 2, BaseSequence: sequence, Codec: codec, MaxBytes: 4 << 20})
+	builder.Add(1000, []byte("key"), []byte(value), nil)
+	buf, _ := builder.Build()
+	return &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 5000, Batches: []wire.Batch{buf.B}}
+}
+
+func (c *compressedTopic) dial() *wire.Conn {
+	c.Helper()
+	conn, err := wire.Dial(c.Context(), c.cluster.Net, c.site+testcluster.Addr(c.leader), wire.DialOptions{})
+	if err != nil {
+		c.Fatal(err)
+	}
+	return conn
+}
+
+func (c *compressedTopic) write(req *wire.ProduceRequest, code wire.Code, offset wire.Offset) {
+	c.Helper()
+	var resp wire.ProduceResponse
+	conn := c.dial()
+	defer conn.Close()
+	if err := conn.Do(c.Context(), req, &resp); err != nil || resp.Results[0].Code != code || resp.Results[0].Base != offset {
+		c.Fatalf("got %+v, %v; want %v at offset %d", resp.Results, err, code, offset)
+	}
+}
+
+func (c *compressedTopic) set(codec string) {
+	c.Helper()
+	c.expect(c.configure(topicResource, "t", "compression.type="+codec), protocol.OK)
+	time.Sleep(time.Second)
+}
+
+// stored returns the codecs and values of the partition's batches.
+func (c *compressedTopic) stored() (codecs []wire.Codec, values []string) {
+	c.Helper()
+	at := wire.FetchPartition{Topic: c.id, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 16 << 20}
+	var resp wire.FetchResponse
+	conn := c.dial()
+	defer conn.Close()
+	buf, err := conn.DoBuf(c.Context(), &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 16 << 20, Partitions: []wire.FetchPartition{at}}, &resp)
+	if err != nil {
+		c.Fatal(err)
+	}
+	defer buf.Release()
+	for batch, err := range wire.Batches(resp.Partitions[0].Data) {
+		if err == nil {
+			err = batch.Verify()
+		}
+		if err == nil {
+			codecs = append(codecs, batch.Codec())
+			err = batch.Records(new(wire.Decoder), func(r *wire.Record) error {
+				values = append(values, string(r.Value))
+				return nil
+			})
+		}
+		if err != nil {
+			c.Fatal(err)
+		}
+	}
+	return codecs, values
+}
+
+func TestCompressionLeavesOtherBatchesAlone(t *testing.T) {
+	noise := make([]byte, 4096)
+	rand.NewChaCha8([32]byte{}).Read(noise)
+	for _, codec := range []string{"gzip", "snappy", "lz4", "zstd"} {
+		onCompressedTopic(t, 1, codec, func(c *compressedTopic) {
+			want := []string{compressible(0), compressible(1), string(noise), "small"}
+			for n, sent := range []wire.Codec{wire.None, wire.Snappy, wire.None, wire.None} {
+				c.write(c.request(int32(n), want[n], sent), wire.CodeOK, wire.Offset(n))
+			}
+			c.write(c.request(4, string(bytes.Repeat([]byte{1}, 2<<20)), wire.None), wire.CodeTooLarge, -1)
+			codecs, values := c.stored()
+			c.expect(codecs, "["+codec+" snappy none none]")
+			c.expect(values, want)
+		})
+	}
+}
+
+func TestCompressionKeepsTheOrderOfAConnection(t *testing.T) {
+	onCompressedTopic(t, 1, "gzip", func(c *compressedTopic) {
+		const n = 60
+		for i := range n { // a small batch needs no worker, and could overtake
+			c.sendBatch(-1, batch(int32(i), strings.Repeat(compressible(i), i%3*10)))
+		}
+		for i := range n {
+			c.expectAck(protocol.OK, i)
+		}
+		codecs, _ := c.stored()
+		c.expect(codecs[:3], "[none gzip gzip]")
+	})
+}
+
+func TestRetriesAcrossChangesOfCompression(t *testing.T) {
+	onCompressedTopic(t, 3, "producer", func(c *compressedTopic) {
+		settings, written := []string{"producer", "lz4", "zstd", "uncompressed"}, 0
+		retryAll := func() {
+			c.Helper()
+			for n := range written {
+				conditional := c.request(int32(n), compressible(n), wire.None)
+				conditional.Conditional, conditional.ExpectedEnd = true, wire.Offset(2*n)
+				c.write(conditional, wire.CodeOK, wire.Offset(2*n))
+				c.produce(batch(int32(n), compressible(n)), protocol.OK, 2*n+1)
+				c.write(c.request(int32(n), compressible(9), wire.None), wire.CodeSequenceReused, -1)
+				c.produce(batch(int32(n), compressible(9)), protocol.InvalidRecord, -1)
+			}
+		}
+		for _, codec := range settings {
+			c.set(codec)
+			written++
+			retryAll() // the last one is new
+		}
+
+		c.set("snappy")
+		c.cluster.Stop(c.leader)
+		time.Sleep(5 * time.Second)
+		c.leader = int(dialKafka(c.T, c.cluster, c.leader%3+1).describe().Partitions[0].Leader)
+		c.kafkaClient = dialKafka(c.T, c.cluster, c.leader)
+		retryAll()
+		codecs, _ := c.stored()
+		c.expect(codecs, "[none none lz4 lz4 zstd zstd none none]")
+	})
+}
+
+func TestRetryOfADeletedOriginalIsNotRefused(t *testing.T) {
+	onCompressedTopic(t, 1, "lz4", func(c *compressedTopic) {
+		c.write(c.request(0, compressible(0), wire.None), wire.CodeOK, 0)
+		c.produce(batch(0, compressible(0)), protocol.OK, 1)
+		c.expect(c.cluster.Call(1, &wire.TrimRequest{Topic: c.id, Before: 2}, new(wire.TrimResponse)), nil)
+		c.write(c.request(0, compressible(0), wire.None), wire.CodeOK, 0)
+		c.set("producer")
+		c.write(c.request(0, compressible(0), wire.None), wire.CodeTimeout, -1)
+		c.produce(batch(0, compressible(0)), protocol.RequestTimedOut, -1)
+		c.write(c.request(1, compressible(1), wire.None), wire.CodeOK, 2)
+	})
+}
+
+func TestCompressionWaitsForItsLevel(t *testing.T) {
+	onCompressedTopic(t, 1, "lz4", func(c *compressedTopic) {
+		set := []wire.Setting{{Key: "compression.type", Value: "ZSTD"}}
+		c.expect(c.cluster.Call(1, &wire.AlterTopicRequest{Request: wire.UUID{1}, Action: wire.TopicConfigure, Name: "t", Set: set}, new(wire.AlterTopicResponse)), nil)
+		c.expect(c.cluster.Broker(1).Image().Topic("t").Overrides(), "[{kafka.compression.type zstd}]") // which the last release reads
+		var d wire.DescribeTopicsResponse
+		c.expect(c.cluster.Call(1, &wire.DescribeTopicsRequest{}, &d), nil)
+		c.expect(d.Topics[0].Settings[len(d.Topics[0].Settings)-1], "{kafka.compression.type zstd}")
+		c.write(c.request(0, compressible(0), wire.None), wire.CodeOK, 0)
+
+		c.expect(c.cluster.Call(1, &wire.AlterClusterRequest{Request: wire.UUID{2}, Action: wire.ClusterUpgrade}, new(wire.AlterClusterResponse)), nil)
+		c.write(c.request(0, compressible(0), wire.None), wire.CodeOK, 0)
+		c.write(c.request(1, compressible(1), wire.None), wire.CodeOK, 1)
+		codecs, _ := c.stored()
+		c.expect(codecs, "[none zstd]")
+	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level(feature.LeaderCompression - 1) })
+}
+
+func TestCopyFollowsCompressionAndKeepsItsBytes(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1)
+		a.create("orders", 1)
+		source := &compressedTopic{&kafkaClient{T: t}, a.Cluster, a.Broker(1).Image().Topic("orders").ID, 1, "a"}
+		source.write(source.request(0, compressible(0), wire.None), wire.CodeOK, 0)
+		for n, codec := range []wire.Codec{wire.LZ4, wire.Zstd} {
+			a.must(a.AlterTopic(a.ctx, "orders", client.TopicChange{Set: []wire.Setting{{Key: "compression.type", Value: codec.String()}}}))
+			source.write(source.request(int32(n+1), compressible(n), wire.None), wire.CodeOK, wire.Offset(n+1))
+			if n == 0 {
+				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+			}
+			b.settle("dr")
+			b.Await("the setting", func() bool { return b.Broker(1).Image().Topic("orders").Config.Compression == codec })
+		}
+		copied := &compressedTopic{&kafkaClient{T: t}, b.Cluster, b.Broker(1).Image().Topic("orders").ID, 1, "b"}
+		codecs, _ := copied.stored()
+		b.want("codecs of the copy", codecs, "[none lz4 zstd]")
+	})
+}

@@ -1,0 +1,51 @@
+package coord
+
+import (
+	"fmt"
+
+	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/wire"
+)
+
+// keyKafkaCompression stores compression.type, however it was given. Brokers of level 3 can read
+// that key, and topics from before level 6 already have it.
+const keyKafkaCompression = kafkaconfig.Prefix + kafkaconfig.CompressionType
+
+var compressionSetting = TopicSetting{
+	Key: kafkaconfig.CompressionType, Default: "producer", Bounds: "producer, uncompressed, gzip, snappy, lz4, zstd",
+	Doc:    "the codec with which the leader compresses batches that arrive uncompressed; with producer and uncompressed it changes no batch",
+	parse:  parseCompression,
+	inside: func(*TopicConfig) bool { return true },
+	format: formatCompression,
+}
+
+func parseCompression(c *TopicConfig, s string) error {
+	c.Compression, c.uncompressed = wire.None, s == "uncompressed"
+	for _, codec := range []wire.Codec{wire.Gzip, wire.Snappy, wire.LZ4, wire.Zstd} {
+		if s == codec.String() {
+			c.Compression = codec
+		}
+	}
+	if formatCompression(c) != s {
+		return fmt.Errorf("%.40q is not a codec", s)
+	}
+	return nil
+}
+
+func formatCompression(c *TopicConfig) string {
+	switch {
+	case c.uncompressed:
+		return "uncompressed"
+	case c.Compression == wire.None:
+		return "producer"
+	}
+	return c.Compression.String()
+}
+
+// storedKey returns the key under which a topic keeps the setting.
+func (s *TopicSetting) storedKey() string {
+	if s.Key == kafkaconfig.CompressionType {
+		return keyKafkaCompression
+	}
+	return s.Key
+}
