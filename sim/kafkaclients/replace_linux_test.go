@@ -108,7 +108,7 @@ func (r *replacement) connectOutside() {
 }
 
 func (r *replacement) issue(name string) testca.Pair {
-	hosts := []net.IP{{127, 0, 0, 1}, net.ParseIP(publicHost)}
+	hosts := []net.IP{net.ParseIP(publicHost)}
 	return r.ca.Issue(x509.Certificate{Subject: pkix.Name{CommonName: name}, IPAddresses: hosts, DNSNames: []string{"localhost", "127.0.0.1", publicHost}})
 }
 

@@ -93,7 +93,7 @@ func (ca *CA) Issue(template x509.Certificate) Pair {
 	if template.DNSNames == nil {
 		template.DNSNames = []string{"broker", "localhost"}
 	}
-	template.IPAddresses = []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}
+	template.IPAddresses = append([]net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}, template.IPAddresses...)
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	der, err := x509.CreateCertificate(rand.Reader, fill(template), ca.cert, &key.PublicKey, ca.key)
 	if err != nil {
