@@ -426,6 +426,7 @@ func (c *Call) queue(b *mem.Buf, h responseHeader, fs []FileRange) *serverConn {
 		b.Release()
 		return nil
 	}
+	c.conn.server.failed(c.API, h.code)
 	p := transport.Message{Head: b, Responses: 1, ReadyAt: c.ended()}
 	if len(fs) > 0 {
 		c.attachFiles(&p, fs)

@@ -64,6 +64,8 @@ type Server struct {
 	// Refused hears of each refusal the server makes by itself. It must only
 	// note it.
 	Refused func(l Limit, remote string)
+	// Failed, if set, is told of each error response to a request. It must not block.
+	Failed func(API, Code)
 	// Unfit hears of each connection ended for how it began: reason is "tls" for a
 	// handshake that failed and for plaintext where TLS is spoken, "plaintext" for the
 	// reverse. It must only note it.
@@ -482,4 +484,10 @@ func (s *Server) snapshot() []*serverConn {
 		conns = append(conns, c)
 	}
 	return conns
+}
+
+func (s *Server) failed(api API, code Code) {
+	if code != CodeOK && s.Failed != nil {
+		s.Failed(api, code)
+	}
 }

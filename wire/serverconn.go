@@ -285,6 +285,7 @@ var noMemory = map[Limit]string{
 func (c *serverConn) refuse(h requestHeader, n int, hit Limit) {
 	c.server.count.busy.Add(1)
 	c.server.refused(hit, c.remote())
+	c.server.failed(h.api, CodeBusy)
 	c.discharge(int64(c.charged))
 	c.charged = 0
 	c.in.Skip(n)

@@ -10,10 +10,13 @@
 #       tls_config: {ca_file: ca.crt}
 #       basic_auth: {username: monitor, password_file: monitor.password}
 #
+# If it scrapes several clusters, such as a source and its standby, give the targets of each
+# a label of their own, as in labels: {cluster: east}. Every alert then carries it.
+#
 # Severity page needs action now, ticket within a day. Each alert's runbook is the section of the
 # manual that says what to do. The Debian package has the manual in /usr/share/doc/teralog.
 #
-# Check it with: promtool check rules alerts.yml
+# Check it with: promtool check rules alerts.yml && promtool test rules alerts_test.yml
 groups:
   - name: teralog-serving
     rules:
@@ -27,14 +30,14 @@ groups:
       # These two report what `teralog cluster health` does. Lost redundancy alone
       # pages no one: TeralogBrokerFenced and TeralogUnderReplicated cover it.
       - alert: TeralogUnhealthy
-        expr: sum by (job, kind) (teralog_health_findings{severity="problem", kind!~"broker_down|under_replicated"}) > 0
+        expr: sum by (job, cluster, kind) (teralog_health_findings{severity="problem", kind!~"broker_down|under_replicated"}) > 0
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "the cluster has the problem {{ $labels.kind }}; teralog cluster health gives the cause and the command that helps"
           runbook: "docs/monitor/findings.md#{{ $labels.kind }}"
       - alert: TeralogHealthWarning
-        expr: sum by (job, kind) (teralog_health_findings{severity="warning", kind!="configuration"}) > 0
+        expr: sum by (job, cluster, kind) (teralog_health_findings{severity="warning", kind!="configuration"}) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -105,7 +108,7 @@ groups:
           summary: "an fsync in {{ $labels.dir }} of {{ $labels.instance }} has run for {{ $value }} s; at flush-lost the directory goes offline"
           runbook: "docs/monitor/findings.md#disk_slow"
       - alert: TeralogFlushSlow
-        expr: histogram_quantile(0.99, sum by (instance, dir, le) (rate(teralog_flush_seconds_bucket[10m]))) > 1
+        expr: histogram_quantile(0.99, sum by (job, cluster, instance, dir, le) (rate(teralog_flush_seconds_bucket[10m]))) > 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -135,7 +138,7 @@ groups:
   - name: teralog-limits
     rules:
       - alert: TeralogRefuses
-        expr: sum by (instance, reason) (rate(teralog_refused_total[5m])) > 1
+        expr: sum by (job, cluster, instance, reason) (rate(teralog_refused_total[5m])) > 1
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -149,14 +152,14 @@ groups:
           summary: "{{ $labels.instance }} is refusing connections"
           runbook: "docs/monitor/alerts.md#load"
       - alert: TeralogDescriptors
-        expr: process_open_fds / process_max_fds > 0.8 and on (instance, job) teralog_build
+        expr: process_open_fds / process_max_fds > 0.8 and on (instance, job, cluster) teralog_build
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors in use"
           runbook: "docs/monitor/alerts.md#load"
       - alert: TeralogProduceSlow
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(teralog_request_seconds_bucket{api="Produce"}[10m]))) > 1
+        expr: histogram_quantile(0.99, sum by (job, cluster, instance, le) (rate(teralog_request_seconds_bucket{api="Produce"}[10m]))) > 1
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -191,28 +194,28 @@ groups:
           summary: "{{ $labels.instance }} is far slower than its peers and demoted; see teralog cluster health"
           runbook: "docs/monitor/findings.md#broker_slow"
       - alert: TeralogBrokerFenced
-        expr: teralog_broker_up == 0 and on (instance, job) teralog_controller == 1
+        expr: teralog_broker_up == 0 and on (instance, job, cluster) teralog_controller == 1
         for: 5m
         labels: {severity: ticket}
         annotations:
           summary: "node {{ $labels.node }} is out of service; see teralog node ls"
           runbook: "docs/monitor/findings.md#broker_down"
       - alert: TeralogPartitionsLeaderless
-        expr: teralog_cluster_partitions_offline > 0 and on (instance, job) teralog_controller == 1
+        expr: teralog_cluster_partitions_offline > 0 and on (instance, job, cluster) teralog_controller == 1
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "{{ $value }} partitions have no leader; see teralog cluster health"
           runbook: "docs/monitor/findings.md#partitions_offline"
       - alert: TeralogUnderMinISR
-        expr: teralog_cluster_partitions_under_min_isr > 0 and on (instance, job) teralog_controller == 1
+        expr: teralog_cluster_partitions_under_min_isr > 0 and on (instance, job, cluster) teralog_controller == 1
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "{{ $value }} partitions have too few in-sync replicas to commit records"
           runbook: "docs/monitor/findings.md#under_min_isr"
       - alert: TeralogUnderReplicated
-        expr: teralog_cluster_partitions_under_replicated > 0 and on (instance, job) teralog_controller == 1
+        expr: teralog_cluster_partitions_under_replicated > 0 and on (instance, job, cluster) teralog_controller == 1
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -277,28 +280,28 @@ groups:
   - name: teralog-groups
     rules:
       - alert: TeralogGroupLag
-        expr: max by (job, group, topic) (teralog_group_lag_seconds) > 600
+        expr: max by (job, cluster, group, topic) (teralog_group_lag_seconds unless ignoring (topic) teralog_group_standby == 1) > 600
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: "group {{ $labels.group }} is {{ $value | humanizeDuration }} behind on {{ $labels.topic }}; see teralog group why"
           runbook: "docs/monitor/alerts.md#applications-and-mirrors"
       - alert: TeralogGroupStopped
-        expr: max by (job, group) (teralog_group_stopped) == 1
+        expr: max by (job, cluster, group) (teralog_group_stopped) == 1
         for: 2m
         labels: {severity: page}
         annotations:
           summary: "records wait for group {{ $labels.group }}, which has no members; start its service"
           runbook: "docs/monitor/findings.md#group_stopped"
       - alert: TeralogWorkOverdue
-        expr: max by (job, group) (teralog_group_oldest_unfinished_seconds) > 900
+        expr: max by (job, cluster, group) (teralog_group_oldest_unfinished_seconds) > 900
         for: 2m
         labels: {severity: page}
         annotations:
           summary: "group {{ $labels.group }} has not finished a record from {{ $value | humanizeDuration }} ago; see teralog group why"
           runbook: "docs/monitor/alerts.md#applications-and-mirrors"
       - alert: TeralogBacklogFull
-        expr: max by (job, topic) (teralog_backlog_bytes) >= max by (job, topic) (teralog_backlog_limit_bytes)
+        expr: max by (job, cluster, topic) (teralog_backlog_bytes) >= max by (job, cluster, topic) (teralog_backlog_limit_bytes unless teralog_backlog_standby == 1)
         for: 1m
         labels: {severity: page}
         annotations:
@@ -312,7 +315,7 @@ groups:
           summary: "a group's backlog or a hold fills {{ $labels.dir }} in {{ $value | humanizeDuration }}; teralog cluster health names it"
           runbook: "docs/monitor/alerts.md#applications-and-mirrors"
       - alert: TeralogGroupOvertaken
-        expr: teralog_group_overtaken_partitions > 0
+        expr: teralog_group_overtaken_partitions > 0 unless teralog_group_standby == 1
         for: 1m
         labels: {severity: page}
         annotations:
@@ -332,7 +335,7 @@ groups:
           summary: "members of groups on {{ $labels.instance }} keep timing out; the group_rebalanced events name them"
           runbook: "docs/monitor/alerts.md#applications-and-mirrors"
       - alert: TeralogDeadLetters
-        expr: max by (job, group) (teralog_group_dead_letters) > 0
+        expr: max by (job, cluster, group) (teralog_group_dead_letters unless teralog_group_standby == 1) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
@@ -355,7 +358,7 @@ groups:
   - name: teralog-security
     rules:
       - alert: TeralogAuditStalled
-        expr: max by (job) (teralog_audit_pending) > 0 unless sum by (job) (rate(teralog_audit_records_total[5m])) > 0
+        expr: max by (job, cluster) (teralog_audit_pending) > 0 unless sum by (job, cluster) (rate(teralog_audit_records_total[5m])) > 0
         for: 5m
         labels: {severity: page}
         annotations:

@@ -18,6 +18,7 @@ await teralog cluster health
 teralog topic create t -p 3 -c backlog.groups=readers -c backlog.bytes=1GiB
 for i in $(seq 2000); do echo "$i" && sleep 0.1; done | teralog produce t -q 2>producer.log &
 teralog consume t -g readers -n 1 >/dev/null
+teralog topic create t -p 3 2>/dev/null && fail "the topic was created twice" # for the panel of errors
 mkdir backups
 teralog backup create --to "file://$work/backups"
 teralog serve --data-dir source --listen 127.0.0.1:7500 >source.log 2>&1 &
@@ -25,7 +26,7 @@ await teralog topic create copied --if-not-exists --servers 127.0.0.1:7500
 teralog mirror create standby --source 127.0.0.1:7500 --topics copied
 
 api() { curl -fsS -G "http://127.0.0.1:9090/api/v1/$1" --data-urlencode "$2" | jq -e "$3"; }
-mapfile -t queries < <(jq -r '.panels[].targets[].expr' "$deploy/grafana/teralog.json" | sed 's/$job/teralog/g; s/$__rate_interval/1m/g')
+mapfile -t queries < <(jq -r '.panels[].targets[].expr' "$deploy/grafana/teralog.json" | sed 's/$job/teralog/g; s/$cluster//g; s/$__rate_interval/1m/g')
 ((${#queries[@]})) || fail "the dashboard has no queries"
 for query in "${queries[@]}"; do
 	await api query "query=$query" 'any(.data.result[]; .value[1] != "NaN")'

@@ -79,8 +79,8 @@ func (c *cluster) cpuTime(pid int) (total time.Duration) {
 	return total
 }
 
-// TestCompressionBesideKafka logs the disk and CPU that one broker of each kind
-// takes for the same uncompressed batches, of Java's default size. Only the disk is checked, since CPU time varies.
+// TestCompressionBesideKafka logs the disk and CPU that one broker of each kind takes for the
+// same uncompressed batches, of Java's default size. Only the disk is checked.
 //
 //	TEST_LONG=1 go test -run CompressionBesideKafka -v
 func TestCompressionBesideKafka(t *testing.T) {
@@ -93,7 +93,7 @@ func TestCompressionBesideKafka(t *testing.T) {
 	orders := strings.Split(strings.TrimSpace(jsonOrders(20_000)), "\n")
 	measure := func(c *cluster, pid int, topic string) (int64, time.Duration) {
 		producer := c.franz(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
-			kgo.ProducerBatchMaxBytes(16<<10), kgo.ProducerLinger(time.Second))
+			kgo.ProducerBatchMaxBytes(16<<10), kgo.ProducerLinger(20*time.Millisecond), kgo.MaxBufferedRecords(len(orders)))
 		var began time.Duration
 		for round := range warmUps + rounds {
 			if round == warmUps {

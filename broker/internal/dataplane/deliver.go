@@ -162,6 +162,7 @@ func (f *Fetch) commit() {
 		s.quota.Charge(now, cost, 1)
 		if f.Caller != nil {
 			d.Fetched.add(wire.PartitionID{Topic: s.topic.ID, Partition: f.Positions[s.index].Partition}, bytes)
+			d.traffic.of(s.topic).out.add(records, bytes)
 			f.noteRead(&reads, s, bytes)
 		}
 		if f.Timed && s.Appended > 0 {

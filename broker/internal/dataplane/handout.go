@@ -37,5 +37,10 @@ func (d *Plane) NoteRead(
 	d.Admission.TopicQuota(who, t).Charge(now, bytes, 1)
 	d.Admission.ChargeResponse(who, bytes)
 	d.Fetched.add(id, bytes)
+	var records int64
+	for _, r := range ranges {
+		records += int64(r.Last-r.First) + 1
+	}
+	d.traffic.of(t).out.add(records, bytes)
 	d.NoteAccess(who, wire.OpRead, t, bytes, "", ranges...)
 }

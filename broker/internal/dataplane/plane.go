@@ -85,7 +85,8 @@ type Plane struct {
 		referred, sentBack, followerBytes, searched      mem.Counter
 	}
 	verify   mem.Latency
-	delivery deliveryTimes
+	delivery perTopic[mem.Latency] // the age of records when consumers receive them
+	traffic  perTopic[traffic]
 	outlines outlineCache
 }
 
@@ -117,6 +118,7 @@ var (
 // New returns a plane and adds its queues to c.Work.
 func New(c Config) *Plane {
 	d := &Plane{Config: c, shards: make([]shard, c.Parallelism)}
+	d.delivery.max, d.traffic.max = maxTimedTopics, maxCountedTopics
 	for i := range d.shards {
 		s := &d.shards[i].delayed
 		s.woken, s.wheel = c.Work.NewQueue("a fetch", 1, c.MaxDelayed), c.Work.NewWheel()
@@ -179,6 +181,7 @@ func (d *Plane) Reader(id wire.PartitionID) (*repl.View, *repl.Partition, error)
 // Forget drops the state kept for a deleted topic.
 func (d *Plane) Forget(id wire.TopicID) {
 	d.delivery.drop(id)
+	d.traffic.drop(id)
 	d.Admission.Forget(id)
 }
 

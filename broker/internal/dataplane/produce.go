@@ -342,6 +342,7 @@ func (e *entry) finish(at storage.Appended, err error) {
 		p.plane.count.batches.Add(1)
 		p.plane.count.bytes.Add(e.bytes)
 		p.plane.count.records.Add(e.records)
+		p.plane.traffic.of(e.topic).in.add(e.records, e.bytes)
 	}
 	if e.unplaced {
 		e.leaveUnplaced()

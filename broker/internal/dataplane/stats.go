@@ -1,18 +1,12 @@
 package dataplane
 
 import (
-	"maps"
 	"math/rand/v2"
-	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/wire"
 )
 
 // Stats are a plane's totals since the start.
@@ -48,54 +42,7 @@ func (d *Plane) WriteMetrics(w *metrics.Writer) {
 	w.Gauge("teralog_parked_fetches", "Fetches waiting for records.", float64(d.Delayed()))
 	w.Gauge("teralog_fetch_session_partitions", "Partition slots reserved by consumer fetch sessions.", float64(d.watches.Used()))
 	w.Counter("teralog_cold_pause_seconds_total", "Time for which reads from disk have paused, because they were slowing writes down.", time.Duration(d.backoff.paused.Load()).Seconds())
-	w.Family("teralog_handover_seconds", metrics.Histogram, "Time from append to delivery to a consumer, sampled one in seven. Topics beyond the first 100 share the empty name.", "topic")
-	d.delivery.each(func(topic string, l *mem.Latency) { w.Histogram(l, topic) })
-}
-
-// maxTimedTopics bounds the topics with a delivery histogram of their own.
-const maxTimedTopics = 100
-
-// deliveryTimes records the age of records when consumers receive them.
-type deliveryTimes struct {
-	topics syncmap.Map // wire.TopicID to *topicTimes
-	count  atomic.Int32
-	others mem.Latency
-}
-
-type topicTimes struct {
-	name string
-	age  mem.Latency
-}
-
-func (d *deliveryTimes) of(t *coord.Topic) *mem.Latency {
-	v, ok := d.topics.Load(t.ID)
-	if !ok {
-		if d.count.Load() >= maxTimedTopics {
-			return &d.others
-		}
-		if v, ok = d.topics.LoadOrStore(t.ID, &topicTimes{name: t.Name}); !ok {
-			d.count.Add(1)
-		}
-	}
-	return &v.(*topicTimes).age
-}
-
-func (d *deliveryTimes) drop(id wire.TopicID) {
-	if _, ok := d.topics.LoadAndDelete(id); ok {
-		d.count.Add(-1)
-	}
-}
-
-// each visits the histograms in name order, starting with the shared one.
-func (d *deliveryTimes) each(visit func(topic string, l *mem.Latency)) {
-	byName := map[string]*mem.Latency{"": &d.others}
-	for _, v := range d.topics.Range {
-		t := v.(*topicTimes)
-		byName[t.name] = &t.age
-	}
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		visit(name, byName[name])
-	}
+	d.writeTopicMetrics(w)
 }
 
 // Load returns the greatest share in use of the request memory and the worker queues.

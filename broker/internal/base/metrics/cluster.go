@@ -48,6 +48,13 @@ func Cluster(w *Writer, self wire.NodeID, metadata *coord.Coord) {
 	w.Gauge("teralog_feature_level", "Feature level of the cluster.", float64(image.Level()))
 	w.Gauge("teralog_metadata_index", "Newest metadata entry that this broker has applied.", float64(image.Version()))
 	w.Gauge("teralog_controller", "1 on the broker that is the controller.", Bool(metadata.Controller() == self))
+	copies := 0
+	for t := range image.AllTopics() {
+		if t.Config.Mirror == coord.MirrorTarget {
+			copies++
+		}
+	}
+	w.Gauge("teralog_cluster_standby_topics", "Topics of the cluster that are a mirror's copies; 0 on a source, and after a promotion.", float64(copies))
 	w.Family("teralog_broker_up", Gauge, "1 for each broker of the cluster that is not fenced.", "node")
 	for _, b := range image.Brokers() {
 		w.Sample(Bool(!b.Fenced), strconv.Itoa(int(b.Node)))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
@@ -47,6 +48,8 @@ type status struct {
 type topicLag struct {
 	name string
 	wire.Lag
+	worst        int32 // the partition with the most records of lag
+	worstRecords int64
 }
 
 func (s *stats) set(group wire.GroupSummary, retried uint64, d duty, partitions, deadLetters []wire.GroupPartition) {
@@ -59,10 +62,13 @@ func (s *stats) set(group wire.GroupSummary, retried uint64, d duty, partitions,
 			st.retries += p.Records
 		}
 		if i == 0 || p.Topic != partitions[i-1].Topic {
-			st.topics = append(st.topics, topicLag{name: p.Topic})
+			st.topics = append(st.topics, topicLag{name: p.Topic, worst: p.ID.Partition})
 		}
 		last := &st.topics[len(st.topics)-1]
 		last.Lag = last.Add(p.Lag)
+		if p.Records > last.worstRecords {
+			last.worst, last.worstRecords = p.ID.Partition, p.Records
+		}
 		if p.Code != wire.CodeOK {
 			st.unmeasured++
 		} else if p.Offset >= 0 && p.Offset < p.Start {
@@ -72,6 +78,16 @@ func (s *stats) set(group wire.GroupSummary, retried uint64, d duty, partitions,
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.groups[group.Name] = st
+}
+
+// isStandby reports whether the group has no members, and offsets only in a mirror's copies. Its
+// lag and dead letters are then those of the source, as of the last copy of its offsets.
+func (s status) isStandby(image *coord.Image) bool {
+	isOwn := func(l topicLag) bool {
+		t := image.Topic(l.name)
+		return t == nil || t.Config.Mirror != coord.MirrorTarget
+	}
+	return s.MemberCount == 0 && len(s.topics) > 0 && !slices.ContainsFunc(s.topics, isOwn)
 }
 
 // rest makes the group's lag age until its next sample.
@@ -161,6 +177,9 @@ func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
 	byGroup("teralog_group_overtaken_partitions", "Partitions that deleted records before the group consumed them.", func(g status) float64 { return float64(g.overtaken) })
 	byGroup("teralog_group_retry_records", "Records that wait in the group's retry topics.", func(g status) float64 { return float64(g.retries) })
 	byGroup("teralog_group_dead_letters", "Records that wait in the group's dead-letter topic.", func(g status) float64 { return float64(g.deadLetters) })
+	byGroup("teralog_group_standby", "1 if the group has no members, and offsets only in a mirror's copies.", func(g status) float64 {
+		return metrics.Bool(g.isStandby(c.config.Image()))
+	})
 	w.Family("teralog_group_retries_total", metrics.Counter, "Repeated attempts of the group's handlers, in every retry mode.", "group")
 	for _, g := range groups {
 		w.Sample(float64(g.retried), g.Name)
@@ -179,15 +198,18 @@ func (c *Coordinator) WriteMetrics(w *metrics.Writer) {
 	}
 
 	now := s.now().Mono
-	byTopic := func(name, help string, value func(wire.Lag) float64) {
+	byTopic := func(name, help string, value func(topicLag) float64) {
 		w.Family(name, metrics.Gauge, help, "group", "topic")
 		for _, g := range groups {
 			for _, t := range g.topics {
-				w.Sample(value(aged(t.Lag, (now-cmp.Or(g.restsSince, now)).Milliseconds())), g.Name, t.name)
+				t.Lag = aged(t.Lag, (now - cmp.Or(g.restsSince, now)).Milliseconds())
+				w.Sample(value(t), g.Name, t.name)
 			}
 		}
 	}
-	byTopic("teralog_group_lag_records", "Records after the committed offsets.", func(l wire.Lag) float64 { return float64(l.Records) })
-	byTopic("teralog_group_lag_bytes", "Stored bytes after the committed offsets.", func(l wire.Lag) float64 { return float64(l.Bytes) })
-	byTopic("teralog_group_lag_seconds", "Age of the oldest unconsumed record.", func(l wire.Lag) float64 { return float64(l.Millis) / 1000 })
+	byTopic("teralog_group_lag_records", "Records after the committed offsets.", func(l topicLag) float64 { return float64(l.Records) })
+	byTopic("teralog_group_lag_bytes", "Stored bytes after the committed offsets.", func(l topicLag) float64 { return float64(l.Bytes) })
+	byTopic("teralog_group_lag_seconds", "Age of the oldest unconsumed record.", func(l topicLag) float64 { return float64(l.Millis) / 1000 })
+	byTopic("teralog_group_max_lag_records", "Records after the committed offset in the partition that has the most.", func(l topicLag) float64 { return float64(l.worstRecords) })
+	byTopic("teralog_group_max_lag_partition", "The number of the partition with the most records of lag.", func(l topicLag) float64 { return float64(l.worst) })
 }

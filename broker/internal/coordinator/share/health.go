@@ -47,7 +47,8 @@ type stats struct {
 }
 
 // count adds what has changed in a loaded stream.
-func (t *stats) count(s *stream) {
+func (m *machine) count(s *stream) {
+	t := &m.stats
 	if n := s.q.Len(); n != s.tracked {
 		t.tracked.Add(int64(n - s.tracked))
 		s.tracked = n
@@ -63,6 +64,11 @@ func (t *stats) count(s *stream) {
 		t.rejected.Add(c.Rejected)
 		t.renewed.Add(c.Renewed)
 		t.expired.Add(c.TimedOut)
+		g := m.counts()
+		g.accepted.Add(c.Accepted)
+		g.released.Add(c.Released)
+		g.rejected.Add(c.Rejected)
+		g.expired.Add(c.TimedOut)
 		if !s.isRedriven() {
 			t.skipped.Add(c.Skipped)
 		}
@@ -186,4 +192,5 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 	w.Counter("teralog_share_dead_letters_total", "Dead letters written for share groups.", float64(t.letters.Load()))
 	w.Counter("teralog_share_skipped_offsets_total",
 		"Offsets that retention or a trim deleted before a share group had finished them.", float64(t.skipped.Load()))
+	s.groups.writeMetrics(w, s.Node.Now().Mono)
 }

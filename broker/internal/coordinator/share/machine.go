@@ -55,6 +55,7 @@ type machine struct {
 	mover      mover
 	letters    letterWatch
 	surveyor   surveyor
+	counted    *groupCounts // see counts
 	listing    listing
 	leaders    int  // that a member may be fetching from
 	backlog    bool // see brokerapi.SaveSharesResponse

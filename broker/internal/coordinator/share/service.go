@@ -57,6 +57,7 @@ type Service struct {
 	queue                                    *work.Queue
 	sessions, entries, refusedEntries, reads *mem.Budget
 	stats                                    stats
+	groups                                   countedGroups
 	closed                                   atomic.Bool
 
 	mu        sync.RWMutex
@@ -71,6 +72,7 @@ func New(c Config) *Service {
 		Config: c, queue: c.Work.NewDetachedQueue("a share group", max(runtime.GOMAXPROCS(0), 4), 0),
 		sessions: mem.NewBudget(maxSessions), entries: mem.NewBudget(maxSessionPartitions), machines: map[string]*machine{},
 		refusedEntries: mem.NewBudget(maxRefusedPartitions), reads: mem.NewBudget(maxReads), watchers: map[string]map[string]*machine{},
+		groups: countedGroups{byName: map[string]*groupCounts{}},
 	}
 }
 
@@ -103,6 +105,10 @@ func (s *Service) retire(m *machine) bool {
 	}
 	if s.machines[m.group] == m {
 		delete(s.machines, m.group)
+	}
+	if m.counted != nil {
+		s.groups.release(m.counted, m.now.Mono)
+		m.counted = nil
 	}
 	return true
 }

@@ -184,6 +184,12 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 			}
 		}
 	}
+	w.Family("teralog_backlog_standby", metrics.Gauge, "1 if a topic with backlog.bytes is a mirror's copy, which has no producers to refuse.", "topic")
+	for _, st := range statuses {
+		if c := &st.topic.Config; c.BacklogBytes > 0 {
+			w.Sample(metrics.Bool(c.Mirror == coord.MirrorTarget), st.topic.Name)
+		}
+	}
 	w.Family("teralog_backlog_limit_bytes", metrics.Gauge, "The setting backlog.bytes of a topic.", "topic")
 	for _, st := range statuses {
 		if limit := st.topic.Config.BacklogBytes; limit > 0 {

@@ -82,7 +82,7 @@ func (s *Server) newConn(nc net.Conn, login *auth.Conn) *conn {
 		log: s.Log, newID: s.NewID,
 	}
 	rs := &responder{
-		request: rq, out: frameWriter{socket: socket, gate: login.Gate, buffers: s.buffers}, admission: s.Admission,
+		request: rq, out: frameWriter{socket: socket, gate: login.Gate, buffers: s.buffers, errors: &s.errors}, admission: s.Admission,
 	}
 	refused := func() { s.Admission.Refused(rq.caller, errMemory) }
 	c := &conn{responder: rs, server: s, untimed: firstTimed()}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/wire"
 )
@@ -30,6 +31,17 @@ func message(err error) string {
 		return err.Error()
 	}
 	return ""
+}
+
+// errorCounts counts the codes that clients are sent.
+type errorCounts struct{ metrics.Errors }
+
+func (e *errorCounts) add(api protocol.Key, codes ...protocol.Code) {
+	for _, code := range codes {
+		if code != protocol.OK {
+			e.Add(protocol.APIs[api].Name, code.Name())
+		}
+	}
 }
 
 // An errorMap translates errors for one family of APIs. Kafka clients treat a

@@ -34,6 +34,7 @@ type pipeline struct {
 	out      transport.SendQueue
 	flush    func() // out.Flush, bound once
 	results  resultMemory
+	errors   *errorCounts
 
 	simulator task.Simulator // nil in production
 
@@ -50,7 +51,7 @@ func (s *Server) newPipeline(socket *transport.Socket) *pipeline {
 	pl := &pipeline{
 		socket: socket, buffers: s.buffers, maxBytes: s.MaxInFlightBytes, closed: s.closed.Done(),
 		changed: make(chan struct{}, 1), requests: mem.NewRing[*produce](maxPipelined),
-		results: resultMemory{memory: s.Memory, largeFrames: s.largeFrames},
+		results: resultMemory{memory: s.Memory, largeFrames: s.largeFrames}, errors: &s.errors,
 	}
 	pl.out.Init(socket, &pl.mu, s.buffers, pl, &s.sendStats)
 	pl.flush = pl.out.Flush
@@ -142,6 +143,11 @@ func (pl *pipeline) answerLocked() (isWriter bool) {
 			break
 		}
 		p.watch.served()
+		if p.failed { // also with acks=0
+			for i := range p.results {
+				pl.errors.add(protocol.Produce, p.results[i].Code)
+			}
+		}
 		if !p.silent && pl.out.ErrLocked() == nil && pl.queueLocked(p) {
 			isWriter = true
 		}

@@ -23,6 +23,7 @@ type frameWriter struct {
 	socket  *transport.Socket
 	gate    *transport.Gate
 	buffers *mem.Pool
+	errors  *errorCounts
 	encoder protocol.Encoder
 	parts   [][]byte // of the next write
 	bytes   int      // in parts
@@ -35,6 +36,7 @@ func (fw *frameWriter) respond(h protocol.Header, resp any, records ...*recordSe
 		return err
 	}
 	fw.encoder.Response(h, resp)
+	fw.errors.add(h.Key, fw.encoder.Errors...)
 	defer trimEncoder(&fw.encoder)
 	err := fw.send(records)
 	fw.failed = err != nil

@@ -76,6 +76,7 @@ type Server struct {
 	lastWarn  atomic.Int64               // Unix seconds
 	current   atomic.Pointer[generation] // of new connections; it ends with closed at the latest
 
+	errors    errorCounts
 	produces  sync.Pool // of *produce
 	sendStats transport.Stats
 
@@ -127,6 +128,7 @@ func (s *Server) Metrics(w *metrics.Writer) {
 	w.Gauge("teralog_kafka_sequences_held", "Places that connections hold for the sequences of unanswered and refused batches; at most 1,048,576.", float64(s.sequences.Used()))
 	w.Counter("teralog_kafka_sequences_reused_total", "Batches refused because a producer sent other records under a sequence it had used.", float64(s.stats.sequencesReused.Load()))
 	w.Gauge("teralog_kafka_fetch_session_partitions", "Partitions in the fetch sessions of Kafka clients.", float64(s.sessions.Used()))
+	s.errors.Write(w, "teralog_kafka_errors_total", "Error codes for Kafka clients, by Kafka's names. Each failed partition or other part of a request counts.")
 	w.Family("teralog_kafka_requests_total", metrics.Counter, "Requests of Kafka clients.", "api")
 	for _, key := range slices.Sorted(maps.Keys(s.routes)) {
 		w.Sample(float64(s.routes[key].requests.Load()), protocol.APIs[key].Name)

@@ -13,9 +13,10 @@ import (
 // A fetchCall adapts a native fetch request to the data plane.
 type fetchCall struct {
 	dataplane.Fetch
-	call *wire.Call
-	req  wire.FetchRequest
-	resp wire.FetchResponse
+	server *Server
+	call   *wire.Call
+	req    wire.FetchRequest
+	resp   wire.FetchResponse
 }
 
 var fetchCalls sync.Pool
@@ -28,7 +29,7 @@ func (s *Server) fetchAs(who *admission.Caller, c *wire.Call) {
 		f = new(fetchCall)
 		f.Done, f.Inline, f.Resumed = f.reply, f.replyInline, func() { f.call.Retime() }
 	}
-	f.call = c
+	f.server, f.call = s, c
 	if err := c.Decode(&f.req); err != nil {
 		f.reply(err)
 		return
@@ -86,7 +87,7 @@ func (f *fetchCall) replyInline(bytes int) bool {
 	if !f.call.ReplyFilled(f.response(), bytes, &f.Fetch) {
 		return false
 	}
-	f.recycle()
+	f.finish()
 	return true
 }
 
@@ -96,13 +97,19 @@ func (f *fetchCall) reply(err error) {
 		return
 	}
 	f.call.ReplyFiles(f.response(), f.TakeFiles())
-	f.recycle()
+	f.finish()
 }
 
-func (f *fetchCall) recycle() {
+// finish counts the errors of a response that has been sent, and recycles f.
+func (f *fetchCall) finish() {
+	for i := range f.Results {
+		if r := &f.Results[i]; f.Caller != nil && !r.Referred {
+			f.server.countError(wire.APIFetch, r.Code)
+		}
+	}
 	f.Release()
 	if cap(f.Results) <= maxPooledParts {
-		f.call, f.req.Partitions = nil, f.Positions
+		f.server, f.call, f.req.Partitions = nil, nil, f.Positions
 		fetchCalls.Put(f)
 	}
 }

@@ -15,9 +15,10 @@ const maxPooledParts = 256
 // A produceCall adapts a native produce request to the data plane.
 type produceCall struct {
 	dataplane.Produce
-	call *wire.Call
-	req  wire.ProduceRequest
-	resp wire.ProduceResponse
+	server *Server
+	call   *wire.Call
+	req    wire.ProduceRequest
+	resp   wire.ProduceResponse
 
 	stopTimer func() // see timeFirst
 }
@@ -30,7 +31,7 @@ func (s *Server) produce(c *wire.Call) {
 		p = new(produceCall)
 		p.Done, p.Defer = p.reply, func(w wire.Later) { p.call.Defer(w) }
 	}
-	p.call = c
+	p.server, p.call = s, c
 	if err := c.Decode(&p.req); err != nil {
 		p.reply(err)
 		return
@@ -61,6 +62,11 @@ func (p *produceCall) reply(err error) {
 		p.stopTimer = nil
 	}
 	p.resp.Results = p.Results
+	if err == nil {
+		for i := range p.Results {
+			p.server.countError(wire.APIProduce, p.Results[i].Code)
+		}
+	}
 	switch {
 	case err == nil && p.Acks == wire.AcksNone:
 		p.call.NoReply()
@@ -73,7 +79,7 @@ func (p *produceCall) reply(err error) {
 	}
 	if cap(p.req.Batches) <= maxPooledParts {
 		clear(p.req.Batches)
-		p.call, p.Body, p.AckedBy = nil, nil, nil
+		p.server, p.call, p.Body, p.AckedBy = nil, nil, nil, nil
 		produceCalls.Put(p)
 	}
 }

@@ -41,6 +41,7 @@ type Server struct {
 	routes     map[wire.API]*route // fixed after NewServer
 	socketless session             // shared by calls without a connection
 	digests    digestCache
+	errors     metrics.Errors
 
 	refusesRelayed atomic.Bool
 }
@@ -59,7 +60,7 @@ func NewServer(c Config, conns *wire.Server) *Server {
 		s.routes[api].serve = serve
 	}
 	conns.Handler, conns.Greet, conns.Refused = s, s.greet, c.Admission.CountRefusal
-	conns.Session, conns.Closed = newSession, closeSession
+	conns.Session, conns.Closed, conns.Failed = newSession, closeSession, s.countError
 	return s
 }
 
@@ -110,6 +111,17 @@ func trafficOf(api wire.API) admission.Traffic {
 // CountRequest counts another listener's request under its native counterpart.
 func (s *Server) CountRequest(api wire.API) { s.routes[api].requests.Add(1) }
 
+// countError counts a response's code, or a partition's, unless it is OK.
+func (s *Server) countError(api wire.API, code wire.Code) {
+	switch {
+	case code == wire.CodeOK:
+	case api.Known():
+		s.errors.Add(api.String(), code.Error())
+	default: // the client chooses the number
+		s.errors.Add("unknown", code.Error())
+	}
+}
+
 // Requests returns the number of requests so far, of all listeners.
 func (s *Server) Requests() (n int64) {
 	for _, r := range s.routes {
@@ -127,6 +139,7 @@ func (s *Server) WriteMetrics(w *metrics.Writer) {
 			w.Sample(float64(n), api.String())
 		}
 	}
+	s.errors.Write(w, "teralog_errors_total", "Error responses to native clients, and the failed batches and partitions in their writes and fetches.")
 	w.Family("teralog_request_seconds", metrics.Histogram, "Time from reading a native or Kafka request to its response, sampled one in seven, plus the first produce request of a native connection and those for HTTP. Excludes a fetch's wait for records.", "api")
 	for _, api := range apis {
 		w.Histogram(s.conns.Times().Of(api), api.String())

@@ -15,6 +15,7 @@ type Spliced uint32
 type Encoder struct {
 	Bytes   []byte // the frame without its spliced content
 	Splices []int  // positions in Bytes of the Spliced fields that are not empty
+	Errors  []Code // the frame's codes, other than OK
 
 	format       Format
 	splicedBytes int
@@ -48,7 +49,7 @@ func Marshal(m any, f Format) []byte {
 }
 
 func (e *Encoder) begin() {
-	*e = Encoder{Bytes: append(e.Bytes[:0], 0, 0, 0, 0), Splices: e.Splices[:0]}
+	*e = Encoder{Bytes: append(e.Bytes[:0], 0, 0, 0, 0), Splices: e.Splices[:0], Errors: e.Errors[:0]}
 }
 
 func (e *Encoder) finish(m any) {
@@ -109,7 +110,18 @@ func (e *Encoder) value(v reflect.Value, s *schema, nullable bool) {
 	case reflect.Uint32: // Spliced
 		e.splice(int(v.Uint()))
 	default:
-		e.integer(v.Int(), int(v.Type().Size()))
+		if v.Type() == reflect.TypeFor[Code]() {
+			e.code(Code(v.Int()))
+		} else {
+			e.integer(v.Int(), int(v.Type().Size()))
+		}
+	}
+}
+
+func (e *Encoder) code(c Code) {
+	e.integer(int64(c), 2)
+	if c != OK {
+		e.Errors = append(e.Errors, c)
 	}
 }
 

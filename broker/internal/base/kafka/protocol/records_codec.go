@@ -172,7 +172,7 @@ func (e *Encoder) produceResponse(m *ProduceResponse) {
 
 func (e *Encoder) produceResult(r *ProduceResult) {
 	e.integer(int64(r.Partition), 4)
-	e.integer(int64(r.Code), 2)
+	e.code(r.Code)
 	e.integer(r.BaseOffset, 8)
 	if e.format.Version >= 2 {
 		e.integer(r.AppendTime, 8)
@@ -203,7 +203,7 @@ func (e *Encoder) textOrNull(s string) {
 func (e *Encoder) fetchResponse(m *FetchResponse) {
 	e.integer(int64(m.ThrottleMillis), 4)
 	if e.format.Version >= 7 {
-		e.integer(int64(m.Code), 2)
+		e.code(m.Code)
 		e.integer(int64(m.SessionID), 4)
 	}
 	e.length(len(m.Topics), arrayPrefix)
@@ -224,7 +224,7 @@ func (e *Encoder) fetchResponse(m *FetchResponse) {
 
 func (e *Encoder) fetchResult(r *FetchResult) {
 	e.integer(int64(r.Partition), 4)
-	e.integer(int64(r.Code), 2)
+	e.code(r.Code)
 	e.integer(r.HighWatermark, 8)
 	e.integer(r.LastStable, 8)
 	if e.format.Version >= 5 {
