@@ -195,6 +195,72 @@ func TestServeTLS(t *testing.T) {
 	}
 }
 
+// TestServeKafkaListeners has a broker whose only certificate is that of a Kafka listener.
+func TestServeKafkaListeners(t *testing.T) {
+	dir, old, fresh := t.TempDir(), testca.New(t), testca.New(t)
+	cert, key := old.Issue(x509.Certificate{}).Write(dir, "tls")
+	line, stop := serving(t, filepath.Join(dir, "data"), "--http", "127.0.0.1:0", "--kafka-listener", "inside listen=127.0.0.1:0",
+		"--kafka-listener", fmt.Sprintf("outside listen=127.0.0.1:0 tls=true cert=%q key=%q", cert, key))
+	defer func() {
+		if err := stop(); err != nil {
+			t.Error(err)
+		}
+	}()
+	await := func(what string, done func() bool) {
+		t.Helper()
+		for deadline := time.Now().Add(time.Minute); !done(); time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatalf("timed out waiting for %s", what)
+			}
+		}
+	}
+	native := dial(t, &net.Dialer{}, said(t, line, "ready: listen"))
+	defer native.Close()
+	var d wire.DescribeClusterResponse
+	await("the bound ports", func() bool {
+		do(t, native, &wire.DescribeClusterRequest{}, &d)
+		return len(d.KafkaListeners) == 2 && !strings.HasSuffix(d.KafkaListeners[1].Addr, ":0")
+	})
+	outside := d.KafkaListeners[1].Addr
+	trusts := func(ca *testca.CA) bool {
+		conn, err := tls.Dial("tcp", outside, &tls.Config{RootCAs: ca.Pool()})
+		if err == nil {
+			t.Cleanup(func() { conn.Close() })
+		}
+		return err == nil
+	}
+	if !trusts(old) {
+		t.Fatal("the listener lacks its certificate")
+	}
+	r, err := http.Get("http://" + said(t, line, ", http") + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Body.Close()
+	text, _ := io.ReadAll(r.Body) // a short one fails below
+	for _, want := range []string{`_listener_connections{listener="inside"} 0`, `_listener_connections{listener="outside"} 1`, "_connections 1"} {
+		if !strings.Contains(string(text), "\nteralog_kafka"+want+"\n") {
+			t.Errorf("the metrics lack %s", want)
+		}
+	}
+
+	fresh.Issue(x509.Certificate{}).Write(dir, "tls")
+	if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	await("the new certificate", func() bool { return trusts(fresh) })
+
+	fails := func(listener, want string) {
+		t.Helper()
+		args := []string{"--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--reserve", "1MiB", "--kafka-listener", listener}
+		if err := Serve(t.Context(), args, nil, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", listener, err, want)
+		}
+	}
+	fails("a listen=127.0.0.1:0; b listen="+outside, "kafka-listener b: listen tcp "+outside)
+	fails(fmt.Sprintf("a listen=127.0.0.1:0 tls cert=%q key=%q", cert, key+".not"), "kafka-listener a key: open ")
+}
+
 // TestHangUpWithoutTLS has nothing to read again, and goes on.
 func TestHangUpWithoutTLS(t *testing.T) {
 	line, stop := serving(t, t.TempDir())

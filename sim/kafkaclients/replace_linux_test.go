@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -49,8 +50,13 @@ type unchangedClient struct {
 	position                 int // in written, up to which its group has committed
 }
 
+var oldLibrdkafka = regexp.MustCompile(`librdkafka (1|2\.[0-6])\.`)
+
 func TestReplaceKafka(t *testing.T) {
 	require(t, "java", "javac", "mvn", "kcat", "unshare", "nsenter", "ip")
+	if version, _ := exec.Command("kcat", "-V").Output(); oldLibrdkafka.Match(version) {
+		t.Skip("Kafka 4 refuses the SCRAM logins of this librdkafka; .ci/full installs a newer one")
+	}
 	if !inOwnNetwork(t) {
 		return
 	}

@@ -179,6 +179,14 @@ func TestKafkaListenersHaveSeparateLimits(t *testing.T) {
 		}
 		dialListener(s.t, s.Cluster, 1, 9094, nil).expectClosed() // max-connections
 		served(9092)
+		for listener, want := range map[string]string{"default": "0 1", "logins": "1 2", "open": "1 16"} {
+			metric := func(name string) float64 {
+				return s.web(1, "admin").metric("teralog_kafka_listener_"+name, fmt.Sprintf("listener=%q", listener))
+			}
+			if got := fmt.Sprint(metric("connections_rejected_total"), metric("requests_total")); got != want {
+				s.t.Errorf("%s: got %s rejections and requests, want %s", listener, got, want)
+			}
+		}
 	}, withKafka, withListeners("logins listen=node1:9093; open listen=node1:9094 anonymous"), func(c *broker.Config, _ *broker.Env) { c.MaxConnections = 16 })
 }
 

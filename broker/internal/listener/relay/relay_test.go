@@ -112,3 +112,10 @@ func TestVersionsBelowLevel4(t *testing.T) {
 		}
 	})
 }
+
+func TestVersionsBelowLevel6(t *testing.T) {
+	n := new(fakeNode)
+	if got := (Relay{n, n}).version(wire.APIDescribeCluster); got != 1 {
+		t.Errorf("got a DescribeCluster of version %d, want 1", got)
+	}
+}
