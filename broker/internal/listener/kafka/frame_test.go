@@ -16,7 +16,7 @@ import (
 func TestFrameMemoryFollowsReceivedBytes(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		client, socket := net.Pipe()
-		c := NewServer(Config{Memory: mem.NewBudget(1 << 30)}).newConn(socket, new(auth.Conn)).in
+		c := NewServer(Config{Memory: mem.NewBudget(1 << 30)}).newConn(new(Listener), socket, new(auth.Conn)).in
 		data := make([]byte, 3<<20+1)
 		rand.NewChaCha8([32]byte{}).Read(data)
 		// f announces size bytes, sends the first of them, and then stalls.
