@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/listener/kafka"
 )
 
 const alertsFile = "../deploy/prometheus/alerts.yml"
@@ -41,7 +44,11 @@ func metricsIn(expr string) []string {
 // by or asks for, to be served.
 func TestAlerts(t *testing.T) {
 	served := map[string]string{}
-	for _, m := range metricFamilies(t) {
+	var ofKafka strings.Builder // the rig has no Kafka listener
+	w := metrics.NewWriter(&ofKafka)
+	kafka.NewServer(kafka.Config{}).Metrics(w)
+	w.Flush()
+	for _, m := range append(metricFamilies(t), parseFamilies(ofKafka.String())...) {
 		served[m.name] = m.kind
 		if m.kind == "histogram" {
 			served[m.name+"_bucket"], served[m.name+"_sum"], served[m.name+"_count"] = "counter", "counter", "counter"

@@ -10,7 +10,7 @@ import (
 )
 
 // An Operator makes the administrative calls for a cluster's defaults, limits, placement,
-// traffic, group settings, backups and mirrors. Get one from [Client.Operator].
+// traffic, group settings, backups, mirrors and imported users. Get one from [Client.Operator].
 type Operator struct{ c *Client }
 
 // Operator returns the operator's calls, which use c's connections.

@@ -26,12 +26,12 @@ func (c *Client) SetPassword(ctx context.Context, name, password string) error {
 
 // ImportUser creates a user with verifiers that were derived elsewhere, one for each SCRAM
 // mechanism by which it can log in. With replace the user must exist, and only its password changes.
-func (c *Client) ImportUser(ctx context.Context, name string, verifiers []wire.Verifier, replace bool) error {
+func (o Operator) ImportUser(ctx context.Context, name string, verifiers []wire.Verifier, replace bool) error {
 	req := &wire.AlterUserRequest{Request: newRequest(), Action: wire.UserCreate, User: wire.User{Name: name}, Verifiers: verifiers}
 	if replace {
 		req.Action = wire.UserSetPassword
 	}
-	return sendChange(ctx, c.askAny, req, new(wire.AlterUserResponse))
+	return sendChange(ctx, o.c.askAny, req, new(wire.AlterUserResponse))
 }
 
 // AlterUser sets a user's Tenant and Superuser, also for its open connections.

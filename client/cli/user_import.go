@@ -161,7 +161,7 @@ func applyImport(ctx context.Context, c *client.Client, users []importedUser, se
 			u.Result, u.Reason = importFailed, "not attempted"
 			return
 		}
-		err := c.ImportUser(ctx, u.Name, u.verifiers, u.Result == importReplaced)
+		err := c.Operator().ImportUser(ctx, u.Name, u.verifiers, u.Result == importReplaced)
 		if err == nil {
 			return
 		}

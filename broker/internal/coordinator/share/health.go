@@ -47,8 +47,7 @@ type stats struct {
 }
 
 // count adds what has changed in a loaded stream.
-func (m *machine) count(s *stream) {
-	t := &m.stats
+func (t *stats) count(s *stream, group *groupCounter) {
 	if n := s.q.Len(); n != s.tracked {
 		t.tracked.Add(int64(n - s.tracked))
 		s.tracked = n
@@ -64,7 +63,7 @@ func (m *machine) count(s *stream) {
 		t.rejected.Add(c.Rejected)
 		t.renewed.Add(c.Renewed)
 		t.expired.Add(c.TimedOut)
-		g := m.counts()
+		g := group.counts()
 		g.accepted.Add(c.Accepted)
 		g.released.Add(c.Released)
 		g.rejected.Add(c.Rejected)

@@ -137,7 +137,7 @@ func (m *machine) finishMove(mv *move) {
 		part.stream.moving = false
 		m.noteSaved(part.stream, mv.states[i])
 		m.stats.letters.Add(int64(len(part.letters)))
-		m.counts().letters.Add(int64(len(part.letters)))
+		m.counter.counts().letters.Add(int64(len(part.letters)))
 	}
 	m.mover.move, m.mover.trouble, m.mover.notBefore = nil, trouble{}, m.now.Mono+movePause
 	if len(mv.batch) >= moveBytes/8 || m.mover.halvings > 0 { // more are likely to wait

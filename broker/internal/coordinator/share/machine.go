@@ -55,7 +55,7 @@ type machine struct {
 	mover      mover
 	letters    letterWatch
 	surveyor   surveyor
-	counted    *groupCounts // see counts
+	counter    groupCounter
 	listing    listing
 	leaders    int  // that a member may be fetching from
 	backlog    bool // see brokerapi.SaveSharesResponse
@@ -64,6 +64,7 @@ type machine struct {
 func (s *Service) newMachine(name string) *machine {
 	m := &machine{Service: s, group: name, sessions: map[uint64]*session{}, byID: map[wire.PartitionID]*partition{}, watched: map[string]bool{}}
 	m.reader.m, m.letters.m, m.surveyor.m, m.listing.m = m, m, m, m
+	m.counter = groupCounter{groups: &s.groups, name: name}
 	m.task = s.queue.NewTask(m.turn)
 	return m
 }

@@ -34,12 +34,25 @@ type countedGroups struct {
 	others groupCounts
 }
 
-// counts returns the totals of the machine's group. A group gets series only once it has something to count.
-func (m *machine) counts() *groupCounts {
-	if m.counted == nil {
-		m.counted = m.groups.acquire(m.group)
+// A groupCounter is a machine's hold on the totals of its group.
+type groupCounter struct {
+	groups *countedGroups
+	name   string
+	held   *groupCounts // nil until there is something to count, so that a refused group gets no series
+}
+
+func (c *groupCounter) counts() *groupCounts {
+	if c.held == nil {
+		c.held = c.groups.acquire(c.name)
 	}
-	return m.counted
+	return c.held
+}
+
+func (c *groupCounter) release(now time.Duration) {
+	if c.held != nil {
+		c.groups.release(c.held, now)
+		c.held = nil
+	}
 }
 
 func (g *countedGroups) acquire(name string) *groupCounts {

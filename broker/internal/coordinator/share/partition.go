@@ -156,7 +156,7 @@ func (m *machine) closeStream(s *stream, err error) {
 		return
 	}
 	if s.q != nil {
-		m.count(s)
+		m.stats.count(s, &m.counter)
 	}
 	m.stats.tracked.Add(-int64(s.tracked))
 	m.stats.cached.Add(-int64(s.cached))
@@ -223,9 +223,9 @@ func (m *machine) maintain(s *stream) {
 
 // account adds a stream to the service's totals, and empties its cache if those are too high.
 func (m *machine) account(s *stream) {
-	m.count(s)
+	m.stats.count(s, &m.counter)
 	if s.cached > 0 && m.stats.cached.Load() > m.Data.Responses.Max()/2 {
 		s.q.EvictAll()
-		m.count(s)
+		m.stats.count(s, &m.counter)
 	}
 }

@@ -381,8 +381,8 @@ func (m *machine) deliver(r *request, d Delivery) {
 	}
 	m.stats.delivered.Add(int64(len(d.Picks)))
 	m.stats.redelivered.Add(repeated)
-	m.counts().delivered.Add(int64(len(d.Picks)))
-	m.counts().redelivered.Add(repeated)
+	m.counter.counts().delivered.Add(int64(len(d.Picks)))
+	m.counter.counts().redelivered.Add(repeated)
 	m.Data.NoteRead(r.Caller, m.image, d.ID, bytes, ranges, m.now)
 }
 

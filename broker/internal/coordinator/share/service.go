@@ -106,10 +106,7 @@ func (s *Service) retire(m *machine) bool {
 	if s.machines[m.group] == m {
 		delete(s.machines, m.group)
 	}
-	if m.counted != nil {
-		s.groups.release(m.counted, m.now.Mono)
-		m.counted = nil
-	}
+	m.counter.release(m.now.Mono)
 	return true
 }
 
