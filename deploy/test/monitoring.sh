@@ -18,6 +18,8 @@ await teralog cluster health
 teralog topic create t -p 3 -c backlog.groups=readers -c backlog.bytes=1GiB
 for i in $(seq 2000); do echo "$i" && sleep 0.1; done | teralog produce t -q 2>producer.log &
 teralog consume t -g readers -n 1 >/dev/null
+teralog group alter workers -c share.auto.offset.reset=earliest
+teralog consume t -g workers >/dev/null 2>worker.log &
 teralog topic create t -p 3 2>/dev/null && fail "the topic was created twice" # for the panel of errors
 mkdir backups
 teralog backup create --to "file://$work/backups"
