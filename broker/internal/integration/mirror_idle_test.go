@@ -31,9 +31,9 @@ func TestIdleSourceIsNotCutAgain(t *testing.T) {
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
 		var f cut.Follower
-		ask := func(action uint8, body, result any) ([][]byte, error) {
+		ask := func(body, result any) ([][]byte, error) {
 			var resp wire.MirrorCutResponse
-			a.must(a.call(1, cut.NewRequest(action, body), &resp))
+			a.must(a.call(1, cut.NewRequest(cut.Actions, body), &resp))
 			return cut.Decode(resp.Body, resp.Data, result)
 		}
 		topics, req := cut.SetOf(a.Broker(1).Image().Topic("orders").ID), cut.Request{Groups: []string{"*"}, Incremental: true}
@@ -146,9 +146,7 @@ func TestIdleMirrorKeepsTheRulesOfDelayTopics(t *testing.T) {
 		a.create(rule.Name, 1, target)
 		a.must(a.CreateACLs(a.ctx, rule))
 		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
-		time.Sleep(3 * time.Second)
-		b.create(rule.Name, 1, target)
-		time.Sleep(15 * time.Second)
+		time.Sleep(18 * time.Second)
 		a.addUsers("password", "late")
 		time.Sleep(3 * time.Second)
 		b.wantLogin("late", "password", true)
@@ -210,7 +208,7 @@ func TestStoppedCompactedTopicLetsTheMirrorRest(t *testing.T) {
 		var resp wire.MirrorCutResponse
 		conn := value(wire.Dial(b.ctx, b.Net, "b"+testcluster.PeerAddr(1), wire.DialOptions{}))(b)
 		defer conn.Close()
-		b.must(conn.Do(b.ctx, cut.NewRequest(checkpoint.ActActivity, checkpoint.Request{Mirror: "dr", Version: item.Version}), &resp))
+		b.must(conn.Do(b.ctx, cut.NewRequest(checkpoint.Actions, checkpoint.ActivityRequest{Address: checkpoint.Address{Mirror: "dr", Version: item.Version}}), &resp))
 		var activity checkpoint.Activity
 		value(cut.Decode(resp.Body, resp.Data, &activity))(b)
 		b.want("the cut is only renewed", activity.Base != 0, true)

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	p "github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/security/acl"
@@ -598,7 +597,7 @@ func operationCases(x *subject) map[string]operationCase {
 		"mirror.list-group-settings": {requests: []any{manageapi.Request(manageapi.MirrorGroupSettings, nil)}},
 		"mirror.list-handlers":       {requests: []any{manageapi.Request(manageapi.MirrorHandlers, nil)}},
 		"mirror.cut": {also: allowances(ops.Rights{Topic: wire.OpAlterConfigs}), requests: []any{
-			cut.NewRequest(cut.ReadPages, []delay.PageID{{Target: wire.PartitionID{Topic: x.id}}}),
+			cut.NewRequest(cut.Actions, cut.PagesRequest{{Target: wire.PartitionID{Topic: x.id}}}),
 		}},
 		"mirror.hold-tombstones": {requests: []any{&wire.MirrorHoldRequest{Topic: x.id}}},
 		"mirror.move-delays": {also: allowances(ops.Rights{Topic: wire.OpAlterConfigs}), requests: []any{

@@ -14,8 +14,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// maxChecks bounds the dry runs and comparisons that a broker serves at a time.
-const maxChecks = 16
+// maxChecks bounds the dry runs that a broker serves at a time. Comparisons may go beyond it, up to maxComparisons.
+const maxChecks, maxComparisons = 16, 128
 
 // Check answers a query of package mirrorcheck.
 func (s *Service) Check(_ *admission.Caller, req *wire.CheckMirrorRequest, reply func(wire.Message, error)) {
@@ -26,7 +26,7 @@ func (s *Service) Check(_ *admission.Caller, req *wire.CheckMirrorRequest, reply
 	}
 	resp := new(wire.CheckMirrorResponse)
 	s.Request(func(err error) { reply(resp, err) }, func(co *task.Coro) error {
-		if s.checks == maxChecks {
+		if s.checks == maxComparisons || s.checks >= maxChecks && q.Kind != mirrorcheck.KindCompare {
 			return host.ErrBusy
 		}
 		s.checks++
@@ -50,7 +50,7 @@ func relay(report any, err error) (any, error) {
 }
 
 func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query) (any, error) {
-	item, exists := s.Image().Get(meta.MirrorsTable, spec.Name)
+	rec, exists := meta.Find(s.Image(), spec.Name)
 	l, linked := meta.LinkOf(s.Image(), spec.Name, q.Topic)
 	switch r := s.mirrors[spec.Name]; {
 	case q.Kind == mirrorcheck.KindPlan:
@@ -65,7 +65,7 @@ func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query
 	case q.Kind == mirrorcheck.KindPromotion:
 		return reconcile.CheckPromotion(co, s.Host, spec), nil
 	case q.Kind == mirrorcheck.KindTakeover:
-		return reconcile.PreviewForced(co, s.Host, meta.ReadRecord(item)), nil
+		return reconcile.PreviewForced(co, s.Host, rec), nil
 	case r == nil:
 		return nil, host.ErrBusy
 	case q.Kind == mirrorcheck.KindTopics:
@@ -75,6 +75,6 @@ func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query
 	case !linked || q.From < 0 || q.Partition < 0 || int(q.Partition) >= len(l.Topic.States) || l.Promoted() && int(q.Partition) >= len(l.Forks):
 		return nil, host.Invalid("mirror %s has no offset %d in partition %d of %.60q", spec.Name, q.From, q.Partition, q.Topic)
 	default:
-		return relay(verify.Report(co, r.Instance, l, q.Partition, q.From))
+		return relay(verify.Report(co, r.Instance, l, q.Partition, q.From, s.checks))
 	}
 }

@@ -28,8 +28,21 @@ func (k *Checkpointer) why() string {
 		return ""
 	case k.poller.problem != nil:
 		return k.poller.problem.Error()
+	case k.releasedText() != "":
+		return k.releasedText()
 	case k.s.Now().Mono-k.baseAt > failingAfter:
 		return cmp.Or(k.held(), k.queue.Waiting)
+	}
+	return ""
+}
+
+// releasedText says what a running mirror has given up to free a disk; "" if nothing.
+func (k *Checkpointer) releasedText() string {
+	for id := range k.released.All() {
+		if l := k.catalog.link(id); l != nil && k.r.State == wire.MirrorRunning {
+			const format = "%d topics, such as %s, have left the cut until they catch up, since a disk is nearly full; a forced promotion would keep the copied records, but cost each %s"
+			return fmt.Sprintf(format, k.released.Len(), l.Topic.Name, LossWithoutCut)
+		}
 	}
 	return ""
 }
@@ -69,7 +82,7 @@ func (k *Checkpointer) Status() wire.MirrorCut {
 	for _, l := range k.links() {
 		topic := wire.MirrorCutTopic{Name: l.Topic.Name}
 		if t := k.base.For(l.Source, l.Topic.ID); t != nil {
-			topic.Time, topic.Delays, topic.Sealed = k.base.TimeOf(t), t.Delays(), t.Final() && t.Version == k.r.Version
+			topic.Time, topic.Delays, topic.Sealed = k.base.TimeOf(t), t.CountDelays(), t.Final() && t.Version == k.r.Version
 			c.Time, c.AgeMillis = k.base.Time, k.Age().Milliseconds()
 		} else if !k.awaits(l) {
 			continue
@@ -92,6 +105,8 @@ func (k *Checkpointer) Trouble() string {
 		return "has had no new cut for over " + host.StalledAfter.String() + ": " + cmp.Or(k.why(), "it is copying delayed records")
 	case k.offsets.problem != nil && k.s.Now().Mono-k.offsets.copiedAt > host.StalledAfter:
 		return "cannot copy the " + k.offsets.problem.Error()
+	case k.releasedText() != "":
+		return "is catching up: " + k.releasedText()
 	case k.hidden != "":
 		return "does not copy " + hiddenDelays(k.hidden)
 	}
@@ -114,7 +129,7 @@ type Activity struct {
 	// log or group of the mirror changes in the source, and the checkpointer's setup stays.
 	Base      int64
 	Complete  bool // the cuts succeed, and have exactly the topics that are being copied
-	Watchable bool // the source serves cut.Watch
+	Watchable bool // the source serves a cut.WatchRequest
 	Trouble   bool
 }
 
@@ -139,7 +154,7 @@ func AskActivity(co *task.Coro, in *upstream.Instance) Activity {
 		return Activity{}
 	}
 	ask := func(co *task.Coro, node wire.NodeID) (q Activity) {
-		if _, err := AskPeer(co, in.Host, node, ActActivity, Request{Mirror: in.Name, Version: in.Version}, &q); err != nil {
+		if _, err := AskPeer(co, in.Host, node, ActivityRequest{AddressOf(in.Record)}, &q); err != nil {
 			return Activity{Trouble: true}
 		}
 		return q

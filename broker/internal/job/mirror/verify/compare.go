@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
@@ -17,8 +16,13 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// pageBytes is how much a comparison reads from each side.
-const pageBytes = 2 << 20
+const (
+	// pageBytes is the most that a comparison reads from each side.
+	pageBytes = 2 << 20
+	// sharedBytes is divided among the comparisons in progress. Small tiered segments cost
+	// round trips and few bytes, so many partitions must be read at once.
+	sharedBytes = 16 << 20
+)
 
 // A comparison reads one page of a partition from both clusters. It reads the copy first,
 // which therefore cannot be ahead of an intact source.
@@ -27,6 +31,7 @@ type comparison struct {
 	link      meta.Link
 	partition int32
 	from      wire.Offset
+	maxBytes  uint32 // of each side
 
 	copied, source reading
 	page           mirrorcheck.Page
@@ -41,34 +46,30 @@ type reading struct {
 
 // ComparePage compares a partition from an offset on. It also returns the bytes that it has fetched from Kafka.
 func ComparePage(co *task.Coro, in *upstream.Instance, l meta.Link, partition int32, from wire.Offset) (*mirrorcheck.Page, int, error) {
-	c := &comparison{r: in, link: l, partition: partition, from: from}
+	c := &comparison{r: in, link: l, partition: partition, from: from, maxBytes: pageBytes}
 	err := co.Steps(c.readCopy, c.readSource, c.compare)
 	return &c.page, c.source.bytes, err
 }
 
-// Report is ComparePage with a fatal error as the page's difference.
-func Report(co *task.Coro, in *upstream.Instance, l meta.Link, partition int32, from wire.Offset) (*mirrorcheck.Page, error) {
-	page, _, err := ComparePage(co, in, l, partition, from)
+// Report compares a page as one of n comparisons in progress. A fatal error becomes the page's difference.
+func Report(co *task.Coro, in *upstream.Instance, l meta.Link, partition int32, from wire.Offset, n int) (*mirrorcheck.Page, error) {
+	c := &comparison{r: in, link: l, partition: partition, from: from, maxBytes: uint32(min(pageBytes, sharedBytes/n))}
+	c.page.Shared = true
+	err := co.Steps(c.readCopy, c.readSource, c.compare)
 	if _, ok := errors.AsType[host.Fatal](err); ok {
 		return &mirrorcheck.Page{Next: from, Difference: err.Error()}, nil
 	}
-	return page, err
+	return &c.page, err
 }
 
-func (c *comparison) request(topic wire.TopicID, epoch wire.Epoch) *wire.FetchRequest {
-	return &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: pageBytes, ReadCommitted: true, MinBytes: 1, MaxWaitMillis: 10,
-		Partitions: []wire.FetchPartition{{Topic: topic, Partition: c.partition, Offset: c.from, Epoch: epoch, LastEpoch: wire.NoEpoch, MaxBytes: pageBytes}}}
+func (c *comparison) request(topic wire.TopicID) *wire.FetchRequest {
+	req := logRequest(wire.PartitionID{Topic: topic, Partition: c.partition}, c.from, c.maxBytes)
+	req.ReadCommitted, req.MaxWaitMillis = true, 10
+	return req
 }
 
 func (c *comparison) readCopy(co *task.Coro) error {
-	state, resp := c.link.Topic.States[c.partition], new(wire.FetchResponse)
-	if state.Leader == wire.NoNode {
-		return errors.New("the partition has no leader in this cluster")
-	}
-	req := c.request(c.link.Topic.ID, state.LeaderEpoch)
-	result, err := task.Await(co, func(done func(wire.FetchResult, error)) {
-		c.r.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
-	})
+	result, err := fetchLocal(co, c.r.Host, c.request(c.link.Topic.ID))
 	if err == nil {
 		err = c.digest(co, &c.copied, result)
 	}
@@ -119,23 +120,17 @@ func (c *comparison) readSource(co *task.Coro) error {
 	case t.ID != c.link.Source:
 		return upstream.ErrRecreated
 	default:
-		return c.fetchSource(co, source.Addr(t.Partitions[c.partition].Leader), t.Partitions[c.partition].Epoch)
+		return c.readLeader(co, t)
 	}
 }
 
-func (c *comparison) fetchSource(co *task.Coro, addr string, epoch wire.Epoch) error {
-	if addr == "" {
-		return errors.New("the source partition has no leader")
+func (c *comparison) readLeader(co *task.Coro, t wire.TopicMeta) error {
+	leader := t.Partitions[c.partition]
+	to := upstream.Route{Addr: c.r.Upstream.Addr(leader.Leader), Number: upstream.CheckRoute}
+	if c.r.FromKafka() && to.Addr != "" {
+		return c.r.Upstream.CallKafka(co, to, func(conn *kafkasource.Conn) error { return c.readKafka(conn, leader.Epoch) })
 	}
-	to, resp := upstream.Route{Addr: addr, Number: upstream.CheckRoute}, new(wire.FetchResponse)
-	if c.r.FromKafka() {
-		return c.r.Upstream.CallKafka(co, to, func(conn *kafkasource.Conn) error { return c.readKafka(conn, epoch) })
-	}
-	buf, err := c.r.Upstream.CallBuf(co, to, c.request(c.link.Source, epoch), resp)
-	result, err := soleResult(resp, err)
-	if buf != nil {
-		buf.Release()
-	}
+	result, err := fetchSource(co, c.r.Upstream, t, c.request(t.ID))
 	if err == nil {
 		err = c.digest(co, &c.source, result)
 	}
@@ -149,7 +144,7 @@ func (c *comparison) readKafka(conn *kafkasource.Conn, epoch wire.Epoch) error {
 	if c.from >= c.page.CopyEnd {
 		wait = 0
 	}
-	resp, err := conn.Fetch([]kafkasource.Position{at}, pageBytes, wait)
+	resp, err := conn.Fetch([]kafkasource.Position{at}, int32(c.maxBytes), wait)
 	if err != nil {
 		return err
 	}
