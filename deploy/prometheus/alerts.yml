@@ -16,7 +16,7 @@
 # Severity page needs action now, ticket within a day. Each alert's runbook is the section of the
 # manual that says what to do. The Debian package has the manual in /usr/share/doc/teralog.
 #
-# Check it with: promtool check rules alerts.yml && promtool test rules alerts_test.yml
+# Check it with: promtool check rules alerts.yml
 groups:
   - name: teralog-serving
     rules:

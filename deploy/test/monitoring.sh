@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# Loads the alerts into a real Prometheus and expects data for every query of the
-# dashboard. Needs teralog, prometheus and jq on the PATH.
+# Tests the alerts, loads them into a real Prometheus, and expects data for every query
+# of the dashboard. Needs teralog, prometheus, promtool and jq on the PATH.
 source "$(dirname "$0")/lib.sh"
 stop_signal=TERM
 cd "$work"
 
+promtool check rules "$deploy/prometheus/alerts.yml"
+promtool test rules "$deploy/test/alerts_test.yml"
 teralog dev --nodes 3 --data-dir cluster >cluster.log 2>&1 &
 cat >prometheus.yml <<END
 global: {scrape_interval: 1s, evaluation_interval: 2s}
