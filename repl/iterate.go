@@ -58,7 +58,7 @@ func (p *Partition) handleRequests(now mem.Now) {
 // stageWrites passes each queued write to the writer, or refuses it.
 func (p *Partition) stageWrites(now mem.Now) {
 	tooDirty, settings := p.dir.flusher.OverDirtyLimit(), p.configured.Load()
-	omitAborts := settings.Sealed && p.hasNoTxns()
+	omitAborts := p.leader.omitted.due(settings.Sealed, p.View(), &p.log)
 	for i := range p.tasks {
 		t := &p.tasks[i]
 		p.loop.dequeued(t)

@@ -33,7 +33,7 @@ type leader struct {
 	trims   pending.Trims // empty unless leading
 	drain   drain         // ends with the leader epoch
 	unfitIn *Assignment   // under which LeaderUnfit was last reported
-	omitted omittedAborts // outlasts the leader epoch
+	omitted omittedAborts // its numbers outlast the leader epoch
 
 	handOvers handOvers // because of an unreadable segment; outlasts the leader epoch
 }
@@ -42,7 +42,7 @@ type leader struct {
 func (l *leader) reset(t isr.Tracker) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.tracker, l.ready = t, false
+	l.tracker, l.ready, l.omitted.idle = t, false, false
 }
 
 func (l *leader) hasFollowers() bool { return len(l.tracker.Followers) > 0 }

@@ -78,39 +78,47 @@ func (l *leader) appendMirrored(epoch wire.Epoch, data []byte, newest *Settings,
 	return err
 }
 
-// omittedAborts holds, by producer, the number of the last abort marker that a sealed log has left out. Otherwise
-// a client that retries refused transactions would keep the log growing, and its mirror from catching up.
-type omittedAborts map[wire.ProducerID]int64
+// omittedAborts are the abort markers that a sealed log leaves out. Otherwise a client that
+// retries refused transactions would keep the log growing, and its mirror from catching up.
+type omittedAborts struct {
+	numbers  map[wire.ProducerID]int64 // the last of each producer
+	idle     bool                      // the log has been sealed and without open transactions since it ended at idleFrom
+	idleFrom wire.Offset
+}
 
 const maxOmittedAborts = 4096
 
 var errTxnAborted = wire.Errorf(wire.CodeInvalidTxnState, "the transaction has been aborted")
 
+// due reports whether markers may be left out: all that have ended a transaction are committed.
+func (o *omittedAborts) due(sealed bool, v *View, l *localLog) bool {
+	if !sealed || !l.usable() || !v.Ready() || len(l.view().OpenTxns()) > 0 {
+		o.idle = false
+	} else if !o.idle {
+		o.idle, o.idleFrom = true, l.view().End()
+	}
+	return o.idle && v.Committed >= o.idleFrom
+}
+
 // add reports whether b is an abort marker that may be left out.
 func (o *omittedAborts) add(b wire.Batch) bool {
 	m, ok := b.Marker()
-	last, known := (*o)[m.Producer]
-	if !ok || m.Commit || !known && len(*o) >= maxOmittedAborts {
+	last, known := o.numbers[m.Producer]
+	if !ok || m.Commit || !known && len(o.numbers) >= maxOmittedAborts {
 		return false
 	}
-	if *o == nil {
-		*o = omittedAborts{}
+	if o.numbers == nil {
+		o.numbers = map[wire.ProducerID]int64{}
 	}
-	(*o)[m.Producer] = max(last, m.Number)
+	o.numbers[m.Producer] = max(last, m.Number)
 	return true
 }
 
 // ended reports whether w was verified for a transaction whose marker was left out. It can arrive after the log is unsealed.
-func (o omittedAborts) ended(w *Write) bool {
-	if len(o) == 0 || w.Rules.Txn == 0 {
+func (o *omittedAborts) ended(w *Write) bool {
+	if len(o.numbers) == 0 || w.Rules.Txn == 0 {
 		return false
 	}
 	id, _, _ := w.Batch.Producer()
-	return w.Rules.Txn <= o[id]
-}
-
-// hasNoTxns reports whether no transaction is open, and none awaits the commit of its marker.
-func (p *Partition) hasNoTxns() bool {
-	v := p.View()
-	return p.log.usable() && v.Ready() && v.Stable == v.Committed && len(p.log.view().OpenTxns()) == 0
+	return w.Rules.Txn <= o.numbers[id]
 }

@@ -89,7 +89,7 @@ func TestCompressionBesideKafka(t *testing.T) {
 		t.Skip("needs TEST_LONG=1")
 	}
 	t.Setenv("_JAVA_OPTIONS", "-XX:TieredStopAtLevel=4") // Kafka gets its optimizing compiler
-	const warmUps, rounds = 10, 15
+	const warmUps, rounds = 120, 30
 	orders := strings.Split(strings.TrimSpace(jsonOrders(20_000)), "\n")
 	measure := func(c *cluster, pid int, topic string) (int64, time.Duration) {
 		producer := c.franz(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
@@ -109,6 +109,7 @@ func TestCompressionBesideKafka(t *testing.T) {
 		return c.storedBytes(topic) / (warmUps + rounds), cpu / rounds
 	}
 	k, c := startKafka(t, 1), startCluster(t, 1)
+	k.ctx, c.ctx = t.Context(), t.Context() // the warm-ups outlast patience
 	for _, codec := range append([]string{"producer"}, leaderCodecs...) {
 		k.create(codec, 1, "compression.type="+codec)
 		c.teralog("", "topic create "+codec+" -p 1 -c compression.type="+codec)

@@ -2,9 +2,14 @@ package integration
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -213,5 +218,65 @@ func TestCopyFollowsCompressionAndKeepsItsBytes(t *testing.T) {
 		copied := &compressedTopic{&kafkaClient{T: t}, b.Cluster, b.Broker(1).Image().Topic("orders").ID, 1, "b"}
 		codecs, _ := copied.stored()
 		b.want("codecs of the copy", codecs, "[none lz4 zstd]")
+	})
+}
+
+// A lostResponse closes the connection at the first response after it is armed, and calls back.
+type lostResponse struct {
+	wire.Dialer
+	armed *atomic.Pointer[func()]
+}
+
+func (d lostResponse) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := d.Dialer.DialContext(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	return &lostResponseConn{Conn: conn, armed: d.armed}, nil
+}
+
+type lostResponseConn struct {
+	net.Conn
+	armed *atomic.Pointer[func()]
+}
+
+func (c *lostResponseConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if f := c.armed.Swap(nil); f != nil {
+		(*f)()
+		return 0, cmp.Or(c.Close(), io.EOF)
+	}
+	return n, err
+}
+
+func TestCompressedTransactionsWithRetriesCompactionAndTheKeyIndex(t *testing.T) {
+	twoSites(t, 1, func(a, _ *site) {
+		a.create("state", 1, settings("compression.type=lz4 cleanup.policy=compact index.keys=on")...)
+		var armed atomic.Pointer[func()]
+		c := value(client.New(client.Options{Servers: a.addrs, Dialer: lostResponse{a.Net, &armed}}))(a)
+		defer c.Close()
+		p := value(c.NewTxnProducer(a.ctx, "t", client.TxnOptions{}))(a)
+		defer p.Close()
+		write := func(key string, n int) wire.Offset {
+			return value(p.Produce(a.ctx, client.Record{Topic: "state", Key: []byte(key), Value: []byte(compressible(n))}))(a).Offset
+		}
+		a.must(p.Begin())
+		write("kept", 0)
+		for n, codec := range []string{"zstd", "producer", "gzip"} {
+			change := func() { a.set("state", "compression.type", codec) }
+			armed.Store(&change)
+			a.want("offset of the retry", write("replaced", n+1), n+1)
+			a.want("the response was lost", armed.Load() == nil, true)
+		}
+		a.must(p.Commit(a.ctx))
+		time.Sleep(time.Minute)
+		value(a.CompactTopic(a.ctx, "state"))(a)
+		time.Sleep(time.Minute)
+		a.holds("state", "0:"+compressible(0)+" 3:"+compressible(3))
+		search := value(a.NewConsumer(client.ConsumerOptions{Filter: &wire.Filter{Key: []byte("replaced")}}))(a)
+		defer search.Close()
+		a.must(search.Assign(a.ctx, "state", 0, client.Range{From: client.Start(), To: client.End()}))
+		found := value(search.Poll(a.ctx))(a)
+		a.want("found by key", []any{len(found), found[0].Offset}, "[1 3]")
 	})
 }

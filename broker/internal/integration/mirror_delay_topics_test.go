@@ -389,3 +389,48 @@ func TestMirrorLeavesTheStandbysOwnDelayTopic(t *testing.T) {
 		b.want("partitions", len(b.Broker(1).Image().Topic(later).States), 1)
 	})
 }
+
+func TestStandbysDelayTopicFollowsItsTarget(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-due", 2)
+		a.create(later, 2, toOrders)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		a.set(later, "delay.target", "orders-due")
+		b.settle("dr")
+		b.promote("dr")
+		b.writeDelayed(delayed("after", "1s"))
+		time.Sleep(5 * time.Second)
+		b.want("delivered", []string{b.values("orders"), b.values("orders-due")}, "[ after]")
+	})
+}
+
+func TestFailbackKeepsTheProtectionsOfDelayTopics(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create(later, 2, toOrders)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.force("dr")
+		a.set(later, "protected", "true")
+		b.set(later, "audit", "on")
+		spec := b.spec("back")
+		spec.Failback = true
+		a.must(a.CreateMirror(a.ctx, spec))
+		time.Sleep(time.Minute)
+		config := a.Broker(1).Image().Topic(later).Config
+		a.want("protected and audited", []bool{config.Protected, config.Audit != 0}, "[true true]")
+	})
+}
+
+func TestDelayTopicThatDoesNotFitRefusesAPromotion(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-due", 2)
+		a.create("unselected", 2, wire.Setting{Key: "delay.target", Value: "orders-due"})
+		a.drop("orders-due")
+		a.create("orders-due", 1)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		time.Sleep(10 * time.Second)
+		b.refusesPromotion("delay topic unselected")
+		a.must(a.write("orders", "unsealed"))
+	})
+}

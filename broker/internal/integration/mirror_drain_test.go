@@ -200,3 +200,33 @@ func TestPromotionGivesUpOnATransactionThatItMayNotEnd(t *testing.T) {
 		})
 	}
 }
+
+func TestPromotionGivesUpOnATransactionWithoutRecords(t *testing.T) {
+	testenv.Medium(t)
+	for _, schedules := range []bool{true, false} {
+		twoSites(t, 1, func(a, b *site) {
+			a.must(a.write("orders", "one"))
+			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+			b.settle("dr")
+			g := value(a.NewGroupConsumer(client.GroupOptions{Group: "g", Topics: []string{"orders"}, ManualCommit: true}))(a)
+			defer g.Close()
+			value(g.Poll(a.ctx))(a)
+			open := value(a.NewTxnProducer(a.ctx, "slow", client.TxnOptions{Timeout: 3 * time.Minute}))(a)
+			defer open.Close()
+			a.must(open.Begin())
+			if schedules {
+				value(open.Schedule(a.ctx, record("orders", "x"), time.Now().Add(time.Hour)))(a)
+			} else {
+				a.must(open.CommitOffsets(a.ctx, g))
+			}
+			began := time.Now()
+			_, err := b.PromoteMirror(b.ctx, "dr", false)
+			b.fails(err, "teralog txn ls")
+			b.want("ended within 20 s", time.Since(began) < 20*time.Second, true)
+			time.Sleep(time.Second)
+			a.must(a.write("orders", "unsealed"))
+			a.must(open.Commit(a.ctx))
+			b.promote("dr")
+		})
+	}
+}

@@ -58,6 +58,34 @@ func TestStandbyCatchesUpWithMoreThanItsDiskHolds(t *testing.T) {
 	})
 }
 
+// A plain topic keeps the copy from the first cut, and the tiered ones pass it.
+func TestStandbyUploadsBeyondTheCutsThatWait(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		tiered := []string{"orders-1", "orders-2", "orders-3"}
+		for _, topic := range tiered {
+			a.create(topic, 1, settings("tier=on segment.bytes=2MiB local.retention.bytes=1")...)
+		}
+		a.create("orders-plain", 1, settings("segment.bytes=2MiB")...)
+		b.Disk(1).SetCapacity(100e6)
+		spec := a.spec("dr")
+		spec.Rate, spec.Topics = 4e6, []string{"orders-*"}
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		b.must(b.PauseMirror(b.ctx, "dr"))
+		a.writeNoise("orders-plain", 60e6>>16)
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		time.Sleep(2 * time.Second)
+		for _, topic := range tiered {
+			a.writeNoise(topic, 40e6>>16)
+		}
+		time.Sleep(4 * time.Minute)
+		b.settle("dr")
+		cut := b.status("dr").Cut
+		b.want("the cut's error and topics", []any{cut.Error, len(cut.Topics), cut.AgeMillis < 5000}, "[ 4 true]")
+	})
+}
+
 func TestVerifyReadsManySmallSegmentsAtOnce(t *testing.T) {
 	testenv.Medium(t)
 	testenv.Bubble(t, func(t *testing.T) {

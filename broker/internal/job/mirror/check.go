@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// maxChecks bounds the dry runs that a broker serves at a time. Comparisons may go beyond it, up to maxComparisons.
+// These bound the dry runs and the comparisons that a broker serves at a time.
 const maxChecks, maxComparisons = 16, 128
 
 // Check answers a query of package mirrorcheck.
@@ -26,11 +26,15 @@ func (s *Service) Check(_ *admission.Caller, req *wire.CheckMirrorRequest, reply
 	}
 	resp := new(wire.CheckMirrorResponse)
 	s.Request(func(err error) { reply(resp, err) }, func(co *task.Coro) error {
-		if s.checks == maxComparisons || s.checks >= maxChecks && q.Kind != mirrorcheck.KindCompare {
+		count, limit := &s.checks, maxChecks
+		if q.Kind == mirrorcheck.KindCompare {
+			count, limit = &s.comparisons, maxComparisons
+		}
+		if *count == limit {
 			return host.ErrBusy
 		}
-		s.checks++
-		defer func() { s.checks-- }()
+		*count++
+		defer func() { *count-- }()
 		result, err := answer(co, s, req.Spec, q)
 		if err == nil {
 			resp.Report, err = json.Marshal(result)
@@ -75,6 +79,6 @@ func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query
 	case !linked || q.From < 0 || q.Partition < 0 || int(q.Partition) >= len(l.Topic.States) || l.Promoted() && int(q.Partition) >= len(l.Forks):
 		return nil, host.Invalid("mirror %s has no offset %d in partition %d of %.60q", spec.Name, q.From, q.Partition, q.Topic)
 	default:
-		return relay(verify.Report(co, r.Instance, l, q.Partition, q.From, s.checks))
+		return relay(verify.Report(co, r.Instance, l, q.Partition, q.From, s.comparisons))
 	}
 }

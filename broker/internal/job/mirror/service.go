@@ -29,6 +29,7 @@ type Service struct {
 	checkpointers *checkpoint.Set
 	garbage       *meta.Collector
 	checks        int // being served
+	comparisons   int // likewise
 	mirrors       map[string]*mirror
 	image         *coord.Image // that mirrors reflects
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/broker/internal/security/acl"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
@@ -27,12 +26,8 @@ type aclScope struct {
 func newACLScope(r *upstream.Instance, selected []wire.TopicMeta) aclScope {
 	s, image := aclScope{Record: r.Record, logins: r.Logins, added: map[wire.ACL]bool{}}, r.Image()
 	s.unicodeNames = image.Level() >= feature.UnicodeNames
-	isTwin := func(t *coord.Topic) bool { // of a delay topic in the source
-		_, linked := meta.LinkOf(image, r.Name, t.Config.DelayTarget)
-		return linked && slices.ContainsFunc(selected, func(s wire.TopicMeta) bool { return s.Name == t.Name })
-	}
 	for t := range image.AllTopics() {
-		if _, linked := meta.LinkOf(image, r.Name, t.Name); linked || t.Config.DelayTarget != "" && isTwin(t) {
+		if _, linked := meta.LinkOf(image, r.Name, t.Name); linked {
 			s.mirrored = append(s.mirrored, t.Name)
 		} else if !t.Internal() {
 			s.own = append(s.own, t.Name)
@@ -43,7 +38,7 @@ func newACLScope(r *upstream.Instance, selected []wire.TopicMeta) aclScope {
 			s.mirrored = append(s.mirrored, t.Name)
 		}
 	}
-	s.mirrored = slices.Compact(slices.Sorted(slices.Values(s.mirrored)))
+	slices.Sort(s.mirrored)
 	slices.Sort(s.own)
 	for _, a := range addedACLs(image, r.Name) {
 		s.added[a] = true

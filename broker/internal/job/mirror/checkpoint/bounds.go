@@ -194,7 +194,7 @@ func (k *Checkpointer) sendBoundsTo(node wire.NodeID, sent *sentBounds, r *upstr
 // otherwise never reach the next cut. They are then uploaded and compacted as in a first copy, and join again later.
 // Without a source nothing more arrives, and the base is worth most, so it then stays.
 func (k *Checkpointer) releaseCrowding(co *task.Coro) error {
-	stuck := len(k.queue.Cuts()) > 0 && k.s.Now().Mono-k.baseAt > failingAfter
+	stuck := len(k.queue.Cuts()) > 0 && k.s.Now().Mono-max(k.baseAt, k.releasedAt) > failingAfter
 	if !stuck || k.poller.problem != nil || k.stopped || !k.r.Pulls() {
 		return nil
 	}
@@ -202,8 +202,12 @@ func (k *Checkpointer) releaseCrowding(co *task.Coro) error {
 	for _, sent := range k.bounds.sent {
 		crowding = append(crowding, sent.crowding...)
 	}
-	crowding = slices.DeleteFunc(cut.Distinct(crowding), k.released.Has)
 	if len(crowding) == 0 {
+		return nil
+	}
+	// The waiting cuts would bound the topics too, and could bring one back behind the topics that it is tied to.
+	k.queue, k.releasedAt = standby.Queue{}, k.s.Now().Mono
+	if crowding = slices.DeleteFunc(cut.Distinct(crowding), k.released.Has); len(crowding) == 0 {
 		return nil
 	}
 	if err := k.save(co, k.base.Without(crowding)); err != nil {

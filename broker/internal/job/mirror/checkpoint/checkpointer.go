@@ -37,7 +37,8 @@ type Checkpointer struct {
 	endedIn int64 // the version of the record under which a topic's cuts last ended
 	noted   int64 // the number of the last base that endedIn accounts for
 
-	released cut.Set // by releaseCrowding, and not in the base again
+	released   cut.Set // by releaseCrowding, and not in the base again
+	releasedAt time.Duration
 
 	poller  poller
 	offsets offsetCopier

@@ -16,7 +16,7 @@ import (
 )
 
 // LossWithoutCut is what a forced promotion costs a topic that is in no cut.
-const LossWithoutCut = "its pending delayed records, and perhaps parts of its last transactions"
+const LossWithoutCut = "its pending delayed records, and perhaps parts of its last transactions and the output of work that groups have committed"
 
 // Preview is the checkpointer's part of reconcile.PreviewForced.
 func (k *Checkpointer) Preview(co *task.Coro, in *upstream.Instance) (t mirrorcheck.Takeover) {

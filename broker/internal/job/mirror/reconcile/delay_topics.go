@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
@@ -21,7 +22,8 @@ type delayTopics struct{ r *round }
 // A sourceDelayTopic is what a reconciler knows of one of the source's topics without a copy.
 type sourceDelayTopic struct {
 	target      string        // empty: it is no delay topic
-	sealedEnds  []wire.Offset // when it was first seen sealed; only markers can follow
+	sealedAt    time.Duration // when it was first seen sealed
+	sealedEnds  []wire.Offset // quickDrain later, when every leader knows; only markers can follow
 	undrainable bool          // no pattern names it, and the mirror's user may not seal it
 }
 
@@ -57,35 +59,61 @@ func (h delayTopics) find(co *task.Coro) error {
 	return err
 }
 
-// sync creates the twins, and lets them follow. It adopts a delay topic with the same name and target, as after a drill.
+// sync creates the twins, and lets them follow.
 func (h delayTopics) sync(co *task.Coro) error {
-	r := h.r
 	failure := h.find(co)
-	return cmp.Or(failure, host.Each(co, r.delayTopics, func(co *task.Coro, t wire.TopicMeta) error {
-		local, target := r.Image().AnyTopic(t.Name), r.reconciler.delayTopics[t.ID].target
-		_, linked := r.activeLink(target)
-		twin := local != nil && !local.Trashed() && local.Config.DelayTarget == target
-		switch {
-		case !linked || r.Stopped || local != nil && !twin:
-			return nil
-		case twin && local.Config.Mirror != coord.MirrorSealed:
-			return r.Commit(co, r.Submit, coord.AlterTopic{ID: local.ID, Set: []wire.Setting{sealed}})
-		case twin && len(t.Partitions) <= len(local.States) && !r.refresh:
-			return nil
-		}
-		d, err := r.Upstream.Describe(co, t)
-		switch n := int32(len(t.Partitions)); {
-		case err != nil || r.Stopped:
-		case local == nil:
-			settings := append(r.settingsOfNew(d.Settings), wire.Setting{Key: "delay.target", Value: target}, sealed)
-			err = r.Commit(co, r.Submit, coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings})
-		case len(t.Partitions) > len(local.States):
-			err = r.Commit(co, r.Submit, coord.AddPartitions{ID: local.ID, Total: n})
-		default:
-			err = r.alterCopy(co, t.Name, coord.AlterTopic{ID: local.ID, Set: r.settingChanges(local, d.Settings)})
+	return cmp.Or(failure, host.Each(co, h.r.delayTopics, func(co *task.Coro, t wire.TopicMeta) error {
+		err := h.syncTwin(co, t)
+		if doesNotFit(err) && h.r.State == wire.MirrorDraining {
+			err = host.Refusef("%v", err)
 		}
 		return host.About("delay topic "+t.Name, err)
 	}))
+}
+
+// syncTwin adopts a delay topic with the same name and target, as after a drill. It leaves any other topic alone.
+func (h delayTopics) syncTwin(co *task.Coro, t wire.TopicMeta) error {
+	r, n := h.r, int32(len(t.Partitions))
+	local, target := r.Image().AnyTopic(t.Name), wire.Setting{Key: "delay.target", Value: r.reconciler.delayTopics[t.ID].target}
+	if _, linked := r.activeLink(target.Value); !linked || local != nil && (r.dryRun || local.Trashed()) {
+		return nil
+	}
+	commit := func(cmd coord.Command) error {
+		if !r.dryRun {
+			if err := r.Confirm(co); err != nil { // or a topic could be sealed after the promotion
+				return err
+			}
+		}
+		return r.Commit(co, r.Submit, cmd)
+	}
+	if local != nil {
+		_, linked := r.activeLink(local.Config.DelayTarget)
+		switch isSealed, same := local.Config.Mirror == coord.MirrorSealed, local.Config.DelayTarget == target.Value; {
+		case !same && !(isSealed && linked):
+			return nil
+		case !same || !isSealed:
+			return commit(coord.AlterTopic{ID: local.ID, Set: []wire.Setting{target, sealed}})
+		case int(n) > len(local.States):
+			return commit(coord.AddPartitions{ID: local.ID, Total: n})
+		case !r.refresh || r.State == wire.MirrorDraining: // no setting is worth a longer pause
+			return nil
+		}
+	}
+	d, err := r.Upstream.Describe(co, t)
+	if err != nil {
+		return err
+	}
+	if local == nil {
+		settings := append(r.settingsOfNew(d.Settings), target, sealed)
+		return commit(coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings, ValidateOnly: r.dryRun})
+	}
+	set := slices.DeleteFunc(r.settingChanges(local, d.Settings), func(s wire.Setting) bool { // it keeps the protections that it has
+		isSet := func(k coord.TopicSetting) bool {
+			return k.Key == s.Key && k.Default != valueOf(local.Config.Settings(), s.Key)
+		}
+		return protects(s) && s.Key != coord.KeyHoldUntil && slices.ContainsFunc(coord.TopicSettings(), isSet)
+	})
+	return r.alterCopy(co, t.Name, coord.AlterTopic{ID: local.ID, Set: set})
 }
 
 // drain seals the delay topics and waits until their records have been taken, while their targets still take
@@ -103,11 +131,11 @@ func (h delayTopics) drain(co *task.Coro) error {
 			if known.undrainable = errors.Is(err, wire.CodeDenied) && !r.MatchesTopic(t.Name); known.undrainable {
 				return nil
 			}
-			known.sealedEnds = nil
+			known.sealedAt, known.sealedEnds = 0, nil
 			return cmp.Or(host.About("topic "+t.Name, err), host.ErrWait)
 		}
-		if err == nil && !known.taken(d.Partitions) {
-			if err = errDelaysNotTaken; r.drainedFor() < quickDrain {
+		if err == nil && !known.taken(d.Partitions, r.Now().Mono) {
+			if err = errDelaysNotTaken; r.drainedFor() < 2*quickDrain {
 				return host.ErrWait
 			}
 		}
@@ -115,16 +143,20 @@ func (h delayTopics) drain(co *task.Coro) error {
 	})
 }
 
-// taken reports whether a sealed delay topic has been trimmed past all its records.
-func (t *sourceDelayTopic) taken(partitions []wire.PartitionDescription) bool {
+// taken reports whether a sealed delay topic has been trimmed past all its records. An older
+// source appends a marker for each transaction that it refuses.
+func (t *sourceDelayTopic) taken(partitions []wire.PartitionDescription, now time.Duration) bool {
 	if slices.ContainsFunc(partitions, func(p wire.PartitionDescription) bool { return p.Code != wire.CodeOK }) {
 		return false
 	}
-	for _, p := range partitions[min(len(t.sealedEnds), len(partitions)):] {
-		t.sealedEnds = append(t.sealedEnds, p.End)
+	t.sealedAt = cmp.Or(t.sealedAt, now)
+	for n, p := range partitions {
+		if n == len(t.sealedEnds) && now-t.sealedAt >= quickDrain {
+			t.sealedEnds = append(t.sealedEnds, p.End)
+		}
 	}
 	for n, p := range partitions {
-		if p.Start < t.sealedEnds[n] {
+		if p.Start < p.End && (n >= len(t.sealedEnds) || p.Start < t.sealedEnds[n]) {
 			return false
 		}
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// quickDrain is for how long a drain repeats its checks at once, and reports no problem.
+	// quickDrain is well above the time that a seal needs to reach all leaders, or else to have them deposed.
 	quickDrain = 3 * time.Second
 	// txnGrace is for how long a drain waits for the transactions that are open in its topics.
 	txnGrace = 10 * time.Second
@@ -83,6 +83,21 @@ func (r *round) checkHiddenTxns(co *task.Coro) error {
 	return nil
 }
 
+// unlessHeld refuses once a step has waited for a transaction for txnGrace. One with
+// only schedules or offsets names no topic, so it cannot be told from those that must not be aborted.
+func (r *round) unlessHeld(step func(*task.Coro) error) func(*task.Coro) error {
+	return func(co *task.Coro) error {
+		err, m := step(co), r.reconciler
+		if !errors.Is(err, wire.CodeBusy) && !errors.Is(err, wire.CodeUnstableOffset) {
+			return err
+		}
+		if m.heldSince = cmp.Or(m.heldSince, r.Now().Mono); r.Now().Mono-m.heldSince >= txnGrace {
+			return host.Refusef("%v; see `teralog txn ls` in the source, and promote again", err)
+		}
+		return err
+	}
+}
+
 // eachOpenTxn calls f for the open transactions of one shard that include one of some topics. call reaches the shard's leader.
 func eachOpenTxn(co *task.Coro, call func(co *task.Coro, req, resp wire.Message) error, shard int32, topics map[wire.TopicID]bool,
 	f func(*task.Coro, wire.TxnDescription) error) error {
@@ -106,8 +121,9 @@ func (r *round) drainSource(co *task.Coro) error {
 	return co.Steps(
 		r.listSource, r.syncTopics, delayTopics{r}.sync, delayTransfer{r}.voidDelays, r.endTransactions,
 		delayTopics{r}.drain, r.sealSource, r.observe, r.awaitDrained,
-		r.listSource, r.syncTopics, r.observe, r.awaitDrained, // what the source has added meanwhile
-		r.checkDelays, delayTransfer{r}.awaitCut, r.syncGroups, handlerTopics{r}.awaitNew, r.copier().Sync, r.releaseHolds,
+		r.listSource, r.syncTopics, delayTopics{r}.sync, delayTopics{r}.drain, r.observe, r.awaitDrained, // what the source has added meanwhile
+		r.unlessHeld(r.checkDelays), delayTransfer{r}.awaitCut, r.unlessHeld(r.syncGroups),
+		handlerTopics{r}.awaitNew, r.copier().Sync, r.releaseHolds,
 	)
 }
 

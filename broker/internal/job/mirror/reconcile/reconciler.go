@@ -43,8 +43,9 @@ type Reconciler struct {
 	began                      time.Duration                      // its first round
 	overdue                    upstream.OffsetsByTopic            // the ends of a drained source, which must be stable at overdueAt
 	overdueAt                  time.Duration
-	inquiry                    inquiry    // of a Kafka source
-	still                      standstill // of a Kafka source that is being drained
+	heldSince                  time.Duration // see unlessHeld
+	inquiry                    inquiry       // of a Kafka source
+	still                      standstill    // of a Kafka source that is being drained
 }
 
 // A round is one run of the reconciler. Its steps can be repeated, so a new

@@ -94,6 +94,8 @@ func (s *site) do(verb, arg string) error {
 		return s.Submit(coord.CreateTopic{Name: topic, Partitions: 1, Settings: []wire.Setting{{Key: "delay.target", Value: "orders"}}})
 	case "write":
 		return s.write(topic, value)
+	case "marker": // or a record that a slow leader accepts despite the seal
+		s.logs[topic] = append(s.logs[topic], nil)
 	case "take": // the delay coordinator has all records of a delay topic
 		s.taken[topic] = wire.Offset(len(s.logs[topic]))
 	case "copy": // the fetcher catches up

@@ -44,7 +44,7 @@ func TestDelayTopicIsDrainedBeforeItsTarget(t *testing.T) {
 		west round           => east/later: sealed
 		west round           =>                      # x has not been taken, and a sealed target would refuse it
 		east write orders b  =>
-		east wait 3s
+		east wait 6s
 		west round           => problem: topic later: this delay topic still holds records; if that lasts, `+"`teralog cluster health`"+` in the source says why
 		east take later
 		west round           => east/orders: sealed
@@ -133,5 +133,23 @@ func TestEndOfADrill(t *testing.T) {
 		west round           => west/orders: sealed; west/orders: copy; void from 1; west/later: sealed
 		west copy
 		west read            => a; b
+	`)
+}
+
+func TestDrainTellsLateRecordsFromMarkers(t *testing.T) {
+	play(t, `
+		east delay-topic later
+		west mirror
+		west round
+		west copy
+		west promote
+		west round           => east/later: sealed
+		east marker later                            # so soon, it may be a record
+		west round           =>
+		east wait 3s
+		west round           =>
+		east take later
+		east marker later                            # an older source has one for each refused transaction
+		west round           => east/orders: sealed; forking
 	`)
 }
