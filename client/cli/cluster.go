@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"reflect"
@@ -121,11 +122,12 @@ Checks brokers, disks, partitions, coordinators, tiered storage and mirrors.
 Exits with 10 while there is a problem; warnings do not change the exit code.
 
   teralog cluster health --watch
-  teralog cluster health --exit-when-healthy    # between the steps of a rolling restart
+  teralog cluster health --exit-when-healthy --deadline 10m    # between the steps of a rolling restart
   teralog cluster health --without-rack b       # exits with 10 if its loss would stop anything
 `, out)
 	watch := f.Bool("watch", false, "keep running and print each change")
 	until := f.Bool("exit-when-healthy", false, "watch until the cluster is healthy")
+	deadline := f.Duration("deadline", 0, "with --exit-when-healthy: exit with 10 after this long, and until then also wait for unreachable brokers")
 	var ignored, racks, nodes list
 	f.Var(&racks, "without-rack", "say instead what would stop without this rack; may be repeated")
 	f.Var(&nodes, "without-node", "say instead what would stop without these nodes")
@@ -141,9 +143,19 @@ Exits with 10 while there is a problem; warnings do not change the exit code.
 			}
 			return predictOutage(ctx, c, f, racks, nodes)
 		}
-		return pollUntil(ctx, func() (bool, error) {
+		if *deadline < 0 || *deadline > 0 && !*until {
+			return usageError("--deadline needs --exit-when-healthy and a positive time")
+		}
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		late := &exitError{Code: exitUnhealthy, Err: fmt.Errorf("the cluster has not become healthy within %v", *deadline)}
+		if *deadline > 0 {
+			defer time.AfterFunc(*deadline, func() { cancel(late) }).Stop()
+		}
+		err := pollUntil(ctx, func() (bool, error) {
 			resp, err := c.Health(ctx)
-			if err != nil && *watch && ctx.Err() == nil {
+			refused := errors.Is(err, wire.CodeDenied) || errors.Is(err, wire.CodeUnauthenticated)
+			if err != nil && (*watch || *deadline > 0 && !refused) && ctx.Err() == nil {
 				fmt.Fprintln(notes, err)
 				shown = healthReport{}
 				return false, nil
@@ -161,6 +173,10 @@ Exits with 10 while there is a problem; warnings do not change the exit code.
 			}
 			return !watching || *until && shown.Healthy, err
 		})
+		if err != nil && context.Cause(ctx) == error(late) {
+			return late
+		}
+		return err
 	})
 }
 

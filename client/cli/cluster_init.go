@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/teralog/teralog/internal/certdir"
 	"github.com/teralog/teralog/wire"
@@ -36,6 +37,8 @@ type layout struct {
 	hosts                               []string // by node number - 1
 	port, peerPort, httpPort, kafkaPort int
 	clientCerts                         bool
+	racks                               []string // like hosts, or empty
+	dataDirs                            string   // the value of data-dir; empty: the default
 }
 
 func isLoopback(host string) bool {
@@ -72,11 +75,17 @@ func (l *layout) check() error {
 	if len(l.hosts) > maxInitHosts {
 		return usageError("--hosts has %d entries; the limit is %d", len(l.hosts), maxInitHosts)
 	}
+	if len(l.racks) > 0 && len(l.racks) != len(l.hosts) {
+		return usageError("--racks has %d entries and --hosts %d; give one rack for each host", len(l.racks), len(l.hosts))
+	}
 	crowd := 0 // the most brokers on one machine
 	for i, host := range l.hosts {
 		if crowd = max(crowd, l.among(l.hosts, i)); isLoopback(host) != isLoopback(l.hosts[0]) {
 			return usageError("--hosts mixes loopback with other hosts, which could not reach it")
 		}
+	}
+	if l.dataDirs != "" && crowd > 1 {
+		return usageError("--data-dirs needs a machine for each broker, since brokers cannot share a directory")
 	}
 	names, ports := []string{"port", "peer-port", "http-port", "kafka-port"}, []int{l.port, l.peerPort, l.httpPort, l.kafkaPort}
 	for i, port := range ports {
@@ -95,6 +104,8 @@ func (l *layout) check() error {
 
 func (l *layout) dataDir(i int) string {
 	switch {
+	case l.dataDirs != "":
+		return l.dataDirs
 	case isLoopback(l.hosts[i]):
 		return besideConfig + "data"
 	case l.among(l.hosts, i) > 1:
@@ -103,12 +114,15 @@ func (l *layout) dataDir(i int) string {
 	return "/var/lib/teralog"
 }
 
-// config returns the configuration of broker i. Its only text from the user has passed certdir.ParseHost.
+// config returns the configuration of broker i. Its text from the user has passed parseHosts or parseWords.
 func (l *layout) config(i int) []byte {
 	text := bytes.NewBufferString("# `teralog serve --help` lists every setting. $CONFIG_DIR is the folder of this file.\n\n")
 	set := func(key string, value any) { fmt.Fprintf(text, "%s = %v\n", key, value) }
 	set("node", i+1)
 	set("data-dir", l.dataDir(i))
+	if len(l.racks) > 0 {
+		set("rack", l.racks[i])
+	}
 
 	text.WriteString("\n")
 	set("listen", `""`)
@@ -146,6 +160,35 @@ func (l *layout) config(i int) []byte {
 		set("kafka-tls", true)
 	}
 	return text.Bytes()
+}
+
+// parseWords reads a list whose entries need no quotes in a configuration.
+func parseWords(flag, s string) (words []string, _ error) {
+	if s = strings.TrimSpace(wire.Unquote(s)); s == "" {
+		return nil, nil
+	}
+	for word := range strings.SplitSeq(s, ",") {
+		word = strings.TrimSpace(word)
+		special := func(r rune) bool {
+			return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-+:@", r)
+		}
+		if word == "" || strings.ContainsFunc(word, special) {
+			return nil, usageError("--%s: %.60q is empty, or has more than letters, digits and / . _ - + : @", flag, word)
+		}
+		words = append(words, word)
+	}
+	return words, nil
+}
+
+// parseDataDirs returns the value of data-dir. The paths are those of a Linux host, on any system.
+func parseDataDirs(s string) (string, error) {
+	dirs, err := parseWords("data-dirs", s)
+	for i, dir := range dirs {
+		if !strings.HasPrefix(dir, "/") || slices.Contains(dirs[:i], dir) {
+			return "", usageError("--data-dirs: %.60q is not a full path, or is given twice", dir)
+		}
+	}
+	return strings.Join(dirs, ","), err
 }
 
 // An initBroker is a row of the output of cluster init.
@@ -197,10 +240,13 @@ folder for each broker, the password of the user admin, and a client profile.
 It starts nothing. Brokers on one machine get consecutive ports.
 
   teralog cluster init --dir cluster --hosts a.example,b.example,c.example
+  teralog cluster init --dir cluster --hosts a,b,c --racks r1,r2,r3 --data-dirs /disk1/teralog,/disk2/teralog
   teralog cluster init --dir trial --hosts localhost,localhost,localhost --port 9443
 `, out)
 	var l layout
 	hosts := f.String("hosts", "", "the name or address of each broker's machine, separated by commas")
+	racks := f.String("racks", "", "the rack of each of these machines, in the same order")
+	dataDirs := f.String("data-dirs", "", "the data directories of every broker, one for each disk, separated by commas")
 	f.IntVar(&l.port, "port", 7443, "port for clients")
 	f.IntVar(&l.peerPort, "peer-port", 7401, "port for other brokers")
 	f.IntVar(&l.httpPort, "http-port", 7480, "port for the console and the metrics, over HTTPS; 0: none")
@@ -209,6 +255,12 @@ It starts nothing. Brokers on one machine get consecutive ports.
 	f.addDays()
 	return f.runInDir(ctx, args, 0, func(certdir.Dir, []string) (err error) {
 		if l.hosts, err = parseHosts(*hosts); err != nil {
+			return err
+		}
+		if l.racks, err = parseWords("racks", *racks); err != nil {
+			return err
+		}
+		if l.dataDirs, err = parseDataDirs(*dataDirs); err != nil {
 			return err
 		}
 		path, err := filepath.Abs(f.dir)

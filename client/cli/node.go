@@ -15,6 +15,7 @@ import (
 func Node(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	return dispatch(ctx, "node", []subcommand{
 		{"ls|list", "list the brokers", nodeLs},
+		{"init", "write the folder of a new broker, for a cluster from cluster init", nodeInit},
 		{"drain", "move leadership off a broker before maintenance", nodeDrain},
 		{"undrain|recommission", "end a drain, or cancel a decommission", nodeUndrain},
 		{"decommission", "move all replicas off a broker and remove it", nodeDecommission},
