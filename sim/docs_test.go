@@ -14,7 +14,7 @@ import (
 // TestGuaranteesNameTheirTests looks for every test that the document of
 // promises names, and for a test in each of its rows.
 func TestGuaranteesNameTheirTests(t *testing.T) {
-	text, err := os.ReadFile("../docs/start/guarantees.md")
+	text, err := os.ReadFile("../docs/reference/promises.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,18 +36,18 @@ func TestGuaranteesNameTheirTests(t *testing.T) {
 			}
 		}
 		if !strings.Contains(sources[room], "\nfunc "+test+"(t *testing.T)") {
-			t.Errorf("docs/start/guarantees.md names %s.%s, which does not exist", room, test)
+			t.Errorf("docs/reference/promises.md names %s.%s, which does not exist", room, test)
 		}
 		found++
 	}
 	if found < 40 {
-		t.Errorf("docs/start/guarantees.md names %d tests", found)
+		t.Errorf("docs/reference/promises.md names %d tests", found)
 	}
 	promises, _, _ := strings.Cut(string(text), "\n## Exceptions\n")
 	for n, line := range strings.Split(promises, "\n") {
 		row := strings.HasPrefix(line, "| ") && !strings.Contains(line, "| Tests |")
 		if row && !named.MatchString(line) {
-			t.Errorf("docs/start/guarantees.md:%d: a promise without a test: %s", n+1, line)
+			t.Errorf("docs/reference/promises.md:%d: a promise without a test: %s", n+1, line)
 		}
 	}
 }

@@ -26,7 +26,7 @@ var examplesElsewhere = map[string]string{
 	"deployment.md":   "deploy/test/systemd.sh",
 	"kubernetes.md":   "deploy/test/kubernetes.sh",
 	"capacity.md":     "bench's tests of the plan",
-	"guarantees.md":   "TestGuaranteesNameTheirTests",
+	"promises.md":     "TestGuaranteesNameTheirTests",
 	"architecture.md": "TestArchitectureNamesEveryPackage",
 	"contributing.md": ".ci/run",
 }
