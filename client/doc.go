@@ -30,10 +30,28 @@
 // *FetchError if its position is out of range, the log was truncated below it,
 // a batch is damaged, or the topic was deleted.
 //
-// # Groups, transactions and delays
+// # Groups and handlers
 //
-// [Client.NewGroupConsumer] shares partitions among the members of a group and
-// commits their offsets. [Client.Handle] adds retries and dead letters.
+// A [GroupConsumer] shares partitions among the members of a group. Each Poll
+// lets it commit the records of the one before:
+//
+//	g, err := c.NewGroupConsumer(client.GroupOptions{Group: "billing", Topics: []string{"orders"}})
+//	defer g.Close()
+//	for {
+//		records, err := g.Poll(ctx)
+//		...
+//	}
+//
+// [Client.Handle] calls a function for each record, and [Client.HandleBatch] for many.
+// An error leads to retries and at last to a dead letter:
+//
+//	o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "billing", Topics: []string{"orders"}}}
+//	err := c.Handle(ctx, o, func(ctx context.Context, d client.Delivery) error {
+//		return charge(ctx, d.Key, d.Value) // client.Permanent(err) skips the retries
+//	})
+//
+// # Transactions and delays
+//
 // [Client.NewTxnProducer] writes to several partitions atomically, and
 // [Client.Process] is an exactly-once consume-transform-produce loop.
 // [Producer.Schedule] delivers a record at a later time.

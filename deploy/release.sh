@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds static Linux archives, Debian packages and SHA256SUMS. Needs Go and dpkg-deb.
+# Builds static Linux archives, Debian and RPM packages, and SHA256SUMS. Needs Go and dpkg-deb, and for the RPMs rpmbuild.
 #
 #   deploy/release.sh OUTPUT_DIR [ARCH...]      default: amd64 arm64
 set -euo pipefail
@@ -9,8 +9,7 @@ out=$(realpath "$1")
 shift
 (($#)) || set -- amd64 arm64
 cd "$(dirname "$0")/.."
-# An untagged commit must sort after the packages of 0.1.0, which Go's pseudo-version does not.
-version=$(go run -buildvcs=true . version | sed -E 's/^teralog ([^ ]+).*/\1/; s/^0\.0\.0-/0.1.0+/; s/^devel/0.1.0+0devel/; s/-/~/g')
+version=$(go run . version | cut -d' ' -f2)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -21,25 +20,38 @@ archive() { # ARCH
 	tar -C "$work" --sort=name --owner=0 --group=0 --exclude=deploy/test -czf "$out/$name.tar.gz" "$name"
 }
 
-package() { # ARCH
-	local root=$work/deb-$1
+tree() { # FOLDER UNIT_FOLDER
+	local root=$1
 	install -D "$work/teralog" "$root/usr/bin/teralog"
 	install -D -m 0640 deploy/teralog.conf "$root/etc/teralog/teralog.conf"
 	install -D -m 0644 deploy/systemd/sysctl.conf "$root/usr/lib/sysctl.d/90-teralog.conf"
-	install -D -m 0644 deploy/systemd/teralog.service "$root/lib/systemd/system/teralog.service"
-	sed -i 's|/usr/local/bin/|/usr/bin/|' "$root/lib/systemd/system/teralog.service"
+	install -D -m 0644 deploy/systemd/teralog.service "$root/$2/teralog.service"
+	sed -i 's|/usr/local/bin/|/usr/bin/|' "$root/$2/teralog.service"
 	install -D -m 0644 LICENSE "$root/usr/share/doc/teralog/copyright"
-	cp -r ./*.md docs deploy/grafana deploy/prometheus "$root/usr/share/doc/teralog"
+	cp -r ./*.md docs deploy/ansible deploy/grafana deploy/prometheus "$root/usr/share/doc/teralog"
+}
+
+deb() { # ARCH
+	local root=$work/deb-$1
+	tree "$root" lib/systemd/system
 	cp -r deploy/debian "$root/DEBIAN"
 	chmod 0755 "$root/DEBIAN" "$root"/DEBIAN/p*
 	printf 'Version: %s\nArchitecture: %s\n' "$version" "$1" >>"$root/DEBIAN/control"
 	dpkg-deb --root-owner-group -Zgzip -z6 --build "$root" "$out/teralog_${version}_$1.deb" >/dev/null
 }
 
+rpm() { # ARCH
+	local target=${1/amd64/x86_64}
+	tree "$work/rpm-$1" usr/lib/systemd/system
+	rpmbuild --quiet -bb --target "${target/arm64/aarch64}" --define "version $version" --define "tree $work/rpm-$1" --define "_topdir $work/rpmbuild" \
+		--define "_rpmdir $out" --define '_rpmfilename %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm' --define '_binary_payload w6.gzdio' deploy/rpm/teralog.spec
+}
+
 for arch; do
 	CGO_ENABLED=0 GOOS=linux GOARCH=$arch go build -buildvcs=true -trimpath -o "$work/teralog" .
 	archive "$arch"
-	package "$arch"
+	deb "$arch"
+	if command -v rpmbuild >/dev/null; then rpm "$arch"; else echo "no RPM is built without rpmbuild" >&2; fi
 done
 cd "$out"
 sha256sum teralog?"$version"[-_]* | tee SHA256SUMS

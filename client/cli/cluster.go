@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -134,7 +135,7 @@ Exits with 10 while there is a problem; warnings do not change the exit code.
 	f.Var(&ignored, "ignore", "kinds of problems that count only as warnings, such as mirror_failed")
 	f.alias("watch", "w")
 	f.alias("exit-when-healthy", "wait")
-	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+	check := func(ctx context.Context, c *client.Client) error {
 		var shown healthReport
 		watching := *watch || *until
 		if len(racks)+len(nodes) > 0 {
@@ -143,19 +144,9 @@ Exits with 10 while there is a problem; warnings do not change the exit code.
 			}
 			return predictOutage(ctx, c, f, racks, nodes)
 		}
-		if *deadline < 0 || *deadline > 0 && !*until {
-			return usageError("--deadline needs --exit-when-healthy and a positive time")
-		}
-		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		late := &exitError{Code: exitUnhealthy, Err: fmt.Errorf("the cluster has not become healthy within %v", *deadline)}
-		if *deadline > 0 {
-			defer time.AfterFunc(*deadline, func() { cancel(late) }).Stop()
-		}
-		err := pollUntil(ctx, func() (bool, error) {
+		return pollUntil(ctx, func() (bool, error) {
 			resp, err := c.Health(ctx)
-			refused := errors.Is(err, wire.CodeDenied) || errors.Is(err, wire.CodeUnauthenticated)
-			if err != nil && (*watch || *deadline > 0 && !refused) && ctx.Err() == nil {
+			if err != nil && *watch && ctx.Err() == nil {
 				fmt.Fprintln(notes, err)
 				shown = healthReport{}
 				return false, nil
@@ -173,11 +164,41 @@ Exits with 10 while there is a problem; warnings do not change the exit code.
 			}
 			return !watching || *until && shown.Healthy, err
 		})
-		if err != nil && context.Cause(ctx) == error(late) {
-			return late
+	}
+	return f.runLocal(ctx, args, 0, 0, func([]string) error {
+		attempt := func(ctx context.Context) error {
+			return f.connect(ctx, func(c *client.Client) error { return check(ctx, c) })
 		}
-		return err
+		switch {
+		case *deadline == 0:
+			return attempt(ctx)
+		case *deadline < 0 || !*until:
+			return usageError("--deadline needs --exit-when-healthy and a positive time")
+		}
+		return healthyWithin(ctx, *deadline, attempt)
 	})
+}
+
+// healthyWithin repeats a wait for health while no broker responds, as just after a restart.
+func healthyWithin(ctx context.Context, limit time.Duration, wait func(context.Context) error) error {
+	bounded, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	cause := ""
+	err := pollUntil(bounded, func() (bool, error) {
+		err := wait(bounded)
+		refused := errors.Is(err, wire.CodeDenied) || errors.Is(err, wire.CodeUnauthenticated) || errors.As(err, new(*tls.CertificateVerificationError))
+		if err == nil || refused || errors.As(err, new(*exitError)) {
+			return true, err
+		}
+		if bounded.Err() == nil {
+			cause = ": " + err.Error()
+		}
+		return false, nil
+	})
+	if err != nil && bounded.Err() != nil && ctx.Err() == nil {
+		return &exitError{Code: exitUnhealthy, Err: fmt.Errorf("the cluster has not become healthy within %v%s", limit, cause)}
+	}
+	return err
 }
 
 func clusterUpgrade(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {

@@ -5,16 +5,13 @@
 #   debootstrap --variant=minbase --include=systemd,procps bookworm ROOT
 #   deploy/test/systemd.sh ROOT PACKAGE
 source "$(dirname "$0")/lib.sh"
-stop_signal=TERM
+source "$deploy/test/containers.sh"
 root=$work/root
 cp -a "${1:?root file system}" "$root"
 cp "${2:?package}" "$root/teralog.deb"
 cd "$work"
 
-systemd-nspawn --directory "$root" --boot --register=no --keep-unit --link-journal=no --resolv-conf=off --console=pipe </dev/null >container.log 2>&1 &
-nspawn=$!
-await pgrep -P $nspawn -x systemd
-init=$(pgrep -P $nspawn -x systemd)
+boot "$root"
 inside() { nsenter --target "$init" --mount --pid --root --wd env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$@"; }
 property() { [[ $(inside systemctl show --value -p "$1" teralog) == "$2" ]]; }
 logged() { inside journalctl -u teralog | grep -E "$1"; }

@@ -1,0 +1,16 @@
+---
+- name: Prepare an upgrade
+  hosts: teralog
+  gather_facts: false
+  any_errors_fatal: true
+  become: true
+  tasks:
+    - name: Inspect the hosts
+      ansible.builtin.import_role:
+        name: teralog.cluster.teralog
+        tasks_from: inspect
+
+- name: Apply the inventory
+  ansible.builtin.import_playbook: apply.yml
+  vars:
+    teralog_upgrades: true

@@ -1,0 +1,20 @@
+#!/usr/bin/env bash
+# Runs the demo from the unpacked amd64 packages, and from the arm64 RPM under qemu-user.
+# Needs dpkg-deb, rpm2cpio, cpio and qemu-aarch64.
+#
+#   deploy/test/packages.sh OUTPUT_OF_RELEASE_SH
+source "$(dirname "$0")/lib.sh"
+dist=$(realpath "${1:?folder with the packages}")
+cd "$work"
+dpkg-deb -x "$dist"/teralog_*_amd64.deb deb
+for arch in x86_64 aarch64; do
+	mkdir $arch
+	rpm2cpio "$dist"/teralog-*.$arch.rpm | cpio --quiet -idD $arch
+	[[ -f $arch/usr/lib/systemd/system/teralog.service && -f $arch/etc/teralog/teralog.conf ]] || fail "the RPM for $arch lacks files"
+done
+version=$(deb/usr/bin/teralog version | cut -d' ' -f2)
+[[ -f $dist/teralog_${version}_amd64.deb && -f $dist/teralog-$version-1.x86_64.rpm ]] || fail "the packages are not named $version"
+deb/usr/bin/teralog demo >deb.log
+x86_64/usr/bin/teralog demo >rpm.log
+qemu-aarch64 aarch64/usr/bin/teralog demo >arm64.log
+echo "ok: the demo from the deb, the RPM and arm64"
