@@ -2,13 +2,13 @@ package cli
 
 import (
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/internal/harness/launch"
 )
 
 func TestNodeInitTakesTheSettingsOfABroker(t *testing.T) {
@@ -69,5 +69,16 @@ func TestHealthDeadline(t *testing.T) {
 	s := newShell(t)
 	s.run("cluster health --exit-when-healthy --deadline 1m", "")
 	s.fails("cluster health --deadline 1m", "", 2, "needs --exit-when-healthy")
-	s.fails("cluster health --exit-when-healthy --deadline 300ms --servers "+launch.Address(0, 1), "", 10, "within 300ms")
+
+	closing, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closing.Close()
+	go func() {
+		for conn, err := closing.Accept(); err == nil; conn, err = closing.Accept() {
+			conn.Close()
+		}
+	}()
+	s.fails("cluster health --exit-when-healthy --deadline 300ms --servers "+closing.Addr().String(), "", 10, "within 300ms")
 }
