@@ -22,6 +22,7 @@ var examplesElsewhere = map[string]string{
 	"mirroring.md":    "teralog sim site-loss",
 	"promotion.md":    "teralog sim site-loss",
 	"drills.md":       "cli.TestDrillManual",
+	"listeners.md":    "the tests of broker/config_kafka.go, which have certificates",
 	"from-kafka.md":   "sim/kafkaclients",
 	"deployment.md":   "deploy/test/systemd.sh",
 	"kubernetes.md":   "deploy/test/kubernetes.sh",
