@@ -13,8 +13,8 @@ import (
 // its resting fetches are divided among connections again. So only these files count in the phases of cuts.
 var cutCode = regexp.MustCompile(`/job/(cut|standby|mirror/checkpoint)/|/(snapshot|hold|bounds|feed)\.go:`)
 
-// listingCode matches those of them that also serve a listing.
-var listingCode = regexp.MustCompile(`/(checkpoint/status|cut/patterns|standby/lookup)\.go:`)
+// listingCode matches those of them that also serve a listing, or a fetch.
+var listingCode = regexp.MustCompile(`/(checkpoint/status|cut/patterns|cut/rights|standby/lookup)\.go:`)
 
 func TestWorkDoesNotGrowWithAStandby(t *testing.T) {
 	if !*countWork {
