@@ -163,6 +163,9 @@ func TestManualMetricNames(t *testing.T) {
 	pages, _ := filepath.Glob("../docs/*/*.md")
 	named := map[string]bool{}
 	for _, page := range pages {
+		if filepath.Base(page) == "ansible.md" { // its variables have the same prefix
+			continue
+		}
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	// Timeout bounds one request to a provider. A resolver may take 5 s to turn to its second name server.
-	Timeout          = 10 * time.Second
+	// Timeout bounds one request to a provider. A resolver may take 5 s to turn to its second name server,
+	// and a login that waits for the provider is cut off after 10 s.
+	Timeout          = 8 * time.Second
 	maxResponseBytes = 1 << 20
 )
 

@@ -25,7 +25,7 @@ func TestTieredTopic(t *testing.T) {
 			return all
 		}
 		c.configure(brokerResource, "", "log.retention.ms=-1")
-		c.create("segment.bytes", "4096", "local.retention.bytes", "0", "compression.type", "lz4")
+		c.create("segment.bytes", "4096", "local.retention.bytes", "0", "compression.type", "uncompressed")
 		for n := range 3 {
 			c.produce(batch(int32(n), strings.Repeat("v", 3000)), protocol.OK, n)
 		}

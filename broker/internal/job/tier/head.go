@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -90,7 +91,8 @@ func (a *archiver) keyOfHead(topic string, generation int64, version wire.Offset
 func portableSettings(t *coord.Topic) (settings []wire.Setting) {
 	known := coord.TopicSettings()
 	for n, s := range t.Config.Settings() {
-		if s.Key != coord.KeyMinRacks && (s.Value != known[n].Default || slices.Contains(t.Settings, s)) {
+		portable := s.Key != coord.KeyMinRacks && s.Key != kafkaconfig.CompressionType // which an older cluster would refuse
+		if portable && (s.Value != known[n].Default || slices.Contains(t.Settings, s)) {
 			settings = append(settings, s)
 		}
 	}
