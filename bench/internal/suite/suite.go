@@ -76,7 +76,7 @@ func RunSuite(ctx context.Context, args []string, start loadgen.Start, _ io.Read
 	f.Var(cmdline.OneOf(&s.format, "table", "json"), "o", "table or json")
 	f.StringVar(&s.json, "json", "", "write the rows to this file (by default bench-suite.json)")
 	f.StringVar(&s.html, "html", "", "write an HTML report to this file (by default bench-suite.html)")
-	f.StringVar(&s.markdown, "markdown", "", "put the tables into this file, between its marker lines (by default BENCHMARKS.md, if there is one)")
+	f.StringVar(&s.markdown, "markdown", "", "put the tables into this file, between its marker lines (by default BENCHMARKS.md, if it has them)")
 	quiet := f.Bool("q", false, "show no progress")
 	if err := f.Parse(args, out); err != nil {
 		return err
@@ -121,8 +121,11 @@ func (s *suite) fileNames() {
 		name += "-long"
 	}
 	s.json, s.html = cmp.Or(s.json, name+".json"), cmp.Or(s.html, name+".html")
-	if _, err := os.Stat("BENCHMARKS.md"); err == nil {
-		s.markdown = cmp.Or(s.markdown, "BENCHMARKS.md")
+	if s.markdown == "" {
+		s.markdown = "BENCHMARKS.md"
+		if _, err := s.document(""); err != nil {
+			s.markdown = ""
+		}
 	}
 }
 

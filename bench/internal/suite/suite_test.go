@@ -274,10 +274,23 @@ func TestSuiteCommand(t *testing.T) {
 	if err := os.WriteFile("BENCHMARKS.md", []byte("# No markers"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	f("there is no line <!-- bench suite: begin -->")
+	f("there is no line <!-- bench suite: begin -->", "--markdown", "BENCHMARKS.md")
 	var out bytes.Buffer
 	if err := RunSuite(t.Context(), []string{"--help"}, nil, nil, &out, io.Discard); err != flag.ErrHelp || !strings.HasPrefix(out.String(), "Usage: teralog bench suite") {
 		t.Fatalf("%q, %v", &out, err)
+	}
+}
+
+func TestDefaultDocumentNeedsMarkers(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for text, want := range map[string]string{"# No markers": "", beginTables + "\n" + endTables + "\n": "BENCHMARKS.md"} {
+		if err := os.WriteFile("BENCHMARKS.md", []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		var s suite
+		if s.fileNames(); s.markdown != want {
+			t.Errorf("with %q, the tables go to %q, want %q", text, s.markdown, want)
+		}
 	}
 }
 
