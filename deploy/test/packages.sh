@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the demo from the unpacked amd64 packages, and from the arm64 RPM under qemu-user.
-# Needs dpkg-deb, rpm2cpio, cpio and qemu-aarch64.
+# Needs dpkg-deb, rpm2cpio, cpio, qemu-aarch64, and Linux 6.7 with user namespaces.
 #
 #   deploy/test/packages.sh OUTPUT_OF_RELEASE_SH
 source "$(dirname "$0")/lib.sh"
@@ -16,5 +16,10 @@ version=$(deb/usr/bin/teralog version | cut -d' ' -f2)
 [[ -f $dist/teralog_${version}_amd64.deb && -f $dist/teralog-$version-1.x86_64.rpm ]] || fail "the packages are not named $version"
 deb/usr/bin/teralog demo >deb.log
 x86_64/usr/bin/teralog demo >rpm.log
-qemu-aarch64 aarch64/usr/bin/teralog demo >arm64.log
+# The demo starts itself as brokers, so the kernel must know the emulator. The rule ends with the namespace.
+mkdir binfmt
+unshare --user --map-root-user --mount bash -ec '
+	mount -t binfmt_misc none binfmt
+	echo ":aarch64:M:18:\xb7\x00::$(command -v qemu-aarch64):" >binfmt/register
+	exec aarch64/usr/bin/teralog demo' >arm64.log
 echo "ok: the demo from the deb, the RPM and arm64"
