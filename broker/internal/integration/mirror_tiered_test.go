@@ -58,6 +58,22 @@ func TestStandbyCatchesUpWithMoreThanItsDiskHolds(t *testing.T) {
 	})
 }
 
+// A checkpointer does not know which topics its predecessor has released.
+func TestStatusWarnsOfTopicsThatLagOutsideTheCut(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-big", 1)
+		a.writeNoise("orders-big", 20e6>>16)
+		spec := a.spec("dr")
+		spec.Rate = 100e3
+		b.must(b.CreateMirror(b.ctx, spec))
+		time.Sleep(time.Minute)
+		b.fails(errors.New(b.status("dr").Cut.Error), "orders-big, are outside the cut until they catch up; a forced promotion would keep the copied records")
+		time.Sleep(4 * time.Minute)
+		b.want("the warning after catching up", b.status("dr").Cut.Error, "")
+	})
+}
+
 // A plain topic keeps the copy from the first cut, and the tiered ones pass it.
 func TestStandbyUploadsBeyondTheCutsThatWait(t *testing.T) {
 	testenv.Medium(t)

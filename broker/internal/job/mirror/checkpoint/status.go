@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
@@ -31,17 +32,26 @@ func (k *Checkpointer) why() string {
 	case k.releasedText() != "":
 		return k.releasedText()
 	case k.s.Now().Mono-k.baseAt > failingAfter:
-		return cmp.Or(k.held(), k.queue.Waiting)
+		return cmp.Or(k.held(), k.queue.Waiting, k.laggingText())
 	}
-	return ""
+	return k.laggingText()
 }
 
-// releasedText says what a running mirror has given up to free a disk; "" if nothing.
+// releasedText says what the mirror has given up to free a disk; "" if nothing.
 func (k *Checkpointer) releasedText() string {
-	for id := range k.released.All() {
-		if l := k.catalog.link(id); l != nil && k.r.State == wire.MirrorRunning {
-			const format = "%d topics, such as %s, have left the cut until they catch up, since a disk is nearly full; a forced promotion would keep the copied records, but cost each %s"
-			return fmt.Sprintf(format, k.released.Len(), l.Topic.Name, LossWithoutCut)
+	return k.describeAbsent(k.released, "have left the cut until they catch up, since a disk is nearly full")
+}
+
+// laggingText covers a first copy, and the topics that a predecessor has released.
+func (k *Checkpointer) laggingText() string {
+	return k.describeAbsent(k.catalog.lagging, "are outside the cut until they catch up")
+}
+
+func (k *Checkpointer) describeAbsent(topics cut.Set, why string) string {
+	for id := range topics.All() {
+		if l := k.catalog.link(id); l != nil && (k.r.State == wire.MirrorRunning || k.r.State == wire.MirrorPaused) {
+			const format = "%d topics, such as %s, %s; a forced promotion would keep the copied records, but cost each %s"
+			return fmt.Sprintf(format, topics.Len(), l.Topic.Name, why, LossWithoutCut)
 		}
 	}
 	return ""

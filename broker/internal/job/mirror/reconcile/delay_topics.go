@@ -135,28 +135,37 @@ func (h delayTopics) drain(co *task.Coro) error {
 			return cmp.Or(host.About("topic "+t.Name, err), host.ErrWait)
 		}
 		if err == nil && !known.taken(d.Partitions, r.Now().Mono) {
-			if err = errDelaysNotTaken; r.drainedFor() < 2*quickDrain {
+			if r.Now().Mono-known.sealedAt < 2*quickDrain {
 				return host.ErrWait
 			}
+			err = h.whyNotTaken(co, known.target)
 		}
 		return host.About("topic "+t.Name, err)
 	})
 }
 
+// whyNotTaken refuses the promotion if the target is sealed already, since the wait could then never end.
+func (h delayTopics) whyNotTaken(co *task.Coro, target string) error {
+	if i := slices.IndexFunc(h.r.topics, func(t wire.TopicMeta) bool { return t.Name == target }); i >= 0 {
+		if d, err := h.r.Upstream.Describe(co, h.r.topics[i]); err == nil && slices.Contains(d.Settings, sealed) {
+			return host.Refusef("it has records that its sealed target cannot take; promote again")
+		}
+	}
+	return errDelaysNotTaken
+}
+
 // taken reports whether a sealed delay topic has been trimmed past all its records. An older
 // source appends a marker for each transaction that it refuses.
 func (t *sourceDelayTopic) taken(partitions []wire.PartitionDescription, now time.Duration) bool {
-	if slices.ContainsFunc(partitions, func(p wire.PartitionDescription) bool { return p.Code != wire.CodeOK }) {
+	t.sealedAt = cmp.Or(t.sealedAt, now)
+	if now-t.sealedAt < quickDrain || slices.ContainsFunc(partitions, func(p wire.PartitionDescription) bool { return p.Code != wire.CodeOK }) {
 		return false
 	}
-	t.sealedAt = cmp.Or(t.sealedAt, now)
-	for n, p := range partitions {
-		if n == len(t.sealedEnds) && now-t.sealedAt >= quickDrain {
-			t.sealedEnds = append(t.sealedEnds, p.End)
-		}
+	for _, p := range partitions[min(len(t.sealedEnds), len(partitions)):] {
+		t.sealedEnds = append(t.sealedEnds, p.End)
 	}
 	for n, p := range partitions {
-		if p.Start < p.End && (n >= len(t.sealedEnds) || p.Start < t.sealedEnds[n]) {
+		if p.Start < min(p.End, t.sealedEnds[n]) {
 			return false
 		}
 	}

@@ -72,26 +72,33 @@ func (r *round) checkHiddenTxns(co *task.Coro) error {
 		}
 	} else if r.Now().Mono >= m.overdueAt {
 		stable, err := r.Upstream.Offsets(co, topics, wire.Latest, true)
+		if err != nil {
+			return nil
+		}
 		for _, t := range topics {
 			for n, end := range m.overdue[t.ID] {
-				if err == nil && stable[t.ID][n] < end {
+				if stable[t.ID][n] < end {
 					return host.Refusef("%s/%d has an open transaction that the mirror cannot end; see `teralog txn ls` in the source, and promote again", t.Name, n)
 				}
 			}
 		}
+		m.overdue = nil // a topic may have taken more records before its seal
 	}
 	return nil
 }
 
 // unlessHeld refuses once a step has waited for a transaction for txnGrace. One with
 // only schedules or offsets names no topic, so it cannot be told from those that must not be aborted.
-func (r *round) unlessHeld(step func(*task.Coro) error) func(*task.Coro) error {
+func (r *round) unlessHeld(since *time.Duration, step func(*task.Coro) error) func(*task.Coro) error {
 	return func(co *task.Coro) error {
-		err, m := step(co), r.reconciler
+		err := step(co)
+		if err == nil {
+			*since = 0
+		}
 		if !errors.Is(err, wire.CodeBusy) && !errors.Is(err, wire.CodeUnstableOffset) {
 			return err
 		}
-		if m.heldSince = cmp.Or(m.heldSince, r.Now().Mono); r.Now().Mono-m.heldSince >= txnGrace {
+		if *since = cmp.Or(*since, r.Now().Mono); r.Now().Mono-*since >= txnGrace {
 			return host.Refusef("%v; see `teralog txn ls` in the source, and promote again", err)
 		}
 		return err
@@ -122,7 +129,7 @@ func (r *round) drainSource(co *task.Coro) error {
 		r.listSource, r.syncTopics, delayTopics{r}.sync, delayTransfer{r}.voidDelays, r.endTransactions,
 		delayTopics{r}.drain, r.sealSource, r.observe, r.awaitDrained,
 		r.listSource, r.syncTopics, delayTopics{r}.sync, delayTopics{r}.drain, r.observe, r.awaitDrained, // what the source has added meanwhile
-		r.unlessHeld(r.checkDelays), delayTransfer{r}.awaitCut, r.unlessHeld(r.syncGroups),
+		r.unlessHeld(&r.reconciler.delaysHeldAt, r.checkDelays), delayTransfer{r}.awaitCut, r.unlessHeld(&r.reconciler.groupsHeldAt, r.syncGroups),
 		handlerTopics{r}.awaitNew, r.copier().Sync, r.releaseHolds,
 	)
 }

@@ -43,7 +43,7 @@ type Reconciler struct {
 	began                      time.Duration                      // its first round
 	overdue                    upstream.OffsetsByTopic            // the ends of a drained source, which must be stable at overdueAt
 	overdueAt                  time.Duration
-	heldSince                  time.Duration // see unlessHeld
+	delaysHeldAt, groupsHeldAt time.Duration // see unlessHeld
 	inquiry                    inquiry       // of a Kafka source
 	still                      standstill    // of a Kafka source that is being drained
 }

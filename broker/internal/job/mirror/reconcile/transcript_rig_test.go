@@ -37,6 +37,7 @@ type site struct {
 	txn    *wire.TxnDescription    // open in "orders"
 	down   bool
 	denies bool // changes by the other site's mirror
+	hides  bool // txn from that mirror
 }
 
 // play runs a transcript whose lines begin with a site. East has the topic "orders" with the record "a".
@@ -97,7 +98,9 @@ func (s *site) do(verb, arg string) error {
 	case "marker": // or a record that a slow leader accepts despite the seal
 		s.logs[topic] = append(s.logs[topic], nil)
 	case "take": // the delay coordinator has all records of a delay topic
-		s.taken[topic] = wire.Offset(len(s.logs[topic]))
+		if s.Node.Image().Topic("orders").Config.Mirror != coord.MirrorSealed {
+			s.taken[topic] = wire.Offset(len(s.logs[topic]))
+		}
 	case "copy": // the fetcher catches up
 		s.logs["orders"] = slices.Clone(s.other.logs["orders"])
 	case "read":
@@ -107,6 +110,8 @@ func (s *site) do(verb, arg string) error {
 	case "begin": // with a time-out
 		s.txn = &wire.TxnDescription{Producer: wire.TxnProducer{TxnID: "pay"}, State: wire.TxnOpen, TimeoutMillis: uint32(d.Milliseconds()),
 			Partitions: []wire.PartitionID{{Topic: s.Node.Image().Topic("orders").ID}}}
+	case "hide": // the open transaction from the mirror's user
+		s.hides = true
 	case "down", "up":
 		s.down = verb == "down"
 	case "deny":
@@ -238,7 +243,10 @@ func (s *site) respond(req, resp wire.Message) error {
 		resp.Topics = []wire.TopicDescription{{Name: t.Name, ID: t.ID, Settings: t.Config.Settings(),
 			Partitions: []wire.PartitionDescription{{Start: s.taken[t.Name], End: wire.Offset(len(s.logs[t.Name]))}}}}
 	case *wire.ListOffsetsResponse:
-		resp.Results = make([]wire.OffsetResult, 1)
+		resp.Results = []wire.OffsetResult{{Offset: wire.Offset(len(s.logs["orders"]))}}
+		if s.txn != nil && req.(*wire.ListOffsetsRequest).ReadCommitted { // it has the last record
+			resp.Results[0].Offset--
+		}
 	case *wire.FetchResponse:
 		log, from := s.logs["orders"], req.(*wire.FetchRequest).Partitions[0].Offset
 		resp.Partitions = []wire.FetchResult{{End: wire.Offset(len(log)), Data: slices.Concat(log[max(from, 0):]...)}}
@@ -249,7 +257,7 @@ func (s *site) respond(req, resp wire.Message) error {
 			resp.Shards = []wire.ShardLeader{{Addr: s.name + ":1"}}
 		}
 	case *wire.ListTxnsResponse:
-		if s.txn != nil {
+		if s.txn != nil && !s.hides {
 			resp.Txns = []wire.TxnDescription{*s.txn}
 		}
 	case *wire.AbortTxnResponse:

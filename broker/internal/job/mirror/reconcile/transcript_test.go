@@ -1,6 +1,16 @@
 package reconcile
 
-import "testing"
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
+	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/wire"
+)
 
 // These transcripts show a mirror's rounds; see play.
 
@@ -61,6 +71,8 @@ func TestResumeCancelsADrain(t *testing.T) {
 		west promote
 		west round           => east/later: sealed
 		west restart
+		west round
+		east wait 3s
 		west round           => east/orders: sealed
 		west resume          => resuming
 		west restart
@@ -152,4 +164,76 @@ func TestDrainTellsLateRecordsFromMarkers(t *testing.T) {
 		east marker later                            # an older source has one for each refused transaction
 		west round           => east/orders: sealed; forking
 	`)
+}
+
+const drainingDelays = `
+	east delay-topic later
+	west mirror
+	west round
+	west copy
+	east write orders b
+	west promote
+	west round           => east/later: sealed
+	west round           =>                      # it is empty, but a slow leader may still take records
+	east wait 3s
+	west round           => east/orders: sealed
+`
+
+func TestMarkerAfterTheTargetsSealHoldsNothingUp(t *testing.T) {
+	play(t, drainingDelays+`
+		east marker later
+		west round           =>
+		east wait 3s
+		west copy
+		west round           => forking
+	`)
+}
+
+func TestDrainGivesUpOnRecordsThatASealedTargetRefuses(t *testing.T) {
+	const reason = "topic late: it has records that its sealed target cannot take; promote again"
+	play(t, drainingDelays+`
+		east delay-topic late
+		east write late x
+		west copy
+		west round           => west/late: sealed; east/late: sealed
+		west round           =>
+		east take late
+		east wait 6s
+		west round           => resuming: `+reason+`
+		west round
+		east write orders c  =>
+	`)
+}
+
+func TestDrainKeepsLookingForHiddenTransactions(t *testing.T) {
+	play(t, copying+`
+		east write orders b
+		west promote
+		west round           => east/orders: sealed
+		east wait 10s
+		west round           =>
+		east begin 1h
+		east hide
+		east marker orders                           # the transaction's record, after the first look
+		east wait 10s
+		west round           =>
+		west round           =>
+		east wait 10s
+		west round           => resuming: orders/0 has an open transaction that the mirror cannot end; see `+"`teralog txn ls`"+` in the source, and promote again
+	`)
+}
+
+func TestOnlyAnUnbrokenWaitRefusesAPromotion(t *testing.T) {
+	s := newSite(t, "west", nil)
+	r, since := &round{Instance: upstream.NewInstance(s.host, meta.Record{})}, time.Duration(0)
+	for n, c := range []struct {
+		result  error
+		refused bool
+	}{{wire.CodeBusy, false}, {nil, false}, {wire.CodeBusy, false}, {wire.CodeBusy, true}} {
+		s.Step(txnGrace)
+		err := r.unlessHeld(&since, func(*task.Coro) error { return c.result })(nil)
+		if _, refused := errors.AsType[host.Refusal](err); refused != c.refused {
+			t.Errorf("call %d: %v, want a refusal: %v", n, err, c.refused)
+		}
+	}
 }
