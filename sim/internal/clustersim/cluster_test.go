@@ -61,6 +61,7 @@ func TestRareSeeds(t *testing.T) {
 		"first segment lost before a checkpoint":  302146,
 		"epoch start lost with its segment":       416868,
 		"reader ahead of a deposed leader":        418238,
+		"power loss behind a refilled standby":    1798983540,
 	} {
 		if r := Run(seed, nil); r.Violation != "" {
 			t.Errorf("%s, seed %d: %s", state, seed, r.Violation)

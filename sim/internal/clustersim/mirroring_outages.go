@@ -114,16 +114,23 @@ func (w outages) drill() {
 	c.Count("standby returned from a drill")
 }
 
-// awaitCopy waits until the standby has reached a cut with an order that is yet to be taken. No topic may fail.
+// awaitCopy waits until the standby has reached a cut with an order that is yet to be taken.
+// No topic may stop, unless the manual leaves its rewind to the operator.
 func (w outages) awaitCopy() {
 	c, client, next := w.c, w.c.newClient(), w.clerks[0].next+2
+	rewinding := false
 	c.await("the mirror has not continued", func(done func()) {
 		var poll func()
 		poll = func() {
 			resp := new(wire.DescribeMirrorsResponse)
 			client.callAny(&wire.DescribeMirrorsRequest{Name: mirroredTopic}, resp, func(err error) {
 				if err == nil && resp.Mirrors[0].State == wire.MirrorFailed {
-					c.Violate("the mirror has failed: %s", resp.Mirrors[0].Problem())
+					if rewinding = rewinding || w.rewindEmptiesRefilledReplica(); !rewinding {
+						c.Violate("the mirror has failed: %s", resp.Mirrors[0].Problem())
+					}
+					req := &wire.AlterMirrorRequest{Action: wire.MirrorRewind, Spec: wire.MirrorSpec{Name: mirroredTopic}}
+					client.callAny(req, new(wire.AlterMirrorResponse), func(error) { c.After(200*time.Millisecond, poll) })
+					return
 				}
 				w.clerks[0].finished(client, func(n wire.Offset) {
 					if err != nil || n < next || len(resp.Mirrors[0].Cut.Topics) == 0 {
@@ -139,4 +146,22 @@ func (w outages) awaitCopy() {
 	if c.image.TableVersion(coord.LostTailTable) != 0 {
 		c.Count("standby gave up a lost tail")
 	}
+}
+
+// rewindEmptiesRefilledReplica reports whether a replica of the standby was refilled with compacted batches and
+// caught up beyond what the source has kept. It cannot know whether the lost records replaced those that it lacks.
+// The replica's own compaction is no excuse, since that must wait for the source's flush.
+func (w outages) rewindEmptiesRefilledReplica() bool {
+	source, copied := w.source.image.TopicByID(w.topic), w.c.mirroredPartition()
+	for n, p := range source.States {
+		copied.Partition = int32(n)
+		for _, node := range w.c.nodes {
+			if v := node.view(copied); v != nil && p.LossEpoch > 0 && p.LossOffset < v.End &&
+				v.Log.CompactedPast(p.LossOffset) && v.Log.Cleaned() <= p.LossOffset {
+				w.c.Count("operator rewound a refilled standby")
+				return true
+			}
+		}
+	}
+	return false
 }
