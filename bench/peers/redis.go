@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/internal/harness/launch"
 )
 
-// redisPinned is the version that the figures in BENCHMARKS.md are of. Another
+// redisPinned is the version that the comparison was written for. Another
 // is measured as well, and named.
 const redisPinned = "7.0.15"
 
