@@ -13,7 +13,10 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-var errDelaysNotTaken = errors.New("this delay topic still holds records; if that lasts, `teralog cluster health` in the source says why")
+var (
+	errDelaysNotTaken = errors.New("this delay topic still holds records; if that lasts, `teralog cluster health` in the source says why")
+	errDelaysUnknown  = errors.New("a partition of this delay topic has no leader that answers")
+)
 
 // delayTopics holds a round's steps for the source's delay topics whose targets are mirrored. The mirror
 // copies none of their records. It gives each an empty twin, which is sealed until the promotion.
@@ -23,7 +26,7 @@ type delayTopics struct{ r *round }
 type sourceDelayTopic struct {
 	target      string        // empty: it is no delay topic
 	sealedAt    time.Duration // when it was first seen sealed
-	sealedEnds  []wire.Offset // quickDrain later, when every leader knows; only markers can follow
+	sealedEnds  []wire.Offset // quickDrain later, when every leader knows; only markers can follow. 0: taken
 	undrainable bool          // no pattern names it, and the mirror's user may not seal it
 }
 
@@ -131,6 +134,9 @@ func (h delayTopics) drain(co *task.Coro) error {
 			if known.undrainable = errors.Is(err, wire.CodeDenied) && !r.MatchesTopic(t.Name); known.undrainable {
 				return nil
 			}
+			if since := r.reconciler.sealedAt; err == nil && since != 0 && r.Now().Mono-since >= txnGrace { // each new one would add a wait
+				err = host.Refusef("it was created or unsealed during the promotion; promote again")
+			}
 			known.sealedAt, known.sealedEnds = 0, nil
 			return cmp.Or(host.About("topic "+t.Name, err), host.ErrWait)
 		}
@@ -138,7 +144,9 @@ func (h delayTopics) drain(co *task.Coro) error {
 			if r.Now().Mono-known.sealedAt < 2*quickDrain {
 				return host.ErrWait
 			}
-			err = h.whyNotTaken(co, known.target)
+			if err = errDelaysUnknown; !slices.ContainsFunc(d.Partitions, undescribed) {
+				err = h.whyNotTaken(co, known.target)
+			}
 		}
 		return host.About("topic "+t.Name, err)
 	})
@@ -158,7 +166,7 @@ func (h delayTopics) whyNotTaken(co *task.Coro, target string) error {
 // source appends a marker for each transaction that it refuses.
 func (t *sourceDelayTopic) taken(partitions []wire.PartitionDescription, now time.Duration) bool {
 	t.sealedAt = cmp.Or(t.sealedAt, now)
-	if now-t.sealedAt < quickDrain || slices.ContainsFunc(partitions, func(p wire.PartitionDescription) bool { return p.Code != wire.CodeOK }) {
+	if now-t.sealedAt < quickDrain || slices.ContainsFunc(partitions, undescribed) {
 		return false
 	}
 	for _, p := range partitions[min(len(t.sealedEnds), len(partitions)):] {
@@ -168,9 +176,12 @@ func (t *sourceDelayTopic) taken(partitions []wire.PartitionDescription, now tim
 		if p.Start < min(p.End, t.sealedEnds[n]) {
 			return false
 		}
+		t.sealedEnds[n] = 0 // a new leader may not have trimmed yet
 	}
 	return true
 }
+
+func undescribed(p wire.PartitionDescription) bool { return p.Code != wire.CodeOK }
 
 // unseal opens those that drain has sealed. The selected ones are among r.topics too.
 func (h delayTopics) unseal(co *task.Coro) error {

@@ -171,7 +171,13 @@ func (r *round) endDrain(co *task.Coro, err error) error {
 
 var sealed = wire.Setting{Key: coord.KeyMirrorRole, Value: "sealed"}
 
-func (r *round) sealSource(co *task.Coro) error { return r.setSourceRole(co, r.topics, "sealed") }
+func (r *round) sealSource(co *task.Coro) error {
+	err := r.setSourceRole(co, r.topics, "sealed")
+	if err == nil {
+		r.reconciler.sealedAt = cmp.Or(r.reconciler.sealedAt, r.Now().Mono)
+	}
+	return err
+}
 
 func (r *round) unsealSource(co *task.Coro) error {
 	return cmp.Or(r.setSourceRole(co, r.topics, "none"), delayTopics{r}.unseal(co))

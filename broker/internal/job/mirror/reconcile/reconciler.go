@@ -41,6 +41,7 @@ type Reconciler struct {
 	cleared                    int                                // topics; see uncopiedOffsets
 	delayTopics                map[wire.TopicID]*sourceDelayTopic // by their ids in the source
 	began                      time.Duration                      // its first round
+	sealedAt                   time.Duration                      // when its drain had first sealed the source's topics
 	overdue                    upstream.OffsetsByTopic            // the ends of a drained source, which must be stable at overdueAt
 	overdueAt                  time.Duration
 	delaysHeldAt, groupsHeldAt time.Duration // see unlessHeld

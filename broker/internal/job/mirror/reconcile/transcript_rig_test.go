@@ -32,12 +32,13 @@ type site struct {
 	reconciler *Reconciler
 	changes    *[]string // of both sites, during a step
 
-	logs   map[string][]wire.Batch // of the topics' only partitions
-	taken  map[string]wire.Offset  // of delay topics
-	txn    *wire.TxnDescription    // open in "orders"
-	down   bool
-	denies bool // changes by the other site's mirror
-	hides  bool // txn from that mirror
+	logs       map[string][]wire.Batch // of the topics' only partitions
+	taken      map[string]wire.Offset  // of delay topics
+	txn        *wire.TxnDescription    // open in "orders"
+	down       bool
+	denies     bool   // changes by the other site's mirror
+	hides      bool   // txn from that mirror
+	leaderless string // a topic whose leader is being elected
 }
 
 // play runs a transcript whose lines begin with a site. East has the topic "orders" with the record "a".
@@ -114,6 +115,10 @@ func (s *site) do(verb, arg string) error {
 		s.hides = true
 	case "down", "up":
 		s.down = verb == "down"
+	case "depose": // the leader of a topic
+		s.leaderless = topic
+	case "elect": // a leader that has trimmed nothing
+		s.taken[topic], s.leaderless = 0, ""
 	case "deny":
 		s.denies = true
 	case "restart": // of the controller
@@ -242,6 +247,9 @@ func (s *site) respond(req, resp wire.Message) error {
 		t := image.Topic(req.(*wire.DescribeTopicsRequest).Topics[0])
 		resp.Topics = []wire.TopicDescription{{Name: t.Name, ID: t.ID, Settings: t.Config.Settings(),
 			Partitions: []wire.PartitionDescription{{Start: s.taken[t.Name], End: wire.Offset(len(s.logs[t.Name]))}}}}
+		if t.Name == s.leaderless {
+			resp.Topics[0].Partitions[0] = wire.PartitionDescription{Code: wire.CodeNotLeader}
+		}
 	case *wire.ListOffsetsResponse:
 		resp.Results = []wire.OffsetResult{{Offset: wire.Offset(len(s.logs["orders"]))}}
 		if s.txn != nil && req.(*wire.ListOffsetsRequest).ReadCommitted { // it has the last record

@@ -205,6 +205,43 @@ func TestDrainGivesUpOnRecordsThatASealedTargetRefuses(t *testing.T) {
 	`)
 }
 
+func TestDrainSurvivesAnElectionInADelayTopic(t *testing.T) {
+	play(t, `
+		east delay-topic later
+		east write later x
+		west mirror
+		west round
+		west copy
+		east write orders b
+		west promote
+		west round           => east/later: sealed
+		west round           =>
+		east take later
+		east wait 3s
+		west round           => east/orders: sealed
+		east wait 3s
+		east depose later
+		west round           => problem: topic later: `+errDelaysUnknown.Error()+`
+		east elect later
+		west copy
+		west round           => forking
+	`)
+}
+
+func TestNewDelayTopicsCannotProlongADrain(t *testing.T) {
+	play(t, drainingDelays+`
+		east delay-topic second
+		west round           => west/second: sealed; east/second: sealed
+		west round           =>
+		east wait 10s
+		east delay-topic third
+		west round           => west/third: sealed; east/third: sealed; resuming: topic third: it was created or unsealed during the promotion; promote again
+		west round
+		east write orders c  =>
+		east write third x   =>
+	`)
+}
+
 func TestDrainKeepsLookingForHiddenTransactions(t *testing.T) {
 	play(t, copying+`
 		east write orders b
