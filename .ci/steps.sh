@@ -24,7 +24,7 @@ step() {
 	[[ $name == build || $name =~ $only ]] || return 0
 	[[ ! $name =~ $only ]] || touch "$bin/matched"
 	echo "== $name"
-	"$@"
+	"$@" </dev/null # an earlier step may have left a shared stdin non-blocking, which Ansible refuses
 	echo "== $name: $((SECONDS - start)) s"
 }
 
