@@ -55,3 +55,20 @@ func TestSealedLogOmitsAbortsThatEndNothing(t *testing.T) {
 	c.want("late write of an aborted transaction", c.writeTxn(9, 1, Write{}), "INVALID_TXN_STATE")
 	c.want("next transaction", c.writeTxn(10, 1, Write{}), 2)
 }
+
+func TestSealedLogKeepsMarkersThatMatter(t *testing.T) {
+	c := newCluster(t, Settings{})
+	mark := func(number int64, commit bool) *outcome {
+		defer c.run(0)
+		return c.submit(1, Write{Acks: acksAll, Batch: wire.Marker{Producer: wire.FirstTxnProducer, Number: number, Commit: commit}.Batch(testID, at(0).Wall)})
+	}
+	c.want("write", c.writeTxn(1, 0, Write{}), 0)
+	c.nodes[1].p.Configure(Settings{Sealed: true})
+	c.isolate(3)
+	c.want("abort without a follower", mark(1, false), "waiting")
+	c.want("its retry, while a new leader could lack the marker", mark(1, false), "waiting")
+	c.converge()
+	end := c.view(1).End
+	mark(2, true)
+	c.want("end after a commit", c.view(1).End, end+1)
+}

@@ -65,3 +65,13 @@ func TestCatchUpUsesAWindowUnlessHeldBack(t *testing.T) {
 	f.client.SetCatchUpRate(1 << 20)
 	want(t, "with a throttle", credits(), 1)
 }
+
+func TestEmptyResponsesDoNotGrowAWindow(t *testing.T) {
+	var w window
+	for range 100 {
+		w.received(maxCredits, 100*time.Millisecond, 0, 0)
+	}
+	if _, most := w.credits(); most != baseCredits {
+		t.Errorf("got %d credits, want %d", most, baseCredits)
+	}
+}
