@@ -5,6 +5,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testenv"
@@ -13,7 +15,7 @@ import (
 func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 	testenv.Medium(t)
 	f := func(name string, fault func(*journalRig), wantErr error, wantSyncs int) {
-		t.Run(name, func(t *testing.T) {
+		run := func(t *testing.T) {
 			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
 			o := testDir("boot")
 			o.Level = feature.Journal
@@ -36,7 +38,12 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 			r.fs.ResetCounts()
 			j.SyncTogether(0)
 			if strings.HasSuffix(name, "apart") {
+				r.fs.BeforeOp(func(Op) error { time.Sleep(time.Millisecond); return nil }) // on the fake clock
 				j.SyncApart(4)
+				r.fs.BeforeOp(nil)
+				if syncs := int(r.fs.Count(OpSync)); wantErr == nil && syncs != wantSyncs {
+					t.Errorf("got %d fsyncs before Maintain, want %d", syncs, wantSyncs)
+				}
 			}
 			err = j.Maintain()
 			const ownSyncs = 2 // of the journal's file, as it grows and gets a new header
@@ -52,7 +59,8 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 					t.Fatalf("log %d ends at %d after a power cut, want %d", n, got, want)
 				}
 			}
-		})
+		}
+		t.Run(name, func(t *testing.T) { synctest.Test(t, run) })
 	}
 
 	f("no fault", func(*journalRig) {}, nil, 0)
