@@ -1,6 +1,9 @@
 package kafkaclients
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
 
 // operate sends the requests of operators, after the session's transaction has committed.
 func (s *session) operate() {
@@ -19,7 +22,7 @@ func (s *session) operate() {
 	s.equal("an unknown voter", call[*kmsg.RemoveRaftVoterResponse](s, &kmsg.RemoveRaftVoterRequest{VoterID: 9}).ErrorCode, 127)
 	s.equal("an unknown broker", call[*kmsg.UnregisterBrokerResponse](s, &kmsg.UnregisterBrokerRequest{BrokerID: 9}).ErrorCode, 102)
 	s.equal("the present level", call[*kmsg.UpdateFeaturesResponse](s, &kmsg.UpdateFeaturesRequest{
-		FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "teralog.version", MaxVersionLevel: 5}}}).ErrorCode, 0)
+		FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "teralog.version", MaxVersionLevel: feature.MaxLevel}}}).ErrorCode, 0)
 }
 
 func (s *session) placeReplicas() {

@@ -43,8 +43,10 @@ func TestStandbyCatchesUpWithMoreThanItsDiskHolds(t *testing.T) {
 		for range 200 {
 			time.Sleep(time.Second)
 			if m := b.status("dr"); strings.Contains(m.Cut.Error, "left the cut") {
-				told = m.Cut.Error
-				b.fails(b.takeover("dr"), "orders-big")
+				if plan := b.takeover("dr"); b.status("dr").Cut.Error == m.Cut.Error { // else the topic has just joined again
+					told = m.Cut.Error
+					b.fails(plan, "orders-big")
+				}
 			}
 		}
 		b.fails(errors.New(told), "a forced promotion would keep the copied records")
