@@ -5,7 +5,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/internal/feature"
@@ -60,7 +59,7 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 				}
 			}
 		}
-		t.Run(name, func(t *testing.T) { synctest.Test(t, run) })
+		t.Run(name, func(t *testing.T) { testenv.Bubble(t, run) })
 	}
 
 	f("no fault", func(*journalRig) {}, nil, 0)
