@@ -43,9 +43,10 @@ func TestStandbyCatchesUpWithMoreThanItsDiskHolds(t *testing.T) {
 		for range 200 {
 			time.Sleep(time.Second)
 			if m := b.status("dr"); strings.Contains(m.Cut.Error, "left the cut") {
-				if plan := b.takeover("dr"); b.status("dr").Cut.Error == m.Cut.Error { // else the topic has just joined again
+				plan := b.takeover("dr")
+				if b.status("dr").Cut.Error == m.Cut.Error { // otherwise the topic rejoined the cut between the requests
 					told = m.Cut.Error
-					b.fails(plan, "orders-big")
+					b.fails(plan, "topic orders-big is in no cut")
 				}
 			}
 		}
