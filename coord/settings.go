@@ -113,8 +113,8 @@ type TopicConfig struct {
 	TombstoneRetention time.Duration
 	DirtyRatio         float64
 
-	Compression  wire.Codec // for batches that arrive uncompressed; it applies from feature level 6
-	uncompressed bool       // only so that the setting reads back
+	Compression  wire.Codec // that leaders apply from feature level 6; see also KeepsCodecs
+	uncompressed bool       // Compression is None because the setting asks for that
 
 	Validate    Validation
 	Priority    Priority

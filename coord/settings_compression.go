@@ -13,7 +13,7 @@ const keyKafkaCompression = kafkaconfig.Prefix + kafkaconfig.CompressionType
 
 var compressionSetting = TopicSetting{
 	Key: kafkaconfig.CompressionType, Default: "producer", Bounds: "producer, uncompressed, gzip, snappy, lz4, zstd",
-	Doc:    "the codec with which the leader compresses batches that arrive uncompressed; with producer and uncompressed it changes no batch",
+	Doc:    "the codec into which the leader converts batches, except those that a native producer has compressed; with producer it changes no batch",
 	parse:  parseCompression,
 	inside: func(*TopicConfig) bool { return true },
 	format: formatCompression,
@@ -32,11 +32,14 @@ func parseCompression(c *TopicConfig, s string) error {
 	return nil
 }
 
+// KeepsCodecs reports whether compression.type is producer, with which leaders change no batch.
+func (c *TopicConfig) KeepsCodecs() bool { return c.Compression == wire.None && !c.uncompressed }
+
 func formatCompression(c *TopicConfig) string {
 	switch {
 	case c.uncompressed:
 		return "uncompressed"
-	case c.Compression == wire.None:
+	case c.KeepsCodecs():
 		return "producer"
 	}
 	return c.Compression.String()

@@ -69,8 +69,8 @@ func (b Batch) ClipEmpty(from, to Offset) Batch {
 func (b Batch) MarkControl() { b.setRecords(0, 0, attrControl) }
 
 // AppendCompacted appends b with only the records whose entry in keep is true, at
-// least one. d has just read all records of b without error. The result is not
-// transactional: compaction keeps only committed records. The error is TOO_LARGE
+// least one. d has just read all records of b without error. The result has b's codec and is
+// not transactional: compaction keeps only committed records. The error is TOO_LARGE
 // if the records no longer compress into a batch.
 func (b Batch) AppendCompacted(dst []byte, d *Decoder, keep []bool) ([]byte, error) {
 	return b.appendSubset(dst, d, keep, b.Attributes()&^attrTransaction)
@@ -94,38 +94,22 @@ func (b Batch) appendSubset(dst []byte, d *Decoder, keep []bool, attr uint16) ([
 			dst, count, maxTime = append(dst, record...), count+1, max(maxTime, b.BaseTime()+delta)
 		}
 	}
-	records := dst[at+HeaderSize:]
-	codec, n := recompress(b.Codec(), records)
-	if HeaderSize+n > MaxBatchBytes {
-		return dst[:at], Errorf(CodeTooLarge, "the batch at offset %d would grow to %d bytes", b.BaseOffset(), HeaderSize+n)
+	length, codec := len(dst)-at-HeaderSize, b.Codec()
+	if codec != None { // a reader of the original may know no other codec
+		withEncoded(codec, dst[at+HeaderSize:], func(encoded []byte) {
+			if HeaderSize+len(encoded) > MaxBatchBytes && len(encoded) >= length {
+				codec = None
+				return
+			}
+			dst = append(dst[:at+HeaderSize], encoded...)
+		})
 	}
-	dst = dst[:at+HeaderSize+n]
+	if size := len(dst) - at; size > MaxBatchBytes {
+		return dst[:at], Errorf(CodeTooLarge, "the batch at offset %d would grow to %d bytes", b.BaseOffset(), size)
+	}
 	binary.LittleEndian.PutUint64(dst[at+atMaxTime:], uint64(maxTime))
-	Batch(dst[at:]).setRecords(count, len(records), attr&^codecMask|uint16(codec))
+	Batch(dst[at:]).setRecords(count, length, attr&^codecMask|uint16(codec))
 	return dst, nil
-}
-
-// recompress compresses records in place if that shortens them, and returns the
-// codec and length. Zstd stands in for Xerial, which can only be read.
-func recompress(c Codec, records []byte) (Codec, int) {
-	if c == None {
-		return None, len(records)
-	}
-	if c == Xerial {
-		c = Zstd
-	}
-	var room []byte
-	if n := compressBound(len(records)); n <= MaxRecordsBytes {
-		buf := sections.Get(n)
-		defer buf.Release()
-		room = buf.B
-	} else {
-		room = make([]byte, n)
-	}
-	if n := c.compress(room, records); n > 0 {
-		return c, copy(records, room[:n])
-	}
-	return None, len(records)
 }
 
 // setRecords makes the header describe the bytes that follow it.

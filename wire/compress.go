@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/klauspost/compress/gzip"
@@ -57,17 +58,53 @@ func ParseCodec(s string) (Codec, error) {
 }
 
 // Compress compresses the records of the verified batch b in place, and returns the shorter
-// batch. It returns b unchanged if that has a codec or would not shrink. Zstd stands in for Xerial.
+// batch. It returns b unchanged if that has a codec or would not shrink.
 func (b Batch) Compress(c Codec) Batch {
-	if b.Codec() != None {
+	if b.Codec() != None || c == None {
 		return b
 	}
-	c, n := recompress(c, b[HeaderSize:])
-	if c != None {
-		b = b[:HeaderSize+n]
-		b.setRecords(b.Count(), b.RecordsLength(), b.Attributes()|uint16(c))
-	}
+	withEncoded(c, b[HeaderSize:], func(encoded []byte) {
+		if HeaderSize+len(encoded) < len(b) {
+			b = append(b[:HeaderSize], encoded...)
+			b.setRecords(b.Count(), b.RecordsLength(), b.Attributes()|uint16(c))
+		}
+	})
 	return b
+}
+
+// AppendConverted appends the verified batch b, which has records, in the codec c. The result may
+// be longer than b, and than MaxBatchBytes.
+func (b Batch) AppendConverted(dst []byte, d *Decoder, c Codec) ([]byte, error) {
+	records, err := d.Section(b)
+	if err != nil {
+		return dst, err
+	}
+	at, count, attr := len(dst), b.Count(), b.Attributes()&^codecMask|uint16(c)
+	dst = append(dst, b[:HeaderSize]...)
+	if c == None {
+		dst = append(dst, records...)
+	} else {
+		withEncoded(c, records, func(encoded []byte) { dst = append(dst, encoded...) })
+	}
+	Batch(dst[at:]).setRecords(count, len(records), attr)
+	return dst, nil
+}
+
+// withEncoded passes f the form of records in the codec c, which is valid only during the call.
+func withEncoded(c Codec, records []byte, f func(encoded []byte)) {
+	var room []byte
+	if n := compressBound(len(records)); n <= MaxRecordsBytes {
+		buf := sections.Get(n)
+		defer buf.Release()
+		room = buf.B
+	} else {
+		room = make([]byte, n)
+	}
+	n := c.encode(room, records)
+	if n == len(room) {
+		panic(fmt.Sprintf("BUG: %s needs %d bytes or more for %d", c, n, len(records)))
+	}
+	f(room[:n])
 }
 
 // compressBound returns the room compress needs for a section of n bytes: the
@@ -79,25 +116,29 @@ func compressBound(n int) int { return n + n/6 + 64 }
 // compressBound asks for, and returns its length; 0 if it would not be shorter
 // than src.
 func (c Codec) compress(dst, src []byte) int {
-	n := 0
+	if n := c.encode(dst, src); n < len(src) {
+		return n
+	}
+	return 0
+}
+
+// encode is compress, but also returns the length of a form that is no shorter than src.
+func (c Codec) encode(dst, src []byte) int {
 	switch c {
 	case Gzip:
-		n = gzipEncode(dst, src)
+		return gzipEncode(dst, src)
 	case Snappy:
-		n = inPlace(dst, s2.EncodeSnappy(dst, src))
+		return inPlace(dst, s2.EncodeSnappy(dst, src))
 	case LZ4:
-		n = inPlace(dst, lz4.Append(dst[:0], src))
+		return inPlace(dst, lz4.Append(dst[:0], src))
 	case Zstd:
 		e := zstdEncoders.Get().(*zstd.Encoder)
-		n = inPlace(dst, e.EncodeAll(src, dst[:0]))
-		zstdEncoders.Put(e)
-	default:
-		panic(fmt.Sprintf("BUG: compress with %s", c))
+		defer zstdEncoders.Put(e)
+		return inPlace(dst, e.EncodeAll(src, dst[:0]))
+	case Xerial:
+		return xerialEncode(dst, src)
 	}
-	if n >= len(src) {
-		return 0
-	}
-	return n
+	panic(fmt.Sprintf("BUG: compress with %s", c))
 }
 
 // inPlace returns the length of out, a codec's result that was to go to dst, and
@@ -258,9 +299,24 @@ func snappyDecode(dst, src []byte) (int, error) {
 	return inPlace(dst, out), nil
 }
 
-const xerialMagic = "\x82SNAPPY\x00"
+const (
+	xerialMagic      = "\x82SNAPPY\x00"
+	xerialVersions   = "\x00\x00\x00\x01\x00\x00\x00\x01"
+	xerialBlockBytes = 32 << 10 // before compression, as the Java library writes them
+)
 
 var errXerial = errors.New("malformed xerial snappy framing")
+
+// xerialEncode writes what xerialDecode reads.
+func xerialEncode(dst, src []byte) int {
+	n := copy(dst, xerialMagic+xerialVersions)
+	for block := range slices.Chunk(src, xerialBlockBytes) {
+		size := Snappy.encode(dst[n+4:], block)
+		binary.BigEndian.PutUint32(dst[n:], uint32(size))
+		n += 4 + size
+	}
+	return n
+}
 
 // xerialDecode reads, with big-endian integers,
 //

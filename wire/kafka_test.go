@@ -123,3 +123,53 @@ func FuzzFromKafka(f *testing.F) {
 		}
 	})
 }
+
+func TestSubsetsKeepTheirCodec(t *testing.T) {
+	var d Decoder
+	for codec, k := range kafkaSamples(t) {
+		b, err := convertCopy(k, &d)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all, _ := collect(&d, b)
+		for first := 1; first < len(all); first++ {
+			trimmed, errTrim := b.AppendTrimmed(nil, Offset(first))
+			keep := make([]bool, len(all))
+			for i := range keep {
+				keep[i] = i >= first
+			}
+			collect(&d, b)
+			compacted, errCompact := b.AppendCompacted(nil, &d, keep)
+			if errTrim != nil || errCompact != nil {
+				t.Fatal(errTrim, errCompact)
+			}
+			for _, subset := range []Batch{trimmed, compacted} {
+				got, err := collect(&d, subset)
+				if subset.Verify() != nil || err != nil || subset.Codec() != codec || !reflect.DeepEqual(got, all[first:]) {
+					t.Errorf("%v from record %d: codec %v, records %v, %v", codec, first, subset.Codec(), got, err)
+				}
+			}
+		}
+	}
+}
+
+func TestConversionOfRecordsThatDoNotShrink(t *testing.T) {
+	var d Decoder
+	noise := make([]byte, 300_000)
+	rand.NewChaCha8([32]byte{}).Read(noise)
+	for _, n := range []int{0, 1, 100, xerialBlockBytes, len(noise)} {
+		builder := NewBuilder(BuilderOptions{Topic: FirstUserTopic})
+		builder.Add(0, nil, noise[:n], nil)
+		buf, _ := builder.Build()
+		b := Batch(buf.B)
+		for _, codec := range []Codec{Gzip, Snappy, LZ4, Zstd, Xerial, None} {
+			var err error
+			if b, err = b.AppendConverted(nil, &d, codec); err != nil || b.Verify() != nil || b.Codec() != codec {
+				t.Fatalf("%d bytes to %v: %v", n, codec, err)
+			}
+		}
+		if !bytes.Equal(b, buf.B) {
+			t.Errorf("%d bytes have changed", n)
+		}
+	}
+}

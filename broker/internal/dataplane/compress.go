@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A leader applies compression.type on a validator, and in the request's own memory.
+// A leader applies compression.type on a validator, and in the request's own memory unless the batch grows.
 //
 // A partition recognizes a retry by the CRC of its stored bytes. Those differ if the setting has
 // changed since the original, or if another leader's encoder has written it. The partition then
@@ -28,19 +28,45 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // planCompression notes what is to happen to the batch of e. It leaves the broker's own
 // batches alone, since a coordinator looks for them in the log by their CRC.
 func (e *entry) planCompression(image *coord.Image, batch wire.Batch) {
-	e.codec, e.sentCRC = wire.None, batch.RecordsCRC()
-	e.compressible = e.request.Caller != nil && !compressed(batch) &&
-		batch.RecordsLength() >= minCompressedBytes && image.Level() >= feature.LeaderCompression
-	if e.compressible {
-		e.codec = e.topic.Config.Compression
+	p, config := e.request, &e.topic.Config
+	applies := p.Caller != nil && image.Level() >= feature.LeaderCompression
+	e.sentCRC = batch.RecordsCRC()
+	e.compressible = applies && !compressed(batch) && batch.RecordsLength() >= minCompressedBytes
+	codec := batch.Codec()
+	if codec == wire.Xerial {
+		codec = wire.Snappy
 	}
+	// Only a listener that compares originals itself recognizes the retry of a converted batch on every leader of this level.
+	convertible := applies && compressed(batch) && p.NameOriginals
+	e.unconverted = (e.compressible || convertible) && !config.KeepsCodecs() && codec != config.Compression
 }
 
-// compress runs on a worker.
-func (e *entry) compress() {
-	batch := &e.request.Batches[e.index]
-	*batch = batch.Compress(e.codec)
-	e.codec, e.bytes = wire.None, int64(len(*batch))
+// convert runs on a worker. A batch that would outgrow its partition stays as it was sent, because
+// a refusal would be wrong for the retry of a batch that was stored under another setting.
+func (e *entry) convert() error {
+	p, config := e.request, &e.topic.Config
+	batch := &p.Batches[e.index]
+	e.unconverted = false
+	if !compressed(*batch) {
+		*batch = batch.Compress(config.Compression)
+		e.bytes = int64(len(*batch))
+		return nil
+	}
+	converted, err := batch.AppendConverted(nil, &p.decoder, config.Compression)
+	size := int64(len(converted))
+	switch {
+	case err != nil || size > min(wire.MaxBatchBytes, config.SegmentBytes, p.plane.Memory.Max()/2):
+		return err
+	case size <= e.bytes:
+		*batch = append((*batch)[:0], converted...)
+	case p.plane.Memory.TryTake(size):
+		*batch = converted
+		p.charged += size
+	default:
+		return errMemory
+	}
+	e.bytes = size
+	return nil
 }
 
 // maybeCompareOriginal takes over a refusal that compression may have caused, and reports

@@ -26,7 +26,7 @@ type Produce struct {
 	Stream  *Stream // orders a connection's requests; nil: no order
 	Acks    int8
 	Timeout time.Duration // 0: none
-	Batches []wire.Batch  // each names its partition, and is compressed and stamped in place
+	Batches []wire.Batch  // each names its partition, and is compressed and stamped in place, or replaced
 	Body    *mem.Buf      // holds Batches and is retained as needed; may be nil
 
 	Routing []int32 // as in wire.ProduceRequest
@@ -41,7 +41,7 @@ type Produce struct {
 	// Admitted lists the batches that have passed AdmitBacklog, ascending.
 	Admitted []int
 	// NameOriginals gives a SEQUENCE_REUSED result the Base of the batch with the same sequences, if there is one.
-	// The listener must then compare their records, which a leader may have compressed.
+	// The listener must then compare their records, which a leader may have compressed or converted.
 	NameOriginals bool
 
 	Validated bool // the listener has already checked the batches, their sizes and their records
@@ -78,7 +78,7 @@ type entry struct {
 	trace          *writeTrace // nil unless sampled
 	unchecked      bool        // its compressed records await validation
 	compressible   bool        // this or another leader may have compressed it, in any attempt
-	codec          wire.Codec  // that a worker has yet to apply
+	unconverted    bool        // a worker has yet to apply compression.type
 	sentCRC        uint32      // of its records as they arrived
 	partition      *repl.Partition
 	fence          routingFence

@@ -49,7 +49,7 @@ func (p *Produce) checkRecords(batch wire.Batch, t *coord.Topic) error {
 func compressed(b wire.Batch) bool { return b.Codec() != wire.None }
 
 func (p *Produce) needsWorker() bool {
-	return slices.ContainsFunc(p.entries, func(e *entry) bool { return e.unchecked || e.codec != wire.None })
+	return slices.ContainsFunc(p.entries, func(e *entry) bool { return e.unchecked || e.unconverted })
 }
 
 // validateLater releases p in its stream once its batches are checked and compressed, and its writes announced.
@@ -86,16 +86,19 @@ func (p *Produce) validateSome() {
 	defer p.decoder.Release()
 	for i, bytes := 0, 0; i < len(p.entries) && bytes < validateSlice; i++ {
 		e := p.entries[i]
-		if e.codec != wire.None {
-			bytes += int(e.bytes)
-			e.compress()
-		}
-		if !e.unchecked {
+		if !e.unchecked && !e.unconverted {
 			continue
 		}
 		batch := p.Batches[e.index]
-		e.unchecked, bytes = false, bytes+batch.RecordsLength()
-		if err := p.checkRecords(batch, e.topic); err != nil {
+		bytes += batch.RecordsLength()
+		var err error
+		if e.unchecked {
+			e.unchecked, err = false, p.checkRecords(batch, e.topic)
+		}
+		if e.unconverted && err == nil {
+			err = e.convert()
+		}
+		if err != nil {
 			p.reject(e.index, err)
 			p.entries = slices.Delete(p.entries, i, i+1)
 			i--
