@@ -199,7 +199,7 @@ func TestKafkaTransactionThatLostAWriteCannotCommit(t *testing.T) {
 			lose := c.markLog(cluster)
 			c.write(1)
 			lose()
-			c.expect(c.tryEnd(true), protocol.ProducerFenced)
+			c.expect(c.tryEnd(true), protocol.TransactionAbortable)
 			c.end(false)
 			c.expectAborted(0)
 		}, withoutJournal)
@@ -222,7 +222,7 @@ func TestLostMarkerBeforeAnUnflushedTransaction(t *testing.T) {
 			c.begin()
 			lose()
 			c.write(4)
-			c.expect(c.tryEnd(true), protocol.ProducerFenced)
+			c.expect(c.tryEnd(true), protocol.TransactionAbortable)
 			c.expectAborted(aborted...)
 		}, withoutJournal)
 	}

@@ -30,25 +30,33 @@ func (c *txnClient) tryStageOffset() protocol.Code {
 	return receive[protocol.TxnOffsetCommitResponse](c.kafkaClient, h).Topics[0].Partitions[0].Code
 }
 
+// introduce gives the connection the name of a client's software, unless that is empty.
+func (c *kafkaClient) introduce(software string) {
+	if software != "" {
+		call[protocol.APIVersionsResponse](c, protocol.APIVersions, &protocol.APIVersionsRequest{Software: software, SoftwareVersion: "1"})
+	}
+}
+
 func TestKafkaErrorsAfterTransactionTimeout(t *testing.T) {
 	inOpenTxn(t, func(c *txnClient) {
 		time.Sleep(61 * time.Second)
-		commitAs := func(software string) protocol.Code {
-			call[protocol.APIVersionsResponse](c.kafkaClient, protocol.APIVersions, &protocol.APIVersionsRequest{Software: software, SoftwareVersion: "1"})
-			return c.tryEnd(true)
+		f := func(software string, commit, addition protocol.Code) {
+			c.Helper()
+			c.introduce(software)
+			c.expect(c.tryEnd(true), commit)
+			c.sendRecord()
+			c.expectAck(protocol.InvalidProducerEpoch, -1)
+			c.expect(c.tryStageOffset(), protocol.InvalidProducerEpoch)
+			partitions := &protocol.AddPartitionsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Topics: inTopic(int32(0))}
+			added := call[protocol.TxnPartitionsResponse](c.kafkaClient, protocol.AddPartitionsToTxn, partitions)
+			c.expect(added.Topics[0].Partitions[0].Code, addition)
+			offsets := &protocol.AddOffsetsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Group: "g"}
+			c.expect(call[protocol.TxnResponse](c.kafkaClient, protocol.AddOffsetsToTxn, offsets).Code, addition)
 		}
-		c.expect(commitAs("kgo"), protocol.TransactionAbortable)
-		c.expect(commitAs("apache-kafka-java"), protocol.ProducerFenced)
-		c.expect(commitAs(""), protocol.ProducerFenced)
-
-		c.sendRecord()
-		c.expectAck(protocol.InvalidProducerEpoch, -1)
-		c.expect(c.tryStageOffset(), protocol.InvalidProducerEpoch)
-		partitions := &protocol.AddPartitionsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Topics: inTopic(int32(0))}
-		added := call[protocol.TxnPartitionsResponse](c.kafkaClient, protocol.AddPartitionsToTxn, partitions)
-		c.expect(added.Topics[0].Partitions[0].Code, protocol.ProducerFenced)
-		offsets := &protocol.AddOffsetsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Group: "g"}
-		c.expect(call[protocol.TxnResponse](c.kafkaClient, protocol.AddOffsetsToTxn, offsets).Code, protocol.ProducerFenced)
+		for _, software := range []string{"", "kgo", "billing-service", "sarama"} {
+			f(software, protocol.TransactionAbortable, protocol.InvalidProducerEpoch)
+		}
+		f("apache-kafka-java", protocol.ProducerFenced, protocol.ProducerFenced)
 
 		beforeFenced := protocol.Header{Key: protocol.EndTxn, Version: 1}
 		c.send(beforeFenced, &protocol.EndTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Commit: true})

@@ -30,11 +30,19 @@ func (h *txnHandler) txnProducer(txnID string, id int64, epoch int16) txn.Produc
 	return txn.Producer{TxnID: txnID, ID: wire.ProducerID(id), Epoch: epoch, Protocol: h.txnProtocol()}
 }
 
+// needsFenced reports whether the client must get PRODUCER_FENCED for a transaction that the coordinator
+// has aborted. Kafka Streams and Flink recover only from that error, which ends the producer of every
+// other client for good. Java's client gives its fixed name on each connection, whereas franz-go
+// gives any name, and some versions none after they have reconnected.
+func (h *txnHandler) needsFenced() bool {
+	name, _, _ := strings.Cut(h.software, " ")
+	return name == "apache-kafka-java"
+}
+
 // txnCode translates an error of the coordinator for an API that has
-// PRODUCER_FENCED from the given version on. It reports a transaction that the coordinator
-// has aborted as fenced: from that error Kafka Streams and Flink both recover.
+// PRODUCER_FENCED from the given version on.
 func (h *txnHandler) txnCode(err error, firstFencedVersion int16) protocol.Code {
-	fenced := errors.Is(err, wire.CodeFencedProducer) || errors.Is(err, wire.CodeTxnAborted)
+	fenced := errors.Is(err, wire.CodeFencedProducer) || errors.Is(err, wire.CodeTxnAborted) && h.needsFenced()
 	if fenced && h.header.Version >= firstFencedVersion {
 		return protocol.ProducerFenced
 	}
@@ -98,21 +106,13 @@ func (h *txnHandler) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *prot
 // firstAbortableEndTxn is the first version of EndTxn whose clients know TRANSACTION_ABORTABLE.
 const firstAbortableEndTxn = 4
 
-// wantsAbortable reports whether a client's commit of an aborted transaction gets TRANSACTION_ABORTABLE.
-// No code suits all clients. franz-go recovers only from this one, whereas it shuts Kafka Streams
-// down, and makes Flink repeat the commit at every restart.
-func wantsAbortable(software string) bool {
-	name, _, _ := strings.Cut(software, " ")
-	return name == "kgo"
-}
-
 func (h *txnHandler) endTxn(req *protocol.EndTxnRequest) *protocol.TxnResponse {
 	p := h.txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	next, err := h.ops.EndTxn(p, req.Commit)
 	code := h.txnCode(err, 2)
 	if wire.CodeOf(err) == wire.CodeTxnAborted && h.header.Version >= firstAbortableEndTxn {
 		switch {
-		case req.Commit && wantsAbortable(h.software):
+		case req.Commit && !h.needsFenced():
 			code = protocol.TransactionAbortable
 		case !req.Commit && p.Protocol == txn.V1:
 			code = protocol.OK // the client gets its new epoch from InitProducerID, and cannot write until then
