@@ -36,6 +36,7 @@ type Fetch struct {
 	MaxBytes      int64 // the first batch is returned whole, whatever its size
 	MaxWait       time.Duration
 	ReadCommitted bool
+	ListAborted   bool // results name their aborted transactions also without ReadCommitted
 	Form          Form
 	Legacy        bool            // the client predates the Kafka codecs; Form may then turn Plain
 	Cancelled     <-chan struct{} // closed if the client has gone; may be nil

@@ -159,9 +159,9 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 	}
 	f.urgent = f.urgent || s.Next < bound || v.Err != nil
 	r.Next, r.Bytes = s.Next, uint32(s.Len)
-	if f.ReadCommitted && s.remote {
+	if listed := f.ReadCommitted || f.ListAborted; listed && s.remote {
 		r.Aborted = s.aborted
-	} else if f.ReadCommitted {
+	} else if listed {
 		r.Aborted = v.Log.Aborted(nil, q.Offset, s.Next)
 	}
 	f.spans = append(f.spans, s)

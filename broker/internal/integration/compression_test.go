@@ -123,6 +123,67 @@ func TestCompressionLeavesOtherBatchesAlone(t *testing.T) {
 	}
 }
 
+// compressedBatch is batch with a codec.
+func compressedBatch(sequence int32, value string, codec wire.Codec) []byte {
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: wire.FirstUserTopic, Producer: 1, BaseSequence: sequence, MaxBytes: 4 << 20})
+	builder.Add(1000, nil, []byte(value), nil)
+	buf, _ := builder.Build()
+	b := wire.Batch(buf.B).Compress(codec)
+	return append(b.AppendKafkaHeader(nil), b[wire.HeaderSize:]...)
+}
+
+var kafkaCodecs = []wire.Codec{wire.Gzip, wire.Snappy, wire.LZ4, wire.Zstd, wire.Xerial}
+
+func TestLeaderConvertsTheCodecsOfKafkaProducers(t *testing.T) {
+	f := func(setting, stored string) {
+		onCompressedTopic(t, 1, setting, func(c *compressedTopic) {
+			var want []string
+			for n, sent := range kafkaCodecs {
+				want = append(want, compressible(n))
+				c.produce(compressedBatch(int32(n), want[n], sent), protocol.OK, n)
+			}
+			codecs, values := c.stored()
+			c.expect(codecs, stored)
+			c.expect(values, want)
+
+			for _, next := range []string{setting, "producer", "lz4"} {
+				c.set(next)
+				for n, sent := range kafkaCodecs {
+					c.produce(compressedBatch(int32(n), want[n], sent), protocol.OK, n)
+					c.produce(compressedBatch(int32(n), compressible(9), sent), protocol.InvalidRecord, -1)
+				}
+			}
+		})
+	}
+	f("producer", "[gzip snappy lz4 zstd xerial]")
+	f("uncompressed", "[none none none none none]")
+	f("gzip", "[gzip gzip gzip gzip gzip]")
+	f("snappy", "[snappy snappy snappy snappy xerial]")
+	f("lz4", "[lz4 lz4 lz4 lz4 lz4]")
+	f("zstd", "[zstd zstd zstd zstd zstd]")
+}
+
+func TestConvertedBatchMayGrowUpToASegment(t *testing.T) {
+	onCompressedTopic(t, 1, "uncompressed", func(c *compressedTopic) {
+		c.expect(c.configure(topicResource, "t", "segment.bytes=3000000"), protocol.OK)
+		time.Sleep(time.Second)
+		c.produce(compressedBatch(0, strings.Repeat("x", 2_000_000), wire.LZ4), protocol.OK, 0)
+		c.produce(compressedBatch(1, strings.Repeat("x", 3_000_000), wire.LZ4), protocol.OK, 1)
+		codecs, _ := c.stored()
+		c.expect(codecs, "[none lz4]")
+	})
+}
+
+// kafka-python and aiokafka decode zstd, and fetch with a version from before it.
+func TestEveryFetchVersionGetsZstd(t *testing.T) {
+	onCompressedTopic(t, 1, "producer", func(c *compressedTopic) {
+		c.produce(compressedBatch(0, compressible(0), wire.Zstd), protocol.OK, 0)
+		for version := int16(kafkaPython); version <= kafkaJS; version++ {
+			c.expect(c.batchesAt(version, 0), "r0 end=1")
+		}
+	})
+}
+
 func TestCompressionKeepsTheOrderOfAConnection(t *testing.T) {
 	onCompressedTopic(t, 1, "gzip", func(c *compressedTopic) {
 		const n = 60

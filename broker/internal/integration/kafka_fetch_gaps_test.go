@@ -125,3 +125,33 @@ func TestClientThatStaysAtAnEmptyBatchDoesNotSpin(t *testing.T) {
 		}
 	})
 }
+
+// librdkafka 1.6 pairs each abort marker with the producer's next aborted transaction, wherever that begins.
+func TestAbortMarkerThatEndsNothingIsLeftOut(t *testing.T) {
+	onCluster(t, 1, func(_ *testcluster.Cluster, plain *kafkaClient) {
+		plain.create()
+		c := newTxnClient(plain)
+		elsewhere := &protocol.AddOffsetsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Group: "g"}
+		c.expect(call[protocol.TxnResponse](plain, protocol.AddOffsetsToTxn, elsewhere).Code, protocol.OK)
+		c.end(true)
+		c.begin()
+		c.write(1) // after the marker that gives the transaction its number
+		c.end(false)
+		c.begin()
+		c.end(false) // without a record
+		c.begin()
+		c.write(4)
+		c.end(false)
+		time.Sleep(time.Second)
+		for _, version := range []int16{kafkaPython, kafkaGo, kafkaJS} {
+			c.expect(c.batchesAt(version, 0), "r1 f2 r4 f5 end=6")
+			c.expect(c.batchesAt(version, 2), "f2 r4 f5 end=6")
+		}
+		req := fetchFrom(0)
+		req.ReadCommitted = true
+		committed := call[protocol.ReceivedFetch](plain, protocol.Fetch, req).Topics[0].Partitions[0]
+		c.expect(binary.BigEndian.Uint64(committed.Records), 1)
+		c.expect(len(committed.Aborted), 2)
+		c.expect(len(call[protocol.ReceivedFetch](plain, protocol.Fetch, fetchFrom(0)).Topics[0].Partitions[0].Aborted), 0)
+	})
+}

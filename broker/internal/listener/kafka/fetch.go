@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	maxFetchBytes    = 16 << 20 // of a response, whose first batch is always whole
-	firstZstdVersion = 10
-	firstFetchByID   = 13
+	maxFetchBytes  = 16 << 20 // of a response, whose first batch is always whole
+	firstFetchByID = 13
 
 	maxSessionPartitions = 1 << 18 // in all fetch sessions
 )
@@ -180,7 +179,7 @@ func (h *fetchHandler) fillFetchResponse(c *fetchCall) {
 		}
 		h.passGaps(r, fetchPosition(r.id(), p.Query), req)
 		out := protocol.FetchResult{Partition: p.Number, HighWatermark: -1, LastStable: -1, LogStart: -1, PreferredReplica: -1}
-		if h.setFetchResult(&out, r); out.Records > 0 {
+		if setFetchResult(&out, r, req.ReadCommitted); out.Records > 0 {
 			c.sets = append(c.sets, &r.records)
 		}
 		out.Leader = h.hints.hint(r.id(), out.Code, &resp.Endpoints) // a refused partition has no id
@@ -206,11 +205,7 @@ func (h *fetchHandler) fetchedTopic(key fetchsession.Key) (*coord.Topic, error) 
 	return h.authorizedByUUID(key.TopicID)
 }
 
-func (h *fetchHandler) setFetchResult(out *protocol.FetchResult, r *read) {
-	if r.records.hasZstd && h.header.Version < firstZstdVersion {
-		out.Code = protocol.UnsupportedCompressionType
-		return
-	}
+func setFetchResult(out *protocol.FetchResult, r *read, readCommitted bool) {
 	if r.Referred {
 		out.PreferredReplica = int32(r.Replica)
 	} else if out.Code = readErrors.code(r.err); r.err != nil {
@@ -218,6 +213,9 @@ func (h *fetchHandler) setFetchResult(out *protocol.FetchResult, r *read) {
 	}
 	out.HighWatermark, out.LastStable, out.LogStart = int64(r.Committed), int64(r.Stable), int64(r.LogStart)
 	out.Records = protocol.Spliced(r.records.size)
+	if !readCommitted {
+		return
+	}
 	for _, a := range r.Aborted {
 		out.Aborted = append(out.Aborted, protocol.AbortedTxn{ProducerID: int64(a.Producer), FirstOffset: int64(a.First)})
 	}

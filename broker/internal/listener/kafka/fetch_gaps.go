@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -9,7 +10,11 @@ import (
 )
 
 // A gap is a run of offsets that no producer's batch occupies: empty batches, which
-// compaction, mirrors and repairs leave, and the fork of a promotion or a restore.
+// compaction, mirrors and repairs leave, the fork of a promotion or a restore, and an abort
+// marker that ends no transaction, such as the one that numbers a transaction of version 1.
+// librdkafka 1.6 would take that marker for the end of the producer's next aborted
+// transaction, and deliver its records.
+//
 // A gap before a record is left out. At the end of the log no one form suits all clients:
 //
 //	                  a control batch  only an empty batch  no batch, below the high watermark
@@ -32,8 +37,20 @@ const (
 	stuckPause = 100 * time.Millisecond
 )
 
-// isGap needs only the header of b.
-func isGap(b wire.Batch) bool { return b.Count() == 0 || b.Control() && !b.Transactional() }
+// isGap needs only the header of b, except for a marker. aborted has the aborted transactions
+// that overlap b, and is ascending by Last.
+func isGap(b wire.Batch, aborted []wire.AbortedTxn) bool {
+	if !b.Control() || !b.Transactional() {
+		return b.Count() == 0 || b.Control()
+	}
+	if m, ok := b.Marker(); !ok || m.Commit {
+		return b.Count() == 0
+	}
+	first, _ := slices.BinarySearchFunc(aborted, wire.AbortedTxn{Last: b.BaseOffset()}, byMarker)
+	return !slices.ContainsFunc(aborted[first:], func(a wire.AbortedTxn) bool { return a.Covers(b) })
+}
+
+func byMarker(a, b wire.AbortedTxn) int { return cmp.Compare(a.Last, b.Last) }
 
 // isBasicReader judges a client by its request. Those with fetch sessions know control batches.
 func isBasicReader(version int16, req *protocol.FetchRequest) bool {

@@ -34,7 +34,9 @@ func (h *fetchHandler) read(f *fetcher) (retryAfter time.Duration) {
 	f.reads = slices.Grow(f.reads, len(f.Results))[:len(f.Results)]
 	for i := range f.reads {
 		r := &f.reads[i]
-		r.FetchResult, r.records.basic = f.Results[i], h.basicReader
+		r.FetchResult = f.Results[i]
+		slices.SortFunc(r.Aborted, byMarker) // a tiered object may list them in another order
+		r.records.basic, r.records.aborted = h.basicReader, r.Aborted
 		switch {
 		case r.Code != wire.CodeOK:
 			r.err = r.Code
@@ -55,7 +57,7 @@ func (h *fetchHandler) run(f *fetcher) error {
 		f.Woken = func() { f.events <- errWoken }
 		f.Resumed, f.Cancelled = f.watch.restart, h.draining.Done()
 	}
-	f.Caller = h.caller
+	f.Caller, f.ListAborted = h.caller, true
 	f.watch, f.Timed = h.watch, h.watch.running()
 	h.data.Fetch(&f.Fetch)
 	err := h.nextEvent(f)

@@ -20,13 +20,13 @@ type recordSet struct {
 	converted  []byte   // the other batches
 	rest       *mem.Buf // holds converted; may be nil
 	memory     *mem.Budget
-	charged    int64       // to memory, for rest
-	streamed   bool        // see loadStreamed
-	size       int64       // in Kafka's format
-	basic      bool        // for a basic reader; see gap
-	hasRecords bool        // not every batch is part of a gap
-	end        wire.Offset // after the last batch that is not
-	hasZstd    bool
+	charged    int64                 // to memory, for rest
+	streamed   bool                  // see loadStreamed
+	size       int64                 // in Kafka's format
+	basic      bool                  // for a basic reader; see gap
+	hasRecords bool                  // not every batch is part of a gap
+	end        wire.Offset           // after the last batch that is not
+	aborted    []wire.AbortedTxn     // that overlap the set, ascending by Last
 	scratch    [wire.HeaderSize]byte // for a header
 }
 
@@ -94,6 +94,7 @@ func (s *recordSet) addLarge(header wire.Batch, off int64) {
 	s.large = append(s.large, b)
 	header.AppendKafkaHeader(s.large[len(s.large)-1].header[:0])
 	s.size += size - headerGrowth
+	s.hasRecords, s.end = true, header.NextOffset()
 }
 
 // adopt is load for stored batches in memory, which it converts in place. Readers do not share
@@ -131,11 +132,12 @@ func (s *recordSet) convert(in []byte, left int64) (n int64, err error) {
 	return n, nil
 }
 
-// outgoing returns what the client gets for b, of which the header suffices: b, an empty
-// batch or nil. Of gaps it gets at most the last batch of the set, in order to advance.
+// outgoing returns what the client gets for b: b, an empty batch or nil. Of gaps it gets at most
+// the last batch of the set, in order to advance. The header of b suffices, except for a marker.
 func (s *recordSet) outgoing(b wire.Batch, last bool) wire.Batch {
 	switch {
-	case !isGap(b):
+	case !isGap(b, s.aborted):
+		s.hasRecords, s.end = true, b.NextOffset()
 		return b
 	case last && s.basic:
 		return b.AppendEmpty(nil, false)
@@ -151,10 +153,6 @@ func (s *recordSet) parse(buf []byte, left int64) (wire.Batch, error) {
 	if err != nil || int64(b.Len()) > left {
 		return nil, wire.CodeCorrupt
 	}
-	if !isGap(b) {
-		s.hasRecords, s.end = true, b.NextOffset()
-	}
-	s.hasZstd = s.hasZstd || b.Codec() == wire.Zstd
 	return b, nil
 }
 

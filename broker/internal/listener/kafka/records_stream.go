@@ -11,10 +11,13 @@ import (
 // streamWindow is the size of each of the two buffers of a streamed record set.
 const streamWindow = 32 << 10
 
+// maxMarkerBytes bounds a stored transaction marker, which isGap needs whole.
+const maxMarkerBytes = 256
+
 // loadStreamed is load without memory for the records. It reads the file once for their
 // size, and sendStreamed reads it again as fast as the client takes the response.
 func (s *recordSet) loadStreamed() (err error) {
-	*s = recordSet{file: s.file, basic: s.basic, streamed: true}
+	*s = recordSet{file: s.file, basic: s.basic, aborted: s.aborted, streamed: true}
 	s.size, err = s.convertTo(io.Discard)
 	return err
 }
@@ -36,7 +39,7 @@ func (s *recordSet) convertTo(w io.Writer) (size int64, _ error) {
 	in := bufio.NewReaderSize(io.NewSectionReader(s.file.R, s.file.Off, s.file.Len), streamWindow)
 	header := make([]byte, 0, wire.KafkaHeaderSize)
 	for left := s.file.Len; left > 0; {
-		stored, err := in.Peek(wire.HeaderSize)
+		stored, err := in.Peek(int(min(max(left, wire.HeaderSize), maxMarkerBytes)))
 		if err != nil {
 			return 0, fmt.Errorf("%w: %w", wire.CodeStorageError, err)
 		}

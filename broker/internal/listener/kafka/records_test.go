@@ -12,10 +12,11 @@ import (
 func TestStreamedSetLeavesOutTheSameGaps(t *testing.T) {
 	id := wire.PartitionID{Topic: wire.FirstUserTopic}
 	fork := wire.Fork{}.Batch(id, 1)
-	stored := slices.Concat(fork, wire.Marker{Producer: 1}.Batch(id, 1), wire.EmptyBatch(id, 0, 1, 0, 0), fork)
+	stored := slices.Concat(fork, wire.Marker{Producer: 1}.Batch(id, 1), wire.Marker{Producer: 2}.Batch(id, 1), wire.EmptyBatch(id, 0, 1, 0, 0), fork)
 	for _, basic := range []bool{false, true} {
 		load := func(memory int64) *recordSet {
 			s := &recordSet{file: wire.FileRange{R: bytes.NewReader(stored), Len: int64(len(stored))}, basic: basic}
+			s.aborted = []wire.AbortedTxn{{Producer: 1}}
 			if err := s.load(mem.NewBudget(memory), mem.NewPool("test"), false); err != nil {
 				t.Fatal(err)
 			}
@@ -40,7 +41,7 @@ func TestGapIsNotSkippedUnderAnotherLeader(t *testing.T) {
 
 func TestConversionInPlace(t *testing.T) {
 	id := wire.PartitionID{Topic: wire.FirstUserTopic}
-	marker := wire.Marker{Producer: 1}.Batch(id, 1)
+	marker := wire.Marker{Producer: 1, Commit: true}.Batch(id, 1)
 	stored := slices.Concat(marker, wire.EmptyBatch(id, 0, 1, 0, 0), marker)
 	want := bytes.Repeat(append(marker.AppendKafkaHeader(nil), marker[wire.HeaderSize:]...), 2)
 	var s recordSet
