@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -65,11 +66,12 @@ func (r resolved) DialContext(ctx context.Context, network, _ string) (net.Conn,
 			}
 		}
 	}
+	ips := alternateFamilies(r.ips)
 	var first error
-	for started, failed := 0, 0; failed < len(r.ips); {
+	for started, failed := 0, 0; failed < len(ips); {
 		var next <-chan time.Time
-		if started < len(r.ips) {
-			go dial(r.ips[started])
+		if started < len(ips) {
+			go dial(ips[started])
 			started++
 			next = time.After(nextAddressAfter)
 		}
@@ -84,4 +86,22 @@ func (r resolved) DialContext(ctx context.Context, network, _ string) (net.Conn,
 		}
 	}
 	return nil, first
+}
+
+// alternateFamilies orders addresses so that IPv6 and IPv4 take turns, as in RFC 8305. A resolver
+// lists all of one family first, and a missing route makes all of them silent.
+func alternateFamilies(ips []net.IPAddr) []net.IPAddr {
+	var preferred, others, all []net.IPAddr
+	for _, ip := range ips {
+		if (ip.IP.To4() == nil) == (ips[0].IP.To4() == nil) {
+			preferred = append(preferred, ip)
+		} else {
+			others = append(others, ip)
+		}
+	}
+	pairs := min(len(preferred), len(others))
+	for i := range pairs {
+		all = append(all, preferred[i], others[i])
+	}
+	return slices.Concat(all, preferred[pairs:], others[pairs:])
 }

@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestResolvedDialerTriesEachAddress(t *testing.T) {
@@ -45,6 +49,41 @@ func TestResolvedDialerTriesEachAddress(t *testing.T) {
 	f(nil, 2, 2, 1)
 	f(nil, 3, 1)
 	f(syscall.ECONNREFUSED, 2, 2)
+}
+
+// However many addresses of one family are silent, the other family gets the second attempt.
+func TestSilentFamilyDelaysADialOnce(t *testing.T) {
+	f := func(silent, other net.IP, count int) {
+		t.Helper()
+		testenv.Bubble(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			began, reachedAfter := time.Now(), time.Minute
+			// No attempt reaches the network.
+			dialer := &net.Dialer{ControlContext: func(ctx context.Context, _, addr string, _ syscall.RawConn) error {
+				if addr == net.JoinHostPort(other.String(), "1") {
+					reachedAfter = time.Since(began)
+					cancel()
+				}
+				<-ctx.Done()
+				return ctx.Err()
+			}}
+			ips := append(slices.Repeat([]net.IPAddr{{IP: silent}}, count), net.IPAddr{IP: other})
+			resolved{dialer: dialer, ips: ips, port: "1"}.DialContext(ctx, "tcp", "")
+			if reachedAfter != nextAddressAfter {
+				t.Errorf("after %d times %v, %v was tried after %v, want %v", count, silent, other, reachedAfter, nextAddressAfter)
+			}
+		})
+	}
+	ln, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		t.Skip("no IPv6:", err)
+	}
+	ln.Close()
+	for _, count := range []int{1, 8, 20} {
+		f(net.IPv6loopback, net.IPv4(127, 0, 0, 1), count)
+		f(net.IPv4(127, 0, 0, 1), net.IPv6loopback, count)
+	}
 }
 
 func TestAddrLooksUpOnlyNames(t *testing.T) {
