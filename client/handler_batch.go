@@ -24,8 +24,8 @@ const (
 // database. A call gets the records that are ready, up to MaxBatch, and waits for no more. It never
 // has two records of a key. In a consumer group they are of one partition.
 //
-// The last of several attempts at a record is made alone, so that a record
-// which fails its whole batch does not make dead letters of the others.
+// Batches of records that keep failing shrink, and the last of several attempts is made alone. So a
+// record that fails its whole batch neither holds up the others for ever nor makes dead letters of them.
 func (c *Client) HandleBatch(ctx context.Context, o HandlerOptions, h BatchHandler) error {
 	if h == nil {
 		return errNilHandler

@@ -122,3 +122,71 @@ func TestBatchOptionsAreChecked(t *testing.T) {
 		}
 	})
 }
+
+// With no last attempt, only smaller batches can part the bad record from the good ones.
+func TestBatchesThatKeepFailingShrink(t *testing.T) {
+	const records, bad = 300, 150
+	run := func(r *groupRig, o client.HandlerOptions, aloneFrom int) {
+		r.produce(records, records)
+		ctx, stop := context.WithCancel(r.ctx)
+		defer stop()
+		var seen numberLog
+		var failures atomic.Int64
+		r.fails(r.c.HandleBatch(ctx, o, func(_ context.Context, batch []client.Delivery) []error {
+			i := slices.IndexFunc(batch, func(d client.Delivery) bool { return d.Offset == bad })
+			if i >= 0 && batch[i].Attempt <= 12 {
+				if failures.Add(1); batch[i].Attempt >= aloneFrom && len(batch) > 1 {
+					r.t.Errorf("attempt %d is made with %d records", batch[i].Attempt, len(batch))
+				}
+				return slices.Repeat([]error{errDeclined}, len(batch))
+			}
+			for _, d := range batch {
+				seen.add(numberIn(d.Value))
+			}
+			if len(seen.all()) == records {
+				stop()
+			}
+			return nil
+		}), context.Canceled)
+		r.wantOnce(&seen)
+		r.equal("failed calls", failures.Load(), 12)
+	}
+	for name, mode := range map[string]client.RetryMode{"in place": client.RetryInPlace, "delayed": client.RetryDelayed, "ordered": client.RetryOrdered} {
+		for _, retry := range []client.RetryPolicy{
+			{Mode: mode, Delays: []time.Duration{time.Second}, Forever: true},
+			{Mode: mode, Delays: make([]time.Duration, 20)},
+		} {
+			t.Run(fmt.Sprint(name, ", forever ", retry.Forever), func(t *testing.T) {
+				withGroupRig(t, 1, 1, func(r *groupRig) { run(r, client.HandlerOptions{GroupOptions: groupOptions(), Retry: retry}, 5) })
+			})
+		}
+	}
+	t.Run("queue", func(t *testing.T) {
+		withGroupRig(t, 1, 1, func(r *groupRig) {
+			r.makeQueue("delivery.count.limit=0")
+			run(r, queueOptions(1), 12) // its batches grow sooner
+		})
+	})
+}
+
+func TestBatchesGrowAgainAfterAnOutage(t *testing.T) {
+	withGroupRig(t, 1, 1, func(r *groupRig) {
+		r.produce(2000, 2000)
+		var seen numberLog
+		calls := 0
+		retry := client.RetryPolicy{Mode: client.RetryDelayed, Delays: []time.Duration{time.Second}, Forever: true}
+		o := client.HandlerOptions{GroupOptions: untilEnd(), Retry: retry}
+		r.ok(r.c.HandleBatch(r.ctx, o, func(_ context.Context, batch []client.Delivery) []error {
+			if slices.ContainsFunc(batch, func(d client.Delivery) bool { return d.Attempt < 6 }) {
+				return slices.Repeat([]error{errDeclined}, len(batch))
+			}
+			calls++
+			for _, d := range batch {
+				seen.add(numberIn(d.Value))
+			}
+			return nil
+		}))
+		r.wantOnce(&seen)
+		r.equal("few calls", calls <= 200, true)
+	})
+}

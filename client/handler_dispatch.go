@@ -210,6 +210,7 @@ func (d *dispatcher) start(jobs []*job) {
 
 func (d *dispatcher) attempted(j *job, err error) {
 	w := j.window
+	w.noteAttempt(j.Attempt, err)
 	if w.owner.dropped || err != nil && (w.owner.ctx.Err() != nil || !d.failed(j, err)) {
 		return
 	}

@@ -56,6 +56,8 @@ type window struct {
 	due     []*job           // their retry delay is over
 	blocked int              // jobs that are being retried in place
 
+	recovered int // successful attempts from soloAttempt on, since the last failure
+
 	passed    wire.GroupOffset // everything below it is finished
 	committed wire.Offset      // sent, or being sent
 }
@@ -90,16 +92,43 @@ func (w *window) take(limit int, retry *RetryPolicy) (jobs []*job) {
 	if len(w.due) == 0 && w.blocked == 0 {
 		from = &w.ready
 	}
-	for len(*from) > 0 && len(jobs) < limit {
-		if retry.isLastRetry((*from)[0].Attempt + 1) {
-			if len(jobs) > 0 {
-				break
-			}
-			limit = 1
+	for len(*from) > 0 {
+		limit = min(limit, w.maxBatch((*from)[0].Attempt+1, retry))
+		if len(jobs) >= limit {
+			break
 		}
 		jobs = append(jobs, popFront(from))
 	}
 	return jobs
+}
+
+// soloAttempt is the attempt at which batches have shrunk to one record.
+const soloAttempt = 5
+
+// maxBatch returns how many records may share a call with one that is at an attempt. Batches shrink
+// as on a queue, so that a record which fails its whole batch stops holding up the others. They
+// grow again while such late attempts succeed, as after an outage.
+func (w *window) maxBatch(attempt int, retry *RetryPolicy) int {
+	switch {
+	case retry.isLastRetry(attempt):
+		return 1
+	case attempt >= soloAttempt:
+		return 1 + w.recovered/8
+	case attempt == soloAttempt-1:
+		return 8
+	case attempt == soloAttempt-2:
+		return 64
+	}
+	return maxMaxBatch
+}
+
+// noteAttempt takes the outcome of an attempt at one of w's jobs.
+func (w *window) noteAttempt(attempt int, err error) {
+	if err != nil {
+		w.recovered = 0
+	} else if attempt >= soloAttempt {
+		w.recovered++
+	}
 }
 
 func (w *window) block(j *job) {
