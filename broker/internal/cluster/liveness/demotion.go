@@ -15,10 +15,6 @@ const (
 	// slowLinkTicks is how long a slow broker's link may be reported as broken. It misses heartbeats
 	// now and then, and that demotion would cut its lossless handovers short.
 	slowLinkTicks = int(3 * time.Second / TickInterval)
-	// clientDialTicks separates the dials of a client port, and a port that has been
-	// silent for clientPortTicks has missed at least two.
-	clientDialTicks = int(time.Second / TickInterval)
-	clientPortTicks = int(3 * time.Second / TickInterval)
 )
 
 // roles is what the choice of demotions needs of a *coord.Image.
@@ -41,19 +37,6 @@ func (v *view) ageLinks(s *session) {
 			}
 			s.broken[node] = old[node] + 1
 		}
-	}
-}
-
-// ageClientPorts takes silence for a fault only if the same listener of another broker
-// is open, since brokers need not have a route to the clients' network.
-func (v *view) ageClientPorts(s *session) {
-	for _, p := range s.clientPorts {
-		p.pause--
-		p.silence++
-		p.blocked = p.silence >= clientPortTicks && (p.blocked || slices.ContainsFunc(v.sessions, func(other *session) bool {
-			q := other.clientPort(p.Name)
-			return q != nil && q.open && !q.silent()
-		}))
 	}
 }
 

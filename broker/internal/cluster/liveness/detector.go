@@ -1,8 +1,6 @@
 package liveness
 
 import (
-	"errors"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -215,9 +213,6 @@ func (d *Detector) dialClientPort(p *clientPort) {
 	d.dial(p.Addr, func(err error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		if lookup, ok := errors.AsType[*net.DNSError](err); ok && !lookup.IsNotFound {
-			err = nil // this broker's name servers say nothing about the port
-		}
-		p.finish(err)
+		p.record(err)
 	})
 }

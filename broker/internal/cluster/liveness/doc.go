@@ -27,6 +27,7 @@
 //
 //	detector  the loop: sends polls and submits commands
 //	session   the evidence on one broker
+//	ports     the evidence on its client ports
 //	rest      which links need no heartbeats
 //	verdict   fencing, resignation and staleness
 //	demotion  broken links, ports and disks

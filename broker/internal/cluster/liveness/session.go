@@ -3,10 +3,8 @@ package liveness
 import (
 	"errors"
 	"slices"
-	"strings"
 	"syscall"
 
-	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -54,14 +52,6 @@ func (p *probe) finish(err error) {
 
 func (p *probe) silent() bool { return p.silence >= redialTicks }
 
-// A clientPort is a voter's view of one of a broker's listeners for clients.
-type clientPort struct {
-	coord.Listener
-	probe
-	pause   int  // ticks until the next dial
-	blocked bool // it stays silent although the same listener of another broker was open
-}
-
 func newSession(b *coord.Broker, timeout int) *session {
 	return &session{Broker: b, timeout: timeout, report: wire.BrokerHeartbeatResponse{Incarnation: b.Incarnation, Applied: -1}}
 }
@@ -100,30 +90,6 @@ func (s *session) record(resp *wire.BrokerHeartbeatResponse, err error) (again b
 		again = !s.maybeRest()
 	}
 	return again
-}
-
-// trackClientPorts makes clientPorts follow the registration.
-func (s *session) trackClientPorts() {
-	s.clientPorts = slices.DeleteFunc(s.clientPorts, func(p *clientPort) bool { return s.Addr(p.Name) != p.Addr })
-	for _, l := range s.Listeners {
-		forClients := l.Name != coord.ListenerPeer && l.Name != coord.ListenerReplica && l.Name != coord.ListenerHTTP
-		if forClients && s.clientPort(l.Name) == nil && s.dialable(l.Addr) {
-			s.clientPorts = append(s.clientPorts, &clientPort{Listener: l})
-		}
-	}
-}
-
-// dialable reports whether a dial of addr says anything about the broker. A container
-// that publishes its port on localhost has an address that leads others to themselves.
-func (s *session) dialable(addr string) bool {
-	return !strings.HasSuffix(addr, ":0") && (!config.IsLoopback(addr) || config.IsLoopback(s.Addr(coord.ListenerPeer)))
-}
-
-func (s *session) clientPort(name string) *clientPort {
-	if i := slices.IndexFunc(s.clientPorts, func(p *clientPort) bool { return p.Name == name }); i >= 0 {
-		return s.clientPorts[i]
-	}
-	return nil
 }
 
 // count adds one to a duration while a condition holds, and otherwise resets it.

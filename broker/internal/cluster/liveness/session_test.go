@@ -29,7 +29,7 @@ func (m *model) dialClientPorts(blocked []link) (demoted []wire.NodeID) {
 					err = syscall.ETIMEDOUT
 				}
 				s.trackClientPorts()
-				s.clientPorts[0].finish(err)
+				s.clientPorts[0].record(err)
 			}
 		}
 	}

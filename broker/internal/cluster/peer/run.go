@@ -40,6 +40,9 @@ func NewDialer(ctx context.Context, d wire.Dialer, self wire.NodeID, tlsFor func
 func NewProber(ctx context.Context, d wire.Dialer) Prober {
 	return func(addr string, done func(error)) {
 		go func() {
+			lookup, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			d := resolve.Addr(lookup, d, addr) // or a slow look-up would make an open port time out
 			ctx, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
 			conn, err := d.DialContext(ctx, "tcp", addr)
