@@ -152,7 +152,7 @@ func DefaultConfig() Config {
 		Node:            1,
 		MaxConnections:  20_000,
 		AcceptRate:      5_000,
-		Memory:          512 << 20,
+		Memory:          defaultMemory,
 		ConnMemory:      64 << 20,
 		IdleTimeout:     10 * time.Minute,
 		TxnMaxTimeout:   time.Hour,

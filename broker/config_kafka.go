@@ -208,8 +208,12 @@ func (l KafkaListener) checkLogins(c *Config) error {
 }
 
 func (c *Config) kafkaWarnings() (all []string) {
+	if len(c.kafkaListeners()) > 0 && c.Memory < 200<<20 {
+		all = append(all, fmt.Sprintf("memory limits Kafka requests to %s, and a client that sends a larger one repeats it without end; "+
+			"raise memory to 200MiB, or limit the request size of franz-go and sarama", wire.FormatSize(c.Memory/2)))
+	}
 	if !c.requiresLogin() {
-		return nil
+		return all
 	}
 	for _, l := range c.KafkaListeners {
 		if l.Anonymous {

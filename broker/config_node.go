@@ -66,7 +66,7 @@ func (c *Config) nodeConfig(e *Env, store *certs.Store) node.Config {
 		Replicas: repl.SetConfig{
 			Flushers: c.Flushers, SlowAfter: c.FlushSlow, FailAfter: c.FlushLost, RefuseAfter: c.DiskSlow,
 			DirtyLimit: c.DirtyLimit, ScrubRate: c.ScrubRate, ScrubEvery: c.ScrubEvery, TidyEvery: e.TidyEvery,
-			MaxProducers: max(c.Memory/256, 1<<20), // at about 256 bytes each
+			MaxProducers: c.maxProducers(),
 		},
 	}
 	for _, p := range c.Peers {

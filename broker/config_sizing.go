@@ -10,6 +10,12 @@ import (
 // fromHost is the source of a setting that sizeFor has chosen.
 const fromHost = "sized for this host"
 
+const defaultMemory = 512 << 20
+
+// minSizedMemory admits the largest Kafka request: three quarters of it hold 100 MiB and the results for
+// the most partitions. Clients cannot ask for that limit, and repeat a request above it without end.
+const minSizedMemory = 320 << 20
+
 // sizeFor fits the settings that nothing has set to the host. Most of a host's memory is left to the page
 // cache, so the shares are small enough for several brokers on one machine.
 func (c *Config) sizeFor(r host.Resources) {
@@ -26,7 +32,7 @@ func (c *Config) sizeFor(r host.Resources) {
 	within := func(n, least, most int64) int64 { return min(max(n, least), most) / mib * mib }
 	dirs := max(len(c.DataDirs), 1)
 	if r.Memory > 0 && unset("memory") {
-		c.Memory = max(within(r.Memory/32, within(r.Memory/8, 128*mib, 512*mib), 4096*mib), c.ConnMemory)
+		c.Memory = max(within(r.Memory/32, within(r.Memory/8, minSizedMemory, defaultMemory), 4096*mib), c.ConnMemory)
 	}
 	if r.Memory > 0 && unset("tier-cache") {
 		c.TierCache = within(r.Memory/32, within(r.Memory/16, 32*mib, 128*mib), 8192*mib)
@@ -38,6 +44,16 @@ func (c *Config) sizeFor(r host.Resources) {
 	if r.SolidState && unset("read-workers") {
 		c.ReadWorkers = min(max(r.Cores/dirs, 4), 32)
 	}
+}
+
+// maxProducers returns the budget for producers, at about 256 bytes each. Sizing does not lower
+// it, since a producer cannot tell how long it is remembered.
+func (c *Config) maxProducers() int64 {
+	memory := c.Memory
+	if c.From["memory"] == fromHost {
+		memory = max(memory, defaultMemory)
+	}
+	return max(memory/256, 1<<20)
 }
 
 // logSizes reports the settings that depend on the host.
