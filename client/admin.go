@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -147,10 +148,12 @@ func (c *Client) Offsets(ctx context.Context, name string, at Position) ([]Found
 		return nil, err
 	}
 	all := make([]Found, len(t.parts))
-	for p := range all {
-		if all[p], _, err = c.lookup(ctx, name, int32(p), at, 0); err != nil {
-			return nil, err
-		}
+	err = task.Limited(len(all), maxLookups, func(p int) (err error) {
+		all[p], _, err = c.lookup(ctx, name, int32(p), at, 0)
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	return all, nil
 }

@@ -40,26 +40,27 @@ func (c *Client) CompactTopic(ctx context.Context, name string) ([]Compacted, er
 		}
 		return resp, err
 	}
-	var all []Compacted
-	for n := range int32(len(t.parts)) {
-		resp, err := ask(n, -1)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, Compacted{Partition: n, Offset: resp.Target, End: resp.End, BytesBefore: resp.Bytes})
+	all := make([]Compacted, len(t.parts))
+	start := func(n int) error {
+		resp, err := ask(int32(n), -1)
+		all[n] = Compacted{Partition: int32(n), Offset: resp.Target, End: resp.End, BytesBefore: resp.Bytes}
+		return err
 	}
-	for rest := all; len(rest) > 0; {
-		resp, err := ask(rest[0].Partition, rest[0].Offset)
-		if err != nil {
+	await := func(n int) error {
+		for {
+			resp, err := ask(int32(n), all[n].Offset)
+			if err != nil || resp.Done {
+				all[n].Offset, all[n].BytesAfter = resp.Target, resp.Bytes
+				return err
+			}
+			if !task.Sleep(ctx, 100*time.Millisecond) {
+				return fmt.Errorf("compact %s: %w", name, ctx.Err())
+			}
+		}
+	}
+	for _, step := range []func(int) error{start, await} {
+		if err := task.Limited(len(all), maxLookups, step); err != nil {
 			return nil, err
-		}
-		if resp.Done {
-			rest[0].Offset, rest[0].BytesAfter = resp.Target, resp.Bytes
-			rest = rest[1:]
-			continue
-		}
-		if !task.Sleep(ctx, 100*time.Millisecond) {
-			return nil, fmt.Errorf("compact %s: %w", name, ctx.Err())
 		}
 	}
 	return all, nil

@@ -219,8 +219,8 @@ func (x *Consumer) add(topic string, id wire.PartitionID, b bounds) (*cursor, er
 // no end, partitions added later are read too; see AssignAdded.
 func (x *Consumer) AssignTopic(ctx context.Context, topic string, r Range) error {
 	n, err := x.c.Partitions(ctx, topic)
-	for p := int32(0); p < n && err == nil; p++ {
-		err = x.Assign(ctx, topic, p, r)
+	if err == nil {
+		err = task.Limited(int(n), maxLookups, func(p int) error { return x.Assign(ctx, topic, int32(p), r) })
 	}
 	if err == nil && r.endless() {
 		x.AssignAdded(topic, n)

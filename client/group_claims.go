@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
@@ -14,7 +13,7 @@ import (
 )
 
 const (
-	// maxLookups bounds the offset look-ups that one load has in flight.
+	// maxLookups bounds the offset look-ups that one call has in flight.
 	maxLookups = 32
 	// lookupPatience keeps a partition without a leader from holding up the others.
 	lookupPatience = time.Second
@@ -249,7 +248,7 @@ func (g *GroupConsumer) resolveAll(ctx context.Context, claims []*claim, offsets
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	errs := make([]error, len(claims))
-	inParallel(len(claims), func(i int) {
+	task.Limited(len(claims), maxLookups, func(i int) error {
 		g.mu.Lock()
 		revoked := g.claims[claims[i].TopicPartition] != claims[i] // the first members of a large group soon lose most
 		g.mu.Unlock()
@@ -258,22 +257,9 @@ func (g *GroupConsumer) resolveAll(ctx context.Context, claims []*claim, offsets
 		} else {
 			errs[i] = wire.CodeTimeout
 		}
+		return nil
 	})
 	return errs
-}
-
-// inParallel calls f with 0 to n-1, maxLookups at a time.
-func inParallel(n int, f func(i int)) {
-	var calls sync.WaitGroup
-	slots := make(chan struct{}, maxLookups)
-	for i := range n {
-		slots <- struct{}{}
-		calls.Go(func() {
-			f(i)
-			<-slots
-		})
-	}
-	calls.Wait()
 }
 
 // resolve sets k.start.

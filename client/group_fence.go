@@ -145,8 +145,11 @@ func (s *groupSession) finishedBefore(ctx context.Context, t *topic, growth wire
 		ids[n] = wire.PartitionID{Topic: t.id, Partition: int32(n)}
 	}
 	offsets, err := g.c.fetchOffsets(ctx, g.conns, s.who.Group, ids)
-	for n, o := range offsets {
-		partition := int32(n)
+	if err != nil {
+		return err
+	}
+	return task.Limited(len(offsets), maxLookups, func(n int) (err error) {
+		partition, o := int32(n), offsets[n]
 		switch ended := g.ownProgress(t.name, partition, &o); {
 		case ended || o.Code == wire.CodeOK && o.Offset >= 0 && growth.Precedes(partition, o.Epoch):
 		case o.Code != wire.CodeOK || o.Offset < 0:
@@ -157,8 +160,8 @@ func (s *groupSession) finishedBefore(ctx context.Context, t *topic, growth wire
 		if err != nil {
 			return fmt.Errorf("partitions were added to %s, and group %q keeps keys in order by finishing partition %d first: %w", t.name, s.who.Group, n, err)
 		}
-	}
-	return err
+		return nil
+	})
 }
 
 // ownProgress reports whether this member has read its range of a partition. If

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -115,11 +116,12 @@ func (d *dispatcher) openAll(partitions []*handledPartition) error {
 	if err != nil {
 		return err
 	}
-	inParallel(len(partitions), func(i int) {
+	task.Limited(len(partitions), maxLookups, func(i int) error {
 		p := partitions[i]
 		if err := d.c.retry(p.ctx, func(context.Context) error { return d.open(p, offsets[i].GroupOffset) }); err != nil && p.ctx.Err() == nil {
 			d.stop(err)
 		}
+		return nil
 	})
 	return nil
 }

@@ -24,9 +24,6 @@ type LookupOptions struct {
 	MaxBytes int64
 }
 
-// parallelAssigns bounds the partitions whose offsets Lookup asks for at once.
-const parallelAssigns = 16
-
 // Lookup returns the matching records of all partitions of a topic, in the order of their
 // appends. The brokers use the topic's index.keys and index.headers, scan what those do not
 // cover, and send only the matches. The messages belong to the caller.
@@ -61,22 +58,17 @@ func (x *Consumer) assignExisting(ctx context.Context, topic string, r Range) er
 	if err != nil {
 		return err
 	}
-	return cmp.Or(task.Parallel(min(len(t.parts), parallelAssigns), func(first int) error {
-		for p := int32(first); int(p) < len(t.parts); p += parallelAssigns {
-			r := r
-			if r.To.kind == exactly { // or the consumer would wait for that offset
-				end, err := x.c.Offset(ctx, topic, p, x.o.isolate(End()))
-				if err != nil {
-					return err
-				}
-				r.To = At(min(end.Offset, wire.Offset(r.To.n)))
-			}
-			if err := x.Assign(ctx, topic, p, r); err != nil {
+	return task.Limited(len(t.parts), maxLookups, func(p int) error {
+		r := r
+		if r.To.kind == exactly { // or the consumer would wait for that offset
+			end, err := x.c.Offset(ctx, topic, int32(p), x.o.isolate(End()))
+			if err != nil {
 				return err
 			}
+			r.To = At(min(end.Offset, wire.Offset(r.To.n)))
 		}
-		return nil
-	})...)
+		return x.Assign(ctx, topic, int32(p), r)
+	})
 }
 
 // collect copies the records up to the end of all ranges.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/mirrorcheck"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -64,11 +65,15 @@ func (m Mirrors) Scan(ctx context.Context, spec wire.MirrorSpec, plan *MirrorPla
 		if blocked || !spec.FromKafka() || !all && !t.LargeBatches {
 			continue
 		}
-		for n := range int32(t.Partitions) {
-			blocker, err := m.scanPartition(ctx, spec, t.Name, n)
-			if err != nil {
-				return err
-			}
+		blockers := make([]string, t.Partitions)
+		err := task.Limited(len(blockers), verifyWorkers, func(n int) (err error) {
+			blockers[n], err = m.scanPartition(ctx, spec, t.Name, int32(n))
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		for n, blocker := range blockers {
 			if blocker != "" {
 				text := fmt.Sprintf("partition %d: %s", n, blocker)
 				plan.Notes = append(plan.Notes, mirrorcheck.Note{Subject: subject, Text: text, Blocks: true})

@@ -76,7 +76,7 @@ var arrows = map[string][]string{
 
 	"internal/balance":       {"wire", "internal/placement"},
 	"internal/placement":     {},
-	"internal/seek":          {"client", "wire"},
+	"internal/seek":          {"internal/task", "client", "wire"},
 	"internal/clusterhealth": {"wire"},
 	"internal/groupwhy":      {"wire", "internal/api/brokerapi", "internal/api/kafkagroup", "internal/api/manageapi"},
 	"internal/smallfile":     {},

@@ -20,6 +20,15 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+// The partitions that a command works on at once. A change waits for the disks, up to a second.
+const (
+	maxLookups = 32
+	maxChanges = 256
+)
+
+// dialer, if set, replaces the network. Tests on a fake clock need that.
+var dialer wire.Dialer
+
 const (
 	defaultServer = "127.0.0.1:7400"
 	dialTimeout   = 5 * time.Second
@@ -64,7 +73,7 @@ func (n *connection) credentials() (*wire.Credentials, error) {
 }
 
 func (n *connection) options() (o client.Options, err error) {
-	o = client.Options{Name: "teralog-cli", RequestTimeout: n.requestTimeout}
+	o = client.Options{Name: "teralog-cli", RequestTimeout: n.requestTimeout, Dialer: dialer}
 	if o.Servers, err = parseServers(n.servers); err != nil {
 		return o, err
 	}
@@ -204,7 +213,7 @@ func handshake(ctx context.Context, o client.Options, addr string) error {
 }
 
 func dial(ctx context.Context, o client.Options, addr string) (*wire.Conn, error) {
-	d := resolve.Addr(ctx, &net.Dialer{}, addr)
+	d := resolve.Addr(ctx, cmp.Or[wire.Dialer](o.Dialer, &net.Dialer{}), addr)
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	return wire.Dial(ctx, d, addr, wire.DialOptions{Client: o.Name, Software: build.Version(), TLS: o.TLS, Credentials: o.Credentials})

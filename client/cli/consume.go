@@ -6,12 +6,14 @@ import (
 	"errors"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/seek"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -117,14 +119,17 @@ func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Cons
 	if err != nil {
 		return err
 	}
-	for _, p := range which {
-		r, err := s.rangeOf(ctx, c, topic, p)
-		if err == nil {
-			err = x.Assign(ctx, topic, p, r)
-		}
+	err = task.Limited(len(which), maxLookups, func(i int) error {
+		r, err := s.rangeOf(ctx, c, topic, which[i])
 		if err != nil {
 			return err
 		}
+		return x.Assign(ctx, topic, which[i], r)
+	})
+	if err != nil {
+		return err
+	}
+	for _, p := range which {
 		search.add(x, topic, p)
 	}
 	if s.endless() && len(s.partitions) == 0 {
@@ -138,18 +143,26 @@ func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Cons
 
 // checkStart fails if the consumer starts beyond the end of every partition.
 func checkStart(ctx context.Context, c *client.Client, x *client.Consumer, topic string, partitions []int32) error {
-	var highest wire.Offset
-	for _, p := range partitions {
-		end, err := c.Offset(ctx, topic, p, client.End())
+	ends, within := make([]wire.Offset, len(partitions)), errors.New("the start is within a partition")
+	err := task.Limited(len(partitions), maxLookups, func(i int) error {
+		end, err := c.Offset(ctx, topic, partitions[i], client.End())
 		if err != nil {
 			return err
 		}
-		if next, _, err := x.Position(topic, p); err != nil || next <= end.Offset {
-			return err
+		ends[i] = end.Offset
+		next, _, err := x.Position(topic, partitions[i])
+		if err == nil && next <= end.Offset {
+			return within // which spares the other look-ups
 		}
-		highest = max(highest, end.Offset)
+		return err
+	})
+	switch err {
+	case within:
+		return nil
+	case nil:
+		return wire.Errorf(wire.CodeOutOfRange, "--from is beyond the end of every selected partition of %s; the highest end offset is %d", topic, slices.Max(ends))
 	}
-	return wire.Errorf(wire.CodeOutOfRange, "--from is beyond the end of every selected partition of %s; the highest end offset is %d", topic, highest)
+	return err
 }
 
 // choose returns the partitions asked for, all if none is.

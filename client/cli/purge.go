@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 )
 
 // purgeFlags are the flags of the commands that delete records. The zero value does nothing.
@@ -28,12 +30,18 @@ func (p *purgeFlags) run(ctx context.Context, c *client.Client, notes io.Writer,
 		return nil
 	}
 	purges := make([]*client.Purge, len(partitions))
-	var err error
-	for i := 0; err == nil && i < len(partitions); i++ {
+	err := task.Limited(len(purges), maxChanges, func(i int) (err error) {
 		purges[i], err = client.StartPurge(ctx, c, topic, partitions[i])
-	}
-	for i := 0; err == nil && p.wait && i < len(purges); i++ {
-		err = purges[i].Wait(ctx, func(reason string) { fmt.Fprintln(notes, printable(reason)) })
+		return err
+	})
+	if err == nil && p.wait {
+		var printing sync.Mutex
+		tell := func(reason string) {
+			printing.Lock()
+			defer printing.Unlock()
+			fmt.Fprintln(notes, printable(reason))
+		}
+		err = task.Limited(len(purges), maxChanges, func(i int) error { return purges[i].Wait(ctx, tell) })
 	}
 	if err != nil {
 		return fmt.Errorf("the records are deleted, but their bytes may remain: %w", err)

@@ -7,8 +7,10 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -61,15 +63,14 @@ Deletes the oldest records on every replica. A time is that of the append.
 		if err := confirm(ctx, in, notes, *yes || *dry, fmt.Sprintf("delete %d records of topic %s", records, t.Name), t.Name); err != nil {
 			return err
 		}
+		if !*dry {
+			if err := applyTrim(ctx, c, t.Name, rows); err != nil {
+				return err
+			}
+		}
 		text := newTable("PARTITION", "OLD START", "NEW START")
 		var partitions []int32
-		for n := range rows {
-			r := &rows[n]
-			if !*dry && r.Start > r.OldStart {
-				if r.Start, err = c.Trim(ctx, t.Name, r.Partition, r.Start); err != nil {
-					return fmt.Errorf("after %d of %d partitions: %w", n, len(rows), err)
-				}
-			}
+		for _, r := range rows {
 			text.row(r.Partition, r.OldStart, r.Start)
 			partitions = append(partitions, r.Partition)
 		}
@@ -102,17 +103,43 @@ func planTrim(ctx context.Context, c *client.Client, t wire.TopicDescription, at
 		if p.Committed < 0 {
 			return nil, 0, wire.Errorf(p.Code, "%s/%d is not available; nothing was trimmed", t.Name, p.Partition)
 		}
+	}
+	rows = make([]trimRow, len(t.Partitions))
+	err = task.Limited(len(rows), maxLookups, func(i int) error {
+		p := &t.Partitions[i]
 		found, err := c.Offset(ctx, t.Name, p.Partition, at)
 		switch {
 		case err != nil:
-			return nil, 0, err
+			return err
 		case found.Offset < 0: // every record is older
 			found.Offset = p.Committed
 		case found.Offset > p.Committed && at == client.At(found.Offset):
-			return nil, 0, wire.Errorf(wire.CodeOutOfRange, "%s/%d ends at offset %d, before %d; nothing was trimmed", t.Name, p.Partition, p.Committed, found.Offset)
+			return wire.Errorf(wire.CodeOutOfRange, "%s/%d ends at offset %d, before %d; nothing was trimmed", t.Name, p.Partition, p.Committed, found.Offset)
 		}
-		rows = append(rows, trimRow{p.Partition, p.Start, max(found.Offset, p.Start)})
-		records += max(found.Offset-p.Start, 0)
+		rows[i] = trimRow{p.Partition, p.Start, max(found.Offset, p.Start)}
+		return nil
+	})
+	for _, r := range rows {
+		records += r.Start - r.OldStart
 	}
-	return rows, records, nil
+	return rows, records, err
+}
+
+// applyTrim trims the partitions, and sets each row's Start to the result.
+func applyTrim(ctx context.Context, c *client.Client, topic string, rows []trimRow) error {
+	var done atomic.Int64
+	err := task.Limited(len(rows), maxChanges, func(i int) (err error) {
+		r := &rows[i]
+		if r.Start > r.OldStart {
+			r.Start, err = c.Trim(ctx, topic, r.Partition, r.Start)
+		}
+		if err == nil {
+			done.Add(1)
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("after %d of %d partitions: %w", done.Load(), len(rows), err)
+	}
+	return nil
 }

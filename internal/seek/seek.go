@@ -9,8 +9,12 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
+
+// maxLookups bounds the targets that Plan locates at once.
+const maxLookups = 32
 
 // ParseTarget reads the position of a seek: a window without an end.
 func ParseTarget(s string, now time.Time) (Place, error) {
@@ -74,10 +78,14 @@ func Plan(ctx context.Context, c *client.Client, group string, targets []Target,
 		if int(t.Partition) < len(current) {
 			m.From = current[t.Partition].Offset
 		}
-		if m.To, m.Clamped, err = t.Locate(ctx, c, by); err != nil {
-			return nil, err
-		}
 		moves = append(moves, m)
+	}
+	err = task.Limited(len(moves), maxLookups, func(i int) (err error) {
+		moves[i].To, moves[i].Clamped, err = targets[i].Locate(ctx, c, by)
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	return moves, nil
 }

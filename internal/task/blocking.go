@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -119,4 +120,23 @@ func Parallel(n int, f func(i int) error) []error {
 	}
 	calls.Wait()
 	return errs
+}
+
+// Limited calls f for 0 to n-1 in that order, on up to limit goroutines. After a failure it
+// starts no more calls. It waits for all that have started, and returns the error of the lowest.
+func Limited(n, limit int, f func(i int) error) error {
+	errs := make([]error, n)
+	var next atomic.Int64
+	var calls sync.WaitGroup
+	for range min(n, limit) {
+		calls.Go(func() {
+			for i := next.Add(1) - 1; i < int64(n); i = next.Add(1) - 1 {
+				if errs[i] = f(int(i)); errs[i] != nil {
+					next.Store(int64(n))
+				}
+			}
+		})
+	}
+	calls.Wait()
+	return cmp.Or(errs...)
 }

@@ -149,6 +149,27 @@ func TestBlock(t *testing.T) {
 	equal(t, "cancelled with the caller's error", err, errFailed)
 }
 
+func TestLimited(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		var calls atomic.Int64
+		began := time.Now()
+		err := Limited(100, 10, func(i int) error {
+			calls.Add(1)
+			switch i {
+			case 27:
+				time.Sleep(time.Millisecond)
+				return context.Canceled
+			case 23:
+				time.Sleep(time.Second)
+				return errFailed
+			}
+			time.Sleep(time.Second)
+			return nil
+		})
+		equal(t, "error, calls and time", []any{err, calls.Load(), time.Since(began)}, []any{errFailed, int64(30), 3 * time.Second})
+	})
+}
+
 func TestBackoff(t *testing.T) {
 	pauses := []time.Duration{0}
 	for i := range 4 {
