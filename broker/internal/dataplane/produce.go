@@ -38,8 +38,8 @@ type Produce struct {
 
 	// AnySequence, if not nil, sets that rule for each batch separately.
 	AnySequence []bool
-	// Admitted lists the batches that have passed AdmitBacklog, ascending.
-	Admitted []int
+	// Admitted and LoadAdmitted list the batches that have passed AdmitBacklog and AdmitLoad, ascending.
+	Admitted, LoadAdmitted []int
 	// NameOriginals gives a SEQUENCE_REUSED result the Base of the batch with the same sequences, if there is one.
 	// The listener must then compare their records, which a leader may have compressed or converted.
 	NameOriginals bool
@@ -151,14 +151,13 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 		return err
 	}
 	quota := d.Admission.TopicQuota(p.Caller, topic)
-	if err := cmp.Or(d.Admission.CheckPriority(p.Caller, topic, p.began), quota.Check(p.began, true)); err != nil {
-		return err
-	}
 	if err := d.Admission.CheckDisk(partition.Dir(), admission.Refuse); err != nil {
 		return err
 	}
-	if err := partition.Admit(p.began); err != nil {
-		return err
+	if _, admitted := slices.BinarySearch(p.LoadAdmitted, i); !admitted {
+		if err := d.checkLoad(p.Caller, topic, partition, quota, p.began); err != nil {
+			return err
+		}
 	}
 	refusal := p.checkStored(topic, partition, i)
 	if refusal == nil { // the topic's consumers need the same quota to catch up
@@ -172,6 +171,33 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	e.topic, e.unchecked = topic, p.validates(topic) && compressed(batch)
 	e.planCompression(image, batch)
 	p.charged += e.bytes
+	return nil
+}
+
+// checkLoad applies the limits that ease by themselves. A success may use up a probe of the partition's breakers.
+func (d *Plane) checkLoad(who *admission.Caller, topic *coord.Topic, partition *repl.Partition, quota *admission.Quota, now mem.Now) error {
+	if err := cmp.Or(d.Admission.CheckPriority(who, topic, now), quota.Check(now, true)); err != nil {
+		return err
+	}
+	return partition.Admit(now)
+}
+
+// AdmitLoad applies the limits on brief overload to p.Batches[i] ahead of Produce, so that the
+// listener can wait and call it again. p.Caller may write the batch's topic.
+func (d *Plane) AdmitLoad(p *Produce, i int) error {
+	b := p.Batches[i]
+	topic := d.Image().TopicByID(b.Topic())
+	partition, err := d.Leader(wire.PartitionID{Topic: b.Topic(), Partition: b.Partition()})
+	if err != nil || topic == nil {
+		return nil // Produce decides
+	}
+	if err := d.CheckAudit(p.Caller, wire.OpWrite, topic); err != nil {
+		return err
+	}
+	if err := d.checkLoad(p.Caller, topic, partition, d.Admission.TopicQuota(p.Caller, topic), d.Now()); err != nil {
+		return err
+	}
+	p.LoadAdmitted = append(p.LoadAdmitted, i)
 	return nil
 }
 

@@ -244,7 +244,8 @@ func (p *produce) recycle() {
 	spare := p.handler.spare
 	p.produceState = produceState{}
 	p.Caller, p.Stream, p.Defer, p.AckedBy = nil, nil, nil, nil
-	p.Results, p.AnySequence, p.Admitted = p.Results[:0], p.AnySequence[:0], p.Admitted[:0]
+	p.Results, p.AnySequence = p.Results[:0], p.AnySequence[:0]
+	p.Admitted, p.LoadAdmitted = p.Admitted[:0], p.LoadAdmitted[:0]
 	p.resp.Topics, p.results, p.accepted = p.resp.Topics[:0], p.results[:0], p.accepted[:0]
 	spare.Put(p)
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// backlog.bytes slows producers by refusing their batches. Some clients give a record up after
-// a few refusals, sarama within 300 ms, so their requests wait in the broker instead.
+// The data plane slows producers by refusing their batches, for backlog.bytes and during a brief
+// overload. Some clients give a record up after a few refusals, sarama within 300 ms, and with
+// acks=0 all do at the first. So their requests wait in the broker instead.
 const (
 	// maxPace bounds the wait of a request. Five in flight stay below the usual timeout of 30 s.
 	maxPace = 5 * time.Second
@@ -36,32 +37,44 @@ func countsRetries(software string, b wire.Batch) bool {
 	return producer == wire.NoProducer || strings.HasPrefix(software, "sarama")
 }
 
-// pace waits until the backlogs admit p, and reports whether that took any time. A topic's batches
-// are admitted together, or the last partitions of each request would use up their retries.
+// pace waits until p is admitted, and reports whether that took any time. It leaves the batches
+// that are not admitted in time for the data plane to refuse.
 func (h *produceHandler) pace(p *produce) bool {
 	allowed := min(p.Timeout/2, maxPace)
-	if p.silent || allowed <= 0 {
+	if allowed <= 0 || len(p.Batches) == 0 || !p.silent && !countsRetries(h.software, p.Batches[0]) {
 		return false
 	}
-	var waited time.Duration
+	left := allowed
 	for first, end := 0, 0; first < len(p.Batches); first = end {
-		end++
-		if !p.accepted[first].limited || !countsRetries(h.software, p.Batches[first]) {
-			continue
-		}
-		for end < len(p.Batches) && p.Batches[end].Topic() == p.Batches[first].Topic() {
+		topic := p.Batches[first].Topic()
+		for end < len(p.Batches) && p.Batches[end].Topic() == topic {
 			end++
 		}
-		waited += h.awaitBacklog(p, first, end, allowed-waited)
+		left -= h.awaitAdmission(p, first, end, left)
 	}
-	return waited > 0
+	return left < allowed
 }
 
-// awaitBacklog leaves the batches that are not admitted in time for the data plane to refuse.
-func (h *produceHandler) awaitBacklog(p *produce, first, end int, allowed time.Duration) (waited time.Duration) {
-	topic := p.Batches[first].Topic()
+// awaitAdmission waits for p.Batches[first:end], which are of one topic. They pass its backlog
+// together, or the last partitions of each request would use up their retries.
+func (h *produceHandler) awaitAdmission(p *produce, first, end int, allowed time.Duration) (waited time.Duration) {
+	topic, next := p.Batches[first].Topic(), first
+	if t := h.image().TopicByID(topic); t != nil && h.admission.TopicQuota(p.Caller, t) != nil {
+		h.endRound() // which charges the quota for the earlier requests
+	}
+	admit := func() error {
+		for ; next < end; next++ {
+			if err := h.data.AdmitLoad(&p.Produce, next); err != nil {
+				return err
+			}
+		}
+		if p.silent || !p.accepted[first].limited { // a backlog may last, and acks=0 is not slowed for it
+			return nil
+		}
+		return h.data.AdmitBacklog(&p.Produce, first, end)
+	}
 	for {
-		retryAfter := admission.RetryAfter(h.data.AdmitBacklog(&p.Produce, first, end))
+		retryAfter := admission.RetryAfter(admit())
 		if retryAfter == 0 {
 			delete(h.pacer.stalled, topic)
 			return waited
@@ -71,14 +84,19 @@ func (h *produceHandler) awaitBacklog(p *produce, first, end int, allowed time.D
 			return waited
 		}
 		h.endRound()
-		connected := h.pauseWhileConnected(step)
+		var goOn bool
+		if p.silent { // it counts although its client leaves
+			goOn = h.pause(step)
+		} else {
+			goOn = h.pauseWhileConnected(step)
+		}
 		h.pacer.memory.Give(p.footprint())
 		if h.pacer.stalled == nil {
 			h.pacer.stalled = map[wire.TopicID]time.Duration{}
 		}
 		h.pacer.stalled[topic] += step
 		waited += step
-		if !connected {
+		if !goOn {
 			return waited
 		}
 	}
