@@ -2,6 +2,7 @@ package broker
 
 import (
 	"crypto/tls"
+	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/wire"
 )
 
 func (c *Config) keyFiles() certs.Files {
@@ -59,7 +61,10 @@ func listenHTTPS(ln net.Listener, c Config, running *atomic.Pointer[Broker]) (ne
 	if err != nil {
 		return nil, err
 	}
-	return tls.NewListener(ln, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+	return tls.NewListener(ln, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if wire.PeerClosed(hello.Conn) { // it gave up while it waited to be accepted
+			return nil, io.EOF
+		}
 		store := first
 		if b := running.Load(); b != nil {
 			store = b.certs

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -93,7 +92,7 @@ type Server struct {
 	accept     ratelimit.Limiter
 	maxConns   atomic.Int64 // 0 before the first SetLimits
 	born       time.Time
-	handshakes chan struct{} // full of those that compute: they, too, leave a processor for all others
+	handshakes *transport.Slots
 
 	loops   transport.ReadLoops
 	traffic transport.Stats
@@ -198,8 +197,7 @@ func (s *Server) init() {
 			s.SetLimits(s.MaxConns, s.AcceptRate)
 		}
 		s.empty = make(chan struct{})
-		others := max(runtime.GOMAXPROCS(0)-1, 1)
-		s.handshakes = make(chan struct{}, others)
+		s.handshakes = transport.NewSlots()
 	})
 }
 

@@ -41,7 +41,7 @@ func (c *serverConn) handshakeTLS() error {
 	if err != nil {
 		return err // not counted: port probes send nothing
 	}
-	if err = t.Accept(first); err == nil {
+	if err = t.Accept(first, c.deadline); err == nil {
 		s.count.handshakes.Add(1)
 		return t.SetWriteDeadline(time.Time{})
 	}

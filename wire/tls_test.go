@@ -606,7 +606,7 @@ func tlsPair(t *testing.T) (client, server *transport.TLSConn) {
 	go func() {
 		first, err := server.ReadPreamble()
 		if err == nil {
-			err = server.Accept(first)
+			err = server.Accept(first, time.Time{})
 		}
 		shaken <- err
 	}()

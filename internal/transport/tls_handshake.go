@@ -59,9 +59,8 @@ func ClientTLS(ctx context.Context, nc net.Conn, addr string, config *tls.Config
 }
 
 // ServerTLS wraps an accepted connection. Its reader then calls ReadPreamble and
-// Accept. The capacity of slots bounds the handshakes that compute at once; with nil
-// there is no bound.
-func ServerTLS(nc net.Conn, config *tls.Config, pool *mem.Pool, writeTimeout time.Duration, slots chan struct{}) *TLSConn {
+// Accept. slots bounds the handshakes that compute at once; with nil there is no bound.
+func ServerTLS(nc net.Conn, config *tls.Config, pool *mem.Pool, writeTimeout time.Duration, slots *Slots) *TLSConn {
 	return newTLSConn(nc, tls.Server, config, pool, writeTimeout, &handshake{left: maxHandshake, slots: slots})
 }
 
@@ -82,15 +81,18 @@ func (c *TLSConn) ReadPreamble() ([]byte, error) {
 
 // Accept performs the server's handshake, given the result of ReadPreamble. A client
 // that fails it gets time to read the alert. After ErrPlaintext nothing was written.
-func (c *TLSConn) Accept(first []byte) error {
+// deadline is that of the connection, or zero. Nothing is computed after it, or for
+// a client that has left.
+func (c *TLSConn) Accept(first []byte, deadline time.Time) error {
 	if yes, _ := BeginsTLS(first); !yes {
 		return ErrPlaintext
 	}
 	h := c.handshake
 	h.first, h.left = first, h.left-len(first)
-	h.acquire()
+	h.deadline, h.unanswered = deadline, c.below
+	h.slots.acquire()
 	err := c.tls.Handshake()
-	h.release()
+	h.slots.release()
 	if err == nil {
 		c.finishHandshake()
 	} else if !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -117,9 +119,11 @@ func BeginsTLS(p []byte) (yes, known bool) {
 
 // A handshake limits the bytes and the CPU that one TLS handshake uses.
 type handshake struct {
-	first []byte        // the part of the preamble that TLS has not read yet
-	left  int           // bytes that the peer may still send
-	slots chan struct{} // semaphore shared by a server's handshakes; may be nil
+	first      []byte    // the part of the preamble that TLS has not read yet
+	left       int       // bytes that the peer may still send
+	slots      *Slots    // shared by a server's handshakes; may be nil
+	deadline   time.Time // of a server's handshake; may be zero
+	unanswered net.Conn  // of a server's handshake, until its first write
 }
 
 // read hands the peer's bytes to TLS.
@@ -132,30 +136,23 @@ func (h *handshake) read(from io.Reader, p []byte) (n int, err error) {
 	if h.left <= 0 {
 		return 0, fmt.Errorf("%w: a handshake of more than %d bytes", ErrCorrupt, maxHandshake)
 	}
-	h.release()
-	defer h.acquire()
+	h.slots.release()
 	n, err = from.Read(p[:min(len(p), h.left)])
+	h.slots.acquire()
 	h.left -= n
+	switch {
+	case !h.deadline.IsZero() && time.Now().After(h.deadline):
+		return 0, os.ErrDeadlineExceeded
+	case h.unanswered != nil && PeerClosed(h.unanswered): // a later close may follow requests that still count
+		return 0, io.EOF
+	}
 	return n, err
 }
 
 // write hands bytes of TLS to the peer.
 func (h *handshake) write(to io.Writer, p []byte) (n int, err error) {
-	h.release()
-	defer h.acquire()
+	h.unanswered = nil
+	h.slots.release()
+	defer h.slots.acquire()
 	return to.Write(p)
-}
-
-// acquire waits for a slot. The wait is short, because handshakes release their slots
-// during I/O.
-func (h *handshake) acquire() {
-	if h.slots != nil {
-		h.slots <- struct{}{}
-	}
-}
-
-func (h *handshake) release() {
-	if h.slots != nil {
-		<-h.slots
-	}
 }

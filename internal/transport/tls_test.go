@@ -51,7 +51,7 @@ func tlsPair(t *testing.T) (client, server *TLSConn) {
 	go func() {
 		first, err := server.ReadPreamble()
 		if err == nil {
-			err = server.Accept(first)
+			err = server.Accept(first, time.Time{})
 		}
 		accepted <- err
 	}()

@@ -58,12 +58,14 @@ func (s *Server) accept(l *Listener, socket net.Conn) (*conn, error) {
 	}
 	login := s.Logins.AcceptUnder(l.policy, admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { underlying.Close() })
 	login.Gate = new(transport.Gate)
+	login.Gone = func() bool { return transport.PeerClosed(underlying) }
 	login.Introduce("kafka", "", "")
 	return s.newConn(l, socket, login), nil
 }
 
 func (s *Server) handshake(secure *transport.TLSConn) error {
-	secure.SetDeadline(time.Now().Add(loginTimeout))
+	deadline := time.Now().Add(loginTimeout)
+	secure.SetDeadline(deadline)
 	defer secure.SetDeadline(time.Time{})
 	if err := s.draining.Err(); err != nil { // its deadline has just been replaced
 		return err
@@ -72,7 +74,7 @@ func (s *Server) handshake(secure *transport.TLSConn) error {
 	if err != nil {
 		return err
 	}
-	return secure.Accept(first)
+	return secure.Accept(first, deadline)
 }
 
 func (s *Server) newConn(l *Listener, nc net.Conn, login *auth.Conn) *conn {

@@ -46,7 +46,7 @@ func (l *Listener) serve(ln net.Listener) {
 			defer context.AfterFunc(s.draining, func() { socket.SetReadDeadline(time.Now()) })()
 			defer context.AfterFunc(l.current.Load().ended, func() { socket.Close() })()
 			if l.secure != nil {
-				encrypted := transport.ServerTLS(socket, l.secure(), s.buffers, ioTimeout, nil)
+				encrypted := transport.ServerTLS(socket, l.secure(), s.buffers, ioTimeout, s.handshakes)
 				defer encrypted.Close()
 				l.ServeConn(encrypted)
 			} else {

@@ -64,16 +64,17 @@ type Server struct {
 	lifetime
 	clusterID string
 
-	sequences *mem.Budget // see firstSequences
-	routes    map[protocol.Key]*route
-	buffers   *mem.Pool
-	sessions  *mem.Budget        // partitions in fetch sessions
-	decoders  chan *wire.Decoder // bounds the batches being decompressed
-	stats     struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
-	unserved  notices
-	accepted  atomic.Uint64 // connections, ever
-	lastWarn  atomic.Int64  // Unix seconds
-	listeners []*Listener
+	sequences  *mem.Budget // see firstSequences
+	routes     map[protocol.Key]*route
+	buffers    *mem.Pool
+	sessions   *mem.Budget        // partitions in fetch sessions
+	decoders   chan *wire.Decoder // bounds the batches being decompressed
+	handshakes *transport.Slots
+	stats      struct{ connections, rejected, violations, sequencesReused atomic.Int64 }
+	unserved   notices
+	accepted   atomic.Uint64 // connections, ever
+	lastWarn   atomic.Int64  // Unix seconds
+	listeners  []*Listener
 
 	errors    errorCounts
 	produces  sync.Pool // of *produce
@@ -81,7 +82,7 @@ type Server struct {
 
 	// largeFrames is the part of Memory that large requests may hold, since they may be slow to arrive.
 	largeFrames *mem.Budget
-	// pacedFrames is the part that requests may hold while they wait for a backlog.
+	// pacedFrames is the part that requests may hold while they wait to be admitted.
 	pacedFrames *mem.Budget
 
 	mu           sync.Mutex // orders conns.Add before drain
@@ -108,6 +109,7 @@ func NewServer(c Config) *Server {
 		s.largeFrames = mem.NewBudget(c.Memory.Max() / 4 * 3)
 		s.pacedFrames = mem.NewBudget(c.Memory.Max() / 4)
 	}
+	s.handshakes = transport.NewSlots()
 	s.simulator = c.Simulator
 	s.clusterID = base64.RawURLEncoding.EncodeToString(c.Cluster[:])
 	s.draining, s.drain = context.WithCancel(context.Background())

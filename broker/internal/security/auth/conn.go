@@ -29,6 +29,9 @@ const (
 // a token may be followed by others. It is safe for concurrent use.
 type Conn struct {
 	Gate *transport.Gate // of its callers; the listener sets it before any other call
+	// Gone, if set, reports whether the client has left or timed out, so that its login is not worth checking.
+	// A listener needs it if it does not call Close while a Step waits. Any goroutine may call it.
+	Gone func() bool
 
 	logins       *Logins
 	policy       Policy
@@ -188,9 +191,28 @@ func (c *Conn) checkPassword(password string, done func(error)) {
 		done(err)
 	}
 	matches := func() bool { return user.verifier(image, c.name, wire.SCRAMSHA256).MatchesPassword(password) }
-	if !c.logins.hashing.Submit(func() { finish(c.attempt(matches)) }, nil) {
+	check := func() {
+		if c.abandoned() {
+			finish(errGone)
+		} else {
+			finish(c.attempt(matches))
+		}
+	}
+	if !c.logins.hashing.Submit(check, nil) {
 		finish(errBusy)
 	}
+}
+
+// abandoned ends a connection whose client has gone, and reports whether it has ended.
+// That is not a failed login, so it is neither counted nor audited.
+func (c *Conn) abandoned() bool {
+	gone := c.Gone != nil && c.Gone()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if gone && c.err == nil && c.caller.Load() == nil { // an earlier token stays valid for the requests that are left
+		c.err = errGone
+	}
+	return gone || c.err != nil
 }
 
 // attempt runs verify under the throttle.

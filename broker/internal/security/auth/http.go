@@ -65,7 +65,7 @@ func (l *Logins) chooseLogin(c *Conn, r *http.Request) (start func(done func(err
 	}
 	if token, ok := BearerToken(r); ok && l.Tokens != nil {
 		return func(done func(error)) {
-			l.Tokens.Verify(token, func(login oidc.Login, err error) { done(c.useToken(login, err)) })
+			l.Tokens.Verify(token, c.abandoned, func(login oidc.Login, err error) { done(c.useToken(login, err)) })
 		}, nil
 	}
 	missing := errLoginRequired

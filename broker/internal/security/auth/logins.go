@@ -41,7 +41,7 @@ type Config struct {
 // Logins authenticates a broker's connections. It is safe for concurrent use.
 type Logins struct {
 	Config
-	hashing  *work.Queue // bounds the CPU that PLAIN logins take
+	hashing  *work.Stack // bounds the CPU that PLAIN logins take
 	throttle *throttle
 
 	succeeded, failed, throttled, revoked, expired atomic.Int64
@@ -61,6 +61,7 @@ var (
 	errWrongPassword       = unauthenticated("wrong user name or password")
 	errMalformed           = unauthenticated("malformed or unexpected SASL message")
 	errRevoked             = unauthenticated("the login is no longer valid: the user was deleted, the password changed or the certificate expired")
+	errGone          error = wire.Errorf(wire.CodeTimeout, "the client left before its login was checked")
 	errBusy          error = &wire.Error{Code: wire.CodeBusy, Message: "too many logins are in progress", RetryAfter: time.Second}
 )
 
@@ -72,7 +73,7 @@ func errThrottled(wait time.Duration) error {
 func New(c Config) *Logins {
 	l := &Logins{Config: c}
 	if c.Required {
-		l.hashing, l.throttle, l.conns = c.Work.NewQueue("a login", 1, 1024), &throttle{seed: c.NewID()}, map[*Conn]struct{}{}
+		l.hashing, l.throttle, l.conns = c.Work.NewStack("a login", 1024), &throttle{seed: c.NewID()}, map[*Conn]struct{}{}
 	}
 	if c.Tokens != nil {
 		c.Work.Every(c.Work.NewQueue("the expiry of tokens", 1, 0), sweepEvery, l.sweep)

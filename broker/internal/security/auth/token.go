@@ -33,7 +33,7 @@ func (c *Conn) stepToken(message string, done func(error)) {
 		done(err)
 		return
 	}
-	c.logins.Tokens.Verify(token, func(login oidc.Login, err error) {
+	c.logins.Tokens.Verify(token, c.abandoned, func(login oidc.Login, err error) {
 		if err == nil && asUser != "" && asUser != login.User {
 			err = errOtherUser
 		}

@@ -94,7 +94,7 @@ func (p *Provider) Redeem(ctx context.Context, a Attempt, callback string, query
 	rules := p.Rules
 	rules.Audience, rules.AudienceClaim, rules.idToken = client.ID, "aud", true
 	return task.Block(ctx, nil, errCrowded, func(done func(Login, error)) {
-		p.verify(tokens.ID, rules, func(claims object, l Login, err error) {
+		p.verify(tokens.ID, rules, func() bool { return ctx.Err() != nil }, func(claims object, l Login, err error) {
 			if err == nil && (!equal(claims.text("nonce"), a.nonce()) || claims["azp"] != nil && claims["azp"] != client.ID) {
 				err = refuse("the ID token was issued for another login")
 			}

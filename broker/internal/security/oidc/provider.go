@@ -54,7 +54,7 @@ type Config struct {
 // A Provider is one broker's view of the identity provider. It is safe for concurrent use.
 type Provider struct {
 	Config
-	verifying *work.Queue
+	verifying *work.Stack
 	fetcher   *work.Task
 	ctx       context.Context // ends with Close
 	cancel    context.CancelFunc
@@ -86,7 +86,7 @@ type waiter struct {
 
 // New returns a provider with the stored keys, and starts to fetch newer ones.
 func New(c Config) *Provider {
-	p := &Provider{Config: c, verifying: c.Work.NewQueue("a token", 1, maxWaiting)}
+	p := &Provider{Config: c, verifying: c.Work.NewStack("a token", maxWaiting)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.fetcher = c.Work.NewDetachedQueue("the identity provider's keys", 1, 0).NewTask(p.refresh)
 	p.Changed(c.Image())
@@ -122,13 +122,18 @@ var (
 
 // Verify checks an access token, and calls done once on any goroutine. The error is
 // UNAUTHENTICATED if the token is invalid, and BUSY if that cannot be told now. With an
-// error, Login.User is only claimed.
-func (p *Provider) Verify(text string, done func(Login, error)) {
-	p.verify(text, p.Rules, func(_ object, l Login, err error) { done(l, err) })
+// error, Login.User is only claimed. Nothing is checked if abandoned returns true when
+// the token's turn has come.
+func (p *Provider) Verify(text string, abandoned func() bool, done func(Login, error)) {
+	p.verify(text, p.Rules, abandoned, func(_ object, l Login, err error) { done(l, err) })
 }
 
-func (p *Provider) verify(text string, rules Rules, done func(object, Login, error)) {
+func (p *Provider) verify(text string, rules Rules, abandoned func() bool, done func(object, Login, error)) {
 	check := func() {
+		if abandoned() {
+			done(nil, Login{}, errCrowded)
+			return
+		}
 		t, err := parseToken(text)
 		if err != nil {
 			done(nil, Login{}, err)
