@@ -15,13 +15,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// franzUnconnected begins its first transaction before it has met a broker, and so in transaction version 1.
-const franzUnconnected = "franz-go-unconnected"
+const (
+	// franzUnconnected begins its first transaction before it has met a broker, and so in transaction version 1.
+	franzUnconnected = "franz-go-unconnected"
+	franzRenamed     = "franz-go-renamed"
+	saramaClient     = "sarama"
+)
 
 func withEachClient(t *testing.T, f func(t *testing.T, client string)) {
 	require(t)
-	t.Run(franzGo, func(t *testing.T) { f(t, franzGo) })
-	t.Run(franzUnconnected, func(t *testing.T) { f(t, franzUnconnected) })
+	for _, client := range []string{franzGo, franzUnconnected, franzRenamed, saramaClient} {
+		t.Run(client, func(t *testing.T) { f(t, client) })
+	}
 	withOtherLanguages(t, f)
 }
 
@@ -36,9 +41,15 @@ type doomedTxn struct {
 func (c *cluster) newDoomed(client, topic string, timeout time.Duration, writesOn bool) *doomedTxn {
 	c.teralog("", "topic create -p 2 "+topic)
 	d := &doomedTxn{client: client, topic: topic, writesOn: writesOn}
-	if client == franzGo || client == franzUnconnected {
-		d.application = c.franzApplication(topic, kgo.TransactionalID(topic), kgo.TransactionTimeout(timeout))
-	} else {
+	options := []kgo.Opt{kgo.TransactionalID(topic), kgo.TransactionTimeout(timeout)}
+	switch client {
+	case franzGo, franzUnconnected:
+		d.application = c.franzApplication(topic, options...)
+	case franzRenamed:
+		d.application = c.franzApplication(topic, append(options, kgo.SoftwareNameAndVersion("billing", "1.0"))...)
+	case saramaClient:
+		d.application = c.saramaApplication(topic, timeout)
+	default:
 		d.application = c.startApplication(client, topic, "transactional.id="+topic, fmt.Sprint("transaction.timeout.ms=", timeout.Milliseconds()))
 	}
 	d.do("new")
@@ -68,7 +79,7 @@ func (d *doomedTxn) failAndRepeat() {
 		d.do("new", "init")
 	case strings.HasPrefix(result, "abortable"):
 		d.do("abort")
-	case strings.HasPrefix(result, "fatal") && d.client == librdkafka: // it has only transaction version 1
+	case strings.HasPrefix(result, "fatal") && (d.client == librdkafka || d.client == saramaClient): // they have only transaction version 1
 		d.do("new", "init")
 	case d.writesOn && strings.HasPrefix(result, "fatal org.apache.kafka.common.errors.OutOfOrderSequenceException"):
 		d.do("new", "init") // Java's commit may throw the write's error itself, or wrap it

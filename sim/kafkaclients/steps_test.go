@@ -12,7 +12,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/IBM/sarama"
 	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -127,6 +129,45 @@ func (c *cluster) franzApplication(topic string, options ...kgo.Opt) *applicatio
 		case err == nil:
 			return "ok"
 		case errors.Is(err, kerr.TransactionAbortable), errors.Is(err, kerr.OperationNotAttempted):
+			return "abortable " + err.Error()
+		}
+		return "fatal " + err.Error()
+	}}
+}
+
+// saramaApplication has only a producer's steps, and is set to the newest version of Kafka.
+func (c *cluster) saramaApplication(topic string, timeout time.Duration) *application {
+	config := sarama.NewConfig()
+	config.Version, config.Net.MaxOpenRequests = sarama.MaxVersion, 1
+	config.Producer.Idempotent, config.Producer.RequiredAcks, config.Producer.Return.Successes = true, sarama.WaitForAll, true
+	config.Producer.Transaction.ID, config.Producer.Transaction.Timeout = topic, timeout
+	config.Producer.Partitioner = sarama.NewManualPartitioner
+	var producer sarama.SyncProducer
+	return &application{cluster: c, step: func(step string) string {
+		var err error
+		switch words := strings.Fields(step); words[0] {
+		case "new":
+			created, err := sarama.NewSyncProducer(c.seeds, config)
+			c.must(err)
+			c.Cleanup(func() { created.Close() })
+			producer = created
+		case "init": // part of new
+		case "begin":
+			err = producer.BeginTxn()
+		case "send":
+			partition, _ := strconv.Atoi(words[1])
+			_, _, err = producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Partition: int32(partition), Value: sarama.StringEncoder(words[2])})
+		case "commit":
+			err = producer.CommitTxn()
+		case "abort":
+			err = producer.AbortTxn()
+		default:
+			c.Fatalf("unknown step %q", step)
+		}
+		switch {
+		case err == nil:
+			return "ok"
+		case producer.TxnStatus()&sarama.ProducerTxnFlagAbortableError != 0:
 			return "abortable " + err.Error()
 		}
 		return "fatal " + err.Error()

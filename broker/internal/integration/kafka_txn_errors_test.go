@@ -53,9 +53,10 @@ func TestKafkaErrorsAfterTransactionTimeout(t *testing.T) {
 			offsets := &protocol.AddOffsetsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Group: "g"}
 			c.expect(call[protocol.TxnResponse](c.kafkaClient, protocol.AddOffsetsToTxn, offsets).Code, addition)
 		}
-		for _, software := range []string{"", "kgo", "billing-service", "sarama"} {
+		for _, software := range []string{"", "kgo", "billing-service"} {
 			f(software, protocol.TransactionAbortable, protocol.InvalidProducerEpoch)
 		}
+		f("sarama", protocol.ProducerFenced, protocol.ProducerFenced)
 		f("apache-kafka-java", protocol.ProducerFenced, protocol.ProducerFenced)
 
 		beforeFenced := protocol.Header{Key: protocol.EndTxn, Version: 1}

@@ -31,12 +31,12 @@ func (h *txnHandler) txnProducer(txnID string, id int64, epoch int16) txn.Produc
 }
 
 // needsFenced reports whether the client must get PRODUCER_FENCED for a transaction that the coordinator
-// has aborted. Kafka Streams and Flink recover only from that error, which ends the producer of every
-// other client for good. Java's client gives its fixed name on each connection, whereas franz-go
-// gives any name, and some versions none after they have reconnected.
+// has aborted. That error ends its producer. Kafka Streams and Flink recover from no other, and sarama
+// would keep its old epoch after an abort. Both libraries give a fixed name on each connection, whereas
+// franz-go, which can go on, gives any name, and some versions none after they have reconnected.
 func (h *txnHandler) needsFenced() bool {
 	name, _, _ := strings.Cut(h.software, " ")
-	return name == "apache-kafka-java"
+	return name == "apache-kafka-java" || name == "sarama"
 }
 
 // txnCode translates an error of the coordinator for an API that has
