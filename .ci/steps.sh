@@ -3,7 +3,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 only=${STEPS:-.} # a pattern for the names of the steps to run
-latest_release=ca0b16f
+latest_release=89bcce53
 simulator=./sim/internal/clustersim
 integration=./broker/internal/integration
 bin=$(mktemp -d)

@@ -15,8 +15,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// TestOrdersThroughAnUpgrade takes three real nodes from the binary in TERALOG_RELEASE, which must have feature
-// level 5, to this build. Meanwhile a record is locked, a key waits behind a dead letter, and time-outs are set and cancelled.
+// TestOrdersThroughAnUpgrade takes three real nodes from the binary in TERALOG_RELEASE, which must have at least
+// feature level 5, to this build. Meanwhile a record is locked, a key waits behind a dead letter, and time-outs are set and cancelled.
 func TestOrdersThroughAnUpgrade(t *testing.T) {
 	binary := os.Getenv("TERALOG_RELEASE")
 	if binary == "" {

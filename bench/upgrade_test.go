@@ -58,14 +58,19 @@ func TestRollingUpgrade(t *testing.T) {
 	holder := int(topics[0].Partitions[0].Leader) // feature level 1 serves a topic only through that node
 	c := connect(nodes.Servers()[holder-1])
 
+	var newLevel bool // this build has a feature level that the release lacks
 	written, _, err := scored.WriteThrough(ctx, c, l, func() error {
 		restart(holder, this)
 		// c may have moved to an old node, which is at its own highest level.
-		if err := connect(nodes.Servers()[holder-1]).UpgradeCluster(ctx, false); !errors.Is(err, wire.CodeUnsupported) {
+		upgraded := connect(nodes.Servers()[holder-1])
+		d, err := upgraded.DescribeCluster(ctx)
+		must(err)
+		newLevel = d.Level < d.MaxLevel
+		if err := upgraded.UpgradeCluster(ctx, false); newLevel && !errors.Is(err, wire.CodeUnsupported) || !newLevel && err != nil {
 			t.Errorf("an upgrade with old nodes: %v", err)
 		}
 		restart(holder%3+1, this)
-		_, err := c.CreateTopic(ctx, client.TopicSpec{Name: "mixed", Settings: []wire.Setting{{Key: "retention", Value: "1.5d"}}})
+		_, err = c.CreateTopic(ctx, client.TopicSpec{Name: "mixed", Settings: []wire.Setting{{Key: "retention", Value: "1.5d"}}})
 		must(err)
 		restart(holder, release)
 		restart(holder, this)
@@ -85,7 +90,11 @@ func TestRollingUpgrade(t *testing.T) {
 	must(err)
 	must(nodes.Kill(holder))
 	must(scored.CheckCounters(ctx, connect(nodes.Servers()...), l.Topic, written))
-	if binary = release; nodes.Restart(holder) == nil {
+	binary = release
+	switch err := nodes.Restart(holder); {
+	case newLevel && err == nil:
 		t.Error("the release opened a directory of a newer feature level")
+	case !newLevel && err != nil:
+		t.Errorf("the release refused a directory of its own feature level: %v", err)
 	}
 }

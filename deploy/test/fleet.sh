@@ -80,9 +80,11 @@ for ((n = 1; ; n++)); do
 done | teralog produce orders -K: -q 2>producer.log &
 producer=$!
 
+level() { teralog cluster upgrade --dry-run -o json | grep -Eo '"from": *[0-9]+'; }
+before=$(level)
 inventory "$new" '' '' 1 2 3
 play upgrade
-teralog cluster upgrade --dry-run | grep -q 'would raise' || fail "the upgrade has raised the feature level"
+[[ $(level) == "$before" ]] || fail "the upgrade has raised the feature level"
 play raise_level
 
 listener='"inside listen=:9092 advertise={{ teralog_host }}:9092 tls=true"'
