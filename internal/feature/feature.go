@@ -265,4 +265,7 @@ const (
 
 	// Leaders apply compression.type. An older leader would refuse the retry of a batch that was compressed.
 	LeaderCompression = 6
+
+	// Distant records of a delay topic are taken in batches. An older broker would delete the topic while a batch waits.
+	DelayBatches = 6
 )

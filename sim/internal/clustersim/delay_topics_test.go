@@ -65,7 +65,7 @@ func TestDelayBatchesSurviveCrashes(t *testing.T) {
 			})
 			return id
 		}
-		s.within(time.Minute, "the upgrade", func() bool { return s.image.Level() >= feature.DelayCancellations })
+		s.within(time.Minute, "the upgrade", func() bool { return s.image.Level() >= feature.DelayBatches })
 		w := &delayTopics{c: s.cluster, client: s.newClient(), target: create("alarms", "flush=sync")}
 		w.source = create("later", "delay.target=alarms")
 		deferrals := 0

@@ -46,7 +46,7 @@ const takeTimeout = 3 * time.Second
 func (d *Delays) TakePostponed(source *coord.Topic, done func()) {
 	image := d.node.Image()
 	target := image.Topic(source.Config.DelayTarget)
-	if target == nil || image.Level() < feature.DelayCancellations { // below it, nothing is batched
+	if target == nil || image.Level() < feature.DelayCancellations { // from which version 0.6.0 batches
 		done()
 		return
 	}

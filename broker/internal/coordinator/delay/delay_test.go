@@ -53,7 +53,7 @@ type fakeTarget struct {
 func newRig(t testing.TB) *rig { return newShardedRig(t, 1) }
 
 func newShardedRig(t testing.TB, count int) *rig {
-	r := &rig{Host: shardtest.New(count), t: t, level: feature.DelayCancellations, verify: func() {}}
+	r := &rig{Host: shardtest.New(count), t: t, level: feature.DelayBatches, verify: func() {}}
 	shards := r.Config()
 	shards.Now = r.now
 	r.c = NewCoordinator(Config{Shards: shards, Net: r, Topics: &r.topic, EraseAfter: eraseAfter, Authorize: r.authorize,

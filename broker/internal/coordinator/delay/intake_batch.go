@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -109,6 +110,7 @@ func (in *intake) postponed(now time.Duration) bool {
 }
 
 // stranded reports whether in's source may hold postponed records, and has served no fetch that a request from that poll needs.
+// Version 0.6.0 defers from feature.DelayCancellations on, so a predecessor may have done so below feature.DelayBatches.
 func (s *intakes) stranded(in *intake, turn int) bool {
 	if in.answeredTurn >= min(turn, in.wantedTurn) || in.blocked == errUnclaimed || !s.m.c.marksCancellations() {
 		return false
@@ -150,7 +152,7 @@ func (s *intakes) lacksSpare(in *intake) bool {
 // maybeDefer sends a deferral in place of f, which has all the routes of its broker.
 func (s *intakes) maybeDefer(f *intakeFetch) bool {
 	m, st := s.m, s.stream(f.node)
-	if st.deferral != nil || !st.steady(f.sent) || !m.c.marksCancellations() ||
+	if st.deferral != nil || !st.steady(f.sent) || m.c.config.Level() < feature.DelayBatches ||
 		slices.ContainsFunc(f.intakes, func(in *intake) bool { return !in.caughtUp() || s.lacksSpare(in) }) {
 		return false
 	}

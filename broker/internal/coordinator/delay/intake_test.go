@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -104,7 +105,7 @@ func TestTombstones(t *testing.T) {
 
 func TestTombstoneIsUndeliverableBeforeTheUpgrade(t *testing.T) {
 	r := newRig(t)
-	r.level--
+	r.level = feature.DelayCancellations - 1
 	r.produce(timeout("a", "due", 1000), tombstone("a"))
 	r.takeAll()
 	r.wantAfter(2*time.Second, 0, "due")

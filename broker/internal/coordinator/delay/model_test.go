@@ -247,7 +247,7 @@ func (m *model) wantErased() {
 func runModel(t testing.TB, seed uint64) {
 	m := &model{rig: newRig(t), rnd: rand.New(rand.NewPCG(seed, 0)), txnNumber: 1}
 	m.answersCatchUps = true
-	m.level--
+	m.level = feature.DelayCancellations - 1
 	m.scheduleSome()
 	const steps = 600
 	upgradeAt, promoteAt := m.rnd.IntN(steps/3), m.rnd.IntN(steps)
@@ -255,7 +255,7 @@ func runModel(t testing.TB, seed uint64) {
 		m.powerCut = m.oneIn(40)
 		switch n := m.rnd.IntN(100); {
 		case step == upgradeAt:
-			m.level++
+			m.level = feature.DelayBatches
 		case step == promoteAt:
 			m.promote(seed%4 != 0)
 		case n < 35:
