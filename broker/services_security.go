@@ -120,6 +120,6 @@ func flushAudit(trail *audit.Trail, n *node.Node) {
 	done := make(chan struct{})
 	finish := sync.OnceFunc(func() { close(done) })
 	defer n.After(node.BroadcastTimeout, finish)()
-	trail.Flush(finish)
+	trail.Flush(func(bool) { finish() })
 	<-done
 }

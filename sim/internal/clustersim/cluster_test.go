@@ -62,6 +62,7 @@ func TestRareSeeds(t *testing.T) {
 		"epoch start lost with its segment":       416868,
 		"reader ahead of a deposed leader":        418238,
 		"power loss behind a refilled standby":    1798983540,
+		"audit trail read just after restarts":    17990757637,
 	} {
 		if r := Run(seed, nil); r.Violation != "" {
 			t.Errorf("%s, seed %d: %s", state, seed, r.Violation)

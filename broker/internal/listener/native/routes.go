@@ -80,7 +80,7 @@ func (s *Server) servePeerOperation(c *wire.Call) {
 
 // flushAudit serves a broker that is about to read the audit trail.
 func (s *Server) flushAudit(c *wire.Call) {
-	s.Security.Trail.Flush(func() { c.Reply(&wire.ReadAuditResponse{}) })
+	s.Security.Trail.FlushForReader(func() { c.Reply(&wire.ReadAuditResponse{}) })
 }
 
 // refuse responds with an error, and counts it if a limit caused it.

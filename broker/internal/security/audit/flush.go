@@ -19,12 +19,14 @@ const (
 	maxBacklog, maxBacklogBytes = 1024, 4 << 20
 	// maxWaiters bounds the callers of Flush that wait.
 	maxWaiters = 64
+	// readerPatience leaves time for a last attempt within the second for which a reader waits.
+	readerPatience = 900 * time.Millisecond
 )
 
 // A flusher is the state of the commits. The recorder's lock guards it.
 type flusher struct {
-	waiters   []func() // for the open batch
-	notify    []func() // for the spool
+	waiters   []func(committed bool) // for the open batch
+	notify    []func(committed bool) // for the spool
 	scheduled bool
 	nextFlush time.Duration
 	inFlight  bool
@@ -34,19 +36,37 @@ type flusher struct {
 	repairSince time.Duration // the first of the attempts that have missed a broker; whoever has set inFlight owns it
 }
 
+// FlushForReader is Flush that repeats a failed attempt while a reader of the trail waits. After
+// a restart the first attempts often fail, on the old connections to other restarted brokers.
+func (t *Trail) FlushForReader(done func()) {
+	deadline := t.Now().Mono + readerPatience
+	var attempt func()
+	attempt = func() {
+		t.Flush(func(committed bool) {
+			if next := t.Now().Mono + retryInterval; !committed && next < deadline {
+				t.Work.Wheel().At(next, attempt)
+				return
+			}
+			done()
+		})
+	}
+	attempt()
+}
+
 // Flush commits the observed events and outcomes now. It calls done afterwards, or once an attempt has failed.
-func (t *Trail) Flush(done func()) {
+func (t *Trail) Flush(done func(committed bool)) {
 	t.outcomes.await(func() {
 		r, f := &t.recorder, &t.recorder.flusher
 		r.mu.Lock()
-		wait := len(r.tallies)+len(r.spool.queue) > 0 && len(f.waiters) < maxWaiters
+		empty := len(r.tallies)+len(r.spool.queue) == 0
+		wait := !empty && len(f.waiters) < maxWaiters
 		if wait {
 			f.waiters = append(f.waiters, done)
 			r.task.Wake()
 		}
 		r.mu.Unlock()
 		if !wait {
-			done()
+			done(empty)
 		}
 	})
 }
@@ -102,7 +122,8 @@ type round struct {
 	tick   bool // the first round of an interval
 	late   bool // the commits do not keep up, so the batches leave the memory
 	commit bool
-	done   []func()
+	done   []func(committed bool)
+	failed bool // the last command, which ends the waits in done
 }
 
 // flush keeps the waiting events on the disk, and submits the next command.
@@ -124,7 +145,7 @@ func (t *Trail) flush() {
 		t.recorder.mu.Unlock()
 	}
 	for _, done := range plan.done {
-		done()
+		done(!plan.failed)
 	}
 }
 
@@ -142,7 +163,7 @@ func (t *Trail) planRound() (plan round) {
 	}
 	switch {
 	case f.failed:
-		plan.done = slices.Concat(f.notify, f.waiters)
+		plan.done, plan.failed = slices.Concat(f.notify, f.waiters), true
 		f.notify, f.waiters = nil, nil
 	case len(r.spool.queue) == 0:
 		plan.done = f.notify

@@ -277,3 +277,28 @@ func FuzzSpoolFrame(f *testing.F) {
 		}
 	})
 }
+
+func TestReaderWaitsThroughBriefFailuresOfACommit(t *testing.T) {
+	f := func(failsFor time.Duration, wantCommitted bool) {
+		t.Helper()
+		h := nodetest.New(t)
+		trail := newTrail(h)
+		readTopics(trail, 0, 3)
+		trail.Submit = noController
+		var ended, committed bool
+		trail.FlushForReader(func() { ended, committed = true, len(trail.recorder.spool.queue) == 0 })
+		for waited := time.Duration(0); waited < time.Second; waited += 10 * time.Millisecond {
+			if waited == failsFor {
+				trail.Submit = h.Coord.Submit
+			}
+			h.Step(10 * time.Millisecond)
+		}
+		if !ended || committed != wantCommitted {
+			t.Errorf("commits fail for %v: the wait has ended: %v, with all committed: %v", failsFor, ended, committed)
+		}
+	}
+	f(0, true)
+	f(50*time.Millisecond, true)
+	f(500*time.Millisecond, true)
+	f(time.Minute, false) // the trail stays readable during an outage
+}
