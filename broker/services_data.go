@@ -154,7 +154,7 @@ func (b *Broker) coordinatorService() (service, error) {
 		c.DelayTime = b.faults.DelayTime
 	}
 	s := coordinators.New(c)
-	b.topics.TakePostponed = s.Delays.TakePostponed
+	b.topics.Delays = s.Delays
 	if b.coordinators = s; b.faults != nil {
 		b.faults.Coordinators = s
 	}

@@ -1,6 +1,7 @@
 package coordinators
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -39,23 +40,40 @@ func (d *Delays) scanNext(scan *delay.Scan, deadline time.Duration, reply func(w
 	d.data.Fetch(f)
 }
 
-// takeTimeout is for how long TakePostponed waits for a coordinator that does not respond.
-const takeTimeout = 3 * time.Second
+const (
+	// takeTimeout outlasts a failover. It is also how long the deletion of a delay topic without replicas takes.
+	takeTimeout = 5 * time.Second
+	takePause   = 100 * time.Millisecond
+)
 
-// TakePostponed calls done once the available coordinators have stored what batching has left in a delay topic.
-func (d *Delays) TakePostponed(source *coord.Topic, done func()) {
-	image := d.node.Image()
-	target := image.Topic(source.Config.DelayTarget)
-	if target == nil || image.Level() < feature.DelayCancellations { // from which version 0.6.0 batches
+// TakeAll calls done once the coordinators have stored the records that the delay topics of a target hold now.
+// It gives up on records that cannot be taken, and after takeTimeout.
+func (d *Delays) TakeAll(target *coord.Topic, done func()) {
+	if d.node.Image().Level() < feature.DelayCancellations { // which brought the request
 		done()
 		return
 	}
+	deadline := d.node.Now().Mono + takeTimeout
 	done = sync.OnceFunc(done)
 	cancel := d.node.After(takeTimeout, done)
-	// A shard catches up before any cancellation, and this one has no keys.
-	req := brokerapi.CancelInShardRequest{Topic: target.ID, FirstAttempt: true}
-	d.coordinator.CancelKeys(req, func(brokerapi.CancelInShardResponse, error) {
-		cancel()
-		done()
-	})
+	var attempt func()
+	attempt = func() {
+		// A shard catches up before any cancellation, and this one has no keys.
+		req := brokerapi.CancelInShardRequest{Topic: target.ID, FirstAttempt: true}
+		d.coordinator.CancelKeys(req, func(resp brokerapi.CancelInShardResponse, err error) {
+			if (resp.More || wire.CodeOf(err).Retriable()) && d.node.Now().Mono < deadline {
+				d.node.After(takePause, attempt)
+				return
+			}
+			cancel()
+			done()
+		})
+	}
+	attempt()
+}
+
+// Feeds reports whether a delay topic has that target. It may lag behind the metadata.
+func (d *Delays) Feeds(target wire.TopicID) bool {
+	routes := d.topics.Routes(d.coordinator.Shard(wire.PartitionID{Topic: target}))
+	return slices.ContainsFunc(routes, func(r delay.Route) bool { return r.Target == target })
 }

@@ -28,7 +28,7 @@ type Mirrors interface {
 func (d *Delays) mirroring(id wire.PartitionID) (m delay.Mirroring) {
 	image := d.node.Image()
 	if t := image.TopicByID(id.Topic); t != nil {
-		m.Role = t.Config.Mirror
+		m.Role, m.Trashed = t.Config.Mirror, t.Trashed()
 		if m.Role == coord.MirrorTarget {
 			m.Void, m.Promoting = d.mirrors.VoidsDelays(image, t.Name), d.mirrors.Promoting(image, t.Name)
 		}

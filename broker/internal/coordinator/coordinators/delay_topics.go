@@ -202,7 +202,7 @@ func (d *delayTopics) Replicas(r delay.Route) (inSync, assigned int) {
 func (d *delayTopics) target(r delay.Route) *coord.Topic {
 	image := d.node.Image()
 	t := image.TopicByID(r.Source.Topic)
-	if t == nil {
+	if t == nil || t.Trashed() {
 		return nil
 	}
 	target, err := delayTarget(image, t, int(r.Source.Partition))
@@ -298,6 +298,9 @@ func (d *delayTopics) health(r *health.Report) {
 		case t.States[n].Leader != r.Node:
 		case err != nil:
 			report(t, n, wire.Errorf(wire.CodeInvalidSetting, "%v", err))
+		case n == 0 && t.Config.Mirror == coord.MirrorSealed && target.Config.Mirror == coord.MirrorNone:
+			r.Warning("delay_topic_sealed", fmt.Sprintf("the delay topic %s is sealed and refuses writes, although its target %s is open", t.Name, target.Name),
+				"teralog topic alter "+health.Quote(t.Name)+" -c mirror.role=none")
 		case n == 0 && len(target.States) > len(t.States):
 			r.Warning("delay_topic_partitions", fmt.Sprintf("the delay topic %s has %d partitions and %s has %d, so a key's delayed and direct records can be in different partitions",
 				t.Name, len(t.States), target.Name, len(target.States)), "teralog topic describe "+health.Quote(t.Name))

@@ -80,13 +80,14 @@ func (c *Coordinator) countMisses(found []bool) {
 	}
 }
 
-// CancelInShard serves a request of CancelKeys.
+// CancelInShard serves a request of CancelKeys. One without keys and Via only takes all that the delay topics hold.
 func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done func(brokerapi.CancelInShardResponse, error)) {
 	fail := func(err error) { done(brokerapi.CancelInShardResponse{}, err) }
 	switch {
 	case req.Via == "":
 		c.shards.DoAt(req.Shard, func(m *machine) {
-			m.intakes.catchUp(catchUp{topic: req.Topic, patient: true, fail: fail, then: func(o outage) { m.cancelKeys(req, o, done) }})
+			then := func(o outage) { m.cancelKeys(req, o, done) }
+			m.intakes.catchUp(catchUp{topic: req.Topic, patient: true, all: len(req.Keys) == 0, fail: fail, then: then})
 		}, fail)
 	case len(req.Keys) == 0:
 		c.shards.DoAt(req.Shard, func(m *machine) { done(m.intakes.report(req)) }, fail)

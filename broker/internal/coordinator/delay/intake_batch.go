@@ -308,6 +308,7 @@ const (
 type catchUp struct {
 	topic   wire.TopicID // the target; 0 means all
 	patient bool         // it also waits for a source that fails
+	all     bool         // and for the routes that do not defer, whose newest records may be on their way
 	then    func(outage)
 	fail    func(error)
 
@@ -326,6 +327,9 @@ func (s *intakes) catchUp(c catchUp) {
 			if in == nil || in.blocked == errUnclaimed || c.topic != 0 && c.topic != r.Target {
 				continue
 			}
+			if c.all {
+				in.wantedTurn, in.hurriedAt = c.turn, now
+			}
 			if in.postponed(now) || c.patient && s.stranded(in, c.turn) {
 				s.hurry(in)
 				c.intakes = append(c.intakes, in)
@@ -340,6 +344,9 @@ func (s *intakes) catchUp(c catchUp) {
 	default:
 		s.catchUps = append(s.catchUps, c)
 		s.catchUpTimer.Reset(max(s.catchUps[0].deadline-now, 0))
+	}
+	if c.all && len(c.intakes) > 0 {
+		s.wake()
 	}
 }
 

@@ -197,6 +197,25 @@ func TestNothingWaitsForABatchBelowItsLevel(t *testing.T) {
 	}
 }
 
+// The deletion of a delay topic and the seal of its target send such a request first.
+func TestCancellationWithoutKeysTakesEveryRecord(t *testing.T) {
+	f := func(name string, prepare func(*streamRig)) {
+		t.Helper()
+		r := newStreamRig(t)
+		prepare(r)
+		r.produce(timeout("last", "order", halfAnHour))
+		taken := int64(-1)
+		r.c.CancelInShard(&brokerapi.CancelInShardRequest{Topic: 2000}, func(brokerapi.CancelInShardResponse, error) { taken = r.c.scheduled.Load() })
+		r.run(maxIntakeSilence)
+		if want := int64(r.orders + 2); taken != want {
+			t.Errorf("%s: %d of %d records were taken before the response", name, taken, want)
+		}
+	}
+	f("idle", func(r *streamRig) { r.run(time.Minute) })
+	f("taken at once", func(r *streamRig) { r.stream(batchAfter/2, 50) })
+	f("deferred", (*streamRig).untilDeferred)
+}
+
 func TestBatchingDelaysNoRecord(t *testing.T) {
 	for _, delay := range []int64{0, 100, 4000, urgentWithin.Milliseconds(), 36_000} {
 		r := newStreamRig(t)

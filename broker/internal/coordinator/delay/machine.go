@@ -184,8 +184,8 @@ func (m *machine) tick() {
 			denied = append(denied, sum)
 		}
 		if t.deliverable() {
-			if due := t.nextDue(); due != dueAtOnce || t.pause == maxRetryPause {
-				late.add(t, time.Duration(now.Wall-min(due, now.Wall))*time.Millisecond)
+			if due := t.nextDue(); due < now.Wall && (due != dueAtOnce || t.pause == maxRetryPause) && !m.c.config.Mirroring(t.id).Trashed {
+				late.add(t, time.Duration(now.Wall-due)*time.Millisecond)
 			}
 			m.rewriter.merge(t)
 			m.arm(t)

@@ -38,6 +38,7 @@ type Mirroring struct {
 	Failback  wire.Epoch // the leader epoch that began the latest one; 0: none
 	Void      Void
 	Promoting bool // the mirror of a copy may be landing
+	Trashed   bool // so its due records wait for an undelete, and are not late
 }
 
 // frozen returns why only a move may change a target's records, or nil. Once it is

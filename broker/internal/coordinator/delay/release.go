@@ -21,7 +21,10 @@ const (
 	maxClockSkew = time.Minute
 )
 
-var errNoLeader = wire.Errorf(wire.CodeOffline, "the partition has no leader")
+var (
+	errNoLeader = wire.Errorf(wire.CodeOffline, "the partition has no leader")
+	errTrashed  = wire.Errorf(wire.CodeUnknownTopic, "the topic is in the trash")
+)
 
 // CheckRelease returns why the leader of a target, in the given epoch and at the
 // given time, must not append a release yet.
@@ -111,6 +114,10 @@ func (m *machine) saveIntent(t *target) {
 func (m *machine) send(t *target) {
 	if t.intent.acknowledged != nil {
 		m.reportDelivery(t)
+		return
+	}
+	if m.c.config.Mirroring(t.id).Trashed {
+		m.retry(t, errTrashed)
 		return
 	}
 	node, exists := m.c.config.Leader(t.id)

@@ -30,11 +30,18 @@ type Topics struct {
 	Node      *node.Node
 	Admission *admission.Controller
 	Security  *security.Service
-	HasStore  bool // the broker has an object store
-	// TakePostponed, unless nil, has the coordinators take what batching has left in a delay topic.
-	TakePostponed func(source *coord.Topic, done func())
+	HasStore  bool        // the broker has an object store
+	Delays    DelayTopics // may be nil
 
 	changes atomic.Int32 // in progress, at most MaxChanges
+}
+
+// DelayTopics is the part of the delay coordinators that a change of a topic waits for.
+type DelayTopics interface {
+	// Feeds reports whether a delay topic has that target.
+	Feeds(target wire.TopicID) bool
+	// TakeAll calls done once the records in the target's delay topics are pending, or cannot be taken.
+	TakeAll(target *coord.Topic, done func())
 }
 
 // Create calls done once a topic is durable in the metadata and its partitions exist
@@ -103,31 +110,39 @@ func (s *Topics) Change(cmd coord.Command, done func(coord.Result, error)) {
 		done(coord.Result{}, errChanges)
 		return
 	}
-	if source := endedRoute(s.Node.Image(), cmd); source != nil && s.TakePostponed != nil {
-		s.TakePostponed(source, func() { s.submit(cmd, done) })
+	if target := s.cutOffTarget(s.Node.Image(), cmd); target != nil {
+		s.Delays.TakeAll(target, func() { s.submit(cmd, done) })
 		return
 	}
 	s.submit(cmd, done)
 }
 
-// endedRoute returns the delay topic that cmd deletes or gives another target, or nil.
-func endedRoute(image *coord.Image, cmd coord.Command) *coord.Topic {
+// cutOffTarget returns the topic that cmd cuts off from a delay topic, or nil. That is
+// a target which it seals, or the target of a delay topic which it deletes or redirects.
+func (s *Topics) cutOffTarget(image *coord.Image, cmd coord.Command) *coord.Topic {
 	const key = "delay.target"
-	t := setBy(image, cmd, key)
-	switch c := cmd.(type) {
-	case coord.As:
-		return endedRoute(image, c.Command)
-	case coord.DeleteTopic:
-		t = image.TopicByID(c.ID)
-	case coord.AlterTopic:
-		if !c.ValidateOnly && slices.Contains(c.Unset, key) {
-			t = image.TopicByID(c.ID)
-		}
-	}
-	if t == nil || t.Config.DelayTarget == "" {
+	if s.Delays == nil {
 		return nil
 	}
-	return t
+	source := setBy(image, cmd, key)
+	switch c := cmd.(type) {
+	case coord.As:
+		return s.cutOffTarget(image, c.Command)
+	case coord.DeleteTopic:
+		source = image.TopicByID(c.ID)
+	case coord.AlterTopic:
+		switch {
+		case c.ValidateOnly:
+		case slices.Contains(c.Set, wire.Setting{Key: coord.KeyMirrorRole, Value: "sealed"}) && s.Delays.Feeds(c.ID):
+			return image.TopicByID(c.ID)
+		case slices.Contains(c.Unset, key):
+			source = image.TopicByID(c.ID)
+		}
+	}
+	if source == nil || source.Config.DelayTarget == "" {
+		return nil
+	}
+	return image.Topic(source.Config.DelayTarget)
 }
 
 // submit carries out a change that has been counted.
