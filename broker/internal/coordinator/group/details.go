@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
@@ -28,11 +29,18 @@ func (c *Coordinator) Details(name string, done func(*manageapi.Details, error))
 
 // states decodes the group's states, and returns their partitions in order.
 func (sh shares) states() ([]wire.PartitionID, map[wire.PartitionID]*state.State) {
-	ids, states := sortedIDs(sh.g.storedPartitions(false)), map[wire.PartitionID]*state.State{}
+	image, states := sh.g.shard.config.Image(), map[wire.PartitionID]*state.State{}
+	ids := slices.DeleteFunc(sortedIDs(sh.g.storedPartitions(false)), func(id wire.PartitionID) bool { return inTrash(image, id.Topic) })
 	for _, id := range ids {
 		states[id] = new(sh.g.offsets[id].shareState())
 	}
 	return ids, states
+}
+
+// inTrash reports whether a topic is deleted, but its offsets are kept for an undelete. Nothing waits for its records.
+func inTrash(image *coord.Image, id wire.TopicID) bool {
+	t := image.TopicByID(id)
+	return t != nil && t.Trashed()
 }
 
 func (sh shares) summarize(maxRecords int) (all []manageapi.SharePartition) {

@@ -46,7 +46,7 @@ func (s *sampler) duty(g *group, sample []wire.GroupPartition) duty {
 			t = image.TopicByID(p.ID.Topic)
 			named = t != nil && slices.Contains(t.BacklogGroups(), g.name)
 		}
-		if t == nil || t.Config.Mirror >= coord.MirrorTarget || !named && !strict {
+		if t == nil || t.Trashed() || t.Config.Mirror >= coord.MirrorTarget || !named && !strict {
 			continue
 		}
 		d.owed, d.all = true, d.all.Add(p.Lag)
