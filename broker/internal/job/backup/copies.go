@@ -30,6 +30,20 @@ func isCopy(t *repo.Topic) bool {
 	return slices.Contains(t.Settings, wire.Setting{Key: coord.KeyMirrorRole, Value: "target"})
 }
 
+// unsealDelayTopics opens the delay topics of m's copies. Their mirror had sealed them until a
+// promotion, and a restore opens the copies as a promotion does.
+func unsealDelayTopics(m *repo.Manifest) {
+	copies := map[string]bool{}
+	for _, t := range m.Topics {
+		copies[t.Name] = isCopy(t)
+	}
+	for _, t := range m.Topics {
+		if slices.ContainsFunc(t.Settings, func(s wire.Setting) bool { return s.Key == "delay.target" && copies[s.Value] }) {
+			t.Settings = slices.DeleteFunc(t.Settings, func(s wire.Setting) bool { return s == sealed })
+		}
+	}
+}
+
 // checkNoneVoid fails while @delays has records that another cluster has taken over, since a restore would deliver them.
 func checkNoneVoid(image *coord.Image) error {
 	for item := range image.Items(meta.LinksTable, "") {

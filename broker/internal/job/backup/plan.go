@@ -46,6 +46,9 @@ func loadPlan(r repo.Repo, j *job) (*plan, error) {
 		}
 	}
 	lineage := lineageOf(m)
+	if j.Action == backupapi.Restore {
+		unsealDelayTopics(m)
+	}
 	if err := selectTopics(m, j.Request.Topics); err != nil {
 		return nil, err
 	}
