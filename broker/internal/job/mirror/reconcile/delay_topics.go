@@ -78,7 +78,17 @@ func (h delayTopics) sync(co *task.Coro) error {
 func (h delayTopics) syncTwin(co *task.Coro, t wire.TopicMeta) error {
 	r, n := h.r, int32(len(t.Partitions))
 	local, target := r.Image().AnyTopic(t.Name), wire.Setting{Key: "delay.target", Value: r.reconciler.delayTopics[t.ID].target}
-	if _, linked := r.activeLink(target.Value); !linked || local != nil && (r.dryRun || local.Trashed()) {
+	if _, linked := r.activeLink(target.Value); !linked {
+		return nil
+	}
+	if local != nil && local.Trashed() {
+		err := errors.New("this cluster has it in the trash, so a promotion would lack it; undelete or purge it")
+		if r.State == wire.MirrorDraining {
+			return host.Refusef("%v", err)
+		}
+		return err
+	}
+	if local != nil && r.dryRun {
 		return nil
 	}
 	commit := func(cmd coord.Command) error {

@@ -126,7 +126,7 @@ func eachOpenTxn(co *task.Coro, call func(co *task.Coro, req, resp wire.Message)
 // drainSource is the part of a planned promotion that can be cancelled.
 func (r *round) drainSource(co *task.Coro) error {
 	return co.Steps(
-		r.listSource, r.syncTopics, delayTopics{r}.sync, delayTransfer{r}.voidDelays, r.endTransactions,
+		r.listSource, r.checkDeleted, r.syncTopics, delayTopics{r}.sync, delayTransfer{r}.voidDelays, r.endTransactions,
 		delayTopics{r}.drain, r.sealSource, r.observe, r.awaitDrained,
 		r.listSource, r.syncTopics, delayTopics{r}.sync, delayTopics{r}.drain, r.observe, r.awaitDrained, // what the source has added meanwhile
 		r.unlessHeld(&r.reconciler.delaysHeldAt, r.checkDelays), delayTransfer{r}.awaitCut, r.unlessHeld(&r.reconciler.groupsHeldAt, r.syncGroups),
@@ -196,8 +196,7 @@ func (r *round) setSourceRole(co *task.Coro, topics []wire.TopicMeta, role strin
 	})
 }
 
-// awaitDrained waits for every partition. One that the source no longer shows may
-// only be hidden by an access rule, so an operator has to decide about it.
+// awaitDrained waits for every partition.
 func (r *round) awaitDrained(*task.Coro) error {
 	if slices.ContainsFunc(r.status.Partitions, func(p wire.MirrorPartition) bool { return !p.Drained }) {
 		return host.ErrWait

@@ -180,7 +180,7 @@ func (m *Reconciler) followSource(co *task.Coro, r *round) error {
 	c.forgetListing()
 	stale := r.Upstream.StaleDescriptions
 	err := co.Steps(r.Confirm, r.observe, r.followPowerCuts, r.recordFailures, r.tolerate(delayTransfer{r}.voidDelays), r.listSource,
-		r.tolerate(r.syncTopics), r.tolerate(delayTopics{r}.sync),
+		r.tolerate(r.syncTopics), r.tolerate(r.followDeletedHolds), r.tolerate(delayTopics{r}.sync),
 		r.tolerate(r.syncGroups), r.tolerate(r.copier().Sync), r.tolerate(r.compareProtections), r.renewHolds)
 	if err != nil || r.problem != nil {
 		return err

@@ -40,7 +40,7 @@ func (r *round) selectTopics(co *task.Coro, all []wire.TopicMeta) error {
 		}
 	}
 	retries := slices.ContainsFunc(all, func(t wire.TopicMeta) bool { return wire.IsRetryTopic(t.Name) })
-	if !retries || len(r.Groups) == 0 || r.State == wire.MirrorResuming || len(others) == 0 && r.State != wire.MirrorDraining {
+	if !retries && len(groups) == 0 || len(r.Groups) == 0 || r.State == wire.MirrorResuming || len(others) == 0 && r.State != wire.MirrorDraining {
 		return nil
 	}
 	listed, err := r.listGroups(co)
@@ -56,7 +56,13 @@ func (r *round) selectTopics(co *task.Coro, all []wire.TopicMeta) error {
 	}
 	slices.Sort(groups)
 	h := handlerTopics{r}
-	return h.checkVisible(co, h.addHandlerTopics(slices.Compact(groups), all, others))
+	missing := h.addHandlerTopics(slices.Compact(groups), all, others)
+	if err := h.addOrphanedLetters(co, listed, all, others); err != nil && r.State == wire.MirrorDraining {
+		return err
+	} else if err != nil {
+		r.problem = cmp.Or(r.problem, err)
+	}
+	return h.checkVisible(co, missing)
 }
 
 // handlerTopics decides which retry and dead-letter topics a round copies.
@@ -87,6 +93,35 @@ func (h handlerTopics) addHandlerTopics(groups []string, all []wire.TopicMeta, o
 		}
 	}
 	return missing
+}
+
+// addOrphanedLetters moves a dead-letter topic from others to r.topics if its group has offsets in a mirrored
+// topic, and no retry topic is left to show that. Few groups are in that state, so it asks for each one's offsets.
+func (h handlerTopics) addOrphanedLetters(co *task.Coro, groups []sourceGroup, all []wire.TopicMeta, others map[string]wire.TopicMeta) error {
+	r := h.r
+	retrying, mirrored := map[string]bool{}, map[wire.TopicID]bool{}
+	for _, t := range all {
+		for group := range readings(t.Name) {
+			retrying[group] = true
+		}
+	}
+	for _, t := range r.topics {
+		mirrored[t.ID] = true
+	}
+	for _, g := range groups {
+		t, ok := others[wire.DeadLetterTopic(g.name)]
+		if !ok || retrying[groupPart(g.name)] || h.copiedElsewhere(t) {
+			continue
+		}
+		offsets, err := r.fetchOffsets(co, g)
+		if err != nil {
+			return host.About("group "+g.name, err)
+		}
+		if slices.ContainsFunc(offsets, func(o wire.FetchedOffset) bool { return mirrored[o.ID.Topic] }) {
+			r.topics = append(r.topics, t)
+		}
+	}
+	return nil
 }
 
 // possibleReaders returns, by meta.SourcePart and in order, those of the groups that a retry topic's name may

@@ -94,6 +94,13 @@ func (s *site) do(verb, arg string) error {
 		return s.round(rec)
 	case "delay-topic":
 		return s.Submit(coord.CreateTopic{Name: topic, Partitions: 1, Settings: []wire.Setting{{Key: "delay.target", Value: "orders"}}})
+	case "set":
+		key, setting, _ := strings.Cut(value, "=")
+		return s.Submit(coord.AlterTopic{Request: s.NewID(), ID: s.Node.Image().Topic(topic).ID, Set: []wire.Setting{{Key: key, Value: setting}}})
+	case "delete":
+		return s.Submit(coord.DeleteTopic{ID: s.Node.Image().Topic(topic).ID})
+	case "undelete":
+		return s.Submit(coord.UndeleteTopic{Name: topic})
 	case "write":
 		return s.write(topic, value)
 	case "marker": // or a record that a slow leader accepts despite the seal
@@ -195,7 +202,7 @@ func (s *site) submit(cmd coord.Command, done func(coord.Result, error)) {
 		after := s.Node.Image()
 		for t := range after.AllTopics() {
 			role := valueOf(t.Config.Settings(), coord.KeyMirrorRole)
-			if old := before.Topic(t.Name); !t.Internal() && (old == nil || old.Config.Mirror != t.Config.Mirror) {
+			if old := before.Topic(t.Name); !t.Internal() && !t.Trashed() && (old == nil || old.Config.Mirror != t.Config.Mirror) {
 				s.note("%s/%s: %s", s.name, t.Name, map[string]string{"target": "copy", "sealed": "sealed", "none": "writable"}[cmp.Or(role, "none")])
 			}
 		}
@@ -239,12 +246,15 @@ func (s *site) respond(req, resp wire.Message) error {
 	case *wire.MetadataResponse:
 		resp.Nodes = []wire.NodeAddr{{ID: 1, Addr: s.name + ":1"}}
 		for t := range image.AllTopics() {
-			if q := req.(*wire.MetadataRequest); !t.Internal() && (q.All || slices.Contains(q.Topics, t.Name)) {
+			if q := req.(*wire.MetadataRequest); !t.Internal() && (q.All || slices.Contains(q.Topics, t.Name)) && !t.Trashed() {
 				resp.Topics = append(resp.Topics, wire.TopicMeta{Name: t.Name, ID: t.ID, Partitions: []wire.PartitionMeta{{Leader: 1}}})
 			}
 		}
 	case *wire.DescribeTopicsResponse:
 		t := image.Topic(req.(*wire.DescribeTopicsRequest).Topics[0])
+		if t == nil {
+			return wire.CodeUnknownTopic
+		}
 		resp.Topics = []wire.TopicDescription{{Name: t.Name, ID: t.ID, Settings: t.Config.Settings(),
 			Partitions: []wire.PartitionDescription{{Start: s.taken[t.Name], End: wire.Offset(len(s.logs[t.Name]))}}}}
 		if t.Name == s.leaderless {
@@ -289,7 +299,8 @@ func (s *site) progress() []wire.MirrorStatus {
 	for _, l := range meta.LinksOf(s.Node.Image(), "m") {
 		p, source := l.UnknownProgress(0), s.other
 		p.End, p.Forked = wire.Offset(len(s.logs["orders"])), rec.Forks()
-		p.Drained = source.Node.Image().Topic("orders").Config.Mirror == coord.MirrorSealed && source.txn == nil && len(source.logs["orders"]) == int(p.End)
+		original := source.Node.Image().Topic("orders")
+		p.Drained = original != nil && original.Config.Mirror == coord.MirrorSealed && source.txn == nil && len(source.logs["orders"]) == int(p.End)
 		if l.Promoted() {
 			p.End = l.Forks[0]
 		}

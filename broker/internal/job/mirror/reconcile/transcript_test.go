@@ -90,6 +90,48 @@ func TestRefusedPromotionUnsealsTheSource(t *testing.T) {
 	`)
 }
 
+func TestDeletedTopicRefusesAPromotion(t *testing.T) {
+	const refusal = "topic orders: the source has deleted it; undelete it there or delete its copy, and promote again"
+	play(t, copying+`
+		east set orders trash.period=3d
+		east delete orders
+		west promote         => INVALID_REQUEST: `+refusal+`
+		east undelete orders
+		west promote         => draining
+		east delete orders
+		west round           => resuming: `+refusal+`
+		west round           => running: `+refusal+`
+	`)
+}
+
+func TestDelayTopicInTheStandbysTrashRefusesAPromotion(t *testing.T) {
+	const why = "delay topic later: this cluster has it in the trash, so a promotion would lack it; undelete or purge it"
+	play(t, `
+		east delay-topic later
+		west mirror
+		west round           => west/orders: copy; west/later: sealed
+		west set later trash.period=3d
+		west delete later
+		west round           => problem: `+why+`
+		west promote         => INVALID_REQUEST: `+why+`
+		west undelete later
+		west promote         => draining
+	`)
+}
+
+func TestCopyOfADeletedTopicCanBeReleasedFromItsHold(t *testing.T) {
+	const held = "INVALID_REQUEST: topic orders is on hold; none of its records can be removed before `teralog topic hold orders --release`"
+	play(t, copying+`
+		west set orders hold=on
+		east delete orders
+		west round
+		west delete orders   => `+held+`
+		west set orders hold=off
+		west round
+		west delete orders   =>
+	`)
+}
+
 func TestDrainAbortsAnOverdueTransaction(t *testing.T) {
 	play(t, copying+`
 		east begin 1m
