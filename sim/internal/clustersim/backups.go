@@ -29,7 +29,7 @@ const (
 // their usual checks against what was acknowledged when the backup began.
 type backups struct {
 	c      *cluster
-	store  storage.FS
+	store  *backupStore
 	bank   *bank
 	delays *delays
 	later  *delayTopics
@@ -38,7 +38,6 @@ type backups struct {
 	tally     wire.PartitionID      // see count
 	tallied   wire.Offset           // the last acknowledged commit
 	scheduled map[wire.Offset]int64 // how many delayed records preceded each commit
-	encrypted bool
 	taken     []takenBackup
 	busy      bool
 }
@@ -51,6 +50,37 @@ type takenBackup struct {
 	tallied                wire.Offset
 }
 
+// A backupStore is the object store of a cluster, which also takes its backups.
+type backupStore struct {
+	c         *cluster
+	fs        storage.FS
+	encrypted bool
+}
+
+// allowBackups is for a cluster that has an object store.
+func (c *cluster) allowBackups() *backupStore {
+	s := &backupStore{c: c}
+	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
+		config.BackupRoot, s.fs, s.encrypted = backupURL, env.TierFS, config.StoreKeyFile != ""
+	})
+	return s
+}
+
+// newCluster returns a cluster without nodes, into which a backup can be restored.
+func (s *backupStore) newCluster(backup string) *cluster {
+	site := newCluster(s.c.Seed, nil)
+	site.World, site.minLevel = s.c.World, int(s.c.image.Level())
+	site.Note("restore " + backup)
+	site.configure = append(site.configure, func(config *broker.Config, env *broker.Env) {
+		config.BackupRoot = backupURL
+		config.TierURL, config.TierCache, env.TierFS, env.Log = "file:///tier-"+backup, 1<<20, s.fs, site.Logger("restored "+config.Listen+" ")
+	})
+	if s.encrypted {
+		site.configure = append(site.configure, site.encrypt)
+	}
+	return site
+}
+
 // runBackups is Run for a seed that takes backups.
 func runBackups(seed uint64, trace io.Writer) world.Report {
 	c := newCluster(seed, trace)
@@ -60,9 +90,7 @@ func runBackups(seed uint64, trace io.Writer) world.Report {
 		if !w.bank.tiered {
 			c.addObjectStore()
 		}
-		c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
-			config.BackupRoot, w.store, w.encrypted = backupURL, env.TierFS, config.StoreKeyFile != ""
-		})
+		w.store = c.allowBackups()
 		c.chooseWorkloads(func(k workloadKind) bool { return k.name == "operator" || k.name == "audits" })
 		c.workloads = append(c.workloads, w.bank, w.delays, w.later, w.groups, w)
 		c.found(3, 3)
@@ -202,17 +230,7 @@ func (w *backups) check() {
 }
 
 func (w *backups) restore(b takenBackup) {
-	site := newCluster(w.c.Seed, nil)
-	site.World = w.c.World
-	site.Note("restore " + b.id)
-	site.configure = append(site.configure, func(config *broker.Config, env *broker.Env) {
-		config.BackupRoot = backupURL
-		config.TierURL, config.TierCache, env.TierFS, env.Log = "file:///tier-"+b.id, 1<<20, w.store, site.Logger("restored "+config.Listen+" ")
-	})
-	if w.encrypted {
-		site.configure = append(site.configure, site.encrypt)
-	}
-	site.minLevel = int(w.c.image.Level())
+	site := w.store.newCluster(b.id)
 	resumed := &bank{c: site, client: site.newClient(), topic: w.bank.topic, delayed: w.bank.delayed, ready: true}
 	site.play(func() {
 		size := []int{1, 1, 3, 3, 4}[site.Rand("restore").IntN(5)]

@@ -127,6 +127,38 @@ func (cl *client) insist(req, resp wire.Message, done func(error)) {
 	})
 }
 
+// insistAt is insist at the leader of a partition.
+func (cl *client) insistAt(id wire.PartitionID, req, resp wire.Message, done func(error)) {
+	cl.callLeader(id, req, resp, func(err error) {
+		if wire.CodeOf(err).Retriable() {
+			cl.c.backOff(func() { cl.insistAt(id, req, resp, done) })
+			return
+		}
+		done(err)
+	})
+}
+
+// produceOnce makes one attempt to append a batch without a producer id.
+func (cl *client) produceOnce(id wire.PartitionID, records []wire.Record, done func(wire.ProduceResult)) {
+	c := cl.c
+	builder := wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition})
+	for _, r := range records {
+		_, err := builder.Add(c.Now.Wall, r.Key, r.Value, r.Headers)
+		c.expect(err)
+	}
+	buf, err := builder.Build()
+	c.expect(err)
+	defer buf.Release()
+	req, resp := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, Batches: []wire.Batch{slices.Clone(buf.B)}}, new(wire.ProduceResponse)
+	cl.callLeader(id, req, resp, func(err error) {
+		if err != nil {
+			done(wire.ProduceResult{Code: wire.CodeOf(err), Message: err.Error()})
+			return
+		}
+		done(resp.Results[0])
+	})
+}
+
 // backOff calls f after a pause that suits a retry.
 func (c *cluster) backOff(f func()) {
 	c.After(c.Between("back-off", 10*time.Millisecond, 150*time.Millisecond), f)

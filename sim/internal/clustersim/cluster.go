@@ -100,6 +100,9 @@ var Rare = append([]string{
 	"share groups after a restore", "share groups after a failback",
 	"standby returned from a drill", "standby gave up a lost tail",
 	"audited read in a notice", "audited write in a notice",
+	adminEvent("promote", "delay topic in the standby"), adminEvent("fail back", "dead-letter topic in the standby"),
+	adminEvent("end a drill", "queue's topic in the standby"), adminEvent("restore a cluster", "delay topic in the standby"),
+	adminEvent("delete to the trash", "delay topic"), adminEvent("create again", "delay target"),
 	"HTTP append in conflict", "HTTP append with an unknown outcome", "HTTP seek",
 }, frequent...)
 
@@ -126,6 +129,8 @@ type cluster struct {
 	siteTimeout time.Duration
 	// severed lists the brokers whose responses do not reach the other site.
 	severed []wire.NodeID
+	// deniesMirror, if not nil, picks the other site's requests that are denied. It stands in for ACLs, which need logins.
+	deniesMirror func(wire.Message) bool
 
 	net        network
 	faults     injector
@@ -176,6 +181,9 @@ func Run(seed uint64, trace io.Writer) world.Report {
 	}
 	if c.OneIn("plan share copies", 48) {
 		return runShareCopy(seed, trace)
+	}
+	if c.OneIn("plan an admin", 16) {
+		return runAdmin(seed, trace)
 	}
 	size := []struct{ nodes, voters int }{{3, 3}, {3, 3}, {3, 3}, {3, 3}, {5, 3}, {5, 5}}[c.Rand("plan").IntN(6)]
 	c.lasting = c.OneIn("plan lasting", 8)

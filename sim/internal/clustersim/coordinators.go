@@ -27,13 +27,7 @@ func (c *cluster) shardOf(topic wire.TopicID, key string) wire.PartitionID {
 // askShard repeats a request to the coordinator of key while it fails with a
 // retriable error.
 func (cl *client) askShard(topic wire.TopicID, key string, req, resp wire.Message, done func(error)) {
-	cl.callLeader(cl.c.shardOf(topic, key), req, resp, func(err error) {
-		if wire.CodeOf(err).Retriable() {
-			cl.c.backOff(func() { cl.askShard(topic, key, req, resp, done) })
-			return
-		}
-		done(err)
-	})
+	cl.insistAt(cl.c.shardOf(topic, key), req, resp, done)
 }
 
 // repeatPeerCalls delivers some requests between brokers again later, as happens

@@ -1,7 +1,6 @@
 package clustersim
 
 import (
-	"slices"
 	"time"
 
 	"github.com/teralog/teralog/coord"
@@ -135,18 +134,10 @@ func (w *delayTopics) cancelDistant() {
 }
 
 func (w *delayTopics) produce(id wire.PartitionID, rec wire.Record, done func(acknowledged bool)) {
-	c := w.c
-	builder := wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition})
-	_, err := builder.Add(c.Now.Wall, rec.Key, rec.Value, rec.Headers)
-	c.expect(err)
-	buf, err := builder.Build()
-	c.expect(err)
-	defer buf.Release()
-	req, resp := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, Batches: []wire.Batch{slices.Clone(buf.B)}}, new(wire.ProduceResponse)
 	w.calls++
-	w.client.callLeader(id, req, resp, func(err error) {
+	w.client.produceOnce(id, []wire.Record{rec}, func(r wire.ProduceResult) {
 		w.calls--
-		done(err == nil && resp.Results[0].Code == wire.CodeOK)
+		done(r.Code == wire.CodeOK)
 	})
 }
 

@@ -95,8 +95,7 @@ func (c *cluster) steerMirror(req *wire.AlterMirrorRequest, reached func(*wire.M
 
 // createMirror calls done once the mirror of the other site has its topic.
 func (c *cluster) createMirror(done func()) {
-	spec := wire.MirrorSpec{Name: mirroredTopic, Source: []string{address(1, clientPort), address(2, clientPort), address(3, clientPort)},
-		Topics: []string{mirroredTopic, movedTopic}, Groups: []string{mirroredGroup}, Replication: 3, Failback: true}
+	spec := otherSite([]string{mirroredTopic, movedTopic}, []string{mirroredGroup})
 	c.steerMirror(&wire.AlterMirrorRequest{Request: c.newID(), Action: wire.MirrorCreate, Spec: spec},
 		func(m *wire.MirrorStatus) bool {
 			return len(m.Partitions) > 0 && m.Partitions[0].Topic == mirroredTopic && !m.Partitions[0].Forked

@@ -6,12 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/world"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -116,12 +114,8 @@ func (c *cluster) maybeDisturb() {
 }
 
 func restoreShares(c *cluster) {
-	var store storage.FS
-	var encrypted bool
 	c.addObjectStore()
-	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
-		config.BackupRoot, store, encrypted = backupURL, env.TierFS, config.StoreKeyFile != ""
-	})
+	store := c.allowBackups()
 	w := newShares(c).(*shares)
 	c.found(3, 3)
 	w.startCopied()
@@ -139,15 +133,8 @@ func restoreShares(c *cluster) {
 	c.faults.heal()
 	w.stopMembers((*shareMember).crash)
 
-	site := newCluster(c.Seed, nil)
-	site.World, site.minLevel = c.World, int(c.image.Level())
+	site := store.newCluster(id)
 	site.listenForKafka()
-	site.configure = append(site.configure, func(config *broker.Config, env *broker.Env) {
-		config.BackupRoot, env.TierFS, env.Log = backupURL, store, site.Logger("restored "+config.Listen+" ")
-	})
-	if encrypted {
-		site.configure = append(site.configure, site.encrypt)
-	}
 	site.play(func() {
 		size := []int{1, 3}[site.Rand("restore").IntN(2)]
 		site.found(size, size)
@@ -262,10 +249,7 @@ type shareMirror struct{ c *cluster }
 // create waits for a cut and for the groups' settings.
 func (o shareMirror) create(w *shares) *wire.MirrorStatus {
 	c := o.c
-	spec := wire.MirrorSpec{
-		Name: mirroredTopic, Source: []string{address(1, clientPort), address(2, clientPort), address(3, clientPort)},
-		Topics: []string{shareTopic}, Groups: []string{"queue-*"}, Replication: 3, Failback: true,
-	}
+	spec := otherSite([]string{shareTopic}, []string{"queue-*"})
 	ready := func(m *wire.MirrorStatus) bool {
 		return cutTime(m) > 0 && !slices.ContainsFunc(w.groups, func(g *shareGroup) bool { return g.stored(c.image) == "" })
 	}

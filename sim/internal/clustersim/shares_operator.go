@@ -111,7 +111,8 @@ func (r *letterRun) readLetters() {
 			r.end = resp.Partitions[0].LogStart
 			r.readLetters()
 		case len(resp.Partitions[0].Data) > 0:
-			r.collect(resp.Partitions[0].Data, resp.Partitions[0].Aborted)
+			p := resp.Partitions[0]
+			r.records, r.end = r.w.c.appendCommitted(r.records, p.Data, p.Aborted, r.end), p.Next
 			r.readLetters()
 		case slices.ContainsFunc(r.records, selected):
 			r.move()
@@ -119,22 +120,6 @@ func (r *letterRun) readLetters() {
 			r.stop()
 		}
 	})
-}
-
-func (r *letterRun) collect(data []byte, aborted []wire.AbortedTxn) {
-	c := r.w.c
-	for _, b := range c.logs.splitBatches(slices.Clone(data)) {
-		if !b.Control() && !slices.ContainsFunc(aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
-			c.expect(b.Records(new(wire.Decoder), func(record *wire.Record) error {
-				if kept := *record; kept.Offset >= r.end {
-					kept.Headers = slices.Clone(kept.Headers)
-					r.records = append(r.records, kept)
-				}
-				return nil
-			}))
-		}
-		r.end = b.NextOffset()
-	}
 }
 
 // move runs the next transaction. The letters that stay are written again.

@@ -29,6 +29,12 @@ func (c *cluster) newSite() *cluster {
 	return other
 }
 
+// otherSite returns the spec of a mirror that copies from the other cluster, also as a failback.
+func otherSite(topics, groups []string) wire.MirrorSpec {
+	source := []string{address(1, clientPort), address(2, clientPort), address(3, clientPort)}
+	return wire.MirrorSpec{Name: mirroredTopic, Source: source, Topics: topics, Groups: groups, Replication: 3, Failback: true}
+}
+
 func (c *cluster) routeTo(other *cluster, buffers *mem.Pool) {
 	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
 		p, local := c.node(config.Node).process, env.Connect
@@ -83,9 +89,12 @@ func (k *siteConn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 		})
 	}
 	k.near.up.send(siteLatency, func() {
-		if k.far.closed {
+		switch denies := k.client.c.deniesMirror; {
+		case k.far.closed:
 			finish(wire.ErrConnLost)
-		} else {
+		case denies != nil && denies(req):
+			finish(wire.CodeDenied)
+		default:
 			k.client.call(k.to, req, resp, finish)
 		}
 	})

@@ -1,0 +1,291 @@
+package clustersim
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/wire"
+)
+
+// An admin gives random commands to a cluster, and in most seeds to its standby, while clients
+// work. It is a script: each command runs the simulation until it has ended.
+//
+// The commands are in admin_topics.go and admin_sites.go, and the clients in admin_clients.go.
+// admin_ledger.go keeps what is owed to the clients, and admin_checks.go verifies that.
+type admin struct {
+	*world.World
+	active  *cluster // where the clients work
+	standby *cluster // or nil
+	phase   mirrorPhase
+	clients *adminClients
+	ledger  *adminLedger
+
+	plan    adminPlan
+	stores  map[*cluster]*backupStore
+	backups []*adminBackup
+	// sealed has the topics of the active site that the admin has sealed.
+	sealed map[string]bool
+	// disturbed has the topics on which a command may rightly have stopped the mirror.
+	disturbed map[string]bool
+	// faultsEnd is a time by which the cluster has recovered from all faults.
+	faultsEnd time.Duration
+}
+
+// An adminPlan is what a seed has chosen.
+type adminPlan struct {
+	distant  bool // the time-outs are so far ahead that they are taken in batches
+	strict   bool // the order of the queue
+	withheld bool // the mirror's user lacks alter-configs on the delay topic
+	trash    bool // all topics begin with a trash.period
+}
+
+const (
+	plainTopic     = "events"
+	compactedTopic = "states"
+	tieredTopic    = "archive"
+	targetTopic    = "alarms"
+	delayTopic     = "later"
+	queueTopic     = "tasks"
+	queueGroup     = "workers"
+)
+
+var retryTopic, letterTopic = wire.RetryTopic(queueGroup, queueTopic), wire.DeadLetterTopic(queueGroup)
+
+// A topicKind is one of the topics on which commands are tried.
+type topicKind struct {
+	label, name string
+	settings    []string
+}
+
+// topicKinds has a target before its delay topic. The brokers create the last two.
+var topicKinds = []topicKind{
+	{"plain topic", plainTopic, nil},
+	{"compacted topic", compactedTopic, []string{"cleanup.policy=compact", "compaction.max.lag=1s", "segment.age=1s"}},
+	{"tiered topic", tieredTopic, tierSettings},
+	{"delay target", targetTopic, nil},
+	{"delay topic", delayTopic, []string{"delay.target=" + targetTopic}},
+	{"queue's topic", queueTopic, nil},
+	{"retry topic", retryTopic, nil},
+	{"dead-letter topic", letterTopic, nil},
+}
+
+func kindOf(name string) topicKind {
+	return topicKinds[slices.IndexFunc(topicKinds, func(k topicKind) bool { return k.name == name })]
+}
+
+func (k topicKind) madeByBrokers() bool { return k.name == retryTopic || k.name == letterTopic }
+
+// An adminCommand concerns one topic of a site, or with siteWide all of them.
+// run reports whether the cluster has carried it out.
+type adminCommand struct {
+	name     string
+	weight   int
+	siteWide bool
+	run      func(a *admin, site *cluster, topic string) bool
+}
+
+var adminCommands = []adminCommand{
+	{"delete", 3, false, (*admin).deleteForGood},
+	{"delete to the trash", 3, false, (*admin).deleteToTrash},
+	{"undelete", 3, false, (*admin).undelete},
+	{"purge", 1, false, (*admin).purge},
+	{"create again", 4, false, (*admin).create},
+	{"add partitions", 2, false, (*admin).addPartition},
+	{"trim", 2, false, (*admin).trim},
+	{"alter", 2, false, (*admin).alterAny},
+	{"seal", 1, false, (*admin).toggleSeal},
+	{"hold", 1, false, (*admin).toggleHold},
+	{"prune", 2, false, (*admin).prune},
+	{"restore a topic", 2, false, (*admin).restoreTopic},
+	{"redrive", 2, false, (*admin).redrive},
+	{"back up", 3, true, (*admin).backUp},
+	{"drill", 2, true, (*admin).beginDrill},
+	{"end a drill", 5, true, (*admin).endDrill},
+	{"promote", 4, true, (*admin).promote},
+	{"fail back", 6, true, (*admin).failBack},
+}
+
+// runAdmin is Run for a seed in which an admin gives commands.
+func runAdmin(seed uint64, trace io.Writer) world.Report {
+	c := newCluster(seed, trace)
+	plan := adminPlan{distant: c.OneIn("plan admin", 2), strict: c.OneIn("plan admin", 2), withheld: c.OneIn("plan admin", 3), trash: c.OneIn("plan admin", 3)}
+	a := newAdmin(c, plan, !c.OneIn("plan admin", 3))
+	return a.play(func() {
+		if c.OneIn("plan admin faults", 4) {
+			a.startFaults()
+		}
+		for left := 4 + c.Rand("admin").IntN(9); left > 0 && c.Violation == ""; {
+			if a.tryCommand() {
+				left--
+				a.pass(c.Between("admin", 0, 2500*time.Millisecond))
+			}
+		}
+	})
+}
+
+func newAdmin(c *cluster, plan adminPlan, withStandby bool) *admin {
+	a := &admin{World: c.World, active: c, plan: plan, ledger: new(adminLedger), sealed: map[string]bool{}, disturbed: map[string]bool{}}
+	c.minLevel = feature.MaxLevel
+	a.stores = map[*cluster]*backupStore{}
+	if withStandby {
+		a.standby = c.newSite()
+	}
+	for _, site := range a.sites() {
+		site.addObjectStore()
+		site.configure = append(site.configure, func(config *broker.Config, _ *broker.Env) { config.TierCache = 1 << 20 }) // for a long run's manifest
+		site.listenForKafka()
+		a.stores[site] = site.allowBackups()
+		if plan.withheld {
+			site.deniesMirror = altersDelayTopic
+		}
+	}
+	return a
+}
+
+func altersDelayTopic(req wire.Message) bool {
+	r, ok := req.(*wire.AlterTopicRequest)
+	return ok && r.Name == delayTopic
+}
+
+// play sets the sites up, gives the commands, and checks the sites and then each backup.
+func (a *admin) play(commands func()) world.Report {
+	first := a.active
+	first.chooseWorkloads(func(k workloadKind) bool { return k.name == "operator" })
+	r := first.play(func() {
+		first.found(3, 3)
+		a.setUp()
+		commands()
+		a.finish()
+	})
+	for _, b := range a.backups {
+		if r.Violation == "" {
+			r = a.restoreCluster(b)
+		}
+	}
+	return r
+}
+
+func (a *admin) setUp() {
+	for _, site := range a.sites() {
+		site.settle(healTime, site.unhealthy)
+	}
+	for _, k := range topicKinds {
+		a.create(a.active, k.name)
+	}
+	a.configureQueue()
+	a.startClients()
+	if a.standby != nil {
+		a.startMirror()
+	}
+	a.pass(2 * time.Second)
+}
+
+func (a *admin) sites() []*cluster {
+	if a.standby == nil {
+		return []*cluster{a.active}
+	}
+	return []*cluster{a.active, a.standby}
+}
+
+func (a *admin) startFaults() {
+	a.faultsEnd = a.Now.Mono + 2*faultTime + 10*time.Second
+	for _, site := range a.sites() {
+		site.faults.scheduleFaults()
+		a.After(2*faultTime, site.faults.end)
+	}
+}
+
+// tryCommand draws a command, a site and a topic, and reports whether the cluster has carried that out.
+func (a *admin) tryCommand() bool {
+	r := a.Rand("admin")
+	var weighted []adminCommand
+	for _, cmd := range adminCommands {
+		weighted = append(weighted, slices.Repeat([]adminCommand{cmd}, cmd.weight)...)
+	}
+	cmd, kind, site := weighted[r.IntN(len(weighted))], topicKinds[r.IntN(len(topicKinds))], a.active
+	if r.IntN(4) == 0 { // most can go wrong there
+		kind = kindOf([]string{delayTopic, targetTopic}[r.IntN(2)])
+	}
+	if a.standby != nil && r.IntN(3) == 0 {
+		site = a.standby
+	}
+	return a.give(cmd, site, kind)
+}
+
+// give runs a command, and counts the pairs of command and kind of topic that it has reached.
+func (a *admin) give(cmd adminCommand, site *cluster, kind topicKind) bool {
+	before, where, reached := site.image, a.where(site), []topicKind{kind}
+	if cmd.siteWide {
+		reached = slices.DeleteFunc(slices.Clone(topicKinds), func(k topicKind) bool { return before.Topic(k.name) == nil })
+		kind.name = "all"
+	}
+	a.Note(fmt.Sprintf("admin tries: %s, %s%s", cmd.name, kind.name, where))
+	if !cmd.run(a, site, kind.name) {
+		return false
+	}
+	a.Note(fmt.Sprintf("admin did: %s, %s%s", cmd.name, kind.name, where))
+	for _, k := range reached {
+		a.Count(adminEvent(cmd.name, k.label+where))
+	}
+	return true
+}
+
+// where returns the words that follow a kind of topic at a site.
+func (a *admin) where(site *cluster) string {
+	if site == a.standby {
+		return " in the standby"
+	}
+	return ""
+}
+
+func adminEvent(command, kind string) string { return "admin: " + command + ", " + kind }
+
+func (a *admin) pass(d time.Duration) { a.Run(a.Now.Mono + d) }
+
+// until repeats a step of the script until it returns "", which must happen within healTime.
+func (a *admin) until(step func() (pending string)) {
+	for deadline := a.Now.Mono + healTime; a.Violation == ""; a.pass(250 * time.Millisecond) {
+		pending := step()
+		if pending == "" {
+			return
+		}
+		if a.Now.Mono >= deadline {
+			a.Violate("no progress for %v: %s", healTime, pending)
+		}
+	}
+}
+
+// ask repeats a request at any broker until it has a final outcome. It is for scripts.
+func (c *cluster) ask(req, resp wire.Message) (err error) {
+	c.await(fmt.Sprint(req.API(), " has no response"), func(done func()) {
+		cl := c.newClient()
+		cl.timeout = 15 * time.Second // a command may wait for silent brokers
+		cl.insist(req, resp, func(failure error) {
+			err = failure
+			done()
+		})
+	})
+	return err
+}
+
+// command sends an administrative request, and reports whether it has succeeded.
+func (a *admin) command(site *cluster, req wire.Message) bool {
+	return a.accepted(site.ask(req, req.API().NewResponse()))
+}
+
+// accepted reports whether a command has succeeded. A refusal must give a reason.
+func (a *admin) accepted(err error) bool {
+	if err == nil {
+		return a.Violation == ""
+	}
+	a.Note("admin is refused: " + err.Error())
+	if code := wire.CodeOf(err); !code.Definite() || err.Error() == code.Error() {
+		a.Violate("a command has failed without a reason: %v", err)
+	}
+	return false
+}

@@ -1,0 +1,259 @@
+package clustersim
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/handlertopic"
+	"github.com/teralog/teralog/wire"
+)
+
+// quietTime exceeds the time for which most findings wait before they appear.
+const quietTime = 32 * time.Second
+
+// finish ends the faults and the writes, mends what health reports, and checks the outcome.
+func (a *admin) finish() {
+	a.endDrill(a.standby, "")
+	a.failBack(a.standby, "")
+	for _, site := range a.sites() {
+		site.faults.heal()
+	}
+	a.clients.pause()
+	a.checkWrites(a.active, a.sealed)
+	a.unsealAll()
+	a.pass(quietTime)
+	a.until(func() string { return cmp.Or(a.followHealth(), a.unfinishedJob(), a.pendingDelays(), a.leftovers()) })
+	if a.standby != nil {
+		a.awaitCut()
+	}
+	for _, name := range []string{plainTopic, compactedTopic, tieredTopic, targetTopic, queueTopic} {
+		a.checkRecords(a.active.readTopic(name), a.ledger, func(r *owedRecord) bool { return r.destination() == name })
+	}
+	a.clients.stopped = true
+}
+
+// followHealth does what the manual says for each finding that a command explains, and returns any finding.
+func (a *admin) followHealth() (finding string) {
+	for _, site := range a.sites() {
+		resp := new(wire.HealthResponse)
+		site.expect(site.ask(new(wire.HealthRequest), resp))
+		for _, f := range resp.Findings {
+			switch f.Kind {
+			case "configuration", "clock_offset", "mirror_access": // of the simulated machines, and their keys
+				continue
+			case "delay_topic_blocked", "delay_topic_partitions":
+				if site == a.standby && a.plan.withheld && routeOpen(a.active.image) { // records that a promotion has left wait for the clients' return
+					continue
+				}
+				a.openRoute()
+				if site == a.standby && a.active.image.Topic(delayTopic) == nil { // a mirror copies no deletion
+					a.alter(site, delayTopic, "protected=false")
+					a.deleteForGood(site, delayTopic)
+				}
+			case "dead_letters_stuck", "share_group_stuck":
+				a.undelete(a.active, letterTopic)
+				a.undelete(a.active, retryTopic)
+			case "purge_overdue":
+				if strings.Contains(f.Cause, "/quarantine/") { // which only an operator deletes
+					continue
+				}
+			case "mirror_failed":
+				a.mendMirror()
+			case "mirror_stalled":
+				if !a.giveUpCopy(f.Cause) {
+					a.mendMirror()
+				}
+			}
+			finding = fmt.Sprintf("health reports %s: %s", f.Kind, f.Cause)
+			a.Note(finding)
+		}
+	}
+	a.unsealAll()
+	a.discardLetters()
+	return finding
+}
+
+func (a *admin) unsealAll() {
+	for _, k := range topicKinds {
+		if a.sealed[k.name] {
+			a.setSealed(k.name, false)
+		}
+	}
+}
+
+// openRoute gives the delay topic, if there is one, an open target with as many partitions.
+func (a *admin) openRoute() {
+	site := a.active
+	if site.image.Topic(delayTopic) == nil {
+		return
+	}
+	a.bringBack(targetTopic)
+	if a.sealed[targetTopic] {
+		a.setSealed(targetTopic, false)
+	}
+	switch source, target := len(site.image.Topic(delayTopic).States), len(site.image.Topic(targetTopic).States); {
+	case source > target:
+		a.grow(site, targetTopic, source)
+	case source < target:
+		a.grow(site, delayTopic, target)
+	}
+}
+
+// discardLetters reads the dead letters and trims them, which lets the keys of a strict queue go on.
+func (a *admin) discardLetters() (letters []handlertopic.Envelope) {
+	site := a.active
+	t := site.image.Topic(letterTopic)
+	if t == nil || t.Config.Held() && !a.alter(site, letterTopic, "hold=off") {
+		return nil
+	}
+	for n := range int32(len(t.States)) {
+		id := wire.PartitionID{Topic: t.ID, Partition: n}
+		records, end := site.readPartition(id)
+		for _, record := range records {
+			e, sealed := handlertopic.Open(record)
+			if r := a.ledger.find(e.Value); sealed && r != nil {
+				r.finished = true
+				letters = append(letters, e)
+			}
+		}
+		if len(records) > 0 {
+			a.accepted(site.askLeader(id, &wire.TrimRequest{Topic: id.Topic, Partition: n, Before: end}, new(wire.TrimResponse)))
+		}
+	}
+	return letters
+}
+
+func (a *admin) unfinishedJob() string {
+	for _, r := range a.ledger.records {
+		if r.isJob() && r.owed() && !r.finished {
+			return fmt.Sprintf("%v is neither accepted nor a dead letter (rejected: %v)", r, r.rejected)
+		}
+	}
+	return ""
+}
+
+// pendingDelays names what the active site has yet to deliver.
+func (a *admin) pendingDelays() string {
+	site := a.active
+	if t := site.image.Topic(delayTopic); t != nil {
+		for n := range int32(len(t.States)) {
+			id := wire.PartitionID{Topic: t.ID, Partition: n}
+			if start, stable := site.bounds(id); start < stable {
+				return site.name(id) + " still holds records"
+			}
+		}
+	}
+	for n := range int32(len(site.image.TopicByID(coord.DelaysTopic).States)) {
+		resp := new(wire.ListDelaysResponse)
+		site.expect(site.askLeader(wire.PartitionID{Topic: coord.DelaysTopic, Partition: n}, &wire.ListDelaysRequest{Shard: n}, resp))
+		if len(resp.Targets) > 0 {
+			a.undelete(site, targetTopic) // for which they wait without a finding
+			return fmt.Sprintf("delayed records are pending for %s: %+v", site.name(resp.Targets[0].ID), resp.Targets[0])
+		}
+	}
+	return ""
+}
+
+// leftovers names a deleted topic that a site has not forgotten.
+func (a *admin) leftovers() string {
+	for _, site := range a.sites() {
+		for _, t := range site.image.DeletedTopics() {
+			return fmt.Sprintf("the deletion of %s has not ended", t.Name)
+		}
+	}
+	return ""
+}
+
+// checkWrites verifies that each topic of a site takes a write, unless it is sealed by the admin.
+func (a *admin) checkWrites(site *cluster, sealed map[string]bool) {
+	for _, k := range topicKinds {
+		if site.image.Topic(k.name) != nil && !sealed[k.name] && !k.madeByBrokers() {
+			a.checkWrite(site, k.name)
+		}
+	}
+}
+
+func (a *admin) checkWrite(site *cluster, name string) {
+	probe := wire.Record{Key: []byte("probe"), Value: []byte("probe"), Headers: []wire.Header{{Key: []byte("delay"), Value: []byte("0")}}}
+	id, client := wire.PartitionID{Topic: site.image.Topic(name).ID}, site.newClient()
+	a.until(func() (pending string) {
+		site.await("a write has no response", func(done func()) {
+			client.produceOnce(id, []wire.Record{probe}, func(r wire.ProduceResult) {
+				if r.Code != wire.CodeOK {
+					pending = fmt.Sprintf("%s takes no writes: %v %s", name, r.Code, r.Message)
+				}
+				done()
+			})
+		})
+		return pending
+	})
+}
+
+// checkRecords verifies that a topic has no record twice, and each owed one that belongs there.
+func (a *admin) checkRecords(records []wire.Record, l *adminLedger, belongs func(*owedRecord) bool) {
+	found := map[*owedRecord]bool{}
+	for _, record := range records {
+		r := l.find(record.Value)
+		if r != nil && found[r] {
+			a.Violate("%v is there twice", r)
+		}
+		found[r] = true
+	}
+	for _, r := range l.records {
+		if belongs(r) && r.owed() && !found[r] {
+			a.Violate("%v is lost", r)
+		}
+	}
+}
+
+// readTopic returns the committed records of a topic, or none if it does not exist.
+func (c *cluster) readTopic(name string) (all []wire.Record) {
+	t := c.image.Topic(name)
+	for n := 0; t != nil && n < len(t.States); n++ {
+		records, _ := c.readPartition(wire.PartitionID{Topic: t.ID, Partition: int32(n)})
+		all = append(all, records...)
+	}
+	return all
+}
+
+// readPartition fetches the committed records as a client does, and returns the offset after them.
+func (c *cluster) readPartition(id wire.PartitionID) (records []wire.Record, next wire.Offset) {
+	_, end := c.bounds(id)
+	for deadline := c.Now.Mono + healTime; next < end && c.Violation == ""; {
+		at := wire.FetchPartition{Topic: id.Topic, Partition: id.Partition, Offset: next, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}
+		resp := new(wire.FetchResponse)
+		c.expect(c.askLeader(id, &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: at.MaxBytes, ReadCommitted: true, Partitions: []wire.FetchPartition{at}}, resp))
+		switch r := resp.Partitions[0]; {
+		case r.Code == wire.CodeOutOfRange && r.LogStart > next:
+			next = r.LogStart
+		case r.Code == wire.CodeOK && r.Next > next:
+			records, next = c.appendCommitted(records, r.Data, r.Aborted, next), r.Next
+		case r.Code != wire.CodeOK && !r.Code.Retriable() || c.Now.Mono > deadline:
+			c.Violate("%s: read at offset %d: %v", c.name(id), next, r.Code)
+		default:
+			c.Run(c.Now.Mono + 100*time.Millisecond)
+		}
+	}
+	return records, next
+}
+
+// appendCommitted appends the records of a fetch response from an offset on.
+func (c *cluster) appendCommitted(records []wire.Record, data []byte, aborted []wire.AbortedTxn, from wire.Offset) []wire.Record {
+	for _, b := range c.logs.splitBatches(slices.Clone(data)) {
+		if b.Control() || slices.ContainsFunc(aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
+			continue
+		}
+		c.expect(b.Records(new(wire.Decoder), func(record *wire.Record) error {
+			if kept := *record; kept.Offset >= from {
+				kept.Headers = slices.Clone(kept.Headers)
+				records = append(records, kept)
+			}
+			return nil
+		}))
+	}
+	return records
+}

@@ -1,0 +1,131 @@
+package clustersim
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/teralog/teralog/wire"
+)
+
+// An adminLedger lists the records that the clients of an admin have sent, and which of
+// those the cluster still owes. Only a command that says so may drop one.
+type adminLedger struct{ records []*owedRecord }
+
+// An owedRecord has its number in the ledger as its value.
+type owedRecord struct {
+	number    int
+	topic     string // to which it was sent
+	partition int32
+	offset    wire.Offset   // or -1 for a record that was scheduled directly
+	ackedAt   time.Duration // or never
+
+	dropped bool            // by a command
+	trashed map[string]bool // the topics in the trash, whose purge would drop it
+
+	due   int64 // of a time-out, in Unix milliseconds; else 0
+	taken bool  // a time-out has certainly left the delay topic
+
+	rejected bool // a worker has rejected the job
+	finished bool // a worker has accepted the job, or the admin has read its dead letter
+}
+
+func (l *adminLedger) add(topic string, partition int32) *owedRecord {
+	r := &owedRecord{number: len(l.records), topic: topic, partition: partition, offset: -1, ackedAt: never, trashed: map[string]bool{}}
+	l.records = append(l.records, r)
+	return r
+}
+
+// find returns the record with a value, or nil.
+func (l *adminLedger) find(value []byte) *owedRecord {
+	if n, err := strconv.Atoi(string(value)); err == nil && n < len(l.records) {
+		return l.records[n]
+	}
+	return nil
+}
+
+func (r *owedRecord) value() []byte { return strconv.AppendInt(nil, int64(r.number), 10) }
+
+func (r *owedRecord) String() string {
+	return fmt.Sprintf("record %d, which %s/%d acknowledged at %v with offset %d", r.number, r.topic, r.partition, r.ackedAt, r.offset)
+}
+
+func (r *owedRecord) owed() bool { return r.ackedAt != never && !r.dropped && len(r.trashed) == 0 }
+
+func (r *owedRecord) isJob() bool { return r.topic == queueTopic || r.topic == retryTopic }
+
+// destination returns the topic in which a reader finds the record.
+func (r *owedRecord) destination() string {
+	if r.topic == delayTopic {
+		return targetTopic
+	}
+	return r.topic
+}
+
+// mayBeIn reports whether the deletion of a topic may take the record with it.
+func (r *owedRecord) mayBeIn(topic string) bool {
+	switch topic {
+	case delayTopic:
+		return r.topic == delayTopic && !r.taken
+	case letterTopic:
+		return r.rejected
+	case queueTopic:
+		return r.isJob()
+	}
+	return r.destination() == topic
+}
+
+// noteTaken follows the time up to which the delay coordinators have taken all records.
+func (l *adminLedger) noteTaken(until time.Duration) {
+	for _, r := range l.records {
+		r.taken = r.taken || r.topic == delayTopic && r.ackedAt < until
+	}
+}
+
+func (l *adminLedger) trash(topic string) {
+	for _, r := range l.records {
+		if r.mayBeIn(topic) {
+			r.trashed[topic] = true
+		}
+	}
+}
+
+func (l *adminLedger) undelete(topic string) {
+	for _, r := range l.records {
+		delete(r.trashed, topic)
+	}
+}
+
+func (l *adminLedger) purge(topic string) {
+	for _, r := range l.records {
+		r.dropped = r.dropped || r.trashed[topic]
+	}
+}
+
+// trim follows a trim that had ended by now, in Unix milliseconds.
+func (l *adminLedger) trim(topic string, partition int32, before wire.Offset, now int64) {
+	for _, r := range l.records {
+		switch {
+		case !r.mayBeIn(topic):
+		case topic == letterTopic:
+			r.dropped = true
+		case r.partition != partition:
+		case r.due != 0 && topic == targetTopic:
+			r.dropped = r.dropped || r.due <= now
+		case r.topic == topic && r.offset < before: // also one whose acknowledgement is on its way
+			r.dropped = true
+		}
+	}
+}
+
+// copyFor returns the ledger of a backup that has all records which were acknowledged before a time.
+// A standby has a time-out only once that has left the delay topic.
+func (l *adminLedger) copyFor(before time.Duration, ofStandby bool) *adminLedger {
+	copied := new(adminLedger)
+	for _, r := range l.records {
+		c := *r
+		c.dropped, c.trashed = !r.owed() || r.ackedAt >= before || ofStandby && r.mayBeIn(delayTopic), map[string]bool{}
+		copied.records = append(copied.records, &c)
+	}
+	return copied
+}
