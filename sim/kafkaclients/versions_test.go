@@ -145,9 +145,15 @@ func (s *session) writeAndRead() {
 	fetched := call[*kmsg.FetchResponse](s, &kmsg.FetchRequest{ReplicaID: -1, MaxBytes: 1, Topics: []kmsg.FetchRequestTopic{{
 		Topic: s.name, TopicID: topicID, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}}).Topics[0].Partitions[0]
 	s.equal("fetched", fetched.RecordBatches[16:], batch[16:])
-	found := call[*kmsg.ListOffsetsResponse](s, &kmsg.ListOffsetsRequest{Topics: []kmsg.ListOffsetsRequestTopic{{
-		Topic: s.name, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: 400}}}}})
-	s.equal("time found", found.Topics[0].Partitions[0].Timestamp, 500)
+	find := func(time int64) kmsg.ListOffsetsResponseTopicPartition {
+		return call[*kmsg.ListOffsetsResponse](s, &kmsg.ListOffsetsRequest{Topics: []kmsg.ListOffsetsRequestTopic{{Topic: s.name,
+			Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: time, MaxNumOffsets: 1}}}}}).Topics[0].Partitions[0]
+	}
+	if s.version == 0 {
+		s.equal("start and end", append(find(-2).OldStyleOffsets, find(-1).OldStyleOffsets...), "[0 1]")
+	} else {
+		s.equal("time found", find(400).Timestamp, 500)
+	}
 	epoch := int32(encoding.BigEndian.Uint32(fetched.RecordBatches[12:]))
 	end := call[*kmsg.OffsetForLeaderEpochResponse](s, &kmsg.OffsetForLeaderEpochRequest{Topics: []kmsg.OffsetForLeaderEpochRequestTopic{{
 		Topic: s.name, Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: epoch, LeaderEpoch: epoch}}}}})

@@ -23,8 +23,8 @@ var specialTimes = map[int64]struct {
 	kind  wire.OffsetKind
 	since int16
 }{
-	timeLatest:        {wire.Latest, 1},
-	timeEarliest:      {wire.Earliest, 1},
+	timeLatest:        {wire.Latest, 0},
+	timeEarliest:      {wire.Earliest, 0},
 	timeGreatest:      {wire.Greatest, 7},
 	timeEarliestLocal: {wire.Earliest, 8},
 	timeLatestTiered:  {wire.Earliest, 9},
@@ -81,7 +81,7 @@ func (h *offsetHandler) listOffsets(req *protocol.ListOffsetsRequest) *protocol.
 		query := wire.OffsetQuery{Topic: id.Topic, Partition: id.Partition, Epoch: leaderEpoch(q.LeaderEpoch), Kind: wire.AtEventTime, Time: q.Time}
 		if special, ok := specialTimes[q.Time]; ok && h.header.Version >= special.since {
 			query.Kind = special.kind
-		} else if q.Time < 0 {
+		} else if q.Time < 0 || h.header.Version == 0 { // which would ask for the segments before a time
 			err = h.notServed(protocol.UnsupportedVersion, "time %d in ListOffsets version %d", q.Time, h.header.Version)
 		}
 		if *r = (protocol.OffsetResult{Partition: q.Partition, Code: readErrors.code(err), Time: -1, Offset: -1, LeaderEpoch: -1}); err == nil {
@@ -103,6 +103,9 @@ func (h *offsetHandler) listOffsets(req *protocol.ListOffsetsRequest) *protocol.
 			r.Offset = int64(h.tierOffset(queries[i], found[i].Offset))
 		} else if r.Offset >= 0 {
 			r.LeaderEpoch = int32(h.epochOfRecord(queries[i], found[i]))
+		}
+		if h.header.Version == 0 && r.Code == protocol.OK {
+			r.Offsets = []int64{r.Offset}
 		}
 	}
 	return &protocol.ListOffsetsResponse{Topics: topics}

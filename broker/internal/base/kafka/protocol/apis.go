@@ -96,11 +96,11 @@ const never = math.MaxInt16
 
 // APIs describes each key. Clients derive features from the oldest versions:
 // librdkafka stops compressing without Produce 0, and needs version 0 of the
-// group APIs.
+// group APIs. Up to 1.7 it also finds the start and the end of a log only with ListOffsets 0.
 var APIs = map[Key]API{
 	Produce:                 {"Produce", 0, 12, 9},
 	Fetch:                   {"Fetch", 4, 17, 12},
-	ListOffsets:             {"ListOffsets", 1, 11, 6},
+	ListOffsets:             {"ListOffsets", 0, 11, 6},
 	Metadata:                {"Metadata", 0, 13, 9},
 	OffsetCommit:            {"OffsetCommit", 2, 10, 8},
 	OffsetFetch:             {"OffsetFetch", 1, 10, 6},

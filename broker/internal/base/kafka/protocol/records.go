@@ -133,6 +133,7 @@ type (
 		Partition   int32
 		LeaderEpoch int32 `v:"4+" absent:"-1"`
 		Time        int64
+		MaxOffsets  int32 `v:"0-0"`
 	}
 	ListOffsetsResponse struct {
 		ThrottleMillis int32 `v:"2+"`
@@ -141,9 +142,10 @@ type (
 	OffsetResult struct {
 		Partition   int32
 		Code        Code
-		Time        int64
-		Offset      int64
-		LeaderEpoch int32 `v:"4+"`
+		Offsets     []int64 `v:"0-0"`
+		Time        int64   `v:"1+"`
+		Offset      int64   `v:"1+"`
+		LeaderEpoch int32   `v:"4+"`
 	}
 )
 
