@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-var againstKafka = flag.Bool("against-kafka", false, "run TestQueues against Apache Kafka, for its figures")
+var againstKafka = flag.Bool("against-kafka", false, "run TestQueues and TestOldClients against Apache Kafka")
 
 const (
 	shortLocks = "share.record.lock.duration.ms=4000"
