@@ -180,8 +180,8 @@ func (r *upgradeRig) harmless(request any, c operationCase) any {
 }
 
 var (
-	// responseCodes finds the results in the text of a native, Kafka or HTTP response.
-	responseCodes = regexp.MustCompile(`^[A-Z_]{4,}\b|Code:[A-Z_]+|"Code":-?\d+|"code":"\w+"|"incomplete":true`)
+	// responseCodes finds the results, and the signs of a partial one, in the text of a response.
+	responseCodes = regexp.MustCompile(`^[A-Z_]{4,}\b|Code:[A-Z_]+|"Code":-?\d+|"code":"\w+"|"incomplete":true|"missing_nodes":\[\d`)
 	// passingCodes say that a broker is not ready yet.
 	passingCodes = regexp.MustCompile(`LOADING|OFFSET_NOT_AVAILABLE|"Code":(14|51|78)\b`)
 )
