@@ -58,8 +58,8 @@ func (d *Delays) TakeAll(target *coord.Topic, done func()) {
 	cancel := d.node.After(takeTimeout, done)
 	var attempt func()
 	attempt = func() {
-		// A shard catches up before any cancellation, and this one has no keys.
-		req := brokerapi.CancelInShardRequest{Topic: target.ID, FirstAttempt: true}
+		// A shard catches up before any cancellation, and this one has no keys. In a known session it would repeat its last response.
+		req := brokerapi.CancelInShardRequest{Session: wire.DelaySession{ID: d.newID()}, Topic: target.ID, FirstAttempt: true}
 		d.coordinator.CancelKeys(req, func(resp brokerapi.CancelInShardResponse, err error) {
 			if (resp.More || wire.CodeOf(err).Retriable()) && d.node.Now().Mono < deadline {
 				d.node.After(takePause, attempt)

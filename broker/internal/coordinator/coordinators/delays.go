@@ -34,11 +34,12 @@ type Delays struct {
 	data        *dataplane.Plane
 	topics      *delayTopics
 	mirrors     Mirrors
+	newID       func() wire.UUID
 }
 
 func newDelays(c Config, txns *Txns, resized func(wire.TopicID)) *Delays {
 	n, l := c.Node, Locator{c.Node}
-	d := &Delays{node: n, data: c.Data, mirrors: c.Mirrors, topics: &delayTopics{node: n, admission: c.Data.Admission}}
+	d := &Delays{node: n, data: c.Data, mirrors: c.Mirrors, newID: c.NewID, topics: &delayTopics{node: n, admission: c.Data.Admission}}
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
 		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays, Resized: resized,
