@@ -159,6 +159,12 @@ func untidy(room, name string, src any) (faults []string) {
 			if pure {
 				fault(n.Pos(), "a goroutine starts outside run.go")
 			}
+		case *ast.Field:
+			// The runtime refers to every pool until the second collection after its last use. Stopped
+			// brokers would count as live meanwhile, which spaces the collections further, without limit.
+			if pool, ok := n.Type.(*ast.SelectorExpr); ok && fmt.Sprint(pool.X) == "sync" && pool.Sel.Name == "Pool" {
+				fault(n.Pos(), "a sync.Pool inside a struct keeps all of that struct from being collected")
+			}
 		case *ast.SelectorExpr:
 			x, ok := n.X.(*ast.Ident)
 			if !ok {
@@ -249,6 +255,8 @@ func TestUntidy(t *testing.T) {
 	f("repl", "a.go", `import clock "time"; var t = clock.After(1)`, 1)
 	f("repl", "a.go", `func f() { go f() }`, 1)
 	f("wire", "a.go", `func f() { go f() }`, 0)
+	f("wire", "a.go", `import "sync"; type server struct{ spare sync.Pool }`, 1)
+	f("wire", "a.go", `import "sync"; var spare sync.Pool; type server struct{ own *sync.Pool }`, 0)
 	f("storage", "a.go", `import "math/rand/v2"; var r = rand.New(rand.NewPCG(1, 2))`, 0)
 	f("storage", "a.go", `import "math/rand/v2"; var r = rand.Uint64()`, 1)
 	f("coord", "a.go", `import "crypto/rand"; var r = rand.Reader`, 1)

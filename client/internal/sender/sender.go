@@ -59,7 +59,7 @@ type Sender struct {
 	cancel  context.CancelFunc
 	loops   sync.WaitGroup
 	wake    chan struct{} // for run; capacity 1
-	waiters sync.Pool
+	waiters *sync.Pool
 	txnErr  atomic.Pointer[error] // why the open transaction cannot commit
 
 	// acceptMu serializes the callers that add records, and is locked before mu. Its
@@ -92,7 +92,7 @@ func New(ctx context.Context, c Config, cluster Cluster, conns Conns) *Sender {
 		requestBytes: int(min(worthwhileBytes, c.BufferBytes/4)),
 		direct:       c.Linger == 0 && c.DeliveryTimeout >= c.RequestTimeout,
 		wake:         make(chan struct{}, 1),
-		waiters:      sync.Pool{New: newWaiter},
+		waiters:      &sync.Pool{New: newWaiter},
 		topics:       map[string]*topic{},
 		links:        map[wire.NodeID]*link{},
 		buffer:       buffer{limit: c.BufferBytes},

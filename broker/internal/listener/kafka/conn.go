@@ -99,7 +99,7 @@ func (s *Server) newConn(l *Listener, nc net.Conn, login *auth.Conn) *conn {
 	c.produce = produceHandler{
 		responder: rs, in: c.in, sequencesReused: &s.stats.sequencesReused,
 		pipeline: s.newPipeline(socket), buffers: s.buffers, memory: s.Memory, data: s.Data,
-		decoders: s.decoders, spare: &s.produces, postpone: c.produce.round.postpone, sequences: firstSequences{budget: s.sequences},
+		decoders: s.decoders, postpone: c.produce.round.postpone, sequences: firstSequences{budget: s.sequences},
 		pacer: pacer{memory: s.pacedFrames}, hints: hints,
 	}
 	c.produce.pipeline.out.Gate = login.Gate

@@ -24,6 +24,8 @@ type produce struct {
 	accepted []acceptedBatch          // parallel to Batches
 }
 
+var produces sync.Pool // of *produce
+
 // produceState is the part of a produce that is zero between requests.
 type produceState struct {
 	handler  *produceHandler
@@ -56,7 +58,6 @@ type produceHandler struct {
 	memory          *mem.Budget
 	data            *dataplane.Plane
 	decoders        chan *wire.Decoder
-	spare           *sync.Pool // of *produce
 
 	hints     *leaderHints
 	pipeline  *pipeline
@@ -71,7 +72,7 @@ type produceHandler struct {
 }
 
 func (h *produceHandler) serve() error {
-	p, ok := h.spare.Get().(*produce)
+	p, ok := produces.Get().(*produce)
 	if !ok {
 		p = new(produce)
 		p.Done = p.appended
@@ -241,13 +242,12 @@ func (p *produce) recycle() {
 	if p.failed || len(p.results) > maxKeptPartitions || slices.ContainsFunc(p.resp.Topics, unchecked) {
 		return
 	}
-	spare := p.handler.spare
 	p.produceState = produceState{}
 	p.Caller, p.Stream, p.Defer, p.AckedBy = nil, nil, nil, nil
 	p.Results, p.AnySequence = p.Results[:0], p.AnySequence[:0]
 	p.Admitted, p.LoadAdmitted = p.Admitted[:0], p.LoadAdmitted[:0]
 	p.resp.Topics, p.results, p.accepted = p.resp.Topics[:0], p.results[:0], p.accepted[:0]
-	spare.Put(p)
+	produces.Put(p)
 }
 
 func (p *produce) fail(r *protocol.ProduceResult, err error) {

@@ -77,7 +77,6 @@ type Server struct {
 	listeners  []*Listener
 
 	errors    errorCounts
-	produces  sync.Pool // of *produce
 	sendStats transport.Stats
 
 	// largeFrames is the part of Memory that large requests may hold, since they may be slow to arrive.
