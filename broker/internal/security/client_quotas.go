@@ -12,9 +12,9 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// clientLimits lists the limits of client quotas. The last two are stored for Kafka's
+// ClientLimits lists the limits of client quotas. The last two are stored for Kafka's
 // tools, and have no effect.
-var clientLimits = []string{wire.ProduceRate, wire.FetchRate, "controller_mutation_rate", "request_percentage"}
+var ClientLimits = []string{wire.ProduceRate, wire.FetchRate, "controller_mutation_rate", "request_percentage"}
 
 const (
 	maxClientQuotas       = 20_000 // so that a listing fits one response
@@ -76,8 +76,8 @@ func checkClientQuota(q wire.ClientQuota) error {
 		return invalid("a client quota names a user, a client or both")
 	case len(q.Client) > admission.MaxClientName:
 		return invalid("the name of a client has at most %d bytes", admission.MaxClientName)
-	case !slices.Contains(clientLimits, q.Limit):
-		return invalid("unknown limit %.40q; expected one of %s", q.Limit, strings.Join(clientLimits, ", "))
+	case !slices.Contains(ClientLimits, q.Limit):
+		return invalid("unknown limit %.40q; expected one of %s", q.Limit, strings.Join(ClientLimits, ", "))
 	case q.Value < 0 || math.IsNaN(q.Value) || math.IsInf(q.Value, 0):
 		return invalid("%s must be a positive number, not %v", q.Limit, q.Value)
 	case (q.Limit == wire.ProduceRate || q.Limit == wire.FetchRate) && q.Value != math.Trunc(q.Value):

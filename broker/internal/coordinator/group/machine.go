@@ -148,7 +148,7 @@ func (s *machine) member(who wire.GroupMember) (*group, *member, error) {
 		if m := g.instances[who.Instance]; m != nil && m.id != who.Member {
 			return nil, nil, errFenced(who.Instance)
 		}
-		if m := g.members[who.Member]; m != nil {
+		if m := g.members[who.Member]; m != nil && (who.Instance == "" || who.Instance == m.instance || g.assignsHere() || g.isShare()) {
 			return g, m, nil
 		}
 	}

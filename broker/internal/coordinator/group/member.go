@@ -176,6 +176,9 @@ func (g *group) replace(m *member, id string) {
 func (g *group) remove(m *member, reason string) {
 	cause := fmt.Sprintf("%s %s", m, reason)
 	g.detach(m, wire.Errorf(wire.CodeUnknownMember, "%s", cause))
+	if g.leader == m.id && len(g.members) > 0 { // as in Kafka, before a newcomer can take the role
+		g.leader = slices.Min(slices.Collect(maps.Keys(g.members)))
+	}
 	g.prepareRebalance(cause) // first, so that the log never shows a stable group with a gap
 	g.shard.Append(shard.Record{Key: g.memberKey(m)})
 	if len(g.members) == 0 {

@@ -87,9 +87,9 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 	case e.ending():
 		m.park(e, func() { m.init(p, timeout, done) }, fail)
 	case p.Instance != wire.UUID{} && p.Instance == e.instance, err == errAborted:
-		m.grant(e.producer(), done) // a retry, or the epoch was already raised for this holder
+		m.grantAgain(e, timeout, done) // a retry, or the epoch was already raised for this holder
 	case err == errEnded && p.Protocol == Undeclared:
-		m.grant(e.producer(), done) // it has missed the response to its End
+		m.grantAgain(e, timeout, done) // it has missed the response to its End
 	case err != nil:
 		m.refuse(fail, errFenced)
 	case mem.Mutant("old instance not fenced"):
@@ -109,6 +109,15 @@ func (m *machine) init(p Producer, timeout time.Duration, done func(Producer, er
 		}
 		m.assign(e, p, timeout, done)
 	}
+}
+
+// grantAgain responds to an Init that needs no new epoch. Its timeout applies to the next transaction.
+func (m *machine) grantAgain(e *entry, timeout time.Duration, done func(Producer, error)) {
+	if e.timeout != timeout && !e.phase.Active() {
+		e.timeout = timeout
+		m.save(e)
+	}
+	m.grant(e.producer(), done)
 }
 
 func (m *machine) assign(e *entry, p Producer, timeout time.Duration, done func(Producer, error)) {

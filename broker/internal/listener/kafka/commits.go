@@ -11,12 +11,17 @@ import (
 
 func (h *groupHandler) offsetCommit(req *protocol.OffsetCommitRequest) *protocol.OffsetCommitResponse {
 	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
+	sender := member
 	if req.Generation < 0 { // a consumer with assigned partitions, or a tool
-		member.Member, member.Instance = "", ""
+		sender.Member, sender.Instance = "", ""
 	}
 	topics := commit(h.request, req.Topics, func(offsets []wire.GroupOffset) error {
 		origin := group.Origin{Connection: h.connection, Closed: h.gone}
-		return h.staleEpoch(h.ops.CommitOffsets(member, offsets, origin, h.isTool()))
+		err := h.ops.CommitOffsets(sender, offsets, origin, h.isTool())
+		if errors.Is(err, wire.CodeGroupNotEmpty) && sender != member { // a member that waits for its first generation keeps its id
+			err = h.ops.CommitOffsets(member, offsets, origin, false)
+		}
+		return h.staleEpoch(err)
 	})
 	return &protocol.OffsetCommitResponse{Topics: topics}
 }

@@ -82,7 +82,7 @@ func (h *configHandler) configsOf(q protocol.ConfigQuery) ([]protocol.ConfigEntr
 	case configTopic:
 		t, err := h.currentTopic(q.Name)
 		if err != nil {
-			return nil, err
+			return nil, invalidIfMisnamed(q.Name, err)
 		}
 		return topicConfigs(t, q.Keys), nil
 	case configBroker:
@@ -113,6 +113,8 @@ func (a alteration) plan(current []protocol.ConfigEntry, own int8) (set []protoc
 		switch op := change.Operation; {
 		case named[change.Name]:
 			return nil, nil, errorf(protocol.InvalidRequest, "%.60q is given twice", change.Name)
+		case op < opSet || op > opSubtract:
+			return nil, nil, errorf(protocol.InvalidRequest, "unknown operation %d", op)
 		case op == opDelete:
 			unset = append(unset, change.Name)
 		case change.Value == nil:
@@ -138,7 +140,7 @@ func (h *configHandler) alterResource(a alteration, kind int8, name string) prot
 	var err error
 	switch kind {
 	case configTopic:
-		err = h.alterTopicConfigs(name, a)
+		err = invalidIfMisnamed(name, h.alterTopicConfigs(name, a))
 	case configBroker:
 		err = h.alterBrokerConfigs(name, a)
 	case configGroup:
@@ -177,6 +179,11 @@ func (h *configHandler) listConfigResources(req *protocol.ListConfigResourcesReq
 	}
 	slices.Sort(req.Types)
 	image, kinds := h.image(), slices.Compact(req.Types)
+	for _, kind := range kinds {
+		if kind != configTopic && kind != configBroker && kind != configGroup && unservedResources[kind] == "" {
+			return &protocol.ListConfigResourcesResponse{Code: protocol.UnsupportedVersion}
+		}
+	}
 	add := func(kind int8, name string) {
 		if len(kinds) == 0 || slices.Contains(kinds, kind) {
 			resp.Resources = append(resp.Resources, protocol.ListedResource{Name: name, Type: kind})

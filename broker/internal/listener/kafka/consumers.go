@@ -32,7 +32,9 @@ func heartbeatResponse(member string, interval time.Duration, r kafkagroup.Heart
 	if err != nil {
 		return &protocol.ConsumerGroupHeartbeatResponse{Code: heartbeatCode(err), Message: message(err)}
 	}
-	if r.Waiting {
+	if r.Epoch < 0 { // the member has left
+		interval = 0
+	} else if r.Waiting {
 		interval = min(interval, waitingInterval)
 	}
 	resp := &protocol.ConsumerGroupHeartbeatResponse{Member: member, Epoch: r.Epoch, IntervalMillis: int32(interval.Milliseconds())}
@@ -70,7 +72,7 @@ func (h *groupHandler) checkHeartbeat(req *protocol.ConsumerGroupHeartbeatReques
 	if req.Instance != nil && strings.TrimSpace(*req.Instance) == "" {
 		return errorf(protocol.InvalidRequest, "the instance id is empty")
 	}
-	if req.Pattern != nil {
+	if req.Pattern != nil && req.Epoch >= kafkagroup.JoinEpoch { // a member can always leave
 		return h.matcher.use(*req.Pattern)
 	}
 	return nil

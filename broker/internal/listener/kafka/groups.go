@@ -175,11 +175,18 @@ func (h *groupHandler) describeGroup(name string) protocol.GroupDescription {
 	if out.Code, out.Message = groupErrors.code(err), message(err); err != nil {
 		return out
 	}
-	out.State, out.ProtocolType, out.Protocol = g.State.String(), protocolType(&g.GroupSummary), g.Protocol
+	out.State, out.ProtocolType = g.State.String(), protocolType(&g.GroupSummary)
+	settled := g.State == wire.GroupStable || assignedHere(&g.GroupSummary) // otherwise the protocol may be about to change
+	if settled {
+		out.Protocol = g.Protocol
+	}
 	for _, m := range g.Members {
 		withheld := m.Assignment == nil && len(m.Partitions) > 0
 		if withheld || assignedHere(&g.GroupSummary) {
 			m.Metadata, m.Assignment = consumerProtocol(&m)
+		}
+		if !settled {
+			m.Metadata = nil
 		}
 		out.Members = append(out.Members, protocol.MemberDescription{
 			Member: m.ID, Instance: m.Instance, ClientID: m.Client, ClientHost: "/" + m.Host, Metadata: m.Metadata, Assignment: m.Assignment,
@@ -198,8 +205,12 @@ func consumerProtocol(m *wire.MemberDescription) (subscription, assignment []byt
 }
 
 func (h *groupHandler) deleteGroups(req *protocol.DeleteGroupsRequest) *protocol.DeleteGroupsResponse {
-	resp := new(protocol.DeleteGroupsResponse)
+	resp, seen := new(protocol.DeleteGroupsResponse), map[string]bool{}
 	for _, name := range req.Groups {
+		if seen[name] { // the second result would be an error
+			continue
+		}
+		seen[name] = true
 		err := h.authorize(onGroup, name)
 		if err == nil {
 			err = h.call(&wire.DeleteGroupRequest{Group: name})

@@ -69,7 +69,9 @@ func (h *clusterHandler) alterReplicaLogDirs(req *protocol.AlterReplicaLogDirsRe
 				r.Code = protocol.LogDirNotFound
 			case !dirs[at].Online:
 				r.Code = protocol.StorageError
-			case err != nil || !p.HasReplica(h.node): // tools try again once their reassignment has added it
+			case err != nil:
+				r.Code = clusterErrors.code(err)
+			case !p.HasReplica(h.node): // tools try again once their reassignment has added it
 				r.Code = protocol.ReplicaNotAvailable
 			default:
 				done := func(err error) { r.Code = clusterCode(err, protocol.StorageError) }

@@ -117,7 +117,12 @@ func (h *metadataHandler) metadata(req *protocol.MetadataRequest) *protocol.Meta
 		topics = h.ops.Topics(nil)
 	}
 	seen := map[wire.TopicID]bool{} // repeats must not multiply the response
+	asked := map[protocol.MetadataQuery]bool{}
 	for _, q := range req.Topics {
+		if asked[q] {
+			continue
+		}
+		asked[q] = true
 		if t, err := h.findOrCreate(q, h.autoCreate && req.AutoCreate != 0); err != nil {
 			resp.Topics = append(resp.Topics, protocol.TopicMetadata{Code: metadataErrors.code(err), Name: q.Name, ID: q.ID, Operations: noOperations})
 		} else if !seen[t.ID] {

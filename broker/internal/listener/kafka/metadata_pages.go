@@ -15,6 +15,10 @@ func (h *metadataHandler) describeTopicPartitions(req *protocol.DescribeTopicPar
 	all, _ := h.listener.brokers(h.image(), wire.NoNode)
 	resp, live, space := new(protocol.DescribeTopicPartitionsResponse), nodeSet(all), int(min(max(req.MaxPartitions, 1), maxPagePartitions))
 	for _, name := range h.remainingTopics(req) {
+		if space == 0 {
+			resp.Next = protocol.PartitionCursor{Topic: name}
+			break
+		}
 		t, err := h.findOrCreate(protocol.MetadataQuery{Name: name}, false)
 		if err != nil {
 			resp.Topics = append(resp.Topics, protocol.TopicPage{Code: metadataErrors.code(err), Name: name, Operations: noOperations})
@@ -25,9 +29,7 @@ func (h *metadataHandler) describeTopicPartitions(req *protocol.DescribeTopicPar
 			from = min(max(int(req.From.Partition), 0), len(t.States))
 		}
 		to := min(from+space, len(t.States))
-		if space > 0 {
-			resp.Topics = append(resp.Topics, h.topicPage(t, live, from, to))
-		}
+		resp.Topics = append(resp.Topics, h.topicPage(t, live, from, to))
 		if space -= to - from; to < len(t.States) {
 			resp.Next = protocol.PartitionCursor{Topic: name, Partition: int32(to)}
 			break

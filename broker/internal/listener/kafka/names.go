@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"encoding/binary"
+	"errors"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
@@ -42,6 +43,14 @@ func topicIn(image *coord.Image, name string) (*coord.Topic, error) {
 		return t, nil
 	}
 	return nil, wire.Errorf(wire.CodeUnknownTopic, "topic %.249q does not exist", name)
+}
+
+// invalidIfMisnamed is for the APIs in which Kafka tells an impossible name from an unknown one.
+func invalidIfMisnamed(topic string, err error) error {
+	if errors.Is(err, wire.CodeUnknownTopic) && !wire.ValidName(topic) {
+		return errorf(protocol.InvalidTopic, "%.249q is not a valid topic name", topic)
+	}
+	return err
 }
 
 var errUnknownID = errorf(protocol.UnknownTopicID, "no topic has this id")

@@ -143,6 +143,9 @@ func (h *produceHandler) addBatches(p *produce) {
 			if err == nil {
 				err = h.convert(buf, t, q)
 			}
+			if err == nil && p.TxnID == "" && wire.Batch(buf).Transactional() {
+				err = errNoTxnID
+			}
 			if err != nil {
 				p.fail(r, err)
 				continue
@@ -157,6 +160,8 @@ func (h *produceHandler) addBatches(p *produce) {
 		p.resp.Topics = append(p.resp.Topics, results)
 	}
 }
+
+var errNoTxnID = errorf(protocol.TransactionalIDAuthorizationFailed, "a transactional batch needs a request with its transactional id")
 
 func (h *produceHandler) checkProduce(req *protocol.ProduceRequest, partition int32) error {
 	switch {
@@ -264,6 +269,9 @@ func (p *produce) fail(r *protocol.ProduceResult, err error) {
 var errOldSequence = wire.Errorf(wire.CodeOutOfOrderSequence,
 	"the sequence is older than the producer's last five batches")
 
+// firstAbortableProduce is the first version of Produce whose clients know TRANSACTION_ABORTABLE.
+const firstAbortableProduce = 11
+
 func (h *produceHandler) setProduceResult(p *produce, b acceptedBatch, r *wire.ProduceResult) {
 	switch {
 	case r.Code == wire.CodeBusy && p.silent && b.limited: // closing the connection would lose other topics' records
@@ -271,6 +279,8 @@ func (h *produceHandler) setProduceResult(p *produce, b acceptedBatch, r *wire.P
 		p.fail(b.result, &wire.Error{Code: r.Code, Message: r.Message})
 		if r.Code == wire.CodeQuota {
 			p.resp.ThrottleMillis = max(p.resp.ThrottleMillis, int32(r.RetryAfterMillis))
+		} else if r.Code == wire.CodeInvalidTxnState && p.TxnV1 && p.header.Version >= firstAbortableProduce {
+			b.result.Code = protocol.TransactionAbortable
 		} else if r.Code == wire.CodeSequenceReused {
 			h.sequencesReused.Add(1)
 		}

@@ -32,15 +32,15 @@ func (h *clusterHandler) describeQuorum(req *protocol.DescribeQuorumRequest) *pr
 	if err != nil {
 		return &protocol.DescribeQuorumResponse{Code: clusterErrors.code(err), Message: message(err)}
 	}
-	resp := new(protocol.DescribeQuorumResponse)
+	resp, refused := new(protocol.DescribeQuorumResponse), len(req.Topics) > 0
 	resp.Topics = eachPartition(req.Topics, func(topic string, p *protocol.QuorumQuery, r *protocol.Quorum) {
 		*r = protocol.Quorum{Partition: p.Partition, Code: protocol.UnknownTopicOrPartition}
 		if topic == metadataTopic && p.Partition == 0 && len(req.Topics)+len(req.Topics[0].Partitions) == 2 {
-			*r = quorumState(h.image(), q, h.now().Wall)
+			*r, refused = quorumState(h.image(), q, h.now().Wall), false
 		}
 	})
 	for _, m := range q.Members {
-		if e, ok := h.listener.address(h.image().Broker(m.Node)); ok && m.Voter {
+		if e, ok := h.listener.address(h.image().Broker(m.Node)); ok && m.Voter && !refused {
 			resp.Nodes = append(resp.Nodes, protocol.QuorumNode{Node: e.Node, Listeners: []protocol.Listener{{Name: h.listenerName(), Host: e.Host, Port: int16(e.Port)}}})
 		}
 	}

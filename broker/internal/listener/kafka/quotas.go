@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -46,6 +47,9 @@ func (h *securityHandler) describeClientQuotas(req *protocol.DescribeClientQuota
 func checkQuotaFilters(filters []protocol.QuotaFilter) error {
 	unused := map[string]bool{entityUser: true, entityClient: true, entityIP: len(filters) == 1}
 	for _, f := range filters {
+		if _, known := unused[f.Type]; !known {
+			return errorf(protocol.UnsupportedVersion, "unknown entity type %.40q", f.Type)
+		}
 		if !unused[f.Type] {
 			return errorf(protocol.InvalidRequest, "unexpected entity type %.40q; a filter names user, client-id, both, or ip", f.Type)
 		}
@@ -100,6 +104,9 @@ func (h *securityHandler) alterClientQuota(change protocol.QuotaChange, validate
 	}
 	req := &wire.SetClientQuotasRequest{Request: h.newID(), ValidateOnly: validateOnly}
 	for _, op := range change.Ops {
+		if op.Remove && !slices.Contains(security.ClientLimits, op.Key) {
+			continue // it is not set
+		}
 		if q.Limit, q.Value = op.Key, op.Value; op.Remove {
 			q.Value = 0
 		} else if op.Value == 0 {

@@ -148,6 +148,9 @@ func (h *configHandler) alterBrokerConfigs(name string, a alteration) error {
 		own = sourceCluster
 	}
 	set, unset, err := a.plan(dynamicConfigs(h.image(), node), own)
+	if err != nil {
+		return err
+	}
 	defaults := &wire.AlterTopicRequest{Request: h.newID(), Action: wire.TopicSetDefaults, ValidateOnly: a.validateOnly}
 	change := brokerChange{image: h.image(), node: node, defaults: defaults}
 	for _, name := range unset {
@@ -161,6 +164,9 @@ func (h *configHandler) alterBrokerConfigs(name string, a alteration) error {
 	}
 	if err == nil && len(change.throttles) > 0 && !a.validateOnly {
 		err = h.ops.SetThrottles(coord.Put{Request: h.newID(), Ops: change.throttles})
+	}
+	if adminErrors.code(err) == protocol.InvalidConfig { // Kafka's code for the value of a broker setting
+		return errorf(protocol.InvalidRequest, "%s", message(err))
 	}
 	return controllerError(err)
 }
@@ -196,6 +202,9 @@ func (b *brokerChange) set(rq *request, name, value string) error {
 	case b.node != wire.NoNode:
 		return errorf(protocol.InvalidRequest, "%s is the same on all brokers; set it with --broker-defaults", name)
 	default:
+		if n, err := strconv.ParseInt(value, 10, 64); err == nil && n < 0 && s.Name == "retention.ms" {
+			value = "-1" // a broker takes any negative value for no limit
+		}
 		b.defaults.Set = append(b.defaults.Set, wire.Setting{Key: s.Key(), Value: value})
 	}
 	return nil

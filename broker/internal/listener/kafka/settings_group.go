@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"errors"
+	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
@@ -37,12 +38,15 @@ func (h *configHandler) alterGroupConfigs(name string, a alteration) error {
 	if err != nil {
 		return err
 	}
-	set, unset, err := a.plan(groupConfigs(s), sourceGroup)
+	current := groupConfigs(s)
+	set, unset, err := a.plan(current, sourceGroup)
 	for _, config := range set {
 		err = cmp.Or(err, s.Set(config.Name, config.Value))
 	}
 	for _, key := range unset {
-		err = cmp.Or(err, s.Set(key, nil))
+		if slices.ContainsFunc(current, func(e protocol.ConfigEntry) bool { return e.Name == key }) { // an unknown one is not set
+			err = cmp.Or(err, s.Set(key, nil))
+		}
 	}
 	if err == nil {
 		err = h.ops.AlterGroup(name, s, a.validateOnly, h.newID)

@@ -59,6 +59,12 @@ func (h *topicHandler) createTopic(q *protocol.NewTopic, validateOnly bool) (*co
 	if err := ops.Named("topic.create").Needs.Authorize(h.caller, onTopic, q.Name); err != nil { // also for Metadata
 		return nil, err
 	}
+	if err := h.confirm(); err != nil {
+		return nil, err
+	}
+	if h.image().Topic(q.Name) != nil { // before any other refusal, since programs create a topic unless it exists
+		return nil, wire.Errorf(wire.CodeTopicExists, "topic %q already exists", q.Name)
+	}
 	placement, err := h.initialPlacement(q)
 	if err != nil {
 		return nil, err
@@ -112,10 +118,10 @@ func (h *topicHandler) initialPlacement(q *protocol.NewTopic) ([][]wire.NodeID, 
 	return h.placementOf(lists, len(lists), int(q.Replicas))
 }
 
-// placementOf returns nil if there are no lists.
+// placementOf returns nil if there are no lists. The metadata must be up to date.
 func (h *topicHandler) placementOf(lists []protocol.BrokerList, partitions, replication int) ([][]wire.NodeID, error) {
-	if err := h.confirm(); err != nil || len(lists) == 0 {
-		return nil, err
+	if len(lists) == 0 {
+		return nil, nil
 	}
 	p := new(coord.Placement)
 	for _, list := range lists {
@@ -141,13 +147,17 @@ func (h *topicHandler) deleteTopics(req *protocol.DeleteTopicsRequest) *protocol
 	}
 	resp := new(protocol.DeleteTopicsResponse)
 	for _, q := range req.Topics {
-		err := h.deleteTopic(q)
+		err := h.deleteTopic(&q)
 		resp.Topics = append(resp.Topics, protocol.DeletedTopic{Name: q.Name, ID: q.ID, Code: adminErrors.code(err), Message: message(err)})
 	}
 	return resp
 }
 
-func (h *topicHandler) deleteTopic(q protocol.TopicRef) error {
+// deleteTopic completes q with the name or id that it lacks.
+func (h *topicHandler) deleteTopic(q *protocol.TopicRef) error {
+	if q.Name != "" && q.ID != [16]byte{} {
+		return errorf(protocol.InvalidRequest, "give the topic's name or its id, not both")
+	}
 	name, err := h.topicName(q.Name, q.ID)
 	if err != nil {
 		return err
@@ -159,6 +169,7 @@ func (h *topicHandler) deleteTopic(q protocol.TopicRef) error {
 	if q.Name == "" && topicUUID(t.ID) != q.ID { // recreated just now
 		return errUnknownID
 	}
+	q.Name, q.ID = t.Name, topicUUID(t.ID)
 	return h.change(&wire.DeleteTopicRequest{Request: h.newID(), ID: t.ID})
 }
 

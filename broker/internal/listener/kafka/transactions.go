@@ -53,7 +53,9 @@ func (h *txnHandler) initProducerID(req *protocol.InitProducerIDRequest) *protoc
 	var p txn.Producer
 	var created *wire.InitProducerResponse
 	var err error
-	if req.TransactionalID != nil {
+	if (req.ProducerID == -1) != (req.ProducerEpoch == -1) {
+		err = errorf(protocol.InvalidRequest, "give both the producer id and its epoch, or neither")
+	} else if req.TransactionalID != nil {
 		p = h.txnProducer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 		p, err = h.ops.InitTxn(p, millis(req.TimeoutMillis))
 	} else if created, err = ask[*wire.InitProducerResponse](h.request, new(wire.InitProducerRequest)); err == nil {

@@ -98,7 +98,10 @@ func (h *txnHandler) describeTransactions(req *protocol.DescribeTransactionsRequ
 	for _, id := range slices.Compact(req.IDs) {
 		out := protocol.TransactionDescription{ID: id, Code: protocol.TransactionalIDNotFound}
 		shards, err := h.txnShards()
-		if err = cmp.Or(h.authorize(onTxnID, id), err); err == nil && id != "" && len(shards) > 0 {
+		err = cmp.Or(h.authorize(onTxnID, id), err)
+		if err == nil && id == "" {
+			err = wire.CodeInvalidName
+		} else if err == nil && len(shards) > 0 {
 			err = h.forTxns(wire.ListTxnsRequest{Shard: wire.ShardOf(id, len(shards)), TxnID: id}, func(d wire.TxnDescription) { out = h.txnDescription(d) })
 		}
 		if err != nil {
@@ -136,6 +139,7 @@ func (h *txnHandler) describeProducers(req *protocol.DescribeProducersRequest) *
 			r.Producers, err = h.producersOf(id)
 		}
 		listed += len(r.Producers)
+		err = invalidIfMisnamed(topic, err)
 		r.Partition, r.Code, r.Message = *n, readErrors.code(err), message(err)
 	})
 	return &protocol.DescribeProducersResponse{Topics: topics}
@@ -158,7 +162,12 @@ func (h *txnHandler) writeTxnMarkers(req *protocol.WriteTxnMarkersRequest) *prot
 	resp := new(protocol.WriteTxnMarkersResponse)
 	for _, m := range req.Markers {
 		code := readErrors.code(h.abortTransaction(m))
-		topics := eachPartition(m.Topics, func(_ string, n *int32, r *protocol.PartitionCode) { r.Partition, r.Code = *n, code })
+		topics := eachPartition(m.Topics, func(topic string, n *int32, r *protocol.PartitionCode) {
+			r.Partition, r.Code = *n, code
+			if _, _, err := partitionIn(h.image(), topic, *n); err != nil && code != protocol.ClusterAuthorizationFailed {
+				r.Code = readErrors.code(err)
+			}
+		})
 		resp.Markers = append(resp.Markers, protocol.TxnMarkerResult{ProducerID: m.ProducerID, Topics: topics})
 	}
 	return resp

@@ -62,7 +62,7 @@ type (
 		ClientID   string
 		ClientHost string
 		Topics     []string
-		Pattern    string `null:"zero"`
+		Pattern    string
 		Assignment DescribedAssignment
 		Target     DescribedAssignment
 		Upgraded   bool `v:"1+"` // MemberType: 0 is classic, 1 consumer
