@@ -1,0 +1,39 @@
+package differential
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// state describes what the next step will meet, for the report and for allowed.go:
+//
+//	topic:STATE    the step's topic, or with a: and b: those that it may write markers to
+//	txn:STATE      the transaction of the step's producer
+//	first-batch    that producer has not written to the step's partition in its epoch
+//	open-txn       any producer has a transaction open
+//	group:STATE    the group's type, state and size
+func (s *side) state(next step) string {
+	has := func(param string) bool { return next.action.values(param) != nil }
+	var words []string
+	if has("topic") {
+		words = append(words, "topic:"+s.topicNamed(next.arg("topic")).state())
+	} else if has("producer") {
+		words = append(words, "a:"+s.topicNamed("a").state(), "b:"+s.topicNamed("b").state())
+	}
+	if has("producer") && s.producers[next.arg("producer")] != nil {
+		p := s.producers[next.arg("producer")]
+		words = append(words, "txn:"+cmp.Or(p.txnState, "none"))
+		if has("records") && p.next[partitionID{s.topicNamed(next.arg("topic")).id, next.number("partition")}] == 0 {
+			words = append(words, "first-batch")
+		}
+	}
+	if slices.ContainsFunc(slices.Collect(maps.Values(s.producers)), func(p *producer) bool { return p.txnState == "Ongoing" }) {
+		words = append(words, "open-txn")
+	}
+	if has("member") || s.group != "" {
+		words = append(words, "group:"+cmp.Or(s.group, "missing/0"))
+	}
+	return strings.Join(words, " ")
+}
