@@ -160,6 +160,11 @@ var allowed = []allowance{
 
 	// Reads.
 	{
+		reason: "Teralog accepts more: ListOffsets 0, which old clients send and Kafka 4 has dropped.",
+		field:  `^ListOffsets v0$`, kafka: "closed",
+		example: withTopic + "ListOffsets v0",
+	},
+	{
 		reason:  "Teralog accepts more: it answers each query for a repeated partition.",
 		context: `^ListOffsets .*mistake=twice`,
 		example: withTopic + "ListOffsets mistake=twice",

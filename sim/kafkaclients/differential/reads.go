@@ -204,7 +204,7 @@ func listOffsets(s *side) {
 	if !ok {
 		time = int64(s.number("time"))
 	}
-	q := kmsg.ListOffsetsRequestTopicPartition{Partition: partition, CurrentLeaderEpoch: s.leaderEpoch(), Timestamp: unless(s, time, "unknown-time", -20)}
+	q := kmsg.ListOffsetsRequestTopicPartition{Partition: partition, CurrentLeaderEpoch: s.leaderEpoch(), MaxNumOffsets: 1, Timestamp: unless(s, time, "unknown-time", -20)}
 	resp := ask[*kmsg.ListOffsetsResponse](s, listOffsetsRequest(t, s.isolation(), repeated(s, q)...))
 	for i := range resp.Topics[0].Partitions {
 		r := &resp.Topics[0].Partitions[i]
