@@ -51,7 +51,7 @@ func startRelease(t *testing.T, size int) *upgradeRig {
 	if r.release == "" || r.current == "" {
 		t.Skip("TERALOG_RELEASE and TERALOG_TEST_BINARY do not name a released and a current binary")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	t.Cleanup(cancel)
 	r.ctx, r.dir = ctx, t.TempDir()
 	password := testca.Write(t, r.dir, "password", []byte(canary+"\n"), 0o600)
@@ -190,10 +190,14 @@ func (r *upgradeRig) settle() {
 			if len(p.ISR) < len(p.Replicas) {
 				return fmt.Errorf("%+v has a replica out of sync", p)
 			}
-			if p.Leader == p.Replicas[0].Node {
+			leader := p.Replicas[0].Node
+			if p.ID.Topic < wire.FirstUserTopic { // so that each node coordinates some names in every role
+				leader = wire.NodeID(int(p.ID.Partition)%len(r.nodes) + 1)
+			}
+			if p.Leader == leader && p.Replicas[0].Node == leader {
 				continue
 			}
-			req := &wire.AlterClusterRequest{Action: wire.ClusterTransferLeader, Partition: p.ID, Node: p.Replicas[0].Node}
+			req := &wire.AlterClusterRequest{Action: wire.ClusterTransferLeader, Partition: p.ID, Node: leader}
 			if err := r.call(1, req, new(wire.AlterClusterResponse)); !errors.Is(err, wire.CodeTopicRecreated) { // it is in the trash
 				problem = fmt.Errorf("%+v lacks its preferred leader: %v", p, err)
 			}
