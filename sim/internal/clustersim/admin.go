@@ -42,6 +42,7 @@ type adminPlan struct {
 	strict   bool // the order of the queue
 	withheld bool // the mirror's user lacks alter-configs on the delay topic
 	trash    bool // all topics begin with a trash.period
+	standby  bool // there is a second site
 }
 
 const (
@@ -112,34 +113,36 @@ var adminCommands = []adminCommand{
 
 // runAdmin is Run for a seed in which an admin gives commands.
 func runAdmin(seed uint64, trace io.Writer) world.Report {
-	c := newCluster(seed, trace)
-	plan := adminPlan{distant: c.OneIn("plan admin", 2), strict: c.OneIn("plan admin", 2), withheld: c.OneIn("plan admin", 3), trash: c.OneIn("plan admin", 3)}
-	a := newAdmin(c, plan, !c.OneIn("plan admin", 3))
+	w := world.New(seed, nil)
+	oneIn := func(n int) bool { return w.OneIn("plan admin", n) }
+	a := newAdmin(seed, trace, adminPlan{distant: oneIn(2), strict: oneIn(2), withheld: oneIn(3), trash: oneIn(3), standby: !oneIn(3)})
 	return a.play(func() {
-		if c.OneIn("plan admin faults", 4) {
+		if a.OneIn("plan admin faults", 4) {
 			a.startFaults()
 		}
-		for left := 4 + c.Rand("admin").IntN(9); left > 0 && c.Violation == ""; {
+		for left := 4 + a.Rand("admin").IntN(9); left > 0 && a.Violation == ""; {
 			if a.tryCommand() {
 				left--
-				a.pass(c.Between("admin", 0, 2500*time.Millisecond))
+				a.pass(a.Between("admin", 0, 2500*time.Millisecond))
 			}
 		}
 	})
 }
 
-func newAdmin(c *cluster, plan adminPlan, withStandby bool) *admin {
+func newAdmin(seed uint64, trace io.Writer, plan adminPlan) *admin {
+	c := newCluster(seed, trace)
 	a := &admin{World: c.World, active: c, plan: plan, ledger: new(adminLedger), sealed: map[string]bool{}, disturbed: map[string]bool{}}
 	c.minLevel = feature.MaxLevel
 	a.stores = map[*cluster]*backupStore{}
-	if withStandby {
+	if plan.standby {
 		a.standby = c.newSite()
 	}
 	for _, site := range a.sites() {
 		site.addObjectStore()
 		site.configure = append(site.configure, func(config *broker.Config, _ *broker.Env) { config.TierCache = 1 << 20 }) // for a long run's manifest
 		site.listenForKafka()
-		a.stores[site] = site.allowBackups()
+		a.stores[site] = &backupStore{c: site}
+		site.configure = append(site.configure, a.stores[site].configure)
 		if plan.withheld {
 			site.deniesMirror = altersDelayTopic
 		}
@@ -260,22 +263,9 @@ func (a *admin) until(step func() (pending string)) {
 	}
 }
 
-// ask repeats a request at any broker until it has a final outcome. It is for scripts.
-func (c *cluster) ask(req, resp wire.Message) (err error) {
-	c.await(fmt.Sprint(req.API(), " has no response"), func(done func()) {
-		cl := c.newClient()
-		cl.timeout = 15 * time.Second // a command may wait for silent brokers
-		cl.insist(req, resp, func(failure error) {
-			err = failure
-			done()
-		})
-	})
-	return err
-}
-
 // command sends an administrative request, and reports whether it has succeeded.
 func (a *admin) command(site *cluster, req wire.Message) bool {
-	return a.accepted(site.ask(req, req.API().NewResponse()))
+	return a.accepted(site.newClient().ask(req, req.API().NewResponse()))
 }
 
 // accepted reports whether a command has succeeded. A refusal must give a reason.

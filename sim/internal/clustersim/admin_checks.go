@@ -3,7 +3,6 @@ package clustersim
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -31,7 +30,7 @@ func (a *admin) finish() {
 		a.awaitCut()
 	}
 	for _, name := range []string{plainTopic, compactedTopic, tieredTopic, targetTopic, queueTopic} {
-		a.checkRecords(a.active.readTopic(name), a.ledger, func(r *owedRecord) bool { return r.destination() == name })
+		a.checkRecords(a.active.newClient().readTopic(name), a.ledger, func(r *owedRecord) bool { return r.destination() == name })
 	}
 	a.clients.stopped = true
 }
@@ -40,7 +39,7 @@ func (a *admin) finish() {
 func (a *admin) followHealth() (finding string) {
 	for _, site := range a.sites() {
 		resp := new(wire.HealthResponse)
-		site.expect(site.ask(new(wire.HealthRequest), resp))
+		site.expect(site.newClient().ask(new(wire.HealthRequest), resp))
 		for _, f := range resp.Findings {
 			switch f.Kind {
 			case "configuration", "clock_offset", "mirror_access": // of the simulated machines, and their keys
@@ -57,8 +56,12 @@ func (a *admin) followHealth() (finding string) {
 			case "dead_letters_stuck", "share_group_stuck":
 				a.undelete(a.active, letterTopic)
 				a.undelete(a.active, retryTopic)
+			case "share_keys_waiting":
+				if site == a.standby && a.active.image.Topic(queueTopic) == nil { // a mirror copies no deletion
+					a.giveUpCopy(queueTopic)
+				}
 			case "purge_overdue":
-				if strings.Contains(f.Cause, "/quarantine/") { // which only an operator deletes
+				if strings.Contains(f.Cause, "/quarantine/") || strings.HasSuffix(f.Cause, "more of this kind") { // which only an operator deletes
 					continue
 				}
 			case "mirror_failed":
@@ -112,7 +115,7 @@ func (a *admin) discardLetters() (letters []handlertopic.Envelope) {
 	}
 	for n := range int32(len(t.States)) {
 		id := wire.PartitionID{Topic: t.ID, Partition: n}
-		records, end := site.readPartition(id)
+		records, end := site.newClient().readPartition(id)
 		for _, record := range records {
 			e, sealed := handlertopic.Open(record)
 			if r := a.ledger.find(e.Value); sealed && r != nil {
@@ -121,7 +124,7 @@ func (a *admin) discardLetters() (letters []handlertopic.Envelope) {
 			}
 		}
 		if len(records) > 0 {
-			a.accepted(site.askLeader(id, &wire.TrimRequest{Topic: id.Topic, Partition: n, Before: end}, new(wire.TrimResponse)))
+			a.accepted(site.newClient().askLeader(id, &wire.TrimRequest{Topic: id.Topic, Partition: n, Before: end}, new(wire.TrimResponse)))
 		}
 	}
 	return letters
@@ -142,14 +145,14 @@ func (a *admin) pendingDelays() string {
 	if t := site.image.Topic(delayTopic); t != nil {
 		for n := range int32(len(t.States)) {
 			id := wire.PartitionID{Topic: t.ID, Partition: n}
-			if start, stable := site.bounds(id); start < stable {
+			if start, stable := site.newClient().bounds(id); start < stable {
 				return site.name(id) + " still holds records"
 			}
 		}
 	}
 	for n := range int32(len(site.image.TopicByID(coord.DelaysTopic).States)) {
 		resp := new(wire.ListDelaysResponse)
-		site.expect(site.askLeader(wire.PartitionID{Topic: coord.DelaysTopic, Partition: n}, &wire.ListDelaysRequest{Shard: n}, resp))
+		site.expect(site.newClient().askLeader(wire.PartitionID{Topic: coord.DelaysTopic, Partition: n}, &wire.ListDelaysRequest{Shard: n}, resp))
 		if len(resp.Targets) > 0 {
 			a.undelete(site, targetTopic) // for which they wait without a finding
 			return fmt.Sprintf("delayed records are pending for %s: %+v", site.name(resp.Targets[0].ID), resp.Targets[0])
@@ -208,52 +211,4 @@ func (a *admin) checkRecords(records []wire.Record, l *adminLedger, belongs func
 			a.Violate("%v is lost", r)
 		}
 	}
-}
-
-// readTopic returns the committed records of a topic, or none if it does not exist.
-func (c *cluster) readTopic(name string) (all []wire.Record) {
-	t := c.image.Topic(name)
-	for n := 0; t != nil && n < len(t.States); n++ {
-		records, _ := c.readPartition(wire.PartitionID{Topic: t.ID, Partition: int32(n)})
-		all = append(all, records...)
-	}
-	return all
-}
-
-// readPartition fetches the committed records as a client does, and returns the offset after them.
-func (c *cluster) readPartition(id wire.PartitionID) (records []wire.Record, next wire.Offset) {
-	_, end := c.bounds(id)
-	for deadline := c.Now.Mono + healTime; next < end && c.Violation == ""; {
-		at := wire.FetchPartition{Topic: id.Topic, Partition: id.Partition, Offset: next, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}
-		resp := new(wire.FetchResponse)
-		c.expect(c.askLeader(id, &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: at.MaxBytes, ReadCommitted: true, Partitions: []wire.FetchPartition{at}}, resp))
-		switch r := resp.Partitions[0]; {
-		case r.Code == wire.CodeOutOfRange && r.LogStart > next:
-			next = r.LogStart
-		case r.Code == wire.CodeOK && r.Next > next:
-			records, next = c.appendCommitted(records, r.Data, r.Aborted, next), r.Next
-		case r.Code != wire.CodeOK && !r.Code.Retriable() || c.Now.Mono > deadline:
-			c.Violate("%s: read at offset %d: %v", c.name(id), next, r.Code)
-		default:
-			c.Run(c.Now.Mono + 100*time.Millisecond)
-		}
-	}
-	return records, next
-}
-
-// appendCommitted appends the records of a fetch response from an offset on.
-func (c *cluster) appendCommitted(records []wire.Record, data []byte, aborted []wire.AbortedTxn, from wire.Offset) []wire.Record {
-	for _, b := range c.logs.splitBatches(slices.Clone(data)) {
-		if b.Control() || slices.ContainsFunc(aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
-			continue
-		}
-		c.expect(b.Records(new(wire.Decoder), func(record *wire.Record) error {
-			if kept := *record; kept.Offset >= from {
-				kept.Headers = slices.Clone(kept.Headers)
-				records = append(records, kept)
-			}
-			return nil
-		}))
-	}
-	return records
 }

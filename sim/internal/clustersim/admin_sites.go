@@ -33,7 +33,7 @@ func (a *admin) steer(action wire.MirrorAction) error {
 			req.Spec.Topics = append(req.Spec.Topics, delayTopic)
 		}
 	}
-	err := a.standby.ask(req, new(wire.AlterMirrorResponse))
+	err := a.standby.newClient().ask(req, new(wire.AlterMirrorResponse))
 	a.Note(fmt.Sprintf("admin steers the mirror: %v", err), int64(action))
 	return err
 }
@@ -41,7 +41,7 @@ func (a *admin) steer(action wire.MirrorAction) error {
 // status returns a zero status if the standby has no mirror.
 func (a *admin) status() *wire.MirrorStatus {
 	resp := new(wire.DescribeMirrorsResponse)
-	a.standby.expect(a.standby.ask(new(wire.DescribeMirrorsRequest), resp))
+	a.standby.expect(a.standby.newClient().ask(new(wire.DescribeMirrorsRequest), resp))
 	if i := slices.IndexFunc(resp.Mirrors, func(m wire.MirrorStatus) bool { return m.Spec.Name == mirroredTopic }); i >= 0 {
 		return &resp.Mirrors[i]
 	}
@@ -52,7 +52,11 @@ func (a *admin) status() *wire.MirrorStatus {
 func (a *admin) startMirror() {
 	a.until(func() string {
 		if err := a.steer(wire.MirrorCreate); err != nil {
-			a.giveUpCopy(err.Error())
+			if strings.Contains(err.Error(), "mirror.role=sealed") { // the source looks as if the drill had been a takeover
+				a.unsealAll()
+			} else {
+				a.giveUpCopy(err.Error())
+			}
 			return "the mirror is refused: " + err.Error()
 		}
 		return ""
@@ -274,7 +278,7 @@ func (a *admin) restoreTopic(site *cluster, name string) bool {
 		a.checkWrite(site, copyName)
 	}
 	if k := kindOf(name); name != delayTopic && !k.madeByBrokers() {
-		a.checkRecords(site.readTopic(copyName), b.ledger, func(r *owedRecord) bool { return r.topic == name && r.due == 0 })
+		a.checkRecords(site.newClient().readTopic(copyName), b.ledger, func(r *owedRecord) bool { return r.topic == name && r.due == 0 })
 	}
 	return true
 }

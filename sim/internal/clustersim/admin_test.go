@@ -65,10 +65,10 @@ func TestAdminSeeds(t *testing.T) {
 }
 
 // adminScript gives chosen commands in place of random ones, after five seconds of writes. All checks apply.
-func adminScript(t *testing.T, plan adminPlan, withStandby bool, commands func(a *admin)) {
+func adminScript(t *testing.T, plan adminPlan, commands func(a *admin)) {
 	t.Helper()
 	testenv.Medium(t)
-	a := newAdmin(newCluster(1, nil), plan, withStandby)
+	a := newAdmin(1, nil, plan)
 	r := a.play(func() {
 		a.pass(5 * time.Second)
 		commands(a)
@@ -88,7 +88,7 @@ func (a *admin) must(command string, site *cluster, topic string) {
 
 func (a *admin) findings(site *cluster) (kinds []string) {
 	resp := new(wire.HealthResponse)
-	site.expect(site.ask(new(wire.HealthRequest), resp))
+	site.expect(site.newClient().ask(new(wire.HealthRequest), resp))
 	for _, f := range resp.Findings {
 		kinds = append(kinds, f.Kind)
 	}
@@ -97,12 +97,12 @@ func (a *admin) findings(site *cluster) (kinds []string) {
 
 func TestTimeOutsArriveAfterTheirDelayTopicIsDeleted(t *testing.T) {
 	for _, command := range []string{"delete to the trash", "delete"} {
-		adminScript(t, adminPlan{distant: true}, false, func(a *admin) { a.must(command, a.active, delayTopic) })
+		adminScript(t, adminPlan{distant: true}, func(a *admin) { a.must(command, a.active, delayTopic) })
 	}
 }
 
 func TestDeletionOfADelayTopicWaitsForAFailover(t *testing.T) {
-	adminScript(t, adminPlan{distant: true}, false, func(a *admin) {
+	adminScript(t, adminPlan{distant: true}, func(a *admin) {
 		site := a.active
 		controller := site.node(wire.NodeID(site.nodes[0].process.b.Quorum().Leader.ID))
 		shard := site.shardOf(coord.DelaysTopic, wire.PartitionID{Topic: site.image.Topic(targetTopic).ID}.String())
@@ -125,7 +125,7 @@ func TestDeletionOfADelayTopicWaitsForAFailover(t *testing.T) {
 }
 
 func TestPromotionTakesTheBatchOfADelayTopicThatItMayNotSeal(t *testing.T) {
-	adminScript(t, adminPlan{distant: true, withheld: true}, true, func(a *admin) {
+	adminScript(t, adminPlan{distant: true, withheld: true, standby: true}, func(a *admin) {
 		a.pass(6 * time.Second)
 		a.clients.pause()
 		a.pass(500 * time.Millisecond)
@@ -134,14 +134,14 @@ func TestPromotionTakesTheBatchOfADelayTopicThatItMayNotSeal(t *testing.T) {
 }
 
 func TestRestoreOfAStandbyOpensItsDelayTopic(t *testing.T) {
-	adminScript(t, adminPlan{}, true, func(a *admin) {
+	adminScript(t, adminPlan{standby: true}, func(a *admin) {
 		a.must("back up", a.standby, delayTopic)
 		a.must("restore a topic", a.standby, delayTopic)
 	})
 }
 
 func TestNothingWaitsForATopicInTheTrash(t *testing.T) {
-	adminScript(t, adminPlan{strict: true}, false, func(a *admin) {
+	adminScript(t, adminPlan{strict: true}, func(a *admin) {
 		a.pass(10 * time.Second) // for keys that wait behind dead letters
 		for _, name := range []string{delayTopic, targetTopic, queueTopic} {
 			a.must("delete to the trash", a.active, name)
@@ -155,7 +155,7 @@ func TestNothingWaitsForATopicInTheTrash(t *testing.T) {
 }
 
 func TestDeadLettersAreMirroredWithoutTheirRetryTopic(t *testing.T) {
-	adminScript(t, adminPlan{}, true, func(a *admin) {
+	adminScript(t, adminPlan{standby: true}, func(a *admin) {
 		a.pass(10 * time.Second)
 		a.clients.pause()
 		a.pass(2 * time.Second) // so that no further letter brings the retry topic back
@@ -168,7 +168,7 @@ func TestDeadLettersAreMirroredWithoutTheirRetryTopic(t *testing.T) {
 }
 
 func TestHealthNamesASealedDelayTopicWithAnOpenTarget(t *testing.T) {
-	adminScript(t, adminPlan{}, true, func(a *admin) {
+	adminScript(t, adminPlan{standby: true}, func(a *admin) {
 		for _, sealed := range []bool{true, false} {
 			a.setSealed(delayTopic, sealed)
 			for _, site := range a.sites() { // in the standby it is sealed as long as its target is a copy

@@ -125,13 +125,13 @@ func (a *admin) removing(site *cluster, command func() bool) bool {
 	return ok
 }
 
-func inTrash(site *cluster, name string) bool {
-	t := site.image.AnyTopic(name)
+func inTrash(image *coord.Image, name string) bool {
+	t := image.AnyTopic(name)
 	return t != nil && t.Trashed()
 }
 
 func (a *admin) undelete(site *cluster, name string) bool {
-	if !inTrash(site, name) || !a.command(site, &wire.AlterTopicRequest{Request: site.newID(), Action: wire.TopicUndelete, Name: name}) {
+	if !inTrash(site.image, name) || !a.command(site, &wire.AlterTopicRequest{Request: site.newID(), Action: wire.TopicUndelete, Name: name}) {
 		return false
 	}
 	if site == a.active {
@@ -141,7 +141,7 @@ func (a *admin) undelete(site *cluster, name string) bool {
 }
 
 func (a *admin) purge(site *cluster, name string) bool {
-	return inTrash(site, name) && a.removing(site, func() bool {
+	return inTrash(site.image, name) && a.removing(site, func() bool {
 		return a.command(site, &wire.AlterTopicRequest{Request: site.newID(), Action: wire.TopicPurge, Name: name})
 	})
 }
@@ -171,42 +171,17 @@ func (a *admin) trim(site *cluster, name string) bool {
 		return false
 	}
 	id := wire.PartitionID{Topic: t.ID, Partition: a.Rand("admin").Int32N(int32(len(t.States)))}
-	start, end := site.bounds(id)
+	start, end := site.newClient().bounds(id)
 	return end > start && a.trimBefore(site, name, id, end-wire.Offset(a.Rand("admin").Int64N(int64(end-start+1)/2)))
 }
 
 func (a *admin) trimBefore(site *cluster, name string, id wire.PartitionID, before wire.Offset) bool {
-	ok := a.accepted(site.askLeader(id, &wire.TrimRequest{Topic: id.Topic, Partition: id.Partition, Before: before}, new(wire.TrimResponse)))
+	ok := a.accepted(site.newClient().askLeader(id, &wire.TrimRequest{Topic: id.Topic, Partition: id.Partition, Before: before}, new(wire.TrimResponse)))
 	if ok || a.Now.Mono < a.faultsEnd { // an earlier attempt may yet arrive
 		a.ledger.trim(name, id.Partition, before, a.Now.Wall)
 		a.disturbed[name] = true
 	}
 	return ok
-}
-
-// askLeader is ask for a request to the leader of a partition.
-func (c *cluster) askLeader(id wire.PartitionID, req, resp wire.Message) (err error) {
-	c.await(c.name(id)+" has no leader that responds", func(done func()) {
-		c.newClient().insistAt(id, req, resp, func(failure error) {
-			err = failure
-			done()
-		})
-	})
-	return err
-}
-
-// bounds returns the log start and the last stable offset of a partition.
-func (c *cluster) bounds(id wire.PartitionID) (start, stable wire.Offset) {
-	c.settle(healTime, func() string {
-		if leader := c.image.Partition(id).Leader; leader != wire.NoNode {
-			if v := c.node(leader).view(id); v != nil && v.Committed >= v.EpochStart {
-				start, stable = v.Start, v.Stable
-				return ""
-			}
-		}
-		return c.name(id) + " has no leader"
-	})
-	return start, stable
 }
 
 // prune applies the site's own export, less one topic. Only a topic that the plan names may go.
@@ -215,19 +190,19 @@ func (a *admin) prune(site *cluster, name string) bool {
 		return false
 	}
 	req := manageapi.FileRequest{Only: []string{"topics"}, Prune: true}
-	text, err := askManage[string](site, manageapi.Export, req)
+	text, err := askManage[string](site.newClient(), manageapi.Export, req)
 	site.expect(err)
 	section := regexp.MustCompile(`(?m)^\[topic ` + regexp.QuoteMeta(name) + `\]\n(.+\n)*`)
 	req.Text = section.ReplaceAll([]byte(text), nil)
 	before := site.image
-	plan, err := askManage[manageapi.FileResult](site, manageapi.Plan, req)
+	plan, err := askManage[manageapi.FileResult](site.newClient(), manageapi.Plan, req)
 	if !a.accepted(err) {
 		return false
 	}
 	ok := a.removing(site, func() bool {
 		for result := plan; result.Remaining > 0 && err == nil && a.Violation == ""; {
 			req.Approved = result.Approved
-			result, err = askManage[manageapi.FileResult](site, manageapi.Apply, req)
+			result, err = askManage[manageapi.FileResult](site.newClient(), manageapi.Apply, req)
 		}
 		return a.accepted(err)
 	})
@@ -240,21 +215,12 @@ func (a *admin) prune(site *cluster, name string) bool {
 	return ok
 }
 
-// askManage is manage for scripts.
-func askManage[T any](site *cluster, action string, body any) (result T, err error) {
-	resp := new(wire.ManageResponse)
-	if err = site.ask(manageapi.Request(action, body), resp); err == nil && site.Violation == "" {
-		err = manageapi.Decode(resp.Body, &result)
-	}
-	return result, err
-}
-
 func (a *admin) configureQueue() {
 	order := "key"
 	if a.plan.strict {
 		order = "strict"
 	}
-	_, err := askManage[struct{}](a.active, manageapi.AlterGroup, manageapi.AlterGroupRequest{Request: a.active.newID(), Group: queueGroup, Set: []manageapi.GroupSetting{
+	_, err := askManage[struct{}](a.active.newClient(), manageapi.AlterGroup, manageapi.AlterGroupRequest{Request: a.active.newID(), Group: queueGroup, Set: []manageapi.GroupSetting{
 		{Name: "share.order", Value: order}, {Name: "share.auto.offset.reset", Value: "earliest"}, {Name: "share.delivery.count.limit", Value: "0"},
 		{Name: "share.record.lock.duration.ms", Value: "2000"}, {Name: "share.heartbeat.interval.ms", Value: "400"}, {Name: "share.session.timeout.ms", Value: "3000"},
 	}})

@@ -57,13 +57,9 @@ type backupStore struct {
 	encrypted bool
 }
 
-// allowBackups is for a cluster that has an object store.
-func (c *cluster) allowBackups() *backupStore {
-	s := &backupStore{c: c}
-	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
-		config.BackupRoot, s.fs, s.encrypted = backupURL, env.TierFS, config.StoreKeyFile != ""
-	})
-	return s
+// configure lets a broker take backups. It must follow the configuration of addObjectStore.
+func (s *backupStore) configure(config *broker.Config, env *broker.Env) {
+	config.BackupRoot, s.fs, s.encrypted = backupURL, env.TierFS, config.StoreKeyFile != ""
 }
 
 // newCluster returns a cluster without nodes, into which a backup can be restored.
@@ -90,7 +86,8 @@ func runBackups(seed uint64, trace io.Writer) world.Report {
 		if !w.bank.tiered {
 			c.addObjectStore()
 		}
-		w.store = c.allowBackups()
+		w.store = &backupStore{c: c}
+		c.configure = append(c.configure, w.store.configure)
 		c.chooseWorkloads(func(k workloadKind) bool { return k.name == "operator" || k.name == "audits" })
 		c.workloads = append(c.workloads, w.bank, w.delays, w.later, w.groups, w)
 		c.found(3, 3)

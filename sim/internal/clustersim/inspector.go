@@ -2,6 +2,7 @@ package clustersim
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -74,4 +75,21 @@ func (ins *inspector) intact(n wire.NodeID, v *repl.View) bool {
 		_, err = readView(v)
 	}
 	return err == nil && len(v.Log.Damage()) == 0
+}
+
+// appendCommitted appends the records of a fetch response from an offset on.
+func (ins *inspector) appendCommitted(records []wire.Record, data []byte, aborted []wire.AbortedTxn, from wire.Offset) []wire.Record {
+	for _, b := range ins.splitBatches(slices.Clone(data)) {
+		if b.Control() || slices.ContainsFunc(aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
+			continue
+		}
+		ins.c.expect(b.Records(new(wire.Decoder), func(record *wire.Record) error {
+			if kept := *record; kept.Offset >= from {
+				kept.Headers = slices.Clone(kept.Headers)
+				records = append(records, kept)
+			}
+			return nil
+		}))
+	}
+	return records
 }

@@ -115,7 +115,8 @@ func (c *cluster) maybeDisturb() {
 
 func restoreShares(c *cluster) {
 	c.addObjectStore()
-	store := c.allowBackups()
+	store := &backupStore{c: c}
+	c.configure = append(c.configure, store.configure)
 	w := newShares(c).(*shares)
 	c.found(3, 3)
 	w.startCopied()

@@ -112,7 +112,7 @@ func (r *letterRun) readLetters() {
 			r.readLetters()
 		case len(resp.Partitions[0].Data) > 0:
 			p := resp.Partitions[0]
-			r.records, r.end = r.w.c.appendCommitted(r.records, p.Data, p.Aborted, r.end), p.Next
+			r.records, r.end = r.w.c.logs.appendCommitted(r.records, p.Data, p.Aborted, r.end), p.Next
 			r.readLetters()
 		case slices.ContainsFunc(r.records, selected):
 			r.move()
