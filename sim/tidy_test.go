@@ -92,7 +92,7 @@ var testHelpers = []string{"sim/script", "sim/testca", "sim/testcluster", "sim/t
 var testArrows = map[string][]string{
 	"client":     {"internal/keyindex", "broker", "storage", "coord"},
 	"client/cli": {"broker", "storage"},
-	"broker":     {"internal/transport", "client"},
+	"broker":     {"internal/transport", "client", "internal/harness/launch"},
 	"bench":      {"broker", "storage", "sim/teralogtest"},
 	"sim":        {"golang.org/x/sys"}, // mounts
 }
