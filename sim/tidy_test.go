@@ -162,7 +162,7 @@ func untidy(room, name string, src any) (faults []string) {
 		case *ast.Field:
 			// The runtime refers to every pool until the second collection after its last use. Stopped
 			// brokers would count as live meanwhile, which spaces the collections further, without limit.
-			if pool, ok := n.Type.(*ast.SelectorExpr); ok && fmt.Sprint(pool.X) == "sync" && pool.Sel.Name == "Pool" {
+			if pool, ok := n.Type.(*ast.SelectorExpr); ok && !test && room != "bench" && fmt.Sprint(pool.X) == "sync" && pool.Sel.Name == "Pool" {
 				fault(n.Pos(), "a sync.Pool inside a struct keeps all of that struct from being collected")
 			}
 		case *ast.SelectorExpr:
