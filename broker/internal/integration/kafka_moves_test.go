@@ -88,7 +88,7 @@ func TestLogDirs(t *testing.T) {
 		to := len(before[0].Topics)
 		c.expect([]any{len(before), before[0].TotalBytes > 0, before[1-to].Topics[0].Partitions[0].Bytes > 1000}, "[2 true true]")
 		c.expect(move("/none", 0), protocol.LogDirNotFound)
-		c.expect(move(before[to].Path, 1), protocol.ReplicaNotAvailable)
+		c.expect(move(before[to].Path, 1), protocol.UnknownTopicOrPartition)
 		c.expect(move(before[to].Path, 0), protocol.OK)
 		time.Sleep(5 * time.Second)
 		c.expect([]any{dirs()[to].Topics, dirs()[1-to].Topics}, []any{before[1-to].Topics, "[]"})

@@ -131,7 +131,7 @@ func TestBrokerSettings(t *testing.T) {
 		c.expect(c.configure(brokerResource, "1", "log.retention.ms=1"), protocol.InvalidRequest)
 		c.expect(c.configure(brokerResource, "9", throttle+"=1"), protocol.InvalidRequest)
 		c.expect(c.configure(brokerResource, "", "num.io.threads=1"), protocol.InvalidRequest)
-		c.expect(c.configure(brokerResource, "", "log.retention.ms=x", throttle), protocol.InvalidConfig)
+		c.expect(c.configure(brokerResource, "", "log.retention.ms=x", throttle), protocol.InvalidRequest)
 		c.expect(admin.Throttle(cluster.Broker(1).Image()), 7000)
 	})
 }

@@ -90,6 +90,9 @@ func (c *Coordinator) MovesBack(name string, offsets []wire.GroupOffset, done fu
 // checkCommit returns the group to commit to, which may not be created yet.
 func (s *machine) checkCommit(who wire.GroupMember, offsets []wire.GroupOffset, transactional bool) (*group, error) {
 	if who.Member != "" && !mem.Mutant("stale commit accepted") {
+		if g := s.groups[who.Group]; g != nil && g.isConsumer() {
+			who.Instance = "" // as in Kafka, a replaced member is unknown to a commit, and fenced by its heartbeat
+		}
 		g, m, err := s.member(who)
 		if err == nil {
 			err = g.checkGeneration(m, who.Generation, offsets, transactional)
