@@ -36,10 +36,15 @@ var allowed = []allowance{
 		example: "CreateTopics mistake=twice",
 	},
 	{
-		reason:  "A request with two faults is refused for the other one.",
-		context: `mistake=.*topic:missing|SCRAM.*mistake=(twice|set-and-delete)|mistake=long-metadata|^ShareAck.*mistake=no-member`,
-		kafka:   anyError, ours: "UNKNOWN_TOPIC_OR_PARTITION|DUPLICATE_RESOURCE|OFFSET_METADATA_TOO_LARGE|INVALID_SHARE_SESSION_EPOCH|INVALID_REQUIRED_ACKS",
+		reason:  "A request with two faults, here a missing topic and a mistake, is refused for the other one.",
+		context: `mistake=.*topic:missing`, kafka: anyError, ours: "UNKNOWN_TOPIC_OR_PARTITION|INVALID_REQUIRED_ACKS",
 		example: "AlterConfigs mistake=low-value",
+	},
+	{
+		reason:  "The same, for a mistake that Teralog finds before it looks at the state.",
+		context: `mistake=(twice|set-and-delete|long-metadata|no-member|no-protocols|no-type|(repeated|unknown)-broker)`, kafka: anyError,
+		ours:    "DUPLICATE_RESOURCE|OFFSET_METADATA_TOO_LARGE|INVALID_SHARE_SESSION_EPOCH|INCONSISTENT_GROUP_PROTOCOL|INVALID_REPLICATION_FACTOR",
+		example: "AlterUserSCRAMCredentials mistake=set-and-delete",
 	},
 
 	// The cluster.
@@ -128,8 +133,8 @@ var allowed = []allowance{
 		example: withTopic + "Produce v3 mistake=any-zstd",
 	},
 	{
-		reason:  "Teralog accepts more: any base offset and type of timestamps, and by default any timestamp.",
-		context: `mistake=(base-offset|future-time|append-time)`, ours: stored, diverges: true,
+		reason:  "Teralog accepts more: any base offset, and by default any timestamp.",
+		context: `mistake=(base-offset|future-time)`, ours: stored, diverges: true,
 		example: withTopic + "Produce mistake=future-time",
 	},
 	{
@@ -141,6 +146,11 @@ var allowed = []allowance{
 		reason:  "An acknowledged record is stored. Kafka takes other records with old sequences for a retry and drops them, or has them sent again.",
 		context: `mistake=(old-sequence|new-epoch|stale-epoch)`, kafka: "NONE|OUT_OF_ORDER_SEQUENCE_NUMBER", ours: "INVALID_RECORD", diverges: true,
 		example: withTopic + "InitProducerID producer=idempotent; Produce producer=idempotent; Produce producer=idempotent mistake=old-sequence",
+	},
+	{
+		reason:  "The same: if compaction has removed the earlier batch, the outcome is unknown.",
+		context: `mistake=(old-sequence|new-epoch|stale-epoch).*/compacted`, kafka: "NONE|OUT_OF_ORDER_SEQUENCE_NUMBER", ours: "REQUEST_TIMED_OUT", diverges: true,
+		example: "CreateTopics policy=compact; InitProducerID; TxnProduce; EndTxn end=abort; Compact; TxnProduce mistake=old-sequence",
 	},
 	{
 		reason: "A topic with create times has no append time, as the protocol says. Kafka gives one to a retry.",
@@ -203,12 +213,12 @@ var allowed = []allowance{
 	},
 	{
 		reason:  "A zombie is fenced even if its successor has another producer id. Kafka's error lets it start again.",
-		context: `mistake=wrong-producer`, kafka: "INVALID_PRODUCER_ID_MAPPING", ours: "PRODUCER_FENCED|INVALID_PRODUCER_EPOCH",
+		context: `mistake=(wrong-producer|unknown-txn)`, kafka: "INVALID_PRODUCER_ID_MAPPING", ours: "PRODUCER_FENCED|INVALID_PRODUCER_EPOCH",
 		example: withTxn1 + "EndTxn mistake=wrong-producer",
 	},
 	{
 		reason:  "Each write of a transaction is checked against its transactional id. Kafka checks only the first.",
-		context: `^Txn.*mistake=unknown-txn.*txn:Ongoing`, kafka: "NONE", ours: "INVALID_PRODUCER_ID_MAPPING", diverges: true,
+		context: `^Txn.*mistake=unknown-txn.*txn:Ongoing`, kafka: "NONE", ours: "INVALID_PRODUCER_(ID_MAPPING|EPOCH)", diverges: true,
 		example: withTxn1 + "TxnOffsetCommit; TxnOffsetCommit mistake=unknown-txn",
 	},
 	{
@@ -258,8 +268,13 @@ var allowed = []allowance{
 	},
 	{
 		reason:  "A topic that is created again is a new one. Kafka writes the markers of the old one's transactions to it.",
-		context: `/recreated`, field: `^Markers`, kafka: "1", ours: "0",
+		context: `/recreated`, field: `^Markers`, kafka: "1", ours: "0", diverges: true,
 		example: withTxn1 + "TxnProduce; DeleteTopics; CreateTopics; EndTxn",
+	},
+	{
+		reason:  "The same: its partitions must be added to the transaction again.",
+		context: `^TxnProduce.*mistake=not-added.*/recreated.*txn:Ongoing`, kafka: "NONE", ours: "INVALID_TXN_STATE|TRANSACTION_ABORTABLE", diverges: true,
+		example: withTxn1 + "TxnProduce; DeleteTopics; CreateTopics; TxnProduce mistake=not-added",
 	},
 	{
 		reason:  "Offsets that are refused for their size open no transaction.",

@@ -74,7 +74,7 @@ func (s *side) collectFrom(m *member) {
 		for _, peer := range joined.Members {
 			c.peers = append(c.peers, peer.MemberID)
 		}
-	case joined.ErrorCode == kerr.UnknownMemberID.Code && req.(*kmsg.JoinGroupRequest).MemberID == m.id:
+	case joined.ErrorCode == kerr.UnknownMemberID.Code && s.errs(""):
 		m.id = ""
 	}
 }

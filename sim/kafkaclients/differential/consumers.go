@@ -35,8 +35,8 @@ func consumerGroupHeartbeat(s *side) {
 	req := &kmsg.ConsumerGroupHeartbeatRequest{Group: s.groupName(), MemberID: who.id, MemberEpoch: who.epoch, RebalanceTimeoutMillis: -1, Topics: m.owned}
 	joins := !s.errs("unknown-member") && (m.epoch <= 0 || s.is("do", "rejoin"))
 	switch {
-	case joins && s.errs("unknown-group"):
-		return
+	case joins && (s.errs("unknown-group") || s.errs("no-member") && m.id != ""):
+		return // it would add a member that no step controls
 	case joins:
 		s.fillJoin(req, m)
 	case s.is("do", "leave"):

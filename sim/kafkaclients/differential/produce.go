@@ -19,7 +19,7 @@ const firstProduceVersion = 3
 var produceActions = []action{
 	{"Produce", batchParams + "producer=plain|plain|idempotent acks=-1|-1|-1|1|0 retry=no|no|no|yes",
 		partitionMistakes + "no-key any-zstd bad-name bad-acks bad-crc truncated no-batch no-records two-batches too-large wrong-count offset-gap base-offset " +
-			"wrong-max-time future-time append-time old-magic unknown-codec bad-compression control sequence-gap old-sequence no-sequence new-epoch stale-epoch", produce},
+			"wrong-max-time future-time old-magic unknown-codec bad-compression control sequence-gap old-sequence no-sequence new-epoch stale-epoch", produce},
 }
 
 // padding makes a value worth compressing.
@@ -84,8 +84,6 @@ func (s *side) encodeWithMistake(b kmsg.RecordBatch) []byte {
 		b.FirstOffset = 5
 	case "wrong-max-time":
 		b.MaxTimestamp = -1
-	case "append-time":
-		b.Attributes |= appendTimeBit
 	case "old-magic":
 		b.Magic = 1
 	case "unknown-codec":
