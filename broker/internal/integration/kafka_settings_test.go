@@ -155,5 +155,10 @@ func TestManualPlacement(t *testing.T) {
 		for n, want := range []string{"[3 2]", "[3 1]", "[2 1]"} {
 			c.expect(c.describe().Partitions[n].Replicas, want)
 		}
+
+		// This broker has no replica of partition 0 that it could move.
+		dir := call[protocol.DescribeLogDirsResponse](c, protocol.DescribeLogDirs, &protocol.DescribeLogDirsRequest{}).Dirs[0].Path
+		move := &protocol.AlterReplicaLogDirsRequest{Dirs: []protocol.LogDirMoves{{Path: dir, Topics: inTopic[int32](0)}}}
+		c.expect(call[protocol.AlterReplicaLogDirsResponse](c, protocol.AlterReplicaLogDirs, move).Topics[0].Partitions[0].Code, protocol.ReplicaNotAvailable)
 	})
 }

@@ -17,7 +17,9 @@ import (
 func (s *side) state(next step) string {
 	has := func(param string) bool { return next.action.values(param) != nil }
 	var words []string
-	if has("topic") {
+	if mistake := next.args["mistake"]; mistake == "bad-name" || mistake == "unknown-topic" {
+		words = append(words, "topic:other")
+	} else if has("topic") {
 		words = append(words, "topic:"+s.topicNamed(next.arg("topic")).state())
 	} else if has("producer") {
 		words = append(words, "a:"+s.topicNamed("a").state(), "b:"+s.topicNamed("b").state())
