@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/broker/internal/job/tier"
@@ -83,16 +84,25 @@ func (t failback) includeTrimmed(co *task.Coro, forks []wire.Offset) error {
 	if err != nil {
 		return err
 	}
-	for n, start := range starts[t.source.ID][:min(len(forks), len(starts[t.source.ID]))] {
-		local, err := t.r.localOffset(co, wire.PartitionID{Topic: t.topic, Partition: int32(n)}, wire.Earliest, 0)
+	return host.Each(co, partitionsOf(t.topic, min(len(forks), len(starts[t.source.ID]))), func(co *task.Coro, id wire.PartitionID) error {
+		n := id.Partition
+		local, err := t.r.localOffset(co, id, wire.Earliest, 0)
 		if err != nil {
 			return fmt.Errorf("the start of partition %d: %w", n, err)
 		}
-		if local > start {
+		if start := starts[t.source.ID][n]; local > start {
 			forks[n] = min(forks[n], start)
 		}
+		return nil
+	})
+}
+
+// partitionsOf returns the ids of a topic's first partitions.
+func partitionsOf(topic wire.TopicID, count int) (ids []wire.PartitionID) {
+	for n := range int32(count) {
+		ids = append(ids, wire.PartitionID{Topic: topic, Partition: n})
 	}
-	return nil
+	return ids
 }
 
 // localOffset asks a partition's leader in this cluster. Only the kinds by time use at.
