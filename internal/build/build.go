@@ -6,7 +6,7 @@ import "runtime/debug"
 
 // Version returns the number of this release. The packages take it from the binary, and a test
 // compares it with the chart, the Ansible collection and the changelog.
-func Version() string { return "0.6.0" }
+func Version() string { return "0.7.0" }
 
 // Revision returns the commit of the main program, or "".
 func Revision() string {
