@@ -80,6 +80,9 @@ func planDeletions(ctx context.Context, c *client.Client, patterns topicPatterns
 			if s.Key == "protected" && s.Value == "true" && !leaveToBroker {
 				return nil, usageError("topic %[1]s is protected; to delete it, first run `teralog topic alter %[1]s -c protected=false`", t.Name)
 			}
+			if s.Key == "delay.target" && s.Value != "none" && records != 0 {
+				what += ", with any delayed records that " + s.Value + " cannot take now"
+			}
 			if s.Key == "trash.period" && s.Value != "none" {
 				what += ", which stays in the trash for " + s.Value
 			}

@@ -90,6 +90,21 @@ func TestTopic(t *testing.T) {
 
 // TestTopicDeleteAsks deletes with a person at a terminal, who must type the
 // topic's name.
+func TestTopicDeleteNamesDelayedRecords(t *testing.T) {
+	s := newShell(t)
+	s.run("topic create alarms", "")
+	s.run("topic create later -c delay.target=alarms", "")
+	s.run("topic delete alarms --yes", "")
+	const warning = "delayed records that alarms cannot take"
+	if out := s.run("topic delete later --dry-run", ""); strings.Contains(out, warning) {
+		t.Errorf("of an empty delay topic: %s", out)
+	}
+	s.run("produce later", "expire\n")
+	if out := s.run("topic delete later --dry-run", ""); !strings.Contains(out, warning) {
+		t.Errorf("of a blocked delay topic: %s", out)
+	}
+}
+
 func TestTopicDeleteAsks(t *testing.T) {
 	s := newShell(t)
 	s.run("topic create orders", "")

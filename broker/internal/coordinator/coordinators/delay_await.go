@@ -41,7 +41,7 @@ func (d *Delays) scanNext(scan *delay.Scan, deadline time.Duration, reply func(w
 }
 
 const (
-	// takeTimeout outlasts a failover. It is also how long the deletion of a delay topic without replicas takes.
+	// takeTimeout outlasts a failover. The deletion of a delay topic whose replicas are all down takes this long.
 	takeTimeout = 5 * time.Second
 	takePause   = 100 * time.Millisecond
 )
@@ -58,7 +58,7 @@ func (d *Delays) TakeAll(target *coord.Topic, done func()) {
 	cancel := d.node.After(takeTimeout, done)
 	var attempt func()
 	attempt = func() {
-		// A shard catches up before any cancellation, and this one has no keys. In a known session it would repeat its last response.
+		// A shard catches up before any cancellation, and this one has no keys. Each attempt needs a new session, or it gets the last response again.
 		req := brokerapi.CancelInShardRequest{Session: wire.DelaySession{ID: d.newID()}, Topic: target.ID, FirstAttempt: true}
 		d.coordinator.CancelKeys(req, func(resp brokerapi.CancelInShardResponse, err error) {
 			if (resp.More || wire.CodeOf(err).Retriable()) && d.node.Now().Mono < deadline {

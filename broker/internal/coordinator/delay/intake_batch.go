@@ -300,7 +300,7 @@ type outage uint8
 
 const (
 	noOutage    outage = iota
-	shortOutage        // a failover explains it
+	shortOutage        // a failover or a backlog explains it
 	longOutage
 )
 
@@ -358,12 +358,11 @@ func (s *intakes) resumeCatchUps() {
 		unheard := func(in *intake) bool { return in.hurried() && in.heardTurn < c.turn }
 		worst := noOutage
 		for _, in := range c.intakes {
-			switch {
-			case !c.patient || !s.stranded(in, c.turn):
-			case now < in.hurriedAt+urgentWithin:
-				worst = max(worst, shortOutage)
-			default:
+			switch stranded := c.patient && s.stranded(in, c.turn); {
+			case stranded && now >= in.hurriedAt+urgentWithin:
 				worst = longOutage
+			case stranded, c.all && (unheard(in) || in.answeredTurn < c.turn):
+				worst = max(worst, shortOutage)
 			}
 		}
 		if now < c.deadline && (worst != noOutage || slices.ContainsFunc(c.intakes, unheard)) {

@@ -32,7 +32,8 @@ type streamRig struct {
 	epoch   wire.Epoch
 	unready bool // its high watermark stays at the reader's position
 
-	segmentEnd wire.Offset // no read goes across it
+	segmentEnd    wire.Offset // no read goes across it
+	singleBatches bool        // each read returns one batch
 
 	requests, trims, appends int
 }
@@ -56,7 +57,7 @@ func (r *streamRig) read(from wire.Offset) []wire.FetchResult {
 	first, _ := slices.BinarySearchFunc(r.topic.batches, from, func(b wire.Batch, o wire.Offset) int { return int(b.NextOffset() - 1 - o) })
 	for _, b := range r.topic.batches[first:] {
 		result.Data = append(result.Data, b...)
-		if b.NextOffset() == r.segmentEnd {
+		if b.NextOffset() == r.segmentEnd || r.singleBatches {
 			break
 		}
 	}
@@ -214,6 +215,29 @@ func TestCancellationWithoutKeysTakesEveryRecord(t *testing.T) {
 	f("idle", func(r *streamRig) { r.run(time.Minute) })
 	f("taken at once", func(r *streamRig) { r.stream(batchAfter/2, 50) })
 	f("deferred", (*streamRig).untilDeferred)
+}
+
+func TestCancellationWithoutKeysAsksForMoreWhileRecordsRemain(t *testing.T) {
+	f := func(name string, prepare func(*streamRig)) {
+		t.Helper()
+		r := newStreamRig(t)
+		prepare(r)
+		more := false
+		r.c.CancelInShard(&brokerapi.CancelInShardRequest{Topic: 2000}, func(resp brokerapi.CancelInShardResponse, err error) { more = resp.More && err == nil })
+		r.run(2 * maxIntakeSilence)
+		if !more {
+			t.Errorf("%s: the response does not ask for another request", name)
+		}
+	}
+	f("the only replica is down", func(r *streamRig) {
+		r.topic.followers, r.down = 0, true
+	})
+	f("a backlog", func(r *streamRig) {
+		r.singleBatches = true
+		for n := range 3 * maxIntakeSilence / roundTrip {
+			r.produce(timeout(fmt.Sprint(n), "order", halfAnHour))
+		}
+	})
 }
 
 func TestBatchingDelaysNoRecord(t *testing.T) {
