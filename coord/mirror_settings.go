@@ -25,6 +25,10 @@ func overrideKey(topic wire.TopicID, setting string) string {
 	return fmt.Sprintf("%d/%s", topic, setting)
 }
 
+// holdRelease, in place of a setting in OverridesTable, says that a user has released the open hold of a copy.
+// The mirror removes the item once it has compared the copy with its source.
+const holdRelease = "hold.release"
+
 func overridden(i *Image, topic wire.TopicID, setting string) bool {
 	_, ok := i.Get(OverridesTable, overrideKey(topic, setting))
 	return ok
@@ -52,6 +56,9 @@ func (c AlterTopic) noteOverrides(d *decision, t *Topic) (AlterTopic, error) {
 		key := kafkaconfig.NativeKey(canonicalKey(given))
 		if overridden(d.image, t.ID, key) {
 			d.emit(itemSet{Op{Table: OverridesTable, Key: overrideKey(t.ID, key), Delete: true}})
+		}
+		if mirrored && byUser && key == KeyHold && t.Config.Hold {
+			d.emit(itemSet{Op{Table: OverridesTable, Key: overrideKey(t.ID, holdRelease)}})
 		}
 		// A copy keeps the value until the mirror replaces it: the default
 		// retention could delete records in between.

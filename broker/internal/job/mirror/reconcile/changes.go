@@ -127,7 +127,7 @@ func changedCopies(rec meta.Record, old, image *coord.Image) (names []string, re
 	for key := range image.ChangedKeys(old, coord.OverridesTable) {
 		id, _ := meta.SplitKey(key)
 		if t := image.TopicByID(id); t != nil {
-			names = append(names, t.Name)
+			names, relist = append(names, t.Name), relist || key == releaseKey(id)
 		}
 	}
 	return names, relist

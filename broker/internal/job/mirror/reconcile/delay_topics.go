@@ -81,14 +81,10 @@ func (h delayTopics) syncTwin(co *task.Coro, t wire.TopicMeta) error {
 	if _, linked := r.activeLink(target.Value); !linked {
 		return nil
 	}
-	if local != nil && local.Trashed() {
-		err := errors.New("this cluster has it in the trash, so a promotion would lack it; undelete or purge it")
-		if r.State == wire.MirrorDraining {
-			return host.Refusef("%v", err)
-		}
-		return err
+	if local != nil && local.Trashed() && r.State == wire.MirrorDraining {
+		return host.Refusef("this cluster has it in the trash, so a promotion would lack it; undelete or purge it")
 	}
-	if local != nil && r.dryRun {
+	if local != nil && (r.dryRun || local.Trashed()) {
 		return nil
 	}
 	commit := func(cmd coord.Command) error {
@@ -203,6 +199,23 @@ func (h delayTopics) unseal(co *task.Coro) error {
 		}
 		return nil // the source's operator has sealed it
 	}))
+}
+
+// lateSealTime exceeds the time for which a source holds back the seal of a target while it empties the delay topics.
+const lateSealTime = 6 * time.Second
+
+// awaitLateSeals repeats the end of a cancelled drain while the seal of a target may still take effect. It follows unseal.
+func (h delayTopics) awaitLateSeals(*task.Coro) error {
+	r := h.r
+	if r.Failure != "" || r.drainedFor() >= lateSealTime { // a refusal leaves no request under way
+		return nil
+	}
+	for _, t := range r.reconciler.delayTopics {
+		if _, linked := r.activeLink(t.target); linked && !r.reconciler.unsealed[t.target] {
+			return host.ErrWait
+		}
+	}
+	return nil
 }
 
 // reopen unseals this cluster's delay topics whose targets return to it.

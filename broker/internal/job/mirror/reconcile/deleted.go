@@ -1,7 +1,7 @@
 package reconcile
 
 import (
-	"slices"
+	"errors"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
@@ -12,53 +12,59 @@ import (
 
 // A mirror copies no deletion, so a copy can outlive its source topic. These steps follow listSource.
 
-// unlistedOf removes from links all but the active ones whose source topics the round's listing lacks.
-func (r *round) unlistedOf(links []meta.Link) []meta.Link {
+func (r *round) listedTopics() map[wire.TopicID]bool {
 	listed := map[wire.TopicID]bool{}
 	for _, t := range r.topics {
 		listed[t.ID] = true
 	}
-	return slices.DeleteFunc(links, func(l meta.Link) bool { return l.Promoted() || listed[l.Source] })
-}
-
-// lookUpSource returns OK, UNKNOWN_TOPIC or DENIED for a link's source topic. Unlike a
-// listing, it tells a deleted topic from a hidden one, and takes no word of a broker that lags.
-func (r *round) lookUpSource(co *task.Coro, l meta.Link) (wire.Code, error) {
-	topics, err := r.Upstream.CurrentMetadata(co, l.Topic.Name, []string{l.Topic.Name})
-	if len(topics) == 0 || topics[0].Code == wire.CodeOK && topics[0].ID != l.Source {
-		return wire.CodeUnknownTopic, err
-	}
-	return topics[0].Code, err
+	return listed
 }
 
 // checkDeleted refuses a planned promotion with a copy that would never drain, while the source stayed sealed.
 func (r *round) checkDeleted(co *task.Coro) error {
-	return host.Each(co, r.unlistedOf(meta.LinksOf(r.Image(), r.Name)), func(co *task.Coro, l meta.Link) error {
-		switch code, err := r.lookUpSource(co, l); {
+	listed := r.listedTopics()
+	for _, l := range meta.LinksOf(r.Image(), r.Name) {
+		if l.Promoted() || listed[l.Source] {
+			continue
+		}
+		// The listing may come from a broker that lags, and does not tell a deleted topic from a hidden one.
+		name := l.Topic.Name
+		topics, err := r.Upstream.CurrentMetadata(co, name, []string{name})
+		switch {
+		case errors.Is(err, wire.CodeDenied), len(topics) > 0 && topics[0].Code == wire.CodeDenied:
+			return host.Refusef("topic %s: the mirror's user may no longer see it; restore that right or delete its copy, and promote again", name)
 		case err != nil:
 			return err
-		case code == wire.CodeUnknownTopic:
-			return host.Refusef("topic %s: the source has deleted it; undelete it there or delete its copy, and promote again", l.Topic.Name)
-		case code == wire.CodeDenied:
-			return host.Refusef("topic %s: the mirror's user may no longer see it; restore that right or delete its copy, and promote again", l.Topic.Name)
-		}
-		return nil // the next listing has it
-	})
-}
-
-// followDeletedHolds ends the open hold that a copy has from a deleted topic, which cannot have had one
-// at its deletion. A release on the copy also waits for this step. A hold that was placed on the copy stays.
-func (r *round) followDeletedHolds(co *task.Coro) error {
-	var held []meta.Link
-	for _, l := range r.links {
-		if l.Topic.Config.Hold && r.Image().FollowsSource(l.Topic.ID, coord.KeyHold) {
-			held = append(held, l)
+		case len(topics) == 0 || topics[0].Code == wire.CodeUnknownTopic || topics[0].Code == wire.CodeOK && topics[0].ID != l.Source:
+			return host.Refusef("topic %s: the source has deleted it; undelete it there or delete its copy, and promote again", name)
 		}
 	}
-	return host.Each(co, r.unlistedOf(held), func(co *task.Coro, l meta.Link) error {
-		if code, err := r.lookUpSource(co, l); err != nil || code != wire.CodeUnknownTopic {
-			return err
+	return nil
+}
+
+// releaseKey names the item of coord.OverridesTable that the controller stores when a user releases the hold of a copy.
+func releaseKey(topic wire.TopicID) string { return meta.TopicPrefix(topic) + "hold.release" }
+
+// finishReleases ends the open hold of a copy whose source topic is gone, if a user has asked for that. The
+// source's word alone is not enough, since it may have lost the topic. Other copies follow their source's hold.
+func (r *round) finishReleases(co *task.Coro) error {
+	var released []meta.Link
+	for _, l := range r.links {
+		if _, asked := r.Image().Get(coord.OverridesTable, releaseKey(l.Topic.ID)); asked && !l.Promoted() {
+			released = append(released, l)
 		}
-		return r.alterCopy(co, l.Topic.Name, coord.AlterTopic{ID: l.Topic.ID, Set: []wire.Setting{{Key: coord.KeyHold, Value: "off"}}})
+	}
+	if len(released) == 0 {
+		return nil
+	}
+	listed := r.listedTopics()
+	return host.Each(co, released, func(co *task.Coro, l meta.Link) error {
+		if !listed[l.Source] && r.Image().FollowsSource(l.Topic.ID, coord.KeyHold) {
+			off := coord.AlterTopic{ID: l.Topic.ID, Set: []wire.Setting{{Key: coord.KeyHold, Value: "off"}}}
+			if err := r.alterCopy(co, l.Topic.Name, off); err != nil {
+				return err
+			}
+		}
+		return r.PutAll(co, r.Submit, []coord.Op{{Table: coord.OverridesTable, Key: releaseKey(l.Topic.ID), Delete: true}})
 	})
 }

@@ -25,7 +25,7 @@ func (r *round) runKafka(co *task.Coro) error {
 	switch r.Stage() {
 	case meta.Running:
 		return co.Steps(r.Confirm, r.observe, r.recordFailures, r.listSource,
-			r.tolerate(r.syncTopics), r.tolerate(r.followDeletedHolds), r.tolerate(r.syncGroups), r.tolerate(acls.Sync),
+			r.tolerate(r.syncTopics), r.tolerate(r.finishReleases), r.tolerate(r.syncGroups), r.tolerate(acls.Sync),
 			r.tolerate(doubtResolver{r}.resolve))
 	case meta.Draining:
 		if err := co.Steps(d.pause, r.Confirm); err != nil {

@@ -191,6 +191,9 @@ func (r *round) setSourceRole(co *task.Coro, topics []wire.TopicMeta, role strin
 		if err == nil && slices.Contains(d.Settings, sealed) != (role == sealed.Value) {
 			req := &wire.AlterTopicRequest{Name: t.Name, Set: set, ValidateOnly: r.dryRun}
 			err = r.Upstream.Ask(co, req, new(wire.AlterTopicResponse))
+			if err == nil && role != sealed.Value {
+				r.reconciler.unsealed[t.Name] = true
+			}
 		}
 		return host.About("topic "+t.Name, err)
 	})

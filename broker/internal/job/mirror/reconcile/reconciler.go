@@ -42,6 +42,7 @@ type Reconciler struct {
 	delayTopics                map[wire.TopicID]*sourceDelayTopic // by their ids in the source
 	began                      time.Duration                      // its first round
 	sealedAt                   time.Duration                      // when its drain had first sealed the source's topics
+	unsealed                   map[string]bool                    // the source's topics that it has opened again
 	overdue                    upstream.OffsetsByTopic            // the ends of a drained source, which must be stable at overdueAt
 	overdueAt                  time.Duration
 	delaysHeldAt, groupsHeldAt time.Duration // see unlessHeld
@@ -79,7 +80,10 @@ func newDryRun(s *host.Host, rec meta.Record) *round {
 
 // New returns one that does nothing until Tick.
 func New(in *upstream.Instance) *Reconciler {
-	return &Reconciler{in: in, weakened: map[wire.TopicID]string{}, void: map[wire.TopicID]voidTopic{}, delayTopics: map[wire.TopicID]*sourceDelayTopic{}}
+	return &Reconciler{
+		in: in, weakened: map[wire.TopicID]string{}, void: map[wire.TopicID]voidTopic{},
+		delayTopics: map[wire.TopicID]*sourceDelayTopic{}, unsealed: map[string]bool{},
+	}
 }
 
 // LeftOut names a topic of a handler that the mirror's user may not copy, or returns "".
@@ -154,7 +158,7 @@ func (r *round) run(co *task.Coro) error {
 		}
 		return r.endDrain(co, r.drainSource(co))
 	case meta.Resuming:
-		return co.Steps(r.Confirm, r.listSource, r.unsealSource, r.resume)
+		return co.Steps(r.Confirm, r.listSource, r.unsealSource, delayTopics{r}.awaitLateSeals, r.resume)
 	case meta.Choosing, meta.Recovering, meta.MovingDelays, meta.Forking:
 		return co.Steps(r.Confirm, delayTransfer{r}.giveBack, delayTransfer{r}.voidDelays, r.observe, r.promote)
 	case meta.Deleting:
@@ -180,7 +184,7 @@ func (m *Reconciler) followSource(co *task.Coro, r *round) error {
 	c.forgetListing()
 	stale := r.Upstream.StaleDescriptions
 	err := co.Steps(r.Confirm, r.observe, r.followPowerCuts, r.recordFailures, r.tolerate(delayTransfer{r}.voidDelays), r.listSource,
-		r.tolerate(r.syncTopics), r.tolerate(r.followDeletedHolds), r.tolerate(delayTopics{r}.sync),
+		r.tolerate(r.syncTopics), r.tolerate(r.finishReleases), r.tolerate(delayTopics{r}.sync),
 		r.tolerate(r.syncGroups), r.tolerate(r.copier().Sync), r.tolerate(r.compareProtections), r.renewHolds)
 	if err != nil || r.problem != nil {
 		return err

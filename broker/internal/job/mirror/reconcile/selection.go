@@ -108,20 +108,17 @@ func (h handlerTopics) addOrphanedLetters(co *task.Coro, groups []sourceGroup, a
 	for _, t := range r.topics {
 		mirrored[t.ID] = true
 	}
-	for _, g := range groups {
+	orphaned := slices.DeleteFunc(groups, func(g sourceGroup) bool {
 		t, ok := others[wire.DeadLetterTopic(g.name)]
-		if !ok || retrying[groupPart(g.name)] || h.copiedElsewhere(t) {
-			continue
-		}
+		return !ok || retrying[groupPart(g.name)] || h.copiedElsewhere(t)
+	})
+	return host.Each(co, orphaned, func(co *task.Coro, g sourceGroup) error {
 		offsets, err := r.fetchOffsets(co, g)
-		if err != nil {
-			return host.About("group "+g.name, err)
-		}
 		if slices.ContainsFunc(offsets, func(o wire.FetchedOffset) bool { return mirrored[o.ID.Topic] }) {
-			r.topics = append(r.topics, t)
+			r.topics = append(r.topics, others[wire.DeadLetterTopic(g.name)])
 		}
-	}
-	return nil
+		return host.About("group "+g.name, err)
+	})
 }
 
 // possibleReaders returns, by meta.SourcePart and in order, those of the groups that a retry topic's name may

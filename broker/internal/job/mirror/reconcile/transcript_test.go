@@ -112,7 +112,7 @@ func TestDelayTopicInTheStandbysTrashRefusesAPromotion(t *testing.T) {
 		west round           => west/orders: copy; west/later: sealed
 		west set later trash.period=3d
 		west delete later
-		west round           => problem: `+why+`
+		west round           =>
 		west promote         => INVALID_REQUEST: `+why+`
 		west undelete later
 		west promote         => draining
@@ -121,14 +121,32 @@ func TestDelayTopicInTheStandbysTrashRefusesAPromotion(t *testing.T) {
 
 func TestCopyOfADeletedTopicCanBeReleasedFromItsHold(t *testing.T) {
 	const held = "INVALID_REQUEST: topic orders is on hold; none of its records can be removed before `teralog topic hold orders --release`"
-	play(t, copying+`
-		west set orders hold=on
+	const release = `
 		east delete orders
 		west round
-		west delete orders   => `+held+`
+		west delete orders   => ` + held + `
 		west set orders hold=off
 		west round
 		west delete orders   =>
+	`
+	play(t, copying+"west set orders hold=on"+release)
+	play(t, "east set orders hold=on"+copying+"east set orders hold=off"+release)
+	play(t, "east set orders hold=on"+copying+`
+		west set orders hold=off                     # which the source's hold overrules, and which is then forgotten
+		west round
+		east set orders hold=off`+release)
+}
+
+func TestResumeUndoesALateSeal(t *testing.T) {
+	play(t, `east delay-topic later
+		west mirror
+		west round
+		west promote
+		west resume          => resuming
+		west round           =>
+		east set orders mirror.role=sealed           # the drain's request has waited for a delay coordinator
+		east wait 6s
+		west round           => east/orders: writable; running
 	`)
 }
 
