@@ -32,8 +32,8 @@ func (h *txnHandler) txnProducer(txnID string, id int64, epoch int16) txn.Produc
 
 // needsFenced reports whether the client must get PRODUCER_FENCED for a transaction that the coordinator
 // has aborted. That error ends its producer. Kafka Streams and Flink recover from no other, and sarama
-// would keep its old epoch after an abort. Both libraries give a fixed name on each connection, whereas
-// franz-go, which can go on, gives any name, and some versions none after they have reconnected.
+// would keep its old epoch after an abort. Java's client and sarama give a fixed name on each connection,
+// whereas franz-go, which can go on, gives any name, and some versions none after they have reconnected.
 func (h *txnHandler) needsFenced() bool {
 	name, _, _ := strings.Cut(h.software, " ")
 	return name == "apache-kafka-java" || name == "sarama"
