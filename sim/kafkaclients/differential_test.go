@@ -25,7 +25,7 @@ var (
 
 const (
 	fixedSeeds        = 500
-	parallelSequences = 8 // they mostly wait
+	parallelSequences = 16 // they mostly wait
 	maxFailures       = 5
 )
 

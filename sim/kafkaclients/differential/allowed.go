@@ -1,9 +1,11 @@
 package differential
 
+import "strings"
+
 // Patterns for values.
 const (
 	anyError = `[A-Z]+(_[A-Z]+)+`
-	stored   = `NONE|stored:[13] .*` // a write, with or without a response
+	dropped  = `stored:0 closed:true` // a refused write with acks=0
 )
 
 // Beginnings of examples.
@@ -124,22 +126,22 @@ var allowed = []allowance{
 	},
 	{
 		reason:  "Teralog accepts more: records without a key in a compacted topic.",
-		context: `mistake=no-key.*topic:compact`, ours: stored, diverges: true,
+		context: `mistake=no-key.*topic:compact`, kafka: "INVALID_RECORD|" + dropped, diverges: true,
 		example: "CreateTopics policy=compact; Produce mistake=no-key",
 	},
 	{
 		reason:  "Teralog accepts more: zstd before Produce 7.",
-		context: `^Produce v[3-6] .*mistake=any-zstd`, ours: stored, diverges: true,
+		context: `^Produce v[3-6] .*mistake=any-zstd`, kafka: "UNSUPPORTED_COMPRESSION_TYPE|" + dropped, diverges: true,
 		example: withTopic + "Produce v3 mistake=any-zstd",
 	},
 	{
 		reason:  "Teralog accepts more: any base offset, and by default any timestamp.",
-		context: `mistake=(base-offset|future-time)`, ours: stored, diverges: true,
+		context: `mistake=(base-offset|future-time)`, kafka: "INVALID_RECORD|INVALID_TIMESTAMP|" + dropped, diverges: true,
 		example: withTopic + "Produce mistake=future-time",
 	},
 	{
 		reason:  "Offsets are unique and ascend. Kafka stores a batch whose records lie outside its own range.",
-		context: `mistake=offset-gap`, ours: "INVALID_RECORD|stored:0 .*", diverges: true,
+		context: `mistake=offset-gap`, ours: "INVALID_RECORD|" + dropped, diverges: true,
 		example: withTopic + "Produce mistake=offset-gap",
 	},
 	{
@@ -431,6 +433,11 @@ var allowed = []allowance{
 		reason:  "An acknowledgement of a record that the session has not locked always gets the same error.",
 		context: `mistake=not-acquired`, ours: "INVALID_RECORD_STATE",
 		example: shareGroup + "ShareFetch; ShareAcknowledge mistake=not-acquired",
+	},
+	{
+		reason:  "Teralog accepts more: only the last delivery is made alone. Kafka already shrinks the one before.",
+		context: `^ShareFetch`, field: `Deliveries$`, ours: `.*#4.*`, diverges: true,
+		example: shareGroup + strings.Repeat("ShareFetch; ShareAcknowledge ack=release; ", 3) + "ShareFetch",
 	},
 	{
 		reason:  "A consumer gets only the records that it has acquired, so a part of a batch is rebuilt, without compression.",

@@ -23,8 +23,8 @@ var shareActions = []action{
 	{"ShareGroupDescribe", "operations=no|yes", "unknown-group empty-group twice", shareGroupDescribe},
 	{"ShareFetch", memberParam + "ack=none|none|accept|reject records=100|100|1", shareMistakes, shareFetch},
 	{"ShareAcknowledge", memberParam + ackParam + "close=no|no|no|yes", shareMistakes, shareAcknowledge},
-	{"DescribeShareGroupOffsets", partitionParam + "all=no|yes", "unknown-topic unknown-group empty-group", describeShareGroupOffsets}, // Kafka hangs on an unknown partition
-	{"AlterShareGroupOffsets", partitionParam + "offset=0|1|2", partitionMistakes + "empty-group", alterShareGroupOffsets},
+	{"DescribeShareGroupOffsets", partitionParam + "all=no|yes", "unknown-topic unknown-group empty-group", describeShareGroupOffsets},            // Kafka hangs on an unknown partition
+	{"AlterShareGroupOffsets", partitionParam + "offset=0|1|2", "unknown-topic unknown-partition also-topic empty-group", alterShareGroupOffsets}, // a negative partition damages Kafka's group
 	{"DeleteShareGroupOffsets", topicParam, "unknown-topic unknown-group empty-group", deleteShareGroupOffsets},
 }
 
