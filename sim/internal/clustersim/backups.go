@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -181,6 +182,9 @@ func (cl *client) runJob(r backupapi.Request, done func(backupapi.Job)) {
 			r.Action = backupapi.Status
 			cl.c.backOff(func() { cl.runJob(r, done) })
 		case j.State == backupapi.Done, j.Error == "it was cancelled":
+			done(j)
+		case j.Action == backupapi.Delete && strings.HasPrefix(j.Error, "not all of its objects were removed") && strings.HasSuffix(j.Error, syscall.EIO.Error()):
+			cl.c.Count("clean-up given up for a failing store") // each of its few attempts has met an injected error
 			done(j)
 		default:
 			cl.c.Violate("backup %s is %s: %s", j.Action, j.State, j.Error)
