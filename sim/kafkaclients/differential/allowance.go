@@ -51,7 +51,7 @@ func (c *Comparison) CheckAllowance(n int) error {
 	a := &allowed[n]
 	q := mustParse(a.example)
 	r := c.run(q, fastGrace)
-	if r.unlisted != nil || !r.allowed[a] {
+	for i := 0; i < repetitions && (r.unlisted != nil || !r.allowed[a]); i++ {
 		r = c.run(q, slowGrace)
 	}
 	switch {

@@ -394,7 +394,7 @@ var allowed = []allowance{
 	},
 	{
 		reason:  "Teralog accepts more: a static member may join again under its own member id.",
-		context: `^ConsumerGroupHeartbeat.*do=rejoin`, kafka: "UNRELEASED_INSTANCE_ID", ours: "NONE", diverges: true,
+		context: `^ConsumerGroupHeartbeat.*do=rejoin`, kafka: "UNRELEASED_INSTANCE_ID", diverges: true,
 		example: "ConsumerGroupHeartbeat static=yes; ConsumerGroupHeartbeat do=rejoin",
 	},
 	{

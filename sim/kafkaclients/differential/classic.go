@@ -1,7 +1,6 @@
 package differential
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -41,10 +40,10 @@ func (s *side) begin(m *member, req kmsg.Request) {
 	}()
 }
 
-// collect observes the responses that have become due, and then the group.
+// collect observes the responses that have become due, first that of the step's member, and then the group.
 func (s *side) collect() {
-	for _, name := range slices.Sorted(maps.Keys(s.members)) {
-		if m := s.members[name]; m.classic.waiting != nil {
+	for _, name := range []string{s.arg("member"), map[string]string{"m1": "m2", "m2": "m1"}[s.arg("member")]} {
+		if m := s.members[name]; m != nil && m.classic.waiting != nil {
 			s.collectFrom(m)
 		}
 	}

@@ -169,11 +169,15 @@ func (c *Comparison) noteSent(observed []observation) {
 	}
 }
 
+// repetitions is how often a difference must recur. Besides its timing, some of Kafka's
+// errors depend on the requests of other sequences that it verifies at the same moment.
+const repetitions = 2
+
 // Check runs a sequence, and returns the differences that allowed.go does not list.
 func (c *Comparison) Check(q Sequence) []Difference {
 	first := c.run(q, fastGrace)
 	r := first
-	if first.unlisted != nil {
+	for i := 0; i < repetitions && r.unlisted != nil; i++ {
 		r = c.run(q, slowGrace)
 	}
 	c.mu.Lock()

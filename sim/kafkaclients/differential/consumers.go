@@ -70,9 +70,16 @@ func consumerGroupHeartbeat(s *side) {
 	}
 	resp.Assignment = nil
 	s.observeResponse(resp)
-	for _, other := range s.members {
-		if resp.ErrorCode == 0 && other.id != "" && (other == m || m.id == "") {
-			s.catchUp(other)
+	if resp.ErrorCode == 0 {
+		// After a subscription has changed or differed, it is the assignor's choice who waits for whom.
+		if req.SubscribedTopicNames != nil {
+			s.resubscribed = s.resubscribed || s.subscribed != "" && s.subscribed != s.arg("topics")
+			s.subscribed = s.arg("topics")
+		}
+		if m.id == "" || s.resubscribed {
+			s.finishRebalance()
+		} else {
+			s.catchUp(m)
 		}
 	}
 	s.observeGroup()
@@ -118,6 +125,12 @@ func (s *side) followTopics() {
 		return
 	}
 	time.Sleep(time.Second + 4*s.grace) // Teralog looks for changes once a second
+	s.finishRebalance()
+	s.observeGroup()
+}
+
+// finishRebalance gives each member two turns: to release partitions, and to take them.
+func (s *side) finishRebalance() {
 	for range 2 {
 		for _, m := range s.members {
 			if m.id != "" {
@@ -125,7 +138,6 @@ func (s *side) followTopics() {
 			}
 		}
 	}
-	s.observeGroup()
 }
 
 func (s *side) subscription() (topics []string) {

@@ -136,6 +136,9 @@ func (s *side) write(req *kmsg.ProduceRequest, b *kmsg.RecordBatch, p *producer)
 		time.Sleep(2 * time.Millisecond) // so that append times differ
 		resp := s.exchange(&s.client, req).(*kmsg.ProduceResponse)
 		r := &resp.Topics[0].Partitions[0]
+		if r.ErrorCode != 0 && p != nil {
+			p.refused = true
+		}
 		if r.ErrorCode == 0 {
 			t.noteRecords(partition, r.BaseOffset, r.BaseOffset+int64(b.NumRecords))
 			if p != nil {

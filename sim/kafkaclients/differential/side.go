@@ -25,14 +25,16 @@ type side struct {
 	observed []observation     // in this step
 	aliases  map[string]string // the sequence's names for ids that the broker chose
 
-	topics    map[string]*topic // the latest with each name
-	producers map[string]*producer
-	members   map[string]*member
-	session   fetchSession
-	group     string // its type, state and size, such as "classic/Stable/2"
-	assignor  string // of all members, since Kafka breaks a tie at random
-	counter   int64  // makes values and timestamps distinct
-	hasUsers  bool   // a step has named a user
+	topics       map[string]*topic // the latest with each name
+	producers    map[string]*producer
+	members      map[string]*member
+	session      fetchSession
+	group        string // its type, state and size, such as "classic/Stable/2"
+	assignor     string // of all members, since Kafka breaks a tie at random
+	subscribed   string // the topics that a member named last
+	resubscribed bool   // members have named different topics
+	counter      int64  // makes values and timestamps distinct
+	hasUsers     bool   // a step has named a user
 }
 
 // An observation is a response, or something that follows from responses.

@@ -48,6 +48,7 @@ type producer struct {
 	current  identity
 	previous *identity             // before the last change
 	next     map[partitionID]int32 // sequences
+	refused  bool                  // one of its writes was
 	timesOut bool                  // each of its transactions does
 	txnState string                // as last described; "TimedOut" until the next InitProducerID
 }
@@ -193,6 +194,9 @@ func addPartitionsToTxn(s *side) {
 
 func txnProduce(s *side) {
 	s.withProducer(func(p *producer) {
+		if s.errs("not-transactional") && p.refused {
+			return // Kafka would go on expecting the refused batch's sequence in the next transaction
+		}
 		if s.is("producer", "txn1") && !s.errs("not-added") && !s.addPartition(p.txnID, p.current) && p.txnState != "TimedOut" {
 			return
 		}
@@ -217,6 +221,9 @@ func addOffsetsToTxn(s *side) {
 
 func txnOffsetCommit(s *side) {
 	s.withProducer(func(p *producer) {
+		if s.errs("not-added") && p.txnState == "Ongoing" {
+			return // adding another group may have added this one's partition of Kafka's offsets topic
+		}
 		if s.is("producer", "txn1") && !s.errs("not-added") && !s.addOffsets(p.txnID, p.current) && p.txnState != "TimedOut" {
 			return
 		}
