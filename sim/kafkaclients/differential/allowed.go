@@ -48,6 +48,16 @@ var allowed = []allowance{
 		ours:    "DUPLICATE_RESOURCE|OFFSET_METADATA_TOO_LARGE|INVALID_SHARE_SESSION_EPOCH|INCONSISTENT_GROUP_PROTOCOL|INVALID_REPLICATION_FACTOR",
 		example: "AlterUserSCRAMCredentials mistake=set-and-delete",
 	},
+	{
+		reason:  "The same, for an empty member id with the instance id of another member.",
+		context: `^ConsumerGroupHeartbeat.*mistake=no-member`, kafka: "FENCED_INSTANCE_ID|UNKNOWN_MEMBER_ID", ours: "INVALID_REQUEST",
+		example: "ConsumerGroupHeartbeat v0 static=yes; ConsumerGroupHeartbeat v0 do=pause mistake=no-member",
+	},
+	{
+		reason:  "The same, for an unknown transactional id of a member that has left.",
+		context: `^TxnOffsetCommit.*mistake=unknown-txn`, kafka: "UNKNOWN_MEMBER_ID|ILLEGAL_GENERATION", ours: "INVALID_PRODUCER_(ID_MAPPING|EPOCH)",
+		example: withTxn2 + "JoinGroup; TxnOffsetCommit v4 producer=txn2; LeaveGroup v2; TxnOffsetCommit v1 member=m1 mistake=unknown-txn partition=1 producer=txn2",
+	},
 
 	// The cluster.
 	{
@@ -351,9 +361,19 @@ var allowed = []allowance{
 		example: "JoinGroup mistake=no-type",
 	},
 	{
+		reason:  "The same, for a refused change of a share group's offsets.",
+		context: `^AlterShareGroupOffsets.*(mistake=|topic:missing)`, field: `^Group$`, kafka: "share/Empty/0", ours: "missing/0", diverges: true,
+		example: withTopic + "AlterShareGroupOffsets mistake=unknown-partition",
+	},
+	{
 		reason:  "Teralog accepts more: a member may change to an assignor that all others have. Kafka also counts its earlier list.",
 		context: `^JoinGroup.*group:classic/`, kafka: `\{?INCONSISTENT_GROUP_PROTOCOL\}?`, diverges: true,
 		example: withGroup + "JoinGroup mistake=other-protocol",
+	},
+	{
+		reason:  "A static member that restarts with other topics gets their partitions. Kafka keeps its old assignment until the next rebalance.",
+		context: `^JoinGroup.*restart=yes.*new-topics.*classic/Stable`, diverges: true,
+		example: "JoinGroup; JoinGroup v5 member=m2 static=yes topics=ab; JoinGroup v4; SyncGroup v1; JoinGroup v7 member=m2 restart=yes",
 	},
 	{
 		reason:  "Every request gets a response. Kafka forgets the waiting SyncGroup of a member that leaves.",

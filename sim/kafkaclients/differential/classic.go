@@ -21,6 +21,7 @@ type classicMember struct {
 	waiting  kmsg.Request
 	response chan kmsg.Response // to waiting; nil if the connection was closed
 	protocol string
+	topics   string   // of its last join without a mistake
 	peers    []string // of a leader, including itself
 }
 
@@ -116,6 +117,9 @@ func joinGroup(s *side) {
 		s.step.version = 5
 	case m.instance != nil && s.flag("restart") && s.errs(""):
 		m.id = ""
+	}
+	if s.errs("") {
+		m.classic.topics = s.arg("topics")
 	}
 	subscription := kmsg.ConsumerMemberMetadata{}
 	for _, name := range s.arg("topics") {

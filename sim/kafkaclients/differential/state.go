@@ -13,6 +13,7 @@ import (
 //	txn:STATE      the transaction of the step's producer
 //	first-batch    that producer has not written to the step's partition in its epoch
 //	open-txn       any producer has a transaction open
+//	new-topics     the step's member joins with other topics than before
 //	group:STATE    the group's type, state and size
 func (s *side) state(next step) string {
 	has := func(param string) bool { return next.action.values(param) != nil }
@@ -33,6 +34,9 @@ func (s *side) state(next step) string {
 	}
 	if slices.ContainsFunc(slices.Collect(maps.Values(s.producers)), func(p *producer) bool { return p.txnState == "Ongoing" }) {
 		words = append(words, "open-txn")
+	}
+	if has("restart") && s.members[next.arg("member")] != nil && s.members[next.arg("member")].classic.topics != next.arg("topics") {
+		words = append(words, "new-topics")
 	}
 	if has("member") || s.group != "" {
 		words = append(words, "group:"+cmp.Or(s.group, "missing/0"))
