@@ -20,7 +20,7 @@ func TestPlan(t *testing.T) {
 		t.Skip("starts seven brokers")
 	}
 	var out bytes.Buffer
-	args := strings.Fields("plan --messages-per-day 1e12 --size 1KiB --replicas 3 --retention 7d --check --rate 2k --duration 50ms --disk-rate 2GB -o json --dir")
+	args := strings.Fields("plan --messages-per-day 1e12 --size 1KiB --replicas 3 --retention 7d --check --rate 2k --warm-up 10ms --duration 50ms --disk-rate 2GB -o json --dir")
 	if err := Run(t.Context(), append(args, t.TempDir()), StartChild, nil, &out, io.Discard); err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestPlanForOrders(t *testing.T) {
 		t.Skip("starts seven brokers")
 	}
 	var out bytes.Buffer
-	args := strings.Fields("plan --messages-per-day 1e11 --size 300 --orders --tls --audit --rate 2k --duration 2s --disk-rate 2GB -o json --dir")
+	args := strings.Fields("plan --messages-per-day 1e11 --size 300 --orders --tls --audit --rate 2k --warm-up 5s --duration 2s --disk-rate 2GB -o json --dir")
 	if err := Run(t.Context(), append(args, t.TempDir()), StartChild, nil, &out, io.Discard); err != nil {
 		t.Fatal(err)
 	}

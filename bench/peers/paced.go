@@ -16,6 +16,9 @@ import (
 // The systems' tools define latency differently, so these runs use their Go
 // clients from one loop instead.
 
+// warmUpSeconds outlast the first checkpoints of a new topic.
+const warmUpSeconds = 15
+
 // A writer is a client of one partition or stream. It closes with its context.
 type writer struct {
 	send   measure.Sender // without waiting
@@ -73,6 +76,9 @@ func (b lab) runPaced(ctx context.Context, sys system, l load, rate int) ([]time
 	w, err := sys.connect(ctx, s, make([]byte, l.size))
 	if err := cmp.Or(err, pin(ctx, clientCPUs)); err != nil {
 		return nil, err
+	}
+	if _, err := measure.Pace(ctx, max(rate*warmUpSeconds/b.less, rate+1), rate, w.send); err != nil {
+		return nil, fmt.Errorf("warm-up: %w", err)
 	}
 	latencies, err := measure.Pace(ctx, rate+max(int(b.seconds*float64(rate)), 1), rate, w.send)
 	if err != nil {

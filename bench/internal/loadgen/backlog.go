@@ -33,7 +33,7 @@ func RunBacklog(ctx context.Context, args []string, start Start, _ io.Reader, ou
 	l, f := newRecordLoad("backlog", backlogHelp)
 	l.backlog = 2 << 30
 	l.RateFlag(f)
-	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "warm-up time, not measured")
+	l.WarmUpFlag(f)
 	f.Var(cmdline.Duration(&l.Duration), "duration", "length of the first two phases")
 	f.IntVar(&l.Consumers, "consumers", l.Consumers, "number of consumers; each reads the whole backlog")
 	f.Var(cmdline.Size(&l.backlog), "backlog", "bytes of records to read")

@@ -71,10 +71,13 @@ type Load struct {
 	refine func() error // of one workload: a further look at what was asked, or nil
 }
 
+// defaultWarmUp outlasts the first checkpoints of a new topic, which create and sync files for each partition.
+const defaultWarmUp = 15 * time.Second
+
 // NewLoad returns the defaults of a workload.
 func NewLoad(workload string) *Load {
 	return &Load{workload: workload, Topic: "bench", sharedCores: true, Nodes: 1, Size: 1 << 10, producers: 1, Consumers: 1, acks: "all",
-		Batch: 64 << 10, InFlight: 5, WarmUp: 2 * time.Second, Duration: 10 * time.Second, Format: "text"}
+		Batch: 64 << 10, InFlight: 5, WarmUp: defaultWarmUp, Duration: 10 * time.Second, Format: "text"}
 }
 
 // newRecordLoad returns the load and flags that the workloads which write records share.
@@ -150,8 +153,13 @@ func (l *Load) ProducerFlags(f *cmdline.Flags) {
 	f.Var(cmdline.Duration(&l.Linger), "linger", "how long a batch waits for more records")
 }
 
-func (l *Load) timeFlags(f *cmdline.Flags) {
+// WarmUpFlag adds --warm-up.
+func (l *Load) WarmUpFlag(f *cmdline.Flags) {
 	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "warm-up time, not measured")
+}
+
+func (l *Load) timeFlags(f *cmdline.Flags) {
+	l.WarmUpFlag(f)
 	f.Var(cmdline.Var(&l.WarmBy, cmdline.ParseCount, cmdline.FormatCount), "warm-up-records", "warm up with this many records instead")
 	f.Var(cmdline.Duration(&l.Duration), "duration", "time to measure")
 	f.Var(cmdline.Var(&l.Records, cmdline.ParseCount, cmdline.FormatCount), "records", "stop after this many records instead")

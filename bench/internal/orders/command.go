@@ -37,7 +37,7 @@ func Run(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, o
 	f.StringVar(&l.Topic, "topic", l.Topic, "topic of the events; created if it does not exist")
 	f.IntVar(&l.Partitions, "partitions", l.Partitions, "partitions of both topics")
 	f.Var(cmdline.Size(&l.Size), "size", "bytes of an event")
-	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "warm-up time, not measured")
+	l.WarmUpFlag(f)
 	f.Var(cmdline.Duration(&l.Duration), "duration", "time to measure")
 	f.IntVar(&o.Unfinished, "unfinished", o.Unfinished, "events that are written and not yet handled, without --rate")
 	f.IntVar(&o.Instances, "instances", o.Instances, "instances of the service, each with its own connections")

@@ -29,7 +29,7 @@ type Options struct {
 // Defaults returns the load of BENCHMARKS.md.
 func Defaults() Options {
 	l := loadgen.NewLoad("orders")
-	l.Topic, l.Nodes, l.Partitions, l.Size, l.WarmUp = "bench-orders", 0, 6, 300, 5*time.Second
+	l.Topic, l.Nodes, l.Partitions, l.Size = "bench-orders", 0, 6, 300
 	return Options{Load: l, Unfinished: 10_000, Instances: 3, Workers: 256, MaxBatch: 1, Timeouts: true}
 }
 

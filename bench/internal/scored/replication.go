@@ -71,13 +71,14 @@ func RunReplication(ctx context.Context, args []string, start loadgen.Start, _ i
 	l.RateFlag(f)
 	f.Var(cmdline.Size(&volume), "volume", "bytes of 1 KiB records written in each CPU run")
 	f.Var(cmdline.Duration(&l.Duration), "duration", "length of the latency run")
+	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "warm-up time of the latency run, not measured")
 	return runScored(ctx, l, f, args, out, func() ([]Score, error) {
 		replicated, paced := *l, *l
 		replicated.Rate, replicated.Records, replicated.WarmUp = 0, max(volume/l.Size, 10), 0
 		replicated.WarmBy = replicated.Records / 10
 		single := replicated
 		single.Nodes, single.Replicas = 1, 1
-		paced.Size, paced.WarmUp = 100, min(l.WarmUp, l.Duration/4)
+		paced.Size = 100
 		var results []*loadgen.Result
 		for _, run := range []loadgen.Load{single, replicated, paced} {
 			r, err := produceOnCluster(ctx, run, start, loadgen.NewDisplay(notes, l.Quiet))
@@ -108,7 +109,6 @@ resident memory of the broker that uses most.
 // RunPartitions is the command `teralog bench partitions`.
 func RunPartitions(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, out, _ io.Writer) error {
 	l, f := clusterLoad("partitions", partitionsHelp, 10_000)
-	l.WarmUp = 5 * time.Second
 	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "time to settle after the topic is created")
 	f.Var(cmdline.Duration(&l.Duration), "duration", "time to measure")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {

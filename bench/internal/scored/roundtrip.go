@@ -28,13 +28,13 @@ func RunRoundTrip(ctx context.Context, args []string, start loadgen.Start, _ io.
 	l.Rate, l.Duration = 1000, 4*time.Second
 	delay := 2 * time.Millisecond
 	l.RateFlag(f)
+	l.WarmUpFlag(f)
 	f.Var(cmdline.Duration(&delay), "delay", "round trip between two brokers, at most 100ms")
 	f.Var(cmdline.Duration(&l.Duration), "duration", "length of the run at --rate, and of the one at full speed")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
 		if delay <= 0 || delay > 100*time.Millisecond || l.Nodes < 2 {
 			return nil, cmdline.Usage(errors.New("--delay must be above 0 and at most 100ms, and --nodes at least 2"))
 		}
-		l.WarmUp = l.Duration / 4
 		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			if err := t.Local.RelayPeers(ctx); err != nil {
 				return nil, err
@@ -54,7 +54,7 @@ func measureRoundTrip(ctx context.Context, t *loadgen.Target, l loadgen.Load, de
 	if paced.Latency == nil {
 		return nil, errors.New("no record was acknowledged; raise --duration")
 	}
-	l.Rate = 0
+	l.Rate, l.WarmUp = 0, l.Duration/4 // the topic is no longer new
 	full, err := loadgen.MeasureProduce(ctx, t, &l, loadgen.NewDisplay(notes, l.Quiet))
 	if err != nil {
 		return nil, err

@@ -70,6 +70,7 @@ func RunPlan(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 	f.Var(cmdline.Duration(&l.Linger), "linger", "how long a batch waits for more records")
 	f.Var(cmdline.Var(&l.Rate, cmdline.ParseRate, cmdline.FormatCount), "rate", "records a second while measuring (default: 100 MB/s, at most 500k/s)")
 	f.Var(cmdline.Duration(&l.Duration), "duration", "length of each measurement")
+	l.WarmUpFlag(f)
 	f.IntVar(&p.rounds, "rounds", 1, "repeat the measurements and use their medians")
 	f.BoolVar(&p.check, "check", false, "also run three brokers, and compare their CPU use with the prediction")
 	f.BoolVar(&p.orders, "orders", false, "plan for the load of teralog bench orders: flush=sync, a strict queue and time-outs")
@@ -84,7 +85,7 @@ func RunPlan(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 		if err := cmp.Or(l.Check(), p.validate()); err != nil {
 			return err
 		}
-		l.Rate, l.WarmUp = cmp.Or(l.Rate, min(100e6/l.Carried(), 500_000)), l.Duration/4
+		l.Rate = cmp.Or(l.Rate, min(100e6/l.Carried(), 500_000))
 		l.UseTLS(p.TLS)
 		l.Settings = l.Settings.Or("max.batch.bytes", loadgen.Text(max(l.Batch, l.Size+1<<10)))
 		p.Machine, p.RecordBytes, p.display = loadgen.MachineOf(l.Dir), l.Size, loadgen.NewDisplay(notes, l.Quiet)
@@ -174,6 +175,7 @@ func (p *planner) measureOrders(ctx context.Context) error {
 	o := orders.Defaults()
 	l := o.Load
 	l.Nodes, l.Replicas, l.Size, l.Duration, l.Dir = p.Workload.Replicas, p.Workload.Replicas, p.load.Size, p.load.Duration, p.load.Dir
+	l.WarmUp = p.load.WarmUp
 	l.UseTLS(p.TLS)
 	o.Audit = p.audit
 	var cpu, bytes, rates []float64

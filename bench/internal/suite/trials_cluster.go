@@ -39,7 +39,7 @@ func orderCentreTrial() trial {
 		section: sectionReplicated, name: "order centre: 1,000,000 records/s of 100 B with keys and two headers, 12 partitions, acks=all, a group reading, 10s",
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "produce", append(f.flags(), "--nodes", "3", "--rate", loadgen.Text(s.slowed(f.rate)), "--size", loadgen.Text(f.record), "--partitions", "12",
-				"--group", "1", "--duration", s.lasting(10*time.Second))...)
+				"--group", "1", "--warm-up", "2s", "--duration", s.lasting(10*time.Second))...)
 		},
 		figures: []figureOf{sentRate(), latencyAt("ack P99", 10, 10, p99).inMillis().drawn((*loadgen.Result).LatencyOverTime)},
 		takes:   20 * time.Second, pairs: 3, caches: 7 << 30,

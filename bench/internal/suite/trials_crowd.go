@@ -331,7 +331,7 @@ func coldTrial(flags ...string) trial {
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "backlog", append([]string{"--backlog", loadgen.Text(s.scaled(10 << 30)), "--size", "1KiB", "--partitions", "12", "--acks", "1",
-				"--duration", s.lasting(part)}, flags...)...)
+				"--warm-up", "2s", "--duration", s.lasting(part)}, flags...)...)
 		},
 		figures: []figureOf{
 			of("read rate", "GB/s", true, 0.4, 1.2, func(b *loadgen.Backlog) *float64 { return loadgen.Ratio(b.MBPerSecond, 1e3) }),
@@ -450,7 +450,7 @@ func soakTrial() trial {
 		section: sectionLong, name: "ten minutes of 200,000 records/s of 1 KiB with a tail",
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "produce", "--rate", loadgen.Text(s.slowed(200_000)), "--size", "1KiB", "--partitions", "12", "--acks", "1", "--tails", "1",
-				"-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--duration", s.lasting(lasts))
+				"-c", "segment.bytes=64MiB", "-c", "retention.bytes=256MiB", "--warm-up", "2s", "--duration", s.lasting(lasts))
 		},
 		figures: []figureOf{
 			{name: "broker memory, last minute over second", unit: "times", floor: 1.1, target: 1.02, of: growth, course: (*loadgen.Result).MemoryOverTime},
