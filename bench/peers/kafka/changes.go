@@ -48,7 +48,7 @@ func (r *report) ordersThroughChange(ctx context.Context, s setup, l orderLoad) 
 		if err := clients.connect(ctx, dial, topic, topic); err != nil {
 			return err
 		}
-		if err := clients.fill(ctx); err != nil {
+		if err := clients.fill(ctx, s.warmUp); err != nil {
 			return err
 		}
 		var took time.Duration
@@ -66,24 +66,25 @@ func (r *report) ordersThroughChange(ctx context.Context, s setup, l orderLoad) 
 		if err = errors.Join(err, <-changed); err != nil {
 			return err
 		}
-		r.add(l.name+", duration, s", s.String(), took.Seconds())
-		r.add(l.name+", ack P99, ms", s.String(), got.p99.Seconds()*1e3)
-		r.add(l.name+", ack P99.9, ms", s.String(), got.p999.Seconds()*1e3)
-		r.add(l.name+", longest ack, ms", s.String(), got.longest.Seconds()*1e3)
+		r.Add(l.name+", duration, s", s.String(), took.Seconds())
+		r.Add(l.name+", ack P99, ms", s.String(), got.p99.Seconds()*1e3)
+		r.Add(l.name+", ack P99.9, ms", s.String(), got.p999.Seconds()*1e3)
+		r.Add(l.name+", longest ack, ms", s.String(), got.longest.Seconds()*1e3)
 		log.Printf("%v: %s in %v: P99.9 %v", s, l.name, took, got.p999)
 		return nil
 	})
 }
 
-// fill connects the clients, and writes the backlog of an expansion.
-func (c *orderClients) fill(ctx context.Context) error {
+// fill warms up for some seconds, and then writes the backlog of an expansion.
+func (c *orderClients) fill(ctx context.Context, warmUpSeconds int) error {
 	defer syscall.Sync()
-	records := 2 * c.load.rate
-	if c.load.scene == expansion {
-		defer func(rate int) { c.load.rate = rate }(c.load.rate)
-		records, c.load.rate = backlogRecords, backlogRecords/10
+	_, err := c.send(ctx, warmUpSeconds*c.load.rate)
+	if err != nil || c.load.scene != expansion {
+		return err
 	}
-	_, err := c.send(ctx, records)
+	defer func(rate int) { c.load.rate = rate }(c.load.rate)
+	c.load.rate = backlogRecords / 10
+	_, err = c.send(ctx, backlogRecords)
 	return err
 }
 

@@ -38,16 +38,8 @@ func (o options) binary() string { return filepath.Join(o.dir, "teralog") }
 // jvm returns Java's arguments, with the heap and collector of Kafka's scripts.
 func (o options) jvm(class string, args ...string) []string {
 	return append([]string{"-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-		"-XX:-UseDynamicNumberOfCompilerThreads", // brokerCPU cannot subtract a thread that has ended
+		"-XX:-UseDynamicNumberOfCompilerThreads", // measure.BrokerCPU cannot subtract a thread that has ended
 		"-XX:MaxInlineLevel=15", "-cp", o.dir + "/lib/*", class}, args...)
-}
-
-func (o options) install(ctx context.Context) error {
-	if _, _, err := measure.Drive(ctx, "go", "build", "-C", "../../..", "-o", o.binary(), "."); err != nil {
-		return err
-	}
-	_, _, err := measure.Drive(ctx, "mvn", "-B", "-q", "dependency:copy-dependencies", "-DoutputDirectory="+o.dir+"/lib")
-	return err
 }
 
 // cores returns CPU lists. A single broker and its clients get half the machine
@@ -81,6 +73,9 @@ func (c *cluster) chooseAddresses() (peers []string, voters string) {
 func (c *cluster) dataDir(i int) string { return filepath.Join(c.dir, fmt.Sprint(c.name, i+1)) }
 
 func (c *cluster) startTeralog(ctx context.Context) error {
+	if _, _, err := measure.Drive(ctx, "go", "build", "-C", "../../..", "-o", c.binary(), "."); err != nil {
+		return err
+	}
 	peers, voters := c.chooseAddresses()
 	c.startBroker = func(_ context.Context, i int) error {
 		membership := []string{"--peers", voters}
@@ -123,6 +118,9 @@ log.initial.task.delay.ms=100
 `
 
 func (c *cluster) startKafka(ctx context.Context) error {
+	if _, _, err := measure.Drive(ctx, "mvn", "-B", "-q", "dependency:copy-dependencies", "-DoutputDirectory="+c.dir+"/lib"); err != nil {
+		return err
+	}
 	peers, voters := c.chooseAddresses()
 	c.startBroker = func(ctx context.Context, i int) error {
 		roles, listeners := "broker", "PLAINTEXT://"+c.seeds[i]
@@ -186,6 +184,9 @@ func (c *cluster) stop() {
 
 // withTopic runs f on a new topic, which it deletes afterwards.
 func (c *cluster) withTopic(ctx context.Context, spec kmsg.CreateTopicsRequestTopic, f func(topic string) error) error {
+	if c.name == floorName {
+		return c.withFloor(ctx, spec, f)
+	}
 	topic, err := c.newTopic(ctx, spec)
 	if err == nil {
 		err = f(topic)
@@ -221,4 +222,15 @@ func total[T ~int64](c *cluster, figure func(pid int) (T, error)) (sum T, err er
 		sum += n
 	}
 	return sum, nil
+}
+
+// awaitIdle keeps the deletion of a topic out of the next run. It waits up to 30 s.
+func (c *cluster) awaitIdle() {
+	for range 60 {
+		before, _ := total(c, measure.BrokerCPU) // the next run reports a broker that is gone
+		time.Sleep(500 * time.Millisecond)
+		if after, _ := total(c, measure.BrokerCPU); after-before < 80*time.Millisecond {
+			return
+		}
+	}
 }

@@ -14,6 +14,14 @@ const (
 	offsetsPerGroup = 20
 )
 
+// withCrowds runs f while each of the systems has a crowd.
+func withCrowds(ctx context.Context, setups []setup, f func() error) error {
+	if len(setups) == 0 {
+		return f()
+	}
+	return setups[0].withCrowd(ctx, func() error { return withCrowds(ctx, setups[1:], f) })
+}
+
 // withCrowd runs f beside idle partitions, and stopped groups with offsets in them.
 func (c *cluster) withCrowd(ctx context.Context, f func() error) error {
 	defer c.awaitIdle()

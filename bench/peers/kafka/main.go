@@ -1,5 +1,6 @@
 // Kafka measures Teralog beside Apache Kafka on one machine, with equal batches
-// and durability. It needs JDK 17, Maven and taskset.
+// and durability, and beside the floor, a minimal broker. It needs taskset, and
+// for Kafka JDK 17 and Maven.
 package main
 
 import (
@@ -26,10 +27,12 @@ type options struct {
 	rate, queue         int
 	java, json, failure bool
 	loads               []orderLoad // nil: bulk transfers
+	systems             []string
+	warmUp, seconds     int // on each new topic, both in seconds
 }
 
 func main() {
-	var o options
+	o := options{systems: []string{kafkaName, teralogName}}
 	flag.IntVar(&o.replicas, "replicas", 1, "brokers and replicas: 1 or 3")
 	flag.IntVar(&o.rounds, "rounds", 5, "alternating runs of each load")
 	flag.IntVar(&o.volumeMB, "volume", 1000, "MB of values in one run")
@@ -38,11 +41,17 @@ func main() {
 	flag.BoolVar(&o.java, "java", true, "also drive Kafka with its Java client")
 	flag.BoolVar(&o.failure, "failover", true, "with three replicas, end by killing a broker of each system")
 	flag.BoolVar(&o.json, "json", false, "print every sample as JSON instead of Markdown tables")
-	flag.Func("loads", "send JSON orders, not bulk data: all, or some of steady,lz4,zstd,wide,fleet,fan-out,durable,exactly-once,crowded,expansion,restart",
+	flag.Func("loads", "send JSON orders, not bulk data: all, or some of steady,lz4,zstd,quiet,wide,fleet,fan-out,durable,quiet-durable,exactly-once,crowded,expansion,restart",
 		func(names string) (err error) {
 			o.loads, err = parseLoads(names)
 			return err
 		})
+	flag.Func("systems", "with -loads: some of kafka,teralog,floor (default kafka,teralog)", func(names string) (err error) {
+		o.systems, err = parseSystems(names)
+		return err
+	})
+	flag.IntVar(&o.warmUp, "warm-up", 15, "seconds of load on each new topic before a run at a fixed rate")
+	flag.IntVar(&o.seconds, "seconds", 5, "with -loads: length of a run")
 	flag.IntVar(&o.queue, "queue", 0, "drain backlogs of this many records with share groups, and send no other load")
 	flag.Parse()
 	if err := run(o); err != nil {
@@ -51,8 +60,12 @@ func main() {
 }
 
 func run(o options) (err error) {
-	if flag.NArg() > 0 || o.replicas != 1 && o.replicas != 3 || min(o.rounds, o.volumeMB, o.rate) < 1 || o.batchKiB < 2 || o.batchKiB > 1000 || o.queue < 0 {
-		return errors.New("-replicas is 1 or 3, -batch is 2 to 1000, and other numbers are positive; see -help")
+	if flag.NArg() > 0 || o.replicas != 1 && o.replicas != 3 || min(o.rounds, o.volumeMB, o.rate) < 1 || o.batchKiB < 2 || o.batchKiB > 1000 || o.queue < 0 ||
+		min(o.warmUp, o.seconds) < minSeconds {
+		return errors.New("-replicas is 1 or 3, -batch is 2 to 1000, -warm-up and -seconds are at least 2, and other numbers are positive; see -help")
+	}
+	if err := o.checkSystems(); err != nil {
+		return err
 	}
 	if o.replicas == 1 { // these loads need other replicas
 		o.loads = slices.DeleteFunc(o.loads, func(l orderLoad) bool { return l.scene == restart || l.scene == expansion })
@@ -65,26 +78,33 @@ func run(o options) (err error) {
 		return err
 	}
 	defer os.RemoveAll(o.dir)
-	r := report{Command: measure.CommandLine("go run .", os.Args[1:])}
+	var r report
+	r.Command = measure.CommandLine("go run .", os.Args[1:])
 	if r.Machine, err = measure.Describe(o.dir); err != nil {
 		return err
 	}
-	if err := o.install(ctx); err != nil {
-		return err
-	}
-	kafka, teralog := &cluster{options: o, name: "Kafka"}, &cluster{options: o, name: "Teralog"}
-	defer kafka.stop()
-	defer teralog.stop()
-	if err := errors.Join(kafka.startKafka(ctx), teralog.startTeralog(ctx), o.pinClients(ctx)); err != nil {
-		return err
-	}
-	setups := []setup{{kafka, "franz-go", franz{kafka}}, {teralog, "franz-go", franz{teralog}}, {teralog, "native", native{teralog}}}
-	if o.java && o.loads == nil && o.queue == 0 {
-		client, err := startJava(ctx, kafka)
-		if err != nil {
+	var setups []setup
+	for _, name := range o.systems {
+		c := &cluster{options: o, name: name}
+		defer c.stop()
+		if err := c.start(ctx); err != nil {
 			return err
 		}
-		setups = append(setups, setup{kafka, "Java", client})
+		setups = append(setups, setup{c, "franz-go", franz{c}})
+	}
+	if err := o.pinClients(ctx); err != nil {
+		return err
+	}
+	if o.loads == nil && o.queue == 0 {
+		kafka, teralog := setups[0].cluster, setups[1].cluster
+		setups = append(setups, setup{teralog, "native", native{teralog}})
+		if o.java {
+			client, err := startJava(ctx, kafka)
+			if err != nil {
+				return err
+			}
+			setups = append(setups, setup{kafka, "Java", client})
+		}
 	}
 	// First-touch faults of a virtual machine would hide the brokers' own cost.
 	release, err := host.WarmMemory(ctx, int64(o.volumeMB*o.replicas)*4e6)
@@ -99,6 +119,6 @@ func run(o options) (err error) {
 	if o.json {
 		return errors.Join(failure, json.NewEncoder(os.Stdout).Encode(r))
 	}
-	_, err = fmt.Print(r.markdown())
+	_, err = fmt.Print(r.Markdown())
 	return errors.Join(failure, err)
 }

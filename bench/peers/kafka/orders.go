@@ -46,10 +46,12 @@ var orderLoads = []orderLoad{
 	{"steady", 20_000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), plain},
 	{"lz4", 80_000, 12, 1, 1, 100 * time.Millisecond, kgo.Lz4Compression(), plain},
 	{"zstd", 60_000, 12, 1, 1, 100 * time.Millisecond, kgo.ZstdCompression(), plain},
+	{"quiet", 200, 12, 1, 1, 0, kgo.NoCompression(), plain},
 	{"wide", 5000, 600, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), plain},
 	{"fleet", 2000, 48, 200, 1, 5 * time.Millisecond, kgo.Lz4Compression(), plain},
 	{"fan-out", 5000, 12, 1, 30, 20 * time.Millisecond, kgo.NoCompression(), plain},
 	{"durable", 5000, 96, 1, 1, 5 * time.Millisecond, kgo.NoCompression(), fsync},
+	{"quiet-durable", 200, 12, 1, 1, 0, kgo.NoCompression(), fsync},
 	{"exactly-once", 10_000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), processing},
 	{"crowded", 20_000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), crowd},
 	// These come last, since they leave a fourth broker and cold JVMs.
@@ -92,84 +94,118 @@ func orderEvents(n int) []kgo.Record {
 	return events
 }
 
+func (l orderLoad) topic() kmsg.CreateTopicsRequestTopic {
+	spec := kmsg.CreateTopicsRequestTopic{NumPartitions: l.partitions}
+	if l.scene == fsync {
+		spec.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: new("1")}}
+	}
+	return spec
+}
+
+func (l orderLoad) cpuFigure() string { return l.name + ", broker CPU µs/record" }
+
 // measureOrders warms Kafka up, and then alternates between the systems under each load.
-func (r *report) measureOrders(ctx context.Context, o options, kafka, teralog setup) error {
-	var warmUp report
+func (r *report) measureOrders(ctx context.Context, o options, setups []setup) error {
 	for _, l := range orderLoads[:3] { // each codec, in many small requests
 		l.rate, l.linger = 5000, 10*time.Millisecond
-		if err := warmUp.orders(ctx, kafka, l, 60); err != nil {
+		if err := warmUpKafka(ctx, setups, l, 60); err != nil {
 			return err
 		}
 	}
 	for _, l := range o.loads {
-		if err := r.alternate(ctx, o.rounds, kafka, teralog, l); err != nil {
+		if err := r.alternate(ctx, o, setups, l); err != nil {
 			return fmt.Errorf("%s: %w", l.name, err)
 		}
 	}
-	return errors.Join(r.conclude(ctx, kafka), r.conclude(ctx, teralog))
+	var err error
+	for _, s := range setups {
+		if s.name != floorName { // its brokers have ended
+			err = errors.Join(err, r.conclude(ctx, s))
+		}
+	}
+	return err
+}
+
+// warmUpKafka lets the JVM compile what l uses. Kafka is the first of the setups, if it is among them.
+func warmUpKafka(ctx context.Context, setups []setup, l orderLoad, seconds int) error {
+	if setups[0].name != kafkaName {
+		return nil
+	}
+	return new(report).orders(ctx, setups[0], l, minSeconds, seconds)
 }
 
 // alternate measures l on the systems in turn.
-func (r *report) alternate(ctx context.Context, rounds int, kafka, teralog setup, l orderLoad) error {
+func (r *report) alternate(ctx context.Context, o options, setups []setup, l orderLoad) error {
 	inTurn := func(run func(setup) error) error {
-		for _, s := range slices.Repeat([]setup{kafka, teralog}, rounds) {
-			if err := run(s); err != nil {
-				return err
+		for range o.rounds {
+			for _, s := range setups {
+				if err := run(s); err != nil {
+					return err
+				}
 			}
+			r.compareWithFloor(setups, l)
 		}
 		return nil
 	}
-	steady := func(warmUpSeconds int) error {
-		if err := new(report).orders(ctx, kafka, l, warmUpSeconds); err != nil {
+	steady := func(kafkaSeconds int) error {
+		if err := warmUpKafka(ctx, setups, l, kafkaSeconds); err != nil {
 			return err
 		}
-		return inTurn(func(s setup) error { return r.orders(ctx, s, l, 5) })
+		return inTurn(func(s setup) error { return r.orders(ctx, s, l, o.warmUp, o.seconds) })
 	}
 	switch l.scene {
 	case restart, expansion:
 		return inTurn(func(s setup) error { return r.ordersThroughChange(ctx, s, l) })
 	case crowd:
-		return kafka.withCrowd(ctx, func() error { return teralog.withCrowd(ctx, func() error { return steady(10) }) })
+		return withCrowds(ctx, setups, func() error { return steady(10) })
 	case processing: // no other load has warmed Kafka's coordinators
 		return steady(60)
 	}
 	return steady(10)
 }
 
-// orders measures l for some seconds on a new topic, once its clients are connected.
-func (r *report) orders(ctx context.Context, s setup, l orderLoad, seconds int) error {
-	spec := kmsg.CreateTopicsRequestTopic{NumPartitions: l.partitions}
-	if l.scene == fsync {
-		spec.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: new("1")}}
+// compareWithFloor adds the ratios of the round that has just ended. The floor is the last of the setups, if it is among them.
+func (r *report) compareWithFloor(setups []setup, l orderLoad) {
+	others, floor := setups[:len(setups)-1], setups[len(setups)-1]
+	if floor.name != floorName {
+		return
 	}
+	for _, s := range others {
+		r.AddRatio(l.name+", broker CPU over the floor's", l.cpuFigure(), s.String(), floor.String())
+	}
+}
+
+// orders measures l on a new topic, after a warm-up that outlasts the topic's first checkpoints.
+func (r *report) orders(ctx context.Context, s setup, l orderLoad, warmUpSeconds, seconds int) error {
+	spec := l.topic()
 	syscall.Sync()
 	defer s.awaitIdle()
 	run := func(input, output string) error {
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Minute+time.Duration(warmUpSeconds+seconds)*time.Second)
 		defer cancel()
 		clients := orderClients{load: l, events: orderEvents(20_000)}
 		defer clients.close()
 		if err := clients.connect(ctx, franz{s.cluster}.client, input, output); err != nil {
 			return err
 		}
-		if _, err := clients.send(ctx, 2*l.rate); err != nil {
+		if _, err := clients.send(ctx, warmUpSeconds*l.rate); err != nil {
 			return err
 		}
 		clients.ages.take()
-		before, err1 := total(s.cluster, brokerCPU)
+		before, err1 := total(s.cluster, measure.BrokerCPU)
 		got, err2 := clients.send(ctx, seconds*l.rate)
-		after, err3 := total(s.cluster, brokerCPU)
+		after, err3 := total(s.cluster, measure.BrokerCPU)
 		if err := errors.Join(err1, err2, err3); err != nil {
 			return err
 		}
 		cost := (after - before).Seconds() * 1e6 / float64(seconds*l.rate)
-		r.add(l.name+", broker CPU µs/record", s.String(), cost)
-		r.add(l.name+", records/s", s.String(), got.rate)
-		r.add(l.name+", ack P50, ms", s.String(), got.p50.Seconds()*1e3)
-		r.add(l.name+", ack P99, ms", s.String(), got.p99.Seconds()*1e3)
+		r.Add(l.cpuFigure(), s.String(), cost)
+		r.Add(l.name+", records/s", s.String(), got.rate)
+		r.Add(l.name+", ack P50, ms", s.String(), got.p50.Seconds()*1e3)
+		r.Add(l.name+", ack P99, ms", s.String(), got.p99.Seconds()*1e3)
 		if ages := clients.ages.take(); len(ages) > 0 {
-			r.add(l.name+", end-to-end P50, ms", s.String(), ages.Percentile(50).Seconds()*1e3)
-			r.add(l.name+", end-to-end P99, ms", s.String(), ages.Percentile(99).Seconds()*1e3)
+			r.Add(l.name+", end-to-end P50, ms", s.String(), ages.Percentile(50).Seconds()*1e3)
+			r.Add(l.name+", end-to-end P99, ms", s.String(), ages.Percentile(99).Seconds()*1e3)
 		}
 		log.Printf("%v: %s: %.1f µs a record, P99 %v", s, l.name, cost, got.p99)
 		return nil

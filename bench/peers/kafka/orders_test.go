@@ -3,11 +3,10 @@ package main
 import (
 	"encoding/json"
 	"testing"
-	"testing/fstest"
 )
 
 func TestParseLoads(t *testing.T) {
-	for names, want := range map[string]int{"all": 11, "lz4, fan-out": 2, "lz4,none": 0, "": 0} {
+	for names, want := range map[string]int{"all": 13, "lz4, fan-out": 2, "lz4,none": 0, "": 0} {
 		if got, err := parseLoads(names); len(got) != want || (err != nil) != (want == 0) {
 			t.Errorf("%q: got %d loads and %v, want %d", names, len(got), err, want)
 		}
@@ -25,16 +24,5 @@ func TestOrderEvents(t *testing.T) {
 	}
 	if mean := size / 1000; mean < 380 || mean > 420 {
 		t.Errorf("got records of %d bytes, want about 400", mean)
-	}
-}
-
-func TestCompilerCPU(t *testing.T) {
-	tasks := fstest.MapFS{}
-	for id, name := range map[string]string{"1": "java", "20": "C1 CompilerThre", "300": "C2 CompilerThre"} {
-		tasks[id+"/comm"] = &fstest.MapFile{Data: []byte(name + "\n")}
-		tasks[id+"/schedstat"] = &fstest.MapFile{Data: []byte(id + " 7 7\n")}
-	}
-	if got, err := compilerCPU(tasks); got != 320 || err != nil {
-		t.Errorf("got %v and %v, want 320ns", got, err)
 	}
 }

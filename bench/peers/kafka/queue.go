@@ -93,8 +93,8 @@ func (b *backlog) fill(ctx context.Context) (err error) {
 func (r *report) queueRun(ctx context.Context, b backlog, order string) error {
 	name := map[string]string{"": "unordered", "key": "by key", "strict": "strict"}[order]
 	rate, cpu, err := b.drain(ctx, order)
-	r.add(name+", broker CPU µs/record", b.String(), cpu)
-	r.add(name+", records/s", b.String(), rate)
+	r.Add(name+", broker CPU µs/record", b.String(), cpu)
+	r.Add(name+", records/s", b.String(), rate)
 	log.Printf("%v: %s: %.2f µs a record, %.0f records/s", b.setup, name, cpu, rate)
 	return err
 }
@@ -109,7 +109,7 @@ func (r *report) queueMemory(ctx context.Context, b backlog) error {
 	}
 	_, _, failure := b.drain(ctx, "key")
 	peak, err := total(b.cluster, measure.PeakBytes)
-	r.add(fmt.Sprintf("stuck key, %d records, peak resident MB per broker", b.records), b.String(), float64(peak)/1e6/float64(b.replicas))
+	r.Add(fmt.Sprintf("stuck key, %d records, peak resident MB per broker", b.records), b.String(), float64(peak)/1e6/float64(b.replicas))
 	return errors.Join(failure, err)
 }
 
@@ -160,7 +160,7 @@ func (b backlog) drain(ctx context.Context, order string) (rate, cpu float64, er
 		for finished.Load() < records && ctx.Err() == nil {
 			time.Sleep(2 * time.Millisecond)
 		}
-		used, failure := total(b.cluster, brokerCPU)
+		used, failure := total(b.cluster, measure.BrokerCPU)
 		err = errors.Join(err, failure, ctx.Err())
 		return finished.Load(), time.Now(), used
 	}

@@ -12,6 +12,12 @@ import (
 	"github.com/teralog/teralog/bench/peers/measure"
 )
 
+// minSeconds is the shortest run at a fixed rate, since measure.Pace leaves out the first second.
+const minSeconds = 2
+
+// A report runs the rounds, and collects their samples.
+type report struct{ measure.Report }
+
 // A load is a number of records of one size in bytes.
 type load struct {
 	topic         string
@@ -40,13 +46,13 @@ type setup struct {
 func (s setup) String() string { return s.name + ", " + s.client }
 
 // measure runs every load on each setup in turn, so that changes of the machine
-// affect all alike. The first setup is Kafka's, and the second has the same client.
+// affect all alike. Without -loads, the first setup is Kafka's, and the second has the same client.
 func (r *report) measure(ctx context.Context, o options, setups []setup) error {
 	if o.queue > 0 {
 		return r.measureQueue(ctx, o, setups[0], setups[1])
 	}
 	if o.loads != nil {
-		return r.measureOrders(ctx, o, setups[0], setups[1])
+		return r.measureOrders(ctx, o, setups)
 	}
 	kafkas := slices.DeleteFunc(slices.Clone(setups), func(s setup) bool { return s.cluster != setups[0].cluster })
 	minRuns := (warmUpMB/o.volumeMB + len(kafkas) - 1) / len(kafkas)
@@ -65,12 +71,12 @@ func (r *report) measure(ctx context.Context, o options, setups []setup) error {
 		}
 	}
 	for _, s := range slices.Repeat(kafkas, 3) { // small requests warm other code
-		if err := new(report).latency(ctx, s); err != nil {
+		if err := new(report).latency(ctx, s, 0); err != nil {
 			return err
 		}
 	}
 	for i := range o.rounds * len(setups) {
-		if err := r.latency(ctx, setups[i%len(setups)]); err != nil {
+		if err := r.latency(ctx, setups[i%len(setups)], o.warmUp); err != nil {
 			return err
 		}
 	}
@@ -89,7 +95,7 @@ func (r *report) warmUp(ctx context.Context, s setup, l load, minRuns int) error
 		if err := runs.throughput(ctx, s, l); err != nil {
 			return err
 		}
-		if n >= minRuns && steady(runs.samples(cpuFigure("produce", l), s.String())) && steady(runs.samples(cpuFigure("consume", l), s.String())) {
+		if n >= minRuns && steady(runs.Samples(cpuFigure("produce", l), s.String())) && steady(runs.Samples(cpuFigure("consume", l), s.String())) {
 			r.Notes = append(r.Notes, fmt.Sprintf("At %d B, Kafka's CPU per GB was steady after %d warm-up runs with %s.", l.size, n, s.client))
 			return nil
 		}
@@ -111,12 +117,12 @@ func cpuFigure(verb string, l load) string {
 
 func (r *report) throughput(ctx context.Context, s setup, l load) error {
 	run := func(verb string, f func(context.Context, load) (outcome, error)) error {
-		before, err1 := total(s.cluster, brokerCPU)
+		before, err1 := total(s.cluster, measure.BrokerCPU)
 		o, err2 := f(ctx, l)
-		after, err3 := total(s.cluster, brokerCPU)
+		after, err3 := total(s.cluster, measure.BrokerCPU)
 		cost, rate := (after-before).Seconds()*1e9/float64(l.records*l.size), o.rate*float64(l.size)/1e6
-		r.add(cpuFigure(verb, l), s.String(), cost)
-		r.add(fmt.Sprintf("%s %d B, MB/s", verb, l.size), s.String(), rate)
+		r.Add(cpuFigure(verb, l), s.String(), cost)
+		r.Add(fmt.Sprintf("%s %d B, MB/s", verb, l.size), s.String(), rate)
 		log.Printf("%v: %s %d B: %.0f MB/s, %.3f s/GB", s, verb, l.size, rate, cost)
 		return errors.Join(err1, err2, err3)
 	}
@@ -130,11 +136,16 @@ func (r *report) throughput(ctx context.Context, s setup, l load) error {
 	})
 }
 
-func (r *report) latency(ctx context.Context, s setup) error {
+func (r *report) latency(ctx context.Context, s setup, warmUpSeconds int) error {
 	return s.withTopic(ctx, plainTopic, func(topic string) error {
+		if warmUpSeconds > 0 {
+			if _, err := s.produce(ctx, load{topic, warmUpSeconds * s.rate, 100, s.rate}); err != nil {
+				return err
+			}
+		}
 		o, err := s.produce(ctx, load{topic, 4 * s.rate, 100, s.rate})
-		r.add(fmt.Sprintf("ack P50 at %d/s, ms", s.rate), s.String(), o.p50.Seconds()*1e3)
-		r.add(fmt.Sprintf("ack P99 at %d/s, ms", s.rate), s.String(), o.p99.Seconds()*1e3)
+		r.Add(fmt.Sprintf("ack P50 at %d/s, ms", s.rate), s.String(), o.p50.Seconds()*1e3)
+		r.Add(fmt.Sprintf("ack P99 at %d/s, ms", s.rate), s.String(), o.p99.Seconds()*1e3)
 		return err
 	})
 }
@@ -143,7 +154,7 @@ func (r *report) latency(ctx context.Context, s setup) error {
 // partitions.
 func (r *report) conclude(ctx context.Context, s setup) error {
 	peak, err := total(s.cluster, measure.PeakBytes)
-	r.add("peak resident MB per broker", s.String(), float64(peak)/1e6/float64(len(s.brokers)))
+	r.Add("peak resident MB per broker", s.String(), float64(peak)/1e6/float64(len(s.brokers)))
 	if err != nil || s.replicas == 1 || !s.failure {
 		return err
 	}
@@ -153,6 +164,6 @@ func (r *report) conclude(ctx context.Context, s setup) error {
 	}
 	defer time.AfterFunc(2*time.Second, func() { s.brokers[0].Process.Kill() }).Stop()
 	o, err := s.produce(ctx, load{topic, 4000, 100, 1000})
-	r.add("longest write after kill -9, ms", s.String(), o.longest.Seconds()*1e3)
+	r.Add("longest write after kill -9, ms", s.String(), o.longest.Seconds()*1e3)
 	return err
 }

@@ -1,4 +1,4 @@
-package main
+package measure
 
 import (
 	"fmt"
@@ -6,14 +6,12 @@ import (
 	"os"
 	"strings"
 	"time"
-
-	"github.com/teralog/teralog/bench/peers/measure"
 )
 
-// brokerCPU returns a process's CPU time without that of a JVM's compiler, which a broker
+// BrokerCPU returns a process's CPU time without that of a JVM's compiler, which a broker
 // that has run for days no longer pays.
-func brokerCPU(pid int) (time.Duration, error) {
-	all, err := measure.CPUTime(pid)
+func BrokerCPU(pid int) (time.Duration, error) {
+	all, err := CPUTime(pid)
 	if err != nil {
 		return 0, err
 	}
@@ -40,15 +38,4 @@ func compilerCPU(tasks fs.FS) (sum time.Duration, err error) {
 		sum += ran
 	}
 	return sum, err
-}
-
-// awaitIdle keeps the deletion of a topic out of the next run. It waits up to 30 s.
-func (c *cluster) awaitIdle() {
-	for range 60 {
-		before, _ := total(c, brokerCPU) // the next run reports a broker that is gone
-		time.Sleep(500 * time.Millisecond)
-		if after, _ := total(c, brokerCPU); after-before < 80*time.Millisecond {
-			return
-		}
-	}
 }
