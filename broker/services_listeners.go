@@ -68,7 +68,10 @@ func (b *Broker) nativeService() (service, error) {
 		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors, Cuts: b.cuts, Backups: b.backups,
 		Topics: b.topics, Cluster: b.admin, Local: b.local, Faults: b.faults, Reporter: b.reporter, Backlogs: b.backlogs,
 		Activity: b.activity, Tenants: b.tenantUsage, Overrides: b.overrides, StoreKeys: b.storeKeys, Files: clusterfile.New(b.topics, b.work, b.env.NewID),
-		Logs: &admin.Logs{Node: b.node, Topics: b.topics, Data: b.data, Compactor: b.compactor, Purger: b.purger, Tier: b.tier},
+		Logs: &admin.Logs{
+			Node: b.node, Topics: b.topics, Data: b.data, Compactor: b.compactor, Purger: b.purger, Tier: b.tier,
+			Reads: b.work.NewDetachedQueue("a topic's recent batches", 1, 64),
+		},
 	}
 	b.native = native.NewServer(native.Config{Services: services, Admission: b.admission, Logins: b.logins}, b.server)
 	return service{health: func(r *health.Report) {

@@ -176,4 +176,5 @@ var apis = [...]apiRow{
 	92:                  {"FindAudit", 0, 0, opaque(92), opaque(92), 1},
 	93:                  {"ResendAudit", 0, 0, opaque(93), opaque(93), 40},
 	94:                  {"AwaitDelays", 0, 0, opaque(94), opaque(94), 4},
+	95:                  {"RecentBatches", 0, 0, opaque(95), opaque(95), 40},
 }

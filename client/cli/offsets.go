@@ -27,7 +27,7 @@ or after a time.
 		}
 		if *at == "" {
 			if f.json() {
-				return writeJSON(out, describedTopic(t, nil, nil))
+				return writeJSON(out, describedTopic(t, nil, nil, nil))
 			}
 			return writePartitions(out, t)
 		}

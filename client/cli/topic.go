@@ -18,7 +18,7 @@ import (
 var topicCommands = []subcommand{
 	{"create", "create a topic", topicCreate},
 	{"ls|list", "list topics", topicList},
-	{"describe|info", "show a topic's settings and partitions", topicDescribe},
+	{"describe|info", "show a topic's settings, partitions and records per batch", topicDescribe},
 	{"alter|alter-config", "change settings or the number of replicas", topicAlter},
 	{"defaults", "show or change the default settings", topicDefaults},
 	{"add-partitions", "raise the number of partitions", topicAddPartitions},
@@ -123,6 +123,8 @@ func topicList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer
 func topicDescribe(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := newFlags(`Usage: teralog topic describe NAME [flags]
 
+Shows settings, partitions, and the records per batch of the newest batches.
+
   teralog topic describe orders -o json
 `, out)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
@@ -138,8 +140,9 @@ func topicDescribe(ctx context.Context, args []string, _ io.Reader, out, notes i
 		if slices.ContainsFunc(t.Settings, func(s wire.Setting) bool { return s.Key == "backlog.groups" && s.Value != "none" }) {
 			warnings = backlogWarnings(ctx, c, notes, t.Name)
 		}
+		batches := recentBatches(ctx, c, notes, t)
 		if f.json() {
-			return writeJSON(out, describedTopic(t, remote, warnings))
+			return writeJSON(out, describedTopic(t, remote, warnings, batches))
 		}
 		fmt.Fprintf(out, "topic %s, id %d, created %s\n\n", t.Name, t.ID, formatTime(t.Created))
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
@@ -158,6 +161,9 @@ func topicDescribe(ctx context.Context, args []string, _ io.Reader, out, notes i
 		if err := writeTier(out, t, remote); err != nil {
 			return err
 		}
+		if batches != nil {
+			fmt.Fprintf(out, "\nrecords per batch: %.1f, over the newest %d since %s\n", batches.RecordsPerBatch, batches.Batches, formatTime(batches.Since))
+		}
 		if n := futureTimes(t); n > 0 {
 			fmt.Fprintf(out, "\nfuture timestamps: %d of %d partitions have a record more than an hour ahead of their last append\n", n, len(t.Partitions))
 		}
@@ -166,6 +172,29 @@ func topicDescribe(ctx context.Context, args []string, _ io.Reader, out, notes i
 		}
 		return nil
 	})
+}
+
+// batchFigures are what topic describe shows of a topic's newest batches.
+type batchFigures struct {
+	RecordsPerBatch float64 `json:"records_per_batch"`
+	Batches         int     `json:"batches"`
+	Since           int64   `json:"since"` // ms since the epoch
+}
+
+// recentBatches returns nil if there are none to show. It only notes a failure, since the command has more to show.
+func recentBatches(ctx context.Context, c *client.Client, notes io.Writer, t wire.TopicDescription) *batchFigures {
+	hasRecords := func(p wire.PartitionDescription) bool { return p.Committed > p.Start }
+	if !wire.ValidName(t.Name) || !slices.ContainsFunc(t.Partitions, hasRecords) { // an internal topic has no valid name
+		return nil
+	}
+	recent, err := c.Operator().RecentBatches(ctx, t.Name)
+	if err != nil {
+		fmt.Fprintf(notes, "cannot %v\n", err)
+	}
+	if recent.Batches == 0 {
+		return nil
+	}
+	return &batchFigures{float64(recent.Records) / float64(recent.Batches), recent.Batches, recent.Since.UnixMilli()}
 }
 
 // describe returns the topic's description; an error if there is none.
@@ -227,7 +256,7 @@ func futureTimes(t wire.TopicDescription) (n int) {
 	return n
 }
 
-func describedTopic(t wire.TopicDescription, remote []wire.RemoteRange, warnings []brokerapi.BacklogWarning) any {
+func describedTopic(t wire.TopicDescription, remote []wire.RemoteRange, warnings []brokerapi.BacklogWarning, batches *batchFigures) any {
 	type partition struct {
 		Partition      int32         `json:"partition"`
 		State          string        `json:"state"`
@@ -260,7 +289,8 @@ func describedTopic(t wire.TopicDescription, remote []wire.RemoteRange, warnings
 		Partitions []partition       `json:"partitions"`
 
 		Warnings []brokerapi.BacklogWarning `json:"warnings,omitempty"`
-	}{t.Name, t.ID, t.ID, t.Created, map[string]string{}, futureTimes(t), []partition{}, warnings}
+		Batches  *batchFigures              `json:"recent_batches,omitempty"`
+	}{t.Name, t.ID, t.ID, t.Created, map[string]string{}, futureTimes(t), []partition{}, warnings, batches}
 	for _, s := range t.Settings {
 		d.Settings[s.Key] = s.Value
 	}

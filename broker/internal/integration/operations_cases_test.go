@@ -395,6 +395,7 @@ func operationCases(x *subject) map[string]operationCase {
 			viaGet("/api/topic-groups" + query),
 		}},
 		"topic.settings": {requests: []any{describeConfigs(ofTopic, name)}},
+		"topic.batches":  {requests: []any{&brokerapi.RecentBatchesRequest{Topic: name}}},
 		"topic.backlogs": {requests: []any{&brokerapi.CheckBacklogsRequest{Topics: []string{name}}}},
 		"tier.describe":  {requests: []any{&wire.DescribeTierRequest{Topic: name}}},
 		"topic.create": {requests: []any{

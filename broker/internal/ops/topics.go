@@ -31,6 +31,8 @@ var topicOps = []*Operation{
 	{Name: "topic.settings", Needs: Rights{Topic: describeConfigs}, Kafka: keys{protocol.DescribeConfigs}},
 	{Name: "topic.backlogs", Needs: Rights{Topic: describe},
 		native: via(backlogs, (*backlog.Service).Explain), check: on(checkBacklogs)},
+	{Name: "topic.batches", Needs: Rights{Topic: describe}, native: via(logs, (*admin.Logs).RecentBatches),
+		check: on(func(c *check, r *brokerapi.RecentBatchesRequest) { c.need(topic, r.Topic) })},
 	{Name: "tier.describe", Needs: Rights{Topic: describe}, native: via(logs, (*admin.Logs).DescribeTier),
 		check: on(func(c *check, r *wire.DescribeTierRequest) { c.need(topic, r.Topic) })},
 

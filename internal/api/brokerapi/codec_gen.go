@@ -25,6 +25,7 @@ const (
 	APIFindAudit       API = 92
 	APIResendAudit     API = 93
 	APIAwaitDelays     API = 94
+	APIRecentBatches   API = 95
 )
 
 // NewRequest is API.NewRequest with the types of this package too.
@@ -68,6 +69,8 @@ func NewRequest(a API) Message {
 		return new(ResendAuditRequest)
 	case APIAwaitDelays:
 		return new(AwaitDelaysRequest)
+	case APIRecentBatches:
+		return new(RecentBatchesRequest)
 	}
 	return a.NewRequest()
 }
@@ -113,6 +116,8 @@ func NewResponse(a API) Message {
 		return new(ResendAuditResponse)
 	case APIAwaitDelays:
 		return new(AwaitDelaysResponse)
+	case APIRecentBatches:
+		return new(RecentBatchesResponse)
 	}
 	return a.NewResponse()
 }
@@ -1291,4 +1296,45 @@ func (m *AwaitDelaysResponse) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *AwaitDelaysResponse) Decode(r *Reader, v Version) {
 	m.Urgent = r.Bool()
+}
+
+// API implements Message.
+func (*RecentBatchesRequest) API() API { return APIRecentBatches }
+
+// AppendTo implements Message.
+func (m *RecentBatchesRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendString(dst, m.Topic)
+	return dst
+}
+
+// Decode implements Message.
+func (m *RecentBatchesRequest) Decode(r *Reader, v Version) {
+	m.Topic = r.String()
+}
+
+// API implements Message.
+func (*RecentBatchesResponse) API() API { return APIRecentBatches }
+
+// AppendTo implements Message.
+func (m *RecentBatchesResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = appendSlice(dst, m.Batches)
+	return dst
+}
+
+// Decode implements Message.
+func (m *RecentBatchesResponse) Decode(r *Reader, v Version) {
+	m.Batches = readSlice(r, m.Batches)
+}
+
+func (*RecentBatch) least() int { return 12 }
+
+func (m *RecentBatch) append(dst []byte) []byte {
+	dst = Append64(dst, m.AppendTime)
+	dst = Append32(dst, m.Records)
+	return dst
+}
+
+func (m *RecentBatch) decode(r *Reader) {
+	m.AppendTime = r.I64()
+	m.Records = r.I32()
 }

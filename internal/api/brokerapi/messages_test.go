@@ -61,6 +61,8 @@ func samples() []wire.Message {
 		&ResendAuditResponse{Incarnation: wire.UUID{5}},
 		&FinalPartitionsRequest{Topic: id.Topic},
 		&FinalPartitionsResponse{Epochs: map[int32]wire.Epoch{0: 4, 2: 5}},
+		&RecentBatchesRequest{Topic: "t"},
+		&RecentBatchesResponse{Batches: []RecentBatch{{AppendTime: 1, Records: 2}}},
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane"
@@ -16,7 +17,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// Logs serves the requests that rewrite or restore logs. Set its fields before use. Its
+// Logs serves the requests that examine, rewrite or restore logs. Set its fields before use. Its
 // methods are safe for concurrent use and never block.
 type Logs struct {
 	Node      *node.Node
@@ -25,6 +26,7 @@ type Logs struct {
 	Compactor *compactor.Compactor
 	Purger    *purge.Service
 	Tier      *tier.Tier
+	Reads     *work.Queue // for jobs that may wait for a disk
 }
 
 // Compact starts or polls the compaction of a partition led here, and passes its target
