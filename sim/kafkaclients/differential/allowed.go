@@ -160,8 +160,8 @@ var allowed = []allowance{
 		example: withTopic + "InitProducerID producer=idempotent; Produce producer=idempotent; Produce producer=idempotent mistake=old-sequence",
 	},
 	{
-		reason:  "The same: if compaction has removed the earlier batch, the outcome is unknown.",
-		context: `mistake=(old-sequence|new-epoch|stale-epoch).*/compacted`, kafka: "NONE|OUT_OF_ORDER_SEQUENCE_NUMBER", ours: "REQUEST_TIMED_OUT", diverges: true,
+		reason:  "The same: if compaction or a trim has removed the earlier batch, the outcome is unknown.",
+		context: `mistake=(old-sequence|new-epoch|stale-epoch).*/(compacted|trimmed)`, kafka: "NONE|OUT_OF_ORDER_SEQUENCE_NUMBER", ours: "REQUEST_TIMED_OUT", diverges: true,
 		example: "CreateTopics policy=compact; InitProducerID; TxnProduce; EndTxn end=abort; Compact; TxnProduce mistake=old-sequence",
 	},
 	{
@@ -334,6 +334,11 @@ var allowed = []allowance{
 		reason:  "A member whose group is gone joins again. Java gives up on Kafka's error from version 9.",
 		context: `OffsetCommit.*(mistake=unknown-group|group:missing)`, kafka: "ILLEGAL_GENERATION|GROUP_ID_NOT_FOUND", ours: "UNKNOWN_MEMBER_ID",
 		example: withGroup + "OffsetCommit member=m1 mistake=unknown-group",
+	},
+	{
+		reason:  "A member that its group does not know is fenced. Kafka lets one without a generation commit to an empty group in a transaction.",
+		context: `^TxnOffsetCommit.*member=m.*(mistake=unknown-group|group:(missing|\w+/Empty))`, kafka: "NONE", ours: "UNKNOWN_MEMBER_ID", diverges: true,
+		example: withTxn2 + "JoinGroup; JoinGroup v6 member=m2; TxnOffsetCommit v5 member=m2 mistake=unknown-group producer=txn2",
 	},
 	{
 		reason:  "A stable fetch never takes a partition with a pending commit for one without an offset.",
