@@ -46,3 +46,24 @@ func (d *Plane) Authorize(who *admission.Caller, op wire.Op, image *coord.Image,
 	}
 	return t, nil
 }
+
+// A topicRun holds what a request has looked up for a topic, so that its consecutive partitions
+// share one check of the rights and one search for the quota. The zero value has no topic.
+type topicRun struct {
+	topic *coord.Topic // for which the caller is authorized
+	quota *admission.Quota
+	audit error // the result of CheckAudit
+}
+
+// enter makes the topic of a partition that of the run, or returns the error of Authorize.
+// The calls for one run have the same other arguments.
+func (r *topicRun) enter(d *Plane, who *admission.Caller, op wire.Op, image *coord.Image, id wire.PartitionID) error {
+	if t := r.topic; t != nil && t.ID == id.Topic && uint(id.Partition) < uint(len(t.Partitions)) {
+		return nil
+	}
+	t, err := d.Authorize(who, op, image, id)
+	if *r = (topicRun{}); err == nil {
+		*r = topicRun{t, d.Admission.TopicQuota(who, t), d.CheckAudit(who, op, t)}
+	}
+	return err
+}

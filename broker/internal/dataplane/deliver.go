@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -145,7 +146,9 @@ func (f *Fetch) commit() {
 		return
 	}
 	d, now := f.plane, f.plane.Now()
-	var total, charged int64
+	var total, charged, totalRecords int64
+	var counted *coord.Topic // of out
+	var out *flow
 	var reads accessRun
 	for i := range f.spans {
 		s := &f.spans[i]
@@ -158,11 +161,14 @@ func (f *Fetch) commit() {
 			records, cost = s.matched, max(bytes, s.searched)
 		}
 		total, charged = total+bytes, charged+cost
-		d.count.fetchedRecords.Add(records)
+		totalRecords += records
 		s.quota.Charge(now, cost, 1)
 		if f.Caller != nil {
 			d.Fetched.add(wire.PartitionID{Topic: s.topic.ID, Partition: f.Positions[s.index].Partition}, bytes)
-			d.traffic.of(s.topic).out.add(records, bytes)
+			if s.topic != counted {
+				counted, out = s.topic, &d.traffic.of(s.topic).out
+			}
+			out.add(records, bytes)
 			f.noteRead(&reads, s, bytes)
 		}
 		if f.Timed && s.Appended > 0 {
@@ -175,6 +181,7 @@ func (f *Fetch) commit() {
 	}
 	d.Admission.ChargeResponse(f.Caller, charged)
 	d.count.fetched.Add(total)
+	d.count.fetchedRecords.Add(totalRecords)
 }
 
 // noteRead audits what the client receives: whole batches, or the matches of a filter.

@@ -117,6 +117,9 @@ func (f *Fetch) serve() {
 		mayWait = f.session.collect(f, now.Mono)
 	}
 	f.locate(now)
+	if f.Taken {
+		f.trimTaken()
+	}
 	switch {
 	case f.needs != nil:
 		f.continueOn(f.needs.io, onDisk, f.serve)

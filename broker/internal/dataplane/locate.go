@@ -62,6 +62,7 @@ func (f *Fetch) locate(now mem.Now) {
 		limit = min(limit, f.plane.bufferedLimit())
 	}
 	image := f.plane.Image()
+	var run topicRun
 	for i, q := range f.Positions {
 		f.partitions = append(f.partitions, nil)
 		f.Results = append(f.Results, wire.FetchResult{
@@ -69,7 +70,7 @@ func (f *Fetch) locate(now mem.Now) {
 			LogStart: -1, Stable: -1, Committed: -1, End: -1, Next: q.Offset,
 			Diverge: wire.NoEpoch, DivergeEnd: -1, CorruptFrom: -1, CorruptTo: -1,
 		})
-		if err := f.locateOne(image, i, limit-f.total, now); err != nil {
+		if err := f.locateOne(image, &run, i, limit-f.total, now); err != nil {
 			f.reject(i, err)
 		}
 	}
@@ -102,13 +103,13 @@ func unlessRepairable(p *repl.Partition, err error) error {
 }
 
 // locateOne locates up to space bytes for position i.
-func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) error {
+func (f *Fetch) locateOne(image *coord.Image, run *topicRun, i int, space int64, now mem.Now) error {
 	q, r := &f.Positions[i], &f.Results[i]
 	id := wire.PartitionID{Topic: q.Topic, Partition: q.Partition}
-	topic, err := f.plane.ResolveFor(f.Caller, f.plane.Rights.Fetch, image, id)
-	if err != nil {
-		return err
+	if err := run.enter(f.plane, f.Caller, f.plane.Rights.Fetch, image, id); err != nil || run.audit != nil {
+		return cmp.Or(err, run.audit)
 	}
+	topic := run.topic
 	v, p, err := f.replica(image, i)
 	if err != nil {
 		return err
@@ -124,10 +125,6 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 			return err
 		}
 	}
-	if f.Taken && topic.Config.DelayTarget != "" && q.Offset > v.Start && q.LastEpoch != wire.NoEpoch && (f.plane.CheckTrim == nil || f.plane.CheckTrim(topic, p.ID()) == nil) {
-		// Only now is it certain that these are the records which the coordinator saw.
-		p.Trim(q.Offset, func(wire.Offset, error) {}) // a later fetch tries again
-	}
 	if q.Offset >= bound {
 		return nil
 	}
@@ -135,7 +132,7 @@ func (f *Fetch) locateOne(image *coord.Image, i int, space int64, now mem.Now) e
 		f.urgent = true
 		return nil
 	}
-	s := span{index: i, topic: topic, quota: f.plane.Admission.TopicQuota(f.Caller, topic)}
+	s := span{index: i, topic: topic, quota: run.quota}
 	if err := cmp.Or(f.plane.Admission.CheckPriority(f.Caller, topic, now), s.quota.Check(now, true)); err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -58,12 +57,11 @@ type Produce struct {
 
 	plane      *Plane
 	began      mem.Now
-	entries    []*entry     // admitted batches; spare ones lie beyond the length
-	writes     []repl.Write // parallel to entries
-	endAudits  []func()     // of Auditor.BeginWrite
-	charged    int64        // bytes taken from the memory budget
-	pending    atomic.Int32 // unfinished writes, plus one while they are dispatched
-	unplaced   atomic.Int32 // entries
+	entries    []*entry      // admitted batches; spare ones lie beyond the length
+	writes     []repl.Write  // parallel to entries
+	audit      *produceAudit // nil unless a topic is audited
+	charged    int64         // bytes taken from the memory budget
+	pending    atomic.Int32  // unfinished writes, plus one while they are dispatched
 	decoder    wire.Decoder
 	onValidate func()   // bound once
 	next       *Produce // in Stream
@@ -85,9 +83,8 @@ type entry struct {
 	refusal        error                         // see storage.Rules.Refusal
 	bytes, records int64                         // the batch may be freed before its ack
 	at             storage.Appended              // see repl.Write.At
-	announced      *transport.Gate               // nil unless the write is audited
-	unplaced       bool                          // it is audited, and has neither been appended nor failed
-	noted          bool                          // by Produce.notePlaced
+	stored         bool                          // it was acknowledged
+	audit          *batchAudit                   // nil unless the topic is audited
 	done           func(storage.Appended, error) // finish, bound once
 }
 
@@ -101,9 +98,10 @@ func (d *Plane) Produce(p *Produce) {
 	p.plane, p.began, p.charged = d, d.Now(), 0
 	p.Results = slices.Grow(p.Results[:0], n)[:n]
 	image := d.Image()
+	var run topicRun
 	for i := range p.Batches {
 		p.Results[i] = wire.ProduceResult{Base: -1, AppendTime: -1, LogStart: -1, Epoch: wire.NoEpoch}
-		if err := p.admit(image, i); err != nil {
+		if err := p.admit(image, &run, i); err != nil {
 			p.reject(i, err)
 		}
 	}
@@ -115,7 +113,7 @@ func (d *Plane) Produce(p *Produce) {
 		return
 	}
 	p.announce()
-	if p.Stream.idle() && !p.needsWorker() && p.pendingAnnouncement() == nil {
+	if p.Stream.idle() && !p.needsWorker() && p.audit.pendingAnnouncement() == nil {
 		p.dispatch(p.Defer)
 		return
 	}
@@ -128,10 +126,11 @@ func (d *Plane) Produce(p *Produce) {
 }
 
 // admit adds an entry for batch i, or returns a definite error.
-func (p *Produce) admit(image *coord.Image, i int) error {
+func (p *Produce) admit(image *coord.Image, run *topicRun, i int) error {
 	d, batch := p.plane, p.Batches[i]
 	id := wire.PartitionID{Topic: batch.Topic(), Partition: batch.Partition()}
-	topic, err := d.Authorize(p.Caller, d.Rights.Produce, image, id)
+	err := run.enter(d, p.Caller, d.Rights.Produce, image, id)
+	topic, quota := run.topic, run.quota
 	if err == nil && batch.Transactional() {
 		err = p.Caller.Authorize(d.Rights.Transact, wire.ResourceTxnID, p.TxnID)
 	}
@@ -150,7 +149,6 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 	if err != nil {
 		return err
 	}
-	quota := d.Admission.TopicQuota(p.Caller, topic)
 	if err := d.Admission.CheckDisk(partition.Dir(), admission.Refuse); err != nil {
 		return err
 	}
@@ -159,7 +157,7 @@ func (p *Produce) admit(image *coord.Image, i int) error {
 			return err
 		}
 	}
-	refusal := p.checkStored(topic, partition, i)
+	refusal := p.checkStored(run, partition, i)
 	if refusal == nil { // the topic's consumers need the same quota to catch up
 		quota.Charge(p.began, int64(len(batch)), 1)
 	} else if mem.Mutant("backlog refuses a duplicate") {
@@ -204,13 +202,11 @@ func (d *Plane) AdmitLoad(p *Produce, i int) error {
 // checkStored applies the limits on what clients have stored, and on the audit trail. Such a refusal can outlast a
 // producer's delivery timeout, so it is left to the partition, which still acknowledges a retry
 // of a batch that it has. Its code is not QUOTA, for which a Kafka client pauses all its topics.
-func (p *Produce) checkStored(topic *coord.Topic, partition *repl.Partition, i int) error {
-	if p.Caller == nil {
-		return nil
+func (p *Produce) checkStored(run *topicRun, partition *repl.Partition, i int) error {
+	if p.Caller == nil || run.audit != nil {
+		return run.audit
 	}
-	if err := p.plane.CheckAudit(p.Caller, wire.OpWrite, topic); err != nil {
-		return err
-	}
+	topic := run.topic
 	batch, retries := p.Batches[i], p.Acks != wire.AcksNone
 	_, admitted := slices.BinarySearch(p.Admitted, i)
 	if topic.Config.BacklogBytes > 0 && p.plane.CheckBacklog != nil && !admitted {
@@ -272,9 +268,6 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 	}
 	deadline := p.deadline()
 	for _, e := range p.entries {
-		if e.announced.Err() != nil {
-			e.refusal = errAuditBehind
-		}
 		rules := p.Rules
 		rules.Refusal = e.refusal
 		if p.AnySequence != nil {
@@ -287,9 +280,8 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 		})
 		w := &p.writes[len(p.writes)-1]
 		e.fence.applyTo(w)
-		if e.unplaced = e.unplaced && e.refusal == nil; e.unplaced {
-			w.Placed = e.place
-			p.unplaced.Add(1)
+		if e.audit != nil {
+			e.audit.dispatch(w)
 		}
 	}
 	p.startTrace()
@@ -365,16 +357,10 @@ func (e *entry) finish(at storage.Appended, err error) {
 		ackedBy = e.partition
 		v, r := p.plane.View(e.partition), &p.Results[e.index]
 		r.Base, r.AppendTime, r.LogStart, r.Epoch = at.First, at.Time, v.Start, v.Epoch
-		p.plane.count.batches.Add(1)
-		p.plane.count.bytes.Add(e.bytes)
-		p.plane.count.records.Add(e.records)
-		p.plane.traffic.of(e.topic).in.add(e.records, e.bytes)
+		e.stored = true
 	}
-	if e.unplaced {
-		e.leaveUnplaced()
-	}
-	if !wire.CodeOf(err).Definite() && err != ErrRetryUnrecorded { // stored, or possibly so
-		e.noteOutcome(err)
+	if e.audit != nil {
+		e.audit.finish(err)
 	}
 	if e.trace != nil {
 		e.exportTrace()
@@ -385,6 +371,7 @@ func (e *entry) finish(at storage.Appended, err error) {
 func (p *Produce) finishOne(ackedBy *repl.Partition) {
 	if p.pending.Add(-1) == 0 {
 		p.plane.Memory.Give(p.charged)
+		p.countStored()
 		if p.Timed {
 			p.plane.backoff.wrote(p.began.Mono, p.plane.Now().Mono)
 		}
@@ -393,15 +380,32 @@ func (p *Produce) finishOne(ackedBy *repl.Partition) {
 	}
 }
 
+// countStored adds the acknowledged batches to the metrics, once for each topic.
+func (p *Produce) countStored() {
+	d := p.plane
+	var batches, records, bytes int64
+	for i, e := range p.entries {
+		if e.stored {
+			batches, records, bytes = batches+1, records+e.records, bytes+e.bytes
+		}
+		if lastOfTopic := i+1 == len(p.entries) || p.entries[i+1].topic != e.topic; lastOfTopic && batches > 0 {
+			d.count.batches.Add(batches)
+			d.count.records.Add(records)
+			d.count.bytes.Add(bytes)
+			d.traffic.of(e.topic).in.add(records, bytes)
+			batches, records, bytes = 0, 0, 0
+		}
+	}
+}
+
 func (p *Produce) complete(err error) {
 	for _, e := range p.entries {
-		e.partition, e.topic, e.trace, e.announced = nil, nil, nil, nil
-		e.unplaced, e.noted = false, false
+		e.partition, e.topic, e.trace, e.audit, e.stored = nil, nil, nil, nil, false
 	}
-	for _, end := range p.endAudits {
-		end()
+	if p.audit != nil {
+		p.audit.end()
+		p.audit = nil
 	}
-	p.endAudits = nil
 	clear(p.writes)
 	p.entries, p.writes = p.entries[:0], p.writes[:0]
 	p.Done(err)

@@ -29,7 +29,8 @@ var (
 // A partition that changes leaves the session and joins the current or the next
 // fetch. When a fetch completes, its caught-up partitions enter the session.
 type Session struct {
-	budget *mem.Budget
+	budget   *mem.Budget
+	starting []*watch // belongs to detach
 
 	mu        sync.Mutex
 	sequence  uint32 // of the last request
@@ -45,6 +46,7 @@ type Session struct {
 // A watch waits for records behind one position.
 type watch struct {
 	repl.Waiter
+	partition *repl.Partition // only until it waits
 	position  wire.FetchPartition
 	following bool
 }
@@ -155,21 +157,42 @@ func (w *watch) served(f *Fetch) bool {
 // detach watches the caught-up partitions of f. It must precede the response,
 // which the next request may follow at once.
 func (s *Session) detach(f *Fetch) {
-	for i := range f.Results {
-		if r := &f.Results[i]; r.CaughtUp(f.ReadCommitted) {
-			w := s.newWatch()
-			w.position, w.following, w.From = f.Positions[i], f.follows(i), r.Committed
-			s.watch(f.partitions[i], w)
+	s.addWatches(f)
+	for _, w := range s.starting {
+		if w.partition.Await(&w.Waiter) != nil { // may call Wake, so it runs outside the lock
+			s.wake(w)
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.fetch, f.session = nil, nil
+	for _, w := range s.starting {
+		w.partition = nil
+		if s.closed {
+			w.Cancel()
+			continue
+		}
+		s.remove(partitionOf(w.position))
+		s.watches[partitionOf(w.position)] = w
+	}
+	clear(s.starting)
+	s.starting, s.fetch, f.session = s.starting[:0], nil, nil
 }
 
-func (s *Session) newWatch() *watch {
+// addWatches fills s.starting for the caught-up partitions of f.
+func (s *Session) addWatches(f *Fetch) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for i := range f.Results {
+		if r := &f.Results[i]; r.CaughtUp(f.ReadCommitted) {
+			w := s.newWatch()
+			w.partition, w.position, w.following, w.From = f.partitions[i], f.Positions[i], f.follows(i), r.Committed
+			s.starting = append(s.starting, w)
+		}
+	}
+}
+
+// newWatch needs s.mu.
+func (s *Session) newWatch() *watch {
 	if last := len(s.spare) - 1; last >= 0 {
 		w := s.spare[last]
 		s.spare = s.spare[:last]
@@ -178,20 +201,6 @@ func (s *Session) newWatch() *watch {
 	w := new(watch)
 	w.Wake = func() { s.wake(w) }
 	return w
-}
-
-func (s *Session) watch(p *repl.Partition, w *watch) {
-	if p.Await(&w.Waiter) != nil { // may call Wake, so it runs outside the lock
-		s.wake(w)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed {
-		w.Cancel()
-		return
-	}
-	s.remove(partitionOf(w.position))
-	s.watches[partitionOf(w.position)] = w
 }
 
 func (s *Session) wake(w *watch) {

@@ -54,7 +54,7 @@ func (p *Produce) needsWorker() bool {
 
 // validateLater releases p in its stream once its batches are checked and compressed, and its writes announced.
 func (p *Produce) validateLater() {
-	switch gate := p.pendingAnnouncement(); {
+	switch gate := p.audit.pendingAnnouncement(); {
 	case p.needsWorker():
 		p.continueOnWorker()
 	case gate != nil:

@@ -125,9 +125,11 @@ func (h *produceHandler) addBatches(p *produce) {
 	p.results = slices.Grow(p.results, p.decoder.Partitions()) // so that pointers into it stay valid
 	strict := p.TxnID != "" && !p.TxnV1                        // every transaction begins at sequence 0
 	h.sequences.beginRequest(h.data.Now)
+	wall := h.data.Now().Wall
 	for _, topic := range req.Topics {
 		first := len(p.results)
 		var t *coord.Topic // once the request is authorized for it
+		var limited bool
 		for _, q := range topic.Partitions {
 			result := protocol.ProduceResult{Partition: q.Partition, BaseOffset: -1, AppendTime: -1, LogStart: -1}
 			p.results = append(p.results, result)
@@ -139,9 +141,13 @@ func (h *produceHandler) addBatches(p *produce) {
 			err := h.checkProduce(req, q.Partition)
 			if err == nil && t == nil {
 				t, err = h.producedTopic(req, topic.Name)
+				limited = err == nil && (h.data.LimitsStored(t) || h.data.CheckAudit(p.Caller, wire.OpWrite, t) != nil)
+				if h.confirmed { // it has waited for the controller
+					wall = h.data.Now().Wall
+				}
 			}
 			if err == nil {
-				err = h.convert(buf, t, q)
+				err = h.convert(buf, t, q, wall)
 			}
 			if err == nil && p.TxnID == "" && wire.Batch(buf).Transactional() {
 				err = errNoTxnID
@@ -153,7 +159,6 @@ func (h *produceHandler) addBatches(p *produce) {
 			p.Batches = append(p.Batches, buf)
 			p.AnySequence = append(p.AnySequence, lenient && !strict)
 			id := wire.PartitionID{Topic: t.ID, Partition: q.Partition}
-			limited := h.data.LimitsStored(t) || h.data.CheckAudit(p.Caller, wire.OpWrite, t) != nil
 			p.accepted = append(p.accepted, acceptedBatch{id, r, seq, t.Config.TimeType == coord.AppendTime, limited})
 		}
 		results := protocol.Topic[protocol.ProduceResult]{Name: topic.Name, Partitions: p.results[first:]}
@@ -190,8 +195,8 @@ func (h *produceHandler) producedTopic(req *protocol.ProduceRequest, name string
 	return h.topic(name)
 }
 
-// convert makes buf a validated native batch with the records of q.
-func (h *produceHandler) convert(buf []byte, t *coord.Topic, q protocol.ProducePartition) error {
+// convert makes buf a validated native batch with the records of q. wall is the time in Unix milliseconds.
+func (h *produceHandler) convert(buf []byte, t *coord.Topic, q protocol.ProducePartition, wall int64) error {
 	if limit := min(t.Config.MaxBatchBytes, t.Config.SegmentBytes-headerGrowth); int64(len(q.Records)) > limit {
 		return wire.Errorf(wire.CodeTooLarge,
 			"the batch has %d bytes; the topic's max.message.bytes, capped by its segment.bytes and at %d, allows %d",
@@ -207,7 +212,7 @@ func (h *produceHandler) convert(buf []byte, t *coord.Topic, q protocol.ProduceP
 	if err != nil {
 		return err
 	}
-	if err := dataplane.CheckTimes(batch, &t.Config, h.data.Now().Wall, d); err != nil {
+	if err := dataplane.CheckTimes(batch, &t.Config, wall, d); err != nil {
 		return errorf(protocol.InvalidTimestamp, "%s", message(err))
 	}
 	return nil
