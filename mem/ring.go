@@ -50,7 +50,9 @@ func (r *Ring[T]) Pop() (v T, ok bool) {
 	s := r.slot(0)
 	v, *s = *s, v // the ring no longer points to what v points to
 	r.first = (r.first + 1) & (len(r.slots) - 1)
-	r.len--
+	if r.len--; r.len == 0 {
+		r.first = 0 // a ring that is mostly empty then keeps to the same memory
+	}
 	return v, true
 }
 

@@ -37,11 +37,23 @@ func (l *Log) Append(bs []wire.Batch, e wire.Epoch, now mem.Now) (Appended, erro
 		at = b.NextOffset()
 	}
 	a, err := l.append(bs, stamp)
-	if err == nil && !a.Rolled {
-		l.active.copies.Add(&l.home.files.tails, l.tail.Size()-a.Bytes, a.Bytes, bs)
+	if err == nil {
+		l.active.keepCopy(bs, a, l.tail.Size())
 	}
 	return a, err
 }
+
+// keepCopy lets the journal and the readers at the log end take a small append from memory.
+// The append has brought s to size bytes.
+func (s *segment) keepCopy(bs []wire.Batch, a Appended, size int64) {
+	if !a.Rolled {
+		s.copies.Add(&s.home.files.tails, size-a.Bytes, a.Bytes, bs)
+	}
+}
+
+// ExpectJournal says whether the Journal is likely to flush the next replicated appends.
+// It then need not read them back and verify them again. The owner calls it.
+func (l *Log) ExpectJournal(likely bool) { l.journaled = likely }
 
 // AppendStamped writes batches that bear offsets, epochs and append times
 // already: the first must be the log's end, the others must follow without a

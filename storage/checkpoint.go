@@ -26,6 +26,7 @@ type Checkpoint struct {
 	asked            int64 // epochs.asked of that list
 	epochsOptional   bool  // the file only has surplus old epochs
 	syncNames        bool  // files were created since the last Checkpoint
+	merged           bool  // MergeCheckpoints has made all but the snapshot and the sealed index files durable
 }
 
 // An indexPage is the part of an index file that exists only in memory.
@@ -143,6 +144,9 @@ func (c *Checkpoint) Run() (p Point, err error) {
 	l := c.log
 	defer func() { l.flush.again.Store(err != nil) }()
 	c.removeStale()
+	if c.merged && c.Mergeable() {
+		return c.point, nil
+	}
 	pages, err := c.writePages()
 	defer closeAll(pages)
 	if err != nil {

@@ -122,13 +122,17 @@ func (h *epochs) save() error {
 //
 //	| topicID u64 | partition u32 | for each: epoch i32 | start i64 |
 func saveEpochs(h *home, list []epochStart) error {
-	b := wire.Append64(nil, h.id.Topic)
-	b = wire.Append32(b, h.id.Partition)
+	return writeState(statefile.EpochsFile, h.fs, path.Join(h.path, epochsName), encodeEpochs(h.id, list))
+}
+
+func encodeEpochs(id wire.PartitionID, list []epochStart) []byte {
+	b := wire.Append64(nil, id.Topic)
+	b = wire.Append32(b, id.Partition)
 	for _, x := range list {
 		b = wire.Append32(b, x.epoch)
 		b = wire.Append64(b, x.start)
 	}
-	return writeState(statefile.EpochsFile, h.fs, path.Join(h.path, epochsName), b)
+	return b
 }
 
 // load reads the file. One that is absent is empty; ErrCorrupt means that list

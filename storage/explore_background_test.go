@@ -141,12 +141,30 @@ func (o *logOwner) submit(job *checkpointJob) {
 	})
 }
 
+// mergeCheckpoints sometimes lets the waiting checkpoints share their fsyncs.
+func (p *process) mergeCheckpoints() {
+	var all []*Checkpoint
+	for _, o := range p.owners {
+		if o.job != nil && o.job.checkpoint != nil {
+			all = append(all, o.job.checkpoint)
+		}
+	}
+	if len(all) == 0 || !p.oneIn(2) {
+		return
+	}
+	p.dir.MergeCheckpoints(all)
+	for _, c := range all {
+		p.countIf(c.merged && c.Mergeable() && c.epochs != nil, "epochs in a merged checkpoint")
+	}
+}
+
 // checkpointRound does the waiting jobs, with one write of all their recovery points. It
 // reports whether there were any.
 func (p *process) checkpointRound() bool {
 	var served []*logOwner
 	var points []Point
 	var progress []Progress
+	p.mergeCheckpoints()
 	for _, o := range p.owners {
 		if o.job == nil {
 			continue

@@ -110,6 +110,12 @@ func (d *Dir) FlushLogs(logs []*Log) (ends []wire.Offset, ok bool) {
 	return ends, true
 }
 
+// WorthSyncfs reports whether one syncfs can replace the fsyncs of so many logs, and adds little
+// to write for each, given the directory's dirtyBytes.
+func (d *Dir) WorthSyncfs(logs int, dirtyBytes int64) bool {
+	return dirtyBytes <= int64(logs)*maxDirtyBytesPerFsync && d.mayMerge()
+}
+
 // mayMerge reports whether syncVolume can succeed.
 func (d *Dir) mayMerge() bool { return d.volume != nil && !d.doubted.Load() }
 

@@ -56,6 +56,7 @@ type Journal struct {
 	active, spare *journalFile // swapped under writing and mu, while spareFree
 	spareFree     bool         // spare is retired, and is not being changed
 	stats         JournalStats
+	swappedAt     int64 // stats.Bytes when active became that
 }
 
 type journalState uint8
@@ -198,6 +199,7 @@ func (j *Journal) admit(logs []*Log, ends []wire.Offset) (ranges []journalRange,
 // swapFiles needs the writing token and mu.
 func (j *Journal) swapFiles() {
 	j.active.endRound = j.nextRound
+	j.active.shared, j.swappedAt = 0, j.stats.Bytes
 	j.active, j.spare = j.spare, j.active
 	j.spareFree = false
 }

@@ -29,6 +29,7 @@ type journalFile struct {
 
 	segments []*segment // that its live rounds have copies of
 	tracked  map[*segment]bool
+	shared   int // segments that syncShare has removed from those
 
 	// oldest has the base of each log's oldest segment of which the file may hold
 	// bytes, even in retired rounds. Journal.mu guards it.
@@ -97,10 +98,37 @@ func (f *journalFile) retire(size int64) error {
 	return syncFile(f.file)
 }
 
+// syncShare fsyncs larger segments until so large a share of them is done, and reports whether more are left.
+// If all are due at once, it leaves them to the faster ways.
+func (f *journalFile) syncShare(share float64) (more bool) {
+	isLarge := func(s *segment) bool {
+		x := s.unwritten(s.journaledTo.Load())
+		return s.needsJournal() && x.To-x.From >= minGentleBytes
+	}
+	large := slices.DeleteFunc(slices.Clone(f.segments), func(s *segment) bool { return !isLarge(s) })
+	due := int(share*float64(f.shared+len(large))) - f.shared
+	if due >= len(large) {
+		return false
+	}
+	defer f.dropUntracked()
+	for _, s := range large[:max(due, 0)] {
+		if s.syncJournaled() != nil {
+			return false
+		}
+		f.tracked[s] = false
+		f.shared++
+	}
+	return true
+}
+
+func (f *journalFile) dropUntracked() {
+	f.segments = slices.DeleteFunc(f.segments, func(s *segment) bool { return !f.tracked[s] })
+}
+
 // syncTogether is Journal.SyncTogether for the holder of f's token.
 func (f *journalFile) syncTogether(d *Dir, dirtyBytes int64) (segments int) {
 	due := slices.DeleteFunc(slices.Clone(f.segments), func(s *segment) bool { return !s.needsJournal() })
-	if len(due) < minSegmentsForSyncfs || dirtyBytes > int64(len(due))*maxDirtyBytesPerFsync || !d.mayMerge() {
+	if len(due) < minSegmentsForSyncfs || !d.WorthSyncfs(len(due), dirtyBytes) {
 		return 0
 	}
 	writeGently(f.unwritten())
@@ -151,7 +179,7 @@ func (f *journalFile) syncApart(workers int) {
 	for i, s := range f.segments {
 		f.tracked[s] = !synced[i]
 	}
-	f.segments = slices.DeleteFunc(f.segments, func(s *segment) bool { return !f.tracked[s] })
+	f.dropUntracked()
 }
 
 func (f *journalFile) syncSegments() error {

@@ -47,7 +47,22 @@ func (j *Journal) Maintain() error {
 	})
 }
 
-// SyncTogether may precede Maintain, and replaces its fsyncs of many segments by one syncfs. It returns
+// SyncShare may precede Maintain. It fsyncs a share of the full file's larger segments, so that all are done when
+// the other file is half full: together they would hold up every round for as long as the disk takes to write them.
+// It returns true if some are left, so that Maintain should wait for more rounds. It leaves failures to Maintain.
+func (j *Journal) SyncShare() (more bool) {
+	j.maintaining <- struct{}{}
+	defer func() { <-j.maintaining }()
+	j.mu.Lock()
+	due, filled := j.state == journalOpen && !j.spareFree, j.stats.Bytes-j.swappedAt
+	j.mu.Unlock()
+	if !due || j.spare.size < j.maxBytes || j.dir.usable() != nil { // a small file must grow soon
+		return false
+	}
+	return j.spare.syncShare(2 * float64(filled) / float64(j.active.size))
+}
+
+// SyncTogether may precede Maintain too, and replaces its fsyncs of many segments by one syncfs. It returns
 // their number, or 0 if that failed or is not worth waiting for the directory's other dirtyBytes.
 func (j *Journal) SyncTogether(dirtyBytes int64) (segments int) {
 	j.maintaining <- struct{}{}
@@ -58,7 +73,7 @@ func (j *Journal) SyncTogether(dirtyBytes int64) (segments int) {
 	return j.spare.syncTogether(j.dir, dirtyBytes)
 }
 
-// SyncApart may precede Maintain too, and makes its fsyncs of segments on so many goroutines.
+// SyncApart may precede Maintain likewise, and makes its fsyncs of segments on so many goroutines.
 // It leaves failures to Maintain.
 func (j *Journal) SyncApart(workers int) {
 	j.maintaining <- struct{}{}

@@ -97,6 +97,7 @@ type Log struct {
 	replica    replicaState
 	cleaned    cleanedState
 	superseded supersededMarker
+	journaled  bool // see ExpectJournal
 	oversized  bool // the active file still holds batches that a truncation has removed
 
 	view   atomic.Pointer[View]
@@ -180,9 +181,16 @@ func newLog(fs FS, path, topic string, id wire.PartitionID, o Options, files *op
 	if files == nil {
 		files = newOpenFiles(0)
 	}
-	h := &home{fs: fs, path: path, id: id, files: files, every: int64(o.IndexInterval)}
+	all := new(struct { // an append touches all three, and so has fewer cache misses
+		producers producer.State
+		log       Log
+		home      home
+	})
+	l, h := &all.log, &all.home
+	*h = home{fs: fs, path: path, id: id, files: files, every: int64(o.IndexInterval)}
 	h.options.Store(&o)
-	l := &Log{home: h, topic: topic, o: o, producers: producer.New(o.producerLimits()), newest: math.MinInt64}
+	all.producers.Replace(producer.New(o.producerLimits()))
+	*l = Log{home: h, topic: topic, o: o, producers: &all.producers, newest: math.MinInt64}
 	l.place = func() *View { return new(View) }
 	l.epochs = epochs{home: h}
 	l.next.home = h

@@ -16,6 +16,14 @@ func TestMutants(t *testing.T) {
 	}
 }
 
+func TestCheckpointMutants(t *testing.T) {
+	mem.Plant("merged checkpoint before its names")
+	defer mem.Plant("")
+	if crashMergedCheckpoints(t) == nil {
+		t.Error("no power cut finds it")
+	}
+}
+
 func TestJournalMutants(t *testing.T) {
 	defer mem.Plant("")
 	for mutant, scenario := range map[string]string{

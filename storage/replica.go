@@ -41,6 +41,9 @@ func (l *Log) AppendReplicated(data []byte, leader wire.Epoch) (Appended, error)
 		return Appended{}, ErrMisaligned
 	}
 	a, err := l.append(bs, bs[0].AppendTime())
+	if err == nil && l.journaled {
+		l.active.keepCopy(bs, a, l.tail.Size())
+	}
 	if mem.Mutant("producer state lost on a follower") {
 		l.producers.Replace(producer.New(l.o.producerLimits()))
 	}

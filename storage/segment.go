@@ -49,7 +49,7 @@ type segment struct {
 	keys        atomic.Pointer[keyState]       // nil until the key index is first used
 	unreadable  atomic.Pointer[error]          // why the last attempt to open .log failed
 	verified    pagecache.Verified             // the bytes of .log that need no CRC check
-	copies      pagecache.Tail                 // of the newest small writes as leader
+	copies      pagecache.Tail                 // of the newest small writes; see keepCopy
 	done        func()                         // gives back one take; made once, so that Find allocates nothing
 	summary     atomic.Pointer[segmentSummary] // nil unless an incremental compaction pass left one
 

@@ -26,10 +26,19 @@ const tempSuffix = ".tmp"
 
 // writeState is ReplaceFile with a header before the body.
 func writeState(k statefile.Format, fs FS, name string, body []byte) error {
-	if n := statefile.FileBytes(body); n > k.MaxBytes() {
-		return fmt.Errorf("%s would have %d bytes, the limit is %d", name, n, k.MaxBytes())
+	b, err := encodeState(k, name, body)
+	if err != nil {
+		return err
 	}
-	return ReplaceFile(fs, name, k.Encode(body))
+	return ReplaceFile(fs, name, b)
+}
+
+// encodeState returns the content of the file name, unless that would be too long to read.
+func encodeState(k statefile.Format, name string, body []byte) ([]byte, error) {
+	if n := statefile.FileBytes(body); n > k.MaxBytes() {
+		return nil, fmt.Errorf("%s would have %d bytes, the limit is %d", name, n, k.MaxBytes())
+	}
+	return k.Encode(body), nil
 }
 
 // overwriteState writes over the file in place, which takes no new space. A crash may
@@ -59,7 +68,10 @@ func ReplaceFile(fs FS, name string, b []byte) error {
 	return syncDir(fs, path.Dir(name))
 }
 
-func writeSynced(fs FS, name string, m Mode, b []byte) (err error) {
+func writeSynced(fs FS, name string, m Mode, b []byte) error { return writeFile(fs, name, m, b, true) }
+
+// writeFile makes b the content of the file name, durably if sync is set.
+func writeFile(fs FS, name string, m Mode, b []byte, sync bool) (err error) {
 	f, err := fs.Open(name, m)
 	if err != nil {
 		return err
@@ -72,7 +84,7 @@ func writeSynced(fs FS, name string, m Mode, b []byte) (err error) {
 	if _, err := f.WriteAt(b, 0); err != nil {
 		return err
 	}
-	if err := f.Truncate(int64(len(b))); err != nil { // a longer one may have lain there
+	if err := f.Truncate(int64(len(b))); err != nil || !sync { // a longer one may have lain there
 		return err
 	}
 	return syncFile(f)

@@ -109,10 +109,7 @@ func (p *State) Appended(bs []wire.Batch, time int64) {
 // Commit keeps the staged batches, which have been appended.
 func (p *State) Commit() {
 	for _, c := range p.undo {
-		if p.newest != c.producer {
-			p.unlink(c.producer)
-			p.link(c.producer)
-		}
+		p.touch(c.producer)
 	}
 	p.clearUndo()
 }

@@ -76,7 +76,7 @@ func (p *State) Replay(b wire.Batch) {
 	}
 	// The append time may follow a clock jump, so by itself it expires no producer. But a
 	// batch out of sequence shows that the leader had forgotten this one.
-	x := p.byID[id]
+	x := p.lookUp(id)
 	if x != nil && (epoch != x.epoch || seq != x.next()) {
 		x = p.find(id, mem.Now{Wall: b.AppendTime()})
 	}
@@ -91,8 +91,23 @@ func (p *State) Replay(b wire.Batch) {
 		p.txns.apply(b, x.txn.number)
 	}
 	x.apply(b, b.BaseOffset(), b.AppendTime())
-	p.unlink(x)
-	p.link(x)
+	p.touch(x)
+}
+
+// lookUp returns a producer, or nil. The one that wrote last is found without the cache misses of the map.
+func (p *State) lookUp(id wire.ProducerID) *producer {
+	if x := p.newest; x != nil && x.id == id {
+		return x
+	}
+	return p.byID[id]
+}
+
+// touch makes x, which is in the list, the newest.
+func (p *State) touch(x *producer) {
+	if p.newest != x {
+		p.unlink(x)
+		p.link(x)
+	}
 }
 
 // A Retained says what a replica that replays the compacted log must still
@@ -120,7 +135,7 @@ func (p *State) Retained(now mem.Now) map[wire.ProducerID]Retained {
 
 // find returns a producer, or nil. It removes one that has expired.
 func (p *State) find(id wire.ProducerID, now mem.Now) *producer {
-	x := p.byID[id]
+	x := p.lookUp(id)
 	if x != nil && p.expired(x, now) && !x.pinned() && !p.staged(x) {
 		p.remove(x)
 		return nil

@@ -1,0 +1,74 @@
+package storage
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"syscall"
+	"testing"
+)
+
+// mergedCheckpoints gives both logs a new epoch and a checkpoint, and saves the recovery points.
+// during runs before they are merged.
+func (r *journalRig) mergedCheckpoints(during func()) error {
+	var all []*Checkpoint
+	for i, l := range r.logs {
+		l.NoteEpoch(5)
+		r.append(i, 20)
+		all = append(all, l.Checkpoint(dirNow))
+	}
+	during()
+	r.dir.MergeCheckpoints(all)
+	var points []Point
+	for _, c := range all {
+		p, err := c.Run()
+		if err != nil {
+			return err
+		}
+		points = append(points, p)
+	}
+	return r.dir.SavePoints(points)
+}
+
+// checkMerged expects the first log to be whole after a power cut, without a repair.
+func (r *journalRig) checkMerged(model CrashModel) error {
+	crashed, saved := r.fs.Crash(model), epochs{}
+	saved.home = &home{fs: crashed, path: r.logs[0].home.path, id: journalID(0)}
+	if err := saved.load(); err != nil || saved.last() != 5 {
+		return fmt.Errorf("the saved epochs are %v: %v", saved.list, err)
+	}
+	_, l := r.reopen(crashed)
+	got, want := l.View(), r.logs[0].View()
+	if got.End() != want.End() || got.EpochBefore(got.End()) != want.EpochBefore(want.End()) {
+		return fmt.Errorf("the log ends at %d in epoch %d", got.End(), got.EpochBefore(got.End()))
+	}
+	return nil
+}
+
+func crashMergedCheckpoints(t *testing.T) error {
+	r := newJournalRig(t)
+	r.must(r.mergedCheckpoints(func() { r.crashAfterEachOp(r.fs) }))
+	return cmp.Or(r.failed, r.checkMerged(CrashNone), r.checkMerged(CrashAny))
+}
+
+func TestMergedCheckpointsSurvivePowerCuts(t *testing.T) {
+	noError(t, crashMergedCheckpoints(t))
+}
+
+// Whichever call fails, either the recovery points are true or there are none.
+func TestMergedCheckpointsLeaveFailuresToRun(t *testing.T) {
+	for kind, failure := range map[string]error{OpOpen: syscall.EMFILE, OpWrite: syscall.ENOSPC, OpRename: syscall.ENOSPC, OpSyncVolume: syscall.EIO} {
+		for n := 1; n <= 2; n++ {
+			r := newJournalRig(t)
+			err := r.mergedCheckpoints(func() { r.fs.Fail(kind, n, failure) })
+			if err == nil {
+				err = r.checkMerged(CrashNone)
+			} else if kind == OpSyncVolume && errors.Is(err, ErrSync) {
+				continue
+			}
+			if err != nil {
+				t.Errorf("after call %d of %s: %v", n, kind, err)
+			}
+		}
+	}
+}
