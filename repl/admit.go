@@ -20,7 +20,7 @@ func (p *Partition) Admit(now mem.Now) error {
 	if p.dir.flusher.OverDirtyLimit() {
 		return errDirty
 	}
-	bytes, tasks := p.loop.queuedBytes.Used(), p.loop.queue.Len()
+	bytes, tasks := p.loop.inbox.bytes.Load(), int(p.loop.inbox.length.Load())
 	if bytes < c.QueueBytes/2 && tasks < c.QueueLimit/2 && p.loop.pressure.Closed() {
 		return nil
 	}

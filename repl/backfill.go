@@ -20,10 +20,11 @@ type backfill struct {
 	created   bool         // the log has not caught up since it was created
 	marked    bool         // its folder says so for the next start, until it is in sync
 	throttled bool         // the fetch client counts it
+	waiting   bool         // for its turn; no position is reported
 }
 
-// paceBackfill reports whether the replica may fetch. It runs in every role.
-func (f *follower) paceBackfill(now mem.Now) bool {
+// paceBackfill decides whether the replica may fetch. It runs in every role.
+func (f *follower) paceBackfill(now mem.Now) {
 	b := &f.backfill
 	b.created = b.created && !f.caughtUp && !f.role.inSync()
 	// Only assignments change the mark, so that a fetcher does not wait for the disk.
@@ -32,11 +33,10 @@ func (f *follower) paceBackfill(now mem.Now) bool {
 		_ = f.log.storage.MarkBackfill(mark) // a wrong mark changes only the pace after a restart
 	}
 	b.setThrottled(b.created && f.fetching())
-	mayFetch := b.turn.Update(f.backfillClass(), f.role.current.Leader, now.Mono)
-	if !mayFetch {
+	b.waiting = !b.turn.Update(f.backfillClass(), f.role.current.Leader, now.Mono)
+	if b.waiting {
 		f.cursor.Stop() // or each new session would send it a result
 	}
-	return mayFetch
 }
 
 // end frees what an offline replica holds.

@@ -35,7 +35,7 @@ func (p *Partition) close(why *wire.Error) error {
 	return p.closeErr
 }
 
-// quiesce reports whether the log may be closed. The loop calls it once its queue
+// quiesce reports whether the log may be closed. The loop calls it once its inbox
 // is closed and drained. A failed log is not touched again, so it need not wait.
 func (p *Partition) quiesce() (idle bool) {
 	p.log.checkpoints.Reclaim()
@@ -49,7 +49,7 @@ func (p *Partition) quiesce() (idle bool) {
 func (p *Partition) shutDown() {
 	rt, slots := p.set.rt, p.dir.closeSlots
 	acquired := slots.acquire(p.log.storage)
-	p.iterate(nil, rt.Now()) // the directory may have failed during the wait
+	p.iterate(dueClose, rt.Now()) // the directory may have failed during the wait
 	p.closeLog(rt.Now())
 	if acquired {
 		slots.release(p.log.storage)
@@ -79,7 +79,8 @@ func (p *Partition) closeLog(now mem.Now) {
 		p.goOffline(p.closeErr)
 		return
 	}
-	p.advance(now)
+	p.loop.unsettled = true
+	p.advance(true, now)
 	p.loop.err = p.loop.closing.Load()
 	p.publish()
 	p.failWaiting(wire.Errorf(wire.CodeStorageError, "not known to be durable: %v", p.loop.Err()))

@@ -120,7 +120,7 @@ func (c *cluster) call(from, to *node, req, resp wire.Message, done func(*mem.Bu
 	if r, ok := req.(*wire.ReplicaFetchRequest); ok {
 		c.positions += len(r.Positions)
 		if c.requests++; c.version0 {
-			r.Keep, r.Ahead = 0, 0
+			r.Keep, r.Ahead, r.Watermarks = 0, 0, false
 		}
 	}
 	c.messages = append(c.messages, message{from.id, to.id, c.ms + c.delay, func() {
@@ -130,7 +130,7 @@ func (c *cluster) call(from, to *node, req, resp wire.Message, done func(*mem.Bu
 		}
 		wire.CallLocal(to.set.ServePeer, req, resp, func(body *mem.Buf, err error) {
 			if r, ok := resp.(*wire.ReplicaFetchResponse); ok {
-				if r.Credits = r.Credits && !c.version0; len(r.Results) == 0 {
+				if r.Credits = r.Credits && !c.version0; len(r.Results)+len(r.Watermarks) == 0 {
 					c.empty++
 				}
 				if c.tamper != nil {

@@ -64,6 +64,7 @@ func (d *directory) checkpointConfig() checkpoint.Config {
 	return checkpoint.Config{
 		Runtime: d.set.rt,
 		Disk:    d.disk,
+		Flusher: d.flusher,
 		Logs:    func() []*checkpoint.Log { return d.set.list().logs },
 		BeforeRound: func(now mem.Now) {
 			for _, p := range d.set.aging.Take(d.storage, now) {

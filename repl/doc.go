@@ -12,14 +12,17 @@
 //
 // An iteration (iterate.go) does this, in order:
 //
-//  1. Collect the results of background work, and any new role or settings.
-//  2. Check all queued writes and append them with one call (writer.go).
+//  1. Collect the result of a flush.
+//  2. Append the leader's results (follower.go), or check all queued writes and
+//     append them with one call (writer.go).
 //  3. Advance the high watermark and publish a View, which is all that readers see.
-//  4. Acknowledge writes, do the role's work (leader.go, follower.go), wake fetches.
-//  5. Plan the next flush, log edit and timer.
+//  4. Acknowledge writes or report to the leader, and wake fetches.
+//  5. Plan the next flush and timer.
 //
 // Step 3 precedes step 4, so a client that learns of an offset can also read it.
-// Flushes and messages to other replicas start after the iteration.
+// Flushes and messages to other replicas start after the iteration, once all partitions
+// of a request or a response have had theirs. Everything else, such as a new role, a repair
+// or a trim, is the upkeep (upkeep.go), which an iteration includes only on demand.
 //
 // Slow work belongs to internal packages. None of them sees a Partition; they send
 // their results to its loop.

@@ -50,13 +50,19 @@ func (d *drain) notify() {
 
 // checkDrain notifies the caller of Drain when further waiting is pointless.
 func (l *leader) checkDrain(now mem.Now) {
-	if l.drain.done != nil && (l.drained() || now.Mono >= l.drain.deadline) {
+	if l.drain.done == nil {
+		return
+	}
+	l.mu.Lock()
+	drained := l.drained()
+	l.mu.Unlock()
+	if drained || now.Mono >= l.drain.deadline {
 		l.drain.notify()
 	}
 }
 
 // drained reports whether any in-sync replica could take over without losing or failing
-// a write. Below the minimum ISR nothing commits, but acks=1 is still acknowledged.
+// a write. Below the minimum ISR nothing commits, but acks=1 is still acknowledged. It needs l.mu.
 func (l *leader) drained() bool {
 	end := l.log.offsets.end
 	if !l.tracker.BelowMinimum() {

@@ -25,12 +25,12 @@ type follower struct {
 	count    *replicationCounters
 	log      *localLog
 	repairer *repair.Repairer
-	cursor   *fetch.Cursor
 
 	readUntil atomic.Int64 // consumers count as present until then; Set.Follower stores
 
-	backfill backfill
 	followerState
+	cursor   fetch.Cursor
+	backfill backfill
 }
 
 // followerState is what a follower has learned in one leader epoch.
@@ -72,7 +72,7 @@ func (f *follower) leftISR() { f.near = false }
 // report queues the replica's position for the leader.
 func (f *follower) report(now mem.Now) {
 	leader := f.role.current.Leader
-	if leader == wire.NoNode || f.paused || f.disputed {
+	if leader == wire.NoNode || f.paused || f.disputed || f.backfill.waiting {
 		return
 	}
 	if o := &f.log.offsets; !f.cursor.Started() && mem.Mutant("truncate to HW") && o.highWatermark < o.end {
@@ -94,7 +94,7 @@ func (f *follower) lane() fetch.Lane {
 
 func (f *follower) position(now mem.Now) wire.ReplicaPosition {
 	o, log := f.log.offsets, f.log.view()
-	if f.repairer.Inconclusive() && !f.caughtUp {
+	if !f.caughtUp && f.repairer.Inconclusive() {
 		o.highWatermark = max(o.highWatermark-1, 0) // makes an idle leader respond; the repair may need CaughtUp
 	}
 	return wire.ReplicaPosition{
@@ -111,7 +111,7 @@ func (f *follower) position(now mem.Now) wire.ReplicaPosition {
 		CleanedByAll:   f.log.cleanedByAll,
 		Sync:           f.log.flush.Syncing() || f.backlogAtRisk(),
 		Verify:         f.corrupt > 0,
-		Damaged:        f.repairer.Pending(),
+		Damaged:        f.loop.unsettled && f.repairer.Pending(),
 		Readers:        int64(now.Mono) < f.readUntil.Load(),
 	}
 }
@@ -126,26 +126,42 @@ func (f *follower) backlogAtRisk() bool {
 // needsFlush reports whether only a flush keeps the replica from joining the ISR.
 func (f *follower) needsFlush() bool { return f.caughtUp && f.backlogAtRisk() }
 
+// settled is the follower's part of upkeep.settled.
+func (f *follower) settled(now mem.Now) bool {
+	return f.near && f.role.inSync() && !f.paused && !f.disputed && f.corrupt == 0 &&
+		f.leaderStart <= f.log.offsets.start && f.cursor.Deadline() <= now.Mono
+}
+
 // Deliver implements fetch.Follower. Any goroutine may call it.
-func (f *follower) Deliver(apply func(mem.Now), bytes int, inline bool) bool {
-	if !f.loop.completions.push(apply) {
-		return false
-	}
-	switch owner := f.loop.signal(); {
+func (f *follower) Deliver(bytes int, inline bool, round mem.Now) {
+	switch owner := f.loop.signal(dueResults); {
 	case !owner:
-	case bytes == 0 || inline && f.log.canAppendInline(int64(bytes)):
-		f.loop.runInline()
+	case bytes == 0:
+		f.loop.iterateInline(round)
+	case inline && f.log.canAppendInline(int64(bytes)):
+		f.loop.iterateInline(mem.Now{}) // with the round's time, many slow appends would look like one that hangs
 	default:
 		f.loop.handOff()
 	}
-	return true
 }
+
+// AfterIteration implements fetch.Follower. Any goroutine may call it.
+func (f *follower) AfterIteration() { f.loop.AfterIteration() }
 
 // Apply acts on the leader's result for the current position; see fetch.Follower.
 func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 	if f.loop.Err() != nil {
 		return false
 	}
+	wasBehind := f.log.flush.End() < r.HighWatermark
+	complete = f.obey(r, now)
+	if !complete || wasBehind || f.leaderStart > f.log.offsets.start {
+		f.loop.unsettled = true
+	}
+	return complete
+}
+
+func (f *follower) obey(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 	switch r.Code {
 	case wire.CodeOK:
 		// A result sent ahead may continue another session's result for the same token.
@@ -180,24 +196,29 @@ func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) (complete bool)
 		}
 		f.cursor.Delay(now.Mono + disk.ShortageRetry)
 	}
-	end := f.log.flush.End()
-	f.highWatermark = min(r.HighWatermark, end)
+	f.Commit(r.HighWatermark)
 	f.leaderStart = r.Start
 	f.log.cleanedByAll = r.CleanedByAll
-	f.near = end >= r.HighWatermark
-	f.behind = !f.near
 	if !complete {
 		f.backfill.turn.Failed(max(f.cursor.Deadline(), now.Mono))
 	} else if f.behind {
-		f.backfill.turn.Appended(r.HighWatermark-end, now.Mono)
-	}
-	if f.near && !f.caughtUp {
-		f.caughtUp, f.backlog = true, end
+		f.backfill.turn.Appended(r.HighWatermark-f.log.flush.End(), now.Mono)
 	}
 	if !f.near && f.log.dir.flusher.OverDirtyLimit() {
 		f.cursor.Delay(now.Mono + fetchRetry)
 	}
 	return complete
+}
+
+// Commit adopts the leader's high watermark; see fetch.Follower.
+func (f *follower) Commit(highWatermark wire.Offset) {
+	end := f.log.flush.End()
+	f.highWatermark = min(highWatermark, end)
+	f.near = end >= highWatermark
+	f.behind = !f.near
+	if f.near && !f.caughtUp {
+		f.caughtUp, f.backlog = true, end
+	}
 }
 
 // append stores the result's batches.

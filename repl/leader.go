@@ -26,7 +26,10 @@ type leader struct {
 	source   *fetch.Source
 	repairer *repair.Repairer
 
-	mu      sync.Mutex  // held to change tracker.Followers, and to read them outside the loop
+	// Fetch sessions call Report, so the loop too needs mu for the followers' progress.
+	mu      sync.Mutex
+	counted wire.Offset // this replica's part in bound
+	bound   wire.Offset // the last result of commitBound
 	tracker isr.Tracker // of this leader epoch; zero unless leading
 
 	ready   bool          // View.Ready at the last advance
@@ -73,7 +76,7 @@ func (l *leader) refusal(w *Write) error {
 		return errSuspended
 	case l.drain.on, l.role.current.HandOver:
 		return errDraining
-	case l.repairer.Incomplete():
+	case l.loop.unsettled && l.repairer.Incomplete():
 		return errRepairing
 	case w.Acks == wire.AcksAll && l.tracker.BelowMinimum():
 		refused, _ := l.belowMinimum()
@@ -93,36 +96,56 @@ func (l *leader) belowMinimum() (refused, late error) {
 // contested reports whether an electable replica may still hold records of earlier
 // epochs that this leader lacks.
 func (l *leader) contested() bool {
-	return l.role.leading && len(l.role.current.Replicas) > 1 && !l.tracker.Matched()
+	return !l.tracker.Matched() && len(l.role.current.Replicas) > 1
 }
 
 // commitBound returns the offset up to which the high watermark may rise.
 func (l *leader) commitBound(now mem.Now) wire.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.source.TakeChanged() {
-		l.readPositions()
-	}
-	return min(l.log.flush.Counted(), l.tracker.Advance(l.log.flush.End(), now.Mono))
+	l.counted = l.log.flush.Counted()
+	l.bound = min(l.counted, l.tracker.Advance(l.log.flush.End(), now.Mono))
+	return l.bound
 }
 
-// readPositions gives the tracker the followers' newest positions. One from
-// another leader epoch or a diverging log is no progress.
-func (l *leader) readPositions() {
+// Report implements fetch.Leader. Any goroutine may call it.
+func (l *leader) Report(node wire.NodeID, brokerEpoch int64, at *wire.ReplicaPosition, now time.Duration) (taken, commits bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	bound, taken := l.tracker.Progress(node, brokerEpoch, at, now)
+	return taken, taken && min(l.counted, bound) > l.bound
+}
+
+// readPositions gives the tracker the followers' newest positions, if they have changed, and returns
+// the offset below which all have compacted. One from another leader epoch or a diverging log is no progress.
+func (l *leader) readPositions(changed bool) (cleanedByAll wire.Offset) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	t, log := &l.tracker, l.log.view()
+	if !changed {
+		return t.Cleaned(log.Cleaned())
+	}
 	t.LagTime, t.LagRecords = l.log.settings.lagTime(), l.log.settings.LagRecords
+	t.SyncMode, t.FlushAwaited = l.log.flush.SyncMode(), l.writer.txns.awaited
 	for i := range t.Followers {
 		f := &t.Followers[i]
-		f.Connected = false
-		f.AwaitFlush(l.writer.txns.awaited)
+		t.Disconnect(f)
 		brokerEpoch, at, ok := l.source.Position(f.Node)
 		if !ok || at.LeaderEpoch != l.role.epoch || brokerEpoch < f.BrokerEpoch {
 			continue
 		}
 		if code, _, _ := fetch.Compare(log, at.LastEpoch, at.End, l.role.current.rewriteEpoch() > 0); code == wire.CodeOK {
-			f.Report(brokerEpoch, at, l.log.flush.SyncMode() || at.Flushed < l.writer.txns.awaited)
+			t.Report(f, brokerEpoch, &at)
 		}
 	}
+	return t.Cleaned(log.Cleaned())
+}
+
+// settled is the leader's part of upkeep.settled.
+func (l *leader) settled() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.ready && len(l.trims.All()) == 0 && l.drain.done == nil && !l.role.current.HandOver && l.tracker.Settled()
 }
 
 // failUnreachable fails the requests that wait for followers if too few are left.
@@ -162,6 +185,8 @@ func (l *leader) advance(ready bool, now mem.Now) {
 
 // deadline returns when advance must run again, or 0.
 func (l *leader) deadline(now mem.Now) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	return earliest(now, l.drain.deadline, l.tracker.Deadline(l.log.offsets.end, now.Mono))
 }
 
@@ -187,7 +212,11 @@ func (l *leader) proposeISR(now mem.Now) {
 		c.ISR = nil
 	}
 	l.set.config.ProposeISR(c, func(error) {
-		l.loop.Post(func(now mem.Now) { l.tracker.Answered(c.PartitionEpoch, now.Mono) })
+		l.loop.Post(func(now mem.Now) {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.tracker.Answered(c.PartitionEpoch, now.Mono)
+		})
 	})
 }
 

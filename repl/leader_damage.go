@@ -112,7 +112,10 @@ func (l *leader) maybeResign() {
 		return
 	}
 	intact := func(f isr.Follower) bool { return f.InSync && f.Connected && !f.Position.Damaged }
-	if a := l.role.current; len(a.ISR) > a.MinISR && !a.RacksNeedLeader && slices.ContainsFunc(l.tracker.Followers, intact) {
+	l.mu.Lock()
+	replaceable := slices.ContainsFunc(l.tracker.Followers, intact)
+	l.mu.Unlock()
+	if a := l.role.current; len(a.ISR) > a.MinISR && !a.RacksNeedLeader && replaceable {
 		l.reportUnfit(why)
 	}
 }

@@ -20,17 +20,15 @@ import (
 // loop owns it.
 type localLog struct {
 	// Constant.
-	name        sched.Name
-	dir         *directory
-	loop        *eventLoop
-	events      *publisher
-	count       *replicationCounters
-	storage     *storage.Log
-	flush       *flush.Log
-	checkpoints *checkpoint.Log
-	editor      *repair.Editor
-	mayRetain   func(mem.Now) bool // Partition.mayRetain
-	onAppend    func()             // shows appendStart to the directory
+	name      sched.Name
+	dir       *directory
+	loop      *eventLoop
+	events    *publisher
+	count     *replicationCounters
+	storage   *storage.Log
+	editor    *repair.Editor
+	mayRetain func(mem.Now) bool // Partition.mayRetain
+	onAppend  func()             // shows appendStart to the directory
 
 	settings       *Settings   // in effect; may lag behind Partition.configured
 	markedSync     bool        // a marker on disk promises that every counted record is flushed
@@ -42,17 +40,23 @@ type localLog struct {
 	// Any goroutine may read these.
 	appendStart atomic.Int64 // when the running append began, on the monotonic clock; 0: none runs
 	stats       logCounters
+
+	flush       flush.Log
+	checkpoints checkpoint.Log
 }
 
 // view returns the current log, which may be ahead of the published one.
 func (l *localLog) view() *storage.View { return l.storage.View() }
 
 // usable reports whether the event loop may touch the log.
-func (l *localLog) usable() bool { return l.loop.Err() == nil && !l.editor.OwnsLog() }
+func (l *localLog) usable() bool { return l.loop.Err() == nil && !l.editing() }
+
+// editing reports whether an edit owns the log. A settled partition need not ask the editor.
+func (l *localLog) editing() bool { return l.loop.unsettled && l.editor.OwnsLog() }
 
 // canAppendInline reports whether an append of n bytes is unlikely to block.
 func (l *localLog) canAppendInline(n int64) bool {
-	return n <= maxInlineAppend && !l.editor.OwnsLog() && l.storage.Steady(n) && !l.dir.disk.Slow()
+	return n <= maxInlineAppend && !l.editing() && l.storage.Steady(n) && !l.dir.disk.Slow()
 }
 
 func (l *localLog) beginAppend(now mem.Now) {
@@ -91,6 +95,7 @@ func (l *localLog) appendReplicated(data []byte, epoch wire.Epoch, deferFrom wir
 		return nil
 	}
 	l.flush.RequireDeferred(deferFrom)
+	l.storage.ExpectJournal(l.flush.OftenAwaited())
 	l.beginAppend(now)
 	at, err := l.storage.AppendReplicated(data, epoch)
 	l.endAppend()
@@ -152,18 +157,21 @@ func (l *localLog) reportRoll() {
 
 // planFlush is flush.State.Plan, except that no flush starts around a log edit.
 func (l *localLog) planFlush(awaited bool, now mem.Now) (due bool, next time.Duration) {
-	if l.editor.Scheduled() || l.editor.OwnsLog() {
+	if l.loop.unsettled && l.editor.Scheduled() || l.editing() {
 		return false, 0
 	}
 	return l.flush.Plan(awaited || l.trimNeedsFlush, now)
 }
 
-// collectFlush applies the result of a finished flush, if there is one.
-func (l *localLog) collectFlush(now mem.Now) {
-	if l.flush.Collect(l.loop.Err() != nil, now) {
-		l.stats.flushes.Add(1)
-		l.checkpoints.Flushed(l.flush.Written())
+// collectFlush applies the result of a finished flush, if there is one, and reports whether
+// that made records durable.
+func (l *localLog) collectFlush(now mem.Now) bool {
+	if !l.flush.Collect(l.loop.Err() != nil, now) {
+		return false
 	}
+	l.stats.flushes.Add(1)
+	l.checkpoints.Flushed(l.flush.Written())
+	return true
 }
 
 // moveOffsets brings the offsets up to date. incomplete is as for updateStable.

@@ -33,6 +33,7 @@ func (p *Partition) goOffline(why error) {
 // markOffline publishes that the partition is offline.
 func (p *Partition) markOffline(why error) {
 	p.loop.err = wire.Errorf(wire.CodeOffline, "the partition is offline: %v", why)
+	p.loop.unsettled = true
 	p.log.flush.Abandon()
 	p.interrupted.Store(errors.Is(why, storage.ErrInterrupted))
 	p.readable = p.dir.disk.Err() != nil && !errors.Is(why, ErrHangs)
@@ -73,16 +74,15 @@ func (p *Partition) failAfterPanic(why error) (done bool) {
 		p.markOffline(why)
 	}
 	p.failWaiting(wire.Errorf(wire.CodeInternal, "%v", why))
-	for i := range p.tasks {
-		t := &p.tasks[i]
-		p.loop.dequeued(t)
+	for i := range p.loop.tasks {
+		t := &p.loop.tasks[i]
 		for len(t.writes) > 0 {
 			w := &t.writes[0]
 			t.writes = t.writes[1:]
 			w.refuse(p.loop.Err())
 		}
 	}
-	p.handleRequests(mem.Now{})
+	p.upkeep.handleRequests(mem.Now{})
 	p.loop.completions.run(mem.Now{})
 	return true
 }

@@ -13,6 +13,9 @@ import (
 
 // A Partition is this node's replica of one partition. Any goroutine may call its
 // methods, unless the set is manual.
+//
+// With many partitions, cache misses are most of a small write's cost. So the parts that it
+// touches lie here by value, next to each other and before the others.
 type Partition struct {
 	// Constant.
 	name sched.Name // topic and ID
@@ -20,29 +23,31 @@ type Partition struct {
 	dir  *directory // holds its log
 
 	// Shared between goroutines. Each type says which methods are for the event loop.
-	loop        eventLoop                // queues work and runs it on one goroutine at a time
-	role        role                     // the assignment: Assign stores the newest, the loop applies it
-	publisher   publisher                // the View: the loop stores it before it responds, anyone loads it
-	fetches     *pending.Fetches         // waiting consumers: anyone adds, the loop wakes; closed once offline
-	sends       pending.Sends            // responses to producers: the loop adds, afterIteration makes them
-	source      *fetch.Source            // followers' positions: sessions write, the loop reads; kept in every role
-	donor       *repair.Donor            // reads for other replicas' repairs, on workers, from Views only
-	configured  atomic.Pointer[Settings] // the newest settings, never nil: Configure stores, the loop applies
-	untrusted   atomic.Bool              // replicated records may be missing: set on opening, cleared by Set.Registered
-	interrupted atomic.Bool              // offline only because of a shortage: the loop sets it before publishing the error
-	hosted      atomic.Bool              // it is in the set's table
-	due         atomic.Uint64            // a bit for each Watch that holds it: set and cleared under that one's lock
-	audience    Audience                 // deprecated; belongs to callers and is never read here
+	configured atomic.Pointer[Settings] // the newest settings, never nil: Configure stores, the loop applies
+	due        atomic.Uint64            // a bit for each Watch that holds it: set and cleared under that one's lock
+	publisher  publisher                // the View: the loop stores it before it responds, anyone loads it
+	role       role                     // the assignment: Assign stores the newest, the loop applies it
+	fetches    pending.Fetches          // waiting consumers: anyone adds, the loop wakes; closed once offline
+	sends      pending.Sends            // responses to producers: the loop adds, afterIteration makes them
+	source     fetch.Source             // followers' positions: sessions write, the loop reads; kept in every role
+	loop       eventLoop                // queues work and runs it on one goroutine at a time
 
 	// Owned by the event loop. None of these parts calls the Partition directly.
 	log      localLog         // the log and its offsets; not to be touched while an edit owns it
+	follower follower         // copies the leader's log; reset with each leader epoch
 	writer   writer           // writes from their checks to their acks; empty unless leading
 	leader   leader           // followers' progress, trims and drain; idle unless leading
-	follower follower         // copies the leader's log; reset with each leader epoch
 	repairer *repair.Repairer // restores damaged records in any role; setRole keeps its assignment current
-	tasks    []task           // of the running iteration; handled work is removed, so a panic fails only the rest
+	upkeep   upkeep           // all that an append, a flush or a commit does not need
 	ager     ager             // retention and expiry
 	readable bool             // the flushed records can still be read; false unless offline
+
+	// Shared between goroutines, and rarely used.
+	donor       *repair.Donor // reads for other replicas' repairs, on workers, from Views only
+	untrusted   atomic.Bool   // replicated records may be missing: set on opening, cleared by Set.Registered
+	interrupted atomic.Bool   // offline only because of a shortage: the loop sets it before publishing the error
+	hosted      atomic.Bool   // it is in the set's table
+	audience    Audience      // deprecated; belongs to callers and is never read here
 
 	// Written by the loop as it ends, and read only after that.
 	cleanEnd storage.CleanEnd // where the closed log ends; valid if closeErr is nil
@@ -73,7 +78,7 @@ func newPartition(s *Set, d *directory, name sched.Name, log *storage.Log, st Se
 	p.setRole(a)
 
 	p.log.restoreOffsets(highWatermark, p.repairer.Incomplete())
-	p.fetches = pending.NewFetches(s.config.MaxParked, p.log.offsets.highWatermark)
+	p.fetches.Init(s.config.MaxParked, p.log.offsets.highWatermark)
 	p.publisher.setLog(v)
 	p.publish()
 	return p
@@ -85,39 +90,44 @@ func (p *Partition) connect(log *storage.Log, st *Settings) {
 	loop, role, pub := &p.loop, &p.role, &p.publisher
 
 	guard := sched.NewGuard(s.rt.Log, p.name, loop.Wake)
-	flushes := d.flusher.NewLog(id, log, st.flushPolicy(), guard, loop)
-	checkpoints := d.checkpointer.NewLog(p.name, log, guard, loop, pub)
+	flushes, checkpoints := &p.log.flush, &p.log.checkpoints
 	target := &repair.Target{Name: p.name, Log: log, Disk: d.disk, Checkpoints: checkpoints, Guard: guard, Loop: loop, Publisher: pub}
 	editor := repair.NewEditor(target, d.editWorkers)
 	p.repairer = repair.NewRepairer(editor, &p.follower, s.fetchClient, d.repairWorkers, s.rt.Log)
 	p.donor = repair.NewDonor(target, d.readWorkers)
 	p.donor.OnWanted = func() { s.Notify(p) }
-	log.OnTrouble(p.donor.OnWanted)
+	log.OnTrouble(func() {
+		s.Notify(p)
+		loop.Wake() // starts the repair
+	})
+	p.upkeep.p = p
 	p.ager.p, p.ager.earlyFrom = p, s.rt.Mono()+retryAfterOutage
-	p.source = fetch.NewSource(pub, loop, &p.leader, guard, d.readWorkers)
+	p.source.Init(pub, loop, &p.leader, guard, d.readWorkers)
 
 	loop.init(s.rt, &s.config, p, guard, flushes)
 	if s.rt.Manual() {
-		loop.onPush = func() { s.queued.Add(p) }
+		loop.onSignal = func() { s.queued.Add(p) }
 	}
 	*pub = publisher{id: id, dir: d.storage, config: &s.config, count: &s.count, role: role, loop: loop}
 	pub.attach(log)
 	p.log = localLog{
 		name: p.name, dir: d, loop: loop, events: pub, count: &s.count,
-		storage: log, flush: flushes, checkpoints: checkpoints, editor: editor,
+		storage: log, editor: editor,
 		mayRetain: p.mayRetain, onAppend: func() { s.appending.Add(p) }, settings: st,
 	}
+	flushes.Init(d.flusher, id, log, st.flushPolicy(), guard, loop)
+	checkpoints.Init(d.checkpointer, p.name, log, guard, loop, pub)
 	p.writer.init(s.rt, &p.log, s.config.MaxUnacked, &s.times)
 	p.leader = leader{
 		set: s, loop: loop, role: role, events: pub,
-		log: &p.log, writer: &p.writer, source: p.source, repairer: p.repairer,
+		log: &p.log, writer: &p.writer, source: &p.source, repairer: p.repairer,
 	}
 	p.follower = follower{
 		loop: loop, role: role, events: pub, count: &s.count,
 		log: &p.log, repairer: p.repairer,
-		cursor:   s.fetchClient.NewCursor(id, d.disk, &p.follower),
 		backfill: backfill{client: s.fetchClient, turn: s.backfills.NewCopy(loop, &p.dir.stalled)},
 	}
+	p.follower.cursor.Init(s.fetchClient, id, d.disk, &p.follower)
 }
 
 // ID returns the partition's ID.

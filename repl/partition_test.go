@@ -693,7 +693,9 @@ func TestOpeningCountsOnce(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{MaxHosted: 3})
 	id := func(n int32) wire.PartitionID { return wire.PartitionID{Topic: testID.Topic, Partition: 100 + n} }
 	err := r.set.reserve(id(0))
-	r.set.put(&Partition{name: sched.Name{ID: id(0)}, set: r.set, dir: r.p.dir, log: localLog{checkpoints: r.p.log.checkpoints}}) // as Host does before it ends the reservation
+	p := &Partition{name: sched.Name{ID: id(0)}, set: r.set, dir: r.p.dir}
+	p.connect(r.p.log.storage, new(Settings))
+	r.set.put(p) // as Host does before it ends the reservation
 	last, beyond := r.set.reserve(id(1)), r.set.reserve(id(2))
 	if err != nil || last != nil || !errors.Is(beyond, wire.CodeOffline) {
 		t.Errorf("opening: %v; the last place: %v; beyond the limit: %v", err, last, beyond)

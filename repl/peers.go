@@ -55,7 +55,7 @@ func (s *Set) serveRead(c *wire.Call) error {
 // source returns what fetch sessions see of a partition, or nil if it is not hosted.
 func (s *Set) source(id wire.PartitionID) *fetch.Source {
 	if p := s.get(id); p != nil {
-		return p.source
+		return &p.source
 	}
 	return nil
 }

@@ -79,20 +79,15 @@ func (p *Partition) Produce(ws []Write) (mine bool) {
 	if len(ws) == 0 {
 		return false
 	}
-	t := task{writes: ws}
+	var bytes int64
 	for i := range ws {
-		t.bytes += int64(len(ws[i].Batch))
+		bytes += int64(len(ws[i].Batch))
 	}
-	if !p.loop.queuedBytes.TryTake(t.bytes) {
-		refuseAll(ws, errQueueFull)
+	if !p.loop.inbox.push(task{writes: ws}, bytes, p.loop.config) {
+		refuseAll(ws, p.unavailable())
 		return false
 	}
-	ok, mine := p.loop.push(t)
-	if !ok {
-		p.loop.queuedBytes.Give(t.bytes)
-		refuseAll(ws, p.unavailable())
-	}
-	return mine
+	return p.loop.signal(dueTasks)
 }
 
 // Submit is Produce for writers inside the broker: the partition's own goroutine
@@ -117,18 +112,20 @@ const (
 // in sync mode Enter may then block for one flush. Afterwards the caller sends its
 // responses and calls Leave.
 func (p *Partition) Enter(alone bool) {
-	n := p.loop.queuedBytes.Used()
+	n := p.loop.inbox.bytes.Load()
 	if !p.log.canAppendInline(n) {
 		p.loop.handOff()
 		return
 	}
 	// Followers get the records only in Leave, which a flush must not delay.
-	flushInline := alone && n <= maxInlineFlush && p.log.flush.SyncMode() && !p.leader.hasFollowers()
-	now := p.set.rt.Now()
-	switch flushDue := p.loop.iterateInline(now); {
-	case flushDue && flushInline && p.sends.Len() == 0:
-		p.log.flush.StartInline(now)
-	case flushDue:
+	syncMode := p.log.flush.SyncMode()
+	flushInline := alone && n <= maxInlineFlush && syncMode && !p.leader.hasFollowers()
+	p.loop.iterateInline(mem.Now{})
+	switch {
+	case flushInline && p.sends.Len() == 0 && p.loop.TakeFlush():
+		p.log.flush.StartInline(p.set.rt.Now())
+	case syncMode && len(p.set.dirs()) == 1: // Leave starts it, so that the round shares one fsync
+	case p.loop.TakeFlush(): // it covers acknowledged records, or the next append may wait for another disk
 		p.log.flush.Start()
 	}
 	// Other connections can send nothing until their responses are written, and the
@@ -136,8 +133,8 @@ func (p *Partition) Enter(alone bool) {
 	p.sendResponses()
 }
 
-// Leave follows Enter. It sends the new records to the followers and wakes the
-// remaining fetches.
+// Leave follows Enter. It sends the new records to the followers, starts a flush that Enter
+// has left, and wakes the remaining fetches.
 func (p *Partition) Leave() { p.afterIteration() }
 
 // SendAfterIteration runs send, a write to a socket that does not block, once the

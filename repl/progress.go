@@ -47,6 +47,9 @@ func (p *Partition) AppendProgress(all []ReplicaProgress) []ReplicaProgress {
 	defer p.leader.mu.Unlock()
 	for _, f := range p.leader.tracker.Followers {
 		at := f.Position
+		if _, newest, ok := p.source.Position(f.Node); ok && newest.Token == at.Token {
+			at.HighWatermark = newest.HighWatermark // which it does not report if that is all that has changed
+		}
 		all = append(all, ReplicaProgress{f.Node, f.InSync, at.Start, at.End, at.Flushed, at.HighWatermark, at.Cleaned, f.Lag(now)})
 	}
 	return all

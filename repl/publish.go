@@ -30,11 +30,16 @@ type publisher struct {
 func (p *Partition) publish() {
 	pub, o := &p.publisher, p.log.offsets
 	err, sealed := p.loop.Err(), p.log.settings.Sealed
-	contested, incomplete := p.leader.contested(), p.repairer.Incomplete()
+	contested, incomplete := false, p.incomplete()
+	var epochStart, deferFrom, flushAwaited wire.Offset
+	if p.role.leading { // a follower's iteration touches none of that memory
+		contested, epochStart = p.leader.contested(), p.leader.tracker.EpochStart
+		deferFrom, flushAwaited = p.leader.deferFrom(), p.writer.txns.awaited
+	}
 	old, v := pub.view.Load(), pub.next
 	if v == nil {
 		sameOffsets := old.Committed == o.highWatermark && old.Stable == o.stable && old.Flushed == o.flushed &&
-			old.CleanedByAll == p.log.cleanedByAll && old.flushAwaited == p.writer.txns.awaited
+			old.CleanedByAll == p.log.cleanedByAll && old.flushAwaited == flushAwaited
 		sameRole := old.Epoch == p.role.epoch && old.Leading == p.role.leading && old.contested == contested
 		if sameOffsets && sameRole && old.Err == err && old.sealed == sealed && old.incomplete == incomplete {
 			return
@@ -47,9 +52,9 @@ func (p *Partition) publish() {
 	v.Stable, v.Committed = o.stable, o.highWatermark
 	v.Flushed, v.Oldest = o.flushed, p.log.flush.Oldest()
 	v.CleanedByAll = p.log.cleanedByAll
-	v.deferFrom, v.flushAwaited = p.leader.deferFrom(), p.writer.txns.awaited
+	v.deferFrom, v.flushAwaited = deferFrom, flushAwaited
 	v.Leading = p.role.leading
-	v.Epoch, v.EpochStart = p.role.epoch, p.leader.tracker.EpochStart
+	v.Epoch, v.EpochStart = p.role.epoch, epochStart
 	v.Err, v.Reads = err, p.readable
 	v.sealed, v.contested, v.incomplete = sealed, contested, incomplete
 	v.rewriteEpoch = p.role.current.rewriteEpoch()
@@ -64,9 +69,12 @@ func (p *Partition) publish() {
 // per append. Event loop only.
 func (pub *publisher) attach(log *storage.Log) {
 	log.PlaceViews(func() *storage.View {
-		pub.next = new(View)
-		pub.next.Log = &pub.next.log
-		return pub.next.Log
+		both := new(struct {
+			View
+			log storage.View
+		})
+		pub.next, both.Log = &both.View, &both.log
+		return both.Log
 	})
 }
 

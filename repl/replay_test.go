@@ -81,7 +81,7 @@ func TestCheckpointAcrossReplay(t *testing.T) {
 		n.stuck = true
 		c.run(0)
 		n.p.log.storage.Checkpoint(at(c.ms)).Discard() // the next one takes a snapshot
-		checkpointer, log := n.p.dir.checkpointer, n.p.log.checkpoints
+		checkpointer, log := n.p.dir.checkpointer, &n.p.log.checkpoints
 		log.Capture(at(c.ms))
 		log.MarkChanged()
 		var running *storage.Checkpoint

@@ -179,7 +179,7 @@ func (r *rig) do(args []string) {
 			return nil
 		})
 	case "bug": // the next iteration panics after its append
-		r.p.leader.source = nil
+		r.p.leader.log = nil
 	case "drop":
 		if err := r.set.Drop(testID); err != nil {
 			r.note("%v", err)

@@ -164,20 +164,24 @@ func (l *eventLoop) start() {
 	l.started.Do(func() { go l.run() })
 }
 
-// run iterates whenever the loop is handed to it. Once the queue is closed, it
+// run iterates whenever the loop is handed to it. Once the inbox is closed, it
 // keeps the loop, waits for background work and shuts the partition down.
 func (l *eventLoop) run() {
 	defer close(l.stopped)
-	var tasks []task
-	for open := true; open || !l.handler.quiesce(); {
-		if !open {
-			<-l.closeWake // a flush, job or checkpoint has ended, or the directory has failed
-		}
-		tasks, open = l.queue.PopAll(emptied(tasks))
-		if l.handler.iterate(tasks, l.rt.Now()) {
-			l.flush.Start()
-		}
+	once := func() (closing bool) {
+		due := l.take()
+		l.iterate(due, l.rt.Now())
 		l.AfterIteration()
+		return due&dueClose != 0
+	}
+	for <-l.handed; !once(); {
+		if l.release() {
+			<-l.handed
+		}
+	}
+	for !l.handler.quiesce() {
+		<-l.closeWake // a flush, job or checkpoint has ended, or the directory has failed
+		once()
 	}
 	l.handler.shutDown()
 	l.AfterIteration()

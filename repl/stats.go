@@ -38,8 +38,8 @@ func (p *Partition) Stats() Stats {
 		Bytes:       c.bytes.Load(),
 		Writes:      c.writes.Load(),
 		Flushes:     c.flushes.Load(),
-		Queued:      p.loop.queue.Len(),
-		QueuedBytes: p.loop.queuedBytes.Used(),
+		Queued:      int(p.loop.inbox.length.Load()),
+		QueuedBytes: p.loop.inbox.bytes.Load(),
 		Withheld:    c.withheld.Load(),
 
 		UnfinishedProducers: c.unfinishedProducers.Load(),

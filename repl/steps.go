@@ -41,7 +41,7 @@ func (s *Set) Steps(dst []Step, now mem.Now) []Step {
 	queued := s.queued.Take(nil, now)
 	slices.SortFunc(queued, func(a, b *Partition) int { return sched.CompareIDs(a.name.ID, b.name.ID) })
 	for _, p := range queued {
-		if p.loop.queue.Len() > 0 {
+		if p.loop.pending() != 0 {
 			s.queued.Add(p)
 			dst = append(dst, Step{Kind: StepTurn, ID: p.name.ID})
 		}
@@ -103,27 +103,23 @@ func (s *Set) advance(now mem.Now) {
 	s.rt.RunSpawned()
 }
 
-// Turn runs one iteration of the event loop if tasks are queued. Manual sets only.
+// Turn runs one iteration of the event loop if one is due. Manual sets only.
 func (p *Partition) Turn(now mem.Now) (worked bool) { return p.loop.step(now) }
 
 func (l *eventLoop) step(now mem.Now) (worked bool) {
-	l.mustOwn()
-	l.scratch = l.queue.PopOrFree(l.scratch)
-	if len(l.scratch) == 0 {
+	if l.pending() == 0 {
 		return false
 	}
-	if l.handler.iterate(l.scratch, now) {
-		l.flush.Start()
-	}
-	l.scratch = emptied(l.scratch)
-	l.queue.Free()
+	l.mustOwn()
+	l.iterate(l.take(), now)
+	l.state.And(^uint32(owned))
 	l.AfterIteration()
 	return true
 }
 
 // mustOwn makes the caller the owner of a manual set's loop.
 func (l *eventLoop) mustOwn() {
-	if !l.queue.Take() {
+	if signals(l.state.Or(uint32(owned)))&owned != 0 {
 		panic("BUG: an event loop is stepped from within itself")
 	}
 }
@@ -137,9 +133,10 @@ func (p *Partition) closeManual() {
 		p.set.rt.RunSpawned()
 	}
 	p.log.flush.StepCancel()
-	if tasks := p.loop.queue.PopOrFree(nil); len(tasks) > 0 || p.log.editor.Running() {
-		p.iterate(tasks, now)
+	if due := p.loop.take(); due != 0 || p.log.editor.Running() {
+		p.loop.iterate(due|dueClose, now)
 	}
+	p.loop.TakeFlush()
 	p.log.checkpoints.Reclaim()
 	p.closeLog(now)
 	p.afterIteration()

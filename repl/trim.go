@@ -44,7 +44,9 @@ func (l *leader) completeTrims() {
 	if len(l.trims.All()) == 0 {
 		return
 	}
+	l.mu.Lock()
 	start := l.tracker.Trimmed(l.log.checkpoints.DurableStart())
+	l.mu.Unlock()
 	if l.trims.Complete(start) {
 		l.tracker.MinStart = max(l.tracker.MinStart, start)
 	}

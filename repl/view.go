@@ -28,13 +28,12 @@ type View struct {
 	EpochStart   wire.Offset // the log end when that epoch began
 	CleanedByAll wire.Offset // every assigned replica has compacted the log below
 
-	sealed       bool         // Settings.Sealed is in effect
-	contested    bool         // see leader.contested
-	incomplete   bool         // see repair.Repairer.Incomplete
-	rewriteEpoch wire.Epoch   // the newest that gave up committed records; 0: none
-	deferFrom    wire.Offset  // see wire.ReplicaResult
-	flushAwaited wire.Offset  // see txnFlushes.awaited
-	log          storage.View // the memory of Log, if the log changed
+	sealed       bool        // Settings.Sealed is in effect
+	contested    bool        // see leader.contested
+	incomplete   bool        // see repair.Repairer.Incomplete
+	rewriteEpoch wire.Epoch  // the newest that gave up committed records; 0: none
+	deferFrom    wire.Offset // see wire.ReplicaResult
+	flushAwaited wire.Offset // see txnFlushes.awaited
 }
 
 // Ready reports whether this node leads and knows the high watermark. Before

@@ -19,9 +19,11 @@ type writer struct {
 	times *Times
 
 	// Empty between iterations.
-	staged  []stagedWrite // in order of arrival, including duplicates
-	batches []wire.Batch  // of the staged writes that are not duplicates
-	next    wire.Offset   // of the next staged batch; valid while batches is not empty
+	staged      []stagedWrite  // in order of arrival, including duplicates
+	batches     []wire.Batch   // of the staged writes that are not duplicates
+	stagedSpace [1]stagedWrite // their first memory, beside what else a write touches
+	batchSpace  [1]wire.Batch
+	next        wire.Offset // of the next staged batch; valid while batches is not empty
 
 	// Writes that wait for followers have their own queue, so that they do not delay
 	// those with acks=1. Both queues and staged together hold at most MaxUnacked.
@@ -35,7 +37,7 @@ type writer struct {
 
 // A stagedWrite has passed the checks of its producer's state.
 type stagedWrite struct {
-	write     Write
+	write     *Write           // the caller's; nil once it has left the stage
 	at        storage.Appended // its place in the log, or that of its original
 	duplicate bool
 }
@@ -48,6 +50,7 @@ func (wr *writer) init(rt *sched.Runtime, log *localLog, maxUnacked int, times *
 		txns:       txnFlushes{waiting: pending.NewAcks(maxUnacked, nil)},
 		iterations: uint32(log.name.ID.Partition), // or partitions with few writes would never be sampled
 	}
+	wr.staged, wr.batches = wr.stagedSpace[:0], wr.batchSpace[:0]
 }
 
 func (wr *writer) unacked() int { return wr.local.Len() + wr.replicated.Len() }
@@ -84,7 +87,7 @@ func (wr *writer) stage(w *Write, now mem.Now) error {
 	if w.Times != nil {
 		w.Times.Taken = wr.rt.Mono()
 	}
-	s := stagedWrite{write: *w, at: original, duplicate: duplicate}
+	s := stagedWrite{write: w, at: original, duplicate: duplicate}
 	if duplicate {
 		s.write.release()
 	} else {
@@ -113,7 +116,7 @@ func (wr *writer) appendStaged(epoch wire.Epoch, now mem.Now) {
 	for i := range wr.staged {
 		if s := &wr.staged[i]; !s.duplicate {
 			s.at.Time = at.Time
-			wr.log.maybeRequireFlush(s.write.Batch, wr.txns.defers(&s.write, epoch))
+			wr.log.maybeRequireFlush(s.write.Batch, wr.txns.defers(s.write, epoch))
 			s.write.release()
 		}
 	}
@@ -167,7 +170,7 @@ func (wr *writer) acknowledge(hasFollowers bool, now mem.Now) {
 // queueAck queues the ack of s, after which the log had written bytes. With acks=0
 // it completes s at once.
 func (wr *writer) queueAck(s *stagedWrite, written int64, hasFollowers bool) {
-	w := &s.write
+	w := s.write
 	if w.Times != nil {
 		w.Times.Appended = wr.rt.Mono()
 	}
@@ -256,7 +259,7 @@ func (wr *writer) fail(err error) {
 
 // fail fails the write, unless it has left the stage already.
 func (s *stagedWrite) fail(err error) {
-	if s.write.Done != nil {
+	if s.write != nil {
 		s.write.refuse(err)
 	}
 }

@@ -110,7 +110,7 @@ var apis = [...]apiRow{
 	APIDescribeGroup:    {"DescribeGroup", 0, 1, fresh[DescribeGroupRequest], fresh[DescribeGroupResponse], 2},
 	APIDeleteGroup:      {"DeleteGroup", 0, 0, fresh[DeleteGroupRequest], fresh[DeleteGroupResponse], 4},
 	APIPartitionLag:     {"PartitionLag", 0, 0, fresh[PartitionLagRequest], fresh[PartitionLagResponse], 8},
-	APIReplicaFetch:     {"ReplicaFetch", 0, 3, fresh[ReplicaFetchRequest], fresh[ReplicaFetchResponse], 4},
+	APIReplicaFetch:     {"ReplicaFetch", 0, 4, fresh[ReplicaFetchRequest], fresh[ReplicaFetchResponse], 4},
 	APIReplicaRead:      {"ReplicaRead", 0, 2, fresh[ReplicaReadRequest], fresh[ReplicaReadResponse], 1},
 	APIInitTxn:          {"InitTxn", 0, 0, fresh[InitTxnRequest], fresh[InitTxnResponse], 2},
 	APIEndTxn:           {"EndTxn", 0, 0, fresh[EndTxnRequest], fresh[EndTxnResponse], 2},

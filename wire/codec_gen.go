@@ -1781,6 +1781,9 @@ func (m *ReplicaFetchRequest) AppendTo(dst []byte, v Version) []byte {
 	if v >= 3 {
 		dst = AppendBool(dst, m.Unthrottled)
 	}
+	if v >= 4 {
+		dst = AppendBool(dst, m.Watermarks)
+	}
 	dst = appendSlice(dst, m.Positions)
 	if v >= 1 {
 		for i := range m.Positions {
@@ -1808,6 +1811,10 @@ func (m *ReplicaFetchRequest) Decode(r *Reader, v Version) {
 	m.Unthrottled = false
 	if v >= 3 {
 		m.Unthrottled = r.Bool()
+	}
+	m.Watermarks = false
+	if v >= 4 {
+		m.Watermarks = r.Bool()
 	}
 	m.Positions = readSlice(r, m.Positions)
 	if v >= 1 {
@@ -1858,6 +1865,21 @@ func (m *ReplicaPosition) decode(r *Reader) {
 
 // API implements Message.
 func (*ReplicaFetchResponse) API() API { return APIReplicaFetch }
+
+func (*ReplicaWatermark) least() int { return 28 }
+
+func (m *ReplicaWatermark) append(dst []byte) []byte {
+	dst = m.ID.append(dst)
+	dst = Append64(dst, m.Token)
+	dst = Append64(dst, m.HighWatermark)
+	return dst
+}
+
+func (m *ReplicaWatermark) decode(r *Reader) {
+	m.ID.decode(r)
+	m.Token = r.U64()
+	m.HighWatermark = Offset(r.I64())
+}
 
 func (*ReplicaResult) least() int { return 63 }
 

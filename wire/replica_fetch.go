@@ -9,9 +9,10 @@ import "slices"
 // waits up to MaxWaitMillis for news, or until a later one of its session
 // displaces it. CONFLICT means that the session is gone: the follower starts a new one.
 //
-//wire:api 29 versions=0-3 memory=4
+//wire:api 29 versions=0-4 memory=4
 //wire:since 1 Keep Ahead
 //wire:since 3 Unthrottled
+//wire:since 4 Watermarks
 //wire:since 0 Positions
 //wire:since 1 Positions[].Readers
 type ReplicaFetchRequest struct {
@@ -29,6 +30,8 @@ type ReplicaFetchRequest struct {
 	Ahead uint8 // how many tokens after a position's the leader may answer too
 
 	Unthrottled bool // from version 3, with CatchUp: a third session, for replicas that have only fallen behind
+
+	Watermarks bool // from version 4: the response may have them
 }
 
 // A ReplicaPosition is a follower's state in one partition.
@@ -61,6 +64,7 @@ type ReplicaPosition struct {
 //
 //wire:manual v1+ credits bool, heldMicros u32
 //wire:manual v3+ maxKeep u8
+//wire:manual v4+ watermarks []ReplicaWatermark
 //wire:manual results []ReplicaResult
 //wire:manual v2+ defers bool; if set, for each of results: deferFrom i64
 //wire:manual for each of results: its batches, as long as its field "bytes" says
@@ -72,6 +76,17 @@ type ReplicaFetchResponse struct {
 	HeldMicros uint32 // how long the request waited at the leader
 
 	MaxKeep uint8 // from version 3, with Credits: the greatest Keep that the leader honours; 0 means 3
+
+	Watermarks []ReplicaWatermark // from version 4
+}
+
+// A ReplicaWatermark takes the place of a result that would bring only a high watermark. It
+// applies if the follower still awaits the result for Token. It does not answer that token,
+// and the follower does not report it back.
+type ReplicaWatermark struct {
+	ID            PartitionID
+	Token         uint64
+	HighWatermark Offset
 }
 
 // A ReplicaResult answers one token. Code selects what the follower does:
@@ -137,6 +152,9 @@ func (m *ReplicaFetchResponse) AppendTo(dst []byte, v Version) []byte {
 	if v >= 3 {
 		dst = append(dst, m.MaxKeep)
 	}
+	if v >= 4 {
+		dst = appendSlice(dst, m.Watermarks)
+	}
 	dst = appendSlice(dst, m.Results)
 	if v >= 2 {
 		defers := slices.ContainsFunc(m.Results, func(r ReplicaResult) bool { return r.DeferFrom != 0 })
@@ -157,6 +175,9 @@ func (m *ReplicaFetchResponse) Decode(r *Reader, v Version) {
 	}
 	if m.MaxKeep = 0; v >= 3 {
 		m.MaxKeep = r.U8()
+	}
+	if m.Watermarks = m.Watermarks[:0]; v >= 4 {
+		m.Watermarks = readSlice(r, m.Watermarks)
 	}
 	m.Results = readSlice(r, m.Results)
 	if v >= 2 && r.Bool() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/disk"
+	"github.com/teralog/teralog/repl/internal/flush"
 	"github.com/teralog/teralog/repl/internal/sched"
 )
 
@@ -32,6 +33,9 @@ type Config struct {
 	Logs func() []*Log
 	// BeforeRound, unless nil, calls Log.WantRetain.
 	BeforeRound func(mem.Now)
+
+	// Flusher, unless nil, lets many checkpoints share their fsyncs.
+	Flusher *flush.Scheduler
 
 	PointEvery  time.Duration // the least time between a log's recovery points
 	RetainEvery time.Duration // and between its Retain messages
@@ -97,6 +101,7 @@ func (c *Checkpointer) Round(now mem.Now) {
 
 	began := rt.Mono()
 	c.syncTrimmed()
+	c.syncMerged()
 	c.scan(&c.anyCaptured, &c.syncCursor, every/rounds/4, (*Log).Captured, c.sync)
 	// Save early after a start, or a node that keeps crashing has ever more to recover.
 	if !c.savedOnce || sched.Phase(0).Passed(last, now.Mono, every) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/repl/internal/flush"
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/storage"
 )
@@ -26,7 +27,8 @@ func newRig(t *testing.T) *rig {
 	r := &rig{Fixture: logtest.New(t)}
 	var logs []*Log
 	r.c = New(Config{Runtime: r.Runtime, Disk: r.Disk, Logs: func() []*Log { return logs }, PointEvery: time.Second, RetainEvery: time.Hour})
-	r.l = r.c.NewLog(logtest.Name, r.Log, r.Guard, r, r)
+	r.l = new(Log)
+	r.l.Init(r.c, logtest.Name, r.Log, r.Guard, r, r)
 	r.l.MarkChanged()
 	logs = append(logs, r.l)
 	r.Append(0)
@@ -128,7 +130,8 @@ func TestSlowUnlinkKeepsUpWithWriters(t *testing.T) {
 	c := New(Config{Runtime: f.Runtime, Disk: f.Disk, Logs: func() []*Log { return logs }, PointEvery: time.Second, RetainEvery: time.Hour})
 	for n := range int32(8) {
 		r := &rig{Fixture: f.Sibling(n + 1), c: c}
-		r.l = c.NewLog(r.Name, r.Log, r.Guard, r, r)
+		r.l = new(Log)
+		r.l.Init(c, r.Name, r.Log, r.Guard, r, r)
 		r.l.MarkChanged()
 		rigs, logs = append(rigs, r), append(logs, r.l)
 	}
@@ -241,4 +244,33 @@ func TestFailedFsyncOfADeletionFailsDirectory(t *testing.T) {
 	r.FS.Fail("syncdir:deleted", 1, syscall.EIO)
 	r.c.purge(time.Second)
 	want(t, "events of a purge", r.Events, "[failed]")
+}
+
+func TestFirstCheckpointsShareTheirFsyncs(t *testing.T) {
+	f := func(logs int32, dirtyBytes int64, fsyncs string) {
+		t.Helper()
+		first := logtest.New(t)
+		flusher := flush.NewScheduler(first.Runtime, first.Disk, 8, 0)
+		var dirty flush.Log
+		dirty.Init(flusher, first.Name.ID, first.Log, flush.Policy{}, first.Guard, first)
+		dirty.Appended(1, dirtyBytes, logtest.At(0))
+		c := New(Config{Runtime: first.Runtime, Disk: first.Disk, Flusher: flusher, PointEvery: time.Second, RetainEvery: time.Hour})
+		var rigs []*rig
+		for n := range logs {
+			r := &rig{Fixture: first.Sibling(n + 1), c: c, l: new(Log)}
+			r.l.Init(c, r.Name, r.Log, r.Guard, r, r)
+			r.Append(0)
+			r.l.MarkChanged()
+			rigs = append(rigs, r)
+		}
+		first.FS.ResetCounts()
+		rigs[0].round()
+		for _, r := range rigs {
+			want(t, "epochs saved, in use", []bool{r.Log.EpochsCheckpointed(), r.l.InUse()}, "[true false]")
+		}
+		want(t, "syncfs calls, fsyncs of files", []int{first.FS.Count(storage.OpSyncVolume), first.FS.Count(storage.OpSync)}, fsyncs)
+	}
+	f(40, 0, "[2 1]") // the one is that of the recovery points
+	f(10, 0, "[0 41]")
+	f(40, 1<<30, "[0 161]")
 }

@@ -30,19 +30,69 @@ func (c *Checkpointer) sync(l *Log) {
 	}
 }
 
+// syncMerged syncs the captured checkpoints together, if they are many, as after the creation of a wide topic or a failover.
+func (c *Checkpointer) syncMerged() {
+	if c.config.Flusher == nil || !c.anyCaptured.Load() {
+		return
+	}
+	var logs []*Log
+	for _, l := range c.schedule.update() {
+		if captured := l.captured.Load(); captured != nil && captured.Mergeable() && !l.undelivered && len(logs) < MaxCaptured {
+			logs = append(logs, l)
+		}
+	}
+	if 2*len(logs) >= c.config.Flusher.MinMerged() { // each has at least twice the fsyncs of a flush
+		c.config.Flusher.OfferSyncfs(func(dirtyBytes int64) int { return c.merge(logs, dirtyBytes) })
+	}
+}
+
+// merge returns how many checkpoints have shared a syncfs.
+func (c *Checkpointer) merge(logs []*Log, dirtyBytes int64) int {
+	dir := c.config.Disk.Dir()
+	if !dir.WorthSyncfs(len(logs), dirtyBytes) {
+		return 0
+	}
+	var claimed []*Log
+	var all []*storage.Checkpoint
+	for _, l := range logs {
+		if captured := c.claim(l); captured != nil {
+			claimed, all = append(claimed, l), append(all, captured)
+		}
+	}
+	dir.MergeCheckpoints(all)
+	for i, l := range claimed {
+		c.watch(l)
+		c.FinishSync(l, all[i])
+	}
+	return len(all)
+}
+
 // BeginSync takes l's checkpoint and marks l as in use, or returns nil. It is a
 // part of Round, exported so that tests can stop a checkpoint halfway.
 func (c *Checkpointer) BeginSync(l *Log) *storage.Checkpoint {
+	captured := c.claim(l)
+	if captured != nil {
+		c.watch(l)
+	}
+	return captured
+}
+
+func (c *Checkpointer) claim(l *Log) *storage.Checkpoint {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if l.inUse {
 		return nil
 	}
 	captured := l.captured.Swap(nil)
-	if captured != nil {
-		l.inUse, c.syncing, c.syncStart = true, l, c.config.Runtime.Mono()
-	}
+	l.inUse = captured != nil
 	return captured
+}
+
+// watch makes l's checkpoint the one that BusySince reports. The duration of a syncfs says nothing about the disk's health.
+func (c *Checkpointer) watch(l *Log) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.syncing, c.syncStart = l, c.config.Runtime.Mono()
 }
 
 // FinishSync fsyncs what BeginSync returned, and keeps its recovery point for saving.

@@ -88,11 +88,10 @@ type Log struct {
 	reclaimed    *storage.Checkpoint // taken back from captured while closing
 }
 
-// NewLog returns the state of a log that was just opened in c's directory. It gets no message before MarkChanged.
-func (c *Checkpointer) NewLog(name sched.Name, log *storage.Log, guard *sched.Guard, loop Loop, p Publisher) *Log {
-	l := &Log{name: name, log: log, owner: c, guard: guard, loop: loop, publisher: p, durableStart: log.View().Start()}
+// Init prepares l for a log that was just opened in c's directory. It gets no message before MarkChanged.
+func (l *Log) Init(c *Checkpointer, name sched.Name, log *storage.Log, guard *sched.Guard, loop Loop, p Publisher) {
+	*l = Log{name: name, log: log, owner: c, guard: guard, loop: loop, publisher: p, durableStart: log.View().Start()}
 	l.credit = int64(sched.PhaseOf(name.ID)) * maxBehindPeriods >> 32 // spreads the turns
-	return l
 }
 
 // MarkChanged asks for another checkpoint. Any goroutine may call it.

@@ -35,7 +35,7 @@ func (l *Log) forgetProgress() {
 
 // markProgress has the next write include the log's progress.
 func (l *Log) markProgress() {
-	if !l.progress.unsaved.Swap(true) {
+	if !l.progress.unsaved.Load() && !l.progress.unsaved.Swap(true) {
 		l.enlist()
 		l.owner.anyProgress.Store(true)
 	}

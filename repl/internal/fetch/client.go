@@ -60,7 +60,7 @@ func (c *Client) fetcherFor(leader wire.NodeID, lane Lane) *fetcher {
 	defer c.mu.Unlock()
 	r := route{leader, lane}
 	if c.fetchers[r] == nil {
-		f := &fetcher{client: c, route: r, pending: map[*disk.Monitor]int{}, links: map[wire.PartitionID]*link{}}
+		f := &fetcher{client: c, route: r, backlogs: map[*disk.Monitor]*atomic.Int64{}, links: map[wire.PartitionID]*link{}}
 		f.retry.F, f.resume.F = f.release, f.send
 		c.fetchers[r] = f
 	}

@@ -11,10 +11,16 @@ import (
 
 // A Follower applies the results for one partition.
 type Follower interface {
-	// Deliver runs apply in the partition's event loop, or returns false if that is
-	// closed. apply appends so many bytes; only with inline may it do so on the
-	// calling goroutine.
-	Deliver(apply func(mem.Now), bytes int, inline bool) bool
+	// Deliver has the partition's event loop call Cursor.Apply, which appends so many bytes.
+	// Only with inline may it append on the calling goroutine. round is the time of the response.
+	Deliver(bytes int, inline bool, round mem.Now)
+
+	// AfterIteration follows Deliver, once all partitions of the response have had that.
+	AfterIteration()
+
+	// Commit is called in the loop with a high watermark that holds for the current position.
+	Commit(highWatermark wire.Offset)
+
 	// Apply is called in the loop with the result for the current position.
 	// r is valid only during the call. It reports whether r was OK and wholly
 	// appended, so that a result which continues it applies too.
@@ -31,15 +37,17 @@ type Cursor struct {
 	fetcher  atomic.Pointer[fetcher] // nil while stopped; the loop stores, Send loads
 
 	// Owned by the event loop, and zero while stopped.
+	link             *link                // in fetcher; nil before the first position
 	reported         wire.ReplicaPosition // last given to the fetcher
+	applied          int                  // bytes of the results since then
 	token            uint64               // whose result is awaited; 0: none
 	issued, reserved uint64               // the newest token, and the last of its block
 	retryAt          time.Duration        // no new token before then
 }
 
-// NewCursor returns a stopped cursor for a partition on disk d.
-func (c *Client) NewCursor(id wire.PartitionID, d *disk.Monitor, f Follower) *Cursor {
-	return &Cursor{client: c, id: id, disk: d, follower: f}
+// Init prepares c as a stopped cursor for a partition on disk d.
+func (c *Cursor) Init(client *Client, id wire.PartitionID, d *disk.Monitor, f Follower) {
+	*c = Cursor{client: client, id: id, disk: d, follower: f}
 }
 
 // Report queues the position for the leader if it has changed, and asks for the
@@ -60,10 +68,35 @@ func (c *Cursor) Report(leader wire.NodeID, lane Lane, at wire.ReplicaPosition, 
 	if at == c.reported {
 		return
 	}
-	c.reported.Flushed = at.Flushed
-	urgent := at.Sync || at != c.reported // a background flush can wait for the next request
-	c.reported = at
-	f.update(c, at, urgent)
+	when := c.urgency(&at, lane)
+	c.reported, c.applied = at, 0
+	c.link = f.update(c, &at, when)
+}
+
+// An urgency says whether a changed position is worth a request of its own. Otherwise it goes with the next one.
+type urgency uint8
+
+const (
+	noHurry    urgency = iota // it tells of a background flush
+	afterFlush                // it commits nothing, and the flush that does will bring another
+	atOnce
+)
+
+// maxUnreportedBytes bounds an append whose report waits for its flush. After a larger one, the
+// leader may have more than it can send ahead.
+const maxUnreportedBytes = 64 << 10
+
+func (c *Cursor) urgency(at *wire.ReplicaPosition, lane Lane) urgency {
+	flushed, appended := c.reported, c.reported
+	flushed.Flushed = at.Flushed
+	appended.Token, appended.End, appended.HighWatermark = at.Token, at.End, at.HighWatermark
+	switch {
+	case !at.Sync && *at == flushed:
+		return noHurry
+	case at.Sync && *at == appended && at.End > c.reported.End && lane == LaneSync && c.applied <= maxUnreportedBytes:
+		return afterFlush
+	}
+	return atOnce
 }
 
 // newToken returns a token above all earlier ones of the partition, leaving out at
@@ -83,6 +116,31 @@ func (c *Cursor) Send() {
 	if f := c.fetcher.Load(); f != nil {
 		f.send()
 	}
+}
+
+// Apply passes on what the leader has sent since the last call. It reports whether that has answered
+// a token, so that Report must follow. A high watermark alone needs no report.
+func (c *Cursor) Apply(now mem.Now) (answered bool) {
+	for more := true; more && c.link != nil; {
+		var d *delivery
+		var w wire.ReplicaWatermark
+		d, w, more = c.fetcher.Load().take(c.link)
+		if d != nil {
+			c.applyDelivery(d, now)
+			answered = true
+		}
+		if w.Token != 0 && w.Token == c.token {
+			c.follower.Commit(w.HighWatermark)
+			c.reported.HighWatermark = max(c.reported.HighWatermark, w.HighWatermark)
+		}
+	}
+	return answered
+}
+
+func (c *Cursor) applyDelivery(d *delivery, now mem.Now) {
+	defer d.release()
+	c.applied += len(d.result.Data)
+	c.apply(d.result, now)
 }
 
 // apply passes r to the follower. A result for an older token was computed for
@@ -120,7 +178,8 @@ func (c *Cursor) Stop() {
 }
 
 func (c *Cursor) leaveFetcher() {
-	if old := c.fetcher.Swap(nil); old != nil {
-		old.remove(c)
+	if old := c.fetcher.Swap(nil); c.link != nil {
+		old.remove(c.link)
+		c.link = nil
 	}
 }

@@ -18,6 +18,8 @@
 //   - After a result that it appended whole, the follower's next token is one higher,
 //     so the leader may answer up to maxAhead tokens early. After any other outcome
 //     the follower skips that many, which voids those results.
+//   - A high watermark without records answers no token, and is not reported back. It holds only
+//     for the position with its token, which the leader has found to match its log.
 //   - The requests of a session arrive in sequence. After any error, the follower
 //     starts a new session with all of its positions.
 //   - Event loops only queue changes (Cursor.Report, Source.Announce). Messages are
@@ -25,5 +27,5 @@
 //   - A session never waits for the disk; workers load what is not cached.
 //
 // The package has no goroutines of its own. A session's mutex may be held while
-// taking that of a Source or a feedQueue, never the other way round.
+// taking that of a Source, a Leader or a feedQueue, never the other way round.
 package fetch

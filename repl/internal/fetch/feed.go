@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -28,12 +29,14 @@ type feed struct {
 	next   [2]*feed // guarded by the queue's mutex
 
 	// Guarded by the session's mutex.
-	source  *Source              // nil: the partition is not hosted
-	at      wire.ReplicaPosition // written under source.mu too, for the event loop to read
-	served  uint64               // the last token that got a result
-	sent    wire.Offset          // where the next result starts; if 0, none is sent ahead
-	loading bool                 // a worker is preparing the result
-	loaded  *wire.ReplicaResult  // by that worker; with CodeOK, the batches below Offset are in memory
+	source    *Source              // nil: the partition is not hosted
+	at        wire.ReplicaPosition // written under source.mu too, for the event loop to read
+	served    uint64               // the last token that got a result
+	sent      wire.Offset          // where the next result starts; if 0, none is sent ahead
+	current   bool                 // all that was urgent has been sent; each later change queues the feed
+	watermark wire.Offset          // the last one sent for at.Token, or 0
+	loading   bool                 // a worker is preparing the result
+	loaded    *wire.ReplicaResult  // by that worker; with CodeOK, the batches below Offset are in memory
 
 	prefetched wire.Offset // where serveAhead has last tried to load batches
 }
@@ -49,20 +52,30 @@ func (f *feed) bind(src *Source) {
 	}
 }
 
-// move records the follower's new position and queues the feed.
-func (f *feed) move(at wire.ReplicaPosition) {
+// move records the follower's new position, and reports whether the partition's event loop must see it.
+func (f *feed) move(at *wire.ReplicaPosition, now time.Duration) (iterate bool) {
 	if f.readers.Load() != at.Readers {
 		f.readers.Store(at.Readers)
 	}
+	if at.Token != f.at.Token {
+		f.watermark = 0
+	}
+	at.HighWatermark = max(at.HighWatermark, f.watermark) // the two may have crossed
 	if f.source == nil {
-		f.at = at
-		return
+		f.at = *at
+		return false
 	}
 	f.source.mu.Lock()
-	f.at = at
+	f.at = *at
 	f.source.mu.Unlock()
-	f.source.MarkChanged()
-	f.session.urgent.push(f)
+	taken, commits := f.source.leader.Report(f.session.node, f.session.brokerEpoch, at, now)
+	if !taken {
+		f.source.MarkChanged()
+	}
+	if appendedAll := at.Token == f.served+1 && at.End == f.sent; !taken || !appendedAll || !f.current {
+		f.session.urgent.push(f)
+	}
+	return !taken || commits
 }
 
 // Compare judges a follower's log, which ends at end with a batch of lastEpoch,
@@ -92,6 +105,7 @@ func Compare(leader *storage.View, lastEpoch wire.Epoch, end wire.Offset, rewrit
 // a result only with lazy, or for a follower with readers. A follower in another leader
 // epoch gets none: one of the two is about to get newer metadata.
 func (f *feed) serve(r *response, lazy bool) {
+	f.current = false
 	if f.source == nil || f.loading {
 		return
 	}
@@ -123,12 +137,30 @@ func (f *feed) serve(r *response, lazy bool) {
 	case at.LeaderStart < v.Start:
 	case at.Flushed < v.FlushAwaited && !at.Sync: // with Sync, it reports again after a flush
 	case at.HighWatermark >= v.HighWatermark && at.CleanedByAll == v.CleanedByAll:
+		f.noteSent(v)
 		return
 	case !lazy && !at.Readers:
 		f.session.lazy.push(f)
+		f.noteSent(v)
+		return
+	case f.session.watermarks && at.CleanedByAll == v.CleanedByAll:
+		f.addWatermark(r, v)
 		return
 	}
-	f.add(r, res)
+	f.add(r, v, res)
+}
+
+// noteSent follows a look at v that has left nothing urgent to send, other than records beyond f.sent.
+// While a commit awaits the follower's flush, each position must be served, since it may need a reminder.
+func (f *feed) noteSent(v View) { f.current = f.sent >= v.End && f.at.Flushed >= v.FlushAwaited }
+
+// addWatermark sends the high watermark alone, and counts it as reported. If the response is lost, so is the session.
+func (f *feed) addWatermark(r *response, v View) {
+	r.Watermarks = append(r.Watermarks, wire.ReplicaWatermark{ID: f.at.ID, Token: f.at.Token, HighWatermark: v.HighWatermark})
+	f.source.mu.Lock()
+	f.watermark, f.at.HighWatermark = v.HighWatermark, v.HighWatermark
+	f.source.mu.Unlock()
+	f.noteSent(v)
 }
 
 // serveAhead continues the last result before the follower has asked, if the batches
@@ -141,7 +173,7 @@ func (f *feed) serveAhead(r *response, v View) {
 	res.Offset = f.sent
 	switch found, ok := f.locate(v, min(r.maxBytes-r.bytes, maxAheadBytes)); {
 	case ok && f.fit(r, v, &res, found):
-		f.add(r, res)
+		f.add(r, v, res)
 	case !ok && f.session.lane != LaneSync && f.prefetched != f.sent:
 		f.prefetched = f.sent
 		f.prefetch(v, f.sent, min(r.maxBytes, maxAheadBytes))
@@ -152,8 +184,11 @@ func (f *feed) result(token uint64, v View) wire.ReplicaResult {
 	return wire.ReplicaResult{ID: f.at.ID, Token: token, Start: v.Start, HighWatermark: v.HighWatermark, CleanedByAll: v.CleanedByAll, DeferFrom: v.DeferFrom}
 }
 
-func (f *feed) add(r *response, res wire.ReplicaResult) {
-	if f.served, f.loaded = res.Token, nil; res.Code != wire.CodeOK {
+func (f *feed) add(r *response, v View, res wire.ReplicaResult) {
+	f.served, f.loaded = res.Token, nil
+	if res.Code == wire.CodeOK {
+		f.noteSent(v)
+	} else {
 		f.sent = 0
 	}
 	r.Results = append(r.Results, res)

@@ -26,6 +26,12 @@ type pair struct {
 	network  []func()
 	requests []wire.ReplicaFetchRequest
 	results  []wire.Code
+	commits  []wire.Offset // high watermarks that came without a result
+	takes    bool          // the leader takes positions outside its event loop
+
+	complete          bool // the follower appends each result whole
+	stuck             bool // its event loop does not run
+	version3, noAhead bool // it asks for no watermarks, or for no results ahead
 
 	highWatermark wire.Offset
 	lastDone      func(*mem.Buf, error) // ends the newest request
@@ -35,9 +41,10 @@ type pair struct {
 
 func newPair(t *testing.T) *pair {
 	p := &pair{Fixture: logtest.New(t)}
-	p.source = NewSource(p, p, p, p.Guard, sched.NewPool(p.Runtime))
+	p.source, p.cursor = new(Source), new(Cursor)
+	p.source.Init(p, p, p, p.Guard, sched.NewPool(p.Runtime))
 	p.server = NewServer(p.Runtime, func(wire.PartitionID) *Source { return p.source })
-	p.cursor = NewClient(p.Runtime, 2, p, []*disk.Monitor{p.Disk}).NewCursor(logtest.Name.ID, p.Disk, p)
+	p.cursor.Init(NewClient(p.Runtime, 2, p, []*disk.Monitor{p.Disk}), logtest.Name.ID, p.Disk, p)
 	p.Append(0)
 	return p
 }
@@ -54,7 +61,12 @@ func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*me
 		}
 	}
 	p.lastDone = done
-	p.requests = append(p.requests, *req.(*wire.ReplicaFetchRequest))
+	r := req.(*wire.ReplicaFetchRequest)
+	r.Watermarks = !p.version3
+	if p.noAhead {
+		r.Ahead = 0
+	}
+	p.requests = append(p.requests, *r)
 	read := func(body *mem.Buf, err error) {
 		if p.deaf {
 			p.unread++
@@ -65,11 +77,21 @@ func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*me
 	p.network = append(p.network, func() { wire.CallLocal(serve, req, resp, read) })
 }
 
-func (p *pair) Deliver(apply func(mem.Now), _ int, _ bool) bool { return p.Post(apply) }
+func (p *pair) Deliver(int, bool, mem.Now) {
+	if !p.stuck {
+		p.cursor.Apply(p.Runtime.Now())
+	}
+}
+
+func (p *pair) Commit(highWatermark wire.Offset) { p.commits = append(p.commits, highWatermark) }
+
+func (p *pair) Report(wire.NodeID, int64, *wire.ReplicaPosition, time.Duration) (taken, commits bool) {
+	return p.takes, false
+}
 
 func (p *pair) Apply(r *wire.ReplicaResult, _ mem.Now) bool {
 	p.results = append(p.results, r.Code)
-	return false
+	return p.complete
 }
 
 func (p *pair) report(end wire.Offset) {
@@ -157,13 +179,15 @@ func TestStalledDirectoryDoesNotPauseTheFetcher(t *testing.T) {
 	p := newPair(t)
 	p.report(0)
 	f := p.cursor.fetcher.Load()
-	f.pending[p.Disk] = maxPendingBytes
+	f.backlogs[p.Disk].Store(maxPendingBytes)
 	for _, stalled := range []bool{false, true} {
 		if stalled {
 			p.Disk.Check(p.Pass(0), 0, time.Minute)
 		}
-		r := &wire.ReplicaResult{ID: logtest.Name.ID, Token: p.cursor.token, Data: []byte{1}}
-		f.claim(r)
+		x := newExchange(f, 0)
+		x.resp.Results = []wire.ReplicaResult{{ID: logtest.Name.ID, Token: p.cursor.token, Data: []byte{1}}}
+		r := &x.resp.Results[0]
+		f.distribute(x)
 		if _, allowed := f.allowance(); allowed > 0 != stalled || (r.Data == nil) != stalled {
 			t.Errorf("stalled %t: asks for %d bytes, keeps %d", stalled, allowed, len(r.Data))
 		}
@@ -268,4 +292,93 @@ func TestUnreadableBatchesAreNotSent(t *testing.T) {
 
 	f(func(p *pair, file string) { p.FS.Fail("read:"+file, 0, syscall.EMFILE) }, wire.CodeStorageError)
 	f(func(p *pair, file string) { want(t, "flip", p.FS.FlipBit(file, wire.HeaderSize+3, 1), nil) }, wire.CodeCorrupt)
+}
+
+// commit raises the leader's high watermark, and lets a long poll end.
+func (p *pair) commit(highWatermark wire.Offset) {
+	old := p.FetchView()
+	p.highWatermark = highWatermark
+	p.source.Announce(old, p.FetchView())
+	p.source.Respond()
+	p.run(fetchWait)
+}
+
+func TestWatermarkKeepsItsToken(t *testing.T) {
+	p := newPair(t)
+	p.report(1)
+	p.run(0)
+	p.requests = nil
+	p.commit(1)
+	p.run(fetchWait)
+	want(t, "high watermarks, results", []any{p.commits, p.results}, "[[1] []]")
+	for _, r := range p.requests {
+		want(t, "positions in reply", len(r.Positions), 0)
+	}
+	_, at, _ := p.source.Position(2)
+	want(t, "the follower's high watermark at the leader", at.HighWatermark, 1)
+	p.produce()
+	want(t, "results", p.results, "[OK]")
+}
+
+func TestWatermarkForAnotherPositionIsDropped(t *testing.T) {
+	p := newPair(t)
+	p.report(1)
+	f, token := p.cursor.fetcher.Load(), p.cursor.token
+	x := newExchange(f, 0)
+	x.resp.Watermarks = []wire.ReplicaWatermark{{ID: logtest.Name.ID, Token: token, HighWatermark: 1}}
+	f.distribute(x)
+	p.cursor.apply(&wire.ReplicaResult{Token: token, Code: wire.CodeTruncated}, p.Pass(0)) // overtakes it
+	p.cursor.Apply(p.Pass(0))
+	want(t, "high watermarks", p.commits, "[]")
+}
+
+func TestOldFollowerGetsWatermarkAsResult(t *testing.T) {
+	p := newPair(t)
+	p.version3 = true
+	p.report(1)
+	p.run(0)
+	p.commit(1)
+	want(t, "high watermarks, results", []any{p.commits, p.results}, "[[] [OK]]")
+}
+
+// A position that the leader takes outside its event loop still gets what has waited for its token.
+func TestTakenPositionGetsWaitingRecords(t *testing.T) {
+	p := newPair(t)
+	p.takes, p.complete, p.noAhead = true, true, true
+	p.report(1)
+	p.run(0)
+	p.produce()
+	p.produce()
+	p.report(2)
+	p.run(0)
+	want(t, "results", p.results, "[OK OK]")
+	p.commit(3)
+	p.report(3)
+	p.run(0)
+	p.run(fetchWait)
+	want(t, "high watermarks", p.commits, "[3]")
+}
+
+func TestRemovalFreesUnappliedResults(t *testing.T) {
+	p := newPair(t)
+	p.stuck = true
+	p.report(0)
+	p.run(0)
+	f := p.cursor.fetcher.Load()
+	want(t, "has a backlog", f.backlog(p.Disk) > 0, true)
+	p.cursor.Stop()
+	want(t, "backlog", f.backlog(p.Disk), 0)
+}
+
+func TestOvertakenWatermarkIsIgnored(t *testing.T) {
+	p := newPair(t)
+	p.report(1)
+	f := p.cursor.fetcher.Load()
+	for _, highWatermark := range []wire.Offset{1, 0} {
+		x := newExchange(f, 0)
+		x.resp.Watermarks = []wire.ReplicaWatermark{{ID: logtest.Name.ID, Token: p.cursor.token, HighWatermark: highWatermark}}
+		f.distribute(x)
+	}
+	p.cursor.Apply(p.Pass(0))
+	want(t, "high watermarks", p.commits, "[1]")
 }

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/internal/task"
@@ -44,9 +45,9 @@ type fetcher struct {
 	inFlight    int     // requests of this session, at most maxCredits+1
 	keep        int     // the last request's Keep
 	window      window
-	holds       int                   // sends, deliveries and backoffs in progress; no request starts meanwhile
-	pending     map[*disk.Monitor]int // bytes delivered and not yet appended
-	backoff     time.Duration         // after the last failure; 0 after a success
+	holds       int                             // sends, deliveries and backoffs in progress; no request starts meanwhile
+	backlogs    map[*disk.Monitor]*atomic.Int64 // bytes delivered and not yet appended
+	backoff     time.Duration                   // after the last failure; 0 after a success
 	limit       fetchLimit
 	silentSince time.Duration // when a request timed out, unless the leader has responded since; else 0
 	idle        int           // requests in a row without positions
@@ -54,36 +55,55 @@ type fetcher struct {
 	narrowUntil time.Duration // see narrow
 }
 
-// A link is one partition of a fetcher, whose mutex guards it.
-type link struct {
-	cursor *Cursor              // nil once removed
-	at     wire.ReplicaPosition // the newest; token 0 tells the leader of the removal
-	queued bool                 // in changed
-}
-
-// update records c's position for the next request.
-func (f *fetcher) update(c *Cursor, at wire.ReplicaPosition, urgent bool) {
+// update records c's position for the next request, and returns its link.
+func (f *fetcher) update(c *Cursor, at *wire.ReplicaPosition, when urgency) *link {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	l := f.links[c.id]
-	if l == nil {
-		l = new(link)
-		f.links[c.id] = l
+	l := c.link
+	if l == nil || l.cursor == nil {
+		l = f.addLink(c)
 	}
-	l.cursor, l.at = c, at
-	f.urgent = f.urgent || urgent
+	l.at = *at
+	f.urgent = f.urgent || when == atOnce
+	f.window.deferred = f.window.deferred || when == afterFlush
 	f.enqueue(l)
+	return l
 }
 
-// remove takes c out of the session with the next request.
-func (f *fetcher) remove(c *Cursor) {
+// addLink gives c a link. It displaces that of an earlier replica, which may hang on a failed disk.
+func (f *fetcher) addLink(c *Cursor) *link {
+	if old := f.links[c.id]; old != nil {
+		old.disconnect()
+	}
+	if f.backlogs[c.disk] == nil {
+		f.backlogs[c.disk] = new(atomic.Int64)
+	}
+	l := &link{cursor: c, follower: c.follower, backlog: f.backlogs[c.disk]}
+	f.links[c.id] = l
+	return l
+}
+
+// remove takes l out of the session with the next request.
+func (f *fetcher) remove(l *link) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if l := f.links[c.id]; l != nil && l.cursor == c {
-		delete(f.links, c.id)
-		l.cursor, l.at.Token = nil, 0
+	if l.cursor != nil {
+		delete(f.links, l.at.ID)
+		l.disconnect()
+		l.at.Token = 0
 		f.enqueue(l)
 	}
+}
+
+// take returns l's oldest result, or nil, and whether others follow. After the last it also returns the watermark.
+func (f *fetcher) take(l *link) (d *delivery, w wire.ReplicaWatermark, more bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if d = l.pop(); l.first != nil {
+		return d, w, true
+	}
+	w, l.watermark.Token = l.watermark, 0
+	return d, w, false
 }
 
 func (f *fetcher) enqueue(l *link) {
@@ -140,12 +160,13 @@ func (f *fetcher) nextRequest() *exchange {
 	}
 	_, most := f.credits()
 	f.keep = most - 1
-	x := newExchange(f)
+	x := newExchange(f, f.client.rt.Mono())
 	x.req = wire.ReplicaFetchRequest{
 		Replica:       f.client.self,
 		BrokerEpoch:   f.epoch,
 		CatchUp:       f.lane != LaneSync,
 		Unthrottled:   f.lane == LaneUnthrottled,
+		Watermarks:    true,
 		Session:       f.session,
 		Sequence:      f.sequence,
 		MaxWaitMillis: uint32(wait.Milliseconds()),
@@ -196,7 +217,15 @@ func (f *fetcher) narrow(delayEnd time.Duration) {
 
 // backlogged reports whether a working disk has too many bytes left to append.
 func (f *fetcher) backlogged() bool {
-	return slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.pending[d] >= f.pendingLimit() && !d.Stalled() })
+	return slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.backlog(d) >= f.pendingLimit() && !d.Stalled() })
+}
+
+// backlog returns the bytes that d has yet to append.
+func (f *fetcher) backlog(d *disk.Monitor) int {
+	if n := f.backlogs[d]; n != nil {
+		return int(n.Load())
+	}
+	return 0
 }
 
 // beginSession starts a session and queues every position for it.
@@ -247,72 +276,87 @@ func (f *fetcher) failed(session uint64, took time.Duration, err error) {
 	f.client.rt.Wheel.Set(&f.retry, f.client.rt.Mono()+f.backoff)
 }
 
-// received hands the results to their partitions. Those of a small response are
-// appended here, so that a single request reports them all, unless a disk that
-// hangs would then stop the replicas on other disks.
-func (f *fetcher) received(session uint64, took time.Duration, resp *wire.ReplicaFetchResponse, body *mem.Buf) {
-	results, bytes := resp.Results, 0
-	for i := range results {
-		bytes += len(results[i].Data)
+// received hands a response to its partitions, as one round. The results of a small response
+// are appended here, so that a single request reports them all and one fsync covers them,
+// unless a disk that hangs would then stop the replicas on other disks.
+func (f *fetcher) received(x *exchange, now mem.Now) {
+	bytes := 0
+	for i := range x.resp.Results {
+		bytes += len(x.resp.Results[i].Data)
 	}
 	f.client.Charge(f.lane, bytes)
-	held := time.Duration(resp.HeldMicros) * time.Microsecond
 	inline := bytes <= maxInlineBytes && len(*f.client.disks.Load()) == 1
+
 	f.mu.Lock()
-	if session == f.session {
-		f.inFlight--
-		f.backoff, f.silentSince = 0, 0
-		if resp.Credits {
-			f.window.received(min(max(int(resp.MaxKeep)+1, baseCredits), maxCredits), took-held, held, len(results))
-		}
-	}
-	f.limit.received(bytes, took-max(held-fetchWait, 0)) // parking says nothing about bandwidth
+	f.noteResponse(x, bytes, now.Mono-x.sent)
+	f.distribute(x)
+	f.window.deferred = f.window.deferred && bytes == 0
 	f.holds++
 	f.mu.Unlock()
-	for i := range results {
-		f.deliver(&results[i], body, inline)
+
+	for _, to := range x.recipients {
+		to.follower.Deliver(to.bytes, inline, now)
 	}
-	if body != nil {
-		body.Release()
+	for _, to := range x.recipients {
+		to.follower.AfterIteration()
 	}
+	x.release()
+
 	f.mu.Lock()
-	if f.holds--; bytes > 0 {
-		f.window.deferred = slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.pending[d] > 0 })
+	if f.holds--; bytes > 0 && !f.window.deferred {
+		f.window.deferred = slices.ContainsFunc(*f.client.disks.Load(), func(d *disk.Monitor) bool { return f.backlog(d) > 0 })
 	}
 	f.mu.Unlock()
 	f.send()
 }
 
-// deliver sends r to its partition's event loop, and keeps body until it is applied.
-func (f *fetcher) deliver(r *wire.ReplicaResult, body *mem.Buf, inline bool) {
-	c := f.claim(r)
-	if c == nil {
-		return
+// noteResponse adapts the session to a response with so many bytes of records.
+func (f *fetcher) noteResponse(x *exchange, bytes int, took time.Duration) {
+	resp := &x.resp
+	held := time.Duration(resp.HeldMicros) * time.Microsecond
+	if x.req.Session == f.session {
+		f.inFlight--
+		f.backoff, f.silentSince = 0, 0
+		if resp.Credits {
+			f.window.received(min(max(int(resp.MaxKeep)+1, baseCredits), maxCredits), took-held, held, len(resp.Results)+len(resp.Watermarks))
+		}
 	}
-	if d := newDelivery(f, c, r, body); !c.follower.Deliver(d.run, len(r.Data), inline) {
-		d.release()
-	}
+	f.limit.received(bytes, took-max(held-fetchWait, 0)) // parking says nothing about bandwidth
 }
 
-// claim returns the partition that awaits r, or nil. A stalled directory with a full
-// backlog does not pause the fetcher; its partitions ask again later.
-func (f *fetcher) claim(r *wire.ReplicaResult) *Cursor {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	l := f.links[r.ID]
-	if l == nil || r.Token < l.at.Token {
-		return nil
+// distribute queues the results and watermarks of x in the links that await them. A stalled
+// directory with a full backlog does not pause the fetcher; its partitions ask again later.
+func (f *fetcher) distribute(x *exchange) {
+	results, limit := x.resp.Results, int64(f.pendingLimit())
+	x.deliveries = slices.Grow(x.deliveries, len(results))[:len(results)]
+	for i := range results {
+		r := &results[i]
+		l := f.links[r.ID]
+		if l == nil || r.Token < l.at.Token {
+			continue
+		}
+		if l.backlog.Load() >= limit && l.cursor.disk.Stalled() {
+			r.Code, r.Data = wire.CodeDiskSlow, nil
+		}
+		l.backlog.Add(int64(len(r.Data)))
+		d := &x.deliveries[i]
+		*d = delivery{exchange: x, result: r, backlog: l.backlog, recipient: len(x.recipients)}
+		if l.last != nil && l.last.exchange == x { // the loop takes all of its results at once
+			d.recipient = l.last.recipient
+		} else {
+			x.recipients = append(x.recipients, recipient{follower: l.follower})
+		}
+		x.recipients[d.recipient].bytes += len(r.Data)
+		x.holders.Add(1)
+		l.push(d)
 	}
-	if d := l.cursor.disk; f.pending[d] >= f.pendingLimit() && d.Stalled() {
-		r.Code, r.Data = wire.CodeDiskSlow, nil
+	for _, w := range x.resp.Watermarks {
+		if l := f.links[w.ID]; l != nil && w.Token == l.at.Token {
+			if l.watermark.Token == w.Token { // a response that expires can overtake another
+				w.HighWatermark = max(w.HighWatermark, l.watermark.HighWatermark)
+			}
+			l.watermark = w
+			x.recipients = append(x.recipients, recipient{follower: l.follower})
+		}
 	}
-	f.pending[l.cursor.disk] += len(r.Data)
-	return l.cursor
-}
-
-// consumed returns the bytes that claim counted as pending.
-func (f *fetcher) consumed(c *Cursor, bytes int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.pending[c.disk] -= bytes
 }

@@ -51,7 +51,7 @@ func TestParkingDelaysNoWatermark(t *testing.T) {
 	p.source.Announce(old, p.FetchView())
 	p.source.Respond()
 	p.run(time.Millisecond)
-	want(t, "results", p.results, "[OK]")
+	want(t, "high watermarks", p.commits, "[1]")
 }
 
 func TestParkingDelaysNoPosition(t *testing.T) {

@@ -27,7 +27,9 @@ type response struct {
 
 var responses = sync.Pool{New: func() any { return new(response) }}
 
-func (r *response) full() bool { return r.bytes >= r.maxBytes || len(r.Results) >= maxPositions }
+func (r *response) entries() int { return len(r.Results) + len(r.Watermarks) }
+
+func (r *response) full() bool { return r.bytes >= r.maxBytes || r.entries() >= maxPositions }
 
 // send responds to c, and ends the use of the ranges.
 func (r *response) send(c *wire.Call) {
@@ -58,12 +60,13 @@ func (r *response) Fill(p []byte) bool {
 }
 
 func (r *response) release() {
-	if cap(r.Results) > maxPooledPositions {
+	if max(cap(r.Results), cap(r.Watermarks)) > maxPooledPositions {
 		return
 	}
 	clear(r.Results)
 	clear(r.ranges)
 	clear(r.files)
 	r.Results, r.ranges, r.files, r.bytes = r.Results[:0], r.ranges[:0], r.files[:0], 0
+	r.Watermarks = r.Watermarks[:0]
 	responses.Put(r)
 }

@@ -80,7 +80,7 @@ func (s *Server) Throttled(node wire.NodeID) bool {
 // A request is the reusable state of one Serve call.
 type request struct {
 	wire.ReplicaFetchRequest
-	reported  []*Source    // the hosted partitions among its positions
+	due       []*Source    // the partitions that its positions make iterate
 	displaced []*wire.Call // earlier requests that it ends
 }
 
@@ -91,9 +91,9 @@ var requests = sync.Pool{New: func() any { return new(request) }}
 
 func (r *request) release() {
 	if cap(r.Positions) <= maxPooledPositions {
-		clear(r.reported)
+		clear(r.due)
 		clear(r.displaced)
-		r.reported, r.displaced = r.reported[:0], r.displaced[:0]
+		r.due, r.displaced = r.due[:0], r.displaced[:0]
 		requests.Put(r)
 	}
 }
@@ -112,7 +112,8 @@ func (s *Server) Serve(c *wire.Call) error {
 	if err != nil {
 		return err
 	}
-	err = ses.accept(c, req)
+	now := s.rt.Now()
+	err = ses.accept(c, req, now.Mono)
 	if replaced != nil {
 		replaced.close()
 	}
@@ -120,17 +121,17 @@ func (s *Server) Serve(c *wire.Call) error {
 		return err
 	}
 	if req.CatchUp && req.MaxBytes == 0 {
-		ses.throttledUntil.Store(int64(s.rt.Mono() + 4*fetchWait))
+		ses.throttledUntil.Store(int64(now.Mono + 4*fetchWait))
 	}
 	for _, old := range req.displaced {
 		old.Reply(noResults)
 	}
 	// All loops run before anything is sent, so that each connection gets one write.
-	for _, src := range req.reported {
-		src.loop.Iterate()
+	for _, src := range req.due {
+		src.loop.Iterate(now)
 	}
 	ses.respond()
-	for _, src := range req.reported {
+	for _, src := range req.due {
 		src.loop.AfterIteration()
 	}
 	return nil

@@ -33,17 +33,18 @@ type session struct {
 	urgent feedQueue // feeds with changes worth a response
 	lazy   feedQueue // feeds of which only watermarks changed
 
-	mu       sync.Mutex // never taken in an event loop
-	feeds    map[wire.PartitionID]*feed
-	sequence uint64        // of the next request
-	credits  []credit      // oldest first, at most maxCredits
-	ahead    uint64        // the newest request's Ahead
-	deadline time.Duration // of the oldest credit; without one, of the session
-	armed    time.Duration // when timer fires, at most deadline; 0: it is not set
-	lazyAt   time.Duration // lazy is not served before
-	spaces   bool          // the follower's window has grown; see creditInterval
-	spacing  bool          // spacer is set, and only an expired request is answered before it fires
-	closed   bool
+	mu         sync.Mutex // never taken in an event loop
+	feeds      map[wire.PartitionID]*feed
+	sequence   uint64        // of the next request
+	credits    []credit      // oldest first, at most maxCredits
+	ahead      uint64        // the newest request's Ahead
+	deadline   time.Duration // of the oldest credit; without one, of the session
+	armed      time.Duration // when timer fires, at most deadline; 0: it is not set
+	lazyAt     time.Duration // lazy is not served before
+	spaces     bool          // the follower's window has grown; see creditInterval
+	spacing    bool          // spacer is set, and only an expired request is answered before it fires
+	watermarks bool          // the follower takes them without a result
+	closed     bool
 }
 
 // A credit is a waiting request.
@@ -55,7 +56,7 @@ type credit struct {
 }
 
 // accept makes c a waiting request and records its positions.
-func (s *session) accept(c *wire.Call, req *request) error {
+func (s *session) accept(c *wire.Call, req *request, now time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -65,16 +66,16 @@ func (s *session) accept(c *wire.Call, req *request) error {
 		return errTooManySessions
 	}
 	s.sequence++
-	for _, at := range req.Positions {
-		if src := s.record(at); src != nil {
-			req.reported = append(req.reported, src)
+	s.watermarks = req.Watermarks
+	for i := range req.Positions {
+		if src := s.record(&req.Positions[i], now); src != nil {
+			req.due = append(req.due, src)
 		}
 	}
 	for len(s.credits) > min(int(req.Keep), maxCredits-1) || len(s.credits) > 0 && s.credits[0].maxBytes == 0 {
 		req.displaced = append(req.displaced, s.credits[0].call)
 		s.credits = slices.Delete(s.credits, 0, 1)
 	}
-	now := s.server.rt.Mono()
 	wait := s.grantWait(time.Duration(req.MaxWaitMillis)*time.Millisecond, now)
 	s.ahead, s.spaces = uint64(req.Ahead), req.Keep >= baseCredits
 	s.setCredits(append(s.credits, credit{c, int(min(req.MaxBytes, maxFetchBytes)), now, now + wait, wait > fetchWait}), now)
@@ -90,22 +91,23 @@ func (s *session) setCredits(credits []credit, now time.Duration) {
 	s.setDeadline(oldest.deadline)
 }
 
-// record stores one position and returns its partition, nil if it is not hosted.
-// The position stays either way: the follower's metadata may be ahead of this node's.
-func (s *session) record(at wire.ReplicaPosition) *Source {
+// record stores one position, and returns its partition if that must iterate. The position of
+// one that is not hosted stays too: the follower's metadata may be ahead of this node's.
+func (s *session) record(at *wire.ReplicaPosition, now time.Duration) (due *Source) {
 	f := s.feeds[at.ID]
 	if f == nil {
 		f = &feed{session: s}
 		s.feeds[at.ID] = f
 		f.bind(s.server.source(at.ID))
 	}
-	src := f.source
-	f.move(at)
+	if f.move(at, now) {
+		due = f.source
+	}
 	if at.Token == 0 {
 		delete(s.feeds, at.ID)
 		f.bind(nil)
 	}
-	return src
+	return due
 }
 
 func (s *session) fetches(id wire.PartitionID, epoch wire.Epoch) bool {
@@ -202,7 +204,7 @@ func (s *session) collect() (c *wire.Call, r *response) {
 		s.urgent.pop().serve(r, false)
 	}
 	now := s.server.rt.Mono()
-	if len(r.Results) == 0 && now < s.deadline {
+	if r.entries() == 0 && now < s.deadline {
 		return nil, r
 	}
 	if now >= s.lazyAt {
@@ -212,14 +214,14 @@ func (s *session) collect() (c *wire.Call, r *response) {
 		}
 	}
 	r.Credits, r.MaxKeep, r.HeldMicros = true, maxCredits-1, uint32((now - oldest.arrived).Microseconds())
-	if s.spaces && len(r.Results) > 0 && r.bytes < oldest.maxBytes/2 && !r.full() {
+	if s.spaces && r.entries() > 0 && r.bytes < oldest.maxBytes/2 && !r.full() {
 		s.spacing = true
 		s.server.rt.Wheel.Set(&s.spacer, now.Truncate(creditInterval)+creditInterval)
 	}
 	s.setCredits(slices.Delete(s.credits, 0, 1), now)
 	switch {
 	case !oldest.parked:
-	case len(r.Results) > 0:
+	case r.entries() > 0:
 		s.unpark()
 	case len(s.credits) == 0:
 		s.setDeadline(now + parkedTimeout)

@@ -5,7 +5,9 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -36,8 +38,8 @@ type Publisher interface {
 type Loop interface {
 	// Poll makes the loop run, on the calling goroutine if it is idle.
 	Poll()
-	// Iterate is like Poll, but sends nothing until the caller's AfterIteration.
-	Iterate()
+	// Iterate is like Poll, but sends nothing until the caller's AfterIteration. round is the time of the request.
+	Iterate(round mem.Now)
 	AfterIteration()
 }
 
@@ -50,6 +52,10 @@ type Miss struct {
 
 // A Leader decides what cannot be decided from a View.
 type Leader interface {
+	// Report offers a follower's new position outside the event loop. If it is not taken, the loop
+	// must read it from the Source. commits says that the loop has records to commit.
+	Report(node wire.NodeID, brokerEpoch int64, at *wire.ReplicaPosition, now time.Duration) (taken, commits bool)
+
 	// Resolve may replace res, a STORAGE_ERROR, by an instruction to restart the
 	// log or to skip records. Then it calls done, outside the event loop.
 	Resolve(m Miss, res *wire.ReplicaResult, done func())
@@ -65,20 +71,23 @@ type Source struct {
 	guard     *sched.Guard
 	readers   *sched.Pool // of the partition's directory
 
-	changed atomic.Bool             // positions have changed since TakeChanged
+	changed atomic.Bool             // see Changed
 	mu      sync.Mutex              // guards each feed's position, and stores to feeds
 	feeds   atomic.Pointer[[]*feed] // one per session; copied on write
 }
 
-// NewSource returns a source without followers.
-func NewSource(p Publisher, loop Loop, leader Leader, guard *sched.Guard, readers *sched.Pool) *Source {
-	return &Source{publisher: p, loop: loop, leader: leader, guard: guard, readers: readers}
+// Init prepares src, which has no followers yet.
+func (src *Source) Init(p Publisher, loop Loop, leader Leader, guard *sched.Guard, readers *sched.Pool) {
+	*src = Source{publisher: p, loop: loop, leader: leader, guard: guard, readers: readers}
 }
 
 // MarkChanged makes the next TakeChanged return true.
 func (src *Source) MarkChanged() { src.changed.Store(true) }
 
-// TakeChanged reports whether positions may have changed since the last call.
+// Changed reports whether there may be positions that Leader.Report has not taken.
+func (src *Source) Changed() bool { return src.changed.Load() }
+
+// TakeChanged is Changed, and then makes that false.
 func (src *Source) TakeChanged() bool { return src.changed.Swap(false) }
 
 // Position returns a follower's latest position. It has two while it changes lanes.

@@ -32,7 +32,7 @@ type window struct {
 	roundTrip time.Duration // the shortest seen, without the wait at the leader
 	growth    float64       // credits beyond baseCredits
 	busy      bool          // the last response had results
-	deferred  bool          // the last records were appended on other goroutines
+	deferred  bool          // the last records count only after a flush, or were appended on other goroutines
 
 	late         int // see rerouteAfter
 	shortestLate time.Duration
@@ -90,7 +90,7 @@ func (w *window) credits() (least, most int) {
 	case w.roundTrip >= longRoundTrip:
 		return 1, size
 	case w.accepted > 0 && w.deferred:
-		return 1, 2 // the report of an append replaces the credit that brought it
+		return 1, 2 // the report of those records replaces the credit that brought them
 	}
 	return 1, 1
 }

@@ -56,7 +56,7 @@ func TestCatchUpUsesAWindowUnlessHeldBack(t *testing.T) {
 	}
 	f.window.received(maxCredits, 100*time.Millisecond, 0, 1)
 	want(t, "credits on a long link", credits(), baseCredits+1)
-	f.pending[p.Disk] = f.window.maxSize() * minCreditBytes
+	f.backlogs[p.Disk].Store(int64(f.window.maxSize() * minCreditBytes))
 	want(t, "beside one slow partition", credits(), baseCredits+1)
 	p.cursor.Delay(p.Runtime.Mono() + time.Millisecond)
 	want(t, "after a delay", credits(), 1)

@@ -8,7 +8,7 @@
 //
 //	event loop                    flush goroutine
 //	Appended, Plan ── Start ────▶ wait for a slot, fsync
-//	Collect ◀────── TryIterate ── store the result
+//	Collect ◀─────── Iterate ──── store the result
 //
 // Invariants:
 //   - A log has at most one flush between Plan and Collect. It covers at least

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -33,7 +34,6 @@ type roundQueue struct {
 	since      time.Duration // when that began
 	waiting    []*Log        // empty unless running
 	maintainAt time.Duration // no maintenance starts before
-	syncfsAt   time.Duration // nor does one use syncfs before
 }
 
 // usesJournal reports whether the planned flush should join a round. One that nothing
@@ -94,11 +94,16 @@ func (r *round) result(i int) (_ result, ok bool) {
 
 // deliver hands out the results and frees r. All loops iterate before any sends, so that
 // their responses share messages. The AfterIteration of inline is left to the caller.
-func (r *round) deliver(inline *Log) {
+func (r *round) deliver(inline *Log, now mem.Now) {
 	for i, l := range r.logs {
 		if outcome, ok := r.result(i); !ok {
 			l.startAlone()
-		} else if l.complete(outcome) {
+		} else {
+			l.complete(outcome, now)
+		}
+	}
+	for _, l := range r.logs {
+		if l.loop.TakeFlush() { // before the sends, which take long
 			l.Start()
 		}
 	}
@@ -140,7 +145,10 @@ func (s *Scheduler) requestMaintenance(now time.Duration) {
 
 func (s *Scheduler) maintain() {
 	defer s.disk.FailOnPanic("journal")
-	s.syncJournaled()
+	if s.journal.SyncShare() {
+		return // a later round asks again
+	}
+	s.OfferSyncfs(s.journal.SyncTogether)
 	if !s.rt.Manual() {
 		s.journal.SyncApart(s.slots)
 	}
@@ -151,23 +159,5 @@ func (s *Scheduler) maintain() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.rounds.maintainAt = s.rt.Mono() + recreateEvery
-	}
-}
-
-// syncJournaled offers the journal a syncfs. A slow one has waited for writers that
-// DirtyBytes does not count, while the journal's other file filled up.
-func (s *Scheduler) syncJournaled() {
-	began := s.rt.Mono()
-	s.mu.Lock()
-	paused := began < max(s.rounds.syncfsAt, s.merger.pausedUntil)
-	s.mu.Unlock()
-	if paused {
-		return
-	}
-	segments := s.journal.SyncTogether(s.DirtyBytes())
-	if now := s.rt.Mono(); segments > 0 && now-began > maxMergedTime(segments) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.rounds.syncfsAt = now + mergePause
 	}
 }

@@ -58,7 +58,7 @@ func (w *wideJournal) cycle() int {
 func TestJournalAwaitsNoBulkOfOtherLogs(t *testing.T) {
 	w := newWideJournal(t)
 	want(t, "syncfs calls alone", w.cycle(), 1)
-	w.scheduler.NewLog(w.Name.ID, w.Log, Policy{}, w.Guard, w).Appended(1, 1<<30, at(0))
+	w.scheduler.newLog(w.Name.ID, w.Log, Policy{}, w.Guard, w).Appended(1, 1<<30, at(0))
 	want(t, "syncfs calls beside a dirty GiB", w.cycle(), 0)
 }
 
@@ -87,7 +87,7 @@ func TestTruncationAwaitsNoSyncfs(t *testing.T) {
 func TestFailedRoundFailsDirectory(t *testing.T) {
 	w := newWideJournal(t)
 	f := w.logs[0]
-	l := w.scheduler.NewLog(f.Name.ID, f.Log, Policy{Mode: Sync}, f.Guard, f)
+	l := w.scheduler.newLog(f.Name.ID, f.Log, Policy{Mode: Sync}, f.Guard, f)
 	a := f.Append(0)
 	l.Appended(a.Last+1, a.Bytes, at(0))
 	l.Plan(false, at(0))

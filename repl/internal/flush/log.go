@@ -17,10 +17,13 @@ const retryDelay = 100 * time.Millisecond
 
 // A Loop is the event loop that owns a Log.
 type Loop interface {
-	// TryIterate makes the loop run, on the calling goroutine if it is idle. It
-	// reports whether that planned a flush, which the caller must then start.
-	TryIterate() (flushDue bool)
-	// AfterIteration does the work that an iteration left for outside the loop.
+	// Iterate makes the loop run, on the calling goroutine if it is idle. round is the
+	// time of the caller's round over several logs, or zero.
+	Iterate(round mem.Now)
+	// TakeFlush reports whether the loop has planned a flush, which the caller must then start.
+	TakeFlush() bool
+	// AfterIteration does the work that an iteration left for outside the loop, and starts
+	// a planned flush that was not taken.
 	AfterIteration()
 }
 
@@ -47,10 +50,10 @@ type result struct {
 	err error
 }
 
-// NewLog returns the Log for log, which must be durable up to its end.
-func (s *Scheduler) NewLog(id wire.PartitionID, log *storage.Log, p Policy, guard *sched.Guard, loop Loop) *Log {
+// Init prepares l for log, which is in the directory of s and must be durable up to its end.
+func (l *Log) Init(s *Scheduler, id wire.PartitionID, log *storage.Log, p Policy, guard *sched.Guard, loop Loop) {
 	state := NewState(p, sched.PhaseOf(id), log.View().End())
-	return &Log{State: state, id: id, log: log, scheduler: s, guard: guard, loop: loop}
+	*l = Log{State: state, id: id, log: log, scheduler: s, guard: guard, loop: loop}
 }
 
 // Appended records an append of n bytes that moved the log end to end.
@@ -107,9 +110,9 @@ func (l *Log) sync() (r result) {
 	return r
 }
 
-// complete hands r to the event loop, and reports whether the caller must start
-// the next flush.
-func (l *Log) complete(r result) (flushDue bool) {
+// complete hands r to the event loop. The caller must then call Loop.AfterIteration, which
+// starts the next flush. round is as for Loop.Iterate.
+func (l *Log) complete(r result, round mem.Now) {
 	if r.err != nil && !errors.Is(r.err, sched.ErrPanic) && !storage.Shortage(r.err) {
 		l.scheduler.disk.Fail(r.err)
 	}
@@ -118,5 +121,5 @@ func (l *Log) complete(r result) (flushDue bool) {
 	}
 	l.result = r
 	l.finished.Store(true)
-	return l.loop.TryIterate()
+	l.loop.Iterate(round)
 }

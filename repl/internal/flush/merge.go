@@ -32,6 +32,7 @@ type merger struct {
 	since       time.Duration // the start of the window that count covers
 	count       int           // offers while not running
 	pausedUntil time.Duration // offers are declined before
+	othersAt    time.Duration // OfferSyncfs does nothing before
 }
 
 // aligned reports whether the logs should fall due together, because a syncfs has just served many.
@@ -122,7 +123,8 @@ func (s *Scheduler) flushMerged() *mergedFlush {
 
 // finishMerged delivers the results of m, and reports whether and how soon another syncfs follows.
 func (s *Scheduler) finishMerged(m *mergedFlush) (wait time.Duration, again bool) {
-	now := s.rt.Mono()
+	round := s.rt.Now()
+	now := round.Mono
 	took := now - m.began
 	switch {
 	case !m.ok:
@@ -138,10 +140,31 @@ func (s *Scheduler) finishMerged(m *mergedFlush) (wait time.Duration, again bool
 	for i, l := range m.logs {
 		if !m.ok || m.ends[i] < 0 {
 			l.startUnmerged()
-		} else if l.complete(result{to: m.ends[i]}) {
-			l.Start()
+		} else {
+			l.complete(result{to: m.ends[i]}, round)
 		}
 		l.loop.AfterIteration()
 	}
 	return mergeEvery - took, again
 }
+
+// OfferSyncfs lets other work of the directory replace its fsyncs by a syncfs, unless a recent one was slow.
+// That has waited for writers that DirtyBytes does not count. use returns how many logs it has served. It blocks.
+func (s *Scheduler) OfferSyncfs(use func(dirtyBytes int64) (logs int)) {
+	began := s.rt.Mono()
+	s.mu.Lock()
+	paused := began < max(s.merger.othersAt, s.merger.pausedUntil)
+	s.mu.Unlock()
+	if paused {
+		return
+	}
+	logs := use(s.DirtyBytes())
+	if now := s.rt.Mono(); logs > 0 && now-began > maxMergedTime(logs) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.merger.othersAt = now + mergePause
+	}
+}
+
+// MinMerged returns the number of logs from which a syncfs is worth its cost.
+func (s *Scheduler) MinMerged() int { return s.merger.minLogs }

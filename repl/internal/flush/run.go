@@ -73,10 +73,11 @@ func (s *Scheduler) runRound(inline *Log) {
 
 // finishRound delivers the results of r while the next round is written.
 func (s *Scheduler) finishRound(r *round, inline *Log) {
-	if s.endRound(r, s.rt.Mono()) {
+	now := s.rt.Now()
+	if s.endRound(r, now.Mono) {
 		s.spawnRound()
 	}
-	r.deliver(inline)
+	r.deliver(inline, now)
 }
 
 // runSlot flushes l, which has a slot, and continues while another flush is due
@@ -95,10 +96,12 @@ func (s *Scheduler) runSlot(l *Log) {
 
 // finishSlot passes l's slot on, delivers r, and reports whether another flush is due.
 func (s *Scheduler) finishSlot(l *Log, r result) (flushDue bool) {
-	if next := s.release(l, s.rt.Mono()); next != nil {
+	now := s.rt.Now()
+	if next := s.release(l, now.Mono); next != nil {
 		s.spawnSlot(next)
 	}
-	return l.complete(r)
+	l.complete(r, now)
+	return l.loop.TakeFlush()
 }
 
 // runMerged flushes the collected logs after wait, and then periodically until merging ends.

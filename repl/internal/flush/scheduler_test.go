@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 var want = logtest.Want
@@ -17,7 +18,7 @@ var want = logtest.Want
 // dirtyLog returns a log in sync mode with one unflushed record, whose flush is planned.
 func dirtyLog(t *testing.T) (*logtest.Fixture, *Log) {
 	f := logtest.New(t)
-	l := NewScheduler(f.Runtime, f.Disk, 1, 10).NewLog(logtest.Name.ID, f.Log, Policy{Mode: Sync}, f.Guard, f)
+	l := NewScheduler(f.Runtime, f.Disk, 1, 10).newLog(logtest.Name.ID, f.Log, Policy{Mode: Sync}, f.Guard, f)
 	l.Appended(1, f.Append(0).Bytes, at(0))
 	due, _ := l.Plan(false, at(0))
 	want(t, "due", due, true)
@@ -53,7 +54,7 @@ func TestFailedFsyncIsFinal(t *testing.T) {
 
 func TestShortageIsRetried(t *testing.T) {
 	f, l := dirtyLog(t)
-	l.complete(result{err: syscall.EMFILE})
+	l.complete(result{err: syscall.EMFILE}, at(0))
 	want(t, "collected", l.Collect(false, at(0)), false)
 	want(t, "directory", f.Disk.Err(), nil)
 	want(t, "plan", fmt.Sprint(l.Plan(true, at(99))), "false 100ms")
@@ -99,8 +100,8 @@ func TestMergingNeedsABurst(t *testing.T) {
 func TestSteppedMerge(t *testing.T) {
 	f := logtest.New(t)
 	s := NewScheduler(f.Runtime, f.Disk, 1, 0)
-	l := s.NewLog(logtest.Name.ID, f.Log, Policy{}, f.Guard, f)
-	closed := s.NewLog(logtest.Name.ID, f.Log, Policy{}, f.Guard, f)
+	l := s.newLog(logtest.Name.ID, f.Log, Policy{}, f.Guard, f)
+	closed := s.newLog(logtest.Name.ID, f.Log, Policy{}, f.Guard, f)
 	bytes := f.Append(0).Bytes
 	f.Runtime.Advance(at(1000))
 	for _, l := range []*Log{l, closed} {
@@ -122,4 +123,10 @@ func TestSteppedMerge(t *testing.T) {
 	l.StepDone()
 	want(t, "collected", l.Collect(false, at(1250)), true)
 	want(t, "flushed and end", fmt.Sprint(l.Flushed(), l.End()), "1 2")
+}
+
+func (s *Scheduler) newLog(id wire.PartitionID, log *storage.Log, p Policy, guard *sched.Guard, loop Loop) *Log {
+	l := new(Log)
+	l.Init(s, id, log, p, guard, loop)
+	return l
 }

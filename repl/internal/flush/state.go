@@ -116,6 +116,9 @@ func (s *State) defersMuch() bool {
 // overtake a merged one, so such a log does not fall due with the aligned ones.
 func (s *State) expectsRequire() bool { return s.wasRequired || s.deferred.To > s.flushed }
 
+// OftenAwaited reports whether something is likely to wait for the next flush, which then goes through the journal.
+func (s *State) OftenAwaited() bool { return s.policy.Mode != Async || s.expectsRequire() }
+
 // Syncing reports whether only flushed records count at present.
 func (s *State) Syncing() bool { return s.policy.Mode == Sync || s.flushed < s.required }
 

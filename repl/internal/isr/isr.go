@@ -41,23 +41,6 @@ type Follower struct {
 	target             wire.Offset
 }
 
-// Report records a position that matches the leader's log. With flushedOnly,
-// unflushed records do not count.
-func (f *Follower) Report(brokerEpoch int64, at wire.ReplicaPosition, flushedOnly bool) {
-	f.BrokerEpoch, f.Position, f.Connected, f.counted = brokerEpoch, at, true, at.End
-	if flushedOnly || at.Sync {
-		f.counted = min(at.Flushed, at.End)
-	}
-}
-
-// AwaitFlush stops counting the follower's unflushed records if it has not flushed up to end.
-// It also applies to the last position of a follower that is no longer connected.
-func (f *Follower) AwaitFlush(end wire.Offset) {
-	if f.Position.Flushed < end {
-		f.counted = min(f.counted, f.Position.Flushed)
-	}
-}
-
 // Lag returns how long ago the leader had no more than the follower has now;
 // -1 if the follower has not caught up under this leader.
 func (f *Follower) Lag(now time.Duration) time.Duration {
@@ -94,9 +77,14 @@ type Tracker struct {
 	Eligible   func(wire.NodeID, int64) bool // whether a broker epoch may join
 	Followers  []Follower
 
+	// Only a follower's flushed records count in sync mode, or until it has flushed up to FlushAwaited.
+	SyncMode     bool
+	FlushAwaited wire.Offset
+
 	MinLagTime  time.Duration // no follower leaves before it has been behind this long
 	TooFewRacks bool          // of the ISR that the next Assign takes in
 
+	end            wire.Offset // of the leader's log at the last Advance
 	partitionEpoch int32
 	short          bool // the committed ISR is below the minimum
 	matched        bool
@@ -136,16 +124,92 @@ func (t *Tracker) Assign(self wire.NodeID, partitionEpoch int32, replicas, isr [
 // BelowMinimum reports whether the committed ISR is below min.insync.replicas or min.insync.racks.
 func (t *Tracker) BelowMinimum() bool { return t.short }
 
+// Report records a position of f that matches the leader's log. Advance must follow.
+func (t *Tracker) Report(f *Follower, brokerEpoch int64, at *wire.ReplicaPosition) {
+	f.BrokerEpoch, f.Position, f.Connected, f.counted = brokerEpoch, *at, true, t.counts(at)
+}
+
+// counts returns the offset below which a follower at a position has replicated the log.
+func (t *Tracker) counts(at *wire.ReplicaPosition) wire.Offset {
+	if t.SyncMode || at.Sync || at.Flushed < t.FlushAwaited {
+		return min(at.Flushed, at.End)
+	}
+	return at.End
+}
+
+// Disconnect notes that f has no position until the next Report. Its last one still counts,
+// but only as far as FlushAwaited allows.
+func (t *Tracker) Disconnect(f *Follower) {
+	f.Connected = false
+	if f.Position.Flushed < t.FlushAwaited {
+		f.counted = min(f.counted, f.Position.Flushed)
+	}
+}
+
+// Progress is Report and Advance for the usual position: that of an in-sync follower which has only
+// copied or flushed more of this leader's batches. That needs no look at the log, and calls
+// for no proposal and no earlier Deadline. For any other position it does nothing, and ok is false.
+func (t *Tracker) Progress(node wire.NodeID, brokerEpoch int64, at *wire.ReplicaPosition, now time.Duration) (bound wire.Offset, ok bool) {
+	for i := range t.Followers {
+		f := &t.Followers[i]
+		if f.Node != node {
+			continue
+		}
+		if t.short || !f.InSync || !f.Connected || brokerEpoch != f.BrokerEpoch ||
+			!continues(&f.Position, at) || at.End > t.end || t.counts(at) < f.counted {
+			break
+		}
+		t.Report(f, brokerEpoch, at)
+		f.recordDelay(now)
+		f.observe(t.end, now)
+		return t.bound(), true
+	}
+	return 0, false
+}
+
+// continues reports whether at differs from old only by the progress of a follower whose
+// last batch is of the leader's own epoch. Such a log is a prefix of the leader's.
+func continues(old, at *wire.ReplicaPosition) bool {
+	next := *old
+	next.Token, next.End = max(old.Token, at.Token), max(old.End, at.End)
+	next.Flushed, next.Sync, next.HighWatermark = at.Flushed, at.Sync, at.HighWatermark
+	if next.End > old.End {
+		next.LastEpoch = old.LeaderEpoch
+	}
+	return next == *at
+}
+
+// Settled reports whether Propose has nothing to do until the Deadline, an Assign or a Report.
+func (t *Tracker) Settled() bool {
+	return !t.short && t.LagRecords == 0 && !slices.ContainsFunc(t.Followers, func(f Follower) bool {
+		return f.InSync != f.Connected || f.proposed
+	})
+}
+
 // Advance takes in the leader's log end and returns the offset below which the
 // followers allow records to be committed. It may be below the high watermark.
 func (t *Tracker) Advance(end wire.Offset, now time.Duration) wire.Offset {
-	bound := end
+	t.end = end
 	for i := range t.Followers {
 		f := &t.Followers[i]
 		f.recordDelay(now)
 		f.observe(end, now)
 		f.near = f.Connected && now-f.caughtUp <= t.LagTime/2
 		f.joining = !f.InSync && now-f.caughtUp < joinLag && t.candidate(f, end) && t.Eligible(f.Node, f.BrokerEpoch)
+	}
+	if t.short {
+		return -1 // the eligible leader replicas must keep every committed record
+	}
+	bound := t.bound()
+	t.matched = t.matched || bound >= 0
+	return bound
+}
+
+// bound returns the offset below which the maximal ISR and the joining followers have the log.
+func (t *Tracker) bound() wire.Offset {
+	bound := t.end
+	for i := range t.Followers {
+		f := &t.Followers[i]
 		if mem.Mutant("HW over the wrong set") && !f.current {
 			continue
 		}
@@ -153,10 +217,6 @@ func (t *Tracker) Advance(end wire.Offset, now time.Duration) wire.Offset {
 			bound = min(bound, f.counted)
 		}
 	}
-	if t.short {
-		return -1 // the eligible leader replicas must keep every committed record
-	}
-	t.matched = t.matched || bound >= 0
 	return bound
 }
 

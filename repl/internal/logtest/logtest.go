@@ -104,15 +104,15 @@ func (f *Fixture) Pass(d time.Duration) mem.Now {
 func (f *Fixture) DiskSlow(time.Duration)   { f.Events = append(f.Events, "slow") }
 func (f *Fixture) DiskFailed(error, func()) { f.Events = append(f.Events, "failed") }
 
-func (f *Fixture) Wake()            { f.Wakes++ }
-func (f *Fixture) Poll()            { f.Wakes++ }
-func (f *Fixture) WakeClosing()     {}
-func (f *Fixture) Closing() bool    { return false }
-func (f *Fixture) Iterate()         { f.Wakes++ }
-func (f *Fixture) TryIterate() bool { return false }
-func (f *Fixture) AfterIteration()  {}
-func (f *Fixture) Err() error       { return f.offline }
-func (f *Fixture) Abort(why error)  { f.offline = why }
+func (f *Fixture) Wake()           { f.Wakes++ }
+func (f *Fixture) Poll()           { f.Wakes++ }
+func (f *Fixture) WakeClosing()    {}
+func (f *Fixture) Closing() bool   { return false }
+func (f *Fixture) Iterate(mem.Now) {}
+func (f *Fixture) TakeFlush() bool { return false }
+func (f *Fixture) AfterIteration() {}
+func (f *Fixture) Err() error      { return f.offline }
+func (f *Fixture) Abort(why error) { f.offline = why }
 
 func (f *Fixture) Post(call func(mem.Now)) bool {
 	call(f.Runtime.Now())

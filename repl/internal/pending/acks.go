@@ -41,15 +41,15 @@ type Acks struct {
 	// AwaitCommit holds every write as if it had All, including those already queued.
 	AwaitCommit bool
 
-	ring     *mem.Ring[Ack] // ascending by End and Written
-	traced   []Ack          // copies of those with Times
-	deadline time.Duration  // at most the earliest Deadline; 0: there is none
-	waits    *mem.Latency   // of sampled writes that had to wait; may be nil
+	ring     mem.Ring[Ack] // ascending by End and Written
+	traced   []Ack         // copies of those with Times
+	deadline time.Duration // at most the earliest Deadline; 0: there is none
+	waits    *mem.Latency  // of sampled writes that had to wait; may be nil
 }
 
 // NewAcks returns a queue for limit writes that records their waits, unless waits is nil.
 func NewAcks(limit int, waits *mem.Latency) Acks {
-	return Acks{ring: mem.NewRing[Ack](limit), waits: waits}
+	return Acks{ring: *mem.NewRing[Ack](limit), waits: waits}
 }
 
 // Len returns the number of queued writes, including those that timed out.
@@ -85,7 +85,9 @@ func (q *Acks) Push(a Ack) {
 
 // Complete acknowledges, in order, the writes that the disk and the high watermark allow.
 func (q *Acks) Complete(d Durability, highWatermark wire.Offset, now mem.Now) {
-	q.stampTraced(d, highWatermark, now)
+	if len(q.traced) > 0 {
+		q.stampTraced(d, highWatermark, now)
+	}
 	for a := q.ring.Front(); a != nil; a = q.ring.Front() {
 		if (a.All || q.AwaitCommit) && a.End > highWatermark || !d.MayAck(a.End, a.Written, now) {
 			return

@@ -25,9 +25,9 @@ type Fetches struct {
 	volume        int64
 }
 
-// NewFetches returns a list for at most limit fetches.
-func NewFetches(limit int, highWatermark wire.Offset) *Fetches {
-	return &Fetches{limit: limit, highWatermark: highWatermark}
+// Init prepares q for at most limit fetches.
+func (q *Fetches) Init(limit int, highWatermark wire.Offset) {
+	*q = Fetches{limit: limit, highWatermark: highWatermark}
 }
 
 // Add calls wake once minBytes are committed beyond from, unless w is cancelled.

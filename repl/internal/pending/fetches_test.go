@@ -27,7 +27,7 @@ type progress struct {
 func TestFetches(t *testing.T) {
 	f := func(from wire.Offset, minBytes int, when progress, then ...progress) (woken int) {
 		t.Helper()
-		q := NewFetches(8, 0)
+		q := newFetches(8, 0)
 		w := &waiter{From: from, MinBytes: minBytes, Wake: func() { woken++ }}
 		q.Advance(when.committed, when.volume)
 		w.await(q)
@@ -63,7 +63,7 @@ func TestFetches(t *testing.T) {
 }
 
 func TestFetchesAll(t *testing.T) {
-	q := NewFetches(8, 0)
+	q := newFetches(8, 0)
 	woken := 0
 	w := &waiter{Wake: func() { woken++ }}
 	cancelled := &waiter{Wake: func() { t.Error("a cancelled waiter was woken") }}
@@ -85,7 +85,7 @@ func TestFetchesAll(t *testing.T) {
 // TestFetchesReuse adds one waiter again after it was cancelled: the entry of
 // the first time must not wake the second.
 func TestFetchesReuse(t *testing.T) {
-	q := NewFetches(8, 0)
+	q := newFetches(8, 0)
 	woken := 0
 	w := &waiter{From: 0, Wake: func() { woken++ }}
 	w.await(q)
@@ -103,7 +103,7 @@ func TestFetchesReuse(t *testing.T) {
 // Several satisfied fetches are deferred, and can still be cancelled.
 func TestFetchesMany(t *testing.T) {
 	const n = 80
-	q := NewFetches(n, 0)
+	q := newFetches(n, 0)
 	woken := 0
 	all := make([]*waiter, n)
 	for i := range all {
@@ -125,7 +125,7 @@ func TestFetchesMany(t *testing.T) {
 // TestFetchesPanic: of several to be woken one panics, and the next call wakes
 // those behind it.
 func TestFetchesPanic(t *testing.T) {
-	q := NewFetches(3, 0)
+	q := newFetches(3, 0)
 	woken := 0
 	for _, wake := range []func(){func() { woken++ }, func() { panic("one") }, func() { woken++ }} {
 		(&waiter{Wake: wake}).await(q)
@@ -142,7 +142,7 @@ func TestFetchesPanic(t *testing.T) {
 
 // TestFetchesBounded adds far more than fit, most of them cancelled.
 func TestFetchesBounded(t *testing.T) {
-	q := NewFetches(100, 0)
+	q := newFetches(100, 0)
 	for range 10_000 {
 		w := &waiter{Wake: func() { t.Error("woken") }}
 		w.await(q)
@@ -182,7 +182,7 @@ func TestWaitOneClaim(t *testing.T) {
 	for range 2000 {
 		var wins atomic.Int32
 		w := &waiter{Wake: func() { wins.Add(1) }}
-		q := NewFetches(8, 0)
+		q := newFetches(8, 0)
 		w.await(q)
 		var both sync.WaitGroup
 		both.Go(func() { q.Advance(1, 1) })
@@ -199,7 +199,7 @@ func TestWaitOneClaim(t *testing.T) {
 }
 
 func TestWakeListKeepsMemoryWhileNeeded(t *testing.T) {
-	q := NewFetches(0, 0)
+	q := newFetches(0, 0)
 	wake := func(n int) (kept int) {
 		for range n {
 			q.deferred.add(entry{wait: new(Wait), notify: func() {}})
@@ -213,7 +213,7 @@ func TestWakeListKeepsMemoryWhileNeeded(t *testing.T) {
 }
 
 func TestReusedWaitHasItsOwnMinimum(t *testing.T) {
-	q, wakes := NewFetches(10, 5), 0
+	q, wakes := newFetches(10, 5), 0
 	w := &waiter{From: 5, MinBytes: 10, Wake: func() { wakes++ }}
 	w.await(q)
 	want(t, "cancelled", w.Cancel(), true)
@@ -227,10 +227,16 @@ func TestReusedWaitHasItsOwnMinimum(t *testing.T) {
 }
 
 func TestClosedFetchesWakeAtOnce(t *testing.T) {
-	q, wakes := NewFetches(10, 0), 0
+	q, wakes := newFetches(10, 0), 0
 	w := &waiter{Wake: func() { wakes++ }}
 	w.await(q)
 	q.Close()
 	w.await(q)
 	want(t, "wake-ups", wakes, 2)
+}
+
+func newFetches(limit int, highWatermark wire.Offset) *Fetches {
+	q := new(Fetches)
+	q.Init(limit, highWatermark)
+	return q
 }

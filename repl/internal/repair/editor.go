@@ -43,6 +43,9 @@ func (e *Editor) OwnsLog() bool { return e.ownsLog }
 // Ready reports whether a job may start.
 func (e *Editor) Ready(now mem.Now) bool { return !e.running && e.retryAt <= now.Mono }
 
+// Idle reports whether no job runs, is scheduled or waits for the end of a pause.
+func (e *Editor) Idle(now mem.Now) bool { return e.Ready(now) && e.scheduled == nil }
+
 // Deadline returns when the pause after the last failure ends.
 func (e *Editor) Deadline() time.Duration { return e.retryAt }
 

@@ -38,7 +38,8 @@ func newReplica(t *testing.T) *replica {
 		Runtime: r.Runtime, Disk: r.Disk, PointEvery: time.Second, RetainEvery: time.Hour,
 		Logs: func() []*checkpoint.Log { return []*checkpoint.Log{r.checkpoints} },
 	})
-	r.checkpoints = r.checkpointer.NewLog(logtest.Name, r.Log, r.Guard, r, r)
+	r.checkpoints = new(checkpoint.Log)
+	r.checkpoints.Init(r.checkpointer, logtest.Name, r.Log, r.Guard, r, r)
 	r.checkpoints.MarkChanged()
 	target := &Target{Name: logtest.Name, Log: r.Log, Disk: r.Disk, Checkpoints: r.checkpoints, Guard: r.Guard, Loop: r, Publisher: r}
 	workers, nodes := sched.NewPool(r.Runtime), []wire.NodeID{1, 2}

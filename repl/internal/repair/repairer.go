@@ -94,6 +94,13 @@ func (r *Repairer) Delayed() bool { return r.pause > 0 && r.Pending() }
 // Inconclusive reports whether the last pass could not tell if the records exist.
 func (r *Repairer) Inconclusive() bool { return r.inconclusive }
 
+// Idle reports whether Plan has nothing to do until damage is found, and Incomplete is false until then.
+func (r *Repairer) Idle() bool {
+	v := r.target.Log.View()
+	return !r.running && !r.needReplay && r.replayed == nil && r.retryAt == 0 && !r.target.Log.ReplayDue() &&
+		!slices.ContainsFunc(v.Damage(), func(d storage.CorruptRange) bool { return d.To > v.Start() })
+}
+
 // Deadline returns when Plan must be called again, or 0.
 func (r *Repairer) Deadline() time.Duration { return r.retryAt }
 

@@ -62,7 +62,7 @@ func Replication(w *Writer, set *repl.Set) {
 	followers = followers[:min(len(followers), MaxPartitionSeries)]
 	perFollower(w, followers, "teralog_replica_in_sync", "1 while the follower is in the ISR.", func(f *Follower) float64 { return Bool(f.InSync) })
 	perFollower(w, followers, "teralog_replica_end_offset", "The follower's log end, as last reported.", func(f *Follower) float64 { return float64(f.End) })
-	perFollower(w, followers, "teralog_replica_high_watermark", "The follower's high watermark, as last reported.", func(f *Follower) float64 { return float64(f.HighWatermark) })
+	perFollower(w, followers, "teralog_replica_high_watermark", "The follower's high watermark, as last reported or sent to it.", func(f *Follower) float64 { return float64(f.HighWatermark) })
 	perFollower(w, followers, "teralog_replica_lag_records", "Offsets by which the follower trails the leader.", func(f *Follower) float64 { return float64(f.LagRecords) })
 	perFollower(w, followers, "teralog_replica_lag_seconds", "Time since the follower was caught up.", func(f *Follower) float64 { return f.Lag.Seconds() })
 }
