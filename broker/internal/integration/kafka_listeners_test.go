@@ -60,7 +60,12 @@ func TestKafkaAddressesBelongToTheListener(t *testing.T) {
 					check(b.Node, b.Host, b.Port)
 				}
 			}
-			checkAll(call[protocol.MetadataResponse](c, protocol.Metadata, &protocol.MetadataRequest{}).Brokers, 3)
+			var listed []protocol.Broker
+			cluster.Await("all brokers in the metadata", func() bool {
+				listed = call[protocol.MetadataResponse](c, protocol.Metadata, &protocol.MetadataRequest{}).Brokers
+				return len(listed) >= 3
+			})
+			checkAll(listed, 3)
 
 			described := call[protocol.DescribeClusterResponse](c, protocol.DescribeCluster, &protocol.DescribeClusterRequest{EndpointType: 1, Fenced: true})
 			c.expect(len(described.Brokers), 3)
