@@ -116,3 +116,69 @@ func TestMergedFlushWritesLittleAtATime(t *testing.T) {
 		}
 	}
 }
+
+// A full file's segments are flushed in step with the rounds that fill the other file.
+// A power cut between the steps loses nothing, and a failed fsync is not forgotten.
+func TestJournalRetiresInShares(t *testing.T) {
+	const logs = 8
+	f := func(name string, failAt int, wantErr error) {
+		t.Run(name, func(t *testing.T) {
+			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+			o := testDir("boot")
+			o.Level, o.Journal = feature.Journal, 1<<20
+			var err error
+			r.dir, err = OpenDir(r.fs, "/data", o)
+			r.must(err)
+			for n := range logs + 1 {
+				r.logs = append(r.logs, r.create(n))
+			}
+			j := r.dir.Journal()
+			round := func(log, size int) {
+				r.append(log, size)
+				r.commit()
+			}
+			for range 4 { // both files reach their full size
+				for n := range r.logs {
+					round(n, 20)
+				}
+				r.must(j.Maintain())
+				j.swapFiles()
+				r.must(j.Maintain())
+			}
+			for n := range logs {
+				round(n, minGentleBytes)
+			}
+			j.swapFiles()
+
+			steps, syncs := 0, 0
+			for more := true; more; steps++ {
+				round(logs, 16<<10)
+				before := syncs
+				r.fs.BeforeOp(func(op Op) error {
+					if op.Kind != OpSync {
+						return nil
+					}
+					if syncs++; syncs == failAt {
+						return syscall.EIO
+					}
+					return nil
+				})
+				more = j.SyncShare()
+				r.fs.BeforeOp(nil)
+				if syncs > before+1 {
+					t.Errorf("step %d made %d fsyncs, want at most 1", steps, syncs-before)
+				}
+				r.must(r.check(r.fs.Crash(CrashNone)))
+			}
+			if wantErr == nil && (syncs != logs-1 || steps > 16) {
+				t.Errorf("got %d fsyncs in %d steps, want %d before the other file is half full", syncs, steps, logs-1)
+			}
+			if err := j.Maintain(); !errors.Is(err, wantErr) {
+				t.Errorf("Maintain: got %v, want %v", err, wantErr)
+			}
+			r.must(r.check(r.fs.Crash(CrashNone)))
+		})
+	}
+	f("no fault", 0, nil)
+	f("a failed fsync", 5, ErrSync)
+}

@@ -101,8 +101,11 @@ func (c *Checkpointer) Round(now mem.Now) {
 
 	began := rt.Mono()
 	c.syncTrimmed()
-	c.syncMerged()
-	c.scan(&c.anyCaptured, &c.syncCursor, every/rounds/4, (*Log).Captured, c.sync)
+	syncRest := c.sync
+	if c.syncMerged() > 0 {
+		syncRest = c.syncUnmergeable
+	}
+	c.scan(&c.anyCaptured, &c.syncCursor, every/rounds/4, (*Log).Captured, syncRest)
 	// Save early after a start, or a node that keeps crashing has ever more to recover.
 	if !c.savedOnce || sched.Phase(0).Passed(last, now.Mono, every) {
 		c.save()

@@ -274,3 +274,27 @@ func TestFirstCheckpointsShareTheirFsyncs(t *testing.T) {
 	f(10, 0, "[0 41]")
 	f(40, 1<<30, "[0 161]")
 }
+
+func TestCheckpointCapturedDuringAMergeJoinsTheNextRound(t *testing.T) {
+	first := logtest.New(t)
+	flusher := flush.NewScheduler(first.Runtime, first.Disk, 8, 0)
+	c := New(Config{Runtime: first.Runtime, Disk: first.Disk, Flusher: flusher, PointEvery: time.Second, RetainEvery: time.Hour})
+	var late *rig
+	for n := range int32(41) {
+		late = &rig{Fixture: first.Sibling(n + 1), c: c, l: new(Log)}
+		late.l.Init(c, late.Name, late.Log, late.Guard, late, late)
+		late.Append(0)
+		late.l.MarkChanged()
+	}
+	late.queueFull = true
+	first.FS.AfterOp(func(op storage.Op) {
+		if op.Kind == storage.OpSyncVolume && late.queueFull {
+			late.queueFull = false
+			late.Send(Message{Kind: Capture})
+		}
+	})
+	late.round()
+	want(t, "captured after the merge", late.l.Captured(), true)
+	late.round()
+	want(t, "captured, epochs saved", []bool{late.l.Captured(), late.Log.EpochsCheckpointed()}, "[false true]")
+}

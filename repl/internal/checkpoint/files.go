@@ -30,20 +30,37 @@ func (c *Checkpointer) sync(l *Log) {
 	}
 }
 
-// syncMerged syncs the captured checkpoints together, if they are many, as after the creation of a wide topic or a failover.
-func (c *Checkpointer) syncMerged() {
+// syncUnmergeable is sync for a round that has merged. What was captured meanwhile joins the next round's merge.
+func (c *Checkpointer) syncUnmergeable(l *Log) {
+	if !l.mergeable() {
+		c.sync(l)
+	}
+}
+
+func (l *Log) mergeable() bool {
+	captured := l.captured.Load()
+	return captured != nil && captured.Mergeable() && !l.undelivered
+}
+
+// syncMerged syncs the captured checkpoints together, if they are many, as after the creation
+// of a wide topic or a failover. It returns how many have shared a syncfs.
+func (c *Checkpointer) syncMerged() (merged int) {
 	if c.config.Flusher == nil || !c.anyCaptured.Load() {
-		return
+		return 0
 	}
 	var logs []*Log
 	for _, l := range c.schedule.update() {
-		if captured := l.captured.Load(); captured != nil && captured.Mergeable() && !l.undelivered && len(logs) < MaxCaptured {
+		if l.mergeable() && len(logs) < MaxCaptured {
 			logs = append(logs, l)
 		}
 	}
 	if 2*len(logs) >= c.config.Flusher.MinMerged() { // each has at least twice the fsyncs of a flush
-		c.config.Flusher.OfferSyncfs(func(dirtyBytes int64) int { return c.merge(logs, dirtyBytes) })
+		c.config.Flusher.OfferSyncfs(func(dirtyBytes int64) int {
+			merged = c.merge(logs, dirtyBytes)
+			return merged
+		})
 	}
+	return merged
 }
 
 // merge returns how many checkpoints have shared a syncfs.
