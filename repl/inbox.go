@@ -38,7 +38,7 @@ func (in *inbox) push(t task, bytes int64, c *SetConfig) bool {
 	if in.closed || len(in.tasks) >= c.QueueLimit || in.bytes.Load()+bytes > c.QueueBytes {
 		return false
 	}
-	in.tasks = append(in.tasks, t)
+	in.tasks = appendMoving(in.tasks, t)
 	in.length.Add(1)
 	in.bytes.Add(bytes)
 	return true
@@ -71,4 +71,14 @@ func emptied[T any](s []T) []T {
 		return nil
 	}
 	return s[:0]
+}
+
+// appendMoving is append for a slice whose first array is part of a long-lived struct.
+// When the slice outgrows an array, that array must not keep a request's memory alive.
+func appendMoving[T any](s []T, v T) []T {
+	longer := append(s, v)
+	if len(s) == cap(s) {
+		clear(s)
+	}
+	return longer
 }

@@ -93,9 +93,9 @@ func (wr *writer) stage(w *Write, now mem.Now) error {
 	} else {
 		s.at = storage.Appended{First: wr.next, Last: wr.next + wire.Offset(w.Batch.LastOffsetDelta()), Bytes: int64(len(w.Batch))}
 		wr.next = s.at.Last + 1
-		wr.batches = append(wr.batches, w.Batch)
+		wr.batches = appendMoving(wr.batches, w.Batch)
 	}
-	wr.staged = append(wr.staged, s)
+	wr.staged = appendMoving(wr.staged, s)
 	return nil
 }
 
