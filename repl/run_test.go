@@ -685,6 +685,56 @@ func TestCheckpointerHangs(t *testing.T) {
 	})
 }
 
+// A syncfs of merged checkpoints may take long on a healthy disk, and must not hide one that hangs.
+func TestMergedCheckpointsHang(t *testing.T) {
+	f := func(diskHangs bool, want string) {
+		t.Helper()
+		testenv.Bubble(t, func(t *testing.T) {
+			const partitions = 400
+			var mu sync.Mutex
+			var events []string
+			s := openShop(t, 1, partitions, Settings{FlushEvery: time.Hour}, SetConfig{OnEvent: func(e Event) {
+				mu.Lock()
+				defer mu.Unlock()
+				if e.Kind == DirectorySlow || e.Kind == DirectoryFailed {
+					events = append(events, e.Kind.String())
+				}
+			}})
+			defer s.stop()
+			defer s.set.Close()
+			var merging atomic.Bool
+			resume := make(chan struct{})
+			defer close(resume)
+			s.disks[0].BeforeOp(func(op storage.Op) error {
+				if op.Kind == storage.OpSyncVolume || op.Kind == storage.OpSync && diskHangs && merging.Load() {
+					merging.Store(true)
+					<-resume
+				}
+				return nil
+			})
+			for i := range partitions {
+				s.produce(i, true, wire.AcksAll)
+			}
+			time.Sleep(time.Minute)
+			mu.Lock()
+			defer mu.Unlock()
+			if !merging.Load() || fmt.Sprint(events) != want {
+				t.Errorf("merging %v, events %v; want true, %s", merging.Load(), events, want)
+			}
+		})
+	}
+	f(false, "[]")
+	f(true, "[slow failed]")
+}
+
+func TestOutgrownFirstMemoryHoldsNothing(t *testing.T) {
+	var first [1]*int
+	s := appendMoving(appendMoving(first[:0], new(1)), new(2))
+	if first[0] != nil || *s[0] != 1 || *s[1] != 2 {
+		t.Errorf("the first array holds %v, and the slice %v", first, s)
+	}
+}
+
 // TestWriteFailsOffline loses one of two disks while both work.
 func TestWriteFailsOffline(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {

@@ -156,6 +156,16 @@ func (d *Dir) markJournal(inUse bool) error {
 	return d.writeRunning(d.isSuspect())
 }
 
+// Probe writes and fsyncs one small file and changes nothing, so that Waiting shows whether the disk hangs.
+func (d *Dir) Probe() error {
+	d.saving <- struct{}{}
+	defer func() { <-d.saving }()
+	if err := d.usable(); err != nil {
+		return err
+	}
+	return d.settle(d.writeRunning(d.isSuspect()))
+}
+
 func (d *Dir) isSuspect() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

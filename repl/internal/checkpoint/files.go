@@ -76,7 +76,7 @@ func (c *Checkpointer) merge(logs []*Log, dirtyBytes int64) int {
 			claimed, all = append(claimed, l), append(all, captured)
 		}
 	}
-	dir.MergeCheckpoints(all)
+	c.probeDuring(func() { dir.MergeCheckpoints(all) })
 	for i, l := range claimed {
 		c.watch(l)
 		c.FinishSync(l, all[i])
@@ -105,7 +105,7 @@ func (c *Checkpointer) claim(l *Log) *storage.Checkpoint {
 	return captured
 }
 
-// watch makes l's checkpoint the one that BusySince reports. The duration of a syncfs says nothing about the disk's health.
+// watch makes l's checkpoint the one that BusySince reports.
 func (c *Checkpointer) watch(l *Log) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

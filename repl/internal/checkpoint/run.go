@@ -2,6 +2,8 @@ package checkpoint
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"time"
 )
 
@@ -23,6 +25,34 @@ func (c *Checkpointer) Run(ctx context.Context) {
 			timer.Reset(c.pause(rt.Mono()))
 		}
 	}
+}
+
+// probeDuring calls merge, and probes the disk every PointEvery until it returns. A syncfs also waits for other programs'
+// files, so its duration says nothing about the disk. But it holds up the fsyncs that would reveal a hung one.
+func (c *Checkpointer) probeDuring(merge func()) {
+	if c.config.Runtime.Manual() {
+		merge()
+		return
+	}
+	var prober sync.WaitGroup
+	merged := make(chan struct{})
+	defer prober.Wait()
+	defer close(merged)
+	prober.Go(func() {
+		defer c.config.Disk.FailOnPanic("checkpointer")
+		for {
+			select {
+			case <-merged:
+				return
+			case <-time.After(c.config.PointEvery):
+			}
+			if err := c.config.Disk.Dir().Probe(); err != nil {
+				c.writeFailed(fmt.Errorf("probe: %w", err))
+				return
+			}
+		}
+	})
+	merge()
 }
 
 // Probe waits until Run is between rounds, the directory has failed or the runtime
