@@ -8,8 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/flush"
 	"github.com/teralog/teralog/repl/internal/logtest"
+	"github.com/teralog/teralog/repl/internal/sched"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -246,6 +249,18 @@ func TestFailedFsyncOfADeletionFailsDirectory(t *testing.T) {
 	want(t, "events of a purge", r.Events, "[failed]")
 }
 
+// changedLogs returns so many new logs in the directory of f, each with one record and no checkpoint.
+func changedLogs(c *Checkpointer, f *logtest.Fixture, logs int32) (rigs []*rig) {
+	for n := range logs {
+		r := &rig{Fixture: f.Sibling(n + 1), c: c, l: new(Log)}
+		r.l.Init(c, r.Name, r.Log, r.Guard, r, r)
+		r.Append(0)
+		r.l.MarkChanged()
+		rigs = append(rigs, r)
+	}
+	return rigs
+}
+
 func TestFirstCheckpointsShareTheirFsyncs(t *testing.T) {
 	f := func(logs int32, dirtyBytes int64, fsyncs string) {
 		t.Helper()
@@ -255,14 +270,7 @@ func TestFirstCheckpointsShareTheirFsyncs(t *testing.T) {
 		dirty.Init(flusher, first.Name.ID, first.Log, flush.Policy{}, first.Guard, first)
 		dirty.Appended(1, dirtyBytes, logtest.At(0))
 		c := New(Config{Runtime: first.Runtime, Disk: first.Disk, Flusher: flusher, PointEvery: time.Second, RetainEvery: time.Hour})
-		var rigs []*rig
-		for n := range logs {
-			r := &rig{Fixture: first.Sibling(n + 1), c: c, l: new(Log)}
-			r.l.Init(c, r.Name, r.Log, r.Guard, r, r)
-			r.Append(0)
-			r.l.MarkChanged()
-			rigs = append(rigs, r)
-		}
+		rigs := changedLogs(c, first, logs)
 		first.FS.ResetCounts()
 		rigs[0].round()
 		for _, r := range rigs {
@@ -279,13 +287,7 @@ func TestCheckpointCapturedDuringAMergeJoinsTheNextRound(t *testing.T) {
 	first := logtest.New(t)
 	flusher := flush.NewScheduler(first.Runtime, first.Disk, 8, 0)
 	c := New(Config{Runtime: first.Runtime, Disk: first.Disk, Flusher: flusher, PointEvery: time.Second, RetainEvery: time.Hour})
-	var late *rig
-	for n := range int32(41) {
-		late = &rig{Fixture: first.Sibling(n + 1), c: c, l: new(Log)}
-		late.l.Init(c, late.Name, late.Log, late.Guard, late, late)
-		late.Append(0)
-		late.l.MarkChanged()
-	}
+	late := changedLogs(c, first, 41)[40]
 	late.queueFull = true
 	first.FS.AfterOp(func(op storage.Op) {
 		if op.Kind == storage.OpSyncVolume && late.queueFull {
@@ -297,4 +299,48 @@ func TestCheckpointCapturedDuringAMergeJoinsTheNextRound(t *testing.T) {
 	want(t, "captured after the merge", late.l.Captured(), true)
 	late.round()
 	want(t, "captured, epochs saved", []bool{late.l.Captured(), late.Log.EpochsCheckpointed()}, "[false true]")
+}
+
+// Otherwise a directory that merges in every round would never finish a segment.
+func TestRoundThatMergesAlsoSyncsTheRest(t *testing.T) {
+	first := logtest.New(t)
+	flusher := flush.NewScheduler(first.Runtime, first.Disk, 8, 0)
+	c := New(Config{Runtime: first.Runtime, Disk: first.Disk, Flusher: flusher, PointEvery: time.Second, RetainEvery: time.Hour})
+	rolled := changedLogs(c, first, 41)[40]
+	want(t, "roll", rolled.Log.Roll(), nil)
+	first.FS.ResetCounts()
+	rolled.round()
+	want(t, "syncfs calls", first.FS.Count(storage.OpSyncVolume), 2)
+	want(t, "checkpointed base", rolled.Log.CheckpointedBase(), 1)
+}
+
+func TestTrimmedLogGoesFirst(t *testing.T) {
+	for trimmed := range 4 {
+		first := logtest.New(t)
+		c := New(Config{Runtime: first.Runtime, Disk: first.Disk, PointEvery: time.Second, RetainEvery: time.Hour})
+		r := changedLogs(c, first, 4)[trimmed]
+		_, err := r.Log.Flush()
+		want(t, "flush and trim", errors.Join(err, r.Log.Trim(1)), nil)
+		r.l.MarkTrimmed()
+		first.FS.AfterOp(func(op storage.Op) {
+			if op.Kind == storage.OpSync { // each takes more than a round's time
+				first.Runtime.Advance(logtest.At(int(first.Runtime.Mono().Milliseconds()) + 500))
+			}
+		})
+		r.round()
+		want(t, "durable start", r.l.DurableStart(), 1)
+	}
+}
+
+func TestFailedProbeDuringAMergeFailsDirectory(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		f := logtest.New(t)
+		c := New(Config{Runtime: sched.NewRuntime(mem.NewClock(), f.Runtime.Log), Disk: f.Disk, PointEvery: time.Second})
+		slowMerge := func() { time.Sleep(1500 * time.Millisecond) }
+		c.probeDuring(slowMerge)
+		want(t, "events on a sound disk", f.Events, "[]")
+		f.FS.Fail(storage.OpSync, 1, syscall.EIO)
+		c.probeDuring(slowMerge)
+		want(t, "events", f.Events, "[failed]")
+	})
 }

@@ -33,6 +33,7 @@ type pair struct {
 	version3, noAhead bool // the two speak that version, or it asks for no results ahead
 
 	highWatermark wire.Offset
+	flushAwaited  wire.Offset
 	lastDone      func(*mem.Buf, error) // ends the newest request
 	deaf          bool                  // the follower reads no responses
 	unread        int
@@ -52,7 +53,7 @@ func newPair(t *testing.T) *pair {
 
 func (p *pair) FetchView() View {
 	v := p.Log.View()
-	return View{Log: v, End: v.End(), HighWatermark: p.highWatermark, Epoch: p.epoch, Leading: true}
+	return View{Log: v, End: v.End(), HighWatermark: p.highWatermark, FlushAwaited: p.flushAwaited, Epoch: p.epoch, Leading: true}
 }
 
 func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
@@ -329,11 +330,8 @@ func TestWatermarkKeepsItsToken(t *testing.T) {
 func TestWatermarkForAnotherPositionIsDropped(t *testing.T) {
 	p := newPair(t)
 	p.report(1)
-	f, token := p.cursor.fetcher.Load(), p.cursor.token
-	x := newExchange(f, 0)
-	x.resp.Watermarks = []wire.ReplicaWatermark{{ID: logtest.Name.ID, Token: token, HighWatermark: 1}}
-	f.distribute(x)
-	p.cursor.apply(&wire.ReplicaResult{Token: token, Code: wire.CodeTruncated}, p.Pass(0)) // overtakes it
+	p.receiveWatermark(1)
+	p.cursor.apply(&wire.ReplicaResult{Token: p.cursor.token, Code: wire.CodeTruncated}, p.Pass(0)) // overtakes it
 	p.cursor.Apply(p.Pass(0))
 	want(t, "high watermarks", p.commits, "[]")
 }
@@ -376,15 +374,76 @@ func TestRemovalFreesUnappliedResults(t *testing.T) {
 	want(t, "backlog", f.backlog(p.Disk), 0)
 }
 
-func TestOvertakenWatermarkIsIgnored(t *testing.T) {
-	p := newPair(t)
-	p.report(1)
+// receiveWatermark gives the fetcher a high watermark for the current token. The event loop does not run.
+func (p *pair) receiveWatermark(highWatermark wire.Offset) {
 	f := p.cursor.fetcher.Load()
-	for _, highWatermark := range []wire.Offset{1, 0} {
-		x := newExchange(f, 0)
-		x.resp.Watermarks = []wire.ReplicaWatermark{{ID: logtest.Name.ID, Token: p.cursor.token, HighWatermark: highWatermark}}
-		f.distribute(x)
+	x := newExchange(f, 0)
+	x.resp.Watermarks = []wire.ReplicaWatermark{{ID: logtest.Name.ID, Token: p.cursor.token, HighWatermark: highWatermark}}
+	f.distribute(x)
+}
+
+func TestHighestWatermarkOfATokenCounts(t *testing.T) {
+	for _, arrivals := range [][]wire.Offset{{1, 2}, {2, 1}} {
+		p := newPair(t)
+		p.report(2)
+		for _, highWatermark := range arrivals {
+			p.receiveWatermark(highWatermark)
+		}
+		p.cursor.Apply(p.Pass(0))
+		want(t, "high watermarks", p.commits, "[2]")
 	}
+}
+
+// After a truncation, the earlier high watermark would commit other records than the leader has.
+func TestWatermarkDoesNotPassToTheNextToken(t *testing.T) {
+	p := newPair(t)
+	p.report(5)
+	p.receiveWatermark(5)
+	p.cursor.apply(&wire.ReplicaResult{Token: p.cursor.token, Code: wire.CodeTruncated}, p.Pass(0))
+	p.report(1)
+	p.receiveWatermark(1)
 	p.cursor.Apply(p.Pass(0))
 	want(t, "high watermarks", p.commits, "[1]")
+}
+
+func TestWatermarkCountsAsReported(t *testing.T) {
+	p := newPair(t)
+	p.report(2)
+	for _, highWatermark := range []wire.Offset{2, 1} {
+		p.receiveWatermark(highWatermark)
+		p.cursor.Apply(p.Pass(0))
+		want(t, "reported high watermark", p.cursor.reported.HighWatermark, 2)
+	}
+}
+
+func TestPositionThatCrossesAWatermarkDoesNotRepeatIt(t *testing.T) {
+	p := newPair(t)
+	p.report(1)
+	p.run(0)
+	at := p.cursor.reported
+	p.commit(1)
+	at.Flushed = 1
+	p.cursor.Report(1, LaneSync, at, p.Runtime.Now())
+	p.cursor.Send()
+	p.idle(3 * fetchWait)
+	want(t, "high watermarks", p.commits, "[1]")
+}
+
+func TestOnlyASmallAppendWaitsForItsFlushToBeReported(t *testing.T) {
+	for applied, when := range map[int]urgency{maxUnreportedBytes: afterFlush, maxUnreportedBytes + 1: atOnce} {
+		c := Cursor{reported: wire.ReplicaPosition{Token: 1, Sync: true}, applied: applied}
+		want(t, "urgency", c.urgency(&wire.ReplicaPosition{Token: 2, End: 1, Sync: true}, LaneSync), when)
+	}
+}
+
+// A commit waits for that flush, and the follower may not know.
+func TestTakenPositionIsRemindedOfAnAwaitedFlush(t *testing.T) {
+	p := newPair(t)
+	p.takes, p.complete, p.flushAwaited = true, true, 1
+	p.report(0)
+	p.run(0)
+	want(t, "results", p.results, "[OK]")
+	p.report(1)
+	p.run(0)
+	want(t, "results with the reminder", p.results, "[OK OK]")
 }

@@ -204,6 +204,16 @@ func TestAwaitedFlushNeverRaisesTheBound(t *testing.T) {
 	l.step(0, 50, "")
 }
 
+func TestDisconnectedFollowerCountsUnlessItOwesAFlush(t *testing.T) {
+	for awaited, bound := range map[wire.Offset]wire.Offset{40: 50, 41: 40} {
+		l := newLeader(t, 1, 2)
+		l.Report(l.follower(2), 7, &wire.ReplicaPosition{End: 50, Flushed: 40})
+		l.FlushAwaited = awaited
+		l.Disconnect(l.follower(2))
+		l.step(0, bound, "")
+	}
+}
+
 func TestProgress(t *testing.T) {
 	f := func(change func(*leader, *wire.ReplicaPosition), result string) {
 		t.Helper()

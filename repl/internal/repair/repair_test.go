@@ -147,6 +147,16 @@ func TestRepairOfAnEarlierGenerationIsDiscarded(t *testing.T) {
 	want(t, "repaired", r.repaired, "[]")
 }
 
+func TestRepairerIsBusyUntilItsJobEnds(t *testing.T) {
+	r := damaged(t)
+	r.peer = newReplica(t)
+	r.run(2)
+	want(t, "trim the damage", r.Log.Trim(3), nil)
+	want(t, "idle", r.repairer.Idle(), false)
+	r.run(1)
+	want(t, "idle after the job", r.repairer.Idle(), true)
+}
+
 func TestDonorStopsAtItsOwnDamage(t *testing.T) {
 	r := damaged(t)
 	f := func(from wire.Offset, epoch wire.Epoch, hasData bool, next wire.Offset) {
