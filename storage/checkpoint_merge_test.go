@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"path"
 	"syscall"
 	"testing"
 )
@@ -11,9 +12,20 @@ import (
 // mergedCheckpoints gives both logs a new epoch and a checkpoint, and saves the recovery points.
 // during runs before they are merged.
 func (r *journalRig) mergedCheckpoints(during func()) error {
+	for _, l := range r.logs {
+		l.NoteEpoch(5)
+	}
+	points, err := r.runMerged(during)
+	if err != nil {
+		return err
+	}
+	return r.dir.SavePoints(points)
+}
+
+// runMerged appends to both logs, and returns the points of their merged checkpoints.
+func (r *journalRig) runMerged(during func()) ([]Point, error) {
 	var all []*Checkpoint
 	for i, l := range r.logs {
-		l.NoteEpoch(5)
 		r.append(i, 20)
 		all = append(all, l.Checkpoint(dirNow))
 	}
@@ -23,11 +35,11 @@ func (r *journalRig) mergedCheckpoints(during func()) error {
 	for _, c := range all {
 		p, err := c.Run()
 		if err != nil {
-			return err
+			return nil, err
 		}
 		points = append(points, p)
 	}
-	return r.dir.SavePoints(points)
+	return points, nil
 }
 
 // checkMerged expects the first log to be whole after a power cut, without a repair.
@@ -41,6 +53,9 @@ func (r *journalRig) checkMerged(model CrashModel) error {
 	got, want := l.View(), r.logs[0].View()
 	if got.End() != want.End() || got.EpochBefore(got.End()) != want.EpochBefore(want.End()) {
 		return fmt.Errorf("the log ends at %d in epoch %d", got.End(), got.EpochBefore(got.End()))
+	}
+	if len(l.report.Rebuilt) > 0 {
+		return fmt.Errorf("recovery rebuilt %v", l.report.Rebuilt)
 	}
 	return nil
 }
@@ -58,7 +73,7 @@ func TestMergedCheckpointsSurvivePowerCuts(t *testing.T) {
 // Whichever call fails, either the recovery points are true or there are none.
 func TestMergedCheckpointsLeaveFailuresToRun(t *testing.T) {
 	for kind, failure := range map[string]error{OpOpen: syscall.EMFILE, OpWrite: syscall.ENOSPC, OpRename: syscall.ENOSPC, OpSyncVolume: syscall.EIO} {
-		for n := 1; n <= 2; n++ {
+		for n := 1; n <= 6; n++ {
 			r := newJournalRig(t)
 			err := r.mergedCheckpoints(func() { r.fs.Fail(kind, n, failure) })
 			if err == nil {
@@ -71,4 +86,15 @@ func TestMergedCheckpointsLeaveFailuresToRun(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestMergedCheckpointsLeaveSavedEpochsAlone(t *testing.T) {
+	r := newJournalRig(t)
+	r.must(r.mergedCheckpoints(func() {}))
+	r.fs.AfterOp(func(op Op) {
+		if op.Kind == OpSync || path.Base(op.Name) == epochsName+tempSuffix {
+			t.Errorf("needless call: %s %s", op.Kind, op.Name)
+		}
+	})
+	r.must(errorOf(r.runMerged(func() {})))
 }

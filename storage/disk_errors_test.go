@@ -860,10 +860,13 @@ func TestDiskErrorsInStateFiles(t *testing.T) {
 		run:      (*diskRig).openLog,
 		optional: recoveryOptional,
 	}, diskCase{
+		name: "probe",
+		run:  func(r *diskRig) error { return r.dir.Probe() },
+	}, diskCase{
 		name: "queries",
 		run: func(r *diskRig) error {
-			return cmp.Or(errorOf(Formatted(r.fs, "/data")), errorOf(Owner(r.fs, "/data")), errorOf(r.dir.Siblings()),
-				errorOf(r.dir.Reserved()), errorOf(r.log.View().UnlinkPending(4)))
+			return cmp.Or(errorOf(Formatted(r.fs, "/data")), errorOf(Owner(r.fs, "/data")), errorOf(DirID(r.fs, "/data")),
+				errorOf(r.dir.Siblings()), errorOf(r.dir.Reserved()), errorOf(r.log.View().UnlinkPending(4)))
 		},
 	}, diskCase{
 		name:    "level for an internal topic",
