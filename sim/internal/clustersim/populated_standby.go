@@ -65,7 +65,7 @@ func RunMirrored(size int, measure func(phase string, run func())) world.Report 
 		repeat("changes of a source topic's setting", func(n int) { alter(source, "idle-0", n) })
 		repeat("changes of the standby's own topics", func(n int) {
 			id := standby.createTopic(fmt.Sprint("own-", n), nil)
-			standby.pass(3 * time.Second)
+			standby.pass(6 * time.Second) // so that the groups' sampler sees it at every size
 			standby.ask(&wire.DeleteTopicRequest{Request: c.newID(), ID: id.Topic})
 		})
 		repeat("changes of the source's other topics", func(n int) {
