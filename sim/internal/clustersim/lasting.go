@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -100,31 +99,18 @@ func (c *cluster) runLasting(nodes, voters int, fault lastingFault) time.Duratio
 	return w.longest
 }
 
-// expectSteadyLeaders runs for at least d, calling check now and then. A preferred leader may return
-// if the other end of its broken link is demoted. The run then goes on, to see that the leader stays.
+// expectSteadyLeaders runs for d, calling check now and then.
 func (c *cluster) expectSteadyLeaders(d time.Duration, check func()) {
 	before := c.image
 	for end := c.Now.Mono + d; c.Now.Mono < end && c.Violation == ""; check() {
 		c.Run(c.Now.Mono + 100*time.Millisecond)
-		image := c.image
-		for change := range image.Changes(before) {
+		for change := range c.image.Changes(before) {
 			old, now := change.Old, change.New
-			switch {
-			case old == nil || now == nil || old.Leader == now.Leader || old.Leader == wire.NoNode || change.Topic.Name != mirroredTopic:
-			case now.Leader == now.Replicas[0] && peerIsBlamed(image, now.Leader):
-				end, before = max(end, c.Now.Mono+maxStall), image
-			default:
+			if old != nil && now != nil && old.Leader != now.Leader && old.Leader != wire.NoNode && change.Topic.Name == mirroredTopic {
 				c.Violate("%s: the leader changed from node %d to node %d without a new fault", c.name(change.ID), old.Leader, now.Leader)
 			}
 		}
 	}
-}
-
-// peerIsBlamed reports whether another broker, and not node, is demoted for a broken link between the two.
-func peerIsBlamed(image *coord.Image, node wire.NodeID) bool {
-	return image.Demotion(node).IsZero() && slices.ContainsFunc(image.Brokers(), func(b *coord.Broker) bool {
-		return slices.Contains(image.Demotion(b.Node).Peers, node)
-	})
 }
 
 // clientsWaiting names a workload whose clients have not finished.

@@ -67,26 +67,3 @@ func TestChangesAvoidABrokerThatCannotDial(t *testing.T) {
 		}
 	})
 }
-
-func TestOnlyTheSparedEndOfABrokenLinkMayLeadAgain(t *testing.T) {
-	c := newCluster(1, nil)
-	r := c.play(func() {
-		c.found(5, 3)
-		c.net.blocks = func(d dial) bool { return d.from == 4 && d.to == 5 }
-		defer c.faults.endLasting()
-		c.settle(maxStall, func() string {
-			if c.image.Demotion(4).IsZero() == c.image.Demotion(5).IsZero() {
-				return "not exactly one end is demoted"
-			}
-			return ""
-		})
-		for node := wire.NodeID(1); node <= 5; node++ {
-			if spared := node >= 4 && c.image.Demotion(node).IsZero(); peerIsBlamed(c.image, node) != spared {
-				t.Errorf("the peer of node %d is blamed: %t", node, !spared)
-			}
-		}
-	})
-	if err := r.Err(); err != nil {
-		t.Fatal(err)
-	}
-}

@@ -74,9 +74,6 @@ type shareGroup struct {
 	progress      wire.Offset
 	progressKnown bool // and all of moves have committed
 	operating     bool
-
-	// Without a cut, a copy may have the trim of a discard, and lack its progress.
-	sourceDiscards []*letterMove
 }
 
 // A sentJob is a record that a producer has tried to write.

@@ -189,22 +189,12 @@ func mirrorShares(c *cluster, how shareCopy) {
 		return
 	}
 	heir := w.inherit(c, from, until)
-	if how == withoutCut {
-		heir.allowRepeats()
-	}
+	heir.mayRepeat = how == withoutCut
 	if how == byForcedPromotion && c.OneIn("plan share failback", 2) {
 		heir = failSharesBack(heir, source, promoted)
 	}
 	if c.Violation == "" {
 		heir.check()
-	}
-}
-
-// allowRepeats follows inherit for a copy that has no cut.
-func (w *shares) allowRepeats() {
-	w.mayRepeat = true
-	for _, g := range w.groups {
-		g.sourceDiscards = slices.DeleteFunc(slices.Clone(g.moves), func(m *letterMove) bool { return m.redrives != nil || m.commitAt == never })
 	}
 }
 

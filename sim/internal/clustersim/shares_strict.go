@@ -99,7 +99,15 @@ func (w *shares) checkStrictOrder(g *shareGroup, o *shareOutcome, ended map[stri
 		at  time.Duration // or later
 		how string
 	}
-	movedAt, copies := firstMoves(slices.Concat(g.sourceDiscards, g.moves))
+	movedAt, copies := map[string]time.Duration{}, map[string]job{}
+	for _, m := range slices.Backward(g.moves) {
+		for i, l := range m.letters {
+			movedAt[l.value] = m.commitAt
+			if m.redrives != nil {
+				copies[l.value] = m.redrives[i].job
+			}
+		}
+	}
 	jobs := slices.DeleteFunc(slices.Clone(o.jobs), func(j job) bool { return j.key == "" || w.sent[j.value].redriven || w.lossy(j.partition) })
 	slices.SortStableFunc(jobs, func(a, b job) int { return cmp.Compare(w.sent[a.value].routing, w.sent[b.value].routing) })
 	earlier := map[string][]finish{}
@@ -130,22 +138,6 @@ func (w *shares) checkStrictOrder(g *shareGroup, o *shareOutcome, ended map[stri
 			how = "a redriven record"
 		}
 	}
-}
-
-// firstMoves returns, by value, when a letter first left the dead-letter topic, and its copy if that was a redrive.
-// Only a promotion without a cut repeats a letter, and the repetition has no place in its key's order.
-func firstMoves(moves []*letterMove) (movedAt map[string]time.Duration, copies map[string]job) {
-	movedAt, copies = map[string]time.Duration{}, map[string]job{}
-	for _, m := range slices.Backward(moves) {
-		for i, l := range m.letters {
-			movedAt[l.value] = m.commitAt
-			delete(copies, l.value)
-			if m.redrives != nil {
-				copies[l.value] = m.redrives[i].job
-			}
-		}
-	}
-	return movedAt, copies
 }
 
 func (w *shares) countStrict(after string, moved bool) {
