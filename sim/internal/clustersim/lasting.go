@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,6 +17,8 @@ const (
 	reactionTime = 6 * time.Second
 	// flapTime is long enough for leadership to return to a preferred leader.
 	flapTime = 45 * time.Second
+	// earliestReturn is a preferred leader's 30 s in the ISR on the fastest clock.
+	earliestReturn = 30 * time.Second * 100 / 110
 )
 
 // A lastingFault affects broker n, or its link with other, until endLasting.
@@ -82,7 +85,7 @@ func (c *cluster) runLasting(nodes, voters int, fault lastingFault) time.Duratio
 	fault.inject(c, c.nodes[victims[0]], c.nodes[victims[1]])
 	defer c.faults.endLasting()
 	if fault.name == slowReplication { // an overload, under which no bound holds
-		c.expectSteadyLeaders(2*reactionTime, func() {})
+		c.expectSteadyLeaders(2*reactionTime, nil, func() {})
 		return 0
 	}
 	for _, v := range victims[:2] {
@@ -91,7 +94,7 @@ func (c *cluster) runLasting(nodes, voters int, fault lastingFault) time.Duratio
 	c.settle(healTime, func() string { return w.waiting(began + reactionTime) })
 	if c.OneIn("plan flapping", 10) {
 		c.settle(healTime, func() string { return w.waiting(began + maxStall) })
-		c.expectSteadyLeaders(began+flapTime-c.Now.Mono, func() { w.waiting(0) })
+		c.expectLeadersToRest(began, func() { w.waiting(0) })
 	}
 	c.healed = true // the workloads start nothing new, but the fault stays
 	c.settle(maxStall, c.clientsWaiting)
@@ -99,17 +102,52 @@ func (c *cluster) runLasting(nodes, voters int, fault lastingFault) time.Duratio
 	return w.longest
 }
 
-// expectSteadyLeaders runs for d, calling check now and then.
-func (c *cluster) expectSteadyLeaders(d time.Duration, check func()) {
-	before := c.image
+// expectLeadersToRest runs until flapTime after a fault began. If preferred leaders are due to return,
+// it runs for another flapTime, to see that they stay.
+func (c *cluster) expectLeadersToRest(began time.Duration, check func()) {
+	end, due := began+flapTime, c.dueReturns(began)
+	if len(due) > 0 {
+		end += flapTime
+	}
+	c.expectSteadyLeaders(end-c.Now.Mono, due, check)
+}
+
+// dueReturns returns the earliest time of each return to a preferred leader that a broken link leaves pending.
+// A controller at one end fences the other end, and the next controller may then demote the old one instead.
+func (c *cluster) dueReturns(began time.Duration) map[wire.PartitionID]time.Duration {
+	due := map[wire.PartitionID]time.Duration{}
+	for id, p := range c.partitions {
+		node := p.Replicas[0]
+		blamed := func(b *coord.Broker) bool { return slices.Contains(c.image.Demotion(b.Node).Peers, node) }
+		if c.image.TopicByID(id.Topic).Name == mirroredTopic && p.Leader != node && p.InSync(node) &&
+			c.image.Demotion(node).IsZero() && slices.ContainsFunc(c.image.Brokers(), blamed) {
+			due[id] = began + earliestReturn
+		}
+	}
+	return due
+}
+
+// expectSteadyLeaders runs for d, calling check now and then. No leader may change, except
+// that each partition in due must pass once from a healthy leader to its preferred one.
+func (c *cluster) expectSteadyLeaders(d time.Duration, due map[wire.PartitionID]time.Duration, check func()) {
 	for end := c.Now.Mono + d; c.Now.Mono < end && c.Violation == ""; check() {
+		before := c.image
 		c.Run(c.Now.Mono + 100*time.Millisecond)
 		for change := range c.image.Changes(before) {
 			old, now := change.Old, change.New
-			if old != nil && now != nil && old.Leader != now.Leader && old.Leader != wire.NoNode && change.Topic.Name == mirroredTopic {
+			if old == nil || now == nil || old.Leader == now.Leader || old.Leader == wire.NoNode || change.Topic.Name != mirroredTopic {
+				continue
+			}
+			earliest, isDue := due[change.ID]
+			planned := now.Leader == old.Replicas[0] && now.InSync(old.Leader) && c.image.Demotion(old.Leader).IsZero()
+			if !isDue || !planned || c.Now.Mono < earliest {
 				c.Violate("%s: the leader changed from node %d to node %d without a new fault", c.name(change.ID), old.Leader, now.Leader)
 			}
+			delete(due, change.ID)
 		}
+	}
+	if len(due) > 0 && c.Violation == "" {
+		c.Violate("%d partitions have not returned to their preferred leaders", len(due))
 	}
 }
 

@@ -67,3 +67,34 @@ func TestChangesAvoidABrokerThatCannotDial(t *testing.T) {
 		}
 	})
 }
+
+// The controller fences a broker that cannot dial it, and then hands over. If the fenced broker
+// leads a new partition by the time the next controller picks an end, the old controller is demoted.
+func TestTheSparedEndOfABrokenLinkLeadsAgain(t *testing.T) {
+	testenv.Medium(t)
+	c := newCluster(1, nil)
+	r := c.play(func() {
+		w := &canaries{c: c, source: c}
+		c.lasting, c.workloads = true, []workload{w}
+		c.found(3, 3)
+		c.settle(healTime, func() string { return w.waiting(0) })
+		controller := wire.NodeID(c.node(1).process.b.Quorum().Leader.ID)
+		spared, began := controller%3+1, c.Now.Mono
+		c.net.blocks = func(d dial) bool { return d.from == spared && d.to == controller }
+		defer c.faults.endLasting()
+		c.losses.disturb(spared, 2*flapTime+maxStall)
+		c.losses.disturb(controller, 2*flapTime+maxStall)
+		s := scenario{cluster: c}
+		s.within(reactionTime, "the broker is fenced", func() bool { return c.image.Broker(spared).Fenced })
+		s.within(reactionTime, "the broker is back", func() bool { return !c.image.Broker(spared).Fenced })
+		c.createTopic("new", 3, nil, func(wire.TopicID) {})
+		c.settle(healTime, func() string { return w.waiting(began + maxStall) })
+		if len(c.dueReturns(began)) == 0 {
+			c.Violate("no partition is due to return to node %d", spared)
+		}
+		c.expectLeadersToRest(began, func() { w.waiting(0) })
+	})
+	if err := r.Err(); err != nil {
+		t.Fatal(err)
+	}
+}
