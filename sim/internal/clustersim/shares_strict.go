@@ -116,6 +116,10 @@ func (w *shares) checkStrictOrder(g *shareGroup, o *shareOutcome, ended map[stri
 		for j, ok := first, true; ok; j, ok = copies[j.value] {
 			certain, _ := g.deliveries(j)
 			for _, before := range earlier[j.key] {
+				sameRecord := before.partition == j.partition && before.offset == j.offset
+				if j != first && !sameRecord && w.letterMayBeAhead(g, first) {
+					continue
+				}
 				if before.partition != j.partition {
 					before.how = "a record in an older partition"
 				}
@@ -138,6 +142,12 @@ func (w *shares) checkStrictOrder(g *shareGroup, o *shareOutcome, ended map[stri
 			how = "a redriven record"
 		}
 	}
+}
+
+// letterMayBeAhead reports whether a copy without a cut may have a record's letter, and yet a state from before its
+// delivery. The source had finished the key's earlier records, so the letter's redrive need not wait for their repetitions.
+func (w *shares) letterMayBeAhead(g *shareGroup, j job) bool {
+	return w.mayRepeat && slices.ContainsFunc(g.history[j.value], func(d *delivery) bool { return d.doubtful })
 }
 
 func (w *shares) countStrict(after string, moved bool) {
