@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
@@ -71,6 +72,9 @@ func (k *Checkpointer) updateBounds() (observed bool) {
 				bounds[n].Trim, bounds[n].Settled = k.queue.Floor(source, id, progress.Progress(source, id).Stable)
 				observed = true
 			}
+		}
+		if t != nil && meta.IsHandlerTopic(l.Topic.Name) && k.offsets.limitTrims(t, bounds) { // no other copy follows trims
+			b.waiting, k.poller.changedAt = append(b.waiting, source), k.s.Now().Mono
 		}
 		if l.Topic.Config.Cleanup.Compacts() {
 			k.awaitFlush(source, t, bounds, l.Topic.Config.FlushInterval)

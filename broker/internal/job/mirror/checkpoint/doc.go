@@ -7,5 +7,5 @@
 //
 // A promotion recovers the logs, offsets and delayed records to the base (recovery.go).
 // Until then no broker compacts, uploads or trims a copy beyond it; see fetch.Bounds. Topics that
-// fill a disk for that reason leave the base (bounds.go).
+// fill a disk for that reason leave the base (bounds.go). A trim also waits until the base's offsets are committed.
 package checkpoint

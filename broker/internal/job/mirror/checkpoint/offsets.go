@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
@@ -28,6 +29,8 @@ type offsetCopier struct {
 	base  standby.Topics
 	links links
 	owed  map[string][]wire.TopicID // by group, ids in the source
+
+	committed standby.Topics // each topic as of the last base whose offsets all its groups have stored or refused
 
 	refused                   []string // groups
 	version                   int64    // of the record
@@ -48,16 +51,46 @@ func (c *offsetCopier) step(co *task.Coro) {
 	}
 	c.dueAt = now + time.Second
 	var refused []string
-	c.problem = commitOffsets(co, r, k.base.Number, c.due(k.base.Topics, k.copies().links), func(group string, stored bool) {
+	unsettled := c.due(k.base.Topics, k.copies().links)
+	c.problem = commitOffsets(co, r, k.base.Number, unsettled, func(group string, stored bool) {
+		delete(unsettled, group)
 		if stored {
 			delete(c.owed, group)
 		} else {
 			refused = append(refused, group)
 		}
 	})
+	c.noteCommitted(maps.Keys(unsettled))
 	if c.problem == nil {
 		c.refused = refused
 	}
+}
+
+// noteCommitted follows an attempt to commit what was due. A group that has failed holds back only its own topics.
+func (c *offsetCopier) noteCommitted(failed iter.Seq[string]) {
+	next := c.base.Fork()
+	for group := range failed {
+		for _, id := range c.owed[group] {
+			next.Put(id, c.committed.Find(id))
+		}
+	}
+	c.committed = next
+}
+
+// limitTrims lowers the bounds of a copy of t to where its logs began in the committed base, and reports whether any
+// was higher. A promotion without a cut keeps the committed offsets, so the groups may still need the records from there on.
+func (c *offsetCopier) limitTrims(t *standby.Topic, bounds []fetch.Bound) (waits bool) {
+	committed := c.committed.Find(t.Topic)
+	for n := range bounds {
+		var start wire.Offset
+		if committed != nil && committed.Local == t.Local {
+			start = committed.End(int32(n)).Start
+		}
+		if bounds[n].Trim > start {
+			bounds[n].Trim, waits = start, true
+		}
+	}
+	return waits
 }
 
 // due returns, by group, the offsets that may differ from the committed ones. They stay due until the group leaves owed.
