@@ -133,6 +133,21 @@ func TestPromotionTakesTheBatchOfADelayTopicThatItMayNotSeal(t *testing.T) {
 	})
 }
 
+func TestCopiesReturnWritableFromTheTrashAfterAPromotion(t *testing.T) {
+	adminScript(t, adminPlan{standby: true}, func(a *admin) {
+		names := []string{plainTopic, compactedTopic, tieredTopic, queueTopic}
+		for _, name := range names {
+			a.must("delete", a.active, name)
+			a.must("delete to the trash", a.standby, name)
+		}
+		a.switchSites()
+		for _, name := range names {
+			a.must("undelete", a.active, name)
+			a.checkWrite(a.active, name)
+		}
+	})
+}
+
 func TestRestoreOfAStandbyOpensItsDelayTopic(t *testing.T) {
 	adminScript(t, adminPlan{standby: true}, func(a *admin) {
 		a.must("back up", a.standby, delayTopic)

@@ -30,10 +30,10 @@
 //	recovering  put the cut's logs and delays in place        moving forking
 //	moving      take the delayed records from the source      forking deleting
 //	forking     end the copied logs, and make them writable   promoted running deleting
-//	promoted    none; a failback reads where the logs forked  deleting
+//	promoted    fork the copies that return from the trash    deleting
 //	deleting    fork, and forget the mirror
 //
-// The end of a drill replaces a promoted record by a new, running one.
+// A failback reads from a promoted record where the logs forked. The end of a drill replaces a promoted record by a new, running one.
 //
 // Each version of a record gets a new upstream.Instance on every broker, so that nothing begun for
 // an earlier stage continues. All work can be repeated, so a successor simply starts again.

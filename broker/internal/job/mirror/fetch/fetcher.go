@@ -163,7 +163,7 @@ func (r *Fetcher) Tick() {
 		case !p.due(now):
 		case p.replica == nil:
 			r.load(p)
-		case r.Forks() && !r.Recovers() && !p.Forked && r.Promotes(p.Topic):
+		case r.Ended() && !r.Recovers() && !p.Forked && r.Promotes(p.Topic):
 			r.fork(p)
 		}
 	}
@@ -173,7 +173,7 @@ func (r *Fetcher) Tick() {
 	lost = lost || r.locateAll
 	since := now - r.locatedAt
 	free := r.locating == 0 || r.locating < maxLocating && since >= overdueAfter // the broker that was asked may hang too
-	if len(r.partitions) > 0 && !r.Forks() && free && (since >= LocateEvery || lost && since >= host.RetryDelay) {
+	if len(r.partitions) > 0 && !r.Ended() && free && (since >= LocateEvery || lost && since >= host.RetryDelay) {
 		r.locate()
 	}
 	if len(r.awake) < len(r.partitions) && now-r.checkedAt >= LocateEvery-overdueAfter {

@@ -133,7 +133,7 @@ func (r *Fetcher) write(p *partition, data []byte, done func(error)) {
 		}
 		done(err)
 	})
-	if err := cmp.Or(r.Data.Admission.CheckDisk(replica.Dir(), admission.Refuse), replica.Admit(r.Now())); err != nil && !r.Forks() {
+	if err := cmp.Or(r.Data.Admission.CheckDisk(replica.Dir(), admission.Refuse), replica.Admit(r.Now())); err != nil && !r.Ended() {
 		done(err)
 		return
 	}

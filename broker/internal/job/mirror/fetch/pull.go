@@ -81,7 +81,7 @@ func (r *Fetcher) watches(to upstream.Route) bool {
 // pullOn starts a fetch on those of the routes that are idle.
 func (r *Fetcher) pullOn(routes ...upstream.Route) {
 	now := r.Now()
-	if r.Stopped || r.Forks() {
+	if r.Stopped || r.Ended() {
 		return
 	}
 	if r.limit != nil && r.limit.Wait(now) > 0 {

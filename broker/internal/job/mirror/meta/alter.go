@@ -32,6 +32,11 @@ func Altered(image *coord.Image, req *wire.AlterMirrorRequest, keys *objstore.Ke
 	case creates && exists && rec.ID == req.Request:
 		return rec, false, nil
 	case creates && exists && rec.State == wire.MirrorPromoted && req.Spec.Failback && image.Level() >= feature.MirrorRewinds:
+		for _, l := range LinksOf(image, rec.Name) {
+			if !l.Promoted() { // the new mirror would go on copying into logs that have forked
+				return rec, false, host.Invalid("mirror %s is still promoting the undeleted topic %s; try again in a few seconds", rec.Name, l.Topic.Name)
+			}
+		}
 		return Record{MirrorSpec: req.Spec, ID: req.Request, Version: rec.Version}, true, CheckSpec(image, req.Spec)
 	case creates && exists:
 		return rec, false, host.Invalid("mirror %s exists already and is %v", rec.Name, rec.State)

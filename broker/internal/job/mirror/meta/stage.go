@@ -149,12 +149,15 @@ func (r Record) Forks() bool {
 	return r.State == wire.MirrorPromoting || r.State == wire.MirrorDeleting
 }
 
+// Ended reports whether the mirror copies no more. A topic that is still a copy is then bound to become writable.
+func (r Record) Ended() bool { return r.Forks() || r.State == wire.MirrorPromoted }
+
 // Recovers reports whether a promotion waits for the checkpointer.
 func (r Record) Recovers() bool { return r.choosing || r.recovering }
 
 // TakesCuts reports whether a mirror's checkpointer maintains a base, or recovers to it.
 func (r Record) TakesCuts(image *coord.Image) bool {
-	return image.Level() >= feature.MirrorCuts && !r.FromKafka() && (!r.Forks() && r.State != wire.MirrorPromoted || r.Recovers())
+	return image.Level() >= feature.MirrorCuts && !r.FromKafka() && (!r.Ended() || r.Recovers())
 }
 
 // Promotes reports whether a promotion under way, or a later one of all topics, includes a topic.

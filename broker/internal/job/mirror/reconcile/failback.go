@@ -309,10 +309,14 @@ func (r *round) forksOf(mirrors []wire.MirrorStatus, source wire.TopicMeta, loca
 	forks, forced := make([]wire.Offset, len(local.States)), false
 	for _, m := range mirrors {
 		for _, p := range m.Partitions {
-			if m.State == wire.MirrorPromoted && m.SourceCluster == r.Cluster && p.ID.Topic == source.ID && p.SourceTopic == local.ID &&
-				uint(p.ID.Partition) < uint(len(forks)) && p.End >= 0 {
-				forks[p.ID.Partition], shared, forced = p.End, max(shared, p.ID.Partition+1), m.Forced
+			if m.State != wire.MirrorPromoted || m.SourceCluster != r.Cluster || p.ID.Topic != source.ID || p.SourceTopic != local.ID ||
+				uint(p.ID.Partition) >= uint(len(forks)) {
+				continue
 			}
+			if p.End < 0 { // it has only just returned from the trash
+				return nil, 0, errors.New("the source is still promoting it")
+			}
+			forks[p.ID.Partition], shared, forced = p.End, max(shared, p.ID.Partition+1), m.Forced
 		}
 	}
 	switch {

@@ -154,6 +154,19 @@ func (r *round) promote(co *task.Coro) error {
 	return r.enter(co, r.Next())
 }
 
+// promoteUndeleted promotes the copies that were in the trash during the promotion, and have returned.
+func (r *round) promoteUndeleted(co *task.Coro) error {
+	left := r.reconciler.undeleted.Update(r.Image(), r.Name).Links
+	if len(left) == 0 {
+		return nil
+	}
+	err := co.Steps(r.Confirm, r.giveBackDelays, r.voidDelays, r.observe, r.reopenDelayTopics, r.promoteTopics)
+	if err == host.ErrWait { // no command waits for this, so health has to tell
+		return fmt.Errorf("the undeleted topic %s is still read-only; each of its partitions needs a leader that runs 0.7.0 or later", left[0].Topic.Name)
+	}
+	return err
+}
+
 func (r *round) resume(co *task.Coro) error { return r.enter(co, r.Next()) }
 
 // endDrain acts on the result of a drain. Retrying a refusal would only keep the source sealed.

@@ -44,9 +44,10 @@ type Reconciler struct {
 	unsealed                   map[string]bool                    // the source's topics that it has opened again
 	overdue                    upstream.OffsetsByTopic            // the ends of a drained source, which must be stable at overdueAt
 	overdueAt                  time.Duration
-	delaysHeldAt, groupsHeldAt time.Duration // see unlessHeld
-	inquiry                    inquiry       // of a Kafka source
-	still                      standstill    // of a Kafka source that is being drained
+	delaysHeldAt, groupsHeldAt time.Duration  // see unlessHeld
+	inquiry                    inquiry        // of a Kafka source
+	still                      standstill     // of a Kafka source that is being drained
+	undeleted                  meta.LinkCache // the copies that are left after a promotion
 }
 
 // A round is one run of the reconciler. Its steps can be repeated, so a new
@@ -140,6 +141,9 @@ func (m *Reconciler) Tick() {
 func (r *round) run(co *task.Coro) error {
 	if next, ok := (meta.Vault{Keys: r.Keys}).Renewed(r.Record); ok {
 		return r.store(co, next, next.State)
+	}
+	if r.Stage() == meta.Promoted {
+		return r.promoteUndeleted(co)
 	}
 	if r.FromKafka() {
 		return r.runKafka(co)

@@ -298,7 +298,9 @@ func (s *site) progress() []wire.MirrorStatus {
 	status := wire.MirrorStatus{State: rec.State, Version: rec.Version, SourceCluster: rec.SourceCluster, Forced: rec.Forced}
 	for _, l := range meta.LinksOf(s.Node.Image(), "m") {
 		p, source := l.UnknownProgress(0), s.other
-		p.End, p.Forked = wire.Offset(len(s.logs["orders"])), rec.Forks()
+		if s.leaderless != l.Topic.Name {
+			p.End, p.Forked = wire.Offset(len(s.logs["orders"])), rec.Ended()
+		}
 		original := source.Node.Image().Topic("orders")
 		p.Drained = original != nil && original.Config.Mirror == coord.MirrorSealed && source.txn == nil && len(source.logs["orders"]) == int(p.End)
 		if l.Promoted() {

@@ -104,6 +104,41 @@ func TestDeletedTopicRefusesAPromotion(t *testing.T) {
 	`)
 }
 
+func TestUndeletedCopyIsPromotedToo(t *testing.T) {
+	play(t, `
+		east delay-topic later
+		west mirror
+		west round           => west/orders: copy; west/later: sealed
+		west set orders trash.period=3d
+		west delete orders
+		west force
+		west round           => promoted
+		west round           =>
+		west undelete orders
+		west write orders b  => READ_ONLY
+		west round           => west/later: writable; west/orders: writable
+		west write orders b  =>
+		west round           =>
+	`)
+}
+
+func TestMirrorsWaitForAnUndeletedCopy(t *testing.T) {
+	play(t, copying+`
+		west set orders trash.period=3d
+		west delete orders
+		west force
+		west round              => promoted
+		west undelete orders
+		west depose orders
+		west round              => problem: the undeleted topic orders is still read-only; each of its partitions needs a leader that runs 0.7.0 or later
+		west mirror --failback  => INVALID_REQUEST: mirror m is still promoting the undeleted topic orders; try again in a few seconds
+		east mirror --failback  => INVALID_REQUEST: topic orders: the source is still promoting it
+		west elect orders
+		west round              => west/orders: writable
+		east mirror --failback  => running
+	`)
+}
+
 func TestDelayTopicInTheStandbysTrashRefusesAPromotion(t *testing.T) {
 	const why = "delay topic later: this cluster has it in the trash, so a promotion would lack it; undelete or purge it"
 	play(t, `
