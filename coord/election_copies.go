@@ -35,8 +35,11 @@ type offer struct {
 
 // AwaitsOffer reports whether an election waits for node to submit OfferLogs.
 func (p *Partition) AwaitsOffer(node wire.NodeID) bool {
-	return p.Leader == wire.NoNode && !p.comparesLogs() && len(p.unverified) > 0 && p.HasReplica(node) &&
-		!slices.ContainsFunc(p.offers, func(o offer) bool { return o.node == node })
+	return p.comparesOffers() && p.HasReplica(node) && !slices.ContainsFunc(p.offers, func(o offer) bool { return o.node == node })
+}
+
+func (p *Partition) comparesOffers() bool {
+	return p.Leader == wire.NoNode && !p.comparesLogs() && len(p.unverified) > 0
 }
 
 // LeaderUnverified reports whether the leader may be a stale copy, and has been unable to commit since its election.
@@ -44,10 +47,15 @@ func (p *Partition) LeaderUnverified() bool { return slices.Contains(p.unverifie
 
 // voidOffers starts the comparison over when a broker drops out of it. The others have made their
 // offers at once because it took part, and must now give the absent replicas time.
+// The new leader epoch also voids the offers that are still on their way.
 func (x *transition) voidOffers() {
 	left := func(n wire.NodeID) bool { return x.healthyOn(x.d.image.Broker(n)) && !x.healthy(n) }
-	if len(x.offers) > 0 && slices.ContainsFunc(x.Replicas, left) {
-		x.offers = nil
+	if !slices.ContainsFunc(x.Replicas, left) {
+		return
+	}
+	x.offers = nil
+	if x.old.comparesOffers() {
+		x.LeaderEpoch = max(x.LeaderEpoch, x.old.LeaderEpoch+1)
 	}
 }
 

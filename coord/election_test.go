@@ -412,24 +412,32 @@ func TestDirectoryMoveEndsWithItsTarget(t *testing.T) {
 
 // A lone candidate must get the chance to wait for the absent replicas.
 func TestOffersEndWhenACandidateLeaves(t *testing.T) {
-	s := replicated(t)
-	s.do(RaiseLevel{Level: MaxLevel})
-	s.fence(3, 2, 1)
-	for _, n := range (nodes{1, 2}) {
-		crashed := s.registration(n, true)
-		crashed.Unclean = true
-		s.do(crashed)
-		s.do(UnfenceBroker{Node: n, Epoch: s.epoch(n)})
-	}
-	offer := OfferLogs{1, s.epoch(1), []LogOffer{{ID: p0, LeaderEpoch: s.Partition(p0).LeaderEpoch}}}
-	s.do(offer)
-	s.fence(2)
-	if p := s.Partition(p0); !p.AwaitsOffer(1) {
-		t.Fatalf("the earlier offer has counted: %+v", *p)
-	}
-	s.do(offer)
-	if p := s.Partition(p0); p.Leader != 1 || !p.LeaderUnverified() {
-		t.Fatalf("want node 1 as an unverified leader: %+v", *p)
+	for _, arrivesFirst := range []bool{true, false} {
+		s := replicated(t)
+		s.do(RaiseLevel{Level: MaxLevel})
+		s.fence(3, 2, 1)
+		for _, n := range (nodes{1, 2}) {
+			crashed := s.registration(n, true)
+			crashed.Unclean = true
+			s.do(crashed)
+			s.do(UnfenceBroker{Node: n, Epoch: s.epoch(n)})
+		}
+		offer := func() OfferLogs {
+			return OfferLogs{1, s.epoch(1), []LogOffer{{ID: p0, LeaderEpoch: s.Partition(p0).LeaderEpoch}}}
+		}
+		earlier := offer()
+		if arrivesFirst {
+			s.do(earlier)
+		}
+		s.fence(2)
+		s.do(earlier) // delayed, or repeated
+		if p := s.Partition(p0); !p.AwaitsOffer(1) {
+			t.Fatalf("the earlier offer has counted: %+v", *p)
+		}
+		s.do(offer())
+		if p := s.Partition(p0); p.Leader != 1 || !p.LeaderUnverified() {
+			t.Fatalf("want node 1 as an unverified leader: %+v", *p)
+		}
 	}
 }
 
