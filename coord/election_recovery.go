@@ -50,7 +50,7 @@ func (p *Partition) awaits(node wire.NodeID, b *Broker) bool {
 
 // lossOffset returns the first offset at which winner may lack a committed record.
 // Where it is longer than every last-known replica, it may hold a tail that a
-// later leader had replaced.
+// later leader had replaced. After voidOffers has raised the leader epoch, the result may be lower than need be.
 func (x *transition) lossOffset(winner replicaEnd) wire.Offset {
 	offset := winner.end
 	current := winner.epoch == x.LeaderEpoch || x.d.image.BeyondBaseline(x.id, winner.epoch)

@@ -13,7 +13,7 @@ const MaxReplicas = 9
 // so are its slices.
 type Partition struct {
 	Leader         wire.NodeID // wire.NoNode while the partition is offline
-	LeaderEpoch    wire.Epoch  // rises with each election, and when a replica's files are given up
+	LeaderEpoch    wire.Epoch  // rises with each election, also one that starts over, and when a replica's files are given up
 	PartitionEpoch int32       // rises with every change
 
 	Replicas []wire.NodeID // the preferred leader first
