@@ -133,6 +133,7 @@ func TestBatchesThatKeepFailingShrink(t *testing.T) {
 		var seen numberLog
 		var failures atomic.Int64
 		r.fails(r.c.HandleBatch(ctx, o, func(_ context.Context, batch []client.Delivery) []error {
+			time.Sleep(time.Millisecond) // else a queue's fetches race with the calls, and luck decides which records share one
 			i := slices.IndexFunc(batch, func(d client.Delivery) bool { return d.Offset == bad })
 			if i >= 0 && batch[i].Attempt <= 12 {
 				if failures.Add(1); batch[i].Attempt >= aloneFrom && len(batch) > 1 {
