@@ -33,6 +33,7 @@ type job struct {
 	donors       []wire.NodeID           // not yet asked, in-sync ones first
 	lacking      wire.Offset             // the donors asked so far have nothing below
 	inconclusive bool                    // one of them was busy, or is in sync and did not respond
+	absentDonor  bool                    // one of them, in sync or not, did not say what it has
 	newerEpoch   wire.Epoch              // of the leader's batch there, if above the request's; else wire.NoEpoch
 }
 
@@ -72,7 +73,7 @@ func (j *job) advance() error {
 		j.request.Cleaned = cleaned
 	}
 	j.donors, j.lacking = nil, missing.To
-	j.inconclusive, j.newerEpoch = false, wire.NoEpoch
+	j.inconclusive, j.absentDonor, j.newerEpoch = false, false, wire.NoEpoch
 	for _, n := range slices.Concat(j.assignment.ISR, j.assignment.Replicas) {
 		if n != j.assignment.Self && !slices.Contains(j.donors, n) {
 			j.donors = append(j.donors, n)
@@ -123,8 +124,9 @@ func (j *job) received(donor wire.NodeID, resp *wire.ReplicaReadResponse, err er
 	}
 	if err == nil {
 		j.lacking = min(j.lacking, max(resp.Next, j.request.From+1))
-	} else if slices.Contains(j.assignment.ISR, donor) || wire.CodeOf(err) == wire.CodeBusy {
-		j.inconclusive = true
+	} else {
+		j.absentDonor = true
+		j.inconclusive = j.inconclusive || slices.Contains(j.assignment.ISR, donor) || wire.CodeOf(err) == wire.CodeBusy
 	}
 	return j.ask()
 }

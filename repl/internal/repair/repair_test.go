@@ -125,6 +125,46 @@ func TestDamageIsLostOnlyIfEveryDonorLacksIt(t *testing.T) {
 	want(t, "repaired", r.repaired, "[1 2]")
 }
 
+func TestReadersWaitForAnAbsentReplica(t *testing.T) {
+	outOfSync := func() *replica { // node 2 does not respond
+		r := damaged(t)
+		r.repairer.Assign(Assignment{Self: 1, Leader: 1, Replicas: []wire.NodeID{1, 2}, ISR: []wire.NodeID{1}})
+		return r
+	}
+	after := func(r *replica, seconds int, readersWait bool) {
+		t.Helper()
+		r.run(seconds)
+		r.wantState(false, true) // followers skip the damage meanwhile
+		want(t, "readers wait", r.repairer.MayRepair(r.Log.View(), storage.CorruptRange{From: 1, To: 2}), readersWait)
+	}
+
+	r := outOfSync()
+	after(r, 240, true)
+	after(r, 10, false) // it may never return
+
+	r = outOfSync()
+	for range 8 { // changes of the assignment do not prolong the wait
+		r.repairer.assignment.PartitionEpoch++
+		after(r, 30, true)
+	}
+	after(r, 10, false)
+
+	r = outOfSync()
+	after(r, 200, true)
+	first, err := r.Log.View().Find(0, 1, 1)
+	want(t, "find", err, nil)
+	defer first.Done()
+	want(t, "flip", r.FS.FlipBit(first.R.(storage.File).Name(), first.Off+wire.HeaderSize+3, 1), nil)
+	want(t, "check", wire.CodeOf(first.Check()), "CORRUPT")
+	after(r, 200, true) // new damage restarts the wait
+	after(r, 50, false)
+
+	r = outOfSync()
+	after(r, 5, true)
+	r.peer = damaged(t)
+	after(r, 10, false) // it has no intact copy either
+}
+
 func TestStateIsIncompleteUntilRepaired(t *testing.T) {
 	r := damaged(t)
 	want(t, "incomplete though built before the damage", r.repairer.Incomplete(), false)

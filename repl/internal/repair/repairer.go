@@ -23,6 +23,9 @@ const (
 	maxInconclusivePause = 5 * time.Second // the default lag time of a follower
 )
 
+// maxReaderWait is how long readers of damaged records wait for an absent replica outside the ISR.
+const maxReaderWait = 4 * time.Minute
+
 // An Assignment is the part of repl.Assignment that says whom to ask.
 type Assignment struct {
 	Self, Leader   wire.NodeID
@@ -61,8 +64,10 @@ type progress struct {
 	passEpoch    int32                  // the partition epoch then
 	next         wire.Offset            // where the pass continues; 0 between passes
 	inconclusive bool                   // in this pass a donor was busy, or was in sync and did not respond
+	absentDonor  bool                   // in this pass a donor, in sync or not, did not say what it has
 	retryAt      time.Duration          // when to continue; 0: at once
 	pause        time.Duration          // after the last pass
+	waitEnd      time.Duration          // when readers stop waiting for an absent donor; 0: they have not begun
 
 	// lost is damage that no in-sync replica could supply. Followers skip it, and it
 	// keeps no replica out of the ISR.
@@ -125,7 +130,8 @@ func (r *Repairer) Plan(hold bool, now mem.Now) {
 // new assignment cuts the pause between passes short.
 func (r *Repairer) continuePass(now mem.Now) {
 	damage := retainedDamage(r.target.Log.View())
-	changed := r.passEpoch != r.assignment.PartitionEpoch || anyOutside(damage, r.pass)
+	grown := anyOutside(damage, r.pass)
+	changed := grown || r.passEpoch != r.assignment.PartitionEpoch
 	if r.retryAt != 0 && !changed {
 		return
 	}
@@ -133,8 +139,11 @@ func (r *Repairer) continuePass(now mem.Now) {
 		if changed { // a donor may be ready only a moment after the change
 			r.pause = 0
 		}
+		if grown {
+			r.waitEnd = 0
+		}
 		r.pass, r.passEpoch = damage, r.assignment.PartitionEpoch
-		r.inconclusive, r.retryAt = false, 0
+		r.inconclusive, r.absentDonor, r.retryAt = false, false, 0
 	}
 	switch i := slices.IndexFunc(damage, func(d storage.CorruptRange) bool { return d.To > r.next }); {
 	case i >= 0:
@@ -147,11 +156,20 @@ func (r *Repairer) continuePass(now mem.Now) {
 	default:
 		if !r.inconclusive {
 			r.lost = slices.DeleteFunc(damage, func(d storage.CorruptRange) bool { return !Covers(r.pass, d) })
-			if !r.assignment.BelowMinimum { // readers wait, but followers must skip for the ISR to grow
-				r.publishedLost.Store(new(r.lost))
-			}
+			r.publishLost(now)
 		}
 		r.backOff(now)
+	}
+}
+
+// publishLost lets readers fail on the lost ranges, unless a replica outside the ISR may soon supply them.
+// Followers skip those ranges meanwhile and fill the ISR, so a full ISR does not rule out an intact copy.
+func (r *Repairer) publishLost(now mem.Now) {
+	if r.absentDonor && r.waitEnd == 0 {
+		r.waitEnd = now.Mono + maxReaderWait
+	}
+	if !r.assignment.BelowMinimum && (!r.absentDonor || now.Mono >= r.waitEnd) {
+		r.publishedLost.Store(new(r.lost))
 	}
 }
 
@@ -162,6 +180,9 @@ func (r *Repairer) backOff(now mem.Now) {
 		r.pause = min(r.pause, maxInconclusivePause)
 	}
 	r.next, r.retryAt = 0, now.Mono+r.pause
+	if r.waitEnd > now.Mono {
+		r.retryAt = min(r.retryAt, r.waitEnd)
+	}
 }
 
 // startJob repairs the segment at the start of damage, once it is sealed and
@@ -238,6 +259,7 @@ func (r *Repairer) apply(j *job, err error) {
 		}
 	case err == errNoDonor:
 		r.inconclusive = r.inconclusive || j.inconclusive || len(j.assignment.ISR) == 0
+		r.absentDonor = r.absentDonor || j.absentDonor
 		if j.request.From == j.damage.From {
 			r.next = j.lacking
 		} else if _, to := j.segment.Span(); to < r.next { // the damage goes on in other segments
