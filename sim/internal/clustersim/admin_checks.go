@@ -56,6 +56,10 @@ func (a *admin) followHealth() (finding string) {
 			case "dead_letters_stuck", "share_group_stuck":
 				a.undelete(a.active, letterTopic)
 				a.undelete(a.active, retryTopic)
+				if t := site.image.Topic(queueTopic); t != nil && t.Config.Mirror == coord.MirrorSealed && a.active.image.Topic(queueTopic) == nil { // left from its time as the source
+					a.undelete(site, letterTopic)
+					a.undelete(site, retryTopic)
+				}
 			case "share_keys_waiting":
 				if site == a.standby && a.active.image.Topic(queueTopic) == nil { // a mirror copies no deletion
 					a.giveUpCopy(queueTopic)

@@ -194,3 +194,17 @@ func TestHealthNamesASealedDelayTopicWithAnOpenTarget(t *testing.T) {
 		}
 	})
 }
+
+// No failback replaces the queue of the old source, so the advice of its health check has to work there.
+func TestOldSourceReportsStuckLettersUntilItsAdviceIsFollowed(t *testing.T) {
+	adminScript(t, adminPlan{standby: true, strict: true}, func(a *admin) {
+		a.must("delete to the trash", a.active, letterTopic)
+		a.pass(3 * time.Second)
+		a.must("promote", a.standby, queueTopic)
+		a.must("delete to the trash", a.active, queueTopic)
+		a.pass(15 * time.Second)
+		if got := a.findings(a.standby); !slices.Contains(got, "dead_letters_stuck") {
+			a.Violate("the old source reports only %v", got)
+		}
+	})
+}
