@@ -181,3 +181,19 @@ func TestSavesDoNotRepeatWaitingKeys(t *testing.T) {
 		w.expect(w.take(9), "10201:9999=later")
 	})
 }
+
+// The test's workers name their partition in each fetch, which Java's client does only when it returns to a partition.
+func TestOnlyJavaGetsItsRecordsAgainWhenItReturnsToAPartition(t *testing.T) {
+	for software, want := range map[string]string{"apache-kafka-java": "0:a=paid", "kgo": "", "": ""} {
+		onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
+			q := newWorkQueue(cluster, c, nil, "share.order=strict")
+			q.put("a=paid", "a=shipped")
+			w := q.worker("one")
+			w.introduce(software)
+			w.expect(w.take(9), "0:a=paid")
+			w.expect(w.take(9), want)
+			w.settle(queue.Accept, 0, 0)
+			w.expect(w.take(9), "1:a=shipped")
+		})
+	}
+}

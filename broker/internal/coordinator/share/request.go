@@ -33,6 +33,7 @@ type Request struct {
 	MaxWait              time.Duration
 	Concurrent           bool // the member acknowledges while its fetch waits, and fetches while its acknowledgement does
 	Reclaim              bool // it takes only the locks of the member's earlier sessions
+	Java                 bool // the member is Kafka's Java client; see session.resendOnReturn
 }
 
 // Acks are the acknowledgements for one partition; see dispatcher.acknowledge. They ascend and do not overlap.

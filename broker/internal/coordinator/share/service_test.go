@@ -94,9 +94,11 @@ func (r *rig) coordinate(c *wire.Call) {
 	}
 }
 
-func (r *rig) setOrder(order string) {
+func (r *rig) setOrder(order string) { r.set("share.order", order) }
+
+func (r *rig) set(key, value string) {
 	settings := group.SettingsOf(r.Node.Image(), "g")
-	r.Must(settings.Set("share.order", &order))
+	r.Must(settings.Set(key, &value))
 	op, err := settings.Store("g")
 	r.Must(err)
 	r.Must(r.Submit(coord.Put{Ops: []coord.Op{op}}))

@@ -171,7 +171,35 @@ func (t *sessionTable) update(s *session, r *request) error {
 			t.attach(e)
 		}
 	}
+	if r.Java && t.rules.ByKey && len(r.Add) > len(r.Acks) {
+		s.resendOnReturn(r.Request)
+	}
 	return nil
+}
+
+// resendOnReturn lets Java's client get the records again that it holds in the partitions that req adds without
+// acknowledgements. It names a partition that way only when it has not been fetching the partition.
+//
+// Yet it can have locks there. It opens a session with the partitions of an earlier one, a late acknowledgement
+// adds a partition too, and a coordinator that has just taken over cannot object. The client drops its
+// acknowledgements of those records, so their keys would wait until the locks run out.
+func (s *session) resendOnReturn(req *Request) {
+	acknowledged := map[wire.PartitionID]bool{}
+	for _, acks := range req.Acks {
+		acknowledged[acks.ID] = true
+	}
+	for _, id := range req.Add {
+		e := s.byID[id]
+		if e == nil || e.partition == nil || acknowledged[id] {
+			continue
+		}
+		e.settled = [2]*stream{}
+		for _, st := range e.partition.streams {
+			if st != nil && st.q != nil {
+				st.q.Resend(s.holder)
+			}
+		}
+	}
 }
 
 // authorize checks that a topic exists and that the caller may read it.

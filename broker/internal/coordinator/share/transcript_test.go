@@ -19,9 +19,11 @@ import (
 // TestTranscripts plays the files in testdata against the leader of one partition. The commands are:
 //
 //	order none|key|strict        set share.order
+//	limit N                      set share.delivery.count.limit
 //	append KEY:VALUE...          write records
 //	fetch WORKER [max=N]         ask for records, for up to a second
-//	accept WORKER OFFSET...      acknowledge records; likewise release
+//	forget WORKER                remove the partition from the worker's session
+//	accept WORKER OFFSET...      acknowledge records; likewise release. With max=N it also fetches.
 //	disconnect WORKER            end the worker's connection, and with it the session
 //	failover                     replace the leader, which loses its memory and its sessions
 //	fence OFFSET                 let another leader load the state, and finish the records below OFFSET
@@ -29,6 +31,8 @@ import (
 //	stall, resume                hold back the coordinator's responses, and send them
 //	advance DURATION
 //	stored                       print the coordinator's state
+//
+// A fetch names the partition. The worker "java" is Kafka's Java client, which does so only to add the partition.
 func TestTranscripts(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.txt")
 	if len(files) == 0 {
@@ -53,6 +57,8 @@ func (tr *transcript) exec(c *script.Command) string {
 	switch c.Name {
 	case "order":
 		tr.setOrder(c.Args[0])
+	case "limit":
+		tr.set("share.delivery.count.limit", c.Args[0])
 	case "append":
 		tr.records = append(tr.records, c.Args...)
 		for _, record := range c.Args {
@@ -60,13 +66,19 @@ func (tr *transcript) exec(c *script.Command) string {
 		}
 	case "fetch":
 		tr.request(c, &Request{Add: []wire.PartitionID{tr.p.ID()}, MaxRecords: tr.number(c.Key("max", "9")), MaxBytes: 1 << 20, MaxWait: time.Second})
+	case "forget":
+		tr.request(c, &Request{Forget: []wire.PartitionID{tr.p.ID()}})
 	case "accept", "release":
 		acks := Acks{ID: tr.p.ID()}
 		for _, arg := range c.Args[1:] {
 			at, kind := wire.Offset(tr.number(arg)), map[string]int8{"accept": queue.Accept, "release": queue.Release}[c.Name]
 			acks.Acks = append(acks.Acks, queue.Ack{First: at, Last: at, Types: []int8{kind}})
 		}
-		tr.request(c, &Request{Acks: []Acks{acks}})
+		req := &Request{Acks: []Acks{acks}}
+		if req.MaxRecords = tr.number(c.Key("max", "0")); req.MaxRecords > 0 {
+			req.Add, req.MaxBytes = []wire.PartitionID{tr.p.ID()}, 1<<20
+		}
+		tr.request(c, req)
 	case "disconnect":
 		tr.s.Disconnect("g", tr.holders[c.Args[0]])
 		delete(tr.epochs, c.Args[0])
@@ -111,6 +123,7 @@ func (tr *transcript) number(text string) int {
 func (tr *transcript) request(c *script.Command, req *Request) {
 	worker := c.Args[0]
 	req.Caller, req.Group, req.Member, req.Epoch = new(admission.Caller), "g", worker, tr.epochs[worker]
+	req.Java = worker == "java"
 	tr.epochs[worker]++
 	tr.s.Serve(req, func(resp *Response, err error) {
 		if err != nil {
@@ -127,9 +140,6 @@ func (tr *transcript) describe(command string, resp *Response) string {
 	if len(resp.AckErrors) > 0 && resp.AckErrors[0] != nil {
 		return fmt.Sprintf("%s refused: %v", command, resp.AckErrors[0])
 	}
-	if len(resp.AckErrors) > 0 {
-		return command + " confirmed"
-	}
 	var records []string
 	for _, d := range resp.Deliveries {
 		for _, p := range d.Picks {
@@ -140,7 +150,14 @@ func (tr *transcript) describe(command string, resp *Response) string {
 			records = append(records, text)
 		}
 	}
-	return "got " + cmp.Or(strings.Join(records, ", "), "nothing")
+	got := "got " + cmp.Or(strings.Join(records, ", "), "nothing")
+	switch {
+	case len(resp.AckErrors) == 0 && command == "fetch":
+		return got
+	case len(records) == 0:
+		return command + " confirmed"
+	}
+	return command + " confirmed, " + got
 }
 
 func (tr *transcript) printStored() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
@@ -213,6 +214,7 @@ func (h *shareFetchHandler) newFetch(req *protocol.ShareFetchRequest) (*shareCal
 		return nil, err
 	}
 	c := &shareCall{Request: share.Request{Group: req.Group, Member: req.Member, Epoch: req.SessionEpoch}}
+	c.Java = strings.HasPrefix(h.software, "apache-kafka-java ")
 	if req.Renews && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0) {
 		return nil, invalidShare("a request that renews locks cannot fetch")
 	}

@@ -238,6 +238,15 @@ func (q *Queue) Return(h state.Holder, picks []Pick, now time.Duration) {
 	})
 }
 
+// Resend turns the running locks of h into inherited ones, so that its member gets their records again, even a last delivery.
+func (q *Queue) Resend(h state.Holder) {
+	for i := range q.window.records {
+		if r := &q.window.records[i]; r.heldBy(h) && r.until != Never {
+			r.holder.Session, r.restored = 0, true
+		}
+	}
+}
+
 // Prospects estimates how many records could be handed out now, from a log that ends at end.
 func (q *Queue) Prospects(end wire.Offset) int {
 	n := len(q.parked.ready) + int(max(min(end-q.next, wire.Offset(q.rules.MaxRecords-q.Len())), 0))

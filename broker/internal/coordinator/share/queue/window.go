@@ -20,7 +20,7 @@ type record struct {
 	kind       state.Kind
 	blocked    bool // an earlier record of its key is live
 	chained    bool // it counts in keyOrder.chains
-	restored   bool // its lock is from an earlier leader, which may never have sent the record
+	restored   bool // its lock is from an earlier leader, which may never have sent the record, or from Resend
 	claimed    bool // a later session of its holder has asked for it, and needs its batch
 	stalled    bool // it waits for a record of another queue, or its lock has been renewed
 	finished   bool // the next sweep removes it
