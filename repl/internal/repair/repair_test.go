@@ -165,6 +165,18 @@ func TestReadersWaitForAnAbsentReplica(t *testing.T) {
 	after(r, 10, false) // it has no intact copy either
 }
 
+func TestPauseBetweenPassesEndsEarlyOnlyAfterAChange(t *testing.T) {
+	r := damaged(t)
+	r.peer = damaged(t)
+	r.run(150) // the pause has grown to minutes
+	before := r.requests
+	r.run(30)
+	want(t, "requests during the pause", r.requests-before, 0)
+	r.repairer.assignment.PartitionEpoch++
+	r.run(3)
+	want(t, "it asks after a change", r.requests > before, true)
+}
+
 func TestStateIsIncompleteUntilRepaired(t *testing.T) {
 	r := damaged(t)
 	want(t, "incomplete though built before the damage", r.repairer.Incomplete(), false)
