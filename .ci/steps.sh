@@ -3,7 +3,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 only=${STEPS:-.} # a pattern for the names of the steps to run
-latest_release=89bcce53
+latest_release=a6370928
 simulator=./sim/internal/clustersim
 integration=./broker/internal/integration
 bin=$(mktemp -d)
@@ -57,7 +57,7 @@ in_workspaces() {
 	shift
 	for dir; do
 		work=$(mktemp -d -p "$bin")
-		printf 'module versions\ngo 1.26.0\n' >"$work/go.mod"
+		printf 'module versions\ngo 1.27.0\n' >"$work/go.mod"
 		theirs=$(grep -o "$compress v[^ ]*" "$dir/go.mod" || true)
 		grep -qF "$theirs" go.mod || echo "exclude $theirs" >>"$work/go.mod"
 		(

@@ -1,18 +1,18 @@
 module github.com/teralog/teralog/bench/peers/kafka
 
-go 1.26.0
+go 1.27.0
 
 require (
+	github.com/teralog/teralog v0.0.0
 	github.com/teralog/teralog/bench/peers v0.0.0
 	github.com/twmb/franz-go v1.22.4
 	github.com/twmb/franz-go/pkg/kmsg v1.15.2
+	golang.org/x/sys v0.51.0
 )
 
 require (
-	github.com/klauspost/compress v1.20.5 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/pierrec/lz4/v4 v4.1.34 // indirect
-	github.com/teralog/teralog v0.0.0
-	golang.org/x/sys v0.50.0
 )
 
 replace github.com/teralog/teralog/bench/peers => ../

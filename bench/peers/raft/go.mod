@@ -1,6 +1,6 @@
 module github.com/teralog/teralog/bench/peers/raft
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/hashicorp/go-hclog v1.6.3
