@@ -1,5 +1,5 @@
 # From the repository's root:  docker build -f deploy/Dockerfile -t teralog .
-ARG GO_IMAGE=golang:1.26
+ARG GO_IMAGE=golang:1.27
 ARG BASE_IMAGE=debian:stable-slim
 
 FROM $GO_IMAGE AS build

@@ -3,7 +3,7 @@ module github.com/teralog/teralog/bench/peers
 go 1.27.0
 
 require (
-	github.com/nats-io/nats.go v1.53.1
+	github.com/nats-io/nats.go v1.56.0
 	github.com/teralog/teralog v0.0.0
 	golang.org/x/sys v0.51.0
 )

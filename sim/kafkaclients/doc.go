@@ -2,13 +2,13 @@
 // against real broker processes. It is a module of its own, so that Teralog does
 // not depend on them.
 //
-// With -short only the Go clients run. The other tests need kcat, a JDK 17 and
-// Maven on the PATH, and are skipped without them. TERALOG_TEST_BINARY names a
+// With -short only the Go clients run. The other tests need kcat, Java 25 and
+// Maven 3.10 on the PATH, and are skipped without them. TERALOG_TEST_BINARY names a
 // teralog to use instead of building one, and KAFKA_JARS a directory with
 // Kafka's jars to use instead of downloading them.
 //
-// Some also need Python with pip, for a recent librdkafka. With -against-kafka
+// Some also need Python 3.15 with pip, for a recent librdkafka. With -against-kafka
 // TestQueues starts Kafka from those jars instead, and logs the same figures.
-// TestOldClients also needs Node.js, and python3.9 on the PATH.
-// TestSchemaRegistry needs Java 21, and an unpacked Apicurio Registry in APICURIO_DIR.
+// TestOldClients also needs Node.js 26, and python3.9 on the PATH.
+// TestSchemaRegistry needs an unpacked Apicurio Registry in APICURIO_DIR.
 package kafkaclients

@@ -1,6 +1,6 @@
 // Kafka measures Teralog beside Apache Kafka on one machine, with equal batches
 // and durability, and beside the floor, a minimal broker. It needs taskset, and
-// for Kafka JDK 17 and Maven.
+// for Kafka Java 25 and Maven 3.10.
 package main
 
 import (

@@ -5,7 +5,7 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <pulsar.version>4.2.4</pulsar.version>
+    <pulsar.version>5.0.2</pulsar.version>
   </properties>
   <dependencyManagement>
     <dependencies>

@@ -1,5 +1,5 @@
 # /// script
-# requires-python = ">=3.10"
+# requires-python = ">=3.15"
 # dependencies = ["confluent-kafka==2.16.2"]
 # ///
 """The order service that ../README.md describes, with confluent-kafka."""

@@ -16,7 +16,7 @@ func TestKillsAndSurvivors(t *testing.T) {
 	t.Chdir(t.TempDir())
 	os.Mkdir("log", 0o700)
 	for name, text := range map[string]string{
-		"go.mod":  "module sample\ngo 1.26\n",
+		"go.mod":  "module sample\ngo 1.27\n",
 		"log.txt": "# accepted\nlog/log.go save: wait <-ready\n",
 		"log/log.go": `package log
 			type File interface{ Sync() error }

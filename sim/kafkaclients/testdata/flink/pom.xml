@@ -5,9 +5,16 @@
   <version>1</version>
   <packaging>pom</packaging>
   <properties>
-    <flink.version>2.2.0</flink.version>
+    <!-- The latest Kafka connector is built for Flink 2.2. -->
+    <flink.version>2.2.1</flink.version>
   </properties>
   <dependencies>
+    <!-- First, so that its version of the logging API wins. -->
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-simple</artifactId>
+      <version>2.0.20</version>
+    </dependency>
     <dependency>
       <groupId>org.apache.flink</groupId>
       <artifactId>flink-clients</artifactId>
@@ -22,11 +29,6 @@
       <groupId>org.apache.flink</groupId>
       <artifactId>flink-connector-kafka</artifactId>
       <version>5.0.0-2.2</version>
-    </dependency>
-    <dependency>
-      <groupId>org.slf4j</groupId>
-      <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
     </dependency>
   </dependencies>
 </project>
