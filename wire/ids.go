@@ -1,9 +1,9 @@
 package wire
 
 import (
-	"encoding/hex"
 	"fmt"
 	"strconv"
+	"uuid"
 )
 
 // An Offset numbers a record within its partition, from 0. As a bound of a
@@ -79,29 +79,13 @@ type UUID [16]byte
 
 // String returns the usual form in lower case,
 // "xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx".
-func (u UUID) String() string {
-	b := make([]byte, 0, 36)
-	for i, part := range [][]byte{u[0:4], u[4:6], u[6:8], u[8:10], u[10:16]} {
-		if i > 0 {
-			b = append(b, '-')
-		}
-		b = hex.AppendEncode(b, part)
-	}
-	return string(b)
-}
+func (u UUID) String() string { return uuid.UUID(u).String() }
 
-// ParseUUID reads what String returns and nothing else.
+// ParseUUID reads the forms that [uuid.Parse] does.
 func ParseUUID(s string) (UUID, error) {
-	var u UUID
-	if len(s) != 36 {
-		return u, fmt.Errorf("uuid %.40q: %d characters, want 36", s, len(s))
+	u, err := uuid.Parse(s)
+	if err != nil {
+		return UUID{}, fmt.Errorf("%.50q: %w", s, err)
 	}
-	digits := s[0:8] + s[9:13] + s[14:18] + s[19:23] + s[24:36]
-	if _, err := hex.Decode(u[:], []byte(digits)); err != nil {
-		return UUID{}, fmt.Errorf("uuid %q: %w", s, err)
-	}
-	if u.String() != s {
-		return UUID{}, fmt.Errorf("uuid %q: not in the form %s", s, u)
-	}
-	return u, nil
+	return UUID(u), nil
 }

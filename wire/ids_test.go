@@ -38,11 +38,13 @@ func TestUUID(t *testing.T) {
 	if u.String() != s {
 		t.Errorf("String = %s", u)
 	}
-	if got, err := ParseUUID(s); err != nil || got != u {
-		t.Errorf("ParseUUID = %v, %v", got, err)
+	for _, good := range []string{s, strings.ToUpper(s)} {
+		if got, err := ParseUUID(good); err != nil || got != u {
+			t.Errorf("ParseUUID(%q) = %v, %v", good, got, err)
+		}
 	}
 	for _, bad := range []string{
-		"", s[:35], s + "0", strings.ToUpper(s), strings.ReplaceAll(s, "-", "_"),
+		"", s[:35], s + "0", strings.ReplaceAll(s, "-", "_"),
 		strings.Replace(s, "1", "g", 1), "123456789-abc-def0-0102-030405060708", strings.Repeat("é", 18),
 	} {
 		if got, err := ParseUUID(bad); err == nil || got != (UUID{}) {

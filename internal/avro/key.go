@@ -2,13 +2,12 @@ package avro
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"encoding/json"
 	"math"
 	"slices"
 	"strconv"
-	"strings"
 	"unicode/utf8"
+	"uuid"
 )
 
 // AppendKey appends the Avro encoding of text, if s is a string, uuid, int,
@@ -19,12 +18,12 @@ import (
 func (s *Schema) AppendKey(dst []byte, text string) ([]byte, bool) {
 	switch s.kind {
 	case "string":
-		if utf8.ValidString(text) && (s.logical != "uuid" || parseUUID(text) != nil) {
+		if _, isUUID := parseUUID(text); utf8.ValidString(text) && (s.logical != "uuid" || isUUID) {
 			return append(binary.AppendVarint(dst, int64(len(text))), text...), true
 		}
 	case "fixed":
-		if b := parseUUID(text); b != nil && s.logical == "uuid" {
-			return append(dst, b...), true
+		if id, ok := parseUUID(text); ok && s.logical == "uuid" {
+			return append(dst, id[:]...), true
 		}
 	case "int", "long":
 		v, _ := strconv.ParseInt(text, 10, 64)
@@ -62,13 +61,8 @@ func parseFloat(text string, bits int) (float64, bool) {
 	return f, err == nil && (json.Valid([]byte(text)) || text == "Infinity" || text == "-Infinity")
 }
 
-// parseUUID returns the 16 bytes of a UUID in its usual text form, or nil.
-func parseUUID(text string) []byte {
-	if len(text) != 36 || text[8] != '-' || text[13] != '-' || text[18] != '-' || text[23] != '-' {
-		return nil
-	}
-	if b, _ := hex.DecodeString(strings.ReplaceAll(text, "-", "")); len(b) == 16 {
-		return b
-	}
-	return nil
+// parseUUID accepts only the form with hyphens, which Avro prescribes.
+func parseUUID(text string) (uuid.UUID, bool) {
+	id, err := uuid.Parse(text)
+	return id, err == nil && len(text) == 36
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"uuid"
 )
 
 var errDecimal = fmt.Errorf("a decimal exceeds the limit of %d digits", maxDecimalDigits)
@@ -78,7 +79,7 @@ func appendInteger(dst []byte, v int64, logical string) []byte {
 func appendLogicalBytes(dst, b []byte, s *Schema) ([]byte, error) {
 	switch s.logical {
 	case "uuid":
-		return fmt.Appendf(dst, `"%x-%x-%x-%x-%x"`, b[:4], b[4:6], b[6:8], b[8:10], b[10:]), nil
+		return strconv.AppendQuote(dst, uuid.UUID(b).String()), nil
 	case "duration":
 		u32 := binary.LittleEndian.Uint32
 		return fmt.Appendf(dst, `{"months":%d,"days":%d,"milliseconds":%d}`, u32(b), u32(b[4:]), u32(b[8:])), nil
