@@ -1606,8 +1606,8 @@ func (m *MemberDescription) decode(r *Reader) {
 	m.SilentMillis = r.I64()
 	m.Overdue = r.Bool()
 	m.Blocking = r.Bool()
-	m.Metadata = r.Bytes()
-	m.Assignment = r.Bytes()
+	m.Metadata = readClone(r)
+	m.Assignment = readClone(r)
 }
 
 func (*GroupPartition) least() int { return 88 }

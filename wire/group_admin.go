@@ -85,6 +85,8 @@ func (d *GroupDescription) Lag() (total Lag, complete bool) {
 }
 
 // A MemberDescription describes one member of a group.
+//
+//wire:clone Metadata Assignment
 type MemberDescription struct {
 	ID           string
 	Instance     string

@@ -1,5 +1,7 @@
 package wire
 
+import "testing"
+
 // groupMessages returns samples of the coordinator and group messages.
 func groupMessages() []Message {
 	id := PartitionID{4711, 3}
@@ -35,5 +37,17 @@ func groupMessages() []Message {
 		&DeleteGroupResponse{},
 		&PartitionLagRequest{offsets},
 		&PartitionLagResponse{[]PartitionLag{lag}},
+	}
+}
+
+// A client hands the description to its caller after it has released the frame.
+func TestGroupDescriptionOwnsItsBytes(t *testing.T) {
+	sent := DescribeGroupResponse{GroupDescription{Members: []MemberDescription{{Metadata: []byte("meta"), Assignment: []byte("parts")}}}}
+	frame := sent.AppendTo(nil, 1)
+	var got DescribeGroupResponse
+	got.Decode(NewReader(frame), 1)
+	clear(frame)
+	if m := got.Members[0]; string(m.Metadata) != "meta" || string(m.Assignment) != "parts" {
+		t.Fatalf("the member has metadata %q and assignment %q", m.Metadata, m.Assignment)
 	}
 }
