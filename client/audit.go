@@ -29,7 +29,13 @@ type AuditOptions struct {
 // ScanAudit is Client.ReadAudit with a position. It visits each sequence number at most
 // once and in ascending order, so a caller resumes by giving the next one as Start.
 func (o Operator) ScanAudit(ctx context.Context, opts AuditOptions, visit func(line []byte) error) error {
-	s := auditScan{c: o.c, AuditOptions: opts, visit: visit, at: -1}
+	s := auditScan{c: o.c, AuditOptions: opts, at: -1}
+	s.visit = func(line []byte) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return visit(line)
+	}
 	for {
 		resp, err := s.read(ctx)
 		switch {

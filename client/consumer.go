@@ -323,8 +323,8 @@ func (x *Consumer) Buffered() int64 {
 	return x.used
 }
 
-// Close ends the consumer. What Poll returned is no longer valid. It leaves no
-// goroutine behind and always returns nil.
+// Close ends the consumer. The records of the last Poll stay valid, since another
+// goroutine may still use them. It leaves no goroutine behind and always returns nil.
 func (x *Consumer) Close() error {
 	x.mu.Lock()
 	x.closed = true
@@ -334,15 +334,14 @@ func (x *Consumer) Close() error {
 	x.loops.Wait()
 
 	x.polling.Lock()
-	x.release()
-	x.open.end(x)
-	x.release()
-	x.out, x.stale = nil, 0
+	// The memory of the last Poll goes to the garbage collector, not back to the pool.
+	x.open, x.out, x.stale, x.held, x.scratch = reading{}, nil, 0, nil, nil
 	x.polling.Unlock()
 	x.mu.Lock()
 	for len(x.cursors) > 0 {
 		x.remove(x.cursors[0].topic, x.cursors[0].id.Partition)
 	}
+	x.used = 0
 	x.mu.Unlock()
 	x.c.disown(x)
 	return nil

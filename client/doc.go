@@ -103,9 +103,10 @@
 //
 // The client retries and follows leader changes by itself. LastError returns the
 // failure being retried. Timeouts wrap it, so test for them with errors.Is.
+// A call whose context has ended fails, even if it would not have to wait.
 //
 // # Memory
 //
 // A producer copies its records. Records returned by Poll are valid until the
-// next Poll. BufferBytes bounds the memory of both.
+// next Poll, also after Close. BufferBytes bounds the memory of both.
 package client

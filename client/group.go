@@ -76,8 +76,8 @@ func (c *Client) NewGroupConsumer(o GroupOptions) (*GroupConsumer, error) {
 func (g *GroupConsumer) Group() string { return g.o.Group }
 
 // Poll returns the next records, at least one, waiting for them until ctx ends.
-// They are valid until the next Poll or Close. Calling Poll declares the records
-// of the previous call processed.
+// They are valid until the next Poll. Calling Poll declares the records of the
+// previous call processed, even if ctx has ended.
 //
 // A *FetchError stops one partition, as with Consumer.Poll. ErrEnd says that this
 // member has read its ranges and that live members hold all other partitions. If
@@ -296,7 +296,7 @@ func (g *GroupConsumer) LastError() error { return cmp.Or(g.x.LastError(), g.mis
 // at most SessionTimeout for the coordinator. An error says that the commit failed.
 //
 // The records of the last Poll do not count as processed, so that returning early
-// never loses one. Call Commit first if they are.
+// never loses one. Call Commit first if they are. They stay valid.
 func (g *GroupConsumer) Close() error {
 	g.closed.Store(true)
 	g.wake()

@@ -35,7 +35,7 @@ func (o GroupOffset) String() string { return fmt.Sprintf("%s@%d", o.TopicPartit
 
 // Commit commits every record that Poll has returned, and returns once that is
 // replicated. UNKNOWN_MEMBER says that the member has lost its partitions; the
-// next Poll joins again. After a timeout the commit may still take effect.
+// next Poll joins again. After the error of ctx the commit may still take effect.
 func (g *GroupConsumer) Commit(ctx context.Context) error {
 	return g.commit(ctx, func() error {
 		for k, o := range g.positions() {
@@ -93,7 +93,7 @@ func (g *GroupConsumer) commit(ctx context.Context, mark func() error) error {
 		return ErrClosed
 	}
 	if s == nil || err != nil {
-		return err
+		return cmp.Or(err, ctx.Err())
 	}
 	ctx, cancel := g.c.bounded(ctx)
 	defer cancel()
@@ -212,6 +212,9 @@ func (s *groupSession) flush(ctx context.Context) (err error) {
 }
 
 func (s *groupSession) send(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return retry.WithCause(err, s.g.c.causes.last())
+	}
 	s.g.mu.Lock()
 	who, offsets := s.at(s.applied.Generation), slices.Collect(maps.Values(s.marks))
 	s.g.mu.Unlock()

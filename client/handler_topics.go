@@ -72,11 +72,13 @@ func (c *Client) scan(ctx context.Context, p TopicPartition, from, end wire.Offs
 			var records []Message
 			records, err = x.Poll(ctx)
 			for i := range records {
+				if err = ctx.Err(); err != nil {
+					break
+				}
 				if !yield(&records[i], nil) {
 					return
 				}
 			}
-			err = cmp.Or(err, ctx.Err())
 		}
 		if err != ErrEnd {
 			yield(nil, err)

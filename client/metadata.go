@@ -99,6 +99,9 @@ func (m *metadata) topic(ctx context.Context, name string, fresh bool) (*topic, 
 	if !wire.ValidName(name) {
 		return nil, wire.Errorf(wire.CodeInvalidName, "%.*q is not a topic name", wire.MaxName, name)
 	}
+	if err := ctx.Err(); err != nil {
+		return nil, retry.WithCause(err, m.c.causes.last())
+	}
 	if t := m.cached(name); t != nil && !fresh && m.c.now()-t.at < m.c.o.MetadataMaxAge {
 		return t, nil
 	}

@@ -38,9 +38,9 @@ type pollEntry struct {
 const pollBytes = 4 << 20
 
 // Poll returns the next records, at least one, waiting for them until ctx
-// ends. Between two Polls of a partition nothing is skipped and nothing
-// repeated. The slice and all it points to are valid until the next Poll or
-// Close: copy what you keep.
+// ends. If ctx has ended, it returns that error even if records are ready, and keeps
+// them for the next Poll. Between two Polls of a partition nothing is skipped and nothing
+// repeated. The slice and all it points to are valid until the next Poll: copy what you keep.
 //
 // A *FetchError stops one partition. Poll returns it after the records before it, and
 // repeats it only while no other partition can be read. Once every range has been read to
@@ -54,7 +54,10 @@ func (x *Consumer) Poll(ctx context.Context) ([]Message, error) {
 		if err := x.ctx.Err(); err != nil {
 			return nil, ErrClosed
 		}
-		x.fill()
+		if err := ctx.Err(); err != nil {
+			return nil, retry.WithCause(err, x.LastError())
+		}
+		x.fill(ctx)
 		if len(x.out) > 0 {
 			return x.out, nil
 		}
@@ -65,14 +68,14 @@ func (x *Consumer) Poll(ctx context.Context) ([]Message, error) {
 		select {
 		case <-x.news:
 		case <-ctx.Done():
-			return nil, retry.WithCause(ctx.Err(), x.LastError())
 		case <-x.ctx.Done():
 		}
 	}
 }
 
-// fill moves records of fetched batches to out.
-func (x *Consumer) fill() {
+// fill moves records of fetched batches to out. The end of ctx stops it only while out
+// is empty, since the cursors have passed the records in out.
+func (x *Consumer) fill(ctx context.Context) {
 	bytes := 0
 	for x.room() && (bytes < pollBytes || len(x.out) == 0) {
 		if x.open.cursor == nil && !x.openNext() {
@@ -84,6 +87,9 @@ func (x *Consumer) fill() {
 		x.read()
 		if len(x.out) == 0 {
 			x.open.decoder.Forget() // the headers of records that were not wanted
+			if ctx.Err() != nil {
+				break
+			}
 		}
 	}
 	// What was not written over must not keep old answers from the collector.

@@ -353,7 +353,8 @@ func (t *TxnProducer) Transact(ctx context.Context, f func() error) error {
 			return nil
 		}
 	}
-	if ctx.Err() != nil { // an abort still spares consumers the wait for the time-out
+	ended := ctx.Err()
+	if ended != nil { // an abort still spares consumers the wait for the time-out
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()
@@ -363,7 +364,7 @@ func (t *TxnProducer) Transact(ctx context.Context, f func() error) error {
 	case abortErr != nil:
 		return abortErr
 	case errors.Is(err, ErrTxnRetry):
-		return t.advise(ErrTxnAbort, context.Canceled)
+		return t.advise(ErrTxnAbort, cmp.Or(ended, context.Canceled))
 	}
 	return err
 }

@@ -159,8 +159,6 @@ func (p *printer) run(ctx context.Context, x *client.Consumer) error {
 		switch {
 		case errors.Is(err, client.ErrEnd):
 			return nil
-		case ctx.Err() != nil: // Poll does not notice while it has records
-			return ctx.Err()
 		case err != nil:
 			err = p.maybeSkip(ctx, err, x.Seek)
 		default:

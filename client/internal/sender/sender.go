@@ -122,7 +122,7 @@ func (s *Sender) Flush(ctx context.Context) error {
 	s.mu.Lock()
 	if s.buffer.used == 0 {
 		s.mu.Unlock()
-		return nil
+		return ctx.Err()
 	}
 	emptied := s.buffer.emptied.next()
 	s.flushing++
