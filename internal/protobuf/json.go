@@ -3,6 +3,7 @@ package protobuf
 import (
 	"cmp"
 	"encoding/base64"
+	"encoding/json/jsontext"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -321,23 +322,13 @@ func unzigzag(v uint64) int64 { return int64(v>>1) ^ -int64(v&1) }
 
 // appendFloat uses an exponent where JavaScript does, like Go's Protobuf library.
 func appendFloat(b []byte, v float64, bits int) []byte {
-	small, large := 1e-6, 1e21
-	if bits == 32 {
-		small, large = float64(float32(small)), float64(float32(large))
-	}
-	switch abs := math.Abs(v); {
+	switch { // AppendFloat would not quote these
 	case math.IsNaN(v):
 		return append(b, `"NaN"`...)
 	case math.IsInf(v, 1):
 		return append(b, `"Infinity"`...)
 	case math.IsInf(v, -1):
 		return append(b, `"-Infinity"`...)
-	case abs == 0 || small <= abs && abs < large:
-		return strconv.AppendFloat(b, v, 'f', -1, bits)
 	}
-	b = strconv.AppendFloat(b, v, 'e', -1, bits)
-	if n := len(b); string(b[n-4:n-1]) == "e-0" {
-		b = append(b[:n-2], b[n-1])
-	}
-	return b
+	return jsontext.AppendFloat(b, v, bits)
 }
