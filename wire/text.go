@@ -23,11 +23,15 @@ type LineReader struct {
 	max     int
 	end     string // "" until the first line is complete
 	line    int64
+	tooLong bool // the beginning of the current line was discarded
 }
+
+// NewTextReader returns the text of r as UTF-8, decoded as by a LineReader. Line ends stay as they are.
+func NewTextReader(r io.Reader) io.Reader { return &textDecoder{in: bufio.NewReader(r)} }
 
 // NewLineReader returns a reader of lines of at most maxLineBytes.
 func NewLineReader(r io.Reader, maxLineBytes int) *LineReader {
-	return newLineReader(&textDecoder{in: bufio.NewReader(r)}, maxLineBytes, "")
+	return newLineReader(NewTextReader(r), maxLineBytes, "")
 }
 
 // NewRawLineReader returns a reader that splits at LF and changes no byte.
@@ -44,15 +48,18 @@ func newLineReader(r io.Reader, max int, end string) *LineReader {
 
 // Next returns the next line without its line end, valid until the next call.
 // The error is io.EOF after the last line; any other names the line. A line cut
-// short by a read error is not returned.
+// short by a read error is not returned. A line above the limit gives TOO_LARGE,
+// and the next call continues after it.
 func (l *LineReader) Next() ([]byte, error) {
 	ok := l.scanner.Scan()
 	switch err := l.scanner.Err(); {
-	case ok && len(l.scanner.Bytes()) <= l.max:
+	case ok && !l.tooLong && len(l.scanner.Bytes()) <= l.max:
 		l.line++
 		return l.scanner.Bytes(), nil
-	case ok || errors.Is(err, bufio.ErrTooLong):
-		return nil, fmt.Errorf("line %d is longer than %s", l.line+1, FormatSize(int64(l.max)))
+	case ok:
+		l.line++
+		l.tooLong = false
+		return nil, fmt.Errorf("line %d: %w", l.line, Errorf(CodeTooLarge, "the line is longer than %s", FormatSize(int64(l.max))))
 	case err != nil:
 		return nil, fmt.Errorf("after line %d: %w", l.line, err)
 	}
@@ -70,10 +77,10 @@ func (l *LineReader) split(b []byte, atEOF bool) (advance int, line []byte, err 
 			l.end = "\r\n"
 		case i >= 0:
 			l.end = "\n"
-		case atEOF || len(b) > l.max+1:
+		case atEOF || len(b) > l.max+1 && bytes.IndexByte(b[:len(b)-1], '\r') >= 0:
 			l.end = "\r"
 		default:
-			return 0, nil, nil
+			return l.discardExcess(b), nil, nil
 		}
 	}
 	switch i := bytes.IndexByte(b, l.end[len(l.end)-1]); {
@@ -81,6 +88,8 @@ func (l *LineReader) split(b []byte, atEOF bool) (advance int, line []byte, err 
 		advance, line = i+1, b[:i]
 	case atEOF && len(b) > 0:
 		advance, line = len(b), b
+	default:
+		return l.discardExcess(b), nil, nil
 	}
 	if l.end == "\r\n" {
 		line = bytes.TrimSuffix(line, []byte("\r"))
@@ -88,10 +97,20 @@ func (l *LineReader) split(b []byte, atEOF bool) (advance int, line []byte, err 
 	return advance, line, nil
 }
 
+// discardExcess returns how many bytes of an unfinished line to drop. It keeps the
+// last one, which may be the CR of a CRLF or the last of the input.
+func (l *LineReader) discardExcess(b []byte) int {
+	if len(b) <= l.max+1 {
+		return 0
+	}
+	l.tooLong = true
+	return len(b) - 1
+}
+
 // TextLines returns the lines of a file of settings, decoded as by a
 // LineReader. CR is never data in such a file, so line ends may be mixed.
 func TextLines(b []byte) ([]string, error) {
-	b, err := io.ReadAll(&textDecoder{in: bufio.NewReader(bytes.NewReader(b))})
+	b, err := io.ReadAll(NewTextReader(bytes.NewReader(b)))
 	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(b))
 	switch {
 	case err != nil:

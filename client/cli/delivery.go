@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/wire"
 )
 
 // maxComplaints bounds the failures that are reported one by one.
@@ -118,7 +119,13 @@ func (d *delivery) send(ctx, sending context.Context, to sink, s *source, in rec
 	defer to.flush(sending)
 	for ctx.Err() == nil {
 		var text []byte
-		if text, err = in.Next(); err != nil || ctx.Err() != nil {
+		text, err = in.Next()
+		if tooLong, ok := errors.AsType[*wire.Error](err); ok && tooLong.Code == wire.CodeTooLarge && !d.atomic {
+			n, err = in.Line(), nil
+			d.outcomes <- outcome{line: n, err: tooLong}
+			continue
+		}
+		if err != nil || ctx.Err() != nil {
 			break
 		}
 		line := in.Line()

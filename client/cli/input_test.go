@@ -200,3 +200,25 @@ func TestHelpListsConnectionFlagsApart(t *testing.T) {
 		t.Error("a given value is shown as the default")
 	}
 }
+
+func TestSizeLimitAppliesToEachRecord(t *testing.T) {
+	s := newShell(t)
+	s.run("topic create t", "")
+	f := func(flags, in string, wantAcks, wantCode int, wantNote string) {
+		t.Helper()
+		acks, notes, code := s.try("produce t "+flags, strings.NewReader(in))
+		if n := strings.Count(acks, "\n"); n != wantAcks || code != wantCode || !strings.Contains(notes, wantNote) {
+			t.Errorf("produce %s of %.20q: %d records, exit %d, %q", flags, in, n, code, notes)
+		}
+	}
+	record, long := `{"value":"`+strings.Repeat("x", 500_000)+`"}`, strings.Repeat("x", maxLine+1)
+	f("--input json", "["+strings.Repeat(record+",", 39)+record+"]", 40, 0, "")
+	f("--input json", "{}\n{\"value\":\""+long+"\"}\n{}\n", 2, exitPartly, "line 2: ")
+	f("--input json", `[{},null,{},7,{}]`, 3, exitPartly, "expected a JSON object")
+	f("", "a\n"+long+"\nb\n", 2, exitPartly, "line 2: TOO_LARGE")
+	f("--input raw", long+"\nb\n", 1, exitPartly, "line 1: TOO_LARGE")
+	f("--txn all", long+"\nb\n", 0, 1, "line 1: TOO_LARGE")
+
+	s.run("topic alter t -c max.batch.bytes=4MiB", "")
+	f("--input json", `{"value":"`+strings.Repeat(`\u0000`, 3<<20)+`"}`, 1, 0, "") // as consume prints it
+}

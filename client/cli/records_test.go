@@ -108,7 +108,7 @@ func TestProduceFails(t *testing.T) {
 	s.fails("produce t --input jsonl", "{}\n[]\n", 8, "line 2: ")
 	s.fails("produce t --input jsonl", "nonsense\n", 1, "none of 1 records")
 	s.fails("produce t --input jsonl", strings.Repeat("nonsense\n", 50), 1, "more failed")
-	s.fails("produce t -q", strings.Repeat("x", maxLine+1), 1, "line 1 is longer than 16MiB")
+	s.fails("produce t -q", strings.Repeat("x", maxLine+1), 1, "the line is longer than 16MiB")
 }
 
 // TestProduceInterrupted ends a produce that waits for its input, as Ctrl-C

@@ -18,6 +18,7 @@ import (
 const maxLine = 16 << 20
 
 // A recordReader returns the text of one record at a time, and its line number.
+// It continues after a text that it refuses with TOO_LARGE.
 type recordReader interface {
 	Next() ([]byte, error)
 	Line() int64

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -94,21 +96,27 @@ func (l *Record) set(field string, v []byte) (err error) {
 }
 
 // jsonParts returns the elements of a valid JSON array, or the alternating names
-// and values of an object, in their order.
+// and values of an object, in their order. They alias v.
 func jsonParts(v []byte) [][]byte {
 	parts := make([][]byte, 0, 18)
-	var n nesting
-	from := 1
-	for i, c := range v {
-		if n.step(c); n.depth == 0 || n.depth == 1 && !n.inString && (c == ',' || c == ':') {
-			if part := bytes.TrimSpace(v[from:i]); len(part) > 0 {
-				parts = append(parts, part)
-			}
-			from = i + 1
+	d := decoders.Get().(*jsontext.Decoder)
+	defer decoders.Put(d)
+	d.Reset(bytes.NewBuffer(v), lenient...)
+	for _, err := d.ReadToken(); err == nil && d.PeekKind() != '}' && d.PeekKind() != ']'; {
+		var part jsontext.Value
+		if part, err = d.ReadValue(); err == nil {
+			end := int(d.InputOffset())
+			parts = append(parts, v[end-len(part):end])
 		}
 	}
 	return parts
 }
+
+var (
+	decoders = sync.Pool{New: func() any { return new(jsontext.Decoder) }}
+	// A header may be repeated, and a value that is JSON is stored whatever its escapes mean.
+	lenient = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)}
+)
 
 // jsonBytes reads a key, value or header. Null is nil, a string is its text,
 // {"base64":"…"} is binary, and anything else is its compact JSON.
@@ -127,24 +135,20 @@ func jsonBytes(v []byte) ([]byte, error) {
 			return nonNil(b), nil
 		}
 	}
-	var compact bytes.Buffer
-	err := json.Compact(&compact, v)
-	return compact.Bytes(), err
+	compact := jsontext.Value(v).Clone()
+	err := compact.Compact()
+	return compact, err
 }
 
 func jsonString(v []byte) ([]byte, error) {
 	if bytes.IndexByte(v, '\\') < 0 {
 		return v[1 : len(v)-1], nil
 	}
-	var s string
-	if err := json.Unmarshal(v, &s); err != nil {
-		return nil, err
-	}
-	// Unmarshal silently turns half a surrogate pair into U+FFFD.
-	if n := strings.Count(s, "\uFFFD"); n > 0 && n > bytes.Count(v, []byte("\uFFFD"))+bytes.Count(bytes.ToLower(v), []byte(`\ufffd`)) {
+	text, err := jsontext.AppendUnquote(make([]byte, 0, len(v)), v)
+	if err != nil { // ParseLine has checked all else
 		return nil, errors.New(`a \u escape is half of a surrogate pair; write binary data as {"base64":"…"}`)
 	}
-	return []byte(s), nil
+	return text, nil
 }
 
 // jsonInt reads a whole number, also when written as "7" or 7.0.
