@@ -122,6 +122,11 @@ func excludes[T comparable](filter []T, v T) bool {
 }
 
 func (f *flags) printACLs(acls []wire.ACL) error {
+	rows, t := formatACLs(acls)
+	return f.print(rows, t)
+}
+
+func formatACLs(acls []wire.ACL) ([]any, *table) {
 	rows, t := []any{}, newTable("PRINCIPAL", "PERMISSION", "OPERATION", "TYPE", "NAME", "HOST")
 	for _, a := range acls {
 		permission, name, host := "allow", cmp.Or(a.Name, "-"), cmp.Or(a.Host, wire.Wildcard)
@@ -135,7 +140,7 @@ func (f *flags) printACLs(acls []wire.ACL) error {
 			"resource_type": a.Type.String(), "resource": a.Name, "prefix": a.Prefixed, "host": host})
 		t.row(a.Principal, permission, a.Op, a.Type, name, host)
 	}
-	return f.print(rows, t)
+	return rows, t
 }
 
 func aclAdd(verb string) func(context.Context, []string, io.Reader, io.Writer, io.Writer) error {
@@ -205,7 +210,8 @@ first unless a principal, a resource and an operation are all given.
 			return &exitError{Code: exitNotFound, Err: errors.New("no rule matches; `teralog acl ls` lists them")}
 		}
 		if _, partial := s.expand(false); !*dry {
-			if err := confirm(ctx, in, notes, *yes || partial == nil, fmt.Sprintf("delete %d rules", len(acls)), "yes"); err != nil {
+			_, rules := formatACLs(acls)
+			if err := confirm(ctx, in, notes, *yes || partial == nil, fmt.Sprintf("delete %d rules", len(acls)), "yes", rules); err != nil {
 				return err
 			}
 			if err := c.DeleteACLs(ctx, acls...); err != nil {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -158,19 +160,37 @@ func backupList(ctx context.Context, args []string, _ io.Reader, out, notes io.W
 		if err != nil {
 			return err
 		}
-		t := newTable("ID", "STATE", "TIME", "SCHEDULED", "TOPICS", "BYTES", "NEW BYTES", "KEY")
 		for _, x := range all {
 			if x.Error != "" {
 				fmt.Fprintln(notes, "warning:", printable(x.Error))
 			}
-			if x.State == "complete" {
-				t.row(x.ID, x.State, formatTime(x.Time), x.Scheduled, x.Topics, x.Bytes, x.NewBytes, cmp.Or(x.Key, "-"))
-			} else {
-				t.row(x.ID, x.State, "-", "-", "-", "-", "-", cmp.Or(x.Key, "-"))
-			}
 		}
-		return f.print(all, t)
+		return f.print(all, backupTable(all...))
 	})
+}
+
+func backupTable(all ...client.Backup) *table {
+	t := newTable("ID", "STATE", "TIME", "SCHEDULED", "TOPICS", "BYTES", "NEW BYTES", "KEY")
+	for _, x := range all {
+		if x.State == "complete" {
+			t.row(x.ID, x.State, formatTime(x.Time), x.Scheduled, x.Topics, x.Bytes, x.NewBytes, cmp.Or(x.Key, "-"))
+		} else {
+			t.row(x.ID, x.State, "-", "-", "-", "-", "-", cmp.Or(x.Key, "-"))
+		}
+	}
+	return t
+}
+
+// previewBackup describes the backup with that id, or the newest finished one, for a prompt.
+// It leaves failures to the job, which explains them.
+func previewBackup(ctx context.Context, b client.Backups, url, id string) *table {
+	all, _ := b.List(ctx, url)
+	for _, x := range slices.Backward(all) {
+		if x.ID == id || id == "" && x.State != "incomplete" {
+			return backupTable(x)
+		}
+	}
+	return newTable("no such backup is listed at " + printable(url))
 }
 
 func backupVerify(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
@@ -188,8 +208,10 @@ func backupDelete(ctx context.Context, args []string, in io.Reader, out, notes i
 		if *id == "" {
 			return job, usageError("--id is required; see `teralog backup ls`")
 		}
-		if err := confirm(ctx, in, notes, f.yes, "delete backup "+printable(*id), *id); err != nil {
-			return job, err
+		if !f.yes {
+			if err := confirm(ctx, in, notes, false, "delete backup "+printable(*id), *id, previewBackup(ctx, b, f.url, *id)); err != nil {
+				return job, err
+			}
 		}
 		return b.Delete(ctx, f.url, *id)
 	})
@@ -233,11 +255,22 @@ and settings of some topics to any cluster. Ctrl-C ends only the wait.
 		if f.warned != "" {
 			fmt.Fprintln(notes, "warning:", printable(f.warned))
 		}
-		if err := confirm(ctx, in, notes, f.yes || o.DryRun, "restore from "+printable(f.url), f.url); err != nil {
-			return job, err
+		if !f.yes && !o.DryRun {
+			action := fmt.Sprintf("restore %s from %s", describeRenames(o.Topics), printable(f.url))
+			if err := confirm(ctx, in, notes, false, action, f.url, previewBackup(ctx, b, f.url, o.ID)); err != nil {
+				return job, err
+			}
 		}
 		return b.Restore(ctx, f.url, o)
 	})
+}
+
+func describeRenames(topics map[string]string) string {
+	var all []string
+	for _, name := range slices.Sorted(maps.Keys(topics)) {
+		all = append(all, name+" as "+cmp.Or(topics[name], name))
+	}
+	return cmp.Or(strings.Join(all, ", "), "the whole cluster")
 }
 
 func parseRenames(values list) (map[string]string, error) {

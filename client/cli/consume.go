@@ -48,6 +48,7 @@ type selection struct {
 	untilEnd      bool
 	readCommitted bool
 	rack          string
+	finder        *seek.Finder
 }
 
 // Consume is the command `teralog consume`.
@@ -87,6 +88,8 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 		if err := p.findKeys(topics); err != nil {
 			return err
 		}
+		s.finder = seek.NewFinder(c, s.clock, s.readCommitted || f.isSet("exec")) // a handler reads only what is committed
+		defer s.finder.Close()
 		if group.active() {
 			return group.consume(ctx, c, topics, &s, p)
 		}
@@ -154,23 +157,30 @@ func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Cons
 	if s.endless() && len(s.partitions) == 0 {
 		x.AssignAdded(topic, int32(len(which)))
 	}
-	if from := s.window.From; from.N > 0 && (from.Kind == seek.AtOffset || from.Kind == seek.AtStart) {
-		return checkStart(ctx, c, x, topic, which)
-	}
-	return nil
+	return s.checkStart(ctx, c, topic, which)
 }
 
-// checkStart fails if the consumer starts beyond the end of every partition.
-func checkStart(ctx context.Context, c *client.Client, x *client.Consumer, topic string, partitions []int32) error {
+// startsAtNumber reports whether the start is N or +N, which may lie beyond a partition's end.
+func (s *selection) startsAtNumber() bool {
+	from := s.window.From
+	return from.Kind == seek.AtOffset || from.Kind == seek.AtStart && from.N > 0
+}
+
+// checkStart fails if the selection starts beyond the end of every partition.
+func (s *selection) checkStart(ctx context.Context, c *client.Client, topic string, partitions []int32) error {
+	from := s.window.From
+	if !s.startsAtNumber() || from.N == 0 {
+		return nil
+	}
 	ends, within := make([]wire.Offset, len(partitions)), errors.New("the start is within a partition")
 	err := task.Limited(len(partitions), maxLookups, func(i int) error {
+		var origin client.Found
 		end, err := c.Offset(ctx, topic, partitions[i], client.End())
-		if err != nil {
-			return err
+		if err == nil && from.Kind == seek.AtStart {
+			origin, err = c.Offset(ctx, topic, partitions[i], client.Start())
 		}
 		ends[i] = end.Offset
-		next, _, err := x.Position(topic, partitions[i])
-		if err == nil && next <= end.Offset {
+		if err == nil && wire.Offset(from.N) <= end.Offset-origin.Offset {
 			return within // which spares the other look-ups
 		}
 		return err
@@ -179,7 +189,8 @@ func checkStart(ctx context.Context, c *client.Client, x *client.Consumer, topic
 	case within:
 		return nil
 	case nil:
-		return wire.Errorf(wire.CodeOutOfRange, "--from is beyond the end of every selected partition of %s; the highest end offset is %d", topic, slices.Max(ends))
+		return wire.Errorf(wire.CodeOutOfRange, "--from is beyond the end of every selected partition of %s; the highest end offset is %d%s",
+			topic, slices.Max(ends), seek.TimeHint(from.N))
 	}
 	return err
 }
@@ -209,7 +220,7 @@ func choose(ctx context.Context, c *client.Client, topic string, asked list) ([]
 
 // rangeOf returns what to read of a partition. With --until-end it does not wait for records to come.
 func (s *selection) rangeOf(ctx context.Context, c *client.Client, topic string, p int32) (client.Range, error) {
-	r, err := s.window.Resolve(ctx, c, topic, p, s.clock)
+	r, err := s.finder.Range(ctx, topic, p, s.window)
 	switch to := s.window.To; {
 	case err != nil || !s.untilEnd:
 	case to.Kind == seek.Never:

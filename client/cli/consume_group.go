@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -83,6 +84,11 @@ func (g *groupFlags) consume(ctx context.Context, c *client.Client, topics []str
 		if isQueue, _ := c.Operator().IsQueue(ctx, o.Group); isQueue { // the join reports any error
 			return g.consumeQueue(ctx, c, topics, s, p)
 		}
+		for _, topic := range topics {
+			if err := g.checkStart(ctx, c, topic, s); err != nil {
+				return err
+			}
+		}
 		if g.f.isSet("exec") {
 			return g.exec.handle(ctx, c, o, p)
 		}
@@ -96,6 +102,21 @@ func (g *groupFlags) consume(ctx context.Context, c *client.Client, topics []str
 	}
 	if _, stopped := errors.AsType[*client.FetchError](err); stopped && (errors.Is(err, wire.CodeOutOfRange) || errors.Is(err, wire.CodeTruncated)) {
 		return fmt.Errorf("%w; continue with --reset start or --reset end, or use `teralog group seek`", err)
+	}
+	return err
+}
+
+// checkStart keeps a group that is new to a topic from starting beyond its end, and so skipping all of it.
+func (g *groupFlags) checkStart(ctx context.Context, c *client.Client, topic string, s *selection) error {
+	partitions, err := choose(ctx, c, topic, nil)
+	if err == nil {
+		err = s.checkStart(ctx, c, topic, partitions)
+	}
+	if errors.Is(err, wire.CodeOutOfRange) && g.options.Group != "" {
+		offsets, _ := c.GroupOffsets(ctx, g.options.Group, topic) // without them, the refusal stands
+		if slices.ContainsFunc(offsets, func(o client.GroupOffset) bool { return o.Offset >= 0 }) {
+			return nil
+		}
 	}
 	return err
 }
@@ -115,13 +136,15 @@ func (g *groupFlags) groupOptions(c *client.Client, topics []string, s *selectio
 		o.Range.To = client.End()
 	}
 	o.RangeOf = func(ctx context.Context, p client.TopicPartition) (client.Range, error) {
-		r, err := s.rangeOf(ctx, c, p.Topic, p.Partition)
-		if from := s.window.From; err == nil && (from.Kind == seek.AtOffset || from.Kind == seek.AtStart && from.N > 0) {
-			var start wire.Offset // a new group must not be left with an offset outside the log
-			start, _, err = seek.Target{Topic: p.Topic, Partition: p.Partition, Place: from}.Locate(ctx, c, s.clock)
-			r.From = client.At(start)
+		s := *s
+		if s.startsAtNumber() { // a new group must not be left with an offset outside the log
+			start, err := s.finder.Locate(ctx, seek.Target{Topic: p.Topic, Partition: p.Partition, Place: s.window.From})
+			if err != nil {
+				return client.Range{}, err
+			}
+			s.window.From = seek.Place{Kind: seek.AtOffset, N: int64(start.Nearest())}
 		}
-		return r, err
+		return s.rangeOf(ctx, c, p.Topic, p.Partition)
 	}
 	return o
 }

@@ -171,14 +171,32 @@ func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader,
 		if !o.Discard && o.MaxRedrives < 1 {
 			return usageError("--max-redrives must be at least 1")
 		}
-		if err := confirm(ctx, in, notes, *yes || o.DryRun, verb+" dead letters of group "+printable(args[0]), args[0]); err != nil {
-			return err
+		run := func(o client.RedriveOptions) (r client.RedriveResult, err error) {
+			err = giveUpAfter(ctx, f.requestTimeout, c.LastError, func(ctx context.Context) (err error) {
+				r, err = c.Redrive(ctx, args[0], o)
+				return err
+			})
+			return r, err
 		}
-		var r client.RedriveResult
-		err := giveUpAfter(ctx, f.requestTimeout, c.LastError, func(ctx context.Context) (err error) {
-			r, err = c.Redrive(ctx, args[0], *o)
-			return err
-		})
+		if !*yes && !o.DryRun {
+			preview, end := *o, wire.Offset(0)
+			preview.DryRun = true
+			preview.Filter = func(l *client.DeadLetter) bool {
+				end = l.Position + 1
+				return filter.matches(l)
+			}
+			r, err := run(preview)
+			if err != nil {
+				return err
+			}
+			action := fmt.Sprintf("%s %d dead letters of group %s, and leave %d", verb, r.Moved, printable(args[0]), r.Held+r.Unmatched)
+			if err := confirm(ctx, in, notes, false, action, args[0]); err != nil {
+				return err
+			}
+			// Letters that arrive meanwhile were not confirmed.
+			o.Filter = func(l *client.DeadLetter) bool { return l.Position < end && filter.matches(l) }
+		}
+		r, err := run(*o)
 		if err != nil {
 			if r.Moved > 0 {
 				fmt.Fprintf(notes, "%d %s so far; run the command again to continue\n", r.Moved, done)

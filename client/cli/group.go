@@ -250,7 +250,7 @@ func groupDelete(ctx context.Context, args []string, in io.Reader, out, notes io
 		}
 		d, err := c.DescribeGroup(ctx, group)
 		if err == nil {
-			err = confirm(ctx, in, notes, *yes, "delete "+what, group)
+			err = confirm(ctx, in, notes, *yes, "delete "+what, group, offsetsTable(d, *topic))
 		}
 		if err == nil && f.isSet("topic") {
 			err = c.DeleteGroupOffsets(ctx, group, *topic)
@@ -265,6 +265,22 @@ func groupDelete(ctx context.Context, args []string, in io.Reader, out, notes io
 		}
 		return f.report(map[string]any{"name": group, "topic": *topic, "deleted": true}, "deleted %s", what)
 	})
+}
+
+// offsetsTable lists a group's committed offsets in a topic, or in all topics if that is empty.
+func offsetsTable(d *wire.GroupDescription, topic string) *table {
+	t := newTable("TOPIC", "PARTITION", "OFFSET", "LAG")
+	for _, p := range d.Partitions {
+		if p.Offset < 0 || topic != "" && p.Topic != topic {
+			continue
+		}
+		var lag any = "unknown"
+		if p.Code == wire.CodeOK {
+			lag = p.Lag.Records
+		}
+		t.row(p.Topic, p.ID.Partition, p.Offset, lag)
+	}
+	return t
 }
 
 const groupEvictHelp = `Usage: teralog group evict GROUP MEMBER [flags]

@@ -18,7 +18,8 @@ Moves the offsets of a group whose members are stopped, all at once. POSITION is
   start, end       the oldest record; only new records
   N, +N, -N        offset N; N records after the start; the newest N
   @TIME, -15m      the first record at or after a time
-A position outside a partition is moved to its nearer end, and the output says so.
+It refuses an offset beyond a partition's end, and a future time that no record has.
+An offset that has been deleted becomes the start. +N and -N count committed records.
 A queue then gets every record from that position on, as a first delivery.
 
   teralog group seek billing --to -15m --dry-run
@@ -74,9 +75,11 @@ func groupSeek(ctx context.Context, args []string, in io.Reader, out, notes io.W
 		for _, r := range rows {
 			t.row(r.Topic, r.Partition, formatOffset(r.From), r.To, seekEffect(r))
 		}
+		repeats, skips := seek.Totals(rows)
+		action := fmt.Sprintf("move %d offsets of group %s, to repeat %d records and skip %d", len(rows), printable(group), repeats, skips)
 		if *dryRun {
 			fmt.Fprintln(notes, "dry run: nothing was changed")
-		} else if err := confirm(ctx, in, notes, *yes, fmt.Sprintf("move %d offsets of group %s", len(rows), printable(group)), group); err != nil {
+		} else if err := confirm(ctx, in, notes, *yes, action, group, t); err != nil {
 			return err
 		} else if err := seek.Apply(ctx, c, group, rows); err != nil {
 			return err
@@ -106,5 +109,5 @@ func (s *selection) planSeek(ctx context.Context, c *client.Client, group string
 			targets = append(targets, seek.Target{Topic: topic, Partition: p, Place: s.window.From})
 		}
 	}
-	return seek.Plan(ctx, c, group, targets, s.clock)
+	return seek.Plan(ctx, c, group, targets, s.clock, time.Now())
 }

@@ -47,7 +47,7 @@ func TestGroupCommands(t *testing.T) {
 	s.outputHas("group seek g --to start --dry-run", "repeats 5")
 	s.fails("group seek g --to start", "", exitUsage, "--yes")
 	s.fails("group seek g --yes", "", exitUsage, "--to")
-	s.outputHas("group seek g --to 99 --yes", "outside")
+	s.outputHas("group seek g --to 5 --yes", "none")
 	s.wantLag("g", 0)
 	s.run("group seek g --to -1 --yes", "")
 	s.wantLag("g", 1)

@@ -207,14 +207,43 @@ func mirrorDelete(ctx context.Context, args []string, in io.Reader, out, notes i
 	yes := f.Bool("yes", false, "do not ask")
 	f.alias("yes", "y")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		if _, err := c.DescribeMirror(ctx, args[0]); err != nil {
+		m, err := c.DescribeMirror(ctx, args[0])
+		if err != nil {
 			return err
 		}
-		if err := confirm(ctx, in, notes, *yes, "delete mirror "+args[0], args[0]); err != nil {
+		if err := confirm(ctx, in, notes, *yes, "delete mirror "+args[0]+" and leave its topics writable", args[0], mirrorSummary(m)); err != nil {
 			return err
 		}
 		return reportMirror(f, args[0], "deleted", c.DeleteMirror(ctx, args[0]))
 	})
+}
+
+func mirrorSummary(m *wire.MirrorStatus) *table {
+	t := newMirrorTable()
+	formatMirror(m, t)
+	return t
+}
+
+// confirmPromotion shows the mirror's lag, and what the promotion would lose or leave broken.
+func confirmPromotion(ctx context.Context, c *client.Client, in io.Reader, notes io.Writer, m *wire.MirrorStatus, patterns []string, force bool) error {
+	name := m.Spec.Name
+	effects := []*table{mirrorSummary(m)}
+	losses, warnings, err := c.Operator().Mirrors().CheckForcedPromotion(ctx, name)
+	if err != nil { // which must not prevent a failover
+		warnings = []string{"cannot check the promotion: " + err.Error()}
+	}
+	action := "promote mirror " + name
+	if len(patterns) > 0 {
+		action = fmt.Sprintf("promote the topics %s of mirror %s", printable(strings.Join(patterns, ",")), name)
+	}
+	if force {
+		action += " without its source"
+		warnings = append(losses, warnings...)
+	}
+	for _, text := range warnings {
+		effects = append(effects, newTable("warning: "+printable(text)))
+	}
+	return confirm(ctx, in, notes, false, action, name, effects...)
 }
 
 func reportMirror(f *flags, name, did string, err error) error {
@@ -248,7 +277,8 @@ unless its ends and group offsets stand still for 6 s.
 	f.alias("yes", "y")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		name := args[0]
-		if _, err := c.DescribeMirror(ctx, name); err != nil {
+		m, err := c.DescribeMirror(ctx, name)
+		if err != nil {
 			return err
 		}
 		if *noCut && (!*force || *dryRun || f.isSet("topics")) {
@@ -257,13 +287,14 @@ unless its ends and group offsets stand still for 6 s.
 		if *dryRun {
 			return planPromotion(ctx, f, c, name, splitPatterns(topics), *force)
 		}
-		if err := confirm(ctx, in, notes, *yes, "promote mirror "+name, name); err != nil {
-			return err
+		if !*yes {
+			if err := confirmPromotion(ctx, c, in, notes, m, splitPatterns(topics), *force); err != nil {
+				return err
+			}
 		}
 		limited, cancel := context.WithTimeout(ctx, *timeout)
 		defer cancel()
-		var m *wire.MirrorStatus
-		err := supervise(notes, func() error { return mirrorProblem(limited, c, name) }, func() (err error) {
+		err = supervise(notes, func() error { return mirrorProblem(limited, c, name) }, func() (err error) {
 			if f.isSet("topics") {
 				m, err = c.Operator().Mirrors().PromoteTopics(limited, name, splitPatterns(topics), *force)
 			} else if *noCut {

@@ -323,20 +323,21 @@ have are lost for good, and their offsets are used again.
 	dry := f.Bool("dry-run", false, "only show where the running replicas end")
 	return f.runOnPartition(ctx, args, func(c *client.Client, p wire.PartitionStatus) error {
 		name := fmt.Sprintf("%s/%d", p.Topic, p.ID.Partition)
+		var ends []string
+		for _, r := range p.Replicas {
+			ends = append(ends, fmt.Sprintf("node %d: %s", r.Node, figure(r.End)))
+		}
+		action := fmt.Sprintf("elect a running replica of %s and lose the records past its log end (%s)", name, strings.Join(ends, ", "))
 		switch err := c.ElectUnclean(ctx, p.ID, true); {
 		case err != nil:
 			return err
 		case *dry:
-			var ends []string
-			for _, r := range p.Replicas {
-				ends = append(ends, fmt.Sprintf("node %d: %s", r.Node, figure(r.End)))
-			}
 			rows, _ := partitionRows(p)
-			return f.report(rows[0], "would elect a running replica of %s and lose the records past its log end (%s)", name, strings.Join(ends, ", "))
+			return f.report(rows[0], "would %s", action)
 		case !*unsafe:
 			return usageError("%s is offline: %s; add --unsafe to go on without them and accept data loss", name, whyOffline(p))
 		}
-		if err := confirm(ctx, in, notes, *yes, "recover "+name+" with data loss", name); err != nil {
+		if err := confirm(ctx, in, notes, *yes, action, name); err != nil {
 			return err
 		}
 		return electUnclean(ctx, c, f, p)

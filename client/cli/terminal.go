@@ -29,13 +29,18 @@ func isTerminal(f any) bool {
 }
 
 // confirm guards an action that cannot be undone, such as "delete topic t".
-// Unless yes is set, the user must type name at a terminal.
-func confirm(ctx context.Context, in io.Reader, notes io.Writer, yes bool, action, name string) error {
+// Unless yes is set, the user must type name at a terminal, after seeing the tables of effects.
+func confirm(ctx context.Context, in io.Reader, notes io.Writer, yes bool, action, name string, effects ...*table) error {
 	if yes {
 		return nil
 	}
 	if !isTerminal(in) {
 		return usageError("this would %s, which cannot be undone; confirm with --yes", action)
+	}
+	for _, t := range effects {
+		if err := t.write(notes); err != nil {
+			return err
+		}
 	}
 	word := "its name (" + printable(name) + ")"
 	if name == "yes" {

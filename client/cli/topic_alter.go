@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -155,17 +156,24 @@ Deletes a topic that is in the trash for good, and frees its name.
 	dry := f.Bool("dry-run", false, "only check that the topic is in the trash")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		name := args[0]
-		if *dry {
+		trashed := newTable("TOPIC", "ID", "IN THE TRASH UNTIL")
+		if *dry || !*yes {
 			d, err := c.DescribeCluster(ctx)
-			if err != nil {
+			if err != nil && (*dry || !errors.Is(err, wire.CodeDenied)) { // a purge needs no right on the cluster
 				return err
 			}
-			if !slices.ContainsFunc(d.Trash, func(t wire.TrashedTopic) bool { return t.Name == name }) {
-				return wire.Errorf(wire.CodeUnknownTopic, "topic %q is not in the trash", name)
+			if err == nil {
+				i := slices.IndexFunc(d.Trash, func(t wire.TrashedTopic) bool { return t.Name == name })
+				if i < 0 {
+					return wire.Errorf(wire.CodeUnknownTopic, "topic %q is not in the trash", name)
+				}
+				trashed.row(name, d.Trash[i].ID, formatTime(d.Trash[i].PurgeAt))
 			}
+		}
+		if *dry {
 			return f.report(topicSummary{Name: name, Result: "dry_run"}, "would purge topic %s", name)
 		}
-		if err := confirm(ctx, in, notes, *yes, "purge topic "+printable(name), name); err != nil {
+		if err := confirm(ctx, in, notes, *yes, "purge topic "+printable(name)+" with all its records", name, trashed); err != nil {
 			return err
 		}
 		if err := c.PurgeTopic(ctx, name); err != nil {

@@ -8,8 +8,10 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/seek"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -60,7 +62,7 @@ Deletes the oldest records on every replica. A time is that of the append.
 		if err != nil {
 			return err
 		}
-		if err := confirm(ctx, in, notes, *yes || *dry, fmt.Sprintf("delete %d records of topic %s", records, t.Name), t.Name); err != nil {
+		if err := confirm(ctx, in, notes, *yes || *dry, fmt.Sprintf("delete %d records of topic %s", records, t.Name), t.Name, trimTable(rows)); err != nil {
 			return err
 		}
 		if !*dry {
@@ -68,10 +70,8 @@ Deletes the oldest records on every replica. A time is that of the append.
 				return err
 			}
 		}
-		text := newTable("PARTITION", "OLD START", "NEW START")
 		var partitions []int32
 		for _, r := range rows {
-			text.row(r.Partition, r.OldStart, r.Start)
 			partitions = append(partitions, r.Partition)
 		}
 		if !*dry {
@@ -80,8 +80,16 @@ Deletes the oldest records on every replica. A time is that of the append.
 			}
 		}
 		return f.print(map[string]any{"name": t.Name, "partitions": rows, "records": records, "result": tense(*dry, "dry_run", "trimmed")},
-			text, newTable(fmt.Sprintf("%s %d records", tense(*dry, "would delete", "deleted"), records)))
+			trimTable(rows), newTable(fmt.Sprintf("%s %d records", tense(*dry, "would delete", "deleted"), records)))
 	})
+}
+
+func trimTable(rows []trimRow) *table {
+	t := newTable("PARTITION", "OLD START", "NEW START")
+	for _, r := range rows {
+		t.row(r.Partition, r.OldStart, r.Start)
+	}
+	return t
 }
 
 func parseTrimPoint(s string, notes io.Writer) (client.Position, error) {
@@ -94,7 +102,7 @@ func parseTrimPoint(s string, notes io.Writer) (client.Position, error) {
 		return client.End(), nil
 	}
 	ms, err := parseTime("--before", strings.TrimPrefix(s, "@"), notes)
-	return client.AtTime(client.AppendTime, ms), err
+	return client.AtTime(client.AppendTime, ms), cmp.Or(err, seek.CheckPast(ms, time.Now()))
 }
 
 // planTrim checks every partition before any is trimmed.
@@ -114,7 +122,8 @@ func planTrim(ctx context.Context, c *client.Client, t wire.TopicDescription, at
 		case found.Offset < 0: // every record is older
 			found.Offset = p.Committed
 		case found.Offset > p.Committed && at == client.At(found.Offset):
-			return wire.Errorf(wire.CodeOutOfRange, "%s/%d ends at offset %d, before %d; nothing was trimmed", t.Name, p.Partition, p.Committed, found.Offset)
+			return wire.Errorf(wire.CodeOutOfRange, "%s/%d ends at offset %d, before %d; nothing was trimmed%s",
+				t.Name, p.Partition, p.Committed, found.Offset, seek.TimeHint(int64(found.Offset)))
 		}
 		rows[i] = trimRow{p.Partition, p.Start, max(found.Offset, p.Start)}
 		return nil

@@ -36,22 +36,25 @@ type Target struct {
 	Place     Place
 }
 
-// Locate returns the target's offset. One outside the partition is clamped to its nearer end.
-func (t Target) Locate(ctx context.Context, c *client.Client, by client.Clock) (_ wire.Offset, clamped bool, _ error) {
-	position, err := t.Place.resolve(ctx, c, t.Topic, t.Partition, by)
-	lookUp := func(at client.Position) wire.Offset {
-		var found client.Found
-		if err == nil {
-			found, err = c.Offset(ctx, t.Topic, t.Partition, at)
-		}
-		return found.Offset
+// maxClockSkew is how far the clock that gave a time may be ahead of ours.
+const maxClockSkew = time.Minute
+
+// CheckPast refuses a time in the future, given in milliseconds since the epoch. As a position
+// it lies after every record, and it mostly comes from a wrong time zone or unit.
+func CheckPast(millis int64, now time.Time) error {
+	if millis <= now.Add(maxClockSkew).UnixMilli() {
+		return nil
 	}
-	// In this order, a log that grows meanwhile does not put the offset outside it.
-	start, offset, end := lookUp(client.Start()), lookUp(position), lookUp(client.End())
-	if offset < 0 { // no record has reached that time
-		offset = end
+	return wire.Errorf(wire.CodeOutOfRange, "%s is in the future; for the position after all records, write end",
+		time.UnixMilli(millis).UTC().Format(time.RFC3339))
+}
+
+// TimeHint returns the end of a sentence that refuses an offset, if that may be a Unix time.
+func TimeHint(offset int64) string {
+	if offset < 1e9 {
+		return ""
 	}
-	return min(max(offset, start), end), offset < start || offset > end, err
+	return fmt.Sprintf("; write a Unix time as @%d", offset)
 }
 
 // A Move is the change of one offset. From is -1 if there was none.
@@ -60,11 +63,23 @@ type Move struct {
 	Partition int32       `json:"partition"`
 	From      wire.Offset `json:"from"`
 	To        wire.Offset `json:"to"`
-	Clamped   bool        `json:"clamped"`
+	Clamped   bool        `json:"clamped"` // To is the partition's nearer bound instead of the position
+}
+
+// Totals returns how many offsets the moves repeat and skip.
+func Totals(moves []Move) (repeats, skips wire.Offset) {
+	for _, m := range moves {
+		if m.From >= 0 {
+			repeats, skips = repeats+max(m.From-m.To, 0), skips+max(m.To-m.From, 0)
+		}
+	}
+	return repeats, skips
 }
 
 // Plan returns a move for each target, and changes nothing. The partitions must exist.
-func Plan(ctx context.Context, c *client.Client, group string, targets []Target, by client.Clock) ([]Move, error) {
+// It refuses impossible targets with OUT_OF_RANGE. It counts only committed records,
+// so that a group gets the newest N whatever its isolation.
+func Plan(ctx context.Context, c *client.Client, group string, targets []Target, by client.Clock, now time.Time) ([]Move, error) {
 	var moves []Move
 	var current []client.GroupOffset
 	var err error
@@ -80,14 +95,42 @@ func Plan(ctx context.Context, c *client.Client, group string, targets []Target,
 		}
 		moves = append(moves, m)
 	}
-	err = task.Limited(len(moves), maxLookups, func(i int) (err error) {
-		moves[i].To, moves[i].Clamped, err = targets[i].Locate(ctx, c, by)
+	finder := NewFinder(c, by, true)
+	defer finder.Close()
+	found := make([]Location, len(targets))
+	err = task.Limited(len(targets), maxLookups, func(i int) (err error) {
+		found[i], err = finder.Locate(ctx, targets[i])
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return moves, nil
+	for i, l := range found {
+		moves[i].To = l.Nearest()
+		moves[i].Clamped = l.Offset < l.Start || l.Offset > l.End && targets[i].Place.Kind != AtTime
+	}
+	return moves, checkPossible(targets, found, now)
+}
+
+// checkPossible refuses targets beyond the end, where a seek would skip every unread record.
+// An offset must lie within its partition. A count or a future time needs only one partition
+// to have it, since others may be short or idle.
+func checkPossible(targets []Target, found []Location, now time.Time) error {
+	reached := false
+	for i, t := range targets {
+		within := found[i].Offset <= found[i].End
+		if t.Place.Kind == AtOffset && !within {
+			return wire.Errorf(wire.CodeOutOfRange, "%s/%d ends at offset %d, before %d%s", t.Topic, t.Partition, found[i].End, t.Place.N, TimeHint(t.Place.N))
+		}
+		reached = reached || within
+	}
+	switch {
+	case reached || len(targets) == 0:
+		return nil
+	case targets[0].Place.Kind == AtTime:
+		return CheckPast(targets[0].Place.N, now)
+	}
+	return wire.Errorf(wire.CodeOutOfRange, "every selected partition has fewer than %d records", targets[0].Place.N)
 }
 
 // Apply makes all the moves at once. The group must have no members.

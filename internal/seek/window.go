@@ -1,7 +1,6 @@
 package seek
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"regexp"
@@ -9,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -136,35 +134,4 @@ func parseTimeEnd(s string, from Place, now time.Time) (Place, error) {
 	}
 	t, err := wire.ParseTime(s, now)
 	return Place{AtTime, t}, err
-}
-
-// Resolve says what the window is in one partition.
-func (w Window) Resolve(ctx context.Context, c *client.Client, topic string, partition int32,
-	by client.Clock) (r client.Range, err error) {
-	if r.From, err = w.From.resolve(ctx, c, topic, partition, by); err != nil || w.To.Kind == Never {
-		return r, err
-	}
-	r.To, err = w.To.resolve(ctx, c, topic, partition, by)
-	return r, err
-}
-
-// resolve says what the place is in one partition.
-func (p Place) resolve(ctx context.Context, c *client.Client, topic string, partition int32,
-	by client.Clock) (client.Position, error) {
-	switch p.Kind {
-	case AtOffset:
-		return client.At(wire.Offset(p.N)), nil
-	case AtTime:
-		return client.AtTime(by, p.N), nil
-	case AtEnd:
-		if p.N == 0 {
-			return client.End(), nil
-		}
-	}
-	start, err := c.Offset(ctx, topic, partition, client.Start())
-	if err != nil || p.Kind == AtStart {
-		return client.At(start.Offset + wire.Offset(p.N)), err
-	}
-	end, err := c.Offset(ctx, topic, partition, client.End())
-	return client.At(max(start.Offset, end.Offset-wire.Offset(p.N))), err
 }

@@ -101,7 +101,10 @@ func TestActionsDoWhatTheyShowed(t *testing.T) {
 		u.get("topic-groups?topic=orders", 200, `"name":"pay"`, `"lag":3,`)
 
 		u.post("group/seek", `{"group":"pay","to":"-1h"}`, 200, `"to":0`)
-		u.post("group/seek", `{"group":"pay","to":99}`, 200, `"to":5,"clamped":true`)
+		u.post("group/seek", `{"group":"pay","to":1799242831}`, 400, "@1799242831")
+		u.post("group/seek", `{"group":"pay","offsets":[{"topic":"orders","offset":6}]}`, 400, "ends at offset 5")
+		u.post("group/seek", `{"group":"pay","to":"9999-01-01"}`, 400, "in the future")
+		u.post("group/seek", `{"group":"pay","to":-2}`, 200, `"from":0,"to":3`)
 		u.post("group/seek", `{"group":"pay","offsets":[{"topic":"orders"}]}`, 400, "needs one offset")
 		u.post("group/seek", `{"group":"pay","to":0,"partition":1}`, 404)
 		u.post("group/seek", `{"group":"new","topic":"orders","to":"start"}`, 200, `"from":-1`)

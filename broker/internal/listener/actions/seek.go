@@ -46,19 +46,19 @@ func planSeek(r *request) (*plan, error) {
 		}
 		targets = append(targets, more...)
 	}
-	moves, err := seek.Plan(r.ctx, r.client.Client, body.Group, targets, client.EventTime)
+	moves, err := seek.Plan(r.ctx, r.client.Client, body.Group, targets, client.EventTime, time.UnixMilli(r.service.now().Wall))
+	if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.CodeOutOfRange {
+		return nil, invalid("%s", e.Message)
+	}
 	if err != nil {
 		return nil, err
 	}
 	p, exact := &plan{result: result{"group": body.Group, "moves": moves}}, seekBody{Group: body.Group}
-	var repeats, skips wire.Offset
+	repeats, skips := seek.Totals(moves)
 	for _, m := range moves {
 		exact.Offsets = append(exact.Offsets, seekTarget{m.Topic, m.Partition, &m.To})
-		if m.From >= 0 {
-			repeats, skips = repeats+max(m.From-m.To, 0), skips+max(m.To-m.From, 0)
-		}
 		if m.Clamped {
-			p.warnings = []string{"A position outside a partition is moved to its nearer end."}
+			p.warnings = []string{"The position is outside some partitions, so they are moved to their nearer end."}
 		}
 	}
 	if share {

@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"io"
+	"os"
+	"strings"
+	"testing"
+)
+
+// asks declines a command's prompt, and checks what the command has shown by then.
+func (s shell) asks(line string, effects ...string) {
+	s.t.Helper()
+	user, terminal := openTerminal(s.t)
+	io.WriteString(user, "no\n")
+	_, notes, _ := s.try(line, terminal)
+	shown, _, asked := strings.Cut(strings.Join(strings.Fields(notes), " "), "to confirm:")
+	for _, effect := range effects {
+		if !asked || !strings.Contains(shown, effect) {
+			s.t.Errorf("%s does not show %q before it asks:\n%s", line, effect, notes)
+		}
+	}
+}
+
+func TestPromptsShowTheEffect(t *testing.T) {
+	s := serveOnDisk(t)
+	s.run("topic create t -c trash.period=1h", "")
+	s.run("produce t", "a\nb\nc\nd\ne\n")
+	s.run("consume t -g g --from 0:2 --exec false", "")
+	s.asks("group seek g --to end", "t 0 2 5 skips 3", "skip 3")
+	s.asks("group delete g", "t 0 2 3")
+	s.asks("dlq discard g", "discard 2 dead letters")
+	s.asks("dlq redrive g --filter value=a", "redrive 1 dead letters", "leave 1")
+	s.asks("topic trim t --before 3", "0 0 3", "delete 3 records")
+
+	url := "file://" + t.TempDir()
+	s.run("backup create --to "+url, "")
+	id := strings.Fields(strings.Split(s.run("backup ls --from "+url, ""), "\n")[1])[0]
+	s.asks("backup delete --from "+url+" --id "+id, id+" complete")
+	s.asks("backup restore --topics t=old --from "+url, id+" complete", "t as old")
+
+	source := os.Getenv("TERALOG_SERVERS")
+	target := newShell(t)
+	target.run("mirror create dr --topics t --source "+source, "")
+	target.asks("mirror promote dr --force", "dr running "+source, "without its source")
+	target.asks("mirror delete dr", "dr running "+source, "writable")
+
+	t.Setenv("TERALOG_SERVERS", source)
+	s.run("topic delete t --yes", "")
+	s.asks("topic purge t", "IN THE TRASH UNTIL t ")
+}
+
+// A promptHook calls asked when a command asks for confirmation.
+type promptHook struct{ asked func() }
+
+func (h promptHook) Write(b []byte) (int, error) {
+	if strings.Contains(string(b), "to confirm") {
+		h.asked()
+	}
+	return len(b), nil
+}
+
+func TestDiscardSparesLettersThatItDidNotShow(t *testing.T) {
+	s := newShell(t)
+	s.run("topic create t", "")
+	fail := func(value string) {
+		s.run("produce t", value)
+		s.run("consume t -g g -e --exec false", "")
+	}
+	fail("shown")
+	user, terminal := openTerminal(t)
+	err := DLQ(t.Context(), split("discard g"), terminal, io.Discard, promptHook{func() {
+		fail("later")
+		io.WriteString(user, "g\n")
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.prints("dlq peek g -o raw", "", "later\n")
+}
