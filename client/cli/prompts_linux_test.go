@@ -49,6 +49,13 @@ func TestPromptsShowTheEffect(t *testing.T) {
 	s.asks("topic purge t", "IN THE TRASH UNTIL t ")
 }
 
+func TestACLDeleteShowsTheRules(t *testing.T) {
+	commands["acl"] = ACL
+	s := newSecuredShell(t)
+	s.run("acl allow --principal shop --topic orders --op read", "")
+	s.asks("acl delete --principal shop", "shop allow read topic orders")
+}
+
 // A promptHook calls asked when a command asks for confirmation.
 type promptHook struct{ asked func() }
 

@@ -80,6 +80,9 @@ func TestSkipCorrupt(t *testing.T) {
 	if out := s.fails("consume t -e -o raw --skip-corrupt", "", 0, "offsets 1 to 2"); out != "first\nthird\n" {
 		t.Fatalf("printed %q", out)
 	}
+	for _, from := range []string{"-2", "+1", "+2"} { // a damaged record counts
+		s.prints("consume t -e -o raw --skip-corrupt --from "+from, "", "third\n")
+	}
 }
 
 func TestInterruptBlockedOutput(t *testing.T) {

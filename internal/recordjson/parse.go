@@ -42,12 +42,13 @@ func ParseLine(text []byte) (l Record, hasTime bool, err error) {
 	if text = bytes.TrimSpace(text); !bytes.HasPrefix(text, []byte("{")) {
 		return l, false, fmt.Errorf(`expected a JSON object such as {"key":"k","value":"v"}, found %.20q`, text)
 	}
-	if !json.Valid(text) {
+	parts := jsonParts(text)
+	if parts == nil {
 		return l, false, fmt.Errorf("invalid JSON: %w", json.Unmarshal(text, new(any)))
 	}
 	l.Partition = -1
 	seen := make([]string, 0, 16)
-	for pair := range slices.Chunk(jsonParts(text), 2) {
+	for pair := range slices.Chunk(parts, 2) {
 		name, _ := jsonBytes(pair[0])
 		field, known := fieldNames[strings.ToLower(string(name))]
 		switch {
@@ -95,19 +96,24 @@ func (l *Record) set(field string, v []byte) (err error) {
 	return err
 }
 
-// jsonParts returns the elements of a valid JSON array, or the alternating names
-// and values of an object, in their order. They alias v.
+// jsonParts returns the elements of a JSON array, or the alternating names and values
+// of an object, in their order. They alias v. It returns nil if v is not valid JSON.
 func jsonParts(v []byte) [][]byte {
 	parts := make([][]byte, 0, 18)
 	d := decoders.Get().(*jsontext.Decoder)
 	defer decoders.Put(d)
 	d.Reset(bytes.NewBuffer(v), lenient...)
-	for _, err := d.ReadToken(); err == nil && d.PeekKind() != '}' && d.PeekKind() != ']'; {
-		var part jsontext.Value
-		if part, err = d.ReadValue(); err == nil {
-			end := int(d.InputOffset())
-			parts = append(parts, v[end-len(part):end])
+	d.ReadToken() // the caller has seen the bracket
+	for next := d.PeekKind(); next != '}' && next != ']'; next = d.PeekKind() {
+		part, err := d.ReadValue()
+		if err != nil {
+			return nil
 		}
+		end := int(d.InputOffset())
+		parts = append(parts, v[end-len(part):end])
+	}
+	if _, err := d.ReadToken(); err != nil || int(d.InputOffset()) < len(v) {
+		return nil
 	}
 	return parts
 }

@@ -1,6 +1,8 @@
 package recordjson
 
 import (
+	"bytes"
+	"encoding/json"
 	"reflect"
 	"testing"
 
@@ -37,6 +39,10 @@ func TestParseLine(t *testing.T) {
 	}
 	bad(``)
 	bad(`{"value":"a"} {"value":"b"}`)
+	bad(`{"value":"a",}`)
+	bad(`{"value"}`)
+	bad(`{"value":}`)
+	bad(`{"value":"a"]`)
 	bad(`{"valu":"a"}`)
 	bad(`{"value":"a","payload":"b"}`)
 	bad(`{"value":{"base64":"!"}}`)
@@ -59,6 +65,9 @@ func FuzzParseLine(f *testing.F) {
 		l, _, err := ParseLine(text)
 		if err != nil {
 			return
+		}
+		if !json.Valid(bytes.TrimSpace(text)) {
+			t.Fatalf("%q is accepted", text)
 		}
 		back, _, err := ParseLine(AppendLine(nil, &l))
 		if err != nil || string(back.Key) != string(l.Key) || (back.Key == nil) != (l.Key == nil) || string(back.Value) != string(l.Value) || len(back.Headers) != len(l.Headers) {

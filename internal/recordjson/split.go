@@ -2,8 +2,10 @@ package recordjson
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -89,19 +91,23 @@ func (s *Splitter) readObject() {
 	var n nesting
 	var last byte   // other than a space
 	pretty := false // the first line holds only the brace
-	for {
-		c := s.read()
-		if s.err != nil {
-			return
+	for s.peek(); s.err == nil; s.peek() {
+		text, _ := s.in.Peek(s.in.Buffered())
+		text = text[:n.scan(text)]
+		s.keep(text...)
+		if trimmed := bytes.TrimRight(text, " \t"); len(trimmed) > 0 {
+			last = trimmed[len(trimmed)-1]
 		}
-		s.keep(c)
-		if n.step(c); n.depth == 0 {
+		s.in.Discard(len(text))
+		if n.depth == 0 {
 			s.readTrailer()
 			return
 		}
-		if !isSpace(c) {
-			last = c
+		if len(text) > 0 {
+			continue
 		}
+		c := s.read()
+		s.keep(c)
 		if c != '\n' {
 			continue
 		}
@@ -163,10 +169,12 @@ func (s *Splitter) readStray() {
 	}
 }
 
-func (s *Splitter) keep(c byte) {
-	if len(s.piece) <= s.maxBytes {
-		s.piece = append(s.piece, c)
+func (s *Splitter) keep(text ...byte) {
+	text = text[:min(len(text), s.maxBytes+1-len(s.piece))]
+	if size := len(s.piece) + len(text); size > cap(s.piece) && size > s.maxBytes/16 {
+		s.piece = slices.Grow(s.piece, s.maxBytes+1-len(s.piece)) // small steps would leave thrice that as garbage
 	}
+	s.piece = append(s.piece, text...)
 }
 
 // read returns the next byte, and LF for any line end. At the end of the input it sets s.err.
@@ -202,6 +210,19 @@ func isSpace(c byte) bool { return c == ' ' || c == '\t' || c == '\r' || c == '\
 type nesting struct {
 	depth             int
 	inString, escaped bool
+}
+
+// scan returns how many bytes it has passed: up to a line end, or through the last closing bracket.
+func (n *nesting) scan(text []byte) int {
+	for i, c := range text {
+		if c == '\n' || c == '\r' {
+			return i
+		}
+		if n.step(c); n.depth == 0 {
+			return i + 1
+		}
+	}
+	return len(text)
 }
 
 func (n *nesting) step(c byte) {
