@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -144,5 +145,23 @@ func TestLatestOffsetOutlivesAnIdleEpoch(t *testing.T) {
 		dialLeader()
 		req := &protocol.OffsetForLeaderEpochRequest{Topics: inTopic(protocol.EpochQuery{LeaderEpoch: -1, Epoch: latest.LeaderEpoch})}
 		c.expect(call[protocol.OffsetForLeaderEpochResponse](c, protocol.OffsetForLeaderEpoch, req).Topics[0].Partitions[0].End, latest.Offset)
+	})
+}
+
+// Java sends these batches if its first one is too large while the second is in flight.
+func TestKafkaNewEpochStartsAtZeroAfterARefusal(t *testing.T) {
+	onCluster(t, 1, func(_ *testcluster.Cluster, c *kafkaClient) {
+		inEpoch := func(epoch int16, sequence int32, value string) []byte {
+			builder := wire.NewBuilder(wire.BuilderOptions{Topic: wire.FirstUserTopic, Producer: 1, ProducerEpoch: epoch, BaseSequence: sequence})
+			builder.Add(1000, nil, []byte(value), nil)
+			buf, _ := builder.Build()
+			return append(wire.Batch(buf.B).AppendKafkaHeader(nil), buf.B[wire.HeaderSize:]...)
+		}
+		c.create("max.message.bytes", "2000")
+		c.produce(inEpoch(0, 0, strings.Repeat("x", 5000)), protocol.MessageTooLarge, -1)
+		c.produce(inEpoch(0, 1, "second"), protocol.OutOfOrderSequenceNumber, -1)
+		c.produce(inEpoch(1, 1, "third"), protocol.OutOfOrderSequenceNumber, -1)
+		c.produce(inEpoch(1, 0, "second"), protocol.OK, 0)
+		c.produce(inEpoch(1, 1, "third"), protocol.OK, 1)
 	})
 }

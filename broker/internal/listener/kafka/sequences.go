@@ -19,13 +19,20 @@ import (
 //
 // So a batch is lenient only if the connection has no earlier one of its
 // producer and partition that is unanswered or failed. If that one succeeds, the
-// producer is known anyway. Only stored may be called beside the goroutine that reads requests.
+// producer is known anyway. That also holds across epochs, since a client renumbers
+// its waiting batches from 0, and Java may send a new batch ahead of those:
+//
+//	client  sends sequences 0 and 10; broker refuses both, since 0 is too large
+//	client  raises its epoch, renumbers 10 to 0, and sends a new batch as 10
+//	broker  accepts 10 as the producer's first, and refuses 0 for ever
+//
+// Only stored may be called beside the goroutine that reads requests.
 type firstSequences struct {
 	budget *mem.Budget // of the broker, in entries
 
 	mu    sync.Mutex
-	open  map[sequenceKey]int32
-	taken int64 // of budget
+	open  map[sequenceKey]position // the lowest that is not stored
+	taken int64                    // of budget
 
 	strict         bool // entries were given up, so for a while no batch is lenient
 	strictRequests int  // begun since then
@@ -36,13 +43,18 @@ type sequenceKey struct {
 	topic     string
 	partition int32
 	producer  int64
-	epoch     int16
+}
+
+// A position is that of a batch among those of its producer and partition.
+type position struct {
+	epoch int16
+	first int32
 }
 
 // A sequence identifies a batch of an idempotent producer.
 type sequence struct {
 	sequenceKey
-	first int32
+	position
 }
 
 // Failed batches that are never sent again stay for as long as their connection. That has one
@@ -79,14 +91,19 @@ func (f *firstSequences) begin(topic string, partition int32, batch []byte) (s s
 	}
 	const producerAt, epochAt, sequenceAt = 43, 51, 53
 	be := binary.BigEndian
-	s.sequenceKey = sequenceKey{topic, partition, int64(be.Uint64(batch[producerAt:])), int16(be.Uint16(batch[epochAt:]))}
-	if s.first = int32(be.Uint32(batch[sequenceAt:])); s.producer < 0 {
+	s.sequenceKey = sequenceKey{topic, partition, int64(be.Uint64(batch[producerAt:]))}
+	s.position = position{int16(be.Uint16(batch[epochAt:])), int32(be.Uint32(batch[sequenceAt:]))}
+	if s.producer < 0 {
 		return s, false
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	first, known := f.open[s.sequenceKey]
-	if known && (first-s.first)&math.MaxInt32 > math.MaxInt32/2 { // sequences wrap
+	lowest, known := f.open[s.sequenceKey]
+	if known && s.epoch > lowest.epoch {
+		lowest = position{epoch: s.epoch}
+		f.open[s.sequenceKey] = lowest
+	}
+	if known && (s.epoch < lowest.epoch || (lowest.first-s.first)&math.MaxInt32 > math.MaxInt32/2) { // sequences wrap
 		return s, false
 	}
 	if !known && int64(len(f.open)) == f.taken+sequenceBlock {
@@ -98,9 +115,9 @@ func (f *firstSequences) begin(topic string, partition int32, batch []byte) (s s
 		f.taken += sequenceBlock
 	}
 	if f.open == nil {
-		f.open = map[sequenceKey]int32{}
+		f.open = map[sequenceKey]position{}
 	}
-	f.open[s.sequenceKey] = s.first
+	f.open[s.sequenceKey] = s.position
 	return s, !f.strict
 }
 
@@ -108,7 +125,9 @@ func (f *firstSequences) begin(topic string, partition int32, batch []byte) (s s
 func (f *firstSequences) stored(s sequence) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.open, s.sequenceKey)
+	if f.open[s.sequenceKey].epoch <= s.epoch {
+		delete(f.open, s.sequenceKey)
+	}
 	if len(f.open) == 0 && f.taken > 0 && f.budget.Used() > f.budget.Max()/2 { // otherwise the next request may need them
 		f.release()
 	}
