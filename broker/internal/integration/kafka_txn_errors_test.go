@@ -91,3 +91,52 @@ func TestKafkaCommitIsResumedInVersion1(t *testing.T) {
 		})
 	}
 }
+
+// With group.protocol=consumer, librdkafka names its member id even if it never joins.
+func TestKafkaOffsetsOfAConsumerThatHasNotJoined(t *testing.T) {
+	inOpenTxn(t, func(c *txnClient) {
+		stage := func(generation int32) protocol.Code {
+			h := c.header(protocol.TxnOffsetCommit, 5)
+			topics := []protocol.OffsetTopic[protocol.TxnCommit]{{Name: "t", Partitions: []protocol.TxnCommit{{Offset: 7}}}}
+			c.send(h, &protocol.TxnOffsetCommitRequest{
+				TransactionalID: "x", Group: "g", ProducerID: c.id, ProducerEpoch: c.epoch, Member: "chosen", Generation: generation, Topics: topics,
+			})
+			return receive[protocol.TxnOffsetCommitResponse](c.kafkaClient, h).Topics[0].Partitions[0].Code
+		}
+		join := c.firstHeartbeat("t")
+		call[protocol.TxnResponse](c.kafkaClient, protocol.AddOffsetsToTxn, &protocol.AddOffsetsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Group: "g"})
+		c.expect(stage(-1), protocol.OK)
+		c.expect(stage(1), protocol.UnknownMemberID) // a member that has been removed
+
+		c.heartbeat(join, protocol.OK)
+		c.expect(stage(-1), protocol.UnknownMemberID) // the members own the partitions
+		join.Epoch = -1
+		c.heartbeat(join, protocol.OK)
+		c.expect(stage(-1), protocol.OK)
+
+		h := c.header(protocol.EndTxn, 5)
+		c.send(h, &protocol.EndTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Commit: true})
+		c.expect(receive[protocol.TxnResponse](c.kafkaClient, h).Code, protocol.OK)
+		time.Sleep(time.Second)
+		fetch := &protocol.OffsetFetchRequest{Groups: []protocol.GroupOffsetsQuery{{Group: "g"}}, RequireStable: true}
+		c.expect(call[protocol.OffsetFetchResponse](c.kafkaClient, protocol.OffsetFetch, fetch).Groups[0].Topics[0].Partitions[0].Offset, 7)
+	})
+}
+
+func TestKafkaTrimWaitsForAnOpenTransaction(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, admin *kafkaClient) {
+		admin.create()
+		c := newTxnClient(dialKafka(admin.T, cluster, 1))
+		c.begin()
+		c.write(0)
+		trim := &protocol.DeleteRecordsRequest{Topics: inTopic(protocol.PartitionOffset{Offset: -1}), TimeoutMillis: 5000}
+		admin.expect(call[protocol.DeleteRecordsResponse](admin, protocol.DeleteRecords, trim).Topics[0].Partitions[0].Code, protocol.OffsetOutOfRange)
+
+		h := newest(protocol.DeleteRecords)
+		admin.send(h, trim)
+		time.Sleep(time.Second)
+		c.end(true)
+		r := receive[protocol.DeleteRecordsResponse](admin, h).Topics[0].Partitions[0]
+		admin.expect([]any{r.Code, r.LogStart}, []any{protocol.OK, 1})
+	})
+}

@@ -33,3 +33,33 @@ func TestUnservedRequestsAreLoggedOnce(t *testing.T) {
 		}
 	}
 }
+
+// The responses to these requests have no room for a reason.
+func TestSilentRefusalsAreLogged(t *testing.T) {
+	internal := []string{"__consumer_offsets", "__transaction_state", "__share_group_state", "__remote_log_metadata", "__cluster_metadata", "@groups"}
+	var log strings.Builder
+	onCluster(t, 1, func(_ *testcluster.Cluster, c *kafkaClient) {
+		lookUp := func(topic string, create int8) {
+			call[protocol.MetadataResponse](c, protocol.Metadata, &protocol.MetadataRequest{Topics: []protocol.MetadataQuery{{Name: topic}}, AutoCreate: create})
+		}
+		id := c.create().ID
+		call[protocol.FindCoordinatorResponse](c, protocol.FindCoordinator, &protocol.FindCoordinatorRequest{Key: "g"})
+		for range 2 {
+			for _, name := range internal {
+				lookUp(name, 1)
+			}
+			lookUp("only-looked-for", 0)
+			lookUp("wanted", 1)
+			call[protocol.OffsetCommitResponse](c, protocol.OffsetCommit, &protocol.OffsetCommitRequest{Generation: -1, Topics: byID(id, protocol.Commit{})})
+		}
+	}, func(_ *broker.Config, env *broker.Env) { env.Log = slog.New(slog.NewTextHandler(&log, nil)) })
+	want := map[string]int{"kafka-auto-create": 1, "wanted": 1, "only-looked-for": 0, "group.id": 1}
+	for _, name := range internal {
+		want["the internal topic "+name] = 1
+	}
+	for text, n := range want {
+		if got := strings.Count(log.String(), text); got != n {
+			t.Errorf("%s is logged %d times, want %d", text, got, n)
+		}
+	}
+}

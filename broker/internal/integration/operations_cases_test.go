@@ -28,6 +28,7 @@ type operationCase struct {
 	requests []any          // each a wire.Message, kafkaRequest or httpRequest
 	prepare  func(*subject) // before an audited change
 	also     []wire.ACL     // the rights in the row's Note
+	instead  []wire.ACL     // those in the Note that suffice by themselves
 	steps    []string       // audit actions that it may cause besides its own
 	noChange bool           // a lone broker authorizes it but cannot carry it out, so there is no record
 }
@@ -186,6 +187,8 @@ func operationCases(x *subject) map[string]operationCase {
 	return map[string]operationCase{
 		"producer.init": {requests: []any{
 			&wire.InitProducerRequest{},
+		}},
+		"producer.init-kafka": {instead: allowances(ops.Rights{Topic: wire.OpWrite}), requests: []any{
 			viaKafka[p.InitProducerIDResponse](p.InitProducerID, &p.InitProducerIDRequest{}),
 		}},
 		"produce": {requests: []any{

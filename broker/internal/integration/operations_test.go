@@ -223,12 +223,16 @@ func (m *matrix) newRecords(a *actor) (records []wire.AuditRecord) {
 }
 
 // wantDenials sends a request once for each of its rights, as a user who has all but that one.
-func (m *matrix) wantDenials(op *ops.Operation, request any) {
+func (m *matrix) wantDenials(op *ops.Operation, c operationCase, request any) {
 	for _, lacks := range allowances(op.Needs) {
 		rules := allowances(ops.Rights{Cluster: wire.OpAll, TxnID: wire.OpAll, Group: wire.OpAll, Topic: wire.OpAll})
 		lacks.Deny = true
 		if !op.Superuser {
 			rules = append(rules, lacks)
+		}
+		for _, other := range c.instead {
+			other.Deny = true
+			rules = append(rules, other)
 		}
 		a, want := m.userWith(rules), fmt.Sprintf("denied %v %v", lacks.Op, lacks.Type)
 		denied, response := a.send(request)
@@ -296,7 +300,7 @@ func (m *matrix) run(op *ops.Operation, shared *subject) {
 			}
 			request = operationCases(x)[op.Name].requests[i]
 		}
-		m.wantDenials(op, request)
+		m.wantDenials(op, c, request)
 		// The profiler and the tracer belong to the process, and cannot run on a fake clock.
 		if route := routeOf(request); route != "/debug/pprof/profile" && route != "/debug/pprof/trace" {
 			records = append(records, m.wantAllowed(op, c, request))

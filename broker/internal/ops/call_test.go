@@ -19,6 +19,8 @@ type denyAll struct {
 	denials int
 }
 
+func (*denyAll) Forbids(*admission.Caller, wire.Op, wire.ResourceType, string) bool { return true }
+
 func (*denyAll) Allows(*admission.Caller, wire.Op, wire.ResourceType, string) bool { return false }
 
 func (g *denyAll) Deny(*admission.Caller, wire.Op, wire.ResourceType, string) error {
@@ -33,6 +35,7 @@ func TestEveryHandlerChecksItsRowFirst(t *testing.T) {
 		"Topics": "it filters", "DescribeTopics": "it filters", "ListGroups": "it filters", "LocalReplica": "it filters",
 		"ReadTopic": "the data plane checks", "Confirm": "it returns nothing", "CheckLevel": "it returns nothing", "Reveal": "it returns nothing",
 		"ReturnShares": "it takes what ServeShare returned", "EndShareSession": "it takes what ServeShare returned",
+		"InitProducer": "it asks the policy for a topic to write to, which may stand in for its row",
 	}
 	s := &Services{
 		Node: nodetest.New(t).Node, Security: &security.Service{Trail: new(audit.Trail)},

@@ -175,7 +175,7 @@ func TestNeeds(t *testing.T) {
 	f(coord.AlterTopic{ID: id.Topic, Replication: 3}, configure, onT(wire.OpAlter))
 	dropPriority := administer
 	dropPriority.Why = "which it needs to delete a topic with the setting priority"
-	f(coord.DeleteTopic{ID: id.Topic}, onT(wire.OpDelete), dropPriority)
+	f(coord.DeleteTopic{ID: id.Topic}, toDelete(wire.OpDelete, "t"), toDelete(wire.OpDescribe, "t"), dropPriority)
 	f(coord.DrainBroker{}, administer)
 	f(coord.Put{}, may(alterConfigs, cluster, ""))
 }
@@ -234,3 +234,5 @@ func TestRecordsOfClusterChanges(t *testing.T) {
 	f(coord.ElectUnclean{ID: id}, "partition.recover|topic|t|unclean election in partition 0")
 	f(coord.Reassign{Moves: []coord.Move{{ID: id}}}, "partition.move|cluster||1 moves: t/0 cancelled")
 }
+
+func (grants) Forbids(*admission.Caller, wire.Op, wire.ResourceType, string) bool { return false }

@@ -76,15 +76,28 @@ func (c *check) changeTrash(name string) {
 	c.audit(topic, name, "")
 }
 
-const deletionNote = "`alter` on the cluster if it has `audit`, a `pool`, `priority=low` or a quota among its settings"
+const deletionNote = "also `describe`; `alter` on the cluster if it has `audit`, a `pool`, `priority=low` or a quota among its settings"
 
 func checkDeletion(c *check, cmd coord.DeleteTopic) {
-	c.changeTopic(cmd.ID, "id=%d", cmd.ID)
-	c.needToDropSettings(c.image.TopicByID(cmd.ID))
+	t := c.image.TopicByID(cmd.ID)
+	if t == nil || t.Internal() {
+		c.changeTopic(cmd.ID, "id=%d", cmd.ID)
+	} else {
+		c.needs = append(c.needs, toDelete(remove, t.Name), toDelete(describe, t.Name))
+		c.audit(topic, t.Name, "id=%d", cmd.ID)
+	}
+	c.needToDropSettings(t)
+}
+
+// toDelete returns one of the two rights for deleting a topic, which are those of Kafka's
+// deletion by name. Ours needs both by id too, since ids are consecutive and so no secret.
+func toDelete(op wire.Op, name string) security.Permission {
+	return security.Permission{Op: op, Type: topic, Name: name, OrOnCluster: remove}
 }
 
 func checkTrashPurge(c *check, cmd coord.PurgeTopic) {
 	c.changeTrash(cmd.Name)
+	c.also(describe, topic, cmd.Name)
 	c.needToDropSettings(c.image.AnyTopic(cmd.Name))
 }
 

@@ -70,9 +70,13 @@ func (c *Call) SetMatches(m wire.GroupMember, pattern string, topics []string) (
 	})
 }
 
-// ListGroups lists the visible groups of all the shards that this broker leads.
+// ListGroups lists the visible groups of all the shards that this broker leads. As in
+// Kafka, a caller that may describe the cluster sees them all.
 func (c *Call) ListGroups() ([]wire.GroupSummary, error) {
 	groups, err := await(c, c.groups().List)
+	if c.who.May(describe, cluster, "") {
+		return groups, err
+	}
 	listing := &wire.ListGroupsResponse{Groups: groups}
 	err = cmp.Or(err, Withhold(c.who, c.image(), new(wire.ListGroupsRequest), listing))
 	return listing.Groups, err

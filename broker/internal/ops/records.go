@@ -18,7 +18,9 @@ import (
 
 // The data plane names the topics of the rows with checkedLater; see ForDataPlane.
 var recordOps = []*Operation{
-	{Name: "producer.init", Open: true, Kafka: keys{protocol.InitProducerID}, native: handle(initProducer)},
+	{Name: "producer.init", Open: true, native: handle(initProducer)},
+	{Name: "producer.init-kafka", Needs: Rights{Cluster: wire.OpIdempotentWrite}, Note: "or `write` on any topic",
+		Kafka: keys{protocol.InitProducerID}},
 	{Name: "produce", Needs: Rights{Topic: write, TxnID: write}, Note: txnNote, Kafka: keys{protocol.Produce},
 		native: byListener(wire.APIProduce), check: checkedLater},
 	{Name: "http.append", Needs: Rights{Topic: write}, Audit: "http.append", HTTP: routes{"POST /api/records"}},
@@ -57,6 +59,16 @@ const lettersNote = "also what reading and moving the letters needs; the group's
 
 func initProducer(s *Services, _ *admission.Caller, _ *wire.InitProducerRequest, reply Reply) {
 	s.Topics.NewProducer(func(id wire.ProducerID, err error) { reply(&wire.InitProducerResponse{Producer: id}, err) })
+}
+
+// InitProducer returns the id for a producer without transactions.
+func (c *Call) InitProducer() (wire.ProducerID, error) {
+	if !c.who.May(wire.OpIdempotentWrite, cluster, "") && !c.services.Security.MayWriteSomeTopic(c.who) {
+		if err := c.need("producer.init-kafka", cluster, ""); err != nil {
+			return wire.NoProducer, err
+		}
+	}
+	return await(c, c.services.Topics.NewProducer)
 }
 
 // cancelDelay counts its records, because programs cancel as often as they schedule,

@@ -54,7 +54,7 @@ var topicOps = []*Operation{
 		command: on(func(c *check, cmd coord.AlterDefaults) {
 			c.audit(cluster, "", "%s", formatSettings(0, cmd.Set, cmd.Unset))
 		})},
-	{Name: "topic.delete", Needs: Rights{Topic: remove}, Note: deletionNote, Audit: "topic.delete",
+	{Name: "topic.delete", Needs: Rights{Topic: remove}, Note: deletionNote + "; [`delete` on the cluster](#rights) covers the topic", Audit: "topic.delete",
 		Kafka: keys{protocol.DeleteTopics}, native: handle(deleteTopic), check: checkedLater,
 		command: on(checkDeletion)},
 	{Name: "topic.undelete", Needs: Rights{Topic: remove}, Audit: "topic.undelete", Level: feature.Administration,
@@ -144,6 +144,11 @@ func createTopic(s *Services, who *admission.Caller, req *wire.CreateTopicReques
 func deleteTopic(s *Services, who *admission.Caller, req *wire.DeleteTopicRequest, reply Reply) {
 	cmd := coord.DeleteTopic{Request: req.Request, ID: req.ID}
 	s.Topics.ChangeAs(who, cmd, func(_ coord.Result, err error) { reply(&wire.DeleteTopicResponse{}, err) })
+}
+
+// AuthorizeDeletionLookup checks the right to learn whether a topic that is to be deleted exists.
+func (c *Call) AuthorizeDeletionLookup(name string) error {
+	return toDelete(describe, name).Check(c.who)
 }
 
 func trim(s *Services, who *admission.Caller, req *wire.TrimRequest, reply Reply) {

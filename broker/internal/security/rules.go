@@ -20,12 +20,23 @@ type Permission struct {
 	Type wire.ResourceType
 	Name string
 	Why  string // for a permission that the caller would not expect to need
+	// OrOnCluster, unless 0, is an operation on the cluster that suffices instead,
+	// provided that no rule denies that operation on the resource.
+	OrOnCluster wire.Op
+}
+
+func (p Permission) coveredByCluster(who *admission.Caller) bool {
+	return p.OrOnCluster != 0 && who.Restricted() &&
+		who.May(p.OrOnCluster, wire.ResourceCluster, "") && !who.Guard.Forbids(who, p.OrOnCluster, p.Type, p.Name)
 }
 
 // Check returns DENIED unless who has the permission. No ACL grants one whose Op is 0.
 func (p Permission) Check(who *admission.Caller) error {
 	if p.Op == 0 && who.Restricted() {
 		return wire.Errorf(wire.CodeDenied, "the request has no access rule for %s", p.Type.Describe(p.Name))
+	}
+	if p.coveredByCluster(who) {
+		return nil
 	}
 	err := who.Authorize(p.Op, p.Type, p.Name)
 	if denial, ok := errors.AsType[*wire.Error](err); ok && p.Why != "" {

@@ -77,6 +77,10 @@ func (g guard) Allows(who *admission.Caller, op wire.Op, t wire.ResourceType, na
 	return g.decide(who, op, t, name).Allowed()
 }
 
+func (g guard) Forbids(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) bool {
+	return g.decide(who, op, t, name).Denial() != nil
+}
+
 func (guard) Deny(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) error {
 	hint := ""
 	if slices.Contains(who.Roles(), wire.RolePrefix+acl.UnknownRoles) {
@@ -88,6 +92,21 @@ func (guard) Deny(who *admission.Caller, op wire.Op, t wire.ResourceType, name s
 // Allows implements admission.Guard.
 func (s *Service) Allows(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) bool {
 	return s.guard.Load().Allows(who, op, t, name)
+}
+
+// Forbids implements admission.Guard.
+func (s *Service) Forbids(who *admission.Caller, op wire.Op, t wire.ResourceType, name string) bool {
+	return s.guard.Load().Forbids(who, op, t, name)
+}
+
+// MayWriteSomeTopic reports whether a restricted caller may write to any topic, which need not exist yet.
+func (s *Service) MayWriteSomeTopic(who *admission.Caller) bool {
+	g := s.guard.Load()
+	if g.policy.AllowsAny(acl.Request{Principal: who.Principal, Roles: who.Roles(), Host: who.Host, Op: wire.OpWrite, Type: wire.ResourceTopic}) {
+		return true
+	}
+	// A group's handlers write to its retry and dead-letter topics without a rule for those.
+	return slices.ContainsFunc(g.image.Topics(), func(t *coord.Topic) bool { return g.Allows(who, wire.OpWrite, wire.ResourceTopic, t.Name) })
 }
 
 // DecidesBy returns the metadata on which Allows rests, which may lag behind the broker's; nil without logins.

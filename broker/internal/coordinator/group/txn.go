@@ -89,7 +89,12 @@ func (s *machine) stage(req *TxnCommit, number int64) error {
 	if len(req.Shares) > 0 {
 		return s.stageShares(req, number)
 	}
-	g, err := s.checkCommit(req.GroupMember, req.Offsets, true)
+	who := req.GroupMember
+	if g := s.groups[who.Group]; who.Generation < 0 && (g == nil || len(g.members) == 0) {
+		// A consumer that assigns its own partitions may have chosen a member id, as librdkafka does.
+		who.Member, who.Instance = "", ""
+	}
+	g, err := s.checkCommit(who, req.Offsets, true)
 	if err != nil {
 		return err
 	}

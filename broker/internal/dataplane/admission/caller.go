@@ -91,6 +91,8 @@ func (who *Caller) count(bytes int, t Traffic) {
 // A Guard makes access decisions.
 type Guard interface {
 	Allows(who *Caller, op wire.Op, t wire.ResourceType, name string) bool
+	// Forbids reports whether a rule denies the operation, rather than none allowing it.
+	Forbids(who *Caller, op wire.Op, t wire.ResourceType, name string) bool
 	// Deny records a denial and returns its error.
 	Deny(who *Caller, op wire.Op, t wire.ResourceType, name string) error
 }

@@ -15,7 +15,7 @@ func (h *groupHandler) offsetCommit(req *protocol.OffsetCommitRequest) *protocol
 	if req.Generation < 0 { // a consumer with assigned partitions, or a tool
 		sender.Member, sender.Instance = "", ""
 	}
-	topics := commit(h.request, req.Topics, func(offsets []wire.GroupOffset) error {
+	topics := commit(h.request, req.Topics, h.authorizeOffsets(req.Group), func(offsets []wire.GroupOffset) error {
 		origin := group.Origin{Connection: h.connection, Closed: h.gone}
 		err := h.ops.CommitOffsets(sender, offsets, origin, h.isTool())
 		if errors.Is(err, wire.CodeGroupNotEmpty) && sender != member { // a member that waits for its first generation keeps its id
@@ -24,6 +24,16 @@ func (h *groupHandler) offsetCommit(req *protocol.OffsetCommitRequest) *protocol
 		return h.staleEpoch(err)
 	})
 	return &protocol.OffsetCommitResponse{Topics: topics}
+}
+
+// authorizeOffsets authorizes a request for a group's offsets. It also logs an empty name,
+// which Kafka accepts there, since the coordinator's refusal reaches the client without its reason.
+func (rq *request) authorizeOffsets(group string) error {
+	err := rq.authorize(onGroup, group)
+	if err == nil && group == "" {
+		rq.logUnserved("the offsets of a group without a name; set group.id")
+	}
+	return err
 }
 
 // javaAdminClient begins the default client.id of Java's Admin.
@@ -62,13 +72,16 @@ func offsetPartition[P any](rq *request, t *protocol.OffsetTopic[P], n int32) (w
 	return rq.partitionByUUID(t.ID, n)
 }
 
-// commit passes the valid offsets to store, and refuses the others one by one.
-func commit[C protocol.Commit | protocol.TxnCommit](rq *request, topics []protocol.OffsetTopic[C], store func([]wire.GroupOffset) error) []protocol.OffsetTopic[protocol.PartitionCode] {
+// commit passes the valid offsets to store, and refuses the others one by one. A denial refuses them all.
+func commit[C protocol.Commit | protocol.TxnCommit](rq *request, topics []protocol.OffsetTopic[C], denial error, store func([]wire.GroupOffset) error) []protocol.OffsetTopic[protocol.PartitionCode] {
 	var offsets []wire.GroupOffset
 	var results []*protocol.PartitionCode
 	out := eachOffset(topics, func(t *protocol.OffsetTopic[C], p C, r *protocol.PartitionCode) {
 		q := protocol.Commit(p)
-		id, err := offsetPartition(rq, t, q.Partition)
+		id, err := wire.PartitionID{}, denial
+		if err == nil {
+			id, err = offsetPartition(rq, t, q.Partition)
+		}
 		if err == nil && len(q.Metadata) > wire.MaxCommitMetadata {
 			err = errorf(protocol.OffsetMetadataTooLarge, "the commit's metadata is too long")
 		}
@@ -113,9 +126,13 @@ func (h *groupHandler) fetchOffsets(req *protocol.GroupOffsetsQuery, stable bool
 		ids = []wire.PartitionID{}
 	}
 	var results []*protocol.Committed
-	var err error
+	denial := h.authorizeOffsets(req.Group)
+	err := denial
 	topics := eachOffset(req.Topics, func(t *protocol.OffsetTopic[int32], partition int32, r *protocol.Committed) {
-		*r = protocol.Committed{Partition: partition, Offset: -1, LeaderEpoch: -1}
+		*r = protocol.Committed{Partition: partition, Offset: -1, LeaderEpoch: -1, Code: groupErrors.code(denial)}
+		if denial != nil {
+			return
+		}
 		switch id, e := offsetPartition(h.request, t, partition); groupErrors.code(e) {
 		case protocol.OK:
 			ids, results = append(ids, id), append(results, r)
@@ -131,8 +148,6 @@ func (h *groupHandler) fetchOffsets(req *protocol.GroupOffsetsQuery, stable bool
 		member := wire.GroupMember{Group: req.Group, Member: req.Member, Generation: req.Epoch}
 		found, err = h.ops.FetchOffsets(member, ids, stable, h.isTool())
 		err = h.staleEpoch(err)
-	} else if denial := h.authorize(onGroup, req.Group); denial != nil { // it is audited whatever else has failed
-		err = denial
 	}
 	for i, r := range results {
 		if err != nil {

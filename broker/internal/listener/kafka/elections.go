@@ -35,7 +35,7 @@ func (h *clusterHandler) electLeaders(req *protocol.ElectLeadersRequest) *protoc
 	}
 	image := h.image()
 	if refusal == nil && req.Topics == nil {
-		forSelected(image, nil, func(topic string, id wire.PartitionID, p *coord.Partition) {
+		h.forSelected(image, nil, func(topic string, id wire.PartitionID, p *coord.Partition) {
 			if needsElection(p, req.Type) {
 				req.Topics = appendToTopic(req.Topics, topic, id.Partition)
 			}
@@ -43,7 +43,7 @@ func (h *clusterHandler) electLeaders(req *protocol.ElectLeadersRequest) *protoc
 	}
 	var elections []election
 	topics := eachPartition(req.Topics, func(topic string, n *int32, r *protocol.PartitionOutcome) {
-		id, p, err := partitionIn(image, topic, *n)
+		id, p, err := h.partitionIn(image, topic, *n)
 		switch err = cmp.Or(refusal, err); {
 		case err != nil:
 		case !needsElection(p, req.Type):
@@ -84,21 +84,4 @@ func (h *clusterHandler) runElections(elections []election, kind int8, timeout t
 			e.outcome.Code, e.outcome.Message = protocol.RequestTimedOut, "the election has begun, but not ended"
 		}
 	}
-}
-
-// maxAdminWait bounds the wait for a change that goes on after its command.
-const maxAdminWait = 20 * time.Second
-
-func adminDeadline(timeout time.Duration) time.Time {
-	return time.Now().Add(min(timeout, maxAdminWait))
-}
-
-// pollUntil reports whether a condition came to hold in time.
-func (h *clusterHandler) pollUntil(deadline time.Time, holds func() bool) bool {
-	for !holds() {
-		if time.Now().After(deadline) || !h.pauseWhileConnected(50*time.Millisecond) {
-			return false
-		}
-	}
-	return true
 }

@@ -23,7 +23,7 @@ func (h *clusterHandler) describeLogDirs(req *protocol.DescribeLogDirsRequest) *
 		return &protocol.DescribeLogDirsResponse{Code: clusterErrors.code(err)}
 	}
 	byDir := map[wire.UUID][]protocol.Topic[protocol.LogDirReplica]{}
-	forSelected(h.image(), req.Topics, func(topic string, id wire.PartitionID, p *coord.Partition) {
+	h.forSelected(h.image(), req.Topics, func(topic string, id wire.PartitionID, p *coord.Partition) {
 		dir, ok := p.Dir(h.node)
 		if !ok {
 			return
@@ -62,7 +62,7 @@ func (h *clusterHandler) alterReplicaLogDirs(req *protocol.AlterReplicaLogDirsRe
 		at := slices.IndexFunc(dirs, func(s ops.LogDir) bool { return absolute(s.Path) == filepath.Clean(d.Path) })
 		resp.Topics = append(resp.Topics, eachPartition(d.Topics, func(topic string, n *int32, r *protocol.PartitionCode) {
 			r.Partition = *n
-			switch id, p, err := partitionIn(h.image(), topic, *n); {
+			switch id, p, err := h.partitionIn(h.image(), topic, *n); {
 			case refusal != nil:
 				r.Code = clusterErrors.code(refusal)
 			case at < 0:

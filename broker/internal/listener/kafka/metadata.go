@@ -123,7 +123,7 @@ func (h *metadataHandler) metadata(req *protocol.MetadataRequest) *protocol.Meta
 			continue
 		}
 		asked[q] = true
-		if t, err := h.findOrCreate(q, h.autoCreate && req.AutoCreate != 0); err != nil {
+		if t, err := h.findOrCreate(q, req.AutoCreate != 0); err != nil {
 			resp.Topics = append(resp.Topics, protocol.TopicMetadata{Code: metadataErrors.code(err), Name: q.Name, ID: q.ID, Operations: noOperations})
 		} else if !seen[t.ID] {
 			topics, seen[t.ID] = append(topics, t), true
@@ -140,16 +140,21 @@ func (h *metadataHandler) metadata(req *protocol.MetadataRequest) *protocol.Meta
 }
 
 func (h *metadataHandler) findOrCreate(q protocol.MetadataQuery, create bool) (*coord.Topic, error) {
-	name, err := h.topicName(q.Name, q.ID)
+	name, err := h.topicName(q.Name, q.ID, func(name string) error { return h.authorize(onTopic, name) })
 	if err != nil {
 		return nil, err
 	}
-	if !wire.ValidName(name) {
-		return nil, wire.CodeInvalidName
-	}
 	t, err := h.topic(name)
-	if !create || kafkaconfig.IsInternalTopic(name) || !errors.Is(err, wire.CodeUnknownTopic) {
+	switch {
+	case !errors.Is(err, wire.CodeUnknownTopic):
 		return t, err
+	case !wire.ValidName(name):
+		return nil, wire.CodeInvalidName
+	case !create || kafkaconfig.IsInternalTopic(name):
+		return nil, err
+	case !h.autoCreate:
+		h.logOnce("auto-create", "the creation of topic "+name+" at its first use; create it, or set kafka-auto-create")
+		return nil, err
 	}
 	if _, err := h.topics.createTopic(&protocol.NewTopic{Name: name, Partitions: -1, Replicas: -1}, false); err != nil && !errors.Is(err, wire.CodeTopicExists) {
 		return nil, err

@@ -10,8 +10,8 @@ import (
 )
 
 // partitionIn finds a partition for a request that is authorized for the whole cluster.
-func partitionIn(image *coord.Image, topic string, n int32) (wire.PartitionID, *coord.Partition, error) {
-	t, err := topicIn(image, topic)
+func (rq *request) partitionIn(image *coord.Image, topic string, n int32) (wire.PartitionID, *coord.Partition, error) {
+	t, err := rq.topicIn(image, topic)
 	if err != nil {
 		return wire.PartitionID{}, nil, err
 	}
@@ -21,7 +21,7 @@ func partitionIn(image *coord.Image, topic string, n int32) (wire.PartitionID, *
 }
 
 // forSelected calls f once for each of the partitions that exists; nil selects all.
-func forSelected(image *coord.Image, topics []protocol.Topic[int32], f func(topic string, id wire.PartitionID, p *coord.Partition)) {
+func (rq *request) forSelected(image *coord.Image, topics []protocol.Topic[int32], f func(topic string, id wire.PartitionID, p *coord.Partition)) {
 	if topics == nil {
 		for _, t := range image.Topics() {
 			for n, p := range t.States {
@@ -32,7 +32,7 @@ func forSelected(image *coord.Image, topics []protocol.Topic[int32], f func(topi
 	seen := map[wire.PartitionID]bool{}
 	for _, t := range topics {
 		for _, n := range t.Partitions {
-			if id, p, err := partitionIn(image, t.Name, n); err == nil && !seen[id] {
+			if id, p, err := rq.partitionIn(image, t.Name, n); err == nil && !seen[id] {
 				seen[id] = true
 				f(t.Name, id, p)
 			}
@@ -83,7 +83,7 @@ func (h *clusterHandler) alterReassignments(req *protocol.AlterReassignmentsRequ
 		done := func(err error) {
 			*r = protocol.PartitionOutcome{Partition: q.Partition, Code: clusterCode(err, protocol.InvalidReplicaAssignment), Message: message(err)}
 		}
-		switch id, p, err := partitionIn(h.image(), topic, q.Partition); {
+		switch id, p, err := h.partitionIn(h.image(), topic, q.Partition); {
 		case refusal != nil || err != nil:
 			done(cmp.Or(refusal, err))
 		case q.Replicas == nil && len(p.Target) == 0:
@@ -107,7 +107,7 @@ func (h *clusterHandler) listReassignments(req *protocol.ListReassignmentsReques
 		return &protocol.ListReassignmentsResponse{Code: clusterErrors.code(err), Message: message(err)}
 	}
 	resp := new(protocol.ListReassignmentsResponse)
-	forSelected(image, req.Topics, func(topic string, id wire.PartitionID, p *coord.Partition) {
+	h.forSelected(image, req.Topics, func(topic string, id wire.PartitionID, p *coord.Partition) {
 		if len(p.Target) == 0 {
 			return
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -35,12 +36,17 @@ func (rq *request) topic(name string) (*coord.Topic, error) {
 	if err := rq.confirm(); err != nil {
 		return nil, err
 	}
-	return topicIn(rq.image(), name)
+	return rq.topicIn(rq.image(), name)
 }
 
-func topicIn(image *coord.Image, name string) (*coord.Topic, error) {
+func (rq *request) topicIn(image *coord.Image, name string) (*coord.Topic, error) {
 	if t := image.Topic(name); t != nil {
 		return t, nil
+	}
+	// The code stays that of a missing topic, which tools that look for these topics expect.
+	if t := image.AnyTopic(name); kafkaconfig.IsInternalTopic(name) || t != nil && t.Internal() {
+		rq.logUnserved("the internal topic " + name)
+		return nil, wire.Errorf(wire.CodeUnknownTopic, "Teralog does not serve the internal topic %s", name)
 	}
 	return nil, wire.Errorf(wire.CodeUnknownTopic, "topic %.249q does not exist", name)
 }
@@ -55,17 +61,23 @@ func invalidIfMisnamed(topic string, err error) error {
 
 var errUnknownID = errorf(protocol.UnknownTopicID, "no topic has this id")
 
-// topicName returns the name that a request gives directly or by UUID.
-func (rq *request) topicName(name string, id [16]byte) (string, error) {
+// errHiddenID replaces a denial, whose message would name the topic.
+var errHiddenID = errorf(protocol.TopicAuthorizationFailed, "the client may not describe the topic with this id")
+
+// topicName returns the name that a request gives directly or by UUID, if authorize accepts it.
+func (rq *request) topicName(name string, id [16]byte, authorize func(name string) error) (string, error) {
 	if name != "" || id == [16]byte{} {
-		return name, nil
+		return name, authorize(name)
 	}
 	if err := rq.confirm(); err != nil {
 		return "", err
 	}
-	t := rq.image().TopicByID(wire.TopicID(binary.BigEndian.Uint64(id[len(uuidPrefix):])))
-	if t == nil || t.Internal() || !rq.caller.May(wire.OpDescribe, onTopic, t.Name) || topicUUID(t.ID) != id {
-		return "", errUnknownID
+	t, err := rq.topicByUUID(id)
+	if err != nil {
+		return "", err
+	}
+	if authorize(t.Name) != nil {
+		return "", errHiddenID
 	}
 	return t.Name, nil
 }
@@ -154,7 +166,7 @@ func (rq *request) currentTopic(name string) (*coord.Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	return topicIn(image, name)
+	return rq.topicIn(image, name)
 }
 
 // resolve returns a response with the errors of the partitions that do not

@@ -1,6 +1,9 @@
 package kafka
 
 import (
+	"errors"
+	"slices"
+
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/tier"
@@ -81,7 +84,7 @@ func (h *offsetHandler) listOffsets(req *protocol.ListOffsetsRequest) *protocol.
 		query := wire.OffsetQuery{Topic: id.Topic, Partition: id.Partition, Epoch: leaderEpoch(q.LeaderEpoch), Kind: wire.AtEventTime, Time: q.Time}
 		if special, ok := specialTimes[q.Time]; ok && h.header.Version >= special.since {
 			query.Kind = special.kind
-		} else if q.Time < 0 || h.header.Version == 0 { // which would ask for the segments before a time
+		} else if !errors.Is(err, wire.CodeDenied) && (q.Time < 0 || h.header.Version == 0) { // version 0 would ask for the segments before a time
 			err = h.notServed(protocol.UnsupportedVersion, "time %d in ListOffsets version %d", q.Time, h.header.Version)
 		}
 		if *r = (protocol.OffsetResult{Partition: q.Partition, Code: readErrors.code(err), Time: -1, Offset: -1, LeaderEpoch: -1}); err == nil {
@@ -157,6 +160,8 @@ func (h *offsetHandler) deleteRecords(req *protocol.DeleteRecordsRequest) *proto
 			trims, results = append(trims, native), append(results, r)
 		}
 	})
+	// A trim is refused within an open transaction, and a busy topic nearly always has one.
+	h.pollUntil(adminDeadline(millis(req.TimeoutMillis)), func() bool { return !slices.ContainsFunc(trims, h.cutsOpenTxn) })
 	err := h.ops.TrimAll(trims, func(i int, resp wire.Message, err error) {
 		results[i].Code = readErrors.code(err)
 		if err == nil {
@@ -167,6 +172,11 @@ func (h *offsetHandler) deleteRecords(req *protocol.DeleteRecordsRequest) *proto
 		return new(protocol.DeleteRecordsResponse) // the connection is being cut, and trims may still write results
 	}
 	return &protocol.DeleteRecordsResponse{Topics: topics}
+}
+
+func (h *offsetHandler) cutsOpenTxn(trim *wire.TrimRequest) bool {
+	v, _, err := h.data.Reader(wire.PartitionID{Topic: trim.Topic, Partition: trim.Partition})
+	return err == nil && trim.Before > v.Stable
 }
 
 func (h *offsetHandler) trimRequest(topic string, q *protocol.PartitionOffset) (*wire.TrimRequest, error) {

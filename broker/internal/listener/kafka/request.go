@@ -83,6 +83,23 @@ func (rq *request) pauseWhileConnected(d time.Duration) bool {
 	return true
 }
 
+// maxAdminWait bounds an administrative request's wait, to less than the time-outs of clients.
+const maxAdminWait = 20 * time.Second
+
+func adminDeadline(timeout time.Duration) time.Time {
+	return time.Now().Add(min(timeout, maxAdminWait))
+}
+
+// pollUntil reports whether a condition came to hold in time.
+func (rq *request) pollUntil(deadline time.Time, holds func() bool) bool {
+	for !holds() {
+		if time.Now().After(deadline) || !rq.pauseWhileConnected(50*time.Millisecond) {
+			return false
+		}
+	}
+	return true
+}
+
 // ask runs the operation of a native request. Authorize it first, so that a denial has
 // Kafka's code for its resource.
 func ask[Response wire.Message](rq *request, req wire.Message) (Response, error) {

@@ -44,14 +44,22 @@ func (h *topicHandler) createTopics(req *protocol.CreateTopicsRequest) *protocol
 			if !req.ValidateOnly {
 				r.ID = topicUUID(t.ID)
 			}
-			r.Partitions, r.Replicas = int32(len(t.States)), int16(len(t.States[0].Replicas))
-			for _, e := range topicConfigs(t, nil) {
-				r.Configs = append(r.Configs, protocol.CreatedConfig{Name: e.Name, Value: e.Value, Source: e.Source})
-			}
+			h.describeCreated(&r, t)
 		}
 		resp.Topics = append(resp.Topics, r)
 	}
 	return resp
+}
+
+func (h *topicHandler) describeCreated(r *protocol.CreatedTopic, t *coord.Topic) {
+	if !h.caller.May(wire.OpDescribeConfigs, onTopic, t.Name) {
+		r.Partitions, r.Replicas, r.ConfigCode = -1, -1, protocol.TopicAuthorizationFailed
+		return
+	}
+	r.Partitions, r.Replicas = int32(len(t.States)), int16(len(t.States[0].Replicas))
+	for _, e := range topicConfigs(t, nil) {
+		r.Configs = append(r.Configs, protocol.CreatedConfig{Name: e.Name, Value: e.Value, Source: e.Source})
+	}
 }
 
 // createTopic returns the topic as it is or would be, or nil if this broker cannot tell.
@@ -158,11 +166,14 @@ func (h *topicHandler) deleteTopic(q *protocol.TopicRef) error {
 	if q.Name != "" && q.ID != [16]byte{} {
 		return errorf(protocol.InvalidRequest, "give the topic's name or its id, not both")
 	}
-	name, err := h.topicName(q.Name, q.ID)
+	if err := h.confirm(); err != nil { // first, so that the newest ACLs apply
+		return err
+	}
+	name, err := h.topicName(q.Name, q.ID, h.ops.AuthorizeDeletionLookup)
 	if err != nil {
 		return err
 	}
-	t, err := h.currentTopic(name)
+	t, err := h.topicIn(h.image(), name)
 	if err != nil {
 		return err
 	}

@@ -48,16 +48,13 @@ func (rq *request) txnCode(err error, firstFencedVersion int16) protocol.Code {
 
 func (rq *request) initProducerID(req *protocol.InitProducerIDRequest) *protocol.InitProducerIDResponse {
 	var p txn.Producer
-	var created *wire.InitProducerResponse
 	var err error
 	if (req.ProducerID == -1) != (req.ProducerEpoch == -1) {
 		err = errorf(protocol.InvalidRequest, "give both the producer id and its epoch, or neither")
 	} else if req.TransactionalID != nil {
 		p = rq.txnProducer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 		p, err = rq.ops.InitTxn(p, millis(req.TimeoutMillis))
-	} else if created, err = ask[*wire.InitProducerResponse](rq, new(wire.InitProducerRequest)); err == nil {
-		p.ID = created.Producer
-	} else if wire.CodeOf(err).Retriable() {
+	} else if p.ID, err = rq.ops.InitProducer(); wire.CodeOf(err).Retriable() {
 		err = wire.CodeCoordinatorLoading // there is no coordinator to look up again
 	}
 	if err != nil {
@@ -67,6 +64,10 @@ func (rq *request) initProducerID(req *protocol.InitProducerIDRequest) *protocol
 }
 
 func (rq *request) addPartitionsToTxn(req *protocol.AddPartitionsToTxnRequest) *protocol.TxnPartitionsResponse {
+	if err := rq.authorize(onTxnID, req.TransactionalID); err != nil {
+		refuse := func(_ string, n *int32, r *protocol.PartitionCode) { r.Partition, r.Code = *n, txnErrors.code(err) }
+		return &protocol.TxnPartitionsResponse{Topics: eachPartition(req.Topics, refuse)}
+	}
 	topics, ids, results, complete := rq.resolve(req.Topics)
 	code := protocol.OperationNotAttempted
 	if complete {
@@ -80,6 +81,9 @@ func (rq *request) addPartitionsToTxn(req *protocol.AddPartitionsToTxnRequest) *
 }
 
 func (rq *request) addOffsetsToTxn(req *protocol.AddOffsetsToTxnRequest) *protocol.TxnResponse {
+	if err := rq.authorize(onTxnID, req.TransactionalID); err != nil {
+		return &protocol.TxnResponse{Code: txnErrors.code(err)}
+	}
 	shard, err := rq.ops.GroupShard(req.Group)
 	if err != nil {
 		return &protocol.TxnResponse{Code: findErrors.code(err)}
@@ -91,7 +95,11 @@ func (rq *request) addOffsetsToTxn(req *protocol.AddOffsetsToTxnRequest) *protoc
 func (rq *request) txnOffsetCommit(req *protocol.TxnOffsetCommitRequest) *protocol.TxnOffsetCommitResponse {
 	p := rq.txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
 	member := wire.GroupMember{Group: req.Group, Member: req.Member, Instance: req.Instance, Generation: req.Generation}
-	topics := commit(rq, req.Topics, func(offsets []wire.GroupOffset) error {
+	denial := rq.authorize(onTxnID, req.TransactionalID)
+	if denial == nil {
+		denial = rq.authorizeOffsets(req.Group)
+	}
+	topics := commit(rq, req.Topics, denial, func(offsets []wire.GroupOffset) error {
 		err := rq.ops.StageOffsets(p, group.TxnCommit{GroupMember: member, Offsets: offsets})
 		if errors.Is(err, wire.CodeInvalidTxnState) {
 			// A time-out may overtake the request, and INVALID_TXN_STATE would shut Kafka Streams down.

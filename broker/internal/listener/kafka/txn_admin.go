@@ -164,7 +164,7 @@ func (rq *request) writeTxnMarkers(req *protocol.WriteTxnMarkersRequest) *protoc
 		code := readErrors.code(rq.abortTransaction(m))
 		topics := eachPartition(m.Topics, func(topic string, n *int32, r *protocol.PartitionCode) {
 			r.Partition, r.Code = *n, code
-			if _, _, err := partitionIn(rq.image(), topic, *n); err != nil && code != protocol.ClusterAuthorizationFailed {
+			if _, _, err := rq.partitionIn(rq.image(), topic, *n); err != nil && code != protocol.ClusterAuthorizationFailed {
 				r.Code = readErrors.code(err)
 			}
 		})
@@ -181,6 +181,6 @@ func (rq *request) abortTransaction(m protocol.TxnMarker) error {
 		return rq.notServed(protocol.InvalidRequest, "commit markers from clients")
 	}
 	named := map[wire.PartitionID]bool{}
-	forSelected(rq.image(), m.Topics, func(_ string, id wire.PartitionID, _ *coord.Partition) { named[id] = true })
+	rq.forSelected(rq.image(), m.Topics, func(_ string, id wire.PartitionID, _ *coord.Partition) { named[id] = true })
 	return rq.ops.AbortProducer(wire.ProducerID(m.ProducerID), m.ProducerEpoch, named)
 }

@@ -19,9 +19,12 @@ func (rq *request) notServed(code protocol.Code, format string, args ...any) err
 }
 
 // logUnserved logs a refusal once for each client name, since clients often hide it.
-func (rq *request) logUnserved(what string) {
+func (rq *request) logUnserved(what string) { rq.logOnce(what, what) }
+
+// logOnce is logUnserved for a kind of refusal whose details must not use up the notices.
+func (rq *request) logOnce(kind, what string) {
 	client := fmt.Sprintf("%.128s", rq.header.ClientID)
-	if rq.unserved.first(client, what, time.Now()) {
+	if rq.unserved.first(client, kind, time.Now()) {
 		rq.log.Warn("a Kafka client asked for something that is not served", "what", what, "client", client, "software", rq.software, "remote", rq.socket.RemoteAddr())
 	}
 }

@@ -83,6 +83,8 @@ func (g *hidingGuard) Allows(_ *admission.Caller, _ wire.Op, t wire.ResourceType
 	return t == wire.ResourceTopic && name != g.hidden
 }
 
+func (*hidingGuard) Forbids(*admission.Caller, wire.Op, wire.ResourceType, string) bool { return false }
+
 func (*hidingGuard) Deny(*admission.Caller, wire.Op, wire.ResourceType, string) error {
 	return wire.CodeDenied
 }

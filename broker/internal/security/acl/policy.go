@@ -214,6 +214,30 @@ func (p *Policy) AnyDenial(q Request) *wire.ACL {
 	return p.among(q, func(x *index) []rule { return x.denials }).Rule
 }
 
+// AllowsAny reports whether q's operation is allowed on some resource of its type. It ignores q.Name.
+func (p *Policy) AllowsAny(q Request) bool {
+	allowedOn := func(name string) bool {
+		named := q
+		named.Name = name
+		return p.match(named).Allowed()
+	}
+	// No rule has a wildcard within a name, so only the rules for every name with that prefix match these.
+	found := allowedOn(wire.Wildcard)
+	p.eachIndex(&q, func(x *index, _ bool) {
+		for prefix := range x.prefixed {
+			if found = found || allowedOn(prefix+wire.Wildcard); found {
+				return
+			}
+		}
+		for name := range x.literal {
+			if found = found || allowedOn(name); found {
+				return
+			}
+		}
+	})
+	return found
+}
+
 func (p *Policy) among(q Request, rules func(*index) []rule) (d Decision) {
 	p.eachIndex(&q, func(x *index, allows bool) { d.apply(rules(x), &q, allows) })
 	return d

@@ -62,6 +62,14 @@ func TestPolicyMatchesBruteForce(t *testing.T) {
 			if outcomes[d.Allowed()]++; d.Allowed() != bruteForce(acls, q) {
 				t.Fatalf("seed %d: %+v: %v", seed, q, d)
 			}
+			if q.Type == wire.ResourceGroup && seed%10 == 0 {
+				allowedOn := func(name string) bool {
+					return bruteForce(acls, Request{q.Principal, q.Roles, q.Host, q.Op, q.Type, name})
+				}
+				if want := slices.ContainsFunc(strings.Fields("a ab abc b z az abz abcz bz"), allowedOn); p.AllowsAny(q) != want {
+					t.Fatalf("seed %d: AllowsAny(%+v) is not %t", seed, q, want)
+				}
+			}
 		}
 	}
 	if min(outcomes[true], outcomes[false]) < 5000 {

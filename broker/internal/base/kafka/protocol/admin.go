@@ -34,6 +34,7 @@ type (
 		Partitions int32           `v:"5+"`
 		Replicas   int16           `v:"5+"`
 		Configs    []CreatedConfig `v:"5+"`
+		ConfigCode Code            `v:"5+" tag:"0"` // why the three fields above are withheld
 	}
 	CreatedConfig struct {
 		Name      string
