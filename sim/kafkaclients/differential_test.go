@@ -24,7 +24,7 @@ var (
 )
 
 const (
-	fixedSeeds        = 500
+	fixedSeeds        = 750
 	parallelSequences = 16 // they mostly wait
 	maxFailures       = 5
 )
@@ -35,6 +35,9 @@ process.roles=broker,controller
 controller.listener.names=CONTROLLER
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
+sasl.enabled.mechanisms=SCRAM-SHA-256
+listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT
 auto.create.topics.enable=false
 controller.quorum.append.linger.ms=0
 group.coordinator.append.linger.ms=0
@@ -60,14 +63,14 @@ log.cleaner.dedupe.buffer.size=4000000
 log.initial.task.delay.ms=1000`
 
 // startComparedKafka starts one broker with Teralog's node id, and with a quorum that takes changes of voters.
-func startComparedKafka(t *testing.T) (addr string) {
+func startComparedKafka(t *testing.T) differential.Listeners {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	c := &cluster{T: t, ctx: ctx}
-	addrs := c.freeAddresses(2)
+	addrs := c.freeAddresses(3)
 	c.seeds = addrs[:1]
 	file := c.file(comparedKafkaSettings, "log.dirs="+t.TempDir(), "controller.quorum.bootstrap.servers="+addrs[1],
-		fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s", addrs[0], addrs[1]))
+		fmt.Sprintf("listeners=PLAINTEXT://%s,CONTROLLER://%s,SASL_PLAINTEXT://%s", addrs[0], addrs[1], addrs[2]))
 	c.run("", "java", c.java("kafka.tools.StorageTool", "format", "--standalone", "-t", "dGVyYWxvZy1jb21wYXJlZA", "-c", file)...)
 	node := exec.Command("java", append([]string{"-Xmx1g"}, c.java("kafka.Kafka", file)...)...)
 	c.background(node)
@@ -77,7 +80,14 @@ func startComparedKafka(t *testing.T) (addr string) {
 		m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client)
 		return err == nil && len(m.Brokers) == 1
 	})
-	return addrs[0]
+	return differential.Listeners{Open: addrs[0], Superuser: differential.Endpoint{Addr: addrs[0]}, Users: addrs[2]}
+}
+
+// startComparedTeralog starts one broker without logins and one with them.
+func startComparedTeralog(t *testing.T) (*cluster, differential.Listeners) {
+	open := startCluster(t, 1)
+	secured := startCluster(t, 1, "--auth", "scram", "--admin-password-file", open.file(password), "--allow-insecure-auth=true").seeds[0]
+	return open, differential.Listeners{Open: open.seeds[0], Superuser: differential.Endpoint{Addr: secured, User: "admin", Password: password}, Users: secured}
 }
 
 // A differ reports the differences of sequences to a test.
@@ -149,8 +159,8 @@ func countFrom(first int64, while func(int64) bool) iter.Seq[int64] {
 // TestDifferential sends the same requests to Kafka and to Teralog; see package differential.
 func TestDifferential(t *testing.T) {
 	require(t, "java", "mvn")
-	ours := startCluster(t, 1)
-	comparison, err := differential.New(startComparedKafka(t), ours.seeds[0])
+	ours, listeners := startComparedTeralog(t)
+	comparison, err := differential.New(startComparedKafka(t), listeners)
 	ours.must(err)
 	d := &differ{Comparison: comparison, t: t}
 	switch {

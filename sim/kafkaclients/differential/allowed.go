@@ -4,8 +4,9 @@ import "strings"
 
 // Patterns for values.
 const (
-	anyError = `[A-Z]+(_[A-Z]+)+`
-	dropped  = `stored:0 closed:true` // a refused write with acks=0
+	anyError    = `[A-Z]+(_[A-Z]+)+`
+	topicDenied = "TOPIC_AUTHORIZATION_FAILED"
+	dropped     = `stored:0 closed:true` // a refused write with acks=0
 )
 
 // Beginnings of examples.
@@ -59,6 +60,33 @@ var allowed = []allowance{
 		example: withTxn2 + "JoinGroup; TxnOffsetCommit v4 producer=txn2; LeaveGroup v2; TxnOffsetCommit v1 member=m1 mistake=unknown-txn partition=1 producer=txn2",
 	},
 
+	// ACLs.
+	{
+		reason:  "A denial overrides every rule that allows. In Kafka, a right on the cluster overrides a topic's denial.",
+		context: `^(Create|Delete)Topics.*acls:.*deny-(all|create|delete)-topic`, kafka: "NONE|TOPIC_ALREADY_EXISTS|UNKNOWN_TOPIC_OR_PARTITION", ours: topicDenied, diverges: true,
+		example: "LogIn; Grant on=cluster; Grant permission=deny; CreateTopics",
+	},
+	{
+		reason:  "Topic ids are easy to guess, so deleting by id needs the same rights as by name.",
+		context: `^DeleteTopics.*by=id.*acls:.*deny-describe-topic`, kafka: "NONE", ours: topicDenied, diverges: true,
+		example: withTopic + "LogIn; Grant; Grant permission=deny operation=describe; DeleteTopics by=id",
+	},
+	{
+		reason:  "A topic's operations include CREATE if the right on the cluster covers it.",
+		context: `acls:.*allow-(all|create)-cluster`, field: `Topics\[.\].AuthorizedOperations$`,
+		example: withTopic + "LogIn; Grant operation=read; Grant on=cluster; Metadata operations=yes",
+	},
+	{
+		reason:  "Listings show only the topics and groups that the client may describe.",
+		context: `^(ListConfigResources|DescribeGroups).*acls:`, field: `ConfigResources\[\w+\]$|ProtocolMetadata$|MemberAssignment$`,
+		example: withTopic + "LogIn; Grant on=cluster; ListConfigResources",
+	},
+	{
+		reason:  "Brokers do not use Kafka's protocol among themselves, so CLUSTER_ACTION allows nothing.",
+		context: `^(OffsetForLeaderEpoch|WriteTxnMarkers).*acls:.*allow-(all|cluster_action)-cluster`, ours: "(TOPIC|CLUSTER)_AUTHORIZATION_FAILED", diverges: true,
+		example: withTopic + "LogIn; Grant on=cluster; OffsetForLeaderEpoch",
+	},
+
 	// The cluster.
 	{
 		reason:  "The manual lists the APIs, versions and features.",
@@ -91,11 +119,6 @@ var allowed = []allowance{
 		reason:  "Teralog accepts more: a cursor may name a topic that the request does not.",
 		context: `^DescribeTopicPartitions.*mistake=foreign-cursor`,
 		example: withTopic + "DescribeTopicPartitions mistake=foreign-cursor",
-	},
-	{
-		reason: "Teralog also lists the settings of Kafka 4.4.",
-		field:  `Configs\[(errors.deadletterqueue|max.decompressed|remote.copy.lag)[a-z.]+\]$`, kafka: "absent",
-		example: withTopic,
 	},
 	{
 		reason: "Both protocols share a topic's defaults: flushes within a second, batches of 1 MiB, and any timestamp.",
@@ -212,7 +235,7 @@ var allowed = []allowance{
 		example: "CreateTopics policy=compact; InitProducerID; TxnProduce; EndTxn; Compact; Fetch",
 	},
 	{
-		reason:  "A transaction is read whole or not at all, so an open one cannot be trimmed.",
+		reason:  "A transaction is read whole or not at all, so a trim waits for an open one, and is refused if that outlasts the request.",
 		context: `^DeleteRecords.*open-txn`, kafka: "NONE", ours: "OFFSET_OUT_OF_RANGE", diverges: true,
 		example: withTxn2 + "TxnProduce producer=txn2; DeleteRecords before=end",
 	},
@@ -334,11 +357,6 @@ var allowed = []allowance{
 		reason:  "A member whose group is gone joins again. Java gives up on Kafka's error from version 9.",
 		context: `OffsetCommit.*(mistake=unknown-group|group:missing)`, kafka: "ILLEGAL_GENERATION|GROUP_ID_NOT_FOUND", ours: "UNKNOWN_MEMBER_ID",
 		example: withGroup + "OffsetCommit member=m1 mistake=unknown-group",
-	},
-	{
-		reason:  "A member that its group does not know is fenced. Kafka lets one without a generation commit to an empty group in a transaction.",
-		context: `^TxnOffsetCommit.*member=m.*(mistake=unknown-group|group:(missing|\w+/Empty))`, kafka: "NONE", ours: "UNKNOWN_MEMBER_ID", diverges: true,
-		example: withTxn2 + "JoinGroup; JoinGroup v6 member=m2; TxnOffsetCommit v5 member=m2 mistake=unknown-group producer=txn2",
 	},
 	{
 		reason:  "A stable fetch never takes a partition with a pending commit for one without an offset.",

@@ -97,7 +97,7 @@ func addRaftVoter(s *side) {
 	s.send(&kmsg.AddRaftVoterRequest{ClusterID: unless(s, nil, "other-cluster", new("other")), TimeoutMillis: 1000, VoterID: 1, VoterDirectoryID: [16]byte{1}, Listeners: listeners})
 }
 
-func (s *side) port() uint16 { return netip.MustParseAddrPort(s.client.addr).Port() }
+func (s *side) port() uint16 { return netip.MustParseAddrPort(s.client.Addr).Port() }
 
 // removeRaftVoter removes a broker that does not exist.
 func removeRaftVoter(s *side) {
@@ -106,7 +106,12 @@ func removeRaftVoter(s *side) {
 
 // updateFeatures asks for the version in force, or for one that must be refused.
 func updateFeatures(s *side) {
-	level := map[string]int16{"transaction.version": 2, "group.version": 1, "share.version": 1}[s.arg("feature")]
+	var level int16 // Kafka has a later share.version
+	for _, f := range check[*kmsg.ApiVersionsResponse](s, &kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1.0"}).FinalizedFeatures {
+		if f.Name == s.arg("feature") {
+			level = f.MaxVersionLevel
+		}
+	}
 	const upgrade = 1
 	update := kmsg.UpdateFeaturesRequestFeatureUpdate{
 		Feature:         unless(s, s.arg("feature"), "unknown-feature", "other.version"),

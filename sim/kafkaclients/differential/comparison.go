@@ -15,7 +15,7 @@ import (
 
 // A Comparison runs sequences against two brokers. Its methods may be called concurrently.
 type Comparison struct {
-	kafka, teralog string // addresses
+	kafka, teralog Listeners
 	apis           map[int16]kmsg.ApiVersionsResponseApiKey
 	id             string
 	runs           atomic.Int64
@@ -32,22 +32,31 @@ type Stats struct {
 	Unrepeatable     []string // differences that did not recur
 }
 
-// New takes the addresses of the brokers' plain listeners.
-func New(kafka, teralog string) (*Comparison, error) {
+// Listeners are the ways into one side of a comparison.
+type Listeners struct {
+	Open string // the address of a broker that allows everything without a login
+	// Sequences with LogIn use a broker that enforces ACLs, which may be another one.
+	Superuser Endpoint
+	Users     string // its address for SCRAM logins
+}
+
+// New returns once the brokers have loaded their coordinators.
+func New(kafka, teralog Listeners) (*Comparison, error) {
 	c := &Comparison{
 		kafka: kafka, teralog: teralog, id: strconv.FormatInt(time.Now().UnixMilli(), 36),
 		apis: map[int16]kmsg.ApiVersionsResponseApiKey{}, sent: map[apiVersion]bool{},
 	}
-	first := conn{addr: teralog}
+	first := conn{Endpoint: Endpoint{Addr: teralog.Open}}
 	defer first.close()
 	resp, err := first.roundTrip(new(kmsg.ApiVersionsRequest))
 	if err != nil {
-		return nil, fmt.Errorf("ask %s for its versions: %w", teralog, err)
+		return nil, fmt.Errorf("ask %s for its versions: %w", teralog.Open, err)
 	}
 	for _, api := range resp.(*kmsg.ApiVersionsResponse).ApiKeys {
 		c.apis[api.ApiKey] = api
 	}
 	c.run(mustParse(warmUp), slowGrace)
+	c.run(mustParse(warmUp+"; LogIn"), slowGrace)
 	return c, nil
 }
 
@@ -91,12 +100,15 @@ const (
 // recordAge is how far in the past the timestamps of records begin.
 const recordAge = 30 * time.Minute
 
-func (c *Comparison) newSides(grace time.Duration) (kafka, ours *side) {
+func (c *Comparison) newSides(restricted bool, grace time.Duration) (kafka, ours *side) {
 	prefix, start := fmt.Sprintf("seq%s-%07d-", c.id, c.runs.Add(1)), time.Now().Add(-recordAge).UnixMilli()
-	newSide := func(addr string) *side {
-		idle := conn{addr: addr, clientID: "client"}
+	newSide := func(l Listeners) *side {
+		idle := conn{Endpoint: Endpoint{Addr: l.Open}, clientID: "client"}
+		if restricted {
+			idle.Endpoint = l.Superuser
+		}
 		return &side{
-			apis: c.apis, isKafka: addr == c.kafka, prefix: prefix, start: start, grace: grace,
+			apis: c.apis, isKafka: l == c.kafka, prefix: prefix, start: start, grace: grace, loginAddr: l.Users,
 			client: idle, fetcher: idle, checker: idle,
 			aliases: map[string]string{}, topics: map[string]*topic{}, producers: map[string]*producer{}, members: map[string]*member{},
 		}
@@ -105,7 +117,7 @@ func (c *Comparison) newSides(grace time.Duration) (kafka, ours *side) {
 }
 
 func (c *Comparison) run(q Sequence, grace time.Duration) result {
-	kafka, ours := c.newSides(grace)
+	kafka, ours := c.newSides(q.restricted(), grace)
 	defer together(kafka.cleanUp, ours.cleanUp)
 	r := result{allowed: map[*allowance]bool{}}
 	for i, next := range q {

@@ -17,6 +17,11 @@
 // is compared as the number of records below it. The markers of transactions,
 // which also take offsets, are counted separately.
 //
+// Clients may do everything until the step LogIn. From then on they are a user who
+// has only the ACLs that the steps Grant and Revoke leave it:
+//
+//	CreateTopics; LogIn; Grant; Grant permission=deny operation=describe; DeleteTopics
+//
 // Sequences run in parallel, each with its own names. Kafka applies many changes
 // after its response, so actions wait for them. A difference counts only if it
 // recurs when the sequence is repeated more slowly.

@@ -2,6 +2,7 @@ package differential
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 )
 
@@ -55,16 +56,36 @@ var themes = []theme{
 	{twoTopics, onCluster + onConfigs},
 }
 
+// startingGrants let a restricted client get far enough to meet the other rules.
+var startingGrants = []string{"", "Grant; Grant on=group; Grant on=txn", "Grant; Grant on=group; Grant on=txn; Grant on=cluster"}
+
 const drawnSteps = 30
 
-// Generate returns the sequence of a seed.
+// Generate returns the sequence of a seed. In every third round of the themes, the
+// clients are restricted by random ACLs, which change now and then.
 func (c *Comparison) Generate(seed uint64) Sequence {
 	r := rand.New(rand.NewPCG(seed, 0))
 	t := themes[seed%uint64(len(themes))]
 	q := mustParse(t.prelude)
 	mistakeOneIn := 2 + r.IntN(6)
+	names := strings.Fields(t.actions)
+	restricted := seed/uint64(len(themes))%3 == 2
+	if restricted {
+		q = append(q, mustParse("LogIn; "+pick(r, startingGrants))...)
+		for range r.IntN(8) {
+			q = append(q, c.drawStep(r, actions["Grant"], mistakeOneIn))
+		}
+		names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, "SASL") })
+	}
 	for range drawnSteps {
-		q = append(q, c.drawStep(r, actions[pick(r, strings.Fields(t.actions))], mistakeOneIn))
+		if restricted && r.IntN(4) == 0 {
+			q = append(q, c.drawStep(r, actions[pick(r, []string{"Grant", "Grant", "Revoke"})], mistakeOneIn))
+		}
+		next := c.drawStep(r, actions[pick(r, names)], mistakeOneIn)
+		if restricted && !slices.Contains(accessMistakes, next.args["mistake"]) {
+			delete(next.args, "mistake")
+		}
+		q = append(q, next)
 	}
 	return q
 }

@@ -61,7 +61,7 @@ func (s *side) groupName() string {
 func (s *side) member() *member {
 	name := s.arg("member")
 	if s.members[name] == nil {
-		s.members[name] = &member{name: name, credential: credential{epoch: -1}, conn: conn{addr: s.client.addr, clientID: s.prefix + name}}
+		s.members[name] = &member{name: name, credential: credential{epoch: -1}, conn: conn{Endpoint: s.client.Endpoint, clientID: s.prefix + name}}
 	}
 	return s.members[name]
 }

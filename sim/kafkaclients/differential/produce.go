@@ -166,7 +166,7 @@ func (t *topic) noteRecords(partition int32, first, end int64) {
 func (s *side) writeSilently(req *kmsg.ProduceRequest) {
 	t, partition := s.target(), s.partition()
 	before := s.offsetAt(t, partition, latest, readUncommitted)
-	c := conn{addr: s.client.addr, clientID: s.client.clientID}
+	c := conn{Endpoint: s.client.Endpoint, clientID: s.client.clientID}
 	defer c.close()
 	err := c.write(req)
 	for i := 0; i < 2 && err == nil; i++ {

@@ -227,7 +227,8 @@ func deleteRecords(s *side) {
 	t, partition := s.target(), s.partition()
 	q := kmsg.DeleteRecordsRequestTopicPartition{Partition: partition, Offset: s.offsetOf(s.arg("before"))}
 	topics := []kmsg.DeleteRecordsRequestTopic{{Topic: t.name, Partitions: repeated(s, q)}}
-	resp := ask[*kmsg.DeleteRecordsResponse](s, &kmsg.DeleteRecordsRequest{Topics: topics, TimeoutMillis: timeoutMillis})
+	const waitMillis = 1000 // Teralog waits this long for an open transaction
+	resp := ask[*kmsg.DeleteRecordsResponse](s, &kmsg.DeleteRecordsRequest{Topics: topics, TimeoutMillis: waitMillis})
 	r := &resp.Topics[0].Partitions[0]
 	r.LowWatermark = t.position(partition, r.LowWatermark)
 	t.trimmed = t.trimmed || r.LowWatermark > 0

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Every ACL, user and quota belongs to a user of the sequence, who never connects.
+// Every ACL, user and quota of these actions belongs to a user of the sequence, who never connects.
 const (
 	userParam      = "user=u1|u1|u2 "
 	aclParams      = userParam + "resource=topic|topic|group|txn name=a|ab host=any|any|10.0.0.1 "
@@ -33,16 +33,19 @@ var securityActions = []action{
 	{"SASLAuthenticate", "", "", func(s *side) { s.send(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00u\x00p")}) }},
 }
 
+var aclResources = map[string]kmsg.ACLResourceType{
+	"topic": kmsg.ACLResourceTypeTopic, "group": kmsg.ACLResourceTypeGroup, "txn": kmsg.ACLResourceTypeTransactionalId, "cluster": kmsg.ACLResourceTypeCluster,
+}
+
 func (s *side) user() string { return unless(s, s.prefix+s.arg("user"), "empty-name", "") }
 
 // acl returns the step's ACL, as a filter.
 func (s *side) acl() kmsg.DeleteACLsRequestFilter {
-	types := map[string]kmsg.ACLResourceType{"topic": kmsg.ACLResourceTypeTopic, "group": kmsg.ACLResourceTypeGroup, "txn": kmsg.ACLResourceTypeTransactionalId}
 	pattern, _ := kmsg.ParseACLResourcePatternType(s.arg("pattern"))
 	operation, _ := kmsg.ParseACLOperation(s.arg("operation"))
 	permission, _ := kmsg.ParseACLPermissionType(s.arg("permission"))
 	return kmsg.DeleteACLsRequestFilter{
-		ResourceType: unless(s, types[s.arg("resource")], "unknown-type", 0), ResourceName: new(s.prefix + s.arg("name")),
+		ResourceType: unless(s, aclResources[s.arg("resource")], "unknown-type", 0), ResourceName: new(s.prefix + s.arg("name")),
 		ResourcePatternType: unless(s, pattern, "unknown-pattern", 0), Operation: unless(s, operation, "unknown-operation", 0), PermissionType: permission,
 		Principal: new("User:" + s.prefix + s.arg("user")), Host: new(strings.Replace(s.arg("host"), "any", "*", 1)),
 	}
@@ -112,7 +115,7 @@ func alterUsers(s *side) {
 
 func describeUsers(s *side) {
 	req := new(kmsg.DescribeUserSCRAMCredentialsRequest)
-	if !s.flag("all") {
+	if !s.flag("all") || s.loggedIn { // Kafka does not respond when it denies the list of all
 		req.Users = repeated(s, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: s.user()})
 	}
 	resp := ask[*kmsg.DescribeUserSCRAMCredentialsResponse](s, req)

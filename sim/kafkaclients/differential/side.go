@@ -17,6 +17,10 @@ type side struct {
 	start   int64         // the earliest timestamp of a record, in Unix milliseconds
 	grace   time.Duration // for a broker to do what no response confirms
 
+	loginAddr string // for the restricted user
+	loggedIn  bool
+	grants    []granted
+
 	client  conn // for the compared requests
 	fetcher conn // for those of the fetch session
 	checker conn // for those that only wait for a state, or clean up
@@ -216,7 +220,7 @@ func (s *side) change(req kmsg.Request) {
 
 // cleanUp removes what would slow the broker down in a long run.
 func (s *side) cleanUp() {
-	for _, f := range []func(*side){endFetchSession, removeMembers, removeSecurity, removeTopics} {
+	for _, f := range []func(*side){endFetchSession, removeMembers, removeSecurity, removeTopics, removeAccess} {
 		s.take(step{action: &action{run: f}, version: highestVersion})
 	}
 	s.client.close()

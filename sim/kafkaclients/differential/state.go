@@ -15,6 +15,7 @@ import (
 //	open-txn       any producer has a transaction open
 //	new-topics     the step's member joins with other topics than before
 //	group:STATE    the group's type, state and size
+//	acls:LABELS    the clients are restricted, to ACLs such as allow-all-topic,deny-read-group
 func (s *side) state(next step) string {
 	has := func(param string) bool { return next.action.values(param) != nil }
 	var words []string
@@ -40,6 +41,13 @@ func (s *side) state(next step) string {
 	}
 	if has("member") || s.group != "" {
 		words = append(words, "group:"+cmp.Or(s.group, "missing/0"))
+	}
+	if s.loggedIn {
+		var labels []string
+		for _, g := range s.grants {
+			labels = append(labels, g.label)
+		}
+		words = append(words, "acls:"+strings.Join(labels, ","))
 	}
 	return strings.Join(words, " ")
 }

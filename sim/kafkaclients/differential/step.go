@@ -24,7 +24,7 @@ var actions = map[string]*action{}
 func init() {
 	subjects := [][]action{
 		topicActions, configActions, produceActions, compactionActions, readActions, txnActions, offsetActions,
-		classicActions, consumerActions, shareActions, securityActions, clusterActions,
+		classicActions, consumerActions, shareActions, securityActions, accessActions, clusterActions,
 	}
 	for _, a := range slices.Concat(subjects...) {
 		actions[a.name] = &a
