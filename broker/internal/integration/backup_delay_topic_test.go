@@ -1,6 +1,8 @@
 package integration
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -8,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -66,4 +69,73 @@ func TestBackupKeepsCancellations(t *testing.T) {
 		time.Sleep(time.Minute)
 		other.want("t", 0, 2)
 	})
+}
+
+// setTimeouts writes 20 time-outs a second to the delay topic "later", and cancels the odd ones a second afterwards.
+// It returns the keys that must be delivered to "t". Batching leaves the last writes in the delay topic.
+func (r *backupRig) setTimeouts(delay string) (uncancelled []string) {
+	r.topic("t")
+	r.topic("later", "delay.target=t")
+	const timeouts, lag = 80, 20
+	for i := range timeouts + lag {
+		if i < timeouts {
+			record := keyed("later", i)
+			record.Headers = []wire.Header{{Key: []byte("delay"), Value: []byte(delay)}}
+			must(r.p.Produce(r.ctx, record))
+		}
+		if old := i - lag; old >= 0 && old%2 == 1 {
+			must(r.p.Produce(r.ctx, client.Record{Topic: "later", Pinned: true, Key: fmt.Append(nil, old)}))
+		} else if old >= 0 {
+			uncancelled = append(uncancelled, fmt.Sprint(old))
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+	return uncancelled
+}
+
+func (r *backupRig) wantKeys(topic string, want []string) {
+	r.t.Helper()
+	if got, _, err := r.read(topic); err != nil || !slices.Equal(got, want) {
+		r.t.Errorf("%s has %v, %v; want %v", topic, got, err, want)
+	}
+}
+
+func (r *backupRig) stopAll() {
+	r.c.Close()
+	for n := range r.Addrs() {
+		r.Kill(n + 1)
+	}
+}
+
+func TestRestoreAfterTimeoutsAreDue(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		withBackupRig(t, 3, func(r *backupRig) {
+			want := r.setTimeouts("1m")
+			backup := r.backUp()
+			r.stopAll()
+			time.Sleep(90 * time.Second)
+
+			other := newBackupRig(r.t, nodes, r.store)
+			other.wait(other.restoreAll(backup.ID))
+			time.Sleep(5 * time.Second)
+			other.wantKeys("t", want)
+		})
+	}
+}
+
+// Disk snapshots that are put back look like such an outage.
+func TestOutageCountsTowardsTimeouts(t *testing.T) {
+	testenv.Medium(t)
+	for _, outage := range []time.Duration{90 * time.Second, time.Hour} {
+		withBackupRig(t, 3, func(r *backupRig) {
+			want := r.setTimeouts("1m")
+			r.stopAll()
+			time.Sleep(outage)
+
+			r.Restart(1, 2, 3)
+			r.connect(client.Options{})
+			time.Sleep(15 * time.Second)
+			r.wantKeys("t", want)
+		})
+	}
 }

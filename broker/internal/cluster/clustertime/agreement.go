@@ -267,6 +267,9 @@ func (a *agreement) maybeSettle(now mem.Now, minPeers int) bool {
 	}
 	a.gaps = a.update(now)
 	a.settled, a.steps.started = true, a.continued(now)
+	if a.steps.steadySince != 0 { // until now, the time was provisional
+		a.steps.steadySince = a.steps.started
+	}
 	return true
 }
 

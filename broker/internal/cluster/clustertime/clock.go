@@ -56,7 +56,7 @@ func (c *Clock) DelayStart(accepted int64) (start int64, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	a := &c.agreement
-	if a.peers > 0 { // a single broker takes each step at once
+	if a.peers > 0 && !a.steps.wasSteady(accepted) { // a single broker takes each step at once
 		accepted = max(a.steps.skipGaps(accepted, a.gaps), a.steps.skipStart(accepted))
 	}
 	return a.steps.delayStart(now.Mono, accepted)

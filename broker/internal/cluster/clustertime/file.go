@@ -26,10 +26,13 @@ const (
 
 // A state is the content of the file, which older versions ignore.
 //
-//	| crc32 u32 | time i64 | correction i64 | count u32 | (from i64 | to i64)… |
+//	| crc32 u32 | time i64 | correction i64 | count u32 | (from i64 | to i64)… | steadySince i64 |
+//
+// The last field is optional.
 type state struct {
 	time, correction int64
 	gaps             []mem.Gap
+	steadySince      int64 // see steps
 }
 
 func (s state) encode() []byte {
@@ -37,6 +40,7 @@ func (s state) encode() []byte {
 	for _, g := range s.gaps {
 		body = wire.Append64(wire.Append64(body, g.From), g.To)
 	}
+	body = wire.Append64(body, s.steadySince)
 	return append(wire.Append32(nil, crc32.ChecksumIEEE(body)), body...)
 }
 
@@ -48,6 +52,9 @@ func decode(b []byte) (s state, err error) {
 	s.time, s.correction = r.I64(), r.I64()
 	for range r.Count(16) {
 		s.gaps = append(s.gaps, mem.Gap{From: r.I64(), To: r.I64()})
+	}
+	if r.Left() > 0 {
+		s.steadySince = r.I64()
 	}
 	return s, r.Err()
 }
@@ -79,8 +86,19 @@ func (c *Clock) Load(dirs []*storage.Dir) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.agreement.stored, c.agreement.gaps, c.agreement.noFile = s.time, s.gaps, noFile
+	run := &c.agreement.steps.lastRun
+	run.from, run.stored, run.to = s.steadySince, s.time, s.time
 	c.update()
 	return err
+}
+
+// RanUntil says that the logs held an append of that time when the broker started. Since a sign of a step
+// is stored at once, the previous run has seen none until then.
+func (c *Clock) RanUntil(lastAppend int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	run := &c.agreement.steps.lastRun
+	run.to = max(run.to, min(lastAppend, run.stored+minGapMillis)) // a mirror's append times are another cluster's
 }
 
 // LastAppend returns the newest append time that the directories held when they were opened, or 0.
@@ -130,13 +148,14 @@ func (c *Clock) unsaved() (s state, due bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	a, now := &c.agreement, c.update()
-	s = state{cmp.Or(a.setBack, a.continued(now)), a.correction, a.gaps}
+	s = state{cmp.Or(a.setBack, a.continued(now)), a.correction, a.gaps, a.steps.steadySince}
 	if a.doubt != (mem.Gap{}) {
 		s.time = min(s.time, a.doubt.From) // the next start finds it again
 	}
 	a.stored = max(a.stored, s.time) // even a write that fails may take effect
 	moved := max(distance(s.time, c.saved.time), distance(s.correction, c.saved.correction))
-	return s, a.setBack != 0 || moved >= SaveInterval.Milliseconds() || !slices.Equal(s.gaps, c.saved.gaps)
+	changed := s.steadySince != c.saved.steadySince || !slices.Equal(s.gaps, c.saved.gaps)
+	return s, a.setBack != 0 || moved >= SaveInterval.Milliseconds() || changed
 }
 
 // Estimate returns the cluster time for a command that works on a stopped broker's first

@@ -23,6 +23,12 @@ const (
 type steps struct {
 	started int64 // the cluster time at which this broker settled; 0 after a step back
 
+	// steadySince is the cluster time from which this broker has seen no sign of a step, or 0.
+	steadySince int64
+	// lastRun is that span of its previous run, inclusive. Timestamps in it lack no step. The file shows
+	// the run up to stored, and the logs may show it further.
+	lastRun struct{ from, stored, to int64 }
+
 	// The last step of any machine:
 	origin    int64         // its new time at Mono 0
 	waitUntil time.Duration // when a majority suffices for it
@@ -77,6 +83,7 @@ func (s *steps) update(now mem.Now, t *tally, before, wall int64) {
 		}
 	case by < -toleranceMillis:
 		s.taken.to, s.started = 0, 0 // those timestamps will be used again
+		s.lastRun.from = 0
 	}
 	if len(t.machines) > 1 && distance(t.median(), wall) <= minGapMillis {
 		s.waiting = false
@@ -92,6 +99,16 @@ func (s *steps) update(now mem.Now, t *tally, before, wall int64) {
 	if s.lead == 0 && now.Mono >= s.nextDoubt {
 		s.since = 0
 	}
+	if s.since != 0 || s.waiting || distance(wall, before) > toleranceMillis {
+		s.steadySince = 0
+	} else if s.steadySince == 0 {
+		s.steadySince = wall
+	}
+}
+
+// wasSteady reports whether this broker's previous run has seen that a timestamp lacks no step.
+func (s *steps) wasSteady(accepted int64) bool {
+	return s.lastRun.from != 0 && s.lastRun.from <= accepted && accepted <= s.lastRun.to
 }
 
 // skipGaps moves a timestamp past the gaps that it closely precedes, except for that of s.taken. Such a

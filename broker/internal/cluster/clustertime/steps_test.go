@@ -251,6 +251,33 @@ func TestDelayThatIsReadAfterARestart(t *testing.T) {
 	}
 }
 
+func TestOutageWithoutAStepMovesNoDelay(t *testing.T) {
+	for _, outage := range []time.Duration{time.Minute, night} {
+		r := newSystemRig(t, 3)
+		r.run(SaveInterval / 2)
+		accepted := r.wall()
+		r.elapsed += outage
+		r.start(r.machines...)
+		for _, m := range r.machines {
+			m.RanUntil(accepted)
+		}
+		r.wantStart("while the brokers ran", accepted, 0)
+		r.wantNotEarly(accepted+1, outage-time.Millisecond, SaveInterval) // they cannot vouch for it
+	}
+}
+
+func TestStoredStepOutweighsLaterAppends(t *testing.T) {
+	const step = 90 * time.Second
+	r := newSystemRig(t, 3)
+	r.run(time.Minute)
+	r.set(step, r.machines...)
+	accepted := r.machines[0].Now().Wall
+	r.run(time.Second)
+	r.start(r.machines[2])
+	r.machines[2].RanUntil(r.machines[2].Now().Wall)
+	r.wantNotEarly(accepted, step, 5*time.Second)
+}
+
 func TestUnseenStepOfAMajorityWaits(t *testing.T) {
 	r := newSystemRig(t, 3)
 	r.elapsed += 2 * sampleLifetime

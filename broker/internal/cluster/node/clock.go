@@ -33,6 +33,17 @@ func (n *Node) loadClock() {
 	}
 }
 
+// noteLastAppend tells the clock up to when the recovered logs show that the last run has lasted.
+func (n *Node) noteLastAppend() {
+	var latest int64
+	for _, p := range n.set.Partitions() {
+		if v := p.View(); v.Err == nil {
+			latest = max(latest, v.Log.LastAppendTime())
+		}
+	}
+	n.env.Time.RanUntil(latest)
+}
+
 func (n *Node) tickClock() {
 	image := n.Image()
 	peers := len(image.Brokers())

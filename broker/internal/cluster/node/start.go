@@ -102,7 +102,7 @@ func (n *Node) openMetadata() (err error) {
 		Node: c.ID, Dirs: n.dirs.Spaces, MaxHosted: c.MaxFiles.maxReplicas(), Clock: n.env.Clock, Log: n.env.Log,
 		SnapshotEvery: c.SnapshotEvery, Level: c.Level, Authorize: c.AuthorizeCommand, Random: random,
 		ClockSettled: n.env.Time.Settled, EvacuationDelay: EvacuationDelay,
-		NewTopicID: func() wire.TopicID { return wire.TopicID(random()) }, // coord rejects unusable ids
+		NewTopicID:  func() wire.TopicID { return wire.TopicID(random()) }, // coord rejects unusable ids
 		OnImage: func(_, _ *coord.Image) {
 			if n.reconciler != nil {
 				n.reconciler.Wake()
@@ -247,6 +247,7 @@ func (n *Node) openReplicas() error {
 	case n.dirs.noneLeft():
 		return exitcode.With(exitcode.IO, errNoneLeft)
 	}
+	n.noteLastAppend()
 	for c := range n.Image().Changes(before) {
 		reporter{n.env.Events}.possibleLoss(c)
 	}

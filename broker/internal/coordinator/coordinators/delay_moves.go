@@ -34,6 +34,7 @@ func (d *Delays) mirroring(id wire.PartitionID) (m delay.Mirroring) {
 		}
 	}
 	m.Failback, _ = image.Rewind(id)
+	m.Restored = image.ImportEpoch(id.Topic)
 	return m
 }
 

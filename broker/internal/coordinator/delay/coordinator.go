@@ -115,6 +115,14 @@ func (c *Coordinator) delayLead(accepted int64) (int64, error) {
 	return start - accepted, nil
 }
 
+// batchLead is delayLead for a batch of a delay topic. This cluster's clocks say nothing about a restored one.
+func (c *Coordinator) batchLead(b wire.Batch) (int64, error) {
+	if restored := c.config.Mirroring(wire.PartitionID{Topic: b.Topic(), Partition: b.Partition()}).Restored; restored > 0 && b.LeaderEpoch() < restored {
+		return 0, nil
+	}
+	return c.delayLead(b.AppendTime())
+}
+
 // Refresh follows a change of the metadata.
 func (c *Coordinator) Refresh() { c.shards.Refresh() }
 

@@ -39,6 +39,8 @@ func (r Route) key() []byte {
 	return wire.Append64(appendPartition([]byte{intakeKind}, r.Source), r.Target)
 }
 
+func compareRoutes(a, b Route) int { return bytes.Compare(a.key(), b.key()) }
+
 // Topics is what a coordinator knows of delay topics. No method blocks.
 type Topics interface {
 	// Routes lists the routes whose targets belong to a shard.
@@ -79,6 +81,7 @@ type intake struct {
 	cancelling   *stepCancellation // or nil
 	takenUntil   int64             // no untaken record has an earlier append time
 	awaitedUntil time.Duration     // by the target's records that are due later than that
+	resuming     bool              // it has neither caught up nor been refused since the shard started
 	writer       Writer            // as of the last step
 	refused      bool              // its records wait for a right, or for a frozen target
 
@@ -309,6 +312,10 @@ func (s *intakes) received(f *intakeFetch, results []wire.FetchResult, failure e
 			s.setBehind(in, true)
 			continue
 		}
+		if in.resuming && failure == nil && results[i].Code == wire.CodeOK && err != nil && err != errClockStep {
+			in.resuming = false // such a cause can last
+			in.awaitedUntil = min(in.awaitedUntil, now+maxIntakeSilence)
+		}
 		if err == errClockStep {
 			s.setBehind(in, true)
 		}
@@ -369,7 +376,7 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 		return errFull
 	}
 	st.clock, st.now = m.c.config.Clock, m.c.Now().Wall
-	st.cancels, st.delayLead = m.c.marksCancellations(), m.c.delayLead
+	st.cancels, st.delayLead = m.c.marksCancellations(), m.c.batchLead
 	if in.cancelling != nil && in.cancelling.until > st.next.offset {
 		st.until = in.cancelling.until
 	}
@@ -444,7 +451,7 @@ func (s *intakes) sweep(now time.Duration) {
 	if len(missing) == 0 {
 		return
 	}
-	slices.SortFunc(missing, func(a, b Route) int { return bytes.Compare(a.key(), b.key()) })
+	slices.SortFunc(missing, compareRoutes)
 	config.Barrier(func(err error) {
 		s.m.shard.Post(func() {
 			for _, r := range missing {

@@ -415,7 +415,7 @@ func (s *Scan) Add(results []wire.FetchResult) (more bool, _ error) {
 			return false, r.Code
 		}
 		st := step{next: position{from.Offset, from.LastEpoch}, maxBatchBytes: int(s.req.Partitions[i].MaxBatchBytes), cancels: true}
-		st.clock, st.now, st.delayLead = s.c.config.Clock, s.c.Now().Wall, s.c.delayLead
+		st.clock, st.now, st.delayLead = s.c.config.Clock, s.c.Now().Wall, s.c.batchLead
 		if err := st.read(r); err != nil {
 			return false, err
 		}

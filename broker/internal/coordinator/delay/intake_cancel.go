@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -99,15 +100,27 @@ func (s *intakes) cancel(in *intake, st *step) error {
 }
 
 // start has the targets wait for a first fetch, since tombstones may have arrived while the shard had no leader.
+// It goes by the stored positions, because Topics.Routes may lag, and is empty until a restore has ended.
 func (s *intakes) start() {
 	if topics := s.m.c.config.Topics; topics != nil {
-		for _, r := range topics.Routes(s.m.shard.Partition()) {
-			if in := s.all[r]; in != nil {
+		for _, r := range slices.SortedFunc(maps.Keys(s.all), compareRoutes) {
+			if in := s.all[r]; topics.Current(r) {
+				in.resuming = true
+				in.wantedTurn, in.hurriedAt = s.turn+1, s.m.shard.Now().Mono
 				s.setBehind(in, true)
 			}
 		}
 	}
 	s.poll()
+}
+
+// patience returns for how long due records wait for the next progress of an intake that is behind. After a
+// start, the tombstones may be hours older than the due times, and the source's leader may still be loading.
+func (s *intakes) patience(in *intake) time.Duration {
+	if leader, _ := s.m.c.config.Leader(in.Source); in.resuming && leader != wire.NoNode {
+		return urgentWithin
+	}
+	return maxIntakeSilence
 }
 
 // mayCancel reports whether in is about to take a tombstone that preceded the due time of p's head. The target is not frozen.
@@ -117,7 +130,7 @@ func (s *intakes) mayCancel(in *intake, p *page) bool {
 		return false
 	}
 	if in.refused && s.m.c.config.Authorize(cmp.Or(in.writer, p.writer.Value()), in.Target) == nil {
-		in.refused, in.awaitedUntil = false, now+maxIntakeSilence
+		in.refused, in.awaitedUntil = false, now+s.patience(in)
 	}
 	return s.stranded(in, math.MaxInt) || !in.cancelling.overdue(now) && (in.forwarding || now < in.awaitedUntil)
 }
@@ -125,6 +138,7 @@ func (s *intakes) mayCancel(in *intake, p *page) bool {
 // setBehind says whether in has records to take after in.takenUntil.
 func (s *intakes) setBehind(in *intake, behind bool) {
 	m := s.m
+	in.resuming = in.resuming && behind
 	i, ok := m.search(in.TargetPartition())
 	if !ok || !m.c.marksCancellations() {
 		return
@@ -133,7 +147,7 @@ func (s *intakes) setBehind(in *intake, behind bool) {
 	t.behind, in.awaitedUntil = slices.DeleteFunc(t.behind, func(other *intake) bool { return other == in || s.all[other.Route] != other }), 0
 	in.refused = behind && m.frozen(t.id) == errRestoring // the wait begins when the target opens
 	if behind {
-		t.behind, in.awaitedUntil = append(t.behind, in), m.shard.Now().Mono+maxIntakeSilence
+		t.behind, in.awaitedUntil = append(t.behind, in), m.shard.Now().Mono+s.patience(in)
 	}
 	m.unblock(t, errBehind)
 }

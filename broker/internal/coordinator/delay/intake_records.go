@@ -34,8 +34,8 @@ type step struct {
 	firstAppended  int64
 	appendTimes    []int64 // of the entries, by serial
 
-	delayLead   func(accepted int64) (int64, error) // may be nil
-	lead        int64                               // for the current batch
+	delayLead   func(wire.Batch) (int64, error) // may be nil
+	lead        int64                           // for the current batch
 	leadUnknown error
 
 	cancels        bool        // a tombstone is a cancellation, and not undeliverable
@@ -58,7 +58,7 @@ func (s *step) read(r *wire.FetchResult) error {
 			return err
 		}
 		if s.delayLead != nil {
-			s.lead, s.leadUnknown = s.delayLead(b.AppendTime())
+			s.lead, s.leadUnknown = s.delayLead(b)
 		}
 		if !b.Control() && !slices.ContainsFunc(r.Aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) }) {
 			err = b.Records(&decoder, func(rec *wire.Record) error { return s.add(b, rec) })

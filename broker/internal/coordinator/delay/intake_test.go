@@ -24,9 +24,17 @@ type fakeTopic struct {
 
 	followers, lagging int
 	refusal            error // of Admit
+	unlisted           bool  // Routes lags
 }
 
-func (f *fakeTopic) Routes(int32) []Route { return []Route{laterRoute}[:min(f.end, 1)] }
+func (f *fakeTopic) Routes(int32) []Route {
+	if f.unlisted {
+		return nil
+	}
+	return []Route{laterRoute}[:min(f.end, 1)]
+}
+
+func (*fakeTopic) Current(Route) bool { return true }
 
 func (*fakeTopic) Claimed(int32) []wire.PartitionID { return nil }
 
@@ -103,6 +111,24 @@ func TestTombstones(t *testing.T) {
 	}
 }
 
+func TestOverdueRecordsAwaitTheTombstonesAfterAStart(t *testing.T) {
+	f := func(unlisted bool, silence time.Duration) {
+		t.Helper()
+		r := newRig(t)
+		r.produce(timeout("a", "cancelled", 1000), timeout("b", "due", 1000))
+		r.takeAll()
+		r.produce(tombstone("a"))
+		r.topic.unlisted, r.step = unlisted, time.Hour
+		r.Elect()
+		r.wantAfter(silence, 0)
+		r.topic.unlisted = false
+		r.takeAll()
+		r.wantAfter(time.Second, 0, "due")
+	}
+	f(true, 100*time.Millisecond) // as after a restore
+	f(false, 5*time.Second)       // the source's leader is still loading
+}
+
 func TestTombstoneIsUndeliverableBeforeTheUpgrade(t *testing.T) {
 	r := newRig(t)
 	r.level = feature.DelayCancellations - 1
@@ -133,7 +159,7 @@ func TestTimelyTombstoneSurvivesAnOutage(t *testing.T) {
 	r.produce(timeout("d", "last", 0))
 	r.takeAll()
 	r.Elect() // and the delay topic does not respond
-	r.wantAfter(maxIntakeSilence+maxRetryPause, 0, "unpaid", "last")
+	r.wantAfter(urgentWithin+maxRetryPause, 0, "unpaid", "last")
 }
 
 func TestTimelyTombstoneSurvivesASeal(t *testing.T) {

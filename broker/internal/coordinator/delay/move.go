@@ -36,6 +36,7 @@ var (
 type Mirroring struct {
 	Role      coord.MirrorRole
 	Failback  wire.Epoch // the leader epoch that began the latest one; 0: none
+	Restored  wire.Epoch // the first leader epoch after a restore; 0: none
 	Void      Void
 	Promoting bool // the mirror of a copy may be landing
 	Trashed   bool // so its due records wait for an undelete, and are not late

@@ -240,7 +240,7 @@ func (c *Coordinator) Untaken(b Backlog, read func() ([]byte, error)) (u Untaken
 	var es []entry
 	for next, size := (position{offset: b.From}), 0; ; {
 		st := step{next: next, firstSerial: b.FirstSerial, maxBatchBytes: b.MaxBatchBytes, clock: c.config.Clock, now: c.Now().Wall}
-		st.cancels, st.delayLead = b.Cancels, c.delayLead
+		st.cancels, st.delayLead = b.Cancels, c.batchLead
 		for len(committed) > 0 && !st.full() {
 			if err := st.read(&wire.FetchResult{Data: committed[0]}); err != nil {
 				return u, err
