@@ -12,6 +12,8 @@ import (
 )
 
 // A leader applies compression.type on a validator, and in the request's own memory unless the batch grows.
+// A request first waits for a Reservation of what it may need. If its batches outgrow that, it is
+// appended in parts, and each part reuses the memory of the one before once that is acknowledged.
 //
 // A partition recognizes a retry by the CRC of its stored bytes. Those differ if the setting has
 // changed since the original, or if another leader's encoder has written it. The partition then
@@ -30,7 +32,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (e *entry) planCompression(image *coord.Image, batch wire.Batch) {
 	p, config := e.request, &e.topic.Config
 	applies := p.Caller != nil && image.Level() >= feature.LeaderCompression
-	e.sentCRC = batch.RecordsCRC()
+	e.sentCRC, e.sentLength = batch.RecordsCRC(), batch.RecordsLength()
 	e.compressible = applies && !compressed(batch) && batch.RecordsLength() >= minCompressedBytes
 	codec := batch.Codec()
 	if codec == wire.Xerial {
@@ -39,10 +41,33 @@ func (e *entry) planCompression(image *coord.Image, batch wire.Batch) {
 	// Only a listener that compares originals itself recognizes the retry of a converted batch on every leader of this level.
 	convertible := applies && compressed(batch) && p.NameOriginals
 	e.unconverted = (e.compressible || convertible) && !config.KeepsCodecs() && codec != config.Compression
+	if e.unconverted && convertible && config.Compression == wire.None && int64(wire.HeaderSize+e.sentLength) > e.maxConvertedBytes() {
+		e.unconverted = false
+	}
 }
 
-// convert runs on a worker. A batch that would outgrow its partition stays as it was sent, because
-// a refusal would be wrong for the retry of a batch that was stored under another setting.
+// maxConvertedBytes bounds the batch of e after a conversion. One that would be larger stays as it was
+// sent, because a refusal would be wrong for the retry of a batch that was stored under another setting.
+func (e *entry) maxConvertedBytes() int64 {
+	return min(wire.MaxBatchBytes, e.topic.Config.SegmentBytes, e.request.plane.Memory.Max()/2)
+}
+
+// workBytes bounds the memory that a worker needs for the batch of e: while it runs, and until the ack.
+func (e *entry) workBytes() (scratch, kept int64) {
+	batch, records := e.request.Batches[e.index], int64(e.sentLength)
+	switch {
+	case !compressed(batch) || !e.unchecked && !e.unconverted:
+		return 0, 0
+	case !e.unconverted:
+		return records, 0
+	case e.topic.Config.Compression == wire.None:
+		return records, wire.HeaderSize + records
+	}
+	encoded := wire.HeaderSize + records + records/6 + 64 // no codec needs more
+	return records + encoded, encoded
+}
+
+// convert runs on a worker, within the request's reservation.
 func (e *entry) convert() error {
 	p, config := e.request, &e.topic.Config
 	batch := &p.Batches[e.index]
@@ -55,15 +80,13 @@ func (e *entry) convert() error {
 	converted, err := batch.AppendConverted(nil, &p.decoder, config.Compression)
 	size := int64(len(converted))
 	switch {
-	case err != nil || size > min(wire.MaxBatchBytes, config.SegmentBytes, p.plane.Memory.Max()/2):
+	case err != nil || size > e.maxConvertedBytes():
 		return err
 	case size <= e.bytes:
 		*batch = append((*batch)[:0], converted...)
-	case p.plane.Memory.TryTake(size):
-		*batch = converted
-		p.charged += size
 	default:
-		return errMemory
+		e.sent, *batch = *batch, converted
+		p.grown += size
 	}
 	e.bytes = size
 	return nil
@@ -109,6 +132,10 @@ func (e *entry) compareOriginal(f *Fetch, refusal error, end func(storage.Append
 		return
 	}
 	stored = stored[:stored.Len()]
+	if stored.RecordsLength() != e.sentLength { // so no more is decompressed than the request is charged for
+		end(storage.Appended{}, refusal)
+		return
+	}
 	switch records, err := decoder.Section(stored); {
 	case err != nil:
 		end(storage.Appended{}, ErrOriginalUnread)

@@ -72,15 +72,16 @@ type Plane struct {
 	// Remote serves offsets that are no longer on the local disk. It may be nil.
 	Remote Remote
 
-	cpu         *work.Queue
-	validators  *work.Queue
-	watches     *mem.Budget // of all fetch sessions
-	disks       work.PerDir[*disk]
-	catchUpRate atomic.Int64 // the CatchUpRate in force
-	backoff     backoff
-	searchTurn  atomic.Uint64 // rotates the disk that a search reads
-	shards      []shard
-	count       struct {
+	cpu          *work.Queue
+	validators   *work.Queue
+	reservations reservations
+	watches      *mem.Budget // of all fetch sessions
+	disks        work.PerDir[*disk]
+	catchUpRate  atomic.Int64 // the CatchUpRate in force
+	backoff      backoff
+	searchTurn   atomic.Uint64 // rotates the disk that a search reads
+	shards       []shard
+	count        struct {
 		batches, bytes, records, fetched, fetchedRecords mem.Counter
 		referred, sentBack, followerBytes, searched      mem.Counter
 	}
@@ -127,6 +128,7 @@ func New(c Config) *Plane {
 	d.validators = c.Work.NewQueue("a validator", c.Parallelism, maxValidations)
 	d.SetCatchUpRate(c.CatchUpRate)
 	d.Responses = mem.NewBudget(max(c.Memory.Max()/2, 2*maxBufferedBytes))
+	d.reservations.budget = c.Memory
 	d.watches = mem.NewBudget(maxWatches)
 	for _, dir := range c.Dirs {
 		d.AddDir(dir)

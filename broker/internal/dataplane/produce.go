@@ -25,7 +25,7 @@ type Produce struct {
 	Stream  *Stream // orders a connection's requests; nil: no order
 	Acks    int8
 	Timeout time.Duration // 0: none
-	Batches []wire.Batch  // each names its partition, and is compressed and stamped in place, or replaced
+	Batches []wire.Batch  // each names its partition, and is compressed and stamped in place, or replaced until Done
 	Body    *mem.Buf      // holds Batches and is retained as needed; may be nil
 
 	Routing []int32 // as in wire.ProduceRequest
@@ -61,6 +61,10 @@ type Produce struct {
 	writes     []repl.Write  // parallel to entries
 	audit      *produceAudit // nil unless a topic is audited
 	charged    int64         // bytes taken from the memory budget
+	reserved   Reservation   // for decompression, and for converted batches
+	space      int64         // bytes of reserved that converted batches may keep
+	grown      int64         // bytes that those of entries keep
+	later      []*entry      // they wait for the acks of entries, to reuse space
 	pending    atomic.Int32  // unfinished writes, plus one while they are dispatched
 	decoder    wire.Decoder
 	onValidate func()   // bound once
@@ -78,6 +82,8 @@ type entry struct {
 	compressible   bool        // this or another leader may have compressed it, in any attempt
 	unconverted    bool        // a worker has yet to apply compression.type
 	sentCRC        uint32      // of its records as they arrived
+	sentLength     int         // likewise, in bytes once decompressed
+	sent           wire.Batch  // nil unless a larger batch has replaced it
 	partition      *repl.Partition
 	fence          routingFence
 	refusal        error                         // see storage.Rules.Refusal
@@ -122,7 +128,7 @@ func (d *Plane) Produce(p *Produce) {
 		p.Stream = new(Stream)
 	}
 	p.Stream.add(p)
-	p.validateLater()
+	p.reserve()
 }
 
 // admit adds an entry for batch i, or returns a definite error.
@@ -369,15 +375,23 @@ func (e *entry) finish(at storage.Appended, err error) {
 }
 
 func (p *Produce) finishOne(ackedBy *repl.Partition) {
-	if p.pending.Add(-1) == 0 {
-		p.plane.Memory.Give(p.charged)
-		p.countStored()
-		if p.Timed {
-			p.plane.backoff.wrote(p.began.Mono, p.plane.Now().Mono)
-		}
-		p.AckedBy = ackedBy
-		p.complete(nil)
+	if p.pending.Add(-1) != 0 {
+		return
 	}
+	p.countStored()
+	if len(p.later) > 0 {
+		p.clearEntries()
+		p.entries, p.later = p.later, nil
+		p.continueOnWorker()
+		return
+	}
+	p.plane.Memory.Give(p.charged)
+	p.reserved.Release()
+	if p.Timed {
+		p.plane.backoff.wrote(p.began.Mono, p.plane.Now().Mono)
+	}
+	p.AckedBy = ackedBy
+	p.complete(nil)
 }
 
 // countStored adds the acknowledged batches to the metrics, once for each topic.
@@ -398,15 +412,23 @@ func (p *Produce) countStored() {
 	}
 }
 
-func (p *Produce) complete(err error) {
+// clearEntries drops the entries, and the converted batches that they keep.
+func (p *Produce) clearEntries() {
 	for _, e := range p.entries {
+		if e.sent != nil {
+			p.Batches[e.index], e.sent = e.sent, nil
+		}
 		e.partition, e.topic, e.trace, e.audit, e.stored = nil, nil, nil, nil, false
 	}
+	clear(p.writes)
+	p.entries, p.writes, p.grown = p.entries[:0], p.writes[:0], 0
+}
+
+func (p *Produce) complete(err error) {
+	p.clearEntries()
 	if p.audit != nil {
 		p.audit.end()
 		p.audit = nil
 	}
-	clear(p.writes)
-	p.entries, p.writes = p.entries[:0], p.writes[:0]
 	p.Done(err)
 }

@@ -34,19 +34,25 @@ func (s *Stream) add(p *Produce) {
 }
 
 // release marks p as validated and dispatches the validated requests at the
-// head, unless another goroutine is already doing so.
+// head, unless another goroutine is already doing so. A request stays at the
+// head until its last part is dispatched.
 func (s *Stream) release(p *Produce) {
 	s.mu.Lock()
 	p.ready = true
 	for !s.dispatching && s.head != nil && s.head.ready {
-		first, body := s.head, s.head.Body
-		s.head, s.dispatching = first.next, true
+		first, body, whole := s.head, s.head.Body, len(s.head.later) == 0
+		s.dispatching, first.ready = true, false
+		if whole {
+			s.head = first.next
+		}
 		s.mu.Unlock()
 		first.dispatch(nil)
-		if body != nil {
-			body.Release()
+		if whole {
+			if body != nil {
+				body.Release()
+			}
+			s.undispatched.Add(-1)
 		}
-		s.undispatched.Add(-1)
 		s.mu.Lock()
 		s.dispatching = false
 	}

@@ -52,6 +52,22 @@ func (p *Produce) needsWorker() bool {
 	return slices.ContainsFunc(p.entries, func(e *entry) bool { return e.unchecked || e.unconverted })
 }
 
+// reserve calls validateLater once p has the memory that its workers need.
+func (p *Produce) reserve() {
+	var scratch, largest, sum int64
+	for _, e := range p.entries {
+		temporary, kept := e.workBytes()
+		scratch, largest, sum = max(scratch, temporary), max(largest, kept), sum+kept
+	}
+	p.space = min(sum, max(largest, p.plane.Memory.Max()/4))
+	if p.space == 0 && scratch <= MaxUnreservedBytes {
+		p.validateLater()
+	} else if err := p.plane.Reserve(&p.reserved, scratch+p.space, p.validateLater); err != nil {
+		p.rejectAll(err)
+		p.Stream.release(p)
+	}
+}
+
 // validateLater releases p in its stream once its batches are checked and compressed, and its writes announced.
 func (p *Produce) validateLater() {
 	switch gate := p.audit.pendingAnnouncement(); {
@@ -79,6 +95,9 @@ func (p *Produce) validate() {
 	if !p.plane.Work.Guard("record validation", p.validateSome) {
 		p.rejectAll(ErrPanic)
 	}
+	if !p.needsWorker() && len(p.later) == 0 {
+		p.reserved.shrink(p.grown)
+	}
 	p.validateLater()
 }
 
@@ -88,6 +107,11 @@ func (p *Produce) validateSome() {
 		e := p.entries[i]
 		if !e.unchecked && !e.unconverted {
 			continue
+		}
+		if _, kept := e.workBytes(); p.grown+kept > p.space {
+			p.later = slices.Concat(p.entries[i:], p.later)
+			p.entries = slices.Delete(p.entries, i, len(p.entries))
+			return
 		}
 		batch := p.Batches[e.index]
 		bytes += batch.RecordsLength()
@@ -107,8 +131,9 @@ func (p *Produce) validateSome() {
 }
 
 func (p *Produce) rejectAll(err error) {
-	for _, e := range p.entries {
+	for _, e := range slices.Concat(p.entries, p.later) {
 		p.reject(e.index, err)
 	}
-	p.entries = nil
+	p.clearEntries()
+	p.later = nil
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -172,6 +173,44 @@ func TestConvertedBatchMayGrowUpToASegment(t *testing.T) {
 		codecs, _ := c.stored()
 		c.expect(codecs, "[none lz4]")
 	})
+}
+
+func TestConversionsWaitForMemory(t *testing.T) {
+	const batches, size, memory = 12, 3 << 20, 32 << 20
+	f := func(perRequest int) {
+		onCompressedTopic(t, 3, "uncompressed", func(c *compressedTopic) {
+			c.cluster.Kill(c.leader%3 + 1) // no write is acknowledged for some seconds
+			value := strings.Repeat("x", size)
+			for first := 0; first < batches; first += perRequest {
+				var partitions []protocol.ProducePartition
+				for n := range perRequest {
+					partitions = append(partitions, protocol.ProducePartition{Records: compressedBatch(int32(first+n), value, wire.Snappy)})
+				}
+				c.send(newest(protocol.Produce), &protocol.ProduceRequest{Acks: -1, Topics: inTopic(partitions...)})
+			}
+			synctest.Wait()
+			web := anonymous(c.T, c.cluster.Broker(c.leader))
+			if used := web.metric("teralog_request_memory_bytes", ""); used < size || used > memory*0.6 {
+				c.Errorf("%.0f bytes are charged; want a converted batch or more, and space for other requests", used)
+			}
+			for first := 0; first < batches; first += perRequest {
+				for n, r := range receive[protocol.ProduceResponse](c.kafkaClient, newest(protocol.Produce)).Topics[0].Partitions {
+					if r.Code != protocol.OK || r.BaseOffset != int64(first+n) {
+						c.Fatalf("batch %d: %+v", first+n, r)
+					}
+				}
+			}
+			if stored := web.metric("teralog_produce_bytes_total", ""); stored < batches*size {
+				c.Errorf("%.0f bytes are stored, so some batches are still compressed", stored)
+			}
+			synctest.Wait()
+			if used := web.metric("teralog_request_memory_bytes", ""); used >= 1<<20 {
+				c.Errorf("%.0f bytes are still charged", used)
+			}
+		}, func(c *broker.Config, _ *broker.Env) { c.Memory = memory })
+	}
+	f(1)
+	f(batches / 2) // a request outgrows the memory for conversions
 }
 
 // kafka-python and aiokafka decode zstd, and fetch with a version from before it.

@@ -101,8 +101,24 @@ func (d *Delays) Schedule(who *admission.Caller, req *wire.ScheduleRequest, repl
 	d.data.Announce(who, topic, func(err error) { reply(nil, err) }, func(end func()) {
 		d.data.NoteAccess(who, wire.OpWrite, topic, int64(len(req.Batch)), dataplane.Delayed)
 		end()
-		d.coordinator.Schedule(s, func(resp wire.ScheduleResponse, err error) { reply(&resp, err) })
+		d.schedule(s, reply)
 	})
+}
+
+// schedule first reserves the memory for a batch that expands: its decompressed records, and the pages that they become.
+func (d *Delays) schedule(s delay.Schedule, reply func(wire.Message, error)) {
+	var reserved dataplane.Reservation
+	store := func() {
+		d.coordinator.Schedule(s, func(resp wire.ScheduleResponse, err error) {
+			reserved.Release()
+			reply(&resp, err)
+		})
+	}
+	if size := s.Batch.RecordsLength(); s.Batch.Codec() == wire.None || size <= dataplane.MaxUnreservedBytes {
+		store()
+	} else if err := d.data.Reserve(&reserved, 3*int64(size), store); err != nil {
+		reply(nil, err)
+	}
 }
 
 // admit checks the topic's quota and the disk of the target's delay shard.
