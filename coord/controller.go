@@ -30,6 +30,7 @@ type env struct {
 	authorize  func(*Image, string, Command) error
 
 	evacuationDelay time.Duration // see Options
+	ignoresCase     bool          // likewise
 }
 
 // A decision is the outcome of one command: records and a result. It changes

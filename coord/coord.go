@@ -33,6 +33,9 @@ type Options struct {
 	// MaxHosted is how many partitions those directories may hold in all before
 	// topics are refused; 0: as many as there may be.
 	MaxHosted int
+	// IgnoresCase says that the file system of a data directory takes two names that differ only
+	// in case for the same. While this node is the controller, it refuses such pairs of topics.
+	IgnoresCase bool
 	// Clock is read by Run only.
 	Clock *mem.Clock
 	// ClockSettled, if not nil, reports whether peers have had the chance to correct the
@@ -307,7 +310,7 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 	p := proposal{image: c.Image(), block: c.loop.block}
 	e := env{now: now, node: c.o.Node, members: s.Members, maxHosted: c.o.MaxHosted, suspects: c.reportedSuspects(),
 		term: s.Term, random: c.o.Random, space: c.reportedSpace, newTopicID: c.o.NewTopicID, authorize: c.o.Authorize,
-		evacuationDelay: c.o.EvacuationDelay}
+		evacuationDelay: c.o.EvacuationDelay, ignoresCase: c.o.IgnoresCase}
 	tend := c.loop.upkeep.due(p.image, now.Mono) && len(c.queues[brokerPriority].waiting()) == 0 && !c.stops.Load()
 	if tend {
 		if c.maybeChangeVoters(e) {

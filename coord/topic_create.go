@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
@@ -100,12 +101,26 @@ func (c CreateTopic) create(d *decision, by creator) (err error) {
 func (d *decision) checkNameFree(name string) error {
 	switch t := d.image.AnyTopic(name); {
 	case t == nil:
-		return nil
+		return d.checkFolderFree(name)
 	case t.Trashed():
 		return wire.Errorf(wire.CodeConflict, "topic %[1]s is in the trash; run `teralog topic undelete %[1]s` or `teralog topic purge %[1]s`", name)
 	default:
 		return wire.Errorf(wire.CodeTopicExists, "topic %s exists, with id %d", name, t.ID)
 	}
+}
+
+// checkFolderFree refuses a name whose folder is that of another topic.
+func (d *decision) checkFolderFree(name string) error {
+	if !d.ignoresCase {
+		return nil
+	}
+	for _, t := range slices.AppendSeq(d.image.DeletedTopics(), d.image.AllTopics()) {
+		if t.Name != name && strings.EqualFold(t.Name, name) {
+			return wire.Errorf(wire.CodeInvalidName, "topic %s would share its folder with topic %s, "+
+				"because the file system of node %d ignores case; choose another name", name, t.Name, d.node)
+		}
+	}
+	return nil
 }
 
 func (d *decision) checkCapacity(more int) error {

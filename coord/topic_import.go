@@ -123,7 +123,7 @@ func (c ImportTopic) check(d *decision) error {
 		}
 		before = len(g.Epochs)
 	}
-	return d.checkCapacity(int(c.Partitions))
+	return cmp.Or(d.checkFolderFree(c.Name), d.checkCapacity(int(c.Partitions)))
 }
 
 // configure gives t the configuration that it had, whatever this cluster's defaults are.

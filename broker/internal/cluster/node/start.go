@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -102,6 +103,7 @@ func (n *Node) openMetadata() (err error) {
 		Node: c.ID, Dirs: n.dirs.Spaces, MaxHosted: c.MaxFiles.maxReplicas(), Clock: n.env.Clock, Log: n.env.Log,
 		SnapshotEvery: c.SnapshotEvery, Level: c.Level, Authorize: c.AuthorizeCommand, Random: random,
 		ClockSettled: n.env.Time.Settled, EvacuationDelay: EvacuationDelay,
+		IgnoresCase: slices.ContainsFunc(n.dirs.Open(), (*storage.Dir).IgnoresCase),
 		NewTopicID:  func() wire.TopicID { return wire.TopicID(random()) }, // coord rejects unusable ids
 		OnImage: func(_, _ *coord.Image) {
 			if n.reconciler != nil {
