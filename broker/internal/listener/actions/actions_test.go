@@ -2,7 +2,6 @@ package actions
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
@@ -83,13 +82,6 @@ func TestRefusalAfterAnEffect(t *testing.T) {
 	f(false, wire.CodeBusy)
 	f(true, wire.CodeTimeout) // a lost response
 	f(true, nil)              // the first step is done
-}
-
-func TestActionsAreBounded(t *testing.T) {
-	s := Service{running: maxRunning}
-	if _, err := s.serve(nil, action{}); !errors.Is(err, errBusy) || s.running != maxRunning {
-		t.Fatal(err)
-	}
 }
 
 func TestDrain(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,17 +21,16 @@ import (
 )
 
 const (
-	maxRunning = 16 // leaves HTTP connections for probes and metrics
+	// These run at once. Others wait before they read their bodies, so that the limits also bound memory.
+	maxWrites  = 32 // appends and cancellations
+	maxChanges = 16 // administration
 
 	requestTimeout = 10 * time.Second // of one step, with its retries
 	// A redrive may trim for 10 s more, and the HTTP server allows 30 s.
 	actionTimeout = 15 * time.Second
 )
 
-var (
-	errBusy     error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d actions are already running", maxRunning), RetryAfter: time.Second}
-	errStopping       = wire.Errorf(wire.CodeShuttingDown, "this broker is stopping; use another")
-)
+var errStopping = wire.Errorf(wire.CodeShuttingDown, "this broker is stopping; use another")
 
 // A result is the JSON object of a response.
 type result map[string]any
@@ -103,6 +102,8 @@ type Service struct {
 	cancel    context.CancelFunc
 	producers producerPool
 
+	writes, changes *console.Slots
+
 	mu       sync.Mutex
 	running  int
 	draining bool
@@ -116,6 +117,7 @@ func New(r relay.Relay, trail *audit.Trail, now func() mem.Now) *Service {
 	s := &Service{relay: r, trail: trail, now: now, succeeded: make([]atomic.Int64, len(all)), failed: make([]atomic.Int64, len(all))}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.drained = make(chan struct{})
+	s.writes, s.changes = console.NewSlots(maxWrites, "appends and cancellations"), console.NewSlots(maxChanges, "actions")
 	return s
 }
 
@@ -140,11 +142,8 @@ func (s *Service) Drain(grace time.Duration) {
 func (s *Service) begin() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case s.draining:
+	if s.draining {
 		return errStopping
-	case s.running == maxRunning:
-		return errBusy
 	}
 	s.running++
 	return nil
@@ -169,7 +168,7 @@ func (s *Service) Routes() (routes []console.Route) {
 	for i, a := range all {
 		serve := func(q *console.Query) (any, error) {
 			r := &request{Query: q, service: s, dryRun: q.Flag("dry_run")}
-			response, err := s.serve(r, a)
+			response, err := s.serveInTurn(r, a)
 			switch {
 			case r.dryRun:
 			case err == nil:
@@ -182,6 +181,19 @@ func (s *Service) Routes() (routes []console.Route) {
 		routes = append(routes, console.Route{Path: a.path, Post: true, Params: append([]string{"dry_run"}, a.params...), Serve: serve})
 	}
 	return routes
+}
+
+// serveInTurn waits for a slot first. A caller that goes away meanwhile has no effect.
+func (s *Service) serveInTurn(r *request, a action) (result, error) {
+	slots := s.changes
+	if console.CarriesData(http.MethodPost, a.path) {
+		slots = s.writes
+	}
+	if err := slots.Acquire(r.Context()); err != nil {
+		return nil, failure(err, nil)
+	}
+	defer slots.Release()
+	return s.serve(r, a)
 }
 
 func (s *Service) serve(r *request, a action) (_ result, err error) {

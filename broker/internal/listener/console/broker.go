@@ -44,7 +44,8 @@ type Broker struct {
 
 	Features []Route
 
-	searches, fetches, lookups atomic.Int32
+	searches, lookups, decodings *Slots // from Attach
+	fetches                      atomic.Int32
 }
 
 // askTimeout is below the time for which the page waits.

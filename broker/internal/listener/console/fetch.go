@@ -16,7 +16,8 @@ const (
 	maxFetchRecords = 10_000
 	maxFetchWait    = 20 * time.Second // with askTimeout, below the time-out of HTTP responses
 	fetchStepMillis = 1000
-	maxFetches      = 16 // at once, which leaves connections for probes and metrics
+	maxFetches      = maxDataRequests / 2 // in progress, so that waiting ones leave space for appends
+	maxDecodings    = 16                  // fetches that turn their batches into JSON at once
 )
 
 var errFetches error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d fetches are already running", maxFetches), RetryAfter: time.Second}
@@ -64,6 +65,10 @@ func (b *Broker) fetch(q *Query) (any, error) {
 	if req.ReadCommitted {
 		f.End = result.Stable
 	}
+	if err := b.decodings.Acquire(q.Context()); err != nil {
+		return nil, err
+	}
+	defer b.decodings.Release()
 	return f, f.add(t.Name, result, limit)
 }
 

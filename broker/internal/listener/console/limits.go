@@ -14,8 +14,10 @@ import (
 const (
 	// MaxConnections bounds the HTTP connections, so that they cannot take the file
 	// descriptors that clients need.
-	MaxConnections = 96
-	// maxRequests bounds the requests in progress, apart from probes and metrics.
+	MaxConnections = maxDataRequests + maxRequests + 32
+	// maxDataRequests bounds the requests of dataRoutes that are in progress.
+	maxDataRequests = 256
+	// maxRequests bounds all others, apart from probes and metrics.
 	maxRequests = 64
 
 	// A request or a response must move progressBytes in every progressTimeout.
@@ -23,11 +25,19 @@ const (
 	progressTimeout = 30 * time.Second
 )
 
+// dataRoutes are those that applications call for each record. They and the
+// administration are limited separately, so that neither crowds out the other.
+var dataRoutes = []string{"POST /api/records", "GET /api/fetch", "POST /api/delays/cancel"}
+
+// CarriesData reports whether a route is limited as data, and not as administration.
+func CarriesData(method, path string) bool { return slices.Contains(dataRoutes, method+" "+path) }
+
 // connections keeps space for probes and metrics. A connection is safe only while it serves
-// one of maxRequests; a new one replaces the least recently used of the others.
+// a limited request; a new one replaces the least recently used of the others.
 type connections struct {
 	mu        sync.Mutex
-	busy      int
+	data      int        // requests in progress
+	others    int        // likewise
 	evictable []net.Conn // least recently used first
 }
 
@@ -36,7 +46,7 @@ type connKey struct{}
 func (cs *connections) accept(ctx context.Context, c net.Conn) context.Context {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.busy+len(cs.evictable) >= MaxConnections {
+	if cs.data+cs.others+len(cs.evictable) >= MaxConnections {
 		oldest := cs.evictable[0]
 		cs.remove(oldest)
 		if secure, ok := oldest.(*tls.Conn); ok {
@@ -64,35 +74,40 @@ func (cs *connections) remove(c net.Conn) (found bool) {
 	return i >= 0
 }
 
-func (cs *connections) tryBegin(c net.Conn) bool {
+// tryBegin counts a request in *busy, which is a field of cs.
+func (cs *connections) tryBegin(c net.Conn, busy *int, limit int) bool {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.busy >= maxRequests || !cs.remove(c) {
+	if *busy >= limit || !cs.remove(c) {
 		return false
 	}
-	cs.busy++
+	*busy++
 	return true
 }
 
-func (cs *connections) end(c net.Conn) {
+func (cs *connections) end(c net.Conn, busy *int) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	cs.busy--
+	*busy--
 	cs.evictable = append(cs.evictable, c)
 }
 
-// limit applies maxRequests and progressTimeout to the requests of next.
+// limit applies maxDataRequests, maxRequests and progressTimeout to the requests of next.
 func (cs *connections) limit(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if path := r.URL.Path; path != "/healthz" && path != "/readyz" && path != "/metrics" {
 			c := r.Context().Value(connKey{}).(net.Conn)
-			if !cs.tryBegin(c) {
+			busy, limit := &cs.others, maxRequests
+			if CarriesData(r.Method, path) {
+				busy, limit = &cs.data, maxDataRequests
+			}
+			if !cs.tryBegin(c, busy, limit) {
 				w.Header().Set("Retry-After", "1")
 				w.Header().Set("Connection", "close")
 				http.Error(w, "too many HTTP requests are in progress", http.StatusServiceUnavailable)
 				return
 			}
-			defer cs.end(c)
+			defer cs.end(c, busy)
 		}
 		if r.ContentLength != 0 {
 			r = r.Clone(r.Context()) // the server still needs its own Body

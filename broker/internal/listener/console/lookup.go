@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -19,10 +18,7 @@ const (
 	maxOpenRanges  = 64
 )
 
-var (
-	errLookups error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d look-ups are already running", maxLookups), RetryAfter: time.Second}
-	errStalled error = &wire.Error{Code: wire.CodeBusy, Message: "the next records cannot be read yet", RetryAfter: time.Second}
-)
+var errStalled error = &wire.Error{Code: wire.CodeBusy, Message: "the next records cannot be read yet", RetryAfter: time.Second}
 
 // A LookupPage is one response of a look-up.
 type LookupPage struct {
@@ -91,10 +87,10 @@ func (b *Broker) withLookup(q *Query, serve func(*lookup) (any, error)) (any, er
 	if why := b.recordsHidden(q.request); why != "" {
 		return nil, &wire.Error{Code: wire.CodeUnsupported, Message: why}
 	}
-	defer b.lookups.Add(-1)
-	if b.lookups.Add(1) > maxLookups {
-		return nil, errLookups
+	if err := b.lookups.Acquire(q.Context()); err != nil {
+		return nil, err
 	}
+	defer b.lookups.Release()
 	now := b.Now()
 	l := &lookup{b: b, q: q, filter: parseFilter(q), deadline: now.Mono + maxLookupTime,
 		page: LookupPage{Records: []any{}, Now: now.Wall, Damaged: []Unreadable{}, Offline: []node.OfflineReplica{}}}

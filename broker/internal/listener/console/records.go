@@ -21,8 +21,6 @@ const (
 	maxSearches = 2   // at once
 )
 
-var errSearches error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d record searches are already running", maxSearches), RetryAfter: time.Second}
-
 // A RecordPage is the result of a search. Across all partitions, Partition and
 // the four offsets are -1.
 type RecordPage struct {
@@ -68,10 +66,10 @@ func (b *Broker) withTopic(q *Query, read func(*coord.Topic) error) error {
 	if why := b.recordsHidden(q.request); why != "" {
 		return &wire.Error{Code: wire.CodeUnsupported, Message: why}
 	}
-	defer b.searches.Add(-1)
-	if b.searches.Add(1) > maxSearches {
-		return errSearches
+	if err := b.searches.Acquire(q.Context()); err != nil {
+		return err
 	}
+	defer b.searches.Release()
 	t, err := b.topic(q)
 	if err != nil {
 		return err

@@ -44,6 +44,9 @@ func NewServer(log *slog.Logger) *Server {
 
 // Attach starts serving the routes of b. Call it once.
 func (s *Server) Attach(b *Broker) {
+	b.searches = NewSlots(maxSearches, "record searches")
+	b.lookups = NewSlots(maxLookups, "look-ups")
+	b.decodings = NewSlots(maxDecodings, "fetches")
 	for _, route := range b.Routes() {
 		s.mux.HandleFunc(route.Pattern(), func(w http.ResponseWriter, r *http.Request) {
 			if err := b.serve(route, w, r); err != nil {
