@@ -208,6 +208,7 @@ func TestView(t *testing.T) {
 	f("GET", "/config", 200, "data-dir = data")
 	f("GET", "/config", 200, "# default\n")
 	f("POST", "/config", 405, "")
+	f("GET", "/leaks", 200, "goroutineleak profile: total 0")
 	f("GET", "/", 200, "<title>Teralog</title>")
 	f("POST", "/", 405, "")
 	f("GET", "/api/overview", 200, `"ready":true`)

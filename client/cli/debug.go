@@ -35,7 +35,7 @@ var (
 		{"ping", Ping}, {"cluster health", Cluster}, {"cluster moves", Cluster}, {"node ls", Node}, {"topic ls", Topic},
 		{"partition ls", Partition}, {"group ls", Group}, {"txn ls", Txn}, {"mirror ls", Mirror}, {"quota ls", Quota}, {"events", Events},
 	}
-	bundlePages = []string{"metrics", "config", "recovery", "readyz"}
+	bundlePages = []string{"metrics", "config", "recovery", "readyz", "leaks"}
 )
 
 const maxPageBytes = 64 << 20
@@ -59,7 +59,7 @@ transactional ids. --http also needs describe-configs on the cluster.
 
   teralog debug bundle --http a.example:7480,b.example:7480
 `, out)
-	consoles := f.String("http", "", "also collect metrics and settings from these HTTP addresses or URLs, separated by commas")
+	consoles := f.String("http", "", "also collect metrics, settings and leaked goroutines from these HTTP addresses or URLs, separated by commas")
 	return f.runLocal(ctx, args, 0, 1, func(args []string) error {
 		parts, err := f.bundleParts(strings.Fields(strings.ReplaceAll(*consoles, ",", " ")))
 		if err != nil {

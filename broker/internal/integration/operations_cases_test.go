@@ -467,6 +467,7 @@ func operationCases(x *subject) map[string]operationCase {
 		"http.metrics":  {requests: []any{viaGet("/metrics")}},
 		"http.overview": {requests: []any{viaGet("/api/overview")}},
 		"http.session":  {requests: []any{viaGet("/api/session")}},
+		"http.leaks":    {requests: []any{viaGet("/leaks")}},
 		"http.profile": {requests: []any{
 			viaGet("/debug/pprof/"),
 			viaGet("/debug/pprof/profile"),

@@ -36,6 +36,7 @@ var clusterOps = []*Operation{
 	{Name: "http.metrics", Needs: Rights{Cluster: describe}, HTTP: routes{"/metrics"}},
 	{Name: "http.overview", Needs: Rights{Cluster: describe}, HTTP: routes{"/api/overview"}},
 	{Name: "http.session", Open: true, HTTP: routes{"/api/session"}},
+	{Name: "http.leaks", Needs: Rights{Cluster: describeConfigs}, HTTP: routes{"/leaks"}},
 	{Name: "http.profile", Needs: Rights{Cluster: alter},
 		HTTP: routes{"/debug/pprof/", "/debug/pprof/profile", "/debug/pprof/trace"}},
 

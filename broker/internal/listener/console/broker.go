@@ -46,6 +46,7 @@ type Broker struct {
 
 	searches, lookups, decodings *Slots // from Attach
 	fetches                      atomic.Int32
+	leaks                        leakProfile
 }
 
 // askTimeout is below the time for which the page waits.
@@ -65,6 +66,7 @@ func (b *Broker) Routes() []Route {
 	routes := []Route{
 		handlerRoute("/events", b.Events.ServeHTTP),
 		{Path: "/recovery", Serve: func(q *Query) (any, error) { return q.ops.Recovery() }},
+		TextRoute("/leaks", "text/plain; charset=utf-8", b.writeLeaks),
 		{Path: "/api/overview", Serve: b.overview},
 		{Path: "/api/session", Serve: func(q *Query) (any, error) { return b.session(q), nil }},
 		{Path: "/api/health", Serve: b.health},
