@@ -48,7 +48,7 @@ func TestOrdersThroughAnUpgrade(t *testing.T) {
 
 	calls, upgraded := make(chan string, 100), make(chan struct{})
 	tasks.Go(func() {
-		o := client.HandlerOptions{Workers: 4, GroupOptions: client.GroupOptions{Group: "g", Topics: []string{"orders"}}}
+		o := client.HandlerOptions{Workers: 4, Group: "g", Topics: []string{"orders"}}
 		err := c.Handle(ctx, o, func(ctx context.Context, d client.Delivery) error {
 			calls <- string(d.Value)
 			switch {

@@ -99,7 +99,7 @@ func TestGroupOffsetsReturnToTheLoss(t *testing.T) {
 		t.Run(fmt.Sprint(nodes, " brokers"), func(t *testing.T) {
 			withTxnRig(t, nodes, func(r txnRig) {
 				commit := func(group string, offset wire.Offset) {
-					at := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "in"}, Offset: offset}
+					at := client.GroupOffset{Topic: "in", Offset: offset}
 					r.is(r.c.SetGroupOffsets(r.ctx, group, at))
 				}
 				r.input("a", "b")

@@ -52,7 +52,7 @@ func (c *Client) openDeadLetters(ctx context.Context, group string) (*deadLetter
 	}
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	q := &deadLetterQueue{c: c, TopicPartition: TopicPartition{Topic: wire.DeadLetterTopic(group)}}
+	q := &deadLetterQueue{c: c, Topic: wire.DeadLetterTopic(group)}
 	ids, err := c.partitionIDs(ctx, q.Topic)
 	if errors.Is(err, wire.CodeDenied) { // no handler of this version may have run here yet
 		if err = prepareHandler(ctx, c, group, ""); err == nil {

@@ -82,7 +82,7 @@ func (c *Client) DeleteGroupOffsets(ctx context.Context, group, topic string) er
 // RemoveGroupMember takes a member's partitions away without waiting for its
 // session to expire. If it is still running it joins again.
 func (c *Client) RemoveGroupMember(ctx context.Context, group, memberID string) error {
-	req := wire.LeaveGroupRequest{GroupMember: wire.GroupMember{Group: group, Member: memberID}}
+	req := wire.LeaveGroupRequest{Group: group, Member: memberID}
 	return changeGroup(ctx, c, "remove member", group, &req)
 }
 
@@ -111,7 +111,7 @@ func (c *Client) GroupOffsets(ctx context.Context, group, topic string) ([]Group
 func (c *Client) SetGroupOffsets(ctx context.Context, group string, offsets ...GroupOffset) error {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
-	req := wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: group}, Order: c.coordinators.nextCommit()}
+	req := wire.OffsetCommitRequest{Group: group, Order: c.coordinators.nextCommit()}
 	refreshed := map[string]bool{}
 	for _, o := range offsets {
 		t, err := c.meta.topic(ctx, o.Topic, !refreshed[o.Topic])

@@ -33,7 +33,7 @@ func TestTxnRefusesOffsetsOfAbandonedPoll(t *testing.T) {
 
 func TestGroupRepeatsInterruptedReset(t *testing.T) {
 	withGroupRig(t, 1, 2, func(r *groupRig) {
-		r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}}))
+		r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{Topic: "t"}))
 		r.ok(errorOf(r.producer.Produce(r.ctx, client.Record{Topic: "t", Pinned: true})))
 		r.ok(errorOf(r.c.Trim(r.ctx, "t", 0, 1)))
 		ctx, cancel := context.WithCancel(r.ctx)

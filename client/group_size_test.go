@@ -72,7 +72,7 @@ func TestOverdueCallsShareTheirChecks(t *testing.T) {
 		c, err := client.New(client.Options{Servers: r.Addrs(), Dialer: meteredDialer{r.Net, &received}})
 		r.ok(err)
 		defer c.Close()
-		r.ok(c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}}))
+		r.ok(c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{Topic: "t"}))
 		d, err := c.DescribeGroup(r.ctx, "g")
 		r.ok(err)
 		r.Net.Stall(r.Addrs()[d.Coordinator-1], true)

@@ -116,7 +116,7 @@ func TestGroupMemberRejoinsAfterLosingItsPartitions(t *testing.T) {
 func TestGroupNeverResetsSilently(t *testing.T) {
 	withGroupRig(t, 1, 1, func(r *groupRig) {
 		r.produce(5, 1)
-		r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}, Offset: 1}))
+		r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{Topic: "t", Offset: 1}))
 		_, err := r.c.Trim(r.ctx, "t", 0, 4)
 		r.ok(err)
 		o := groupOptions()
@@ -167,7 +167,7 @@ func TestGroupLagCountsOnlyReadableRecords(t *testing.T) {
 			r.produce(10, 1)
 		}
 		lagAt := func(offset wire.Offset) wire.Lag {
-			r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}, Offset: offset}))
+			r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{Topic: "t", Offset: offset}))
 			return r.describe().Partitions[0].Lag
 		}
 		time.Sleep(time.Second)

@@ -196,7 +196,7 @@ func TestCancelledDelaysAndDiscardedLettersLeaveTheFiles(t *testing.T) {
 			{Record: client.Record{Topic: "t", Value: []byte(secret)}, After: time.Hour}, {Record: numbered(1, 10), After: 25 * time.Second}})
 		r.ok(errors.Join(err, r.c.CancelDelay(ctx, ids[0])))
 		r.fill(0, 1)
-		r.ok(r.c.Handle(ctx, client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "g", Topics: []string{"t"}, Range: client.Range{To: client.End()}}},
+		r.ok(r.c.Handle(ctx, client.HandlerOptions{Group: "g", Topics: []string{"t"}, Range: client.Range{To: client.End()}},
 			func(context.Context, client.Delivery) error { return errors.New(secret) }))
 		r.wantHolders(6)
 		_, err = r.c.Redrive(ctx, "g", client.RedriveOptions{Discard: true})

@@ -25,7 +25,7 @@ func (r *groupRig) makeQueue(settings ...string) {
 }
 
 func queueOptions(workers int) client.HandlerOptions {
-	return client.HandlerOptions{Workers: workers, GroupOptions: client.GroupOptions{Group: "g", Topics: []string{"t"}, Range: client.Range{To: client.End()}}}
+	return client.HandlerOptions{Workers: workers, Group: "g", Topics: []string{"t"}, Range: client.Range{To: client.End()}}
 }
 
 // work starts a worker, and returns what waits for its success.

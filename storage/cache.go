@@ -21,7 +21,7 @@ type cacheFile interface {
 type extent = pagecache.Extent
 
 func (s *segment) extent(from, to int64) extent {
-	return extent{Segment: s, Span: pagecache.Span{From: from, To: to}}
+	return extent{Segment: s, From: from, To: to}
 }
 
 // checkResident precedes a read of n bytes at off. If verified bytes among them

@@ -243,8 +243,7 @@ type astray struct {
 }
 
 func (op *Op) astray() astray {
-	var mis MisdirectedWrite
-	if errors.As(op.injected, &mis) {
+	if mis, ok := errors.AsType[MisdirectedWrite](op.injected); ok {
 		return astray{pages: mis.Pages}
 	}
 	return astray{lost: errors.Is(op.injected, ErrLostWrite)}

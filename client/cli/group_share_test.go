@@ -58,7 +58,7 @@ func TestGroupCommandsOnAShareGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	offset := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}, Offset: 1, Metadata: storedShare}
+	offset := client.GroupOffset{Topic: "t", Offset: 1, Metadata: storedShare}
 	if err := c.SetGroupOffsets(t.Context(), "g", offset); err != nil {
 		t.Fatal(err)
 	}

@@ -54,7 +54,7 @@ func (t term) block() int                 { return int(uint32(t)) }
 
 // Reset begins a chunk at the batch with base offset from, at byte pos of its file.
 func (b *Builder) Reset(spec Spec, blockBytes int64, from wire.Offset, pos int64) {
-	b.head = Chunk{Span: Span{From: from, To: from, Pos: pos}}
+	b.head = Chunk{From: from, To: from, Pos: pos}
 	b.table = table{spec: spec, hashBits: 32, blocks: b.table.blocks[:0], buckets: b.table.buckets[:0]}
 	b.names, b.blockBytes, b.terms = spec.names(), blockBytes, b.terms[:0]
 }

@@ -151,7 +151,7 @@ func (s *shop) bill(ctx context.Context) error {
 			if err := tx.ProduceAsync(ctx, client.Record{Topic: mailTopic, Key: m.Key, Value: []byte("invoice")}, nil); err != nil {
 				return err
 			}
-			reminders = append(reminders, client.DelayedRecord{Record: client.Record{Topic: mailTopic, Key: m.Key, Value: []byte("reminder")}, After: 50 * time.Millisecond})
+			reminders = append(reminders, client.DelayedRecord{Topic: mailTopic, Key: m.Key, Value: []byte("reminder"), After: 50 * time.Millisecond})
 		}
 		_, err := tx.ScheduleAll(ctx, reminders)
 		return err

@@ -155,7 +155,7 @@ func (b delayBench) schedule(ctx context.Context, n, chunk int64, pace func(firs
 				at, value := due(first+i), values[i*delayValueBytes:][:delayValueBytes]
 				binary.LittleEndian.PutUint64(value, uint64(first+i))
 				binary.LittleEndian.PutUint64(value[8:], uint64(at.UnixNano()))
-				records[i] = client.DelayedRecord{Record: client.Record{Topic: b.topic, Value: value, Time: now}, At: at}
+				records[i] = client.DelayedRecord{Topic: b.topic, Value: value, Time: now, At: at}
 			}
 			_, err = b.p.ScheduleAll(ctx, records[:min(chunk, n-first)])
 		}

@@ -52,7 +52,7 @@ func RunTakeover(ctx context.Context, args []string, start loadgen.Start, _ io.R
 		if *rounds < 1 || *pending < 1 || b.round < takeoverCutEvery {
 			return nil, cmdline.Usage(errors.New("--rounds and --pending must be at least 1, and --duration 500ms"))
 		}
-		b.timeout = client.DelayedRecord{Record: client.Record{Topic: l.Topic, Value: make([]byte, 100)}, After: 24 * time.Hour}
+		b.timeout = client.DelayedRecord{Topic: l.Topic, Value: make([]byte, 100), After: 24 * time.Hour}
 		return loadgen.WithTopic(ctx, l, start, func(source *loadgen.Target) ([]Score, error) {
 			b.source = source
 			for n := range takeoverProducers {

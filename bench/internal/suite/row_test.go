@@ -31,7 +31,7 @@ func TestStanding(t *testing.T) {
 func TestRow(t *testing.T) {
 	speeds := func(vs ...float64) (os []*outcome) {
 		for _, v := range vs {
-			os = append(os, &outcome{Result: loadgen.Result{MBPerSecond: v, Command: "teralog bench x"}})
+			os = append(os, &outcome{MBPerSecond: v, Command: "teralog bench x"})
 		}
 		return os
 	}
@@ -135,7 +135,7 @@ func TestMarkdown(t *testing.T) {
 func TestOnlyARowBelowItsFloorNamesStolenTime(t *testing.T) {
 	f := func(stolen, floor float64, want bool) {
 		t.Helper()
-		o := &outcome{Result: loadgen.Result{Seconds: 10, MBPerSecond: 1, Taken: loadgen.Taken{Stolen: stolen}}}
+		o := &outcome{Seconds: 10, MBPerSecond: 1, Taken: loadgen.Taken{Stolen: stolen}}
 		of := throughput(floor, 9)
 		if why := of.row("s", "w", "", nil, []*outcome{o}).Why; strings.Contains(why, "stolen") != want {
 			t.Errorf("%v s stolen, floor %v: got %q, want a mention: %v", stolen, floor, why, want)

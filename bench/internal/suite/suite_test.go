@@ -178,7 +178,7 @@ func aReport() *suiteReport {
 // TestCourse: the seconds of a run are kept and drawn for a figure that asks for it, and
 // for no other.
 func TestCourse(t *testing.T) {
-	run := &outcome{Result: loadgen.Result{MBPerSecond: 1, Intervals: []loadgen.Interval{{At: 1, Seconds: 1, BrokerMemory: 23e6}, {At: 2, Seconds: 1, BrokerMemory: 26e6}}}}
+	run := &outcome{MBPerSecond: 1, Intervals: []loadgen.Interval{{At: 1, Seconds: 1, BrokerMemory: 23e6}, {At: 2, Seconds: 1, BrokerMemory: 26e6}}}
 	r := new(suiteReport)
 	r.add(&series{trial: trial{figures: []figureOf{throughput(1, 1), throughput(1, 1).drawn((*loadgen.Result).MemoryOverTime)}}, engines: []*outcome{run, run}})
 	var page strings.Builder
@@ -391,7 +391,7 @@ func TestRoundsInDoubt(t *testing.T) {
 		return trial{pairs: pairs, figures: []figureOf{brokerCPU(2, 1), throughput(5, 9)}, engine: func(context.Context, *suite) (*outcome, error) {
 			order.WriteString(name)
 			now, n = now.Add(10*time.Second), n+1
-			return &outcome{Result: loadgen.Result{MBPerSecond: values[n%len(values)]}}, nil
+			return &outcome{MBPerSecond: values[n%len(values)]}, nil
 		}}
 	}
 	f := func(have time.Duration, want string, ts ...trial) {

@@ -177,7 +177,7 @@ func valueShare(record, batch int64) float64 {
 // that counts the records' values as the engine's does.
 func valuesOf(r baseline.Round, record, batch int64) *outcome {
 	share := valueShare(record, batch)
-	return &outcome{Result: loadgen.Result{MBPerSecond: r.MBPerSecond * share, BrokerCPUPerGB: loadgen.Ratio(r.ServerCPU, share), Latency: &loadgen.Latency{P50: r.P50, P99: r.P99, P999: r.P999}}}
+	return &outcome{MBPerSecond: r.MBPerSecond * share, BrokerCPUPerGB: loadgen.Ratio(r.ServerCPU, share), Latency: &loadgen.Latency{P50: r.P50, P99: r.P99, P999: r.P999}}
 }
 
 // A shape is what load and baseline have in common.
@@ -265,7 +265,7 @@ func endToEnd(where string, flags ...string) trial {
 
 func pinged(ctx context.Context, n int64) (*outcome, error) {
 	r, err := baseline.Ping(ctx, 100, int(n))
-	return &outcome{Result: loadgen.Result{Latency: &loadgen.Latency{P50: r.P50, P99: r.P99}}}, err
+	return &outcome{Latency: &loadgen.Latency{P50: r.P50, P99: r.P99}}, err
 }
 
 // A flow is a load at a rate.

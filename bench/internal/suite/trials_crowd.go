@@ -326,7 +326,7 @@ func coldTrial(flags ...string) trial {
 				if err != nil {
 					return nil, err
 				}
-				return &outcome{Result: loadgen.Result{Backlog: &loadgen.Backlog{Cold: true, Bytes: b.Bytes, Seconds: b.Seconds, MBPerSecond: b.MBPerSecond, P99Ratio: b.P99Ratio}}}, nil
+				return &outcome{Backlog: &loadgen.Backlog{Cold: true, Bytes: b.Bytes, Seconds: b.Seconds, MBPerSecond: b.MBPerSecond, P99Ratio: b.P99Ratio}}, nil
 			}
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
@@ -356,7 +356,7 @@ func sustainedTrial() trial {
 		section: sectionLong, name: "10 GiB at full speed, 1 KiB, batches of 1 MiB, 12 partitions", against: "buffered writing with paced write-back",
 		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
 			r, err := baseline.Paced(ctx, s.dir, s.scaled(bytes))
-			return &outcome{Result: loadgen.Result{MBPerSecond: r.MBPerSecond}}, err
+			return &outcome{MBPerSecond: r.MBPerSecond}, err
 		},
 		engine: func(ctx context.Context, s *suite) (*outcome, error) {
 			return s.bench(ctx, "produce", shape{1 << 10, 1 << 20, 12}.flags("--acks", "1", "--warm-up", "0s", "--records", loadgen.Text(s.scaled(bytes)>>10))...)

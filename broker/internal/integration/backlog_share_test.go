@@ -33,7 +33,7 @@ func TestShareGroupKeepsItsFirstUnfinishedRecord(t *testing.T) {
 	testenv.Bubble(t, func(t *testing.T) {
 		r := newBacklogRig(t, 3)
 		r.create(1, "retention.age=1s backlog.bytes=256KiB")
-		first := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "hot"}}
+		first := client.GroupOffset{Topic: "hot"}
 		first.Offset, first.Metadata = new(state.At(0)).Encode()
 		r.ok(r.c.SetGroupOffsets(r.ctx, "payments", first))
 		end := wire.Offset(r.fill(1))

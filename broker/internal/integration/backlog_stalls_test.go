@@ -53,7 +53,7 @@ func (r *backlogRig) serve(h client.Handler) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		r.c.Handle(ctx, client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "payments", Topics: []string{"hot"}}}, h)
+		r.c.Handle(ctx, client.HandlerOptions{Group: "payments", Topics: []string{"hot"}}, h)
 	}()
 	return func() {
 		cancel()

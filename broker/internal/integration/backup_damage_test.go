@@ -178,7 +178,7 @@ func TestSkipDamagedRestoresACluster(t *testing.T) {
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
 		r.fill(0, 12)
-		offset := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}}
+		offset := client.GroupOffset{Topic: "t"}
 		r.ok(r.c.SetGroupOffsets(r.ctx, "g", offset))
 		dir := "/backups/records/" + r.backUp().ID
 		for _, name := range files(r.store, dir) { // the first object of each log, also the coordinator's

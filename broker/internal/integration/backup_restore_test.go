@@ -170,7 +170,7 @@ func TestRestoreKeepsMinInSyncReplicas(t *testing.T) {
 func TestGroupRetentionCountsFromTheRestore(t *testing.T) {
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
-		r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}}))
+		r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{Topic: "t"}))
 		r.backUp()
 		r.Kill(1)
 		time.Sleep(3 * time.Minute)
@@ -220,7 +220,7 @@ func TestRestoreReplacesTheCoordinatorsOfAnEmptyCluster(t *testing.T) {
 	testenv.Long(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		use := func(r *backupRig, offset wire.Offset) {
-			at := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}, Offset: offset}
+			at := client.GroupOffset{Topic: "t", Offset: offset}
 			r.ok(r.c.SetGroupOffsets(r.ctx, "g", at))
 			tx := must(r.c.NewTxnProducer(r.ctx, "tx", client.TxnOptions{}))
 			r.ok(tx.Begin())
@@ -270,7 +270,7 @@ func TestSettingsComeBackExactly(t *testing.T) {
 			}
 		}
 		must(r.c.CreateTopic(r.ctx, defaults))
-		r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "unset"}}))
+		r.ok(r.c.SetGroupOffsets(r.ctx, "g", client.GroupOffset{Topic: "unset"}))
 		r.backUp()
 		other := newBackupRig(r.t, 3, r.store)
 		other.wait(other.restoreAll(""))

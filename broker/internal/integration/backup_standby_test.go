@@ -31,7 +31,7 @@ func TestBackupOfAStandbyEndsAtTheCut(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		b.commit(0) // as if the cut's offset had not been copied yet
 		for group, offset := range map[string]wire.Offset{"local-ahead": 6, "local-behind": 2} {
-			b.must(b.SetGroupOffsets(b.ctx, group, client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "orders"}, Offset: offset}))
+			b.must(b.SetGroupOffsets(b.ctx, group, client.GroupOffset{Topic: "orders", Offset: offset}))
 		}
 
 		backups := b.Operator().Backups()

@@ -177,7 +177,7 @@ func (v *tour) produceRecords() {
 }
 
 func (v *tour) handleGroups() {
-	o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: markup, Topics: []string{"orders"}, Range: client.Range{To: client.End()}}}
+	o := client.HandlerOptions{Group: markup, Topics: []string{"orders"}, Range: client.Range{To: client.End()}}
 	v.ok(nil, v.admin.Handle(v.t.Context(), o, func(context.Context, client.Delivery) error { return errors.New("card declined \x1b[0m" + unseen) }))
 	v.visit("dead-letters", "_dlq")
 	v.look("dead-letter-topics")

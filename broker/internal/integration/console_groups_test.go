@@ -39,7 +39,7 @@ func (n *consoleNode) failOneOfThree() {
 		ok(txn.Produce(ctx, client.Record{Topic: "t", Value: []byte("<i>value")}))
 	}
 	ok(nil, txn.Commit(ctx))
-	o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: markupGroup, Topics: []string{"t"}, Range: client.Range{To: client.At(1)}}}
+	o := client.HandlerOptions{Group: markupGroup, Topics: []string{"t"}, Range: client.Range{To: client.At(1)}}
 	ok(nil, c.Handle(ctx, o, func(context.Context, client.Delivery) error { return errors.New("<i>reason") }))
 	ok(nil, txn.Begin())
 	ok(txn.Produce(ctx, client.Record{Topic: wire.DeadLetterTopic(markupGroup), Value: []byte("aborted")}))
@@ -113,7 +113,7 @@ func TestShareGroupPage(t *testing.T) {
 	}
 	st := state.State{Next: 8, Parked: []state.ParkedKey{{From: 5, Records: 3}},
 		Runs: []state.Run{{First: 1, Length: 2, Deliveries: 4, Kind: state.Locked}}}
-	offset := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "jobs"}}
+	offset := client.GroupOffset{Topic: "jobs"}
 	offset.Offset, offset.Metadata = st.Encode()
 	v.ok(nil, admin.SetGroupOffsets(ctx, markup+unseen, offset))
 

@@ -50,7 +50,7 @@ func newAvroShop(t *testing.T, brokers int, settings ...wire.Setting) avroShop {
 		{Record: record(key+text("o-1"), "expired"), After: time.Hour},
 		{Record: record(laterKey+text("o-1"), "long"+strings.Repeat("g", 2000)), After: 2 * time.Hour}, // the coordinator returns its head
 	}))
-	o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "pay", Topics: []string{"shop"}, Range: client.Range{To: client.End()}}}
+	o := client.HandlerOptions{Group: "pay", Topics: []string{"shop"}, Range: client.Range{To: client.End()}}
 	s.ok(nil, s.admin.Handle(ctx, o, func(_ context.Context, d client.Delivery) error {
 		if d.Value[0] != 0 {
 			t.Errorf("a handler got %q instead of the stored bytes", d.Value)

@@ -23,7 +23,7 @@ func TestStateOfOneAmongManyWaitingKeys(t *testing.T) {
 	for i := range wire.Offset(16_000) {
 		st.Parked = append(st.Parked, state.ParkedKey{Key: uint64(i + 1), From: 20_000 + i, Records: 1, Waiting: true, Origin: i})
 	}
-	u.ok(nil, u.admin.SetGroupOffsets(t.Context(), "q", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "t"}}))
+	u.ok(nil, u.admin.SetGroupOffsets(t.Context(), "q", client.GroupOffset{Topic: "t"}))
 	d, err := u.admin.DescribeGroup(t.Context(), "q")
 	u.ok(d, err)
 	conn, err := wire.Dial(t.Context(), new(net.Dialer), u.nodes[d.Coordinator-1].listen, wire.DialOptions{})
@@ -31,7 +31,7 @@ func TestStateOfOneAmongManyWaitingKeys(t *testing.T) {
 	defer conn.Close()
 	o := wire.GroupOffset{ID: wire.PartitionID{Topic: id}, Epoch: wire.NoEpoch}
 	o.Offset, o.Metadata = st.Encode()
-	commit := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: "q"}, Offsets: []wire.GroupOffset{o}}
+	commit := &wire.OffsetCommitRequest{Group: "q", Offsets: []wire.GroupOffset{o}}
 	u.ok(nil, conn.Do(t.Context(), commit, commit.API().NewResponse()))
 	for _, n := range u.nodes {
 		n.awaitText("/api/lookup/states?topic=t&group=q&record=0.20254.ff.0.-1.-1.-1.-", `{"states":[{"state":"behind_letter","behind":254}]}`)
@@ -46,7 +46,7 @@ func TestDiscardedLettersAreNotPassed(t *testing.T) {
 		u.write(client.Record{Topic: "t"})
 	}
 	u.ok(nil, u.producer.Flush(ctx))
-	o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "g", Topics: []string{"t"}, Range: client.Range{To: client.End()}}}
+	o := client.HandlerOptions{Group: "g", Topics: []string{"t"}, Range: client.Range{To: client.End()}}
 	u.ok(nil, u.admin.Handle(ctx, o, func(_ context.Context, d client.Delivery) error {
 		if d.Offset == 0 {
 			return nil
@@ -74,7 +74,7 @@ func TestDiscardedLettersAreNotPassed(t *testing.T) {
 	// An older client commits its progress without metadata.
 	start, err := u.admin.Offset(ctx, "_dlq.g", 0, client.Start())
 	u.ok(nil, err)
-	u.ok(nil, u.admin.SetGroupOffsets(ctx, "_dlq.g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "_dlq.g"}, Offset: start.Offset}))
+	u.ok(nil, u.admin.SetGroupOffsets(ctx, "_dlq.g", client.GroupOffset{Topic: "_dlq.g", Offset: start.Offset}))
 	f(1, earlier, "passed_or_discarded")
 	f(0, later, "passed")
 	discard(2)

@@ -32,7 +32,7 @@ func TestTeamConsole(t *testing.T) {
 	for _, name := range []string{"shop.orders", "secret"} {
 		v.ok(admin.CreateTopic(ctx, client.TopicSpec{Name: name}))
 		v.ok(p.Produce(ctx, client.Record{Topic: name, Value: []byte("in " + name)}))
-		v.ok(nil, admin.SetGroupOffsets(ctx, name+".readers", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: name}}))
+		v.ok(nil, admin.SetGroupOffsets(ctx, name+".readers", client.GroupOffset{Topic: name}))
 	}
 
 	v.ok(admin.CreateTopic(ctx, client.TopicSpec{Name: wire.DeadLetterTopic("secret.readers")}))

@@ -36,7 +36,7 @@ func (v *tour) writeOrder() {
 	v.ok(p.Produce(ctx, order("shop", 1, "paid")))
 	var delayed []client.DelayedRecord
 	for i := range 3000 {
-		delayed = append(delayed, client.DelayedRecord{Record: client.Record{Topic: "shop", Key: fmt.Append(nil, i)}, After: time.Hour})
+		delayed = append(delayed, client.DelayedRecord{Topic: "shop", Key: fmt.Append(nil, i), After: time.Hour})
 	}
 	v.ok(p.ScheduleAll(ctx, append(delayed, client.DelayedRecord{Record: order("shop", 1, "expire"), After: 2 * time.Hour})))
 	v.failOrder()
@@ -50,7 +50,7 @@ func (v *tour) writeOrder() {
 	}
 	v.ok(p.Produce(ctx, done))
 	for _, topic := range []string{"shop", retries} {
-		v.ok(nil, v.admin.SetGroupOffsets(ctx, "mail", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: topic}, Offset: 1}))
+		v.ok(nil, v.admin.SetGroupOffsets(ctx, "mail", client.GroupOffset{Topic: topic, Offset: 1}))
 	}
 
 	for range 250 { // more than two responses hold
@@ -124,7 +124,7 @@ func (v *tour) workOnJobs() {
 	}
 	ended := make(chan error)
 	go func() {
-		o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "ship", Topics: []string{"jobs"}}}
+		o := client.HandlerOptions{Group: "ship", Topics: []string{"jobs"}}
 		ended <- v.admin.Handle(ctx, o, func(_ context.Context, d client.Delivery) error {
 			return map[string]error{"slow": errors.New("busy"), "bad": client.Permanent(errors.New("no address"))}[string(d.Value)]
 		})

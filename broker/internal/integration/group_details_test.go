@@ -18,7 +18,7 @@ func TestGroupDetailsObeyRights(t *testing.T) {
 		s.createTopic(s.admin, "salaries")
 		st := state.State{Next: 1, Runs: []state.Run{{Length: 1, Deliveries: 1, Kind: state.Locked}}}
 		for _, topic := range []string{"orders", "salaries"} {
-			o := client.GroupOffset{TopicPartition: client.TopicPartition{Topic: topic}}
+			o := client.GroupOffset{Topic: topic}
 			o.Offset, o.Metadata = st.Encode()
 			s.want(nil, s.admin.SetGroupOffsets(ctx, "g", o))
 		}

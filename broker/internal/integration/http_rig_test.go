@@ -84,7 +84,7 @@ func (u webUser) schedule() string {
 // failOrders adds n records to orders, which become dead letters of the group pay.
 func (s *secured) failOrders(n int) {
 	s.want(nil, s.produce(s.admin, n))
-	o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "pay", Topics: []string{"orders"}, Range: client.Range{To: client.End()}}}
+	o := client.HandlerOptions{Group: "pay", Topics: []string{"orders"}, Range: client.Range{To: client.End()}}
 	s.want(nil, s.admin.Handle(s.t.Context(), o, func(context.Context, client.Delivery) error { return errors.New("no") }))
 }
 

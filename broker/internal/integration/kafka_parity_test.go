@@ -114,7 +114,7 @@ func TestNegativeOffsetReadsBack(t *testing.T) {
 		c.expect(cluster.Call(1, &wire.OffsetFetchRequest{Group: "g"}, &fetched), nil)
 		c.expect(fetched.Offsets[0].Offset, -1)
 		commit := &wire.OffsetCommitRequest{
-			GroupMember: wire.GroupMember{Group: "g"}, Offsets: []wire.GroupOffset{{ID: fetched.Offsets[0].ID, Offset: -2}},
+			Group: "g", Offsets: []wire.GroupOffset{{ID: fetched.Offsets[0].ID, Offset: -2}},
 		}
 		c.expect(wire.CodeOf(cluster.Call(1, commit, new(wire.OffsetCommitResponse))), wire.CodeInvalidRequest)
 		staged := &wire.TxnOffsetCommitRequest{Member: commit.GroupMember, Offsets: commit.Offsets}

@@ -36,7 +36,7 @@ func TestLagOfAQueueWithAStuckKey(t *testing.T) {
 
 		// A seek to the same offset ends the back-off, although the leader has the old state in memory.
 		q.expect(q.admin.RemoveGroupMember(q.Context(), "g", "one"), nil)
-		q.expect(q.admin.SetGroupOffsets(q.Context(), "g", native.GroupOffset{TopicPartition: native.TopicPartition{Topic: "t"}}), nil)
+		q.expect(q.admin.SetGroupOffsets(q.Context(), "g", native.GroupOffset{Topic: "t"}), nil)
 		w = q.worker("two")
 		got := ""
 		for i := 0; i < 3 && !strings.Contains(got, ":"); i++ {

@@ -260,7 +260,7 @@ func TestWhereShareGroupsStartInEachPartition(t *testing.T) {
 		id := wire.TopicID(binary.BigEndian.Uint64(q.topicID[8:]))
 		q.worker("one") // creates the coordinators
 		seek := func(group string) {
-			req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: group}, Offsets: []wire.GroupOffset{{ID: wire.PartitionID{Topic: id}}}}
+			req := &wire.OffsetCommitRequest{Group: group, Offsets: []wire.GroupOffset{{ID: wire.PartitionID{Topic: id}}}}
 			q.expect(cluster.Call(1, req, new(wire.OffsetCommitResponse)), nil)
 		}
 		join := func(group string, want protocol.Code) {

@@ -56,7 +56,7 @@ func TestWorstPartitionAndStandbyMetrics(t *testing.T) {
 			value(p.Produce(a.ctx, client.Record{Topic: "orders", Pinned: true, Partition: 1}))(a)
 		}
 		a.commit(1)
-		a.must(a.SetGroupOffsets(a.ctx, "billing", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "orders", Partition: 1}}))
+		a.must(a.SetGroupOffsets(a.ctx, "billing", client.GroupOffset{Topic: "orders", Partition: 1}))
 		a.must(a.AlterTopic(a.ctx, "orders", client.TopicChange{Set: []wire.Setting{{Key: "backlog.groups", Value: "billing"}, {Key: "backlog.bytes", Value: "1GiB"}}}))
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
@@ -85,7 +85,7 @@ func TestQueueMetricsByGroup(t *testing.T) {
 		a.must(a.Operator().AlterGroup(a.ctx, "workers", client.GroupChange{Set: settings("share.auto.offset.reset=earliest")}))
 		ctx, cancel := context.WithTimeout(a.ctx, 30*time.Second)
 		defer cancel()
-		options := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "workers", Topics: []string{"orders"}}}
+		options := client.HandlerOptions{Group: "workers", Topics: []string{"orders"}}
 		a.Handle(ctx, options, func(_ context.Context, d client.Delivery) error {
 			if string(d.Value) == "bad" {
 				return client.Permanent(errors.New("bad order"))

@@ -226,7 +226,7 @@ func TestGroupPatternsTakeAnyName(t *testing.T) {
 		spec.Groups = append([]string{"team*"}, groups[1:]...)
 		a.must(a.write("orders", "one"))
 		for _, g := range groups {
-			a.must(a.SetGroupOffsets(a.ctx, g, client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "orders"}, Offset: 1}))
+			a.must(a.SetGroupOffsets(a.ctx, g, client.GroupOffset{Topic: "orders", Offset: 1}))
 		}
 		b.must(b.CreateMirror(b.ctx, spec))
 		b.promote("dr")

@@ -53,7 +53,7 @@ func TestDrainTakesAQueuesFirstDeadLetter(t *testing.T) {
 		a.must(a.write("orders", "poison"))
 		a.must(a.Operator().AlterGroup(a.ctx, "g", client.GroupChange{Set: settings("share.auto.offset.reset=earliest")}))
 		reject := make(chan struct{})
-		o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "g", Topics: []string{"orders"}}}
+		o := client.HandlerOptions{Group: "g", Topics: []string{"orders"}}
 		go a.Handle(a.ctx, o, func(ctx context.Context, _ client.Delivery) error {
 			select {
 			case <-reject:

@@ -162,7 +162,7 @@ func TestLargeCutThroughARollingRestart(t *testing.T) {
 		id := a.create("orders-wide", partitions)
 		a.commit(0)
 		for g := range groups {
-			req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: fmt.Sprint("g", g), Generation: -1}}
+			req := &wire.OffsetCommitRequest{Group: fmt.Sprint("g", g), Generation: -1}
 			for n := range int32(partitions) {
 				req.Offsets = append(req.Offsets, wire.GroupOffset{ID: wire.PartitionID{Topic: id, Partition: n}, Epoch: wire.NoEpoch, Metadata: strings.Repeat("m", 4000)})
 			}

@@ -79,7 +79,7 @@ func TestIncrementsAddUpToTheWholeCut(t *testing.T) {
 			case change == 7:
 				driver = 1 + rnd.IntN(3)
 			case change < 12:
-				a.must(a.SetGroupOffsets(a.ctx, group, client.GroupOffset{TopicPartition: client.TopicPartition{Topic: name}, Offset: wire.Offset(step)}))
+				a.must(a.SetGroupOffsets(a.ctx, group, client.GroupOffset{Topic: name, Offset: wire.Offset(step)}))
 			default:
 				a.must(a.write(name, "x y"))
 			}

@@ -88,7 +88,7 @@ func TestGroupThatCannotBeStoredBlocksEveryStep(t *testing.T) {
 		mirrors := b.Operator().Mirrors()
 		a.must(a.write("orders", "one"))
 		a.commit(1)
-		a.must(a.SetGroupOffsets(a.ctx, "stray~", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "orders"}}))
+		a.must(a.SetGroupOffsets(a.ctx, "stray~", client.GroupOffset{Topic: "orders"}))
 		b.fails(fmt.Errorf("%v", value(mirrors.Plan(b.ctx, a.spec("dr")))(b).Notes), want)
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		time.Sleep(7 * time.Second)

@@ -34,7 +34,7 @@ func TestLateCopyOfKafkaKeepsNoDeletedKey(t *testing.T) {
 				}
 				put("a", []byte("old"))
 				put("b", []byte("kept"))
-				a.must(a.SetGroupOffsets(a.ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: topic}, Offset: 2}))
+				a.must(a.SetGroupOffsets(a.ctx, "g", client.GroupOffset{Topic: topic, Offset: 2}))
 				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 				b.settle("dr")
 				b.must(b.PauseMirror(b.ctx, "dr"))

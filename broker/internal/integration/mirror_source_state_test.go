@@ -23,7 +23,7 @@ func TestResetOffsetIsCopied(t *testing.T) {
 		conn := value(wire.Dial(a.ctx, a.Net, a.addrs[0], wire.DialOptions{}))(a)
 		defer conn.Close()
 		reset := &wire.OffsetCommitRequest{
-			GroupMember: wire.GroupMember{Group: "billing"}, Offsets: []wire.GroupOffset{{ID: id, Offset: -1}},
+			Group: "billing", Offsets: []wire.GroupOffset{{ID: id, Offset: -1}},
 		}
 		a.must(conn.Do(a.ctx, reset, new(wire.OffsetCommitResponse)))
 		b.settle("dr")

@@ -172,7 +172,7 @@ func (s *site) settle(name string) {
 }
 
 func (s *site) commit(offset wire.Offset) {
-	s.must(s.SetGroupOffsets(s.ctx, "billing", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "orders"}, Offset: offset}))
+	s.must(s.SetGroupOffsets(s.ctx, "billing", client.GroupOffset{Topic: "orders", Offset: offset}))
 }
 
 func (s *site) committed() wire.Offset {

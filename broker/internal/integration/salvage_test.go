@@ -21,7 +21,7 @@ func (r *healthRig) useCoordinators(name string) {
 	r.must(err)
 	defer p.Close()
 	value := time.Now().String()
-	r.ok(p.ScheduleAll(r.ctx, []client.DelayedRecord{{Record: client.Record{Topic: "t", Value: []byte(value)}, After: time.Millisecond}}))
+	r.ok(p.ScheduleAll(r.ctx, []client.DelayedRecord{{Topic: "t", Value: []byte(value), After: time.Millisecond}}))
 	tx, err := r.c.NewTxnProducer(r.ctx, name, client.TxnOptions{})
 	r.must(err)
 	defer tx.Close()

@@ -70,7 +70,7 @@ func TestSecurityAuditsChangesOutsideTheMetadata(t *testing.T) {
 	withLogins(t, 3, func(ctx context.Context, s *secured) {
 		s.want(nil, s.produce(s.admin, 2))
 		for _, to := range []wire.Offset{1, 2, 1, 1} {
-			s.want(nil, s.admin.SetGroupOffsets(ctx, "g", client.GroupOffset{TopicPartition: client.TopicPartition{Topic: "orders"}, Offset: to}))
+			s.want(nil, s.admin.SetGroupOffsets(ctx, "g", client.GroupOffset{Topic: "orders", Offset: to}))
 		}
 		// One trim that is retried through a failover.
 		leader := int(s.Broker(1).Image().Partition(wire.PartitionID{Topic: s.orders}).Leader)

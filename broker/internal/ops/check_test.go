@@ -88,7 +88,7 @@ func TestRequestNeedsEveryPermission(t *testing.T) {
 	f(&wire.CompactRequest{ID: id, Target: 7}, "", onT(wire.OpAlter)) // a poll
 	f(&wire.PurgeRequest{ID: id, Before: -1}, "topic.purge-trimmed", onT(wire.OpDelete))
 	f(&wire.OffsetCommitRequest{GroupMember: member, Offsets: offsets}, "", onG(wire.OpRead), onT(wire.OpRead))
-	f(&wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: "g"}, Offsets: offsets}, "group.seek", onG(wire.OpRead), onT(wire.OpRead))
+	f(&wire.OffsetCommitRequest{Group: "g", Offsets: offsets}, "group.seek", onG(wire.OpRead), onT(wire.OpRead))
 	f(&wire.DeleteGroupRequest{Group: "g"}, "group.delete", onG(wire.OpDelete))
 	f(&wire.PrepareHandlerRequest{Group: "g", Topic: "t"}, "", onG(wire.OpRead), onT(wire.OpRead))
 	f(&wire.TxnOffsetCommitRequest{Producer: producer, Member: member, Offsets: offsets}, "", transact, onG(wire.OpRead), onT(wire.OpRead))

@@ -49,7 +49,7 @@ func (c *Call) SeekShares(name string, offsets []wire.GroupOffset) error {
 	if len(offsets) == 0 { // nothing changes, but the client still learns of a group that cannot be moved
 		return c.wait(start)
 	}
-	seek := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: name}, Offsets: offsets}
+	seek := &wire.OffsetCommitRequest{Group: name, Offsets: offsets}
 	_, err := audited(c, "group.seek", seek, task.NoValue(start))
 	return err
 }

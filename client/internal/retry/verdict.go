@@ -27,8 +27,7 @@ type Verdict struct {
 // Judge classifies the error of an attempt. One without a protocol code comes from the
 // network, so the request may have arrived unless it wraps wire.ErrNotSent.
 func Judge(err error) Verdict {
-	var stop final
-	if errors.As(err, &stop) {
+	if _, ok := errors.AsType[final](err); ok {
 		return Verdict{Definite: true}
 	}
 	notSent := errors.Is(err, wire.ErrNotSent)
@@ -37,8 +36,7 @@ func Judge(err error) Verdict {
 		return Verdict{Definite: notSent, Again: true, Stale: true}
 	}
 	v := Verdict{Definite: notSent || code.Definite(), Again: code.Retriable(), Stale: notSent}
-	var e *wire.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*wire.Error](err); ok {
 		v.Wait = e.RetryAfter
 	}
 	switch code {

@@ -115,7 +115,7 @@ func (w *backlogs) commit(g *namedGroup) {
 		again(nil)
 		return
 	}
-	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: g.name}}
+	req := &wire.OffsetCommitRequest{Group: g.name}
 	for n, p := range w.producers {
 		g.offsets[n] = max(g.offsets[n], c.invariants.committed[p.id].end)
 		req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.id, Offset: g.offsets[n], Epoch: wire.NoEpoch})

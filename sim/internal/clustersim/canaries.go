@@ -121,7 +121,7 @@ func (w *canaries) records(id wire.PartitionID, site *cluster) func(func()) {
 
 func (w *canaries) group(id wire.PartitionID) func(func()) {
 	cl, group := w.c.newLoyalClient(), w.keyOn(coord.GroupsTopic, id.Partition)
-	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: group}, Offsets: []wire.GroupOffset{{ID: id, Epoch: wire.NoEpoch}}}
+	req := &wire.OffsetCommitRequest{Group: group, Offsets: []wire.GroupOffset{{ID: id, Epoch: wire.NoEpoch}}}
 	return func(done func()) {
 		req.Offsets[0].Offset++
 		cl.insistOnLeader(w.c.shardOf(coord.GroupsTopic, group), req, new(wire.OffsetCommitResponse), done)

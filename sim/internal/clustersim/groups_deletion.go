@@ -39,7 +39,7 @@ func (w *groups) runShortLived() {
 		{commit(first), "a replaced static member committed"},
 		{remove, "offsets in use were deleted"},
 		{commit(wire.GroupMember{Group: group}), "a non-member committed for an active group"},
-		{req: &wire.LeaveGroupRequest{GroupMember: wire.GroupMember{Group: group, Instance: "host"}}},
+		{req: &wire.LeaveGroupRequest{Group: group, Instance: "host"}},
 		{req: remove},
 	})
 }

@@ -24,7 +24,7 @@ type groupMember struct {
 }
 
 func (w *groups) addMember() {
-	m := &groupMember{GroupMember: wire.GroupMember{Group: memberGroup, Member: w.c.newID().String()}, w: w, client: w.c.newClient()}
+	m := &groupMember{Group: memberGroup, Member: w.c.newID().String(), w: w, client: w.c.newClient()}
 	w.members = append(w.members, m)
 	req, resp := &wire.JoinGroupRequest{GroupMember: m.GroupMember, Topics: []string{sharedTopic}, Strategy: w.strategy,
 		SessionMillis: uint32(memberSession.Milliseconds()), RebalanceMillis: 2000}, new(wire.JoinGroupResponse)

@@ -234,7 +234,7 @@ func (w *httpScripts) seek() {
 	r, n := w.newRequest(), wire.Offset(len(w.seeks))
 	w.seeking, w.seeks = true, append(w.seeks, wire.CodeTimeout)
 	req := &wire.OffsetCommitRequest{
-		GroupMember: wire.GroupMember{Group: scriptedGroup}, Order: wire.CommitOrder{Sender: uint64(n) + 1, Sequence: 1},
+		Group: scriptedGroup, Order: wire.CommitOrder{Sender: uint64(n) + 1, Sequence: 1},
 		Offsets: counter(w.id, n),
 	}
 	r.relayToLeader(w.c.shardOf(coord.GroupsTopic, scriptedGroup), req, new(wire.OffsetCommitResponse), func(code wire.Code) {

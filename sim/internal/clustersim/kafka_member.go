@@ -29,7 +29,7 @@ type kafkaMember struct {
 }
 
 func (w *kafkaGroups) startMember(instance string) *kafkaMember {
-	m := &kafkaMember{GroupMember: wire.GroupMember{Group: kafkaGroup, Instance: instance}, w: w, client: w.c.newClient(), classic: w.classic}
+	m := &kafkaMember{Group: kafkaGroup, Instance: instance, w: w, client: w.c.newClient(), classic: w.classic}
 	if m.classic {
 		m.soon(m.join)
 		return m

@@ -72,7 +72,7 @@ func latestRecords(c *cluster, id wire.PartitionID) (latest map[string]movedReco
 // verify does what `teralog mirror verify` does.
 func (w *kafkaMove) verify() mirrorcheck.Result {
 	c, client := w.c, w.c.newClient()
-	tally := mirrorcheck.Tally{Result: mirrorcheck.Result{Topic: mirroredTopic}}
+	tally := mirrorcheck.Tally{Topic: mirroredTopic}
 	var next func(done func())
 	next = func(done func()) {
 		query, err := json.Marshal(mirrorcheck.Query{Kind: mirrorcheck.KindCompare, Topic: mirroredTopic, From: tally.Next})

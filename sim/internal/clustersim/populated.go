@@ -109,7 +109,7 @@ func (p population) write(id wire.PartitionID, txnID string) {
 
 func (p population) commit(group string, id wire.PartitionID) {
 	offsets := []wire.GroupOffset{{ID: id, Epoch: wire.NoEpoch}}
-	p.askShard(coord.GroupsTopic, group, &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: group}, Offsets: offsets})
+	p.askShard(coord.GroupsTopic, group, &wire.OffsetCommitRequest{Group: group, Offsets: offsets})
 }
 
 // addUser creates a user with a quota, who may read the topic of the same name.

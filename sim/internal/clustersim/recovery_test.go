@@ -134,7 +134,7 @@ func TestDamagedCoordinatorLogIsRepaired(t *testing.T) {
 	for _, followerDown := range []bool{false, true} { // then the ISR cannot spare the leader
 		quiet(t, nil, func(s scenario) {
 			s.useCoordinators(wire.GroupCoordinator)
-			req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: "g"}, Offsets: []wire.GroupOffset{{ID: s.producer.id, Offset: 7}}}
+			req := &wire.OffsetCommitRequest{Group: "g", Offsets: []wire.GroupOffset{{ID: s.producer.id, Offset: 7}}}
 			s.askShard(coord.GroupsTopic, "g", req, new(wire.OffsetCommitResponse))
 			n := s.damageCompactedLeader(s.shardOf(coord.GroupsTopic, "g"))
 			if followerDown {

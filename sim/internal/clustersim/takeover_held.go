@@ -127,7 +127,7 @@ func (w *heldTakeover) consume(cl *client, n wire.Offset) {
 	}
 	input := wire.PartitionID{Topic: w.topic, Partition: 1}
 	commit := func() {
-		req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: mirroredGroup, Generation: -1}, Offsets: counter(input, n+1)}
+		req := &wire.OffsetCommitRequest{Group: mirroredGroup, Generation: -1, Offsets: counter(input, n+1)}
 		cl.askShard(coord.GroupsTopic, mirroredGroup, req, new(wire.OffsetCommitResponse), func(error) {
 			w.c.After(200*time.Millisecond, func() { w.consume(cl, n+1) })
 		})

@@ -87,11 +87,9 @@ func (l *load) begin() error {
 }
 
 func (l *load) run(f func()) {
-	l.clients.Add(1)
-	go func() {
-		defer l.clients.Done()
+	l.clients.Go(func() {
 		f()
-	}()
+	})
 }
 
 // finish lets everything that was sent come to an outcome.

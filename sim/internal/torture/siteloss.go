@@ -202,7 +202,7 @@ func (d *drill) commitEnds(ctx context.Context, site *torture) (offsets []client
 		return nil, err
 	}
 	for p, end := range ends {
-		offsets = append(offsets, client.GroupOffset{TopicPartition: client.TopicPartition{Topic: d.topic.name, Partition: int32(p)}, Offset: end.Offset})
+		offsets = append(offsets, client.GroupOffset{Topic: d.topic.name, Partition: int32(p), Offset: end.Offset})
 	}
 	return offsets, site.admin.SetGroupOffsets(ctx, drillGroup, offsets...)
 }

@@ -91,7 +91,7 @@ func (o *orders) start(ctx context.Context, run *soak, login wire.Credentials) {
 	}
 	for range shippers {
 		o.keepRunning(ctx, shippingQueue, func(ctx context.Context, c *client.Client) error {
-			return c.Handle(ctx, client.HandlerOptions{GroupOptions: client.GroupOptions{Group: shippingQueue, Topics: []string{shipmentsTopic}}, Workers: 16}, o.ship)
+			return c.Handle(ctx, client.HandlerOptions{Group: shippingQueue, Topics: []string{shipmentsTopic}, Workers: 16}, o.ship)
 		})
 	}
 }

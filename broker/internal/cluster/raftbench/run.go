@@ -202,8 +202,8 @@ func (c *cluster) await(ctx context.Context, prefix string, timeout time.Duratio
 	for {
 		select {
 		case h := <-c.output:
-			if strings.HasPrefix(h.line, prefix) {
-				h.line = strings.TrimPrefix(h.line, prefix)
+			if after, ok := strings.CutPrefix(h.line, prefix); ok {
+				h.line = after
 				return h, nil
 			}
 			if h.line == "" && !c.nodes[h.node].killed {

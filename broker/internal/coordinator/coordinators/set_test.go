@@ -89,7 +89,7 @@ func TestOffsetsAreNotStagedWithoutTheirCoordinator(t *testing.T) {
 	r := newRig(t)
 	r.use(wire.GroupCoordinator)
 	p := txn.Native(wire.TxnProducer{TxnID: "x", ID: wire.FirstTxnProducer})
-	commit := group.TxnCommit{GroupMember: wire.GroupMember{Group: "g", Generation: -1}, Offsets: []wire.GroupOffset{{ID: r.p.ID()}}}
+	commit := group.TxnCommit{Group: "g", Generation: -1, Offsets: []wire.GroupOffset{{ID: r.p.ID()}}}
 	r.Want(wire.CodeConcurrentTxn, r.Wait(func(done func(error)) { r.s.Txns.StageOffsets(p, commit, done) }))
 }
 

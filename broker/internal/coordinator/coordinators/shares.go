@@ -50,7 +50,7 @@ func (s *Shares) Save(req *brokerapi.SaveSharesRequest, reply func(wire.Message,
 		s.groups.SaveShares(req, func(resp *brokerapi.SaveSharesResponse, err error) { reply(resp, err) })
 		return
 	}
-	commit := group.TxnCommit{GroupMember: wire.GroupMember{Group: req.Group}, Shares: req.States}
+	commit := group.TxnCommit{Group: req.Group, Shares: req.States}
 	s.txns.StageOffsets(txn.Native(req.Producer), commit, func(err error) { reply(new(brokerapi.SaveSharesResponse), err) })
 }
 

@@ -38,7 +38,7 @@ type classicClient struct {
 }
 
 func (w *classicWorld) newClient(instance string) *classicClient {
-	c := &classicClient{GroupMember: wire.GroupMember{Group: "g", Instance: instance}, w: w}
+	c := &classicClient{Group: "g", Instance: instance, w: w}
 	c.next = c.join
 	return c
 }

@@ -126,7 +126,7 @@ func (d *driver) fitGroup(co *task.Coro, group string, atCut []wire.GroupOffset,
 	if err := d.call(co, node, &wire.OffsetFetchRequest{Group: group}, &stored); err != nil {
 		return err
 	}
-	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: group, Generation: -1}, Offsets: fit(stored.Offsets, atCut, ends)}
+	req := &wire.OffsetCommitRequest{Group: group, Generation: -1, Offsets: fit(stored.Offsets, atCut, ends)}
 	if len(req.Offsets) == 0 {
 		return nil
 	}

@@ -82,12 +82,12 @@ func TestFollowerAppliesIncrements(t *testing.T) {
 	id := s.create("orders", 2, 1)
 	s.topics = SetOf(id)
 	end := func(n int32, start, end wire.Offset, released bool) Part {
-		return &EndsPart{Header: Header{Topic: id}, Ends: []End{{Partition: n, Start: start, End: end, Released: released}}}
+		return &EndsPart{Topic: id, Ends: []End{{Partition: n, Start: start, End: end, Released: released}}}
 	}
 	offset := func(name string, n wire.Offset) Part {
-		return &GroupPart{Header: Header{Topic: id}, Group: name, Offsets: []wire.GroupOffset{{Offset: n}}}
+		return &GroupPart{Topic: id, Group: name, Offsets: []wire.GroupOffset{{Offset: n}}}
 	}
-	delays := &PendingPart{Header: Header{Topic: id}}
+	delays := &PendingPart{Topic: id}
 	f := func(name, want string, found findings, parts ...Part) {
 		t.Helper()
 		before := describe(cow.Get(follower.Topics, id))
@@ -102,7 +102,7 @@ func TestFollowerAppliesIncrements(t *testing.T) {
 	s.service.sessions = nil
 	f("another driver", "1-6 0-0 a3 b2 delays", findings{}, offset("a", 3), delays)
 	f("no more delays", "1-6 0-0 a3 b2", findings{})
-	f("a deleted group", "1-6 0-0 b2", findings{}, &GroupPart{Header: Header{Topic: id}, Group: "a"})
+	f("a deleted group", "1-6 0-0 b2", findings{}, &GroupPart{Topic: id, Group: "a"})
 	f("a new coordinator", "1-6 0-0", findings{WholeShards: []int32{0}})
 	f("unavailable", "none", findings{Unavailable: ids{id}}, end(0, 1, 7, false))
 	if err := s.take(follower, findings{}, end(0, 1, 7, false)); err != errIncomplete || follower.cursor != nil {
@@ -122,11 +122,11 @@ func TestCutOf100000PartitionsAndAMillionOffsets(t *testing.T) {
 		s.topics = s.topics.With(id)
 		var offsets []wire.GroupOffset
 		for p := range int32(5) { // each has another leader
-			parts = append(parts, &EndsPart{Header: Header{Topic: id}, Ends: []End{{p, 1 << 30, 1 << 31, 1 << 31, false, false}}})
+			parts = append(parts, &EndsPart{Topic: id, Ends: []End{{p, 1 << 30, 1 << 31, 1 << 31, false, false}}})
 			offsets = append(offsets, wire.GroupOffset{ID: wire.PartitionID{Partition: p}, Offset: 1 << 31})
 		}
 		for g := range 10 {
-			parts = append(parts, &GroupPart{Header: Header{Topic: id}, Group: fmt.Sprint("billing-service-", g), Offsets: offsets})
+			parts = append(parts, &GroupPart{Topic: id, Group: fmt.Sprint("billing-service-", g), Offsets: offsets})
 		}
 	}
 	take := func(name string, maxBytes int, parts ...Part) {

@@ -74,7 +74,7 @@ func TestOnlyChangedPartsTravel(t *testing.T) {
 		t.Errorf("got %q and kept %v; want new and [0 1]", changed, kept)
 	}
 	s := newFakeSource(t)
-	large := &GroupPart{Header: Header{Topic: s.create("orders", 1, 1)}, Offsets: []wire.GroupOffset{{Metadata: strings.Repeat("m", MaxBytes)}}}
+	large := &GroupPart{Topic: s.create("orders", 1, 1), Offsets: []wire.GroupOffset{{Metadata: strings.Repeat("m", MaxBytes)}}}
 	if _, err := s.drive(NewRequest(Actions, Request{Topics: ids{large.Topic}}), findings{}, []Part{large}); !errors.Is(err, wire.CodeTooLarge) {
 		t.Errorf("a large cut: got %v, want %v", err, wire.CodeTooLarge)
 	}

@@ -129,7 +129,7 @@ func (d *driver) topicParts(added []wire.TopicID) (parts [][]byte) {
 			continue
 		}
 		t := s.image.TopicByID(id)
-		p := &TopicPart{Header: Header{Topic: id}, Name: t.Name, Hidden: d.next.hidden.Has(id), Sealed: t.Config.Mirror == coord.MirrorSealed}
+		p := &TopicPart{Topic: id, Name: t.Name, Hidden: d.next.hidden.Has(id), Sealed: t.Config.Mirror == coord.MirrorSealed}
 		p.Undrainable, p.Routed = undrainable[id]
 		p.Lineage, p.Routes = Losses(t), routes[id]
 		p.Volatile = t.Config.Cleanup.Compacts() || isHandlerTopic(t.Name)

@@ -273,7 +273,7 @@ func (h *share) noteDelays(co *task.Coro, n int32) error {
 	lineage := HashOf(fmt.Append(nil, h.s.Node.Cluster(), shards.Created, h.image.ImportEpoch(shards.ID), shards.States[n].LossEpoch))
 	for _, t := range snapshot.Targets {
 		h.parts = append(h.parts, &PendingPart{
-			Header: Header{Topic: t.Target.Topic}, Partition: t.Target.Partition, Shard: n,
+			Topic: t.Target.Topic, Partition: t.Target.Partition, Shard: n,
 			Lineage: int64(binary.LittleEndian.Uint64(lineage[:])), Staged: t.Staged, Spans: t.Spans, Releasing: t.Releasing,
 		})
 		if t.Header != nil && !mem.Mutant("cut ignores releases under way") {
@@ -350,7 +350,7 @@ func (h *share) finish(co *task.Coro, backlogs []delay.Backlog) (*wire.MirrorCut
 
 func (h *share) respond() (*wire.MirrorCutResponse, error) {
 	for rest := h.partitions; len(rest) > 0; {
-		p := &EndsPart{Header: Header{Topic: rest[0].id.Topic}}
+		p := &EndsPart{Topic: rest[0].id.Topic}
 		for ; len(rest) > 0 && rest[0].id.Topic == p.Topic; rest = rest[1:] {
 			p.Ends = append(p.Ends, rest[0].at)
 		}

@@ -31,7 +31,7 @@ func TestStreamedSetLeavesOutTheSameGaps(t *testing.T) {
 }
 
 func TestGapIsNotSkippedUnderAnotherLeader(t *testing.T) {
-	r := &read{FetchResult: wire.FetchResult{Topic: wire.FirstUserTopic, Epoch: 8}}
+	r := &read{Topic: wire.FirstUserTopic, Epoch: 8}
 	c := &fetchHandler{basicReader: true, gaps: gaps{r.id(): {from: 1, to: 2, epoch: 7}}}
 	c.passGaps(r, wire.FetchPartition{Offset: 1}, nil)
 	if next := c.gaps.skip(r.id(), 1); r.err != wire.CodeNotLeader || next != 1 {

@@ -162,7 +162,7 @@ func commitOffsets(co *task.Coro, r *upstream.Instance, base int64, offsets map[
 			return host.ErrWait
 		}
 		req := &wire.OffsetCommitRequest{
-			GroupMember: wire.GroupMember{Group: group, Generation: -1}, Offsets: offsets[group], Order: r.CommitOrder(base),
+			Group: group, Generation: -1, Offsets: offsets[group], Order: r.CommitOrder(base),
 		}
 		err := co.Wait(func(done func(error)) { r.CallCoordinator(wire.GroupCoordinator, group, req, done) })
 		if err == nil || wire.CodeOf(err) == wire.CodeGroupNotEmpty { // local members keep their own offsets

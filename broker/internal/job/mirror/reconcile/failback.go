@@ -247,7 +247,7 @@ func (r *round) clearUncopiedOfGroup(co *task.Coro, g sourceGroup, sources map[w
 	for _, o := range offsets {
 		known[o.ID] = true
 	}
-	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: g.name, Generation: -1}}
+	req := &wire.OffsetCommitRequest{Group: g.name, Generation: -1}
 	for _, p := range local.Partitions {
 		source, rewound := sources[p.ID.Topic]
 		if rewound && p.Offset >= 0 && !known[wire.PartitionID{Topic: source, Partition: p.ID.Partition}] {

@@ -201,7 +201,7 @@ func (r *round) returnGroup(co *task.Coro, t voidTopic) error {
 	for _, o := range offsets {
 		known[o.ID.Topic] = true
 	}
-	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: t.group, Generation: -1}}
+	req := &wire.OffsetCommitRequest{Group: t.group, Generation: -1}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(t.sources))) {
 		l, linked := r.activeLink(name)
 		if !linked {

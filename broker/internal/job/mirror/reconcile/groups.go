@@ -107,7 +107,7 @@ func (r *round) syncGroup(co *task.Coro, g sourceGroup, bySource map[wire.Partit
 	if err != nil {
 		return err
 	}
-	req := &wire.OffsetCommitRequest{GroupMember: wire.GroupMember{Group: g.name, Generation: -1}, Order: r.CommitOrder(0)}
+	req := &wire.OffsetCommitRequest{Group: g.name, Generation: -1, Order: r.CommitOrder(0)}
 	for _, o := range offsets {
 		p, mirrored := bySource[o.ID]
 		if mirrored && o.Code != wire.CodeOK {
