@@ -21,6 +21,7 @@ const (
 	Level4 Level = 4 // protection against wrong clocks, copied disks and superseded clusters
 	Level5 Level = 5 // binary messages between brokers for share groups, backlogs and sizes
 	Level6 Level = 6 // notices in the audit trail
+	Level7 Level = 7 // fences and overlapping rounds in the journal
 
 	MaxLevel Level = feature.MaxLevel
 )

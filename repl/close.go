@@ -39,6 +39,7 @@ func (p *Partition) close(why *wire.Error) error {
 // is closed and drained. A failed log is not touched again, so it need not wait.
 func (p *Partition) quiesce() (idle bool) {
 	p.log.checkpoints.Reclaim()
+	p.log.flush.Withdraw()
 	if p.loop.Err() != nil && !p.Interrupted() {
 		return true
 	}

@@ -110,11 +110,11 @@ func (s *Set) Slow(dir *storage.Dir) bool { return s.directory(dir).disk.Slow() 
 // Full reports whether a replica in dir has recently run out of space. Any goroutine.
 func (s *Set) Full(dir *storage.Dir) bool { return s.directory(dir).disk.Full() }
 
-// checkDisks looks for slow and hung disks, and for missing journals.
+// checkDisks looks for slow and hung disks, and at their journals.
 func (s *Set) checkDisks(now mem.Now) {
 	for _, d := range s.dirs() {
 		d.disk.Check(now, d.busySince(now), d.oldestAppend(now))
-		d.flusher.RetryJournal(now.Mono)
+		d.flusher.CheckJournal(now.Mono)
 	}
 }
 

@@ -161,7 +161,11 @@ func (l *localLog) planFlush(awaited bool, now mem.Now) (due bool, next time.Dur
 	if l.loop.unsettled && l.editor.Scheduled() || l.editing() {
 		return false, 0
 	}
-	return l.flush.Plan(awaited || l.trimNeedsFlush, now)
+	awaited = awaited || l.trimNeedsFlush
+	if !awaited && !l.flush.Syncing() && l.loop.Closing() { // the close flushes, and must not wait for a syncfs
+		return false, 0
+	}
+	return l.flush.Plan(awaited, now)
 }
 
 // collectFlush applies the result of a finished flush, if there is one, and reports whether

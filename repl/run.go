@@ -105,6 +105,7 @@ func (d *directory) join() {
 	ended := make(chan struct{})
 	go func() {
 		d.loops.Wait()
+		d.flusher.Join()
 		close(ended)
 	}()
 	select {

@@ -106,6 +106,7 @@ func (u *upkeep) planJob(now mem.Now) {
 	switch editor := p.log.editor; {
 	case !editor.Ready(now) || p.loop.Closing():
 	case editor.Scheduled():
+		p.log.flush.Withdraw()
 		if editor.Quiesce(p.log.flush.Running()) {
 			p.publisher.detach(p.log.storage)
 			editor.StartEdit(u.editEnded)

@@ -31,7 +31,7 @@ func TestEvictOld(t *testing.T) {
 				mustAppend(t, l, 1, maker{}.sized(t, 1000+rnd.IntN(400<<10)))
 			}
 			if rnd.IntN(2) == 0 {
-				if _, ok := (&Dir{volume: memVolume{m}, syncing: make(chan struct{}, 1)}).FlushLogs([]*Log{l}); !ok {
+				if _, ok := (&Dir{volume: memVolume{m}, syncing: make(chan struct{}, 1)}).FlushLogs([]*Log{l}, claimAll); !ok {
 					t.Fatal("the volume was not synced")
 				}
 			} else if _, err := l.Flush(); err != nil {

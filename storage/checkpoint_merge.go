@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"iter"
 	"path"
 
 	"github.com/teralog/teralog/mem"
@@ -13,34 +14,42 @@ func (c *Checkpoint) Mergeable() bool { return c.snapshot == nil && len(c.finish
 // MergeCheckpoints may precede the Run of checkpoints of the directory's logs. It replaces their fsyncs
 // of logs, index files, leader epochs and names by two syncfs calls. It leaves failures to Run, which
 // does whatever this has not made durable.
-func (d *Dir) MergeCheckpoints(all []*Checkpoint) {
-	var written []*Checkpoint
+//
+// It ranges over held several times, and never during a syncfs. Each time, held must yield those of the
+// checkpoints that are still wanted, and keep a log from edits while its checkpoint is yielded.
+func (d *Dir) MergeCheckpoints(held iter.Seq[*Checkpoint]) {
 	var logs []*Log
-	for _, c := range all {
+	flushes := map[*Checkpoint]mergedFlush{}
+	for c := range held {
 		if c.writeUnsynced() == nil {
-			written, logs = append(written, c), append(logs, c.log)
+			logs, flushes[c] = append(logs, c.log), c.log.beginMergedFlush()
 		}
 	}
-	ends, ok := d.FlushLogs(logs)
-	if !ok {
+	if d.mayMerge() {
+		writeLogsGently(logs)
+	}
+	if !d.syncVolume() {
 		return
 	}
-	var renamed []*Checkpoint
-	for i, c := range written {
+	renamed := map[*Checkpoint]bool{}
+	for c := range held {
+		flush, written := flushes[c]
 		switch name := path.Join(c.log.home.path, epochsName); {
-		case ends[i] < c.point.Offset:
+		case !written || c.log.endMergedFlush(flush) < c.point.Offset:
 		case c.epochs == nil:
 			c.merged = true
 		case c.log.home.fs.Rename(name+tempSuffix, name) == nil:
-			renamed = append(renamed, c)
+			renamed[c] = true
 		}
 	}
-	if len(renamed) > 0 && !mem.Mutant("merged checkpoint before its names") && !d.syncVolume() {
+	if len(renamed) == 0 || !mem.Mutant("merged checkpoint before its names") && !d.syncVolume() {
 		return
 	}
-	for _, c := range renamed {
-		c.log.flush.epochs.Store(c.asked)
-		c.merged = true
+	for c := range held {
+		if renamed[c] {
+			c.log.flush.epochs.Store(c.asked)
+			c.merged = true
+		}
 	}
 }
 

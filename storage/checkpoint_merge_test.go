@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"syscall"
 	"testing"
 )
@@ -30,7 +31,7 @@ func (r *journalRig) runMerged(during func()) ([]Point, error) {
 		all = append(all, l.Checkpoint(dirNow))
 	}
 	during()
-	r.dir.MergeCheckpoints(all)
+	r.dir.MergeCheckpoints(slices.Values(all))
 	var points []Point
 	for _, c := range all {
 		p, err := c.Run()

@@ -22,7 +22,11 @@ func (r *recovery) cutAt(i int, why error) error {
 	if err != nil {
 		return err
 	}
-	if !r.onlyPrepared(i+1) || !r.endsInsideBatch(size) {
+	harmless, err := r.onlyUnsyncedFollows(i)
+	if err != nil {
+		return err
+	}
+	if !harmless {
 		if err := r.distrust(); err != nil {
 			return err
 		}
@@ -49,7 +53,7 @@ func (r *recovery) cutAt(i int, why error) error {
 func (r *recovery) cutFrom(i int, why string) error {
 	r.log.report.Reason, r.log.report.CutAt = why, r.due
 	r.log.report.Clean = false
-	if !r.onlyPrepared(i) {
+	if !r.onlyPrepared(i) && (i == 0 || !r.mayLackUnsynced()) {
 		if err := r.distrust(); err != nil {
 			return err
 		}

@@ -77,6 +77,9 @@ type DirOptions struct {
 	Files   int              // older segments kept open at most; 0: 512
 	Journal int64            // bytes that the journal may grow to, at most 1 GiB; 0: 64 MiB, below 0: none
 
+	// SyncWorkers is how many segments the journal fsyncs at once. Up to 1, no goroutine is started.
+	SyncWorkers int
+
 	// KeepJournal leaves the replay, and the report of any damage, to the next start.
 	// If there is a journal, only the metadata log can be used, and no stop is clean.
 	KeepJournal bool
@@ -96,7 +99,7 @@ func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	if o.Reserve == 0 {
 		o.Reserve = reserveBytes
 	}
-	files.journal = newJournal(d, o.Journal)
+	files.journal = newJournal(d, o)
 	d.origin = origin{fs: fsys, births: births, dir: d.path}
 	d.reserve = reserve{fsys, d.in(reserveName), o.Reserve, make(chan struct{}, 1)}
 	if err := prepareDir(fsys, d.path, o.Format); err != nil {

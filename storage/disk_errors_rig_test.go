@@ -114,7 +114,7 @@ func (r *diskRig) journalRecord() {
 
 func (r *diskRig) requireUnlocked() {
 	j := r.dir.Journal()
-	if len(r.dir.saving)+len(j.writing)+len(j.maintaining) > 0 {
+	if len(r.dir.saving)+len(j.lanes[0].token)+len(j.maintaining) > 0 {
 		r.t.Error("a lock is still held")
 	}
 }

@@ -490,14 +490,26 @@ func TestDiskErrorsInJournal(t *testing.T) {
 			r.journalRecord()
 			r.dir.Journal().setState(journalStopped)
 		},
-		run: func(r *diskRig) error { return r.dir.Journal().eraseLog(orders3) },
+		run: func(r *diskRig) error { return r.dir.Journal().erase(orders3, allSegments) },
 	}, diskCase{
 		name: "erase on a full disk",
 		prepare: func(r *diskRig) {
 			r.journalRecord()
 			r.fs.Fail("write:journal", 1, syscall.ENOSPC)
 		},
-		run: func(r *diskRig) error { return r.dir.Journal().eraseLog(orders3) },
+		run: func(r *diskRig) error { return r.dir.Journal().erase(orders3, allSegments) },
+	}, diskCase{
+		name:    "fence",
+		prepare: (*diskRig).journalRecord,
+		run:     func(r *diskRig) error { return r.log.home.release(allSegments) },
+	}, diskCase{
+		name: "wipe",
+		prepare: func(r *diskRig) {
+			r.journalRecord()
+			r.must(r.log.home.release(allSegments))
+			r.dir.Journal().StartWipe()
+		},
+		run: (*diskRig).maintain,
 	}, diskCase{
 		name: "reopen a log",
 		prepare: func(r *diskRig) {

@@ -54,6 +54,7 @@
 //	log-restart             * an unfinished replacement of the log by an empty one
 //	untrusted                 records may be missing, and the controller does not know
 //	sync-mode                 only flushed records were counted as replicated
+//	journal-from-<round>      a fence: earlier rounds of the journal are void for this log
 //	replay-due                the producer state lacks repaired batches
 //	next-segment.tmp          the preallocated file of the next segment
 //	….swap                    a rewritten segment that is replacing others (swap.go)
@@ -94,7 +95,8 @@
 //   - Delete and Orphan: one rename, then the new parent, then the old one.
 //   - Flush: .log files, oldest first, then the folder if a name in it is new.
 //   - Journal: its files, then running, then rounds. A file is reused after its segments
-//     and then its header are synced, and zeroed before any of those segments changes.
+//     and then its header are synced. Before a journaled segment changes: the log's
+//     segments, then its fence. The file is zeroed later.
 //   - Recovery point: a flush, the indexes, the transaction index, the producer
 //     snapshot, the epochs, the folder, then recovery-points. The snapshot follows
 //     the log so that it never describes lost batches. A Progress moves a point within

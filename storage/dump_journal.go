@@ -55,8 +55,12 @@ func (d *inspector) replayed(f File, name string, size int64) (File, int64) {
 	if !named || err != nil || i < 0 {
 		return f, size
 	}
-	n, size := replayable(d.journaled[i], size)
-	return replayedFile{f, d.journaled[i][:n]}, size
+	entries, err := unfenced(d.fs, path.Dir(name), d.journaled[i])
+	if err != nil {
+		return f, size
+	}
+	n, size := replayable(entries, size)
+	return replayedFile{f, entries[:n]}, size
 }
 
 // A replayedFile reads as if its entries, which ascend, had been written to it.

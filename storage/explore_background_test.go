@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -60,7 +61,7 @@ func (p *process) flushTogether(logs []*Log) (method string, ends []wire.Offset)
 	case 0:
 		return "", nil
 	case 1:
-		ends, _ = p.dir.FlushLogs(logs)
+		ends, _ = p.dir.FlushLogs(logs, claimAll)
 		return "syncfs", ends
 	}
 	ends = make([]wire.Offset, len(logs))
@@ -109,11 +110,14 @@ func (o *logOwner) flushed(method string, before *View, end wire.Offset) {
 
 func (p *process) maintainJournal() {
 	j := p.dir.Journal()
-	if p.maintaining || !j.MaintenanceDue() {
+	if p.maintaining || !j.MaintenanceDue() && !j.WipeDue() {
 		return
 	}
 	p.maintaining = true
 	p.tasks.start(func() {
+		if p.oneIn(3) { // else fences last longer
+			j.StartWipe()
+		}
 		p.ok(j.Maintain())
 		p.maintaining = false
 	})
@@ -152,7 +156,7 @@ func (p *process) mergeCheckpoints() {
 	if len(all) == 0 || !p.oneIn(2) {
 		return
 	}
-	p.dir.MergeCheckpoints(all)
+	p.dir.MergeCheckpoints(slices.Values(all))
 	for _, c := range all {
 		p.countIf(c.merged && c.Mergeable() && c.epochs != nil, "epochs in a merged checkpoint")
 	}

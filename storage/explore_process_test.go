@@ -66,7 +66,10 @@ func (p *process) main() {
 		return
 	}
 	j := p.dir.Journal()
-	p.tasks.addLocks(p.dir.saving, p.dir.syncing, p.dir.reserve.resizing, j.maintaining, j.writing)
+	p.tasks.addLocks(p.dir.saving, p.dir.syncing, p.dir.reserve.resizing, j.maintaining)
+	for _, lane := range j.lanes {
+		p.tasks.addLocks(lane.token)
+	}
 	for i := range p.logs {
 		o := &logOwner{p: p, logModel: &p.logs[i]}
 		p.owners = append(p.owners, o)

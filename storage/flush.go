@@ -84,30 +84,48 @@ func (l *Log) Flushed() wire.Offset { return wire.Offset(l.flush.flushed.Load())
 // has to be flushed by itself: only that tells which has failed, if any. The file
 // system tells an error once. The file it stands for may be of a log that is not
 // among these, and whose lost pages a later call would call durable.
-func (d *Dir) FlushLogs(logs []*Log) (ends []wire.Offset, ok bool) {
+//
+// The logs need not be held during that call. Afterwards claim is asked for each index.
+// If it returns false, that log may have been edited or closed, and its end is -1.
+func (d *Dir) FlushLogs(logs []*Log, claim func(i int) bool) (ends []wire.Offset, ok bool) {
 	if d.mayMerge() {
 		writeLogsGently(logs)
 	}
-	views, cuts := make([]*View, len(logs)), make([]int64, len(logs))
+	flushes := make([]mergedFlush, len(logs))
 	for i, l := range logs {
-		cuts[i] = l.flush.cuts.Load()
-		views[i] = l.View()
+		flushes[i] = l.beginMergedFlush()
 	}
-	if !d.syncVolume() {
-		return nil, false
-	}
+	ok = d.syncVolume()
 	ends = make([]wire.Offset, len(logs))
 	for i, l := range logs {
 		ends[i] = -1
-		if l.flush.err() == nil && !views[i].unmarked() {
-			views[i].synced(views[i].unsynced())
-			l.flush.noteDurable(views[i])
-			l.flush.raise(views[i].End(), cuts[i])
-			views[i].evictOld()
-			ends[i] = views[i].End()
+		if claim(i) && ok {
+			ends[i] = l.endMergedFlush(flushes[i])
 		}
 	}
-	return ends, true
+	return ends, ok
+}
+
+// A mergedFlush is what a syncfs that starts later covers of a log.
+type mergedFlush struct {
+	cuts int64
+	view *View
+}
+
+func (l *Log) beginMergedFlush() mergedFlush { return mergedFlush{l.flush.cuts.Load(), l.View()} }
+
+// endMergedFlush follows a successful syncfs. It returns the offset below which the log is durable,
+// or -1 if only its own Flush can tell.
+func (l *Log) endMergedFlush(f mergedFlush) wire.Offset {
+	v := f.view
+	if l.flush.err() != nil || v.unmarked() {
+		return -1
+	}
+	v.synced(v.unsynced())
+	l.flush.noteDurable(v)
+	l.flush.raise(v.End(), f.cuts)
+	v.evictOld()
+	return v.End()
 }
 
 // WorthSyncfs reports whether one syncfs can replace the fsyncs of so many logs, and adds little
@@ -146,7 +164,7 @@ func (v *View) unsynced() []*segment {
 
 // synced notes that segments are durable with their names.
 func (v *View) synced(fresh []*segment) {
-	v.active.flushedTo.Store(v.tail.Size())
+	raise(&v.active.flushedTo, v.tail.Size())
 	for _, s := range fresh {
 		s.named.Store(true)
 		if s != v.active {
@@ -230,8 +248,4 @@ func (s *segment) writeAhead(f File) (size int64, err error) {
 }
 
 // hasWritten notes that the disk has written .log up to size.
-func (s *segment) hasWritten(size int64) {
-	for was := s.written.Load(); was < size && !s.written.CompareAndSwap(was, size); {
-		was = s.written.Load()
-	}
-}
+func (s *segment) hasWritten(size int64) { raise(&s.written, size) }

@@ -38,7 +38,7 @@ func TestFlushVouchesOnlyForWhatItSynced(t *testing.T) {
 		return end
 	})
 	f("syncfs", OpSyncVolume, func(r *diskRig) wire.Offset {
-		ends, _ := r.dir.FlushLogs([]*Log{r.log})
+		ends, _ := r.dir.FlushLogs([]*Log{r.log}, claimAll)
 		return ends[0]
 	})
 	f("journal", OpSync, func(r *diskRig) wire.Offset {

@@ -3,7 +3,9 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
@@ -19,6 +21,8 @@ const (
 	// maxJournalEntry bounds what one log adds to a round, in bytes. More is not
 	// worth writing twice to save an fsync.
 	maxJournalEntry = 128 << 10
+
+	journalLanes = 4
 )
 
 var errJournalKept = errors.New("the journal has not been replayed")
@@ -31,10 +35,10 @@ var journalNames = [2]string{"journal-0", "journal-1"}
 // that it has copies of.
 //
 // Invariants:
-//   - Every entry in the files, retired or not, equals bytes of an existing segment.
-//     Whatever cuts, replaces, moves or removes a segment calls erase first. So a replay
-//     is always harmless, and no record outlives its segment.
-//   - An entry begins where the durable bytes of its log end.
+//   - Every entry in the files, retired or not, equals bytes of an existing segment, or
+//     lies behind its log's fence (journal_fence.go). So a replay is always harmless.
+//   - An entry begins where the durable bytes of its log end. So no round depends on
+//     another that is being written, and rounds may finish in any order.
 //   - Log.Flush, Log.Flushed and checkpoints speak of segment files alone. A Progress
 //     counts the journal too, so no log is opened before the replay.
 //
@@ -42,21 +46,26 @@ var journalNames = [2]string{"journal-0", "journal-1"}
 type Journal struct {
 	dir      *Dir
 	maxBytes int64 // of each file; 0: the journal is turned off
+	workers  int   // see DirOptions.SyncWorkers
 	kept     bool  // the files of the last start await their replay
 
-	// Each holds a token while its owner does I/O. maintaining is taken first.
-	maintaining chan struct{} // owns spare
-	writing     chan struct{} // owns active, nextRound and pending
-
-	nextRound uint64
-	pending   []journalRange // memory for one round
+	maintaining chan struct{} // holds a token while spare is changed; taken before a lane
+	lanes       [journalLanes]journalLane
 
 	mu            sync.Mutex // never held during I/O
 	state         journalState
-	active, spare *journalFile // swapped under writing and mu, while spareFree
+	active, spare *journalFile // swapped while spareFree
 	spareFree     bool         // spare is retired, and is not being changed
+	nextRound     uint64       // it never falls, since fences refer to it
+	unfinished    []uint64     // admitted rounds that are not durable, ascending
+	fences        map[wire.PartitionID]uint64
 	stats         JournalStats
-	swappedAt     int64 // stats.Bytes when active became that
+}
+
+// A journalLane writes one round at a time.
+type journalLane struct {
+	token  chan struct{}  // held by the Commit that uses the lane
+	ranges []journalRange // memory for its round
 }
 
 type journalState uint8
@@ -88,12 +97,23 @@ type journalRange struct {
 
 func (r journalRange) size() int64 { return r.view.tail.Size() - r.from }
 
-func newJournal(d *Dir, bytes int64) *Journal {
-	j := &Journal{dir: d, maintaining: make(chan struct{}, 1), writing: make(chan struct{}, 1)}
-	j.active = &journalFile{name: d.in(journalNames[0]), oldest: map[wire.PartitionID]wire.Offset{}}
-	j.spare = &journalFile{name: d.in(journalNames[1]), oldest: map[wire.PartitionID]wire.Offset{}}
-	if bytes >= 0 {
-		pages := min(orDefault(bytes, defaultJournalBytes), maxJournalBytes) / 2 / journal.PageSize
+// A journalRound is an admitted round, which has its number and its place in a file.
+type journalRound struct {
+	journal.Round
+	file     File
+	position int64
+	ranges   []journalRange
+	body     int64 // the size of their entries
+}
+
+func newJournal(d *Dir, o DirOptions) *Journal {
+	j := &Journal{dir: d, workers: o.SyncWorkers, maintaining: make(chan struct{}, 1), fences: map[wire.PartitionID]uint64{}}
+	j.active, j.spare = newJournalFile(d.in(journalNames[0])), newJournalFile(d.in(journalNames[1]))
+	for i := range j.lanes {
+		j.lanes[i].token = make(chan struct{}, 1)
+	}
+	if o.Journal >= 0 {
+		pages := min(orDefault(o.Journal, defaultJournalBytes), maxJournalBytes) / 2 / journal.PageSize
 		j.maxBytes = max(pages, 2) * journal.PageSize
 	}
 	return j
@@ -109,10 +129,22 @@ func (j *Journal) Stats() JournalStats {
 	return j.stats
 }
 
-// Accepts reports whether l is worth passing to Commit. It does not call the disk.
-func (j *Journal) Accepts(l *Log) bool {
-	_, ok := j.rangeOf(l)
-	return ok
+// Lanes returns how many calls of Commit can write at once. Further ones wait.
+func (j *Journal) Lanes() int {
+	if j.dir.Level() < feature.OverlappingRounds {
+		return 1
+	}
+	return journalLanes
+}
+
+// Accepts reports whether l is worth passing to Commit, and how many bytes that would copy.
+// It does not call the disk.
+func (j *Journal) Accepts(l *Log) (bytes int64, ok bool) {
+	r, ok := j.rangeOf(l)
+	if !ok {
+		return 0, false
+	}
+	return r.size(), true
 }
 
 // rangeOf returns what a round must copy of l. The first flush of a segment is left to
@@ -137,30 +169,59 @@ func (j *Journal) rangeOf(l *Log) (r journalRange, ok bool) {
 // needs its own Flush. It may run wherever Flush may. After an error, ends means nothing
 // and the directory has failed or is closed.
 func (j *Journal) Commit(logs []*Log, ends []wire.Offset) error {
-	j.writing <- struct{}{}
-	defer func() { <-j.writing }()
+	lane := j.takeLane()
+	defer func() { <-j.lanes[lane].token }()
 	if err := j.dir.usable(); err != nil {
 		return err
 	}
-	written, err := j.writeRound(j.admit(logs, ends))
-	defer clear(j.pending)
+	round := j.admit(lane, logs, ends)
+	defer clear(j.lanes[lane].ranges)
+	written, err := j.write(round)
 	if isDiskFull(err) { // a copy-on-write file system needs space to overwrite
 		j.setState(journalStopped)
 		return nil
 	}
 	for _, r := range written {
+		raise(&r.view.active.journaledTo, r.view.tail.Size())
 		ends[r.log] = r.view.End()
 		logs[r.log].flush.noteDurable(r.view)
 	}
 	return j.settle(err)
 }
 
-// admit returns the ranges that fit into the active file, and the size of their entries.
-// It takes the views under mu, so that erase cannot miss a segment that was just sealed.
-func (j *Journal) admit(logs []*Log, ends []wire.Offset) (ranges []journalRange, body int64) {
+// takeLane returns a lane whose token the caller now holds.
+func (j *Journal) takeLane() int {
+	for i := range j.Lanes() {
+		select {
+		case j.lanes[i].token <- struct{}{}:
+			return i
+		default:
+		}
+	}
+	j.lanes[0].token <- struct{}{}
+	return 0
+}
+
+// awaitRounds waits until no round below a number is being written.
+func (j *Journal) awaitRounds(below uint64) {
+	for i := range j.lanes {
+		j.mu.Lock()
+		finished := len(j.unfinished) == 0 || j.unfinished[0] >= below
+		j.mu.Unlock()
+		if finished {
+			return
+		}
+		j.lanes[i].token <- struct{}{}
+		<-j.lanes[i].token
+	}
+}
+
+// admit returns the round of the ranges that fit into the active file; it may have none.
+// It takes the views under mu, so that a fence cannot miss a segment that was just sealed.
+func (j *Journal) admit(lane int, logs []*Log, ends []wire.Offset) journalRound {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	ranges = j.pending[:0]
+	ranges, body := j.lanes[lane].ranges[:0], int64(0)
 	for i, l := range logs {
 		ends[i] = -1
 		r, ok := j.rangeOf(l)
@@ -173,15 +234,16 @@ func (j *Journal) admit(logs []*Log, ends []wire.Offset) (ranges []journalRange,
 			body += journal.EntryHeaderSize + r.size()
 		}
 	}
-	j.pending = ranges
+	j.lanes[lane].ranges = ranges
 	if j.state == journalAbsent && len(ranges) > 0 {
 		j.state = journalWanted
 	}
 	if j.state != journalOpen {
 		j.stats.Missing = j.stats.Missing || len(ranges) > 0
-		return nil, 0
+		return journalRound{}
 	}
 	if !j.active.fits(body) && j.spareFree {
+		j.active.filled = true
 		j.swapFiles()
 	}
 	for !j.active.fits(body) {
@@ -190,58 +252,79 @@ func (j *Journal) admit(logs []*Log, ends []wire.Offset) (ranges []journalRange,
 		ranges = ranges[:last]
 		j.stats.Full++
 	}
-	for _, r := range ranges {
-		j.active.track(r.view.active)
-	}
-	return ranges, body
+	return j.place(lane, ranges, body)
 }
 
-// swapFiles needs the writing token and mu.
+// place numbers a round and reserves its space in the active file. It needs mu.
+func (j *Journal) place(lane int, ranges []journalRange, body int64) journalRound {
+	number := journal.Round{Number: j.nextRound, DurableBelow: j.nextRound}
+	if len(j.unfinished) > 0 {
+		number.DurableBelow = j.unfinished[0]
+	}
+	if len(ranges) == 0 || number.Number-number.DurableBelow > journal.MaxOverlap {
+		return journalRound{}
+	}
+	j.unfinished = append(j.unfinished, number.Number)
+	j.nextRound++
+	for _, r := range ranges {
+		j.active.track(r.view.active, r.view.tail.Size(), number.Number)
+	}
+	position := j.active.reserve(body)
+	return journalRound{Round: number, file: j.active.handles[lane], position: position, ranges: ranges, body: body}
+}
+
+// swapFiles needs mu.
 func (j *Journal) swapFiles() {
 	j.active.endRound = j.nextRound
-	j.active.shared, j.swappedAt = 0, j.stats.Bytes
 	j.active, j.spare = j.spare, j.active
 	j.spareFree = false
 }
 
-// writeRound returns those of the ranges that it has made durable.
-func (j *Journal) writeRound(ranges []journalRange, size int64) ([]journalRange, error) {
-	if len(ranges) == 0 {
+// write returns those of the round's ranges that it has made durable. A round that
+// fails stays unfinished, so that no later one vouches for it.
+func (j *Journal) write(round journalRound) ([]journalRange, error) {
+	if len(round.ranges) == 0 {
 		return nil, nil
 	}
-	buf := buffers.Get(int(journal.RoundSize(size)))
+	buf := buffers.Get(int(journal.RoundSize(round.body)))
 	defer buf.Release()
-	body, copied := buf.B[:0], ranges[:0]
-	for _, r := range ranges {
+	body, copied := buf.B[:0], round.ranges[:0]
+	for _, r := range round.ranges {
 		grown := body[:len(body)+journal.EntryHeaderSize+int(r.size())]
 		if r.readEntry(grown[len(body):]) {
 			body, copied = grown, append(copied, r)
+			continue
 		}
+		// An entry without batches keeps the round from being empty, which would leave a gap.
+		r.entry(nil).PutHeader(grown[len(body):])
+		body = grown[:len(body)+journal.EntryHeaderSize]
 	}
-	if len(copied) == 0 {
-		return nil, nil
+	sealed := journal.Seal(body, round.Round)
+	_, err := round.file.WriteAt(sealed, round.position)
+	if err == nil && !mem.Mutant("journal round not synced") {
+		err = syncFile(round.file)
 	}
-	round := journal.Seal(body, j.nextRound)
-	if err := j.active.append(round); err != nil {
+	if err != nil {
 		return nil, err
-	}
-	j.nextRound++
-	for _, r := range copied {
-		r.view.active.journaledTo.Store(r.view.tail.Size())
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.unfinished = slices.DeleteFunc(j.unfinished, func(n uint64) bool { return n == round.Number })
 	j.stats.Rounds++
 	j.stats.Flushes += int64(len(copied))
-	j.stats.Bytes += int64(len(round))
+	j.stats.Bytes += int64(len(sealed))
 	return copied, nil
+}
+
+func (r journalRange) entry(batches []byte) journal.Entry {
+	s := r.view.active
+	return journal.Entry{ID: s.home.id, Base: s.base, Position: r.from, Data: batches}
 }
 
 // readEntry fills dst from memory, and reports whether the batches are intact.
 // The kernel may have dropped pages that it failed to write, which Flush will report.
 func (r journalRange) readEntry(dst []byte) bool {
-	s := r.view.active
-	e := journal.Entry{ID: s.home.id, Base: s.base, Position: r.from, Data: dst[journal.EntryHeaderSize:]}
+	s, e := r.view.active, r.entry(dst[journal.EntryHeaderSize:])
 	e.PutHeader(dst)
 	if s.copies.Read(e.Data, r.from) {
 		return true
@@ -278,4 +361,11 @@ func (j *Journal) settle(err error) error {
 		err = fmt.Errorf("%w: %w", ErrSync, err)
 	}
 	return j.dir.settle(fmt.Errorf("journal of %s: %w", j.dir.path, noRoom(err)))
+}
+
+// raise sets a position to at least to.
+func raise(position *atomic.Int64, to int64) {
+	for was := position.Load(); was < to && !position.CompareAndSwap(was, to); {
+		was = position.Load()
+	}
 }

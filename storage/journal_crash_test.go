@@ -3,8 +3,11 @@ package storage
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
+	"math"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -23,6 +26,10 @@ type journalRig struct {
 	marks  int
 	failed error
 
+	level       int
+	watchChange func(Op) // sees the operations of a change that removes records; may be nil
+	removed     []string // records that the next wipe must take from the journal
+
 	acked   map[batchPlace]string // must survive a crash
 	written map[batchPlace]string // nothing else may
 }
@@ -35,15 +42,21 @@ type batchPlace struct {
 func journalID(log int) wire.PartitionID { return wire.PartitionID{Topic: 5000, Partition: int32(log)} }
 
 func openJournalDir(m FS, name, boot string) (*Dir, error) {
+	return openJournalDirAt(MaxLevel, m, name, boot)
+}
+
+func openJournalDirAt(level int, m FS, name, boot string) (*Dir, error) {
 	o := testDir(boot)
-	o.Level, o.Journal = feature.Journal, 8*pageSize
+	o.Level, o.Journal = level, 8*pageSize
 	return OpenDir(m, name, o)
 }
 
-func newJournalRig(t *testing.T) *journalRig {
-	r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+func newJournalRig(t *testing.T) *journalRig { return newJournalRigAt(t, MaxLevel) }
+
+func newJournalRigAt(t *testing.T, level int) *journalRig {
+	r := &journalRig{t: t, level: level, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
 	var err error
-	r.dir, err = openJournalDir(r.fs, "/data", "boot")
+	r.dir, err = openJournalDirAt(level, r.fs, "/data", "boot")
 	r.must(err)
 	r.logs = []*Log{r.create(0), r.create(1)}
 	r.rounds(3)
@@ -61,6 +74,12 @@ func (r *journalRig) create(log int) *Log {
 	l, err := r.dir.CreateReplica("orders", journalID(log), Options{}, true, true, dirNow)
 	r.must(err)
 	return l
+}
+
+func (r *journalRig) openAgain(log int) {
+	var err error
+	r.logs[log], err = r.dir.OpenReplica("orders", journalID(log), Options{}, true, dirNow)
+	r.must(err)
 }
 
 func (r *journalRig) append(log, size int) {
@@ -100,21 +119,44 @@ func (r *journalRig) rounds(n int) {
 }
 
 // removing runs a change that removes the first log's offsets in [from, to). Afterwards
-// they must neither come back nor be in the journal's files.
+// they must not come back, and a wipe must be due while they are in the journal's files.
 func (r *journalRig) removing(from, to wire.Offset, change func() error) {
 	gone := func(p batchPlace, _ string) bool { return p.log == 0 && from <= p.offset && p.offset < to }
 	maps.DeleteFunc(r.acked, gone)
+	if r.watchChange != nil {
+		r.fs.AfterOp(r.watchChange)
+		defer r.fs.AfterOp(nil)
+	}
 	r.must(change())
-	disk := r.fs.Crash(CrashNone)
-	for _, name := range journalNames {
-		file, _ := readJournalFile(disk, "/data/"+name)
-		for place, records := range r.written {
-			if gone(place, "") && bytes.Contains(file, []byte(records)) {
-				r.failed = cmp.Or(r.failed, fmt.Errorf("%s still holds %+v", name, place))
-			}
+	for place, records := range r.written {
+		if gone(place, "") {
+			r.removed = append(r.removed, records)
 		}
 	}
 	maps.DeleteFunc(r.written, gone)
+	pending, err := r.logs[0].View().UnlinkPending(0)
+	if r.holdsRemoved() && !pending {
+		r.failed = cmp.Or(r.failed, fmt.Errorf("the journal has removed records, and no purge would wait for them: %v", err))
+	}
+}
+
+// wipe does what the flush scheduler does some time after a removal.
+func (r *journalRig) wipe() {
+	for j, n := r.dir.Journal(), 0; j.WipeDue() && n < 2; n++ {
+		j.StartWipe()
+		r.must(j.Maintain())
+	}
+	if r.holdsRemoved() || r.dir.Journal().WipeDue() {
+		r.failed = cmp.Or(r.failed, errors.New("the journal has removed records after a wipe"))
+	}
+}
+
+func (r *journalRig) holdsRemoved() bool {
+	disk := r.fs.Crash(CrashNone)
+	return slices.ContainsFunc(journalNames[:], func(name string) bool {
+		file, _ := readJournalFile(disk, "/data/"+name)
+		return slices.ContainsFunc(r.removed, func(records string) bool { return bytes.Contains(file, []byte(records)) })
+	})
 }
 
 // check recovers a crashed disk and compares it with the model.
@@ -166,11 +208,13 @@ func (r *journalRig) crashAfterEachOp(m *MemFS) {
 
 // crashJournal cuts the power at every point of a scenario, and then at every point of
 // the replay that follows a kill -9 or a power cut.
-func crashJournal(t *testing.T, scenario func(*journalRig)) error {
-	r := newJournalRig(t)
+func crashJournal(t *testing.T, level int, scenario func(*journalRig)) error {
+	r := newJournalRigAt(t, level)
 	r.crashAfterEachOp(r.fs)
 	scenario(r)
-	for _, m := range []*MemFS{r.fs.Clone(), r.fs.Crash(CrashPages)} {
+	crashed := []*MemFS{r.fs.Clone(), r.fs.Crash(CrashPages)}
+	r.wipe()
+	for _, m := range crashed {
 		r.crashAfterEachOp(m)
 		_, err := openJournalDir(m, "/data", "boot")
 		r.must(err)
@@ -252,17 +296,48 @@ var journalScenarios = map[string]func(*journalRig){
 	"deletion":   func(r *journalRig) { r.recreate(func() error { return r.dir.Delete(journalID(0)) }) },
 	"quarantine": func(r *journalRig) { r.recreate(func() error { return r.dir.Quarantine(journalID(0)) }) },
 	"move": func(r *journalRig) {
-		target, err := openJournalDir(NewMemFS(2), "/other", "boot")
+		target, err := openJournalDirAt(r.level, NewMemFS(2), "/other", "boot")
 		r.must(err)
 		move := NewRelocation(r.dir, target, "orders", journalID(0))
 		r.must(move.Finish(r.logs[0], closeLog(r.t, r.logs[0]), dirNow))
 		r.removing(0, 3, func() error { return r.dir.Delete(journalID(0)) })
 	},
+	"move and return": func(r *journalRig) {
+		other, err := openJournalDirAt(r.level, NewMemFS(2), "/other", "boot")
+		r.must(err)
+		r.must(NewRelocation(r.dir, other, "orders", journalID(0)).Finish(r.logs[0], closeLog(r.t, r.logs[0]), dirNow))
+		r.removing(0, 3, func() error { return r.dir.Delete(journalID(0)) })
+		moved, err := other.OpenReplica("orders", journalID(0), Options{}, true, dirNow)
+		r.must(err)
+		r.must(other.TruncateLog(moved, 0))
+		r.must(NewRelocation(other, r.dir, "orders", journalID(0)).Finish(moved, closeLog(r.t, moved), dirNow))
+		r.openAgain(0)
+		r.rounds(1)
+	},
+	"start after a fence": func(r *journalRig) {
+		r.removing(2, 3, func() error { return r.dir.TruncateLog(r.logs[0], 2) })
+		r.must(r.dir.Abandon())
+		var err error
+		r.dir, err = openJournalDir(r.fs, "/data", "boot")
+		r.must(err)
+		r.must(r.logs[1].home.setMarker(fenceName(math.MaxInt64), true)) // as in a folder from another directory
+		r.openAgain(0)
+		r.openAgain(1)
+		r.rounds(2)
+	},
+	"truncation and reopening": func(r *journalRig) {
+		r.removing(1, 3, func() error { return r.logs[0].Truncate(1) })
+		r.logs[0].release()
+		r.openAgain(0)
+		r.rounds(1)
+	},
+	"full disk at a fence": func(r *journalRig) {
+		r.fs.Fail("open:"+fencePrefix, 0, syscall.ENOSPC)
+		r.removing(2, 3, func() error { return r.dir.TruncateLog(r.logs[0], 2) })
+	},
 	"broken log reopened": func(r *journalRig) {
 		r.logs[0].release()
-		var err error
-		r.logs[0], err = r.dir.OpenReplica("orders", journalID(0), Options{}, true, dirNow)
-		r.must(err)
+		r.openAgain(0)
 		r.rounds(1)
 	},
 	"full disk in a round, and a new journal": func(r *journalRig) {
@@ -285,8 +360,10 @@ func TestJournalCrashPoints(t *testing.T) {
 	testenv.Medium(t)
 	for name, scenario := range journalScenarios {
 		t.Run(name, func(t *testing.T) {
-			if err := crashJournal(t, scenario); err != nil {
-				t.Error(err)
+			for _, level := range []int{feature.JournalFences - 1, MaxLevel} {
+				if err := crashJournal(t, level, scenario); err != nil {
+					t.Errorf("level %d: %v", level, err)
+				}
 			}
 		})
 	}

@@ -1,69 +1,92 @@
 package storage
 
 import (
+	"cmp"
+	"errors"
 	"slices"
-	"sync"
-	"sync/atomic"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
+	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/wire"
 )
 
-// A syncfs also waits for all other writes to the file system. It must replace many
-// fsyncs, and add little to write for each.
-const (
-	minSegmentsForSyncfs  = 32
-	maxDirtyBytesPerFsync = maxJournalEntry
-)
-
-// A journalFile is one of a Journal's two files. The holder of its token owns it.
+// A journalFile is one of a Journal's two files. Journal.mu guards it while it takes rounds
+// or is free to. Otherwise the holder of Journal.maintaining owns all but logs and order.
 type journalFile struct {
 	name string
-	file File // nil before it is created; set under Journal.mu
+
+	// Each lane has its own descriptor, since Linux reports a write error once to each.
+	// They are nil before the file is created, and are set under Journal.mu.
+	handles [journalLanes]File
 
 	size     int64  // bytes written ahead
 	used     int64  // where the next round goes
 	touched  int64  // only zeros follow
 	endRound uint64 // its rounds lie below; set when it stops being active
+	filled   bool   // that was for lack of space
+	paced    int64  // bytes that WriteShare has written of its segments since
 
-	segments []*segment // that its live rounds have copies of
-	tracked  map[*segment]bool
-	shared   int // segments that syncShare has removed from those
+	logs     map[wire.PartitionID]*logCopies // those of which it may hold bytes, even in retired rounds
+	order    []*logCopies                    // the same, by first use
+	released bool                            // one of them is
+}
 
-	// oldest has the base of each log's oldest segment of which the file may hold
-	// bytes, even in retired rounds. Journal.mu guards it.
-	oldest map[wire.PartitionID]wire.Offset
+// logCopies describe the entries of one log in one file.
+type logCopies struct {
+	segments []segmentCopies // oldest first
+	released bool            // some entries are of bytes that the log no longer has
+}
+
+// segmentCopies describe the entries of one segment in one file.
+type segmentCopies struct {
+	base  wire.Offset
+	round uint64        // of the newest entry
+	live  copiedSegment // zero once they are retired
+}
+
+// A copiedSegment is a segment that needs a journal file until it is synced up to a position.
+type copiedSegment struct {
+	*segment
+	to int64
+}
+
+func newJournalFile(name string) *journalFile {
+	return &journalFile{name: name, logs: map[wire.PartitionID]*logCopies{}}
 }
 
 func (f *journalFile) fits(body int64) bool { return f.used+journal.RoundSize(body) <= f.size }
 
-// track precedes the write of an entry for s.
-func (f *journalFile) track(s *segment) {
-	if f.tracked[s] {
-		return
-	}
-	f.tracked[s] = true
-	f.segments = append(f.segments, s)
-	if !f.holds(s.home.id, s.base) {
-		f.oldest[s.home.id] = s.base
-	}
-}
-
-// holds reports whether the file may have bytes of a segment that begins below an offset.
-func (f *journalFile) holds(id wire.PartitionID, below wire.Offset) bool {
-	base, ok := f.oldest[id]
-	return ok && base < below
-}
-
-func (f *journalFile) append(round []byte) error {
+// reserve returns the position of the next round.
+func (f *journalFile) reserve(body int64) int64 {
 	at := f.used
-	f.used += int64(len(round))
+	f.used += journal.RoundSize(body)
 	f.touched = max(f.touched, f.used)
-	if _, err := f.file.WriteAt(round, at); err != nil || mem.Mutant("journal round not synced") {
-		return err
+	return at
+}
+
+// track precedes the write of a round with an entry that ends at a position of s.
+func (f *journalFile) track(s *segment, to int64, round uint64) {
+	c := f.logs[s.home.id]
+	if c == nil {
+		c = new(logCopies)
+		f.logs[s.home.id], f.order = c, append(f.order, c)
 	}
-	return syncFile(f.file)
+	if n := len(c.segments); n > 0 && c.segments[n-1].base == s.base && cmp.Or(c.segments[n-1].live.segment, s) == s {
+		c.segments = c.segments[:n-1]
+	}
+	c.segments = append(c.segments, segmentCopies{s.base, round, copiedSegment{s, to}})
+}
+
+// holds reports whether there are entries, from a round on, of a segment that begins below an offset.
+func (c *logCopies) holds(below wire.Offset, fromRound uint64) bool {
+	return slices.ContainsFunc(c.segments, func(s segmentCopies) bool { return s.base < below && s.round >= fromRound })
+}
+
+// forgetLogs follows the end of all the file's entries.
+func (f *journalFile) forgetLogs() {
+	clear(f.logs)
+	f.order, f.released = nil, false
 }
 
 // zero durably writes zeros. Blocks that were only allocated would make each round
@@ -73,145 +96,107 @@ func (f *journalFile) zero(from, to int64) error {
 	buf := buffers.Get(chunkBytes)
 	defer buf.Release()
 	clear(buf.B)
-	for ; from < to; from += chunkBytes {
-		if _, err := f.file.WriteAt(buf.B[:min(chunkBytes, to-from)], from); err != nil {
+	file, dirty := f.handles[0], pagecache.Span{From: from, To: from}
+	for dirty.To < to {
+		n, err := file.WriteAt(buf.B[:min(chunkBytes, to-dirty.To)], dirty.To)
+		if err != nil {
 			return err
 		}
+		// Rounds would queue up behind one large write.
+		if dirty.To += int64(n); dirty.To-dirty.From >= maxGentleBytes/2 {
+			if err := writeRange(file, dirty, true); err != nil && err != errors.ErrUnsupported {
+				return err
+			}
+			dirty.From = dirty.To
+		}
 	}
-	return syncFile(f.file)
+	return syncFile(file)
 }
 
-// retire makes the file's rounds needless, and extends it to size bytes.
-func (f *journalFile) retire(size int64) error {
-	if err := f.syncSegments(); err != nil {
-		return err
-	}
+// reset makes the file's rounds needless, and extends it to size bytes. Their segments are synced.
+func (f *journalFile) reset(size int64) error {
 	if size > f.size {
 		if err := f.zero(f.size, size); err != nil {
 			return err
 		}
 	}
-	if _, err := f.file.WriteAt(journal.Header(size, f.endRound), 0); err != nil {
+	if _, err := f.handles[0].WriteAt(journal.Header(size, f.endRound), 0); err != nil {
 		return err
 	}
-	f.size, f.used = size, journal.PageSize
-	return syncFile(f.file)
+	f.size, f.used, f.filled, f.paced = size, journal.PageSize, false, 0
+	return syncFile(f.handles[0])
 }
 
-// syncShare fsyncs larger segments until so large a share of them is done, and reports whether more are left.
-// If all are due at once, it leaves them to the faster ways.
-func (f *journalFile) syncShare(share float64) (more bool) {
-	isLarge := func(s *segment) bool {
-		x := s.unwritten(s.journaledTo.Load())
-		return s.needsJournal() && x.To-x.From >= minGentleBytes
-	}
-	large := slices.DeleteFunc(slices.Clone(f.segments), func(s *segment) bool { return !isLarge(s) })
-	due := int(share*float64(f.shared+len(large))) - f.shared
-	if due >= len(large) {
-		return false
-	}
-	defer f.dropUntracked()
-	for _, s := range large[:max(due, 0)] {
-		if s.syncJournaled() != nil {
-			return false
+// needsJournal reports whether some of the copied bytes are durable only in the journal.
+func (c copiedSegment) needsJournal() bool { return !c.synced.Load() && c.flushedTo.Load() < c.to }
+
+// appendUnsynced appends the log's segments that need the file.
+func (c *logCopies) appendUnsynced(dst []copiedSegment) []copiedSegment {
+	for _, copies := range c.segments {
+		if s := copies.live; s.segment != nil && s.needsJournal() {
+			dst = append(dst, copiedSegment{s.segment, max(s.to, s.journaledTo.Load())})
 		}
-		f.tracked[s] = false
-		f.shared++
 	}
-	return true
+	return dst
 }
 
-func (f *journalFile) dropUntracked() {
-	f.segments = slices.DeleteFunc(f.segments, func(s *segment) bool { return !f.tracked[s] })
-}
-
-// syncTogether is Journal.SyncTogether for the holder of f's token.
-func (f *journalFile) syncTogether(d *Dir, dirtyBytes int64) (segments int) {
-	due := slices.DeleteFunc(slices.Clone(f.segments), func(s *segment) bool { return !s.needsJournal() })
-	if len(due) < minSegmentsForSyncfs || !d.WorthSyncfs(len(due), dirtyBytes) {
-		return 0
-	}
-	writeGently(f.unwritten())
-	if !d.syncVolume() {
-		return 0
-	}
-	// A log whose own fsync has failed may have lost pages that now count as clean.
-	if slices.ContainsFunc(due, func(s *segment) bool { return s.home.syncs.do(func() error { return nil }) != nil }) {
-		return 0
-	}
-	f.segments, f.tracked = nil, map[*segment]bool{}
-	return len(due)
-}
-
-// unwritten returns what the disk may still have to write of the file's segments.
-func (f *journalFile) unwritten() (all []extent) {
-	for _, s := range f.segments {
-		if s.needsJournal() {
-			all = append(all, s.unwritten(s.journaledTo.Load()))
-		}
+// unwritten returns what the disk may still have to write of segments.
+func unwritten(segments []copiedSegment) []extent {
+	all := make([]extent, len(segments))
+	for i, s := range segments {
+		all[i] = s.unwritten(s.to)
 	}
 	return all
 }
 
-// startWrites precedes the fsyncs of the segments, so that the file system can commit them together.
-func (f *journalFile) startWrites() {
-	writeGently(f.unwritten())
-	for _, x := range f.unwritten() {
-		x.Segment.(*segment).home.writeBack(x, false) // the fsync reports a failure
-	}
-}
-
-// syncApart is Journal.SyncApart for the holder of f's token.
-func (f *journalFile) syncApart(workers int) {
-	f.startWrites()
-	var next atomic.Int64
-	var wg sync.WaitGroup
-	synced := make([]bool, len(f.segments))
-	for range min(workers, len(f.segments)) {
-		wg.Go(func() {
-			defer func() { _ = recover() }() // Maintain meets it again, on a goroutine that fails the directory
-			for i := int(next.Add(1)) - 1; i < len(f.segments); i = int(next.Add(1)) - 1 {
-				synced[i] = f.segments[i].syncJournaled() == nil
-			}
-		})
-	}
-	wg.Wait()
-	for i, s := range f.segments {
-		f.tracked[s] = !synced[i]
-	}
-	f.dropUntracked()
-}
-
-func (f *journalFile) syncSegments() error {
-	f.startWrites()
-	for _, s := range f.segments {
-		if err := s.syncJournaled(); err != nil {
-			return err
+// syncCopied fsyncs segments on so many goroutines.
+func syncCopied(segments []copiedSegment, workers int) error {
+	if len(segments) > 1 { // so that the file system can commit them together
+		writeGently(unwritten(segments))
+		for i, x := range unwritten(segments) {
+			segments[i].home.writeBack(x, false) // the fsync reports a failure
 		}
 	}
-	f.segments, f.tracked = nil, map[*segment]bool{}
-	return nil
+	return inParallel(workers, len(segments), func(i int) error { return segments[i].sync() })
 }
 
-// needsJournal reports whether some bytes of s are durable only in the journal.
-func (s *segment) needsJournal() bool {
-	return !s.synced.Load() && s.flushedTo.Load() < s.journaledTo.Load()
+// syncTogether makes segments durable by one syncfs, and reports whether it has.
+func syncTogether(d *Dir, segments []copiedSegment) bool {
+	writeGently(unwritten(segments))
+	if !d.syncVolume() {
+		return false
+	}
+	// A log whose own fsync has failed may have lost pages that now count as clean.
+	if slices.ContainsFunc(segments, func(s copiedSegment) bool { return s.home.syncs.do(func() error { return nil }) != nil }) {
+		return false
+	}
+	for _, s := range segments {
+		raise(&s.flushedTo, s.to)
+	}
+	return true
 }
 
-func (s *segment) syncJournaled() error {
-	if !s.needsJournal() || mem.Mutant("journal retired before its segments") {
+func (c copiedSegment) sync() error {
+	if !c.needsJournal() || mem.Mutant("journal retired before its segments") {
 		return nil
 	}
-	f, err := s.home.files.take(s)
+	f, err := c.home.files.take(c.segment)
 	if err == nil {
-		defer s.done()
-		return s.home.syncs.file(f)
+		defer c.done()
+	} else {
+		// A broken log has closed the file without a flush, or an append was undone.
+		f, err = c.home.fs.Open(c.name(logSuffix), ReadWrite)
+		if err != nil && !c.needsJournal() {
+			return nil // it was synced and removed meanwhile
+		}
+		if err != nil {
+			return err
+		}
+		defer f.Close()
 	}
-	// A broken log has closed the file without a flush, or an append was undone.
-	f, err = s.home.fs.Open(s.name(logSuffix), ReadWrite)
-	if err != nil {
+	if err := c.home.syncs.file(f); err != nil {
 		return err
 	}
-	defer f.Close()
-	return s.home.syncs.file(f)
+	raise(&c.flushedTo, c.to)
+	return nil
 }

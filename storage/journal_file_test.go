@@ -5,7 +5,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testenv"
@@ -37,15 +36,10 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 			r.fs.ResetCounts()
 			j.SyncTogether(0)
 			if strings.HasSuffix(name, "apart") {
-				r.fs.BeforeOp(func(Op) error { time.Sleep(time.Millisecond); return nil }) // on the fake clock
-				j.SyncApart(4)
-				r.fs.BeforeOp(nil)
-				if syncs := int(r.fs.Count(OpSync)); wantErr == nil && syncs != wantSyncs {
-					t.Errorf("got %d fsyncs before Maintain, want %d", syncs, wantSyncs)
-				}
+				j.workers = 4
 			}
 			err = j.Maintain()
-			const ownSyncs = 2 // of the journal's file, as it grows and gets a new header
+			const ownSyncs = 1 // of the journal file's new header
 			if syncs := int(r.fs.Count(OpSync)) - ownSyncs; !errors.Is(err, wantErr) || err == nil && syncs != wantSyncs {
 				t.Errorf("got %v after %d fsyncs of segments, want %v after %d", err, syncs, wantErr, wantSyncs)
 			}
@@ -70,7 +64,7 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 	f("lost pages", func(r *journalRig) { r.fs.Fail(OpSyncVolume, 1, syscall.EIO) }, ErrSync, 0)
 	f("an error that an earlier syncfs took", func(r *journalRig) {
 		r.fs.Fail(OpSyncVolume, 1, syscall.EIO)
-		r.dir.FlushLogs(nil)
+		r.dir.FlushLogs(nil, claimAll)
 	}, ErrSync, 0)
 	f("an error that a flush took", func(r *journalRig) {
 		r.fs.Fail(OpSync, 1, syscall.EIO)
@@ -107,7 +101,7 @@ func TestMergedFlushWritesLittleAtATime(t *testing.T) {
 			}
 			return nil
 		})
-		ends, ok := r.dir.FlushLogs(r.logs)
+		ends, ok := r.dir.FlushLogs(r.logs, claimAll)
 		if fault == nil && awaited != dirty {
 			t.Errorf("%d of %d bytes were written before the syncfs", awaited, dirty)
 		}
@@ -117,61 +111,56 @@ func TestMergedFlushWritesLittleAtATime(t *testing.T) {
 	}
 }
 
-// A full file's segments are flushed in step with the rounds that fill the other file.
-// A power cut between the steps loses nothing, and a failed fsync is not forgotten.
+// A full file's segments are written in step with the rounds that fill the other file. That takes
+// no fsync, ends when the other file is half full, and does not forget a failure.
 func TestJournalRetiresInShares(t *testing.T) {
-	const logs = 8
-	f := func(name string, failAt int, wantErr error) {
+	const logs, fileBytes, batchBytes = 8, 16 << 20, 100 << 10
+	f := func(name string, fault, wantErr error) {
 		t.Run(name, func(t *testing.T) {
 			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
 			o := testDir("boot")
-			o.Level, o.Journal = feature.Journal, 1<<20
+			o.Level, o.Journal = MaxLevel, 2*fileBytes
 			var err error
 			r.dir, err = OpenDir(r.fs, "/data", o)
 			r.must(err)
-			for n := range logs + 1 {
+			for n := range logs {
 				r.logs = append(r.logs, r.create(n))
 			}
 			j := r.dir.Journal()
-			round := func(log, size int) {
-				r.append(log, size)
+			round := func() {
+				for n := range logs {
+					r.append(n, batchBytes)
+				}
 				r.commit()
 			}
-			for range 4 { // both files reach their full size
-				for n := range r.logs {
-					round(n, 20)
-				}
-				r.must(j.Maintain())
-				j.swapFiles()
+			for round(); j.spare.size < fileBytes || j.active.size < fileBytes || j.spareFree; round() {
 				r.must(j.Maintain())
 			}
-			for n := range logs {
-				round(n, minGentleBytes)
-			}
-			j.swapFiles()
 
-			steps, syncs := 0, 0
-			for more := true; more; steps++ {
-				round(logs, 16<<10)
-				before := syncs
+			dirty, written := extentBytes(unwritten(j.unsynced(j.spare))), int64(0)
+			for ; ; round() {
+				before := written
 				r.fs.BeforeOp(func(op Op) error {
-					if op.Kind != OpSync {
+					if op.Kind == OpSync {
+						t.Errorf("a share waits for an fsync of %s", op.Name)
+					}
+					if op.Kind != OpWriteBack || !op.Wait {
 						return nil
 					}
-					if syncs++; syncs == failAt {
-						return syscall.EIO
-					}
-					return nil
+					written += op.N
+					return fault
 				})
-				more = j.SyncShare()
+				more := j.WriteShare()
 				r.fs.BeforeOp(nil)
-				if syncs > before+1 {
-					t.Errorf("step %d made %d fsyncs, want at most 1", steps, syncs-before)
+				if written-before > 2*minGentleTotal || more && 2*j.active.used >= fileBytes {
+					t.Fatalf("a share of %d bytes, with %d bytes in the other file; more: %t", written-before, j.active.used, more)
 				}
-				r.must(r.check(r.fs.Crash(CrashNone)))
+				if !more || fault == syscall.EIO && written > 0 {
+					break
+				}
 			}
-			if wantErr == nil && (syncs != logs-1 || steps > 16) {
-				t.Errorf("got %d fsyncs in %d steps, want %d before the other file is half full", syncs, steps, logs-1)
+			if fault == nil && written < dirty/2 {
+				t.Errorf("the shares have written %d of %d bytes", written, dirty)
 			}
 			if err := j.Maintain(); !errors.Is(err, wantErr) {
 				t.Errorf("Maintain: got %v, want %v", err, wantErr)
@@ -179,6 +168,8 @@ func TestJournalRetiresInShares(t *testing.T) {
 			r.must(r.check(r.fs.Crash(CrashNone)))
 		})
 	}
-	f("no fault", 0, nil)
-	f("a failed fsync", 5, ErrSync)
+	testenv.Medium(t)
+	f("no fault", nil, nil)
+	f("no write-back", errors.ErrUnsupported, nil)
+	f("a failed write", syscall.EIO, ErrSync)
 }

@@ -70,6 +70,7 @@ func readJournalFile(fs FS, name string) ([]byte, error) {
 // Files that the running marker does not mention were being created or removed.
 func (j *Journal) recover(keep bool) error {
 	d := j.dir
+	j.nextRound = d.start.Number << roundBitsPerStart
 	if keep {
 		j.kept = d.journaled
 		return nil
@@ -91,22 +92,20 @@ func (j *Journal) replay() error {
 	if err != nil {
 		return err
 	}
+	outcomes := make([]replayOutcome, len(segments))
+	err = inParallel(j.workers, len(segments), func(i int) (err error) {
+		outcomes[i], err = d.replayEntries(segments[i])
+		return err
+	})
+	if err != nil {
+		return err
+	}
 	incomplete := map[string]bool{} // by folder; "": one that is missing or unidentified
-	for _, entries := range segments {
-		id := entries[0].ID
-		folder, whole := d.paths[id], false
-		if folder == "" {
-			folder, err = d.unreadFolderOf(entries[0])
-		}
-		if folder != "" {
-			whole, err = j.replaySegment(segmentName(folder, entries[0].Base, logSuffix), entries)
-		}
-		if err != nil {
-			return err
-		}
-		if !whole {
-			incomplete[folder] = true
-			d.say("partition %v: the journal continues segment %d, which is missing or too short", id, entries[0].Base)
+	for i, o := range outcomes {
+		j.stats.Replayed += o.bytes
+		incomplete[o.folder] = incomplete[o.folder] || !o.whole
+		if first := segments[i][0]; !o.whole && (o.folder != "" || len(d.unfit) > 0) { // else it was deleted
+			d.say("partition %v: the journal continues segment %d, which is missing, too short or damaged", first.ID, first.Base)
 		}
 	}
 	d.say("replayed %d bytes of the journal into %d segments", j.stats.Replayed, len(segments))
@@ -157,37 +156,89 @@ func hasSegment(fs FS, folder string, id wire.PartitionID, base wire.Offset) boo
 	return err == nil
 }
 
-// replaySegment durably writes entries into their file, and reports whether all had a
-// place there. It also writes bytes that look right: after a failed fsync the page
-// cache shows what the disk lacks.
-func (j *Journal) replaySegment(name string, entries []journal.Entry) (whole bool, err error) {
-	f, err := j.dir.fs.Open(name, ReadWrite)
+// A replayOutcome is the result of replaying the entries of one segment.
+type replayOutcome struct {
+	folder string // "": the partition was not found
+	bytes  int64  // written
+	whole  bool   // the segment has everything up to the end of its last entry
+}
+
+// replayEntries durably writes the entries of one segment into its file. Several may run at once.
+func (d *Dir) replayEntries(entries []journal.Entry) (o replayOutcome, err error) {
+	if o.folder = d.paths[entries[0].ID]; o.folder == "" {
+		o.folder, err = d.unreadFolderOf(entries[0])
+	}
+	if o.folder == "" {
+		return o, err
+	}
+	entries, err = unfenced(d.fs, o.folder, entries)
+	if err != nil || len(entries) == 0 {
+		return replayOutcome{folder: o.folder, whole: true}, err
+	}
+	f, err := d.fs.Open(segmentName(o.folder, entries[0].Base, logSuffix), ReadWrite)
 	if notExist(err) {
-		return false, nil
+		return o, nil
 	}
 	if err != nil {
-		return false, err
+		return o, err
 	}
 	defer func() { err = cmp.Or(err, f.Close()) }()
 	size, err := f.Size()
 	if err != nil {
-		return false, err
+		return o, err
 	}
 	n, _ := replayable(entries, size)
-	for _, e := range entries[:n] {
-		err := j.dir.withReserve(func() error {
-			_, err := f.WriteAt(e.Data, e.Position)
+	if o.bytes, err = d.writeEntries(f, entries[:n]); err != nil || n < len(entries) {
+		return o, err
+	}
+	o.whole = d.intactBefore(f, entries[n-1])
+	return o, nil
+}
+
+// writeEntries durably writes entries into their file. It also writes bytes that look right:
+// after a failed fsync the page cache shows what the disk lacks.
+func (d *Dir) writeEntries(f File, entries []journal.Entry) (bytes int64, err error) {
+	var run []byte
+	for i, e := range entries {
+		run = append(run, e.Data...)
+		end := e.Position + int64(len(e.Data))
+		if i+1 < len(entries) && entries[i+1].Position == end && len(run) < scanBytes {
+			continue
+		}
+		err := d.withReserve(func() error {
+			_, err := f.WriteAt(run, end-int64(len(run)))
 			return err
 		})
 		if err != nil {
-			return false, err
+			return bytes, err
 		}
-		j.stats.Replayed += int64(len(e.Data))
+		bytes, run = bytes+int64(len(run)), run[:0]
 	}
-	if !mem.Mutant("journal replay not synced") {
-		err = syncFile(f)
+	if mem.Mutant("journal replay not synced") {
+		return bytes, nil
 	}
-	return n == len(entries), err
+	return bytes, syncFile(f)
+}
+
+// intactBefore reports whether the batches between the recovery point and an entry are intact.
+// They were durable before it was written, but after a power cut recovery forgives zeros there.
+func (d *Dir) intactBefore(f File, e journal.Entry) bool {
+	p := d.points[e.ID]
+	if !d.suspect || p.SegmentBase > e.Base {
+		return true
+	}
+	if p.SegmentBase < e.Base {
+		p.Position, p.Offset = 0, e.Base
+	}
+	w := newWalker(f, e.ID, p.Position, p.Offset, e.Position, scanBytes)
+	defer w.close()
+	for {
+		b, err := w.batch()
+		if err != nil {
+			return err == io.EOF // a bad sector must not stop the other partitions
+		}
+		w.skip(b)
+	}
 }
 
 // replayable returns how many of a segment's entries can be written to its file without

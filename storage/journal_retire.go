@@ -2,6 +2,7 @@ package storage
 
 import (
 	"math"
+	"slices"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
@@ -12,6 +13,13 @@ import (
 const (
 	firstJournalFileBytes = 256 << 10
 	journalGrowth         = 8
+)
+
+// A syncfs also waits for all other writes to the file system. It must replace many
+// fsyncs, and add little to write for each.
+const (
+	minSegmentsForSyncfs  = 32
+	maxDirtyBytesPerFsync = maxJournalEntry
 )
 
 // MaintenanceDue reports whether Maintain has work. Ask after each Commit.
@@ -27,8 +35,8 @@ func (j *Journal) status() (state journalState, spareFree bool) {
 }
 
 // Maintain creates the files once Commit has missed them, or retires the one that is
-// full. Commit goes on meanwhile. After a Shortage the work stays due; after any other
-// error the directory has failed or is closed.
+// full or that StartWipe has chosen. Commit goes on meanwhile. After a Shortage the work
+// stays due; after any other error the directory has failed or is closed.
 func (j *Journal) Maintain() error {
 	return j.exclusively(func() error {
 		switch state, spareFree := j.status(); {
@@ -38,28 +46,80 @@ func (j *Journal) Maintain() error {
 			return j.remove()
 		case state == journalOpen && !spareFree:
 			size := min(j.spare.size*journalGrowth, j.maxBytes)
-			if size > j.spare.size && !j.affords(size) {
+			if !j.spare.filled || size > j.spare.size && !j.affords(size) {
 				size = j.spare.size
 			}
-			return j.freeSpare(size, false)
+			return j.retire(size)
 		}
 		return nil
 	})
 }
 
-// SyncShare may precede Maintain. It fsyncs a share of the full file's larger segments, so that all are done when
-// the other file is half full: together they would hold up every round for as long as the disk takes to write them.
-// It returns true if some are left, so that Maintain should wait for more rounds. It leaves failures to Maintain.
-func (j *Journal) SyncShare() (more bool) {
+// WipeDue reports whether the files hold bytes that their logs no longer have. Calling
+// StartWipe and Maintain twice removes them.
+func (j *Journal) WipeDue() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.active.released || j.spare.released
+}
+
+// StartWipe keeps rounds out of the older file that needs a wipe, so that Maintain retires it.
+// If a file awaits that already, it goes first.
+func (j *Journal) StartWipe() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	switch {
+	case j.state != journalOpen || !j.spareFree:
+	case j.spare.released:
+		j.spareFree = false
+	case j.active.released:
+		j.swapFiles()
+	}
+}
+
+// WriteShare may precede Maintain. It has the disk write a share of the full file's larger segments, so that all
+// are written when the other file is half full: together they would hold up every round. It returns true if some
+// are left and the other file has that space, so that Maintain should wait for more rounds. It waits for no fsync.
+func (j *Journal) WriteShare() (more bool) {
 	j.maintaining <- struct{}{}
 	defer func() { <-j.maintaining }()
-	j.mu.Lock()
-	due, filled := j.state == journalOpen && !j.spareFree, j.stats.Bytes-j.swappedAt
-	j.mu.Unlock()
-	if !due || j.spare.size < j.maxBytes || j.dir.usable() != nil { // a small file must grow soon
+	share := j.shareDue()
+	if share >= 1 || j.spare.size < j.maxBytes { // a small file must grow soon
 		return false
 	}
-	return j.spare.syncShare(2 * float64(filled) / float64(j.active.size))
+	f := j.spare
+	large := slices.DeleteFunc(unwritten(j.unsynced(f)), func(x extent) bool { return x.To-x.From < minGentleBytes })
+	left := extentBytes(large)
+	if left < minGentleTotal {
+		return false
+	}
+	due := firstBytes(large, int64(share*float64(f.paced+left))-f.paced)
+	if bytes := extentBytes(due); writeGently(due) {
+		f.paced += bytes
+	}
+	return j.shareDue() < 1
+}
+
+// shareDue returns how much of the spare file's retirement should be done by now. It is 1 if there is none to pace.
+func (j *Journal) shareDue() float64 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.state != journalOpen || j.spareFree {
+		return 1
+	}
+	return 2 * float64(j.active.used) / float64(j.active.size)
+}
+
+// firstBytes shortens extents to about n bytes.
+func firstBytes(extents []extent, n int64) []extent {
+	for i, x := range extents {
+		if n <= 0 {
+			return extents[:i]
+		}
+		extents[i].To = min(x.To, x.From+max(n, minGentleBytes))
+		n -= x.To - x.From
+	}
+	return extents
 }
 
 // SyncTogether may precede Maintain too, and replaces its fsyncs of many segments by one syncfs. It returns
@@ -70,17 +130,21 @@ func (j *Journal) SyncTogether(dirtyBytes int64) (segments int) {
 	if state, spareFree := j.status(); state != journalOpen || spareFree || j.dir.usable() != nil {
 		return 0
 	}
-	return j.spare.syncTogether(j.dir, dirtyBytes)
+	due := j.unsynced(j.spare)
+	if len(due) < minSegmentsForSyncfs || !j.dir.WorthSyncfs(len(due), dirtyBytes) || !syncTogether(j.dir, due) {
+		return 0
+	}
+	return len(due)
 }
 
-// SyncApart may precede Maintain likewise, and makes its fsyncs of segments on so many goroutines.
-// It leaves failures to Maintain.
-func (j *Journal) SyncApart(workers int) {
-	j.maintaining <- struct{}{}
-	defer func() { <-j.maintaining }()
-	if state, spareFree := j.status(); state == journalOpen && !spareFree && j.dir.usable() == nil {
-		j.spare.syncApart(workers)
+// unsynced returns the segments that need f.
+func (j *Journal) unsynced(f *journalFile) (segments []copiedSegment) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, c := range f.order {
+		segments = c.appendUnsynced(segments)
 	}
+	return segments
 }
 
 // exclusively runs work with the maintaining token. On a full disk it gives up the files.
@@ -113,14 +177,17 @@ func (j *Journal) create() error {
 	}
 	j.setState(journalStopped)
 	for _, f := range []*journalFile{j.active, j.spare} {
-		file, err := j.dir.fs.Open(f.name, Create)
-		if err != nil {
-			return err
+		for lane := range f.handles {
+			file, err := j.dir.fs.Open(f.name, Create)
+			if err != nil {
+				return err
+			}
+			j.mu.Lock()
+			f.handles[lane] = file
+			j.mu.Unlock()
 		}
-		j.mu.Lock()
-		*f = journalFile{name: f.name, file: file, oldest: f.oldest}
-		j.mu.Unlock()
-		if err := f.retire(size); err != nil {
+		f.size, f.touched, f.endRound = 0, 0, j.nextRound
+		if err := f.reset(size); err != nil {
 			return err
 		}
 	}
@@ -132,17 +199,24 @@ func (j *Journal) create() error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.state, j.spareFree, j.nextRound = journalOpen, true, 1
+	j.state, j.spareFree, j.unfinished = journalOpen, true, nil
 	j.stats.Missing = false
 	return nil
 }
 
-// freeSpare retires the spare file, which is not free. With wipe it also zeroes its rounds.
-func (j *Journal) freeSpare(size int64, wipe bool) error {
+// retire frees the spare file, and extends it to size bytes. It zeroes the rounds if some hold released bytes.
+func (j *Journal) retire(size int64) error {
 	f := j.spare
-	if err := f.retire(size); err != nil {
+	j.awaitRounds(f.endRound)
+	if err := syncCopied(j.unsynced(f), j.workers); err != nil {
 		return err
 	}
+	if err := f.reset(size); err != nil {
+		return err
+	}
+	j.mu.Lock()
+	wipe := f.released
+	j.mu.Unlock()
 	if wipe && !mem.Mutant("journal keeps deleted records") {
 		if err := f.zero(journal.PageSize, f.touched); err != nil {
 			return err
@@ -151,34 +225,33 @@ func (j *Journal) freeSpare(size int64, wipe bool) error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	for _, c := range f.order {
+		for i := range c.segments {
+			c.segments[i].live = copiedSegment{}
+		}
+	}
 	if wipe {
-		clear(f.oldest)
+		f.forgetLogs()
 	}
 	j.spareFree = true
 	return nil
 }
 
-// eraseLog is erase for all segments.
-func (j *Journal) eraseLog(id wire.PartitionID) error { return j.erase(id, math.MaxInt64) }
-
-// erase durably removes all copies of a log's segments that begin below an offset. It
-// empties whole files, so of many calls in a row only the first waits for the disk.
-// Nothing may append to those segments meanwhile.
-// Errors are those of Maintain. j is nil for a log outside a data directory.
+// erase is release for a directory that cannot have a fence. It waits for a wipe, and so for all
+// journaled segments. Of many calls in a row only the first waits.
 func (j *Journal) erase(id wire.PartitionID, below wire.Offset) error {
-	if j != nil && j.kept && id.Topic != wire.MetadataTopic {
-		return errJournalKept
-	}
-	if j == nil || !j.holds(id, below) || mem.Mutant("journal replayed over a changed log") {
-		return nil
+	holds := func() bool {
+		j.mu.Lock()
+		defer j.mu.Unlock()
+		return j.markReleased(id, below)
 	}
 	return j.exclusively(func() error {
-		for j.holds(id, below) {
+		for holds() {
+			j.StartWipe()
 			if state, _ := j.status(); state != journalOpen {
 				return j.remove()
 			}
-			wipe := j.claimSpare(id, below)
-			if err := j.freeSpare(j.spare.size, wipe); err != nil {
+			if err := j.retire(j.spare.size); err != nil {
 				return err
 			}
 		}
@@ -186,38 +259,15 @@ func (j *Journal) erase(id wire.PartitionID, below wire.Offset) error {
 	})
 }
 
-func (j *Journal) holds(id wire.PartitionID, below wire.Offset) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.active.holds(id, below) || j.spare.holds(id, below)
-}
-
-// claimSpare makes the next file that erase must retire the spare one, keeps rounds out
-// of it, and reports whether it holds such copies. The older file always goes first.
-func (j *Journal) claimSpare(id wire.PartitionID, below wire.Offset) (holds bool) {
-	j.writing <- struct{}{}
-	defer func() { <-j.writing }()
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.spareFree && !j.spare.holds(id, below) {
-		j.swapFiles()
-	}
-	j.spareFree = false
-	return j.spare.holds(id, below)
-}
-
 // remove syncs all journaled segments and durably removes the files.
 func (j *Journal) remove() error {
 	if state, _ := j.status(); state == journalAbsent || state == journalWanted {
 		return nil
 	}
-	j.writing <- struct{}{}
 	j.setState(journalStopped)
-	<-j.writing
-	for _, f := range []*journalFile{j.spare, j.active} {
-		if err := f.syncSegments(); err != nil {
-			return err
-		}
+	j.awaitRounds(math.MaxUint64)
+	if err := syncCopied(append(j.unsynced(j.spare), j.unsynced(j.active)...), j.workers); err != nil {
+		return err
 	}
 	j.closeFiles()
 	if err := j.dir.markJournal(false); err != nil {
@@ -228,8 +278,8 @@ func (j *Journal) remove() error {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	clear(j.active.oldest)
-	clear(j.spare.oldest)
+	j.active.forgetLogs()
+	j.spare.forgetLogs()
 	j.state = journalAbsent
 	if j.stats.Missing {
 		j.state = journalWanted
@@ -241,7 +291,7 @@ func (j *Journal) remove() error {
 // next call fails. Closing twice is harmless.
 func (j *Journal) closeFiles() {
 	j.mu.Lock()
-	files := []File{j.active.file, j.spare.file}
+	files := slices.Concat(j.active.handles[:], j.spare.handles[:])
 	j.mu.Unlock()
 	for _, f := range files {
 		if f != nil {

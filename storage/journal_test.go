@@ -156,7 +156,7 @@ func TestRefusedWriteIsCutDurablyBeforeTheNextCommit(t *testing.T) {
 		t.Errorf("a power cut can bring the refused bytes back into %v", got)
 	}
 	r.round()
-	if !r.dir.Journal().Accepts(r.logs[0]) {
+	if _, ok := r.dir.Journal().Accepts(r.logs[0]); !ok {
 		t.Error("the log does not return to the journal")
 	}
 }
@@ -182,7 +182,6 @@ func TestKeptJournalIsJudgedByNextStart(t *testing.T) {
 	}
 }
 
-// To erase a log that is being written would never end.
 func TestOrphanedCopyLeavesJournalAlone(t *testing.T) {
 	const stray = "/data/topics/orders/copy"
 	r := newJournalRig(t)
@@ -190,43 +189,65 @@ func TestOrphanedCopyLeavesJournalAlone(t *testing.T) {
 	r.must(r.fs.Mkdir(stray))
 	r.must(writeSynced(r.fs, stray+"/"+manifestName, Create, manifest))
 	r.must(r.dir.Orphan(stray))
-	if !r.dir.Journal().holds(journalID(0), 1) {
+	if r.dir.Journal().WipeDue() {
 		t.Error("the entries of the open log were erased")
 	}
 }
 
-// After a failover many logs are truncated, while the others are being written.
-func TestTruncationsShareOneErasure(t *testing.T) {
-	const truncated, written = 6, 6
-	r := newJournalRig(t)
-	for len(r.logs) < truncated+written {
-		r.logs = append(r.logs, r.create(len(r.logs)))
-	}
-	write := func(from int) {
-		for i := from; i < len(r.logs); i++ {
-			r.append(i, 20)
-		}
-		r.commit()
-	}
-	for range 3 { // into both files
-		write(0)
-	}
-	for i, l := range r.logs[:truncated] {
-		got, want := 0, 0
-		if i == 0 {
-			want = 2*len(r.logs) + 4
-		}
-		r.fs.AfterOp(func(op Op) {
-			if op.Kind == OpSync && !strings.HasPrefix(op.Name, l.home.path) {
-				got++
+// Whatever changes one log's segments syncs no other log, and leaves the journal's files alone.
+func TestChangesWaitForNoOtherLog(t *testing.T) {
+	for _, name := range []string{"truncation", "truncation in place", "rewind", "restart", "retention", "purge", "deletion", "quarantine"} {
+		r := newJournalRig(t)
+		r.watchChange = func(op Op) {
+			if op.Kind == OpSyncVolume || op.Kind == OpSync && (strings.HasPrefix(op.Name, r.logs[1].home.path) || strings.HasPrefix(op.Name, "/data/journal")) {
+				t.Errorf("%s: %s of %s", name, op.Kind, op.Name)
 			}
-		})
-		r.must(r.dir.TruncateLog(l, 1))
-		r.fs.AfterOp(nil)
-		if got > want {
-			t.Errorf("truncation %d took %d fsyncs outside its log, want at most %d", i, got, want)
 		}
-		write(truncated)
+		journalScenarios[name](r)
+		r.must(r.failed)
+	}
+}
+
+// A later round may reach the disk without an earlier one, and is acknowledged by itself.
+func TestRoundsFinishInAnyOrder(t *testing.T) {
+	r := newJournalRig(t)
+	r.rounds(1) // begins a file
+	r.append(0, 20)
+	r.fs.BeforeOp(func(op Op) error {
+		if op.Kind != OpWrite || !strings.Contains(op.Name, "journal") {
+			return nil
+		}
+		r.fs.BeforeOp(nil)
+		r.crashAfterEachOp(r.fs)
+		r.round()
+		r.must(r.check(r.fs.Crash(CrashNone)))
+		return nil
+	})
+	before := r.dir.Journal().Stats().Rounds
+	r.commit()
+	r.must(r.failed)
+	if got := r.dir.Journal().Stats().Rounds - before; got != 2 {
+		t.Errorf("got %d rounds, want 2", got)
+	}
+}
+
+// Linux reports a write error once to each descriptor, and any fsync may be the one that meets it.
+func TestOverlappingRoundsBothSeeAnError(t *testing.T) {
+	r := newJournalRig(t)
+	r.rounds(1)
+	r.append(0, 20)
+	r.append(1, 20)
+	commit := func(log int) error { return r.dir.Journal().Commit(r.logs[log:log+1], make([]wire.Offset, 1)) }
+	var second error
+	r.fs.AfterOp(func(op Op) {
+		if op.Kind == OpWrite && strings.Contains(op.Name, "journal") {
+			r.fs.AfterOp(nil)
+			r.fs.Fail("sync:journal", 1, syscall.EIO)
+			second = commit(1)
+		}
+	})
+	if first := commit(0); !errors.Is(first, ErrSync) || !errors.Is(second, ErrSync) {
+		t.Errorf("got %v and %v, want two failed fsyncs", first, second)
 	}
 }
 
@@ -259,5 +280,43 @@ func TestBadSectorInAManifestDoesNotStopTheDirectory(t *testing.T) {
 	noError(t, r.log.Roll())
 	if l := afterward(r); l.Trusted() { // an empty segment does not identify its partition
 		t.Errorf("the replica is trusted without its journal: %v", l.Recovery())
+	}
+}
+
+func TestOldFenceThatComesBackIsHarmless(t *testing.T) {
+	r := newJournalRig(t)
+	r.removing(2, 3, func() error { return r.dir.TruncateLog(r.logs[0], 2) })
+	old := fenceName(r.dir.Journal().fence(journalID(0)))
+	r.must(r.dir.Abandon())
+	var err error
+	r.dir, err = openJournalDir(r.fs, "/data", "boot")
+	r.must(err)
+	r.openAgain(0)
+	r.openAgain(1)
+	r.rounds(2)
+	r.must(r.logs[0].home.setMarker(old, true))
+	r.must(r.check(r.fs.Crash(CrashNone)))
+}
+
+func TestBadSectorBelowAnEntryDoesNotStopTheDirectory(t *testing.T) {
+	disk := newJournalRig(t).fs.Crash(CrashNone)
+	disk.Fail("read:"+journaledSegment, 1, syscall.EIO)
+	d, err := openJournalDir(disk, "/data", "next boot")
+	noError(t, err)
+	for log, want := range []bool{false, true} {
+		l, err := d.OpenReplica("orders", journalID(log), Options{}, true, dirNow)
+		noError(t, err)
+		if l.Trusted() != want {
+			t.Errorf("log %d: got trusted %t", log, l.Trusted())
+		}
+	}
+}
+
+// Until the level is raised, the last release may replay the journal.
+func TestDeletionErasesBelowTheLevelOfFences(t *testing.T) {
+	r := newJournalRigAt(t, feature.JournalFences-1)
+	r.removing(0, 3, func() error { return r.dir.Delete(journalID(0)) })
+	if r.holdsRemoved() {
+		t.Error("the journal has records of the deleted partition")
 	}
 }

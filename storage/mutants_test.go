@@ -32,10 +32,12 @@ func TestJournalMutants(t *testing.T) {
 		"journal retired before its segments": "full journal",
 		"journal takes a new segment":         "roll",
 		"journal replayed over a changed log": "truncation",
+		"journal replayed over a fence":       "truncation",
+		"fence outlives its journal":          "start after a fence",
 		"journal keeps deleted records":       "purge",
 	} {
 		mem.Plant(mutant)
-		if crashJournal(t, journalScenarios[scenario]) == nil {
+		if crashJournal(t, MaxLevel, journalScenarios[scenario]) == nil {
 			t.Errorf("scenario %q does not find %q", scenario, mutant)
 		}
 	}

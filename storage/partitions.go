@@ -49,7 +49,7 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []str
 	if d.Known(id) {
 		return nil, fmt.Errorf("create partition %v: it previously existed in %s and is missing", id, d.path)
 	}
-	if err := d.Journal().eraseLog(id); err != nil {
+	if err := d.Journal().replayed(id); err != nil {
 		return nil, fmt.Errorf("create partition %v: %w", id, err)
 	}
 	if err := d.saveStalePoints(); err != nil {
@@ -131,6 +131,7 @@ func (d *Dir) make(dir string, m statefile.Manifest, o Options, markers []string
 	if err != nil {
 		return nil, err
 	}
+	err = d.Journal().enter(m.ID, dir)
 	for i := 0; i < len(markers) && err == nil; i++ {
 		err = l.home.setMarker(markers[i], true)
 	}
@@ -174,7 +175,7 @@ func (d *Dir) Open(topic string, id wire.PartitionID, o Options, now mem.Now) (*
 		err = fmt.Errorf("%s: the manifest is that of topic %q, partition %v", dir, m.Topic, m.ID)
 	}
 	if err == nil { // recovery may cut a log that this process had open
-		err = d.Journal().eraseLog(id)
+		err = d.Journal().release(id, dir, allSegments)
 	}
 	// The metadata log has a restart file of its own, in another format.
 	if err == nil && d.Level() >= feature.Replication && id.Topic != wire.MetadataTopic {
@@ -199,14 +200,16 @@ func (d *Dir) Open(topic string, id wire.PartitionID, o Options, now mem.Now) (*
 // openState hands out what is known about a log. The end of the last clean stop
 // is given once: after that the log moves on.
 func (d *Dir) openState(id wire.PartitionID) openState {
+	fence := d.Journal().fence(id)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := openState{Warm: d.start.warm || d.open[id], Reopened: d.open[id], Alive: d.alive, Quarantine: d.in(quarantineName), Files: d.files}
+	s.Fence = fence
 	s.Replica, s.WithReserve = d.files.replicated(id), d.withReserve
 	if p, ok := d.points[id]; ok {
 		s.Point = (*Point)(&p)
 	}
-	s.IgnoreSeals = d.suspect && d.Level() >= feature.NewestMarker
+	s.CacheLost = d.suspect && d.Level() >= feature.NewestMarker
 	s.Untrimmed = s.Replica && s.Point == nil && !d.noPoints
 	if e, ok := d.ends[id]; ok {
 		s.Clean = &CleanEnd{Point(e.Point), e.Position, e.HeaderCRC}
@@ -229,7 +232,7 @@ func (d *Dir) Delete(ids ...wire.PartitionID) error {
 	var here []wire.PartitionID
 	var moves []move
 	for _, id := range ids {
-		if err := d.Journal().eraseLog(id); err != nil {
+		if err := d.Journal().leave(id); err != nil {
 			return fmt.Errorf("delete partition: %w", err)
 		}
 		d.mu.Lock()
@@ -315,9 +318,9 @@ func (d *Dir) forget(id wire.PartitionID) {
 }
 
 // Holds says whether a folder of a topic lies here, in use, found unfit for it,
-// or set aside by Delete and not purged yet.
+// or set aside by Delete and not purged yet, or whether the journal has its bytes.
 func (d *Dir) Holds(topic wire.TopicID) (bool, error) {
-	if d.uses(topic) {
+	if d.uses(topic) || d.Journal().holdsReleased(func(id wire.PartitionID) bool { return id.Topic == topic }) {
 		return true, nil
 	}
 	for _, p := range d.unfit {
@@ -362,7 +365,7 @@ func (d *Dir) Orphan(dir string) error {
 	here := d.paths[m.ID] == dir
 	d.mu.Unlock()
 	if err == nil && here {
-		err = d.Journal().eraseLog(m.ID)
+		err = d.Journal().leave(m.ID)
 	}
 	if err == nil {
 		_, err = d.move(move{dir, to})

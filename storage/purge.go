@@ -34,7 +34,7 @@ func (v *View) Unpurged(before wire.Offset) bool {
 }
 
 // UnlinkPending reports whether the file of a wholly trimmed segment that begins below
-// an offset is still on disk. It waits for the disk.
+// an offset is still on disk, or the journal has removed bytes of the log. It waits for the disk.
 func (v *View) UnlinkPending(before wire.Offset) (bool, error) {
 	entries, err := v.home.fs.ReadDir(v.home.path)
 	for _, e := range entries {
@@ -42,7 +42,7 @@ func (v *View) UnlinkPending(before wire.Offset) (bool, error) {
 			return true, nil
 		}
 	}
-	return false, err
+	return v.home.files.journal.holdsReleased(func(id wire.PartitionID) bool { return id == v.home.id }), err
 }
 
 // PlanPurge returns the work that removes the records below an offset. It returns nil if

@@ -66,7 +66,7 @@ func (d *Dir) Quarantine(id wire.PartitionID) error {
 	}
 	to, err := d.unused(path.Join(d.in(quarantineName), fmt.Sprintf("%v-removed", id)))
 	if err == nil {
-		err = d.Journal().eraseLog(id)
+		err = d.Journal().leave(id)
 	}
 	if err == nil {
 		_, err = d.move(move{from, to})

@@ -23,27 +23,30 @@ type openState struct {
 	Alive      int64     // the newest append time in the data directory, ms; 0: not known
 	Quarantine string    // folder for cut bytes
 	Files      *openFiles
+	Fence      uint64 // the round of the fence that the running journal has set for it; 0: none
 
 	Replica     bool                     // a cut is recorded for the decision on trust
 	Untrimmed   bool                     // it has never saved a recovery point, which precedes any deletion
 	WithReserve func(func() error) error // retries on a full disk; set with Replica
 
-	// IgnoreSeals says that a sealed segment does not prove a later one, because the page cache
-	// was lost. Only a replica in sync mode is trusted then, and its newestMarker reveals a loss.
-	IgnoreSeals bool
+	// CacheLost says that any part of what was not synced may be missing. A sealed segment then
+	// proves no later one, and a later one no complete earlier one. Only a replica in sync mode
+	// is trusted then, and its newestMarker reveals a lost segment.
+	CacheLost bool
 }
 
 // A recovery opens one log: steps 3 to 7 of doc.go.
 type recovery struct {
-	log   *Log
-	in    openState
-	point Point
-	has   map[string]int64 // sizes of the files in the directory
-	found []foundLog       // .log files not taken over yet, ascending
-	due   wire.Offset      // the offset that comes next
-	last  wire.Epoch       // of the newest batch scanned
-	cut   bool             // bytes of the active file were cut
-	names bool             // names in the directory may not be durable
+	log    *Log
+	in     openState
+	point  Point
+	has    map[string]int64 // sizes of the files in the directory
+	found  []foundLog       // .log files not taken over yet, ascending
+	fences []uint64         // the rounds of those in the directory
+	due    wire.Offset      // the offset that comes next
+	last   wire.Epoch       // of the newest batch scanned
+	cut    bool             // bytes of the active file were cut
+	names  bool             // names in the directory may not be durable
 
 	indexGrew    bool        // entries below the recovery point were made from the batches
 	deletedBelow wire.Offset // from the log-start file
@@ -69,7 +72,7 @@ func openLog(fs FS, path, topic string, id wire.PartitionID, o Options, in openS
 
 func (r *recovery) run(now mem.Now) error {
 	for _, step := range [...]func() error{
-		r.list, r.checkLastSegment, r.loadLogStart, r.choosePoint, r.updateLogStart, r.loadEpochs, r.dropBelowStart,
+		r.list, r.removeForeignFences, r.checkLastSegment, r.loadLogStart, r.choosePoint, r.updateLogStart, r.loadEpochs, r.dropBelowStart,
 		r.adopt, r.scan, r.settle, r.checkNewest, r.finishEpochs, r.finishProducers, r.loadCleaned, r.makeDurable,
 	} {
 		if err := step(); err != nil {
@@ -103,6 +106,8 @@ func (r *recovery) list() error {
 			r.found = append(r.found, foundLog{base, e.Size})
 		} else if at, ok := parseName(e, snapshotSuffix); ok {
 			r.log.snapshots = append(r.log.snapshots, at)
+		} else if round, ok := parseFence(e.Name); ok {
+			r.fences = append(r.fences, round)
 		}
 	}
 	for _, e := range es {

@@ -207,6 +207,8 @@ func (r *Relocation) Finish(l *Log, end CleanEnd, now mem.Now) error {
 		r.to.usable,
 		func() error { return r.to.RaiseLevel(r.from.Level()) },
 		func() error { return r.copyRest(l.View(), source) },
+		r.to.saveStalePoints,
+		func() error { return r.to.Journal().enter(r.id, r.to.in(movingName)) },
 		func() error { return mkdirSynced(r.to.fs, path.Dir(target)) },
 		func() error { _, err := r.to.move(move{r.to.in(movingName), target}); return err },
 		func() error { return r.to.noteClosed(target, end) },
@@ -231,6 +233,9 @@ func (r *Relocation) copyRest(v *View, source string) error {
 	wanted := map[string]bool{}
 	for _, e := range entries {
 		if path.Ext(e.Name) == keysSuffix { // rebuilt later, since the log is closed during this copy
+			continue
+		}
+		if _, isFence := parseFence(e.Name); isFence {
 			continue
 		}
 		wanted[e.Name] = true

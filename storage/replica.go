@@ -136,7 +136,7 @@ func (d *Dir) TruncateLog(l *Log, to wire.Offset) error {
 	if to < l.start || to > l.tail.End() {
 		return wire.Errorf(wire.CodeOutOfRange, "truncate to %d outside %d to %d", to, l.start, l.tail.End())
 	}
-	if err := d.Journal().eraseLog(l.home.id); err != nil {
+	if err := l.home.release(allSegments); err != nil {
 		return err
 	}
 	cut, history := l.intactBefore(to), l.epochs.list

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"path"
+	"slices"
 
 	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/storage/internal/statefile"
@@ -27,7 +28,7 @@ func (d *Dir) RestartLog(l *Log, at wire.Offset, producers []byte) error {
 			return fmt.Errorf("%w: not the producer state of partition %v at offset %d", wire.ErrCorrupt, h.id, at)
 		}
 	}
-	if err := d.Journal().eraseLog(h.id); err != nil {
+	if err := h.release(allSegments); err != nil {
 		return err
 	}
 	l.next.discard()
@@ -90,12 +91,12 @@ func (d *Dir) completeRestart(dir string, id wire.PartitionID, at wire.Offset, p
 		return p, err
 	}
 	for _, e := range es {
-		switch e.Name {
-		case manifestName, restartName, distrustName, syncModeName, backfillName:
-		default:
-			if err := d.fs.Remove(path.Join(dir, e.Name)); err != nil && !notExist(err) {
-				return p, err
-			}
+		_, isFence := parseFence(e.Name)
+		if isFence || slices.Contains([]string{manifestName, restartName, distrustName, syncModeName, backfillName}, e.Name) {
+			continue
+		}
+		if err := d.fs.Remove(path.Join(dir, e.Name)); err != nil && !notExist(err) {
+			return p, err
 		}
 	}
 	if len(producers) > 0 {

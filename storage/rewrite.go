@@ -127,7 +127,7 @@ func (w *Rewrite) Copy(to wire.Offset) error {
 // Finish writes the indexes and makes the new files durable.
 func (w *Rewrite) Finish() error {
 	// Swap would otherwise wait for this, as the owner of the log.
-	if err := w.view.home.files.journal.erase(w.view.home.id, w.to); err != nil {
+	if err := w.view.home.release(w.to); err != nil {
 		return err
 	}
 	h := w.view.home

@@ -49,7 +49,7 @@ func (l *Log) Swap(w *Rewrite) error {
 	if w.view.home != h || !slices.Equal(l.sealed[i:j], w.old) || w.to > min(l.point.SegmentBase, l.active.base) || w.to <= l.start {
 		return ErrStale
 	}
-	if err := h.files.journal.erase(h.id, w.to); err != nil {
+	if err := h.release(w.to); err != nil {
 		return err
 	}
 	name := fmt.Sprintf("%s/%020d-%020d%s", h.path, w.from, w.to, swapSuffix)

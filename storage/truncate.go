@@ -20,7 +20,7 @@ func (l *Log) Truncate(to wire.Offset) error {
 	if to < l.start || to > l.tail.End() {
 		return wire.Errorf(wire.CodeOutOfRange, "truncate to %d outside %d to %d", to, l.start, l.tail.End())
 	}
-	if err := l.home.files.journal.eraseLog(l.home.id); err != nil {
+	if err := l.home.release(allSegments); err != nil {
 		return fmt.Errorf("truncate to offset %d: %w", to, err)
 	}
 	if err := l.cut(to, false); err != nil {
@@ -53,7 +53,7 @@ func (l *Log) PointBelow(to wire.Offset) Point {
 // is to be reset again. After an error other than a full disk the data directory
 // must fail. ResetPoint(to) is the recovery point that has to be saved before.
 func (l *Log) Reset(to wire.Offset) error {
-	if err := l.home.files.journal.eraseLog(l.home.id); err != nil {
+	if err := l.home.release(allSegments); err != nil {
 		return fmt.Errorf("reset to offset %d: %w", to, err)
 	}
 	if err := l.limitCleaned(0); err != nil {
@@ -366,7 +366,7 @@ func (d Doomed) Unlink() (n int, err error) {
 		return 0, nil
 	}
 	last := d[len(d)-1]
-	if err := last.home.files.journal.erase(last.home.id, last.base+1); err != nil {
+	if err := last.home.release(last.base + 1); err != nil {
 		d.Leave()
 		return 0, err
 	}

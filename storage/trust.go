@@ -65,8 +65,8 @@ func (d *Dir) OpenReplica(topic string, id wire.PartitionID, o Options, sync boo
 
 // Trusted reports whether the log, when it was opened, had every record that it
 // had counted as replicated. That needs a clean stop, an unchanged boot or sync
-// mode, and a recovery that found nothing missing and cut at most one incomplete
-// final batch.
+// mode, and a recovery that found nothing missing and cut at most what an interrupted
+// append or a power cut leaves of records that were not synced.
 func (l *Log) Trusted() bool { return l.replica.trusted }
 
 // MarkedSync reports whether the log had the mark of MarkSync when it was opened.
@@ -149,21 +149,68 @@ func (r *recovery) onlyPrepared(i int) bool {
 // hadSuccessor reports whether the index trailers of f prove that a segment followed it.
 func (r *recovery) hadSuccessor(f foundLog) bool {
 	_, sealed := r.readTrailers(newSegment(r.log.home, f.base), f.size)
-	return sealed && !r.in.IgnoreSeals
+	return sealed && !r.in.CacheLost
 }
 
 // endsInsideBatch reports whether the active file, of size bytes, ends within the
 // batch that follows the tail, as an interrupted append leaves it.
 func (r *recovery) endsInsideBatch(size int64) bool {
-	var head [wire.HeaderSize]byte
-	if size-r.log.tail.Size() < wire.HeaderSize {
+	left := size - r.log.tail.Size()
+	if left < wire.HeaderSize {
 		return true
 	}
-	if n, _ := r.log.file.ReadAt(head[:], r.log.tail.Size()); n < len(head) {
-		return false
+	b := r.headerAfterTail()
+	return b != nil && int64(b.Len()) > left
+}
+
+// headerAfterTail returns the header that continues the active file's tail, or nil.
+func (r *recovery) headerAfterTail() wire.Batch {
+	head := make([]byte, wire.HeaderSize)
+	if n, _ := r.log.file.ReadAt(head, r.log.tail.Size()); n < len(head) {
+		return nil
 	}
-	b, err := wire.ParseHeader(head[:])
-	return err == nil && b.BaseOffset() == r.log.tail.End() && int64(b.Len()) > size-r.log.tail.Size()
+	if b, err := wire.ParseHeader(head); err == nil && b.BaseOffset() == r.log.tail.End() {
+		return b
+	}
+	return nil
+}
+
+// onlyUnsyncedFollows reports whether the bad bytes after the tail of the active file, number i
+// of those found, are what an interrupted append or a power cut leaves.
+func (r *recovery) onlyUnsyncedFollows(i int) (bool, error) {
+	size := r.found[i].size
+	switch {
+	case !r.mayLackUnsynced():
+		return r.onlyPrepared(i+1) && r.endsInsideBatch(size), nil
+	case r.endsInsideBatch(size):
+		return true, nil
+	}
+	return r.hasUnwrittenSector(size)
+}
+
+// mayLackUnsynced reports whether a lost page cache explains missing bytes above the
+// recovery point. If the points were lost, anything may lie above.
+func (r *recovery) mayLackUnsynced() bool {
+	return r.in.CacheLost && (r.in.Point != nil || r.in.Untrimmed)
+}
+
+// hasUnwrittenSector reports whether the batch that follows the tail reads as zeros in one
+// of its sectors. A file system may store a file's size before its data, and that in any order.
+func (r *recovery) hasUnwrittenSector(size int64) (bool, error) {
+	const sectorBytes = 512
+	from := r.log.tail.Size()
+	to := from + wire.HeaderSize
+	if b := r.headerAfterTail(); b != nil {
+		to = from + int64(b.Len())
+	}
+	for from < min(to, size) {
+		next := min(from-from%sectorBytes+sectorBytes, size)
+		if zeros, err := onlyZeros(r.log.file, from, next); zeros || err != nil {
+			return zeros, err
+		}
+		from = next
+	}
+	return false, nil
 }
 
 func (r *recovery) judgeTrust() {

@@ -93,3 +93,71 @@ func TestLostNewestSegmentEndsTrust(t *testing.T) {
 	must(l.Roll())
 	f("a restart and a roll")
 }
+
+// After a power cut, a file system may show zeros in place of what was not synced.
+func TestZerosAfterAPowerCut(t *testing.T) {
+	// A case has two batches below the recovery point, and then one in the journal.
+	f := func(name string, wantTrusted bool, boot string, harm func(r *journalRig, size func() int64) (from, to int64)) {
+		t.Run(name, func(t *testing.T) {
+			r := newJournalRig(t)
+			r.must(r.dir.savePoint(r.logs[0]))
+			r.round()
+			from, to := harm(r, func() int64 { return r.logs[0].View().tail.Size() })
+			disk := r.fs.Clone()
+			b := fileBytes(t, disk, journaledSegment)
+			if from == to {
+				b[from] ^= 1
+			}
+			clear(b[from:to])
+			r.must(writeSynced(disk, journaledSegment, ReadWrite, b))
+			for range 2 { // the verdict outlasts the replay
+				d, err := openJournalDir(disk, "/data", boot)
+				r.must(err)
+				r.must(d.Abandon())
+			}
+			d, err := openJournalDir(disk, "/data", boot)
+			r.must(err)
+			l, err := d.OpenReplica("orders", journalID(0), Options{}, true, dirNow)
+			r.must(err)
+			if l.Trusted() != wantTrusted {
+				t.Errorf("got trusted %t after %v", l.Trusted(), l.Recovery())
+			}
+		})
+	}
+	type harm = func(r *journalRig, size func() int64) (from, to int64)
+	// unsynced appends a batch, lets more happen, and harms a part of that batch.
+	unsynced := func(part func(from, to int64) (int64, int64), more func(r *journalRig)) harm {
+		return func(r *journalRig, size func() int64) (int64, int64) {
+			from := size()
+			r.append(0, 3*pageSize)
+			from, to := part(from, size())
+			more(r)
+			return from, to
+		}
+	}
+	whole := func(from, to int64) (int64, int64) { return from, to }
+	onePage := func(int64, int64) (int64, int64) { return pageSize, 2 * pageSize }
+	oneBit := func(int64, int64) (int64, int64) { return pageSize, pageSize }
+	nothing := func(*journalRig) {}
+	roll := func(r *journalRig) {
+		r.must(r.logs[0].Roll())
+		r.append(0, 20)
+	}
+
+	f("the last batch", true, "reboot", unsynced(whole, nothing))
+	f("one page of it", true, "reboot", unsynced(onePage, nothing))
+	f("before a batch that was kept", true, "reboot", unsynced(onePage, func(r *journalRig) { r.append(0, 20) }))
+	f("before a roll", true, "reboot", unsynced(whole, roll))
+
+	f("without a reboot", false, "boot", unsynced(whole, nothing))
+	f("a flipped bit", false, "reboot", unsynced(oneBit, nothing))
+	f("below the recovery point", false, "reboot", unsynced(whole, func(r *journalRig) { r.must(r.dir.savePoint(r.logs[0])) }))
+	f("below a journal entry", false, "reboot", unsynced(onePage, func(r *journalRig) {
+		mustFlush(t, r.logs[0])
+		r.round()
+	}))
+	f("before a flushed segment", false, "reboot", unsynced(whole, func(r *journalRig) {
+		roll(r)
+		mustFlush(t, r.logs[0])
+	}))
+}

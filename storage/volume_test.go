@@ -53,11 +53,13 @@ func wantDurable(t *testing.T, m *MemFS, logs []*Log, ends []wire.Offset) {
 }
 
 // TestFlushLogs makes many logs durable by one sync, that of the file system.
+func claimAll(int) bool { return true }
+
 func TestFlushLogs(t *testing.T) {
 	m := NewMemFS(1)
 	d, logs := manyLogs(t, m)
 	m.ResetCounts()
-	ends, ok := d.FlushLogs(logs)
+	ends, ok := d.FlushLogs(logs, claimAll)
 	if want := []wire.Offset{5, 6, 7}; !ok || !slices.Equal(ends, want) {
 		t.Fatalf("%v, %v; want %v", ends, ok, want)
 	}
@@ -85,7 +87,7 @@ func TestFlushLogsFails(t *testing.T) {
 	}
 	m.Fail(OpSyncVolume, 1, syscall.EIO)
 	for i, some := range [][]*Log{logs[:2], logs, logs[2:]} {
-		if ends, ok := d.FlushLogs(some); ok {
+		if ends, ok := d.FlushLogs(some, claimAll); ok {
 			t.Fatalf("call %d: flushed to %v", i, ends)
 		}
 	}
@@ -111,12 +113,12 @@ func TestFlushLogsAfterAFailure(t *testing.T) {
 	if _, err := logs[0].Flush(); !errors.Is(err, ErrSync) {
 		t.Fatal(err)
 	}
-	ends, ok := d.FlushLogs(logs)
+	ends, ok := d.FlushLogs(logs, claimAll)
 	if want := []wire.Offset{-1, 6, 7}; !ok || !slices.Equal(ends, want) || logs[0].Flushed() != 0 {
 		t.Fatalf("%v, %v; want %v; flushed to %d", ends, ok, want, logs[0].Flushed())
 	}
 	d.Fail(syscall.EIO)
-	if ends, ok := d.FlushLogs(logs); ok {
+	if ends, ok := d.FlushLogs(logs, claimAll); ok {
 		t.Fatalf("a directory that failed: %v", ends)
 	}
 }

@@ -41,7 +41,7 @@ func (s shell) shows(line, want string) {
 func TestClusterCommands(t *testing.T) {
 	testenv.Medium(t)
 	s, stop := newClusterShell(t)
-	s.shows("cluster upgrade", "already at feature level 6")
+	s.shows("cluster upgrade", "already at feature level 7")
 	s.shows("cluster voters", "the voters are 1,2,3")
 	s.fails("cluster voters --remove 9", "", exitNotFound, "no node 9")
 	s.fails("topic create t -r 4", "", exitUsage, "number of brokers, which is 3")

@@ -8,7 +8,7 @@ import (
 
 func TestFilesNameThisVersion(t *testing.T) {
 	for file, pattern := range map[string]string{
-		"CHANGELOG.md":                   `(?m)^## (\S+)`,
+		"CHANGELOG.md":                   `(?m)^## (\d\S+)`,
 		"deploy/ansible/galaxy.yml":      `(?m)^version: (\S+)`,
 		"deploy/helm/teralog/Chart.yaml": `(?m)^version: (\S+)\nappVersion: (\S+)`,
 	} {

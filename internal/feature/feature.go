@@ -10,7 +10,7 @@ package feature
 
 // MaxLevel is the highest level that this build supports. It supports all from 1, at which a
 // partition has one replica and brokers do not register.
-const MaxLevel = 6
+const MaxLevel = 7
 
 // Level 2.
 const (
@@ -268,4 +268,13 @@ const (
 
 	// Distant records of a delay topic are taken in batches. An older broker would delete the topic while a batch waits.
 	DelayBatches = 6
+)
+
+// Level 7.
+const (
+	// A file in a partition's folder voids its earlier entries in the journal. An older build would replay them.
+	JournalFences = 7
+
+	// Several rounds of the journal are written at once. An older build would take a gap among them for damage.
+	OverlappingRounds = 7
 )

@@ -148,6 +148,7 @@ func TestLevel2Sample(t *testing.T) {
 func TestLevel3Sample(t *testing.T) { checkSample(t, coord.Level3) }
 func TestLevel4Sample(t *testing.T) { checkSample(t, coord.Level4) }
 func TestLevel5Sample(t *testing.T) { checkSample(t, coord.Level5) }
+func TestLevel6Sample(t *testing.T) { checkSample(t, coord.Level6) }
 
 // checkSample checks what the samples have from level 3 on.
 func checkSample(t *testing.T, level coord.Level) {

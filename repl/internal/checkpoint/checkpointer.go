@@ -185,6 +185,15 @@ func (c *Checkpointer) requestCaptures(all []*Log) {
 	c.anyDue = free <= 0
 }
 
+// captureTrimmed asks the logs with a new start for a checkpoint, whatever their phase.
+func (c *Checkpointer) captureTrimmed() {
+	for _, l := range c.schedule.update() {
+		if l.trimmed.Load() && l.changed.Load() && !l.Captured() {
+			l.loop.Send(Message{Kind: Capture})
+		}
+	}
+}
+
 // syncTrimmed lets logs with a new start go first. A trim completes, and a follower
 // joins the ISR, only once that start is durable, while one pass over all busy
 // logs can take minutes.

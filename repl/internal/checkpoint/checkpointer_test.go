@@ -337,10 +337,10 @@ func TestFailedProbeDuringAMergeFailsDirectory(t *testing.T) {
 		f := logtest.New(t)
 		c := New(Config{Runtime: sched.NewRuntime(mem.NewClock(), f.Runtime.Log), Disk: f.Disk, PointEvery: time.Second})
 		slowMerge := func() { time.Sleep(1500 * time.Millisecond) }
-		c.probeDuring(slowMerge)
+		c.serveDuring(slowMerge)
 		want(t, "events on a sound disk", f.Events, "[]")
 		f.FS.Fail(storage.OpSync, 1, syscall.EIO)
-		c.probeDuring(slowMerge)
+		c.serveDuring(slowMerge)
 		want(t, "events", f.Events, "[failed]")
 	})
 }

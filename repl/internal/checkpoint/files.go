@@ -63,53 +63,62 @@ func (c *Checkpointer) syncMerged() (merged int) {
 	return merged
 }
 
-// merge returns how many checkpoints have shared a syncfs.
+// merge returns how many checkpoints have shared a syncfs. They stay captured meanwhile, so that
+// an edit or a close can take one back instead of waiting.
 func (c *Checkpointer) merge(logs []*Log, dirtyBytes int64) int {
 	dir := c.config.Disk.Dir()
 	if !dir.WorthSyncfs(len(logs), dirtyBytes) {
 		return 0
 	}
-	var claimed []*Log
-	var all []*storage.Checkpoint
-	for _, l := range logs {
-		if captured := c.claim(l); captured != nil {
-			claimed, all = append(claimed, l), append(all, captured)
+	all := make([]*storage.Checkpoint, len(logs))
+	for i, l := range logs {
+		all[i] = l.captured.Load()
+	}
+	held := func(yield func(*storage.Checkpoint) bool) {
+		for i, l := range logs {
+			if c.hold(l, all[i]) {
+				more := yield(all[i])
+				c.release(l)
+				if !more {
+					return
+				}
+			}
 		}
 	}
-	c.probeDuring(func() { dir.MergeCheckpoints(all) })
-	for i, l := range claimed {
-		c.watch(l)
-		c.FinishSync(l, all[i])
+	c.serveDuring(func() { dir.MergeCheckpoints(held) })
+	for i, l := range logs {
+		if l.captured.Load() == all[i] {
+			c.sync(l)
+		}
 	}
-	return len(all)
+	return len(logs)
+}
+
+// hold marks l as in use, if its captured checkpoint is still the given one.
+func (c *Checkpointer) hold(l *Log, captured *storage.Checkpoint) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if l.inUse || captured == nil || l.captured.Load() != captured {
+		return false
+	}
+	l.inUse = true
+	return true
 }
 
 // BeginSync takes l's checkpoint and marks l as in use, or returns nil. It is a
 // part of Round, exported so that tests can stop a checkpoint halfway.
 func (c *Checkpointer) BeginSync(l *Log) *storage.Checkpoint {
-	captured := c.claim(l)
-	if captured != nil {
-		c.watch(l)
-	}
-	return captured
-}
-
-func (c *Checkpointer) claim(l *Log) *storage.Checkpoint {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if l.inUse {
 		return nil
 	}
 	captured := l.captured.Swap(nil)
-	l.inUse = captured != nil
+	if captured != nil {
+		l.inUse = true
+		c.syncing, c.syncStart = l, c.config.Runtime.Mono()
+	}
 	return captured
-}
-
-// watch makes l's checkpoint the one that BusySince reports.
-func (c *Checkpointer) watch(l *Log) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.syncing, c.syncStart = l, c.config.Runtime.Mono()
 }
 
 // FinishSync fsyncs what BeginSync returned, and keeps its recovery point for saving.

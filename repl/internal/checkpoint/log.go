@@ -229,7 +229,11 @@ func (l *Log) InUse() bool {
 func (l *Log) Quiesce() bool {
 	l.quiescing.Store(true)
 	l.Discard()
-	return !l.hasObsolete() && !l.InUse()
+	c := l.owner
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.queueUnlink(l) // the next round may be behind a syncfs
+	return !l.hasObsolete() && !l.inUse
 }
 
 // EndQuiesce ends the wake-ups that Quiesce asked for.

@@ -3,7 +3,6 @@ package checkpoint
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 )
 
@@ -27,32 +26,36 @@ func (c *Checkpointer) Run(ctx context.Context) {
 	}
 }
 
-// probeDuring calls merge, and probes the disk every PointEvery until it returns. A syncfs also waits for other programs'
-// files, so its duration says nothing about the disk. But it holds up the fsyncs that would reveal a hung one.
-func (c *Checkpointer) probeDuring(merge func()) {
+// serveDuring runs merge on another goroutine, and meanwhile does the work that requests wait for.
+// A syncfs also waits for other programs' files, so its duration says nothing about the disk. But it
+// holds up the fsyncs that would reveal a hung one, so the disk is probed every PointEvery.
+func (c *Checkpointer) serveDuring(merge func()) {
 	if c.config.Runtime.Manual() {
 		merge()
 		return
 	}
-	var prober sync.WaitGroup
 	merged := make(chan struct{})
-	defer prober.Wait()
-	defer close(merged)
-	prober.Go(func() {
+	defer func() { <-merged }()
+	go func() {
+		defer close(merged)
 		defer c.config.Disk.FailOnPanic("checkpointer")
-		for {
-			select {
-			case <-merged:
-				return
-			case <-time.After(c.config.PointEvery):
-			}
-			if err := c.config.Disk.Dir().Probe(); err != nil {
-				c.writeFailed(fmt.Errorf("probe: %w", err))
-				return
-			}
+		merge()
+	}()
+	for c.config.Disk.Err() == nil {
+		select {
+		case <-merged:
+			return
+		case <-time.After(c.config.PointEvery):
 		}
-	})
-	merge()
+		if err := c.config.Disk.Dir().Probe(); err != nil {
+			c.writeFailed(fmt.Errorf("probe: %w", err))
+			return
+		}
+		c.captureTrimmed()
+		c.syncTrimmed()
+		c.save()
+		c.startUnlinking()
+	}
 }
 
 // Probe waits until Run is between rounds, the directory has failed or the runtime

@@ -17,14 +17,19 @@ func (c *Checkpointer) startUnlinking() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range c.schedule.update() {
-		if l.queued || !l.hasObsolete() {
-			continue
-		}
-		l.queued, c.unlinkQueue = true, append(c.unlinkQueue, l)
-		if c.unlinkers < maxUnlinkers {
-			c.unlinkers++
-			c.config.Runtime.Spawn(c.unlinkQueued)
-		}
+		c.queueUnlink(l)
+	}
+}
+
+// queueUnlink needs mu.
+func (c *Checkpointer) queueUnlink(l *Log) {
+	if l.queued || !l.hasObsolete() {
+		return
+	}
+	l.queued, c.unlinkQueue = true, append(c.unlinkQueue, l)
+	if c.unlinkers < maxUnlinkers {
+		c.unlinkers++
+		c.config.Runtime.Spawn(c.unlinkQueued)
 	}
 }
 

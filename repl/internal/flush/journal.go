@@ -18,8 +18,21 @@ const maintainEvery = 50 * time.Millisecond
 // may take several fsyncs.
 const recreateEvery = time.Second
 
+// wipeDelay is how long removed bytes stay in the journal before a wipe starts. Many removals
+// then share it, and the truncations after a failover have the disk to themselves.
+const wipeDelay = time.Second
+
+// minOverlapGap is the least time between the starts of two rounds that overlap. A disk that
+// is about as fast would only get more and smaller writes.
+const minOverlapGap = time.Millisecond
+
+// minBypassBytes is the size from which a flush that finds a free slot takes its own fsync.
+// The journal would halve the disk's bandwidth to save little.
+const minBypassBytes = 32 << 10
+
 // A round is the logs that share one fdatasync of the journal.
 type round struct {
+	since  time.Duration // when it began
 	logs   []*Log
 	stored []*storage.Log // of logs
 	ends   []wire.Offset  // see storage.Journal.Commit
@@ -28,36 +41,62 @@ type round struct {
 
 var roundPool = sync.Pool{New: func() any { return new(round) }}
 
-// A roundQueue collects the next round while one is written. Scheduler.mu guards it.
+// A roundQueue collects the next round while others are written. Scheduler.mu guards it.
 type roundQueue struct {
-	running    bool          // a goroutine is committing, or about to
-	since      time.Duration // when that began
-	waiting    []*Log        // empty unless running
+	running []*round      // oldest first
+	next    *round        // the last of running, until its goroutine takes the waiting logs; or nil
+	waiting []*Log        // empty unless a round runs
+	took    time.Duration // the duration of the last round
+
 	maintainAt time.Duration // no maintenance starts before
+	wipeAt     time.Duration // when a due wipe starts; 0: none was seen
+}
+
+// maybeStart reports whether the caller must run a round for the waiting logs. On a slow disk
+// rounds overlap, spread over the time that one takes, so that a log waits for little more than one.
+func (q *roundQueue) maybeStart(lanes int, now time.Duration) bool {
+	n := len(q.running)
+	switch {
+	case len(q.waiting) == 0 || q.next != nil || n >= lanes:
+		return false
+	case n > 0 && now-q.running[n-1].since < max(q.took/time.Duration(lanes), minOverlapGap):
+		return false
+	}
+	q.next = roundPool.Get().(*round)
+	q.next.since = now
+	q.running = append(q.running, q.next)
+	return true
+}
+
+func (q *roundQueue) remove(r *round) {
+	q.running = slices.DeleteFunc(q.running, func(other *round) bool { return other == r })
 }
 
 // usesJournal reports whether the planned flush should join a round. One that nothing
 // waits for is not worth writing twice.
-func (l *Log) usesJournal() bool { return !l.background && l.scheduler.journal.Accepts(l.log) }
+func (l *Log) usesJournal() bool {
+	if l.background {
+		return false
+	}
+	bytes, ok := l.scheduler.journal.Accepts(l.log)
+	return ok && (bytes < minBypassBytes || !l.scheduler.slotFree())
+}
 
 // join adds l to the next round, and reports whether the caller must run that.
 func (s *Scheduler) join(l *Log, now time.Duration) (first bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q := &s.rounds
-	q.waiting = append(q.waiting, l)
-	if q.running {
-		return false
-	}
-	q.running, q.since = true, now
-	return true
+	s.rounds.waiting = append(s.rounds.waiting, l)
+	return s.rounds.maybeStart(s.journal.Lanes(), now)
 }
 
+// takeRound follows a true result of join or endRound.
 func (s *Scheduler) takeRound() *round {
-	r := roundPool.Get().(*round)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r.logs, s.rounds.waiting = s.rounds.waiting, r.logs
+	q := &s.rounds
+	r := q.next
+	r.logs, q.waiting, q.next = q.waiting, r.logs, nil
 	return r
 }
 
@@ -66,13 +105,14 @@ func (s *Scheduler) endRound(r *round, now time.Duration) (again bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q := &s.rounds
+	q.took = now - r.since
 	for _, end := range r.ends {
 		if end >= 0 {
-			s.latency.Record(now - q.since)
+			s.latency.Record(q.took)
 		}
 	}
-	q.running, q.since = len(q.waiting) > 0, now
-	return q.running
+	q.remove(r)
+	return q.maybeStart(s.journal.Lanes(), now)
 }
 
 // commit writes r to the journal. It blocks.
@@ -118,12 +158,26 @@ func (r *round) deliver(inline *Log, now mem.Now) {
 	roundPool.Put(r)
 }
 
-// RetryJournal tries again to create a journal that is missing, even if no round asks
-// for it. Call it periodically. It does not block.
-func (s *Scheduler) RetryJournal(now time.Duration) {
-	if s.journal.Stats().Missing && s.disk.Err() == nil {
+// CheckJournal starts a wipe that is due, and tries again to create a journal that is missing,
+// even if no round asks for it. Call it periodically. It does not block.
+func (s *Scheduler) CheckJournal(now time.Duration) {
+	if (s.wipeDue(now) || s.journal.Stats().Missing) && s.disk.Err() == nil {
 		s.requestMaintenance(now)
 	}
+}
+
+// wipeDue reports whether the journal has wanted a wipe for wipeDelay.
+func (s *Scheduler) wipeDue(now time.Duration) bool {
+	wanted := s.journal.WipeDue()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	q := &s.rounds
+	if !wanted {
+		q.wipeAt = 0
+	} else if q.wipeAt == 0 {
+		q.wipeAt = now + wipeDelay
+	}
+	return wanted && now >= q.wipeAt
 }
 
 func (s *Scheduler) requestMaintenance(now time.Duration) {
@@ -145,19 +199,32 @@ func (s *Scheduler) requestMaintenance(now time.Duration) {
 
 func (s *Scheduler) maintain() {
 	defer s.disk.FailOnPanic("journal")
-	if s.journal.SyncShare() {
+	wipe := s.wipeDue(s.rt.Mono())
+	switch {
+	case wipe:
+		for range 2 { // both files
+			s.journal.StartWipe()
+			s.maintainFile()
+		}
+	case s.journal.WriteShare():
 		return // a later round asks again
+	default:
+		s.maintainFile()
 	}
+	missing := s.journal.Stats().Missing
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if wipe {
+		s.rounds.wipeAt = 0
+	}
+	if missing {
+		s.rounds.maintainAt = s.rt.Mono() + recreateEvery
+	}
+}
+
+func (s *Scheduler) maintainFile() {
 	s.OfferSyncfs(s.journal.SyncTogether)
-	if !s.rt.Manual() {
-		s.journal.SyncApart(s.slots)
-	}
 	if err := s.journal.Maintain(); err != nil && !storage.Shortage(err) {
 		s.disk.Fail(err)
-	}
-	if s.journal.Stats().Missing {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.rounds.maintainAt = s.rt.Mono() + recreateEvery
 	}
 }

@@ -38,6 +38,7 @@ type Log struct {
 	guard     *sched.Guard
 	loop      Loop
 	dirty     dirtyBytes
+	merged    *mergedFlush // whose syncfs its flush waits for, or nil; Scheduler.mu guards it
 
 	// The flush goroutine writes result and then sets finished; Collect clears it.
 	finished atomic.Bool
@@ -65,6 +66,9 @@ func (l *Log) Appended(end wire.Offset, n int64, now mem.Now) {
 // Plan is State.Plan, in step with the other logs while their flushes are merged.
 func (l *Log) Plan(awaited bool, now mem.Now) (due bool, next time.Duration) {
 	l.aligned = l.scheduler.aligned(now.Mono)
+	if awaited || l.Syncing() {
+		l.Withdraw()
+	}
 	return l.State.Plan(awaited, now)
 }
 

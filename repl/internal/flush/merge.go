@@ -2,6 +2,7 @@ package flush
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/storage"
@@ -62,15 +63,46 @@ func (m *merger) stop() {
 	m.since, m.count = 0, 0
 }
 
-// takeMerged returns the collected logs. If they are too few, merging ends.
-func (s *Scheduler) takeMerged() (logs []*Log, tooFew bool) {
+// takeMerged moves the collected logs to m. If they are too few, merging ends.
+func (s *Scheduler) takeMerged(m *mergedFlush) (logs []*Log, tooFew bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	logs, s.merger.logs = s.merger.logs, nil
-	if tooFew = 4*len(logs) < s.merger.minLogs; tooFew {
+	if 4*len(logs) < s.merger.minLogs {
 		s.merger.stop()
+		return logs, true
 	}
-	return logs, tooFew
+	for _, l := range logs {
+		l.merged = m
+	}
+	return logs, false
+}
+
+// leaveMerged takes l out of m, and reports whether it was there. Only then is its flush the caller's.
+func (s *Scheduler) leaveMerged(l *Log, m *mergedFlush) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l.merged != m {
+		return false
+	}
+	l.merged = nil
+	return true
+}
+
+// Withdraw cancels a flush that waits for a syncfs, which may take as long as other programs' writes do.
+func (l *Log) Withdraw() {
+	if !l.running || !l.background {
+		return
+	}
+	s := l.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.Index(s.merger.logs, l); i >= 0 {
+		s.merger.logs = slices.Delete(s.merger.logs, i, i+1)
+	} else if l.merged == nil {
+		return
+	}
+	l.merged, l.running = nil, false
 }
 
 // pauseMerging ends merging and flushes the collected logs separately.
@@ -98,16 +130,18 @@ func (l *Log) startUnmerged() {
 
 // A mergedFlush is the outcome of one syncfs.
 type mergedFlush struct {
-	logs  []*Log
 	began time.Duration
-	ends  []wire.Offset // see storage.Dir.FlushLogs
+	taken int           // logs that it began with
+	logs  []*Log        // those that were not withdrawn
+	ends  []wire.Offset // of logs; see storage.Dir.FlushLogs
 	ok    bool          // likewise
 }
 
 // flushMerged flushes the collected logs, or returns nil if merging has ended. It
 // takes no slot, because the duration of a syncfs says nothing about the disk's health.
 func (s *Scheduler) flushMerged() *mergedFlush {
-	logs, tooFew := s.takeMerged()
+	m := &mergedFlush{began: s.rt.Mono()}
+	logs, tooFew := s.takeMerged(m)
 	if tooFew {
 		startEach(logs)
 		return nil
@@ -116,8 +150,18 @@ func (s *Scheduler) flushMerged() *mergedFlush {
 	for i, l := range logs {
 		stored[i] = l.log
 	}
-	m := &mergedFlush{logs: logs, began: s.rt.Mono()}
-	m.ends, m.ok = s.disk.Dir().FlushLogs(stored)
+	claimed := make([]bool, len(logs))
+	claim := func(i int) bool {
+		claimed[i] = s.leaveMerged(logs[i], m)
+		return claimed[i]
+	}
+	ends, ok := s.disk.Dir().FlushLogs(stored, claim)
+	m.taken, m.ok = len(logs), ok
+	for i, l := range logs {
+		if claimed[i] {
+			m.logs, m.ends = append(m.logs, l), append(m.ends, ends[i])
+		}
+	}
 	return m
 }
 
@@ -129,16 +173,16 @@ func (s *Scheduler) finishMerged(m *mergedFlush) (wait time.Duration, again bool
 	switch {
 	case !m.ok:
 		s.pauseMerging(math.MaxInt64)
-	case took > maxMergedTime(len(m.logs)):
+	case took > maxMergedTime(m.taken):
 		s.pauseMerging(now + mergePause)
 	default:
 		again = true
-		if len(m.logs) >= s.merger.minLogs {
+		if m.taken >= s.merger.minLogs {
 			s.alignedUntil.Store(int64(now + asyncEvery + mergeEvery))
 		}
 	}
 	for i, l := range m.logs {
-		if !m.ok || m.ends[i] < 0 {
+		if m.ends[i] < 0 {
 			l.startUnmerged()
 		} else {
 			l.complete(result{to: m.ends[i]}, round)

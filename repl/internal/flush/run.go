@@ -60,8 +60,11 @@ func (s *Scheduler) spawnMerged(now time.Duration) {
 		s.stepped.mergeAt = now + wait
 		return
 	}
-	go s.runMerged(wait)
+	s.merging.Go(func() { s.runMerged(wait) })
 }
+
+// Join waits for a syncfs that the closed logs have left behind. All logs must be closed.
+func (s *Scheduler) Join() { s.merging.Wait() }
 
 // runRound commits the waiting logs. inline is the log of StartInline, or nil.
 func (s *Scheduler) runRound(inline *Log) {

@@ -26,7 +26,8 @@ type Scheduler struct {
 	journal     *storage.Journal
 	maintenance chan struct{} // wakes RunJournal
 
-	alignedUntil atomic.Int64 // see aligned
+	alignedUntil atomic.Int64   // see aligned
+	merging      sync.WaitGroup // runMerged
 
 	// A log with a started flush is in at most one of these.
 	mu         sync.Mutex
@@ -83,6 +84,13 @@ func (s *Scheduler) acquire(l *Log, now time.Duration) bool {
 	return false
 }
 
+// slotFree reports whether an awaited flush would start at once.
+func (s *Scheduler) slotFree() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.running) < s.slots
+}
+
 // backgroundSlotFree allows one background flush, and one more for every 16 that
 // wait. Evenly loaded partitions fall due together, and a large flush occupies a
 // CPU while the kernel allocates blocks: several at once would starve requests.
@@ -132,8 +140,10 @@ func (s *Scheduler) BusySince(now time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	since := now
-	if s.rounds.running && s.begun(s.stepped.round != nil) {
-		since = min(since, s.rounds.since)
+	for _, r := range s.rounds.running {
+		if s.begun(r != s.rounds.next) {
+			since = min(since, r.since)
+		}
 	}
 	for _, r := range s.running {
 		if s.begun(r.stepped != nil) {

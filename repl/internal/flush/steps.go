@@ -13,10 +13,9 @@ import (
 // The simulator runs the work of each in two steps, so that anything can happen in between.
 // A step of a journal round or a merged flush may be taken through any of its logs.
 
-// stepped holds what the goroutines for rounds and merged flushes would.
+// stepped holds what the goroutine for merged flushes would.
 type stepped struct {
-	round   *round        // from StepStart to StepDone
-	merged  *mergedFlush  // likewise
+	merged  *mergedFlush  // from StepStart to StepDone
 	mergeAt time.Duration // when the next syncfs is due, while the merger runs
 }
 
@@ -40,9 +39,10 @@ func (s *Scheduler) Steps(visit func(id wire.PartitionID, started bool)) {
 	for _, r := range s.running {
 		visit(r.log.id, r.stepped != nil)
 	}
-	if r := s.stepped.round; r != nil {
+	for _, r := range s.rounds.running {
 		visitAll(r.logs, true)
-	} else {
+	}
+	if s.rounds.next != nil {
 		visitAll(s.rounds.waiting, false)
 	}
 	switch {
@@ -69,12 +69,14 @@ func (l *Log) StepStart() {
 	s := l.scheduler
 	if s.mergeDue() && slices.Contains(s.merger.logs, l) {
 		s.stepped.merged = s.flushMerged()
+		if m := s.stepped.merged; m != nil && len(m.logs) == 0 { // all were withdrawn
+			s.stepMergedDone()
+		}
 	}
-	if s.stepped.round == nil && slices.Contains(s.rounds.waiting, l) {
-		s.rounds.since = s.rt.Mono()
+	if s.rounds.next != nil && slices.Contains(s.rounds.waiting, l) {
 		r := s.takeRound()
+		r.since = s.rt.Mono()
 		s.commit(r)
-		s.stepped.round = r
 		if r.err == nil && slices.Max(r.ends) < 0 { // it has not waited for the disk
 			l.StepDone()
 		}
@@ -92,15 +94,19 @@ func (l *Log) StepDone() {
 	if i := s.slotOf(l); i >= 0 && s.running[i].stepped != nil {
 		s.finishSlot(l, *s.running[i].stepped)
 	}
-	if r := s.stepped.round; r != nil && slices.Contains(r.logs, l) {
-		s.stepped.round = nil
-		s.finishRound(r, nil)
+	if i := slices.IndexFunc(s.rounds.running, func(r *round) bool { return slices.Contains(r.logs, l) }); i >= 0 {
+		s.finishRound(s.rounds.running[i], nil)
 	}
 	if m := s.stepped.merged; m != nil && slices.Contains(m.logs, l) {
-		s.stepped.merged = nil
-		wait, _ := s.finishMerged(m)
-		s.stepped.mergeAt = s.rt.Mono() + wait
+		s.stepMergedDone()
 	}
+}
+
+func (s *Scheduler) stepMergedDone() {
+	m := s.stepped.merged
+	s.stepped.merged = nil
+	wait, _ := s.finishMerged(m)
+	s.stepped.mergeAt = s.rt.Mono() + wait
 }
 
 // StepCancel precedes the close of the log. It withdraws its flush, and finishes it for the logs that share it.
@@ -111,7 +117,10 @@ func (l *Log) StepCancel() {
 	same := func(other *Log) bool { return other == l }
 	s.merger.logs = slices.DeleteFunc(s.merger.logs, same)
 	s.rounds.waiting = slices.DeleteFunc(s.rounds.waiting, same)
-	s.rounds.running = len(s.rounds.waiting) > 0 || s.stepped.round != nil
+	if len(s.rounds.waiting) == 0 {
+		s.rounds.remove(s.rounds.next)
+		s.rounds.next = nil
+	}
 	dequeue(s.queue, l)
 	dequeue(s.background, l)
 	if s.slotOf(l) >= 0 {

@@ -11,7 +11,7 @@ import (
 )
 
 // olderLevels are those of the last releases. They have every feature that the workloads need.
-var olderLevels = []coord.Level{feature.PeerMessages - 1, feature.AuditNotices - 1}
+var olderLevels = []coord.Level{feature.PeerMessages - 1, feature.AuditNotices - 1, feature.JournalFences - 1}
 
 // maybeFoundOlder founds some clusters at an older level, and upgrades them while the workloads run.
 func (c *cluster) maybeFoundOlder() {

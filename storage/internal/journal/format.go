@@ -27,7 +27,17 @@ type Entry struct {
 	Base     wire.Offset // of the segment
 	Position int64       // of Data in its file
 	Data     []byte
+	Round    uint64 // set by Read
 }
+
+// A Round identifies one write to the journal.
+type Round struct {
+	Number       uint64
+	DurableBelow uint64 // the earlier rounds that were durable when it began; at most MaxOverlap below Number
+}
+
+// MaxOverlap bounds how far a round may be ahead of an unfinished one.
+const MaxOverlap = 1<<8 - 1
 
 // PutHeader writes the EntryHeaderSize bytes that precede e.Data in a round's body.
 func (e Entry) PutHeader(dst []byte) {
@@ -46,15 +56,16 @@ func RoundSize(body int64) int64 {
 }
 
 // Seal turns body into a round, in place. Its capacity must be at least its RoundSize.
-func Seal(body []byte, round uint64) []byte {
+func Seal(body []byte, round Round) []byte {
 	n := int64(len(body))
 	out := body[:RoundSize(n)]
 	clear(out[n:])
 	for i := sectorsFor(n) - 1; i >= 0; i-- { // backwards, since the bytes move up
 		sector := out[i*sectorSize:][:sectorSize]
 		copy(sector[sectorHeaderSize:], out[i*sectorBodySize:])
-		binary.LittleEndian.PutUint64(sector[4:], round)
+		binary.LittleEndian.PutUint64(sector[4:], round.Number)
 		binary.LittleEndian.PutUint32(sector[12:], uint32(i))
+		sector[15] = byte(round.Number - round.DurableBelow)
 		binary.LittleEndian.PutUint32(sector[16:], uint32(n))
 		binary.LittleEndian.PutUint32(sector, crc32.Checksum(sector[4:], castagnoli))
 	}
@@ -66,5 +77,5 @@ func Seal(body []byte, round uint64) []byte {
 func Header(size int64, firstLive uint64) []byte {
 	body := append(make([]byte, 0, PageSize), magic...)
 	body = wire.Append64(body, size)
-	return Seal(wire.Append64(body, firstLive), 0)
+	return Seal(wire.Append64(body, firstLive), Round{})
 }

@@ -15,9 +15,9 @@ import (
 var update = flag.Bool("update", false, "write the frozen journal")
 
 var sampleEntries = []Entry{
-	{wire.PartitionID{Topic: 5000, Partition: 3}, 1 << 40, 96, bytes.Repeat([]byte("three sectors "), 80)},
-	{wire.PartitionID{Topic: 7}, 0, 0, []byte("short")},
-	{wire.PartitionID{Topic: 7}, 0, 5, []byte("in the other file")},
+	{wire.PartitionID{Topic: 5000, Partition: 3}, 1 << 40, 96, bytes.Repeat([]byte("three sectors "), 80), 3},
+	{wire.PartitionID{Topic: 7}, 0, 0, []byte("short"), 3},
+	{wire.PartitionID{Topic: 7}, 0, 5, []byte("in the other file"), 4},
 }
 
 func encodeBody(entries ...Entry) (body []byte) {
@@ -30,7 +30,7 @@ func encodeBody(entries ...Entry) (body []byte) {
 }
 
 func sealCopy(body []byte, round uint64) []byte {
-	return Seal(append(make([]byte, 0, RoundSize(int64(len(body)))), body...), round)
+	return Seal(append(make([]byte, 0, RoundSize(int64(len(body)))), body...), Round{round, round})
 }
 
 // sample has round 3 in the second file, and round 4 in the first before the retired round 2.
@@ -74,4 +74,27 @@ func FuzzRead(f *testing.F) {
 			t.Errorf("got entries that encode as %x, want %x", got, b)
 		}
 	})
+}
+
+// A round may be missing only if no other has begun after it was durable.
+func TestGaps(t *testing.T) {
+	f := func(wantDamage bool, rounds ...Round) {
+		t.Helper()
+		var written []byte
+		for _, r := range rounds {
+			written = append(written, Seal(append(make([]byte, 0, PageSize), encodeBody(sampleEntries[1])...), r)...)
+		}
+		file := slices.Concat(Header(PageSize+int64(len(written)), 1), written)
+		entries, damage := Read([2][]byte{file, Header(PageSize, 0)})
+		if len(entries) != len(rounds) || (damage != nil) != wantDamage {
+			t.Errorf("rounds %v: got %d entries and the damage %v", rounds, len(entries), damage)
+		}
+	}
+
+	f(false, Round{1, 1}, Round{2, 2})
+	f(true, Round{1, 1}, Round{3, 3})
+	f(false, Round{1, 1}, Round{3, 2})
+	f(false, Round{2, 1}, Round{4, 1})
+	f(true, Round{1, 1}, Round{3, 2}, Round{4, 3})
+	f(false, Round{MaxOverlap + 1, 1})
 }

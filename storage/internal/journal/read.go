@@ -28,17 +28,17 @@ func Read(files [2][]byte) (entries []Entry, damage error) {
 		}
 		entries = r.appendEntries(entries, round)
 	}
-	if r.newest > due { // a round is written only after the one before it is durable
-		r.damaged("round %d is missing, and round %d follows it", due, r.newest)
+	if r.durableBelow > due {
+		r.damaged("round %d is missing, although it was durable before a later one began", due)
 	}
 	return entries, r.damage
 }
 
 type reader struct {
-	firstLive uint64
-	newest    uint64            // the greatest round of any valid sector
-	rounds    map[uint64][]byte // the bodies of complete live rounds
-	damage    error             // the first that was found
+	firstLive    uint64
+	durableBelow uint64            // the greatest that a valid sector states
+	rounds       map[uint64][]byte // the bodies of complete live rounds
+	damage       error             // the first that was found
 }
 
 func (r *reader) damaged(format string, args ...any) {
@@ -49,9 +49,10 @@ func (r *reader) damaged(format string, args ...any) {
 
 type sector []byte
 
-func (s sector) round() uint64 { return binary.LittleEndian.Uint64(s[4:]) }
-func (s sector) index() int64  { return int64(binary.LittleEndian.Uint32(s[12:])) }
-func (s sector) length() int64 { return int64(binary.LittleEndian.Uint32(s[16:])) }
+func (s sector) round() uint64   { return binary.LittleEndian.Uint64(s[4:]) }
+func (s sector) index() int64    { return int64(binary.LittleEndian.Uint32(s[12:]) & (1<<24 - 1)) }
+func (s sector) overlap() uint64 { return uint64(s[15]) }
+func (s sector) length() int64   { return int64(binary.LittleEndian.Uint32(s[16:])) }
 
 func (s sector) valid() bool {
 	return binary.LittleEndian.Uint32(s) == crc32.Checksum(s[4:sectorSize], castagnoli)
@@ -90,7 +91,7 @@ func (r *reader) scan(number int, file []byte) {
 			}
 			continue
 		}
-		r.newest = max(r.newest, s.round())
+		r.durableBelow = max(r.durableBelow, s.round()-s.overlap())
 		if s.index() == 0 {
 			round, body = s.round(), nil
 		}
@@ -110,6 +111,7 @@ func (r *reader) appendEntries(entries []Entry, round uint64) []Entry {
 			ID:       wire.PartitionID{Topic: wire.TopicID(fields.U64()), Partition: fields.I32()},
 			Base:     wire.Offset(fields.I64()),
 			Position: int64(fields.U32()),
+			Round:    round,
 		}
 		e.Data = fields.Raw(int(fields.U32()))
 		if fields.Err() != nil || e.Base < 0 {

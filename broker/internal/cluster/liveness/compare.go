@@ -14,6 +14,8 @@ const (
 	// A delay is far longer than its peers' at slowFactor times theirs, if it is at least minDelay.
 	slowFactor = 4
 	minDelay   = 30 * time.Millisecond
+	// minDiskLag is lower, because it leads only to a warning.
+	minDiskLag = 5 * time.Millisecond
 	// minPause is higher, because a process that is merely busy runs its timers late too.
 	minPause = 75 * time.Millisecond
 	// These many round trips of a link's distance are no delay.
@@ -81,6 +83,18 @@ func (c comparison) disk() symptom {
 	}
 	for _, p := range c.peers {
 		y.others = max(y.others, peak(p.delays().Flush))
+	}
+	return y
+}
+
+// laggingDisk finds a disk that is steadily far slower than the others, even if it is too fast for a demotion.
+func (c comparison) laggingDisk() symptom {
+	y := symptom{what: "its flushes take", delay: steady(c.suspect.delays().Flush)}
+	if y.delay < minDiskLag {
+		return symptom{}
+	}
+	for _, p := range c.peers {
+		y.others = max(y.others, steady(p.delays().Flush))
 	}
 	return y
 }

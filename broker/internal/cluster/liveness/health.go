@@ -62,6 +62,9 @@ func (w *slowness) report(r *health.Report, node wire.NodeID) {
 		cause = fmt.Sprintf("node %d was slow, and stays demoted for another %v", node, left.Round(time.Second))
 	case w.settled():
 		cause, command = fmt.Sprintf("node %d is slow, but not demoted: %s", node, w.evidence), fmt.Sprint("teralog node drain ", node)
+	case w.disk.evidence != "":
+		r.Warning("disk_lagging", fmt.Sprintf("a disk of node %d stays far slower than the others: %s", node, w.disk.evidence), "teralog node ls --dirs")
+		return
 	default:
 		return
 	}

@@ -31,9 +31,34 @@ type slowness struct {
 	failsDials bool   // it found delays that could make the broker miss a healthy port
 	found      int    // for which there has been evidence
 
+	disk laggingDisk
+
 	demoted   bool // as the metadata says
 	since     int  // for which that has been so
 	demotions int  // in a row, each within relapseWindow of the last one's end
+}
+
+// diskLagComparisons is by how many the comparisons that find a disk lagging must outnumber the others.
+const diskLagComparisons = int(20 * time.Second / HeartbeatInterval)
+
+// A laggingDisk is the verdict on a disk that slows every durable write of its partitions.
+type laggingDisk struct {
+	score    int    // from 0 to diskLagComparisons
+	evidence string // set when score reaches its limit, and kept until it is back at 0
+}
+
+func (d *laggingDisk) note(y symptom) {
+	if y.marked() {
+		d.score = min(d.score+1, diskLagComparisons)
+	} else {
+		d.score = max(d.score-1, 0)
+	}
+	switch d.score {
+	case diskLagComparisons:
+		d.evidence = y.String()
+	case 0:
+		d.evidence = ""
+	}
 }
 
 // settled reports whether the evidence has outlasted the reports that were on their way.
@@ -100,6 +125,7 @@ func (v *view) compare(s *session, links *survey) {
 		return
 	}
 	c := comparison{suspect: s, peers: v.peersOf(s), survey: links, level: peak}
+	w.disk.note(c.laggingDisk())
 	found := c.symptoms()
 	if len(found) == 0 {
 		return

@@ -531,3 +531,33 @@ func TestSparseSamplesShowARecovery(t *testing.T) {
 		}
 	}
 }
+
+func TestLaggingDiskIsNamed(t *testing.T) {
+	m := measured(t, 3)
+	f := func(flushes [3]time.Duration, during time.Duration, want string) {
+		t.Helper()
+		for i, d := range flushes {
+			m.delays[i].Flush = delayOf(d)
+		}
+		m.expect(during, "")
+		var r health.Report
+		for _, s := range m.views[0].sessions {
+			s.slow.report(&r, s.Node)
+		}
+		got := ""
+		for _, finding := range r.Findings() {
+			got += finding.Kind + ": " + finding.Cause
+		}
+		if got != want {
+			t.Errorf("after flushes of %v for %v: got %q, want %q", flushes, during, got, want)
+		}
+	}
+	const named = "disk_lagging: a disk of node 3 stays far slower than the others: its flushes take 20ms, against 1ms for its peers"
+
+	f([...]time.Duration{20 * ms, 20 * ms, 20 * ms}, time.Minute, "")
+	f([...]time.Duration{ms / 10, ms / 10, 2 * ms}, time.Minute, "")
+	f([...]time.Duration{ms, ms, 20 * ms}, 10*time.Second, "")
+	f([...]time.Duration{ms, ms, 20 * ms}, 15*time.Second, named)
+	f([...]time.Duration{ms, ms, ms}, 5*time.Second, named) // it does not flap
+	f([...]time.Duration{ms, ms, ms}, 20*time.Second, "")
+}

@@ -78,10 +78,18 @@ func (ds *Dirs) findEmpty(paths []string) (empty []string, err error) {
 	return empty, nil
 }
 
+// journalSyncWorkers is enough for thousands of segments in half a second, on a disk whose fsync takes 8 ms.
+const journalSyncWorkers = 32
+
 // options returns how to open one of count directories.
 func (ds *Dirs) options(cluster wire.UUID, count int) storage.DirOptions {
+	workers := journalSyncWorkers
+	if ds.env.Manual {
+		workers = 1
+	}
 	return storage.DirOptions{
-		Node: ds.config.ID, Cluster: cluster, Boot: ds.env.Boot, Format: true, NewID: ds.env.NewID,
+		SyncWorkers: workers,
+		Node:        ds.config.ID, Cluster: cluster, Boot: ds.env.Boot, Format: true, NewID: ds.env.NewID,
 		Journal: cmp.Or(ds.config.Journal, -1),
 		Reserve: cmp.Or(ds.config.Reserve, -1), Files: ds.config.MaxFiles.segmentFiles(count),
 	}
