@@ -91,7 +91,11 @@ type Server struct {
 
 // NewServer returns a server that listens nowhere yet.
 func NewServer(c Config) *Server {
-	s := &Server{Config: c, routes: newRoutes(), buffers: mem.NewPool("kafka"), decoders: make(chan *wire.Decoder, runtime.GOMAXPROCS(0))}
+	decoders := runtime.GOMAXPROCS(0)
+	if c.Memory != nil { // each may keep the records of a largest batch, outside the budget
+		decoders = min(decoders, max(int(c.Memory.Max()/4/wire.DefaultMaxRecords), 1))
+	}
+	s := &Server{Config: c, routes: newRoutes(), buffers: mem.NewPool("kafka"), decoders: make(chan *wire.Decoder, decoders)}
 	for range cap(s.decoders) {
 		s.decoders <- &wire.Decoder{Pool: s.buffers}
 	}
