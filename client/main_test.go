@@ -1,0 +1,9 @@
+package client_test
+
+import (
+	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
+)
+
+func TestMain(m *testing.M) { testenv.MainWithoutLeaks(m) }
