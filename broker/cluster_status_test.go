@@ -3,16 +3,16 @@ package broker
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestClusterStatus(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t)
 		c.start(0, 1, 2)
 		c.do(0, coord.CreateTopic{Name: "t", Partitions: 3, Replication: 3})

@@ -13,7 +13,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -33,7 +32,7 @@ const coldPartitions = 6
 
 func coldBubble(t *testing.T, f func(r *coldRig), set ...func(*Config)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := &coldRig{t: t, fs: storage.NewMemFS(1), network: wire.NewMemNet()}
 		r.fs.KeepCache()
 		r.live = run(t, single(r.fs, "data,other", r.network, set...))

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -72,7 +72,7 @@ func lines(b *Broker) (all []string) {
 // TestEventsOverRestart stops a broker and starts it again, on a disk that does
 // not answer where the events are, then.
 func TestEventsOverRestart(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
 		life := func(n int) []string {
 			l := run(t, single(fs, "data", network))

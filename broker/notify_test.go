@@ -127,7 +127,7 @@ func (w *ward) after(d time.Duration) int {
 // guarded runs f with a ward on fs, in a bubble.
 func guarded(t *testing.T, dirs string, f func(w *ward, fs *storage.MemFS, network *wire.MemNet)) *ward {
 	w := &ward{}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
 		n := &sdnotify.Notifier{Send: w.hear, Interval: beatEvery, Log: quiet}
 		setup := single(fs, dirs, network)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -125,7 +124,7 @@ func newTopic(name string) coord.CreateTopic {
 // though the shortest election timeout has not passed.
 func TestHandOver(t *testing.T) {
 	const shortest = 500 * time.Millisecond
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t)
 		c.start(0, 1, 2)
 		c.do(0, newTopic("a"))
@@ -160,7 +159,7 @@ func TestHandOverWithNobodyLeft(t *testing.T) {
 		"metadata only":           {true, time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				c := newTrio(t)
 				c.start(0, 1, 2)
 				c.do(0, newTopic("a"))
@@ -187,7 +186,7 @@ func TestHandOverWithNobodyLeft(t *testing.T) {
 // TestPeerListener asks a node for what only nodes may, where clients connect,
 // and for what only clients may, where nodes do.
 func TestPeerListener(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t)
 		c.start(0, 1, 2)
 		f := func(addr string, req, resp wire.Message, want wire.Code) {

@@ -9,12 +9,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/native"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -196,7 +196,7 @@ type town struct {
 // inTown runs f in a bubble with such a broker.
 func inTown(t *testing.T, set func(*Config), f func(t *testing.T, w *town)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := &town{fs: storage.NewMemFS(1), net: wire.NewMemNet()}
 		defaults := func(c *Config) { c.Listen, c.AcceptRate = "main:1", 0 }
 		w.live = run(t, single(w.fs, "data", w.net, defaults, set))

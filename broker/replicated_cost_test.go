@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -24,7 +25,7 @@ func TestReplicatedRoundCost(t *testing.T) {
 	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))  // or the counts would depend on timing
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // collections empty the pools
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newTrio(t)
 		c.start(0, 1, 2)
 		for i := range c.members {

@@ -30,7 +30,7 @@ import (
 // memory, and stops the broker if f did not.
 func bubble(t *testing.T, f func(t *testing.T, l *live, fs *storage.MemFS, network *wire.MemNet)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
 		l := run(t, single(fs, "data", network))
 		f(t, l, fs, network)
@@ -220,7 +220,7 @@ func TestManyPartitions(t *testing.T) {
 func TestMetadataHangs(t *testing.T) {
 	f := func(hangs string, stop bool) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			fs, network := storage.NewMemFS(1), wire.NewMemNet()
 			l := run(t, single(fs, "data", network))
 			c := dial(t, network, "broker:1")
@@ -268,7 +268,7 @@ func TestMetadataHangs(t *testing.T) {
 // made in it, and while one is deleted: both are answered, and topics are made
 // and deleted elsewhere.
 func TestOtherDiskHangs(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs, network := storage.NewMemFS(1), wire.NewMemNet()
 		l := run(t, single(fs, "data,other", network))
 		c := dial(t, network, "broker:1")

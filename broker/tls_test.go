@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/coord"
@@ -285,7 +286,7 @@ func TestHangUpWithoutTLS(t *testing.T) {
 func TestPeersByTLS(t *testing.T) {
 	testenv.Medium(t)
 	dir := t.TempDir()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ca, other := testca.New(t), testca.New(t)
 		authority, foreign := testca.Write(t, dir, "ca.crt", ca.PEM(), 0o644), testca.Write(t, dir, "other.crt", other.PEM(), 0o644)
 		c := newTrio(t)

@@ -5,12 +5,12 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -23,7 +23,7 @@ func (r *logRig) setBroker(name, value string) {
 func TestThrottlesChangeDuringTheWork(t *testing.T) {
 	f := func(name, setting string, work func(*logRig) error) {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newLogRig(t, 1)
 				r.setBroker(setting, "10KiB")
 				r.ok(r.create("segment.bytes=5MiB", "max.batch.bytes=1MiB"))
@@ -59,7 +59,7 @@ func TestThrottlesChangeDuringTheWork(t *testing.T) {
 }
 
 func TestScrubRateChangesWithoutARestart(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newLogRig(t, 1) // without a scrub
 		r.ok(r.create())
 		r.fill(0, 20)
@@ -76,7 +76,7 @@ func TestConnectionLimitsChangeForBothProtocols(t *testing.T) {
 	const kafkaAddr = "node1:9092"
 	f := func(protocol string, connect func(ctx context.Context, d wire.Dialer) error) {
 		t.Run(protocol, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newLogRig(t, 1, func(c *broker.Config, _ *broker.Env) { c.KafkaListen = kafkaAddr })
 				connectMany := func() (refused int, took time.Duration) {
 					began := time.Now()

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,7 +17,7 @@ func TestCancelDelaysByKeyRequests(t *testing.T) {
 	// The requests get the outcomes, and then succeed. want gives each as sequence:keys.
 	f := func(keys [][]byte, want string, wantCount int64, wantErr error, outcomes ...error) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			broker := newFake(t, map[string]int{"t": 1})
 			var requests []string
 			broker.intercept(func(c *wire.Call) bool {

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -14,7 +14,7 @@ func TestScheduleAllServesPartitionsInParallel(t *testing.T) {
 	const responseTime = 100 * time.Millisecond
 	f := func(partitions, shards, wantRounds int) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			broker := newFake(t, map[string]int{"t": partitions})
 			var mu sync.Mutex
 			shardOf := map[wire.UUID]int32{} // by session

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestHedgesOfACostlyRequestAreLimited(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		limit := hedgeLimit{last: make(chan struct{}, 1)}
 		var asked atomic.Int32
 		addrs := append(slices.Repeat([]string{"hung"}, 5), slices.Repeat([]string{"slow"}, 20)...)

@@ -5,18 +5,18 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 // TestSessionsLoseNothing reads many partitions through pauses and broker
 // failures. Every record arrives once, in order, and idle cursors cost nothing.
 func TestSessionsLoseNothing(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const partitions = client.MinSessionPartitions + 8
 		ok := func(err error) {
 			t.Helper()

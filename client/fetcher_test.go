@@ -3,15 +3,14 @@ package client
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestFetchingContext: each request has all of its time, however the one before ended,
 // and a context is made only after one was given up.
 func TestFetchingContext(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var g fetching
 		f := func(takes time.Duration, reused bool, want error) {
 			t.Helper()

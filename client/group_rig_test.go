@@ -8,11 +8,11 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -27,7 +27,7 @@ type groupRig struct {
 }
 
 func withGroupRig(t *testing.T, nodes int, partitions int32, test func(*groupRig)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
 		r := &groupRig{Cluster: testcluster.Start(t, nodes), t: t, ctx: ctx}

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -36,7 +37,7 @@ func TestLookupEqualsScan(t *testing.T) {
 		seeds = 3
 	}
 	for seed := range max(seeds, *lookupSeeds) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { testenv.Bubble(t, func(t *testing.T) { runLookups(t, seed) }) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runLookups(t, seed) }) })
 	}
 }
 

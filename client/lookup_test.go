@@ -8,11 +8,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/keyindex"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -53,7 +53,7 @@ func (r *logRig) find(key int, disk *storage.MemFS) int64 {
 
 func TestIndexIsBuiltAndRebuilt(t *testing.T) {
 	for _, tier := range []string{"off", "on"} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			disk := storage.NewMemFS(1)
 			r := newLogRig(t, 1, tierOn(disk))
 			r.ok(r.create("segment.bytes=100KiB", "local.retention.bytes=1", "tier="+tier))
@@ -92,7 +92,7 @@ func TestIndexIsBuiltAndRebuilt(t *testing.T) {
 }
 
 func TestPurgeCoversTheIndex(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		store := storage.NewMemFS(1)
 		r := newLogRig(t, 3, tierOn(store))
 		r.ok(r.create("index.keys=on", "tier=on"))
@@ -135,7 +135,7 @@ func (r *logRig) indexesWith(disk *storage.MemFS, f wire.Filter) (n int) {
 }
 
 func TestLookupIsCompleteOrFails(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, store := newTierRig(t, 1, "index.keys=on")
 		r.fill(0, 10)
 		r.evicted()
@@ -158,7 +158,7 @@ func TestLookupIsCompleteOrFails(t *testing.T) {
 }
 
 func TestLookupSeesPartitionsThatOthersAdd(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newLogRig(t, 1)
 		r.ok(r.create())
 		r.fill(0, 1)
@@ -183,7 +183,7 @@ func TestLookupSeesPartitionsThatOthersAdd(t *testing.T) {
 }
 
 func TestScanCountsAgainstQuotas(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newLogRig(t, 1)
 		r.ok(r.create("segment.bytes=1MiB"))
 		r.fill(0, 500)
@@ -197,7 +197,7 @@ func TestScanCountsAgainstQuotas(t *testing.T) {
 }
 
 func TestFilteredGroupFollowsAFailover(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newLogRig(t, 3)
 		r.ok(r.create("index.keys=on"))
 		g, err := r.c.NewGroupConsumer(client.GroupOptions{Group: "g", Topics: []string{"t"},

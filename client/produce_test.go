@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/sim/testenv"
@@ -18,7 +19,7 @@ var long = flag.Bool("long", false, "run the long form of the fault tests")
 // that no goroutine is left.
 func bubble(t *testing.T, topics map[string]int, f func(t *testing.T, b *fake)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // runs last: what is about to end ends
 		f(t, newFake(t, topics))
 	})

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -84,7 +85,7 @@ func (r *logRig) purge(topic string) error {
 }
 
 func TestTrimmedBytesLeaveEveryReplica(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newLogRig(t, 3, purgeWithin(20*time.Second))
 		r.ok(r.create())
 		r.putSecrets(r.p)
@@ -113,7 +114,7 @@ func TestPurgeOnRequest(t *testing.T) {
 	testenv.Medium(t)
 	f := func(sealed bool, before wire.Offset, settings ...string) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			store := storage.NewMemFS(1)
 			r := newLogRig(t, 3, purgeWithin(0), tierOn(store))
 			r.ok(r.create(settings...))
@@ -143,7 +144,7 @@ func TestPurgeOnRequest(t *testing.T) {
 }
 
 func TestPurgeKeepsAbortedRecordsInvisible(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newLogRig(t, 3)
 		r.ok(r.create())
 		tx, err := r.c.NewTxnProducer(t.Context(), "tx", client.TxnOptions{})
@@ -168,7 +169,7 @@ func TestPurgeKeepsAbortedRecordsInvisible(t *testing.T) {
 }
 
 func TestPurgePassesTrimmedDamageAndReportsFailures(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newLogRig(t, 1)
 		r.ok(r.create("index.interval=1KiB")) // damage reaches to the next index entry
 		r.putSecrets(r.p)
@@ -189,7 +190,7 @@ func TestPurgePassesTrimmedDamageAndReportsFailures(t *testing.T) {
 }
 
 func TestCancelledDelaysAndDiscardedLettersLeaveTheFiles(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, ctx := newLogRig(t, 3, purgeWithin(20*time.Second)), t.Context()
 		r.ok(r.create())
 		ids, err := r.p.ScheduleAll(ctx, []client.DelayedRecord{

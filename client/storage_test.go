@@ -9,12 +9,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -133,7 +133,7 @@ func filesWithSuffix(fs storage.FS, dir, suffix string) (names []string) {
 }
 
 func TestReturningReplicaRevivesNoKey(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newLogRig(t, 3)
 		r.ok(r.create("cleanup.policy=compact", "tombstone.retention=0s"))
 		compact := func() {
@@ -159,7 +159,7 @@ func TestReturningReplicaRevivesNoKey(t *testing.T) {
 }
 
 func TestCompactionThrottleAndRefusals(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newLogRig(t, 1, func(c *broker.Config, _ *broker.Env) { c.CompactionRate = 100_000 })
 		if err := r.create("tier=on"); err == nil || !strings.Contains(err.Error(), "--tier-url") {
 			t.Fatalf("tier=on without a store: %v", err)
@@ -181,7 +181,7 @@ func TestCompactionThrottleAndRefusals(t *testing.T) {
 }
 
 func TestUnreadableSegmentIsReported(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newLogRig(t, 1)
 		r.ok(r.create())
 		r.fill(0, 10)
@@ -200,7 +200,7 @@ func TestUnreadableSegmentIsReported(t *testing.T) {
 // Descriptors or inodes run out for a while during each kind of work.
 func TestShortagePasses(t *testing.T) {
 	for _, errno := range []error{syscall.EMFILE, syscall.ENOSPC} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := newLogRig(t, 1, func(_ *broker.Config, env *broker.Env) { env.SnapshotEvery = 1 })
 			var short atomic.Bool
 			disk := r.Disk(1)

@@ -5,11 +5,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -17,7 +17,7 @@ import (
 // Uploads pass a damaged batch, but not while an absent replica might have it.
 func TestTierPassesLostBatch(t *testing.T) {
 	f := func(nodes, damaged int) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r, store := newTierRig(t, nodes)
 			store.BeforeOp(func(storage.Op) error { return syscall.EIO })
 			r.fill(0, 10)
@@ -54,7 +54,7 @@ func TestTierPassesLostBatch(t *testing.T) {
 
 // A new replica recognizes the retry of a batch that only the store still has.
 func TestTierNewReplicaDeduplicates(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, _ := newTierRig(t, 3)
 		r.fill(0, 1)
 		var session wire.InitProducerResponse
@@ -84,7 +84,7 @@ func TestTierNewReplicaDeduplicates(t *testing.T) {
 
 // A torn or outdated manifest is an error, and nothing is deleted because of it.
 func TestTierBadManifest(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, store := newTierRig(t, 1)
 		manifest := func() (string, []byte) {
 			r.evicted()
@@ -118,7 +118,7 @@ func TestTierBadManifest(t *testing.T) {
 
 // An outage that outlasts the disk stops writes instead of deleting records.
 func TestTierOutageFillsDisk(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		store := storage.NewMemFS(1)
 		r := newLogRig(t, 1, tierOn(store), func(_ *broker.Config, env *broker.Env) { env.FS.(*storage.MemFS).SetCapacity(8 << 20) })
 		r.ok(r.create("tier=on", "local.retention.bytes=1", "segment.bytes=512KiB", "max.batch.bytes=256KiB"))

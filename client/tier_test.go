@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -38,7 +39,7 @@ func (r *logRig) evicted() wire.RemoteRange {
 }
 
 func TestTierLifecycle(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, store := newTierRig(t, 3)
 		ctx := t.Context()
 		r.fill(0, 10)
@@ -83,7 +84,7 @@ func TestTierLifecycle(t *testing.T) {
 }
 
 func TestTierRetention(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, store := newTierRig(t, 1, "retention.bytes=10000", "retention.age=20s")
 		for i := 0; i < 30; i += 3 {
 			r.fill(i, i+3)
@@ -96,7 +97,7 @@ func TestTierRetention(t *testing.T) {
 }
 
 func TestTierOutage(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, store := newTierRig(t, 1)
 		r.fill(0, 10)
 		r.evicted()
@@ -127,7 +128,7 @@ func TestTierOutage(t *testing.T) {
 
 // The store fails from each of an upload's operations on, and then the broker dies.
 func TestTierInterruptedUpload(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, store := newTierRig(t, 1)
 		n := 0
 		for ops := 1; ops < 40; ops += 3 {
@@ -147,7 +148,7 @@ func TestTierInterruptedUpload(t *testing.T) {
 
 // A leader finishes its upload after its successor has begun one.
 func TestTierDeposedLeader(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, store := newTierRig(t, 3)
 		var uploads atomic.Int32
 		resume := []chan struct{}{make(chan struct{}), make(chan struct{})}
@@ -182,7 +183,7 @@ func TestTierDamage(t *testing.T) {
 		"truncated":      {func(s *storage.MemFS, o []string) error { return storage.ReplaceFile(s, o[1], []byte("TLB")) }, 3, 6},
 		"another object": {func(s *storage.MemFS, o []string) error { return s.Rename(o[0], o[1]) }, 3, 6},
 	} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r, store := newTierRig(t, 1)
 			for i := 0; i < 12; i += 3 {
 				r.fill(i, i+3)
@@ -203,7 +204,7 @@ func TestTierDamage(t *testing.T) {
 }
 
 func TestTierRestore(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		old, store := newTierRig(t, 3)
 		for i := 0; i < 12; i += 4 { // in several leader epochs
 			old.fill(i, i+4)
@@ -238,7 +239,7 @@ func TestTierRestore(t *testing.T) {
 
 // A broker that starts from a backup must not delete what the store got later.
 func TestTierAfterBackup(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		store := storage.NewMemFS(1)
 		var backup atomic.Pointer[storage.MemFS]
 		r := newLogRig(t, 1, tierOn(store), func(_ *broker.Config, env *broker.Env) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
@@ -377,7 +378,7 @@ func TestClose(t *testing.T) {
 }
 
 func TestRun(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		j := newJournal()
 		c := testCoord(j, Options{Clock: mem.NewClock()})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -416,7 +417,7 @@ func TestRun(t *testing.T) {
 }
 
 func TestRunEndsWithTheLog(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		j := newJournal()
 		c := testCoord(j, Options{Clock: mem.NewClock()})
 		j.flushErr = storage.ErrSync

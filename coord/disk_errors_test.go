@@ -12,7 +12,6 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -98,7 +97,7 @@ func TestOpenStoreReturnsDiskErrors(t *testing.T) {
 }
 
 func TestRunWaitsForABackgroundSnapshot(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := mustStart(t, storage.NewMemFS(1), "a", Options{Clock: mem.NewClock()}).coord
 		ctx, cancel := context.WithCancel(t.Context())
 		resume, ended := make(chan struct{}), make(chan error, 1)

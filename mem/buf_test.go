@@ -5,9 +5,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"unsafe"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // mustPanic calls f and expects a BUG panic whose text contains want.
@@ -172,7 +171,7 @@ func TestTrim(t *testing.T) {
 }
 
 func TestTrimPools(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		pools := []*Pool{NewPool("a"), NewPool("b")}
 		for _, p := range pools {
 			p.Get(1).Release()

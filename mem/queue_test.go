@@ -8,8 +8,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // push pushes v and expects the answer.
@@ -130,7 +128,7 @@ func TestQueueLetsGo(t *testing.T) {
 
 // TestQueueOwner follows an owner goroutine step by step.
 func TestQueueOwner(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		q := NewQueue[int](8)
 		turns := make(chan []int)
 		end := make(chan struct{}) // lets the owner end its turn
@@ -210,7 +208,7 @@ func TestQueueOwner(t *testing.T) {
 func TestQueueClose(t *testing.T) {
 	f := func(name string, want []int, use func(q *Queue[int])) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			q := NewQueue[int](8)
 			var got []int
 			ended := false
@@ -262,7 +260,7 @@ func TestQueueCloseBefore(t *testing.T) {
 
 // TestQueueOwnTurn has the owner end its turn by other means than PopAll.
 func TestQueueOwnTurn(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		q := NewQueue[int](8)
 		log := make(chan []int, 8)
 		go func() {
@@ -298,7 +296,7 @@ func TestQueueOwnTurn(t *testing.T) {
 }
 
 func TestQueueTwoOwners(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		q := NewQueue[int](1)
 		go q.PopAll(nil)
 		synctest.Wait()
@@ -375,7 +373,7 @@ func (s *stress) inline(r *rand.Rand) {
 func TestQueueStress(t *testing.T) {
 	const pushers, items = 8, 1000
 	for capacity := range 3 {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := &stress{t: t, q: NewQueue[[2]int](1 << (4 * capacity)), next: make([]int, pushers), turns: map[string]int{}}
 			owner := make(chan struct{})
 			go func() {
@@ -431,7 +429,7 @@ func TestQueueStress(t *testing.T) {
 func TestQueueStressClose(t *testing.T) {
 	const pushers = 8
 	for round := range 40 {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := &stress{t: t, q: NewQueue[[2]int](64), next: make([]int, pushers), turns: map[string]int{}}
 			accepted := make([]int, pushers)
 			var closed atomic.Bool

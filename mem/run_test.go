@@ -3,13 +3,12 @@ package mem
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestClock(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := NewClock()
 		start := time.Now().UnixMilli()
 		f := func(mono time.Duration) {

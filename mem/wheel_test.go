@@ -296,7 +296,7 @@ func TestWheelWake(t *testing.T) {
 
 // TestWheelSleeper runs the loop a wheel is made for, in a bubble's time.
 func TestWheelSleeper(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w, c, stop := NewWheel(), NewClock(), make(chan struct{})
 		go func() {
 			for {
@@ -376,7 +376,7 @@ func TestWheelShared(t *testing.T) {
 
 // TestWheelRound asks whether somebody turns the wheel.
 func TestWheelRound(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := NewWheel()
 		ended := make(chan error)
 		ctx, cancel := context.WithCancel(t.Context())

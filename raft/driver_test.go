@@ -5,9 +5,8 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // A sumMachine counts what it applied and how much that was.
@@ -199,7 +198,7 @@ func (h *hub) Send(messages []Message) {
 // TestRun runs three drivers as they run in a server: they elect a leader,
 // commit, replace the leader when it is cut off, and end when they are told to.
 func TestRun(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		h := &hub{drivers: map[Peer]*Driver{}}
 		members := Members{Voters: peersOf([]int{1, 2, 3})}

@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -58,7 +57,7 @@ func TestAdmitSlow(t *testing.T) {
 // TestAdmitStuckAppend: an append that does not come back has other partitions
 // of the directory refused, and ends when it does. The other disk is let alone.
 func TestAdmitStuckAppend(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 2, 4, Settings{}, SetConfig{RefuseAfter: 2 * time.Second})
 		defer s.stop()
 		defer s.set.Close()

@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/logtest"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -87,7 +86,7 @@ func TestCloseWaitsForAnEditorJob(t *testing.T) {
 func TestCloseWaitsForWorkOnTheFiles(t *testing.T) {
 	f := func(name string, hold func(s *shop, wait func())) {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				s := openShop(t, 1, 1, Settings{}, SetConfig{})
 				defer s.stop()
 				resume, ended := make(chan struct{}), make(chan struct{}, 1)

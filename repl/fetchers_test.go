@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -58,7 +57,7 @@ func (c *connections) call(_ wire.NodeID, _ Lane, req, resp wire.Message, done f
 func TestHungDiskStopsOnlyItsOwnFetchers(t *testing.T) {
 	const partitions = 12
 	f := func(cores, setting, wantFetchers int, wantInline bool) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			leader := openShop(t, 1, 0, Settings{}, SetConfig{Self: 1, ProposeISR: func(ISRChange, func(error)) {}})
 			network := &connections{leader: leader.set, queues: map[uint16]chan func(){}, closed: make(chan struct{})}
 			follower := openShop(t, 2, 0, Settings{}, SetConfig{Self: 2, Cores: cores, Fetchers: setting, Call: network.call})

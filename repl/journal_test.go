@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -34,7 +33,7 @@ func stalledJournal(t *testing.T, partitions int, release chan struct{}) (*shop,
 
 func TestSyncPartitionsShareOneFsync(t *testing.T) {
 	const partitions = 96
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		s, first := stalledJournal(t, 1+partitions, release)
 		defer s.stop()
@@ -57,7 +56,7 @@ func TestSyncPartitionsShareOneFsync(t *testing.T) {
 }
 
 func TestHungJournalFailsDirectory(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
 		s, first := stalledJournal(t, 1, release)

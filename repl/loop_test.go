@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -45,7 +44,7 @@ func TestWriteDoesNotOvertakeConfigure(t *testing.T) {
 }
 
 func TestFlushDoesNotWaitForAnotherDisk(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 2, 2, Settings{Flush: Sync}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		defer s.set.Close()

@@ -30,7 +30,7 @@ func (s *shop) gather(n int) {
 // beside it, and few are as ever.
 func TestMergedFlush(t *testing.T) {
 	const n = 400
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		defer s.set.Close()
@@ -147,7 +147,7 @@ func TestMergedFlush(t *testing.T) {
 
 func TestBusyLogsShareOneSyncfsPerPeriod(t *testing.T) {
 	const n, periods, turn = 400, 4, asyncEvery / 2
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		defer s.set.Close()
@@ -189,7 +189,7 @@ func TestCheckpointsRoundRobin(t *testing.T) {
 	testenv.Long(t)
 	const n = 10 * checkpoint.MaxCaptured
 	for _, sync := range []time.Duration{0, time.Millisecond} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := openShop(t, 1, n, Settings{FlushEvery: time.Second / 2}, SetConfig{})
 			defer s.stop()
 			defer s.set.Close()
@@ -227,7 +227,7 @@ func TestCheckpointsRoundRobin(t *testing.T) {
 // flushed by itself, and ends the directory.
 func TestMergedFlushFails(t *testing.T) {
 	const n = 300
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		defer s.set.Close()
@@ -247,7 +247,7 @@ func TestMergedFlushFails(t *testing.T) {
 // flushed together.
 func TestCloseDuringMergedFlush(t *testing.T) {
 	const n = 300
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		s.gather(n)

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -16,7 +16,7 @@ import (
 // TestFlushesAreSpread: the disk has something to do in each part of a second while
 // partitions are written to alike, and much in none.
 func TestFlushesAreSpread(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const partitions, parts, seconds = 8, 8, 7 // each log has a recovery point every four
 		s := openShop(t, 1, partitions, Settings{}, SetConfig{})
 		defer s.stop()
@@ -70,7 +70,7 @@ func TestFlushesAreSpread(t *testing.T) {
 // recovery points all the same, and with them what waits for those.
 func TestPointsAreNotPutOffForever(t *testing.T) {
 	for part := range time.Duration(8) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := openShop(t, 1, 1, Settings{}, SetConfig{})
 			defer s.stop()
 			defer s.set.Close()

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -117,7 +116,7 @@ func TestCloseAtOnce(t *testing.T) {
 func TestInline(t *testing.T) {
 	f := func(st Settings) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := openShop(t, 1, 1, st, SetConfig{})
 			defer s.stop()
 			defer s.set.Close()
@@ -137,7 +136,7 @@ func TestInline(t *testing.T) {
 
 // TestInlineLimits leaves to the appender what would hold up a connection.
 func TestInlineLimits(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{Log: storage.Options{SegmentBytes: 8500 << 10}}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -173,7 +172,7 @@ func TestInlineLimits(t *testing.T) {
 // TestRestingLog: the disk space that a log took ahead while it grew is free again soon
 // after its last record.
 func TestRestingLog(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const segment = 8 << 20
 		s := openShop(t, 1, 1, Settings{Log: storage.Options{SegmentBytes: segment}}, SetConfig{TidyEvery: time.Second})
 		defer s.stop()
@@ -203,7 +202,7 @@ func TestRestingLog(t *testing.T) {
 // TestUnlinkHoldsUpNobody: while an old segment is being unlinked its partition
 // takes writes, and does not close, since its folder may be another's then.
 func TestUnlinkHoldsUpNobody(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{Log: storage.Options{SegmentBytes: 500, RetentionBytes: 500}}, SetConfig{TidyEvery: time.Second})
 		defer s.stop()
 		defer s.set.Close()
@@ -239,7 +238,7 @@ func TestUnlinkHoldsUpNobody(t *testing.T) {
 }
 
 func TestSlowUnlinkDelaysNoOtherLog(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 2, Settings{Log: storage.Options{SegmentBytes: 500, RetentionBytes: 500}}, SetConfig{TidyEvery: time.Second})
 		defer s.stop()
 		defer s.set.Close()
@@ -266,7 +265,7 @@ func TestSlowUnlinkDelaysNoOtherLog(t *testing.T) {
 
 // TestBackgroundFlush flushes an async log a second after its first write.
 func TestBackgroundFlush(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 2, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		defer s.set.Close()
@@ -331,7 +330,7 @@ func (g *gate) letOne() { g.open <- struct{}{} }
 
 // TestGroupCommit lets 64 writes come in while one flush runs.
 func TestGroupCommit(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{Flush: Sync}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -363,7 +362,7 @@ func TestGroupCommit(t *testing.T) {
 // TestInlineFlushesOnce keeps a reader for the flush of its own write, not for
 // the next one.
 func TestInlineFlushesOnce(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{Flush: Sync}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -390,7 +389,7 @@ func TestInlineFlushesOnce(t *testing.T) {
 
 // TestFlushSlots has more logs to flush than slots.
 func TestFlushSlots(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 10, Settings{Flush: Sync}, SetConfig{Flushers: 3})
 		defer s.stop()
 		defer s.set.Close()
@@ -419,7 +418,7 @@ func TestFlushSlots(t *testing.T) {
 // hold up one that acks wait for.
 func TestFlushesThatMayWait(t *testing.T) {
 	for _, tt := range []struct{ partitions, atOnce int }{{12, 1}, {40, 3}} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := openShop(t, 1, tt.partitions, Settings{}, SetConfig{Flushers: 4, PointEvery: time.Hour})
 			defer s.stop()
 			defer s.set.Close()
@@ -462,7 +461,7 @@ func TestFlushesThatMayWait(t *testing.T) {
 // TestFlushTurns has both kinds of flushes wait for the only slot: they get it by
 // turns, so that neither waits for as long as there is one of the other kind.
 func TestFlushTurns(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const n = 3
 		s := openShop(t, 1, n, Settings{}, SetConfig{Flushers: 1, PointEvery: time.Hour})
 		defer s.stop()
@@ -507,7 +506,7 @@ func TestFlushTurns(t *testing.T) {
 // TestFlushNeverReturns has a disk hang. The other one goes on, and
 // a stop does not wait for it.
 func TestFlushNeverReturns(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var events []EventKind
 		var mu sync.Mutex
 		s := openShop(t, 2, 4, Settings{Flush: Sync}, SetConfig{OnEvent: func(e Event) {
@@ -555,7 +554,7 @@ func TestFlushNeverReturns(t *testing.T) {
 // TestOwnFileHangs has a disk hang in the fsync of the recovery points, and then
 // in that of the failed note: the directory ends, and says so, without either.
 func TestOwnFileHangs(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var events []string
 		var mu sync.Mutex
 		s := openShop(t, 1, 1, Settings{}, SetConfig{OnEvent: func(e Event) {
@@ -588,7 +587,7 @@ func TestOwnFileHangs(t *testing.T) {
 // TestPanicInBackground has a flush panic on a goroutine of its own: only its partition
 // ends, and the stop that follows is a clean one for nobody in its directory.
 func TestPanicInBackground(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 3, Settings{Flush: Sync}, SetConfig{Flushers: 1})
 		s.disks[0].BeforeOp(func(op storage.Op) error {
 			if op.Kind == storage.OpSync && strings.Contains(op.Name, "partition-0001") {
@@ -616,7 +615,7 @@ func TestPanicInBackground(t *testing.T) {
 
 // TestCloseHangs stops while a disk hangs in the flush that closing a log is.
 func TestCloseHangs(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 2, 4, Settings{FlushEvery: time.Hour}, SetConfig{Flushers: 1})
 		defer s.stop()
 		for i := range 4 {
@@ -635,7 +634,7 @@ func TestCloseHangs(t *testing.T) {
 // TestDropWaitsForCheckpointer does not close a log whose checkpoint the checkpointer
 // makes durable.
 func TestDropWaitsForCheckpointer(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 1, Settings{FlushEvery: time.Hour}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -660,7 +659,7 @@ func TestDropWaitsForCheckpointer(t *testing.T) {
 
 // TestCheckpointerHangs has a disk hang while nobody but the checkpointer uses it.
 func TestCheckpointerHangs(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 2, 2, Settings{FlushEvery: time.Hour}, SetConfig{})
 		defer s.stop()
 		for i := range 2 {
@@ -689,7 +688,7 @@ func TestCheckpointerHangs(t *testing.T) {
 func TestMergedCheckpointsHang(t *testing.T) {
 	f := func(diskHangs bool, want string) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			const partitions = 400
 			var mu sync.Mutex
 			var events []string
@@ -737,7 +736,7 @@ func TestOutgrownFirstMemoryHoldsNothing(t *testing.T) {
 
 // TestWriteFailsOffline loses one of two disks while both work.
 func TestWriteFailsOffline(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 2, 8, Settings{Flush: Sync}, SetConfig{})
 		defer s.stop()
 		s.disks[0].Fail("write:partition-0004", 1, syscall.EIO)
@@ -770,7 +769,7 @@ func TestWriteFailsOffline(t *testing.T) {
 
 // TestRecoveryPoints lets the checkpointer work, and the next start believe it.
 func TestRecoveryPoints(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 3, Settings{Log: storage.Options{SegmentBytes: 2000, RetentionBytes: 4000}}, SetConfig{})
 		for range 100 {
 			s.produce(0, true, wire.AcksAll)
@@ -828,7 +827,7 @@ func TestRecoveryPoints(t *testing.T) {
 // TestCheckpointerIsBounded has more to prove than the disk does in a second: each
 // partition gets its turn, and producers keep most of the disk.
 func TestCheckpointerIsBounded(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 20, Settings{FlushEvery: time.Hour}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()
@@ -991,7 +990,7 @@ func TestIdlePartitionsCostNothing(t *testing.T) {
 // its disk, and those of a failed directory and a closed set, which nobody waits
 // for.
 func TestLoopsTurn(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 2, 2, Settings{}, SetConfig{})
 		within := func(ask func(context.Context) error) error {
 			ctx, cancel := context.WithTimeout(t.Context(), s.set.config.SlowAfter)

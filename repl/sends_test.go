@@ -6,7 +6,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -23,7 +22,7 @@ func queuedAck(t *testing.T, p *Partition, sent *atomic.Bool) []Write {
 // another. The response must wait neither for the next fsync nor for Leave.
 func TestEnterHoldsNoResponse(t *testing.T) {
 	for _, alone := range []bool{true, false} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := openShop(t, 1, 1, Settings{Flush: Sync}, SetConfig{})
 			defer s.set.Close()
 			defer s.stop()

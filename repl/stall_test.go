@@ -51,7 +51,7 @@ func TestStallingDisk(t *testing.T) {
 	testenv.Long(t)
 	const async, interval, syncs = 0, 1, 2
 	const flushBytes, flushEvery, unacked = 16 << 10, 100 * time.Millisecond, 150
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 0, Settings{}, SetConfig{MaxUnacked: unacked})
 		dir := s.set.dirs()[0].storage
 		for i, st := range []Settings{{Flush: Async}, {Flush: Interval, FlushBytes: flushBytes, FlushEvery: flushEvery}, {Flush: Sync}} {

@@ -2,10 +2,10 @@ package repl
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/repl/internal/checkpoint"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -14,7 +14,7 @@ import (
 // wait for a recovery point than the checkpointer captures at once.
 func TestTrimOvertakesOtherCheckpoints(t *testing.T) {
 	const n = checkpoint.MaxCaptured + 50
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{})
 		defer s.stop()
 		defer s.set.Close()

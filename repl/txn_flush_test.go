@@ -148,7 +148,7 @@ func TestCommitsDoNotWaitForAlignedLogs(t *testing.T) {
 	testenv.Medium(t)
 	const n, commits, step = 3 * minMerged, 130, 31 * time.Millisecond
 	f := func(t *testing.T, plainWrites, duringFlush bool) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := openShop(t, 1, n+commits, Settings{}, SetConfig{PointEvery: time.Hour})
 			defer s.stop()
 			defer s.set.Close()

@@ -33,7 +33,7 @@ func (s *shop) produceBytes(i, n int) *answer {
 // when the disk writes again so does the log.
 func TestDirtyLimit(t *testing.T) {
 	testenv.Medium(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const limit, batch = 16 << 20, 1000 << 10
 		s := openShop(t, 2, 2, Settings{}, SetConfig{DirtyLimit: limit, FailAfter: time.Hour, SlowAfter: time.Hour})
 		defer s.stop()
@@ -123,7 +123,7 @@ func (s *slowDisk) take(name string, n int64) int64 {
 func TestSlowDisk(t *testing.T) {
 	testenv.Long(t)
 	for _, mode := range []FlushMode{Async, Interval, Sync} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			const limit, batch, rate, lasts = 100 << 20, 1000 << 10, 1_000_000, 5 * time.Minute
 			s := openShop(t, 1, 2, Settings{Flush: mode}, SetConfig{DirtyLimit: limit, PointEvery: time.Second})
 			defer s.stop()
@@ -165,7 +165,7 @@ func TestSlowDisk(t *testing.T) {
 // then piece by piece.
 func TestWriteBackPace(t *testing.T) {
 	testenv.Medium(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const batch, limit = 1000 << 10, 64 << 20
 		s := openShop(t, 1, 2, Settings{FlushBytes: 1 << 40, FlushEvery: time.Hour}, SetConfig{DirtyLimit: limit})
 		defer s.stop()
@@ -216,7 +216,7 @@ func TestWriteBackFails(t *testing.T) {
 	testenv.Medium(t)
 	f := func(err error, want wire.Code) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := openShop(t, 1, 1, Settings{FlushBytes: 1 << 40, FlushEvery: time.Hour}, SetConfig{DirtyLimit: 4 * chunkBytes})
 			defer s.stop()
 			defer s.set.Close()
@@ -238,7 +238,7 @@ func TestWriteBackFails(t *testing.T) {
 // 50 ms for each fsync: none of their acknowledgements waits for it.
 func TestRollsTogether(t *testing.T) {
 	testenv.Medium(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const partitions, batch = 1000, 1000
 		s := openShop(t, 1, partitions, Settings{Log: storage.Options{SegmentBytes: 3 * batch}}, SetConfig{})
 		defer s.stop()

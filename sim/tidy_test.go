@@ -175,9 +175,6 @@ func untidy(room, name string, src any) (faults []string) {
 			if !ok {
 				return true
 			}
-			if test && imported[x.Name] == "testing/synctest" && n.Sel.Name == "Test" {
-				fault(n.Pos(), "a bubble is made by testenv.Bubble")
-			}
 			names, banned := clockCalls[imported[x.Name]]
 			if pure && banned && (slices.Contains(names, n.Sel.Name) || names == nil && !strings.HasPrefix(n.Sel.Name, "New") && n.Sel.Name != "PCG" && n.Sel.Name != "Rand") {
 				fault(n.Pos(), "%s.%s outside run.go", x.Name, n.Sel.Name)

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
@@ -37,7 +36,7 @@ func falseFlushes(t *testing.T) (beside []string) {
 		"checkpoint": func(l *Log) { l.Checkpoint(at(1)).Run() },
 		"write-back": func(l *Log) { l.WriteBack(); l.WriteBack() },
 	} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			m := NewMemFS(1)
 			l := newTestLog(t, m, Options{})
 			mustAppend(t, l, 1, maker{value: 20_000}.batch(t))

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -258,7 +257,7 @@ func TestCompactionKeepsTheLastCommittedSequence(t *testing.T) {
 }
 
 func TestConcurrentUsesOfTheReserveAddUp(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		fs := NewMemFS(1)
 		d := mustOpenDir(t, fs, "one boot")
 		fs.BeforeOp(func(op Op) error {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testenv"
@@ -53,7 +54,7 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 				}
 			}
 		}
-		t.Run(name, func(t *testing.T) { testenv.Bubble(t, run) })
+		t.Run(name, func(t *testing.T) { synctest.Test(t, run) })
 	}
 
 	f("no fault", func(*journalRig) {}, nil, 0)

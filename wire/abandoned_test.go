@@ -4,14 +4,13 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestAbandonedRequestsAreNotStarted(t *testing.T) {
 	f := func(holdOff time.Duration, maxInFlight int, acks int8, want int32) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var started atomic.Int32
 			b := newBed(t, handlerFunc(func(c *Call) {
 				started.Add(1)

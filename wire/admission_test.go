@@ -9,7 +9,6 @@ import (
 
 	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // A tally counts the refusals a server makes by itself.
@@ -36,7 +35,7 @@ func (a *tally) of(l Limit) int {
 // TestHalfFrames: many peers claim the largest frame and send little of it. What
 // they hold is what they sent, so others are served.
 func TestHalfFrames(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const budget = 4 << 20
 		b := newBed(t, echo, func(s *Server) { s.Budget = mem.NewBudget(budget) })
 		var slow []*peer
@@ -66,7 +65,7 @@ func TestHalfFrames(t *testing.T) {
 // half of it: it is refused once there is no more, what it held comes back, and
 // the connection serves the next request.
 func TestClaimGrows(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := func(budget, connBudget int64, want Limit) {
 			t.Helper()
 			var refused tally
@@ -108,7 +107,7 @@ func TestClaimGrows(t *testing.T) {
 // TestUnidentified opens connections that never say Hello: further ones are
 // closed at once, and there is room again when one has said it or has gone.
 func TestUnidentified(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var refused tally
 		b := newBed(t, echo, func(s *Server) { s.MaxUnidentified, s.Refused = 3, refused.note })
 		silent := []*peer{b.peer(), b.peer(), b.peer()}
@@ -140,7 +139,7 @@ func TestUnidentified(t *testing.T) {
 // TestAcceptRate connects many at once: they are accepted at the rate, none is
 // refused.
 func TestAcceptRate(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, echo, func(s *Server) { s.AcceptRate = 20 })
 		start := time.Now()
 		for range 42 {
@@ -159,7 +158,7 @@ func TestAcceptRate(t *testing.T) {
 // TestHoldOff: a connection whose handler wants it to hold off is answered at
 // once and read later; others are not delayed.
 func TestHoldOff(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, handlerFunc(func(c *Call) {
 			if c.Session() == "greedy" {
 				c.HoldOff(time.Second)
@@ -202,7 +201,7 @@ func TestHoldOff(t *testing.T) {
 // TestRetryAfter: a fetch that is answered with refusals in it tells when to ask
 // again.
 func TestRetryAfter(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, handlerFunc(func(c *Call) {
 			c.RetryAfter(3 * time.Second)
 			c.RetryAfter(time.Second)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // A scriptConn is a connection whose peer sends the given bytes, a few at a
@@ -59,7 +58,7 @@ func FuzzServerConn(f *testing.F) {
 
 	requests, replies := mem.NewPool("requests"), mem.NewPool("replies")
 	f.Fuzz(func(t *testing.T, script []byte, step byte) {
-		testenv.Bubble(t, func(t *testing.T) { // where a hang is an error
+		synctest.Test(t, func(t *testing.T) { // where a hang is an error
 			s := &Server{Hello: helloForTest, Requests: requests, Replies: replies, Budget: mem.NewBudget(3 << 10), ConnBudget: 2 << 10, Handler: echo}
 			s.init()
 			newServerConn(s, &scriptConn{script, max(int(step), 1)}).run()
@@ -104,7 +103,7 @@ func FuzzConn(f *testing.F) {
 
 	pool := mem.NewPool("client")
 	f.Fuzz(func(t *testing.T, script []byte, step byte) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := newConn(&scriptConn{script, max(int(step), 1)}, DialOptions{
 				Pool: pool, MaxResponse: 1 << 20, MaxInFlight: 10, Silence: time.Minute, SendTimeout: time.Minute,
 			})

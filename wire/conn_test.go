@@ -19,7 +19,6 @@ import (
 
 	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // parking answers Trim calls when told to, by what they ask for.
@@ -83,7 +82,7 @@ func (a *asking) wantOK(t *testing.T, before Offset) {
 // TestLoneDo expects a Do with nothing else in flight to start no goroutine on
 // either side.
 func TestLoneDo(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var seen int
 		b := newBed(t, handlerFunc(func(c *Call) {
 			seen = bubbleGoroutines()
@@ -113,7 +112,7 @@ func TestHandOver(t *testing.T) {
 	orders := [][3]Offset{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}
 	for kinds := range 8 {
 		for _, order := range orders {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				var h parking
 				b := newBed(t, &h, nil)
 				c := b.dial()
@@ -146,7 +145,7 @@ func TestCancelledReader(t *testing.T) {
 		return f
 	}
 	for at := range len(response(0)) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, s := fakeServer(t)
 			ctx, cancel := context.WithCancel(context.Background())
 			first := ask(ctx, c, 0, false)
@@ -214,7 +213,7 @@ func fakeServer(t *testing.T) (*Conn, net.Conn) {
 
 // TestAnsweredTooEarly answers a request that is still in the client's queue.
 func TestAnsweredTooEarly(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		big := make(chan error, 1)
 		c.Go(&ProduceRequest{Acks: 1, Batches: []Batch{make([]byte, 2*memWindow)}}, &ProduceResponse{}, func(err error) { big <- err })
@@ -235,7 +234,7 @@ func TestAnsweredTooEarly(t *testing.T) {
 
 // TestCancelledWaiter ends the context of a Do while another one reads.
 func TestCancelledWaiter(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var h parking
 		b := newBed(t, &h, nil)
 		c := b.dial()
@@ -257,7 +256,7 @@ func TestCancelledWaiter(t *testing.T) {
 // TestCancelledInQueue ends the context of a call whose request waits behind
 // one that the network does not take: it must say so and never arrive.
 func TestCancelledInQueue(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		big := ask(context.Background(), c, 0, true)
 		c.Go(&ProduceRequest{Acks: 1, Batches: []Batch{make([]byte, 2*memWindow)}}, &ProduceResponse{}, func(error) {})
@@ -282,7 +281,7 @@ func TestCancelledInQueue(t *testing.T) {
 // TestCancelledWhileSending gives up a call whose request is half sent. Its
 // buffer must not serve anybody else before the rest of it is sent too.
 func TestCancelledWhileSending(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		batch := make([]byte, 3*memWindow)
 		for i := range batch {
@@ -311,7 +310,7 @@ func TestCancelledWhileSending(t *testing.T) {
 func TestIdleConnectionClosed(t *testing.T) { both(t, testIdleConnectionClosed) }
 
 func testIdleConnectionClosed(t *testing.T, k kind) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, async := range []bool{false, true} {
 			b := newBedOf(t, k, echo, nil)
 			c := b.dial()
@@ -339,7 +338,7 @@ func testIdleConnectionClosed(t *testing.T, k kind) {
 func TestOutcomes(t *testing.T) { both(t, testOutcomes) }
 
 func testOutcomes(t *testing.T, k kind) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var served atomic.Int32
 		b := newBedOf(t, k, handlerFunc(func(c *Call) {
 			served.Add(1)
@@ -420,7 +419,7 @@ func TestHostileServer(t *testing.T) {
 	}
 	f := func(corrupt bool, answer func(id uint32) []byte) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c, s := fakeServer(t)
 			call := ask(context.Background(), c, 1, false)
 			synctest.Wait()
@@ -456,7 +455,7 @@ func TestHostileServer(t *testing.T) {
 // TestAnsweredTwiceByServer gets a second response to a request that was
 // answered: the connection ends.
 func TestAnsweredTwiceByServer(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		call := ask(context.Background(), c, 1, false)
 		other := ask(context.Background(), c, 1, false)
@@ -473,7 +472,7 @@ func TestAnsweredTwiceByServer(t *testing.T) {
 }
 
 func TestErrorResponse(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var answer error
 		c := newBed(t, handlerFunc(func(c *Call) { c.ReplyError(answer) }), nil).dial()
 		f := func(err error, want Error) {
@@ -493,7 +492,7 @@ func TestErrorResponse(t *testing.T) {
 }
 
 func TestConnInFlightLimit(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var h parking
 		c := newBed(t, &h, func(s *Server) { s.MaxInFlight = 3 }).dial()
 		var calls []*asking
@@ -525,7 +524,7 @@ func TestConnInFlightLimit(t *testing.T) {
 }
 
 func TestOneWay(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var got, refused atomic.Int32
 		b := newBed(t, handlerFunc(func(c *Call) {
 			if c.API != APIProduce {
@@ -564,7 +563,7 @@ func TestOneWay(t *testing.T) {
 
 // TestSilence expects a server that says nothing to be given up.
 func TestReceiving(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, server := fakeServer(t)
 		call := ask(t.Context(), c, 1, true)
 		synctest.Wait()
@@ -580,7 +579,7 @@ func TestReceiving(t *testing.T) {
 }
 
 func TestSilence(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for _, async := range []bool{false, true} {
 			c, _ := fakeServer(t)
 			time.Sleep(time.Hour) // without a call it may be silent
@@ -595,7 +594,7 @@ func TestSilence(t *testing.T) {
 }
 
 func TestStuckSend(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _ := fakeServer(t)
 		start := time.Now()
 		big := &ProduceRequest{Acks: 1, Batches: []Batch{make([]byte, 2*memWindow)}}
@@ -613,7 +612,7 @@ func TestStuckSend(t *testing.T) {
 }
 
 func TestNoCommonVersion(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, echo, func(s *Server) {
 			s.Hello = func() HelloResponse {
 				return HelloResponse{MaxFrame: 1000, APIs: []APIRange{{APITrim, 1, 9}, {APIProduce, 0, 3}, {API(500), 0, 0}}}
@@ -634,7 +633,7 @@ func TestNoCommonVersion(t *testing.T) {
 }
 
 func TestDialFails(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 		f := func() {
 			t.Helper()
@@ -730,7 +729,7 @@ func scatter(c *Call) {
 func TestStorm(t *testing.T) { both(t, testStorm) }
 
 func testStorm(t *testing.T, k kind) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBedOf(t, k, handlerFunc(scatter), nil)
 		b.net.SetDelay(300 * time.Microsecond)
 		storm(t, b.dial, 300)
@@ -743,7 +742,7 @@ func testStorm(t *testing.T, k kind) {
 func TestHeld(t *testing.T) { both(t, testHeld) }
 
 func testHeld(t *testing.T, k kind) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		pool := mem.NewPool("held")
 		wantArrives(t, s, sendHeld(c, pool, 60))
@@ -905,7 +904,7 @@ func TestHeldTooLarge(t *testing.T) {
 // TestHeldAnsweredEarly: a request may be refused, or given up, while most of it
 // is still to be sent. It is sent to its end, from the buffer it holds.
 func TestHeldAnsweredEarly(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, s := fakeServer(t)
 		pool := mem.NewPool("held")
 		ctx, cancel := context.WithCancel(t.Context())

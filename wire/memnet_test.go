@@ -8,9 +8,8 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // memPair returns both ends of a connection.
@@ -33,7 +32,7 @@ func memPair(t *testing.T, n *MemNet) (near, far net.Conn) {
 }
 
 func TestMemNetDelay(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := NewMemNet()
 		n.SetDelay(3 * time.Second)
 		near, far := memPair(t, n)
@@ -52,7 +51,7 @@ func TestMemNetDelay(t *testing.T) {
 }
 
 func TestMemNetDeadlines(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		near, _ := memPair(t, NewMemNet())
 		start := time.Now()
 		near.SetDeadline(start.Add(time.Second))
@@ -78,7 +77,7 @@ func TestMemNetDeadlines(t *testing.T) {
 }
 
 func TestMemNetClose(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := make([]byte, 10)
 
 		near, far := memPair(t, NewMemNet())
@@ -120,7 +119,7 @@ func TestMemNetClose(t *testing.T) {
 }
 
 func TestMemNetCuts(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := NewMemNet()
 		ln, _ := n.Listen("far:1")
 		dial := func() (net.Conn, net.Conn) {

@@ -21,7 +21,6 @@ import (
 
 	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 const testAddr = "broker:9000"
@@ -200,7 +199,7 @@ func claim(size uint32, a API, id uint32) []byte {
 }
 
 func TestHelloComesFirst(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 
 		p := b.peer()
@@ -242,7 +241,7 @@ func TestHelloComesFirst(t *testing.T) {
 }
 
 func TestVersions(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newBed(t, echo, nil).helloPeer()
 		f := func(a API, v Version, want Code) {
 			t.Helper()
@@ -265,7 +264,7 @@ func TestVersions(t *testing.T) {
 // TestFrameSizes claims sizes that must end the connection at the fourth byte,
 // before any memory is taken, both before and after Hello.
 func TestFrameSizes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 		bad := int64(0)
 		f := func(p *peer, size uint32) {
@@ -296,7 +295,7 @@ func TestFrameSizes(t *testing.T) {
 // more: an unproven peer gets a first piece for it, not the whole, and the
 // connection ends when its time is over.
 func TestClaimGetsLittle(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 		p := b.helloPeer()
 		p.send(claim(MaxFrame, APIProduce, 2))
@@ -320,7 +319,7 @@ func TestClaimGetsLittle(t *testing.T) {
 
 // TestSlowPeers sends too slowly, before Hello and in the middle of a frame.
 func TestSlowPeers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 		f := func(p *peer, frame []byte, want time.Duration) {
 			t.Helper()
@@ -350,7 +349,7 @@ func TestSlowPeers(t *testing.T) {
 // TestSteadyStream sends for long in such a way that a frame is always half
 // there: each has a time of its own.
 func TestSteadyStream(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newBed(t, echo, nil).helloPeer()
 		var frames []byte
 		for id := range uint32(100) {
@@ -370,7 +369,7 @@ func TestSteadyStream(t *testing.T) {
 
 // TestParkedCallDelaysNothing answers in the opposite order of asking.
 func TestParkedCallDelaysNothing(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var parked []*Call
 		b := newBed(t, handlerFunc(func(c *Call) {
 			parked = append(parked, c)
@@ -399,7 +398,7 @@ func TestParkedCallDelaysNothing(t *testing.T) {
 // TestInFlightLimit expects the reader to stop at 100 calls and go on as they
 // are answered.
 func TestInFlightLimit(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var parked []*Call
 		b := newBed(t, handlerFunc(func(c *Call) {
@@ -444,7 +443,7 @@ func TestInFlightLimit(t *testing.T) {
 // TestNoBudget expects a request that finds no memory to be skipped and
 // answered BUSY, and the ones around it to be served.
 func TestNoBudget(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := func(set func(s *Server)) {
 			b := newBed(t, handlerFunc(func(c *Call) { c.Reply(&TrimResponse{}) }), set)
 			p := b.helloPeer()
@@ -488,7 +487,7 @@ func bubbleGoroutines() int {
 func TestIdleHoldsNothing(t *testing.T) { both(t, testIdleHoldsNothing) }
 
 func testIdleHoldsNothing(t *testing.T, k kind) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBedOf(t, k, echo, nil)
 		before := bubbleGoroutines()
 		const conns = 50
@@ -514,7 +513,7 @@ func testIdleHoldsNothing(t *testing.T, k kind) {
 }
 
 func TestIdleTimeout(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var parked *Call
 		b := newBed(t, handlerFunc(func(c *Call) { parked = c }), func(s *Server) { s.IdleTimeout = 8 * time.Minute })
 		p := b.helloPeer()
@@ -539,7 +538,7 @@ func TestIdleTimeout(t *testing.T) {
 // whole requests and halves of them come through, calls in flight are answered,
 // a drain ends it at once.
 func TestRest(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var parked *Call
 		b := newBed(t, handlerFunc(func(c *Call) {
 			if c.API == APITrim && parked == nil {
@@ -603,7 +602,7 @@ func TestRest(t *testing.T) {
 // TestShutdownDrains expects the call in flight answered, buffered requests
 // refused, new connections refused, and the end only after that.
 func TestShutdownDrains(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var parked *Call
 		b := newBed(t, handlerFunc(func(c *Call) { parked = c }), func(s *Server) { s.MaxInFlight = 1 })
 		p, idle := b.helloPeer(), b.helloPeer()
@@ -639,7 +638,7 @@ func TestShutdownDrains(t *testing.T) {
 
 // TestShutdownCuts gives up waiting for a call that is never answered in time.
 func TestShutdownCuts(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var parked *Call
 		b := newBed(t, handlerFunc(func(c *Call) { parked = c }), nil)
 		p := b.helloPeer()
@@ -659,7 +658,7 @@ func TestShutdownCuts(t *testing.T) {
 // TestLastAnswerSurvives lets the server end a connection on which requests
 // still lie unread: the answer sent before must arrive all the same.
 func TestLastAnswerSurvives(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		p := newBed(t, echo, nil).peer()
 		frames := trimFrame(1, 0) // not a hello
 		for len(frames) < memWindow/2 {
@@ -674,7 +673,7 @@ func TestLastAnswerSurvives(t *testing.T) {
 }
 
 func TestPanicHarmsOneCall(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		var kept *Call
 		b := newBed(t, handlerFunc(func(c *Call) {
@@ -730,7 +729,7 @@ func TestAnsweredTwice(t *testing.T) {
 // TestStuckReader does not read its answers: the connection ends after 30 s
 // without progress, and not before while it makes some.
 func TestStuckReader(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		big := &RecoveryResponse{Lines: []string{string(make([]byte, MaxString))}}
 		b := newBed(t, handlerFunc(func(c *Call) { c.Reply(big) }), nil)
 		p := b.helloPeer()
@@ -759,7 +758,7 @@ func TestStuckReader(t *testing.T) {
 }
 
 func TestNoReply(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, handlerFunc(func(c *Call) {
 			if c.API == APIProduce {
 				c.NoReply()
@@ -794,7 +793,7 @@ func (l *errListener) Accept() (net.Conn, error) {
 }
 
 func TestAcceptBacksOff(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := NewMemNet()
 		inner, _ := n.Listen(testAddr)
 		ln := &errListener{Listener: inner}
@@ -834,7 +833,7 @@ func TestAcceptBacksOff(t *testing.T) {
 }
 
 func TestMaxConns(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, echo, func(s *Server) { s.MaxConns = 2 })
 		first := b.helloPeer()
 		b.helloPeer()
@@ -851,7 +850,7 @@ func TestMaxConns(t *testing.T) {
 // TestCoalescing counts the writes that carry the answers to what came in one
 // read.
 func TestCoalescing(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, echo, nil)
 		p := b.helloPeer()
 		var frames []byte
@@ -880,7 +879,7 @@ func TestCutEverywhere(t *testing.T) {
 	for id := range uint32(3) {
 		script = append(script, trimFrame(id, 0)...)
 	}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var later atomic.Pointer[Call]
 		b := newBed(t, handlerFunc(func(c *Call) {
 			if old := later.Swap(c); old != nil {
@@ -921,7 +920,7 @@ func TestCutEverywhere(t *testing.T) {
 // TestBodiesShareABuffer expects requests that arrive together to lie in one
 // buffer, uncopied, and to stay whole there while later ones arrive.
 func TestBodiesShareABuffer(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		type held struct {
 			buf  *mem.Buf
 			body []byte
@@ -985,7 +984,7 @@ func (n note) Leave()           { n.leave() }
 // TestDefer: work put off by requests of one kind is done once all of them that
 // have arrived were handed over, and before anything waits.
 func TestDefer(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var log string
 		say := func(format string, args ...any) {
@@ -1050,7 +1049,7 @@ func TestDefer(t *testing.T) {
 func TestAnswersUnderWay(t *testing.T) {
 	f := func(want string, sizes ...int) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			log := ""
 			b := newBed(t, handlerFunc(func(c *Call) {
 				log += fmt.Sprint(c.correlation)
@@ -1090,7 +1089,7 @@ func TestAnswersUnderWay(t *testing.T) {
 // TestLeaveAfterAnswers: what comes last of work put off, which may take long, is
 // begun when the peer has its answer.
 func TestLeaveAfterAnswers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		left := make(chan struct{})
 		b := newBed(t, handlerFunc(func(c *Call) {
 			c.Defer(note{func(bool) { c.Reply(&TrimResponse{}) }, func() { <-left }})
@@ -1107,7 +1106,7 @@ func TestLeaveAfterAnswers(t *testing.T) {
 // TestRangesNoWait: who answers with ranges of what must be copied never waits for
 // a peer that does not read.
 func TestRangesNoWait(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const many, size = 10, 60_000 // more than the network holds
 		parked := make(chan *Call, many)
 		b := newBed(t, handlerFunc(func(c *Call) { parked <- c }), nil)

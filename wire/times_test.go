@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // wantTimes checks how many durations were recorded, and their sum.
@@ -26,7 +25,7 @@ func wantTimes(t *testing.T, l *mem.Latency, count int64, sum time.Duration) {
 // TestTimes has calls take known times: one in timedAfter + 1 is timed, the
 // wait for room counts as admission, and a call that was retimed from then on.
 func TestTimes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBed(t, handlerFunc(func(c *Call) {
 			go func() {
 				time.Sleep(time.Second)
@@ -63,7 +62,7 @@ func TestTimes(t *testing.T) {
 
 // TestTimesReply has a client take its answer late.
 func TestTimesReply(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		answer := make([]byte, 1<<20)
 		b := newBed(t, handlerFunc(func(c *Call) {
 			c.ReplyFiles(&TrimResponse{}, []FileRange{{R: bytes.NewReader(answer), Len: int64(len(answer))}})

@@ -17,7 +17,6 @@ import (
 
 	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // FuzzBeginsTLS expects a verdict that more bytes do not change, and none of TLS on
@@ -70,7 +69,7 @@ func (r *refusals) want(t *testing.T, reason, text string) {
 // a second they are told what is wrong, in words, and the connection is gone.
 func TestWrongKind(t *testing.T) {
 	both(t, func(t *testing.T, k kind) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var told refusals
 			b := newBedOf(t, k, echo, func(s *Server) { s.Unfit = told.note })
 			ours, config, reason, word := "it does not speak TLS", (*tls.Config)(nil), "tls", "speaks TLS only"
@@ -109,7 +108,7 @@ func TestWrongKind(t *testing.T) {
 // TestPlainPieces has plaintext reach an encrypted address in ways that no client of
 // ours has.
 func TestPlainPieces(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBedOf(t, encrypted, echo, nil)
 		f := func(text string, bad int64) {
 			t.Helper()
@@ -159,7 +158,7 @@ func TestPlainPieces(t *testing.T) {
 // TestHandshakeTime lets handshakes begin and never end: each has ten seconds with
 // its Hello, others are served meanwhile, and the number of them is bounded.
 func TestHandshakeTime(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBedOf(t, encrypted, echo, func(s *Server) { s.MaxUnidentified = 4 })
 		for i, text := range []string{"", "\x16\x03", "\x16\x03\x01\x02\x00\x01"} {
 			b.peer().Write([]byte(text))
@@ -210,7 +209,7 @@ func clientOf(b *bed) *tls.Config {
 
 // TestHandshakeBytes sends a hello larger than any.
 func TestHandshakeBytes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var told refusals
 		b := newBedOf(t, encrypted, echo, func(s *Server) { s.Unfit = told.note })
 		p := b.peer()
@@ -228,7 +227,7 @@ func TestHandshakeBytes(t *testing.T) {
 }
 
 func TestAbandonedHandshakeIsNoRefusal(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBedOf(t, encrypted, echo, func(s *Server) {
 			s.Unfit = func(reason, _ string, err error) { t.Errorf("refused for %s: %v", reason, err) }
 		})
@@ -250,7 +249,7 @@ func TestAbandonedHandshakeIsNoRefusal(t *testing.T) {
 
 // TestOldVersions speaks TLS as it was before 1.2.
 func TestOldVersions(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBedOf(t, encrypted, echo, nil)
 		f := func(least, most uint16, fails string) {
 			t.Helper()
@@ -277,7 +276,7 @@ func TestOldVersions(t *testing.T) {
 
 // TestWrongServer connects to servers whose certificate is of no use.
 func TestWrongServer(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var told refusals
 		b := newBedOf(t, encrypted, echo, func(s *Server) { s.Unfit = told.note })
 		f := func(config *tls.Config, want string) {
@@ -299,7 +298,7 @@ func TestWrongServer(t *testing.T) {
 // TestClientCertificates has a server that asks for certificates of an authority of
 // its own. Who has none learns it from Dial.
 func TestClientCertificates(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ca, clients := testca.New(t), testca.New(t)
 		b := newBed(t, echo, nil)
 		config := &tls.Config{Certificates: []tls.Certificate{ca.Issue(x509.Certificate{}).TLS()}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients.Pool()}
@@ -355,7 +354,7 @@ func serveMore(t *testing.T, b *bed, addr string, config func() *tls.Config) {
 // TestNewConfig changes a server's configuration: what is connected lives on, who
 // comes later meets the new one, and a session begun before is worth nothing.
 func TestNewConfig(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		old, fresh := testca.New(t), testca.New(t)
 		var config atomic.Pointer[tls.Config]
 		load := func(ca *testca.CA) {
@@ -414,7 +413,7 @@ func TestNewConfig(t *testing.T) {
 // TestTrickle reads an encrypted connection whose peer has room for little, and
 // expects everything in order and no buffer held in the end.
 func TestTrickle(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		data := make([]byte, 1<<20)
 		for i := range data {
 			data[i] = byte(i * 7 >> 3)
@@ -450,7 +449,7 @@ func TestTrickle(t *testing.T) {
 // TestLastWords lets the server end an idle connection. The client sees it before
 // it sends a request that would be lost.
 func TestLastWords(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBedOf(t, encrypted, echo, func(s *Server) { s.IdleTimeout = time.Minute })
 		c := b.dial()
 		ask(context.Background(), c, 3, false).wantOK(t, 3)
@@ -475,7 +474,7 @@ func TestLastWords(t *testing.T) {
 
 // TestAheadKept lets Ended meet a byte of data, which must not be lost.
 func TestAheadKept(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		near, far := tlsPair(t)
 		f := func(want bool) {
 			t.Helper()
@@ -502,7 +501,7 @@ func TestAheadKept(t *testing.T) {
 // TestFarewell expects an end that costs no waiting to be told in TLS, too: others
 // than we take one that is not for an attack.
 func TestFarewell(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		near, far := tlsPair(t)
 		far.Close()
 		var record [64]byte
@@ -515,7 +514,7 @@ func TestFarewell(t *testing.T) {
 // TestPieceOfSeveral cuts the connection within a piece that holds several requests.
 // Some of them may have been served, so none may be told not to have left.
 func TestPieceOfSeveral(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		served := map[Offset]bool{}
 		b := newBedOf(t, encrypted, handlerFunc(func(c *Call) {

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestWatch has four calls follow each other, each with one of two contexts or with
@@ -14,7 +12,7 @@ import (
 // own, and only then, however late the news of it comes.
 func TestWatch(t *testing.T) {
 	for order := range 3 * 3 * 3 * 3 {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var h parking
 			c := newBed(t, &h, nil).dial()
 			ending, end := context.WithCancel(context.Background())
@@ -47,7 +45,7 @@ func TestWatch(t *testing.T) {
 // TestWatchStays: a context is watched between calls from its second one on, and no
 // longer than the connection lives. One that ends there stops whoever comes with it next.
 func TestWatchStays(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := newBed(t, handlerFunc(echo), nil).dial()
 		twice := func(ctx context.Context) {
 			t.Helper()

@@ -9,13 +9,13 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -95,7 +95,7 @@ func (a *auditedCluster) verify(start int64, want string) {
 }
 
 func TestAuditVerifyFindsACutEnd(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := startAudited(t, storage.NewMemFS(1), 1)
 		a.record(2)
 		cut := a.Backup() // of the disks, so the metadata forgets the later records too
@@ -113,7 +113,7 @@ func TestAuditVerifyFindsACutEnd(t *testing.T) {
 }
 
 func TestAuditVerifyRaisesNoFalseAlarm(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		store := storage.NewMemFS(1)
 		a, other := startAudited(t, store, 1), startAudited(t, store, 2) // such as a mirror, or a restored cluster
 		a.record(3)
@@ -130,7 +130,7 @@ func TestAuditVerifyRaisesNoFalseAlarm(t *testing.T) {
 }
 
 func TestAuditHeadFailureShowsInHealth(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		store := storage.NewMemFS(1)
 		a := startAudited(t, store, 1)
 		var down atomic.Bool
@@ -158,7 +158,7 @@ func TestAuditHeadFailureShowsInHealth(t *testing.T) {
 }
 
 func TestAuditFollowOutlastsAnOutage(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := startAudited(t, storage.NewMemFS(1), 1)
 		a.record(2)
 		ctx, cancel := context.WithCancel(t.Context())

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -50,7 +51,7 @@ func (c *distantConn) Write(p []byte) (int, error) {
 func TestNothingWaitsForPartitionsInTurn(t *testing.T) {
 	const partitions, limit = 100, 6 * time.Second
 	testenv.Medium(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster, s, ctx := testcluster.Start(t, 1), shell{t}, t.Context()
 		dialer = distantDialer{cluster.Net}
 		defer func() { dialer = nil }()

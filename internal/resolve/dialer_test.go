@@ -8,9 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestResolvedDialerTriesEachAddress(t *testing.T) {
@@ -55,7 +54,7 @@ func TestResolvedDialerTriesEachAddress(t *testing.T) {
 func TestSilentFamilyDelaysADialOnce(t *testing.T) {
 	f := func(silent, other net.IP, count int) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			began, reachedAfter := time.Now(), time.Minute

@@ -73,7 +73,7 @@ func newRig(t testing.TB) *rig {
 }
 
 func inBubble(t *testing.T, test func(*rig)) {
-	testenv.Bubble(t, func(t *testing.T) { test(newRig(t)) })
+	synctest.Test(t, func(t *testing.T) { test(newRig(t)) })
 }
 
 func (r *rig) page() *Decoder { return r.registry.Decoder(r.t.Context(), Budget{Wait: time.Second}) }

@@ -7,9 +7,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 var errFailed = errors.New("failed")
@@ -63,7 +62,7 @@ func each(limit int, steps ...func(*Coro) error) func(*Coro) error {
 func TestWaits(t *testing.T) {
 	f := func(name string, want error, seconds time.Duration, panics int32, steps ...func(*Coro) error) {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				e, began, result := new(parallel), time.Now(), make(chan error)
 				NewGroup(e).Go(func(co *Coro) error { return co.Steps(steps...) }, func(err error) { result <- err })
 				equal(t, "result", <-result, want)
@@ -103,7 +102,7 @@ func TestWaits(t *testing.T) {
 
 // The bubble fails if a coroutine is left.
 func TestClose(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		e := new(manual)
 		g := NewGroup(e)
 		var unwound []string
@@ -150,7 +149,7 @@ func TestBlock(t *testing.T) {
 }
 
 func TestLimited(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var calls atomic.Int64
 		began := time.Now()
 		err := Limited(100, 10, func(i int) error {

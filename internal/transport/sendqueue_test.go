@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestResponsesOfOneRoundShareAWrite(t *testing.T) {
@@ -32,7 +31,7 @@ func TestResponsesOfOneRoundShareAWrite(t *testing.T) {
 
 // TestBackgroundWriterResumes fills the socket at each byte.
 func TestBackgroundWriterResumes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for space := range 7 {
 			c, done := &sinkConn{space: space}, 0
 			q := newTestQueue(t, c)
@@ -134,7 +133,7 @@ func TestCoalesce(t *testing.T) {
 }
 
 func TestGateHoldsResponsesAndDropsThemIfItFails(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := &sinkConn{space: 100}
 		q := newTestQueue(t, c)
 		q.Gate = new(Gate)

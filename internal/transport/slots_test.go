@@ -13,7 +13,6 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // A watchedPipe tells whether its other end has been closed, as a socket does.
@@ -25,7 +24,7 @@ type watchedPipe struct {
 func (p *watchedPipe) PeerClosed() bool { return p.closed.Load() }
 
 func TestWaitingHandshakesGoNewestFirstAndOnlyIfWanted(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		certificate := testca.New(t).Issue(x509.Certificate{}).TLS()
 		var computed []string
 		config := &tls.Config{SessionTicketsDisabled: true, GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {

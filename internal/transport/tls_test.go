@@ -14,7 +14,6 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestBeginsTLS gives first bytes one by one.
@@ -69,7 +68,7 @@ func tlsPair(t *testing.T) (client, server *TLSConn) {
 // TestTLSFlushDoesNotBlock flushes before the peer reads. The background writer must
 // not encrypt the same bytes again.
 func TestTLSFlushDoesNotBlock(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		client, server := tlsPair(t)
 		q := newTestQueue(t, server)
 		file := strings.Repeat("xyz", TLSChunk)
@@ -86,7 +85,7 @@ func TestTLSFlushDoesNotBlock(t *testing.T) {
 
 // TestCiphertextBound queues TLS's own replies while there is no writer.
 func TestCiphertextBound(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, _ := tlsPair(t)
 		r := recordConn{c.Conn, c}
 		n := 0
@@ -106,7 +105,7 @@ func TestCiphertextBound(t *testing.T) {
 }
 
 func TestTLSBuffersShareRecords(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		client, server := tlsPair(t)
 		f := func(name string, wantRecords int, sizes ...int) {
 			t.Helper()
@@ -137,7 +136,7 @@ func TestTLSBuffersShareRecords(t *testing.T) {
 }
 
 func TestTLSReadTakesAllReceivedRecords(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		client, server := tlsPair(t)
 		client.encrypt([]byte("one"))
 		client.encrypt([]byte("two"))

@@ -4,17 +4,17 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 func TestFranzGoIsExactlyOnceThroughABlackout(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		brokers := testcluster.Start(t, 3, func(c *broker.Config, _ *broker.Env) {
 			c.KafkaListen = fmt.Sprintf("node%d:9092", c.Node)
 		})

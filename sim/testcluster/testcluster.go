@@ -1,5 +1,5 @@
 // Package testcluster runs real brokers inside a test, on an in-memory network
-// and in-memory disks. Use it in a testenv.Bubble, where timeouts cost no time.
+// and in-memory disks. Use it in a synctest bubble, where timeouts cost no time.
 package testcluster
 
 import (

@@ -10,7 +10,7 @@ import (
 
 // MainWithoutLeaks is a TestMain that also fails if the tests have left goroutines that can never
 // wake again, as of a stopped broker or a closed client. It costs one garbage collection.
-// A Bubble checks its own goroutines, so this adds the tests that use real time and sockets.
+// A synctest bubble checks its own goroutines, so this adds the tests that use real time and sockets.
 func MainWithoutLeaks(m *testing.M) {
 	status := m.Run()
 	if stacks := leaks(); stacks != "" && status == 0 { // a failed test may have abandoned some

@@ -9,7 +9,7 @@ import (
 // SlowBytesPerSecond is the bandwidth of a SlowConn in each direction.
 const SlowBytesPerSecond = 16 << 10
 
-// A SlowConn is a connection with little bandwidth, for tests in a Bubble.
+// A SlowConn is a connection with little bandwidth, for tests in a synctest bubble.
 type SlowConn struct{ net.Conn }
 
 func (c SlowConn) Read(p []byte) (int, error) {

@@ -4,17 +4,17 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestLedger(t *testing.T) {
 	// Each of written and handled lists the steps of one order. The step t is its time-out, and x a record of another run.
 	f := func(written, handled, want string) {
 		t.Helper()
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			l := newLedger(0, time.Second, 10)
 			for range written {
 				l.open(t.Context())

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -29,7 +30,7 @@ type adminRig struct {
 }
 
 func withAdminRig(t *testing.T, brokers int, test func(*adminRig), adapt ...testcluster.Option) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
 		r := &adminRig{Cluster: testcluster.Start(t, brokers, adapt...), t: t, ctx: ctx}

@@ -3,6 +3,7 @@ package integration
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -24,7 +25,7 @@ func TestHoldKeepsEveryRecord(t *testing.T) {
 		"retention.age=1s backlog.groups=none tier=on local.retention.bytes=1",
 	} {
 		t.Run(rule, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newBacklogRig(t, 3, withEmptyStore())
 				r.create(1, "")
 				r.ok(r.c.Operator().HoldTopic(r.ctx, "hot", time.Time{}))
@@ -49,7 +50,7 @@ func TestHoldKeepsEveryRecord(t *testing.T) {
 }
 
 func TestHoldWarnsBeforeTheDiskFills(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.Disk(1).SetCapacity(1 << 30)
 		r.create(1, "hold=on")

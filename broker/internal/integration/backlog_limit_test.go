@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -16,7 +17,7 @@ func TestLimitCoversTheWholeTopic(t *testing.T) {
 	testenv.Medium(t)
 	f := func(name string, written int, more string) {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newBacklogRig(t, 3, withEmptyStore())
 				r.create(6, "backlog.bytes=256KiB "+more)
 				r.commit("payments", 0, 0)
@@ -50,7 +51,7 @@ func TestLimitCoversTheWholeTopic(t *testing.T) {
 }
 
 func TestWithoutCoordinator(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 3)
 		r.create(1, "backlog.bytes=256KiB retention.bytes=64KiB")
 		r.write(0, 50)
@@ -72,7 +73,7 @@ func TestWithoutCoordinator(t *testing.T) {
 
 // One producer floods the hot topic beyond its buffer, with several batches in flight.
 func TestOtherTopicsGoOn(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.create(1, "backlog.bytes=256KiB")
 		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "orders", Partitions: 1}))
@@ -107,7 +108,7 @@ func TestOtherTopicsGoOn(t *testing.T) {
 }
 
 func TestRetryOfAStoredBatch(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.create(1, "backlog.bytes=256KiB")
 		f := func(sequence int32, code wire.Code, base wire.Offset) {
@@ -133,7 +134,7 @@ func TestRetryOfAStoredBatch(t *testing.T) {
 }
 
 func TestDelaysAndRetriesPass(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.create(1, "backlog.bytes=4KiB")
 		records := r.fill(1) + 1
@@ -156,7 +157,7 @@ func TestDelaysAndRetriesPass(t *testing.T) {
 }
 
 func TestTransactions(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 3)
 		r.create(3, "backlog.bytes=16KiB")
 		tx := must(r.c.NewTxnProducer(r.ctx, "tx", client.TxnOptions{Producer: client.ProducerOptions{DeliveryTimeout: 5 * time.Second}}))
@@ -195,7 +196,7 @@ func TestTransactions(t *testing.T) {
 
 // Only the limits on what is stored let other topics exceed the buffer.
 func TestRateQuotaKeepsBufferBytes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "hot", Partitions: 1, Settings: settings("quota.bytes=1KiB")}))
 		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "orders", Partitions: 1}))
@@ -214,7 +215,7 @@ func TestRateQuotaKeepsBufferBytes(t *testing.T) {
 
 // The group gets no record that it could commit.
 func TestAbortedRecordsInTheStore(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1, withEmptyStore())
 		r.create(1, "backlog.bytes=16KiB tier=on local.retention.bytes=1")
 		r.write(0, 1)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -33,7 +34,7 @@ func workOff(ctx context.Context, c *client.Client, topic string, bad wire.Offse
 
 // withWaitingKey has 70 expired records of one key. The queue has rejected offset 20, and has not read from 50 on.
 func withWaitingKey(t *testing.T, brokers int, rule string, test func(*backlogRig), adapt ...testcluster.Option) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, brokers, append(adapt, withEmptyStore())...)
 		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "hot", Partitions: 1, Settings: settings("segment.bytes=8KiB max.batch.bytes=8KiB " + rule)}))
 		must(workOff(r.ctx, r.c, "hot", 20))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -34,7 +35,7 @@ func TestRetentionKeepsWhatIsNotCommitted(t *testing.T) {
 	const tiered = " tier=on local.retention.bytes=1"
 	for _, rule := range []string{"retention.age=1s", "retention.age=5s" + tiered} { // TestSeekBackwards has retention.bytes
 		t.Run(rule, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := newBacklogRig(t, 3, withEmptyStore())
 				r.create(1, rule)
 				r.writeSegments(14)
@@ -71,7 +72,7 @@ func TestRetentionKeepsWhatIsNotCommitted(t *testing.T) {
 // The leader's copy of the offset is out of date when the records expire.
 func TestSeekBackwards(t *testing.T) {
 	for _, tier := range []string{"off", "on"} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := newBacklogRig(t, 1, withEmptyStore())
 			r.create(1, "retention.bytes=64KiB tier="+tier)
 			r.writeSegments(7)
@@ -85,7 +86,7 @@ func TestSeekBackwards(t *testing.T) {
 }
 
 func TestOffsetsInATransaction(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.create(1, "retention.bytes=1KiB")
 		r.write(0, 30)
@@ -105,7 +106,7 @@ func TestOffsetsInATransaction(t *testing.T) {
 }
 
 func TestNamedGroupDoesNotExpire(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1, func(c *broker.Config, _ *broker.Env) { c.GroupRetention = time.Minute })
 		r.create(1, "")
 		r.write(0, 2)
@@ -119,7 +120,7 @@ func TestNamedGroupDoesNotExpire(t *testing.T) {
 }
 
 func TestTombstoneWaitsForTheGroup(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.create(1, "cleanup.policy=compact tombstone.retention=0s")
 		must(r.p.Produce(r.ctx, client.Record{Topic: "hot", Key: []byte("deleted")}))
@@ -145,7 +146,7 @@ func TestTombstoneWaitsForTheGroup(t *testing.T) {
 }
 
 func TestTimeUntilTheDiskFills(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.Disk(1).SetCapacity(1 << 30)
 		r.create(1, "")
@@ -172,7 +173,7 @@ func TestTimeUntilTheDiskFills(t *testing.T) {
 }
 
 func TestBadSettings(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.create(1, "")
 		f := func(topic, text, want string) {
@@ -195,7 +196,7 @@ func TestBadSettings(t *testing.T) {
 // A leader that has not heard of the setting goes on deleting.
 func TestNamingAGroupWaitsForTheLeaders(t *testing.T) {
 	testenv.Medium(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 3)
 		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "hot", Partitions: 1, Replication: 1}))
 		leader := r.leader(0)

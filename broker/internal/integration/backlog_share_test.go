@@ -2,12 +2,12 @@ package integration
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -30,7 +30,7 @@ func (r *backlogRig) saveShare(st state.State) {
 }
 
 func TestShareGroupKeepsItsFirstUnfinishedRecord(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 3)
 		r.create(1, "retention.age=1s backlog.bytes=256KiB")
 		first := client.GroupOffset{Topic: "hot"}

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -63,7 +63,7 @@ func (r *backlogRig) serve(h client.Handler) (stop func()) {
 
 func TestStoppedServiceIsReported(t *testing.T) {
 	for _, kind := range []string{"", "share.order=strict"} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := newBacklogRig(t, 1)
 			r.create(1, "")
 			if kind != "" {
@@ -96,7 +96,7 @@ func TestStoppedServiceIsReported(t *testing.T) {
 }
 
 func TestCommitsWithoutMembersAreNoStop(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.create(2, "")
 		stop := r.serve(acceptJob) // the group's earlier user
@@ -116,7 +116,7 @@ func TestCommitsWithoutMembersAreNoStop(t *testing.T) {
 
 // The steps are those of "Give up one record" in queues.md.
 func TestFailingRecordIsReportedAndGivenUp(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newBacklogRig(t, 1)
 		r.create(1, "")
 		alter := func(text string) {

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -44,7 +44,7 @@ func (r *backupRig) verifiedTrail() (text string) {
 }
 
 func TestTieredTrailIsRestoredBesideANewChain(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		store := storage.NewMemFS(1)
 		old := newBackupRig(t, 1, store, auditedInStore(1))
 		old.topic("t")

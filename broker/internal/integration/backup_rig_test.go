@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -185,5 +185,5 @@ func readFile(fs storage.FS, name string) []byte {
 }
 
 func withBackupRig(t *testing.T, nodes int, f func(*backupRig), adapt ...testcluster.Option) {
-	testenv.Bubble(t, func(t *testing.T) { f(newBackupRig(t, nodes, storage.NewMemFS(1), adapt...)) })
+	synctest.Test(t, func(t *testing.T) { f(newBackupRig(t, nodes, storage.NewMemFS(1), adapt...)) })
 }

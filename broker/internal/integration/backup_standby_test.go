@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -21,7 +22,7 @@ import (
 
 func TestBackupOfAStandbyEndsAtTheCut(t *testing.T) {
 	testenv.Medium(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const url = "file:///backups"
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = url }
@@ -54,7 +55,7 @@ func TestBackupOfAStandbyEndsAtTheCut(t *testing.T) {
 }
 
 func TestBackupOfABusyStandbySplitsNoTransaction(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const url = "file:///backups"
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = url }
@@ -89,7 +90,7 @@ const standbyBackups = "file:///backups"
 
 // threeSites runs f with a source that has "orders", its future standby, and an empty cluster.
 func threeSites(t *testing.T, brokers int, f func(a, b, c *site)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = standbyBackups }
 		a := newSite(t, network, store, "a", 1)
@@ -168,7 +169,7 @@ func TestRestoredStandbyDeliversEachDelayedRecordOnce(t *testing.T) {
 // The driver is held in the store, and the test gives its orders.
 func TestBackupPausesTheMirrorsCut(t *testing.T) {
 	testenv.Medium(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = standbyBackups }
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1, root)

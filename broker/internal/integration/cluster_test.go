@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -17,7 +18,6 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -39,7 +39,7 @@ func connectTo(t *testing.T, c *testcluster.Cluster, servers ...string) clusterR
 }
 
 func withCluster(t *testing.T, n int, f func(clusterRig), options ...testcluster.Option) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.Start(t, n, options...)
 		f(connectTo(t, c, c.Addrs()...))
 	})
@@ -173,7 +173,7 @@ func TestJoinedVotersRestartWithoutTheirSeed(t *testing.T) {
 
 func TestJoinMistakes(t *testing.T) {
 	f := func(want string, mistake func(*broker.Config)) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			c := testcluster.New(t, 3, func(c *broker.Config, _ *broker.Env) {
 				if c.Peers = nil; c.Node > 1 {
 					c.Join = testcluster.PeerAddr(1)

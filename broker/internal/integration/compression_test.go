@@ -20,7 +20,6 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -300,7 +299,7 @@ func TestCompressionWaitsForItsLevel(t *testing.T) {
 }
 
 func TestCopyFollowsCompressionAndKeepsItsBytes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1)
 		a.create("orders", 1)

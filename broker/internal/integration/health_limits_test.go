@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -24,7 +25,7 @@ import (
 
 func TestHealthWarnsBeforeLimits(t *testing.T) {
 	testenv.Medium(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		check := func(_ any, err error) {
 			t.Helper()
 			if err != nil {
@@ -94,7 +95,7 @@ func TestHealthWarnsBeforeLimits(t *testing.T) {
 }
 
 func TestMetadataTablesWarnBeforeLimits(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		preview := func(image *coord.Image, cmd coord.Command) *coord.Image {
 			next, err := image.Preview(cmd, mem.Now{})
 			if err != nil {

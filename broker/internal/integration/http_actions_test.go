@@ -184,7 +184,7 @@ func TestActionGuards(t *testing.T) {
 		s.want(nil, err)
 		s.want(wire.CodeUnsupported, conn.Do(ctx, &wire.ManageRequest{Action: manageapi.Relay}, &wire.ManageResponse{})) // only brokers name a caller
 	})
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		open := func(setting string, level coord.Level) webUser {
 			c := testcluster.Start(t, 1, func(c *broker.Config, e *broker.Env) { c.HTTPActions, e.Level = cmp.Or(setting, c.HTTPActions), level })
 			synctest.Wait()

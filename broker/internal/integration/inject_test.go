@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -14,7 +15,6 @@ import (
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,7 +26,7 @@ type injectRig struct {
 }
 
 func withInjectRig(t *testing.T, f func(*injectRig)) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := &injectRig{t: t}
 		r.Cluster = testcluster.Start(t, 3, func(_ *broker.Config, env *broker.Env) {
 			if !r.production {

@@ -2,17 +2,17 @@ package integration
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestIsolatedBrokerSendsClientsAway(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster := testcluster.Start(t, 3, withKafka)
 		c := dialKafka(t, cluster, 1)
 		c.create()
@@ -29,7 +29,7 @@ func TestIsolatedBrokerSendsClientsAway(t *testing.T) {
 }
 
 func TestIsolatedSiteSendsClientsAway(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster := testcluster.Start(t, 5, withKafka, func(c *broker.Config, _ *broker.Env) {
 			c.Rack, c.Witness = string("aabbw"[c.Node-1]), c.Node == 5
 		})

@@ -4,18 +4,18 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 // onCluster runs f in simulated time with a client of broker 1.
 func onCluster(t *testing.T, nodes int, f func(*testcluster.Cluster, *kafkaClient), options ...testcluster.Option) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster := testcluster.Start(t, nodes, append(options, withKafka)...)
 		f(cluster, dialKafka(t, cluster, 1))
 	})

@@ -4,17 +4,17 @@ import (
 	"fmt"
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestKafkaTrafficFeedsTheCommonMetrics(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		addr := func(node wire.NodeID) string { return fmt.Sprintf("node%d:9092", node) }
 		cluster := testcluster.Start(t, 3, func(c *broker.Config, _ *broker.Env) { c.KafkaListen = addr(c.Node) })
 		send := func(node wire.NodeID, times int, key protocol.Key, req any) {

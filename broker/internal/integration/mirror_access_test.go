@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -28,7 +29,7 @@ func securedSites(t *testing.T, f func(a, b *site)) {
 		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
 		c.KafkaListen = kafkaAddrOf(c.Listen)
 	}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, logins)
 		a.create("orders", 1)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -251,7 +252,7 @@ func TestDeniedDelaysStayDeniedInTheStandby(t *testing.T) {
 }
 
 func TestSourceWithoutCuts(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
 		b := newSite(t, network, store, "b", 1)

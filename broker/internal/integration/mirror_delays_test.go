@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -72,7 +73,7 @@ func TestDelaysFollowPlannedSwitches(t *testing.T) {
 
 func TestPromotionRefusesDelaysThatCannotMove(t *testing.T) {
 	for _, levels := range [][2]coord.Level{{coord.Level2, coord.Level3}, {coord.Level3, coord.Level2}} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			network, store := wire.NewMemNet(), storage.NewMemFS(1)
 			a := newSite(t, network, store, "a", 1, func(_ *broker.Config, env *broker.Env) { env.Level = levels[0] })
 			b := newSite(t, network, store, "b", 1, func(_ *broker.Config, env *broker.Env) { env.Level = levels[1] })

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -46,7 +47,7 @@ func (c tappedConn) Write(frame []byte) (int, error) {
 
 // The letter's topics appear after the drain's last listing of topics, and before it copies the groups.
 func TestDrainTakesAQueuesFirstDeadLetter(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1)
 		a.create("orders", 1)

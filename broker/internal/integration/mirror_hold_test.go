@@ -2,6 +2,7 @@ package integration
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -46,7 +47,7 @@ func TestCopyFollowsHolds(t *testing.T) {
 }
 
 func TestReleaseOnACopyOfASourceWithoutHolds(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
 		a.create("orders", 1)

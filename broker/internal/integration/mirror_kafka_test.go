@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -93,7 +94,7 @@ func (c *editedConn) Read(p []byte) (int, error) {
 
 // fromKafka is twoSites with a source that is read through its Kafka listener.
 func fromKafka(t *testing.T, brokers int, versions map[protocol.Key]int16, f func(a, b *site), options ...testcluster.Option) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", brokers, append(options, func(c *broker.Config, _ *broker.Env) { c.KafkaListen = fmt.Sprintf("anode%d:9092", c.Node) })...)
 		a.addrs = []string{"kafka://anode1:9092", "anode2:9092"}[:min(brokers, 2)]

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -61,7 +62,7 @@ func TestSettingThatDoesNotFitHoldsUpNoProtection(t *testing.T) {
 
 func TestStandbyNamesTheProtectionsThatItLacks(t *testing.T) {
 	for _, groups := range [][]string{{"*"}, nil} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			network, store := wire.NewMemNet(), storage.NewMemFS(1)
 			a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) { c.Audit, c.HTTPActions = true, "off" })
 			a.create("orders", 1)

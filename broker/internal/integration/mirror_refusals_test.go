@@ -2,6 +2,7 @@ package integration
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -9,7 +10,6 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -44,7 +44,7 @@ func TestSettingOnTheCopyWins(t *testing.T) {
 
 func TestDeniedPromotionEnds(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
@@ -91,7 +91,7 @@ func TestDeniedPromotionEnds(t *testing.T) {
 
 func TestCopyGetsTheSettingsInForce(t *testing.T) {
 	for level, newer := range map[coord.Level]string{coord.Level2: "[0s []]", coord.Level3: "[1h0m0s [{kafka.preallocate true}]]"} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			network, store := wire.NewMemNet(), storage.NewMemFS(1)
 			a := newSite(t, network, store, "a", 1)
 			b := newSite(t, network, store, "b", 1, func(_ *broker.Config, env *broker.Env) { env.Level = level })

@@ -3,6 +3,7 @@ package integration
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -14,7 +15,7 @@ import (
 // A slow network makes a cut last as long as a large one does.
 func TestCutsCompleteWhileLeadersChange(t *testing.T) {
 	testenv.Long(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", 3, func(c *broker.Config, _ *broker.Env) { c.Rack = fmt.Sprint(c.Node) })
 		b := newSite(t, network, store, "b", 1)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -391,7 +392,7 @@ func TestMirrorDoesNotEmptyACopyByItself(t *testing.T) {
 // The leader of the copy is down while its followers compact, so only they can object to the rewind.
 func TestMirrorDoesNotEmptyAFollowerByItself(t *testing.T) {
 	testenv.Medium(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 3)
 		a.create("orders", 1)

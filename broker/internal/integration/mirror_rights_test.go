@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -108,7 +109,7 @@ func TestMovedDelaysKeepTheirWriter(t *testing.T) {
 	writes := func(user string, deny bool) wire.ACL {
 		return wire.ACL{Principal: user, Type: wire.ResourceTopic, Name: "orders", Op: wire.OpWrite, Deny: deny}
 	}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, logins)
 		a.create("orders", 1)
@@ -147,7 +148,7 @@ func TestDenialCoversTheMirrorOfACopy(t *testing.T) {
 	reads := func(user, topic string, deny bool) wire.ACL {
 		return wire.ACL{Principal: user, Type: wire.ResourceTopic, Name: topic, Op: wire.OpRead, Deny: deny}
 	}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, logins)
 		giveOrigin := func(topic, origin string) {

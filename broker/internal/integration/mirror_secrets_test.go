@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -29,7 +30,7 @@ func TestStoredSecretsAreEncrypted(t *testing.T) {
 	logins := func(c *broker.Config, _ *broker.Env) {
 		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
 	}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, keys)
 		restartWith := func(keys string) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
@@ -84,7 +85,7 @@ func TestMirrorSessionWithAWrongClock(t *testing.T) {
 	for _, name := range []string{"source", "standby"} {
 		for _, skew := range []time.Duration{eightDays, -eightDays} {
 			t.Run(fmt.Sprint(name, " ", skew), func(t *testing.T) {
-				testenv.Bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					network, store := wire.NewMemNet(), storage.NewMemFS(1)
 					clocks := map[string]*wrongClock{"source": {}, "standby": {}}
 					a := newSite(t, network, store, "a", 1, clocks["source"].option)

@@ -2,20 +2,20 @@ package integration
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestShareSettingsAreCopiedFromLevel4(t *testing.T) {
 	for level, want := range map[coord.Level]bool{coord.Level3: false, coord.Level4: true} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			network, store := wire.NewMemNet(), storage.NewMemFS(1)
 			a := newSite(t, network, store, "a", 1)
 			b := newSite(t, network, store, "b", 1, func(_ *broker.Config, env *broker.Env) { env.Level = level })

@@ -2,10 +2,10 @@ package integration
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -34,7 +34,7 @@ func TestResetOffsetIsCopied(t *testing.T) {
 // An earlier release could create the topic; here a restore does.
 func TestDryRunAcceptsAReservedName(t *testing.T) {
 	const name, url = "__consumer_offsets", "file:///backups"
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) { c.BackupRoot = "file:///" })
 		b := newSite(t, network, store, "b", 1)

@@ -5,6 +5,7 @@ import (
 	"path"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -120,7 +121,7 @@ func TestFailbackOfTieredTopic(t *testing.T) {
 		{name: "below the start", brokers: 1, shared: 5, stranded: 9, trim: 9},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				network, store := wire.NewMemNet(), storage.NewMemFS(1)
 				a, b := newSite(t, network, store, "a", c.brokers), newSite(t, network, store, "b", 1)
 				a.create("orders", 1)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -29,7 +30,7 @@ type site struct {
 
 // twoSites runs f with two clusters on one network. The first has the topic "orders".
 func twoSites(t *testing.T, brokers int, f func(a, b *site), source ...testcluster.Option) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", brokers, source...)
 		a.create("orders", 2)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -107,7 +108,7 @@ func TestStandbyUploadsBeyondTheCutsThatWait(t *testing.T) {
 
 func TestVerifyReadsManySmallSegmentsAtOnce(t *testing.T) {
 	testenv.Medium(t)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1)
 		const partitions, segments = 128, 4

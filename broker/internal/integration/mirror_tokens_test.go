@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -36,7 +37,7 @@ func TestMirrorLogsInWithTokens(t *testing.T) {
 	const provider, lifetime = "localhost:9000", 20 * time.Second
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	for _, kafka := range []bool{false, true} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			network, store := wire.NewMemNet(), storage.NewMemFS(1)
 			ln, _ := network.Listen(provider)
 			idp := testidp.NewFake(t, ln, provider, lifetime)
@@ -103,7 +104,7 @@ func TestRolesFollowTheSource(t *testing.T) {
 
 func TestStandbyWarnsOfOtherIssuers(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		same := func(c *broker.Config, _ *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true

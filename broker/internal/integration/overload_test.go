@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -135,7 +136,7 @@ func TestLoginStormEnds(t *testing.T) {
 	}
 	for name, logIn := range logins {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				ca, dir := testca.New(t), t.TempDir()
 				cert, key := ca.Issue(x509.Certificate{DNSNames: []string{"node1"}}).Write(dir, "broker")
 				password := testca.Write(t, dir, "password", []byte("secret"), 0o600)

@@ -2,10 +2,10 @@ package integration
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -60,7 +60,7 @@ func (s *pairSite) producers() (n int) {
 // The producers in a mirror's copy belong to its source, so a restore must make the log
 // forget them, as a promotion does.
 func TestRestoreOfAMirrorsCopy(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := &pairRun{t: t, ctx: t.Context(), features: []string{pairBackups}, net: wire.NewMemNet(), store: storage.NewMemFS(1)}
 		source := r.newSite("a")
 		r.create(source)

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -94,7 +94,7 @@ func (r *pairRun) ok(err error) {
 func testTogether(t *testing.T, features ...string) {
 	t.Run(strings.Join(features, ","), func(t *testing.T) {
 		file := testca.Write(t, t.TempDir(), "password", []byte(pairPassword), 0o600)
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			t.Cleanup(cancel)
 			r := &pairRun{t: t, ctx: ctx, features: features, net: wire.NewMemNet(), store: storage.NewMemFS(1), passwordFile: file, seen: map[string][]int{}}

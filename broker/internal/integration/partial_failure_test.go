@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -30,7 +31,7 @@ func replicaAddr(n int) string { return fmt.Sprintf("node%d:7402", n) }
 func onNode(addr string, n int) bool { return strings.HasPrefix(addr, fmt.Sprintf("node%d:", n)) }
 
 func withFirewall(t *testing.T, nodes int, test func(firewalledRig), options ...testcluster.Option) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := new(firewall)
 		c := testcluster.Start(t, nodes, append(options, f.install, func(c *broker.Config, _ *broker.Env) { c.ReplicaListen = replicaAddr(int(c.Node)) })...)
 		r := firewalledRig{clusterRig{Cluster: c, t: t}, f}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -18,7 +19,7 @@ func TestConsumerReadsInItsRack(t *testing.T) {
 	for name, fault := range map[string]func(*testcluster.Cluster, int){"killed": (*testcluster.Cluster).Kill, "cut off": (*testcluster.Cluster).Isolate} {
 		for _, partitions := range []int32{1, 32} { // without and with a fetch session
 			t.Run(fmt.Sprint(name, partitions), func(t *testing.T) {
-				testenv.Bubble(t, func(t *testing.T) { readInRack(t, partitions, fault) })
+				synctest.Test(t, func(t *testing.T) { readInRack(t, partitions, fault) })
 			})
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -23,7 +24,6 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -82,7 +82,7 @@ func (r clusterRig) expectSample(level coord.Level, rolled int) {
 
 func TestUpgradeFromLevel1(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := openSample(t, 1, nodes)
 			holder := int(r.state(1, "rolled").Leader)
 			r = connectTo(t, r.Cluster, testcluster.Addr(holder))
@@ -132,7 +132,7 @@ func (r clusterRig) expectCoordinators() {
 }
 
 func TestLevel2Sample(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := openSample(t, 2, 3)
 		r.write("rolled", 1000, 1005)
 		r.expectSample(coord.Level2, 1005)
@@ -152,7 +152,7 @@ func TestLevel6Sample(t *testing.T) { checkSample(t, coord.Level6) }
 
 // checkSample checks what the samples have from level 3 on.
 func checkSample(t *testing.T, level coord.Level) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := openSample(t, int(level), 3)
 		if level >= coord.Level4 {
 			r.expect("synced", 1000)
@@ -193,7 +193,7 @@ func checkSample(t *testing.T, level coord.Level) {
 }
 
 func TestLevel4SampleOfCuts(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := openSample(t, 4, 3)
 		for _, name := range []string{"ready", "landed"} {
 			m, err := r.client.PromoteMirror(t.Context(), name, true)
@@ -211,7 +211,7 @@ func TestLevel4SampleOfCuts(t *testing.T) {
 }
 
 func TestLevel4SampleOfAShareGroup(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := openSample(t, 4, 3)
 		offsets, err := r.client.GroupOffsets(t.Context(), "workers", "queued")
 		r.ok(err)
@@ -252,7 +252,7 @@ func TestLevel4SampleOfAShareGroup(t *testing.T) {
 }
 
 func TestLevel3SampleOfAKafkaMirror(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := openSample(t, 3, 3)
 		r.write("moved", 10, 15)
 		r.expect("moved", 15)

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -16,7 +17,6 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -102,7 +102,7 @@ func TestSecurityPeerCertificates(t *testing.T) {
 	}
 	authority, password := testca.Write(t, dir, "ca.crt", ca.PEM(), 0o644), testca.Write(t, dir, "password", []byte(canary), 0o600)
 	pairs := map[wire.NodeID]testca.Pair{1: issue(1), 2: issue(2), 3: issue(3)}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cluster := testcluster.Start(t, 3, func(c *broker.Config, _ *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth, c.PeerCA = "scram", password, true, authority
 			c.TLSCert, c.TLSKey = pairs[c.Node].Write(dir, fmt.Sprint("node", c.Node))

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -213,7 +213,7 @@ func TestHandlerThatCreatesItsTopicsMayHaveOtherDenials(t *testing.T) {
 func TestOldDeadLettersShowTheirOrigin(t *testing.T) {
 	const mixed, harmless, bare = "a.0123456789ab", "b.0123456789ab", "c.0123456789ab"
 	file, logins := testca.Write(t, t.TempDir(), "password", []byte(canary), 0o600), false
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &secured{t: t, Cluster: testcluster.Start(t, 1, func(c *broker.Config, _ *broker.Env) {
 			if logins {
 				c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", file, true
@@ -252,7 +252,7 @@ func TestOldDeadLettersShowTheirOrigin(t *testing.T) {
 
 func TestDeadLettersGainASourceUnobserved(t *testing.T) {
 	file, logins := testca.Write(t, t.TempDir(), "password", []byte(canary), 0o600), true
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &secured{t: t, Cluster: testcluster.Start(t, 1, func(c *broker.Config, _ *broker.Env) {
 			if logins {
 				c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", file, true

@@ -10,12 +10,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,7 +32,7 @@ func TestSecurityQuotaCannotLockOutSuperusers(t *testing.T) {
 }
 
 func TestSecurityAddedPartitionsAreRateLimited(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.Start(t, 1, func(c *broker.Config, _ *broker.Env) { c.CreateRate = 2 })
 		grow := func(total int32) error {
 			return c.Call(1, &wire.AlterTopicRequest{Action: wire.TopicAddPartitions, Name: "t", Partitions: total}, &wire.AlterTopicResponse{})
@@ -78,7 +78,7 @@ func TestSecurityOnEveryListener(t *testing.T) {
 	config.TLSClientCA = testca.Write(t, dir, "ca.crt", ca.PEM(), 0o644)
 	config.DataDirs, config.Reserve, config.Listen, config.TLSListen = []string{"data"}, 0, "broker:1", "broker:2"
 	config.Tenants = []broker.Tenant{{Name: "shop", Listen: "broker:3"}}
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &secured{t: t}
 		network := testcluster.Start(t, 1, func(c *broker.Config, env *broker.Env) {
 			*c = config
@@ -139,7 +139,7 @@ func TestSecurityRefusesWeakVerifiers(t *testing.T) {
 }
 
 func TestSecurityPoolsIsolateTopics(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.Start(t, 3, func(c *broker.Config, _ *broker.Env) { c.Pool = map[wire.NodeID]string{3: "hot"}[c.Node] })
 		for _, pool := range []string{"hot", "none"} {
 			req := &wire.CreateTopicRequest{Name: pool, Partitions: 3, Replication: 1, Settings: []wire.Setting{{Key: "pool", Value: pool}}}

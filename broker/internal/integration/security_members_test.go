@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -11,7 +12,6 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/testidp"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -37,7 +37,7 @@ func tokenOwner(t *testing.T) (func(*broker.Config, *broker.Env), func(context.C
 }
 
 func TestTenantOfAnOwnerFollowsTheSource(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		configure, create := tokenOwner(t)
 		a := newSite(t, network, store, "a", 1, configure)
@@ -58,7 +58,7 @@ func TestTenantOfAnOwnerFollowsTheSource(t *testing.T) {
 }
 
 func TestRestoreKeepsTheTenantOfAnOwner(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		configure, create := tokenOwner(t)
 		r := newBackupRig(t, 1, storage.NewMemFS(1), configure)
 		r.connect(client.Options{Credentials: &wire.Credentials{User: "admin", Password: "secret"}})

@@ -2,15 +2,15 @@ package integration
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 // A client whose response was lost repeats its request against changed metadata.
 func TestSecurityChangesCanBeRetried(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := testcluster.Start(t, 1)
 		verifiers, err := wire.NewVerifiers("a long password")
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -15,7 +16,6 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,7 +31,7 @@ type secured struct {
 
 func withLogins(t *testing.T, nodes int, f func(context.Context, *secured), adapt ...testcluster.Option) {
 	file := testca.Write(t, t.TempDir(), "password", []byte(canary+"\n"), 0o600)
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &secured{t: t, Cluster: testcluster.Start(t, nodes, func(c *broker.Config, env *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", file, true
 			c.Rack = fmt.Sprint(c.Node)

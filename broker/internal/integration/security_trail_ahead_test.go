@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -201,7 +202,7 @@ func TestDrainedBrokerTakesCopiesOnlyIfNoOtherDoes(t *testing.T) {
 // Node 1 of the sample has crashed with uncommitted events.
 func TestLevel5SampleOfAuditEvents(t *testing.T) {
 	f := func(lostFile bool) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := loadSample(t, 5, 3)
 			if files := auditFiles(r.Disk(1)); lostFile {
 				r.ok(r.Disk(1).Remove(files[0]))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
@@ -65,7 +66,7 @@ func (r clusterRig) wantOutage(o client.Outage, quorum bool, want client.OutageE
 }
 
 func TestRunningOnOneSite(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := inRacks(t, "aabbw")
 		r.create("t", 1, 0)
 		r.wantRackFindings("rack_records")
@@ -117,7 +118,7 @@ func TestRunningOnOneSite(t *testing.T) {
 }
 
 func TestLopsidedRacksAreReported(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := inRacks(t, "aab")
 		r.create("t", 1, 3)
 		r.wantRackFindings("rack_quorum", "rack_records")
@@ -132,7 +133,7 @@ func TestLopsidedRacksAreReported(t *testing.T) {
 func TestRaisingMinRacksWaitsForTheLeaders(t *testing.T) {
 	for name, action := range map[string]wire.AlterTopicRequest{"default": {Action: wire.TopicSetDefaults}, "topic": {Name: "t"}} {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := inRacks(t, "abc")
 				r.create("t", 3, 3)
 				controller := int(r.Broker(1).Quorum().Leader.ID)
@@ -153,7 +154,7 @@ func TestClusterFileConfirmsMinRacks(t *testing.T) {
 	testenv.Medium(t)
 	for _, section := range []string{"defaults", "topic t"} {
 		t.Run(section, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := inRacks(t, "abcab")
 				_, err := r.client.CreateTopic(t.Context(), client.TopicSpec{Name: "t", Partitions: 1, Placement: [][]wire.NodeID{{3, 4}}})
 				r.ok(err)

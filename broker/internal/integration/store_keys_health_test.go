@@ -6,19 +6,19 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/job/storekeys"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
 // The tests of package backup cover keys that objects need.
 func TestUnusedKeyIsForgotten(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var keyless, outage atomic.Bool
 		store := storage.NewMemFS(1)
 		store.BeforeOp(func(storage.Op) error {

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -24,7 +24,7 @@ func (r clusterRig) wantError(err error, want string) {
 func TestCloneEvictsNoBroker(t *testing.T) {
 	f := func(name string, brokers int) {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				original := wire.NodeID(brokers)
 				var clone *storage.MemFS
 				c := testcluster.New(t, brokers+1, func(c *broker.Config, env *broker.Env) {

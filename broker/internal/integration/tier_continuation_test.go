@@ -6,12 +6,12 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -103,7 +103,7 @@ func (r *continuationRig) wantCommitted(want ...string) {
 }
 
 func TestContinuationShowsNoPartOfATransaction(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newContinuationRig(t)
 		r.transact("whole", 2)
 		r.transact("cut", 6)
@@ -114,7 +114,7 @@ func TestContinuationShowsNoPartOfATransaction(t *testing.T) {
 }
 
 func TestContinuationRecognizesRetries(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newContinuationRig(t)
 		var session wire.InitProducerResponse
 		r.ok(r.Call(1, &wire.InitProducerRequest{}, &session))

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,7 +29,7 @@ func (l spanLog) StartHandler(ctx context.Context, parent client.TraceContext, d
 }
 
 func TestTracerFromProducerToHandler(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		must := func(_ any, err error) {
 			t.Helper()
 			if err != nil {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -42,7 +41,7 @@ type fake struct {
 // bubble runs f under a fake clock, and fails if a goroutine remains.
 func bubble(t *testing.T, partitions map[string]int, f func(*testing.T, *fake)) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		network := wire.NewMemNet()
 		b := &fake{net: network, dialer: network, ids: map[string]wire.TopicID{}, sizes: partitions, leader: 1, logs: map[wire.PartitionID][]wire.Batch{}}
 		for name := range partitions {

@@ -4,9 +4,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // Whether the handler first uses its context before or after the end must make no difference.
@@ -15,7 +14,7 @@ func TestCallContextEndsLikeAStandardOne(t *testing.T) {
 	f := func(end func(*callContext, context.CancelCauseFunc), wantErr, wantCause error, wantInterrupted bool) {
 		t.Helper()
 		for _, usedBefore := range []bool{false, true} {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				parent, stop := context.WithCancelCause(context.WithValue(t.Context(), errStopped, "value"))
 				defer stop(nil)
 				c := &callContext{parent: parent, deadline: time.Now().Add(time.Second), record: new(Record)}

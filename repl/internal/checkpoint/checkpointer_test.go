@@ -6,13 +6,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/flush"
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/repl/internal/sched"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -333,7 +333,7 @@ func TestTrimmedLogGoesFirst(t *testing.T) {
 }
 
 func TestFailedProbeDuringAMergeFailsDirectory(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := logtest.New(t)
 		c := New(Config{Runtime: sched.NewRuntime(mem.NewClock(), f.Runtime.Log), Disk: f.Disk, PointEvery: time.Second})
 		slowMerge := func() { time.Sleep(1500 * time.Millisecond) }

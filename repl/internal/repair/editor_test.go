@@ -9,7 +9,6 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/disk"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 )
 
@@ -56,7 +55,7 @@ func TestEditWaitsForOtherWork(t *testing.T) {
 
 // A recovery point from before a truncation must not overwrite the one that the truncation saves.
 func TestEditWaitsForASaveOfRecoveryPoints(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, resume, edited := newReplica(t), make(chan struct{}), false
 		r.FS.BeforeOp(func(op storage.Op) error {
 			if strings.Contains(op.Name, "recovery-points") {

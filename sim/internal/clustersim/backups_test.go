@@ -5,6 +5,7 @@ import (
 	"os"
 	"strconv"
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -21,7 +22,7 @@ func TestBackups(t *testing.T) {
 			}
 			if seed%16 == 1 {
 				// The bubble fails if a killed broker leaves a coroutine.
-				testenv.Bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					if got := runBackups(seed, nil).Hash; got != r.Hash {
 						t.Errorf("hash of the second run: got %x, want %x", got, r.Hash)
 					}

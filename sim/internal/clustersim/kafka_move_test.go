@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/sim/testenv"
 )
@@ -21,7 +22,7 @@ func TestKafkaMove(t *testing.T) {
 			}
 			if seed%16 == 0 && !testing.Short() {
 				// The bubble fails if a coroutine is left, which would keep the whole run in memory.
-				testenv.Bubble(t, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
 					if runKafkaMove(seed, nil).Hash != r.Hash {
 						t.Error("the seed gives two different runs")
 					}

@@ -5,9 +5,8 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 type pipeDialer struct{ net.Conn }
@@ -17,7 +16,7 @@ func (d pipeDialer) DialContext(context.Context, string, string) (net.Conn, erro
 }
 
 func TestOnlyOtherRacksAreDelayed(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := func(ip string, want time.Duration) {
 			t.Helper()
 			near, far := net.Pipe()

@@ -3,6 +3,7 @@ package torture
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -14,7 +15,7 @@ import (
 func TestGroupWorkloads(t *testing.T) {
 	testenv.Medium(t)
 	for _, newWorkload := range []func(*client.Client, uint64) workload{newGroupReaders, newHandlers} {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			brokers := testcluster.Start(t, 1)
 			c, err := client.New(client.Options{Servers: brokers.Addrs(), Dialer: brokers.Net})
 			if err != nil {

@@ -6,12 +6,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // wantFinding runs a workload briefly against a correct broker in memory. It then
@@ -19,7 +19,7 @@ import (
 // exposed them, and expects verify to report the finding, or nothing if that is empty.
 func wantFinding(t *testing.T, newWorkload func(*client.Client, uint64) workload, topic, finding string, plant func(workload) [][]byte) {
 	t.Helper()
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		must := func(err error) {
 			t.Helper()
 			if err != nil {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/sim/internal/faultfs"
@@ -136,7 +137,7 @@ func TestTortureFills(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			x.p = &process{&launch.Process{Exited: make(chan struct{})}}
 			if err := x.awaitFull(t.Context(), int64(len(before))); (err == nil) != want {
 				t.Errorf("met %v, %q, then %q: %v", met, before, after, err)

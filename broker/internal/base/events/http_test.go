@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // TestServeEvents asks for events in every way.
@@ -63,7 +62,7 @@ func (c *slowClient) Write(p []byte) (int, error) {
 // TestStalledFollower has a client take nothing while much happens: nobody
 // waits for it, another one misses nothing, and it is told what it missed.
 func TestStalledFollower(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := new(Buffer)
 		ctx, leave := context.WithCancel(t.Context())
 		follow := func(header, value string) *slowClient {
@@ -109,7 +108,7 @@ func TestStalledFollower(t *testing.T) {
 
 // TestFollowers bounds those who follow; who only asks is served still.
 func TestFollowers(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := new(Buffer)
 		ctx, leave := context.WithCancel(t.Context())
 		ask := func(query string) *slowClient {

@@ -10,9 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 const fakeURL = "http://127.0.0.1:1"
@@ -106,7 +105,7 @@ func (f *fakeAWS) expectKey(after time.Duration, want string) {
 
 func TestTemporaryCredentialsAreRefreshed(t *testing.T) {
 	check := func(mode, config string, env ...string) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			f := newFakeAWS(t, mode, env...)
 			f.write("config", config)
 			var all sync.WaitGroup

@@ -11,13 +11,14 @@ import (
 	"net/http"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestOnlyAStalledTransferTimesOut(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		body := make([]byte, 200*testenv.SlowBytesPerSecond)
 		near, far := net.Pipe()
 		go func() { // it stalls before its last byte
@@ -44,7 +45,7 @@ func TestOnlyAStalledTransferTimesOut(t *testing.T) {
 
 func TestListingsMayTakeLongerThanDownloads(t *testing.T) {
 	f := func(delay time.Duration, wantListing bool) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			store, err := Open(Config{URL: "s3://bucket", Endpoint: "http://store.test", Getenv: environment("AWS_ACCESS_KEY_ID", "a", "AWS_SECRET_ACCESS_KEY", "b")})
 			noError(t, err)
 			for _, client := range []*http.Client{s3Of(store).client, s3Of(store).listings} {

@@ -6,9 +6,8 @@ import (
 	"os"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 // download has 128 workers on each of nine brokers make requests, and returns how long that took.
@@ -30,7 +29,7 @@ func download(t *testing.T, each int, serve func() error) time.Duration {
 }
 
 func TestWindowFitsASmallStore(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const cost = 20 * time.Millisecond
 		busy, longest := make(chan struct{}, 1), time.Duration(0)
 		took := download(t, 5, func() error {
@@ -49,7 +48,7 @@ func TestWindowFitsASmallStore(t *testing.T) {
 
 func TestWindowOpensForADistantOrAbsentStore(t *testing.T) {
 	f := func(each int, latency time.Duration, result error, wantRounds time.Duration) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			took := download(t, each, func() error {
 				time.Sleep(latency)
 				return result

@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -67,7 +66,7 @@ func TestWatchdogPatience(t *testing.T) {
 
 // TestDoor asks whether somebody accepts.
 func TestListenerProbe(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ln, err := wire.NewMemNet().Listen("broker:1")
 		if err != nil {
 			t.Fatal(err)

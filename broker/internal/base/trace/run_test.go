@@ -10,10 +10,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 type collector func(*http.Request) (*http.Response, error)
@@ -27,7 +27,7 @@ func TestExportFollowsOTLP(t *testing.T) {
 	}
 	// f exports four traces of two spans each. want counts the exported, rejected and dropped.
 	f := func(want string, minTime time.Duration, replies ...reply) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			e := NewExporter(Config{Endpoint: "http://127.0.0.1:1", Now: func() mem.Now { return mem.Now{} }, Log: slog.New(slog.DiscardHandler)})
 			var mu sync.Mutex
 			var bodies []string

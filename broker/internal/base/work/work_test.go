@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 func newSet(now *mem.Now) *Set {
@@ -44,7 +43,7 @@ func TestEverySurvivesPanics(t *testing.T) {
 }
 
 func TestWakeDuringRun(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newSet(new(mem.Now))
 		go s.Run(t.Context())
 		var runs atomic.Int32

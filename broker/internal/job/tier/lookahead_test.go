@@ -52,7 +52,7 @@ type searcher struct {
 }
 
 func (r *treeRig) fromAfar(cacheBytes int64, f func(searcher)) {
-	testenv.Bubble(r.t, func(t *testing.T) {
+	synctest.Test(r.t, func(t *testing.T) {
 		began, c := time.Now(), r.Config
 		c.Now = func() mem.Now { return mem.Now{Mono: time.Since(began)} }
 		c.Work = work.NewSet(c.Now, slog.New(slog.NewTextHandler(failingWriter{t}, nil)))

@@ -3,6 +3,7 @@ package actions
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
@@ -11,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -68,7 +68,7 @@ func TestRefusalAfterAnEffect(t *testing.T) {
 		}}, nil
 	}}
 	f := func(indefinite bool, earlier ...error) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			n := &scriptedNode{append(earlier, wire.CodeDenied)}
 			s := New(relay.Relay{Node: n, Peers: n}, nil, nil)
 			defer s.Close()
@@ -86,7 +86,7 @@ func TestRefusalAfterAnEffect(t *testing.T) {
 
 func TestDrain(t *testing.T) {
 	f := func(takes, want time.Duration) {
-		testenv.Bubble(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s, began := New(relay.Relay{}, nil, nil), time.Now()
 			if err := s.begin(); err != nil {
 				t.Fatal(err)
@@ -103,7 +103,7 @@ func TestDrain(t *testing.T) {
 }
 
 func TestIdleProducersAreBounded(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var pool producerPool
 		f := func(add, want int) {
 			t.Helper()

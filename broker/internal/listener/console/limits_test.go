@@ -61,7 +61,7 @@ func TestProbesAlwaysRespond(t *testing.T) {
 	crowds := map[string]string{"silent": "", "idle": "GET /healthz", "unread pages": "GET /large", "unread metrics": "GET /metrics"}
 	for name, request := range crowds {
 		t.Run(name, func(t *testing.T) {
-			testenv.Bubble(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				connect := startServer(t)
 				inProgress := connect()
 				send(inProgress, "GET /large", "")
@@ -83,7 +83,7 @@ func TestProbesAlwaysRespond(t *testing.T) {
 }
 
 func TestSlowLinkCompletesARequest(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c := testenv.SlowConn{Conn: startServer(t)()}
 		send(c, "POST /large", largeBody)
 		wantBody(t, c, largeBody)

@@ -6,12 +6,10 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestSlotsBoundRunningAndWaitingRequests(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s, began := NewSlots(2, "searches"), time.Now()
 		results := make(chan error, 2*maxDataRequests)
 		want := func(admitted, refused int, after time.Duration) {

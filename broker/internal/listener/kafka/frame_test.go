@@ -10,11 +10,10 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/sim/testenv"
 )
 
 func TestFrameMemoryFollowsReceivedBytes(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		client, socket := net.Pipe()
 		c := NewServer(Config{Memory: mem.NewBudget(1 << 30)}).newConn(new(Listener), socket, new(auth.Conn)).in
 		data := make([]byte, 3<<20+1)

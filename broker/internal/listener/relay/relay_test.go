@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -37,7 +37,7 @@ func (n *fakeNode) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, d
 }
 
 func TestDialer(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, who := &fakeNode{resp: &wire.InitProducerResponse{Producer: 7}}, &admission.Caller{Principal: "alice", Addr: "192.0.2.1:5"}
 		f := func(to wire.NodeID, want error, sent int) {
 			t.Helper()
@@ -94,7 +94,7 @@ func TestParseRefusesDamage(t *testing.T) {
 
 // A broker of the release before level 4 refuses a version that it does not know.
 func TestVersionsBelowLevel4(t *testing.T) {
-	testenv.Bubble(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, who := &fakeNode{resp: new(wire.FetchResponse)}, new(admission.Caller)
 		c, err := wire.Dial(t.Context(), Relay{n, n}.Dialer(who), Addr(1), wire.DialOptions{})
 		if err != nil {
