@@ -3,8 +3,8 @@ package protobuf
 import (
 	"cmp"
 	"encoding/base64"
-	"encoding/json/jsontext"
 	"encoding/binary"
+	"encoding/json/jsontext"
 	"fmt"
 	"io"
 	"iter"
