@@ -115,9 +115,9 @@ func (s *intakes) start() {
 }
 
 // patience returns for how long due records wait for the next progress of an intake that is behind. After a
-// start, the tombstones may be hours older than the due times, and the source's leader may still be loading.
+// start, the tombstones may be hours older than the due times, and the source's leader may still be starting.
 func (s *intakes) patience(in *intake) time.Duration {
-	if leader, _ := s.m.c.config.Leader(in.Source); in.resuming && leader != wire.NoNode {
+	if in.resuming {
 		return urgentWithin
 	}
 	return maxIntakeSilence

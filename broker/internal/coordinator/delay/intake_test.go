@@ -112,21 +112,23 @@ func TestTombstones(t *testing.T) {
 }
 
 func TestOverdueRecordsAwaitTheTombstonesAfterAStart(t *testing.T) {
-	f := func(unlisted bool, silence time.Duration) {
+	f := func(unlisted bool, leader wire.NodeID, silence time.Duration) {
 		t.Helper()
 		r := newRig(t)
 		r.produce(timeout("a", "cancelled", 1000), timeout("b", "due", 1000))
 		r.takeAll()
 		r.produce(tombstone("a"))
 		r.topic.unlisted, r.step = unlisted, time.Hour
+		r.c.config.Leader = func(wire.PartitionID) (wire.NodeID, bool) { return leader, true }
 		r.Elect()
 		r.wantAfter(silence, 0)
-		r.topic.unlisted = false
+		r.topic.unlisted, leader = false, 1
 		r.takeAll()
 		r.wantAfter(time.Second, 0, "due")
 	}
-	f(true, 100*time.Millisecond) // as after a restore
-	f(false, 5*time.Second)       // the source's leader is still loading
+	f(true, 1, 100*time.Millisecond)     // as after a restore
+	f(false, 1, 5*time.Second)           // the source's leader is still loading
+	f(false, wire.NoNode, 5*time.Second) // its only replica starts a little later
 }
 
 func TestTombstoneIsUndeliverableBeforeTheUpgrade(t *testing.T) {
