@@ -119,6 +119,7 @@ func serveIn(ctx context.Context, c Config, env Env, out io.Writer, reread func(
 		return err
 	}
 	web := console.NewServer(log)
+	web.MaxFiles = descriptorLimit()
 	var running atomic.Pointer[Broker]
 	serveHTTP := web.Start
 	if c.HTTPTLS {

@@ -16,7 +16,7 @@ import (
 type FileLimit int
 
 // otherFiles allows for listeners, the console, peer connections and the Go runtime.
-const otherFiles = 128
+const otherFiles = 384
 
 // maxReplicas returns how many replicas the node may host; 0: any number.
 func (l FileLimit) maxReplicas() int { return int(l / 2) }

@@ -183,7 +183,7 @@ func (s *Service) Routes() (routes []console.Route) {
 	return routes
 }
 
-// serveInTurn waits for a slot first. A caller that goes away meanwhile has no effect.
+// serveInTurn waits for a slot first. The action may run although its caller has gone away meanwhile.
 func (s *Service) serveInTurn(r *request, a action) (result, error) {
 	slots := s.changes
 	if console.CarriesData(http.MethodPost, a.path) {

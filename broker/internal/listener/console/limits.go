@@ -12,18 +12,26 @@ import (
 )
 
 const (
-	// MaxConnections bounds the HTTP connections, so that they cannot take the file
-	// descriptors that clients need.
-	MaxConnections = maxDataRequests + maxRequests + 32
 	// maxDataRequests bounds the requests of dataRoutes that are in progress.
 	maxDataRequests = 256
 	// maxRequests bounds all others, apart from probes and metrics.
 	maxRequests = 64
+	// spareConnections may be open beside those of both.
+	spareConnections = 32
 
 	// A request or a response must move progressBytes in every progressTimeout.
 	progressBytes   = 64 << 10
 	progressTimeout = 30 * time.Second
 )
+
+// dataLimit lowers maxDataRequests for a process with few descriptors, so that HTTP connections
+// cannot take those that the logs need.
+func dataLimit(maxFiles int) int {
+	if maxFiles == 0 {
+		return maxDataRequests
+	}
+	return min(max(maxFiles/16, 1), maxDataRequests)
+}
 
 // dataRoutes are those that applications call for each record. They and the
 // administration are limited separately, so that neither crowds out the other.
@@ -35,6 +43,8 @@ func CarriesData(method, path string) bool { return slices.Contains(dataRoutes, 
 // connections keeps space for probes and metrics. A connection is safe only while it serves
 // a limited request; a new one replaces the least recently used of the others.
 type connections struct {
+	maxData int // see dataLimit
+
 	mu        sync.Mutex
 	data      int        // requests in progress
 	others    int        // likewise
@@ -46,7 +56,7 @@ type connKey struct{}
 func (cs *connections) accept(ctx context.Context, c net.Conn) context.Context {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.data+cs.others+len(cs.evictable) >= MaxConnections {
+	if cs.data+cs.others+len(cs.evictable) >= cs.maxData+maxRequests+spareConnections {
 		oldest := cs.evictable[0]
 		cs.remove(oldest)
 		if secure, ok := oldest.(*tls.Conn); ok {
@@ -92,14 +102,14 @@ func (cs *connections) end(c net.Conn, busy *int) {
 	cs.evictable = append(cs.evictable, c)
 }
 
-// limit applies maxDataRequests, maxRequests and progressTimeout to the requests of next.
+// limit applies maxData, maxRequests and progressTimeout to the requests of next.
 func (cs *connections) limit(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if path := r.URL.Path; path != "/healthz" && path != "/readyz" && path != "/metrics" {
 			c := r.Context().Value(connKey{}).(net.Conn)
 			busy, limit := &cs.others, maxRequests
 			if CarriesData(r.Method, path) {
-				busy, limit = &cs.data, maxDataRequests
+				busy, limit = &cs.data, cs.maxData
 			}
 			if !cs.tryBegin(c, busy, limit) {
 				w.Header().Set("Retry-After", "1")

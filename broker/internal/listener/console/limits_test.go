@@ -65,7 +65,7 @@ func TestProbesAlwaysRespond(t *testing.T) {
 				connect := startServer(t)
 				inProgress := connect()
 				send(inProgress, "GET /large", "")
-				for range MaxConnections + 10 {
+				for range maxDataRequests + maxRequests + spareConnections + 10 {
 					synctest.Wait()
 					if c := connect(); request != "" {
 						send(c, request, "")
@@ -79,6 +79,19 @@ func TestProbesAlwaysRespond(t *testing.T) {
 				wantBody(t, inProgress, largeBody)
 			})
 		})
+	}
+}
+
+func TestConnectionsFitTheDescriptorsThatClientsLeave(t *testing.T) {
+	for _, maxFiles := range []int{512, 1024, 4096, 1 << 20} {
+		cs := &connections{maxData: dataLimit(maxFiles)}
+		for range 1000 {
+			c, _ := net.Pipe()
+			cs.accept(t.Context(), c)
+		}
+		if open := len(cs.evictable); open > maxFiles/4 || cs.maxData < 32 {
+			t.Errorf("of %d descriptors, HTTP takes %d, and %d for data", maxFiles, open, cs.maxData)
+		}
 	}
 }
 

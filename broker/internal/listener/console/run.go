@@ -11,7 +11,7 @@ import (
 
 // Start serves ln until stop is called. A failure is logged and leaves the broker running.
 func (s *Server) Start(ln net.Listener) (stop func()) {
-	conns := new(connections)
+	conns := &connections{maxData: dataLimit(s.MaxFiles)}
 	server := &http.Server{
 		Handler:           conns.limit(s),
 		ReadHeaderTimeout: 5 * time.Second,

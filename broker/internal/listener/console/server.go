@@ -19,6 +19,9 @@ import (
 // A Server answers HTTP requests. Until Attach, it serves only the health
 // endpoints and the static files.
 type Server struct {
+	// MaxFiles is the process's limit of descriptors; 0: none. Set it before Start.
+	MaxFiles int
+
 	log    *slog.Logger
 	broker atomic.Pointer[Broker]
 	mux    *http.ServeMux
