@@ -60,7 +60,7 @@ func (b *Broker) reportAccept(err error) {
 func (b *Broker) nativeService() (service, error) {
 	b.reporter = &monitor.Reporter{
 		Node: b.node, Data: b.data, Server: b.server, Events: &b.events.Buffer,
-		Queue:     b.work.NewDetachedQueue("the console's overview", 1, console.MaxConnections), // it queries the disks
+		Queue:     b.work.NewDetachedQueue("the console's overview", 1, console.MaxConnections(b.env.MaxFiles)), // it queries the disks
 		ScrubRate: func() int64 { return b.live.current.Load().ScrubRate },
 		Requests:  func() int64 { return b.native.Requests() },
 	}

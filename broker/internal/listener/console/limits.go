@@ -24,6 +24,9 @@ const (
 	progressTimeout = 30 * time.Second
 )
 
+// MaxConnections returns the most HTTP connections of a process that may open maxFiles.
+func MaxConnections(maxFiles int) int { return dataLimit(maxFiles) + maxRequests + spareConnections }
+
 // dataLimit lowers maxDataRequests for a process with few descriptors, so that HTTP connections
 // cannot take those that the logs need.
 func dataLimit(maxFiles int) int {

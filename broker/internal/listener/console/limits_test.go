@@ -65,7 +65,7 @@ func TestProbesAlwaysRespond(t *testing.T) {
 				connect := startServer(t)
 				inProgress := connect()
 				send(inProgress, "GET /large", "")
-				for range maxDataRequests + maxRequests + spareConnections + 10 {
+				for range MaxConnections(0) + 10 {
 					synctest.Wait()
 					if c := connect(); request != "" {
 						send(c, request, "")
