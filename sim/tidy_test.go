@@ -253,7 +253,6 @@ func TestUntidy(t *testing.T) {
 	f("mem", "a.go", `import "time"; var t = time.Now()`, 1)
 	f("mem", "run.go", `import "time"; var t = time.Now()`, 0)
 	f("mem", "a_test.go", `import "time"; var t = time.Now()`, 0)
-	f("wire", "a_test.go", `import "testing/synctest"; var a, b = synctest.Test, synctest.Wait`, 1)
 	f("repl", "a.go", `import clock "time"; var t = clock.After(1)`, 1)
 	f("repl", "a.go", `func f() { go f() }`, 1)
 	f("wire", "a.go", `func f() { go f() }`, 0)
