@@ -268,7 +268,9 @@ func (m *move) compareWithClient() {
 func (m *move) goBack() {
 	const converter = "org.apache.kafka.connect.storage.StringConverter" // the connector must override it
 	k, worker := m.source, "http://"+m.freeAddresses(1)[0]
-	m.background(exec.Command("java", m.java("org.apache.kafka.connect.cli.ConnectStandalone", m.file("bootstrap.servers="+k.bootstrap, "listeners="+worker,
+	jars := m.TempDir()
+	m.run("", "mvn", "-B", "-q", "-f", "testdata/mirrormaker/pom.xml", "dependency:copy-dependencies", "-DoutputDirectory="+jars)
+	m.background(exec.Command("java", javaWith(jars+"/*", "org.apache.kafka.connect.cli.ConnectStandalone", m.file("bootstrap.servers="+k.bootstrap, "listeners="+worker,
 		"plugin.discovery=service_load", "offset.storage.file.filename="+m.TempDir()+"/offsets", "key.converter="+converter, "value.converter="+converter))...))
 	call := func(method, path, body string) {
 		m.eventually(method+" "+path, func() bool {

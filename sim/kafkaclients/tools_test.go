@@ -71,7 +71,11 @@ func (c *cluster) jars() string {
 
 // java returns the arguments that run a class or source file with Kafka's jars.
 func (c *cluster) java(main string, args ...string) []string {
-	return append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", c.jars(), main}, args...)
+	return javaWith(c.jars(), main, args...)
+}
+
+func javaWith(classPath, main string, args ...string) []string {
+	return append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classPath, main}, args...)
 }
 
 func (c *cluster) toolArgs(class, args string) []string {
