@@ -248,13 +248,13 @@ func TestServeHTTP(t *testing.T) {
 		return c
 	}
 	oldest := connect()
-	for range console.MaxConnections {
+	for range console.MaxConnections(descriptorLimit()) {
 		if code, body, err := get(connect()); code != 200 || body != "ok\n" || err != nil {
 			t.Fatalf("%d %q, %v", code, body, err)
 		}
 	}
 	if code, _, err := get(oldest); err == nil {
-		t.Fatalf("the oldest of %d connections was answered with %d", console.MaxConnections+1, code)
+		t.Fatalf("the oldest of %d connections was answered with %d", console.MaxConnections(descriptorLimit())+1, code)
 	}
 	if err := stop(); err != nil {
 		t.Fatal(err)
