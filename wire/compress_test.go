@@ -170,6 +170,7 @@ func TestBombs(t *testing.T) {
 		t.Fatal(err)
 	}
 	sized := e.EncodeAll(zeros, nil)
+	//lint:ignore SA1019 the test needs a block that only S2 reads
 	snappy, s2only := s2.EncodeSnappy(nil, zeros), s2.Encode(nil, zeros) // the latter is a few bytes
 
 	for _, claim := range []int{0, 7, 1000, 1 << 20, DefaultMaxRecords} {
@@ -262,6 +263,7 @@ func TestZstdFrames(t *testing.T) {
 // read it.
 func TestSnappyWithoutS2(t *testing.T) {
 	src := bytes.Repeat([]byte("0123456789abcdefghij"), 5000)
+	//lint:ignore SA1019 the test needs a block that only S2 reads
 	s2only := s2.EncodeBest(nil, src)
 	if got, err := s2.Decode(nil, s2only); err != nil || !bytes.Equal(got, src) {
 		t.Fatal(err)
