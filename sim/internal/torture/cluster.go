@@ -45,6 +45,27 @@ func (t *torture) faults() []*fault {
 	return singleFaults
 }
 
+// found starts the new cluster. With an older release, that founds it, since founders must
+// support the same level. Then all brokers but node 2 are upgraded.
+func (t *torture) found(ctx context.Context) error {
+	for _, n := range t.nodes {
+		n.program = t.older
+	}
+	if err := t.startAll(ctx); err != nil || t.older == "" {
+		return err
+	}
+	for i, n := range t.nodes {
+		if i == 1 {
+			continue
+		}
+		n.program = ""
+		if err := n.stop(); err != nil {
+			return err
+		}
+	}
+	return t.startAll(ctx)
+}
+
 // startAll starts the stopped brokers and waits until the cluster is healthy.
 func (t *torture) startAll(ctx context.Context) error {
 	if err := startNodes(ctx, t.nodes); err != nil || !t.clustered() {

@@ -193,16 +193,13 @@ func (t *torture) run(ctx context.Context) (err error) {
 		return err
 	}
 	t.assignRacks()
-	if t.older != "" {
-		t.nodes[1].program = t.older
-	}
 	t.node, t.clients = t.nodes[0], &faultDialer{Dialer: new(net.Dialer)}
 	defer killAll(t.nodes)
 	if t.admin, err = dial(addrs(t.nodes)...); err != nil {
 		return err
 	}
 	defer t.admin.Close()
-	if err := t.startAll(ctx); err != nil {
+	if err := t.found(ctx); err != nil {
 		return err
 	}
 	if err := t.setMinRacks(ctx, 2); err != nil {
