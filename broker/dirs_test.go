@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"strings"
 	"syscall"
@@ -241,7 +242,7 @@ func TestFailedDirectory(t *testing.T) {
 			return r.b.Image().TopicByID(id).Partitions[p].Dir == bad.ID()
 		}
 		fail(r.fs)
-		acked := 0
+		acked, ends := 0, map[wire.PartitionID]wire.Offset{}
 		for range 3 {
 			for _, id := range []wire.TopicID{id, sync} {
 				for p := range int32(4) {
@@ -251,6 +252,7 @@ func TestFailedDirectory(t *testing.T) {
 					}
 					if in(id, p) && res.Code == wire.CodeOK {
 						acked++ // async: by the write alone, before the flush fails
+						ends[wire.PartitionID{Topic: id, Partition: p}] = res.Base + 1
 					}
 				}
 			}
@@ -276,8 +278,18 @@ func TestFailedDirectory(t *testing.T) {
 					t.Fatalf("%s: behind what is durable: %+v", how, next)
 				}
 				var at wire.ListOffsetsResponse
-				if err := r.ask(&wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: id, Partition: p, Kind: wire.Latest, Epoch: wire.NoEpoch}}}, &at); err != nil || at.Results[0].Offset != res.Next {
-					t.Fatalf("%s: the latest offset that can be read is %+v", how, at)
+				query := func(kind wire.OffsetKind) wire.OffsetQuery {
+					return wire.OffsetQuery{Topic: id, Partition: p, Kind: kind, Time: math.MaxInt64, Epoch: wire.NoEpoch}
+				}
+				err := r.ask(&wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{query(wire.Latest), query(wire.AtAppendTime), query(wire.Greatest)}}, &at)
+				end := max(res.Next, ends[wire.PartitionID{Topic: id, Partition: p}])
+				if err != nil || at.Results[0].Offset != end {
+					t.Fatalf("%s: the latest offset is %+v, want %d: %v", how, at, end, err)
+				}
+				for _, search := range at.Results[1:] {
+					if refused := search.Code == wire.CodeOffline; refused != (end > res.Next) {
+						t.Fatalf("%s: with %d of %d records readable, a search returns %+v", how, res.Next, end, search)
+					}
 				}
 			}
 		}

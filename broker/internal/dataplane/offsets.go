@@ -88,7 +88,10 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 	case wire.Earliest:
 		r.Offset = v.Start
 	case wire.Latest:
-		r.Offset = bound
+		r.Offset = v.Committed // on a failed disk, a reader gets the error before it reaches that
+		if readCommitted {
+			r.Offset = min(v.Committed, v.Stable)
+		}
 	case wire.PastFork:
 		err = d.findPastFork(id, v, wire.Offset(q.Time), bound, r)
 	case wire.Greatest:
@@ -97,6 +100,9 @@ func (d *Plane) findOffset(who *admission.Caller, q wire.OffsetQuery, readCommit
 		r.Offset, r.Time, err = d.findTime(id, v, storage.EventTime, q.Time, bound)
 	case wire.AtAppendTime:
 		r.Offset, r.Time, err = d.findTime(id, v, storage.AppendTime, q.Time, bound)
+	}
+	if err == nil && v.Bound() < v.Committed && (r.Offset < 0 || q.Kind == wire.Greatest) {
+		return v.Err // the result may lie among the records that a failed disk does not serve
 	}
 	if errors.Is(err, wire.CodeOutOfRange) && d.tiered(id.Topic) {
 		return wire.CodeOffsetNotAvailable // the segment has just moved to the store
