@@ -63,6 +63,7 @@ func TestRareSeeds(t *testing.T) {
 		"reader ahead of a deposed leader":        418238,
 		"power loss behind a refilled standby":    1798983540,
 		"audit trail read just after restarts":    17990757637,
+		"disk lost after its only audit copy":     17993740652321,
 	} {
 		if r := Run(seed, nil); r.Violation != "" {
 			t.Errorf("%s, seed %d: %s", state, seed, r.Violation)

@@ -17,8 +17,9 @@ type injector struct {
 	wrongClock   *node
 	greatestSkew int64 // of wrongClock so far, in either direction
 	// damaged is the broker that has lost data and is not yet back in every ISR.
-	damaged *node
-	ended   bool // the scheduled faults strike no more
+	damaged  *node
+	uncopied uncopiedAudits
+	ended    bool // the scheduled faults strike no more
 	// rotten is the broker with a corrupted segment. Nothing tells when it has
 	// found that, so no other broker loses data afterwards.
 	rotten *node
@@ -144,7 +145,11 @@ func (inj *injector) mayDamage(n *node) bool {
 	if d := inj.damaged; inj.c.blackouts || d != nil && d != n && (d.diskFaulty || d == inj.rotten || inj.c.unhealthy() != "") {
 		return false
 	}
+	if inj.uncopied.includes(n) {
+		return false
+	}
 	inj.damaged = n
+	inj.uncopied.noteLoss(n)
 	return true
 }
 
