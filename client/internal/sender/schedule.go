@@ -1,6 +1,9 @@
 package sender
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // holdBack is how long a small request waits for the response to the previous one. Under
 // load responses come much sooner; this bounds the delay that a late one causes.
@@ -49,6 +52,17 @@ func (l *link) heldBack(now time.Duration) time.Duration {
 	return max(l.inFlight[0].sent+holdBack-now, 0)
 }
 
+// holdsOpenBatch reports whether a batch that is not full has waited for holdBack, and may be sent.
+func (l *link) holdsOpenBatch(now time.Duration) bool {
+	return slices.ContainsFunc(l.queues, func(q *queue) bool {
+		if q.link != l {
+			return false
+		}
+		b, _ := q.due(now, holdBack)
+		return b != nil && b.state == filling
+	})
+}
+
 // nextRequest puts the link's due batches in flight. If there are none, it returns the
 // time until some may be due, or 0 if that depends on an event.
 func (s *Sender) nextRequest(l *link) (req *request, wait time.Duration) {
@@ -63,6 +77,8 @@ func (s *Sender) nextRequest(l *link) (req *request, wait time.Duration) {
 	switch {
 	case s.flushing > 0:
 		linger = 0
+	case linger == 0 && len(l.inFlight) > 0 && l.holdsOpenBatch(now):
+		// The younger ones go along. Each by itself would use up the requests of a slow round trip.
 	case len(l.inFlight) > 0 || l.readyBytes > 0 && !l.burst:
 		linger = max(linger, holdBack)
 	}

@@ -2,6 +2,7 @@ package sender
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -78,6 +79,35 @@ func TestHoldBack(t *testing.T) {
 	f(o, 0, 0, 3, false, holdBack)
 	f(o, 0, 0, 5, false, 0) // half of what a partition may have in flight
 	f(o, 0, 1, 1, true, 0)
+}
+
+// Each partition's batch in a request of its own would use up the requests in flight.
+func TestOpenBatchesShareAHeldRequest(t *testing.T) {
+	const parts, records, roundTrip = 12, 120, 9 * time.Millisecond
+	bubble(t, map[string]int{"t": parts}, func(t *testing.T, b *fake) {
+		s := b.sender(t, Config{})
+		warm(t, s)
+		var delayed sync.Map
+		b.intercept(func(c *wire.Call) bool {
+			_, again := delayed.LoadAndDelete(c)
+			if !again {
+				delayed.Store(c, true)
+				time.AfterFunc(roundTrip, func() { b.ServeCall(c) })
+			}
+			return !again
+		})
+		var producers sync.WaitGroup
+		for n := range int32(records) {
+			producers.Go(func() {
+				began := time.Now()
+				if _, _, err := s.Produce(t.Context(), pinned(n%parts, 10)); err != nil || time.Since(began) > roundTrip+2*holdBack {
+					t.Errorf("record %d took %v: %v", n, time.Since(began), err)
+				}
+			})
+			time.Sleep(700 * time.Microsecond)
+		}
+		producers.Wait()
+	})
 }
 
 func TestOpenBatchStaysBehindClosedOne(t *testing.T) {
