@@ -21,6 +21,7 @@ type journalFile struct {
 	handles [journalLanes]File
 
 	size     int64  // bytes written ahead
+	zeroed   int64  // at least size; WriteShare has extended the file so far
 	used     int64  // where the next round goes
 	touched  int64  // only zeros follow
 	endRound uint64 // its rounds lie below; set when it stops being active
@@ -92,6 +93,14 @@ func (f *journalFile) forgetLogs() {
 // zero durably writes zeros. Blocks that were only allocated would make each round
 // wait for a change of the file's metadata.
 func (f *journalFile) zero(from, to int64) error {
+	if err := f.writeZeros(from, to); err != nil {
+		return err
+	}
+	return syncFile(f.handles[0])
+}
+
+// writeZeros waits for the disk to take each piece, since rounds would queue up behind one large write.
+func (f *journalFile) writeZeros(from, to int64) error {
 	const chunkBytes = 64 << 10
 	buf := buffers.Get(chunkBytes)
 	defer buf.Release()
@@ -102,28 +111,27 @@ func (f *journalFile) zero(from, to int64) error {
 		if err != nil {
 			return err
 		}
-		// Rounds would queue up behind one large write.
-		if dirty.To += int64(n); dirty.To-dirty.From >= maxGentleBytes/2 {
+		if dirty.To += int64(n); dirty.To-dirty.From >= maxGentleBytes/2 || dirty.To == to {
 			if err := writeRange(file, dirty, true); err != nil && err != errors.ErrUnsupported {
 				return err
 			}
 			dirty.From = dirty.To
 		}
 	}
-	return syncFile(file)
+	return nil
 }
 
 // reset makes the file's rounds needless, and extends it to size bytes. Their segments are synced.
 func (f *journalFile) reset(size int64) error {
 	if size > f.size {
-		if err := f.zero(f.size, size); err != nil {
+		if err := f.zero(f.zeroed, size); err != nil {
 			return err
 		}
 	}
 	if _, err := f.handles[0].WriteAt(journal.Header(size, f.endRound), 0); err != nil {
 		return err
 	}
-	f.size, f.used, f.filled, f.paced = size, journal.PageSize, false, 0
+	f.size, f.zeroed, f.used, f.filled, f.paced = size, size, journal.PageSize, false, 0
 	return syncFile(f.handles[0])
 }
 

@@ -174,3 +174,49 @@ func TestJournalRetiresInShares(t *testing.T) {
 	f("no write-back", errors.ErrUnsupported, nil)
 	f("a failed write", syscall.EIO, ErrSync)
 }
+
+// Megabytes of zeros at once would hold up the rounds behind them.
+func TestJournalGrowsInShares(t *testing.T) {
+	const fileBytes, batchBytes = 16 << 20, 16 << 10
+	f := func(name string, fault error) {
+		t.Run(name, func(t *testing.T) {
+			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+			o := testDir("boot")
+			o.Level, o.Journal = MaxLevel, 2*fileBytes
+			var err error
+			r.dir, err = OpenDir(r.fs, "/data", o)
+			r.must(err)
+			r.logs = append(r.logs, r.create(0))
+			j := r.dir.Journal()
+			round := func() {
+				r.append(0, batchBytes)
+				r.commit()
+			}
+			for round(); j.nextSize() < fileBytes; round() {
+				r.must(j.Maintain())
+			}
+
+			longest := int64(0)
+			measure := func(step func()) {
+				r.fs.ResetCounts()
+				step()
+				longest = max(longest, r.fs.CountBytes(OpWrite))
+			}
+			for more := true; more; round() {
+				if fault != nil && j.shareDue() > 0.5 {
+					r.fs.Fail("write:journal", 1, fault)
+				}
+				measure(func() { more = j.WriteShare() })
+			}
+			r.must(r.check(r.fs.Crash(CrashAny)))
+			measure(func() { r.must(j.Maintain()) })
+			if j.spare.size != fileBytes || fault == nil && longest > maxGentleBytes {
+				t.Errorf("the file has %d bytes, of which %d were written at once", j.spare.size, longest)
+			}
+			r.must(r.check(r.fs.Crash(CrashNone)))
+		})
+	}
+
+	f("no fault", nil)
+	f("a full disk", syscall.ENOSPC)
+}

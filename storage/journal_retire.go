@@ -45,14 +45,19 @@ func (j *Journal) Maintain() error {
 		case state == journalStopped:
 			return j.remove()
 		case state == journalOpen && !spareFree:
-			size := min(j.spare.size*journalGrowth, j.maxBytes)
-			if !j.spare.filled || size > j.spare.size && !j.affords(size) {
-				size = j.spare.size
-			}
-			return j.retire(size)
+			return j.retire(j.nextSize())
 		}
 		return nil
 	})
+}
+
+// nextSize returns the size that the spare file is to have after its retirement.
+func (j *Journal) nextSize() int64 {
+	size := min(j.spare.size*journalGrowth, j.maxBytes)
+	if !j.spare.filled || size > j.spare.size && !j.affords(size) {
+		return j.spare.size
+	}
+	return size
 }
 
 // WipeDue reports whether the files hold bytes that their logs no longer have. Calling
@@ -77,16 +82,39 @@ func (j *Journal) StartWipe() {
 	}
 }
 
-// WriteShare may precede Maintain. It has the disk write a share of the full file's larger segments, so that all
-// are written when the other file is half full: together they would hold up every round. It returns true if some
-// are left and the other file has that space, so that Maintain should wait for more rounds. It waits for no fsync.
+// WriteShare may precede Maintain. It has the disk write a share of what the full file's retirement takes, so that
+// all is written when the other file is half full: at once it would hold up every round. It returns true if some is
+// left and the other file has that space, so that Maintain should wait for more rounds. It syncs nothing.
 func (j *Journal) WriteShare() (more bool) {
 	j.maintaining <- struct{}{}
 	defer func() { <-j.maintaining }()
 	share := j.shareDue()
-	if share >= 1 || j.spare.size < j.maxBytes { // a small file must grow soon
+	if share >= 1 || j.dir.usable() != nil {
 		return false
 	}
+	grows := j.growShare(share)
+	return (j.writeSegmentsShare(share) || grows) && j.shareDue() < 1
+}
+
+// growShare writes zeros behind the spare file, and reports whether more are to follow. Maintain repeats
+// what fails. The rounds must have ended, or this could take the error of one.
+func (j *Journal) growShare(share float64) (more bool) {
+	f := j.spare
+	growth := j.nextSize() - f.size
+	if growth < minGentleTotal {
+		return false
+	}
+	j.awaitRounds(f.endRound)
+	due := f.size + int64(share*float64(growth))/journal.PageSize*journal.PageSize
+	if f.writeZeros(f.zeroed, due) != nil {
+		return false
+	}
+	f.zeroed = max(f.zeroed, due)
+	return true
+}
+
+// writeSegmentsShare writes back the spare file's larger segments, and reports whether more is to follow.
+func (j *Journal) writeSegmentsShare(share float64) (more bool) {
 	f := j.spare
 	large := slices.DeleteFunc(unwritten(j.unsynced(f)), func(x extent) bool { return x.To-x.From < minGentleBytes })
 	left := extentBytes(large)
@@ -97,7 +125,7 @@ func (j *Journal) WriteShare() (more bool) {
 	if bytes := extentBytes(due); writeGently(due) {
 		f.paced += bytes
 	}
-	return j.shareDue() < 1
+	return true
 }
 
 // shareDue returns how much of the spare file's retirement should be done by now. It is 1 if there is none to pace.
@@ -186,7 +214,7 @@ func (j *Journal) create() error {
 			f.handles[lane] = file
 			j.mu.Unlock()
 		}
-		f.size, f.touched, f.endRound = 0, 0, j.nextRound
+		f.size, f.zeroed, f.touched, f.endRound = 0, 0, 0, j.nextRound
 		if err := f.reset(size); err != nil {
 			return err
 		}

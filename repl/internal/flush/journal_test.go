@@ -34,24 +34,31 @@ func newWideJournal(t *testing.T) *wideJournal {
 	return w
 }
 
+func (w *wideJournal) round() {
+	var stored []*storage.Log
+	for _, l := range w.logs {
+		l.Append(0)
+		stored = append(stored, l.Log)
+	}
+	want(w.t, "commit", w.scheduler.journal.Commit(stored, make([]wire.Offset, len(stored))), nil)
+}
+
 // fill commits rounds until the journal needs maintenance.
 func (w *wideJournal) fill() {
-	for j := w.scheduler.journal; !j.MaintenanceDue(); {
-		var stored []*storage.Log
-		for _, l := range w.logs {
-			l.Append(0)
-			stored = append(stored, l.Log)
-		}
-		want(w.t, "commit", j.Commit(stored, make([]wire.Offset, len(stored))), nil)
+	for !w.scheduler.journal.MaintenanceDue() {
+		w.round()
 	}
 	w.FS.ResetCounts()
 }
 
-// cycle returns the syncfs calls of the next maintenance.
+// cycle returns the syncfs calls of the next maintenance, which rounds may have to pace.
 func (w *wideJournal) cycle() int {
 	w.fill()
-	w.scheduler.maintain()
-	want(w.t, "still due", w.scheduler.journal.MaintenanceDue(), false)
+	j := w.scheduler.journal
+	for w.scheduler.maintain(); j.MaintenanceDue(); w.scheduler.maintain() {
+		w.round()
+		want(w.t, "flushes that found the journal full", j.Stats().Full, 0)
+	}
 	return w.FS.Count(storage.OpSyncVolume)
 }
 
