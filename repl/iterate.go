@@ -136,6 +136,7 @@ func (p *Partition) afterIteration() {
 	if p.loop.TakeFlush() {
 		p.log.flush.Start()
 	}
+	p.log.flush.StartExtension()
 	p.follower.cursor.Send()
 	p.sendResponses()
 	if p.fetches.HasDeferred() {

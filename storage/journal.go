@@ -22,7 +22,8 @@ const (
 	// worth writing twice to save an fsync.
 	maxJournalEntry = 128 << 10
 
-	journalLanes = 4
+	// journalLanes bounds the rounds that overlap. With four, a write on a slow disk waited an eighth longer.
+	journalLanes = 8
 )
 
 var errJournalKept = errors.New("the journal has not been replayed")

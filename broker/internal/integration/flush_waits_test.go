@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -186,6 +187,40 @@ func TestOperationsWaitForNoSyncfs(t *testing.T) {
 		f("failover", flush, failOver)
 		f("trim", flush, trim)
 	}
+}
+
+// A write waits for its own round of the journal, and hardly for one that is under way.
+func TestWriteWaitsForAboutOneFsync(t *testing.T) {
+	const partitions, records = 3, 600
+	withCluster(t, 3, func(c clusterRig) {
+		r := &waitsRig{clusterRig: c}
+		r.createOn("t", "sync", partitions, 1, 2, 3)
+		for range 3 { // for the journal's files
+			r.writeEach("t", partitions, client.AcksAll)
+			time.Sleep(100 * time.Millisecond)
+		}
+		r.slowDisks(0)
+		p, err := r.client.NewProducer(client.ProducerOptions{})
+		r.ok(err)
+		defer p.Close()
+		var writers sync.WaitGroup
+		took := make([]time.Duration, records)
+		for n := range records {
+			writers.Go(func() {
+				took[n] = timed(func() {
+					if _, err := p.Produce(r.t.Context(), client.Record{Topic: "t", Partition: int32(n % partitions), Pinned: true, Value: []byte("v")}); err != nil {
+						t.Error(err)
+					}
+				})
+			})
+			time.Sleep(900 * time.Microsecond)
+		}
+		writers.Wait()
+		slices.Sort(took)
+		if median := took[records/2]; median > cloudFsync*13/10 {
+			t.Errorf("the median write takes %v", median)
+		}
+	})
 }
 
 // The replay of the journal adds little to a start, although each partition has records there.

@@ -12,7 +12,8 @@
 //
 // Invariants:
 //   - A log has at most one flush between Plan and Collect. It covers at least
-//     what was appended before Plan; appends continue meanwhile.
+//     what was appended before Plan; appends continue meanwhile. A later Plan may extend it
+//     to further rounds of the journal, and each of those reports its progress.
 //   - No edit, close, trim or commit waits for a syncfs: it withdraws the log's flush.
 //   - A flush never runs inside an event loop, and counts only once it is collected.
 //   - A flush that met a storage.Shortage, as of descriptors, is retried. Any

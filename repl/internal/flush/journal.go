@@ -30,12 +30,17 @@ const minOverlapGap = time.Millisecond
 // The journal would halve the disk's bandwidth to save little.
 const minBypassBytes = 32 << 10
 
+// maxExtensionBytes bounds what extensions add to a round. If it overlaps with the
+// logs' earlier rounds, it repeats the bytes of those.
+const maxExtensionBytes = 16 << 10
+
 // A round is the logs that share one fdatasync of the journal.
 type round struct {
 	since  time.Duration // when it began
 	logs   []*Log
 	stored []*storage.Log // of logs
 	ends   []wire.Offset  // see storage.Journal.Commit
+	last   []bool         // it ends the log's flush; set by endRound
 	err    error
 }
 
@@ -47,6 +52,8 @@ type roundQueue struct {
 	next    *round        // the last of running, until its goroutine takes the waiting logs; or nil
 	waiting []*Log        // empty unless a round runs
 	took    time.Duration // the duration of the last round
+
+	extensionBytes int64 // of the waiting logs
 
 	maintainAt time.Duration // no maintenance starts before
 	wipeAt     time.Duration // when a due wipe starts; 0: none was seen
@@ -68,6 +75,12 @@ func (q *roundQueue) maybeStart(lanes int, now time.Duration) bool {
 	return true
 }
 
+func (q *roundQueue) add(l *Log) {
+	q.waiting = append(q.waiting, l)
+	l.rounds++
+	l.awaitsRound = true
+}
+
 func (q *roundQueue) remove(r *round) {
 	q.running = slices.DeleteFunc(q.running, func(other *round) bool { return other == r })
 }
@@ -86,17 +99,45 @@ func (l *Log) usesJournal() bool {
 func (s *Scheduler) join(l *Log, now time.Duration) (first bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rounds.waiting = append(s.rounds.waiting, l)
+	s.rounds.add(l)
 	return s.rounds.maybeStart(s.journal.Lanes(), now)
 }
 
-// takeRound follows a true result of join or endRound.
+// extend reports whether the log's running flush will also cover all appends so far. A flush that
+// is in a round joins the next one too. Otherwise those appends would wait for the end of two rounds.
+func (s *Scheduler) extend(l *Log) bool {
+	bytes := l.written - l.durable
+	if bytes > maxExtensionBytes {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if q := &s.rounds; l.rounds > 0 && !l.awaitsRound && q.extensionBytes+bytes <= maxExtensionBytes {
+		q.add(l)
+		q.extensionBytes += bytes
+		l.extended.Store(true)
+	}
+	return l.awaitsRound
+}
+
+// mayStartRound is join without a log.
+func (s *Scheduler) mayStartRound(now time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.rounds.maybeStart(s.journal.Lanes(), now)
+}
+
+// takeRound follows a true result of join, mayStartRound or endRound.
 func (s *Scheduler) takeRound() *round {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q := &s.rounds
 	r := q.next
 	r.logs, q.waiting, q.next = q.waiting, r.logs, nil
+	q.extensionBytes = 0
+	for _, l := range r.logs {
+		l.awaitsRound = false
+	}
 	return r
 }
 
@@ -106,9 +147,15 @@ func (s *Scheduler) endRound(r *round, now time.Duration) (again bool) {
 	defer s.mu.Unlock()
 	q := &s.rounds
 	q.took = now - r.since
-	for _, end := range r.ends {
-		if end >= 0 {
-			s.latency.Record(q.took)
+	for i, l := range r.logs {
+		l.rounds--
+		r.last = append(r.last, l.rounds == 0)
+		if r.ends[i] < 0 {
+			continue
+		}
+		s.latency.Record(q.took)
+		if l.rounds > 0 && r.err == nil { // under mu, or the flush could end first
+			l.reached.Store(max(l.reached.Load(), int64(r.ends[i])))
 		}
 	}
 	q.remove(r)
@@ -136,10 +183,14 @@ func (r *round) result(i int) (_ result, ok bool) {
 // their responses share messages. The AfterIteration of inline is left to the caller.
 func (r *round) deliver(inline *Log, now mem.Now) {
 	for i, l := range r.logs {
-		if outcome, ok := r.result(i); !ok {
-			l.startAlone()
-		} else {
+		switch outcome, ok := r.result(i); {
+		case !r.last[i]:
+			l.scheduler.noteError(r.err)
+			l.loop.Iterate(now)
+		case ok:
 			l.complete(outcome, now)
+		default:
+			l.startAlone()
 		}
 	}
 	for _, l := range r.logs {
@@ -154,7 +205,7 @@ func (r *round) deliver(inline *Log, now mem.Now) {
 	}
 	clear(r.logs)
 	clear(r.stored)
-	*r = round{logs: r.logs[:0], stored: r.stored[:0], ends: r.ends[:0]}
+	*r = round{logs: r.logs[:0], stored: r.stored[:0], ends: r.ends[:0], last: r.last[:0]}
 	roundPool.Put(r)
 }
 

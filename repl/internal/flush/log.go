@@ -38,7 +38,14 @@ type Log struct {
 	guard     *sched.Guard
 	loop      Loop
 	dirty     dirtyBytes
-	merged    *mergedFlush // whose syncfs its flush waits for, or nil; Scheduler.mu guards it
+
+	// Scheduler.mu guards these.
+	merged      *mergedFlush // whose syncfs its flush waits for, or nil
+	rounds      int32        // of the journal that its flush is in; the last to finish ends the flush
+	awaitsRound bool         // one of them has not begun
+
+	extended atomic.Bool  // StartExtension has work
+	reached  atomic.Int64 // by those rounds that have finished; Collect clears it
 
 	// The flush goroutine writes result and then sets finished; Collect clears it.
 	finished atomic.Bool
@@ -63,36 +70,54 @@ func (l *Log) Appended(end wire.Offset, n int64, now mem.Now) {
 	l.scheduler.writeBack.dirtied(l, n)
 }
 
-// Plan is State.Plan, in step with the other logs while their flushes are merged.
+// Plan is State.Plan, in step with the other logs while their flushes are merged. Instead
+// of planning another flush it may extend the running one, so StartExtension must follow.
 func (l *Log) Plan(awaited bool, now mem.Now) (due bool, next time.Duration) {
 	l.aligned = l.scheduler.aligned(now.Mono)
 	if awaited || l.Syncing() {
 		l.Withdraw()
 	}
+	if l.wantsExtension() && l.scheduler.extend(l) {
+		l.requestedEnd = l.end
+	}
 	return l.State.Plan(awaited, now)
 }
 
-// Collect takes the result of a finished flush, if there is one, and reports
-// whether it made records durable. For an offline partition it never does.
+// Collect takes the result of a finished flush or the progress of an extended one, and reports
+// whether that made records durable. For an offline partition it never does.
 func (l *Log) Collect(offline bool, now mem.Now) bool {
-	if !l.finished.Load() {
+	finished := l.finished.Load() // first, since all progress precedes it
+	if !finished && l.reached.Load() == 0 {
 		return false
 	}
-	r := l.result
-	l.finished.Store(false)
+	to := max(wire.Offset(l.reached.Swap(0)), l.flushed)
+	var r result
+	if finished {
+		r = l.result
+		l.finished.Store(false)
+	}
 	switch {
-	case offline || storage.Shortage(r.err):
+	case finished && (offline || storage.Shortage(r.err)):
 		l.scheduler.disk.NoteFull(r.err, now)
 		l.running, l.retryAt = false, now.Mono+retryDelay
-	case r.err == nil:
-		if !l.background {
-			l.scheduler.awaited.Record(now.Mono - l.plannedAt)
-		}
-		l.done(r.to)
-		l.scheduler.writeBack.cleaned(l, l.durable)
-		return true
+		return false
+	case offline || r.err != nil:
+		return false
+	case finished:
+		l.done(max(to, r.to))
+		l.recordWait(now)
+	case l.advance(to):
+		l.recordWait(now)
 	}
-	return false
+	l.scheduler.writeBack.cleaned(l, l.durable)
+	return true
+}
+
+func (l *Log) recordWait(now mem.Now) {
+	if !l.background {
+		l.scheduler.awaited.Record(now.Mono - l.plannedAt)
+	}
+	l.plannedAt = now.Mono
 }
 
 // Reset records that a close or a log edit left the log durable up to its end.
@@ -117,13 +142,18 @@ func (l *Log) sync() (r result) {
 // complete hands r to the event loop. The caller must then call Loop.AfterIteration, which
 // starts the next flush. round is as for Loop.Iterate.
 func (l *Log) complete(r result, round mem.Now) {
-	if r.err != nil && !errors.Is(r.err, sched.ErrPanic) && !storage.Shortage(r.err) {
-		l.scheduler.disk.Fail(r.err)
-	}
+	l.scheduler.noteError(r.err)
 	if l.finished.Load() {
 		panic(fmt.Sprintf("BUG: the flush to offset %d finished before the one to %d was collected", r.to, l.result.to))
 	}
 	l.result = r
 	l.finished.Store(true)
 	l.loop.Iterate(round)
+}
+
+// noteError fails the directory for the error of a flush, unless that concerns one log or may pass.
+func (s *Scheduler) noteError(err error) {
+	if err != nil && !errors.Is(err, sched.ErrPanic) && !storage.Shortage(err) {
+		s.disk.Fail(err)
+	}
 }

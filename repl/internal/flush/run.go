@@ -16,6 +16,14 @@ func (l *Log) Start() {
 	}
 }
 
+// StartExtension starts the round of a flush that Plan has extended, if that may begin
+// before the running ones end. Any goroutine may call it.
+func (l *Log) StartExtension() {
+	if s := l.scheduler; l.extended.Load() && l.extended.Swap(false) && s.mayStartRound(s.rt.Mono()) {
+		s.spawnRound()
+	}
+}
+
 // startAlone is Start without the journal.
 func (l *Log) startAlone() {
 	if s := l.scheduler; s.acquire(l, s.rt.Mono()) {

@@ -55,9 +55,11 @@ type State struct {
 	running      bool          // a flush is planned and not yet collected; the fields below describe it
 	background   bool          // nothing waits for it; the scheduler reads this
 	mergeable    bool          // and it is due by age only; likewise
-	plannedAt    time.Duration // when Plan found it due
-	coveredEnd   wire.Offset   // end when it was planned
-	coveredBytes int64         // written when it was planned
+	plannedAt    time.Duration // when coveredEnd was set
+	plannedEnd   wire.Offset   // end when it was planned; it covers at least that
+	requestedEnd wire.Offset   // end when it was last extended, or plannedEnd
+	coveredEnd   wire.Offset   // end when it last passed coveredEnd, or plannedEnd
+	coveredBytes int64         // written at that time
 	nextOldest   time.Duration // when the first byte after coveredBytes was appended
 }
 
@@ -234,22 +236,42 @@ func (s *State) start(awaited bool) {
 	s.wasRequired = s.flushed < s.required
 	s.background = s.policy.Mode == Async && !awaited
 	s.mergeable = s.background && s.written-s.durable < s.policy.Bytes && !s.defersMuch()
+	s.plannedEnd, s.requestedEnd = s.end, s.end
 	s.coveredEnd, s.coveredBytes = s.end, s.written
+}
+
+// wantsExtension reports whether something waits for appends that the running flush need not cover.
+func (s *State) wantsExtension() bool {
+	awaited := min(s.required, s.end)
+	if s.policy.Mode == Sync {
+		awaited = s.end
+	}
+	return s.running && !s.background && awaited > s.requestedEnd
 }
 
 // done records that the running flush made the offsets below to durable. It may
 // have covered more than was planned.
 func (s *State) done(to wire.Offset) {
-	if !s.running || to < s.coveredEnd || to > s.end {
-		panic(fmt.Sprintf("BUG: flushed to offset %d; running %t, asked for at %d, log ends at %d", to, s.running, s.coveredEnd, s.end))
+	if !s.running || to < s.plannedEnd || to > s.end {
+		panic(fmt.Sprintf("BUG: flushed to offset %d; running %t, asked for at %d, log ends at %d", to, s.running, s.plannedEnd, s.end))
 	}
+	s.advance(to)
 	s.running = false
+}
+
+// advance records that the running flush has made the offsets below to durable so far.
+// It reports whether that includes coveredEnd, which then moves to the log end.
+func (s *State) advance(to wire.Offset) (covered bool) {
 	s.flushed = to
 	s.continuous = to < s.end
-	if !s.continuous {
+	switch {
+	case to < s.coveredEnd:
+		return false
+	case s.continuous: // the byte count at offset to is unknown, so use its lower bound
+		s.durable, s.oldest = s.coveredBytes, s.nextOldest
+	default:
 		s.durable = s.written
-		return
 	}
-	// The byte count at offset to is unknown, so use its lower bound.
-	s.durable, s.oldest = s.coveredBytes, s.nextOldest
+	s.coveredEnd, s.coveredBytes = s.end, s.written
+	return true
 }

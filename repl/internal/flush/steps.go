@@ -78,7 +78,7 @@ func (l *Log) StepStart() {
 		r.since = s.rt.Mono()
 		s.commit(r)
 		if r.err == nil && slices.Max(r.ends) < 0 { // it has not waited for the disk
-			l.StepDone()
+			s.finishRound(r, nil)
 		}
 	}
 	if i := s.slotOf(l); i >= 0 && s.running[i].stepped == nil {
@@ -112,7 +112,12 @@ func (s *Scheduler) stepMergedDone() {
 // StepCancel precedes the close of the log. It withdraws its flush, and finishes it for the logs that share it.
 func (l *Log) StepCancel() {
 	l.StepDone()
+	for l.rounds > 1 || l.rounds == 1 && !l.awaitsRound {
+		l.StepDone()
+	}
 	l.finished.Store(false)
+	l.reached.Store(0)
+	l.rounds, l.awaitsRound = 0, false
 	s := l.scheduler
 	same := func(other *Log) bool { return other == l }
 	s.merger.logs = slices.DeleteFunc(s.merger.logs, same)

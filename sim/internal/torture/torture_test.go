@@ -113,9 +113,9 @@ func TestTortureRest(t *testing.T) {
 	}
 	f(func(f *Footprint) {}, "")
 	f(func(f *Footprint) { f.Logs += 200; f.Descriptors += 200 }, "") // sealed segments stay open
-	f(func(f *Footprint) { f.Sockets += 2; f.Descriptors += 2 + 14 }, "")
+	f(func(f *Footprint) { f.Sockets += 2; f.Descriptors += 2 + 22 }, "")
 	f(func(f *Footprint) { f.Sockets += 3; f.Descriptors += 3 }, "sockets")
-	f(func(f *Footprint) { f.Descriptors += 15 }, "descriptors")
+	f(func(f *Footprint) { f.Descriptors += 23 }, "descriptors")
 	f(func(f *Footprint) { f.Goroutines += 26 }, "")
 	f(func(f *Footprint) { f.Goroutines += 27 }, "goroutines")
 	f(func(f *Footprint) { f.Resident += 257 << 20 }, "resident")

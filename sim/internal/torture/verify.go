@@ -252,7 +252,7 @@ func (t *torture) footprint(ctx context.Context) (f Footprint, err error) {
 // each partition that was too much for who produced to it.
 const (
 	restingSockets    = 2
-	restingOthers     = 14 // descriptors, of which the journal opens eight on first use
+	restingOthers     = 22 // descriptors, of which the journal opens 16 on first use
 	restingGoroutines = 16
 	restingBytes      = 256 << 20
 	socketsPerPeer    = 8 // opened on first use

@@ -1,0 +1,153 @@
+package flush
+
+import (
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/teralog/teralog/repl/internal/logtest"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
+)
+
+// A journaledLog is a log in sync mode whose flushes go through the journal.
+type journaledLog struct {
+	*Log
+	f *logtest.Fixture
+}
+
+func newJournaledLog(t *testing.T) journaledLog {
+	f := logtest.New(t)
+	want(t, "level", f.Disk.Dir().RaiseLevel(storage.MaxLevel), nil)
+	l := journaledLog{NewScheduler(f.Runtime, f.Disk, 1, 0).newLog(f.Name.ID, f.Log, Policy{Mode: Sync}, f.Guard, f), f}
+	for range 3 { // for the segment's name and the journal's files
+		l.write()
+		l.drain()
+	}
+	return l
+}
+
+// iterate does the part of the event loop, 2 ms after the last call.
+func (l journaledLog) iterate() {
+	now := l.f.Pass(2 * time.Millisecond)
+	l.Collect(false, now)
+	if due, _ := l.Plan(false, now); due {
+		l.Start()
+	}
+	l.StartExtension()
+}
+
+func (l journaledLog) write() {
+	a := l.f.Append(0)
+	l.Appended(a.Last+1, a.Bytes, l.f.Runtime.Now())
+	l.iterate()
+}
+
+func (l journaledLog) drain() {
+	for range 12 {
+		l.StepStart()
+		l.StepDone()
+		l.iterate()
+	}
+}
+
+// overlap writes n records, each of which begins a round.
+func (l journaledLog) overlap(n int) []*round {
+	for range n {
+		l.write()
+		l.StepStart()
+	}
+	return slices.Clone(l.scheduler.rounds.running)
+}
+
+func TestAppendsJoinLaterRounds(t *testing.T) {
+	f := func(order []int, wantFlushed ...wire.Offset) {
+		t.Helper()
+		l := newJournaledLog(t)
+		start, rounds := l.End(), l.overlap(len(order))
+		want(t, "rounds", len(rounds), len(order))
+		for i, n := range order {
+			want(t, "running", l.Running(), true)
+			l.scheduler.finishRound(rounds[n], nil)
+			l.iterate()
+			want(t, "flushed", l.Flushed()-start, wantFlushed[i])
+		}
+		want(t, "running in the end", l.Running(), false)
+		want(t, "dirty bytes", l.scheduler.DirtyBytes(), 0)
+	}
+
+	f([]int{0, 1, 2}, 1, 2, 3)
+	f([]int{1, 0, 2}, 2, 2, 3)
+	f([]int{2, 1, 0}, 3, 3, 3) // an edit must still wait for the others
+}
+
+// A flush that never ends must not look like a stalled one.
+func TestExtendedFlushKeepsUp(t *testing.T) {
+	l := newJournaledLog(t)
+	l.overlap(2)
+	for range 20 {
+		l.scheduler.finishRound(l.overlap(1)[0], nil)
+		l.iterate()
+	}
+	want(t, "unflushed records", l.End()-l.Flushed(), 2)
+	if age, wait := l.f.Runtime.Mono()-l.Oldest(), l.scheduler.TakeAwaited(); max(age, wait) > 20*time.Millisecond {
+		t.Errorf("the oldest unflushed byte is %v old, and a flush has taken %v", age, wait)
+	}
+}
+
+func TestFailedRoundOfExtendedFlush(t *testing.T) {
+	l := newJournaledLog(t)
+	start := l.End()
+	l.overlap(1)
+	l.f.FS.Fail("sync:journal", 1, syscall.EIO)
+	l.scheduler.finishRound(l.overlap(1)[1], nil)
+	l.iterate()
+	want(t, "flushed", l.Flushed(), start)
+	want(t, "events", l.f.Events, "[failed]")
+}
+
+func TestLargeFlushIsNotRepeated(t *testing.T) {
+	l := newJournaledLog(t)
+	for before := l.Written(); l.Written()-before <= maxExtensionBytes; {
+		l.write()
+	}
+	l.StepStart()
+	want(t, "rounds", len(l.overlap(3)), 1)
+}
+
+// Rounds finish in any order, and some find the journal full.
+func TestExtendedFlushesUnderNoise(t *testing.T) {
+	full := int64(0)
+	for seed := range uint64(20) {
+		l, random := newJournaledLog(t), rand.New(rand.NewPCG(seed, 0))
+		s, durable := l.scheduler, l.End()
+		for range 1000 {
+			s.rounds.maintainAt = time.Hour
+			switch running := s.rounds.running; random.IntN(4) {
+			case 0:
+				l.write()
+			case 1:
+				l.StepStart()
+			case 2:
+				if i := random.IntN(len(running) + 1); i < len(running) && running[i] != s.rounds.next {
+					durable = max(durable, running[i].ends[0])
+					s.finishRound(running[i], nil)
+				} else if len(s.running) > 0 && s.running[0].stepped != nil {
+					durable = max(durable, s.running[0].stepped.to)
+					l.StepDone()
+				}
+			case 3:
+				l.iterate()
+				want(t, "flushed", l.Flushed(), durable)
+			}
+		}
+		l.drain()
+		want(t, "flushed in the end", l.Flushed(), l.End())
+		want(t, "running in the end", l.Running(), false)
+		want(t, "dirty bytes", s.DirtyBytes(), 0)
+		full += s.journal.Stats().Full
+	}
+	want(t, "the journal was full", full > 0, true)
+}
