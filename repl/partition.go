@@ -89,7 +89,7 @@ func (p *Partition) connect(log *storage.Log, st *Settings) {
 	s, d, id := p.set, p.dir, p.name.ID
 	loop, role, pub := &p.loop, &p.role, &p.publisher
 
-	guard := sched.NewGuard(s.rt.Log, p.name, loop.Wake)
+	guard := sched.NewGuard(s.rt, p.name, loop.Wake)
 	flushes, checkpoints := &p.log.flush, &p.log.checkpoints
 	target := &repair.Target{Name: p.name, Log: log, Disk: d.disk, Checkpoints: checkpoints, Guard: guard, Loop: loop, Publisher: pub}
 	editor := repair.NewEditor(target, d.editWorkers)

@@ -96,6 +96,12 @@ func (s *Set) Turn(now mem.Now) (worked bool) {
 	return len(steps) > 0
 }
 
+// A Task is one piece of a partition's work. Its writes and reads may wait for it.
+type Task = sched.Task
+
+// Task returns the task that a manual set is in, or nil. Each task has its own address.
+func (s *Set) Task() *Task { return s.rt.Task() }
+
 // advance brings a manual set to now.
 func (s *Set) advance(now mem.Now) {
 	s.rt.Advance(now)
@@ -111,7 +117,9 @@ func (l *eventLoop) step(now mem.Now) (worked bool) {
 		return false
 	}
 	l.mustOwn()
+	leave := l.guard.Enter("iteration")
 	l.iterate(l.take(), now)
+	leave()
 	l.state.And(^uint32(owned))
 	l.AfterIteration()
 	return true

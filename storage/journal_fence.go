@@ -67,7 +67,7 @@ func (j *Journal) release(id wire.PartitionID, folder string, below wire.Offset)
 	if !needed {
 		return nil
 	}
-	if j.dir.Level() < feature.JournalFences {
+	if j.dir.Level() < feature.JournalFences || mem.Mutant("edit waits for the whole journal") {
 		return j.erase(id, below)
 	}
 	if err := j.dir.usable(); err != nil {

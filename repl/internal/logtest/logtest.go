@@ -60,7 +60,7 @@ func New(t testing.TB) *Fixture {
 	f.Log, err = dir.Create(Name.Topic, Name.ID, storage.Options{}, At(0))
 	Want(t, "create log", err, nil)
 	f.Disk = disk.NewMonitor(f.Runtime, dir, disk.Limits{SlowAfter: time.Second, FailAfter: 30 * time.Second}, f)
-	f.Guard = sched.NewGuard(f.Runtime.Log, Name, f.Wake)
+	f.Guard = sched.NewGuard(f.Runtime, Name, f.Wake)
 	f.Runtime.Advance(At(0))
 	return f
 }

@@ -14,15 +14,15 @@ var ErrPanic = errors.New("internal error in a partition task")
 // A Guard confines panics in background work to one partition. It is safe for
 // concurrent use.
 type Guard struct {
-	log   *slog.Logger
+	rt    *Runtime
 	name  Name
 	wake  func()                // wakes the partition's event loop
 	first atomic.Pointer[error] // set once
 }
 
 // NewGuard returns a guard that calls wake after each panic.
-func NewGuard(log *slog.Logger, name Name, wake func()) *Guard {
-	return &Guard{log: log, name: name, wake: wake}
+func NewGuard(rt *Runtime, name Name, wake func()) *Guard {
+	return &Guard{rt: rt, name: name, wake: wake}
 }
 
 // Run calls work. If that panics, the error wraps ErrPanic, and the event loop
@@ -36,7 +36,23 @@ func (g *Guard) Run(what string, work func() error) (err error) {
 			err = fmt.Errorf("%w: %w", ErrPanic, why)
 		}
 	}()
+	if g.rt.Manual() {
+		defer g.Enter(what)()
+	}
 	return work()
+}
+
+// A Task is one iteration of a partition's event loop, or one call of its Guard.Run.
+type Task struct {
+	Name
+	What string
+}
+
+// Enter makes a new task the current one of a manual runtime, until leave is called.
+func (g *Guard) Enter(what string) (leave func()) {
+	outer := g.rt.task
+	g.rt.task = &Task{g.name, what}
+	return func() { g.rt.task = outer }
 }
 
 // Err returns the first panic that Run recovered, or nil.
@@ -50,7 +66,7 @@ func (g *Guard) Err() error {
 // LogPanic logs the recovered value v with the stack, and returns it as an error.
 func (g *Guard) LogPanic(what string, v any) error {
 	why := fmt.Errorf("panic: %v", v)
-	g.log.Error("panic in a partition's "+what, "topic", g.name.Topic, "part", g.name.ID.Partition,
+	g.rt.Log.Error("panic in a partition's "+what, "topic", g.name.Topic, "part", g.name.ID.Partition,
 		"err", why, slog.String("stack", string(debug.Stack())))
 	return why
 }

@@ -19,6 +19,7 @@ type Runtime struct {
 	// Only if manual:
 	now     mem.Now  // of the last Advance
 	spawned []func() // not yet run, oldest first
+	task    *Task    // that runs now, or nil
 }
 
 // NewRuntime returns a runtime, which is manual if clock is nil.
@@ -66,6 +67,9 @@ func (r *Runtime) RunSpawned() {
 		f()
 	}
 }
+
+// Task returns what a manual runtime is doing for a partition, or nil.
+func (r *Runtime) Task() *Task { return r.task }
 
 // Stop tells the background loops to end. It is called once.
 func (r *Runtime) Stop() { close(r.stopped) }

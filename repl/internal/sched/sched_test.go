@@ -61,7 +61,7 @@ func TestPoolIsBoundedAndOrdered(t *testing.T) {
 
 func TestGuardKeepsFirstPanic(t *testing.T) {
 	wakes := 0
-	g := NewGuard(slog.New(slog.DiscardHandler), Name{}, func() { wakes++ })
+	g := NewGuard(NewRuntime(nil, slog.New(slog.DiscardHandler)), Name{}, func() { wakes++ })
 	if err := g.Run("work", func() error { return syscall.EIO }); err != syscall.EIO || g.Err() != nil {
 		t.Fatalf("an error became %v, %v", err, g.Err())
 	}

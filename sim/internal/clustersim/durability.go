@@ -38,13 +38,10 @@ func (d *durability) beforeStart(n *node) {
 		d.crashAtStart, n.diskFaulty = false, true
 		n.fs.StopAfter(d.c.Rand("armed crash").IntN(120))
 	}
-	d.watchSyncs(n)
 }
 
-func (d *durability) watchSyncs(n *node) {
-	n.fs.AfterOp(func(op storage.Op) {
-		d.syncFailed = d.syncFailed || op.Kind == storage.OpSync && errors.Is(op.Err, syscall.EIO)
-	})
+func (d *durability) noteOp(op storage.Op) {
+	d.syncFailed = d.syncFailed || op.Kind == storage.OpSync && errors.Is(op.Err, syscall.EIO)
 }
 
 // afterStart checks what recovery has kept. A clean start reads no log, so a write

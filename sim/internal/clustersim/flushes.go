@@ -70,17 +70,9 @@ func turnOf(id wire.PartitionID) broker.Step {
 
 // stepWithHook takes a step on a healthy disk, and calls afterSync before its first sync returns.
 func (p *process) stepWithHook(s broker.Step, afterSync func(storage.Op)) {
-	p.fs.AfterOp(func(op storage.Op) {
-		if op.Kind == storage.OpSync || op.Kind == storage.OpSyncVolume {
-			p.fs.AfterOp(nil)
-			afterSync(op)
-		}
-	})
+	p.afterSync = afterSync
 	p.b.Step(s)
-	p.fs.AfterOp(nil)
-	if p.c.standalone() {
-		p.c.durability.watchSyncs(p.node)
-	}
+	p.afterSync = nil
 }
 
 // appendInsideFlush starts a prolonged flush whose partition has work, and reports whether

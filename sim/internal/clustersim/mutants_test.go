@@ -85,6 +85,7 @@ var standaloneMutants = []string{
 	"no fsync after a recovery cut",
 	"journal round not synced",
 	"journal retired before its segments",
+	"edit waits for the whole journal",
 	"fsync retried",
 	"clock step ages records",
 	"clean marker removed after load",

@@ -77,6 +77,8 @@ type process struct {
 	tasks        []*task
 	atExit       []func()
 	serveKafka   func(net.Conn) // nil without a Kafka listener
+	series       fsyncSeries
+	afterSync    func(storage.Op) // see stepWithHook
 }
 
 // addNode adds a machine and starts a broker on it. Those after the voters join.
@@ -126,6 +128,7 @@ func (n *node) start() {
 	c.Note("start", int64(n.id))
 	n.process, n.off = p, false
 	c.net.resumeNetwork()
+	n.fs.AfterOp(p.afterDiskOp)
 	if c.standalone() {
 		c.durability.beforeStart(n)
 	}
