@@ -157,7 +157,10 @@ func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Cons
 	if s.endless() && len(s.partitions) == 0 {
 		x.AssignAdded(topic, int32(len(which)))
 	}
-	return s.checkStart(ctx, c, topic, which)
+	if !s.startsAtNumber() {
+		return nil
+	}
+	return s.checkStart(ctx, topic, which)
 }
 
 // startsAtNumber reports whether the start is N or +N, which may lie beyond a partition's end.
@@ -166,21 +169,14 @@ func (s *selection) startsAtNumber() bool {
 	return from.Kind == seek.AtOffset || from.Kind == seek.AtStart && from.N > 0
 }
 
-// checkStart fails if the selection starts beyond the end of every partition.
-func (s *selection) checkStart(ctx context.Context, c *client.Client, topic string, partitions []int32) error {
+// checkStart fails if the selection starts beyond the end of every partition. A time may, unless it is in the future.
+func (s *selection) checkStart(ctx context.Context, topic string, partitions []int32) error {
 	from := s.window.From
-	if !s.startsAtNumber() || from.N == 0 {
-		return nil
-	}
 	ends, within := make([]wire.Offset, len(partitions)), errors.New("the start is within a partition")
 	err := task.Limited(len(partitions), maxLookups, func(i int) error {
-		var origin client.Found
-		end, err := c.Offset(ctx, topic, partitions[i], client.End())
-		if err == nil && from.Kind == seek.AtStart {
-			origin, err = c.Offset(ctx, topic, partitions[i], client.Start())
-		}
-		ends[i] = end.Offset
-		if err == nil && wire.Offset(from.N) <= end.Offset-origin.Offset {
+		start, err := s.finder.Locate(ctx, seek.Target{Topic: topic, Partition: partitions[i], Place: from})
+		ends[i] = start.End
+		if err == nil && start.Offset <= start.End {
 			return within // which spares the other look-ups
 		}
 		return err
@@ -189,6 +185,9 @@ func (s *selection) checkStart(ctx context.Context, c *client.Client, topic stri
 	case within:
 		return nil
 	case nil:
+		if from.Kind == seek.AtTime {
+			return seek.CheckPast(from.N, time.Now())
+		}
 		return wire.Errorf(wire.CodeOutOfRange, "--from is beyond the end of every selected partition of %s; the highest end offset is %d%s",
 			topic, slices.Max(ends), seek.TimeHint(from.N))
 	}

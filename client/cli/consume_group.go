@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"slices"
 	"syscall"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/seek"
+	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,6 +38,7 @@ type groupFlags struct {
 	options         client.GroupOptions
 	strategy, reset *string
 	exec            *execFlags
+	resumes         map[client.TopicPartition]bool // those that had an offset before the join
 }
 
 func newGroupFlags(f *flags) *groupFlags {
@@ -79,13 +80,14 @@ func (g *groupFlags) consume(ctx context.Context, c *client.Client, topics []str
 			return err
 		}
 	}
+	g.resumes = map[client.TopicPartition]bool{}
 	o := g.groupOptions(c, topics, s)
 	run := func(ctx context.Context) error {
 		if isQueue, _ := c.Operator().IsQueue(ctx, o.Group); isQueue { // the join reports any error
 			return g.consumeQueue(ctx, c, topics, s, p)
 		}
 		for _, topic := range topics {
-			if err := g.checkStart(ctx, c, topic, s); err != nil {
+			if err := g.prepare(ctx, c, topic, s); err != nil {
 				return err
 			}
 		}
@@ -106,19 +108,50 @@ func (g *groupFlags) consume(ctx context.Context, c *client.Client, topics []str
 	return err
 }
 
-// checkStart keeps a group that is new to a topic from starting beyond its end, and so skipping all of it.
-func (g *groupFlags) checkStart(ctx context.Context, c *client.Client, topic string, s *selection) error {
-	partitions, err := choose(ctx, c, topic, nil)
-	if err == nil {
-		err = s.checkStart(ctx, c, topic, partitions)
+// prepare keeps a group that is new to a topic from starting beyond its end, and so skipping all of it.
+// It also counts the records of positions such as -N, which can take longer than a group waits for a look-up.
+func (g *groupFlags) prepare(ctx context.Context, c *client.Client, topic string, s *selection) error {
+	checks, counts := s.startsAtNumber() || s.window.From.Kind == seek.AtTime, s.window.From.Counts() || s.window.To.Counts()
+	if !checks && !counts {
+		return nil
 	}
-	if errors.Is(err, wire.CodeOutOfRange) && g.options.Group != "" {
-		offsets, _ := c.GroupOffsets(ctx, g.options.Group, topic) // without them, the refusal stands
-		if slices.ContainsFunc(offsets, func(o client.GroupOffset) bool { return o.Offset >= 0 }) {
-			return nil
+	partitions, err := choose(ctx, c, topic, nil)
+	if err != nil {
+		return err
+	}
+	var offsets []client.GroupOffset
+	if g.options.Group != "" {
+		offsets, _ = c.GroupOffsets(ctx, g.options.Group, topic) // without them, the group counts as new
+	}
+	for _, o := range offsets {
+		if o.Offset >= 0 {
+			g.resumes[client.TopicPartition{Topic: topic, Partition: o.Partition}], checks = true, false
 		}
 	}
-	return err
+	if counts {
+		err = task.Limited(len(partitions), maxLookups, func(i int) error {
+			_, err := g.rangeOf(ctx, c, *s, client.TopicPartition{Topic: topic, Partition: partitions[i]})
+			return err
+		})
+	}
+	if err != nil || !checks {
+		return err
+	}
+	return s.checkStart(ctx, topic, partitions)
+}
+
+func (g *groupFlags) rangeOf(ctx context.Context, c *client.Client, s selection, p client.TopicPartition) (client.Range, error) {
+	switch {
+	case g.resumes[p] && s.window.From.Counts(): // the group ignores that start
+		s.window.From = seek.Place{Kind: seek.AtStart}
+	case s.startsAtNumber(): // a new group must not be left with an offset outside the log
+		start, err := s.finder.Locate(ctx, seek.Target{Topic: p.Topic, Partition: p.Partition, Place: s.window.From})
+		if err != nil {
+			return client.Range{}, err
+		}
+		s.window.From = seek.Place{Kind: seek.AtOffset, N: int64(start.Nearest())}
+	}
+	return s.rangeOf(ctx, c, p.Topic, p.Partition)
 }
 
 func (g *groupFlags) groupOptions(c *client.Client, topics []string, s *selection) client.GroupOptions {
@@ -136,15 +169,7 @@ func (g *groupFlags) groupOptions(c *client.Client, topics []string, s *selectio
 		o.Range.To = client.End()
 	}
 	o.RangeOf = func(ctx context.Context, p client.TopicPartition) (client.Range, error) {
-		s := *s
-		if s.startsAtNumber() { // a new group must not be left with an offset outside the log
-			start, err := s.finder.Locate(ctx, seek.Target{Topic: p.Topic, Partition: p.Partition, Place: s.window.From})
-			if err != nil {
-				return client.Range{}, err
-			}
-			s.window.From = seek.Place{Kind: seek.AtOffset, N: int64(start.Nearest())}
-		}
-		return s.rangeOf(ctx, c, p.Topic, p.Partition)
+		return g.rangeOf(ctx, c, *s, p)
 	}
 	return o
 }

@@ -27,6 +27,7 @@ func TestImpossiblePositionsAreRefused(t *testing.T) {
 		"topic trim t --yes --before 1799242831":        "@1799242831",
 		"consume t -e --from 1799242831":                "@1799242831",
 		"consume t -e -g new --from 1799242831":         "@1799242831",
+		"consume t -e -g new --from " + tomorrow:        "in the future",
 		"consume t -e -g new --from +5":                 "OUT_OF_RANGE",
 	} {
 		if _, notes, code := s.try(line, strings.NewReader("")); code != exitConflict || !strings.Contains(notes, want) {
@@ -89,4 +90,7 @@ func TestRelativePositionsCountRecords(t *testing.T) {
 		f(fmt.Sprintf("table -e --from +%d", n), "0123456"[n:])
 	}
 	f("table -e --from -8", "0123456")
+	s.fails("consume table -e -g late --from +50", "", exitConflict, "beyond the end")
+	f("table -e -g late --from +2:-2", "234")
+	f("table -e -g late --from +50", "56")
 }

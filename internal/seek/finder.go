@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync"
 	"time"
 
 	"github.com/teralog/teralog/client"
@@ -23,18 +24,19 @@ const (
 // A Finder says where places lie in partitions. It is safe for concurrent use, apart from Close.
 //
 // Transaction markers and compaction leave offsets without records, so it reads
-// the records that a place such as "the newest 10" counts.
+// the records that a place such as "the newest 10" counts. It does so once for each target.
 type Finder struct {
 	c             *client.Client
 	by            client.Clock
 	readCommitted bool
 	counters      chan *client.Consumer // those that are idle; nil: not created yet
+	counted       sync.Map              // Target to wire.Offset
 }
 
 // NewFinder returns a finder that takes times by the given clock, and counts the
 // records that a consumer with that isolation gets. The caller must close it.
 func NewFinder(c *client.Client, by client.Clock, readCommitted bool) *Finder {
-	f := &Finder{c, by, readCommitted, make(chan *client.Consumer, maxCounters)}
+	f := &Finder{c: c, by: by, readCommitted: readCommitted, counters: make(chan *client.Consumer, maxCounters)}
 	for range maxCounters {
 		f.counters <- nil
 	}
@@ -58,6 +60,9 @@ func (f *Finder) Range(ctx context.Context, topic string, partition int32, w Win
 	r.To, err = f.position(ctx, Target{topic, partition, w.To})
 	return r, err
 }
+
+// Counts reports whether a Finder has to read records for p.
+func (p Place) Counts() bool { return (p.Kind == AtStart || p.Kind == AtEnd) && p.N != 0 }
 
 // A Location is where a target lies, and the bounds of its partition.
 type Location struct {
@@ -96,6 +101,9 @@ func (f *Finder) position(ctx context.Context, t Target) (client.Position, error
 	case kind == AtEnd && n == 0:
 		return client.End(), nil
 	}
+	if offset, ok := f.counted.Load(t); ok {
+		return client.At(offset.(wire.Offset)), nil
+	}
 	start, err := f.c.Offset(ctx, t.Topic, t.Partition, client.Start())
 	if err != nil || n == 0 {
 		return client.At(start.Offset), err
@@ -114,9 +122,10 @@ func (f *Finder) position(ctx context.Context, t Target) (client.Position, error
 	}
 	offset, err := find(ctx, t, start.Offset, max(start.Offset, end.Offset), n)
 	if err != nil {
-		err = fmt.Errorf("count the records of %s/%d: %w", t.Topic, t.Partition, err)
+		return last, fmt.Errorf("count the records of %s/%d: %w", t.Topic, t.Partition, err)
 	}
-	return client.At(offset), err
+	f.counted.Store(t, offset)
+	return client.At(offset), nil
 }
 
 // afterOldest returns the offset after the oldest n records. It is beyond end if there are fewer.
