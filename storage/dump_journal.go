@@ -60,7 +60,8 @@ func (d *inspector) replayed(f File, name string, size int64) (File, int64) {
 		return f, size
 	}
 	n, size := replayable(entries, size)
-	return replayedFile{f, entries[:n]}, size
+	isEmpty := func(e journal.Entry) bool { return len(e.Data) == 0 } // which may lie below the end of an overlapping round's
+	return replayedFile{f, slices.DeleteFunc(slices.Clone(entries[:n]), isEmpty)}, size
 }
 
 // A replayedFile reads as if its entries, which ascend, had been written to it.

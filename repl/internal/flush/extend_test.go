@@ -108,6 +108,24 @@ func TestFailedRoundOfExtendedFlush(t *testing.T) {
 	want(t, "events", l.f.Events, "[failed]")
 }
 
+// Other logs keep each round as long as an fsync, so that an append extends the flush in every one.
+func TestRefusedFlushEnds(t *testing.T) {
+	l := newJournaledLog(t)
+	s := l.scheduler
+	l.overlap(1)
+	want(t, "roll", l.f.Log.Roll(), nil) // the journal takes no new segment
+	for i := 0; len(s.rounds.running) > 0; i++ {
+		want(t, "few rounds", i < 4, true)
+		l.write()
+		if s.rounds.next != nil {
+			s.commit(s.takeRound())
+		}
+		s.finishRound(s.rounds.running[0], nil)
+	}
+	l.drain()
+	want(t, "flushed", l.Flushed(), l.End())
+}
+
 func TestLargeFlushIsNotRepeated(t *testing.T) {
 	l := newJournaledLog(t)
 	for before := l.Written(); l.Written()-before <= maxExtensionBytes; {

@@ -99,6 +99,7 @@ func (l *Log) usesJournal() bool {
 func (s *Scheduler) join(l *Log, now time.Duration) (first bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	l.refused = false
 	s.rounds.add(l)
 	return s.rounds.maybeStart(s.journal.Lanes(), now)
 }
@@ -112,7 +113,7 @@ func (s *Scheduler) extend(l *Log) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if q := &s.rounds; l.rounds > 0 && !l.awaitsRound && q.extensionBytes+bytes <= maxExtensionBytes {
+	if q := &s.rounds; l.rounds > 0 && !l.awaitsRound && !l.refused && q.extensionBytes+bytes <= maxExtensionBytes {
 		q.add(l)
 		q.extensionBytes += bytes
 		l.extended.Store(true)
@@ -151,6 +152,7 @@ func (s *Scheduler) endRound(r *round, now time.Duration) (again bool) {
 		l.rounds--
 		r.last = append(r.last, l.rounds == 0)
 		if r.ends[i] < 0 {
+			l.refused = true
 			continue
 		}
 		s.latency.Record(q.took)

@@ -43,6 +43,7 @@ type Log struct {
 	merged      *mergedFlush // whose syncfs its flush waits for, or nil
 	rounds      int32        // of the journal that its flush is in; the last to finish ends the flush
 	awaitsRound bool         // one of them has not begun
+	refused     bool         // one of them could not take it, so it must end for the log's own fsync to begin
 
 	extended atomic.Bool  // StartExtension has work
 	reached  atomic.Int64 // by those rounds that have finished; Collect clears it
