@@ -17,7 +17,7 @@ const (
 	// phase has passed since the last.
 	rounds = 8
 	// maxRoundPause keeps a disk that hung from being idle for three times as long
-	// afterwards. Trims, and followers that rejoin a trimmed log, wait for the next round.
+	// afterwards.
 	maxRoundPause = 5 * time.Second
 	// MaxCaptured bounds the waiting checkpoints, of which a few hundred are fsynced
 	// per second. More would be stale by then. Also, a segment's first checkpoint

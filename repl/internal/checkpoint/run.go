@@ -20,8 +20,12 @@ func (c *Checkpointer) Run(ctx context.Context) {
 			return
 		case <-c.probes:
 		case <-timer.C:
-			c.Round(rt.Now())
-			timer.Reset(c.pause(rt.Mono()))
+			if now := rt.Now(); c.Due(now) {
+				c.Round(now)
+			} else {
+				c.serveTrims()
+			}
+			timer.Reset(min(c.pause(rt.Mono()), c.config.PointEvery))
 		}
 	}
 }
@@ -51,11 +55,20 @@ func (c *Checkpointer) serveDuring(merge func()) {
 			c.writeFailed(fmt.Errorf("probe: %w", err))
 			return
 		}
-		c.captureTrimmed()
-		c.syncTrimmed()
-		c.save()
-		c.startUnlinking()
+		c.serveTrims()
 	}
+}
+
+// serveTrims does the work that requests wait for, during a long round or the pause after it.
+func (c *Checkpointer) serveTrims() {
+	if c.config.Disk.Err() != nil {
+		return
+	}
+	defer c.config.Disk.FailOnPanic("checkpointer")
+	c.captureTrimmed()
+	c.syncTrimmed()
+	c.save()
+	c.startUnlinking()
 }
 
 // Probe waits until Run is between rounds, the directory has failed or the runtime
