@@ -3,6 +3,7 @@
 package torture
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -27,12 +28,18 @@ type loopCluster struct {
 }
 
 func newLoopCluster(t *testing.T, fs fileSystem, size int, flags ...string) *loopCluster {
+	return foundLoopCluster(t, fs, size, "", flags...)
+}
+
+// foundLoopCluster starts the brokers with a program, or with this one if that is empty.
+func foundLoopCluster(t *testing.T, fs fileSystem, size int, program string, flags ...string) *loopCluster {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*clientTimeout)
 	t.Cleanup(cancel)
 	nodes, err := newNodes(t.TempDir(), size, 0)
 	noError(t, err)
 	c := &loopCluster{t: t, ctx: ctx, nodes: nodes, flags: flags}
-	for range size {
+	for _, n := range nodes {
+		n.program = program
 		c.disks = append(c.disks, newLoopDisk(t, fs, t.TempDir(), 4<<30))
 	}
 	t.Cleanup(c.kill)
@@ -46,7 +53,7 @@ func newLoopCluster(t *testing.T, fs fileSystem, size int, flags ...string) *loo
 // start gives each broker new mounts, as the systemd unit does.
 func (c *loopCluster) start() {
 	for i, n := range c.nodes {
-		args := []string{"--mount", os.Args[0], "sim", "broker", "-node", fmt.Sprint(n.id), "-listen", n.addr,
+		args := []string{"--mount", cmp.Or(n.program, os.Args[0]), "sim", "broker", "-node", fmt.Sprint(n.id), "-listen", n.addr,
 			"-data-dir", filepath.Join(c.disks[i].point, "data"), "-reserve", fmt.Sprint(1 << 20)}
 		var err error
 		n.p, err = spawnAs(n.log(), "unshare", slices.Concat(args, n.args, c.flags)...)

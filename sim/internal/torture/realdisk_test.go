@@ -6,8 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -109,12 +111,95 @@ func TestPowerCutsOfACluster(t *testing.T) {
 		committed := stopPayments()
 		t.Logf("%d transactions committed; syncfs calls: %v", len(committed), c.logged(logSyncfs))
 		c.wantPayments(committed)
-		for _, text := range []string{"DAMAGED", "LOST", logDamage, "BUG"} {
-			if counts := c.logged(text); slices.Max(counts) > 0 {
-				t.Errorf("the brokers have logged %q %v times", text, counts)
+		c.wantNoDamage()
+	})
+}
+
+func (c *loopCluster) wantNoDamage() {
+	for _, text := range []string{"DAMAGED", "LOST", logDamage, "BUG"} {
+		if counts := c.logged(text); slices.Max(counts) > 0 {
+			c.t.Errorf("the brokers have logged %q %v times", text, counts)
+		}
+	}
+}
+
+// All brokers lose power under small and large writes with flush=sync. If TERALOG_RELEASE names the program
+// of a release, that founds the cluster, and runs another broker after each cut. So each replays the other's journal.
+func TestPowerCutsUnderSyncWrites(t *testing.T) {
+	const cuts, partitions, writesPerCut = 6, 24, 1500
+	release := os.Getenv("TERALOG_RELEASE")
+	onEachFileSystem(t, func(t *testing.T, fs fileSystem) {
+		c := foundLoopCluster(t, fs, 3, release)
+		c.create("orders", partitions, wire.Setting{Key: "flush", Value: "sync"})
+		var acknowledged []string
+		for cut := range cuts {
+			acknowledged = append(acknowledged, c.writeUntilCut(fmt.Sprint("cut ", cut), partitions, writesPerCut)...)
+			for _, n := range c.nodes {
+				n.program = ""
+			}
+			c.nodes[cut%len(c.nodes)].program = release
+			c.flags = []string{"-boot", fmt.Sprint("boot-", cut)}
+			c.start()
+			kept := map[string]bool{}
+			for _, value := range c.read("orders", partitions) {
+				kept[strings.TrimRight(value, ".")] = true
+			}
+			if i := slices.IndexFunc(acknowledged, func(name string) bool { return !kept[name] }); i >= 0 {
+				t.Fatalf("cut %d has taken the record %q", cut, acknowledged[i])
 			}
 		}
+		replays := c.logged("bytes of the journal")
+		t.Logf("%d records acknowledged; replays: %v", len(acknowledged), replays)
+		if slices.Min(replays) == 0 {
+			t.Error("a broker has never replayed its journal")
+		}
+		c.wantNoDamage()
 	})
+}
+
+// writeUntilCut calls loseCaches once n writes to the topic "orders" are acknowledged, while others
+// are under way. It returns the acknowledged values without the dots that pad them.
+func (c *loopCluster) writeUntilCut(prefix string, partitions int32, n int) (acknowledged []string) {
+	p, err := c.NewProducer(client.ProducerOptions{})
+	noError(c.t, err)
+	defer p.Close()
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	var mu sync.Mutex
+	var writers sync.WaitGroup
+	enough, stopped := make(chan struct{}), make(chan struct{})
+	for w := range 2 * partitions {
+		writers.Go(func() {
+			for i := 0; ; i++ {
+				name, padding := fmt.Sprintf("%s writer %d record %d", prefix, w, i), 100
+				if (i+int(w))%32 == 0 { // which takes its own fsync
+					padding = 40 << 10
+				}
+				r := client.Record{Topic: "orders", Partition: w % partitions, Pinned: true, Value: []byte(name + strings.Repeat(".", padding))}
+				if _, err := p.Produce(ctx, r); err != nil {
+					return
+				}
+				mu.Lock()
+				if acknowledged = append(acknowledged, name); len(acknowledged) == n {
+					close(enough)
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	go func() {
+		writers.Wait()
+		close(stopped)
+	}()
+	select {
+	case <-enough:
+	case <-stopped:
+		c.t.Fatalf("only %d writes were acknowledged", len(acknowledged))
+	}
+	c.loseCaches()
+	cancel()
+	<-stopped
+	return acknowledged
 }
 
 // keepPaying runs transactions until the first commit after a call of stop, which returns the committed values.
