@@ -73,7 +73,7 @@ func (j *Journal) release(id wire.PartitionID, folder string, below wire.Offset)
 	if err := j.dir.usable(); err != nil {
 		return err
 	}
-	err := syncCopied(unsynced, j.workers)
+	err := j.syncCopied(unsynced)
 	if err == nil {
 		err = j.setFence(id, folder, round)
 	}
@@ -161,7 +161,7 @@ func (j *Journal) leave(id wire.PartitionID) error {
 	if needed && j.dir.Level() < feature.JournalFences { // an older build would report the missing folder
 		return j.erase(id, allSegments)
 	}
-	return j.settle(syncCopied(unsynced, j.workers))
+	return j.settle(j.syncCopied(unsynced))
 }
 
 // enter precedes the use of a new folder for a log, of whose predecessor there may be copies.

@@ -157,21 +157,21 @@ func unwritten(segments []copiedSegment) []extent {
 	return all
 }
 
-// syncCopied fsyncs segments on so many goroutines.
-func syncCopied(segments []copiedSegment, workers int) error {
+// syncCopied fsyncs segments side by side.
+func (j *Journal) syncCopied(segments []copiedSegment) error {
 	if len(segments) > 1 { // so that the file system can commit them together
-		writeGently(unwritten(segments))
+		writeGently(unwritten(segments), j.nearlyFull)
 		for i, x := range unwritten(segments) {
 			segments[i].home.writeBack(x, false) // the fsync reports a failure
 		}
 	}
-	return inParallel(workers, len(segments), func(i int) error { return segments[i].sync() })
+	return inParallel(j.workers, len(segments), func(i int) error { return segments[i].sync() })
 }
 
 // syncTogether makes segments durable by one syncfs, and reports whether it has.
-func syncTogether(d *Dir, segments []copiedSegment) bool {
-	writeGently(unwritten(segments))
-	if !d.syncVolume() {
+func (j *Journal) syncTogether(segments []copiedSegment) bool {
+	writeGently(unwritten(segments), j.nearlyFull)
+	if !j.dir.syncVolume() {
 		return false
 	}
 	// A log whose own fsync has failed may have lost pages that now count as clean.

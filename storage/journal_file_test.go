@@ -118,22 +118,8 @@ func TestJournalRetiresInShares(t *testing.T) {
 	const logs, fileBytes, batchBytes = 8, 16 << 20, 100 << 10
 	f := func(name string, fault, wantErr error) {
 		t.Run(name, func(t *testing.T) {
-			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
-			o := testDir("boot")
-			o.Level, o.Journal = MaxLevel, 2*fileBytes
-			var err error
-			r.dir, err = OpenDir(r.fs, "/data", o)
-			r.must(err)
-			for n := range logs {
-				r.logs = append(r.logs, r.create(n))
-			}
-			j := r.dir.Journal()
-			round := func() {
-				for n := range logs {
-					r.append(n, batchBytes)
-				}
-				r.commit()
-			}
+			r := newWideJournalRig(t, logs, fileBytes)
+			j, round := r.dir.Journal(), func() { r.roundOfAll(batchBytes) }
 			for round(); j.spare.size < fileBytes || j.active.size < fileBytes || j.spareFree; round() {
 				r.must(j.Maintain())
 			}
@@ -175,23 +161,40 @@ func TestJournalRetiresInShares(t *testing.T) {
 	f("a failed write", syscall.EIO, ErrSync)
 }
 
+// Each write-back takes as long as the rounds need for a tenth of a file.
+func TestSlowWriteBackLeavesTheJournalSpace(t *testing.T) {
+	const logs, fileBytes, batchBytes = 8, 16 << 20, 100 << 10
+	testenv.Medium(t)
+	r := newWideJournalRig(t, logs, fileBytes)
+	j := r.dir.Journal()
+	for r.roundOfAll(batchBytes); j.spare.size < fileBytes || j.active.size < fileBytes || j.spareFree; r.roundOfAll(batchBytes) {
+		r.must(j.Maintain())
+	}
+	full := j.Stats().Full
+	r.fs.AfterOp(func(op Op) {
+		if op.Kind == OpWriteBack && op.Wait && j.Stats().Full == full {
+			r.roundOfAll(batchBytes)
+			r.roundOfAll(batchBytes)
+		}
+	})
+	for j.WriteShare() {
+		r.roundOfAll(batchBytes)
+	}
+	r.must(j.Maintain())
+	r.fs.AfterOp(nil)
+	if got := j.Stats().Full - full; got > 0 {
+		t.Errorf("%d flushes have found the journal full", got)
+	}
+	r.must(r.check(r.fs.Crash(CrashNone)))
+}
+
 // Megabytes of zeros at once would hold up the rounds behind them.
 func TestJournalGrowsInShares(t *testing.T) {
 	const fileBytes, batchBytes = 16 << 20, 16 << 10
 	f := func(name string, fault error) {
 		t.Run(name, func(t *testing.T) {
-			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
-			o := testDir("boot")
-			o.Level, o.Journal = MaxLevel, 2*fileBytes
-			var err error
-			r.dir, err = OpenDir(r.fs, "/data", o)
-			r.must(err)
-			r.logs = append(r.logs, r.create(0))
-			j := r.dir.Journal()
-			round := func() {
-				r.append(0, batchBytes)
-				r.commit()
-			}
+			r := newWideJournalRig(t, 1, fileBytes)
+			j, round := r.dir.Journal(), func() { r.roundOfAll(batchBytes) }
 			for round(); j.nextSize() < fileBytes; round() {
 				r.must(j.Maintain())
 			}
@@ -219,4 +222,24 @@ func TestJournalGrowsInShares(t *testing.T) {
 
 	f("no fault", nil)
 	f("a full disk", syscall.ENOSPC)
+}
+
+func newWideJournalRig(t *testing.T, logs int, fileBytes int64) *journalRig {
+	r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+	o := testDir("boot")
+	o.Level, o.Journal = MaxLevel, 2*fileBytes
+	var err error
+	r.dir, err = OpenDir(r.fs, "/data", o)
+	r.must(err)
+	for n := range logs {
+		r.logs = append(r.logs, r.create(n))
+	}
+	return r
+}
+
+func (r *journalRig) roundOfAll(batchBytes int) {
+	for n := range r.logs {
+		r.append(n, batchBytes)
+	}
+	r.commit()
 }

@@ -122,7 +122,7 @@ func (j *Journal) writeSegmentsShare(share float64) (more bool) {
 		return false
 	}
 	due := firstBytes(large, int64(share*float64(f.paced+left))-f.paced)
-	if bytes := extentBytes(due); writeGently(due) {
+	if bytes := extentBytes(due); writeGently(due, j.nearlyFull) {
 		f.paced += bytes
 	}
 	return true
@@ -137,6 +137,9 @@ func (j *Journal) shareDue() float64 {
 	}
 	return 2 * float64(j.active.used) / float64(j.active.size)
 }
+
+// nearlyFull reports whether the retirement has fallen so far behind that it must stop sparing the rounds.
+func (j *Journal) nearlyFull() bool { return j.shareDue() > 1.25 }
 
 // firstBytes shortens extents to about n bytes.
 func firstBytes(extents []extent, n int64) []extent {
@@ -159,7 +162,7 @@ func (j *Journal) SyncTogether(dirtyBytes int64) (segments int) {
 		return 0
 	}
 	due := j.unsynced(j.spare)
-	if len(due) < minSegmentsForSyncfs || !j.dir.WorthSyncfs(len(due), dirtyBytes) || !syncTogether(j.dir, due) {
+	if len(due) < minSegmentsForSyncfs || !j.dir.WorthSyncfs(len(due), dirtyBytes) || !j.syncTogether(due) {
 		return 0
 	}
 	return len(due)
@@ -236,7 +239,7 @@ func (j *Journal) create() error {
 func (j *Journal) retire(size int64) error {
 	f := j.spare
 	j.awaitRounds(f.endRound)
-	if err := syncCopied(j.unsynced(f), j.workers); err != nil {
+	if err := j.syncCopied(j.unsynced(f)); err != nil {
 		return err
 	}
 	if err := f.reset(size); err != nil {
@@ -294,7 +297,7 @@ func (j *Journal) remove() error {
 	}
 	j.setState(journalStopped)
 	j.awaitRounds(math.MaxUint64)
-	if err := syncCopied(append(j.unsynced(j.spare), j.unsynced(j.active)...), j.workers); err != nil {
+	if err := j.syncCopied(append(j.unsynced(j.spare), j.unsynced(j.active)...)); err != nil {
 		return err
 	}
 	j.closeFiles()

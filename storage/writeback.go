@@ -152,7 +152,7 @@ func writeLogsGently(logs []*Log) {
 			}
 		}
 		total := extentBytes(dirty)
-		if total > limit || !writeGently(dirty) {
+		if total > limit || !writeGently(dirty, func() bool { return false }) {
 			return
 		}
 		limit = total / 2
@@ -167,8 +167,9 @@ func extentBytes(extents []extent) (bytes int64) {
 }
 
 // writeGently writes the larger of the extents, if they are worth it, and reports whether it has.
-// It makes nothing durable. A log remembers a failure, which its next flush reports.
-func writeGently(extents []extent) bool {
+// It makes nothing durable. A log remembers a failure, which its next flush reports. It gives up
+// once hurried returns true.
+func writeGently(extents []extent, hurried func() bool) bool {
 	extents = slices.DeleteFunc(extents, func(x extent) bool { return x.To-x.From < minGentleBytes })
 	if extentBytes(extents) < minGentleTotal {
 		return false
@@ -179,7 +180,7 @@ func writeGently(extents []extent) bool {
 		for ; inFlight > bytes; started = started[1:] {
 			x := started[0]
 			s := x.Segment.(*segment)
-			if ok = ok && s.home.writeBack(x, true) == nil; ok {
+			if ok = ok && !hurried() && s.home.writeBack(x, true) == nil; ok {
 				s.hasWritten(x.To)
 			}
 			inFlight -= x.To - x.From
