@@ -83,6 +83,16 @@ func TestAppendsJoinLaterRounds(t *testing.T) {
 	f([]int{2, 1, 0}, 3, 3, 3) // an edit must still wait for the others
 }
 
+// No further append or result comes to start the round of the last write of a burst.
+func TestWaitingLogsGetARoundInTime(t *testing.T) {
+	l := newJournaledLog(t)
+	s := l.scheduler
+	s.rounds.took = 32 * time.Millisecond
+	want(t, "rounds within the gap", len(l.overlap(2)), 1)
+	l.f.Pass(s.rounds.took / time.Duration(s.journal.Lanes()))
+	want(t, "rounds after it", len(s.rounds.running), 2)
+}
+
 // A flush that never ends must not look like a stalled one.
 func TestExtendedFlushKeepsUp(t *testing.T) {
 	l := newJournaledLog(t)

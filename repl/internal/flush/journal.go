@@ -53,21 +53,30 @@ type roundQueue struct {
 	waiting []*Log        // empty unless a round runs
 	took    time.Duration // the duration of the last round
 
-	extensionBytes int64 // of the waiting logs
+	extensionBytes int64         // of the waiting logs
+	overlap        mem.Timer     // calls startOverlap
+	overlapAt      time.Duration // when it was last set to fire
 
 	maintainAt time.Duration // no maintenance starts before
 	wipeAt     time.Duration // when a due wipe starts; 0: none was seen
 }
 
-// maybeStart reports whether the caller must run a round for the waiting logs. On a slow disk
-// rounds overlap, spread over the time that one takes, so that a log waits for little more than one.
-func (q *roundQueue) maybeStart(lanes int, now time.Duration) bool {
+// maybeStartRound reports whether the caller must run a round for the waiting logs. On a slow disk rounds
+// overlap, spread over the time that one takes, so that a log waits for little more than one. s.mu is held.
+func (s *Scheduler) maybeStartRound(now time.Duration) bool {
+	q, lanes := &s.rounds, s.journal.Lanes()
 	n := len(q.running)
-	switch {
-	case len(q.waiting) == 0 || q.next != nil || n >= lanes:
+	if len(q.waiting) == 0 || q.next != nil || n >= lanes {
 		return false
-	case n > 0 && now-q.running[n-1].since < max(q.took/time.Duration(lanes), minOverlapGap):
-		return false
+	}
+	if n > 0 {
+		if at := q.running[n-1].since + max(q.took/time.Duration(lanes), minOverlapGap); now < at {
+			if q.took > 2*minOverlapGap && q.overlapAt != at { // on a faster disk, the round's end comes soon enough
+				q.overlapAt = at
+				s.rt.Wheel.Set(&q.overlap, at)
+			}
+			return false
+		}
 	}
 	q.next = roundPool.Get().(*round)
 	q.next.since = now
@@ -101,7 +110,7 @@ func (s *Scheduler) join(l *Log, now time.Duration) (first bool) {
 	defer s.mu.Unlock()
 	l.refused = false
 	s.rounds.add(l)
-	return s.rounds.maybeStart(s.journal.Lanes(), now)
+	return s.maybeStartRound(now)
 }
 
 // extend reports whether the log's running flush will also cover all appends so far. A flush that
@@ -125,7 +134,7 @@ func (s *Scheduler) extend(l *Log) bool {
 func (s *Scheduler) mayStartRound(now time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.rounds.maybeStart(s.journal.Lanes(), now)
+	return s.maybeStartRound(now)
 }
 
 // takeRound follows a true result of join, mayStartRound or endRound.
@@ -161,7 +170,7 @@ func (s *Scheduler) endRound(r *round, now time.Duration) (again bool) {
 		}
 	}
 	q.remove(r)
-	return q.maybeStart(s.journal.Lanes(), now)
+	return s.maybeStartRound(now)
 }
 
 // commit writes r to the journal. It blocks.

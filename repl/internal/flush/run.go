@@ -19,7 +19,14 @@ func (l *Log) Start() {
 // StartExtension starts the round of a flush that Plan has extended, if that may begin
 // before the running ones end. Any goroutine may call it.
 func (l *Log) StartExtension() {
-	if s := l.scheduler; l.extended.Load() && l.extended.Swap(false) && s.mayStartRound(s.rt.Mono()) {
+	if l.extended.Load() && l.extended.Swap(false) {
+		l.scheduler.startOverlap()
+	}
+}
+
+// startOverlap starts a round for the waiting logs, if one may begin. It does not block.
+func (s *Scheduler) startOverlap() {
+	if s.mayStartRound(s.rt.Mono()) {
 		s.spawnRound()
 	}
 }

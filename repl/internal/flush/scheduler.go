@@ -51,7 +51,7 @@ type slot struct {
 // NewScheduler returns a scheduler. dirtyLimit is in bytes; 0 means no limit.
 func NewScheduler(rt *sched.Runtime, d *disk.Monitor, slots int, dirtyLimit int64) *Scheduler {
 	newQueue := func() *mem.Ring[*Log] { return mem.NewRing[*Log](sched.MaxPartitions) }
-	return &Scheduler{
+	s := &Scheduler{
 		rt: rt, disk: d, slots: slots,
 		journal:     d.Dir().Journal(),
 		maintenance: make(chan struct{}, 1),
@@ -60,6 +60,8 @@ func NewScheduler(rt *sched.Runtime, d *disk.Monitor, slots int, dirtyLimit int6
 		merger:      merger{minLogs: mergeThreshold(rt, slots)},
 		writeBack:   writeBack{limit: dirtyLimit, manual: rt.Manual(), queue: newQueue(), wake: make(chan struct{}, 1)},
 	}
+	s.rounds.overlap.F = s.startOverlap
+	return s
 }
 
 // acquire reports whether l got a slot, in which case the caller must flush it.
