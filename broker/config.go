@@ -168,7 +168,7 @@ func DefaultConfig() Config {
 		DrainTimeout:    30 * time.Second,
 		Journal:         64 << 20,
 		Reserve:         64 << 20,
-		Flushers:        8,
+		Flushers:        16,
 		FlushSlow:       time.Second,
 		FlushLost:       30 * time.Second,
 		DiskSlow:        5 * time.Second,

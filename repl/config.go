@@ -29,7 +29,7 @@ type SetConfig struct {
 	MaxUnacked int           // appended writes of a partition that wait for their ack; 16,384
 	MaxParked  int           // fetches waiting on a partition; 16,384
 	MaxHosted  int           // partitions, each of which takes a descriptor at least; 1,048,576, and no more
-	Flushers   int           // fdatasyncs at once in a directory; 8
+	Flushers   int           // fdatasyncs at once in a directory; 16
 	SlowAfter  time.Duration // a flush that takes longer makes its directory slow; 1 s
 	FailAfter  time.Duration // a flush that takes longer fails its directory; 30 s
 	// RefuseAfter is how long a flush or an append may take before writes to the
@@ -81,7 +81,7 @@ func (c SetConfig) withDefaults() SetConfig {
 	c.MaxUnacked = cmp.Or(c.MaxUnacked, 1<<14)
 	c.MaxParked = cmp.Or(c.MaxParked, 1<<14)
 	c.MaxHosted = min(cmp.Or(c.MaxHosted, sched.MaxPartitions), sched.MaxPartitions)
-	c.Flushers = cmp.Or(c.Flushers, 8)
+	c.Flushers = cmp.Or(c.Flushers, 16)
 	c.SlowAfter = cmp.Or(c.SlowAfter, time.Second)
 	c.FailAfter = cmp.Or(c.FailAfter, 30*time.Second)
 	c.RefuseAfter = cmp.Or(c.RefuseAfter, 5*time.Second)

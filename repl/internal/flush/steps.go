@@ -20,10 +20,10 @@ type stepped struct {
 }
 
 // mergeThreshold returns how many flushes start the merging. A simulated broker has too few
-// logs for minMerged, so with fewer than the default slots, their number is the threshold.
+// logs for minMerged, so with few slots, their number is the threshold.
 func mergeThreshold(rt *sched.Runtime, slots int) int {
-	const defaultSlots = 8
-	if rt.Manual() && slots < defaultSlots {
+	const fewSlots = 8
+	if rt.Manual() && slots < fewSlots {
 		return slots
 	}
 	return minMerged
