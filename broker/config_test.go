@@ -110,7 +110,7 @@ func TestInForce(t *testing.T) {
 	f("memory", "1536MiB", file+":4")
 	f("idle-timeout", "1m30s", "TERALOG_IDLE_TIMEOUT")
 	f("http", "[::1]:2", "--http")
-	f("flushers", "8", "default")
+	f("flushers", "16", "default")
 
 	var text bytes.Buffer
 	if err := writeSettings(&text, c.InForce()); err != nil {

@@ -38,19 +38,48 @@ func (p *process) flush(owners []*logOwner) {
 		logs = append(logs, o.log)
 		views = append(views, o.log.View())
 	}
+	extended := p.oneIn(3)
+	if extended {
+		p.tasks.start(func() {
+			p.extendFlush(owners, logs)
+			extended = false
+		})
+	}
 	method, ends := p.flushTogether(logs)
 	shared, overtaken := 0, false
 	for i, end := range ends {
 		if end >= 0 {
 			shared++
 			overtaken = overtaken || logs[i].View().End() > end
-			owners[i].flushed(method, views[i], end)
 		}
 	}
 	p.countIf(shared > 1 && overtaken, "append inside a shared "+method)
+	p.tasks.await(func() bool { return !extended })
+	for i, end := range ends {
+		if end >= 0 {
+			owners[i].flushed(method, views[i], end)
+		}
+	}
 	for i, o := range owners {
 		if ends == nil || ends[i] < 0 {
 			o.flushAlone()
+		}
+	}
+}
+
+// extendFlush commits logs in a round of their own while their flush is under way, and probes what that has made durable.
+func (p *process) extendFlush(owners []*logOwner, logs []*Log) {
+	p.disk.delay(1)
+	ends := make([]wire.Offset, len(logs))
+	if !p.ok(p.dir.Journal().Commit(logs, ends)) {
+		return
+	}
+	for i, o := range owners {
+		if ends[i] > o.durable {
+			o.print("FLUSHED to", ends[i], "by an extension")
+			p.countIf(true, "extended flush")
+			o.durable = ends[i]
+			p.probe(o.id.Partition)
 		}
 	}
 }

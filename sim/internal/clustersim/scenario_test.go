@@ -304,6 +304,7 @@ func TestPowerCutDuringFirstSnapshot(t *testing.T) {
 			s.faults.wipe(n)
 			var left *storage.MemFS
 			installing, syncs := false, 0
+			n.start()
 			n.fs.AfterOp(func(op storage.Op) {
 				installing = installing || op.Kind == storage.OpWrite && strings.Contains(op.Name, "metadata/restart")
 				if installing && op.Kind == storage.OpSyncDir {
@@ -314,7 +315,6 @@ func TestPowerCutDuringFirstSnapshot(t *testing.T) {
 					}
 				}
 			})
-			n.start()
 			s.within(10*time.Second, "a snapshot is installed", func() bool { return left != nil })
 			n.crash(true)
 			n.fs = left
