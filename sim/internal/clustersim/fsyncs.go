@@ -2,6 +2,7 @@ package clustersim
 
 import (
 	"regexp"
+	"strings"
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
@@ -44,7 +45,8 @@ func (p *process) checkFsyncs(op storage.Op) {
 		return
 	}
 	c, s, task := p.c, &p.series, p.b.Set().Task()
-	if task == nil || !p.setsFences(task) {
+	// Only a manual broker syncs audit events on the goroutine that records them.
+	if task == nil || !p.setsFences(task) || strings.HasPrefix(op.Name, dataDir+"/audit-") {
 		return
 	}
 	if task != s.task {
