@@ -64,6 +64,7 @@ func TestRareSeeds(t *testing.T) {
 		"power loss behind a refilled standby":    1798983540,
 		"audit trail read just after restarts":    17990757637,
 		"disk lost after its only audit copy":     17993740652321,
+		"queue loaded by a deposed leader":        17994043712734,
 	} {
 		if r := Run(seed, nil); r.Violation != "" {
 			t.Errorf("%s, seed %d: %s", state, seed, r.Violation)

@@ -73,6 +73,10 @@ func (so *store) load() {
 // only for a member's request. Otherwise the sessions left from before a failback would let the locks of
 // the other cluster run out here.
 func (so *store) mayLoad(s *stream) bool {
+	// The local replica may still lead. With its successor's epoch from the image, this broker would fence that.
+	if so.leaderOf(s.partition.id) != so.Node.ID() {
+		return false
+	}
 	return s.saves.wanted || so.image.TopicByID(s.partition.id.Topic).Config.Mirror != coord.MirrorTarget
 }
 
