@@ -141,7 +141,7 @@ func (d *distance) add(roundTrip time.Duration) {
 	least, rise := sorted[0], time.Duration(0)
 	spread := sorted[partSlots-delayedSlots] - least
 	switch {
-	case spread <= least/16 && (d.wary == 0 || spread <= maxJitter):
+	case spread <= least/16 && (d.wary == 0 || spread <= maxJitter && !d.fluctuates()):
 		rise = maxDetour
 	case sorted[partSlots-1]-least <= least/3:
 		rise = maxDrift
