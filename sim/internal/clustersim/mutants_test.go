@@ -26,6 +26,7 @@ var mutants = map[string][]string{
 		"unfenced ISR change",
 		"producer state lost on a follower",
 		"own clock trusted",
+		"edit waits for the whole journal",
 	},
 	"operator": {
 		"handover without a drain",
@@ -85,7 +86,6 @@ var standaloneMutants = []string{
 	"no fsync after a recovery cut",
 	"journal round not synced",
 	"journal retired before its segments",
-	"edit waits for the whole journal",
 	"fsync retried",
 	"clock step ages records",
 	"clean marker removed after load",
