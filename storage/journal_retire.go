@@ -138,7 +138,8 @@ func (j *Journal) shareDue() float64 {
 	return 2 * float64(j.active.used) / float64(j.active.size)
 }
 
-// nearlyFull reports whether the retirement has fallen so far behind that it must stop sparing the rounds.
+// nearlyFull reports whether over five eighths of the active file are used before the spare one is retired.
+// Pacing must then end, or the journal would run full.
 func (j *Journal) nearlyFull() bool { return j.shareDue() > 1.25 }
 
 // firstBytes shortens extents to about n bytes.

@@ -172,6 +172,9 @@ func (s *selection) startsAtNumber() bool {
 // checkStart fails if the selection starts beyond the end of every partition. A time may, unless it is in the future.
 func (s *selection) checkStart(ctx context.Context, topic string, partitions []int32) error {
 	from := s.window.From
+	if from.N == 0 {
+		return nil
+	}
 	ends, within := make([]wire.Offset, len(partitions)), errors.New("the start is within a partition")
 	err := task.Limited(len(partitions), maxLookups, func(i int) error {
 		start, err := s.finder.Locate(ctx, seek.Target{Topic: topic, Partition: partitions[i], Place: from})

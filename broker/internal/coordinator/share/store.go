@@ -73,7 +73,7 @@ func (so *store) load() {
 // only for a member's request. Otherwise the sessions left from before a failback would let the locks of
 // the other cluster run out here.
 func (so *store) mayLoad(s *stream) bool {
-	// The local replica may still lead. With its successor's epoch from the image, this broker would fence that.
+	// The local replica can lag behind the metadata. A load would then carry the new leader's epoch, and fence it.
 	if so.leaderOf(s.partition.id) != so.Node.ID() {
 		return false
 	}
