@@ -43,6 +43,7 @@ func (b *Broker) dataService() (service, error) {
 		Node:   b.node.ID(), Replicas: b.node.Set(),
 		Image: b.node.Image, Resolve: b.node.Barriers().Resolve, Partition: b.node.Leader, Dirs: b.node.Dirs().Open(), Admission: b.admission, Memory: b.server.Budget, Work: b.work, Now: b.env.Now,
 		Parallelism: 1, IOWorkers: cmp.Or(b.config.ReadWorkers, defaultReadWorkers), CatchUpRate: b.config.CatchUpRate,
+		LatestTime: b.node.LatestTime,
 		MaxFiles:   b.env.MaxFiles,
 		MaxDelayed: max(minDelayedFetches, 2*b.config.MaxConnections), // one for each connection of both protocols
 	}

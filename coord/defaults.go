@@ -14,7 +14,7 @@ import (
 const defaultsTable = "topic.defaults"
 
 // These can have a default, besides the settings that have one in Kafka.
-var nativeDefaults = []string{"cache.bytes", "flush", "flush.bytes", KeyMinRacks, "producer.retention", "protected", "replica.lag.records", "replica.lag.time", "trash.period", "validate"}
+var nativeDefaults = []string{"cache.bytes", KeyRepartition, KeyFlush, "flush.bytes", KeyMinRacks, "producer.retention", "protected", "replica.lag.records", "replica.lag.time", "trash.period", "validate"}
 
 // TopicDefaults returns the cluster's defaults for topic settings, ascending by key.
 func (i *Image) TopicDefaults() (all []wire.Setting) {
@@ -72,6 +72,11 @@ func (c AlterDefaults) decide(d *decision) error {
 		if err := d.image.requireKafkaSetting(kv.Key); err != nil {
 			return err
 		}
+		if kv.Key == KeyRepartition {
+			if err := d.image.Require(feature.SafeTopicDefaults, "the setting "+kv.Key); err != nil {
+				return err
+			}
+		}
 		if s := kafkaconfig.For(kv.Key); (s == nil || s.Broker == "") && !slices.Contains(nativeDefaults, kv.Key) {
 			return wire.Errorf(wire.CodeInvalidSetting, "%s has no cluster default; set it on each topic", kv.Key)
 		}
@@ -119,11 +124,12 @@ func (r defaultsSet) replay(d *draft) error {
 	return d.applyDefaults()
 }
 
-// applyDefaults derives the topics' configurations from defaultsTable.
+// applyDefaults derives the topics' configurations from defaultsTable and the feature level.
 func (d *draft) applyDefaults() error {
 	d.defaults = d.TopicDefaults()
+	safe := d.level >= feature.SafeTopicDefaults
 	for _, t := range slices.Collect(d.AllTopics()) {
-		if inherited := d.defaultsFor(t, t.Settings); !slices.Equal(inherited, t.inherited) {
+		if inherited := d.defaultsFor(t, t.Settings); !slices.Equal(inherited, t.inherited) || t.safeDefaults != safe {
 			if err := d.reconfigure(d.editTopic(t.ID), t.Settings, inherited); err != nil {
 				return fmt.Errorf("topic defaults: %w", err)
 			}

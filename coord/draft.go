@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -113,6 +114,7 @@ func (d *draft) setPartition(t *Topic, n int, p *Partition) {
 // reconfigure replaces the settings of t, which editTopic returned.
 func (d *draft) reconfigure(t *Topic, settings, inherited []wire.Setting) error {
 	d.countOwned(t, -len(t.States))
+	t.safeDefaults = d.level >= feature.SafeTopicDefaults
 	err := t.configure(settings, inherited...)
 	d.countOwned(t, len(t.States))
 	return err

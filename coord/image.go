@@ -43,11 +43,12 @@ type Topic struct {
 	// chosenMinISR says that a user set min.insync.replicas. Otherwise the
 	// controller adjusts it; see dueMinISR.
 	chosenMinISR bool
-	// chosenReplicas says that a user set the replication factor of an internal
-	// topic. Otherwise the controller raises it as brokers join.
+	// chosenReplicas says that a user set the replication factor. Otherwise the
+	// controller raises it as brokers join; see Image.GrowsReplicas.
 	chosenReplicas bool
 
-	inherited []wire.Setting // the defaults that Config was derived with
+	inherited    []wire.Setting // the defaults that Config was derived with
+	safeDefaults bool           // Config was derived at feature.SafeTopicDefaults or above
 }
 
 // Internal reports whether the topic belongs to the brokers rather than a user.

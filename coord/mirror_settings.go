@@ -62,7 +62,7 @@ func (c AlterTopic) noteOverrides(d *decision, t *Topic) (AlterTopic, error) {
 		}
 		// A copy keeps the value until the mirror replaces it: the default
 		// retention could delete records in between.
-		if !mirrored || !slices.Contains(followedSettings, key) {
+		if !mirrored || !byUser || !slices.Contains(followedSettings, key) {
 			c.Unset = append(c.Unset, given)
 		}
 	}

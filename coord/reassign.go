@@ -47,6 +47,9 @@ func (c Reassign) decide(d *decision) error {
 		}
 		byPartition[m.ID] = append(byPartition[m.ID], m)
 	}
+	if !c.Automatic {
+		d.noteChosenReplicas(c.Moves)
+	}
 	id := func(m Move) wire.PartitionID { return m.ID }
 	err := eachListed(d, c.Moves, id, func(x *transition, _ Move) error {
 		for _, m := range byPartition[x.id] {

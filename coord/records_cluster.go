@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -104,11 +105,14 @@ func (r levelRaised) replay(d *draft) error {
 	case r.level <= d.level:
 		return inconsistent("feature level %d follows level %d", r.level, d.level)
 	}
+	if d.level < feature.GrowingReplicas && r.level >= feature.GrowingReplicas {
+		d.keepReplicas()
+	}
 	d.level = r.level
 	for _, node := range r.founders {
 		cow.Set(&d.brokers, node, &Broker{Registration: Registration{Node: node}, Fenced: true})
 	}
-	return nil
+	return d.applyDefaults()
 }
 
 func (r brokerSet) code(c *codec) record {
@@ -149,7 +153,9 @@ func (r topicAdded) code(c *codec) record {
 }
 
 func (r topicAdded) replay(d *draft) error {
-	t, err := r.topic.completed(d.defaultsFor(r.topic, r.topic.Settings)...)
+	added := *r.topic
+	added.safeDefaults = d.level >= feature.SafeTopicDefaults
+	t, err := added.completed(d.defaultsFor(r.topic, r.topic.Settings)...)
 	if err != nil {
 		return err
 	}
@@ -194,6 +200,7 @@ func (t *Topic) configure(settings []wire.Setting, inherited ...wire.Setting) (e
 	if t.Config, t.Settings, err = readSettings(settings, inherited...); err != nil {
 		return fmt.Errorf("topic %s: %v: %w", t.Name, err, storage.ErrNewer)
 	}
+	t.adjustUnset()
 	return nil
 }
 

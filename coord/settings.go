@@ -137,6 +137,14 @@ type TopicConfig struct {
 
 	// How far a produced record's time may be from the broker's clock; 0: no limit.
 	MaxTimeAhead, MaxTimeBehind time.Duration
+
+	// RetentionWaits and TombstonesWait say that RetentionAge and TombstoneRetention are the
+	// built-in periods, which wait for groups and queues. A period that a user has set does not.
+	RetentionWaits, TombstonesWait bool
+
+	AllowsRepartition bool // partitions may be added although the topic is compacted and has records
+
+	chosen settingSet // see Chosen
 }
 
 // A TopicSetting documents one key of a topic's settings.
@@ -146,6 +154,10 @@ type TopicSetting struct {
 	Bounds  string // the values it takes, inclusive
 	Doc     string
 	Level   Level // the feature level that introduced it
+
+	// Varies says that leaving the setting unset differs from setting it to Default. So it
+	// travels to another cluster only where a user has chosen it.
+	Varies bool
 
 	optional bool // it may be none
 	parse    func(*TopicConfig, string) error
@@ -166,7 +178,7 @@ var nameSettings = []string{"owner", keyDelayTarget, keyIndexHeaders, keyBacklog
 
 // topicSettings has one row per key, ascending. A bound may be moved in a later
 // version: it holds for what is asked, not for what is already stored.
-var topicSettings = sortSettings(level1Settings, level2Settings, level3Settings, level4Settings, level5Settings, level6Settings)
+var topicSettings = sortSettings(level1Settings, level2Settings, level3Settings, level4Settings, level5Settings, level6Settings, level7Settings)
 
 // sortSettings merges the settings of each feature level, from level 1 on.
 func sortSettings(levels ...[]TopicSetting) (all []TopicSetting) {
@@ -202,8 +214,8 @@ var defaultConfig = func() (c TopicConfig) {
 var level1Settings = []TopicSetting{
 	limit(size("cache.bytes", none, 1<<20, 1<<50, func(c *TopicConfig) *int64 { return &c.CacheBytes },
 		"newest bytes of a partition that stay in the page cache once they are durable; older ones are read from disk. With none, followers keep 16MiB unless the topic is compacted")),
-	choice("flush", []string{"async", "interval", "sync"}, func(c *TopicConfig) *FlushMode { return &c.Flush },
-		"when records are made durable: in the background, within hard bounds, or before the acknowledgement"),
+	varying(withDefault("sync", choice(KeyFlush, []string{"async", "interval", "sync"}, func(c *TopicConfig) *FlushMode { return &c.Flush },
+		"when records are made durable: in the background, within hard bounds, or before the acknowledgement"))),
 	size("flush.bytes", "64MiB", 4<<10, 1<<40, func(c *TopicConfig) *int64 { return &c.FlushBytes },
 		"unflushed bytes of a partition at which async starts a flush and interval makes produce wait"),
 	duration("flush.interval", "1s", time.Millisecond, time.Hour, func(c *TopicConfig) *time.Duration { return &c.FlushInterval },
@@ -218,12 +230,12 @@ var level1Settings = []TopicSetting{
 		"bytes per second produced and fetched on each broker, across all clients; none uses the broker's topic-bytes")),
 	limit(measure("quota.requests", none, 1, 1_000_000_000, func(c *TopicConfig) *int64 { return &c.QuotaRequests }, parseWhole, formatWhole,
 		"produced batches and fetch responses of the topic per second, on one node; the node's topic-requests if none")),
-	limit(duration("retention.age", "7d", time.Second, 36500*day, func(c *TopicConfig) *time.Duration { return &c.RetentionAge },
-		"a segment is deleted once its newest record was appended this long ago")),
+	varying(limit(duration(keyRetentionAge, "7d", time.Second, 36500*day, func(c *TopicConfig) *time.Duration { return &c.RetentionAge },
+		"a segment is deleted once its newest record was appended this long ago; if unset, up to seven days later while a group or queue has not read it"))),
 	limit(size("retention.bytes", none, 1<<10, 1<<60, func(c *TopicConfig) *int64 { return &c.RetentionBytes },
 		"size of a partition above which its oldest segments are deleted")),
-	duration("segment.age", "7d", time.Second, 3650*day, func(c *TopicConfig) *time.Duration { return &c.SegmentAge },
-		"age at which a segment rolls"),
+	varying(duration(keySegmentAge, "7d", time.Second, 3650*day, func(c *TopicConfig) *time.Duration { return &c.SegmentAge },
+		"age at which a segment rolls; if unset, at most a quarter of retention.age")),
 	size("segment.bytes", "1GiB", 4<<10, 2047<<20, func(c *TopicConfig) *int64 { return &c.SegmentBytes },
 		"size at which a segment rolls; at least max.batch.bytes"),
 	choice("time.type", []string{"event", "append"}, func(c *TopicConfig) *TimeType { return &c.TimeType },
@@ -275,8 +287,8 @@ var level2Settings = []TopicSetting{
 		"time without catching up after which a follower leaves the ISR"),
 	toggle("tier", "off", "on", func(c *TopicConfig) *bool { return &c.Tiered },
 		"upload sealed segments to object storage; cannot be turned off again"),
-	duration("tombstone.retention", "1d", 0, 36500*day, func(c *TopicConfig) *time.Duration { return &c.TombstoneRetention },
-		"how long a tombstone stays readable after it was first compacted"),
+	varying(duration(keyTombstoneRetention, "1d", 0, 36500*day, func(c *TopicConfig) *time.Duration { return &c.TombstoneRetention },
+		"how long a tombstone stays readable after it was first compacted; if unset, up to seven days longer while a group or queue has not read it")),
 	limit(duration("trash.period", none, time.Second, 3650*day, func(c *TopicConfig) *time.Duration { return &c.TrashPeriod },
 		"how long the topic can be undeleted after it is deleted")),
 	choice("validate", []string{"records", "header"}, func(c *TopicConfig) *Validation { return &c.Validate },
@@ -288,8 +300,8 @@ var level3Settings = []TopicSetting{
 		"makes this a delay topic: each record moves to the named topic at the time in its deliver-at or delay header"),
 	optionalName("leader.rack", validRack, func(c *TopicConfig) *string { return &c.LeaderRack },
 		"the rack whose in-sync replicas are preferred as leaders"),
-	limit(duration("time.max.ahead", none, time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxTimeAhead },
-		"with time.type=event, refuse a batch with a record this far ahead of the broker's clock")),
+	varying(limit(duration(KeyMaxTimeAhead, "1h", time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxTimeAhead },
+		"with time.type=event, refuse a batch with a record this far ahead of the brokers' clocks; the default of retry and dead-letter topics is none"))),
 	limit(duration("time.max.behind", none, time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxTimeBehind },
 		"with time.type=event, refuse a batch with a record this far behind the broker's clock")),
 }
@@ -316,6 +328,14 @@ var level6Settings = []TopicSetting{
 	toggle("audit.flush", "sync", "ahead", func(c *TopicConfig) *bool { return &c.AuditAhead },
 		"what an audited read or write waits for: its own record, or a notice that covers the next few seconds"),
 	compressionSetting,
+}
+
+// KeyRepartition is the topic setting that permits adding partitions to a compacted topic with records.
+const KeyRepartition = "compaction.repartition"
+
+var level7Settings = []TopicSetting{
+	toggle(KeyRepartition, "refuse", "allow", func(c *TopicConfig) *bool { return &c.AllowsRepartition },
+		"whether partitions may be added while the topic is compacted and has records; a key that moves then keeps its old value in its old partition"),
 }
 
 // TopicSettings lists every key a topic's settings may have, ascending.
@@ -521,7 +541,9 @@ func readSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig,
 		if err := s.parse(&c, kv.Value); err != nil {
 			return c, nil, wire.Errorf(wire.CodeInvalidSetting, "%s: %v; it takes %s", kv.Key, err, s.Bounds)
 		}
+		c.chosen |= setOf(kv.Key)
 	}
+	c.deriveUnset()
 	if c.MaxBatchBytes > c.SegmentBytes && limitsBatchToSegment(sorted, inherited) {
 		c.MaxBatchBytes = c.SegmentBytes
 	}
@@ -562,7 +584,7 @@ func (c TopicConfig) Storage() storage.Options {
 }
 
 // Settings lists every setting with its value, ascending by key. Creating a
-// topic with them gives the same configuration again.
+// topic with them gives the same values again, all of them as chosen.
 func (c TopicConfig) Settings() []wire.Setting {
 	all := make([]wire.Setting, len(topicSettings))
 	for i, s := range topicSettings {

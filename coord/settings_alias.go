@@ -124,7 +124,7 @@ func (i *Image) acceptSettings(given []wire.Setting, inherited ...wire.Setting) 
 		} else if s := findSetting(kv.Key); s == nil { // one of Kafka's
 			err = cmp.Or(err, i.requireKafkaSetting(kv.Key))
 		} else if s.Level > i.level {
-			if kv.Value != s.Default {
+			if kv.Value != s.DefaultAt(i.level) {
 				return config, nil, i.Require(s.Level, "the setting "+s.Key)
 			}
 			settings = withoutSetting(settings, s.Key)

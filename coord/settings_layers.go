@@ -94,13 +94,30 @@ func (t *Topic) dueMinISR() int64 {
 }
 
 // pinned returns own with the overrides that keep config in force under other defaults.
-// A default for min.insync.racks describes a cluster's sites, so it does not travel with a topic.
 func pinned(config TopicConfig, own, inherited []wire.Setting) []wire.Setting {
 	unpinned, _, _ := readSettings(own, inherited...)
 	for _, s := range topicSettings {
-		if value := s.format(&config); value != s.format(&unpinned) && s.Key != KeyMirrorRole && s.Key != KeyMinRacks {
-			own = append(kafkaconfig.Without(own, s.Key), wire.Setting{Key: s.storedKey(), Value: value})
+		if s.needsPin(&config, &unpinned) {
+			own = append(kafkaconfig.Without(own, s.Key), wire.Setting{Key: s.storedKey(), Value: s.format(&config)})
 		}
 	}
 	return own
+}
+
+// needsPin reports whether a topic that had config, and would get next, must have s as an override.
+func (s *TopicSetting) needsPin(config, next *TopicConfig) bool {
+	differs := s.format(config) != s.format(next)
+	switch {
+	case s.Key == KeyMirrorRole, s.Key == KeyMinRacks: // a default of the racks describes a cluster's sites
+		return false
+	case s.Key == KeyRepartition: // it protects no record, and a lower feature level could not store it
+		return false
+	case config.Chosen(s.Key):
+		return differs || !next.Chosen(s.Key)
+	case s.Key == KeyFlush:
+		return differs && config.Flush == FlushSync
+	case s.Key == keySegmentAge, s.Key == KeyMaxTimeAhead:
+		return false
+	}
+	return differs
 }

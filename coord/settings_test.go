@@ -21,13 +21,19 @@ func set(kvs ...string) []wire.Setting {
 	return all
 }
 
+// valuesOf leaves out of c which of its settings a user has chosen.
+func valuesOf(c TopicConfig) TopicConfig {
+	c.chosen, c.RetentionWaits, c.TombstonesWait = 0, false, false
+	return c
+}
+
 func TestSettings(t *testing.T) {
 	f := func(want func(*TopicConfig), kvs ...string) {
 		t.Helper()
 		got, sorted, err := parseSettings(set(kvs...))
 		c, _, _ := parseSettings(nil)
 		want(&c)
-		if err != nil || got != c {
+		if err != nil || valuesOf(got) != valuesOf(c) {
 			t.Fatalf("%q: %+v, %v; want %+v", kvs, got, err, c)
 		}
 		if !slices.IsSortedFunc(sorted, func(a, b wire.Setting) int { return strings.Compare(a.Key, b.Key) }) || len(sorted) != len(kvs) {
@@ -36,19 +42,19 @@ func TestSettings(t *testing.T) {
 	}
 
 	f(func(c *TopicConfig) {
-		*c = TopicConfig{FlushBytes: 64 << 20, FlushInterval: time.Second, SegmentBytes: 1 << 30, SegmentAge: 7 * day,
+		*c = TopicConfig{Flush: FlushSync, FlushBytes: 64 << 20, FlushInterval: time.Second, SegmentBytes: 1 << 30, SegmentAge: 42 * time.Hour,
 			RetentionAge: 7 * day, MaxBatchBytes: 1 << 20, IndexInterval: 4 << 10, ProducerRetention: day,
-			MinISR: 1, MinRacks: 1, ReplicaLagTime: 5 * time.Second, TombstoneRetention: day, DirtyRatio: 0.5}
+			MinISR: 1, MinRacks: 1, ReplicaLagTime: 5 * time.Second, TombstoneRetention: day, DirtyRatio: 0.5, MaxTimeAhead: time.Hour}
 	})
-	f(func(c *TopicConfig) { c.Flush = FlushSync }, "flush=sync")
+	f(func(c *TopicConfig) { c.Flush = FlushAsync }, "flush=async")
 	f(func(c *TopicConfig) {
 		c.Flush, c.FlushBytes, c.FlushInterval = FlushInterval, 1<<20, 250*time.Millisecond
 	},
 		"flush=interval", "flush.interval=250ms", "flush.bytes=1MiB")
 	f(func(c *TopicConfig) { c.SegmentBytes = 1_500_000_000 }, "segment.bytes=1.5GB")
-	f(func(c *TopicConfig) { c.RetentionAge, c.RetentionBytes = 0, 1<<40 }, "retention.age=none", "retention.bytes=1TiB")
+	f(func(c *TopicConfig) { c.RetentionAge, c.RetentionBytes, c.SegmentAge = 0, 1<<40, 7*day }, "retention.age=none", "retention.bytes=1TiB")
 	f(func(c *TopicConfig) { c.CacheBytes = 64 << 20 }, "cache.bytes=64MiB")
-	f(func(c *TopicConfig) { c.RetentionAge = 90 * time.Minute }, "retention.age=1h30m", "retention.bytes=none")
+	f(func(c *TopicConfig) { c.RetentionAge, c.SegmentAge = 90*time.Minute, 90*time.Minute/4 }, "retention.age=1h30m", "retention.bytes=none")
 	f(func(c *TopicConfig) { c.TimeType = AppendTime }, "time.type=append")
 	f(func(c *TopicConfig) { c.MaxBatchBytes = 16<<20 - 64<<10 }, "max.batch.bytes=16711680") // the frame limit less 64 KiB
 	f(func(c *TopicConfig) { c.SegmentBytes = 2047 << 20 }, "segment.bytes=2047MiB")
@@ -105,7 +111,7 @@ func TestSettingsBounds(t *testing.T) {
 				t.Fatalf("%s=%s: %v", s.Key, v, err)
 			}
 			again, _, err := parseSettings(c.Settings())
-			if err != nil || again != c {
+			if err != nil || valuesOf(again) != valuesOf(c) {
 				t.Fatalf("%s=%s is listed as %q, which means %+v, %v; want %+v", s.Key, v, c.Settings(), again, err, c)
 			}
 		}
@@ -122,7 +128,7 @@ func TestSettingsDocumented(t *testing.T) {
 		if s.Doc == "" || s.Bounds == "" {
 			t.Errorf("%s is not documented", s.Key)
 		}
-		if got := s.format(&defaults); got != s.Default {
+		if got := s.format(&defaultConfig); got != s.Default {
 			t.Errorf("the default of %s is written %s and listed as %s", s.Key, s.Default, got)
 		}
 		if defaults.Settings()[i].Key != s.Key {
@@ -147,7 +153,7 @@ func FuzzSettings(f *testing.F) {
 			return
 		}
 		for _, given := range [][]wire.Setting{kept, c.Settings()} {
-			if again, _, err := parseSettings(given); err != nil || again != c {
+			if again, _, err := parseSettings(given); err != nil || valuesOf(again) != valuesOf(c) {
 				t.Fatalf("%q means %+v, %v; want %+v", given, again, err, c)
 			}
 		}

@@ -26,7 +26,7 @@ type CreateTopic struct {
 	Request      wire.UUID // a repeat with the same id is answered as the first; zero: not remembered
 	Name         string
 	Partitions   int32
-	Replication  int16 // 0: DefaultReplication
+	Replication  int16 // 0: DefaultReplication, also once more brokers have joined
 	Settings     []wire.Setting
 	ValidateOnly bool       // only check; the Result's topic is 0
 	Placement    *Placement // nil: the controller chooses
@@ -64,6 +64,7 @@ func (c CreateTopic) create(d *decision, by creator) (err error) {
 		return invalid("%d partitions; a topic has 1 to %d", c.Partitions, MaxTopicPartitions)
 	}
 	t := &Topic{Name: c.Name, ID: wire.FirstUserTopic, Created: d.now.Wall}
+	t.chosenReplicas = d.image.level >= feature.GrowingReplicas && (c.Replication != 0 || c.Placement != nil)
 	t.inherited = d.image.defaultsFor(t, c.Settings)
 	if t.Config, t.Settings, err = d.image.acceptSettings(c.Settings, t.inherited...); err != nil {
 		return err

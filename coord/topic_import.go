@@ -136,7 +136,7 @@ func (c ImportTopic) configure(d *decision, t *Topic) error {
 		if s.Level <= d.image.level || s.Key == KeyMinRacks || !hasSetting(own, s.Key) { // begin drops the racks
 			continue
 		}
-		if !slices.Contains(own, wire.Setting{Key: s.Key, Value: s.Default}) {
+		if !slices.Contains(own, wire.Setting{Key: s.Key, Value: s.DefaultAt(d.image.level)}) {
 			return d.image.Require(s.Level, "the setting "+s.Key+" of topic "+t.Name)
 		}
 		own = withoutSetting(own, s.Key)
@@ -174,7 +174,11 @@ func (c ImportTopic) begin(d *decision) error {
 			return err
 		}
 	}
+	t.chosenReplicas = !t.Internal() && d.image.level >= feature.GrowingReplicas
 	if fewer := c.replicas(d.placement(t), t); fewer < int(c.Replication) {
+		if c.Replication >= DefaultReplication { // nobody chose the lower number
+			t.chosenReplicas = false
+		}
 		c.Replication = int16(fewer)
 		if err := c.configure(d, t); err != nil {
 			return err

@@ -33,7 +33,7 @@ const (
 
 // upkeep is the command that the controller gives itself. It returns leadership
 // to preferred leaders, replaces lost directories, empties and removes
-// decommissioned brokers, raises the replication of internal topics, ends dated holds and
+// decommissioned brokers, raises the replication of topics that have no chosen one, ends dated holds and
 // empties the trash. All of that follows from the image, so a new controller carries on
 // where the old one stopped; only the timers start again.
 type upkeep struct {
@@ -193,7 +193,7 @@ func (u *upkeep) tendTopic(d *decision, t *Topic) bool {
 		}
 		u.next = min(u.next, d.now.Mono+left)
 	}
-	if u.tendHold(d, t) || t.Internal() && !t.chosenReplicas && d.maybeGrow(t) {
+	if u.tendHold(d, t) || d.image.GrowsReplicas(t) && u.maybeGrow(d, t) {
 		return true
 	}
 	minISR := t.dueMinISR()
@@ -203,23 +203,6 @@ func (u *upkeep) tendTopic(d *decision, t *Topic) bool {
 	adjusted := *t
 	adjusted.Config.MinISR, adjusted.Settings = minISR, withMinISR(t.Settings, minISR)
 	return d.alter(&adjusted, 0) == nil
-}
-
-// maybeGrow gives an internal topic more replicas if brokers have joined.
-func (d *decision) maybeGrow(t *Topic) bool {
-	before, want := len(d.records), min(DefaultReplication, cow.Len(d.image.brokers))
-	if d.image.needsRacks(t) || t.Replication() < want {
-		want = d.placement(t).defaultReplication()
-	}
-	for n, p := range t.States {
-		if len(p.Assigned()) >= want {
-			continue
-		}
-		if x := d.begin(t, n); x.resize(t, want) == nil {
-			x.finish()
-		}
-	}
-	return len(d.records) > before
 }
 
 func (u *upkeep) noteRelapses(d *decision) {

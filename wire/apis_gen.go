@@ -90,7 +90,7 @@ var apis = [...]apiRow{
 	APIInitProducer:     {"InitProducer", 0, 0, fresh[InitProducerRequest], fresh[InitProducerResponse], 1},
 	APICreateTopic:      {"CreateTopic", 0, 1, fresh[CreateTopicRequest], fresh[CreateTopicResponse], 40},
 	APIDeleteTopic:      {"DeleteTopic", 0, 0, fresh[DeleteTopicRequest], fresh[DeleteTopicResponse], 1},
-	APIDescribeTopics:   {"DescribeTopics", 0, 3, fresh[DescribeTopicsRequest], fresh[DescribeTopicsResponse], 40},
+	APIDescribeTopics:   {"DescribeTopics", 0, 4, fresh[DescribeTopicsRequest], fresh[DescribeTopicsResponse], 40},
 	APITrim:             {"Trim", 0, 0, fresh[TrimRequest], fresh[TrimResponse], 1},
 	APIRecovery:         {"Recovery", 0, 0, fresh[RecoveryRequest], fresh[RecoveryResponse], 1},
 	APIIntroduce:        {"Introduce", 0, 0, fresh[IntroduceRequest], fresh[IntroduceResponse], 1},

@@ -635,6 +635,11 @@ func (m *DescribeTopicsResponse) AppendTo(dst []byte, v Version) []byte {
 			dst = appendStrings(dst, m.Topics[i].Origins)
 		}
 	}
+	if v >= 4 {
+		for i := range m.Topics {
+			dst = appendStrings(dst, m.Topics[i].Unset)
+		}
+	}
 	return dst
 }
 
@@ -653,6 +658,11 @@ func (m *DescribeTopicsResponse) Decode(r *Reader, v Version) {
 	if v >= 3 {
 		for i := range m.Topics {
 			m.Topics[i].Origins = readStrings(r, m.Topics[i].Origins)
+		}
+	}
+	if v >= 4 {
+		for i := range m.Topics {
+			m.Topics[i].Unset = readStrings(r, m.Topics[i].Unset)
 		}
 	}
 	m.check(r)

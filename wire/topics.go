@@ -40,7 +40,7 @@ type DeleteTopicResponse struct{}
 
 // DescribeTopicsRequest asks for everything known about topics.
 //
-//wire:api 9 versions=0-3
+//wire:api 9 versions=0-4
 type DescribeTopicsRequest struct {
 	Topics []string // empty: all
 }
@@ -51,6 +51,7 @@ type DescribeTopicsRequest struct {
 //wire:since 1 Topics[].Replicas
 //wire:since 2 Stale
 //wire:since 3 Topics[].Origins
+//wire:since 4 Topics[].Unset
 type DescribeTopicsResponse struct {
 	Topics []TopicDescription
 	Stale  bool // no controller confirmed that the broker's metadata is current; since version 2
@@ -76,6 +77,11 @@ type TopicDescription struct {
 	// unknown or that the caller may not describe. Since version 3, if the request names one topic.
 	// A reader of dead letters gets all their sources, and the retry topics that it cannot list.
 	Origins []string
+
+	// Unset lists those of flush, retention.age, segment.age, time.max.ahead and tombstone.retention
+	// that no user has set, on the topic or in the cluster's defaults. Setting one of these to its
+	// default makes a difference, so a copy of the topic should leave them out. Since version 4.
+	Unset []string
 }
 
 // A PartitionDescription is the state of one partition at its leader.

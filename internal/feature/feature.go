@@ -277,4 +277,11 @@ const (
 
 	// Several rounds of the journal are written at once. An older build would take a gap among them for damage.
 	OverlappingRounds = 7
+
+	// Topics default to flush=sync, refuse records from the future, roll segments in step with their
+	// retention, and keep what groups have not read. Every replica must derive the same configuration.
+	SafeTopicDefaults = 7
+
+	// A topic records at its creation whether a user chose its replicas. If not, it gets more as brokers join.
+	GrowingReplicas = 7
 )

@@ -30,7 +30,9 @@ type Config struct {
 	Memory    *mem.Budget // for requests; shared with the listeners
 	Work      *work.Set
 	Now       func() mem.Now
-	Sleep     func(time.Duration) // pauses an I/O worker; nil disables CatchUpRate
+	// LatestTime returns the latest time that may be the true one, in Unix milliseconds. It may be nil.
+	LatestTime func() int64
+	Sleep      func(time.Duration) // pauses an I/O worker; nil disables CatchUpRate
 
 	Parallelism int   // CPU workers and shards; 1 is deterministic
 	IOWorkers   int   // per directory

@@ -8,13 +8,24 @@ import (
 // noTime is the time of a record that has none.
 const noTime = -1
 
-// CheckTimes applies a topic's time.max.ahead and time.max.behind to a verified batch. now
-// is in Unix milliseconds. It reads the records through d only for time.max.behind.
-func CheckTimes(b wire.Batch, c *coord.TopicConfig, now int64, d *wire.Decoder) error {
-	if c.MaxTimeAhead > 0 && c.TimeType == coord.EventTime && b.MaxTime() > now+c.MaxTimeAhead.Milliseconds() {
-		return wire.Errorf(wire.CodeInvalidBatch, "a record has time %d and the broker %d; the topic's time.max.ahead (message.timestamp.after.max.ms) is %s",
-			b.MaxTime(), now, wire.FormatDuration(c.MaxTimeAhead))
+// CheckTimeAhead applies a topic's time.max.ahead to the header of a verified batch. now is the
+// cluster time in Unix milliseconds.
+func (d *Plane) CheckTimeAhead(b wire.Batch, c *coord.TopicConfig, now int64) error {
+	earliest := b.MaxTime() - c.MaxTimeAhead.Milliseconds() // at which the batch is acceptable
+	if c.MaxTimeAhead == 0 || c.TimeType != coord.EventTime || b.MaxTime() <= now || earliest <= now {
+		return nil
 	}
+	// The built-in limit is for producers' mistakes, and must not turn a broker's into an outage.
+	if !c.Chosen(coord.KeyMaxTimeAhead) && d.LatestTime != nil && earliest <= d.LatestTime() {
+		return nil
+	}
+	return wire.Errorf(wire.CodeInvalidBatch, "a record has time %d and the broker %d, in Unix milliseconds; the topic's time.max.ahead (message.timestamp.after.max.ms) is %s",
+		b.MaxTime(), now, wire.FormatDuration(c.MaxTimeAhead))
+}
+
+// CheckTimeBehind applies a topic's time.max.behind to a verified batch. now is in Unix
+// milliseconds. It reads the records through d, if ReadsTimes.
+func CheckTimeBehind(b wire.Batch, c *coord.TopicConfig, now int64, d *wire.Decoder) error {
 	if !ReadsTimes(c) {
 		return nil
 	}
@@ -29,7 +40,7 @@ func CheckTimes(b wire.Batch, c *coord.TopicConfig, now int64, d *wire.Decoder) 
 	return err
 }
 
-// ReadsTimes reports whether CheckTimes needs a decoder.
+// ReadsTimes reports whether CheckTimeBehind needs a decoder.
 func ReadsTimes(c *coord.TopicConfig) bool {
 	return c.MaxTimeBehind > 0 && c.TimeType == coord.EventTime
 }

@@ -29,21 +29,26 @@ func (p *Produce) verify(batch wire.Batch, topic *coord.Topic) error {
 		limit = wire.LargestBatch(topic.Name, batch.Transactional())
 	}
 	err := batch.VerifyProduce(wire.BatchLimits{MaxBatch: limit, MaxRecords: wire.DefaultMaxRecords})
+	if err == nil && p.Caller != nil {
+		err = p.plane.CheckTimeAhead(batch, &topic.Config, p.began.Wall)
+	}
 	if err == nil && p.validates(topic) && !compressed(batch) {
 		err = p.checkRecords(batch, topic)
 	}
 	return err
 }
 
+// validates reports whether each record is checked. A limit on times that a user has set does not trust the header.
 func (p *Produce) validates(t *coord.Topic) bool {
-	return !p.Validated && (t.Config.Validate == coord.ValidateRecords || t.Config.MaxTimeAhead > 0 || t.Config.MaxTimeBehind > 0)
+	c := &t.Config
+	return !p.Validated && (c.Validate == coord.ValidateRecords || c.MaxTimeBehind > 0 || c.MaxTimeAhead > 0 && c.Chosen(coord.KeyMaxTimeAhead))
 }
 
 func (p *Produce) checkRecords(batch wire.Batch, t *coord.Topic) error {
 	if err := batch.Validate(&p.decoder); err != nil || p.Caller == nil {
 		return err
 	}
-	return CheckTimes(batch, &t.Config, p.began.Wall, &p.decoder)
+	return CheckTimeBehind(batch, &t.Config, p.began.Wall, &p.decoder)
 }
 
 func compressed(b wire.Batch) bool { return b.Codec() != wire.None }

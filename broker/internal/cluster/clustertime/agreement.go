@@ -47,6 +47,8 @@ type agreement struct {
 	origin     int64 // the machine's time at Mono 0, as of the last update
 	correction int64 // cluster time less machine time
 	steps      steps
+
+	peakOrigin int64 // the highest cluster time at Mono 0, counting the stored time
 }
 
 // A tally is the readings of this broker and its peers at one moment.
@@ -205,6 +207,11 @@ func (a *agreement) update(now mem.Now) []mem.Gap {
 		a.steps.note(now.Mono, now.Wall, before)
 		a.steps.unheard = a.steps.unheard || a.correction == 0
 	}
+	passed := a.stored
+	if a.settled {
+		passed = before
+	}
+	a.peakOrigin = max(a.peakOrigin, passed-now.Mono.Milliseconds())
 	target, wall := a.target(now, &t), before
 	a.setBack = 0
 	if a.settled && target < a.stored-minGapMillis {
@@ -271,6 +278,13 @@ func (a *agreement) maybeSettle(now mem.Now, minPeers int) bool {
 		a.steps.steadySince = a.steps.started
 	}
 	return true
+}
+
+// latest implements Clock.Latest.
+func (a *agreement) latest(now mem.Now) int64 {
+	t := a.tally(now)
+	_, late := t.middle()
+	return max(late, a.continued(now), a.peakOrigin+now.Mono.Milliseconds())
 }
 
 // reading returns what this broker tells its peers.

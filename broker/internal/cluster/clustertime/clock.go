@@ -62,6 +62,15 @@ func (c *Clock) DelayStart(accepted int64) (start int64, known bool) {
 	return a.steps.delayStart(now.Mono, accepted)
 }
 
+// Latest returns the latest time that may be the true one, in Unix milliseconds. The cluster time
+// is behind it where the clocks contradict each other, while a step ahead waits, and after a step
+// back, which may be the fault. It takes a lock.
+func (c *Clock) Latest() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.agreement.latest(c.machine())
+}
+
 // update publishes a new adjustment, and returns the machine's time that it is based on.
 func (c *Clock) update() mem.Now {
 	a, now := &c.agreement, c.machine()

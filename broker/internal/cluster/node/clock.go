@@ -27,6 +27,9 @@ func (n *Node) DelayStart(accepted int64) (start int64, known bool) {
 	return n.env.Time.DelayStart(accepted)
 }
 
+// LatestTime returns the latest time that may be the true one; see clustertime.Clock.Latest.
+func (n *Node) LatestTime() int64 { return n.env.Time.Latest() }
+
 func (n *Node) loadClock() {
 	if err := n.env.Time.Load(n.dirs.Open()); err != nil {
 		n.env.Log.Warn("cannot read the stored time; unless another broker has it, records age from now on", "err", err)

@@ -232,7 +232,11 @@ func (d *delayTopics) Invalid(r delay.Route) (id wire.PartitionID, _ error) {
 	name, partitions := t.Name+coord.InvalidDelaysSuffix, int32(len(t.States))
 	switch invalid := image.Topic(name); {
 	case invalid == nil:
-		return id, d.prepare(name, coord.CreateTopic{Name: name, Partitions: partitions, Replication: int16(t.Replication()), Settings: invalidSettings(t)})
+		create := coord.CreateTopic{Name: name, Partitions: partitions, Settings: invalidSettings(t)}
+		if !image.GrowsReplicas(t) {
+			create.Replication = int16(t.Replication())
+		}
+		return id, d.prepare(name, create)
 	case int(r.Source.Partition) >= len(invalid.States):
 		return id, d.prepare(name, coord.AddPartitions{ID: invalid.ID, Total: partitions})
 	default:

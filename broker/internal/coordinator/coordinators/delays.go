@@ -87,6 +87,9 @@ func (d *Delays) Schedule(who *admission.Caller, req *wire.ScheduleRequest, repl
 	topic, err := d.data.ResolveFor(who, wire.OpWrite, d.node.Image(), id)
 	err = cmp.Or(req.Batch.VerifyProduce(wire.BatchLimits{MaxBatch: wire.MaxScheduleBytes, MaxRecords: wire.MaxScheduleBytes}), err)
 	if err == nil {
+		err = d.data.CheckTimeAhead(req.Batch, &topic.Config, d.node.Now().Wall)
+	}
+	if err == nil {
 		err = d.admit(who, topic, id, int64(len(req.Batch)))
 	}
 	if err != nil {

@@ -174,6 +174,9 @@ func (c *cut) plan() (*repo.Manifest, error) {
 	for t := range included(c.image) {
 		topic := &repo.Topic{Name: t.Name, ID: t.ID, Created: t.Created, Replication: int16(t.Replication()),
 			Compacted: t.Config.Cleanup.Compacts(), Volatile: isVolatile(t), Settings: t.Overrides(), Growths: t.Growths}
+		if c.image.GrowsReplicas(t) && !t.Internal() { // a larger cluster is to give it the default
+			topic.Replication = max(topic.Replication, coord.DefaultReplication)
+		}
 		for n, state := range t.States {
 			p, ok := c.positions[wire.PartitionID{Topic: t.ID, Partition: int32(n)}]
 			if !ok || p.Epoch != state.LeaderEpoch || p.Start > p.End {

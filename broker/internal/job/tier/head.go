@@ -91,8 +91,12 @@ func (a *archiver) keyOfHead(topic string, generation int64, version wire.Offset
 func portableSettings(t *coord.Topic) (settings []wire.Setting) {
 	known := coord.TopicSettings()
 	for n, s := range t.Config.Settings() {
-		portable := s.Key != coord.KeyMinRacks && s.Key != kafkaconfig.CompressionType // which an older cluster would refuse
-		if portable && (s.Value != known[n].Default || slices.Contains(t.Settings, s)) {
+		portable := s.Key != coord.KeyMinRacks && s.Key != kafkaconfig.CompressionType && s.Key != coord.KeyRepartition // which an older cluster would refuse
+		needed := s.Value != known[n].Default || slices.Contains(t.Settings, s)
+		if known[n].Varies {
+			needed = t.Config.Chosen(s.Key)
+		}
+		if portable && needed {
 			settings = append(settings, s)
 		}
 	}

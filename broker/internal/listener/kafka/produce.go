@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -212,7 +213,7 @@ func (h *produceHandler) convert(buf []byte, t *coord.Topic, q protocol.ProduceP
 	if err != nil {
 		return err
 	}
-	if err := dataplane.CheckTimes(batch, &t.Config, wall, d); err != nil {
+	if err := cmp.Or(h.data.CheckTimeAhead(batch, &t.Config, wall), dataplane.CheckTimeBehind(batch, &t.Config, wall, d)); err != nil {
 		return errorf(protocol.InvalidTimestamp, "%s", message(err))
 	}
 	return nil

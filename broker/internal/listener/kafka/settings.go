@@ -11,13 +11,13 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// builtIn holds the native settings with their defaults, and nativeDocs their meanings.
-var builtIn, nativeDocs = func() (defaults []wire.Setting, docs map[string]string) {
-	docs = map[string]string{}
+// nativeDocs holds the meanings of the native settings.
+var nativeDocs = func() map[string]string {
+	docs := map[string]string{}
 	for _, s := range coord.TopicSettings() {
-		defaults, docs[s.Key] = append(defaults, wire.Setting{Key: s.Key, Value: s.Default}), s.Doc
+		docs[s.Key] = s.Doc
 	}
-	return defaults, docs
+	return docs
 }()
 
 // settingEntry describes a setting by its layers, each of which is a synonym.
@@ -34,15 +34,15 @@ func settingEntry(s *kafkaconfig.Setting, overrides, inherited, defaults []wire.
 	return protocol.ConfigEntry{Name: s.Name, Value: layers[0].Value, Source: layers[0].Source, Synonyms: layers, Type: int8(s.Type), Documentation: nativeDocs[s.Native]}
 }
 
-// defaultsWith returns builtIn with a min.insync.replicas, which depends on the replicas.
-func defaultsWith(minISR int64) []wire.Setting {
+// defaultsWith returns the built-in settings with a min.insync.replicas, which depends on the replicas.
+func defaultsWith(builtIn []wire.Setting, minISR int64) []wire.Setting {
 	return append(kafkaconfig.Without(builtIn, kafkaconfig.MinISR), wire.Setting{Key: kafkaconfig.MinISR, Value: fmt.Sprint(minISR)})
 }
 
 // topicConfigs lists Kafka's settings of t, and the native ones among keys. Tools that
 // copy a topic set or reset all that is listed, and Kafka would refuse the native ones.
 func topicConfigs(t *coord.Topic, keys []string) (entries []protocol.ConfigEntry) {
-	overrides, defaults := t.Overrides(), defaultsWith(t.Config.MinISR)
+	overrides, defaults := t.Overrides(), defaultsWith(t.BuiltInSettings(), t.Config.MinISR)
 	for i := range kafkaconfig.All {
 		s := &kafkaconfig.All[i]
 		if e := settingEntry(s, overrides, t.Inherited(), defaults); !s.Retired || e.Source == sourceTopic {

@@ -63,7 +63,7 @@ func defaultReplication(image *coord.Image) (replicas, minISR int32) {
 // dynamicConfigs lists the topic defaults, and the throttles that are set.
 func dynamicConfigs(image *coord.Image, node wire.NodeID) (entries []protocol.ConfigEntry) {
 	_, minISR := defaultReplication(image)
-	inherited, defaults := image.TopicDefaults(), defaultsWith(int64(minISR))
+	inherited, defaults := image.TopicDefaults(), defaultsWith(image.BuiltInSettings(), int64(minISR))
 	for i := range kafkaconfig.All {
 		if s := &kafkaconfig.All[i]; s.Broker != "" {
 			e := settingEntry(s, nil, inherited, defaults)

@@ -243,7 +243,7 @@ func level2Settings(image *coord.Image, given []wire.Setting) ([]wire.Setting, e
 	settings = kafkaconfig.Without(settings, kafkaconfig.CompressionType) // it has no effect at this level
 	for _, s := range coord.TopicSettings() {
 		if at := slices.IndexFunc(settings, func(kv wire.Setting) bool { return kv.Key == s.Key }); at >= 0 && s.Level > feature.KafkaListener {
-			if settings[at].Value != s.Default {
+			if settings[at].Value != s.DefaultAt(image.Level()) {
 				return nil, errorf(protocol.InvalidConfig, "%s", message(image.Require(s.Level, "the setting "+s.Key)))
 			}
 			settings = slices.Delete(settings, at, at+1)

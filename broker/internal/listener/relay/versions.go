@@ -16,6 +16,9 @@ var level3Versions = map[wire.API]wire.Version{
 // level5Versions is the same for a broker of level 5.
 var level5Versions = map[wire.API]wire.Version{wire.APIDescribeCluster: 1}
 
+// level6Versions is the same for a broker of level 6.
+var level6Versions = map[wire.API]wire.Version{wire.APIDescribeTopics: 3}
+
 // version returns the newest version of an API that every broker understands. A relayed
 // request has no handshake of its own.
 func (r Relay) version(api wire.API) wire.Version {
@@ -23,6 +26,9 @@ func (r Relay) version(api wire.API) wire.Version {
 		return v
 	}
 	if v, ok := level5Versions[api]; ok && r.Node.Image().Level() < feature.RelayedListeners {
+		return v
+	}
+	if v, ok := level6Versions[api]; ok && r.Node.Image().Level() < feature.SafeTopicDefaults {
 		return v
 	}
 	return api.MaxVersion()

@@ -49,6 +49,7 @@ func (s *Topics) DescribeIn(image *coord.Image, names []string, done func([]wire
 		d := wire.TopicDescription{Name: name, Code: wire.CodeUnknownTopic}
 		if t != nil {
 			d.Code, d.ID, d.Created, d.Settings, d.Replicas = wire.CodeOK, t.ID, t.Created, describedSettings(t, image.Level()), ReplicaSets(t)
+			d.Unset = t.Config.Unset()
 			ids = appendPartitionIDs(ids, t)
 		}
 		topics = append(topics, d)

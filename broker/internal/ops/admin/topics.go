@@ -94,7 +94,13 @@ func (s *Topics) ChangeAs(who *admission.Caller, cmd coord.Command, done func(co
 			done(coord.Result{}, err)
 			return
 		}
-		s.Change(cmd, done)
+		s.CheckRepartition(s.Node.Image(), cmd, func(err error) {
+			if err != nil {
+				done(coord.Result{}, err)
+				return
+			}
+			s.Change(cmd, done)
+		})
 	})
 }
 

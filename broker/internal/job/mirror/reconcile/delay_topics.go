@@ -111,16 +111,17 @@ func (r *round) syncTwin(co *task.Coro, t wire.TopicMeta) error {
 		return err
 	}
 	if local == nil {
-		settings := append(r.settingsOfNew(d.Settings), target, sealed)
+		settings := append(r.settingsOfNew(r.chosenSettings(d)), target, sealed)
 		return commit(coord.CreateTopic{Name: t.Name, Partitions: n, Replication: r.Replication, Settings: settings, ValidateOnly: r.dryRun})
 	}
-	set := slices.DeleteFunc(r.settingChanges(local, d.Settings), func(s wire.Setting) bool { // it keeps the protections that it has
+	cmd := r.settingChanges(local, r.chosenSettings(d))
+	cmd.Set = slices.DeleteFunc(cmd.Set, func(s wire.Setting) bool { // it keeps the protections that it has
 		isSet := func(k coord.TopicSetting) bool {
 			return k.Key == s.Key && k.Default != valueOf(local.Config.Settings(), s.Key)
 		}
 		return protects(s) && s.Key != coord.KeyHoldUntil && slices.ContainsFunc(coord.TopicSettings(), isSet)
 	})
-	return r.alterCopy(co, t.Name, coord.AlterTopic{ID: local.ID, Set: set})
+	return r.alterCopy(co, t.Name, cmd)
 }
 
 // drainDelayTopics seals the source's delay topics and waits until the delay coordinators have taken their records,

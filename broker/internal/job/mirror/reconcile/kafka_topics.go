@@ -50,7 +50,7 @@ func kafkaChanges(image *coord.Image, local *coord.Topic, wanted []wire.Setting)
 		have = kafkaconfig.Without(have, kv.Key)
 	}
 	for _, kv := range have {
-		// What every mirror follows cannot be unset, only replaced.
+		// The default of what every mirror follows could delete records, so that is only replaced.
 		if kafkaconfig.Stored(kv.Key) != nil && !image.FollowsSource(local.ID, kafkaconfig.NativeKey(kv.Key)) {
 			unset = append(unset, kv.Key)
 		}

@@ -42,7 +42,7 @@ func (r *round) recordOrigins(co *task.Coro) error {
 }
 
 // copyOrigins stores the origins that the source reports for t, and returns t's
-// settings. local is nil if the topic is yet to be created.
+// chosenSettings. local is nil if the topic is yet to be created.
 func (r *round) copyOrigins(co *task.Coro, t wire.TopicMeta, local *coord.Topic) ([]wire.Setting, error) {
 	d, err := r.Upstream.Describe(co, t)
 	image, origins := r.Image(), originsToCopy(d, r.topics)
@@ -58,7 +58,7 @@ func (r *round) copyOrigins(co *task.Coro, t wire.TopicMeta, local *coord.Topic)
 	default:
 		err = r.PutAll(co, r.Submit, ownership.ReserveOrigins(image, t.Name, meta.MirrorsTable, r.Name, origins))
 	}
-	return d.Settings, err
+	return r.chosenSettings(d), err
 }
 
 // originsToCopy leaves out invalid names. A retry topic whose source is mirrored inherits an unknown

@@ -30,22 +30,46 @@ func (r *round) isLocal(key string) bool {
 	return slices.Contains(localSettings, key) || !r.Tiered && isTierSetting(key)
 }
 
-// settingChanges returns those of a Teralog source's settings that a copy is to take.
-func (r *round) settingChanges(local *coord.Topic, source []wire.Setting) (set []wire.Setting) {
+// chosenSettings returns the settings of a source topic that a copy follows. From feature level 7
+// it leaves out those that vary and that no user has set, so that the copy has them unset too.
+func (r *round) chosenSettings(d wire.TopicDescription) []wire.Setting {
+	if r.FromKafka() || r.Image().Level() < feature.SafeTopicDefaults {
+		return d.Settings
+	}
+	unset := d.Unset
+	if valueOf(d.Settings, coord.KeyRepartition) == "" { // a source below level 7, which may not report them
+		unset = nil
+		for _, s := range coord.TopicSettings() {
+			if s.Varies && valueOf(d.Settings, s.Key) == s.DefaultAt(coord.Level6) {
+				unset = append(unset, s.Key)
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(d.Settings), func(s wire.Setting) bool { return slices.Contains(unset, s.Key) })
+}
+
+// settingChanges returns the command that gives a copy the chosenSettings of a Teralog source.
+func (r *round) settingChanges(local *coord.Topic, source []wire.Setting) coord.AlterTopic {
 	image, known := r.Image(), coord.TopicSettings()
+	cmd := coord.AlterTopic{ID: local.ID}
 	for n, have := range local.Config.Settings() {
 		want := valueOf(source, have.Key)
 		_, overridden := image.Get(coord.OverridesTable, meta.TopicPrefix(local.ID)+have.Key)
+		varies := known[n].Varies && image.Level() >= feature.SafeTopicDefaults
+		isOwn := varies && len(kafkaconfig.Without(local.Settings, have.Key)) < len(local.Settings)
 		switch {
-		case want == "" || want == have.Value || overridden || r.isLocal(have.Key) || known[n].Level > image.Level():
+		case overridden || r.isLocal(have.Key) || known[n].Level > image.Level():
+		case want == "" && isOwn:
+			cmd.Unset = append(cmd.Unset, have.Key)
+		case want == "" || want == have.Value && varies == isOwn:
 		case image.Level() < feature.KafkaMirrors && !image.FollowsSource(local.ID, have.Key): // its override would not be recorded
 		case have.Key == coord.KeyHoldUntil && !local.Config.ExtendedBy(want, r.Now()):
 		case isTierSetting(have.Key) && valueOf(source, "tier") != "on", have.Key == "owner" && want == "none": // the source may lack them
 		default:
-			set = append(set, wire.Setting{Key: have.Key, Value: want})
+			cmd.Set = append(cmd.Set, wire.Setting{Key: have.Key, Value: want})
 		}
 	}
-	return set
+	return cmd
 }
 
 // valueOf returns "" if settings lack the key.
@@ -65,7 +89,7 @@ func (r *round) followSettings(co *task.Coro, t wire.TopicMeta, local *coord.Top
 	if r.FromKafka() {
 		cmd.Set, cmd.Unset = kafkaChanges(r.Image(), local, kafkaSettings(settings, r.Tiered))
 	} else {
-		cmd.Set = r.settingChanges(local, settings)
+		cmd = r.settingChanges(local, settings)
 	}
 	if valueOf(settings, coord.KeyHold) == "" && local.Config.Hold && r.Image().FollowsSource(local.ID, coord.KeyHold) { // it was released on the copy
 		cmd.Set = append(cmd.Set, wire.Setting{Key: coord.KeyHold, Value: "off"})
@@ -76,7 +100,7 @@ func (r *round) followSettings(co *task.Coro, t wire.TopicMeta, local *coord.Top
 	}
 	var unfit []string
 	if doesNotFit(err) {
-		unfit, err = r.alterApart(co, local, cmd.Set)
+		unfit, err = r.alterApart(co, local, cmd)
 	}
 	r.noteWeakness(local.ID, settings, unfit)
 	return err
@@ -88,9 +112,9 @@ func doesNotFit(err error) bool {
 
 // alterApart keeps a setting that does not fit this cluster from holding up the others, and returns those that it has left out.
 // It fails for the settings that decide which records a copy keeps, which go together.
-func (r *round) alterApart(co *task.Coro, local *coord.Topic, set []wire.Setting) (unfit []string, failure error) {
-	together := coord.AlterTopic{ID: local.ID}
-	for _, s := range set {
+func (r *round) alterApart(co *task.Coro, local *coord.Topic, cmd coord.AlterTopic) (unfit []string, failure error) {
+	together := coord.AlterTopic{ID: local.ID, Unset: cmd.Unset}
+	for _, s := range cmd.Set {
 		if r.Image().FollowsSource(local.ID, s.Key) && !protects(s) {
 			together.Set = append(together.Set, s)
 			continue
@@ -159,7 +183,7 @@ func (r *round) compareProtections(co *task.Coro) error {
 	return r.copier().NoteProtections(co, slices.Sorted(maps.Values(m.weakened)))
 }
 
-// settingsOfNew reduces a source topic's settings to those with which this cluster creates its own.
+// settingsOfNew reduces a source topic's chosenSettings to those with which this cluster creates its own.
 func (r *round) settingsOfNew(settings []wire.Setting) []wire.Setting {
 	known, level := coord.TopicSettings(), r.Image().Level()
 	if level < feature.Kafka44Settings {
@@ -169,7 +193,10 @@ func (r *round) settingsOfNew(settings []wire.Setting) []wire.Setting {
 		if kafkaconfig.Stored(s.Key) != nil { // of a native source, it has no effect and is kept for Kafka's tools
 			return level < feature.KafkaSettings || strings.HasSuffix(s.Key, ".throttled.replicas")
 		}
-		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool { return k.Key == s.Key && k.Default != s.Value && k.Level <= level })
+		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool {
+			chosen := k.Varies && level >= feature.SafeTopicDefaults
+			return k.Key == s.Key && k.Level <= level && (chosen || k.DefaultAt(level) != s.Value)
+		})
 		return !differs || r.isLocal(s.Key)
 	})
 }
