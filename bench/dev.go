@@ -72,7 +72,7 @@ func Dev(ctx context.Context, args []string, start Start, out, notes io.Writer) 
 	}
 	config.Flags = func(node int) []string {
 		kafka = append(kafka, launch.Address(*kafkaPort, node))
-		return append([]string{"--http", launch.Address(*httpPort, node), "--http-actions", "local", "--kafka-listen", kafka[node-1]}, serveFlags...)
+		return append([]string{"--http", launch.Address(*httpPort, node), "--http-actions", "local", "--http-records", "local", "--kafka-listen", kafka[node-1]}, serveFlags...)
 	}
 	return f.Run(ctx, args, out, func() error {
 		if min(config.Port, *kafkaPort, *httpPort) < 0 || max(config.Port, *kafkaPort, *httpPort) > math.MaxUint16 {

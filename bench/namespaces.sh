@@ -22,7 +22,7 @@ for n in 1 2 3 4 5; do
 done
 
 for n in 1 2 3; do
-	nsenter --net=/run/netns/host$n /run/teralog serve --node $n --data-dir "$dir/$n" --listen 192.0.2.$n:7400 --http 192.0.2.$n:7480 \
+	nsenter --net=/run/netns/host$n /run/teralog serve --auth none --node $n --data-dir "$dir/$n" --listen 192.0.2.$n:7400 --http 192.0.2.$n:7480 \
 		--peers 1@192.0.2.1:7401,2@192.0.2.2:7401,3@192.0.2.3:7401 >"$dir/$n.log" 2>&1 &
 done
 until [[ $(cat "$dir"/*.log | grep -c 'ready: listen') == 3 ]] && /run/teralog cluster health --servers 192.0.2.1:7400 >"$dir/health.log"; do

@@ -69,6 +69,9 @@ func New(c Config, e Env) (*Broker, error) {
 	if b.certs, err = openCerts(c); err != nil {
 		return nil, err
 	}
+	if err := c.checkAccessOnDisk(e.FS); err != nil {
+		return nil, err
+	}
 	b.keys = &objstore.Keyring{RefusePlain: c.StoreRefusePlain}
 	b.keys.CheckWrite = func() error { return storekeys.CheckWrite(b.node.Image(), b.keys) }
 	if err := c.loadStoreKeys(b.keys, e.ReadStoreKeys); err != nil {
@@ -76,6 +79,7 @@ func New(c Config, e Env) (*Broker, error) {
 	}
 	nc := c.nodeConfig(&e, b.certs)
 	nc.AuthorizeCommand = b.recheck
+	nc.Admit = b.config.checkAccess
 	nc.BackfillRate = admin.MoveThrottle.Rate
 	b.node = node.New(nc, b.nodeEnv())
 	b.server = b.newServer()

@@ -30,7 +30,7 @@ type Config struct {
 	PeerCA           string // whose certificates the nodes show each other; empty: they talk in plaintext
 	HTTP             string // host:port of the operator's view; empty: none
 	HTTPPprof        bool   // profiles are served there, too, if the program imports net/http/pprof
-	HTTPRecords      string // who may see records there: local, on or off
+	HTTPRecords      string // who may see records there: logins (or empty), local, on or off
 	HTTPActions      string // who may change things there: logins (or empty), local or off
 	Node             wire.NodeID
 	PeerListen       string     // host:port for the other nodes; empty: this node's address in Peers
@@ -84,7 +84,7 @@ type Config struct {
 
 	KafkaListeners []KafkaListener // besides that of KafkaListen
 
-	Auth              string  // none (or empty), scram or cert
+	Auth              string  // scram, cert or none; empty: like none, but other hosts are not served
 	AdminPasswordFile string  // read only while the user admin does not exist
 	AllowInsecureAuth bool    // accept Auth with plaintext listeners
 	TLSPrincipal      string  // certificate field that names the user: cn (or empty), subject, dns, uri or none
@@ -155,7 +155,7 @@ func DefaultConfig() Config {
 	return Config{
 		DataDirs:        []string{"teralog-data"},
 		Listen:          "127.0.0.1:7400",
-		HTTPRecords:     "local",
+		HTTPRecords:     "logins",
 		HTTPActions:     "logins",
 		Node:            1,
 		MaxConnections:  20_000,
@@ -180,7 +180,6 @@ func DefaultConfig() Config {
 		ReadWorkers:     defaultReadWorkers,
 		FailureTimeout:  liveness.MinTimeout,
 		KafkaPartitions: 1,
-		Auth:            "none",
 		TLSPrincipal:    "cn",
 		OIDCUserClaim:   "sub",
 		OIDCRolesClaim:  "roles",

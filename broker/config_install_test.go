@@ -47,8 +47,8 @@ func TestConfigCheckBeforeTheInstallation(t *testing.T) {
 		}
 	}
 
-	f("kafka-listener = a listen=:9092 tls=true cert=$CONFIG_DIR/kafka.crt key=$CONFIG_DIR/kafka.key", 0, "")
-	f("kafka-listener = a listen=:9092 tls=true cert=$CONFIG_DIR/other.crt key=$CONFIG_DIR/kafka.key", exitcode.Config, etc+"/other.crt")
+	f("auth = none\nkafka-listener = a listen=:9092 tls=true cert=$CONFIG_DIR/kafka.crt key=$CONFIG_DIR/kafka.key", 0, "")
+	f("auth = none\nkafka-listener = a listen=:9092 tls=true cert=$CONFIG_DIR/other.crt key=$CONFIG_DIR/kafka.key", exitcode.Config, etc+"/other.crt")
 	f("node = 2\ndata-dir = "+used, exitcode.Config, "belongs to node 1")
 
 	testca.Write(t, etc, "teralog.conf", []byte("data-dir = "+used+","+etc+"/unmounted\n"), 0o600)
@@ -72,7 +72,7 @@ func TestConfigCheckComparesAdvertisedNamesWithCertificates(t *testing.T) {
 	own, ownKey := ca.Issue(x509.Certificate{DNSNames: []string{"*.public.example"}}).Write(dir, "own")
 	f := func(text, want string) {
 		t.Helper()
-		notes, code := checkText(t, fmt.Sprintf("tls-listen = :7443\ntls-cert = %s\ntls-key = %s\n%s", cert, key, text))
+		notes, code := checkText(t, fmt.Sprintf("auth = none\ntls-listen = :7443\ntls-cert = %s\ntls-key = %s\n%s", cert, key, text))
 		if code != 0 || !strings.Contains(notes, want) || want == "" && notes != "" {
 			t.Errorf("%q: exit %d, %q; want %q", text, code, notes, want)
 		}

@@ -31,7 +31,8 @@ type KafkaListener struct {
 	// SASL lists mechanisms, separated by commas, or is "none". Empty means all that the broker has,
 	// but without TLS it leaves out PLAIN, and with Anonymous all of them.
 	SASL              string
-	NoCertLogin       bool // a client certificate names no user
+	CertLogin         bool // a client certificate names its user, although SASL lists a mechanism
+	NoCertLogin       bool // it names no user, although SASL lists none; this overrides CertLogin
 	Anonymous         bool // a client without a login is the user ANONYMOUS
 	AllowInsecureAuth bool // accept SASL without TLS, and PLAIN too if SASL lists it
 }
@@ -99,11 +100,17 @@ func (l KafkaListener) exposesLogins() bool {
 	return !l.TLS && (only == nil || len(only) > 0)
 }
 
+// certLogin reports whether a client certificate is a login. A listener that lists a mechanism
+// expects it to be used, as in Kafka, and its client CAs may belong to someone else.
+func (l KafkaListener) certLogin() bool {
+	return !l.NoCertLogin && (l.CertLogin || len(l.mechanisms()) == 0)
+}
+
 func (l KafkaListener) policy() auth.Policy {
 	only := l.mechanisms()
 	return auth.Policy{
 		Mechanisms: only, PlainWithoutTLS: l.AllowInsecureAuth && slices.Contains(only, wire.SASLPlain),
-		IgnoreCertificate: l.NoCertLogin, Anonymous: l.Anonymous,
+		IgnoreCertificate: !l.certLogin(), Anonymous: l.Anonymous,
 	}
 }
 
@@ -200,7 +207,7 @@ func (l KafkaListener) checkLogins(c *Config) error {
 		}
 	}
 	bySASL := len(only) > 0 || only == nil && (c.Auth == "scram" || c.OIDCIssuer != "")
-	byCertificate := l.clientCA(c) != "" && !l.NoCertLogin && c.TLSPrincipal != "none"
+	byCertificate := l.clientCA(c) != "" && l.certLogin() && c.TLSPrincipal != "none"
 	if c.requiresLogin() && !bySASL && !byCertificate && !l.Anonymous {
 		return errors.New("no client could log in; offer a mechanism in sasl, accept client certificates, or add anonymous=true")
 	}

@@ -3,7 +3,6 @@ package broker
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/config"
@@ -19,8 +18,8 @@ type listenerOption struct {
 	text  *string
 	parse func(string) (string, error)
 
-	flag    *bool
-	negated bool // the flag is set by "false"
+	flag *bool
+	off  *bool // unless nil, it is set by "false", for a flag whose default depends on other options
 }
 
 func (l *KafkaListener) options() []listenerOption {
@@ -33,7 +32,7 @@ func (l *KafkaListener) options() []listenerOption {
 		{name: "key", text: &l.Key, parse: config.Path},
 		{name: "client-ca", text: &l.ClientCA, parse: config.Path},
 		{name: "client-certs", text: &l.ClientCerts, parse: lower},
-		{name: "cert-login", flag: &l.NoCertLogin, negated: true},
+		{name: "cert-login", flag: &l.CertLogin, off: &l.NoCertLogin},
 		{name: "sasl", text: &l.SASL, parse: lower},
 		{name: "anonymous", flag: &l.Anonymous},
 		{name: "allow-insecure-auth", flag: &l.AllowInsecureAuth},
@@ -44,13 +43,14 @@ func (l *KafkaListener) options() []listenerOption {
 func (o listenerOption) set(value string, bare bool) (err error) {
 	switch {
 	case o.flag != nil && bare:
-		*o.flag = !o.negated
+		*o.flag = true
 	case value == "":
 		return fmt.Errorf("a value must follow, as %s=VALUE without spaces", o.name)
 	case o.flag != nil:
-		var on bool
-		on, err = config.Bool(value)
-		*o.flag = on != o.negated
+		*o.flag, err = config.Bool(value)
+		if o.off != nil {
+			*o.off = !*o.flag
+		}
 	default:
 		*o.text, err = o.parse(value)
 	}
@@ -115,8 +115,10 @@ func joinKafkaListeners(c *Config) string {
 		e := config.Entry{l.Name}
 		for _, o := range l.options() {
 			switch {
+			case o.off != nil && *o.off:
+				e = append(e, o.name+"=false")
 			case o.flag != nil && *o.flag:
-				e = append(e, o.name+"="+strconv.FormatBool(!o.negated))
+				e = append(e, o.name+"=true")
 			case o.text != nil && *o.text != "":
 				e = append(e, o.name+"="+*o.text)
 			}

@@ -33,6 +33,7 @@ func TestKafkaListenerLines(t *testing.T) {
 	f("kafka-listener = inside listen=127.0.0.1:1\nnode = 2\nkafka-listener = outside listen=:2 advertise=b1.example:2 tls=true", inside, outside)
 	f("kafka-listener = INSIDE\tlisten=127.0.0.1:1 tls=no;outside tls  listen=:2 advertise=b1.example:2; # both\r\n", inside, outside)
 	f(`kafka-listener = "inside listen=127.0.0.1:1"`, inside)
+	f("kafka-listener = a listen=:1 tls sasl=plain cert-login=true", KafkaListener{Name: "a", Listen: ":1", TLS: true, SASL: "plain", CertLogin: true})
 	f(`kafka-listener = a listen=:1 tls cert=$CONFIG_DIR/a.crt key="/k;1 'x'" client-ca='$CONFIG_DIR/c a' client-certs=Optional cert-login=false`,
 		KafkaListener{Name: "a", Listen: ":1", TLS: true, Cert: "/etc/my log/a.crt", Key: "/k;1 'x'", ClientCA: "/etc/my log/c a", ClientCerts: "optional", NoCertLogin: true})
 	f("kafka-listener = a listen=[::1]:0 sasl=PLAIN,SCRAM-SHA-512 anonymous=true allow-insecure-auth=true",

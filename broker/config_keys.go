@@ -51,7 +51,7 @@ var Keys = []Key{
 	optionalAddr("kafka-advertise", "address given to Kafka clients; empty: derived from kafka-listen", func(c *Config) *string { return &c.KafkaAdvertise }),
 	toggle("kafka-tls", "use TLS on kafka-listen, with tls-cert, tls-key and tls-client-ca", func(c *Config) *bool { return &c.KafkaTLS }),
 	repeatable(key("kafka-listener", "a further Kafka listener; repeat it, or separate several by semicolons: NAME listen=host:port [advertise=host:port] [tls=true] "+
-		"[cert=FILE key=FILE] [client-ca=FILE] [client-certs=MODE] [cert-login=false] [sasl=LIST] [anonymous=true] [allow-insecure-auth=true]",
+		"[cert=FILE key=FILE] [client-ca=FILE] [client-certs=MODE] [cert-login=BOOL] [sasl=LIST] [anonymous=true] [allow-insecure-auth=true]",
 		setKafkaListeners, joinKafkaListeners)),
 	toggle("kafka-auto-create", "create a missing topic when a Kafka client asks for it", func(c *Config) *bool { return &c.KafkaAutoCreate }),
 	count("kafka-partitions", "partitions of a topic that a Kafka client creates without a count", 1, 10_000, func(c *Config) *int { return &c.KafkaPartitions }),
@@ -60,7 +60,8 @@ var Keys = []Key{
 	toggle("http-pprof", "serve profiles at /debug/pprof/; requires a loopback http address", func(c *Config) *bool { return &c.HTTPPprof }),
 	choice("http-actions", "who may append and change things over HTTP: logins (users, within their ACLs), local (without auth, also anyone on loopback, as in teralog dev) or off",
 		func(c *Config) *string { return &c.HTTPActions }, "logins", "local", "off"),
-	choice("http-records", "where the console shows records: local (loopback connections only), on or off", func(c *Config) *string { return &c.HTTPRecords }, "local", "on", "off"),
+	choice("http-records", "who may read records over HTTP: logins (users, within their ACLs), local (only on loopback, there also without auth, as in teralog dev), on (without auth, anyone) or off",
+		func(c *Config) *string { return &c.HTTPRecords }, "logins", "local", "on", "off"),
 	text("schema-registry", "URL of the schema registry with which the console shows Avro, Protobuf and JSON Schema records as JSON; empty: none", func(c *Config) *string { return &c.SchemaRegistry }),
 	text("schema-registry-user", "user to log in as at schema-registry", func(c *Config) *string { return &c.SchemaRegistryUser }),
 	filePath("schema-registry-password-file", "file with the password of schema-registry-user; must not be accessible to other users", func(c *Config) *string { return &c.SchemaRegistryPasswordFile }),
@@ -137,7 +138,8 @@ var Keys = []Key{
 	toggle("skip-client-probes", "do not dial the client ports of other brokers; set it on every voter if some of those addresses are meant to be unreachable", func(c *Config) *bool { return &c.SkipClientProbes }),
 	toggle("keep-slow-brokers", "report a slow broker, but demote it only once it is drained; set it on every voter", func(c *Config) *bool { return &c.KeepSlowBrokers }),
 	toggle("lock-memory", "lock the executable in memory, so that page cache pressure cannot evict it; needs a sufficient RLIMIT_MEMLOCK", func(c *Config) *bool { return &c.LockMemory }),
-	choice("auth", "require logins and enforce ACLs: none, scram (passwords or client certificates) or cert (certificates only)", func(c *Config) *string { return &c.Auth }, "none", "scram", "cert"),
+	bind("auth", "require logins and enforce ACLs: scram (passwords or client certificates), cert (certificates only) or none (serve anyone); "+
+		"empty: no logins, and a port that other hosts can reach must require a certificate", func(c *Config) *string { return &c.Auth }, parseAuth, verbatim),
 	filePath("admin-password-file", "file with the first password of the superuser admin; ignored once that user exists", func(c *Config) *string { return &c.AdminPasswordFile }),
 	toggle("allow-insecure-auth", "start with auth although a listener is plaintext", func(c *Config) *bool { return &c.AllowInsecureAuth }),
 	choice("tls-principal", "field of a client certificate that names its user: cn, subject, dns, uri or none",

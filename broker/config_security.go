@@ -13,6 +13,14 @@ import (
 
 func (c *Config) requiresLogin() bool { return c.Auth != "" && c.Auth != "none" }
 
+// parseAuth accepts the empty value, so that the output of `config check` stays a valid file.
+func parseAuth(s string) (string, error) {
+	if s == "" {
+		return "", nil
+	}
+	return config.Choice(s, "none", "scram", "cert")
+}
+
 // plaintextListeners returns, for each listener that would expose logins, how to secure it.
 func (c *Config) plaintextListeners() (all []string) {
 	add := func(plaintext bool, format string, args ...any) {

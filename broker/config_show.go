@@ -65,15 +65,16 @@ Reads FILE, the environment and any flags as teralog serve would. Prints the
 resulting configuration with the source of each value, and any warnings.
 
   teralog config check /etc/teralog/teralog.conf
-  teralog config check teralog.conf --listen 0.0.0.0:7400 -o json
+  teralog config check teralog.conf --listen 127.0.0.1:7500 -o json
   teralog config check new.conf --install-as /etc/teralog/teralog.conf
 
 With --install-as PATH, $CONFIG_DIR is the folder of PATH. FILE must then also keep
 the data directories of the file that is there, and name none of another node.
 
 Exits with 0 if a broker would accept all of it, otherwise 78. Certificates are
-checked too, except systemd credentials. A running broker shows its configuration
-at /config on its --http address.
+checked too, except systemd credentials. Run it on the broker's host, as a user who
+can read the data directories: they show whether the cluster requires logins.
+A running broker shows its configuration at /config on its --http address.
 `
 
 // ConfigCommand is the command `teralog config`.
@@ -130,6 +131,9 @@ func checkConfig(file string, flags []string) (c Config, warnings []string, err 
 			return c, nil, exitcode.With(exitcode.Config, err)
 		}
 	}
+	if err := c.checkAccessOnDisk(storage.OS()); err != nil {
+		return c, nil, err
+	}
 	var store *certs.Store
 	if c.keyFiles().Available() {
 		if store, err = openCerts(c); err != nil {
@@ -145,7 +149,10 @@ func checkConfig(file string, flags []string) (c Config, warnings []string, err 
 	if c.keyFiles().Reaches(c.StoreKeyFile) {
 		err = c.loadStoreKeys(new(objstore.Keyring), nil)
 	}
-	warnings = c.warnings()
+	warnings = append(c.warnings(), c.accessNotes()...)
+	if exposure := c.exposure(); exposure != "" {
+		warnings = append(warnings, exposure+"; `teralog cluster upgrade` refuses until then")
+	}
 	for _, l := range c.advertised() {
 		if cause := l.NameMismatch(store); cause != "" {
 			warnings = append(warnings, cause)

@@ -162,6 +162,7 @@ func TestMayRead(t *testing.T) {
 	f("local", "127.0.0.1", "", false)
 	f("local", "10.0.0.5", "10.0.0.5:7480", false)
 	f("local", "", "127.0.0.1:7480", false)
+	f(DefaultConfig().HTTPRecords, "127.0.0.1", "127.0.0.1:7480", false) // it may be a proxy
 	f("on", "10.0.0.5", "teralog.example", true)
 	f("off", "127.0.0.1", "127.0.0.1:7480", false)
 
@@ -172,7 +173,7 @@ func TestMayRead(t *testing.T) {
 	if o := asked[monitor.Overview](t, r.b, "/api/overview"); !strings.Contains(o.RecordsOff, "http-records = off") {
 		t.Fatalf("%q", o.RecordsOff)
 	}
-	r.b.config.HTTPRecords = DefaultConfig().HTTPRecords
+	r.b.config.HTTPRecords = "local"
 	if o := asked[monitor.Overview](t, r.b, "/api/overview"); o.RecordsOff != "" {
 		t.Fatalf("%q", o.RecordsOff)
 	}

@@ -10,6 +10,7 @@ import (
 func (c *Config) protections() (all []string) {
 	plainTenant := slices.ContainsFunc(c.Tenants, func(t Tenant) bool { return !t.TLS })
 	plainKafka := slices.ContainsFunc(c.kafkaListeners(), func(l KafkaListener) bool { return !l.TLS })
+	usersReadRecords := c.requiresLogin() && cmp.Or(c.HTTPRecords, "logins") == "logins" // which is the same as on
 	for text, applies := range map[string]bool{
 		"only TLS listeners for clients": c.Listen == "" && !plainKafka && !plainTenant,
 		"tls-client-ca":                  c.TLSClientCA != "",
@@ -17,7 +18,7 @@ func (c *Config) protections() (all []string) {
 		"peer-ca":                        c.PeerCA != "",
 		"http-tls":                       c.HTTPTLS,
 		"http-records = off":             c.HTTPRecords == "off",
-		"http-records other than on":     c.HTTPRecords != "on",
+		"http-records other than on":     c.HTTPRecords != "on" && !usersReadRecords,
 		"http-actions = off":             c.HTTPActions == "off",
 		"store-key-file":                 c.StoreKeyFile != "",
 		"store-refuse-plain":             c.StoreRefusePlain,

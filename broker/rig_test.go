@@ -33,6 +33,7 @@ type rig struct {
 func newRig(t testing.TB, set ...func(*Config)) *rig {
 	r := &rig{t: t, fs: storage.NewMemFS(1), now: mem.Now{Wall: 1_750_000_000_000}, config: DefaultConfig()}
 	r.config.DataDirs, r.config.Reserve = []string{"data"}, 64<<10
+	r.config.Auth, r.config.HTTPRecords = "none", "local"
 	for _, f := range set {
 		f(&r.config)
 	}

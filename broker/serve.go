@@ -29,9 +29,10 @@ import (
 const serveHelp = `Usage: teralog serve [flags]
 
 Runs a broker until it gets SIGTERM or SIGINT. Without any flag it keeps its
-files in ./teralog-data and listens on 127.0.0.1:7400.
+files in ./teralog-data and listens on 127.0.0.1:7400. To serve other hosts it
+needs logins, which teralog cluster init sets up, or --auth none.
 
-  teralog serve --data-dir /var/lib/teralog --listen 0.0.0.0:7400
+  teralog serve --data-dir /var/lib/teralog
   teralog serve --config /etc/teralog/teralog.conf
 
 Each flag can also be set in the configuration file as "name = value", or in the

@@ -41,6 +41,7 @@ func (b *Broker) openServices() error {
 	for _, open := range []func() (service, error){
 		b.dataService,
 		b.securityService,
+		b.requiredLoginsService,
 		b.traceService,
 		b.registryService,
 		b.compactionService,

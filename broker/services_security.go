@@ -76,10 +76,28 @@ func (b *Broker) securityService() (service, error) {
 			trail.Health(r)
 			if b.node.Coord().Controller() == c.Node {
 				s.Probe(r)
+				security.ProbeLogins(r, b.node.Image())
 			}
 		},
 		close: trail.Close,
 	}, b.bootstrapSecurity()
+}
+
+// requiredLoginsService keeps a broker without logins out of a cluster that requires them.
+func (b *Broker) requiredLoginsService() (service, error) {
+	if b.config.requiresLogin() {
+		r := security.NewLoginRecorder(b.node, b.work)
+		return service{changed: r.Changed, health: r.Health, close: r.Close}, r.Start()
+	}
+	if exposure := b.config.exposure(); exposure != "" {
+		b.log.Warn(exposure)
+	}
+	changed := func(image *coord.Image) {
+		if auth.Required(image) { // decided between this broker's check and its registration
+			b.node.Fail(errLoginsRequired)
+		}
+	}
+	return service{changed: changed, health: b.config.reportExposure}, nil
 }
 
 // auditHeadService copies the head of the audit trail to the object store.

@@ -63,12 +63,12 @@ func TestServeBadKeys(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(dir, "data")); err == nil {
 		t.Error("a data directory was made all the same")
 	}
-	file := testca.Write(t, dir, "teralog.conf", fmt.Appendf(nil, "tls-listen = :7443\ntls-cert = %s\ntls-key = %s\n", cert, key), 0o600)
+	file := testca.Write(t, dir, "teralog.conf", fmt.Appendf(nil, "auth = none\ntls-listen = :7443\ntls-cert = %s\ntls-key = %s\n", cert, key), 0o600)
 	if err := ConfigCommand(t.Context(), []string{"check", file}, nil, io.Discard, io.Discard); exitCode(err) != exitcode.Config {
 		t.Errorf("config check ends with %d, %v", exitCode(err), err)
 	}
 	t.Setenv("CREDENTIALS_DIRECTORY", "")
-	file = testca.Write(t, dir, "teralog.conf", []byte("tls-listen = :7443\ntls-cert = credential:a\ntls-key = credential:b\n"), 0o600)
+	file = testca.Write(t, dir, "teralog.conf", []byte("auth = none\ntls-listen = :7443\ntls-cert = credential:a\ntls-key = credential:b\n"), 0o600)
 	if err := ConfigCommand(t.Context(), []string{"check", file}, nil, io.Discard, io.Discard); err != nil {
 		t.Errorf("config check reads credentials where there are none: %v", err)
 	}

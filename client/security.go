@@ -48,7 +48,8 @@ func (c *Client) AlterRoles(ctx context.Context, name string, grant, revoke []st
 	return sendChange(ctx, c.askAny, req, new(wire.AlterUserResponse))
 }
 
-// DeleteUser deletes a user and ends its connections. Its ACLs and quota remain.
+// DeleteUser deletes a user and ends its connections. Its ACLs and quota remain, and apply
+// to any later user of that name; Operator.RemoveUser also removes what it was allowed.
 func (c *Client) DeleteUser(ctx context.Context, name string) error {
 	return c.alterUser(ctx, wire.UserDelete, wire.User{Name: name}, "")
 }

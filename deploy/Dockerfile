@@ -17,5 +17,7 @@ USER 10001:10001
 WORKDIR /var/lib/teralog
 VOLUME /var/lib/teralog
 EXPOSE 7400 7401 7480 9092
+# Without a setting for auth, a new broker refuses this address. Mount a folder from
+# `teralog cluster init` and run `serve --config`, or serve anyone with -e TERALOG_AUTH=none.
 ENTRYPOINT ["teralog"]
 CMD ["serve", "--data-dir", "data", "--listen", "0.0.0.0:7400"]

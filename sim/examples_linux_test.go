@@ -51,7 +51,7 @@ kill $pids; wait $pids; pids=
 
 all="--peers 1@127.0.0.1:7411,2@127.0.0.1:7412,3@127.0.0.1:7413 --audit=true --tier-url file://$PWD/store"
 mkdir store
-serve a $all --node 1 --rack a --listen 127.0.0.1:7401 --http 127.0.0.1:7480 --http-actions local
+serve a $all --node 1 --rack a --listen 127.0.0.1:7401 --http 127.0.0.1:7480 --http-actions local --http-records local
 serve b $all --node 2 --rack b --listen 127.0.0.1:7402
 serve c $all --node 3 --rack c --listen 127.0.0.1:7403
 ready a b c

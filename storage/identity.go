@@ -56,6 +56,12 @@ func DirID(fs FS, name string) (wire.UUID, error) {
 	return identity.Directory, err
 }
 
+// LevelOf returns the feature level of the data directory name, without opening it.
+func LevelOf(fs FS, name string) (int, error) {
+	_, level, err := readStateVersion(statefile.IdentityFile, fs, path.Join(name, identityName))
+	return int(level), err
+}
+
 func readIdentity(fs FS, name string) (statefile.Identity, error) {
 	b, _, err := readStateVersion(statefile.IdentityFile, fs, path.Join(name, identityName))
 	if err != nil {

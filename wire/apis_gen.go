@@ -177,4 +177,6 @@ var apis = [...]apiRow{
 	93:                  {"ResendAudit", 0, 0, opaque(93), opaque(93), 40},
 	94:                  {"AwaitDelays", 0, 0, opaque(94), opaque(94), 4},
 	95:                  {"RecentBatches", 0, 0, opaque(95), opaque(95), 40},
+	96:                  {"Logins", 0, 0, opaque(96), opaque(96), 40},
+	97:                  {"UserDelays", 0, 0, opaque(97), opaque(97), 40},
 }

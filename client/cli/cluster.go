@@ -27,6 +27,7 @@ func Cluster(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 		{"throttle", "show or change the rate limit of moves", clusterThrottle},
 		{"settings", "show or change the log level, limits and throttles of brokers", clusterSettings},
 		{"keys", "show the keys of the object stores, and what still needs each", clusterKeys},
+		{"logins", "show whether the cluster requires logins, or turn that off", clusterLogins},
 		{"export", "print topics, group settings, users, ACLs and quotas as a file", clusterExport},
 		{"apply", "change the cluster to match such a file", clusterApply},
 		{"voters", "show or change the brokers that vote on the metadata", clusterVoters},

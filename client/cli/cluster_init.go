@@ -152,7 +152,6 @@ func (l *layout) config(i int) []byte {
 		text.WriteString("\n")
 		set("http", l.listen(i, l.httpPort))
 		set("http-tls", true)
-		set("http-records", "on") // with logins and TLS, ACLs decide
 	}
 	if l.kafkaPort != 0 {
 		text.WriteString("\n")

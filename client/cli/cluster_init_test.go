@@ -19,7 +19,7 @@ func TestInitWritesValidConfigurations(t *testing.T) {
 		args string
 		last []string // settings of the last broker
 	}{
-		{"--hosts A.example", []string{"tls-advertise = a.example:7443", "data-dir = /var/lib/teralog\n", "http-records = on"}},
+		{"--hosts A.example", []string{"tls-advertise = a.example:7443", "data-dir = /var/lib/teralog\n", "auth = scram"}},
 		{"--hosts 'a, 10.0.0.2, [fd00::3]' --kafka-port 9093 --client-certs",
 			[]string{"1@a:7401,2@10.0.0.2:7401,3@[fd00::3]:7401", "tls-listen = 0.0.0.0:7443", "kafka-advertise = [fd00::3]:9093", "tls-client-ca"}},
 		{"--hosts localhost,127.0.0.1,::1 --port 9000 --http-port 0", []string{"tls-listen = [::1]:9002", "data-dir = $CONFIG_DIR/data"}},

@@ -19,7 +19,7 @@ func User(ctx context.Context, args []string, in io.Reader, out, notes io.Writer
 		{"ls|list", "list the users", userLs},
 		{"passwd", "replace a user's password", userPasswd},
 		{"alter", "change a user's roles, tenant or superuser status", userAlter},
-		{"delete|rm", "delete a user and end its connections", userDelete},
+		{"delete|rm", "delete a user and what it was allowed, and end its connections", userDelete},
 	}, args, in, out, notes)
 }
 
@@ -155,15 +155,33 @@ func userAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer
 func userDelete(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(`Usage: teralog user delete NAME [flags]
 
-The user's ACLs remain, and apply to any later user or certificate of that name.
+Deletes the user and the rules that allow it something, and prints them. Denials
+stay. It refuses while delayed records of the user are pending.
 
-  teralog user delete billing
-  teralog acl delete --principal billing --yes
+  teralog user delete billing --dry-run
+  teralog user delete billing --keep-rules    # a certificate or token has that name too
 `, out)
+	var o client.RemoveUserOptions
+	f.BoolVar(&o.KeepRules, "keep-rules", false, "keep all rules, which then apply to any certificate, token or later user of that name")
+	f.BoolVar(&o.DryRun, "dry-run", false, "only print the rules")
 	f.Bool("yes", false, "accepted for scripts; this command never asks")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		name := principalName(args[0])
-		return f.reportUser(c.DeleteUser(ctx, name), name, "deleted")
+		rules, err := c.Operator().RemoveUser(ctx, name, o)
+		if err != nil {
+			return err
+		}
+		removed, removedTable := formatACLs(rules.Removed)
+		kept, keptTable := formatACLs(rules.Kept)
+		result := tense(o.DryRun, "would delete", "deleted")
+		tables := []*table{newTable(result + " user " + printable(name))}
+		if len(removed) > 0 {
+			tables = append(tables, newTable(result+" these rules, also for certificates and tokens of that name:"), removedTable)
+		}
+		if len(kept) > 0 {
+			tables = append(tables, newTable("these rules stay:"), keptTable)
+		}
+		return f.print(map[string]any{"user": name, "result": result, "dry_run": o.DryRun, "removed_rules": removed, "kept_rules": kept}, tables...)
 	})
 }
 

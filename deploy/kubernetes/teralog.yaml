@@ -116,6 +116,7 @@ spec:
             - {name: TERALOG_PEER_LISTEN, value: "0.0.0.0:7401"}
             - {name: TERALOG_KAFKA_LISTEN, value: "0.0.0.0:9092"}
             - {name: TERALOG_LISTEN, value: "0.0.0.0:7400"}
+            - {name: TERALOG_AUTH, value: none}
             # For the hooks and kubectl exec.
             - {name: TERALOG_SERVERS, value: "127.0.0.1:7400"}
           ports:

@@ -24,6 +24,8 @@ for manifest in *.yaml; do diff -u "$deploy/kubernetes/$manifest" "$manifest"; d
 
 expect 1 replicas render replicas=2
 expect 1 secured render secured=true
+expect 0 'TERALOG_AUTH, value: scram' render secure=true
+expect 0 'TERALOG_AUTH, value: none' render secure=false
 expect 1 'needs secure=true' render secure=false,external.type=NodePort,external.host=a
 expect 1 'needs external.host' render external.type=NodePort
 expect 1 'needs {n}' render external.type=LoadBalancer,external.host=a

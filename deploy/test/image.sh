@@ -49,4 +49,5 @@ build -f source/deploy/Dockerfile --build-arg GO_IMAGE=local-go --build-arg BASE
 container=$(buildah from "${options[@]}" teralog)
 cp -a "$(buildah mount "$container")/." "$root"
 buildah run --isolation chroot "$container" sh -ec '[ "$(id -u)" = 10001 ]; touch writable; teralog version'
+buildah run --isolation chroot "$container" sh -c 'timeout 10 teralog serve --data-dir data --listen 0.0.0.0:7400; [ $? = 78 ]' # as its CMD, without auth
 echo "ok: the image is in $root"

@@ -284,4 +284,10 @@ const (
 
 	// A topic records at its creation whether a user chose its replicas. If not, it gets more as brokers join.
 	GrowingReplicas = 7
+
+	// The metadata and backups remember that every broker requires logins. An older build would start without them.
+	RequiredLogins = 7
+
+	// A broker without the setting auth refuses to serve other hosts.
+	WrittenAuth = 7
 )

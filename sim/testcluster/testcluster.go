@@ -47,6 +47,7 @@ func Start(t testing.TB, n int, adapt ...Option) *Cluster {
 // their disks first.
 func New(t testing.TB, n int, adapt ...Option) *Cluster {
 	c := &Cluster{Net: wire.NewMemNet(), t: t, adapt: adapt}
+	c.brokers.Net = c.Net
 	for i := 1; i <= n; i++ {
 		c.add()
 		if n > 1 && i <= 5 {

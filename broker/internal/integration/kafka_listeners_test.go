@@ -245,6 +245,8 @@ func TestKafkaListenersOfferTheirOwnLogins(t *testing.T) {
 		{"tls client-certs=optional anonymous", all, "ANONYMOUS", "carol", "closed", "alice", "ann"},
 		{"tls sasl=none", "", "closed", "carol", "closed", "-", "-"},
 		{"tls sasl=none client-ca=" + partnerCA, "", "closed", "closed", "pat", "", ""},
+		{"tls sasl=plain client-ca=" + partnerCA, "PLAIN", "closed", "closed", "closed", "", ""},
+		{"tls sasl=plain cert-login=true", "PLAIN", "closed", "carol", "closed", "alice", "-"},
 		{"tls cert-login=false sasl=plain", "PLAIN", "closed", "closed", "closed", "alice", "-"},
 		{"tls cert-login=false anonymous sasl=none", "", "closed", "ANONYMOUS", "closed", "-", "-"},
 	}

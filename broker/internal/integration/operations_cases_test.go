@@ -534,6 +534,9 @@ func operationCases(x *subject) map[string]operationCase {
 			viaKafka[p.APIVersionsResponse](p.APIVersions, &p.APIVersionsRequest{}),
 			viaKafka[p.SASLAuthenticateResponse](p.SASLAuthenticate, &p.SASLAuthenticateRequest{}),
 		}},
+		"user.delays":     {requests: []any{&brokerapi.UserDelaysRequest{User: name}}},
+		"logins.describe": {requests: []any{&brokerapi.LoginsRequest{}}},
+		"cluster.logins":  {requests: []any{&brokerapi.LoginsRequest{Action: brokerapi.LoginsOn}}},
 		"user.list": {requests: []any{
 			&wire.ListUsersRequest{},
 			viaKafka[p.DescribeUsersResponse](p.DescribeUserSCRAMCredentials, &p.DescribeUsersRequest{}),

@@ -2,11 +2,13 @@ package ops
 
 import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
@@ -24,6 +26,13 @@ var securityOps = []*Operation{
 		native: via(accounts, (*security.Service).AlterUser), actions: []any{wire.UserAlter, wire.UserAlterRoles},
 		tables: []string{auth.UserTable}},
 	userChange("user.delete", wire.UserDelete, protocol.AlterUserSCRAMCredentials),
+	{Name: "user.delays", Needs: Rights{Cluster: alter}, native: via(delays, (*coordinators.Delays).CountOfUser)},
+
+	{Name: "logins.describe", Needs: Rights{Cluster: describe}, Level: feature.RequiredLogins, subject: "`cluster logins`",
+		native: via(accounts, (*security.Service).DescribeLogins), actions: []any{brokerapi.LoginsDescribe}},
+	{Name: "cluster.logins", Needs: Rights{Cluster: alter}, Superuser: true, Audit: "cluster.logins",
+		Level: feature.RequiredLogins, subject: "`cluster logins`", tables: []string{auth.RequiredTable},
+		native: via(accounts, (*security.Service).AlterLogins), actions: []any{brokerapi.LoginsOn, brokerapi.LoginsOff}},
 
 	{Name: "acl.list", Needs: Rights{Cluster: describe}, Level: feature.AccessControl, Kafka: keys{protocol.DescribeACLs},
 		HTTP: routes{"/api/access"}, native: via(accounts, (*security.Service).ListACLs)},

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -159,6 +160,8 @@ func actionOf(req wire.Message) (any, error) {
 	case *wire.AlterUserRequest:
 		return r.Action, nil
 	case *wire.AlterMirrorRequest:
+		return r.Action, nil
+	case *brokerapi.LoginsRequest:
 		return r.Action, nil
 	case *wire.BackupRequest:
 		body, err := backupapi.Parse(r)

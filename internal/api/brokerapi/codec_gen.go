@@ -26,6 +26,8 @@ const (
 	APIResendAudit     API = 93
 	APIAwaitDelays     API = 94
 	APIRecentBatches   API = 95
+	APILogins          API = 96
+	APIUserDelays      API = 97
 )
 
 // NewRequest is API.NewRequest with the types of this package too.
@@ -71,6 +73,10 @@ func NewRequest(a API) Message {
 		return new(AwaitDelaysRequest)
 	case APIRecentBatches:
 		return new(RecentBatchesRequest)
+	case APILogins:
+		return new(LoginsRequest)
+	case APIUserDelays:
+		return new(UserDelaysRequest)
 	}
 	return a.NewRequest()
 }
@@ -118,6 +124,10 @@ func NewResponse(a API) Message {
 		return new(AwaitDelaysResponse)
 	case APIRecentBatches:
 		return new(RecentBatchesResponse)
+	case APILogins:
+		return new(LoginsResponse)
+	case APIUserDelays:
+		return new(UserDelaysResponse)
 	}
 	return a.NewResponse()
 }
@@ -1353,4 +1363,72 @@ func (m *RecentBatch) append(dst []byte) []byte {
 func (m *RecentBatch) decode(r *Reader) {
 	m.AppendTime = r.I64()
 	m.Records = r.I32()
+}
+
+// API implements Message.
+func (*LoginsRequest) API() API { return APILogins }
+
+// AppendTo implements Message.
+func (m *LoginsRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = append(dst, m.Request[:]...)
+	dst = Append8(dst, m.Action)
+	return dst
+}
+
+// Decode implements Message.
+func (m *LoginsRequest) Decode(r *Reader, v Version) {
+	m.Request = r.UUID()
+	m.Action = r.U8()
+}
+
+// API implements Message.
+func (*LoginsResponse) API() API { return APILogins }
+
+// AppendTo implements Message.
+func (m *LoginsResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendBool(dst, m.Required)
+	dst = AppendCount(dst, len(m.Open))
+	for j := range m.Open {
+		dst = Append32(dst, m.Open[j])
+	}
+	return dst
+}
+
+// Decode implements Message.
+func (m *LoginsResponse) Decode(r *Reader, v Version) {
+	m.Required = r.Bool()
+	m.Open = resize(m.Open, arrayLen(r, 4))
+	for j := range m.Open {
+		m.Open[j] = NodeID(r.I32())
+	}
+}
+
+// API implements Message.
+func (*UserDelaysRequest) API() API { return APIUserDelays }
+
+// AppendTo implements Message.
+func (m *UserDelaysRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.Shard)
+	dst = AppendString(dst, m.User)
+	return dst
+}
+
+// Decode implements Message.
+func (m *UserDelaysRequest) Decode(r *Reader, v Version) {
+	m.Shard = r.I32()
+	m.User = r.String()
+}
+
+// API implements Message.
+func (*UserDelaysResponse) API() API { return APIUserDelays }
+
+// AppendTo implements Message.
+func (m *UserDelaysResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append64(dst, m.Pending)
+	return dst
+}
+
+// Decode implements Message.
+func (m *UserDelaysResponse) Decode(r *Reader, v Version) {
+	m.Pending = r.I64()
 }

@@ -61,6 +61,10 @@ func samples() []wire.Message {
 		&ResendAuditResponse{Incarnation: wire.UUID{5}},
 		&FinalPartitionsRequest{Topic: id.Topic},
 		&FinalPartitionsResponse{Epochs: map[int32]wire.Epoch{0: 4, 2: 5}},
+		&LoginsRequest{Request: wire.UUID{1}, Action: LoginsOff},
+		&LoginsResponse{Required: true, Open: []wire.NodeID{2}},
+		&UserDelaysRequest{Shard: 1, User: "u"},
+		&UserDelaysResponse{Pending: 2},
 		&RecentBatchesRequest{Topic: "t"},
 		&RecentBatchesResponse{Batches: []RecentBatch{{AppendTime: 1, Records: 2}}},
 	}

@@ -32,6 +32,7 @@ type Cluster struct {
 func Config() broker.Config {
 	c := broker.DefaultConfig()
 	c.Listen, c.DataDirs, c.Reserve = AnyPort, []string{"data"}, 64<<10
+	c.HTTPRecords = "local" // as in teralog dev
 	return c
 }
 
@@ -106,6 +107,9 @@ func (c *Cluster) Add() *Node {
 	id := len(c.Nodes) + 1
 	n := &Node{cluster: c, Config: Config(), Disk: storage.NewMemFS(uint64(id)), Log: slog.New(slog.DiscardHandler)}
 	n.Config.Node = wire.NodeID(id)
+	if c.Net != nil {
+		n.Config.Auth = "none" // its addresses are not those of loopback
+	}
 	c.Nodes = append(c.Nodes, n)
 	return n
 }

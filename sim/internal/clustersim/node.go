@@ -96,6 +96,7 @@ func address(id wire.NodeID, port int) string { return fmt.Sprintf("n%d:%d", id,
 
 func (n *node) config() broker.Config {
 	config := broker.DefaultConfig()
+	config.Auth, config.HTTPRecords = "none", "local" // the addresses are not those of loopback
 	config.Rack = n.c.rackOf(n.id)
 	config.Audit = runs[*audits](n.c)
 	config.Node, config.DataDirs, config.Reserve = n.id, []string{dataDir}, 64<<10

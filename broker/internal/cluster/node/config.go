@@ -61,6 +61,8 @@ type Config struct {
 
 	// AuthorizeCommand, if set, is the controller's check of a principal's command.
 	AuthorizeCommand func(image *coord.Image, principal string, cmd coord.Command) error
+	// Admit, if set, sees the current metadata before the node registers. Its error ends the start.
+	Admit func(*coord.Image) error
 	// BackfillRate is as in reconcile.Config.
 	BackfillRate func(*coord.Image, wire.NodeID) int64
 	// AuthorizePeer, if set, requires peer certificates to name their node, and checks

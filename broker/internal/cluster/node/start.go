@@ -55,6 +55,11 @@ func (n *Node) Open() (err error) {
 	if err := n.catchUp(dial); err != nil {
 		return err
 	}
+	if admit := n.config.Admit; admit != nil {
+		if err := admit(n.Image()); err != nil {
+			return err
+		}
+	}
 	if err := n.dirs.checkNotAbandoned(n.Image().Broker(n.config.ID)); err != nil {
 		return err
 	}

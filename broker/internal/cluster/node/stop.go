@@ -20,6 +20,9 @@ const (
 // Fatal delivers, once, an error after which the process must end.
 func (n *Node) Fatal() <-chan error { return n.control.fatal }
 
+// Fail ends the process with err, which Fatal delivers.
+func (n *Node) Fail(err error) { n.control.fail(err) }
+
 // Hung is closed when a disk stops responding. Close may then never return.
 func (n *Node) Hung() <-chan struct{} { return n.hung }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
@@ -274,4 +275,11 @@ func (d *Delays) writeMetrics(w *metrics.Writer) {
 	w.Counter("teralog_delay_invalid_total", "Records of delay topics that cannot be delivered and go to NAME.invalid.", float64(s.Invalid))
 	w.Family("teralog_delay_lateness_seconds", metrics.Histogram, "Time from a record's due time to its acknowledged delivery.")
 	w.Histogram(&d.coordinator.Lateness)
+}
+
+// CountOfUser counts the records of one shard that need a user's rights.
+func (d *Delays) CountOfUser(_ *admission.Caller, req *brokerapi.UserDelaysRequest, reply func(wire.Message, error)) {
+	d.coordinator.CountOfUser(req.Shard, req.User, func(records int64, err error) {
+		reply(&brokerapi.UserDelaysResponse{Pending: records}, shard.ListingError(err))
+	})
 }

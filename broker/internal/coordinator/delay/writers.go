@@ -2,6 +2,7 @@ package delay
 
 import (
 	"container/heap"
+	"strings"
 	"unique"
 
 	"github.com/teralog/teralog/wire"
@@ -45,6 +46,19 @@ func (c *Coordinator) Denied() (all []DeniedTarget) {
 		all = append(all, targets.([]DeniedTarget)...)
 	}
 	return all
+}
+
+// CountOfUser counts the records of one shard that will be delivered with a user's rights, staged ones included.
+func (c *Coordinator) CountOfUser(shard int32, user string, done func(records int64, err error)) {
+	c.doCaughtUp(shard, 0, func(m *machine) {
+		var records int64
+		for _, p := range m.pages {
+			if name, _, _ := strings.Cut(p.writer.Value().User, "\x00"); name == user { // a token's attributes follow the 0
+				records += int64(p.count)
+			}
+		}
+		m.shard.Commit(func(err error) { done(records, err) })
+	}, func(err error) { done(0, err) })
 }
 
 // findDenials sets aside the pages, due or not, of all writers that may not write to t now.

@@ -171,6 +171,7 @@ func (c *cut) plan() (*repo.Manifest, error) {
 			m.Items = append(m.Items, repo.Item{Table: table, Key: item.Key, Value: item.Value})
 		}
 	}
+	m.Items = append(m.Items, loginItems(c.image)...)
 	for t := range included(c.image) {
 		topic := &repo.Topic{Name: t.Name, ID: t.ID, Created: t.Created, Replication: int16(t.Replication()),
 			Compacted: t.Config.Cleanup.Compacts(), Volatile: isVolatile(t), Settings: t.Overrides(), Growths: t.Growths}

@@ -64,6 +64,9 @@ func (d *driver) checkTarget() error {
 	if n := int(d.job.Request.Replication); n > len(image.Brokers()) {
 		return invalid("%d replicas, but the cluster has %d brokers", n, len(image.Brokers()))
 	}
+	if err := checkLogins(d.plan.Manifest, image); err != nil {
+		return err
+	}
 	if err := d.checkKeys(d.plan.partitions); err != nil {
 		return err
 	}
@@ -119,7 +122,7 @@ func (d *driver) checkEmpty(image *coord.Image) error {
 		return err
 	}
 	for _, item := range d.plan.Items {
-		if item.Table == offsetsTable || item.Table == delaysTable {
+		if item.Table == offsetsTable || item.Table == delaysTable || isLoginItem(item) {
 			continue
 		}
 		if !slices.Contains(tables, item.Table) || len(item.Key) > coord.MaxKeyBytes || len(item.Value) > coord.MaxValueBytes {

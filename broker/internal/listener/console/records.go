@@ -55,8 +55,13 @@ func (b *Broker) recordsHidden(r *http.Request) string {
 	switch {
 	case b.Records == "off":
 		return "records are hidden: http-records = off"
-	case b.Records != "on" && !viaLoopback(r):
-		return "records are shown only on loopback connections: http-records = local"
+	case b.Records == "on":
+	case b.Records == "local":
+		if !viaLoopback(r) {
+			return "records are shown only on loopback connections: http-records = local"
+		}
+	case !b.Logins: // a loopback connection may come from a proxy
+		return "records are hidden, because this broker has no logins; set auth or http-records, or use teralog dev"
 	}
 	return ""
 }

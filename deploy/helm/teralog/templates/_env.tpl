@@ -43,6 +43,7 @@
 - {name: TERALOG_ADMIN_PASSWORD_FILE, value: "credential:admin.password"}
 {{- else }}
 - {name: TERALOG_LISTEN, value: "0.0.0.0:7400"}
+- {name: TERALOG_AUTH, value: none}
 {{- end }}
 {{- if .Values.storeKeySecret }}
 - {name: TERALOG_STORE_KEY_FILE, value: "credential:store.keys"}
