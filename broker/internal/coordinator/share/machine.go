@@ -175,12 +175,13 @@ func (m *machine) followSettings(first bool) {
 		window = minWindow
 	}
 	extended := m.image.Level() >= feature.StrictQueues
-	if !changed && window == m.rules.MaxRecords && extended == m.rules.Extended {
+	notices := s.Strict || s.DeadLetters && m.image.Level() >= feature.SafeTopicDefaults
+	if !changed && window == m.rules.MaxRecords && extended == m.rules.Extended && notices == m.rules.Notices {
 		return
 	}
 	m.rules = queue.Rules{
 		Lock: s.Lock, MaxDeliveries: s.MaxDeliveries, MaxRecords: window, Backoff: s.Backoff,
-		ByKey: s.ByKey, Strict: s.Strict, DeadLetters: s.DeadLetters || s.Strict, Extended: extended,
+		ByKey: s.ByKey, Strict: s.Strict, DeadLetters: s.DeadLetters || s.Strict, Extended: extended, Notices: notices,
 	}
 	m.partitions.eachStream(func(st *stream) {
 		st.q.SetRules(m.rulesFor(st))
@@ -193,7 +194,7 @@ func (m *machine) followSettings(first bool) {
 // rulesFor returns the rules of a stream's queue. It divides maxTopicParked among the topic's partitions.
 func (e *env) rulesFor(s *stream) queue.Rules {
 	rules := e.rules
-	rules.NoticeGaps = rules.Strict && !s.isRedriven()
+	rules.NoticeGaps = rules.Notices && !s.isRedriven()
 	if t := e.image.TopicByID(s.id.Topic); t != nil && rules.Extended {
 		rules.MaxParked = min(maxTopicParked/len(t.States), state.MaxExtendedParked-state.MaxRecords)
 	}

@@ -15,6 +15,7 @@ type Letter struct {
 	Key    uint64 // that waits behind it; 0: none
 	Reason string // of the worker
 	Range  bool   // it stands for all deleted records of a parked key from Offset on
+	parked uint64 // that key
 }
 
 // Size returns an upper bound of its length in a dead-letter topic, unless it is near the limit of a batch.
@@ -60,7 +61,11 @@ func (q *Queue) Letters(maxBytes int) []Letter {
 		}
 	}
 	for _, p := range q.parked.lost {
-		if !add(Letter{Offset: p.From, Kind: state.Deleted, Key: p.Key, Range: true}) {
+		l := Letter{Offset: p.From, Kind: state.Deleted, Range: true, parked: p.Key}
+		if q.rules.Strict {
+			l.Key = p.Key
+		}
+		if !add(l) {
 			break
 		}
 	}
@@ -70,7 +75,7 @@ func (q *Queue) Letters(maxBytes int) []Letter {
 // Moved finishes records of Letters. The next state is valid only together with their dead letters.
 func (q *Queue) Moved(letters []Letter) {
 	for _, l := range letters {
-		if p := q.parked.byKey[l.Key]; l.Range && p != nil && p.lost {
+		if p := q.parked.byKey[l.parked]; l.Range && p != nil && p.lost {
 			q.passDeleted(p)
 		}
 		if r := q.window.at(l.Offset); r != nil && !l.Range {

@@ -18,7 +18,8 @@ const Never = time.Duration(math.MaxInt64)
 type Rules struct {
 	Lock          time.Duration
 	MaxDeliveries int16 // 0: no limit
-	NoticeGaps    bool  // records that were deleted before the scan reached them leave a notice
+	Notices       bool  // unfinished records that were deleted leave a notice, as they always do with Strict
+	NoticeGaps    bool  // so do those that the scan had not reached
 	MaxRecords    int   // of the window; at most state.MaxRecords
 	MaxParked     int   // keys, apart from waiting ones; at least a quarter of the window
 	ByKey         bool
@@ -27,6 +28,8 @@ type Rules struct {
 	DeadLetters   bool
 	Backoff       []time.Duration // by delivery; the last repeats
 }
+
+func (rules *Rules) notices() bool { return rules.Strict || rules.Notices }
 
 // exhausted reports whether a record has had its last delivery.
 func (rules *Rules) exhausted(r *record) bool {
@@ -71,6 +74,12 @@ func newQueue(next wire.Offset) *Queue {
 func (q *Queue) SetRules(rules Rules) {
 	if !rules.Strict {
 		q.relax()
+	}
+	if !rules.notices() || !rules.ByKey {
+		for _, p := range q.parked.lost {
+			q.passDeleted(p)
+		}
+		q.parked.lost = nil
 	}
 	switch {
 	case rules.ByKey == q.rules.ByKey:
@@ -223,7 +232,7 @@ func (q *Queue) DropBelow(logStart wire.Offset) {
 		if deleted {
 			q.Counts.Skipped++ // how many is not known
 		}
-		if deleted && q.rules.Strict && !p.Noticed {
+		if deleted && q.rules.notices() && !p.Noticed {
 			q.parked.markLost(p)
 		} else {
 			q.passDeleted(p)
@@ -247,19 +256,23 @@ func (q *Queue) passGap() {
 	}
 	if q.rules.NoticeGaps {
 		q.kill(q.window.add(record{offset: q.next}), state.Deleted)
-		q.window.reasons[q.next] = fmt.Sprintf("so were any unread records up to offset %d, whose keys go on", q.logStart-1)
+		reason := fmt.Sprintf("so were any unread records up to offset %d", q.logStart-1)
+		if q.rules.Strict {
+			reason += ", whose keys go on"
+		}
+		q.window.reasons[q.next] = reason
 	}
 	q.Counts.Skipped += int64(q.logStart - q.next)
 	q.next = q.logStart
 	q.changes++
 }
 
-// skip gives up a record that has left the log. With strict order it leaves a notice, unless compaction removed the record.
+// skip gives up a record that has left the log. If the rules say so it leaves a notice, unless compaction removed the record.
 func (q *Queue) skip(r *record) {
 	if r.offset < q.logStart {
 		q.Counts.Skipped++
 	}
-	if r.offset < q.logStart && q.rules.Strict {
+	if r.offset < q.logStart && q.rules.notices() {
 		q.kill(r, state.Deleted)
 	} else {
 		q.finish(r)

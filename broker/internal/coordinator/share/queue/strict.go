@@ -55,14 +55,11 @@ func (q *Queue) relax() {
 			q.changes++
 		}
 	}
-	for _, p := range q.parked.lost {
-		q.passDeleted(p)
-	}
 	for i := range q.window.records {
 		if r := &q.window.records[i]; r.kind.Dead() {
 			q.unchain(r)
 			r.key = 0
 		}
 	}
-	q.parked.lost, q.Waits.leaving, q.Growth = nil, nil, Growth{}
+	q.Waits.leaving, q.Growth = nil, Growth{}
 }

@@ -231,3 +231,25 @@ func TestKeyDoesNotWaitForItselfAcrossAFence(t *testing.T) {
 		t.Fatalf("%d records followed the letter, want 3", n)
 	}
 }
+
+func TestNoticesWithoutStrictOrderHoldNoKey(t *testing.T) {
+	r := newRig(t, func(r *Rules) {
+		r.ByKey, r.Extended, r.Notices, r.NoticeGaps, r.MaxRecords, r.MaxParked = true, true, true, true, 4, 10
+	})
+	r.append("a", "a", "a", "a", "a", "a", "b", "a")
+	r.expect(member(1), 9, "0")
+	r.pass(stuckAfter)
+	r.expect(member(2), 9, "6")
+	r.ack(member(1), Release, 0, 0)
+	r.q.DropBelow(6)
+	r.q.SetRules(r.q.rules) // as when the window changes
+	letters := r.letters()
+	if !slices.ContainsFunc(letters, func(l Letter) bool { return l.Offset == 0 }) || !letters[len(letters)-1].Range {
+		t.Fatalf("got %+v, want notices of the released record and of the parked ones", letters)
+	}
+	if slices.ContainsFunc(letters, func(l Letter) bool { return l.Kind != state.Deleted || l.Key != 0 }) {
+		t.Fatalf("got %+v, want notices that hold no key", letters)
+	}
+	r.write(letters)
+	r.expect(member(1), 9, "7")
+}

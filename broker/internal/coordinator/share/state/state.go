@@ -50,7 +50,7 @@ const (
 	Rejected
 	ReleasedLast // its last delivery was released
 	ExpiredLast  // its last delivery was not acknowledged
-	Deleted      // retention or a trim took it from a strict queue
+	Deleted      // retention or a trim took it before it was finished
 )
 
 // Dead reports whether the record will not be delivered again.
