@@ -212,6 +212,8 @@ func (b *Broker) backlogService() (service, error) {
 	b.backlogs = s
 	b.data.CheckBacklog, b.tier.Committed = s.Admit, s.Committed
 	b.compactor.Hold = func(id wire.PartitionID) wire.Offset { return min(b.mirrors.Source.Held(id), s.Position(id)) }
+	b.tier.Unread, b.compactor.Unread = s.Waits.Objects, s.Waits.Tombstones
+	b.node.Set().SetReaders(s.Waits.Segments)
 	return service{health: s.Health, metrics: s.WriteMetrics, changed: s.Changed}, nil
 }
 

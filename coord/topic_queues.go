@@ -30,7 +30,7 @@ var level5Settings = []TopicSetting{
 		format: func(c *TopicConfig) string { return cmp.Or(c.queues, none) },
 	},
 	toggle(keyBacklogStrict, "keep", "expire", func(c *TopicConfig) *bool { return &c.expiresQueues },
-		"whether retention keeps the records that strict queues have not finished, while there is space"),
+		"whether retention waits for strict queues while there is space, and the built-in periods for all groups and queues"),
 }
 
 func parseQueues(c *TopicConfig, s string) error {

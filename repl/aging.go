@@ -16,6 +16,7 @@ type ager struct {
 	p         *Partition
 	end       wire.Offset   // of the log, at the last run
 	earlyFrom time.Duration // before then, the budget shortens no retention
+	unread    atomic.Int64  // see Partition.Unread
 	counted   atomic.Int64  // producers in the set's budget; Set.Drop gives them back
 }
 
@@ -34,8 +35,13 @@ func (a *ager) run(now mem.Now) {
 	a.end = l.offsets.end
 	if p.role.leading { // followers take their log start from the leader
 		again = !l.applyRetention(now) || again
+	} else {
+		p.readersBound(now) // the set's Readers watch a follower's disk
 	}
 	next := a.expireProducers(now)
+	if s := l.settings; s.ReadersUntil > 0 {
+		next = min(next, l.storage.View().NextAge(now, s.ReadersFrom, s.ReadersUntil))
+	}
 	if done := l.maintainIdle(now); again || !done {
 		aging.Add(p)
 		return
@@ -45,7 +51,7 @@ func (a *ager) run(now mem.Now) {
 
 // applyRetention drops the segments that exceed the topic's limits. It returns false if it may not do so now.
 func (l *localLog) applyRetention(now mem.Now) bool {
-	bound, permitted := l.retentionBound(), l.mayRetain(now)
+	bound, permitted := min(l.retentionBound(), l.readersBound(now)), l.mayRetain(now)
 	if l.settings.ManualRetention || !permitted {
 		bound = 0
 	}

@@ -30,6 +30,8 @@ type localLog struct {
 	mayRetain func(mem.Now) bool // Partition.mayRetain
 	onAppend  func()             // shows appendStart to the directory
 
+	readersBound func(mem.Now) wire.Offset // Partition.readersBound
+
 	settings       *Settings   // in effect; may lag behind Partition.configured
 	markedSync     bool        // a marker on disk promises that every counted record is flushed
 	offsets        offsets     // as of the last moveOffsets, so without this iteration's appends

@@ -1,6 +1,7 @@
 package repl
 
 import (
+	"math"
 	"sync/atomic"
 
 	"github.com/teralog/teralog/repl/internal/fetch"
@@ -102,6 +103,7 @@ func (p *Partition) connect(log *storage.Log, st *Settings) {
 	})
 	p.upkeep.p = p
 	p.ager.p, p.ager.earlyFrom = p, s.rt.Mono()+retryAfterOutage
+	p.ager.unread.Store(math.MaxInt64)
 	p.source.Init(pub, loop, &p.leader, guard, d.readWorkers)
 
 	loop.init(s.rt, &s.config, p, guard, flushes)
@@ -113,7 +115,7 @@ func (p *Partition) connect(log *storage.Log, st *Settings) {
 	p.log = localLog{
 		name: p.name, dir: d, loop: loop, events: pub, count: &s.count,
 		storage: log, editor: editor,
-		mayRetain: p.mayRetain, onAppend: func() { s.appending.Add(p) }, settings: st,
+		mayRetain: p.mayRetain, readersBound: p.readersBound, onAppend: func() { s.appending.Add(p) }, settings: st,
 	}
 	flushes.Init(d.flusher, id, log, st.flushPolicy(), guard, loop)
 	checkpoints.Init(d.checkpointer, p.name, log, guard, loop, pub)

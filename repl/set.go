@@ -39,6 +39,8 @@ type Set struct {
 	directories atomic.Pointer[[]*directory] // grows under mu
 	running     context.Context              // of Run; guarded by mu
 
+	readers atomic.Pointer[Readers] // nil until SetReaders
+
 	watches   watches
 	aging     *Watch // need retention or expiry
 	appending *Watch // may be inside an append

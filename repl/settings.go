@@ -56,6 +56,9 @@ type Settings struct {
 
 	// ManualRetention leaves the deletion of expired segments to Partition.Retain.
 	ManualRetention bool
+	// A segment whose age is at least ReadersFrom and below ReadersUntil is deleted only if the set's
+	// Readers no longer need it. Log.RetentionBytes does not wait. Zero: nothing waits.
+	ReadersFrom, ReadersUntil time.Duration
 
 	// Held, if not nil, is the error for every trim. A rewind then quarantines all that it removes.
 	Held error

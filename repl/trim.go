@@ -83,7 +83,8 @@ func (l *localLog) retentionBound() wire.Offset { return min(l.offsets.stable, l
 // older than the newest, while an edit runs.
 func (p *Partition) mayRetain(now mem.Now) bool {
 	newest, applied := p.configured.Load(), p.log.settings
-	return p.leader.mayDelete(now) && newest.Log == applied.Log && newest.ManualRetention == applied.ManualRetention
+	return p.leader.mayDelete(now) && newest.Log == applied.Log && newest.ManualRetention == applied.ManualRetention &&
+		newest.ReadersUntil == applied.ReadersUntil
 }
 
 // Retain applies retention to the segments below bound, if the replica leads in epoch;
@@ -91,7 +92,7 @@ func (p *Partition) mayRetain(now mem.Now) bool {
 func (p *Partition) Retain(epoch wire.Epoch, bound wire.Offset) {
 	p.Maintain(func(_ *storage.Log, now mem.Now) error {
 		if p.role.leadsIn(epoch) && p.mayRetain(now) {
-			p.log.retainBelow(min(bound, p.log.retentionBound()), now)
+			p.log.retainBelow(min(bound, p.log.retentionBound(), p.readersBound(now)), now)
 		}
 		return nil
 	}, func(error) {})

@@ -59,6 +59,9 @@ func (l *Log) NextCompaction(o CompactOptions, now mem.Now) int64 {
 	next := l.View().NextAge(now, o.MinLag, o.MaxLag)
 	for _, pass := range l.cleaned.passes {
 		next = min(next, reaches(pass.time, o.TombstoneRetention, now))
+		if o.TombstoneGrace > 0 && pass.end > l.cleaned.expiring {
+			next = min(next, reaches(pass.time, o.TombstoneRetention+o.TombstoneGrace, now))
+		}
 	}
 	return next
 }

@@ -23,6 +23,10 @@ type CompactOptions struct {
 	DirtyRatio         float64       // a pass is due once this share of the bytes is uncompacted
 	MapBytes           int           // memory for keys; default 64 MiB. More keys take more passes.
 
+	// Tombstones and markers from the offset Unread on stay for TombstoneGrace longer.
+	TombstoneGrace time.Duration
+	Unread         wire.Offset
+
 	// Incremental suits frequent passes over a log of large values. A pass skips the segments that
 	// it knows to hold no garbage, and merges only those of similar size. That takes memory, up to
 	// 1/160 of the log's size, and a superseded tombstone may stay until it expires.
@@ -68,6 +72,13 @@ func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
 	}
 	expired := now.Cutoff(o.TombstoneRetention)
 	horizon := min(l.cleaned.endAt(expired), o.CleanedByAll)
+	if o.TombstoneGrace > 0 {
+		overdue := now.Cutoff(o.TombstoneRetention + o.TombstoneGrace)
+		horizon = min(horizon, max(o.Unread, l.cleaned.endAt(overdue)))
+		if l.cleaned.expiring < l.cleaned.endAt(expired) && horizon < l.cleaned.endAt(expired) {
+			expired = overdue // the passes must go on telling when the grace ends
+		}
+	}
 	if mem.Mutant("tombstone dropped early") {
 		horizon = l.cleaned.end()
 	}
@@ -83,6 +94,16 @@ func (l *Log) PlanCompaction(o CompactOptions, now mem.Now) *Compaction {
 	l.home.compactingTo.Store(int64(to))
 	return &Compaction{log: l, view: v, cuts: l.flush.cuts.Load(), options: l.o, expired: expired,
 		mapBytes: orDefault(o.MapBytes, 64<<20), incremental: o.Incremental, filter: f, scanner: v.Scan(from, to), mapping: true}
+}
+
+// TombstonesInGrace returns the offsets [from, to) in which tombstones or markers have expired,
+// and stay only if they are unread. There are none unless from is below to. The owner calls it.
+func (l *Log) TombstonesInGrace(o CompactOptions, now mem.Now) (from, to wire.Offset) {
+	if o.TombstoneGrace == 0 {
+		return 0, 0
+	}
+	overdue := l.cleaned.endAt(now.Cutoff(o.TombstoneRetention + o.TombstoneGrace))
+	return max(l.cleaned.expiring, l.start, overdue), l.cleaned.endAt(now.Cutoff(o.TombstoneRetention))
 }
 
 // dirtyEnough reports whether the uncompacted offsets [from, to) are worth a pass.

@@ -179,4 +179,6 @@ var apis = [...]apiRow{
 	95:                  {"RecentBatches", 0, 0, opaque(95), opaque(95), 40},
 	96:                  {"Logins", 0, 0, opaque(96), opaque(96), 40},
 	97:                  {"UserDelays", 0, 0, opaque(97), opaque(97), 40},
+	98:                  {"SlowestReaders", 0, 0, opaque(98), opaque(98), 2},
+	99:                  {"GiveWay", 0, 0, opaque(99), opaque(99), 2},
 }

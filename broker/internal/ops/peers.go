@@ -29,6 +29,8 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.audit.resend", Level: feature.AuditSpool, native: viaPeer(trail, (*audit.Trail).ReplaceCopy)},
 	{Name: "peer.audit.find", Level: feature.AuditSpool, native: viaPeer(trail, (*audit.Trail).FindCopy)},
 	{Name: "peer.backlog", Level: feature.Backlogs, native: viaPeer(groups, groupHandlers.exchangeBacklog)},
+	{Name: "peer.readers", Level: feature.SafeTopicDefaults, native: viaPeer(groups, groupHandlers.slowestReaders)},
+	{Name: "peer.give-way", Level: feature.SafeTopicDefaults, native: handle(giveWay)},
 	{Name: "peer.sizes", Level: feature.StorageQuotas, native: handle(serveSizes)},
 	{Name: "peer.changes", Level: feature.ChangeFeed, native: handle(serveChanges)},
 
@@ -140,6 +142,15 @@ func commitMirrored(s *Services, _ *admission.Caller, req *wire.OffsetCommitRequ
 
 func serveSizes(s *Services, _ *admission.Caller, req *brokerapi.SizesRequest, reply Reply) {
 	reply(s.Tenants.Sizes(req), nil)
+}
+
+func (h groupHandlers) slowestReaders(req *brokerapi.SlowestReadersRequest, reply Reply) {
+	h.groups.SlowestReaders(req, func(resp *brokerapi.SlowestReadersResponse, err error) { reply(resp, err) })
+}
+
+func giveWay(s *Services, _ *admission.Caller, req *brokerapi.GiveWayRequest, reply Reply) {
+	s.Backlogs.Waits.GiveWay(req.Partitions)
+	reply(&brokerapi.GiveWayResponse{}, nil)
 }
 
 func serveChanges(s *Services, _ *admission.Caller, req *brokerapi.ChangesRequest, reply Reply) {

@@ -64,3 +64,39 @@ type BacklogWarning struct {
 	Kind    string `json:"kind"` // as in cluster health
 	Message string `json:"message"`
 }
+
+// A SlowestReadersRequest asks a shard of the group coordinator whether its groups need records that have expired.
+//
+//wire:api 98 memory=2
+type SlowestReadersRequest struct {
+	Shard      int32
+	Version    wire.Offset // of the metadata that the response must reflect
+	Partitions []ExpiredRecords
+}
+
+// ExpiredRecords are those of a partition below an offset.
+type ExpiredRecords struct {
+	ID    wire.PartitionID
+	Below wire.Offset
+}
+
+// A SlowestReadersResponse is parallel to the request's partitions.
+type SlowestReadersResponse struct {
+	Readers []SlowestReader
+}
+
+// A SlowestReader is the group with the lowest position in a partition.
+type SlowestReader struct {
+	Group  string
+	Offset wire.Offset // the first that it may need; the highest possible one if there is no group
+}
+
+// A GiveWayRequest tells a leader that a replica keeps expired records for groups on a disk that has reached disk-warn.
+//
+//wire:api 99 memory=2
+type GiveWayRequest struct {
+	Partitions []wire.PartitionID
+}
+
+// A GiveWayResponse is empty.
+type GiveWayResponse struct{}

@@ -28,6 +28,8 @@ const (
 	APIRecentBatches   API = 95
 	APILogins          API = 96
 	APIUserDelays      API = 97
+	APISlowestReaders  API = 98
+	APIGiveWay         API = 99
 )
 
 // NewRequest is API.NewRequest with the types of this package too.
@@ -77,6 +79,10 @@ func NewRequest(a API) Message {
 		return new(LoginsRequest)
 	case APIUserDelays:
 		return new(UserDelaysRequest)
+	case APISlowestReaders:
+		return new(SlowestReadersRequest)
+	case APIGiveWay:
+		return new(GiveWayRequest)
 	}
 	return a.NewRequest()
 }
@@ -128,6 +134,10 @@ func NewResponse(a API) Message {
 		return new(LoginsResponse)
 	case APIUserDelays:
 		return new(UserDelaysResponse)
+	case APISlowestReaders:
+		return new(SlowestReadersResponse)
+	case APIGiveWay:
+		return new(GiveWayResponse)
 	}
 	return a.NewResponse()
 }
@@ -1431,4 +1441,98 @@ func (m *UserDelaysResponse) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *UserDelaysResponse) Decode(r *Reader, v Version) {
 	m.Pending = r.I64()
+}
+
+// API implements Message.
+func (*SlowestReadersRequest) API() API { return APISlowestReaders }
+
+// AppendTo implements Message.
+func (m *SlowestReadersRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.Shard)
+	dst = Append64(dst, m.Version)
+	dst = appendSlice(dst, m.Partitions)
+	return dst
+}
+
+// Decode implements Message.
+func (m *SlowestReadersRequest) Decode(r *Reader, v Version) {
+	m.Shard = r.I32()
+	m.Version = Offset(r.I64())
+	m.Partitions = readSlice(r, m.Partitions)
+}
+
+func (*ExpiredRecords) least() int { return 20 }
+
+func (m *ExpiredRecords) append(dst []byte) []byte {
+	dst = Append64(dst, m.ID.Topic)
+	dst = Append32(dst, m.ID.Partition)
+	dst = Append64(dst, m.Below)
+	return dst
+}
+
+func (m *ExpiredRecords) decode(r *Reader) {
+	m.ID.Topic = TopicID(r.U64())
+	m.ID.Partition = r.I32()
+	m.Below = Offset(r.I64())
+}
+
+// API implements Message.
+func (*SlowestReadersResponse) API() API { return APISlowestReaders }
+
+// AppendTo implements Message.
+func (m *SlowestReadersResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = appendSlice(dst, m.Readers)
+	return dst
+}
+
+// Decode implements Message.
+func (m *SlowestReadersResponse) Decode(r *Reader, v Version) {
+	m.Readers = readSlice(r, m.Readers)
+}
+
+func (*SlowestReader) least() int { return 9 }
+
+func (m *SlowestReader) append(dst []byte) []byte {
+	dst = AppendString(dst, m.Group)
+	dst = Append64(dst, m.Offset)
+	return dst
+}
+
+func (m *SlowestReader) decode(r *Reader) {
+	m.Group = r.String()
+	m.Offset = Offset(r.I64())
+}
+
+// API implements Message.
+func (*GiveWayRequest) API() API { return APIGiveWay }
+
+// AppendTo implements Message.
+func (m *GiveWayRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendCount(dst, len(m.Partitions))
+	for j := range m.Partitions {
+		dst = Append64(dst, m.Partitions[j].Topic)
+		dst = Append32(dst, m.Partitions[j].Partition)
+	}
+	return dst
+}
+
+// Decode implements Message.
+func (m *GiveWayRequest) Decode(r *Reader, v Version) {
+	m.Partitions = resize(m.Partitions, arrayLen(r, 12))
+	for j := range m.Partitions {
+		m.Partitions[j].Topic = TopicID(r.U64())
+		m.Partitions[j].Partition = r.I32()
+	}
+}
+
+// API implements Message.
+func (*GiveWayResponse) API() API { return APIGiveWay }
+
+// AppendTo implements Message.
+func (m *GiveWayResponse) AppendTo(dst []byte, v Version) []byte {
+	return dst
+}
+
+// Decode implements Message.
+func (m *GiveWayResponse) Decode(r *Reader, v Version) {
 }

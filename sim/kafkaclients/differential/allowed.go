@@ -359,6 +359,11 @@ var allowed = []allowance{
 		example: withGroup + "OffsetCommit member=m1 mistake=unknown-group",
 	},
 	{
+		reason:  "A group that reads a topic gets offset 0 in the partitions that are added to it.",
+		context: `^OffsetFetch.* grown`, kafka: "-1|absent", ours: `0|.*Offset:0\b.*`,
+		example: withTopic + "OffsetCommit; CreatePartitions; OffsetFetch all=yes",
+	},
+	{
 		reason:  "A stable fetch never takes a partition with a pending commit for one without an offset.",
 		context: `^OffsetFetch.*all=yes.*stable=yes.*open-txn`, kafka: "absent", ours: ".*UNSTABLE_OFFSET_COMMIT.*",
 		example: withTxn1 + "TxnOffsetCommit; OffsetFetch all=yes stable=yes",

@@ -13,6 +13,7 @@ import (
 //	txn:STATE      the transaction of the step's producer
 //	first-batch    that producer has not written to the step's partition in its epoch
 //	open-txn       any producer has a transaction open
+//	grown          the step fetches offsets, and partitions have been added to a topic
 //	new-topics     the step's member joins with other topics than before
 //	group:STATE    the group's type, state and size
 //	acls:LABELS    the clients are restricted, to ACLs such as allow-all-topic,deny-read-group
@@ -35,6 +36,9 @@ func (s *side) state(next step) string {
 	}
 	if slices.ContainsFunc(slices.Collect(maps.Values(s.producers)), func(p *producer) bool { return p.txnState == "Ongoing" }) {
 		words = append(words, "open-txn")
+	}
+	if has("stable") && (s.topicNamed("a").grown || s.topicNamed("b").grown) {
+		words = append(words, "grown")
 	}
 	if has("restart") && s.members[next.arg("member")] != nil && s.members[next.arg("member")].classic.topics != next.arg("topics") {
 		words = append(words, "new-topics")

@@ -30,6 +30,7 @@ type topic struct {
 	records    map[int32][]int64 // the offsets of all records that were ever written
 	markers    map[int32]int64   // counts, as last observed
 	recreated  bool
+	grown      bool
 	trimmed    bool
 	compacted  bool
 }
@@ -93,6 +94,7 @@ func (s *side) refresh(name string) {
 		s.topics[name] = t
 	}
 	t.exists, t.partitions = m.ErrorCode == 0, int32(len(m.Partitions))
+	t.grown = t.grown || before > 0 && t.partitions > before
 	t.epochs = map[int32]int32{}
 	for _, p := range m.Partitions {
 		t.epochs[p.Partition] = p.LeaderEpoch

@@ -76,6 +76,9 @@ func replicaSettings(t *coord.Topic) repl.Settings {
 	s := repl.Settings{FlushBytes: c.FlushBytes, FlushEvery: c.FlushInterval, Log: c.Storage(), LagTime: c.ReplicaLagTime, LagRecords: c.ReplicaLagRecords}
 	s.Sealed, s.Mirrored = c.Mirror == coord.MirrorSealed, c.Mirror == coord.MirrorTarget
 	s.ManualRetention = len(t.AwaitedGroups()) > 0
+	if grace := c.RetentionGrace(); grace > 0 && !t.Internal() {
+		s.ReadersFrom, s.ReadersUntil = c.RetentionAge, c.RetentionAge+grace
+	}
 	if c.Mirror != coord.MirrorRestoring && !mem.Mutant("a trim ignores a hold") { // a restore trims up to the backup's first record
 		s.Held = t.CheckRemoval()
 	}

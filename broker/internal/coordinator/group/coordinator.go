@@ -47,7 +47,7 @@ type Config struct {
 	OnRebalance func(wire.GroupSummary, wire.GroupRebalance)
 	OnExpire    func(group string)
 	OnRewind    func(Rewind) // must not block either
-	// OnBacklog, unless nil, reports that ExchangeBacklog may respond differently for a topic.
+	// OnBacklog, unless nil, reports that ExchangeBacklog or SlowestReaders may respond differently for a topic.
 	OnBacklog func(wire.TopicID)
 	// Follow returns a new Poll. If it is nil, every group is sampled all the time.
 	Follow func() Poll
@@ -95,6 +95,7 @@ func (c *Coordinator) inShard(group string, fail func(error), f func(*machine) e
 	}
 	c.runtime.Do(group, func(s *machine) {
 		s.followRewinds()
+		s.followGrowths()
 		switch err := f(s).(type) {
 		case nil:
 		case laterGeneration:

@@ -63,6 +63,9 @@ func (g *group) followLogStarts(sample []wire.GroupPartition) {
 		case !ok || o.next != p.Offset || o.next < 0 || p.Code != wire.CodeOK:
 		case g.suspect(p.ID) || len(g.pending[p.ID]) > 0 || g.isShare():
 		case o.next >= p.Start && p.Records == 0:
+			if p.Stable > max(o.next, o.emptyUntil) {
+				g.shard.noteProgress(p.ID.Topic)
+			}
 			o.emptyUntil = p.Stable
 			g.offsets[p.ID] = o
 		case o.next < p.Start && p.Start <= o.emptyUntil:

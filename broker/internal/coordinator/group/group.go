@@ -47,6 +47,7 @@ type group struct {
 	retries    uint64 // of handlers, as members have reported them to this coordinator
 	forecast   forecast
 	rest       rest
+	keep       keep
 }
 
 // A kind is the state and the rules of one membership protocol: a nativeGroup, classicGroup,
@@ -229,7 +230,7 @@ func (g *group) expire() {
 
 	retention, valuable := config.retentionOf(g)
 	inUse := len(g.members)+len(g.pending)+len(g.reservedIDs) > 0 || tracksLetters(config.Cluster, g.name, g.offsets)
-	if inUse || g.shard.Now().Age(g.lastUsed) < retention.Milliseconds() || holdsBacklog(config.Image(), g.name, g.offsets) {
+	if inUse || valuable && g.kept() || g.shard.Now().Age(g.lastUsed) < retention.Milliseconds() || holdsBacklog(config.Image(), g.name, g.offsets) {
 		g.overdue = 0
 		return
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,13 +35,17 @@ type machine struct {
 	losses    lossCheck
 	backlogs  map[string]topicBacklogs // by group; not stored, since the leaders repeat them
 	lowSpace  lowSpace
-	changes   *changeLog // may be nil
+	readers   readerIndex
+	awaited   map[wire.TopicID]bool // a broker keeps expired records for a group of this shard
+	grown     *coord.Image          // as of which added partitions have offsets; nil until the shard has a group
+	changes   *changeLog            // may be nil
 	ticking   bool
 }
 
 func (c *Coordinator) newMachine(s *shard.Shard) *machine {
 	m := &machine{Shard: s, config: &c.config, stats: &c.stats, groups: map[string]*group{}, loaded: map[string]map[string]storedMember{},
 		txnGroups: map[wire.ProducerID]map[string]int{}, verifying: map[wire.ProducerID]*verification{},
+		readers: readerIndex{}, awaited: map[wire.TopicID]bool{},
 		backlogs: map[string]topicBacklogs{}, losses: lossCheck{asking: map[wire.NodeID]bool{}, unchecked: map[string]*group{}}}
 	m.sampler = sampler{shard: m, poll: c.config.Follow(), awake: map[string]*group{},
 		readers: groupIndex[wire.TopicID]{}, subscribers: groupIndex[string]{}}
@@ -64,6 +69,7 @@ func (s *machine) Start() {
 		if g.lastUsed < s.restoredAt() {
 			g.adoptRestored()
 		}
+		g.catchUpGrowths(s.grown)
 		if len(g.members) > 0 {
 			g.kind.afterLoad()
 		} else if g.state != wire.GroupEmpty {
@@ -78,6 +84,9 @@ func (s *machine) Close(err error) {
 	s.stats.usage.Delete(s)
 	for _, name := range slices.Sorted(maps.Keys(s.backlogs)) { // a reload within the epoch shows nowhere else
 		s.noteMembership(name)
+	}
+	for _, topic := range slices.Sorted(maps.Keys(s.awaited)) {
+		s.noteProgress(topic)
 	}
 	for _, g := range sortedValues(s.groups) {
 		s.stats.remove(g.name)
@@ -100,7 +109,7 @@ func (s *machine) startTicking() {
 	if s.ticking {
 		return
 	}
-	s.ticking = true
+	s.ticking, s.grown = true, s.config.Image()
 	for _, g := range s.groups {
 		s.sampler.wake(g)
 	}

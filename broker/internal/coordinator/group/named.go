@@ -136,6 +136,7 @@ func (s *machine) announce(topic wire.TopicID) {
 // noteOffset follows each change of a committed or a pending offset.
 func (s *machine) noteOffset(g *group, id wire.PartitionID) {
 	s.sampler.wake(g)
+	s.noteProgress(id.Topic)
 	if s.backlogs[g.name][id.Topic] != nil {
 		s.announce(id.Topic)
 	}
@@ -157,20 +158,26 @@ func (s *machine) neededOffsets(name string, t *coord.Topic) *brokerapi.BacklogR
 	}
 	for n := range resp.Offsets {
 		id := wire.PartitionID{Topic: t.ID, Partition: int32(n)}
-		o, committed := g.offsets[id]
+		_, committed := g.offsets[id]
 		resp.Reads = resp.Reads || committed
-		if g.suspect(id) { // it may return to any earlier offset
-			continue
-		}
-		for _, p := range g.pending[id] { // its transaction may end either way
-			o.next = min(o.next, p.next)
-		}
-		resp.Offsets[n] = max(o.next, 0)
+		resp.Offsets[n] = g.neededOffset(id)
 	}
 	if !resp.Reads {
 		_, resp.Reads = g.subscriptions()[t.ID]
 	}
 	return resp
+}
+
+// neededOffset returns the lowest offset from which g may come to read a partition.
+func (g *group) neededOffset(id wire.PartitionID) wire.Offset {
+	if g.suspect(id) { // it may return to any earlier offset
+		return 0
+	}
+	next := g.offsets[id].next
+	for _, p := range g.pending[id] { // its transaction may end either way
+		next = min(next, p.next)
+	}
+	return max(next, 0)
 }
 
 // windows decodes only the states of partitions that a broker may come to lead.

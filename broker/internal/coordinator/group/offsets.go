@@ -187,10 +187,13 @@ func (g *group) store(id wire.PartitionID, o offset) []shard.Record {
 
 func (g *group) setOffset(id wire.PartitionID, o offset) {
 	if old, known := g.offsets[id]; !known || !o.samePosition(old) {
-		g.unsetOffset(id)
+		g.shard.noteOffset(g, id)
+		g.shard.logChange(g, id)
 		g.shard.bytes += o.size()
-		if !known {
-			g.shard.logChange(g, id)
+		if known {
+			g.shard.bytes -= old.size()
+		} else {
+			g.shard.readers.add(g, id.Topic)
 		}
 	}
 	g.offsets[id] = o
@@ -202,6 +205,7 @@ func (g *group) unsetOffset(id wire.PartitionID) (existed bool) {
 	old, existed := g.offsets[id]
 	if existed {
 		delete(g.offsets, id)
+		g.shard.readers.remove(g, id.Topic)
 		g.shard.logChange(g, id)
 		g.shard.bytes -= old.size()
 	}

@@ -134,6 +134,7 @@ func (x groupIndex[K]) move(g *group, from, to []K) {
 
 // checkTopics starts the rebalances that changed topics call for, and sets its own timer.
 func (s *sampler) checkTopics() {
+	s.shard.followGrowths()
 	image := s.shard.config.Image()
 	touched := map[string]bool{}
 	for _, name := range s.shard.config.Cluster.ChangedTopics(s.checked, image) {
@@ -251,6 +252,7 @@ func (s *sampler) record(g *group, partitions, deadLetters []wire.GroupPartition
 		g.history = appendBounded(g.history, wire.LagSample{Time: s.shard.Now().Wall, Lag: total}, keptSamples)
 	}
 	g.followLogStarts(partitions)
+	g.sampleKeep(partitions)
 	g.sampleProgress(partitions)
 	var waiting waitingKeys
 	if share, ok := g.kind.(*shareGroup); ok {

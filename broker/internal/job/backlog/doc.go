@@ -14,4 +14,7 @@
 //
 // Retention also waits for the strict queues in backlog.queues. The topic's owner has not asked for
 // that, so they count for no limit, and give way when space runs out (queues.go).
+//
+// The built-in periods for records and tombstones wait for every group, within a grace. Nearly all topics have
+// them, so those get no watcher: a replica's wait begins when something in it expires (waits.go).
 package backlog

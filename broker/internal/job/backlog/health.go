@@ -84,6 +84,7 @@ func describeCommand(g groupStatus) string { return "teralog group describe " + 
 // Health reports the groups that are missing or behind, and the disks that they will fill. All are
 // warnings: the brokers work as configured, and a problem would stop a rolling restart.
 func (s *Service) Health(r *health.Report) {
+	s.Waits.health(r)
 	statuses := s.statuses()
 	forecasts := s.forecasts(statuses)
 	for _, f := range forecasts {
@@ -148,6 +149,7 @@ func checkGroup(r *health.Report, t *coord.Topic, g groupStatus) {
 
 // WriteMetrics writes the service's metrics.
 func (s *Service) WriteMetrics(w *metrics.Writer) {
+	s.Waits.writeMetrics(w)
 	statuses := s.statuses()
 	w.Family("teralog_backlog_disk_full_seconds", metrics.Gauge, "Time until the growing backlogs of backlog.groups and the topics on hold take a directory to disk-refuse.", "dir")
 	for _, f := range s.forecasts(statuses) {

@@ -39,6 +39,9 @@ type Config struct {
 // concurrent use and do not block.
 type Service struct {
 	Config
+	// Waits serves the topics with a built-in retention.
+	Waits *Waits
+
 	watchers syncmap.Map  // *watcher by wire.TopicID
 	count    atomic.Int64 // of watchers
 	watch    *repl.Watch
@@ -56,6 +59,7 @@ func New(c Config) *Service {
 		loops.Go(s.dispatch, func(error) {})
 		return loops
 	})
+	s.Waits = newWaits(c)
 	return s
 }
 

@@ -223,7 +223,7 @@ func (w *watcher) mayDelete(t *coord.Topic, r replica, now mem.Now) bool {
 	case t.Config.Tiered:
 		return r.expired <= w.position(r.n)
 	}
-	return expiredBelow(t, r.view, min(r.expired, w.position(r.n)), now) > r.view.Start
+	return expiredBelow(t, r.view, min(r.expired, w.position(r.n), r.Unread()), now) > r.view.Start
 }
 
 // retain lets retention delete what all groups are confirmed to have committed. It returns the

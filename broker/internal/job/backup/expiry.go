@@ -14,7 +14,8 @@ import (
 const retentionAge = "retention.age"
 
 // keepOldRecords adds the backup's age to the retention of the restored topics that would
-// lose records at once, so each record has as long left as at the cut. A retention that
+// lose records at once, so each record has as long left as at the cut. That includes the
+// wait for groups, which ends once a retention is set. A retention that
 // the request gives stays. The job's warning names the topics either way.
 func (d *driver) keepOldRecords() error {
 	extra := max(time.Duration(d.s.Node.Now().Wall-d.plan.Time)*time.Millisecond, 0).Truncate(time.Hour) + time.Hour
@@ -26,11 +27,11 @@ func (d *driver) keepOldRecords() error {
 		case err != nil:
 			return err
 		case expired:
-			c := coord.AlterTopic{ID: t.ID, Set: []wire.Setting{{Key: retentionAge, Value: wire.FormatDuration(t.Config.RetentionAge + extra)}}}
+			c := coord.AlterTopic{ID: t.ID, Set: []wire.Setting{{Key: retentionAge, Value: wire.FormatDuration(t.Config.RetentionAge + t.Config.RetentionGrace() + extra)}}}
 			names, commands = append(names, t.Name), append(commands, c)
 		}
 	}
-	outcome := "it was raised by " + wire.FormatDuration(extra) + " to keep them"
+	outcome := "it was raised by " + wire.FormatDuration(extra) + " to keep them, and by seven more days where it was not set"
 	for _, s := range d.givenSettings() {
 		if kafkaconfig.NativeKey(s.Key) == retentionAge {
 			outcome, commands = "they may expire at once", nil

@@ -40,6 +40,9 @@ type Compactor struct {
 	// Hold, if set before the broker serves, returns the offset from which a
 	// partition must keep its tombstones for a copy outside the replica set.
 	Hold func(wire.PartitionID) wire.Offset
+	// Unread, likewise, is told that the tombstones in [from, to) have expired, or that none has.
+	// It returns the offset from which groups may need them, and calls repl.Set.Notify when that rises.
+	Unread func(p *repl.Partition, from, to wire.Offset) wire.Offset
 	// Settled, likewise, returns the offset from which records may still be taken back.
 	Settled func(wire.PartitionID) wire.Offset
 	// Paused, likewise, reports that only a repair may start a pass.
@@ -132,6 +135,13 @@ func (c *Compactor) plan(p *repl.Partition, s *coord.TopicConfig, l *storage.Log
 	}
 	if held(s) {
 		o.CleanedByAll = 0 // tombstones must not expire during the hold
+	}
+	if p.ID().Topic >= wire.FirstUserTopic {
+		o.TombstoneGrace = s.TombstoneGrace()
+	}
+	if c.Unread != nil {
+		from, to := l.TombstonesInGrace(o, now)
+		o.Unread = c.Unread(p, from, to)
 	}
 	if c.Settled != nil {
 		o.Stable = min(o.Stable, max(c.Settled(p.ID()), p.WantedCompaction())) // another replica got that far

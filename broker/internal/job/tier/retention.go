@@ -15,12 +15,16 @@ type retention struct {
 	before int64       // those last appended to by this time, in ms
 	excess int64       // and up to so many bytes
 
+	graceAfter int64       // age drops the objects that were last appended to after this time, in ms,
+	unread     wire.Offset // only if they end at or below this offset
+
 	held      bool // age and size drop only the objects that end at or below committed
 	committed wire.Offset
 }
 
 func (k *retention) expires(r ref) bool {
-	return r.end <= k.start || (r.maxAppend <= k.before || r.bytes <= k.excess) && (!k.held || r.end <= k.committed)
+	old := r.maxAppend <= k.before && (r.maxAppend <= k.graceAfter || r.end <= k.unread)
+	return r.end <= k.start || (old || r.bytes <= k.excess) && (!k.held || r.end <= k.committed)
 }
 
 // retention applies a topic's limits, counting each offset once.
@@ -34,10 +38,17 @@ func (a *archiver) retention(v *repl.View, t *coord.Topic, ptr pointer, now mem.
 		return k
 	}
 	if c.RetentionAge > 0 {
-		k.before = now.Cutoff(c.RetentionAge)
+		k.before, k.graceAfter = now.Cutoff(c.RetentionAge), now.Cutoff(c.RetentionAge+c.RetentionGrace())
 	}
 	if c.RetentionBytes > 0 {
 		k.excess = ptr.manifest.bytes + v.Log.Bytes() - v.Log.SealedBytes(0, ptr.next()) - c.RetentionBytes
+	}
+	if a.Unread != nil {
+		var from, to wire.Offset
+		if ptr.manifest.key != "" && ptr.oldest.maxAppend <= k.before && !k.expires(ptr.oldest) {
+			from, to = ptr.oldest.base, ptr.oldest.end
+		}
+		k.unread = a.Unread(a.p, from, to)
 	}
 	if ptr.manifest.key != "" && k.expires(ptr.oldest) && len(t.AwaitedGroups()) > 0 {
 		k.held, k.committed = true, a.Committed(t, a.id.Partition, ptr.oldest.end)

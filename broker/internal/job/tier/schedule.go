@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/coord"
@@ -68,8 +69,10 @@ func (a *archiver) maybeRest(v *repl.View, c *coord.TopicConfig, ptr pointer, no
 		return
 	}
 	next := v.Log.NextAge(now, c.LocalRetentionAge, c.RetentionAge)
-	if left := c.RetentionAge.Milliseconds() - now.Age(ptr.oldest.maxAppend); ptr.manifest.key != "" && c.RetentionAge > 0 && left > 0 {
-		next = min(next, now.Wall+left)
+	for _, age := range [...]time.Duration{c.RetentionAge, c.RetentionAge + c.RetentionGrace()} {
+		if left := age.Milliseconds() - now.Age(ptr.oldest.maxAppend); ptr.manifest.key != "" && age > 0 && left > 0 {
+			next = min(next, now.Wall+left)
+		}
 	}
 	a.Watch.AddAt(a.p, next)
 	if a.deletesVersions() && a.purging.swept <= ptr.generation && !sweepWaits {

@@ -36,6 +36,9 @@ type Config struct {
 	// Committed, likewise, returns the offset below which a topic's backlog.groups need no record.
 	// It is asked while an object that ends at expired is due for deletion, and again after repl.Set.Notify.
 	Committed func(t *coord.Topic, partition int32, expired wire.Offset) wire.Offset
+	// Unread, likewise, is told that the oldest object, with the offsets [from, to), has expired, or that none has.
+	// It returns the offset from which groups may need records, and calls repl.Set.Notify when that rises.
+	Unread func(p *repl.Partition, from, to wire.Offset) wire.Offset
 	// Settled, likewise, returns the offset from which records may still be taken back.
 	Settled func(wire.PartitionID) wire.Offset
 

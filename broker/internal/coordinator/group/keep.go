@@ -1,0 +1,56 @@
+package group
+
+import (
+	"math"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+// An unused group outlasts its retention while its expiry would make it skip or repeat records.
+
+// A keep is what the last lag sample says of that. The zero value stands for no sample.
+type keep struct {
+	sampled bool
+	until   int64 // in stamp-clock milliseconds
+}
+
+// kept reports whether g must stay for its position, or has yet to learn that.
+func (g *group) kept() bool {
+	// An operator who has set group-retention gets it for consumer groups.
+	applies := g.isShare() || g.shard.config.Retention == DefaultRetention && !wire.IsDeadLetterTopic(g.name)
+	return applies && (!g.keep.sampled || g.shard.Now().Wall < g.keep.until)
+}
+
+// sampleKeep takes a lag sample.
+func (g *group) sampleKeep(sample []wire.GroupPartition) {
+	image := g.shard.config.Image()
+	g.keep = keep{sampled: true}
+	for _, p := range sample {
+		if g.keep.until == math.MaxInt64 {
+			return
+		}
+		g.keep.until = max(g.keep.until, g.keepFor(p, image.TopicByID(p.ID.Topic)))
+	}
+}
+
+// keepFor returns until when g must stay for one partition of t, which may be nil.
+func (g *group) keepFor(p wire.GroupPartition, t *coord.Topic) int64 {
+	switch {
+	case p.Offset < 0:
+		return 0
+	case p.Code != wire.CodeOK:
+		return math.MaxInt64
+	case g.isShare():
+		idleRetries := wire.IsRetryTopic(p.Topic) && p.Records == 0 // it is trimmed as it is read
+		if g.offsets[p.ID].shareState().Next >= p.Start && !idleRetries {
+			return math.MaxInt64
+		}
+	case t == nil || p.Records == 0 || p.Offset < p.Start:
+	case t.Config.RetentionGrace() > 0:
+		return math.MaxInt64 // retention ends it
+	case t.Config.TombstoneGrace() > 0:
+		return g.shard.Now().Wall - p.Millis + (t.Config.TombstoneRetention + t.Config.TombstoneGrace()).Milliseconds()
+	}
+	return 0
+}
