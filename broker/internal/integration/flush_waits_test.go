@@ -27,7 +27,7 @@ type waitsRig struct {
 	truncations atomic.Int64 // of that topic's segments on node 3
 }
 
-// slowDisks gives each syncfs slowSyncfs, and each fsync cloudFsync unless it is for a segment of the topic "busy".
+// slowDisks gives each syncfs slowSyncfs, and each fsync cloudFsync unless it is for the topic "busy".
 func (r *waitsRig) slowDisks(busyFsync time.Duration) {
 	r.t.Cleanup(func() { // a killed broker's calls must end before the test does
 		for n := 1; n <= 3; n++ {
@@ -41,7 +41,7 @@ func (r *waitsRig) slowDisks(busyFsync time.Duration) {
 			switch {
 			case op.Kind == storage.OpSyncVolume:
 				time.Sleep(slowSyncfs)
-			case op.Kind == storage.OpSync && strings.Contains(op.Name, "/topics/busy/") && strings.HasSuffix(op.Name, ".log"):
+			case op.Kind == storage.OpSync && strings.Contains(op.Name, "/topics/busy/"):
 				time.Sleep(busyFsync)
 			case op.Kind == storage.OpSync:
 				time.Sleep(cloudFsync)

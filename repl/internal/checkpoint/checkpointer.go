@@ -66,12 +66,17 @@ type Checkpointer struct {
 	saving chan struct{} // holds a token while recovery points are written
 
 	// Work is taken from a Log under mu, so that it is always visible there or here.
-	mu        sync.Mutex
-	syncing   *Log          // whose checkpoint is being fsynced, or nil
-	syncStart time.Duration // since when
+	mu      sync.Mutex
+	syncing []runningSync // oldest first; a second one is for a trim
 
 	unlinkQueue []*Log // each at most once
 	unlinkers   int    // running workers
+}
+
+// A runningSync is a checkpoint that is being fsynced.
+type runningSync struct {
+	log   *Log
+	since time.Duration
 }
 
 // New returns a checkpointer whose first round is due.
@@ -100,8 +105,8 @@ func (c *Checkpointer) Round(now mem.Now) {
 	c.sendDue(c.schedule.update(), last, now.Mono)
 
 	began := rt.Mono()
-	c.syncTrimmed()
-	syncRest := c.sync
+	c.syncTrimmed(c.anyCaptured.Load())
+	syncRest := c.syncYielding
 	if c.syncMerged() > 0 {
 		syncRest = c.syncUnmergeable
 	}
@@ -196,10 +201,10 @@ func (c *Checkpointer) captureTrimmed() {
 
 // syncTrimmed lets logs with a new start go first. A trim completes, and a follower
 // joins the ISR, only once that start is durable, while one pass over all busy
-// logs can take minutes.
-func (c *Checkpointer) syncTrimmed() {
+// logs can take minutes. Without anyCaptured it does nothing.
+func (c *Checkpointer) syncTrimmed(anyCaptured bool) {
 	var pending atomic.Bool
-	pending.Store(c.anyCaptured.Load())
+	pending.Store(anyCaptured)
 	urgent := func(l *Log) bool { return l.trimmed.Load() && l.Captured() }
 	c.scan(&pending, &c.trimCursor, c.config.PointEvery/4, urgent, c.sync)
 }

@@ -1,7 +1,7 @@
 // Package checkpoint does a directory's periodic work. A Checkpointer writes
 // recovery points, triggers retention and unlinks old segments. A Scrubber
 // verifies sealed segments. Each has one goroutine, apart from a few that unlink
-// and one that waits for a syncfs.
+// and one that waits for a syncfs or a checkpoint, so that trims need not.
 //
 // Only a partition's event loop may change its log, so the two exchange messages
 // and share a Log:

@@ -30,10 +30,33 @@ func (c *Checkpointer) sync(l *Log) {
 	}
 }
 
-// syncUnmergeable is sync for a round that has merged. What was captured meanwhile joins the next round's merge.
+// syncYielding is sync, but serves the trims of other logs while it takes long.
+func (c *Checkpointer) syncYielding(l *Log) {
+	if l.undelivered {
+		return
+	}
+	captured := c.BeginSync(l)
+	if captured == nil {
+		return
+	}
+	var p point
+	err := sched.ErrPanic // unless the other goroutine returns
+	// Until its point is kept, a trim must not start another checkpoint of l.
+	l.undelivered = true
+	trimmed := func(other *Log) bool { return other != l && other.trimmed.Load() }
+	c.meanwhile(func() { p, err = c.runSync(l, captured) }, c.config.PointEvery/rounds, func() {
+		if slices.ContainsFunc(c.schedule.update(), trimmed) {
+			c.serveTrims()
+		}
+	})
+	l.undelivered = false
+	c.keepPoint(p, err)
+}
+
+// syncUnmergeable is syncYielding for a round that has merged. What was captured meanwhile joins the next round's merge.
 func (c *Checkpointer) syncUnmergeable(l *Log) {
 	if !l.mergeable() {
-		c.sync(l)
+		c.syncYielding(l)
 	}
 }
 
@@ -88,7 +111,7 @@ func (c *Checkpointer) merge(logs []*Log, dirtyBytes int64) int {
 	c.serveDuring(func() { dir.MergeCheckpoints(held) })
 	for i, l := range logs {
 		if l.captured.Load() == all[i] {
-			c.sync(l)
+			c.syncYielding(l)
 		}
 	}
 	return len(logs)
@@ -116,13 +139,18 @@ func (c *Checkpointer) BeginSync(l *Log) *storage.Checkpoint {
 	captured := l.captured.Swap(nil)
 	if captured != nil {
 		l.inUse = true
-		c.syncing, c.syncStart = l, c.config.Runtime.Mono()
+		c.syncing = append(c.syncing, runningSync{l, c.config.Runtime.Mono()})
 	}
 	return captured
 }
 
 // FinishSync fsyncs what BeginSync returned, and keeps its recovery point for saving.
 func (c *Checkpointer) FinishSync(l *Log, captured *storage.Checkpoint) {
+	c.keepPoint(c.runSync(l, captured))
+}
+
+// runSync fsyncs what BeginSync returned, and ends the use of l. Any goroutine may call it.
+func (c *Checkpointer) runSync(l *Log, captured *storage.Checkpoint) (point, error) {
 	p := point{log: l}
 	err := l.guard.Run("recovery point", func() (err error) {
 		p.Point, err = captured.Run()
@@ -130,7 +158,12 @@ func (c *Checkpointer) FinishSync(l *Log, captured *storage.Checkpoint) {
 	})
 	p.generation = l.Generation() // before release lets an edit start
 	c.release(l)
-	switch {
+	return p, err
+}
+
+// keepPoint takes the result of runSync.
+func (c *Checkpointer) keepPoint(p point, err error) {
+	switch l := p.log; {
 	case err == nil:
 		l.undelivered = true
 		c.points = append(c.points, p)
@@ -146,9 +179,8 @@ func (c *Checkpointer) FinishSync(l *Log, captured *storage.Checkpoint) {
 // release ends the use of l, and resumes a close or an edit that waits for that.
 func (c *Checkpointer) release(l *Log) {
 	c.mu.Lock()
-	if l.inUse = false; c.syncing == l {
-		c.syncing = nil
-	}
+	l.inUse = false
+	c.syncing = slices.DeleteFunc(c.syncing, func(s runningSync) bool { return s.log == l })
 	c.mu.Unlock()
 	l.loop.WakeClosing()
 	if l.quiescing.Load() {
@@ -156,15 +188,15 @@ func (c *Checkpointer) release(l *Log) {
 	}
 }
 
-// BusySince returns when the running checkpoint began, or now. Unlinking does not
+// BusySince returns when the oldest running checkpoint began, or now. Unlinking does not
 // count, since no request waits for it. Any goroutine may call it.
 func (c *Checkpointer) BusySince(now time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.syncing == nil {
+	if len(c.syncing) == 0 {
 		return now
 	}
-	return min(now, c.syncStart)
+	return min(now, c.syncing[0].since)
 }
 
 // save writes all recovery points to one file and notifies their loops. The next

@@ -30,33 +30,40 @@ func (c *Checkpointer) Run(ctx context.Context) {
 	}
 }
 
-// serveDuring runs merge on another goroutine, and meanwhile does the work that requests wait for.
-// A syncfs also waits for other programs' files, so its duration says nothing about the disk. But it
-// holds up the fsyncs that would reveal a hung one, so the disk is probed every PointEvery.
-func (c *Checkpointer) serveDuring(merge func()) {
+// meanwhile runs slow on another goroutine. Until that returns or the directory fails, it calls serve at each interval.
+func (c *Checkpointer) meanwhile(slow func(), interval time.Duration, serve func()) {
 	if c.config.Runtime.Manual() {
-		merge()
+		slow()
 		return
 	}
-	merged := make(chan struct{})
-	defer func() { <-merged }()
+	done := make(chan struct{})
+	defer func() { <-done }()
 	go func() {
-		defer close(merged)
+		defer close(done)
 		defer c.config.Disk.FailOnPanic("checkpointer")
-		merge()
+		slow()
 	}()
 	for c.config.Disk.Err() == nil {
 		select {
-		case <-merged:
+		case <-done:
 			return
-		case <-time.After(c.config.PointEvery):
+		case <-time.After(interval):
+			serve()
 		}
+	}
+}
+
+// serveDuring runs merge, and meanwhile does the work that requests wait for.
+// A syncfs also waits for other programs' files, so its duration says nothing about the disk. But it
+// holds up the fsyncs that would reveal a hung one, so the disk is probed every PointEvery.
+func (c *Checkpointer) serveDuring(merge func()) {
+	c.meanwhile(merge, c.config.PointEvery, func() {
 		if err := c.config.Disk.Dir().Probe(); err != nil {
 			c.writeFailed(fmt.Errorf("probe: %w", err))
 			return
 		}
 		c.serveTrims()
-	}
+	})
 }
 
 // serveTrims does the work that requests wait for, during a long round or the pause after it.
@@ -66,7 +73,7 @@ func (c *Checkpointer) serveTrims() {
 	}
 	defer c.config.Disk.FailOnPanic("checkpointer")
 	c.captureTrimmed()
-	c.syncTrimmed()
+	c.syncTrimmed(true)
 	c.save()
 	c.startUnlinking()
 }
