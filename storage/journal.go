@@ -87,6 +87,8 @@ type JournalStats struct {
 	Replayed int64 // bytes that OpenDir wrote back into segments
 	Damage   error // why OpenDir marked replicas as untrusted, or nil
 	Missing  bool  // a flush has needed the files, and Maintain has yet to create them
+	WipeDue  bool  // see Journal.WipeDue
+	Wipes    int64 // of one file each
 }
 
 // A journalRange is the part of a view's active segment that is not durable yet.
@@ -127,7 +129,9 @@ func (d *Dir) Journal() *Journal { return d.files.journal }
 func (j *Journal) Stats() JournalStats {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.stats
+	stats := j.stats
+	stats.WipeDue = j.active.released || j.spare.released
+	return stats
 }
 
 // Lanes returns how many calls of Commit can write at once. Further ones wait.

@@ -62,11 +62,7 @@ func (j *Journal) nextSize() int64 {
 
 // WipeDue reports whether the files hold bytes that their logs no longer have. Calling
 // StartWipe and Maintain twice removes them.
-func (j *Journal) WipeDue() bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.active.released || j.spare.released
-}
+func (j *Journal) WipeDue() bool { return j.Stats().WipeDue }
 
 // StartWipe keeps rounds out of the older file that needs a wipe, so that Maintain retires it.
 // If a file awaits that already, it goes first.
@@ -264,6 +260,7 @@ func (j *Journal) retire(size int64) error {
 	}
 	if wipe {
 		f.forgetLogs()
+		j.stats.Wipes++
 	}
 	j.spareFree = true
 	return nil

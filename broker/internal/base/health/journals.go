@@ -11,6 +11,7 @@ import (
 const (
 	journalWindow  = 10 * time.Second // over which a journal's counters are compared
 	journalWindows = 3                // in a row with the same trouble make a finding
+	wipeWindows    = 6                // the same for a wipe, which syncs every journaled partition
 
 	// journalFullPercent is the share of a window's flushes that a full journal turns away.
 	journalFullPercent = 10
@@ -24,9 +25,9 @@ type Journals struct {
 }
 
 type journalHistory struct {
-	began         time.Duration        // the current window
-	stats         storage.JournalStats // at that time
-	missing, full int                  // windows in a row
+	began                  time.Duration        // the current window
+	stats                  storage.JournalStats // at that time
+	missing, full, unwiped int                  // windows in a row
 }
 
 // Observe notes the state of dir's journal at the monotonic time now. Call it about once a second.
@@ -41,6 +42,9 @@ func (s *Journals) Observe(dir string, stats storage.JournalStats, now time.Dura
 	if stats.Missing && last.stats.Missing {
 		next.missing = last.missing + 1
 	}
+	if stats.WipeDue && last.stats.WipeDue && stats.Wipes == last.stats.Wipes {
+		next.unwiped = last.unwiped + 1
+	}
 	refused, served := stats.Full-last.stats.Full, stats.Flushes-last.stats.Flushes
 	if known && 100*refused > journalFullPercent*(refused+served) {
 		next.full = last.full + 1
@@ -51,7 +55,7 @@ func (s *Journals) Observe(dir string, stats storage.JournalStats, now time.Dura
 	s.dirs[dir] = next
 }
 
-// Check reports a journal that was damaged, or that keeps leaving flushes to their partitions.
+// Check reports a journal that was damaged, keeps deleted records, or keeps leaving flushes to their partitions.
 func (s *Journals) Check(r *Report, dir string, stats storage.JournalStats) {
 	s.mu.Lock()
 	history := s.dirs[dir]
@@ -65,6 +69,11 @@ func (s *Journals) Check(r *Report, dir string, stats storage.JournalStats) {
 		cause := fmt.Sprintf("the journal in %s cannot be created, so each partition takes its own fsync; "+
 			"free disk space, or raise the disk quota or the limit of open files", dir)
 		r.Warning("journal_unavailable", cause, "teralog node ls --dirs")
+	}
+	if stats.WipeDue && history.unwiped >= wipeWindows {
+		cause := fmt.Sprintf("the journal in %s has held deleted records for over a minute; "+
+			"check the disk's speed, and raise the limit of open files", dir)
+		r.Warning("journal_not_wiped", cause, "teralog node ls --dirs")
 	}
 	if history.full >= journalWindows {
 		cause := fmt.Sprintf("the journal in %s stays full, so partitions take their own fsyncs; "+
