@@ -237,37 +237,6 @@ func (w *healthWatch) healthyWithin(ctx context.Context, limit time.Duration, wa
 	return err
 }
 
-func clusterUpgrade(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
-	f := newFlags(`Usage: teralog cluster upgrade [flags]
-
-Raises the feature level once every broker runs the new version. This cannot be
-undone: older versions refuse the data directories afterwards.
-
-  teralog cluster upgrade --dry-run
-`, out)
-	dry := f.Bool("dry-run", false, "only check that every broker supports the new level")
-	f.Bool("yes", false, "accepted for scripts; this command never asks")
-	return runOn(ctx, f, args, (*client.Client).DescribeCluster,
-		func(c *client.Client, d *wire.DescribeClusterResponse) error {
-			result := map[string]any{"from": d.Level, "to": d.MaxLevel, "dry_run": *dry}
-			if d.Level >= d.MaxLevel {
-				return f.report(result, "the cluster is already at feature level %d", d.Level)
-			}
-			if err := c.UpgradeCluster(ctx, *dry); err != nil {
-				return err
-			}
-			if *dry {
-				return f.report(result, "would raise the feature level from %d to %d", d.Level, d.MaxLevel)
-			}
-			if err := awaitCluster(ctx, c, "every broker to register at the new level", func(d *wire.DescribeClusterResponse) bool {
-				return !slices.ContainsFunc(d.Nodes, func(n wire.NodeDescription) bool { return !n.Up })
-			}); err != nil {
-				return err
-			}
-			return f.report(result, "raised the feature level from %d to %d", d.Level, d.MaxLevel)
-		})
-}
-
 // settleTimeout bounds the wait for a change that copies no data.
 const settleTimeout = 30 * time.Second
 
