@@ -14,9 +14,9 @@ import (
 func TestListTopics(t *testing.T) {
 	r := newRig(t)
 	defer r.stop()
-	a := r.create("a", 1)
+	a := r.create("a", 1, flushAsync)
 	r.create("b.x", 7, wire.Setting{Key: "flush", Value: "sync"})
-	c := r.create("c.x", 2)
+	c := r.create("c.x", 2, flushAsync)
 	r.write(a, 0, "1")
 	r.write(c, 0, "1", "2")
 	r.write(c, 1, "3")

@@ -174,7 +174,7 @@ func TestMetadataDir(t *testing.T) {
 	r.fs = storage.NewMemFS(3)
 	r.config.MetadataDir, r.config.DataDirs = "core", []string{"one", "two"}
 	r.start()
-	id := r.create("t", 4)
+	id := r.create("t", 4, flushAsync)
 	for p := range int32(4) {
 		r.write(id, p, "v")
 	}

@@ -61,7 +61,7 @@ func TestFetchRanges(t *testing.T) {
 // that it does not keep the others from it.
 func TestFetchErrors(t *testing.T) {
 	r := newRig(t)
-	id := r.create("t", 2)
+	id := r.create("t", 2, flushAsync)
 	r.write(id, 0, "a")
 	r.write(id, 1, "b")
 	gone := r.create("gone", 1)

@@ -97,7 +97,7 @@ func TestDiskSlow(t *testing.T) {
 	inTown(t, func(c *Config) { c.DataDirs, c.DiskSlow = []string{"one", "two"}, 3*time.Second }, func(t *testing.T, l *town) {
 		c := dial(t, l.net, "main:1")
 		defer c.Close()
-		id := createOn(t, c, "t", 2)
+		id := createOn(t, c, "t", 2, flushAsync)
 		image := l.b.Image()
 		on := map[string]int32{}
 		for n, place := range image.TopicByID(id).Partitions {

@@ -161,7 +161,7 @@ func TestReady(t *testing.T) {
 // TestRecoveryPage starts after a death with a torn log and one that is damaged.
 func TestRecoveryPage(t *testing.T) {
 	r := newRig(t)
-	id := r.create("t", 2)
+	id := r.create("t", 2, flushAsync)
 	for i := range 10 {
 		r.write(id, 0, fmt.Sprint(i))
 	}

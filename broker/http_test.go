@@ -130,7 +130,7 @@ func TestMetrics(t *testing.T) {
 	if n := valueOf(t, before, "teralog_produce_records_total", ""); n != 0 {
 		t.Fatalf("%v records before the first", n)
 	}
-	id := r.create("t", 2)
+	id := r.create("t", 2, flushAsync, wire.Setting{Key: "time.max.ahead", Value: "none"})
 	a := batchOf(t, wire.BuilderOptions{Topic: id}, "one", "two")
 	b := batchOf(t, wire.BuilderOptions{Topic: id, Partition: 1}, "three")
 	binary.LittleEndian.PutUint64(b[40:], uint64(r.now.Wall*1000)) // its greatest time, microseconds taken for milliseconds

@@ -197,7 +197,7 @@ func TestProduceTimeout(t *testing.T) {
 // each batch for itself all or nothing.
 func TestProduceMerged(t *testing.T) {
 	r := newRig(t)
-	id := r.create("t", 1)
+	id := r.create("t", 1, flushAsync)
 	r.fs.ResetCounts()
 	var all []*pending
 	for i := range 64 {

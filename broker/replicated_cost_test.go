@@ -34,7 +34,7 @@ func TestReplicatedRoundCost(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		admin := dial(t, c.net, "node1:7400")
 		defer admin.Close()
-		id := createOn(t, admin, "t", 1)
+		id := createOn(t, admin, "t", 1, flushAsync)
 		time.Sleep(time.Second)
 		state := c.members[0].Broker().Image().Partition(wire.PartitionID{Topic: id})
 		if len(state.ISR) != 3 {

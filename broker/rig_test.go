@@ -166,6 +166,9 @@ func (r *rig) ask(req, resp wire.Message) error {
 }
 
 // create makes a topic.
+// flushAsync lets a power cut take acknowledged records.
+var flushAsync = wire.Setting{Key: "flush", Value: "async"}
+
 func (r *rig) create(name string, partitions int32, settings ...wire.Setting) wire.TopicID {
 	r.t.Helper()
 	var resp wire.CreateTopicResponse

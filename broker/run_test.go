@@ -713,7 +713,7 @@ func TestAllocations(t *testing.T) {
 		t.Skip("a checked build reuses no calls")
 	}
 	_, c := loopback(t)
-	id := createOn(t, c, "t", 2)
+	id := createOn(t, c, "t", 2, flushAsync)
 	ctx := context.Background()
 	b := batchOf(t, wire.BuilderOptions{Topic: id}, strings.Repeat("v", 100))
 	many := slices.Repeat([]wire.Batch{b}, 16)

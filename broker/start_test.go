@@ -292,7 +292,7 @@ func TestStartTornTail(t *testing.T) {
 	f := func(length func(size int) uint32) {
 		t.Helper()
 		r := newRig(t)
-		id := r.create("t", 2)
+		id := r.create("t", 2, flushAsync)
 		for _, v := range []string{"a", "b", "torn"} {
 			r.write(id, 0, v)
 			r.write(id, 1, v)
@@ -337,7 +337,7 @@ func TestStartShortLog(t *testing.T) {
 	f := func(proved bool, check func(r *rig, id wire.TopicID, at10 *wire.FetchRequest)) {
 		t.Helper()
 		r := newRig(t)
-		id := r.create("t", 1)
+		id := r.create("t", 1, flushAsync)
 		for i := range 10 {
 			r.write(id, 0, fmt.Sprint(i))
 		}
@@ -633,7 +633,7 @@ func TestStartEpochs(t *testing.T) {
 // than there goes on.
 func TestEpochWithoutATrace(t *testing.T) {
 	r := newRig(t)
-	id := r.create("t", 1)
+	id := r.create("t", 1, flushAsync)
 	r.write(id, 0, "kept")
 	r.stop()
 	r.start()

@@ -10,6 +10,16 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+// withAsyncTopics is withTxnRig with topics whose newest records a blackout takes.
+func withAsyncTopics(t *testing.T, nodes int, f func(r txnRig)) {
+	withTxnRig(t, nodes, func(r txnRig) {
+		for _, name := range []string{"in", "out"} {
+			r.is(r.c.AlterTopic(r.ctx, name, client.TopicChange{Set: []wire.Setting{{Key: "flush", Value: "async"}}}))
+		}
+		f(r)
+	})
+}
+
 // blackout cuts the power of all brokers and starts them again.
 func (r txnRig) blackout() {
 	for n := range r.Addrs() {
@@ -52,7 +62,7 @@ func TestMovedRecordsSurviveABlackout(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withTxnRig(t, 3, func(r txnRig) {
+			withAsyncTopics(t, 3, func(r txnRig) {
 				write(r)
 				time.Sleep(3 * time.Second)
 				r.sees(true, "a")
@@ -64,7 +74,7 @@ func TestMovedRecordsSurviveABlackout(t *testing.T) {
 func TestProcessGoesOnAfterItsInputIsLost(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes, " brokers"), func(t *testing.T) {
-			withTxnRig(t, nodes, func(r txnRig) {
+			withAsyncTopics(t, nodes, func(r txnRig) {
 				ctx, cancel := context.WithCancel(r.ctx)
 				defer cancel()
 				copyAll := func(ctx context.Context, tx *client.TxnProducer, in []client.Message) error {
@@ -97,7 +107,7 @@ func TestProcessGoesOnAfterItsInputIsLost(t *testing.T) {
 func TestGroupOffsetsReturnToTheLoss(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes, " brokers"), func(t *testing.T) {
-			withTxnRig(t, nodes, func(r txnRig) {
+			withAsyncTopics(t, nodes, func(r txnRig) {
 				commit := func(group string, offset wire.Offset) {
 					at := client.GroupOffset{Topic: "in", Offset: offset}
 					r.is(r.c.SetGroupOffsets(r.ctx, group, at))
@@ -126,7 +136,7 @@ func TestGroupOffsetsReturnToTheLoss(t *testing.T) {
 }
 
 func TestChangedDelayTargetRepeatsNothing(t *testing.T) {
-	withTxnRig(t, 1, func(r txnRig) {
+	withAsyncTopics(t, 1, func(r txnRig) {
 		r.is(errorOf(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "later", Partitions: 1})))
 		for i, target := range []string{"in", "out", "in", "out"} {
 			change := client.TopicChange{Set: []wire.Setting{{Key: "delay.target", Value: target}}}

@@ -45,7 +45,7 @@ func runLookups(t *testing.T, seed uint64) {
 	store := storage.NewMemFS(seed)
 	r := &lookupRun{logRig: newLogRig(t, 3, tierOn(store)), rnd: rand.New(rand.NewPCG(seed, 0)), store: store,
 		compacted: seed%3 == 1, partitions: 1}
-	kind := [][]string{nil, {"cleanup.policy=compact"}, {"tier=on", "local.retention.bytes=1"}}[seed%3]
+	kind := [][]string{nil, {"cleanup.policy=compact", "compaction.repartition=allow"}, {"tier=on", "local.retention.bytes=1"}}[seed%3]
 	r.ok(r.create(append(kind, "index.keys=on", "index.headers=trace", "segment.bytes=8KiB")...))
 	steps := []func(){r.transact, r.transact, r.compactOrPurge, r.grow, r.crash, r.diverge, r.damage, r.damage, r.alter}
 	for _, i := range r.rnd.Perm(len(steps)) {

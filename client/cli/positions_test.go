@@ -9,7 +9,7 @@ import (
 
 func TestImpossiblePositionsAreRefused(t *testing.T) {
 	s := newShell(t)
-	s.run("topic create t -p 2", "")
+	s.run("topic create t -p 2 -c time.max.ahead=none", "")
 	s.run("produce t -p 0", "a\nb\nc\nd\n")
 	s.run("produce t -p 1", "e\n")
 	s.run("group seek g --topic t --to start --yes", "")

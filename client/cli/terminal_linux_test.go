@@ -42,6 +42,8 @@ func TestGrowthOfACompactedTopicAsksFirst(t *testing.T) {
 		}
 	}
 	f("plain -p 2", "no", false, 0)
+	f("t -p 2 --yes", "no", false, exitUsage)
+	s.run("topic alter t -c compaction.repartition=allow", "")
 	f("t -p 1", "no", false, exitUsage)
 	f("t -p 2 --dry-run", "no", false, 0)
 	f("t -p 2", "no", true, 1)

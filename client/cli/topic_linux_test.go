@@ -47,6 +47,7 @@ func TestTopic(t *testing.T) {
 		t.Fatalf("%+v, %v", list, err)
 	}
 	s.run("produce orders -p 1 -q", "a\nb\n")
+	s.run("topic alter orders -c time.max.ahead=none", "")
 	s.run("produce orders -p 0 -q --input jsonl", `{"value":"c","time":1700000000000000}`+"\n") // microseconds
 	var d struct {
 		Future     int               `json:"future_timestamps"`

@@ -12,7 +12,7 @@ import (
 func TestMoveSurvivesPowerCut(t *testing.T) {
 	withAdminRig(t, 2, func(r *adminRig) {
 		_, err := r.c.CreateTopic(r.ctx, client.TopicSpec{Name: adminTopic, Partitions: 1, Replication: 1,
-			Settings: []wire.Setting{{Key: "flush.interval", Value: "1h"}}})
+			Settings: settingsFrom("flush=async", "flush.interval=1h")})
 		r.must(err)
 		producer, err := r.c.NewProducer(client.ProducerOptions{})
 		r.must(err)

@@ -18,6 +18,9 @@ func (r *backupRig) damage(fs *storage.MemFS, dir string, offset wire.Offset, he
 	r.t.Helper()
 	topic := r.Broker(1).Image().Topic("t").ID
 	for _, name := range files(fs, dir) {
+		if strings.Contains(name, "journal-") { // it has copies of the newest batches
+			continue
+		}
 		content := readFile(fs, name)
 		for at := range content {
 			if !bytes.HasPrefix(content[at:], []byte(wire.Magic)) {

@@ -168,7 +168,7 @@ func TestScheduleKeepsTheLastBackupBeforeALoss(t *testing.T) {
 	for _, loss := range []string{"power cut", "directories put back"} {
 		t.Run(loss, func(t *testing.T) {
 			withBackupRig(t, 1, func(r *backupRig) {
-				r.topic("t")
+				r.topic("t", "flush=async")
 				r.ok(r.SetSchedule(r.ctx, client.BackupSchedule{URL: r.url, Every: time.Minute, Keep: 1}))
 				r.awaitManifest()
 				putBack := r.Backup()

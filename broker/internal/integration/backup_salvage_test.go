@@ -87,7 +87,7 @@ func TestSkipDamagedReadsATruncatedObject(t *testing.T) {
 
 func TestBackupWithHolesIsNotTheLastBeforeALoss(t *testing.T) {
 	withBackupRig(t, 1, func(r *backupRig) {
-		r.topic("t", "flush.interval=1h")
+		r.topic("t", "flush=async", "flush.interval=1h")
 		r.play(". . .")
 		r.ok(r.SetSchedule(r.ctx, client.BackupSchedule{URL: r.url, Every: time.Minute, Keep: 1}))
 		time.Sleep(10 * time.Second)

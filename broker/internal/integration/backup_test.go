@@ -112,7 +112,7 @@ func TestRewrittenLogIsNotShared(t *testing.T) {
 
 func TestLostRecordsAreNotShared(t *testing.T) {
 	withBackupRig(t, 1, func(r *backupRig) {
-		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "t", Settings: []wire.Setting{{Key: "flush.interval", Value: "1h"}}}))
+		must(r.c.CreateTopic(r.ctx, client.TopicSpec{Name: "t", Settings: settingsFrom("flush=async", "flush.interval=1h")}))
 		r.fill(100, 110)
 		r.backUp()
 		r.CutPower(1)

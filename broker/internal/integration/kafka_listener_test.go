@@ -127,10 +127,10 @@ func TestSettings(t *testing.T) {
 			all = append(all, protocol.Config{Name: e.Name, Value: &e.Value})
 		}
 		replace(all) // tools write back what they read
-		c.expect(cluster.Broker(1).Image().Topic("t").Config, want)
+		c.expect(cluster.Broker(1).Image().Topic("t").Config.Settings(), want.Settings())
 		replace(nil)
-		want.RetentionAge = 7 * 24 * time.Hour
-		c.expect(cluster.Broker(1).Image().Topic("t").Config, want)
+		want.RetentionAge, want.SegmentAge = 7*24*time.Hour, 42*time.Hour
+		c.expect(cluster.Broker(1).Image().Topic("t").Config.Settings(), want.Settings())
 	})
 }
 

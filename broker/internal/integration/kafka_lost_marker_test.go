@@ -191,7 +191,7 @@ func TestLostMarkerMergesNoTransactions(t *testing.T) {
 func TestKafkaTransactionThatLostAWriteCannotCommit(t *testing.T) {
 	for _, v2 := range []bool{false, true} {
 		onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
-			plain.create()
+			plain.create("flush", "async")
 			c := newTxnClient(plain)
 			c.v2 = v2
 			c.begin()
@@ -210,7 +210,7 @@ func TestKafkaTransactionThatLostAWriteCannotCommit(t *testing.T) {
 func TestLostMarkerBeforeAnUnflushedTransaction(t *testing.T) {
 	f := func(commit bool, aborted ...int64) {
 		onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
-			plain.create()
+			plain.create("flush", "async")
 			c := newTxnClient(plain)
 			c.begin()
 			c.write(0)

@@ -84,7 +84,7 @@ func TestSettingsAtLevel2AreNative(t *testing.T) {
 		c.expect(c.configured(topicResource, "t", 1), "[]")
 		var d wire.DescribeTopicsResponse
 		c.expect(cluster.Call(1, &wire.DescribeTopicsRequest{}, &d), nil)
-		c.expect(strings.Contains(fmt.Sprint(d), "time.max.ahead"), false)
+		c.expect(strings.Contains(fmt.Sprint(d.Topics[0].Settings), "time.max.ahead"), false)
 	}, atLevel2)
 }
 

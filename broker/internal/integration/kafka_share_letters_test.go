@@ -209,6 +209,7 @@ func TestLettersThatDoNotFitOneBatch(t *testing.T) {
 		small := []wire.Setting{{Key: "max.batch.bytes", Value: "1KiB"}}
 		_, err := q.admin.CreateTopic(q.Context(), native.TopicSpec{Name: "_dlq.g", Partitions: 1, Settings: small})
 		q.expect(err, nil)
+		q.expect(q.admin.AlterTopic(q.Context(), "t", native.TopicChange{Set: settingsFrom("time.max.ahead=none")}), nil)
 		for i, at := range []int64{-1, math.MaxInt64} { // their distance overflows
 			builder := wire.NewBuilder(wire.BuilderOptions{Topic: wire.FirstUserTopic})
 			builder.Add(at, nil, nil, nil)

@@ -196,6 +196,7 @@ func TestStoppedCompactedTopicLetsTheMirrorRest(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
 		a.create("orders-other", 1)
 		a.set("orders", "cleanup.policy", "compact")
+		a.set("orders", "flush", "async")
 		a.set("orders", "flush.interval", "1h")
 		a.must(a.write("orders", "stranded"))
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))

@@ -163,7 +163,7 @@ func TestKafkaSourceIsFollowed(t *testing.T) {
 
 func TestKafkaSettingsAreFollowed(t *testing.T) {
 	fromKafka(t, 1, nil, func(a, b *site) {
-		a.set("orders", "time.max.ahead", "1h")
+		a.set("orders", "time.max.ahead", "5h")
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
 		b.set("orders", "compaction.max.lag", "3h")
@@ -177,7 +177,7 @@ func TestKafkaSettingsAreFollowed(t *testing.T) {
 			}
 		}
 		time.Sleep(30 * time.Second)
-		has("segment.age 2h", "tier on", "time.max.ahead none", "compaction.max.lag 3h", "kafka.preallocate true")
+		has("segment.age 2h", "tier on", "time.max.ahead 1h", "compaction.max.lag 3h", "kafka.preallocate true")
 		b.must(b.AlterTopic(b.ctx, "orders", client.TopicChange{Unset: []string{"compaction.max.lag"}}))
 		value(b.PromoteMirror(b.ctx, "dr", false))(b)
 		has("compaction.max.lag 1h")
@@ -254,6 +254,7 @@ func TestKafkaFailureStopsOnePartition(t *testing.T) {
 	f := func(versions map[protocol.Key]int16, want string, change func(a *site)) {
 		fromKafka(t, 1, versions, func(a, b *site) {
 			a.codec = wire.None
+			a.set("orders", "flush", "async")
 			a.must(a.write("orders", "one two"))
 			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 			b.settle("dr")
@@ -404,6 +405,7 @@ func TestKafkaPartialPromotionKeepsNewTopics(t *testing.T) {
 
 func TestVerifyAndPlan(t *testing.T) {
 	f := func(a, b *site) {
+		a.set("orders", "flush", "async")
 		a.must(a.begin("aborted").Abort(a.ctx))
 		time.Sleep(time.Second)
 		a.must(a.write("orders", "one two"))

@@ -17,6 +17,7 @@ import (
 
 // copyUnflushed has b copy "kept stranded stranded", which a need not have flushed yet.
 func copyUnflushed(a, b *site) {
+	a.set("orders", "flush", "async")
 	a.set("orders", "flush.interval", "1h")
 	a.must(a.write("orders", "kept stranded stranded"))
 	a.commit(3)
@@ -113,6 +114,7 @@ func TestForcedPromotionRightAfterRewind(t *testing.T) {
 
 func TestLargerLossNeedsRewind(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
+		a.set("orders", "flush", "async")
 		a.must(a.write("orders", "kept stranded"))
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		time.Sleep(time.Minute) // the source has long flushed them
@@ -269,6 +271,7 @@ func TestDrillWithAddedPartitions(t *testing.T) {
 
 func TestDrillDoesNotEndInASourceThatLostItsHistory(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
+		a.set("orders", "flush", "async")
 		a.must(a.write("orders", "kept stranded"))
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		time.Sleep(time.Minute)
@@ -334,6 +337,7 @@ func TestCopyOfAnIdleSourceIsCompactedOnceThatHasFlushed(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
 		a.set("orders", "cleanup.policy", "compact")
 		a.set("orders", "compaction.lag", "1h")
+		a.set("orders", "flush", "async")
 		a.set("orders", "flush.interval", "2m")
 		a.must(a.write("orders", "old new"))
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
@@ -364,6 +368,7 @@ func TestMirrorDoesNotEmptyACopyByItself(t *testing.T) {
 			twoSites(t, 1, func(a, b *site) {
 				a.set("orders", "cleanup.policy", "compact")
 				a.set("orders", "compaction.lag", "1h")
+				a.set("orders", "flush", "async")
 				a.set("orders", "flush.interval", "1h")
 				p := value(a.NewProducer(client.ProducerOptions{}))(a)
 				defer p.Close()
@@ -398,6 +403,7 @@ func TestMirrorDoesNotEmptyAFollowerByItself(t *testing.T) {
 		a.create("orders", 1)
 		a.set("orders", "cleanup.policy", "compact")
 		a.set("orders", "compaction.lag", "1h")
+		a.set("orders", "flush", "async")
 		a.set("orders", "flush.interval", "1h")
 		a.must(a.write("orders", "old new"))
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))

@@ -147,7 +147,7 @@ func (r *pairRun) flow() {
 func (r *pairRun) create(s *pairSite) {
 	settings := []wire.Setting{{Key: "segment.bytes", Value: "4KiB"}, {Key: "max.batch.bytes", Value: "4KiB"}, {Key: "trash.period", Value: "1h"}}
 	if r.has(pairCompaction) {
-		settings = append(settings, wire.Setting{Key: "cleanup.policy", Value: "compact"})
+		settings = append(settings, settingsFrom("cleanup.policy=compact", "compaction.repartition=allow")...)
 	}
 	if r.has(pairTiering) {
 		settings = append(settings, wire.Setting{Key: "tier", Value: "on"}, wire.Setting{Key: "local.retention.bytes", Value: "1"})

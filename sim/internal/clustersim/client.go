@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -173,6 +174,9 @@ func (c *cluster) createTopic(name string, partitions int32, settings []string, 
 	for _, s := range settings {
 		key, value, _ := strings.Cut(s, "=")
 		values[key] = value
+	}
+	if values["flush"] == "sync" && c.image != nil && c.image.Level() >= feature.SafeTopicDefaults {
+		delete(values, "flush") // so that the checks hold the default to it
 	}
 	req, resp := &wire.CreateTopicRequest{Request: c.newID(), Name: name, Partitions: partitions, Replication: int16(min(len(c.nodes), 3))}, new(wire.CreateTopicResponse)
 	if c.layout != "" {

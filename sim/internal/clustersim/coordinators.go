@@ -56,13 +56,13 @@ func (c *cluster) durableSettings() []string {
 	if c.blackouts || c.OneIn("plan durable", 3) {
 		return []string{"flush=sync"}
 	}
-	return nil
+	return []string{"flush=async"}
 }
 
-// anyFlushSettings returns settings, mostly the defaults, for a topic whose records must
+// anyFlushSettings returns settings for a topic whose records must
 // survive a blackout in every flush mode.
 func anyFlushSettings(c *cluster) []string {
-	return [][]string{nil, nil, nil, {"flush=interval"}, {"flush=sync"}}[c.Rand("plan flush").IntN(5)]
+	return []string{"flush=" + []string{"async", "async", "async", "interval", "sync"}[c.Rand("plan flush").IntN(5)]}
 }
 
 // keyedBatch encodes records whose keys are their values.

@@ -71,7 +71,7 @@ func newRecords(c *cluster) workload {
 		if r.IntN(5) == 0 {
 			settings = append(settings, "retention.bytes=4096")
 		}
-		w.topics = append(w.topics, settings)
+		w.topics = append(w.topics, append(settings, "time.max.ahead=none")) // see eventTime
 	}
 	return w
 }

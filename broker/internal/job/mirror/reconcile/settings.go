@@ -40,7 +40,7 @@ func (r *round) chosenSettings(d wire.TopicDescription) []wire.Setting {
 	if valueOf(d.Settings, coord.KeyRepartition) == "" { // a source below level 7, which may not report them
 		unset = nil
 		for _, s := range coord.TopicSettings() {
-			if s.Varies && valueOf(d.Settings, s.Key) == s.DefaultAt(coord.Level6) {
+			if s.Varies && valueOf(d.Settings, s.Key) == s.DefaultAt(feature.SafeTopicDefaults-1) {
 				unset = append(unset, s.Key)
 			}
 		}
