@@ -290,4 +290,7 @@ const (
 
 	// A broker without the setting auth refuses to serve other hosts.
 	WrittenAuth = 7
+
+	// By default a new queue starts at the oldest record, and every queue delivers only committed ones.
+	SafeQueueDefaults = 7
 )

@@ -16,9 +16,7 @@ const (
 
 // ShareFetch releases nothing, since Kafka may or may not hand the records out again in its response.
 var shareActions = []action{
-	{"StartSharesAtEarliest", "", "", func(s *side) {
-		s.configure(kmsg.ConfigResourceTypeGroupConfig, s.groupName(), "share.auto.offset.reset=earliest")
-	}},
+	{"StartSharesAtEarliest", "", "", startSharesAtEarliest},
 	{"ShareGroupHeartbeat", memberParam + "do=beat|beat|leave", "empty-group unknown-member future-generation no-member no-topics empty-rack", shareGroupHeartbeat},
 	{"ShareGroupDescribe", "operations=no|yes", "unknown-group empty-group twice", shareGroupDescribe},
 	{"ShareFetch", memberParam + "ack=none|none|accept|reject records=100|100|1", shareMistakes, shareFetch},
@@ -31,6 +29,11 @@ var shareActions = []action{
 type shareSession struct {
 	epoch    int32   // of the next request
 	acquired []int64 // offsets, ascending
+}
+
+// startSharesAtEarliest spells out Teralog's default. Kafka's is latest.
+func startSharesAtEarliest(s *side) {
+	s.configure(kmsg.ConfigResourceTypeGroupConfig, s.prefix+"g", "share.auto.offset.reset=earliest")
 }
 
 func shareGroupHeartbeat(s *side) {
@@ -111,6 +114,7 @@ func shareFetch(s *side) {
 	if m.id == "" {
 		return
 	}
+	startSharesAtEarliest(s) // a first fetch decides where the group starts
 	acks := s.acknowledgements(&m.share)
 	partition := kmsg.ShareFetchRequestTopicPartition{}
 	for _, a := range acks {

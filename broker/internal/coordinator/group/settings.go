@@ -36,15 +36,17 @@ type Settings struct {
 	Session, Interval time.Duration     // of members that use the consumer protocol; 0: not set
 	share             map[string]string // replaced, never changed
 	version           int64             // of the stored item
+	old               bool              // the cluster is below feature.SafeQueueDefaults
 }
 
-// SettingsOf returns what is stored for a group.
+// SettingsOf returns what is stored for a group, with the defaults of the image's feature level.
 func SettingsOf(image *coord.Image, group string) Settings {
-	item, ok := image.Get(SettingsTable, group)
-	if !ok {
-		return Settings{version: coord.Absent}
+	s := Settings{version: coord.Absent}
+	if item, ok := image.Get(SettingsTable, group); ok {
+		s = DecodeSettings(item)
 	}
-	return DecodeSettings(item)
+	s.old = image.Level() < feature.SafeQueueDefaults
+	return s
 }
 
 // DecodeSettings reads an item of SettingsTable: two times in milliseconds, and from feature

@@ -37,6 +37,7 @@ const (
 	shareSessionSetting  = "share.session.timeout.ms"
 	shareIntervalSetting = "share.heartbeat.interval.ms"
 	resetSetting         = "share.auto.offset.reset"
+	isolationSetting     = "share.isolation.level"
 	orderSetting         = "share.order"
 	backoffSetting       = "share.backoff.ms"
 	deliveriesSetting    = "share.delivery.count.limit"
@@ -60,7 +61,7 @@ var shareSettings = []shareSetting{
 	{"share.assignor.offload.enable", "true", kafkaconfig.Boolean, func(_ *ShareSettings, v string) error {
 		return parseChoice(new(bool), v, "false", "true")
 	}},
-	{resetSetting, "latest", kafkaconfig.String, parseReset},
+	{resetSetting, "earliest", kafkaconfig.String, parseReset},
 	{backoffSetting, "0", kafkaconfig.List, parseBackoff},
 	{"share.dead.letters", "true", kafkaconfig.Boolean, func(s *ShareSettings, v string) error {
 		return parseChoice(&s.DeadLetters, v, "false", "true")
@@ -71,7 +72,7 @@ var shareSettings = []shareSetting{
 	{shareIntervalSetting, "5000", kafkaconfig.Int, func(s *ShareSettings, v string) error {
 		return parseMillis(&s.Interval, v, minHeartbeatInterval, maxSessionTimeout)
 	}},
-	{"share.isolation.level", "read_uncommitted", kafkaconfig.String, func(s *ShareSettings, v string) error {
+	{isolationSetting, "read_committed", kafkaconfig.String, func(s *ShareSettings, v string) error {
 		return parseChoice(&s.ReadCommitted, v, "read_uncommitted", "read_committed")
 	}},
 	{orderSetting, "none", kafkaconfig.String, parseOrder},
@@ -91,16 +92,23 @@ var shareSettings = []shareSetting{
 
 // strictDefaults replace those of shareSettings under share.order=strict.
 var strictDefaults = map[string]string{
-	resetSetting:            "earliest",
-	"share.isolation.level": "read_committed",
-	backoffSetting:          "100,500,1000,2000,5000,10000,30000",
-	deliveriesSetting:       "0",
+	backoffSetting:    "100,500,1000,2000,5000,10000,30000",
+	deliveriesSetting: "0",
+}
+
+// oldDefaults replace those of shareSettings below feature.SafeQueueDefaults, except in a strict queue.
+var oldDefaults = map[string]string{
+	resetSetting:     "latest",
+	isolationSetting: "read_uncommitted",
 }
 
 func (s Settings) strict() bool { return strings.EqualFold(s.share[orderSetting], "strict") }
 
 func (s Settings) defaultOf(row shareSetting) string {
 	if value, differs := strictDefaults[row.name]; differs && s.strict() {
+		return value
+	}
+	if value, differs := oldDefaults[row.name]; differs && s.old && !s.strict() {
 		return value
 	}
 	return row.byDefault

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
@@ -33,6 +34,7 @@ type machine struct {
 	listing    listing
 
 	settingsVersion int64
+	settingsLevel   coord.Level // which decides on the defaults
 	ticker          ticker
 	status          atomic.Pointer[status] // for any goroutine
 }
@@ -165,8 +167,9 @@ func (m *machine) follow() {
 
 func (m *machine) followSettings(first bool) {
 	item, _ := m.image.Get(group.SettingsTable, m.group)
-	old, changed := m.settings, first || item.Version != m.settingsVersion
+	old, changed := m.settings, first || item.Version != m.settingsVersion || m.image.Level() != m.settingsLevel
 	if changed {
+		m.settingsLevel = m.image.Level()
 		m.settingsVersion, m.settings = item.Version, group.SettingsOf(m.image, m.group).Share()
 	}
 	s := &m.settings
