@@ -166,12 +166,14 @@ func TestHTTPRecordsShowTheirTransactions(t *testing.T) {
 			u := s.web(node, "admin")
 			for _, from := range []string{"offset=0", "before=99"} {
 				var got []struct{ Transaction string }
-				s.want(nil, json.Unmarshal(u.get("records?topic=orders&"+from, 200)["records"], &got))
+				s.want(nil, json.Unmarshal(u.get("records?topic=orders&isolation=read_uncommitted&"+from, 200)["records"], &got))
 				if !slices.EqualFunc(got, want, func(r struct{ Transaction string }, w string) bool { return r.Transaction == w }) {
 					s.t.Errorf("node %d, %s: got %q, want %q", node, from, got, want)
 				}
 			}
-			u.get("fetch?topic=orders", 200, `"committed"`, "!aborted", "!uncommitted")
+			const waiting = `"waiting":"orders/0 has an open transaction at offset `
+			u.get("records?topic=orders", 200, `"committed"`, "!aborted", "!uncommitted", waiting)
+			u.get("fetch?topic=orders", 200, `"committed"`, "!aborted", "!uncommitted", waiting, `"end":11`)
 			u.get("fetch?topic=orders&isolation=read_uncommitted", 200, "aborted", "uncommitted")
 		}
 	})

@@ -74,7 +74,8 @@ func (b *Broker) Routes() []Route {
 		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation"}, Serve: b.fetch},
 		{Path: "/api/topics", Params: []string{"find", "fold", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
 		{Path: "/api/partitions", Params: []string{"topic", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
-		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "limit", "key", "value", "header", "resume"}, Serve: b.searchRecords},
+		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "limit", "key", "value", "header", "resume", "isolation"},
+			Serve: b.searchRecords},
 		{Path: "/api/value", Params: []string{"topic", "partition", "offset", "part", "header", "form"}, Write: b.download},
 	}
 	if b.Profiles {

@@ -25,8 +25,9 @@ var errFetches error = &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf("%d
 // Fetched is the response of /api/fetch: whole records, in the form that an append takes.
 type Fetched struct {
 	Records []json.RawMessage `json:"records"`
-	Next    wire.Offset       `json:"next"` // the offset to ask for next
-	End     wire.Offset       `json:"end"`  // exclusive bound of what can be read now
+	Next    wire.Offset       `json:"next"`              // the offset to ask for next
+	End     wire.Offset       `json:"end"`               // the high watermark
+	Waiting string            `json:"waiting,omitempty"` // the open transaction that keeps Next from End
 }
 
 // fetch reads one partition as a consumer does, under the caller's quotas.
@@ -62,14 +63,15 @@ func (b *Broker) fetch(q *Query) (any, error) {
 		return nil, wire.Errorf(result.Code, "cannot read %s/%d", t.Name, result.Partition)
 	}
 	f := &Fetched{Records: []json.RawMessage{}, Next: from, End: result.Committed}
-	if req.ReadCommitted {
-		f.End = result.Stable
-	}
 	if err := b.decodings.Acquire(q.Context()); err != nil {
 		return nil, err
 	}
 	defer b.decodings.Release()
-	return f, f.add(t.Name, result, limit)
+	err = f.add(t.Name, result, limit)
+	if req.ReadCommitted && result.Stable <= f.Next && f.Next < f.End {
+		f.Waiting = describeOpenTxn(t.Name, result.Partition, result.Stable)
+	}
+	return f, err
 }
 
 // poll divides the wait of req into steps, so that a caller who has gone soon frees its place.
@@ -98,7 +100,7 @@ func (b *Broker) parseFetch(q *Query, t *coord.Topic) (_ *wire.FetchRequest, lea
 	if err != nil || wait > maxFetchWait {
 		q.fail("wait is %q; expected a duration up to %v", q.Text("wait"), maxFetchWait)
 	}
-	origin, committed := parseOrigin(q, b.Now()), q.OneOf("isolation", "read_committed", "read_uncommitted") == "read_committed"
+	origin, committed := parseOrigin(q, b.Now()), readsCommitted(q)
 	r, err := q.ops.OpenReader(t, q.Number("partition", 0, math.MaxInt32, 0))
 	if err = cmp.Or(q.err, err); err != nil {
 		return nil, wire.NoNode, err

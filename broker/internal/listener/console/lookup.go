@@ -31,6 +31,8 @@ type LookupPage struct {
 	From     int64   `json:"from,omitempty"`   // the start of the window, likewise
 	Framed   bool    `json:"framed,omitempty"` // the key is also searched for in the schema registry's framing
 
+	Waiting string `json:"waiting,omitempty"` // an open transaction that the look-up has to wait for
+
 	// The gaps of this page.
 	Damaged     []Unreadable          `json:"damaged"`
 	Offline     []node.OfflineReplica `json:"offline"`
@@ -148,6 +150,8 @@ func (l *lookup) finish() error {
 		return l.refusal
 	case len(l.open) == 0:
 		l.page.Complete = l.gaps == 0
+	case l.steps == 0 && l.page.Waiting != "":
+		return &wire.Error{Code: wire.CodeBusy, Message: l.page.Waiting, RetryAfter: time.Second}
 	case l.steps == 0:
 		return errStalled
 	default:

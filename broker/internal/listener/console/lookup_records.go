@@ -22,7 +22,7 @@ type recordLookup struct {
 func lookupRecords(common *lookup) error {
 	q := common.q
 	l := &recordLookup{lookup: common,
-		committed: q.OneOf("isolation", "read_committed", "read_uncommitted") == "read_committed",
+		committed: readsCommitted(q),
 		byAppend:  q.OneOf("clock", "event", "append") == "append"}
 	most := int64(maxFetchRecords)
 	if q.OneOf("form", "whole", "preview") == "preview" {
@@ -50,6 +50,7 @@ type leaderCall struct {
 
 // round asks all leaders at once.
 func (l *recordLookup) round() {
+	l.page.Waiting = ""
 	var calls []*leaderCall
 	for _, r := range l.open {
 		leader, resolving := l.leader(r), r.stop == unresolved
@@ -96,7 +97,7 @@ func (l *recordLookup) askOffsets(c *leaderCall) error {
 	if l.to != noTo && l.byAppend { // event times need not ascend
 		queries[2] = wire.OffsetQuery{Kind: clock, Time: l.to}
 	}
-	req := &wire.ListOffsetsRequest{ReadCommitted: l.committed}
+	req := new(wire.ListOffsetsRequest) // the end includes open transactions, which the look-up waits for
 	for _, r := range c.ranges {
 		for _, q := range queries {
 			q.Topic, q.Partition, q.Epoch = l.topic.ID, r.partition, wire.NoEpoch
@@ -158,6 +159,9 @@ func (l *recordLookup) take(r *lookupRange, result *wire.FetchResult, retryAfter
 		l.fail(r, wire.Errorf(wire.CodeTruncated, "the log now ends at offset %d", result.End))
 	default:
 		l.takeBatches(r, result)
+		if l.committed && result.Stable <= r.at && r.at < min(r.stop, result.Committed) {
+			l.page.Waiting = describeOpenTxn(l.topic.Name, r.partition, result.Stable)
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/ops"
@@ -18,6 +19,27 @@ const (
 
 // maxMarkerReads bounds the search for the ends of one partition's transactions.
 const maxMarkerReads = 8
+
+func readsCommitted(q *Query) bool {
+	return q.OneOf("isolation", "read_committed", "read_uncommitted") == "read_committed"
+}
+
+func describeOpenTxn(topic string, partition int32, at wire.Offset) string {
+	return fmt.Sprintf("%s/%d has an open transaction at offset %d", topic, partition, at)
+}
+
+// withholdUncommitted removes the records of transactions that are not known to have committed,
+// from index first of the page on. It names one that may yet appear.
+func (p *RecordPage) withholdUncommitted(first int) {
+	kept := slices.DeleteFunc(p.Records[first:], func(r Record) bool {
+		undecided := r.Transaction == txnUncommitted || r.Transaction == txnUnknown
+		if undecided && p.Waiting == "" {
+			p.Waiting = describeOpenTxn(p.Topic, r.Partition, r.Offset)
+		}
+		return undecided || r.Transaction == txnAborted
+	})
+	p.Records = p.Records[:first+len(kept)]
+}
 
 func aborted(result *wire.FetchResult, batch wire.Batch) bool {
 	return slices.ContainsFunc(result.Aborted, func(a wire.AbortedTxn) bool { return a.Covers(batch) })

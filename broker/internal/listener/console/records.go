@@ -38,6 +38,7 @@ type RecordPage struct {
 	Indexed bool                  `json:"indexed,omitempty"` // the key index ruled out records, which Looked leaves out
 	Resume  string                `json:"resume,omitempty"`  // continues a search across partitions; empty: complete
 	Offline []node.OfflineReplica `json:"offline,omitempty"` // partitions that could not be searched
+	Waiting string                `json:"waiting,omitempty"` // an open transaction whose matches are left out
 
 	Undecoded *Undecoded `json:"undecoded,omitempty"`
 }
@@ -91,7 +92,7 @@ func (b *Broker) searchRecords(q *Query) (any, error) {
 		decoder: q.decoder, origin: parseOrigin(q, b.Now()), limit: int(q.Number("limit", 1, maxRecords, 50)),
 		page: RecordPage{Topic: q.Text("topic"), Partition: -1, Start: -1, Committed: -1, From: -1, To: -1, Records: []Record{}, Damaged: []Unreadable{}},
 	}
-	s.match = s.matching(key, value, header)
+	s.match, s.committed = s.matching(key, value, header), readsCommitted(q)
 	if p := q.Text("partition"); p == "all" || p == "" && key+value+header != "" {
 		cursor := parseCursor(q)
 		return &s.page, b.withTopic(q, func(t *coord.Topic) error {

@@ -34,15 +34,16 @@ var errEnough = errors.New("enough")
 
 // A search collects matching records.
 type search struct {
-	ops      *ops.Call
-	now      func() mem.Now
-	ctx      context.Context
-	deadline time.Duration
-	match    func(*wire.Record) bool
-	exact    []wire.Filter // the index serves these, and match implies one of them; nil: no index
-	decoder  *schemaregistry.Decoder
-	origin   origin
-	limit    int
+	ops       *ops.Call
+	now       func() mem.Now
+	ctx       context.Context
+	deadline  time.Duration
+	match     func(*wire.Record) bool
+	exact     []wire.Filter // the index serves these, and match implies one of them; nil: no index
+	decoder   *schemaregistry.Decoder
+	origin    origin
+	limit     int
+	committed bool
 
 	bytes  int // examined so far
 	window window
@@ -182,6 +183,9 @@ func (s *search) scan(r *ops.Reader, at wire.Offset, records, bytes int) (_ wire
 		}
 	}
 	markOutcomes(r, s.page.Records[found:])
+	if s.committed {
+		s.page.withholdUncommitted(found)
+	}
 	return at, err
 }
 

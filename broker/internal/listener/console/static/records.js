@@ -75,7 +75,7 @@ export function records(query) {
     at = Date.now();
     result.classList.add("busy");
     try {
-      const answer = await ask("/api/records", { ...search, partition: partition.input.value || "all", ...from });
+      const answer = await ask("/api/records", { ...search, partition: partition.input.value || "all", isolation: "read_uncommitted", ...from });
       if (mine !== asked) return;
       tail = newest;
       draw(more && searched === JSON.stringify(search) ? joined(page, answer, newest) : answer);
