@@ -230,7 +230,7 @@ func (v *verification) load(ctx context.Context) error {
 // drain reads the whole topic, a partition after the other, and has the checker
 // compare it with what was acknowledged and read.
 func (v *verification) drain(ctx context.Context) error {
-	x, err := v.c.NewConsumer(client.ConsumerOptions{BufferBytes: 16 << 20})
+	x, err := v.c.NewConsumer(client.ConsumerOptions{ReadUncommitted: true, BufferBytes: 16 << 20})
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ func (v *verification) produce(ctx context.Context, number uint32, n int64) erro
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer p.Discard()
 	rnd := rand.New(rand.NewPCG(v.seed, uint64(number)))
 	id := ID{Run: v.ledger.run, Producer: number}
 	part := wire.PartitionID{Topic: v.topic}
@@ -59,7 +59,7 @@ const (
 )
 
 func (t *tail) run(ctx context.Context) (err error) {
-	if t.x, err = t.v.c.NewConsumer(client.ConsumerOptions{BufferBytes: 16 << 20}); err != nil {
+	if t.x, err = t.v.c.NewConsumer(client.ConsumerOptions{ReadUncommitted: true, BufferBytes: 16 << 20}); err != nil {
 		return err
 	}
 	defer t.x.Close()

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -40,11 +42,13 @@ func (s *causes) last() error {
 }
 
 // LastError returns why an admin call, producer or consumer of this client is
-// retrying or waiting for an overdue response, or nil if none is.
+// retrying or waiting for an overdue response, or nil if none is. A failure takes
+// precedence over an *OpenTxnError.
 func (c *Client) LastError() error {
 	c.mu.Lock()
 	users := slices.Collect(maps.Keys(c.users))
 	c.mu.Unlock()
+	var waiting error
 	for _, u := range users {
 		var err error
 		switch u := u.(type) {
@@ -54,20 +58,28 @@ func (c *Client) LastError() error {
 			err = u.LastError()
 		case *Consumer:
 			err = u.LastError()
+		case *queueHost:
+			if txn := u.member.awaited.Load(); txn != nil {
+				err = txn
+			}
 		}
-		if err != nil {
+		if _, waits := errors.AsType[*OpenTxnError](err); waits {
+			waiting = err
+		} else if err != nil {
 			return err
 		}
 	}
-	return c.causes.last()
+	return cmp.Or(c.causes.last(), waiting)
 }
 
 // LastError returns why an assigned partition cannot be fetched at present, or
 // nil if all can. The consumer keeps retrying; errors that it does not retry are
-// returned by Poll.
+// returned by Poll. Without a failure, it returns an *OpenTxnError while a range
+// with an end waits for a transaction.
 func (x *Consumer) LastError() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	var waiting error
 	for _, c := range x.cursors {
 		err := c.cause
 		if c.leader == wire.NoNode {
@@ -76,6 +88,9 @@ func (x *Consumer) LastError() error {
 		if err != nil && c.live() {
 			return fmt.Errorf("read %s/%d at offset %d: %w", c.topic, c.id.Partition, c.ask, err)
 		}
+		if waiting == nil && c.awaitsTxn() {
+			waiting = &OpenTxnError{Topic: c.topic, ID: c.id, Offset: c.end}
+		}
 	}
-	return nil
+	return waiting
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -51,7 +52,8 @@ type Options struct {
 
 	// RequestTimeout bounds an admin call with its retries (CreateTopic gets 10 ms
 	// more per partition), one produce request, and one fetch beyond its MaxWait. The
-	// last two may take longer while a slow link keeps moving their bytes. 0 is 30 s.
+	// last two may take longer while a slow link keeps moving their bytes. It also bounds
+	// the flush in a producer's Close. 0 is 30 s.
 	RequestTimeout time.Duration
 
 	// BackoffMin and BackoffMax bound the wait between attempts, which
@@ -147,20 +149,32 @@ func New(o Options) (*Client, error) {
 }
 
 // Close closes the producers and consumers made by the client and its connections, and
-// leaves no goroutine behind. Records not yet acknowledged are dropped and reported to
-// their callbacks; call the producer's Flush first to send them. It always returns nil.
+// leaves no goroutine behind. It returns the errors of their Close, so nil means that no
+// buffered record was given up. The producers flush at the same time, for up to RequestTimeout.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
-	users := c.users
+	users := slices.Collect(maps.Keys(c.users))
 	c.users = nil
 	c.mu.Unlock()
-	for u := range users {
-		u.Close()
+
+	// Producers go first: a group must not commit its input while the output is still buffered.
+	errs := make([]error, len(users))
+	var flushes sync.WaitGroup
+	for i, u := range users {
+		if p, ok := u.(*Producer); ok {
+			flushes.Go(func() { errs[i] = p.Close() })
+		}
+	}
+	flushes.Wait()
+	for i, u := range users {
+		if _, closed := u.(*Producer); !closed {
+			errs[i] = u.Close()
+		}
 	}
 	c.cancel()
 	c.conns.close()
-	return nil
+	return errors.Join(errs...)
 }
 
 // adopt ties the life of a producer or consumer to the client's.

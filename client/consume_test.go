@@ -266,7 +266,7 @@ func TestFetchErrors(t *testing.T) {
 		}
 	}
 
-	outOfRange := wire.FetchResult{Code: wire.CodeOutOfRange, LogStart: 1, Committed: 2, Next: 3}
+	outOfRange := wire.FetchResult{Code: wire.CodeOutOfRange, LogStart: 1, Stable: 2, Committed: 2, Next: 3}
 	truncated := wire.FetchResult{Code: wire.CodeTruncated, Diverge: 1, DivergeEnd: 2, Next: 3}
 	f(outOfRange, ConsumerOptions{}, ok(func(e *FetchError) bool {
 		return errors.Is(e, wire.CodeOutOfRange) && e.Start == 1 && e.End == 2

@@ -50,8 +50,12 @@ type ConsumerOptions struct {
 	// Reset says what to do when the position is not in the log any more.
 	Reset Reset
 
-	// ReadCommitted leaves out the records of aborted transactions and stops
-	// before the first open one. End then means the last stable offset.
+	// ReadUncommitted also returns the records of open and aborted transactions. By default
+	// a consumer leaves out aborted ones, and waits at an open transaction until it ends.
+	ReadUncommitted bool
+
+	// ReadCommitted spells out the default. Client.Handle then also refuses a queue whose
+	// share.isolation.level is read_uncommitted.
 	ReadCommitted bool
 
 	// Rack is where the consumer runs. It reads from an in-sync replica on a broker
@@ -93,6 +97,8 @@ func (o *ConsumerOptions) fill() error {
 		return fmt.Errorf("client: fetch sizes of %d bytes per partition and %d per request; the maximum is %d", o.PartitionBytes, o.RequestBytes, maxFetch)
 	case o.MaxWait < time.Millisecond || o.MaxWait%time.Millisecond != 0:
 		return fmt.Errorf("client: wait of %v is not a number of whole milliseconds", o.MaxWait)
+	case o.ReadCommitted && o.ReadUncommitted:
+		return errors.New("client: ReadCommitted and ReadUncommitted exclude each other")
 	case o.Reset > ResetEnd:
 		return fmt.Errorf("client: reset %d", o.Reset)
 	}

@@ -61,6 +61,7 @@ type cursor struct {
 	watched  bool   // in a fetch session; implies asking
 	active   bool   // in Consumer.active
 	paused   bool
+	txnOpen  bool // as last heard, an open transaction begins at end
 	fence    fenceWait
 	err      *FetchError   // stops the cursor
 	told     bool          // Poll has returned err
@@ -129,6 +130,9 @@ func (c *cursor) stopped() bool { return c.err != nil && len(c.chunks) == 0 || c
 
 // live reports whether there is more to be fetched, now or when it comes.
 func (c *cursor) live() bool { return !c.paused && !c.fence.held && c.err == nil && !c.fetched() }
+
+// awaitsTxn reports whether only an open transaction keeps the cursor from the end of its range.
+func (c *cursor) awaitsTxn() bool { return c.txnOpen && c.stop != noStop && c.live() && !c.behind() }
 
 // behind reports whether the broker is known to have more.
 func (c *cursor) behind() bool { return c.ask < c.end }

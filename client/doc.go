@@ -26,6 +26,9 @@
 //	err = x.AssignTopic(ctx, "orders", client.Range{From: client.Start()})
 //	records, err := x.Poll(ctx)
 //
+// Consumers return committed records only: they leave out aborted transactions, and
+// wait at an open one. ConsumerOptions.ReadUncommitted asks for every record.
+//
 // A Consumer never skips records unless told to. It stops a partition with a
 // *FetchError if its position is out of range, the log was truncated below it,
 // a batch is damaged, or the topic was deleted.

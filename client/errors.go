@@ -42,6 +42,18 @@ var (
 	ErrNotAssigned = errors.New("partition not assigned")
 )
 
+// An OpenTxnError says that a read with an end waits for an open transaction. It is no
+// failure: LastError returns it, and a call whose context ends meanwhile wraps it.
+type OpenTxnError struct {
+	Topic  string
+	ID     wire.PartitionID // as in wire.TxnDescription.Partitions
+	Offset wire.Offset      // of the transaction's first record
+}
+
+func (e *OpenTxnError) Error() string {
+	return fmt.Sprintf("%s/%d has an open transaction at offset %d", e.Topic, e.ID.Partition, e.Offset)
+}
+
 // A DeliveryError says why a batch of records was not acknowledged. All
 // records of the batch share it.
 type DeliveryError struct {

@@ -358,7 +358,7 @@ func (f *fake) look(m *wire.FetchRequest) (r *wire.FetchResponse, ready bool) {
 		res := wire.FetchResult{Topic: q.Topic, Partition: q.Partition, Next: q.Offset, Data: []byte{}}
 		p, code := f.part(q.Topic, q.Partition)
 		if code == wire.CodeOK {
-			res.Epoch, res.LogStart, res.Committed, res.End = p.epoch, p.start, p.end, p.end
+			res.Epoch, res.LogStart, res.Stable, res.Committed, res.End = p.epoch, p.start, p.end, p.end, p.end
 			if q.Offset < p.start || q.Offset > p.end {
 				code = wire.CodeOutOfRange
 			} else if data, next := p.read(q.Offset, min(int(q.MaxBytes), left)); len(data) <= left || left == int(m.MaxBytes) {

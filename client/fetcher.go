@@ -207,7 +207,7 @@ func (x *Consumer) plan(g *fetching) (ok bool, wait time.Duration) {
 	}
 	x.used += g.reserved
 	g.req = wire.FetchRequest{Replica: wire.NoNode, MaxWaitMillis: uint32(x.o.MaxWait / time.Millisecond),
-		MinBytes: uint32(x.o.MinBytes), MaxBytes: uint32(records), ReadCommitted: x.o.ReadCommitted,
+		MinBytes: uint32(x.o.MinBytes), MaxBytes: uint32(records), ReadCommitted: !x.o.ReadUncommitted,
 		Plain: x.o.Plain && !g.busy, Rack: x.o.Rack, Partitions: g.req.Partitions[:0]}
 	if g.session != nil {
 		g.session.begin(g)
@@ -300,7 +300,8 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 		if x.follow(c, r) {
 			continue
 		}
-		if x.o.ReadCommitted {
+		if !x.o.ReadUncommitted {
+			c.txnOpen = r.Code == wire.CodeOK && r.Stable < r.Committed
 			r.Committed = r.Stable
 		}
 		x.serve(c, r)
@@ -310,7 +311,7 @@ func (x *Consumer) land(g *fetching, buf *mem.Buf, err error) {
 				e = &wire.Error{Code: code, RetryAfter: g.resp.RetryAfter}
 			}
 			x.failed(c, e, r)
-		} else if g.session != nil && c.source() == g.node && r.CaughtUp(x.o.ReadCommitted) {
+		} else if g.session != nil && c.source() == g.node && r.CaughtUp(!x.o.ReadUncommitted) {
 			g.session.watch(a)
 		}
 	}

@@ -148,7 +148,7 @@ func (o *HandlerOptions) fill() error {
 // It renews the record's lock until Timeout, which defaults to ProcessTimeout, and ends h's
 // context if the lock is lost. The queue's settings decide on the start, order, retries and
 // isolation. So the only other options are Topics, Pattern, Workers, OnFailure, a Range.To
-// of End, and Consumer.ReadCommitted if the queue agrees; any other is an error.
+// of End, and Consumer.ReadCommitted or ReadUncommitted if the queue agrees; any other is an error.
 func (c *Client) Handle(ctx context.Context, o HandlerOptions, h Handler) error {
 	if h == nil {
 		return errNilHandler
@@ -167,6 +167,9 @@ type handling struct {
 	handler BatchHandler // it returns an outcome for each record
 }
 
+// A group's retries are written in transactions, and its handlers read them with the same consumer.
+var errUncommittedHandler error = wire.Errorf(wire.CodeInvalidRequest, "a handler in a consumer group reads only committed records")
+
 // join works in the group as a consumer group, and else as a queue.
 func (h handling) join(ctx context.Context) error {
 	given := h.o
@@ -174,13 +177,16 @@ func (h handling) join(ctx context.Context) error {
 		return err
 	}
 	c, o := h.c, h.o
-	d, err := newDispatcher(ctx, h)
-	if err != nil {
-		return err
-	}
-	refusal := cmp.Or(d.run(), d.g.Close())
-	if !errors.Is(refusal, wire.CodeInconsistentProtocol) {
-		return refusal
+	refusal := errUncommittedHandler
+	if !o.Consumer.ReadUncommitted {
+		d, err := newDispatcher(ctx, h)
+		if err != nil {
+			return err
+		}
+		refusal = cmp.Or(d.run(), d.g.Close())
+		if !errors.Is(refusal, wire.CodeInconsistentProtocol) {
+			return refusal
+		}
 	}
 	queue, err := c.Operator().describeQueue(ctx, o.Group) // only now, so that consumer groups never depend on it
 	if !queue.IsQueue {
@@ -190,7 +196,7 @@ func (h handling) join(ctx context.Context) error {
 		return err
 	}
 	member := &queueMember{c: c, o: o.GroupOptions}
-	return member.work(ctx, o, queue.Rules, d.handler)
+	return member.work(ctx, o, queue.Rules, h.handler)
 }
 
 func (h Handler) asBatch(ctx context.Context, batch []Delivery) []error {

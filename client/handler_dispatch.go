@@ -46,7 +46,7 @@ func newDispatcher(ctx context.Context, h handling) (d *dispatcher, err error) {
 	c, o := h.c, h.o
 	d = &dispatcher{handling: h, calls: make(chan func()), partitions: map[TopicPartition]*handledPartition{}, windows: map[TopicPartition]*window{}}
 	group := o.GroupOptions
-	group.ManualCommit, group.fenceOnCommits, group.Consumer.ReadCommitted = true, true, true
+	group.ManualCommit, group.fenceOnCommits = true, true
 	group.CommitInterval = min(o.CommitInterval, endCheckInterval) // its ticks wake the loop
 	group.OnAssigned, group.OnRevoked, group.OnLost = d.assigned, d.revoked, d.lost
 	if d.g, err = c.NewGroupConsumer(group); err != nil {

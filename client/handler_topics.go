@@ -63,7 +63,7 @@ func (c *Client) scan(ctx context.Context, p TopicPartition, from, end wire.Offs
 		if from >= end {
 			return
 		}
-		x, err := c.NewConsumer(ConsumerOptions{ReadCommitted: true})
+		x, err := c.NewConsumer(ConsumerOptions{})
 		if err == nil {
 			defer x.Close()
 			err = x.Assign(ctx, p.Topic, p.Partition, Range{At(from), At(end)})

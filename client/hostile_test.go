@@ -115,7 +115,7 @@ func randomBody(a wire.API, rnd *rand.Rand, harm float64) []byte {
 	case wire.APIFetch:
 		r := &wire.FetchResponse{}
 		for range 1 + rnd.IntN(3) {
-			res := wire.FetchResult{Topic: wire.FirstUserTopic + 1, Partition: rnd.Int32N(3), Code: code(), LogStart: o(), Committed: o(),
+			res := wire.FetchResult{Topic: wire.FirstUserTopic + 1, Partition: rnd.Int32N(3), Code: code(), LogStart: o(), Stable: o(), Committed: o(),
 				End: o(), Next: o(), Diverge: wire.Epoch(n()), DivergeEnd: o(), CorruptFrom: o(), CorruptTo: o(), Data: randomBatch(rnd)}
 			res.Bytes = uint32(len(res.Data))
 			r.Partitions = append(r.Partitions, res)

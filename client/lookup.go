@@ -18,8 +18,8 @@ type LookupOptions struct {
 	// Range applies to each partition; two times make a window. The zero Range is the whole
 	// topic, and a zero To is its current end.
 	Range Range
-	// ReadCommitted is as in ConsumerOptions.
-	ReadCommitted bool
+	// ReadUncommitted and ReadCommitted, the default, are as in ConsumerOptions.
+	ReadUncommitted, ReadCommitted bool
 	// MaxBytes bounds the memory of the result. 0 is 64 MiB.
 	MaxBytes int64
 }
@@ -29,8 +29,8 @@ type LookupOptions struct {
 // cover, and send only the matches. The messages belong to the caller.
 //
 // The result is complete, or there is an error: TOO_LARGE beyond MaxBytes, a *FetchError for
-// damaged records, or that of ctx while a partition is unavailable. To stream the matches or
-// show progress, use a Consumer with ConsumerOptions.Filter.
+// damaged records, or that of ctx while a partition is unavailable or waits for an open
+// transaction. To stream the matches or show progress, use a Consumer with ConsumerOptions.Filter.
 func (c *Client) Lookup(ctx context.Context, topic string, o LookupOptions) ([]Message, error) {
 	if o.Filter.IsZero() || o.MaxBytes < 0 {
 		return nil, errors.New("client: a look-up needs a key or a header, and MaxBytes must not be negative")
@@ -38,7 +38,7 @@ func (c *Client) Lookup(ctx context.Context, topic string, o LookupOptions) ([]M
 	if o.Range.endless() {
 		o.Range.To = End()
 	}
-	x, err := c.NewConsumer(ConsumerOptions{Filter: &o.Filter, ReadCommitted: o.ReadCommitted})
+	x, err := c.NewConsumer(ConsumerOptions{Filter: &o.Filter, ReadUncommitted: o.ReadUncommitted, ReadCommitted: o.ReadCommitted})
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (x *Consumer) assignExisting(ctx context.Context, topic string, r Range) er
 	return task.Limited(len(t.parts), maxLookups, func(p int) error {
 		r := r
 		if r.To.kind == exactly { // or the consumer would wait for that offset
-			end, err := x.c.Offset(ctx, topic, int32(p), x.o.isolate(End()))
+			end, err := x.c.Offset(ctx, topic, int32(p), End())
 			if err != nil {
 				return err
 			}

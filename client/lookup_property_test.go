@@ -183,7 +183,7 @@ func (r *lookupRun) alter() {
 }
 
 func (r *lookupRun) scan(o client.LookupOptions) (all []client.Message) {
-	x, err := r.c.NewConsumer(client.ConsumerOptions{ReadCommitted: o.ReadCommitted})
+	x, err := r.c.NewConsumer(client.ConsumerOptions{ReadUncommitted: o.ReadUncommitted})
 	r.ok(err)
 	defer x.Close()
 	for err = x.AssignTopic(r.t.Context(), "t", o.Range); err == nil; {
@@ -211,9 +211,12 @@ func describe(all []client.Message, f wire.Filter) (lines []string) {
 }
 
 func (r *lookupRun) compare() {
-	o := client.LookupOptions{ReadCommitted: r.rnd.IntN(2) == 0, Range: client.Range{To: client.End()}}
+	o := client.LookupOptions{ReadUncommitted: r.rnd.IntN(2) != 0, Range: client.Range{To: client.End()}}
 	if from := r.rnd.Int64N(int64(r.written)); r.rnd.IntN(4) == 0 {
 		o.Range = client.Range{From: client.AtTime(client.EventTime, from), To: client.AtTime(client.EventTime, from+400)}
+	}
+	if !o.ReadUncommitted {
+		o.Range.To = o.Range.To.Stable() // or it would wait for the transaction of transact
 	}
 	all := r.scan(o)
 	for range 12 {

@@ -38,7 +38,8 @@ const (
 // Start is the first offset retained.
 func Start() Position { return Position{kind: earliest} }
 
-// End is the offset after the last one consumers can see.
+// End is the offset after the last replicated record. A consumer that starts there begins at
+// the oldest open transaction instead, so that it gets no transaction in part.
 func End() Position { return Position{kind: latest} }
 
 // Greatest is the offset of the first record with the greatest event time.
@@ -63,8 +64,8 @@ func AtTime(c Clock, millis int64) Position {
 	return Position{kind: byEventTime, n: millis}
 }
 
-// Stable returns p as a ReadCommitted consumer sees it: the partition ends where
-// its oldest open transaction begins.
+// Stable returns p in a partition that ends where its oldest open transaction begins.
+// A Range up to End().Stable() therefore waits for no transaction.
 func (p Position) Stable() Position {
 	p.stable = true
 	return p
@@ -76,9 +77,10 @@ func (p Position) like(q Position) Position {
 	return p
 }
 
-// isolate returns p with the consumer's isolation.
+// isolate returns where the consumer starts for p. A time may lie behind an open
+// transaction: starting before that would return older records.
 func (o *ConsumerOptions) isolate(p Position) Position {
-	return p.like(Position{stable: o.ReadCommitted})
+	return p.like(Position{stable: !o.ReadUncommitted && !p.timed()})
 }
 
 func (p Position) String() string {
@@ -135,6 +137,9 @@ func (p Position) query(id wire.TopicID, partition int32, epoch wire.Epoch) wire
 //     the assignment. If From is a time on the same clock, the two form a window.
 //     Event times need not ascend, so the consumer reads to the end and drops
 //     records outside the window. With append times it stops at the window's end.
+//
+// If a transaction is open within the range, the consumer waits until it ends, and
+// LastError returns an *OpenTxnError meanwhile.
 type Range struct {
 	From, To Position
 }
@@ -166,7 +171,7 @@ func (x *Consumer) bounds(ctx context.Context, name string, partition int32, r R
 	b = unbounded(0)
 	var end, to Found
 	if !r.endless() && r.To.kind != exactly {
-		if end, id, err = x.c.lookup(ctx, name, partition, End().like(r.From).like(r.To), 0); err != nil {
+		if end, id, err = x.c.lookup(ctx, name, partition, End().like(r.To), 0); err != nil {
 			return b, 0, err
 		}
 		b.stop = max(end.Offset, 0)

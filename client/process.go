@@ -43,7 +43,7 @@ type ProcessOptions struct {
 	TxnID string
 	Txn   TxnOptions
 
-	// Group says what to read. ManualCommit and ReadCommitted are implied.
+	// Group says what to read. ManualCommit is implied, and ReadUncommitted is an error.
 	// Group.Consumer.MaxRecords bounds the input of one transaction.
 	Group GroupOptions
 
@@ -60,7 +60,10 @@ type ProcessOptions struct {
 // stops with an error if ctx ends, transform fails, another instance takes over
 // TxnID, or a write fails in a way that repeating cannot fix.
 func (c *Client) Process(ctx context.Context, o ProcessOptions, transform func(ctx context.Context, tx *TxnProducer, in []Message) error) error {
-	o.Group.ManualCommit, o.Group.Consumer.ReadCommitted = true, true
+	if o.Group.Consumer.ReadUncommitted {
+		return errors.New("client: Process reads only committed records")
+	}
+	o.Group.ManualCommit = true
 	g, err := c.NewGroupConsumer(o.Group)
 	if err != nil {
 		return err

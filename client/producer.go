@@ -128,8 +128,8 @@ type Producer struct {
 	delayPeriod atomic.Int64 // the evictInterval in which that was last cleared
 }
 
-// NewProducer returns a producer with its own connections. Call Flush and then Close when
-// done.
+// NewProducer returns a producer with its own connections. Call Close when done, and check
+// its error.
 func (c *Client) NewProducer(o ProducerOptions) (*Producer, error) {
 	if err := o.fill(); err != nil {
 		return nil, err
@@ -158,20 +158,21 @@ func (p *Producer) Produce(ctx context.Context, r Record) (Ack, error) {
 
 // ProduceAsync buffers a record, waiting while the buffer is full. An error
 // means that it was not accepted. Otherwise done, if not nil, is called exactly
-// once with the result, in order for the records of one partition.
+// once with the result, in order for the records of one partition. If done is nil,
+// the next Flush or Close reports a failure.
 //
 // Callbacks run one at a time, never inside ProduceAsync, and must not block.
 // They may call TryProduce, but not Produce, Flush or Close of the same producer.
 func (p *Producer) ProduceAsync(ctx context.Context, r Record, done func(Ack, error)) error {
 	r.Headers = withTrace(r.Headers, p.c.tracing.headers(ctx))
-	return p.sender.Enqueue(ctx, r.internal(), callback(done), true)
+	return p.sender.Enqueue(ctx, r.internal(), callback(done).internal(), true)
 }
 
 // TryProduce is like ProduceAsync, but returns ErrBufferFull instead of waiting
 // for buffer space. The first record of a topic still waits for its metadata.
 func (p *Producer) TryProduce(ctx context.Context, r Record, done func(Ack, error)) error {
 	r.Headers = withTrace(r.Headers, p.c.tracing.headers(ctx))
-	return p.sender.Enqueue(ctx, r.internal(), callback(done), false)
+	return p.sender.Enqueue(ctx, r.internal(), callback(done).internal(), false)
 }
 
 // An Outcome receives the result of rs[from:to] of a ProduceAll call, which
@@ -185,19 +186,33 @@ type Outcome func(from, to int, ack Ack, err error)
 // error. Up to about 512 KiB are encoded before any is sent, so that they share
 // a request.
 func (p *Producer) ProduceAll(ctx context.Context, rs []Record, done Outcome) (accepted int, err error) {
-	return p.sender.EnqueueAll(ctx, internalRecords(p.c.tracing.records(ctx, rs)), runCallback(done), true)
+	return p.sender.EnqueueAll(ctx, internalRecords(p.c.tracing.records(ctx, rs)), runCallback(done).internal(), true)
 }
 
 // TryProduceAll is like ProduceAll, but returns ErrBufferFull instead of waiting
 // for buffer space.
 func (p *Producer) TryProduceAll(ctx context.Context, rs []Record, done Outcome) (accepted int, err error) {
-	return p.sender.EnqueueAll(ctx, internalRecords(p.c.tracing.records(ctx, rs)), runCallback(done), false)
+	return p.sender.EnqueueAll(ctx, internalRecords(p.c.tracing.records(ctx, rs)), runCallback(done).internal(), false)
 }
 
 // Flush waits until every buffered record has a result, or ctx ends. Linger is
-// suspended meanwhile.
+// suspended meanwhile. It also fails if records without a callback have failed since the last Flush.
 func (p *Producer) Flush(ctx context.Context) error {
-	return p.sender.Flush(ctx)
+	if err := p.sender.Flush(ctx); err != nil || p.transactional() {
+		return err
+	}
+	return p.takeFailures()
+}
+
+// transactional reports whether p belongs to a TxnProducer, which reports its failures itself.
+func (p *Producer) transactional() bool { return p.o.txnID != "" }
+
+func (p *Producer) takeFailures() error {
+	n, err := p.sender.TakeFailures()
+	if n == 0 {
+		return nil
+	}
+	return fmt.Errorf("%d accepted records were not acknowledged: %w", n, err)
 }
 
 // Buffered returns the bytes of records that have no result yet.
@@ -211,12 +226,32 @@ func (p *Producer) LastError() error {
 	return p.sender.LastError()
 }
 
-// Close stops the producer without flushing. Pending records fail with
-// ErrClosed, and also ErrIndefinite if they may have been sent. When it returns,
-// all callbacks have run and no goroutine remains. It always returns nil.
+// Close refuses further records, sends the buffered ones for up to Options.RequestTimeout,
+// and then is like Discard. To wait longer, call Flush first.
+//
+// It returns an error if a record failed meanwhile or was given up, or one without a callback
+// has failed since the last Flush. That wraps ErrIndefinite if any of them may be in the log.
 func (p *Producer) Close() error {
+	if p.transactional() { // only a commit makes its records count
+		p.Discard()
+		return nil
+	}
+	ctx, cancel := p.c.bounded(context.Background())
+	defer cancel()
+	unfinished := p.sender.Drain(ctx)
+	p.Discard()
+	err := p.takeFailures()
+	if err != nil && unfinished != nil {
+		return fmt.Errorf("%w; Close gave up: %w", err, unfinished)
+	}
+	return err
+}
+
+// Discard stops the producer at once. Pending records fail with ErrClosed, and also
+// ErrIndefinite if they may have been sent. When it returns, all callbacks have run and
+// no goroutine remains.
+func (p *Producer) Discard() {
 	p.cancel()
 	p.sender.Close()
 	p.c.disown(p)
-	return nil
 }

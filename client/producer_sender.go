@@ -41,18 +41,25 @@ func internalRecords(rs []Record) []sender.Record {
 
 type callback func(Ack, error)
 
-func (f callback) Done(ack sender.Ack, err error) {
-	if f != nil {
-		f(Ack(ack), err)
+func (f callback) Done(ack sender.Ack, err error) { f(Ack(ack), err) }
+
+// internal keeps a nil function nil, so that the sender sees that a failure reaches no callback.
+func (f callback) internal() sender.Callback {
+	if f == nil {
+		return nil
 	}
+	return f
 }
 
 type runCallback Outcome
 
-func (f runCallback) Done(from, to int, ack sender.Ack, err error) {
-	if f != nil {
-		f(from, to, Ack(ack), err)
+func (f runCallback) Done(from, to int, ack sender.Ack, err error) { f(from, to, Ack(ack), err) }
+
+func (f runCallback) internal() sender.RunCallback {
+	if f == nil {
+		return nil
 	}
+	return f
 }
 
 // senderCluster bounds each request by the client's RequestTimeout.

@@ -48,8 +48,10 @@ func (o *HandlerOptions) checkForQueue(rules brokerapi.QueueRules) error {
 		why = "set its share.record.lock.duration.ms instead of SessionTimeout"
 	case o.Consumer.ReadCommitted && !rules.ReadCommitted:
 		why = "set its share.isolation.level=read_committed to skip aborted transactions"
-	case o.Consumer != ConsumerOptions{ReadCommitted: o.Consumer.ReadCommitted}:
-		why = "of the Consumer options only ReadCommitted applies"
+	case o.Consumer.ReadUncommitted && rules.ReadCommitted:
+		why = "set its share.isolation.level=read_uncommitted to get open and aborted transactions"
+	case o.Consumer != ConsumerOptions{ReadCommitted: o.Consumer.ReadCommitted, ReadUncommitted: o.Consumer.ReadUncommitted}:
+		why = "of the Consumer options only ReadCommitted and ReadUncommitted apply"
 	case o.Strategy != 0 || o.Instance != "" || o.UnorderedGrowth || o.CommitInterval != 0:
 		why = "Strategy, Instance, UnorderedGrowth and CommitInterval do not apply"
 	case o.OnAssigned != nil || o.OnRevoked != nil || o.OnLost != nil || o.OnReset != nil:

@@ -14,7 +14,7 @@ import (
 const blockedChecks = 10
 
 // awaitEnd returns nil once the queue's workers have finished the records that its topics had at the
-// first check, including redriven ones. It does not wait for the keys behind dead letters.
+// first check, including redriven ones and those of open transactions. It does not wait for the keys behind dead letters.
 func (m *queueMember) awaitEnd(ctx context.Context, rules brokerapi.QueueRules) error {
 	ends := map[wire.PartitionID]wire.Offset{}
 	checks := 0
@@ -39,7 +39,7 @@ func (m *queueMember) awaitEnd(ctx context.Context, rules brokerapi.QueueRules) 
 }
 
 // unfinished reports whether any partition has work, and whether any waits only for dead letters.
-// It adds the missing partitions to ends.
+// It adds the missing partitions to ends, and sets m.awaited.
 func (m *queueMember) unfinished(
 	ctx context.Context, topics []string, rules brokerapi.QueueRules, ends map[wire.PartitionID]wire.Offset,
 ) (open, blocked bool, _ error) {
@@ -58,18 +58,21 @@ func (m *queueMember) unfinished(
 	for _, name := range topics {
 		subscribed[name], subscribed[wire.RetryTopic(m.o.Group, name)] = true, true
 	}
+	var awaited *OpenTxnError
 	for _, p := range d.Partitions {
 		if _, known := ends[p.ID]; !known && p.Code == wire.CodeOK {
 			ends[p.ID] = p.End
-			if rules.ReadCommitted && !wire.IsRetryTopic(p.Topic) {
-				ends[p.ID] = p.Stable
-			}
 		}
 		switch share := shares[TopicPartition{p.Topic, p.ID.Partition}]; {
 		case !subscribed[p.Topic]:
 		case p.Code != wire.CodeOK:
 			open = true
 		case p.Offset >= ends[p.ID]:
+		case rules.ReadCommitted && p.Stable < ends[p.ID]:
+			open = true
+			if max(p.Offset, p.Start) >= p.Stable {
+				awaited = &OpenTxnError{Topic: p.Topic, ID: p.ID, Offset: p.Stable}
+			}
 		case share.DeadLettering > 0: // these are not part of the lag
 			open = true
 		case p.Records == 0:
@@ -79,6 +82,7 @@ func (m *queueMember) unfinished(
 			open = true
 		}
 	}
+	m.awaited.Store(awaited)
 	return open, blocked, nil
 }
 

@@ -21,6 +21,8 @@ type queueMember struct {
 	latest atomic.Pointer[queueAssignment] // nil before the join
 	stale  chan struct{}                   // holds a token if a new view is wanted
 	views  chan worker.View
+
+	awaited atomic.Pointer[OpenTxnError] // what awaitEnd waits for, or nil
 }
 
 type queueAssignment struct {

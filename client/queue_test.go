@@ -17,7 +17,7 @@ import (
 
 func (r *groupRig) makeQueue(settings ...string) {
 	var change client.GroupChange
-	for _, s := range append(settings, "auto.offset.reset=earliest") {
+	for _, s := range append(settings, "dead.letters=true") { // any setting makes a queue
 		key, value, _ := strings.Cut(s, "=")
 		change.Set = append(change.Set, wire.Setting{Key: "share." + key, Value: value})
 	}

@@ -33,7 +33,7 @@ var (
 type TxnOptions struct {
 	// Timeout is how long after its first write the coordinator aborts a
 	// transaction. It is also how long a crashed producer can hold
-	// read_committed consumers back. 0 is 1 minute; the limit is the brokers' txn-max-timeout.
+	// consumers back. 0 is 1 minute; the limit is the brokers' txn-max-timeout.
 	Timeout time.Duration
 
 	// Producer configures batching. It must be idempotent, with AcksAll.
@@ -54,7 +54,7 @@ func (p txnPhase) String() string {
 }
 
 // A TxnProducer writes records and group offsets in transactions, one at a time:
-// read_committed consumers see all of a transaction or nothing of it. Its methods
+// consumers see all of a transaction or nothing of it. Its methods
 // may be called from any goroutine, but not from its callbacks.
 type TxnProducer struct {
 	c *Client
@@ -94,6 +94,10 @@ func (c *Client) NewTxnProducer(ctx context.Context, id string, o TxnOptions) (*
 	if err == nil {
 		err = t.newProducer()
 	}
+	if err == nil {
+		err = c.adopt(t)
+		context.AfterFunc(t.ctx, func() { c.disown(t) })
+	}
 	if err != nil {
 		t.stop(err)
 		return nil, fmt.Errorf("claim transactional id %q: %w", id, err)
@@ -105,7 +109,7 @@ func (c *Client) NewTxnProducer(ctx context.Context, id string, o TxnOptions) (*
 func (t *TxnProducer) newProducer() error {
 	p, err := t.c.NewProducer(t.o.Producer)
 	if err == nil {
-		unwatch := context.AfterFunc(t.ctx, func() { p.Close() })
+		unwatch := context.AfterFunc(t.ctx, p.Discard)
 		context.AfterFunc(p.ctx, func() { unwatch() })
 		t.p = p
 	}
@@ -295,7 +299,7 @@ func (t *TxnProducer) Abort(ctx context.Context) error {
 	}
 	t.phase = txnAborting
 	if t.p.Buffered() > 0 || t.p.sender.TxnError() != nil {
-		t.p.Close()
+		t.p.Discard()
 		if err := t.newProducer(); err != nil {
 			return t.advise(ErrTxnFatal, err)
 		}
@@ -379,10 +383,18 @@ func retryTxn(ctx context.Context, call func(context.Context) error) error {
 
 // Close ends the producer without contacting the cluster. An open transaction
 // stays open until its time-out or the next NewTxnProducer with its id; call
-// Abort first to avoid that. It always returns nil.
+// Abort first to avoid that. Close returns an error if it leaves a transaction that has
+// writes, and is neither committed nor aborted.
 func (t *TxnProducer) Close() error {
 	t.stop(ErrClosed)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.p.Close()
+	t.p.Discard()
+	switch {
+	case t.phase == txnCommitting:
+		return fmt.Errorf("transaction %q: closed during its Commit: %w", t.o.Producer.txnID, ErrIndefinite)
+	case t.phase == txnOpen && t.written.Load():
+		return fmt.Errorf("transaction %q: %w without a Commit, so its writes are discarded", t.o.Producer.txnID, ErrClosed)
+	}
+	return nil
 }

@@ -79,11 +79,15 @@ func (r txnRig) open(tx *client.TxnProducer, values ...string) {
 func (r txnRig) sees(readCommitted bool, want string) {
 	r.Helper()
 	time.Sleep(time.Second) // of the bubble's time, for markers
-	x, err := r.c.NewConsumer(client.ConsumerOptions{ReadCommitted: readCommitted})
+	x, err := r.c.NewConsumer(client.ConsumerOptions{ReadUncommitted: !readCommitted})
 	r.is(err)
 	defer x.Close()
+	end := client.End()
+	if readCommitted {
+		end = end.Stable() // or it would wait for open transactions
+	}
 	var got []string
-	for err = x.AssignTopic(r.ctx, "out", client.Range{To: client.End()}); err == nil; {
+	for err = x.AssignTopic(r.ctx, "out", client.Range{To: end}); err == nil; {
 		var ms []client.Message
 		ms, err = x.Poll(r.ctx)
 		for _, m := range ms {

@@ -66,7 +66,7 @@ func (s *sink) ServeCall(c *wire.Call) {
 			b.Stamp(at, 1, 1, false)
 			at = b.NextOffset()
 		}
-		c.Reply(&wire.FetchResponse{Partitions: []wire.FetchResult{{Topic: q.Topic, Partition: q.Partition, Committed: at, Next: at,
+		c.Reply(&wire.FetchResponse{Partitions: []wire.FetchResult{{Topic: q.Topic, Partition: q.Partition, Stable: at, Committed: at, Next: at,
 			Bytes: uint32(len(data)), Data: data}}})
 	case wire.APIMetadata:
 		c.Reply(&wire.MetadataResponse{Nodes: []wire.NodeAddr{{ID: 1, Addr: s.ln.Addr().String()}}, Controller: 1,

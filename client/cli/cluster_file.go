@@ -44,6 +44,7 @@ func clusterApply(ctx context.Context, args []string, in io.Reader, out, notes i
 
 Shows how the cluster differs from FILE, and changes it to match. Nothing changes
 unless the whole file is valid. What FILE does not list stays, except with --prune.
+Deletions, and settings that remove records at once, need --yes.
 FILE may be - for standard input.
 
   teralog cluster apply cluster.conf --dry-run
@@ -53,7 +54,8 @@ FILE may be - for standard input.
 	var file client.ClusterFile
 	f.onlyFlag(&file.Only)
 	f.BoolVar(&file.Prune, "prune", false, "delete the topics, settings, users, ACLs and quotas that FILE does not list")
-	dry, yes := f.Bool("dry-run", false, "only check the file and show the difference"), f.Bool("yes", false, "confirm the deletions of --prune")
+	dry := f.Bool("dry-run", false, "only check the file and show the difference")
+	yes := f.Bool("yes", false, "confirm the deletions of --prune, and settings that remove records at once")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
 		if file.Name, file.Text, err = readClusterFile(args[0], interruptible(ctx, in)); err != nil {
 			return usageError("%w", err)
@@ -65,6 +67,10 @@ FILE may be - for standard input.
 		if !f.json() {
 			writePlan(out, notes, plan)
 		}
+		removals := changeOfPlan(plan).removals(ctx, c)
+		for _, r := range removals {
+			fmt.Fprintln(notes, "warning:", printable(r.Text))
+		}
 		n := len(plan.Changes)
 		result := map[string]any{"changes": jsonArray(plan.Changes), "unlisted": plan.Unlisted, "result": tense(*dry, "dry_run", "applied")}
 		switch {
@@ -74,6 +80,8 @@ FILE may be - for standard input.
 			return f.report(result, "changes to make: %d", n)
 		case !*yes && slices.ContainsFunc(plan.Changes, func(c client.FileChange) bool { return c.Action == "delete" }):
 			return usageError("nothing was changed: deletions cannot be undone; confirm them with --yes")
+		case !*yes && len(removals) > 0:
+			return usageError("nothing was changed: the file would remove records at once, which cannot be undone; confirm with --yes")
 		}
 		if err := c.Operator().Apply(ctx, plan, func(done int) { fmt.Fprintf(notes, "%d of %d changes made\n", done, n) }); err != nil {
 			return err

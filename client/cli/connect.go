@@ -159,6 +159,7 @@ func (f *flags) connect(ctx context.Context, do func(*client.Client) error) erro
 	if err := reach(ctx, o); err != nil {
 		return f.advise(err)
 	}
+	defer announceTxnWaits(ctx, c, f.notes)()
 	err = supervise(f.notes, c.LastError, func() error { return do(c) })
 	if o.Credentials == nil && errors.Is(err, wire.CodeUnauthenticated) {
 		return fmt.Errorf("%w (set TERALOG_USER and TERALOG_PASSWORD_FILE, or TERALOG_TOKEN_FILE)", err)

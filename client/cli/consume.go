@@ -31,7 +31,8 @@ index.keys or index.headers, and otherwise by a scan. With --schema-registry,
 --key also finds an Avro string or number.
 
 With an end (--until-end, -n or a range), consume gives up when a partition has
-been unreadable for --request-timeout, and Ctrl-C exits with status 130.
+been unreadable for --request-timeout, and Ctrl-C exits with status 130. It waits
+for a transaction that is open before that end, and names it.
 
   teralog consume orders --from -10
   teralog consume orders --from @2001-01-10T10:00:00Z:+15m -o jsonl
@@ -46,7 +47,8 @@ type selection struct {
 	window        seek.Window
 	clock         client.Clock
 	untilEnd      bool
-	readCommitted bool
+	readCommitted bool // it was spelled out
+	uncommitted   bool
 	rack          string
 	finder        *seek.Finder
 }
@@ -62,7 +64,8 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 	f.Var(&s.partitions, "p", "only these partitions, separated by commas; may be repeated")
 	f.BoolVar(&s.untilEnd, "until-end", false, "stop at the current end instead of waiting for new records")
 	f.StringVar(&s.rack, "rack", "", "read from an in-sync replica in this `rack`, if there is one")
-	f.BoolVar(&s.readCommitted, "read-committed", false, "skip aborted transactions, and stop before the first open one")
+	f.BoolVar(&s.readCommitted, "read-committed", false, "skip aborted transactions, and wait for open ones; this is the default")
+	f.BoolVar(&s.uncommitted, "read-uncommitted", false, "also print the records of open and aborted transactions")
 	f.alias("from", "offset")
 	f.alias("p", "partition", "partitions")
 	f.alias("until-end", "e")
@@ -73,6 +76,9 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 		defer p.decoder.close()
 		if err := cmp.Or(err, group.check(), p.open(ctx)); err != nil {
 			return err
+		}
+		if s.readCommitted && s.uncommitted {
+			return usageError("--read-committed and --read-uncommitted exclude each other")
 		}
 		if s.window, err = seek.ParseWindow(*from, time.Now()); err != nil {
 			return usageError("--from: %w", err)
@@ -88,7 +94,7 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 		if err := p.findKeys(topics); err != nil {
 			return err
 		}
-		s.finder = seek.NewFinder(c, s.clock, s.readCommitted || f.isSet("exec")) // a handler reads only what is committed
+		s.finder = seek.NewFinder(c, s.clock, !s.uncommitted)
 		defer s.finder.Close()
 		if group.active() {
 			return group.consume(ctx, c, topics, &s, p)
@@ -104,7 +110,7 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 
 // print reads the selection once, with a filter for the brokers or nil.
 func (s *selection) print(ctx context.Context, c *client.Client, topics []string, filter *wire.Filter, p *printer) error {
-	x, err := c.NewConsumer(client.ConsumerOptions{ReadCommitted: s.readCommitted, Rack: s.rack, Filter: filter})
+	x, err := c.NewConsumer(client.ConsumerOptions{ReadUncommitted: s.uncommitted, Rack: s.rack, Filter: filter})
 	if err != nil {
 		return err
 	}
@@ -127,14 +133,6 @@ func (s *selection) print(ctx context.Context, c *client.Client, topics []string
 }
 
 func (s *selection) endless() bool { return s.window.To.Kind == seek.Never && !s.untilEnd }
-
-// end returns where the partitions end for this reader.
-func (s *selection) end() client.Position {
-	if s.readCommitted {
-		return client.End().Stable()
-	}
-	return client.End()
-}
 
 func (s *selection) assign(ctx context.Context, c *client.Client, x *client.Consumer, topic string, search *searchProgress) error {
 	which, err := choose(ctx, c, topic, s.partitions)
@@ -229,7 +227,7 @@ func (s *selection) rangeOf(ctx context.Context, c *client.Client, topic string,
 		r.To = client.End()
 	case to.Kind == seek.AtOffset: // the other kinds, the current end and a time, never wait
 		var end client.Found
-		end, err = c.Offset(ctx, topic, p, s.end())
+		end, err = c.Offset(ctx, topic, p, client.End())
 		r.To = client.At(min(end.Offset, wire.Offset(to.N)))
 	}
 	return r, err

@@ -85,7 +85,7 @@ func (e *execFlags) handle(parent context.Context, c *client.Client, group clien
 	}
 	ctx, stop := context.WithCancelCause(parent)
 	defer stop(nil)
-	var finished, dead atomic.Int64
+	var finished, dead, failures atomic.Int64
 	finish := func() {
 		if finished.Add(1) == p.limit {
 			stop(errLimitReached)
@@ -95,6 +95,7 @@ func (e *execFlags) handle(parent context.Context, c *client.Client, group clien
 	o.GroupOptions = group
 	o.Retry.Mode = map[string]client.RetryMode{"ordered": client.RetryOrdered, "delayed": client.RetryDelayed}[*e.mode]
 	o.OnFailure = func(f client.Failure) {
+		failures.Add(1)
 		next := fmt.Sprint("retry in ", f.RetryAfter)
 		if f.DeadLetter {
 			next = "it becomes a dead letter"
@@ -119,13 +120,27 @@ func (e *execFlags) handle(parent context.Context, c *client.Client, group clien
 		}
 		return err
 	})
-	if n := dead.Load(); n > 0 {
-		fmt.Fprintf(e.f.notes, "dead letters: %d; `teralog dlq peek` shows them\n", n)
+	failure := execFailure(finished.Load(), dead.Load(), failures.Load())
+	endless := group.Range.To == client.Position{} && p.limit == 0
+	if err == nil || err == errLimitReached || endless && isInterrupt(parent, err) {
+		return failure
 	}
-	if err == errLimitReached {
-		return nil
+	if failure != nil {
+		fmt.Fprintln(e.f.notes, failure)
 	}
 	return err
+}
+
+// execFailure returns the error of a run that has ended normally, or nil. finished includes the
+// dead letters, and failures counts attempts.
+func execFailure(finished, dead, failures int64) error {
+	switch {
+	case dead > 0:
+		return &exitError{Code: exitPartly, Err: fmt.Errorf("%d of %d records failed; dead letters: %[1]d; `teralog dlq peek` shows them", dead, finished)}
+	case failures > 0 && finished == 0:
+		return &exitError{Code: exitPartly, Err: fmt.Errorf("no record succeeded in %d attempts; the group will try them again", failures)}
+	}
+	return nil
 }
 
 // cannotStart keeps the shell's exit status from becoming ours, where it would mean something else.

@@ -20,7 +20,8 @@ const consumeGroupHelp = `
 With -g, consumers share the topic's partitions and resume where the group
 stopped; --from only says where a new group starts. What was printed or filtered
 out is committed. --exec runs a command for each record instead; records that
-still fail after --retries become dead letters (see teralog dlq).
+still fail after --retries become dead letters (see teralog dlq), and consume
+then ends with status 8.
 If the group is a queue, consumers share single records, and its settings say
 where it starts and how it retries (see teralog group settings).
 
@@ -99,13 +100,18 @@ func (g *groupFlags) consume(ctx context.Context, c *client.Client, topics []str
 	var err error
 	if !s.endless() || p.limit > 0 {
 		err = giveUpAfter(ctx, g.f.requestTimeout, c.LastError, run)
-	} else if err = run(ctx); ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.Cause(ctx))) {
+	} else if err = run(ctx); isInterrupt(ctx, err) {
 		return nil // an interrupt is the normal end
 	}
 	if _, stopped := errors.AsType[*client.FetchError](err); stopped && (errors.Is(err, wire.CodeOutOfRange) || errors.Is(err, wire.CodeTruncated)) {
 		return fmt.Errorf("%w; continue with --reset start or --reset end, or use `teralog group seek`", err)
 	}
 	return err
+}
+
+// isInterrupt reports whether err only says that ctx has ended.
+func isInterrupt(ctx context.Context, err error) bool {
+	return ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.Cause(ctx)))
 }
 
 // prepare keeps a group that is new to a topic from starting beyond its end, and so skipping all of it.
@@ -156,7 +162,7 @@ func (g *groupFlags) rangeOf(ctx context.Context, c *client.Client, s selection,
 
 func (g *groupFlags) groupOptions(c *client.Client, topics []string, s *selection) client.GroupOptions {
 	o := g.options
-	o.Topics, o.Consumer.ReadCommitted, o.Consumer.Rack = topics, s.readCommitted, s.rack
+	o.Topics, o.Consumer.ReadUncommitted, o.Consumer.Rack = topics, s.uncommitted, s.rack
 	o.Strategy = map[string]wire.Strategy{"range": wire.StrategyRange, "round-robin": wire.StrategyRoundRobin}[*g.strategy]
 	o.Consumer.Reset = map[string]client.Reset{"start": client.ResetStart, "end": client.ResetEnd}[*g.reset]
 	o.OnReset = func(cause *client.FetchError, to wire.Offset) {

@@ -33,7 +33,7 @@ func (g *groupFlags) consumeQueue(ctx context.Context, c *client.Client, topics 
 		return err
 	}
 	o := client.GroupOptions{Group: g.options.Group, Topics: topics, ProcessTimeout: g.options.ProcessTimeout}
-	o.Consumer.ReadCommitted = s.readCommitted
+	o.Consumer.ReadCommitted, o.Consumer.ReadUncommitted = s.readCommitted, s.uncommitted
 	if s.untilEnd {
 		o.Range.To = client.End()
 	}

@@ -12,20 +12,20 @@ func TestConsumeAQueue(t *testing.T) {
 	s := newShell(t)
 	s.run("topic create t", "")
 	s.run("produce t", "a\nb\nc\nd\n")
-	s.run("group alter q -c share.auto.offset.reset=earliest -c share.delivery.count.limit=1", "")
+	s.run("group alter q -c share.delivery.count.limit=1", "")
 	s.fails("consume t -g q --from end", "", exitUsage, "share.auto.offset.reset")
 	s.fails("consume t -g q --offset end", "", exitUsage, "share.auto.offset.reset")
 	s.fails("consume t -g q --exec true --retries 1s", "", exitUsage, "share.backoff.ms")
 	s.fails("consume t -g q --key k", "", exitUsage, "count as done")
-	s.fails("consume t -g q --read-committed", "", exitUsage, "share.isolation.level")
+	s.fails("consume t -g q --read-uncommitted", "", exitUsage, "share.isolation.level")
 
 	s.prints("consume t -g q -n 1 -o jsonl", "", s.run("consume t -n 1 -o jsonl", ""))
-	s.run("consume t -g q -n 1 --exec 'echo unpaid >&2; exit 3'", "")
+	s.fails("consume t -g q -n 1 --exec 'echo unpaid >&2; exit 3'", "", exitPartly, "dead letters: 1")
 	s.prints("consume t -g q --until-end -f %v", "", "cd")
 	s.prints("consume t -g q --until-end --exec cat", "", "")
 	s.outputHas("dlq peek q", "exit status 3: unpaid")
 
-	s.run("group alter latest -c share.order=key", "")
+	s.run("group alter latest -c share.auto.offset.reset=latest", "")
 	s.prints("consume t -g latest --until-end", "", "")
 }
 
@@ -37,7 +37,7 @@ func TestWhyNamesAWaitingKey(t *testing.T) {
 {"key":"o\u001b[2J\n7","value":"shipped"}
 `)
 	s.run("group alter q -c share.order=strict -c share.delivery.count.limit=1", "")
-	s.run("consume t -g q -n 1 --exec 'echo unpaid >&2; exit 3'", "")
+	s.fails("consume t -g q -n 1 --exec 'echo unpaid >&2; exit 3'", "", exitPartly, "dead letters: 1")
 	s.prints("consume t -g q --until-end", "", "") // ends once the letter is written
 	s.outputHas("group why q", `key "o\x1b[2J\n7" waits with 1 record behind the dead letter of offset 0 of t/0: "exit status 3: unpaid"`)
 

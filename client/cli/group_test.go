@@ -92,8 +92,10 @@ func TestExecAndDeadLetterCommands(t *testing.T) {
 	s.run("topic create t", "")
 	s.run("produce t", "ok $(exit 1); `x`\nbad\nworse\nok 2\n")
 	picky := "consume t -g g --exec 'grep ^ok || { echo no $TERALOG_RECORD_ATTEMPT >&2; exit 3; }' --retries 1ms,2ms "
-	s.prints(picky+"-n 2", "", "ok $(exit 1); `x`\n")
-	s.prints(picky+"--until-end --permanent-exit 3", "", "ok 2\n")
+	out := s.fails(picky+"-n 2", "", exitPartly, "1 of 2") + s.fails(picky+"--until-end --permanent-exit 3", "", exitPartly, "1 of 2")
+	if out != "ok $(exit 1); `x`\nok 2\n" {
+		t.Fatalf("the commands printed %q", out)
+	}
 	s.wantLag("g", 0)
 	s.outputHas("dlq ls -o json", `"group": "g"`, `"records": 2`)
 	s.outputHas("dlq peek g -o jsonl", `{"topic":"t","partition":0,"offset":1,`, `"value":"bad","headers":[],"attempts":3,"redrives":0,"reason":"exit status 3: no 3"}`, `"attempts":1`)

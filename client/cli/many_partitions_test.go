@@ -98,7 +98,7 @@ func TestNothingWaitsForPartitionsInTurn(t *testing.T) {
 		command("offsets plain --at 2001-01-01", "99")
 		command("consume plain --from 1 --until-end", "v99")
 		command("group seek g --topic plain --to end --yes", "99")
-		command("topic compact table", "99")
+		command("topic compact table --yes", "99")
 		command("topic trim plain --before 1 --yes", "deleted 100 records")
 		command("topic trim plain --before end --purge --wait --yes", "deleted 100 records")
 		time.Sleep(time.Second) // for the last writes

@@ -31,7 +31,9 @@ func Mirror(ctx context.Context, args []string, in io.Reader, out, notes io.Writ
 	}, args, in, out, notes)
 }
 
-func mirrorCreate(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+const quarantineAction = "move the records that the source lacks out of their topics and into quarantine"
+
+func mirrorCreate(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	f := newFlags(`Usage: teralog mirror create NAME --source ADDRS --topics PATTERN [flags]
 
 Run it against the standby. Its brokers copy the matching topics, present and
@@ -43,7 +45,7 @@ and dead letters of their groups. The copies are read-only until a promotion.
 `, out)
 	dryRun := f.Bool("dry-run", false, "only report what would be copied, and what Teralog treats differently")
 	readAll := f.Bool("read-all", false, "with --dry-run, read every record of a Kafka source")
-	options := newMirrorFlags(f)
+	options, a := newMirrorFlags(f), f.announcer(in, notes)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		if !f.isSet("source") || !f.isSet("topics") {
 			return usageError("--source and --topics are required")
@@ -58,6 +60,11 @@ and dead letters of their groups. The copies are read-only until a promotion.
 		if *readAll {
 			return usageError("--read-all needs --dry-run")
 		}
+		if spec.Failback {
+			if err := a.confirmRemoval(ctx, quarantineAction, spec.Name); err != nil {
+				return err
+			}
+		}
 		if err := c.CreateMirror(ctx, spec); err != nil {
 			if !spec.Access.TLS && wiretext.IsTLSOnly(err) {
 				return fmt.Errorf("%w (add --source-tls-ca)", err)
@@ -68,11 +75,15 @@ and dead letters of their groups. The copies are read-only until a promotion.
 	})
 }
 
-func mirrorAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+func mirrorAlter(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	f := newFlags("Usage: teralog mirror alter NAME [flags]\n\nChanges what the flags name. Any --source-* flag replaces all credentials and TLS\nsettings. Topics that are mirrored stay so until they are deleted.\n", out)
-	options := newMirrorFlags(f)
+	options, a := newMirrorFlags(f), f.announcer(in, notes)
 	return runOnNamed(ctx, f, args, (*client.Client).DescribeMirror, func(c *client.Client, m *wire.MirrorStatus) error {
+		wasFailback := m.Spec.Failback
 		setAccess, err := options.apply(&m.Spec)
+		if err == nil && m.Spec.Failback && !wasFailback {
+			err = a.confirmRemoval(ctx, quarantineAction, m.Spec.Name)
+		}
 		if err == nil {
 			err = c.UpdateMirror(ctx, m.Spec, setAccess)
 		}
@@ -177,11 +188,15 @@ func mirrorPause(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 	})
 }
 
-func mirrorResume(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+func mirrorResume(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	f := newFlags("Usage: teralog mirror resume NAME [flags]\n\nContinues a paused or failed mirror. For one that is draining, it cancels the\npromotion and makes the source writable again.\n", out)
 	rewind := f.Bool("rewind", false, "in topics that have diverged, quarantine the records that the source has lost")
+	a := f.announcer(in, notes)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		if *rewind {
+			if err := a.confirmRemoval(ctx, quarantineAction, args[0]); err != nil {
+				return err
+			}
 			return reportMirror(f, args[0], "resumed", c.Operator().Mirrors().Rewind(ctx, args[0]))
 		}
 		return reportMirror(f, args[0], "resumed", c.ResumeMirror(ctx, args[0]))

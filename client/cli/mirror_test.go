@@ -124,5 +124,5 @@ func TestDrillManual(t *testing.T) {
 		}
 		s.prints("consume orders --from start --until-end -o raw", "", "real\n")
 	}
-	s.run("mirror resume dr --rewind", "")
+	s.run("mirror resume dr --rewind --yes", "")
 }

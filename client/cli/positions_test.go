@@ -45,6 +45,7 @@ func TestImpossiblePositionsAreRefused(t *testing.T) {
 	s.run("topic trim t -p 0 --before 1 --yes", "")
 	s.outputHas("group seek g --yes --to 0", "outside")
 	s.wantLag("g", 4)
+	s.run("topic alter t -c time.max.ahead=none", "")
 	s.run("produce t -p 1 --input json", `{"time":"`+tomorrow+`"}`)
 	s.run("group seek g --yes --to "+tomorrow, "")
 	s.wantLag("g", 1)
@@ -73,8 +74,8 @@ func TestRelativePositionsCountRecords(t *testing.T) {
 	s.try("produce t --txn c --abort", strings.NewReader("x\n"))
 	s.run("produce t --txn d", "4\n")
 	s.await("consume t -e --read-committed -f %v", "1234")
-	f("t -e --from -2", "x4")
-	f("t -e --from -2 --read-committed", "34")
+	f("t -e --from -2 --read-uncommitted", "x4")
+	f("t -e --from -2", "34")
 	s.run("group seek g --topic t --to -2 --yes", "")
 	f("t -e -g g --read-committed", "34")
 
@@ -84,7 +85,7 @@ func TestRelativePositionsCountRecords(t *testing.T) {
 		updates.WriteString(strings.Repeat(fmt.Sprintf("k%d:%d\n", i, i), 100))
 	}
 	s.run("produce table -K: -q", updates.String())
-	s.run("topic compact table", "")
+	s.run("topic compact table --yes", "")
 	for n := range 8 {
 		f(fmt.Sprintf("table -e --from -%d", n), "0123456"[7-n:])
 		f(fmt.Sprintf("table -e --from +%d", n), "0123456"[n:])

@@ -127,7 +127,7 @@ func (r produceRun) plain(ctx, sending context.Context) error {
 		return errors.Join(usageError("%w", err), r.d.close())
 	}
 	taken, err := r.read(sending, r.sink(sending, p))
-	p.Close() // now every callback has run
+	p.Discard() // the sink has flushed, unless the user gave up; now every callback has run
 	undelivered := r.d.end()
 	if ctx.Err() != nil { // even if the input ended: in a pipeline the same Ctrl-C ends its writer
 		return &exitError{Code: exitInterrupted, Err: errors.Join(fmt.Errorf("interrupted after line %d; what follows was not sent", taken), undelivered)}

@@ -25,7 +25,7 @@ func TestPromptsShowTheEffect(t *testing.T) {
 	s := serveOnDisk(t)
 	s.run("topic create t -c trash.period=1h", "")
 	s.run("produce t", "a\nb\nc\nd\ne\n")
-	s.run("consume t -g g --from 0:2 --exec false", "")
+	s.fails("consume t -g g --from 0:2 --exec false", "", exitPartly, "dead letters")
 	s.asks("group seek g --to end", "t 0 2 5 skips 3", "skip 3")
 	s.asks("group delete g", "t 0 2 3")
 	s.asks("dlq discard g", "discard 2 dead letters")
@@ -71,7 +71,7 @@ func TestDiscardSparesLettersThatItDidNotShow(t *testing.T) {
 	s.run("topic create t", "")
 	fail := func(value string) {
 		s.run("produce t", value)
-		s.run("consume t -g g -e --exec false", "")
+		s.fails("consume t -g g -e --exec false", "", exitPartly, "dead letters")
 	}
 	fail("shown")
 	user, terminal := openTerminal(t)

@@ -40,7 +40,7 @@ func (s streamSink) add(ctx context.Context, line int64, r client.Record) error 
 	return s.p.ProduceAsync(ctx, r, func(a client.Ack, err error) { s.d.outcomes <- outcome{line: line, ack: a, err: err} })
 }
 
-func (s streamSink) flush(ctx context.Context) { s.p.Flush(ctx) } // Close fails whatever this gives up on
+func (s streamSink) flush(ctx context.Context) { s.p.Flush(ctx) } // Discard fails whatever this gives up on
 
 // A heldRecords keeps copies of records.
 type heldRecords struct {

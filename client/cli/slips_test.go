@@ -70,12 +70,14 @@ func TestBinaryKeys(t *testing.T) {
 	for _, bad := range []string{"f", "'1 2'", "zz", "-01"} {
 		s.fails("consume t -e --key-hex "+bad, "", exitUsage, "two hexadecimal digits")
 	}
-	s.prints("consume t -g g -n 1 --exec 'echo $TERALOG_RECORD_KEY_HEX; false'", "", key+"\n")
+	if out := s.fails("consume t -g g -n 1 --exec 'echo $TERALOG_RECORD_KEY_HEX; false'", "", exitPartly, "dead letters"); out != key+"\n" {
+		t.Fatalf("the command got the key %q", out)
+	}
 	s.outputHas("dlq peek g --filter key-hex="+key, "wanted")
 	s.run("produce t --delay 1h --key-hex "+key, "later\n")
 	s.outputHas("delay ls -o json", `"key_hex": "`+key)
 	s.outputHas("delay ls t -o json --key-hex "+key, `"key_hex": "`+key)
-	s.outputHas("delay cancel -t t -o json --key-hex "+key, `"records": 1`, key)
+	s.outputHas("delay cancel --yes -t t -o json --key-hex "+key, `"records": 1`, key)
 }
 
 func TestHugeFilesAreRefused(t *testing.T) {
@@ -124,5 +126,5 @@ func TestCommandThatCannotStartStopsTheHandler(t *testing.T) {
 	}
 	s.prints("consume t -e -g g --exec 'f () { cat; }; f'", "", "ab")
 	s.prints("consume t -e -g q --exec 'if true; then cat; fi'", "", "ab")
-	s.warns("consume t -e -g h --exec 'exit 127' --permanent-exit 127", "dead letters: 2")
+	s.fails("consume t -e -g h --exec 'exit 127' --permanent-exit 127", "", exitPartly, "dead letters: 2")
 }

@@ -11,7 +11,7 @@ func TestJSONIsUnquotedOnlyAtATerminal(t *testing.T) {
 	s := newShell(t)
 	s.run("topic create t", "")
 	s.run("produce t -k k", `{"a":1}`)
-	s.run("consume t -g g -n 1 --exec false", "")
+	s.fails("consume t -g g -n 1 --exec false", "", exitPartly, "dead letters")
 	user, terminal := openTerminal(t)
 	screen := bufio.NewReader(user)
 	for _, line := range []string{"consume t -e", "consume t -e --key k", "dlq peek g"} {
@@ -29,7 +29,7 @@ func TestJSONIsUnquotedOnlyAtATerminal(t *testing.T) {
 func TestGrowthOfACompactedTopicAsksFirst(t *testing.T) {
 	s := newShell(t)
 	s.run("topic create plain", "")
-	s.run("topic create t -c cleanup.policy=compact", "")
+	s.run("topic create t -c cleanup.policy=compact -c compaction.repartition=allow", "")
 	s.run("produce plain -k k", "v")
 	s.run("produce t -k k", "v")
 	f := func(args, answer string, asks bool, want int) {

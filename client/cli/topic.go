@@ -49,7 +49,7 @@ type topicSummary struct {
 func topicCreate(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	f := newFlags(`Usage: teralog topic create NAME [flags]
 
-  teralog topic create orders -p 12 -c flush=sync -c retention.age=7d
+  teralog topic create orders -p 12 -c retention.age=30d
 `, out)
 	partitions := f.Int("p", 1, "number of partitions")
 	shape := f.topicFlags("replicas of each partition (default 3, 4 on two sites, or the number of brokers if fewer)", "a setting")

@@ -18,6 +18,7 @@ func topicAlter(ctx context.Context, args []string, in io.Reader, out, notes io.
 	f := newFlags(`Usage: teralog topic alter NAME [flags]
 
 Changes a topic while it serves. `+"`teralog topic create --help`"+` lists the settings.
+In a script, a change that removes records at once needs --yes.
 
   teralog topic alter orders -c retention=30d -c protected=true
   teralog topic alter orders --unset retention

@@ -14,9 +14,10 @@ func topicDefaults(ctx context.Context, args []string, in io.Reader, out, notes 
 	f := newFlags(`Usage: teralog topic defaults [flags]
 
 Shows or changes the cluster's defaults for topic settings. A change applies at
-once to every topic without a value of its own, so it can delete records.
+once to every topic without a value of its own. In a script, one that removes
+records at once needs --yes.
 
-  teralog topic defaults -c retention=30d -c flush=sync
+  teralog topic defaults -c retention=30d -c protected=true
   teralog topic defaults --unset retention
 `, out)
 	var set, unset list
@@ -36,11 +37,15 @@ once to every topic without a value of its own, so it can delete records.
 		alter := func(validateOnly bool) error {
 			return c.Operator().AlterTopicDefaults(ctx, client.TopicChange{Set: settings, Unset: unset, ValidateOnly: validateOnly})
 		}
-		if (topicchange.Change{Set: settings, Unset: unset}).MayDelete() {
+		change := topicchange.Change{Set: settings, Unset: unset}
+		var all []topicchange.Consequence
+		if change.MayDelete() {
 			const text = "Every topic without a value of its own follows. If it then keeps less, its records are deleted for good."
-			if err := a.announce(ctx, []topicchange.Consequence{{Text: text, Grave: true}}, *dry, func() error { return alter(true) }); err != nil {
-				return err
-			}
+			all = append(all, topicchange.Consequence{Text: text, Grave: true})
+		}
+		all = append(all, settingsChange{defaults: change}.removals(ctx, c)...)
+		if err := a.announce(ctx, all, *dry, func() error { return alter(true) }); err != nil {
+			return err
 		}
 		if err := alter(*dry); err != nil {
 			return err

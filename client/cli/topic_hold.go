@@ -34,6 +34,7 @@ func topicHold(ctx context.Context, args []string, in io.Reader, out, notes io.W
 
 Keeps every record of a topic, or of @audit, from retention, trims, compaction and deletion.
 An open hold lasts until its release. Nobody can end a dated one early; it can only be extended.
+In a script, a release that removes records at once needs --yes.
 Without NAME, lists the holds.
 
   teralog topic hold orders
@@ -42,7 +43,7 @@ Without NAME, lists the holds.
 `, out)
 	until := f.String("until", "", "make it a dated hold that ends at a time such as 2034-01-01, or after a duration such as +90d or +7y")
 	release := f.Bool("release", false, "end the open hold")
-	yes := f.Bool("yes", false, "do not ask for confirmation of a dated hold on a terminal")
+	a := f.announcer(in, notes)
 	return f.run(ctx, args, 0, 1, func(c *client.Client, args []string) (err error) {
 		switch dated := f.isSet("until"); {
 		case dated && *release:
@@ -52,6 +53,10 @@ Without NAME, lists the holds.
 		case len(args) == 0:
 			return listHolds(ctx, c, f)
 		case *release:
+			removals := changeOfTopic(args[0], []wire.Setting{{Key: "hold", Value: "off"}}, nil).removals(ctx, c)
+			if err := a.announce(ctx, removals, false, nil); err != nil {
+				return err
+			}
 			return releaseHold(ctx, c, f, args[0])
 		}
 		name, end := args[0], time.Time{}
@@ -60,10 +65,10 @@ Without NAME, lists the holds.
 				return err
 			}
 			action := fmt.Sprintf("keep every record of %s until %s, which nobody can undo", printable(name), formatTime(end.UnixMilli()))
-			if !*yes && !isTerminal(in) {
+			if !a.yes && !isTerminal(in) {
 				fmt.Fprintf(notes, "warning: This will %s.\n", action)
 			}
-			if err := confirm(ctx, in, notes, *yes || !isTerminal(in), action, name); err != nil {
+			if err := confirm(ctx, in, notes, a.yes || !isTerminal(in), action, name); err != nil {
 				return err
 			}
 		}

@@ -11,7 +11,7 @@ func TestTopicHold(t *testing.T) {
 	for _, command := range []string{"delete t --yes", "delete t* --dry-run", "trim t --before 1 --yes", "trim t --before 1 --dry-run", "compact t"} {
 		s.fails("topic "+command, "", exitUsage, "on hold")
 	}
-	s.shows("topic hold t --release", "topic t is not on hold")
+	s.shows("topic hold t --release --yes", "topic t is not on hold")
 
 	s.fails("topic hold t --until 90d", "", exitUsage, "write +90d")
 	s.fails("topic hold t --until 1999-01-01", "", exitUsage, "has passed")

@@ -18,7 +18,7 @@ const (
 // and when it has recovered.
 func supervise(notes io.Writer, lastError func() error, do func() error) error {
 	next := firstWarning
-	defer watchTrouble(lastError, func(cause error, lasted time.Duration) {
+	defer watchTrouble(withoutTxnWaits(lastError), func(cause error, lasted time.Duration) {
 		switch {
 		case cause == nil && next > firstWarning:
 			next = firstWarning
@@ -36,7 +36,7 @@ func supervise(notes io.Writer, lastError func() error, do func() error) error {
 func giveUpAfter(ctx context.Context, timeout time.Duration, lastError func() error, do func(context.Context) error) error {
 	inner, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer watchTrouble(lastError, func(cause error, lasted time.Duration) {
+	defer watchTrouble(withoutTxnWaits(lastError), func(cause error, lasted time.Duration) {
 		if cause != nil && lasted >= timeout {
 			cancel(&exitError{Code: exitUnreachable, Err: fmt.Errorf("gave up after %v (--request-timeout): %w", timeout, cause)})
 		}

@@ -48,7 +48,7 @@ func TestProduceTxn(t *testing.T) {
 
 	finish = openTxn(t.Context(), "stuck", "hanging")
 	s.run("produce t", "plain\n")
-	s.prints(readCommitted, "", "kept\n")
+	s.prints("consume t -n 1 -o raw", "", "kept\n")
 	s.prints("txn ls --hanging --older-than 1h -o json", "", "[]\n")
 	if out := s.run("txn ls --older-than 0s", "") + s.run("txn describe stuck -o json", ""); !strings.Contains(out, "stuck  open") || !strings.Contains(out, `"topic": "t"`) {
 		t.Fatal(out)
@@ -58,7 +58,7 @@ func TestProduceTxn(t *testing.T) {
 		t.Fatal("an aborted transaction committed")
 	}
 	s.prints(readCommitted, "", "kept\nplain\n")
-	s.prints("consume t --until-end -o raw", "", "kept\naborted\nbefore\ninterrupted\nhanging\nplain\n")
+	s.prints("consume t --until-end --read-uncommitted -o raw", "", "kept\naborted\nbefore\ninterrupted\nhanging\nplain\n")
 
 	s.fails("txn abort stuck", "", exitConflict, "no open transaction")
 	s.fails("txn describe none", "", exitNotFound, "UNKNOWN_TXN")
@@ -85,8 +85,8 @@ func TestProduceDelay(t *testing.T) {
 	if out := s.run("delay ls t", ""); !strings.Contains(out, id) || !strings.Contains(out, "order-7") {
 		t.Fatal(out)
 	}
-	s.prints("delay cancel "+id, "", "cancelled "+id+"\n")
-	s.fails("delay cancel "+id, "", exitNotFound, "UNKNOWN_DELAY")
+	s.prints("delay cancel --yes "+id, "", "cancelled "+id+"\n")
+	s.fails("delay cancel --yes "+id, "", exitNotFound, "UNKNOWN_DELAY")
 	s.prints("delay ls --summary -o json", "", "[]\n")
 
 	s.run("produce t --delay 0s --txn a --abort", "aborted\n")

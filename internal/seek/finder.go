@@ -165,7 +165,7 @@ func (f *Finder) count(ctx context.Context, t Target, from, to, limit wire.Offse
 	}
 	defer func() { f.counters <- x }()
 	if x == nil {
-		x, err = f.c.NewConsumer(client.ConsumerOptions{ReadCommitted: f.readCommitted, BufferBytes: counterBytes})
+		x, err = f.c.NewConsumer(client.ConsumerOptions{ReadUncommitted: !f.readCommitted, BufferBytes: counterBytes})
 	}
 	if err == nil {
 		err = x.Assign(ctx, t.Topic, t.Partition, client.Range{From: client.At(from), To: client.At(to)})

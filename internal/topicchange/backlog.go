@@ -63,7 +63,7 @@ func (c Change) backlogs(ctx context.Context, groups Groups) (all []Consequence)
 		} else if limit > 0 {
 			text += fmt.Sprintf(" All writes stop when they reach backlog.bytes=%s.", bytes)
 		}
-		all = append(all, Consequence{text, c.exists()}) // a new topic precedes its readers
+		all = append(all, Consequence{Text: text, Grave: c.exists()}) // a new topic precedes its readers
 	}
 	return all
 }

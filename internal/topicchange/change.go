@@ -15,8 +15,9 @@ const none = "none"
 
 // A Consequence is something that a user should know before a change.
 type Consequence struct {
-	Text  string // whole sentences
-	Grave bool   // it deletes records, keeps them irrevocably or stops writes, so a person should confirm it
+	Text    string // whole sentences
+	Grave   bool   // it deletes records, keeps them irrevocably or stops writes, so a person should confirm it
+	Removes bool   // it removes records at once, so a script must confirm it too
 }
 
 // A Change is a valid change of one topic.
@@ -44,7 +45,7 @@ func (c Change) Matters() bool {
 // Consequences omits what depends on a group that it cannot look up.
 func (c Change) Consequences(ctx context.Context, groups Groups) (all []Consequence) {
 	add := func(grave bool, format string, args ...any) {
-		all = append(all, Consequence{fmt.Sprintf(format, args...), grave})
+		all = append(all, Consequence{Text: fmt.Sprintf(format, args...), Grave: grave})
 	}
 	name := c.Before.Name
 	if from, to := c.values(keyHoldUntil); to != from && to != none {
@@ -71,7 +72,7 @@ func (c Change) Growth() []Consequence {
 	if queues := valueOf(c.Before.Settings, "backlog.queues", none); queues != none && queues != "" {
 		const format = "The strict queues of %s (%s) keep a key in order only if no Kafka producer still uses the old number of partitions. " +
 			"Stop those producers first, and start them again afterwards."
-		all = append(all, Consequence{fmt.Sprintf(format, c.Before.Name, queues), true})
+		all = append(all, Consequence{Text: fmt.Sprintf(format, c.Before.Name, queues), Grave: true})
 	}
 	if !c.mayHaveRecords() {
 		return all
@@ -80,9 +81,9 @@ func (c Change) Growth() []Consequence {
 		"A later value or tombstone cannot remove it, so readers may see outdated values and deleted keys."
 	switch _, policy := c.values("cleanup.policy"); {
 	case strings.Contains(policy, "compact"):
-		all = append(all, Consequence{fmt.Sprintf("Because %s is compacted, %s", c.Before.Name, stranded), true})
+		all = append(all, Consequence{Text: fmt.Sprintf("Because %s is compacted, %s", c.Before.Name, stranded), Grave: true})
 	case len(c.Before.Settings) == 0: // the topic could not be described
-		all = append(all, Consequence{fmt.Sprintf("If %s is compacted, %s", c.Before.Name, stranded), true})
+		all = append(all, Consequence{Text: fmt.Sprintf("If %s is compacted, %s", c.Before.Name, stranded), Grave: true})
 	}
 	return all
 }

@@ -148,7 +148,7 @@ func TestCompactedTopic(t *testing.T) {
 	for i := range 8 {
 		c.teralog(fmt.Sprintf("k:%d\n", i), "produce t -K :")
 	}
-	c.teralog("", "topic compact t")
+	c.teralog("", "topic compact t --yes")
 	c.equal("franz-go", c.poll(c.franz(kgo.ConsumeTopics("t"), kgo.FetchMaxPartitionBytes(1)), 1), "7\n")
 	c.equal("sarama", c.readWithSarama("t", "g", 1), "7\n")
 	c.equal("kafka-go", c.readWithKafkaGo("t", 1), "7\n")

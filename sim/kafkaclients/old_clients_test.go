@@ -166,7 +166,7 @@ func (c *cluster) prepareOldTopics(java []string) (topics []string) {
 	c.teralog("", "backup restore --yes --from "+backups+" --topics "+strings.Join(inEachCodec("restored"), ","))
 	c.teralog("", "mirror create dr --topics mirrored-* --source "+source.native)
 	for _, codec := range codecs {
-		c.teralog("", "topic compact compacted-"+codec)
+		c.teralog("", "topic compact --yes compacted-"+codec)
 		c.teralog("", fmt.Sprint("topic trim --purge --yes purged-", codec, " --before ", purgedBefore))
 	}
 	for _, topic := range inEachCodec("tiered") {

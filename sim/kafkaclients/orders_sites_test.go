@@ -59,7 +59,7 @@ func TestOrderServiceChangesSites(t *testing.T) {
 	drill.awaitState(drill.create("created 1s"), "expired")
 	drill.create("created 3s")
 	drill.stopService()
-	mirror(west, east, "dr", "--failback")
+	mirror(west, east, "dr", "--failback --yes")
 	west.teralog("", "mirror verify dr")
 
 	promote := func(standby *trial, name string) {
@@ -74,10 +74,10 @@ func TestOrderServiceChangesSites(t *testing.T) {
 		load.await(20)
 	}
 	failBack := func() {
-		mirror(east, west, "back", "--failback")
+		mirror(east, west, "back", "--failback --yes")
 		promote(east, "back")
 		west.teralog("", "mirror delete dr --yes")
-		mirror(west, east, "dr", "--failback")
+		mirror(west, east, "dr", "--failback --yes")
 		east.teralog("", "mirror delete back --yes")
 	}
 	t.Log("a planned promotion and a failback")

@@ -48,7 +48,8 @@ func TestKcatAndAGrowingStrictQueue(t *testing.T) {
 	seen := filepath.Join(c.TempDir(), "seen")
 	worker := c.file("#!/bin/sh", "cat >>"+seen, "exit 3")
 	c.must(os.Chmod(worker, 0o700))
-	c.teralog("", "consume orders -g shipping --until-end --permanent-exit 3 --exec "+worker)
+	_, _, err := c.try("", binary, strings.Fields("consume orders -g shipping --until-end --permanent-exit 3 --exec "+worker)...)
+	c.equal("the end of a run with dead letters", fmt.Sprint(err), "exit status 8")
 	text := string(c.readFile(seen))
 	c.equal("rejected payments, and shipments", fmt.Sprint(strings.Count(text, "paid"), strings.Count(text, "shipped")), "20 0")
 }

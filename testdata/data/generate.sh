@@ -9,6 +9,8 @@ out=$(realpath "$(dirname "$0")")/level$level-nodes$nodes.tar.gz
 repo=$(realpath "$(dirname "$0")/../..")
 work=$(mktemp -d)
 pids=()
+confirm=()
+if ((level >= 7)); then confirm=(--yes); fi
 trap 'kill -9 "${pids[@]}" 2>/dev/null || true; rm -rf "$work"' EXIT
 cd "$work"
 
@@ -88,7 +90,7 @@ if ((level >= 3)); then
 	"$bin" topic trim purged --before 5 --purge --wait --yes
 	"$bin" topic create jobs
 	echo bad | "$bin" produce jobs -q
-	"$bin" consume jobs --group team/jobs --until-end --exec false
+	"$bin" consume jobs --group team/jobs --until-end --exec false || (($? == 8)) # a dead letter
 	"$bin" acl allow --principal alice --group team/jobs --op read
 	"$bin" acl allow --principal alice --topic jobs --op read
 	"$bin" acl allow --principal alice --topic jobs --op alter-only
@@ -137,7 +139,7 @@ mirror_compacted() {
 	sleep 1
 	echo gone: | at_source produce keyed -K : -Z -q
 	echo new | at_source produce keyed -k kept -q
-	for _ in 1 2; do at_source topic compact keyed && sleep 2; done
+	for _ in 1 2; do at_source topic compact keyed "${confirm[@]}" && sleep 2; done
 	"$bin" mirror resume keyed
 	sleep 5
 }

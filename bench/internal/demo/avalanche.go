@@ -56,7 +56,7 @@ func (d *demo) avalanche(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer orders.p.Close()
+	defer orders.p.Discard()
 	requests := make([]client.Record, floodCount)
 	for n := range requests {
 		requests[n] = client.Record{Topic: floodTopic, Key: []byte(orderID(n)), Value: make([]byte, floodRecord)}

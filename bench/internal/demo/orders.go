@@ -208,7 +208,8 @@ func (d *demo) repair(ctx context.Context, crashAfter int) error {
 				return err
 			}
 			if crashAfter--; crashAfter == 0 {
-				return cmp.Or(tx.Flush(ctx), tx.Close(), errCrash)
+				defer tx.Close() // which leaves the transaction open
+				return cmp.Or(tx.Flush(ctx), errCrash)
 			}
 		}
 		return nil

@@ -101,7 +101,7 @@ func (d *demo) importCatalogues(ctx context.Context, users map[string]*client.Cl
 		if err != nil {
 			return err
 		}
-		defer p.Close()
+		defer p.Discard()
 		producers = append(producers, p)
 	}
 	s, started := step{Name: "hot tenant: its two users share 256 KiB/s"}, time.Now()

@@ -107,7 +107,7 @@ func WriteThrough(ctx context.Context, c *client.Client, l *loadgen.Load, fault 
 	if err != nil {
 		return nil, 0, err
 	}
-	defer p.Close()
+	defer p.Discard()
 	written = make([]int, l.Partitions)
 	stalls, errs := make([]time.Duration, l.Partitions), make([]error, l.Partitions)
 	write := func(i int) {

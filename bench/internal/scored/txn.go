@@ -148,7 +148,7 @@ func (b *txnBench) produceTransactional(ctx context.Context) (err error) {
 
 // consume reads what one run has written.
 func (b *txnBench) consume(ctx context.Context, readCommitted bool) error {
-	left, o := b.chunks*len(b.chunk), client.ConsumerOptions{ReadCommitted: readCommitted}
+	left, o := b.chunks*len(b.chunk), client.ConsumerOptions{ReadUncommitted: !readCommitted}
 	return loadgen.ReadTopic(ctx, b.c, o, b.topic, client.Range{}, func(records []client.Message) error {
 		if left -= len(records); left <= 0 {
 			return client.ErrEnd

@@ -119,7 +119,7 @@ func (s *Sender) admit(ctx context.Context, r *Record, n int64, mode acceptMode)
 		return nil, wire.Errorf(wire.CodeTooLarge, "a record of %d bytes exceeds the producer's BufferBytes of %d", n, s.config.BufferBytes)
 	}
 	for resolved := false; ; {
-		if s.closed {
+		if s.draining {
 			return nil, ErrClosed
 		}
 		if err := ctx.Err(); err != nil {

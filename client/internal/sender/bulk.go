@@ -62,7 +62,7 @@ func (s *Sender) acceptSome(ctx context.Context, rs []Record, from int, done Run
 
 // accepts reports whether t is still valid. While mu was unlocked, it may have been
 // deleted or the sender closed.
-func (s *Sender) accepts(t *topic) bool { return s.recent == t && !s.closed }
+func (s *Sender) accepts(t *topic) bool { return s.recent == t && !s.draining }
 
 // A bulk is the progress of one acceptSome call. It belongs to the holder of acceptMu.
 type bulk struct {

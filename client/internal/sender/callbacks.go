@@ -74,6 +74,21 @@ func (r *callbacks) report(ack Ack, err error) {
 	singles(r.records)
 }
 
+// missing returns the number of records whose callback is nil.
+func (r *callbacks) missing() (n int32) {
+	for _, done := range r.singles {
+		if done == nil {
+			n++
+		}
+	}
+	for _, u := range r.runs {
+		if u.done == nil {
+			n += u.n
+		}
+	}
+	return n
+}
+
 // slice returns a copy for the records in [from, to).
 func (r *callbacks) slice(from, to int32) callbacks {
 	part := callbacks{records: to - from}

@@ -34,6 +34,9 @@ func (s *Sender) deliver() {
 		for _, b := range list {
 			ack, err := b.outcome(s.config.NewError)
 			s.observe(b, b.created, Result{Final: true, Err: err}) // first, so that it excludes the callbacks' time
+			if err != nil {
+				s.noteFailure(b, err)
+			}
 			b.callbacks.report(ack, err)
 			s.FailTxn(err)
 		}
@@ -50,6 +53,17 @@ func (s *Sender) deliver() {
 	if s.buffer.used == 0 {
 		s.buffer.emptied.broadcast()
 	}
+}
+
+// noteFailure keeps for TakeFailures what the application might not hear of. It locks mu.
+func (s *Sender) noteFailure(b *batch, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	records := b.callbacks.records
+	if !s.draining {
+		records = b.callbacks.missing()
+	}
+	s.failures.add(records, err, b.inDoubt)
 }
 
 // deliverSoon is deliver on a new goroutine. The current one may be inside Enqueue, with

@@ -69,6 +69,7 @@ type Sender struct {
 
 	mu         sync.Mutex // guards the rest, and all topics, queues, batches and links
 	closed     bool
+	draining   bool // no more records are accepted; closed implies it
 	inBurst    bool // the current call adds at least burstBytes
 	flushing   int  // waiting Flush calls, which suspend lingering
 	topics     map[string]*topic
@@ -83,6 +84,7 @@ type Sender struct {
 
 	finished   []*batch // have a result, and await their callbacks in this order
 	delivering bool     // a goroutine is running callbacks
+	failures   failures // see TakeFailures
 }
 
 // New starts a sender, which owns conns. The caller must Close it, also after ctx has ended.
@@ -183,11 +185,50 @@ func (s *Sender) cause(q *queue) error {
 	}
 }
 
+// Drain refuses further records with ErrClosed, and then is like Flush.
+func (s *Sender) Drain(ctx context.Context) error {
+	s.mu.Lock()
+	s.draining = true
+	s.buffer.freed.broadcast() // for the callers that wait for space
+	s.mu.Unlock()
+	return s.Flush(ctx)
+}
+
+// failures sums up records that were not acknowledged.
+type failures struct {
+	records    int
+	first      error
+	indefinite error // the first of a record that may be in the log
+}
+
+func (f *failures) add(records int32, err error, indefinite bool) {
+	if records == 0 {
+		return
+	}
+	f.records += int(records)
+	if f.first == nil {
+		f.first = err
+	}
+	if f.indefinite == nil && indefinite {
+		f.indefinite = err
+	}
+}
+
+// TakeFailures returns and forgets the records that have failed without a callback, or since Drain
+// or Close began. err is that of one of them, which may be in the log if any of them may.
+func (s *Sender) TakeFailures() (records int, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := s.failures
+	s.failures = failures{}
+	return f.records, cmp.Or(f.indefinite, f.first)
+}
+
 // Close fails the pending records with ErrClosed. When it returns, all callbacks have run
 // and no goroutine remains.
 func (s *Sender) Close() {
 	s.mu.Lock()
-	s.closed = true
+	s.closed, s.draining = true, true
 	s.mu.Unlock()
 	s.cancel()
 	s.conns.Close() // fails the requests in flight

@@ -70,7 +70,7 @@ func (b *bank) feed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer p.Discard()
 	for n := int32(0); err == nil; n++ {
 		_, err = p.Produce(ctx, client.Record{Topic: bankInput, Partition: n % bankPartitions, Pinned: true})
 		time.Sleep(40 * time.Millisecond)

@@ -40,7 +40,7 @@ func (w *compaction) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer p.Discard()
 	for ; ; time.Sleep(20 * time.Millisecond) {
 		w.unsure = fmt.Sprint(w.progress()/4 + w.rand.Int64N(100))
 		r := client.Record{Topic: compactedTopic, Key: []byte(w.unsure)}

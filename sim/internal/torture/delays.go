@@ -54,7 +54,7 @@ func (w *delays) feed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer p.Discard()
 	for err == nil {
 		time.Sleep(100 * time.Millisecond)
 		err = w.schedule(ctx, p)

@@ -194,7 +194,7 @@ func (t *torture) ballast(ctx context.Context) (wire.TopicID, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer w.p.Close()
+	defer w.p.Discard()
 	for range 2000 {
 		if err := w.send(ctx, topic); err != nil {
 			return 0, err

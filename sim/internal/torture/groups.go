@@ -81,7 +81,7 @@ func (t *counterTopic) churn(ctx context.Context, seen []map[int]bool, member fu
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer p.Discard()
 	var members sync.WaitGroup
 	defer members.Wait()
 	ctx, stop := context.WithCancel(ctx)

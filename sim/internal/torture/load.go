@@ -100,7 +100,7 @@ func (l *load) finish(ctx context.Context) error {
 		if err := p.Flush(ctx); err != nil {
 			return fmt.Errorf("%d bytes of records have no outcome: %w", p.Buffered(), err)
 		}
-		p.Close()
+		p.Discard()
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (l *load) finish(ctx context.Context) error {
 func (l *load) abort() {
 	l.cancel()
 	for _, p := range l.producers {
-		p.Close()
+		p.Discard()
 	}
 	l.c.Close()
 	l.clients.Wait()

@@ -45,7 +45,7 @@ func (l *load) topicLifecycle(ctx context.Context, t *loadTopic, records int) er
 	if err != nil {
 		return err
 	}
-	defer w.p.Close()
+	defer w.p.Discard()
 	for range records {
 		if err := w.send(ctx, *t); err != nil {
 			return err
@@ -112,7 +112,7 @@ func (l *load) drain(ctx context.Context, t loadTopic, p int32) ([]drained, erro
 }
 
 func (l *load) read(ctx context.Context, t loadTopic, p int32) ([]drained, *bench.Drained, error) {
-	x, err := l.c.NewConsumer(client.ConsumerOptions{})
+	x, err := l.c.NewConsumer(client.ConsumerOptions{ReadUncommitted: true})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -41,7 +41,7 @@ func (l *load) sample(ctx context.Context, t loadTopic, p int32, from float64, m
 	}
 	span := max(0, end.Offset-start.Offset-wire.Offset(min(most, 100)))
 	at := start.Offset + wire.Offset(from*float64(span))
-	x, err := l.c.NewConsumer(client.ConsumerOptions{BufferBytes: 1 << 20})
+	x, err := l.c.NewConsumer(client.ConsumerOptions{ReadUncommitted: true, BufferBytes: 1 << 20})
 	if err != nil {
 		return err
 	}

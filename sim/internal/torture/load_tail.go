@@ -12,7 +12,7 @@ import (
 
 // follow reads a topic from its start on, for as long as the load lasts.
 func (l *load) follow(t loadTopic) error {
-	x, err := l.c.NewConsumer(client.ConsumerOptions{MaxWait: 100 * time.Millisecond, BufferBytes: 4 << 20})
+	x, err := l.c.NewConsumer(client.ConsumerOptions{ReadUncommitted: true, MaxWait: 100 * time.Millisecond, BufferBytes: 4 << 20})
 	if err != nil {
 		return err
 	}

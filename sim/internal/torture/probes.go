@@ -92,7 +92,7 @@ func (p *probes) startProducers(server string, partition int32) {
 			if err != nil {
 				return err
 			}
-			defer producer.Close()
+			defer producer.Discard()
 			for ; p.ctx.Err() == nil; time.Sleep(probeEvery) {
 				if err := send(producer, client.Record{Topic: p.prefix + topic, Partition: partition, Pinned: true, Value: fmt.Append(nil, acked.Load())}); err != nil {
 					return err

@@ -108,7 +108,7 @@ func (b *siteBank) feed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer p.Discard()
 	for ; err == nil && ctx.Err() == nil; time.Sleep(15 * time.Millisecond) {
 		t := transfer(b.fed.Add(1))
 		_, err = p.Produce(context.WithoutCancel(ctx), t.record(bankInput, int(t), "")) // none may arrive after stop
@@ -157,7 +157,7 @@ func (b *siteBank) handle(ctx context.Context, mode client.RetryMode, r client.R
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer p.Discard()
 	o := client.HandlerOptions{GroupOptions: bankGroup(handlerGroup(mode), bankTimers, r), Workers: 8,
 		Retry: client.RetryPolicy{Mode: mode, Delays: []time.Duration{time.Second}, Forever: true}}
 	return b.c.Handle(ctx, o, func(ctx context.Context, d client.Delivery) error {

@@ -73,7 +73,7 @@ func (d *drill) scheduleDistant(ctx context.Context, site *torture) error {
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer p.Discard()
 	d.distant, err = p.Schedule(ctx, transfer(0).record(bankTimeouts, 0, ""), time.Now().Add(time.Hour))
 	return err
 }

@@ -150,7 +150,7 @@ func (o *orders) sell(ctx, open context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer p.Close()
+	defer p.Discard()
 	lag := uint32(paymentSeconds * o.rate)
 	for n := uint32(0); err == nil && open.Err() == nil; n++ {
 		at := o.placedAt(n)

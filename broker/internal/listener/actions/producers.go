@@ -97,6 +97,9 @@ func (s *Service) withProducer(who *admission.Caller, t *coord.Topic, use func(*
 		err = p.client.attempt(func() error { return use(p.Producer) })
 	}
 	if err != nil {
+		if p.Producer != nil {
+			p.Discard()
+		}
 		p.client.Close()
 		return err
 	}
