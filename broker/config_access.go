@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/broker/internal/base/health"
-	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
@@ -98,7 +97,7 @@ func (c *Config) checkAccess(image *coord.Image) error {
 // reportExposure adds only a warning, or a rolling upgrade would never see a healthy cluster.
 func (c *Config) reportExposure(r *health.Report) {
 	if exposure := c.exposure(); exposure != "" {
-		r.Warning(admin.FindingAuthUnset, exposure, "")
+		r.Warning("auth_unset", exposure, "") // the upgrade looks for this kind
 	}
 }
 

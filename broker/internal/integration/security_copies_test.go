@@ -274,8 +274,9 @@ func TestDeadLettersGainASourceUnobserved(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		s.wantReads(wire.CodeOK, "_dlq.no-logins", "_dlq.rollback")
 
+		_, err := s.admin.Operator().RequireLogins(t.Context(), false)
+		s.want(nil, err)
 		restart(false)
-		var err error
 		s.admin, err = client.New(client.Options{Servers: s.Addrs(), Dialer: s.Net})
 		s.want(nil, err)
 		s.createTopic(s.admin, wire.RetryTopic("no-logins", "orders"))

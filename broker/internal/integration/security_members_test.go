@@ -63,7 +63,8 @@ func TestRestoreKeepsTheTenantOfAnOwner(t *testing.T) {
 		r := newBackupRig(t, 1, storage.NewMemFS(1), configure)
 		r.connect(client.Options{Credentials: &wire.Credentials{User: "admin", Password: "secret"}})
 		create(r.ctx, r.c, client.Options{Servers: r.Addrs(), Dialer: r.Net})
-		other := newBackupRig(t, 1, r.store)
+		other := newBackupRig(t, 1, r.store, configure)
+		other.connect(client.Options{Credentials: &wire.Credentials{User: "admin", Password: "secret"}})
 		other.wait(other.restoreAll(r.backUp().ID))
 		if got := auth.OwnerTenant(other.Broker(1).Image(), "ann"); got != "retail" {
 			t.Errorf("ann's tenant is %q", got)

@@ -251,8 +251,6 @@ func TestOpenClusterStartsButCannotUpgradeWithoutAuth(t *testing.T) {
 		}
 		auth[3] = "none"
 		s.restart(3)
-		s.Stop(2)
-		s.Restart(2)
 		s.want(nil, s.admin.UpgradeCluster(t.Context(), false))
 		s.Await("broker 3 has the level", func() bool { return s.Broker(3).Image().Level() == coord.MaxLevel })
 		s.Stop(3)

@@ -38,9 +38,6 @@ func (s *Service) checkUpgrade(level coord.Level, done func(error)) {
 	ask(s.Node.Coord().Voters())
 }
 
-// FindingAuthUnset is the finding of a broker that serves other hosts without the setting auth.
-const FindingAuthUnset = "auth_unset"
-
 // checkAuthWritten refuses a level at which a running broker could not start again. One that
 // is down is not asked: it exits at its start, and says why.
 func (s *Service) checkAuthWritten(level coord.Level, done func(error)) {
@@ -51,7 +48,7 @@ func (s *Service) checkAuthWritten(level coord.Level, done func(error)) {
 	var exposed []wire.NodeID
 	take := func(resp wire.Message) error {
 		for _, f := range resp.(*wire.HealthResponse).Findings {
-			if f.Kind == FindingAuthUnset {
+			if f.Kind == "auth_unset" {
 				exposed = append(exposed, f.Node)
 			}
 		}
