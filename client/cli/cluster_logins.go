@@ -44,6 +44,6 @@ With off, a superuser lets the brokers restart without it; on undoes that.
 		case len(logins.Open) == 0:
 			return f.report(result, "logins are off for the cluster: each broker requires them until it restarts with auth = none")
 		}
-		return f.report(result, "logins are off for the cluster: nodes %s do not require them", formatNodes(logins.Open...))
+		return f.report(result, "logins are off for the cluster; brokers without them: %s", formatNodes(logins.Open...))
 	})
 }
