@@ -28,16 +28,6 @@ func (r txnRig) blackout() {
 	r.Restart()
 }
 
-// withAsyncTopics is withTxnRig with topics from which a blackout takes the newest records.
-func withAsyncTopics(t *testing.T, nodes int, f func(r txnRig)) {
-	withTxnRig(t, nodes, func(r txnRig) {
-		for _, name := range []string{"in", "out"} {
-			r.is(r.c.AlterTopic(r.ctx, name, client.TopicChange{Set: []wire.Setting{{Key: "flush", Value: "async"}}}))
-		}
-		f(r)
-	})
-}
-
 // input writes to partition 0 of "in", as a producer that knows of no earlier write.
 func (r txnRig) input(values ...string) {
 	r.Helper()

@@ -29,7 +29,7 @@ func TestJSONIsUnquotedOnlyAtATerminal(t *testing.T) {
 func TestGrowthOfACompactedTopicAsksFirst(t *testing.T) {
 	s := newShell(t)
 	s.run("topic create plain", "")
-	s.run("topic create t -c cleanup.policy=compact -c compaction.repartition=allow", "")
+	s.run("topic create t -c cleanup.policy=compact", "")
 	s.run("produce plain -k k", "v")
 	s.run("produce t -k k", "v")
 	f := func(args, answer string, asks bool, want int) {

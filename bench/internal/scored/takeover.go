@@ -60,7 +60,7 @@ func RunTakeover(ctx context.Context, args []string, start loadgen.Start, _ io.R
 				if err != nil {
 					return nil, err
 				}
-				defer p.Discard()
+				defer p.Close()
 				b.producers = append(b.producers, p)
 			}
 			if err := b.fill(ctx, *pending); err != nil {
@@ -85,7 +85,7 @@ func (b *takeoverBench) fill(ctx context.Context, records int) error {
 	if err != nil {
 		return err
 	}
-	defer p.Discard()
+	defer p.Close()
 	b.pending.Add(int64(records))
 	chunk := slices.Repeat([]client.DelayedRecord{b.timeout}, 10_000)
 	for ; records > 0 && err == nil; records -= len(chunk) {

@@ -204,7 +204,11 @@ func (w *shares) start() {
 func (w *shares) configure(groups []*shareGroup, done func()) {
 	configured := afterAll(len(groups), func(bool) { w.awaitSettings(groups, done) })
 	for _, g := range groups {
-		w.configureGroup(g.name, g.settings(), func() { configured(true) })
+		settings := g.settings()
+		if !w.copied && w.c.image.Level() >= feature.SafeQueueDefaults { // a standby may have an older level
+			settings = slices.DeleteFunc(settings, func(s [2]string) bool { return s[1] == "earliest" || s[1] == "read_committed" })
+		}
+		w.configureGroup(g.name, settings, func() { configured(true) })
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -38,8 +39,10 @@ type rig struct {
 	saves, backgroundReads int
 }
 
-func newRig(t *testing.T, settings ...string) *rig {
-	r := &rig{Host: nodetest.New(t), t: t, epochs: map[string]int32{}}
+func newRig(t *testing.T, settings ...string) *rig { return newRigAt(t, coord.MaxLevel, settings...) }
+
+func newRigAt(t *testing.T, level coord.Level, settings ...string) *rig {
+	r := &rig{Host: nodetest.NewAtLevel(t, level), t: t, epochs: map[string]int32{}}
 	data := r.NewPlane(admission.Config{})
 	r.s = New(Config{Node: r.Node, Data: data, Work: r.Work, NewID: r.NewID})
 	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{brokerapi.APILoadShares: r.coordinate, brokerapi.APISaveShares: r.coordinate, wire.APIFetch: r.fetch})
@@ -308,7 +311,7 @@ func TestCopyIsLoadedOnlyForARequest(t *testing.T) {
 
 func TestNewQueueGetsTheRecordsKeptForIt(t *testing.T) {
 	for named, want := range map[string]string{"g": "got 0:1", "other": ""} {
-		r := newRig(t, "backlog.groups="+named)
+		r := newRigAt(t, feature.SafeQueueDefaults-1, "backlog.groups="+named)
 		r.stored.Offset = -1
 		r.Append(r.p, "a=1")
 		r.expect(r.send("m", 1), want)
