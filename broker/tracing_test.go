@@ -38,7 +38,7 @@ func tracedBroker(t *testing.T, collector http.HandlerFunc, sample float64) (*wi
 	verifiers, _ := wire.NewVerifiers("secret")
 	do(t, admin, &wire.AlterUserRequest{Request: wire.UUID{9, 9}, User: wire.User{Name: "alice"}, Verifiers: verifiers}, new(wire.AlterUserResponse))
 	do(t, admin, &wire.AlterACLsRequest{Add: []wire.ACL{{Principal: "alice", Type: wire.ResourceTopic, Name: "t", Op: wire.OpWrite}}}, new(wire.AlterACLsResponse))
-	batch := batchOf(t, wire.BuilderOptions{Topic: createOn(t, admin, "t", 1)}, "private")
+	batch := batchOf(t, wire.BuilderOptions{Topic: createOn(t, admin, "t", 1, flushAsync)}, "private")
 	return login("alice"), &wire.ProduceRequest{Acks: wire.AcksAll, Batches: []wire.Batch{batch}}
 }
 
