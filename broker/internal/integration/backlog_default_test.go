@@ -250,7 +250,7 @@ func TestBuiltInTombstoneRetentionWaitsForGroups(t *testing.T) {
 					for n := range 3 {
 						b := r.Broker(n + 1)
 						v := b.Set().Replica(wire.PartitionID{Topic: b.Image().Topic("hot").ID}).View()
-						if must(v.Log.Backlog(0, v.End, 100)).Records == 2 {
+						if must(v.Log.Backlog(v.Start, v.End, 100)).Records == 2 {
 							kept++
 						}
 					}
@@ -284,6 +284,10 @@ func TestBuiltInTombstoneRetentionWaitsForGroups(t *testing.T) {
 		r.pass(5 * oneDay)
 		r.wantFinding(`tombstones`)
 		r.pass(oneDay)
+	})
+	f("a trim", func(r *defaultsRig) {
+		must(r.c.Trim(r.ctx, "hot", 0, 3))
+		time.Sleep(time.Minute)
 	})
 	f("a chosen period", func(r *defaultsRig) {
 		r.alter("tombstone.retention=1d")

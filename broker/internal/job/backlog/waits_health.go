@@ -42,7 +42,7 @@ func (w *Waits) holdUps(now time.Duration) (all []holdUpCount) {
 	image, index := w.Node.Image(), map[holdUp]int{}
 	for _, x := range waits {
 		t := image.TopicByID(x.replica.ID().Topic)
-		if !w.applies(x, t) || !x.replica.View().Leading {
+		if !w.applies(x, x.to, t) || !x.replica.View().Leading {
 			continue
 		}
 		h, awaited := holdUp{t, "records", x.group}, t.AwaitedGroups()

@@ -57,7 +57,7 @@ func (w *Waits) round(co *task.Coro) {
 	for _, c := range w.takeDue(now) {
 		id := c.replica.ID()
 		switch t := image.TopicByID(id.Topic); {
-		case !w.applies(c.wait, t):
+		case !w.applies(c.wait, c.below, t):
 			w.end(c.wait)
 		case c.granted:
 		case w.lacksSpace(c.wait, t):
@@ -80,8 +80,8 @@ func (w *Waits) round(co *task.Coro) {
 
 func restoring(t *coord.Topic) bool { return t != nil && t.Config.Mirror == coord.MirrorRestoring }
 
-// applies reports whether x is still current. t is its topic, or nil.
-func (w *Waits) applies(x *wait, t *coord.Topic) bool {
+// applies reports whether x, a wait for the offsets below to, is still current. t is its topic, or nil.
+func (w *Waits) applies(x *wait, to wire.Offset, t *coord.Topic) bool {
 	id, v := x.replica.ID(), x.replica.View()
 	switch {
 	case t == nil || int(id.Partition) >= len(t.States) || w.Node.Set().Replica(id) != x.replica || v.Err != nil:
@@ -91,7 +91,8 @@ func (w *Waits) applies(x *wait, t *coord.Topic) bool {
 	case x.expiry == objects:
 		return t.Config.RetentionGrace() > 0 && !t.Trashed() && v.Leading
 	}
-	return t.Config.TombstoneGrace() > 0 && !t.Trashed() && !t.Config.Held()
+	// The compactor does not visit a log whose sealed segments are all gone.
+	return t.Config.TombstoneGrace() > 0 && !t.Trashed() && !t.Config.Held() && v.Start < to
 }
 
 // followSpace rechecks the waits for which space may have run out, since no event says so.
