@@ -91,7 +91,7 @@
 //	              (BrokerSettings, AlterBrokerSettings, PredictOutage)
 //	Monitoring    Health, Events, Recovery (Traffic, RecentBatches)
 //	Users         CreateUser, ListUsers, AlterUser, AlterRoles, SetPassword,
-//	              DeleteUser (ImportUser)
+//	              DeleteUser (ImportUser, RemoveUser, Logins, RequireLogins)
 //	ACLs          CreateACLs, ListACLs, CheckACL, DeleteACLs
 //	Quotas        SetQuota, ListQuotas (SetClientQuotas, ListClientQuotas)
 //	Audit trail   ReadAudit (ScanAudit, AuditHeads, ProbeHiddenAuditHeads)

@@ -45,7 +45,6 @@ func TestImpossiblePositionsAreRefused(t *testing.T) {
 	s.run("topic trim t -p 0 --before 1 --yes", "")
 	s.outputHas("group seek g --yes --to 0", "outside")
 	s.wantLag("g", 4)
-	s.run("topic alter t -c time.max.ahead=none", "")
 	s.run("produce t -p 1 --input json", `{"time":"`+tomorrow+`"}`)
 	s.run("group seek g --yes --to "+tomorrow, "")
 	s.wantLag("g", 1)

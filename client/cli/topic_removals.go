@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/internal/topicchange"
+	"github.com/teralog/teralog/internal/wiretext"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,12 +30,10 @@ func changeOfTopic(name string, set []wire.Setting, unset []string) settingsChan
 }
 
 // changeOfPlan returns the settings that a plan alters. Its deletions need --yes in any case.
-// It reads the details, "KEY: OLD -> NEW", since that is all that the brokers report.
 func changeOfPlan(plan *client.FilePlan) settingsChange {
 	s := settingsChange{topics: map[string]topicchange.Change{}}
 	for _, c := range plan.Changes {
-		key, values, _ := strings.Cut(c.Detail, ": ")
-		_, value, found := strings.Cut(values, " -> ")
+		key, value, found := wiretext.ParseSettingChange(c.Detail)
 		setting := wire.Setting{Key: key, Value: wire.Unquote(value)}
 		switch {
 		case c.Action != "alter" || !found:

@@ -29,9 +29,12 @@ var builtIn = map[string]string{
 	"tombstone.retention": "1d",
 }
 
+// BuiltIn returns the default of a setting that decides which records a topic keeps, and "" for any other.
+func BuiltIn(key string) string { return builtIn[nativeKey(key)] }
+
 // AffectsRecords reports whether the change names a setting that decides which records are kept.
 func (c Change) AffectsRecords() bool {
-	affects := func(key string) bool { return builtIn[nativeKey(key)] != "" }
+	affects := func(key string) bool { return BuiltIn(key) != "" }
 	return slices.ContainsFunc(c.Unset, affects) || slices.ContainsFunc(c.Set, func(s wire.Setting) bool { return affects(s.Key) })
 }
 

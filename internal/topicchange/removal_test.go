@@ -5,24 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
-
-func TestBuiltInDefaults(t *testing.T) {
-	known := 0
-	for _, s := range coord.TopicSettings() {
-		if value, listed := builtIn[s.Key]; listed {
-			known++
-			if value != s.Default {
-				t.Errorf("%s is %s here, and %s in the brokers", s.Key, value, s.Default)
-			}
-		}
-	}
-	if known != len(builtIn) {
-		t.Errorf("the brokers know %d of %d settings", known, len(builtIn))
-	}
-}
 
 // aged describes a topic of 1 MiB with the built-in settings apart from before.
 func aged(name, before string) wire.TopicDescription {

@@ -30,3 +30,13 @@ func TopicOfCause(cause string) (topic, redacted string, ok bool) {
 	topic, change, _ := strings.Cut(rest, " ")
 	return topic, "the partitions of a topic " + change, true
 }
+
+// SettingChange is the detail of a cluster file's change that sets key.
+func SettingChange(key, from, to string) string { return key + ": " + from + " -> " + to }
+
+// ParseSettingChange returns the key and the new value, possibly in quotes, of a SettingChange.
+func ParseSettingChange(detail string) (key, to string, ok bool) {
+	key, values, _ := strings.Cut(detail, ": ")
+	_, to, ok = strings.Cut(values, " -> ")
+	return key, to, ok
+}

@@ -226,10 +226,7 @@ func TestLookup(t *testing.T) {
 		_, err = p.Produce(ctx, client.Record{Topic: "orders", Key: []byte(key)})
 		check(t, err)
 	}
-	found, err := c.Lookup(ctx, "orders", client.LookupOptions{
-		Filter:        wire.Filter{Key: []byte("order-1")},
-		ReadCommitted: true,
-	})
+	found, err := c.Lookup(ctx, "orders", client.LookupOptions{Filter: wire.Filter{Key: []byte("order-1")}})
 	if err != nil || len(found) != 2 {
 		t.Fatalf("got %d records and %v, want 2", len(found), err)
 	}

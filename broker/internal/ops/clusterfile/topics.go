@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/wiretext"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -96,7 +97,8 @@ func (p *planner) diffSettings(s *section, entries []entry, stored []wire.Settin
 			p.note(e.line, errors.New(key+" is set only by "+command))
 		} else if p.once(e, d.lines[key]) && !holds(stored, kv) && !dropped(p.image, kv) {
 			d.set = append(d.set, kv)
-			d.sets = append(d.sets, s.change(e.line, "alter", "%s: %s -> %s", kv.Key, cmp.Or(old[key], "(default)"), join([]string{kv.Value})))
+			detail := wiretext.SettingChange(kv.Key, cmp.Or(old[key], "(default)"), join([]string{kv.Value}))
+			d.sets = append(d.sets, s.change(e.line, "alter", "%s", detail))
 		}
 		d.lines[key] = cmp.Or(d.lines[key], e.line)
 	}
