@@ -26,8 +26,10 @@ type rig struct {
 	only  []string
 }
 
-func newRig(t *testing.T) *rig {
-	h := nodetest.New(t)
+func newRig(t *testing.T) *rig { return newRigAt(t, coord.MaxLevel) }
+
+func newRigAt(t *testing.T, level coord.Level) *rig {
+	h := nodetest.NewAtLevel(t, level)
 	guard := &security.Service{
 		Rules: Rules,
 		Trail: audit.New(audit.Config{Work: h.Work, Image: h.Node.Image, Submit: h.Coord.Submit, Now: h.Now, NewID: h.NewID}),
@@ -106,6 +108,23 @@ func TestExportIsWhatWasApplied(t *testing.T) {
 	r.equal(r.export(), "[user plain]")
 }
 
+func TestExportHasOnlyChosenReplicas(t *testing.T) {
+	const file = "[topic chosen]|partitions = 1|replicas = 1|[topic grows]|partitions = 1"
+	r := newRig(t)
+	r.apply(file)
+	r.equal(r.export(), file)
+
+	r = newRigAt(t, coord.Level6) // where no topic grows
+	r.apply(file)
+	r.equal(r.export(), file+"|replicas = 1")
+}
+
+func TestDefaultOfAHigherLevelIsNoChange(t *testing.T) {
+	r := newRigAt(t, coord.Level2)
+	r.apply("[topic a]|time.max.ahead = none")
+	r.refuses("[topic a]|time.max.ahead = 1h", "feature level 3")
+}
+
 func TestOnlyPruneRemoves(t *testing.T) {
 	r := newRig(t)
 	r.apply(everything)
@@ -123,7 +142,7 @@ func TestFilesLeaveHoldsAlone(t *testing.T) {
 	r := newRig(t)
 	r.Create("t", "hold=on")
 	r.prune = true
-	r.equal(r.export(), "[topic t]|partitions = 1|replicas = 1|flush = sync")
+	r.equal(r.export(), "[topic t]|partitions = 1|flush = sync")
 	r.equal(r.apply("[topic t]|flush = sync"), "")
 	r.refuses("[topic t]|hold = off", "only by `teralog topic hold`")
 	r.refuses("[user plain]", "on hold")
@@ -216,7 +235,7 @@ func TestTeamManagesItsOwnTopics(t *testing.T) {
 	r.apply("[defaults]|flush = sync|[topic secret]|[topic shared]|[topic team.old]|[user team]|" +
 		"[acl team]|allow = all topic team.*|allow = read topic shared")
 	r.who = &admission.Caller{Principal: "team", Guard: r.s.topics.Security}
-	r.equal(r.export(), "# Apply with: teralog cluster apply FILE|[topic team.old]|partitions = 1|replicas = 1")
+	r.equal(r.export(), "# Apply with: teralog cluster apply FILE|[topic team.old]|partitions = 1")
 	// These are equal to the cluster's, which a team must not be able to find out.
 	for _, text := range []string{"[defaults]|flush = sync", "[user team]", "[acl team]|allow = read topic shared", "[topic secret]"} {
 		r.refuses("[topic team.a]|"+text, "DENIED")
@@ -343,7 +362,7 @@ func TestPruneSparesARestoredTrail(t *testing.T) {
 	r.Create("_audit.mine")
 	r.prune = true
 	r.equal(r.apply("[topic a]"), "create topic a|delete topic _audit.mine")
-	r.equal(r.export(), "[topic a]|partitions = 1|replicas = 1")
+	r.equal(r.export(), "[topic a]|partitions = 1")
 }
 
 func TestPlanWarnsOfGrowingACompactedTopic(t *testing.T) {

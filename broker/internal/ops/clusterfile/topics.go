@@ -70,7 +70,9 @@ func exportTopics(image *coord.Image) (all []*section) {
 		if !derived(image, t) {
 			s := &section{kind: "topic", names: []string{t.Name}}
 			s.add("partitions", strconv.Itoa(len(t.States)))
-			s.add("replicas", strconv.Itoa(replicas(t)))
+			if !image.GrowsReplicas(t) { // or the file would take back the replicas that the topic gains
+				s.add("replicas", strconv.Itoa(replicas(t)))
+			}
 			all = append(all, s.withSettings(ownSettings(t)))
 		}
 	}
@@ -127,7 +129,7 @@ func holds(stored []wire.Setting, kv wire.Setting) bool {
 // dropped reports whether the controller would accept kv without storing it.
 func dropped(image *coord.Image, kv wire.Setting) bool {
 	return image.Level() < coord.MaxLevel && slices.ContainsFunc(coord.TopicSettings(), func(s coord.TopicSetting) bool {
-		return s.Level > image.Level() && kv == wire.Setting{Key: s.Key, Value: s.Default}
+		return s.Level > image.Level() && kv == wire.Setting{Key: s.Key, Value: s.DefaultAt(image.Level())}
 	})
 }
 
