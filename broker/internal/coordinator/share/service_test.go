@@ -309,6 +309,21 @@ func TestCopyIsLoadedOnlyForARequest(t *testing.T) {
 	r.expect(r.send("other", 1), "got 1:1")
 }
 
+func TestDeposedLeaderLoadsNothing(t *testing.T) {
+	r := newRig(t)
+	r.Append(r.p, "a=1")
+	// The change is made in place, so that the local replica does not hear of it and still leads.
+	partition := r.Node.Image().Partition(r.p.ID())
+	partition.Leader = r.Node.ID() + 1
+	early := r.send("m", 1)
+	if r.stored.Token != 0 {
+		t.Fatalf("it has fenced its successor, and answered %q", early.text)
+	}
+	partition.Leader = r.Node.ID()
+	r.Advance(tickInterval)
+	r.expect(early, "got 0:1")
+}
+
 func TestNewQueueGetsTheRecordsKeptForIt(t *testing.T) {
 	for named, want := range map[string]string{"g": "got 0:1", "other": ""} {
 		r := newRigAt(t, feature.SafeQueueDefaults-1, "backlog.groups="+named)
