@@ -93,7 +93,7 @@ func verify(ctx context.Context, args []string, start loadgen.Start, _ io.Reader
 
 // parse reads the flags; see flags.parse for its errors.
 func (v *verification) parse(args []string, out io.Writer) error {
-	v.verifyOptions = verifyOptions{records: 10_000_000, size: 100, partitions: 12, producers: 4, consumers: 1, flush: "async",
+	v.verifyOptions = verifyOptions{records: 10_000_000, size: 100, partitions: 12, producers: 4, consumers: 1, flush: "sync",
 		killEvery: 3 * time.Second, seed: rand.Uint64()}
 	format := "table"
 	f := cmdline.NewFlags(verifyHelp)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
@@ -29,16 +30,20 @@ lists what will change for this cluster. At a terminal, it then asks.
 			if d.Level >= d.MaxLevel {
 				return f.report(result, "the cluster is already at feature level %d", d.Level)
 			}
-			if err := c.UpgradeCluster(ctx, true); err != nil {
-				return err
+			refusal := c.UpgradeCluster(ctx, true)
+			if refusal != nil && wire.CodeOf(refusal) != wire.CodeInvalidRequest { // which the list explains
+				return refusal
 			}
-			changes := []string{}
+			changes := []string{} // not null in JSON
 			if d.Level < feature.SafeTopicDefaults && d.MaxLevel >= feature.SafeTopicDefaults {
-				changes = level7Changes(ctx, c)
+				changes = append(changes, slices.Concat(level7Topics(ctx, c), level7Groups(ctx, c), level7Listeners(ctx, c))...)
 			}
 			result["changes"] = changes
 			for _, text := range changes {
 				fmt.Fprintln(notes, "-", printable(text))
+			}
+			if refusal != nil {
+				return refusal
 			}
 			if *dry {
 				return f.report(result, "would raise the feature level from %d to %d", d.Level, d.MaxLevel)
@@ -59,10 +64,9 @@ lists what will change for this cluster. At a terminal, it then asks.
 		})
 }
 
-// level7Changes says what the defaults of feature level 7 change for the cluster, one sentence for each kind.
+// level7Topics says what the defaults of feature level 7 change for the cluster's topics, one line for each kind.
 // What it cannot look up does not prevent an upgrade, which needs other rights.
-func level7Changes(ctx context.Context, c *client.Client) []string {
-	changes := []string{}
+func level7Topics(ctx context.Context, c *client.Client) (changes []string) {
 	topics, err := c.DescribeTopics(ctx)
 	if err != nil {
 		changes = append(changes, "The topics cannot be listed: "+err.Error())
@@ -77,6 +81,42 @@ func level7Changes(ctx context.Context, c *client.Client) []string {
 		if len(names) > 0 {
 			changes = append(changes, change.text+": "+someNames(names, change.maxNames))
 		}
+	}
+	return changes
+}
+
+// level7Groups is level7Topics for groups.
+func level7Groups(ctx context.Context, c *client.Client) (changes []string) {
+	groups, err := c.ListGroups(ctx)
+	if err != nil {
+		changes = append(changes, "The groups cannot be listed: "+err.Error())
+	}
+	var queues []string
+	for _, g := range groups {
+		if g.ProtocolType == kafkagroup.ShareType {
+			queues = append(queues, g.Name)
+		}
+	}
+	if len(queues) > 0 {
+		changes = append(changes, "Unless their settings say otherwise, these queues will skip aborted records, begin a further topic at its oldest record, "+
+			"and leave a notice for deleted records: "+someNames(queues, fewNames))
+	}
+	return changes
+}
+
+// level7Listeners is level7Topics for the brokers' ports.
+func level7Listeners(ctx context.Context, c *client.Client) (changes []string) {
+	if health, err := c.Health(ctx); err != nil {
+		changes = append(changes, "The listeners cannot be checked: "+err.Error())
+	} else {
+		for _, f := range health.Findings {
+			if f.Kind == "auth_unset" {
+				changes = append(changes, fmt.Sprintf("Node %d would no longer start: %s", f.Node, f.Cause))
+			}
+		}
+	}
+	if users, _ := c.ListUsers(ctx); len(users) > 0 {
+		changes = append(changes, "Once every broker requires logins, a broker without auth will not start, and new backups will restore only into clusters with logins")
 	}
 	return changes
 }

@@ -36,7 +36,7 @@ type Load struct {
 	Replicas   int // 0: the default, or what the topic has
 	Topic      string
 	Partitions int    // 0: 1, or what the topic has
-	flush      string // "": async, or what the topic has
+	flush      string // "": the cluster's default, or what the topic has
 	Settings   cmdline.Settings
 
 	Size, Keys int64
@@ -130,7 +130,7 @@ func (l *Load) ClusterFlags(f *cmdline.Flags) {
 func (l *Load) TopicFlags(f *cmdline.Flags) {
 	f.StringVar(&l.Topic, "topic", l.Topic, "topic; created if it does not exist")
 	f.IntVar(&l.Partitions, "partitions", l.Partitions, "partitions of the topic (by default 1, or that of the existing topic)")
-	f.Var(cmdline.OneOf(&l.flush, FlushWords...), "flush", "when the topic's records are made durable: async, interval or sync (by default async, or that of the existing topic)")
+	f.Var(cmdline.OneOf(&l.flush, FlushWords...), "flush", "when the topic's records are made durable: async, interval or sync (by default that of the cluster, or of the existing topic)")
 	f.Var(&l.Settings, "c", "a setting of the topic, key=value; may be repeated")
 }
 

@@ -131,7 +131,10 @@ func (t *Target) Prepare(ctx context.Context, l *Load) error {
 		return err
 	}
 	defer c.Close()
-	spec := client.TopicSpec{Name: l.Topic, Partitions: int32(max(l.Partitions, 1)), Replication: int16(l.Replicas), Settings: l.Settings.Or("flush", cmp.Or(l.flush, FlushWords[0]))}
+	spec := client.TopicSpec{Name: l.Topic, Partitions: int32(max(l.Partitions, 1)), Replication: int16(l.Replicas), Settings: l.Settings}
+	if l.flush != "" {
+		spec.Settings = l.Settings.Or("flush", l.flush)
+	}
 	if l.Batch > wire.DefaultMaxBatch {
 		spec.Settings = cmdline.Settings(spec.Settings).Or("max.batch.bytes", strconv.FormatInt(l.Batch, 10))
 	}

@@ -330,6 +330,9 @@ func (s *suite) warm(ctx context.Context, bytes int64) (release func(), err erro
 // client's CPU time is the load's alone, and sees to it that its result is
 // right. The command in it is what a person may type.
 func (s *suite) bench(ctx context.Context, workload string, args ...string) (*outcome, error) {
+	if workload != "idle" && !slices.Contains(args, "--flush") { // the baselines of such a trial wait for no disk either
+		args = slices.Concat(args, []string{"--flush", "async"})
+	}
 	all := slices.Concat(args, []string{"-q", "-o", "json"})
 	if !slices.Contains(args, "--server") {
 		all = append(all, "--dir", s.dir)

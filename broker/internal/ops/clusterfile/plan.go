@@ -107,6 +107,8 @@ type planner struct {
 	unlisted   int             // what prune would remove
 	acls       wire.AlterACLsRequest
 	aclChanges []manageapi.Change
+
+	outcome *coord.Image // after the steps, once they are rehearsed
 }
 
 func (s *section) change(line int, action, format string, args ...any) manageapi.Change {

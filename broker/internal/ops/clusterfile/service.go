@@ -87,9 +87,29 @@ func (s *Service) Plan(who *admission.Caller, req manageapi.FileRequest, done fu
 		if err == nil {
 			r := summarize(p.steps)
 			r.Unlisted, r.Confirm = p.unlisted, len(p.confirm) > 0
-			done(r, nil)
+			s.checkRepartitions(p.outcome, p.steps, req.Name, func(err error) { done(r, err) })
 		}
 		return err
+	})
+}
+
+// checkRepartitions calls done with the error of the first step that could not add its partitions.
+// Only the leaders know whether a topic has records, so a rehearsal cannot tell.
+func (s *Service) checkRepartitions(outcome *coord.Image, steps []step, file string, done func(error)) {
+	at := slices.IndexFunc(steps, func(s step) bool {
+		add, ok := s.write.(coord.AddPartitions)
+		return ok && outcome.TopicByID(add.ID).Config.Cleanup.Compacts()
+	})
+	if at < 0 {
+		done(nil)
+		return
+	}
+	s.topics.CheckRepartition(outcome, steps[at].write.(coord.Command), func(err error) {
+		if err != nil {
+			done(&wire.Error{Code: wire.CodeOf(err), Message: problem{steps[at].blame(err), err}.describe(file)})
+			return
+		}
+		s.checkRepartitions(outcome, steps[at+1:], file, done)
 	})
 }
 
@@ -157,7 +177,8 @@ func (s *Service) plan(who *admission.Caller, image *coord.Image, req manageapi.
 	}
 	preview := &security.Preview{Rules: s.topics.Security.Rules, Who: who, Image: image, Now: s.topics.Node.Now()}
 	p.rehearse(func(write any) error { return s.try(preview, write) })
-	p.checkDelayTargets(preview.Image)
+	p.outcome = preview.Image
+	p.checkDelayTargets(p.outcome)
 	return p, p.asError(req.Name)
 }
 
