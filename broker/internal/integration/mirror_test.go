@@ -307,6 +307,7 @@ func TestStopsAtDivergence(t *testing.T) {
 	testenv.Medium(t)
 	f := func(want string, pause bool, change func(a *site)) {
 		twoSites(t, 1, func(a, b *site) {
+			a.set("orders", "flush", "async") // or the journal would bring the record back
 			a.must(a.write("orders", "one two"))
 			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 			b.settle("dr")

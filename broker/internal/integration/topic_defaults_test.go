@@ -284,3 +284,21 @@ func TestOneSlowClockRefusesNoRecord(t *testing.T) {
 		}
 	}
 }
+
+func TestCopyOfKafkaKeepsBuiltInPeriodsUnset(t *testing.T) {
+	fromKafka(t, 1, nil, func(a, b *site) {
+		f := func(age time.Duration, waits bool) {
+			time.Sleep(time.Minute)
+			c := b.Broker(1).Image().Topic("orders").Config
+			b.want("retention, and whether records and tombstones wait", []any{c.RetentionAge, c.RetentionWaits, c.TombstonesWait}, []any{age, waits, true})
+		}
+		const week = 7 * 24 * time.Hour
+		a.set("orders", "retention.age", "7d")
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		f(week, false)
+		a.must(a.AlterTopic(a.ctx, "orders", client.TopicChange{Unset: []string{"retention.age"}}))
+		f(week, true)
+		a.set("orders", "retention.age", "1h")
+		f(time.Hour, false)
+	})
+}

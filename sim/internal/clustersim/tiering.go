@@ -78,7 +78,7 @@ func (c *cluster) encrypt(config *broker.Config, env *broker.Env) {
 func (w *tiering) start() {
 	c := w.c
 	c.faults.expendable = append(c.faults.expendable, "tiered")
-	c.createTopic("tiered", 1, tierSettings, func(topic wire.TopicID) {
+	c.createTopic("tiered", 1, append(slices.Clip(tierSettings), "time.max.ahead=none"), func(topic wire.TopicID) {
 		w.creating--
 		w.use(wire.PartitionID{Topic: topic}, true)
 		c.every("store", 4*time.Second, func() { w.downUntil = c.Now.Mono + c.Between("store", 0, time.Second) })

@@ -120,6 +120,10 @@ func (c *Conn) topicMeta(t protocol.TopicMetadata) wire.TopicMeta {
 var alwaysDescribed = []string{"cleanup.policy", "delete.retention.ms", "max.message.bytes", "message.timestamp.type",
 	"min.compaction.lag.ms", "retention.bytes", "retention.ms", "segment.bytes"}
 
+// builtInPeriods are the same in Kafka and here. The source of a value alone does not show that
+// nobody chose it: a broker may derive it from a setting in other units, such as log.retention.hours.
+var builtInPeriods = map[string]string{"retention.ms": "604800000", "delete.retention.ms": "86400000"}
+
 // describeTopics returns only settings, under the keys of package kafkaconfig: those that
 // are alwaysDescribed, and those that were chosen for the topic or its brokers.
 func (c *Conn) describeTopics(req *wire.DescribeTopicsRequest, out *wire.DescribeTopicsResponse) error {
@@ -141,6 +145,9 @@ func (c *Conn) describeTopics(req *wire.DescribeTopicsRequest, out *wire.Describ
 		for _, e := range r.Configs {
 			if !e.Sensitive && (e.Source != builtInDefault || slices.Contains(alwaysDescribed, e.Name)) {
 				t.Settings = append(t.Settings, wire.Setting{Key: kafkaconfig.Prefix + e.Name, Value: e.Value})
+			}
+			if period, ok := builtInPeriods[e.Name]; ok && e.Source == builtInDefault && e.Value == period {
+				t.Unset = append(t.Unset, kafkaconfig.NativeKey(kafkaconfig.Prefix+e.Name))
 			}
 		}
 		out.Topics = append(out.Topics, t)

@@ -50,8 +50,11 @@ func kafkaChanges(image *coord.Image, local *coord.Topic, wanted []wire.Setting)
 		have = kafkaconfig.Without(have, kv.Key)
 	}
 	for _, kv := range have {
-		// The default of what every mirror follows could delete records, so that is only replaced.
-		if kafkaconfig.Stored(kv.Key) != nil && !image.FollowsSource(local.ID, kafkaconfig.NativeKey(kv.Key)) {
+		// The default of what every mirror follows could delete records, so that is only replaced,
+		// unless chosenSettings has left it out.
+		key := kafkaconfig.NativeKey(kv.Key)
+		mayRevert := image.Level() >= feature.SafeTopicDefaults && local.Config.Chosen(key)
+		if kafkaconfig.Stored(kv.Key) != nil && (mayRevert || !image.FollowsSource(local.ID, key)) {
 			unset = append(unset, kv.Key)
 		}
 	}

@@ -33,11 +33,11 @@ func (r *round) isLocal(key string) bool {
 // chosenSettings returns the settings of a source topic that a copy follows. From feature level 7
 // it leaves out those that vary and that no user has set, so that the copy has them unset too.
 func (r *round) chosenSettings(d wire.TopicDescription) []wire.Setting {
-	if r.FromKafka() || r.Image().Level() < feature.SafeTopicDefaults {
+	if r.Image().Level() < feature.SafeTopicDefaults {
 		return d.Settings
 	}
 	unset := d.Unset
-	if valueOf(d.Settings, coord.KeyRepartition) == "" { // a source below level 7, which may not report them
+	if !r.FromKafka() && valueOf(d.Settings, coord.KeyRepartition) == "" { // a source below level 7, which may not report them
 		unset = nil
 		for _, s := range coord.TopicSettings() {
 			if s.Varies && valueOf(d.Settings, s.Key) == s.DefaultAt(feature.SafeTopicDefaults-1) {
@@ -45,7 +45,7 @@ func (r *round) chosenSettings(d wire.TopicDescription) []wire.Setting {
 			}
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(d.Settings), func(s wire.Setting) bool { return slices.Contains(unset, s.Key) })
+	return slices.DeleteFunc(slices.Clone(d.Settings), func(s wire.Setting) bool { return slices.Contains(unset, kafkaconfig.NativeKey(s.Key)) })
 }
 
 // settingChanges returns the command that gives a copy the chosenSettings of a Teralog source.
