@@ -20,6 +20,7 @@ const (
 // builtIn holds the defaults of the settings that decide which records a topic keeps.
 var builtIn = map[string]string{
 	"backlog.groups":      none,
+	"backlog.strict":      "keep",
 	"cleanup.policy":      "delete",
 	"compaction.lag":      "0s",
 	"delay.target":        none,
@@ -97,6 +98,8 @@ func (c Change) Removal(now time.Time, oldest func() time.Time) string {
 	}
 
 	if deletes, newly := applies("delete"); deletes {
+		queues := valueOf(c.Before.Settings, "backlog.queues", none) // every limit waits for these
+		newly = newly || c.stopsWaiting() && (queues != none && queues != "" || len(c.Before.Settings) == 0)
 		age, limited, lower := limitOf(c, "retention.age", wire.ParseDuration)
 		if limited && (newly || lower || c.endsGrace("retention.age", age)) && older(age) {
 			return fmt.Sprintf("%s has records that are older than retention.age=%s.", name, c.after("retention.age"))
@@ -153,10 +156,16 @@ func limitOf[T ~int64](c Change, key string, parse func(string) (T, error)) (lim
 	return limit, err == nil, err == nil && (errBefore != nil || limit < before || unknown)
 }
 
-// endsGrace reports whether a period of age replaces the built-in one, which waits for unread records.
+// stopsWaiting reports whether the change turns on backlog.strict=expire.
+func (c Change) stopsWaiting() bool {
+	from, to := c.resolved("backlog.strict")
+	return from != "expire" && to == "expire"
+}
+
+// endsGrace reports whether a built-in period, which waits for unread records, becomes one of age that does not.
 func (c Change) endsGrace(key string, age time.Duration) bool {
 	standard, _ := wire.ParseDuration(builtIn[key])
-	return slices.Contains(c.Before.Unset, key) && valueOf(c.Set, key, "") != "" && age < standard+builtInGrace
+	return slices.Contains(c.Before.Unset, key) && (valueOf(c.Set, key, "") != "" || c.stopsWaiting()) && age < standard+builtInGrace
 }
 
 // mayExceed counts a tiered topic as too large, since its description has only the local bytes.

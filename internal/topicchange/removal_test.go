@@ -67,6 +67,15 @@ func TestRemoval(t *testing.T) {
 	f("backlog.groups=a", "", "backlog.groups", true)
 	f("backlog.groups=a "+month, "backlog.groups=none", "", false)
 	f("backlog.groups=a", "backlog.groups=a,b", "", false)
+	f("", "retention=7d", "", true)
+	f(compacted, "tombstone.retention=1d", "", true)
+	f("", "backlog.strict=expire", "", true)
+	f(compacted, "backlog.strict=expire", "", true)
+	f("", "backlog.strict=expire retention=30d", "", false)
+	f("retention.age=7d", "backlog.strict=expire", "", false) // it waited for nobody
+	f("retention.age=7d backlog.queues=jobs", "backlog.strict=expire", "", true)
+	f(month+" retention.bytes=1KiB backlog.queues=jobs", "backlog.strict=expire", "", true)
+	f("backlog.strict=expire", "", "backlog.strict", false)
 	f("hold=on", "hold=off", "", true)
 	f("hold=on "+month, "hold=off", "", false)
 	f("hold=on hold.until=2030-01-01T00:00:00Z", "hold=off", "", false)
@@ -89,4 +98,11 @@ func TestRemovalUnderDefaults(t *testing.T) {
 	f(wire.DeadLetterTopic("g"), "", "", "retention.age=1d", "retention", "", false)
 	f("t", "", "retention", "retention.age=90d", "", "", false)
 	f("t", "", "retention", "retention.age=1d", "", "", true)
+
+	for _, setting := range []string{"retention.age=7d", "backlog.strict=expire"} {
+		key, _, _ := strings.Cut(setting, "=")
+		if !removes(Change{Before: aged("t", "")}.Under(settings(setting), []string{key}, nil)) {
+			t.Errorf("the default %s ends the wait for groups, but removes nothing", setting)
+		}
+	}
 }
