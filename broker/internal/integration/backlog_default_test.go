@@ -343,8 +343,12 @@ func TestIdleQueueStaysWhileItsPositionIsInTheLog(t *testing.T) {
 		must(r.c.Trim(r.ctx, "hot", 0, 14))
 		r.pass(31 * oneDay)
 		r.pass(2 * oneDay)
+		time.Sleep(time.Minute) // for its notice
 		if r.exists("jobs") {
 			r.Fatal("a queue whose position has left the log has not expired")
+		}
+		if got := r.letters(); len(got) != 1 || !strings.Contains(got[0], "offset 11 of hot/0 was deleted") || !strings.HasSuffix(got[0], "up to offset 13") {
+			r.Fatalf("got the dead letters %q, want a notice of offsets 11 to 13", got)
 		}
 	})
 }

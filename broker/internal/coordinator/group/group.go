@@ -230,14 +230,15 @@ func (g *group) expire() {
 
 	retention, valuable := config.retentionOf(g)
 	inUse := len(g.members)+len(g.pending)+len(g.reservedIDs) > 0 || tracksLetters(config.Cluster, g.name, g.offsets)
-	if inUse || valuable && g.kept() || g.shard.Now().Age(g.lastUsed) < retention.Milliseconds() || holdsBacklog(config.Image(), g.name, g.offsets) {
+	needed := !g.keep.ending && (valuable && g.kept() || g.shard.Now().Age(g.lastUsed) < retention.Milliseconds())
+	if inUse || needed || holdsBacklog(config.Image(), g.name, g.offsets) {
 		g.overdue = 0
 		return
 	}
 	// A wall clock that is wrong for a while must not cost the offsets.
 	now := g.shard.Now().Mono
 	g.overdue = cmp.Or(g.overdue, now)
-	if now-g.overdue+expiryInterval < retention/30 {
+	if now-g.overdue+expiryInterval < retention/30 || g.awaitsNotices() {
 		return
 	}
 	g.delete()

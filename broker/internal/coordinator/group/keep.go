@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -12,7 +13,9 @@ import (
 // A keep is what the last lag sample says of that. The zero value stands for no sample.
 type keep struct {
 	sampled bool
-	until   int64 // in stamp-clock milliseconds
+	until   int64              // in stamp-clock milliseconds
+	lost    []wire.PartitionID // where unfinished records of a queue may have left the log
+	ending  bool               // the queue has expired but for their notices, which are no sign of life
 }
 
 // kept reports whether g must stay for its position, or has yet to learn that.
@@ -25,13 +28,26 @@ func (g *group) kept() bool {
 // sampleKeep takes a lag sample.
 func (g *group) sampleKeep(sample []wire.GroupPartition) {
 	image := g.shard.config.Image()
-	g.keep = keep{sampled: true}
+	g.keep = keep{sampled: true, ending: g.keep.ending}
 	for _, p := range sample {
-		if g.keep.until == math.MaxInt64 {
-			return
+		if g.isShare() && p.Offset >= 0 && (p.Offset < p.Start || p.Code != wire.CodeOK) && !wire.IsRetryTopic(p.Topic) {
+			g.keep.lost = append(g.keep.lost, p.ID)
 		}
-		g.keep.until = max(g.keep.until, g.keepFor(p, image.TopicByID(p.ID.Topic)))
+		if g.keep.until < math.MaxInt64 {
+			g.keep.until = max(g.keep.until, g.keepFor(p, image.TopicByID(p.ID.Topic)))
+		}
 	}
+}
+
+// awaitsNotices reports whether g is a queue that must leave notices before it expires, and asks the leaders for them.
+func (g *group) awaitsNotices() bool {
+	image := g.shard.config.Image()
+	share, ok := g.kind.(*shareGroup)
+	if !ok || image.Level() < feature.SafeTopicDefaults || !SettingsOf(image, g.name).Share().DeadLetters {
+		return false
+	}
+	g.keep.ending = true
+	return share.remindLeaders(g.keep.lost)
 }
 
 // keepFor returns until when g must stay for one partition of t, which may be nil.

@@ -61,6 +61,7 @@ func (s *machine) commitInOrder(who wire.GroupMember, offsets []wire.GroupOffset
 // commitAll stores offsets that have passed checkCommit.
 func (s *machine) commitAll(g *group, offsets []wire.GroupOffset, order wire.CommitOrder, done func(error)) {
 	var records, superseded []shard.Record
+	g.keep.ending = false
 	for _, o := range offsets {
 		if order.Before(g.offsets[o.ID].order) {
 			continue

@@ -13,7 +13,9 @@ func (s *machine) restoredAt() int64 {
 }
 
 // touch notes a use. Only a group that comes from a backup was last used before the restore.
-func (g *group) touch() { g.lastUsed = max(g.shard.Now().Wall, g.shard.restoredAt()) }
+func (g *group) touch() {
+	g.lastUsed, g.keep.ending = max(g.shard.Now().Wall, g.shard.restoredAt()), false
+}
 
 // adoptRestored removes the members that a group had in the backup's cluster, and starts its
 // retention afresh. The group's record comes last, so a successor repeats what is unfinished.

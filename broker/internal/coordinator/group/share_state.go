@@ -289,7 +289,7 @@ func (s *machine) stageShares(req *TxnCommit, number int64) error {
 // resume drives the dead letters of partitions that no member has fetched since a failover.
 func (g *shareGroup) resume() {
 	config, now := g.shard.config, g.shard.Now()
-	byLeader := map[wire.NodeID][]wire.PartitionID{}
+	var waiting []wire.PartitionID
 	limit := SettingsOf(config.Image(), g.name).Share().MaxDeliveries
 	nearsLetter := func(r state.Run) bool {
 		return r.Kind.Dead() || r.Kind == state.Locked && limit > 0 && r.Deliveries >= limit
@@ -303,16 +303,27 @@ func (g *shareGroup) resume() {
 			continue
 		}
 		g.shard.sampler.wake(g.group)
-		id = g.sourceOf(id)
-		t, leader := config.Image().TopicByID(id.Topic), config.Cluster.Leader(id)
-		if t != nil && t.Config.Mirror < coord.MirrorTarget && leader != wire.NoNode { // a copy's state is its mirror's
+		waiting = append(waiting, g.sourceOf(id))
+	}
+	g.remindLeaders(waiting)
+}
+
+// remindLeaders has partitions loaded, so that their dead letters are written. It reports whether any of them can have some.
+func (g *shareGroup) remindLeaders(ids []wire.PartitionID) bool {
+	config, byLeader := g.shard.config, map[wire.NodeID][]wire.PartitionID{}
+	for _, id := range ids {
+		if t := config.Image().TopicByID(id.Topic); t != nil && t.Config.Mirror < coord.MirrorTarget { // a copy's state is its mirror's
+			leader := config.Cluster.Leader(id)
 			byLeader[leader] = append(byLeader[leader], id)
 		}
 	}
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
-		req := &brokerapi.ResumeSharesRequest{Group: g.name, Partitions: byLeader[leader]}
-		config.Cluster.Call(leader, req, new(brokerapi.ResumeSharesResponse), func(error) {}) // the next round repeats it
+		if leader != wire.NoNode {
+			req := &brokerapi.ResumeSharesRequest{Group: g.name, Partitions: byLeader[leader]}
+			config.Cluster.Call(leader, req, new(brokerapi.ResumeSharesResponse), func(error) {}) // the next round repeats it
+		}
 	}
+	return len(byLeader) > 0
 }
 
 // sourceOf returns the partition whose redriven records id holds, which is zero if the group no

@@ -101,6 +101,9 @@ func (so *store) loadStreams(streams []*stream) {
 				so.failLoad(s, err)
 			case resp.Results[i].Offset >= 0 || s.isRedriven():
 				so.start(s, state.Decode(max(resp.Results[i].Offset, 0), resp.Results[i].Metadata))
+				if v, _, err := so.Data.Reader(s.id); err == nil && !s.isRedriven() { // without a worker, no read would notice
+					s.q.DropBelow(v.Start)
+				}
 			default:
 				so.reset(s)
 			}
