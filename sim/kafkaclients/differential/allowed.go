@@ -121,9 +121,19 @@ var allowed = []allowance{
 		example: withTopic + "DescribeTopicPartitions mistake=foreign-cursor",
 	},
 	{
-		reason: "Both protocols share a topic's defaults: flushes within a second, batches of 1 MiB, and any timestamp.",
-		field:  `Configs\[(flush.ms|max.message.bytes|message.timestamp.after.max.ms)\].*Value$`, kafka: "9223372036854775807|1048588|3600000", ours: "1000|1048576|9223372036854775807",
+		reason: "Both protocols share a topic's defaults: flushes within a second, and batches of 1 MiB.",
+		field:  `Configs\[(flush.ms|max.message.bytes)\].*Value$`, kafka: "9223372036854775807|1048588", ours: "1000|1048576",
 		example: withTopic,
+	},
+	{
+		reason: "An unset segment.ms is at most a quarter of the retention, so that records expire in time.",
+		field:  `Configs\[segment.ms\].*Value$`, kafka: "604800000", ours: `\d+`,
+		example: withTopic,
+	},
+	{
+		reason:  "A compacted topic with records takes no more partitions, since moved keys would keep their old values.",
+		context: `^CreatePartitions.*topic:\S*compact`, kafka: "NONE|" + anyError, ours: "INVALID_REQUEST", diverges: true,
+		example: "CreateTopics policy=compact; Produce; CreatePartitions",
 	},
 	{
 		reason: "Kafka stores a cluster-wide min.insync.replicas. Teralog marks all that a broker starts with as static.",
@@ -168,9 +178,9 @@ var allowed = []allowance{
 		example: withTopic + "Produce v3 mistake=any-zstd",
 	},
 	{
-		reason:  "Teralog accepts more: any base offset, and by default any timestamp.",
-		context: `mistake=(base-offset|future-time)`, kafka: "INVALID_RECORD|INVALID_TIMESTAMP|" + dropped, diverges: true,
-		example: withTopic + "Produce mistake=future-time",
+		reason:  "Teralog accepts more: any base offset.",
+		context: `mistake=base-offset`, kafka: "INVALID_RECORD|" + dropped, diverges: true,
+		example: withTopic + "Produce mistake=base-offset",
 	},
 	{
 		reason:  "Offsets are unique and ascend. Kafka stores a batch whose records lie outside its own range.",
