@@ -73,3 +73,24 @@ func TestHungJournalFailsDirectory(t *testing.T) {
 		}
 	})
 }
+
+// The caller of Drop goes on to delete or move the files, which a round may still read.
+func TestDropWaitsForRunningRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		release := make(chan struct{})
+		s, first := stalledJournal(t, 1, release)
+		defer s.stop()
+		defer s.set.Close()
+		dropped := make(chan error, 1)
+		go func() { dropped <- s.set.Drop(s.id(0)) }()
+		synctest.Wait()
+		if len(dropped) > 0 {
+			t.Error("the log was closed during its round")
+		}
+		close(release)
+		if err := <-dropped; err != nil {
+			t.Error(err)
+		}
+		first.want(t, wire.CodeOK, 1)
+	})
+}

@@ -262,3 +262,16 @@ func TestCloseDuringMergedFlush(t *testing.T) {
 		}
 	})
 }
+
+// A background flush could join a syncfs, for which the close would then wait.
+func TestClosingLogPlansOnlyAwaitedFlushes(t *testing.T) {
+	r := newRig(t, Settings{}, SetConfig{})
+	r.do([]string{"produce", "a"})
+	r.do([]string{"turn"})
+	r.p.loop.beginClose(errShutdown)
+	for _, awaited := range []bool{false, true} {
+		if due, _ := r.p.log.planFlush(awaited, at(5000)); due != awaited {
+			t.Errorf("awaited %t: a flush is due: %t", awaited, due)
+		}
+	}
+}

@@ -332,6 +332,12 @@ func TestTrimmedLogGoesFirst(t *testing.T) {
 	}
 }
 
+func TestTrimIsServedBetweenRounds(t *testing.T) {
+	r := newRig(t)
+	r.c.serveTrims()
+	want(t, "durable start", r.l.DurableStart(), 1)
+}
+
 func TestFailedProbeDuringAMergeFailsDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := logtest.New(t)

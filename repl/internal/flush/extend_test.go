@@ -179,3 +179,45 @@ func TestExtendedFlushesUnderNoise(t *testing.T) {
 	}
 	want(t, "the journal was full", full > 0, true)
 }
+
+func TestLogJoinsARoundOnce(t *testing.T) {
+	l := newJournaledLog(t)
+	l.overlap(1)
+	for range 3 {
+		l.write()
+	}
+	want(t, "logs that wait for the next round", l.scheduler.Waiting(), 1)
+}
+
+func TestLargeFlushBypassesJournalOnlyWithAFreeSlot(t *testing.T) {
+	f := func(slotTaken bool, wantRounds int) {
+		t.Helper()
+		l := newJournaledLog(t)
+		if slotTaken {
+			want(t, "acquired", l.scheduler.acquire(new(Log), 0), true)
+		}
+		for before := l.Written(); l.Written()-before < minBypassBytes; {
+			a := l.f.Append(0)
+			l.Appended(a.Last+1, a.Bytes, l.f.Runtime.Now())
+		}
+		l.iterate()
+		want(t, "rounds", len(l.scheduler.rounds.running), wantRounds)
+		l.drain()
+		want(t, "flushed", l.Flushed(), l.End())
+	}
+
+	f(false, 0)
+	f(true, 1)
+}
+
+func TestCancelledLogLeavesNoRound(t *testing.T) {
+	for _, waiting := range []bool{false, true} {
+		l := newJournaledLog(t)
+		l.overlap(3)
+		if waiting {
+			l.write()
+		}
+		l.StepCancel()
+		want(t, "rounds and waiting logs", []int{len(l.scheduler.rounds.running), l.scheduler.Waiting()}, "[0 0]")
+	}
+}

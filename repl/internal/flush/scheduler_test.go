@@ -125,6 +125,28 @@ func TestSteppedMerge(t *testing.T) {
 	want(t, "flushed and end", fmt.Sprint(l.Flushed(), l.End()), "1 2")
 }
 
+// A syncfs may take long. But a busy log that left it in each iteration would never be flushed.
+func TestOnlyAnAwaitedFlushLeavesTheMerger(t *testing.T) {
+	f := logtest.New(t)
+	s := NewScheduler(f.Runtime, f.Disk, 1, 0)
+	l := s.newLog(logtest.Name.ID, f.Log, Policy{}, f.Guard, f)
+	l.Appended(1, f.Append(0).Bytes, at(0))
+	now := f.Pass(asyncEvery)
+	plan := func(awaited bool) string {
+		due, _ := l.Plan(awaited, now)
+		if due {
+			l.Start()
+		}
+		return fmt.Sprintf("due %t, %d to merge", due, len(s.merger.logs))
+	}
+	want(t, "by age", plan(false), "due true, 1 to merge")
+	want(t, "again", plan(false), "due false, 1 to merge")
+	want(t, "awaited", plan(true), "due true, 0 to merge")
+	l.StepStart()
+	l.StepDone()
+	want(t, "collected", l.Collect(false, now), true)
+}
+
 func (s *Scheduler) newLog(id wire.PartitionID, log *storage.Log, p Policy, guard *sched.Guard, loop Loop) *Log {
 	l := new(Log)
 	l.Init(s, id, log, p, guard, loop)

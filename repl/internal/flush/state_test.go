@@ -159,6 +159,16 @@ func TestDueAfterRequiredFlush(t *testing.T) {
 	f(true, 1050*time.Millisecond) // the age limit
 }
 
+// A commit could not overtake the merged flush of the aligned logs.
+func TestOpenTransactionIsNotDueWithAlignedLogs(t *testing.T) {
+	s := NewState(Policy{Every: time.Second}, 0, 0)
+	s.aligned = true
+	s.appended(1, 1, at(50))
+	want(t, "plan", fmt.Sprint(s.Plan(false, at(60))), "false 1s")
+	s.Defer(0, 1)
+	want(t, "plan with a deferred record", fmt.Sprint(s.Plan(false, at(60))), "false 1.05s")
+}
+
 func TestRequireDeferredReachesTheFirstUnflushedBatch(t *testing.T) {
 	f := func(flushed, below, required wire.Offset) {
 		t.Helper()
