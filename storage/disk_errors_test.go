@@ -6,10 +6,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"path"
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -234,6 +236,17 @@ func TestDiskErrorsInRecoveryOfTornTail(t *testing.T) {
 			r.must(r.append(4000, 4000))
 			r.must(errorOf(r.log.checkpoint(true).Run()))
 			r.damage(12, 200)
+			r.kill()
+		},
+		run:      (*diskRig).openLog,
+		optional: recoveryOptional,
+	}, diskCase{
+		name: "zeros after a power cut",
+		prepare: func(r *diskRig) {
+			r.must(inOrder(r.log.Roll, r.flush))
+			putFile(r.t, r.fs, segmentName(rigFolder, 12, logSuffix), make([]byte, 1000))
+			r.fs = r.fs.Crash(CrashNone)
+			r.must(errorOf(openJournalDir(r.fs, "/data", "another boot")))
 			r.kill()
 		},
 		run:      (*diskRig).openLog,
@@ -515,6 +528,47 @@ func TestDiskErrorsInJournal(t *testing.T) {
 		prepare: func(r *diskRig) {
 			r.journalRecord()
 			r.log.release()
+		},
+		run:      (*diskRig).openLog,
+		optional: recoveryOptional,
+	})
+}
+
+func TestDiskErrorsInJournalFences(t *testing.T) {
+	release := func(r *diskRig) error { return r.log.home.release(allSegments) }
+	belowFences := func(r *diskRig) {
+		r.journalRecord()
+		r.dir.files.level.Store(feature.JournalFences - 1)
+	}
+	failEachCall(t, diskCase{
+		name:    "release below their level",
+		prepare: belowFences,
+		run:     release,
+	}, diskCase{
+		name:    "leave below their level",
+		prepare: belowFences,
+		run:     func(r *diskRig) error { return r.dir.Journal().leave(orders3) },
+	}, diskCase{
+		name: "release on a full disk",
+		prepare: func(r *diskRig) {
+			r.journalRecord()
+			r.fs.Fail("open:"+fencePrefix, 0, syscall.ENOSPC)
+		},
+		run: release,
+	}, diskCase{
+		name: "create after a journaled log",
+		prepare: func(r *diskRig) {
+			r.journalRecord()
+			r.must(r.dir.Delete(orders3))
+			r.log = nil
+		},
+		run:      (*diskRig).create,
+		optional: `^stat`,
+	}, diskCase{
+		name: "fence of another journal",
+		prepare: func(r *diskRig) {
+			r.must(r.log.home.setMarker(fenceName(math.MaxInt64), true))
+			r.kill()
 		},
 		run:      (*diskRig).openLog,
 		optional: recoveryOptional,

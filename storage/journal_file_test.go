@@ -9,6 +9,8 @@ import (
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/internal/journal"
+	"github.com/teralog/teralog/wire"
 )
 
 func TestJournalRetiresManySegmentsTogether(t *testing.T) {
@@ -222,6 +224,84 @@ func TestJournalGrowsInShares(t *testing.T) {
 
 	f("no fault", nil)
 	f("a full disk", syscall.ENOSPC)
+}
+
+// A late write would overwrite a round that has reused the file, and a write of zeros could take its error.
+func TestMaintenanceWaitsForRunningRound(t *testing.T) {
+	const fileBytes = 16 << 20
+	f := func(name string, maintain func(*Journal) error) {
+		run := func(t *testing.T) {
+			r := newWideJournalRig(t, 1, fileBytes)
+			j := r.dir.Journal()
+			for r.roundOfAll(20); j.active.size < fileBytes/journalGrowth; r.roundOfAll(100 << 10) {
+				r.must(j.Maintain())
+			}
+			r.must(j.Maintain())
+			release, results := make(chan struct{}), make(chan error, 2)
+			r.holdRound(release, results)
+			for j.spareFree { // until the round's file is full
+				r.roundOfAll(100 << 10)
+			}
+			r.fs.ResetCounts()
+			go func() { results <- maintain(j) }()
+			synctest.Wait()
+			if len(results) > 0 || r.fs.Count(OpWrite) > 0 {
+				t.Error("it has not waited for the round")
+			}
+			close(release)
+			r.must(errors.Join(<-results, <-results))
+			r.must(r.check(r.fs.Crash(CrashNone)))
+		}
+		t.Run(name, func(t *testing.T) { synctest.Test(t, run) })
+	}
+
+	f("retire", (*Journal).Maintain)
+	f("grow", func(j *Journal) error {
+		j.WriteShare()
+		return nil
+	})
+	f("remove", func(j *Journal) error {
+		j.setState(journalStopped)
+		return j.Maintain()
+	})
+}
+
+// A sector cannot say that an earlier round was unfinished if that lies too far back.
+func TestRoundsFarAheadOfAStalledOne(t *testing.T) {
+	const fileBytes = 2 * (journal.MaxOverlap + 1) * journal.PageSize
+	synctest.Test(t, func(t *testing.T) {
+		r := newWideJournalRig(t, 1, fileBytes)
+		j := r.dir.Journal()
+		for r.roundOfAll(20); j.active.size < fileBytes; r.roundOfAll(100 << 10) {
+			r.must(j.Maintain())
+		}
+		release, result := make(chan struct{}), make(chan error, 1)
+		r.holdRound(release, result)
+		before := j.Stats().Rounds
+		for range journal.MaxOverlap + 2 {
+			r.roundOfAll(20)
+		}
+		if got := j.Stats().Rounds - before; got != journal.MaxOverlap {
+			t.Errorf("%d rounds have overtaken it, want %d", got, journal.MaxOverlap)
+		}
+		err := r.check(r.fs.Crash(CrashNone))
+		close(release)
+		r.must(errors.Join(err, <-result))
+	})
+}
+
+// holdRound starts a round whose write waits until release is closed. It needs a synctest bubble.
+func (r *journalRig) holdRound(release <-chan struct{}, result chan<- error) {
+	r.append(0, 20)
+	r.fs.BeforeOp(func(op Op) error {
+		if op.Kind == OpWrite {
+			<-release
+		}
+		return nil
+	})
+	go func() { result <- r.dir.Journal().Commit(r.logs, make([]wire.Offset, len(r.logs))) }()
+	synctest.Wait()
+	r.fs.BeforeOp(nil)
 }
 
 func newWideJournalRig(t *testing.T, logs int, fileBytes int64) *journalRig {

@@ -320,3 +320,27 @@ func TestDeletionErasesBelowTheLevelOfFences(t *testing.T) {
 		t.Error("the journal has records of the deleted partition")
 	}
 }
+
+// A broken log is closed without a flush, and the journal cannot sync a segment whose folder has moved.
+func TestWipeAfterDeletionOfABrokenLog(t *testing.T) {
+	r := newJournalRig(t)
+	r.logs[0].release()
+	r.removing(0, 3, func() error { return r.dir.Delete(journalID(0)) })
+	r.wipe()
+	r.must(r.failed)
+}
+
+// Without the fence, a replay would write the old replica's records into the copy.
+func TestMoveFailsWithoutItsFence(t *testing.T) {
+	r := newJournalRig(t)
+	r.must(r.dir.Delete(journalID(0)))
+	other, err := openJournalDir(NewMemFS(2), "/other", "boot")
+	r.must(err)
+	l, err := other.CreateReplica("orders", journalID(0), Options{}, true, true, dirNow)
+	r.must(err)
+	r.fs.Fail("open:"+fencePrefix, 1, syscall.EIO)
+	requireError(t, NewRelocation(other, r.dir, "orders", journalID(0)).Finish(l, closeLog(t, l), dirNow), syscall.EIO)
+	if r.dir.folderOf(journalID(0)) != "" {
+		t.Error("the copy is in use")
+	}
+}

@@ -96,5 +96,6 @@ func TestGaps(t *testing.T) {
 	f(false, Round{1, 1}, Round{3, 2})
 	f(false, Round{2, 1}, Round{4, 1})
 	f(true, Round{1, 1}, Round{3, 2}, Round{4, 3})
+	f(true, Round{1, 1}, Round{4, 3}, Round{3, 2}) // the files are not read in the order of their rounds
 	f(false, Round{MaxOverlap + 1, 1})
 }
