@@ -190,12 +190,12 @@ func TestExisting(t *testing.T) {
 	}
 	produce := []string{"produce", "--warm-up", "0s", "--records", "1000", "--size", "10"}
 	f("", append(produce, "--partitions", "2")...)
-	f("", append(produce, "--partitions", "2", "--flush", "async")...)
-	if text := f("", produce...); !strings.Contains(text, "2 partitions") || !strings.Contains(text, "flush=async") {
+	f("", append(produce, "--partitions", "2", "--flush", "sync")...)
+	if text := f("", produce...); !strings.Contains(text, "2 partitions") || !strings.Contains(text, "flush=sync") {
 		t.Fatal(text)
 	}
 	f("has 2 partitions, not 1", append(produce, "--partitions", "1")...)
-	f("has flush=async, not sync", append(produce, "--flush", "sync")...)
+	f("has flush=sync, not async", append(produce, "--flush", "async")...)
 	f("has segment.bytes=1GiB, not 512MiB", append(produce, "-c", "segment.bytes=512MiB")...)
 	for range 2 {
 		f("", append(produce, "--topic", "other", "-c", "flush=sync", "-c", "segment.bytes=536870912", "-c", "segment.age=60m")...)

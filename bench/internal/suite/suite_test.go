@@ -311,7 +311,7 @@ func TestEqualWarmUp(t *testing.T) {
 func TestSuiteBench(t *testing.T) {
 	s := &suite{dir: t.TempDir(), quick: true}
 	o, err := s.bench(t.Context(), "produce", "--size", "100", "--records", "1000", "--warm-up", "0s")
-	if err != nil || o.Records != 1000 || o.Command != "teralog bench produce --size 100 --records 1000 --warm-up 0s" || o.Latency == nil {
+	if err != nil || o.Records != 1000 || o.Command != "teralog bench produce --size 100 --records 1000 --warm-up 0s --flush async" || o.Latency == nil {
 		t.Fatalf("%+v, %v", o, err)
 	}
 	if _, err := s.bench(t.Context(), "produce", "--no-such-flag"); err == nil || !strings.Contains(err.Error(), "no-such-flag") {
