@@ -91,7 +91,7 @@ func startCopyJob(t *testing.T, f *framework, settings ...string) *copyJob {
 	t.Parallel()
 	classPath := f.classPath(t)
 	c := startMachines(t, 3)
-	c.teralog("", "topic create in -p 3 -r 3 --config flush=sync") // a power cut must not take the input
+	c.teralog("", "topic create in -p 3 -r 3")
 	c.teralog("", "topic create out -p 3 -r 3")
 	args := []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx600m", "-Djava.io.tmpdir=" + t.TempDir(), "-Dorg.slf4j.simpleLogger.showDateTime=true",
 		"-cp", classPath, strings.TrimSuffix(filepath.Base(f.source), ".java"), c.bootstrap}

@@ -111,7 +111,7 @@ func startFailover(t *testing.T, signal string) *failover {
 		if !slices.Contains([]string{goClient, javaClient, franzGo}, kind) {
 			t.Fatalf("unknown kind of worker %q; want go, java or franz-go", kind)
 		}
-		f.teralog("", fmt.Sprintf("topic create %s -p %d -c flush=sync", kind, eventPartitions))
+		f.teralog("", fmt.Sprintf("topic create %s -p %d", kind, eventPartitions))
 		f.teralog("", fmt.Sprintf("group alter %s -c share.order=strict", kind))
 		q := &eventQueue{jobQueue: &jobQueue{cluster: f.cluster, site: site, name: kind, client: kind}}
 		q.startWorkers(len(f.machines), options)
