@@ -119,6 +119,14 @@ func TestExportHasOnlyChosenReplicas(t *testing.T) {
 	r.equal(r.export(), file+"|replicas = 1")
 }
 
+func TestFileChoosesTheReplicasThatATopicHas(t *testing.T) {
+	const file = "[topic a]|partitions = 1|replicas = 1"
+	r := newRig(t)
+	r.apply("[topic a]")
+	r.equal(r.apply(file), "alter topic a")
+	r.equal(r.export(), file)
+}
+
 func TestDefaultOfAHigherLevelIsNoChange(t *testing.T) {
 	r := newRigAt(t, coord.Level2)
 	r.apply("[topic a]|time.max.ahead = none")

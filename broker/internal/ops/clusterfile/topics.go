@@ -206,6 +206,9 @@ func (p *planner) alterTopic(s *section, t *coord.Topic, partitions, factor coun
 	}
 	if old := replicas(t); factor.n != 0 && factor.n != old {
 		p.add(phaseAlter, coord.AlterTopic{ID: t.ID, Replication: int16(factor.n)}, nil, s.change(factor.line, "alter", "replicas: %d -> %d", old, factor.n))
+	} else if factor.n != 0 && !t.Internal() && p.image.GrowsReplicas(t) {
+		// Unless the choice is recorded, the topic grows, and the next apply shrinks it.
+		p.add(phaseAlter, coord.AlterTopic{ID: t.ID, Replication: int16(old)}, nil, s.change(factor.line, "alter", "replicas: (default) -> %d", old))
 	}
 	if old := len(t.States); partitions.n > old {
 		warning := ""
