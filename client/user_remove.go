@@ -51,6 +51,10 @@ func (o Operator) RemoveUser(ctx context.Context, name string, options RemoveUse
 			rules.Removed = append(rules.Removed, a)
 		}
 	}
+	own := c.o.Credentials != nil && c.o.Credentials.User == name
+	if own && !users[i].Superuser && slices.ContainsFunc(rules.Removed, func(a wire.ACL) bool { return a.Type == wire.ResourceCluster }) {
+		return RemovedUser{}, wire.Errorf(wire.CodeInvalidRequest, "user %s cannot delete itself, since that needs the rules that go first; log in as another user", name)
+	}
 	if losesRights := !options.KeepRules || users[i].Superuser || users[i].Roles != ""; losesRights && !wire.IsRole(name) {
 		if err := o.checkNoDelaysOf(ctx, name); err != nil {
 			return RemovedUser{}, err

@@ -68,6 +68,16 @@ func TestUserWithPendingDelaysIsNotDeleted(t *testing.T) {
 	s.run("user delete shop", "")
 }
 
+func TestUserThatDeletesItselfKeepsItsRights(t *testing.T) {
+	commands["acl"] = ACL
+	s := newSecuredShell(t)
+	s.run("user create ops --password-file monitor.password", "")
+	s.run("acl allow --principal ops --cluster --op all", "")
+	wantOutcome(s, "user delete ops --auth-user ops", exitUsage, "cannot delete itself")
+	wantOutcome(s, "acl check --principal ops --cluster --op alter", 0)
+	s.run("user delete ops", "")
+}
+
 func TestClusterLogins(t *testing.T) {
 	s := newSecuredShell(t)
 	wantOutcome(s, "cluster logins", 0, "logins are required")
