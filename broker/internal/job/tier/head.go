@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
+	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
@@ -29,6 +30,10 @@ const (
 	headSuffix   = ".head"
 	maxHeadBytes = 64 << 10
 )
+
+// loginsRequired is among the settings of a head while its cluster requires logins. No topic
+// has that setting, so an older release refuses to restore from such a head.
+var loginsRequired = wire.Setting{Key: "logins", Value: "required"}
 
 func (h head) encode() []byte {
 	b := appendVarints(append([]byte(headMagic), h.pointer.encode()...), int64(h.version), int64(h.partitions))
@@ -106,8 +111,11 @@ func portableSettings(t *coord.Topic) (settings []wire.Setting) {
 // writeHead writes a head unless the last one says the same, and has the current encryption key.
 func (a *archiver) writeHead(image *coord.Image, t *coord.Topic, ptr pointer) error {
 	h := head{ptr, image.Version(), len(t.Partitions), a.head.settings}
-	if t != a.described {
+	if secure := auth.Required(image); t != a.described || secure != slices.Contains(h.settings, loginsRequired) {
 		h.settings = portableSettings(t)
+		if secure {
+			h.settings = append(h.settings, loginsRequired)
+		}
 	}
 	rotated := objstore.KeyOf(a.headKey) != a.Keys.Current() && h.version > a.head.version
 	if h.pointer == a.head.pointer && h.partitions == a.head.partitions && slices.Equal(h.settings, a.head.settings) && !rotated {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
+	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
@@ -68,6 +69,10 @@ func (t *Tier) planRestore(req *wire.RestoreTopicRequest) (cmd coord.RestoreTopi
 			newest = h
 		}
 	}
+	if slices.Contains(newest.settings, loginsRequired) && !auth.Required(t.Image()) {
+		return cmd, wire.Errorf(wire.CodeInvalidRequest, "topic %s is of a cluster that requires logins, and this cluster does not; "+
+			"set auth on every broker and finish any upgrade first, and see `teralog cluster logins`", req.Name)
+	}
 	cmd = coord.RestoreTopic{Table: table, Topic: coord.CreateTopic{Request: req.Request, Name: req.Name,
 		Partitions: int32(newest.partitions), Replication: req.Replication}}
 	for n := range newest.partitions {
@@ -115,7 +120,7 @@ func restoredSettings(stored, given []wire.Setting) ([]wire.Setting, error) {
 	}
 	stored = slices.DeleteFunc(stored, func(s wire.Setting) bool {
 		return s.Key == "min.insync.replicas" || s.Key == "pool" || s.Key == "leader.rack" || s.Key == "mirror.role" || s.Key == coord.KeyBacklogQueues ||
-			slices.ContainsFunc(given, func(g wire.Setting) bool { return kafkaconfig.NativeKey(g.Key) == s.Key })
+			s == loginsRequired || slices.ContainsFunc(given, func(g wire.Setting) bool { return kafkaconfig.NativeKey(g.Key) == s.Key })
 	})
 	return append(stored, given...), nil
 }
