@@ -78,9 +78,9 @@ func topicAddPartitions(ctx context.Context, args []string, in io.Reader, out, n
 
 Grows a topic; it can never shrink. Keys map to other partitions afterwards.
 Native producers and consumer groups keep each key in order across the change.
-Kafka producers do so only if you stop them for it. In a compacted topic, a key that
-moves leaves its old value behind, where no later tombstone reaches it. At a terminal,
-the command asks first if the topic is compacted or a strict queue reads it.
+Kafka producers do so only if you stop them for it. A compacted topic with records needs
+compaction.repartition=allow, because a key that moves leaves its old value behind. At a
+terminal, the command asks first for such a topic, or if a strict queue reads the topic.
 
   teralog topic add-partitions orders -p 24
 `, out)
