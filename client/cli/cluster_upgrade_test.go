@@ -5,13 +5,13 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/harness/inproc"
 )
 
 func TestUpgradeListsWhatChanges(t *testing.T) {
 	s := newShell(t, func(n *inproc.Node) {
-		n.Adapt = func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level6 }
+		n.Adapt = func(_ *broker.Config, env *broker.Env) { env.Level = feature.SafeTopicDefaults - 1 }
 	})
 	s.run("topic create plain", "")
 	s.run("topic create table -c cleanup.policy=compact -c flush=sync -c time.max.ahead=none", "")

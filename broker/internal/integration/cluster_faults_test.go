@@ -52,7 +52,7 @@ func TestSlowOpenFencesNoBroker(t *testing.T) {
 
 func TestOpenPeerPortIsReported(t *testing.T) {
 	var notes bytes.Buffer
-	args := []string{"check", "../../../deploy/teralog.conf", "--peers", "1@log1.example:7401"}
+	args := []string{"check", "../../../deploy/teralog.conf", "--peers", "1@log1.example:7401", "--auth", "none"}
 	if err := broker.ConfigCommand(t.Context(), args, nil, io.Discard, &notes); err != nil || !strings.Contains(notes.String(), "set peer-ca") {
 		t.Errorf("config check: %q, %v", &notes, err)
 	}

@@ -133,12 +133,12 @@ func (s *site) begin(text string) *client.TxnProducer {
 	return p
 }
 
-// read returns the committed records of partition 0 as offset:value, and their times.
+// read returns the committed records of partition 0 as offset:value, and their times. It stops at an open transaction.
 func (s *site) read(topic string) (records []string, times []int64) {
 	s.t.Helper()
 	c := value(s.NewConsumer(client.ConsumerOptions{ReadCommitted: true}))(s)
 	defer c.Close()
-	s.must(c.Assign(s.ctx, topic, 0, client.Range{From: client.Start(), To: client.End()}))
+	s.must(c.Assign(s.ctx, topic, 0, client.Range{From: client.Start(), To: client.End().Stable()}))
 	for {
 		ms, err := c.Poll(s.ctx)
 		if err == client.ErrEnd {

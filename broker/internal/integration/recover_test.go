@@ -194,6 +194,7 @@ func TestRecoverSurvivesACrashAtEveryStep(t *testing.T) {
 func startSurvivor(disk storage.FS) (*broker.Broker, error) {
 	return inproc.OpenManual(disk, func(c *broker.Config, env *broker.Env) {
 		c.Node, c.Reserve, c.Listen, c.PeerListen = 3, 0, testcluster.Addr(3), testcluster.PeerAddr(3)
+		c.Auth = "none"
 		env.Connect = func(_ string, done func(broker.PeerConn, error)) { done(nil, errors.New("connection refused")) }
 	})
 }
