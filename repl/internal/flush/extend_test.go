@@ -93,6 +93,26 @@ func TestWaitingLogsGetARoundInTime(t *testing.T) {
 	want(t, "rounds after it", len(s.rounds.running), 2)
 }
 
+func TestOnlyASustainedLoadTakesTheLastProcessor(t *testing.T) {
+	l := newJournaledLog(t)
+	s := l.scheduler
+	s.processors, s.rounds.took = 2, 6*time.Millisecond
+	var overlapped []bool
+	for range 2 * sustainedRounds { // each round takes 6 ms, and the next follows at once
+		running := l.overlap(3)
+		overlapped = append(overlapped, len(running) > 1)
+		s.finishRound(running[0], nil)
+	}
+	want(t, "overlap in the second round", overlapped[1], false)
+	want(t, "overlap under a sustained load", overlapped[len(overlapped)-1], true)
+
+	for processors := 2; processors <= 3; processors++ {
+		l.drain()
+		s.processors, s.rounds.took = processors, 6*time.Millisecond
+		want(t, "rounds after a pause", len(l.overlap(3)), processors-1)
+	}
+}
+
 // A flush that never ends must not look like a stalled one.
 func TestExtendedFlushKeepsUp(t *testing.T) {
 	l := newJournaledLog(t)

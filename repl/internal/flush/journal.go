@@ -26,6 +26,11 @@ const wipeDelay = time.Second
 // is about as fast would only get more and smaller writes.
 const minOverlapGap = time.Millisecond
 
+// sustainedRounds is for how many rounds' time the journal must have been busy before rounds may occupy
+// all of Go's processors. After a pause, the runtime takes milliseconds to notice that an fsync holds
+// one, and a burst would lose more by that than it gains by the overlap.
+const sustainedRounds = 4
+
 // minBypassBytes is the size from which a flush that finds a free slot takes its own fsync.
 // The journal would halve the disk's bandwidth to save little.
 const minBypassBytes = 32 << 10
@@ -53,6 +58,9 @@ type roundQueue struct {
 	waiting []*Log        // empty unless a round runs
 	took    time.Duration // the duration of the last round
 
+	endedAt   time.Duration // when the last round ended
+	busySince time.Duration // since when rounds have followed each other without a pause
+
 	extensionBytes int64         // of the waiting logs
 	overlap        mem.Timer     // calls startOverlap
 	overlapAt      time.Duration // when it was last set to fire
@@ -68,6 +76,12 @@ func (s *Scheduler) maybeStartRound(now time.Duration) bool {
 	n := len(q.running)
 	if len(q.waiting) == 0 || q.next != nil || n >= lanes {
 		return false
+	}
+	if n == 0 && now > q.endedAt {
+		q.busySince = now
+	}
+	if n > 0 && n+1 >= s.processors && now-q.busySince < sustainedRounds*q.took {
+		return false // the end of a round asks again
 	}
 	if n > 0 {
 		if at := q.running[n-1].since + max(q.took/time.Duration(lanes), minOverlapGap); now < at {
@@ -156,7 +170,7 @@ func (s *Scheduler) endRound(r *round, now time.Duration) (again bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q := &s.rounds
-	q.took = now - r.since
+	q.took, q.endedAt = now-r.since, now
 	for i, l := range r.logs {
 		l.rounds--
 		r.last = append(r.last, l.rounds == 0)

@@ -2,6 +2,8 @@ package flush
 
 import (
 	"fmt"
+	"math"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,12 +18,13 @@ import (
 // A Scheduler runs the flushes of one directory in a fixed number of slots. It is
 // safe for concurrent use.
 type Scheduler struct {
-	rt        *sched.Runtime
-	disk      *disk.Monitor
-	slots     int
-	writeBack writeBack
-	latency   mem.Latency // of finished flushes
-	awaited   sched.Peak  // see TakeAwaited
+	rt         *sched.Runtime
+	disk       *disk.Monitor
+	slots      int
+	processors int // of Go; no limit with a manual runtime
+	writeBack  writeBack
+	latency    mem.Latency // of finished flushes
+	awaited    sched.Peak  // see TakeAwaited
 
 	journal     *storage.Journal
 	maintenance chan struct{} // wakes RunJournal
@@ -61,6 +64,10 @@ func NewScheduler(rt *sched.Runtime, d *disk.Monitor, slots int, dirtyLimit int6
 		writeBack:   writeBack{limit: dirtyLimit, manual: rt.Manual(), queue: newQueue(), wake: make(chan struct{}, 1)},
 	}
 	s.rounds.overlap.F = s.startOverlap
+	s.processors = math.MaxInt
+	if !rt.Manual() {
+		s.processors = runtime.GOMAXPROCS(0)
+	}
 	return s
 }
 
