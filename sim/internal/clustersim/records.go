@@ -71,7 +71,7 @@ func newRecords(c *cluster) workload {
 		if r.IntN(5) == 0 {
 			settings = append(settings, "retention.bytes=4096")
 		}
-		w.topics = append(w.topics, append(settings, "time.max.ahead=none")) // see eventTime
+		w.topics = append(w.topics, settings)
 	}
 	return w
 }
@@ -79,6 +79,7 @@ func newRecords(c *cluster) workload {
 func (w *records) start() {
 	for i, settings := range w.topics {
 		w.creating++
+		settings = append(slices.Clip(settings), "time.max.ahead=none") // see eventTime
 		w.c.faults.expendable = append(w.c.faults.expendable, fmt.Sprint("records", i))
 		w.c.Note(fmt.Sprint("records", i, settings))
 		w.c.createTopic(fmt.Sprint("records", i), w.partitions, settings, func(topic wire.TopicID) {

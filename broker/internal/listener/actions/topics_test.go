@@ -20,7 +20,7 @@ func TestAdviceKnowsTheBuiltInDefaults(t *testing.T) {
 			t.Errorf("the default of %s is %s, but the advice assumes %s", s.Key, s.Default, value)
 		}
 	}
-	if known != 8 {
-		t.Errorf("the advice knows %d of the brokers' settings, want 8", known)
+	if known != 9 {
+		t.Errorf("the advice knows %d of the brokers' settings, want 9", known)
 	}
 }
