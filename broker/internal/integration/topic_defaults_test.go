@@ -302,3 +302,21 @@ func TestCopyOfKafkaKeepsBuiltInPeriodsUnset(t *testing.T) {
 		f(time.Hour, false)
 	})
 }
+
+// The only broker has stored the wrong time by its second start, so only its log shows that the clock is behind.
+func TestSlowClockRefusesNoRecordAfterRestarts(t *testing.T) {
+	var clock wrongClock
+	withCluster(t, 1, func(r clusterRig) {
+		r.createPlain("t")
+		r.ok(r.produceAt("t", time.Now()))
+		clock.set(-eightDays)
+		for range 2 {
+			r.Stop(1)
+			time.Sleep(3 * time.Hour)
+			r.Restart(1)
+			r.ok(r.produceAt("t", time.Now()))
+			r.wantError(r.produceAt("t", time.UnixMilli(time.Now().UnixMicro())), "time.max.ahead")
+			time.Sleep(2 * time.Minute)
+		}
+	}, clock.option)
+}

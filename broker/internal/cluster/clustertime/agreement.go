@@ -16,6 +16,8 @@ const (
 	jitterMillis = 100
 	// minGapMillis exceeds SaveInterval, so that a quick restart makes no gap.
 	minGapMillis = 2 * 60 * 1000
+	// longestDowntimeMillis is assumed where no clock has measured it.
+	longestDowntimeMillis = 365 * 24 * 60 * 60 * 1000
 	// sampleLifetime is how long a peer's reading counts, and the longest it may have travelled.
 	sampleLifetime = 2 * time.Second
 )
@@ -48,7 +50,8 @@ type agreement struct {
 	correction int64 // cluster time less machine time
 	steps      steps
 
-	peakOrigin int64 // the highest cluster time at Mono 0, counting the stored time
+	peakOrigin    int64 // the highest cluster time at Mono 0, counting the stored time
+	startedBehind bool  // at the start, the machine's clock was behind a time that had passed
 }
 
 // A tally is the readings of this broker and its peers at one moment.
@@ -207,11 +210,11 @@ func (a *agreement) update(now mem.Now) []mem.Gap {
 		a.steps.note(now.Mono, now.Wall, before)
 		a.steps.unheard = a.steps.unheard || a.correction == 0
 	}
-	passed := a.stored
 	if a.settled {
-		passed = before
+		a.peakOrigin = max(a.peakOrigin, before-now.Mono.Milliseconds())
+	} else {
+		a.notePassed(now, a.stored)
 	}
-	a.peakOrigin = max(a.peakOrigin, passed-now.Mono.Milliseconds())
 	target, wall := a.target(now, &t), before
 	a.setBack = 0
 	if a.settled && target < a.stored-minGapMillis {
@@ -280,11 +283,21 @@ func (a *agreement) maybeSettle(now mem.Now, minPeers int) bool {
 	return true
 }
 
+// notePassed takes a time that had passed when the broker started.
+func (a *agreement) notePassed(now mem.Now, passed int64) {
+	a.peakOrigin = max(a.peakOrigin, passed-now.Mono.Milliseconds())
+	a.startedBehind = a.startedBehind || passed-now.Wall > minGapMillis
+}
+
 // latest implements Clock.Latest.
 func (a *agreement) latest(now mem.Now) int64 {
 	t := a.tally(now)
 	_, late := t.middle()
-	return max(late, a.continued(now), a.peakOrigin+now.Mono.Milliseconds())
+	peak := a.peakOrigin + now.Mono.Milliseconds()
+	if a.startedBehind && len(t.machines) == 1 { // no clock tells for how long the broker was down
+		peak += longestDowntimeMillis
+	}
+	return max(late, a.continued(now), peak)
 }
 
 // reading returns what this broker tells its peers.

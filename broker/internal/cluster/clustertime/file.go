@@ -99,6 +99,7 @@ func (c *Clock) RanUntil(lastAppend int64) {
 	defer c.mu.Unlock()
 	run := &c.agreement.steps.lastRun
 	run.to = max(run.to, min(lastAppend, run.stored+minGapMillis)) // a mirror's append times are another cluster's
+	c.agreement.notePassed(c.machine(), lastAppend)
 }
 
 // LastAppend returns the newest append time that the directories held when they were opened, or 0.
