@@ -35,6 +35,8 @@ type load struct {
 
 	ctx       context.Context // ends when nothing new is to be begun
 	cancel    context.CancelFunc
+	aborted   context.Context // ends when what was begun is given up too
+	giveUp    context.CancelFunc
 	clients   sync.WaitGroup
 	producers []*client.Producer
 	standing  *loadTopic // made, and not yet near its end; guarded by the history's lock
@@ -68,7 +70,8 @@ const producersPerTopic = 2
 // begin starts producers and a consumer on each topic, and topics coming and
 // going.
 func (l *load) begin() error {
-	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l.aborted, l.giveUp = context.WithCancel(context.Background())
+	l.ctx, l.cancel = context.WithCancel(l.aborted)
 	for n, t := range l.topics {
 		for k := range producersPerTopic {
 			o := client.ProducerOptions{BatchBytes: 32 << 10, BufferBytes: 1 << 20, Codec: codecs[(n+2*k)%len(codecs)]}
@@ -107,7 +110,7 @@ func (l *load) finish(ctx context.Context) error {
 
 // abort ends the clients as they are.
 func (l *load) abort() {
-	l.cancel()
+	l.giveUp()
 	for _, p := range l.producers {
 		p.Discard()
 	}

@@ -46,6 +46,7 @@ func (l *load) topicLifecycle(ctx context.Context, t *loadTopic, records int) er
 		return err
 	}
 	defer w.p.Discard()
+	defer context.AfterFunc(l.aborted, w.p.Discard)() // or closing the client would wait for a flush
 	for range records {
 		if err := w.send(ctx, *t); err != nil {
 			return err
