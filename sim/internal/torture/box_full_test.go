@@ -139,7 +139,7 @@ func (b *box) makeBallast(t *testing.T) wire.TopicID {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer p.Close()
+	defer p.Discard()
 	for n := 0; n < ballastBytes; n += 64 << 10 {
 		if err := p.ProduceAsync(ctx, client.Record{Topic: "ballast", Value: fmt.Append(nil, n, string(zeros[:]))}, nil); err != nil {
 			t.Fatal(err)

@@ -162,7 +162,7 @@ func TestPowerCutsUnderSyncWrites(t *testing.T) {
 func (c *loopCluster) writeUntilCut(prefix string, partitions int32, n int) (acknowledged []string) {
 	p, err := c.NewProducer(client.ProducerOptions{})
 	noError(c.t, err)
-	defer p.Close()
+	defer p.Discard()
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	var mu sync.Mutex
