@@ -207,6 +207,7 @@ func TestBufferBound(t *testing.T) {
 		if _, err := p.Produce(t.Context(), Record{Topic: "t", Value: counter(0)}); err != nil {
 			t.Fatal(err)
 		}
+		synctest.Wait() // its space is freed after its callback
 		b.net.Stall(fakeAddr, true)
 		r := Record{Topic: "t", Value: make([]byte, 968)} // 1000 with what is charged beside
 		for i := range 10 {

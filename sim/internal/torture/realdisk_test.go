@@ -23,10 +23,10 @@ func TestRemountIsNoMereCrash(t *testing.T) {
 		for _, size := range []int{1, 3} {
 			t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
 				c := newLoopCluster(t, fs, size)
-				rarely := wire.Setting{Key: "flush.interval", Value: "1m"}
+				rarely := []wire.Setting{{Key: "flush", Value: "async"}, {Key: "flush.interval", Value: "1m"}}
 				c.create("debits", 1, wire.Setting{Key: "flush", Value: "sync"})
-				c.create("credits", 1, rarely)
-				c.create("orders", 1, rarely)
+				c.create("credits", 1, rarely...)
+				c.create("orders", 1, rarely...)
 
 				noError(t, c.payAcross("first", c.kill))
 				if c.reportsLoss("orders") {
@@ -86,9 +86,10 @@ func TestPowerCutsOfACluster(t *testing.T) {
 	const cuts, partitions = 3, 400
 	onEachFileSystem(t, func(t *testing.T, fs fileSystem) {
 		c := newLoopCluster(t, fs, 3, "-log-syncfs")
-		c.create("wide", partitions)
-		c.create("debits", 1)
-		c.create("credits", 1)
+		async := wire.Setting{Key: "flush", Value: "async"} // whose flushes are merged
+		c.create("wide", partitions, async)
+		c.create("debits", 1, async)
+		c.create("credits", 1, async)
 		stopPayments := c.keepPaying()
 		for cut := range cuts {
 			flushed := fmt.Sprint("flushed before cut ", cut)
