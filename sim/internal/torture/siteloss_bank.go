@@ -51,6 +51,7 @@ func (t transfer) record(topic string, partition int, value any) client.Record {
 type siteBank struct {
 	c       *client.Client // of the current site
 	cancel  context.CancelFunc
+	feeder  atomic.Pointer[client.Producer] // whose Produce no context ends
 	clients sync.WaitGroup
 	failure atomic.Pointer[error]
 
@@ -98,6 +99,9 @@ func (b *siteBank) stop() {
 func (b *siteBank) abort() {
 	if b.c != nil {
 		b.cancel()
+		if p := b.feeder.Load(); p != nil {
+			p.Discard()
+		}
 		b.c.Close()
 		b.clients.Wait()
 	}
@@ -109,6 +113,7 @@ func (b *siteBank) feed(ctx context.Context) error {
 		return err
 	}
 	defer p.Discard()
+	b.feeder.Store(p)
 	for ; err == nil && ctx.Err() == nil; time.Sleep(15 * time.Millisecond) {
 		t := transfer(b.fed.Add(1))
 		_, err = p.Produce(context.WithoutCancel(ctx), t.record(bankInput, int(t), "")) // none may arrive after stop
