@@ -32,7 +32,7 @@ func TestJournalMutants(t *testing.T) {
 		"journal retired before its segments": "full journal",
 		"journal takes a new segment":         "roll",
 		"journal replayed over a changed log": "truncation",
-		"journal replayed over a fence":       "truncation",
+		"journal replayed over a fence":       "truncation in place",
 		"fence outlives its journal":          "start after a fence",
 		"journal keeps deleted records":       "purge",
 	} {
