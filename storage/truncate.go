@@ -359,23 +359,32 @@ func (d Doomed) Leave() {
 	}
 }
 
-// Unlink removes the files and returns how many segments are gone. What an error
-// leaves goes at the next start.
-func (d Doomed) Unlink() (n int, err error) {
+// Prepare makes the writes that must precede Unlink. After an error it may be called again.
+func (d Doomed) Prepare() error {
 	if len(d) == 0 {
-		return 0, nil
+		return nil
 	}
 	last := d[len(d)-1]
 	if err := last.home.release(last.base + 1); err != nil {
+		return err
+	}
+	if !last.home.files.replicated(last.home.id) {
+		return nil
+	}
+	return saveLogStart(last.home.fs, last.home.path, last.final.End())
+}
+
+// Unlink is Prepare and then Remove. What an error leaves goes at the next start.
+func (d Doomed) Unlink() (n int, err error) {
+	if err := d.Prepare(); err != nil {
 		d.Leave()
 		return 0, err
 	}
-	if last.home.files.replicated(last.home.id) {
-		if err := saveLogStart(last.home.fs, last.home.path, last.final.End()); err != nil {
-			d.Leave()
-			return 0, err
-		}
-	}
+	return d.Remove()
+}
+
+// Remove follows Prepare. It removes the files, and returns how many segments are gone.
+func (d Doomed) Remove() (n int, err error) {
 	for _, s := range d {
 		if err := s.unlink(); err != nil {
 			return n, fmt.Errorf("reclaim %s: %w", path.Base(s.name(logSuffix)), err)

@@ -70,6 +70,7 @@ type Checkpointer struct {
 	syncing []runningSync // oldest first; a second one is for a trim
 
 	unlinkQueue []*Log // each at most once
+	retries     []*Log // to be queued in the next round
 	unlinkers   int    // running workers
 }
 

@@ -9,11 +9,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/flush"
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 var want = logtest.Want
@@ -349,4 +351,46 @@ func TestFailedProbeDuringAMergeFailsDirectory(t *testing.T) {
 		c.serveDuring(slowMerge)
 		want(t, "events", f.Events, "[failed]")
 	})
+}
+
+func TestUnlinkIsRepeatedAfterAShortage(t *testing.T) {
+	f := func(shortage error, edit bool, wantShare int) {
+		t.Helper()
+		r := newRig(t)
+		dir, ends := r.Disk.Dir(), []wire.Offset{0}
+		want(t, "allow fences", dir.RaiseLevel(feature.JournalFences), nil)
+		r.Append(0)
+		for range 2 { // the first commit only asks for the journal's files
+			want(t, "commit", errors.Join(dir.Journal().Commit([]*storage.Log{r.Log}, ends), dir.Journal().Maintain()), nil)
+		}
+		want(t, "journaled", ends[0], 3)
+		want(t, "roll", r.Log.Roll(), nil)
+		_, err := r.Log.Flush()
+		want(t, "flush and trim", errors.Join(err, r.Log.Trim(3)), nil)
+		r.l.MarkTrimmed()
+		r.FS.Fail("open:journal-from", 0, shortage)
+		for range 4 {
+			r.round()
+		}
+		want(t, "postponed", r.l.postponedUnlink != nil, true)
+		first := r.l.postponedUnlink
+		if edit {
+			want(t, "quiet", r.l.Quiesce(), true)
+		}
+		removed := 0
+		r.FS.Heal()
+		r.FS.BeforeOp(func(op storage.Op) error {
+			if op.Kind == storage.OpRemove && strings.HasSuffix(op.Name, ".log") {
+				removed++
+			}
+			return nil
+		})
+		r.round()
+		want(t, "removed segments", removed, wantShare*len(first))
+		want(t, "events", r.Events, "[]")
+	}
+
+	f(syscall.EMFILE, false, 1)
+	f(syscall.ENFILE, false, 1)
+	f(syscall.EMFILE, true, 0) // the edit may reuse their names
 }

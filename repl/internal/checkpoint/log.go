@@ -73,6 +73,8 @@ type Log struct {
 	inUse  bool // a checkpoint or an unlink is running; never both
 	queued bool // the log is in Checkpointer.unlinkQueue
 
+	postponedUnlink storage.Doomed // a shortage has kept them; older than obsolete
+
 	// Owned by the checkpointer.
 	retain      bool  // a Retain message is to be sent
 	due         bool  // a Capture message is to be sent
@@ -232,6 +234,7 @@ func (l *Log) Quiesce() bool {
 	c := l.owner
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	l.leavePostponed()
 	c.queueUnlink(l) // the next round may be behind a syncfs
 	return !l.hasObsolete() && !l.inUse
 }
@@ -249,6 +252,9 @@ func (l *Log) Reclaim() {
 	if segments := l.obsolete.Swap(nil); segments != nil {
 		segments.Leave()
 	}
+	l.owner.mu.Lock()
+	defer l.owner.mu.Unlock()
+	l.leavePostponed()
 }
 
 // SyncReclaimed fsyncs the checkpoint that Reclaim took back, if any. It ignores a
