@@ -208,7 +208,7 @@ func TestAuditLs(t *testing.T) {
 	has("audit ls --resource topic:orders --offset 0:0", "SEQ", "offsets 0:0")
 	has("audit ls -o jsonl --resource topic:orders --offset 0:1")
 	id := strings.Fields(s.run("produce orders --delay 1h", "b\n"))[0]
-	s.run("delay cancel --yes "+id, "")
+	s.run("delay cancel "+id, "")
 	has("audit ls -o jsonl --action delay.cancel --tenant default", id)
 	s.try("consume orders -g pay --until-end --exec 'exit 1'", strings.NewReader(""))
 	s.run("dlq discard pay --yes", "")

@@ -121,10 +121,10 @@ a record whose delivery has begun.
 With --topic and --key it instead cancels all pending records of that key, and
 prints their number. Finding none is no error. --key '' is the empty key.
 
-  teralog delay cancel --topic timeouts --key order-7 --yes
+  teralog delay cancel --topic timeouts --key order-7
 `
 
-func delayCancel(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+func delayCancel(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags(delayCancelUsage, out)
 	topic := f.String("topic", "", "the topic to which the records of --key would be delivered")
 	var keys list
@@ -132,7 +132,6 @@ func delayCancel(ctx context.Context, args []string, in io.Reader, out, notes io
 	f.keyHexFlag("key")
 	f.alias("topic", "t")
 	f.alias("key", "k")
-	a := f.announcer(in, notes)
 	return f.run(ctx, args, 0, wire.MaxListedDelays, func(c *client.Client, args []string) (err error) {
 		switch {
 		case len(args) > 0 && (f.isSet("topic") || len(keys) > 0):
@@ -140,16 +139,13 @@ func delayCancel(ctx context.Context, args []string, in io.Reader, out, notes io
 		case len(args) == 0 && (*topic == "" || len(keys) == 0):
 			return usageError("give the ids of the records, or both --topic and --key")
 		case len(args) == 0:
-			return cancelDelaysByKey(ctx, f, a, c, *topic, keys)
+			return cancelDelaysByKey(ctx, f, c, *topic, keys)
 		}
 		ids := make([]client.DelayID, len(args))
 		for i, arg := range args {
 			if ids[i], err = wire.ParseDelayID(wire.Unquote(strings.TrimSpace(arg))); err != nil {
 				return usageError("%w", err)
 			}
-		}
-		if err := a.confirmRemoval(ctx, fmt.Sprintf("cancel %d delayed records", len(ids)), "yes"); err != nil {
-			return err
 		}
 		var missing []error
 		for _, id := range ids {

@@ -44,20 +44,10 @@ func listDelaysByKey(ctx context.Context, f *flags, c *client.Client, topic, key
 	return cmp.Or(err, missing)
 }
 
-func cancelDelaysByKey(ctx context.Context, f *flags, a *announcer, c *client.Client, topic string, texts list) error {
+func cancelDelaysByKey(ctx context.Context, f *flags, c *client.Client, topic string, texts list) error {
 	keys := make([][]byte, len(texts))
 	for i, text := range texts {
 		keys[i] = []byte(text)
-	}
-	mayBePending := func(key []byte) bool {
-		matches, err := c.ListDelaysByKey(ctx, topic, key, 1)
-		code := wire.CodeOf(err) // the cancellation reports these two itself
-		return len(matches) > 0 || err != nil && code != wire.CodeUnknownTopic && code != wire.CodeInvalidRequest
-	}
-	if !a.yes && slices.ContainsFunc(keys, mayBePending) {
-		if err := a.confirmRemoval(ctx, fmt.Sprintf("cancel the delayed records of %d keys in topic %s", len(keys), printable(topic)), "yes"); err != nil {
-			return err
-		}
 	}
 	n, err := c.CancelDelaysByKey(ctx, topic, keys...)
 	if errors.Is(err, wire.CodeInvalidRequest) {

@@ -27,8 +27,8 @@ func TestDelaysByKey(t *testing.T) {
 		s.fails("delay ls "+flags, "", exitUsage, "--key")
 	}
 	s.fails("delay cancel --topic none --key a", "", exitNotFound, "none")
-	s.prints("delay cancel --topic t --yes --key=", "", "cancelled 1 record\n")
-	out := strings.Join(strings.Fields(s.run("delay cancel --topic t --key a -k b --yes -o json", "")), "")
+	s.prints("delay cancel --topic t --key=", "", "cancelled 1 record\n")
+	out := strings.Join(strings.Fields(s.run("delay cancel --topic t --key a -k b -o json", "")), "")
 	if want := `{"cancelled":true,"keys":["a","b"],"records":3,"topic":"t"}`; out != want {
 		t.Errorf("got %s, want %s", out, want)
 	}

@@ -105,12 +105,6 @@ func TestRemovalsNeedYes(t *testing.T) {
 	s.run("topic compact t --yes", "")
 	s.prints("consume t --until-end -o raw", "", "b\n")
 
-	id := strings.Fields(s.run("produce own --delay 1d -k k", "later\n"))[0]
-	refused("delay cancel "+id, "")
-	refused("delay cancel --topic own --key k", "")
-	s.prints("delay cancel --topic own --key other", "", "cancelled 0 records\n")
-	s.prints("delay cancel --topic own --key k --yes", "", "cancelled 1 record\n")
-
 	refused("mirror resume dr --rewind", "")
 	refused("mirror create dr --source 127.0.0.1:1 --topics t --failback", "")
 }

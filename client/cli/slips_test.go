@@ -77,7 +77,7 @@ func TestBinaryKeys(t *testing.T) {
 	s.run("produce t --delay 1h --key-hex "+key, "later\n")
 	s.outputHas("delay ls -o json", `"key_hex": "`+key)
 	s.outputHas("delay ls t -o json --key-hex "+key, `"key_hex": "`+key)
-	s.outputHas("delay cancel --yes -t t -o json --key-hex "+key, `"records": 1`, key)
+	s.outputHas("delay cancel -t t -o json --key-hex "+key, `"records": 1`, key)
 }
 
 func TestHugeFilesAreRefused(t *testing.T) {

@@ -85,8 +85,8 @@ func TestProduceDelay(t *testing.T) {
 	if out := s.run("delay ls t", ""); !strings.Contains(out, id) || !strings.Contains(out, "order-7") {
 		t.Fatal(out)
 	}
-	s.prints("delay cancel --yes "+id, "", "cancelled "+id+"\n")
-	s.fails("delay cancel --yes "+id, "", exitNotFound, "UNKNOWN_DELAY")
+	s.prints("delay cancel "+id, "", "cancelled "+id+"\n")
+	s.fails("delay cancel "+id, "", exitNotFound, "UNKNOWN_DELAY")
 	s.prints("delay ls --summary -o json", "", "[]\n")
 
 	s.run("produce t --delay 0s --txn a --abort", "aborted\n")

@@ -64,7 +64,7 @@ func TestUserWithPendingDelaysIsNotDeleted(t *testing.T) {
 	wantOutcome(s, "acl check --principal shop --topic orders --op write", 0)
 	wantOutcome(s, "user delete member --keep-rules", exitConflict, "1 pending delayed") // its role would go
 	s.run("user delete other", "")
-	s.run("delay cancel --yes "+id, "")
+	s.run("delay cancel "+id, "")
 	s.run("user delete shop", "")
 }
 
