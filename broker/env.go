@@ -15,6 +15,7 @@ import (
 	mirrorhost "github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
@@ -29,6 +30,7 @@ type Env struct {
 	Boot  string           // changes with every start of the machine; "": unknown
 	NewID func() wire.UUID // random
 	Now   func() mem.Now
+	Built time.Time  // of the program; a clock before it is behind. Zero: unknown
 	Clock *mem.Clock // drives the loops of coord and repl; nil in a manual broker
 	Log   *slog.Logger
 	// LogLevel, if set, follows the changes of the setting log-level.
@@ -89,7 +91,7 @@ func NewEnv(log *slog.Logger) (Env, error) {
 	host.CheckMetrics(notes)
 	start := time.Now()
 	now := clustertime.Machine(func() time.Duration { return time.Since(start) }, time.Now)
-	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: now, Clock: mem.ClockOf(now), Log: log, MaxFiles: descriptorLimit(),
+	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: now, Built: build.CommitTime(), Clock: mem.ClockOf(now), Log: log, MaxFiles: descriptorLimit(),
 		Listen: listenTCP, Dial: &net.Dialer{}}, nil
 }
 

@@ -12,6 +12,9 @@ import (
 // useClusterTime replaces the machine's clocks in e, so that no part of the broker reads them.
 func (e *Env) useClusterTime() {
 	e.clusterTime, e.machineClock = clustertime.New(e.Now), e.Clock
+	if !e.Built.IsZero() {
+		e.clusterTime.NotBefore(e.Built.UnixMilli())
+	}
 	e.Now = e.clusterTime.Now
 	if e.Clock != nil {
 		e.Clock = mem.ClockOf(e.Now)

@@ -263,9 +263,6 @@ func TestRecordsFromTheFutureAreRefused(t *testing.T) {
 func TestOneSlowClockRefusesNoRecord(t *testing.T) {
 	for size := 1; size <= 3; size++ {
 		for _, fromStart := range []bool{false, true} {
-			if size == 1 && fromStart {
-				continue // nothing shows that its clock is wrong
-			}
 			var clock wrongClock
 			if fromStart {
 				clock.set(-eightDays)
@@ -279,8 +276,16 @@ func TestOneSlowClockRefusesNoRecord(t *testing.T) {
 						t.Errorf("%d brokers, wrong from the start: %t: %v", size, fromStart, err)
 					}
 				}
-				r.wantError(r.produceAt("t", time.Now().Add(2*time.Hour)), "time.max.ahead")
-			}, clock.option)
+				tooLate := time.Now().Add(2 * time.Hour)
+				if size == 1 && fromStart { // it knows that its clock is behind, but not how far
+					tooLate = time.UnixMilli(time.Now().UnixMicro())
+				}
+				r.wantError(r.produceAt("t", tooLate), "time.max.ahead")
+			}, clock.option, func(_ *broker.Config, e *broker.Env) {
+				if size == 1 { // it has no other clock to compare with
+					e.Built = time.Now().Add(-24 * time.Hour)
+				}
+			})
 		}
 	}
 }

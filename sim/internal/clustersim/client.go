@@ -171,9 +171,6 @@ func (c *cluster) anyNode(purpose string) *node { return c.nodes[c.Rand(purpose)
 // setting is "key=value".
 func (c *cluster) createTopic(name string, partitions int32, settings []string, done func(wire.TopicID)) {
 	values := map[string]string{"segment.bytes": "4096", "max.batch.bytes": "4096"}
-	if c.standalone() { // its clock may be behind before anything could show that
-		values["time.max.ahead"] = "none"
-	}
 	for _, s := range settings {
 		key, value, _ := strings.Cut(s, "=")
 		values[key] = value

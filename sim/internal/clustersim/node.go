@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -135,7 +136,7 @@ func (n *node) start() {
 	}
 	config, env := n.config(), broker.Env{
 		FS: n.fs, Dial: p, Boot: fmt.Sprint(n.boot), Manual: true, Log: c.Logger(fmt.Sprintf("n%d ", n.id)),
-		NewID: p.newID, Now: p.now, Connect: p.connect, Probe: p.probe, SnapshotEvery: 8 << (c.Seed % 5), TidyEvery: time.Second,
+		NewID: p.newID, Now: p.now, Built: time.UnixMilli(world.WallBegin), Connect: p.connect, Probe: p.probe, SnapshotEvery: 8 << (c.Seed % 5), TidyEvery: time.Second,
 	}
 	for _, f := range c.configure {
 		f(&config, &env)

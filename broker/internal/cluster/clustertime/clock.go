@@ -71,6 +71,13 @@ func (c *Clock) Latest() int64 {
 	return c.agreement.latest(c.machine())
 }
 
+// NotBefore takes a time, in Unix milliseconds, that is known to have passed. It affects only Latest.
+func (c *Clock) NotBefore(passed int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.agreement.notePassed(c.machine(), passed)
+}
+
 // update publishes a new adjustment, and returns the machine's time that it is based on.
 func (c *Clock) update() mem.Now {
 	a, now := &c.agreement, c.machine()
