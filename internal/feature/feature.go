@@ -8,9 +8,12 @@
 // have their levels in the tables of coord/settings.go.
 package feature
 
-// MaxLevel is the highest level that this build supports. It supports all from 1, at which a
-// partition has one replica and brokers do not register.
-const MaxLevel = 7
+// This build runs at the levels from MinLevel to MaxLevel. It reads the data of all levels
+// from 1; package migrate raises it to MinLevel.
+const (
+	MinLevel = 6
+	MaxLevel = 7
+)
 
 // Level 2.
 const (

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/wire"
 )
@@ -96,7 +95,6 @@ func (w *auditedAccess) call(action string, req, resp wire.Message, accessed fun
 		return
 	}
 	n := c.node(a.node)
-	spooled := n.process.b.Image().Level() >= feature.AuditSpool
 	w.sent[a.accessKind]++
 	w.pending++
 	w.client.call(a.node, req, resp, func(err error) {
@@ -104,8 +102,8 @@ func (w *auditedAccess) call(action string, req, resp wire.Message, accessed fun
 			return
 		}
 		var ok bool
-		if a.first, a.last, ok = accessed(); ok && spooled {
-			a.exact = !w.ahead || c.image.Level() < feature.AuditNotices
+		if a.first, a.last, ok = accessed(); ok {
+			a.exact = !w.ahead
 			w.served = append(w.served, a)
 			w.maybeStrike(n, a.last-a.first > 200)
 		}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
 )
@@ -24,7 +23,6 @@ type kafkaTeller struct {
 	sequences    [bankPartitions]int32
 	next         int64         // transfer
 	began        time.Duration // the current transaction
-	level        coord.Level   // of the cluster at that time
 	inDoubt      bool          // one of its requests has an unknown outcome
 	replaced     bool
 	hiredAtLoss  wire.Epoch // coordinatorLoss before it was hired
@@ -69,7 +67,7 @@ func (t *kafkaTeller) begin() {
 		t.working--
 		return
 	}
-	t.began, t.level = t.c.Now.Mono, t.c.image.Level()
+	t.began = t.c.Now.Mono
 	t.inDoubt = false
 	a := t.Begin(&t.instance, []ledger.Transfer{{Partition: t.number, Offset: t.next}})
 	t.post(a.Postings, func() {
@@ -243,8 +241,6 @@ func (t *kafkaTeller) mustSucceed() bool {
 	case c.standalone() && t.coordinatorLoss() > t.hiredAtLoss: // a torn batch in its only copy looks like damage, which fences all producers
 		return false
 	case c.standalone() && c.faults.greatestSkew > 0: // a restart measures the transaction's age by that clock
-		return false
-	case t.level < min(c.image.Level(), feature.DeferredTxnFlush) && t.lost(t.topic): // at level 4, the coordinator cannot store that each write was flushed
 		return false
 	}
 	return t.timeout >= time.Minute && c.Now.Mono-t.began < t.timeout/2

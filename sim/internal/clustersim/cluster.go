@@ -109,14 +109,13 @@ var Rare = append([]string{
 // A cluster is the run of one seed.
 type cluster struct {
 	*world.World
-	nodes      []*node    // node n is nodes[n-1]
-	sites      []*cluster // the others in its world
-	voters     int
-	minLevel   int          // at its founding, as a restore may require
-	keepsLevel bool         // a scenario has called off the upgrade
-	layout     layout       // "" unless it is stretched over sites; see runRacks
-	image      *coord.Image // the newest that any broker has applied
-	healed     bool
+	nodes    []*node    // node n is nodes[n-1]
+	sites    []*cluster // the others in its world
+	voters   int
+	minLevel int          // at its founding, as a restore may require
+	layout   layout       // "" unless it is stretched over sites; see runRacks
+	image    *coord.Image // the newest that any broker has applied
+	healed   bool
 
 	// blackouts says that topics without flush=sync may lose acknowledged records.
 	blackouts bool

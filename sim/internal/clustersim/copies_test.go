@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -174,12 +173,9 @@ func TestRecordsThatAStaleLeaderLacksAreQuarantined(t *testing.T) {
 
 // No saved high watermark covers the last record, and the copy is elected while it runs alone.
 func TestLateReplicaRepeatsTheElection(t *testing.T) {
-	f := func(name string, i int, level coord.Level) {
+	f := func(name string, i int) {
 		t.Run(name, func(t *testing.T) {
 			quiet(t, nil, func(s scenario) {
-				s.keepsLevel = level == coord.Level4
-				atLevel := func() bool { return s.image.Level() == level }
-				s.within(time.Minute, "the level is reached", atLevel)
 				stale, intact := s.node(1), []*node{s.addNode(), s.addNode()}
 				s.within(5*time.Second, "they serve", func() bool { return intact[0].serving() && intact[1].serving() })
 				s.move(stale.id, intact[0].id, intact[1].id)
@@ -198,15 +194,12 @@ func TestLateReplicaRepeatsTheElection(t *testing.T) {
 				s.within(15*time.Second, "two replicas are in sync", func() bool { return len(s.state().ISR) == 2 })
 				intact[1-i].start()
 				s.expectBatches(2)
-				s.within(0, "the level has stayed", atLevel)
 			})
 		})
 	}
 
-	f("not eligible", 0, coord.MaxLevel)
-	f("eligible", 1, coord.MaxLevel)
-	f("not eligible, before the upgrade", 0, coord.Level4)
-	f("eligible, before the upgrade", 1, coord.Level4)
+	f("not eligible", 0)
+	f("eligible", 1)
 }
 
 func TestHealthShowsATransferWithoutAQuorum(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
 )
@@ -105,9 +104,6 @@ const distantDelay = 200 * 24 * time.Hour
 // cancelDistant writes a record that stays pending unless its tombstone works, and then one of the same key that must arrive.
 func (w *delayTopics) cancelDistant() {
 	c := w.c
-	if c.image.Level() < feature.DelayCancellations {
-		return
-	}
 	id := wire.PartitionID{Topic: w.source, Partition: c.Rand("tombstones").Int32N(delayPartitions)}
 	distant, key := w.valid.Add(0)
 	w.distant = append(w.distant, distant)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -31,7 +30,6 @@ func testNewTarget(t *testing.T, recreate bool) {
 			s.newClient().insist(req, new(wire.AlterTopicResponse), s.expect)
 			s.pass(3 * time.Second)
 		}
-		s.within(time.Minute, "the upgrade", func() bool { return !recreate || s.image.Level() >= feature.InvalidClaims })
 		w := &delayTopics{c: s.cluster, client: s.newClient(), target: create("alarms"), other: create("bells")}
 		w.source = create("later", "delay.target=alarms")
 		create("later.invalid")
@@ -65,7 +63,6 @@ func TestDelayBatchesSurviveCrashes(t *testing.T) {
 			})
 			return id
 		}
-		s.within(time.Minute, "the upgrade", func() bool { return s.image.Level() >= feature.DelayBatches })
 		w := &delayTopics{c: s.cluster, client: s.newClient(), target: create("alarms", "flush=sync")}
 		w.source = create("later", "delay.target=alarms")
 		deferrals := 0

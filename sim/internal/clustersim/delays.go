@@ -6,7 +6,6 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
 )
@@ -53,7 +52,7 @@ func (w *delays) schedule() {
 		for i, n := range numbers {
 			if w.Set(n, ledger.Scheduled); c.OneIn("delays", 6) {
 				w.cancel(n, wire.DelayID{Target: id, Due: req.Times[i].Millis, Serial: resp.First + int64(i)})
-			} else if c.OneIn("delay keys", 6) && c.image.Level() >= feature.DelayCancellations {
+			} else if c.OneIn("delay keys", 6) {
 				w.cancelKey(n, values[i], req.Times[i].Millis)
 			}
 		}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/wire"
 )
@@ -17,7 +16,6 @@ const noiseKey = "noise"
 // The source is then lost by a power cut too.
 func runOutages(seed uint64, trace io.Writer) world.Report {
 	c := newCluster(seed, trace)
-	c.minLevel = feature.MirrorRewinds
 	w := &takeover{c: c, source: c.newSite()}
 	c.workloads, w.source.blackouts = []workload{w}, true
 	return c.play(func() {

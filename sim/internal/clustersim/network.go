@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -158,10 +159,9 @@ func (k *conn) accept() bool {
 	if p == nil || k.owner == nil && !p.ready {
 		return false
 	}
-	k.server, k.hello = p, wire.HelloResponse{Node: p.id, MaxInFlight: 1024}
+	k.server, k.hello = p, wire.HelloResponse{Node: p.id, Software: build.Software(), MaxInFlight: 1024}
 	if k.owner != nil {
 		k.hello.Cluster = p.b.PeerHello().Cluster
-		k.hello.APIs = []wire.APIRange{{API: wire.APIReplicaFetch, Max: k.version(wire.APIReplicaFetch)}}
 	} else {
 		k.hello.Cluster = p.b.Cluster()
 	}
@@ -229,9 +229,6 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 	if k.closed || k.owner != nil && (k.owner.dead || k.owner.diskStopped()) {
 		done(nil, wire.ErrNotSent)
 		return
-	}
-	if k.owner != nil {
-		k.owner.checkUnderstood(req.API())
 	}
 	var delay time.Duration
 	if hold := k.up.c.net.hold; hold != nil {

@@ -42,7 +42,6 @@ type shares struct {
 	living     bool          // see keepMembersAlive
 	deserted   bool
 	cured      bool // the strict group's members no longer fail on poison
-	lax        bool // there is no strict group, since the level of the copy is too low
 	expendable bool // a blackout or an unclean election may take records of the topic
 	copied     bool // a shareCopy will take it over, so it must lose nothing
 
@@ -184,7 +183,7 @@ func (w *shares) start() {
 	if w.expendable = !w.copied && !c.standalone() && c.OneIn("plan share losses", 3); w.expendable {
 		c.faults.expendable, settings = append(c.faults.expendable, shareTopic), nil
 	}
-	if !w.copied && c.image.Level() >= feature.StrictQueues && c.OneIn("plan living members", 4) {
+	if !w.copied && c.OneIn("plan living members", 4) {
 		w.keepMembersAlive()
 	}
 	c.createTopic(shareTopic, sharePartitions, settings, func(topic wire.TopicID) {
@@ -192,9 +191,7 @@ func (w *shares) start() {
 			w.configure(w.groups, func() {
 				w.topic = topic
 				w.run()
-				if !w.lax {
-					w.addStrict()
-				}
+				w.addStrict()
 			})
 		})
 	})

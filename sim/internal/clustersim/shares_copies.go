@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/wire"
 )
@@ -154,7 +153,6 @@ func mirrorShares(c *cluster, how shareCopy) {
 	c.listenForKafka()
 	c.found(3, 3)
 	source.settle(healTime, source.unhealthy)
-	w.lax = c.image.Level() < feature.StrictQueues
 	w.startCopied()
 	c.Run(c.Now.Mono + c.Between("share copy", 0, time.Second))
 	from := cutTime(c.createShareMirror(w))

@@ -6,22 +6,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
 // smallTable is the number of parked keys beyond which a broker stores them apart.
 const smallTable = 64
 
-// addStrict adds the group with strict order once the cluster's level allows it.
+// addStrict adds the group with strict order.
 func (w *shares) addStrict() {
 	c := w.c
-	if c.image.Level() < feature.StrictQueues {
-		if !c.healed && !w.copied {
-			c.After(200*time.Millisecond, w.addStrict)
-		}
-		return
-	}
 	g := w.newGroup("queue-strict")
 	g.byKey, g.strict = true, true
 	if c.OneIn("plan strict", 2) {

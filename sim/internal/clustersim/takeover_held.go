@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/wire"
 )
@@ -43,7 +42,6 @@ func runHeldTakeover(seed uint64, trace io.Writer) world.Report {
 	return c.play(func() {
 		c.found(3, 3)
 		c.await("the mirror has no cut", w.awaitCut)
-		knowsTies := min(c.image.Level(), w.source.image.Level()) >= feature.PartialCuts // else an upgrade may follow
 		pass(2 * time.Second)
 		faulty := c.OneIn("plan takeover", 3)
 		if faulty {
@@ -57,7 +55,7 @@ func runHeldTakeover(seed uint64, trace io.Writer) world.Report {
 			w.source.node(logsNode).crash(false)
 		}
 		pass(5 * time.Second)
-		if w.tie == noTie && knowsTies && !faulty {
+		if w.tie == noTie && !faulty {
 			w.safe = len(w.committed)
 			c.Count("orders went ahead of a held topic")
 		}
