@@ -69,7 +69,7 @@ func New(c Config, e Env) (*Broker, error) {
 	if b.certs, err = openCerts(c); err != nil {
 		return nil, err
 	}
-	if err := c.checkAccessOnDisk(e.FS); err != nil {
+	if err := c.checkDisk(e.FS); err != nil {
 		return nil, err
 	}
 	b.keys = &objstore.Keyring{RefusePlain: c.StoreRefusePlain}

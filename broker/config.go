@@ -20,6 +20,7 @@ type Config struct {
 	DataDirs         []string    // the first holds the metadata log, unless MetadataDir does
 	MetadataDir      string      // for the metadata log and nothing else; empty: the first of DataDirs
 	LostDirs         []wire.UUID // ids of data directories that will not come back: empty ones may take their place
+	UpgradeData      bool        // raise data of an earlier release to the lowest feature level that this one runs at
 	Listen           string      // host:port for plaintext; port 0 picks a free one; empty: none
 	Advertise        string      // address told to clients; empty: the one listened on
 	TLSListen        string      // host:port for TLS; empty: none

@@ -53,7 +53,7 @@ func (c *Config) exposure() string {
 // checkAccessOnDisk refuses what the data directories already show to be wrong. It opens none of
 // them, so it can run beside a broker, and before any port serves.
 func (c *Config) checkAccessOnDisk(disk storage.FS) error {
-	if c.requiresLogin() || len(c.Dirs()) == 0 {
+	if c.requiresLogin() {
 		return nil
 	}
 	if security.HasLoginMarker(disk, c.Dirs()[0]) {

@@ -40,6 +40,7 @@ var Keys = []Key{
 	keepQuotes(bind("data-dir", "up to 64 data directories, separated by commas; the first also holds the metadata", func(c *Config) *[]string { return &c.DataDirs }, config.DataDirs, joinList)),
 	keepQuotes(bind("metadata-dir", "a separate directory for the metadata; set it before the first start", func(c *Config) *string { return &c.MetadataDir }, config.DataDir, verbatim)),
 	bind("lost-dirs", "ids of permanently lost data directories, separated by commas; empty directories may replace them", func(c *Config) *[]wire.UUID { return &c.LostDirs }, parseUUIDs, joinList),
+	toggle("upgrade-data", "upgrade data from below feature level 6, after all brokers have stopped; no effect on newer data", func(c *Config) *bool { return &c.UpgradeData }),
 	optionalAddr("listen", "address for plaintext clients; port 0 picks a free port; empty: off", func(c *Config) *string { return &c.Listen }),
 	optionalAddr("advertise", "address given to plaintext clients; empty: derived from listen", func(c *Config) *string { return &c.Advertise }),
 	optionalAddr("tls-listen", "address for clients using TLS 1.2 or later; empty: off", func(c *Config) *string { return &c.TLSListen }),

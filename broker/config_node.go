@@ -8,11 +8,13 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
+	"github.com/teralog/teralog/broker/internal/cluster/migrate"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,6 +36,14 @@ func (c *Config) Dirs() []string {
 		paths = append(paths, path.Clean(p))
 	}
 	return paths
+}
+
+// checkDisk refuses a start that the data directories show to be wrong. It writes nothing.
+func (c *Config) checkDisk(disk storage.FS) error {
+	if len(c.Dirs()) == 0 {
+		return nil
+	}
+	return cmp.Or(migrate.CheckDir(disk, c.Dirs()[0], c.UpgradeData), c.checkAccessOnDisk(disk))
 }
 
 // clustered reports whether the broker can have peers.
@@ -58,8 +68,8 @@ func (c *Config) nodeConfig(e *Env, store *certs.Store) node.Config {
 		Archive: tier.Metadata{},
 		ID:      c.Node, Rack: c.Rack, Pool: c.pool(),
 		Dirs: c.Dirs(), MetadataOnly: c.MetadataDir != "", LostDirs: c.LostDirs, Reserve: c.Reserve, MaxFiles: node.FileLimit(e.MaxFiles),
-		Journal: c.Journal,
-		Join:    c.Join, PeerListen: c.peerListen(), ReplicaListen: c.ReplicaListen, SkipClientProbes: c.SkipClientProbes,
+		Journal: c.Journal, UpgradeData: c.UpgradeData,
+		Join: c.Join, PeerListen: c.peerListen(), ReplicaListen: c.ReplicaListen, SkipClientProbes: c.SkipClientProbes,
 		FailureTimeout: c.FailureTimeout, KeepSlowBrokers: c.KeepSlowBrokers,
 		Listeners: c.advertised(), Certs: store,
 		HostHints: []string{c.PeerAdvertise, c.listedAddr(c.Node), c.PeerListen, c.Advertise, c.TLSAdvertise},

@@ -131,7 +131,7 @@ func checkConfig(file string, flags []string) (c Config, warnings []string, err 
 			return c, nil, exitcode.With(exitcode.Config, err)
 		}
 	}
-	if err := c.checkAccessOnDisk(storage.OS()); err != nil {
+	if err := c.checkDisk(storage.OS()); err != nil {
 		return c, nil, err
 	}
 	var store *certs.Store

@@ -41,10 +41,6 @@ type Env struct {
 	ReadStoreKeys func() ([]byte, error)
 	// MaxFiles is how many descriptors the process may have; 0: no limit.
 	MaxFiles int
-	// Stalled is ignored.
-	//
-	// Deprecated: CPU pressure does not pause readers.
-	Stalled func() time.Duration
 	// SnapshotEvery is the number of metadata entries between snapshots, and TidyEvery
 	// the interval of retention checks; 0: the defaults.
 	SnapshotEvery int

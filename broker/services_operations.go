@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"fmt"
 	"io"
 	"time"
 
@@ -40,9 +39,6 @@ func (b *Broker) isolationService() (service, error) {
 		b.node.ProbeAddresses(r)
 		b.node.ProbeKafkaListeners(r)
 		b.node.ProbeCertificateNames(r)
-		for _, node := range b.node.OldQuorum() {
-			r.Problem("old_quorum_running", fmt.Sprintf("node %d still runs in the old quorum, and may accept writes that will be lost; stop or upgrade it", node), "teralog node ls")
-		}
 	}
 	return service{health: probe, metrics: m.WriteMetrics}, nil
 }

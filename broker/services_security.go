@@ -17,7 +17,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/oidc"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/feature"
 )
 
 // recheck is the controller's check of a command.
@@ -112,9 +111,6 @@ func (b *Broker) auditHeadService() (service, error) {
 
 // bootstrapSecurity creates the login secret and the superuser, unless they exist.
 func (b *Broker) bootstrapSecurity() error {
-	if err := b.Image().Require(feature.AccessControl, "auth or audit"); err != nil && b.security.Trail.Enabled {
-		return exitcode.With(exitcode.Config, fmt.Errorf("%w; start without these settings to upgrade", err))
-	}
 	if !b.logins.Passwords {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package coord
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -189,20 +188,6 @@ func (c *Coord) forward(s raft.Status, q *queue, t task) {
 	c.o.Cluster.Forward(wire.NodeID(s.Leader.ID), AppendCommand(nil, cmd), func(r Result, err error) {
 		c.post(func() { f.result, f.err, f.decided, f.expires = r, err, true, c.ticks.Load()+replayTicks })
 	})
-}
-
-// forOlderController rewrites a command for a controller that may know only
-// feature level 1.
-func forOlderController(i *Image, cmd Command) Command {
-	create, ok := unwrap(cmd).(CreateTopic)
-	if !ok {
-		return unwrap(cmd)
-	}
-	create.Replication = cmp.Or(create.Replication, 1)
-	if _, settings, err := i.acceptSettings(create.Settings); err == nil {
-		create.Settings = settings
-	}
-	return create
 }
 
 // answerForwarded answers the forwarded commands that failed or that the image

@@ -49,9 +49,6 @@ type decision struct {
 // handle decides a command against the image.
 func (e env) handle(i *Image, cmd Command) (*decision, error) {
 	d := &decision{env: e, image: i, result: Result{Offset: i.version}}
-	if i.level < feature.Replication {
-		cmd = unwrap(cmd)
-	}
 	if err := d.run(cmd); err != nil {
 		return d, err
 	}
@@ -73,15 +70,12 @@ func (d *decision) run(cmd Command) error {
 	return nil
 }
 
-// supports returns UNSUPPORTED if the feature level is too low for cmd.
+// supports refuses every command but the raise while the data awaits its upgrade.
 func (i *Image) supports(cmd Command) error {
-	if _, ok := splitPlacement(cmd); ok {
-		return i.Require(feature.ManualPlacement, "manual placement")
+	if i.level >= feature.MinLevel || cmd == (RaiseLevel{feature.MinLevel}) {
+		return nil
 	}
-	if _, raises := cmd.(RaiseLevel); !raises && commandNumber(cmd) >= commandAs {
-		return i.Require(feature.Replication, "this operation")
-	}
-	return nil
+	return wire.Errorf(wire.CodeBusy, "the cluster is at feature level %d; its brokers must start with --upgrade-data", i.level)
 }
 
 func (d *decision) emit(r record) { d.records = append(d.records, r) }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord/internal/raftstore"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
@@ -229,9 +228,6 @@ func (c *Coord) NextProducer(done func(wire.ProducerID, error)) {
 }
 
 func (c *Coord) push(t task) {
-	if i := c.Image(); i.level < feature.Replication && i.version >= 0 {
-		t.cmd = forOlderController(i, t.cmd)
-	}
 	inbox := c.queues[priority(t.cmd)].inbox
 	ok, mine := inbox.Push(t)
 	if mine {
@@ -353,7 +349,7 @@ func (c *Coord) fill(p *proposal, e env) {
 		}
 		for tasks := len(q.waiting()); tasks > 0 && len(p.changes) < maxEntry; tasks-- {
 			t := q.pop()
-			if t.cmd == Command(Barrier{}) && p.image.level >= feature.Replication {
+			if t.cmd == Command(Barrier{}) {
 				c.confirm(t)
 				continue
 			}

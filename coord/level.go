@@ -37,8 +37,8 @@ func (i *Image) Require(level Level, what string) error {
 	return wire.Errorf(wire.CodeUnsupported, "feature level %d is required for %s, and the cluster is at level %d; run `teralog cluster upgrade`", level, what, i.level)
 }
 
-// RaiseLevel raises the feature level for good. Brokers do not register at
-// level 1, so the caller must first check that every voter supports the level.
+// RaiseLevel raises the feature level for good, if every registered broker supports it. Every
+// running broker supports feature.MinLevel, whichever binary the stored registrations name.
 type RaiseLevel struct{ Level Level }
 
 func (c RaiseLevel) decide(d *decision) error {
@@ -51,7 +51,7 @@ func (c RaiseLevel) decide(d *decision) error {
 		return nil
 	}
 	for b := range cow.Values(d.image.brokers) {
-		if b.Epoch != 0 && b.MaxLevel < c.Level {
+		if b.Epoch != 0 && max(b.MaxLevel, feature.MinLevel) < c.Level {
 			return wire.Errorf(wire.CodeUnsupported, "node %d supports feature level %d at most; upgrade its binary first", b.Node, b.MaxLevel)
 		}
 	}

@@ -59,7 +59,7 @@ type comeback struct {
 }
 
 func (u *upkeep) due(i *Image, now time.Duration) bool {
-	return i.level >= feature.Replication && now-u.last >= upkeepInterval && (i.version != u.version || now >= u.next)
+	return i.level >= feature.MinLevel && now-u.last >= upkeepInterval && (i.version != u.version || now >= u.next)
 }
 
 func (u *upkeep) decide(d *decision) error {

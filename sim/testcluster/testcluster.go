@@ -171,6 +171,12 @@ func (c *Cluster) CutPower(n int) {
 	node.Disk, node.Boots = disk, node.Boots+1
 }
 
+// Reboot gives broker n, which is down, another disk and a new boot id.
+func (c *Cluster) Reboot(n int, disk *storage.MemFS) {
+	c.node(n).Disk = disk
+	c.node(n).Boots++
+}
+
 // Wipe gives broker n, which is down, an empty disk.
 func (c *Cluster) Wipe(n int) { c.node(n).Disk = storage.NewMemFS(c.ids.Add(1)) }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testcluster"
@@ -75,7 +74,7 @@ func (r clusterRig) awaitSuperseded(n int) {
 	})
 }
 
-func TestRecoverFromLevel2(t *testing.T) {
+func TestRecoverPlansAndRefusals(t *testing.T) {
 	withCluster(t, 3, func(r clusterRig) {
 		r.create("a", 1, 3)
 		r.place(3, r.create("gone", 1, 1), 1)
@@ -93,7 +92,7 @@ func TestRecoverFromLevel2(t *testing.T) {
 		r.recover(3, "not another member", "--yes", "--lost", "1,3")
 		r.recover(3, `"partitions_without_replica":["gone/0"],"topics_min_isr_lowered":["a"],"topics_blocked":["strict"]`, "--dry-run", "-o", "json")
 		r.Disk(3).AfterOp(nil)
-		r.recover(3, "rises from 2 to 3", "--yes")
+		r.recover(3, "now the only voter", "--yes")
 		r.recover(3, "only voter already", "--yes")
 		r.Restart(3)
 		r.write("a", 5, 10)
@@ -106,7 +105,7 @@ func TestRecoverFromLevel2(t *testing.T) {
 		if r.awaitISR(3, "strict", 2); r.state(3, "gone").Leader != wire.NoNode {
 			r.t.Fatal("an empty replica was elected")
 		}
-	}, func(_ *broker.Config, e *broker.Env) { e.Level = coord.Level2 })
+	})
 }
 
 func TestOldMajorityStopsOnContact(t *testing.T) {

@@ -4,14 +4,12 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,12 +21,13 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
-// openSample starts a cluster on the frozen data directories of a feature level.
+// openSample starts a cluster on the frozen data directories of a feature level, and upgrades them if need be.
 func openSample(t *testing.T, level, nodes int) clusterRig {
 	r := loadSample(t, level, nodes)
 	r.Restart()
@@ -36,8 +35,9 @@ func openSample(t *testing.T, level, nodes int) clusterRig {
 }
 
 // loadSample is openSample without the start.
-func loadSample(t *testing.T, level, nodes int) clusterRig {
-	c := testcluster.New(t, nodes, func(c *broker.Config, _ *broker.Env) { c.PeerListen = "" })
+func loadSample(t *testing.T, level, nodes int, options ...testcluster.Option) clusterRig {
+	upgrading := func(c *broker.Config, _ *broker.Env) { c.PeerListen, c.UpgradeData = "", level < feature.MinLevel }
+	c := testcluster.New(t, nodes, append([]testcluster.Option{upgrading}, options...)...)
 	r := connectTo(t, c, c.Addrs()...)
 	packed, err := os.ReadFile(fmt.Sprintf("../../../testdata/data/level%d-nodes%d.tar.gz", level, nodes))
 	r.ok(err)
@@ -52,6 +52,7 @@ func loadSample(t *testing.T, level, nodes int) clusterRig {
 		disk, name := c.Disk(int(h.Name[0]-'0')), path.Join("data", h.Name[1:])
 		if h.Typeflag == tar.TypeDir {
 			r.ok(disk.Mkdir(name))
+			r.ok(disk.SyncDir(path.Dir(name)))
 			continue
 		}
 		content, err := io.ReadAll(archive)
@@ -80,39 +81,19 @@ func (r clusterRig) expectSample(level coord.Level, rolled int) {
 	}
 }
 
-func TestUpgradeFromLevel1(t *testing.T) {
+func TestLevel1Sample(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
 			r := openSample(t, 1, nodes)
 			holder := int(r.state(1, "rolled").Leader)
-			r = connectTo(t, r.Cluster, testcluster.Addr(holder))
 			r.write("rolled", 1000, 1005)
-			r.expectSample(coord.Level1, 1005)
-			change := client.TopicChange{Replication: int16(nodes)}
-			if err := r.client.AlterTopic(t.Context(), "rolled", change); !errors.Is(err, wire.CodeUnsupported) || !strings.Contains(err.Error(), "cluster upgrade") {
-				t.Fatalf("a new feature at level 1: %v", err)
-			}
-			if nodes > 1 {
-				r.Stop(holder%3 + 1)
-				if err := r.client.UpgradeCluster(t.Context(), false); !strings.Contains(fmt.Sprint(err), "every voter must be running") {
-					t.Fatalf("an upgrade while a voter is down: %v", err)
-				}
-				r.Restart()
-			}
-
-			var writing sync.WaitGroup
-			writing.Go(func() { r.write("rolled", 1005, 1050) })
-			time.Sleep(50 * time.Millisecond)
-			r.ok(r.client.UpgradeCluster(t.Context(), false))
-			writing.Wait()
-			r.ok(r.client.AlterTopic(t.Context(), "rolled", change))
+			r.expectSample(feature.MinLevel, 1005)
+			r.ok(r.client.AlterTopic(t.Context(), "rolled", client.TopicChange{Replication: int16(nodes)}))
 			r.awaitISR(holder, "rolled", nodes)
-			if r.state(holder, "rolled").LossEpoch != 0 {
-				t.Error("the upgrade reported a possible loss")
-			}
+			r.ok(r.client.UpgradeCluster(t.Context(), false))
 			r.Kill(holder)
 			r.Restart()
-			r.expectSample(coord.MaxLevel, 1050)
+			r.expectSample(coord.MaxLevel, 1005)
 		})
 	}
 }
@@ -135,7 +116,7 @@ func TestLevel2Sample(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := openSample(t, 2, 3)
 		r.write("rolled", 1000, 1005)
-		r.expectSample(coord.Level2, 1005)
+		r.expectSample(feature.MinLevel, 1005)
 		r.expectCoordinators()
 
 		r.ok(r.client.UpgradeCluster(t.Context(), false))
@@ -145,16 +126,16 @@ func TestLevel2Sample(t *testing.T) {
 	})
 }
 
-func TestLevel3Sample(t *testing.T) { checkSample(t, coord.Level3) }
-func TestLevel4Sample(t *testing.T) { checkSample(t, coord.Level4) }
-func TestLevel5Sample(t *testing.T) { checkSample(t, coord.Level5) }
-func TestLevel6Sample(t *testing.T) { checkSample(t, coord.Level6) }
+func TestLevel3Sample(t *testing.T) { checkSample(t, 3) }
+func TestLevel4Sample(t *testing.T) { checkSample(t, 4) }
+func TestLevel5Sample(t *testing.T) { checkSample(t, 5) }
+func TestLevel6Sample(t *testing.T) { checkSample(t, 6) }
 
 // checkSample checks what the samples have from level 3 on.
-func checkSample(t *testing.T, level coord.Level) {
+func checkSample(t *testing.T, level int) {
 	synctest.Test(t, func(t *testing.T) {
-		r := openSample(t, int(level), 3)
-		if level >= coord.Level4 {
+		r := openSample(t, level, 3)
+		if level >= 4 {
 			r.expect("synced", 1000)
 			r.expect("journaled", 100)
 			r.expectStoredIndex()
@@ -166,7 +147,7 @@ func checkSample(t *testing.T, level coord.Level) {
 			}
 		}
 		r.write("rolled", 1000, 1005)
-		r.expectSample(level, 1005)
+		r.expectSample(feature.MinLevel, 1005)
 		r.expectCoordinators()
 		r.expect("purged", 1000)
 		f := func(op wire.Op, topic string, want bool) {

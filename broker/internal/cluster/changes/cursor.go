@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -52,10 +51,6 @@ func (c *Cursor) Poll(done func(Topics)) {
 		c.seen = image
 	}
 	brokers := sources(image)
-	if image.Level() < feature.ChangeFeed {
-		done(Topics{found.IDs, true})
-		return
-	}
 	finish := func(logs Topics) {
 		c.quiet = len(logs.IDs) == 0 && !logs.All
 		ids := append(found.IDs, logs.IDs...)

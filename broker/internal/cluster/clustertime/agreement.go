@@ -24,9 +24,9 @@ const (
 
 // A sample is a peer's last reading.
 type sample struct {
-	wire.ClockReading               // zero from a version that sends none
-	received          time.Duration // on the monotonic clock
-	delay             time.Duration // the longest it can have travelled
+	wire.ClockReading
+	received time.Duration // on the monotonic clock
+	delay    time.Duration // the longest it can have travelled
 }
 
 // An agreement chooses one broker's time. It does no I/O. Times are Unix milliseconds,
@@ -40,11 +40,6 @@ type agreement struct {
 	noFile  bool      // it started without a current one, so stored was its last append time
 	setBack int64     // an earlier time that it takes once the file holds it, or 0
 	gaps    []mem.Gap // ascending and disjoint; replaced as a whole
-	// doubt is a span before this start in which, as far as its own clock is right, older versions have
-	// served. It is a gap only here, until another clock decides. The zero value is none.
-	doubt mem.Gap
-	// olderQuorum says that a majority of the voters last registered with a version that stores no time.
-	olderQuorum bool
 
 	origin     int64 // the machine's time at Mono 0, as of the last update
 	correction int64 // cluster time less machine time
@@ -60,7 +55,6 @@ type tally struct {
 	running  []int64 // the cluster times of settled brokers
 	stored   []int64 // the stored times of the others
 	gaps     []mem.Gap
-	legacy   int // peers that responded without a reading
 }
 
 func originOf(now mem.Now) int64 { return now.Wall - now.Mono.Milliseconds() }
@@ -80,7 +74,7 @@ func (a *agreement) continued(now mem.Now) int64 {
 func (a *agreement) observe(now mem.Now, peer wire.NodeID, s sample) {
 	last := a.samples[peer]
 	a.samples[peer], a.steps.unheard = s, false
-	if !a.settled || last.Machine == 0 || s.Machine == 0 {
+	if !a.settled || last.Machine == 0 {
 		return
 	}
 	expected := last.Machine + (s.received - last.received).Milliseconds()
@@ -98,10 +92,6 @@ func (a *agreement) tally(now mem.Now) tally {
 		t.stored = append(t.stored, a.stored)
 	}
 	for _, s := range a.samples {
-		if s.Machine == 0 {
-			t.legacy++
-			continue
-		}
 		elapsed := (now.Mono - s.received).Milliseconds()
 		machine := s.Machine + elapsed
 		if behind := now.Wall - machine; 0 < behind && behind <= s.delay.Milliseconds() {
@@ -187,8 +177,6 @@ func (a *agreement) target(now mem.Now, t *tally) int64 {
 	switch {
 	case mem.Mutant("own clock trusted"):
 		return now.Wall
-	case t.legacy > 0 && len(t.machines) < 3:
-		return now.Wall // or the first upgraded broker would impose its clock on the second
 	case a.settled && a.steps.waits(now.Mono, t, a.continued(now)):
 		return a.continued(now)
 	case len(t.machines) > 1:
@@ -233,38 +221,14 @@ func (a *agreement) update(now mem.Now) []mem.Gap {
 	a.origin, a.correction = originOf(now), wall-now.Wall
 	a.steps.update(now, &t, before, wall)
 
-	a.resolveDoubt(&t, wall)
 	if from := a.trusted(&t, before, wall); from > 0 && wall-from > minGapMillis && !mem.Mutant("clock step ages records") {
-		gap := mem.Gap{From: from, To: wall}
-		if !a.settled && a.olderMayHaveServed(&t) {
-			a.doubt = gap
-		} else {
-			t.gaps = append(t.gaps, gap)
-		}
+		t.gaps = append(t.gaps, mem.Gap{From: from, To: wall})
 	}
 	gaps := mergeGaps(t.gaps, wall)
 	if a.settled {
 		a.gaps = gaps
 	}
 	return gaps
-}
-
-// olderMayHaveServed reports whether a peer runs an older version, and both such brokers and those
-// that are not starting are a majority. Otherwise the cluster was down, in the middle of an upgrade.
-func (a *agreement) olderMayHaveServed(t *tally) bool {
-	return t.legacy > 0 && a.olderQuorum && 2*len(t.stored) <= a.peers
-}
-
-// resolveDoubt drops the doubt if another clock confirms the time, and adds it to t if the clocks contradict each other.
-func (a *agreement) resolveDoubt(t *tally, wall int64) {
-	switch early, _ := t.middle(); {
-	case !a.settled: // update finds it again
-	case a.doubt == mem.Gap{} || len(t.machines) == 1:
-		return
-	case wall-early > minGapMillis:
-		t.gaps = append(t.gaps, a.doubt)
-	}
-	a.doubt = mem.Gap{}
 }
 
 // maybeSettle makes the time final if more peers would not change it. Otherwise it does so

@@ -83,9 +83,6 @@ func (c *Clock) update() mem.Now {
 	a, now := &c.agreement, c.machine()
 	before := a.continued(now)
 	gaps := a.update(now)
-	if a.doubt != (mem.Gap{}) {
-		gaps = mergeGaps(append(slices.Clone(gaps), a.doubt), a.continued(now))
-	}
 	if step := a.continued(now) - before; a.settled && distance(step, 0) > minGapMillis {
 		c.stepped += step
 	}

@@ -24,7 +24,7 @@ const (
 	maxFileBytes = 4 << 10
 )
 
-// A state is the content of the file, which older versions ignore.
+// A state is the content of the file.
 //
 //	| crc32 u32 | time i64 | correction i64 | count u32 | (from i64 | to i64)… | steadySince i64 |
 //
@@ -78,8 +78,8 @@ func (c *Clock) Load(dirs []*storage.Dir) error {
 	s, err := read(dirs[0])
 	noFile := errors.Is(err, fs.ErrNotExist)
 	switch {
-	case noFile: // a new disk, or that of an older version
-		s.time, err = LastAppend(dirs), nil
+	case noFile: // a new disk, or data from before feature level 4
+		s.time, err = lastAppend(dirs), nil
 	case err != nil:
 		s = state{time: 1}
 	}
@@ -102,31 +102,12 @@ func (c *Clock) RanUntil(lastAppend int64) {
 	c.agreement.notePassed(c.machine(), lastAppend)
 }
 
-// LastAppend returns the newest append time that the directories held when they were opened, or 0.
-func LastAppend(dirs []*storage.Dir) (latest int64) {
+// lastAppend returns the newest append time that the directories held when they were opened, or 0.
+func lastAppend(dirs []*storage.Dir) (latest int64) {
 	for _, d := range dirs {
 		latest = max(latest, d.LastAppendTime())
 	}
 	return latest
-}
-
-// ServedUntil says that a version that ignores the file has appended up to a time, as
-// after a rollback. Call it between Load and TrySettle.
-func (c *Clock) ServedUntil(lastAppend int64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if a := &c.agreement; lastAppend > a.stored {
-		a.stored, a.noFile = lastAppend, true
-		c.update()
-	}
-}
-
-// SetOlderVoters says how many of the voters last registered with a version that ignores the file.
-// Call it before TrySettle.
-func (c *Clock) SetOlderVoters(older, voters int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.agreement.olderQuorum = 2*older > voters
 }
 
 // Save writes the state of a settled clock if the file is out of date. Calls must not overlap.
@@ -150,9 +131,6 @@ func (c *Clock) unsaved() (s state, due bool) {
 	defer c.mu.Unlock()
 	a, now := &c.agreement, c.update()
 	s = state{cmp.Or(a.setBack, a.continued(now)), a.correction, a.gaps, a.steps.steadySince}
-	if a.doubt != (mem.Gap{}) {
-		s.time = min(s.time, a.doubt.From) // the next start finds it again
-	}
 	a.stored = max(a.stored, s.time) // even a write that fails may take effect
 	moved := max(distance(s.time, c.saved.time), distance(s.correction, c.saved.correction))
 	changed := s.steadySince != c.saved.steadySince || !slices.Equal(s.gaps, c.saved.gaps)

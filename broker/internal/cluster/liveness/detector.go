@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -88,9 +87,9 @@ func (d *Detector) tick() (actions []func()) {
 	defer d.mu.Unlock()
 	v.controller, v.voters = d.metadata.Controller(), d.metadata.Voters()
 	v.tick(image.Brokers(), image.Version())
-	v.comparesDelays = image.Level() >= feature.SlowBrokers && len(v.sessions) > 1
+	v.comparesDelays = len(v.sessions) > 1
 	v.judgeSpeeds(image, v.meters.tick(d.clock.Now().Mono))
-	v.ageRest(image, image.Level() >= feature.RestingLinks)
+	v.ageRest(image)
 	d.judges.Store(v.judges())
 	d.stale.Store(v.stale())
 	actions = d.appendTrial(actions)

@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -39,9 +38,7 @@ func (d *Detector) Probe(r *health.Report) {
 	for _, s := range d.view.sessions {
 		s.slow.report(r, s.Node)
 	}
-	if image.Level() >= feature.Racks {
-		d.view.undecided.report(r)
-	}
+	d.view.undecided.report(r)
 }
 
 func (u *undecided) report(r *health.Report) {

@@ -27,8 +27,8 @@ func (d *Detector) Calm() bool {
 
 // ageRest follows each tick, and wakes the links that are needed or whose turn it is.
 // Unless allowed, all are needed.
-func (v *view) ageRest(r roles, allowed bool) {
-	count(&v.calm, allowed && !v.doubts(r))
+func (v *view) ageRest(r roles) {
+	count(&v.calm, !v.doubts(r))
 	self := v.session(v.self)
 	needsAll := v.calm == 0 || len(v.voters) < minVotersToRest || self == nil || v.watched(self, r)
 	for i, s := range v.sessions {

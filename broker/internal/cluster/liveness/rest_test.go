@@ -78,7 +78,6 @@ func TestDoubtsWakeAllLinks(t *testing.T) {
 	f("its own demotion", func(m *model, _ *view) { m.demotions[4] = coord.Demotion{Slow: true} })
 	f("a vote", func(_ *model, v *view) { v.voters = []wire.NodeID{1, 2, 4} })
 	f("a single voter", func(_ *model, v *view) { v.voters = v.voters[:1] })
-	f("an older feature level", func(m *model, _ *view) { m.mayRest = false })
 }
 
 func TestSlowLinksAreCountedAmongThoseAwake(t *testing.T) {

@@ -58,7 +58,9 @@ func (m *model) expect(d time.Duration, want string) {
 			if v.self != m.paused {
 				v.tick(slices.Clone(m.brokers), m.versions[i])
 				v.judgeSpeeds(m, 0)
-				v.ageRest(m, m.mayRest)
+				if m.mayRest {
+					v.ageRest(m)
+				}
 				got = append(got, m.apply(v.decide(m))...)
 				v.ageSuspects(m)
 				m.poll(v)

@@ -37,7 +37,7 @@ func (n *Node) ProbeAddresses(r *health.Report) {
 }
 
 // ProbeKafkaListeners reports the live brokers that lack one of this one's Kafka listeners. Of the
-// brokers that have it, the lowest reports, since the others may run a version that does not check.
+// brokers that have it, the lowest reports.
 func (n *Node) ProbeKafkaListeners(r *health.Report) {
 	image := n.Image()
 	self, brokers := image.Broker(n.config.ID), image.Brokers()

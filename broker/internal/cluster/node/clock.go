@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -18,8 +17,6 @@ const (
 	// clockPatience is how long a start waits for more clocks while those it has heard decide nothing.
 	clockPatience = time.Second
 	clockPoll     = 5 * time.Millisecond
-	// Versions that support this level store the time, whatever the level of the cluster.
-	storesTime = 4
 )
 
 // DelayStart returns the time from which a relative delay counts; see clustertime.Clock.DelayStart.
@@ -56,23 +53,9 @@ func (n *Node) tickClock() {
 	n.env.Time.Tick(peers)
 }
 
-// noteOlderVersions tells the clock about the brokers that last registered with a version that stores no time.
-func (n *Node) noteOlderVersions() {
-	stores := func(id wire.NodeID) bool {
-		last := n.Image().Broker(id)
-		return last == nil || last.Epoch == 0 || last.MaxLevel >= storesTime
-	}
-	if !stores(n.config.ID) {
-		n.env.Time.ServedUntil(clustertime.LastAppend(n.dirs.Open()))
-	}
-	voters := n.coord.Voters()
-	n.env.Time.SetOlderVoters(len(slices.DeleteFunc(slices.Clone(voters), stores)), len(voters))
-}
-
 // settleClock waits until heartbeats have brought the other brokers' clocks. The metadata
 // must be current.
 func (n *Node) settleClock() error {
-	n.noteOlderVersions()
 	deadline, minPeers := n.Now().Mono+clockPatience, 1
 	if slices.Equal(n.coord.Voters(), []wire.NodeID{n.config.ID}) {
 		minPeers = 0 // the only voter must be able to start alone

@@ -36,6 +36,7 @@ type Config struct {
 	Dirs         []string    // clean paths; the first holds the metadata
 	MetadataOnly bool        // the first takes no replicas
 	LostDirs     []wire.UUID // will not return, so empty directories may replace them
+	UpgradeData  bool        // see package migrate
 	Journal      int64       // bytes that each directory's journal may grow to
 	Reserve      int64       // bytes kept allocated in each directory
 	MaxFiles     FileLimit

@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -18,9 +17,6 @@ func (n *Node) AddDir(path string, attach func(*storage.Dir)) error {
 	ds := n.dirs
 	ds.adding.Lock()
 	defer ds.adding.Unlock()
-	if err := n.Image().Require(feature.AddedDirs, "adding a data directory without a restart"); err != nil {
-		return err
-	}
 	d, err := ds.format(path, n.Image().Level())
 	if err != nil {
 		return err

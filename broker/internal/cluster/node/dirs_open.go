@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -90,7 +91,7 @@ func (ds *Dirs) options(cluster wire.UUID, count int) storage.DirOptions {
 	return storage.DirOptions{
 		SyncWorkers: workers,
 		Node:        ds.config.ID, Cluster: cluster, Boot: ds.env.Boot, Format: true, NewID: ds.env.NewID,
-		Journal: cmp.Or(ds.config.Journal, -1),
+		Level: feature.MinLevel, Journal: cmp.Or(ds.config.Journal, -1),
 		Reserve: cmp.Or(ds.config.Reserve, -1), Files: ds.config.MaxFiles.segmentFiles(count),
 	}
 }

@@ -131,10 +131,6 @@ func (c *Config) checkSeed(node wire.NodeID, err error) error {
 func AskLevel(peers peer.Caller, node wire.NodeID, done func(coord.Level, error)) {
 	resp := new(wire.BrokerHeartbeatResponse)
 	peers.Call(node, peer.Heartbeat, &wire.BrokerHeartbeatRequest{}, resp, func(err error) {
-		if errors.Is(err, wire.CodeUnsupportedVersion) { // heartbeats came with level 2
-			done(coord.Level1, nil)
-			return
-		}
 		done(coord.Level(resp.MaxLevel), err)
 	})
 }

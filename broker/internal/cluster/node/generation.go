@@ -34,9 +34,6 @@ func (n *Node) noteRecovery(image *coord.Image) error {
 	return nil
 }
 
-// OldQuorum returns the brokers that run in a superseded generation and do not stop.
-func (n *Node) OldQuorum() []wire.NodeID { return n.guard.Unaware() }
-
 // RecoveredAt returns the time of the recovery that began this generation in Unix milliseconds,
 // or 0. A generation that supersedes another has the later time.
 func (n *Node) RecoveredAt() int64 { return n.guard.Time }

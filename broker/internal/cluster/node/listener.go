@@ -7,9 +7,11 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
+	"github.com/teralog/teralog/broker/internal/cluster/migrate"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,7 +28,6 @@ func (n *Node) openPeers(dial peer.Dialer) (err error) {
 	n.net = peer.New(peer.Config{
 		Self: c.ID, Cluster: n.guard.PeerID(), Foreign: n.meetForeign, Address: n.peerAddr, Dial: dial,
 		Local: n.ServePeer, Wheel: n.control.work.Wheel(), Now: n.env.Now, Log: n.env.Log,
-		Level: func() coord.Level { return n.Image().Level() },
 	})
 	n.peerID.Store(new(n.guard.PeerID()))
 	return n.openListeners()
@@ -79,6 +80,13 @@ type peerGuard struct {
 }
 
 func (g *peerGuard) greet(c *wire.Call) error {
+	var hello wire.HelloRequest
+	if err := c.Decode(&hello); err != nil {
+		return err
+	}
+	if build.IsOldPeer(hello.Software) {
+		return wire.Errorf(wire.CodeUnsupportedVersion, "%s works only with brokers from %s on; %s", build.Software(), build.OldestPeer, migrate.WaysForward)
+	}
 	if g.authorize != nil {
 		*c.Session().(*wire.NodeID) = certs.NodeOf(c.TLS().PeerCertificates[0])
 	}

@@ -125,7 +125,7 @@ func (n *Node) hello(cluster wire.UUID) wire.HelloResponse {
 	return wire.HelloResponse{
 		Cluster:  cluster,
 		Node:     n.config.ID,
-		Software: "teralog " + build.Version(),
+		Software: build.Software(),
 		MaxBatch: wire.MaxBatchBytes,
 	}
 }

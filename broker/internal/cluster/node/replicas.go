@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
 	"github.com/teralog/teralog/broker/internal/cluster/reconcile"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -58,7 +59,7 @@ func (n *Node) newReconciler() *reconcile.Reconciler {
 		Quarantined:   reporter{n.env.Events}.replicaQuarantined,
 		Registration: coord.Registration{
 			Node: n.config.ID, Incarnation: n.incarnation, Rack: n.config.Rack, Pool: n.config.Pool,
-			MinLevel: coord.Level1, MaxLevel: coord.MaxLevel, MaxHosted: n.config.MaxFiles.maxReplicas(),
+			MinLevel: feature.MinLevel, MaxLevel: coord.MaxLevel, MaxHosted: n.config.MaxFiles.maxReplicas(),
 			Listeners: n.addrs.registration(), Dirs: n.dirs.registration(),
 		},
 	}

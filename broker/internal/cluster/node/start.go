@@ -4,21 +4,18 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
+	"github.com/teralog/teralog/broker/internal/cluster/migrate"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/cluster/reconcile"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -36,7 +33,7 @@ func (n *Node) Open() (err error) {
 		}
 	}()
 	dials := n.startControl()
-	dial := n.env.dialer(dials, &n.config)
+	dial := n.refusingOldPeers(n.env.dialer(dials, &n.config))
 	for _, l := range n.config.Listeners {
 		n.Advertise(l.Name, l.Addr)
 	}
@@ -53,6 +50,10 @@ func (n *Node) Open() (err error) {
 	n.reconciler = n.newReconciler()
 	n.startLoops(n.env.prober(dials, &n.config))
 	if err := n.catchUp(dial); err != nil {
+		return err
+	}
+	raise := func(done func(error)) { migrate.RaiseCluster(n.coord, n.config.UpgradeData, n.env.Log, done) }
+	if err := n.Retry("the upgrade of the data", raise); err != nil {
 		return err
 	}
 	if admit := n.config.Admit; admit != nil {
@@ -85,6 +86,9 @@ func (n *Node) openDirs(dial peer.Dialer) error {
 		return err
 	}
 	if err := n.dirs.openAll(cluster); err != nil {
+		return err
+	}
+	if err := migrate.RaiseDirs(n.dirs.Open(), n.dirs.takeOffline); err != nil {
 		return err
 	}
 	if !n.env.Manual {
@@ -232,11 +236,6 @@ func (n *Node) openReplicas() error {
 	if err := n.noteRecovery(before); err != nil {
 		return err
 	}
-	if before.Level() < feature.Replication {
-		if err := n.bumpEpochs(); err != nil {
-			return err
-		}
-	}
 	if err := n.addrs.save(n.Image()); err != nil {
 		return err
 	}
@@ -257,35 +256,6 @@ func (n *Node) openReplicas() error {
 	n.noteLastAppend()
 	for c := range n.Image().Changes(before) {
 		reporter{n.env.Events}.possibleLoss(c)
-	}
-	return nil
-}
-
-// bumpEpochs stands in for registration at feature level 1. It gives each
-// directory's partitions a new leader epoch, so that a consumer that saw lost
-// records is told. A clean stop counts too, since a restored backup looks like one.
-func (n *Node) bumpEpochs() error {
-	if !slices.Contains(n.coord.Voters(), n.config.ID) {
-		return exitcode.With(exitcode.Config, n.Image().Require(feature.Replication, "a new or wiped node"))
-	}
-	for _, d := range n.dirs.Open() {
-		if n.Image().Hosted(d.ID()) == 0 {
-			continue
-		}
-		err := n.Retry("new leader epochs", func(done func(error)) {
-			n.coord.Submit(coord.BumpEpochs{Dir: d.ID()}, func(_ coord.Result, err error) {
-				if d.Start().Clean && errors.Is(err, wire.CodeDiskFull) {
-					err = nil // the broker must start so that space can be freed
-				}
-				done(err)
-			})
-		})
-		if errors.Is(err, wire.CodeDiskFull) {
-			err = fmt.Errorf("%w: %w", err, syscall.ENOSPC)
-		}
-		if err != nil && n.Image().Level() < feature.Replication {
-			return fmt.Errorf("new leader epochs: %w", err)
-		}
 	}
 	return nil
 }

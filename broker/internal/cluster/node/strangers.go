@@ -8,18 +8,20 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
+	"github.com/teralog/teralog/broker/internal/cluster/migrate"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
-// foreignFor is how long a broker of another cluster is remembered: several redials.
+// foreignFor is how long a refused broker is remembered: several redials.
 const foreignFor = 15 * time.Second
 
-// foreignPeers holds the members at whose address another cluster responds. It is safe
-// for concurrent use.
+// foreignPeers holds the members at whose address another cluster or an old release responds.
+// It is safe for concurrent use.
 type foreignPeers struct {
 	mu   sync.Mutex
 	seen map[wire.NodeID]foreignPeer
@@ -27,17 +29,20 @@ type foreignPeers struct {
 
 type foreignPeer struct {
 	node    wire.NodeID
-	cluster wire.UUID
+	cluster wire.UUID // zero: it was refused for its release
 	until   time.Duration
 }
 
-func (f *foreignPeers) add(p foreignPeer) {
+// add remembers a refusal, and returns whether it is the first of a run.
+func (f *foreignPeers) add(node wire.NodeID, cluster wire.UUID, now time.Duration) (first bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.seen == nil {
 		f.seen = map[wire.NodeID]foreignPeer{}
 	}
-	f.seen[p.node] = p
+	first = f.seen[node].until <= now
+	f.seen[node] = foreignPeer{node, cluster, now + foreignFor}
+	return first
 }
 
 // current returns the recent ones, ascending by node.
@@ -56,10 +61,9 @@ func (n *Node) meetForeign(node wire.NodeID, conn peer.Conn) {
 	if cluster == (wire.UUID{}) || cluster == n.Cluster() || recovery.IsGeneration(cluster) {
 		return
 	}
-	if !slices.ContainsFunc(n.foreign.current(now), func(p foreignPeer) bool { return p.node == node }) {
+	if n.foreign.add(node, cluster, now) {
 		n.env.Log.Error("refusing a broker of another cluster", "node", node, "its_cluster", cluster, "cluster", n.Cluster())
 	}
-	n.foreign.add(foreignPeer{node, cluster, now + foreignFor})
 	founders := slices.DeleteFunc(n.foreign.current(now), func(p foreignPeer) bool {
 		return p.cluster != cluster || n.config.founderAddr(p.node) == ""
 	})
@@ -70,10 +74,32 @@ func (n *Node) meetForeign(node wire.NodeID, conn peer.Conn) {
 	}
 }
 
-// ProbeForeign reports the members at whose address another cluster responds.
+// refusingOldPeers returns a dialer that fails at the greeting of a release before build.OldestPeer.
+func (n *Node) refusingOldPeers(dial peer.Dialer) peer.Dialer {
+	return func(node wire.NodeID, addr string, done func(peer.Conn, error)) {
+		dial(node, addr, func(conn peer.Conn, err error) {
+			if err != nil || !build.IsOldPeer(conn.Hello().Software) {
+				done(conn, err)
+				return
+			}
+			conn.Close()
+			err = fmt.Errorf("%s runs a release before %s; %s", addr, build.OldestPeer, migrate.WaysForward)
+			if n.foreign.add(node, wire.UUID{}, n.Now().Mono) {
+				n.env.Log.Error("refusing a broker of an old release", "node", conn.Hello().Node, "err", err)
+			}
+			done(nil, err)
+		})
+	}
+}
+
+// ProbeForeign reports the members at whose address another cluster or an old release responds.
 func (n *Node) ProbeForeign(r *health.Report) {
 	for _, p := range n.foreign.current(n.Now().Mono) {
-		if b := n.Image().Broker(p.node); b != nil && b.Fenced {
+		switch b := n.Image().Broker(p.node); {
+		case b == nil:
+		case p.cluster == wire.UUID{}:
+			r.Problem("old_broker", fmt.Sprintf("node %d runs a release before %s; upgrade its binary", p.node, build.OldestPeer), "teralog node ls")
+		case b.Fenced:
 			text := fmt.Sprintf("the broker at the address of node %d belongs to another cluster, %v", p.node, p.cluster)
 			r.Problem("foreign_broker", text, "teralog node ls")
 		}

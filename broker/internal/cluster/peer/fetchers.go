@@ -9,9 +9,6 @@ import (
 )
 
 const (
-	// numberedFetchers is the first version of ReplicaFetch in which a leader tells fetchers apart.
-	numberedFetchers wire.Version = 4
-
 	// A numbered fetcher's connection counts as broken once a response is late by two graces, if the node
 	// has responded on other connections during the second. Together they equal the least failure timeout.
 	grace = 500 * time.Millisecond
@@ -19,10 +16,7 @@ const (
 	watchPause = 30 * time.Second
 )
 
-var errOneFetcher = &wire.Error{Code: wire.CodeUnsupported, Message: "its release serves only one fetcher of each follower"}
-
 // Fetch is CallBuf on the Replication channel, which has a connection for each req.Fetcher.
-// If that is not 0 and the node is too old for it, the error wraps UNSUPPORTED.
 func (n *Network) Fetch(to wire.NodeID, req *wire.ReplicaFetchRequest, resp wire.Message, done func(*mem.Buf, error)) {
 	l := n.fetcherLink(to, req.Fetcher)
 	if l == nil {
@@ -61,10 +55,6 @@ func (r *remote) fetcher(number uint16) *link {
 		}
 	}
 	return nil
-}
-
-func servesNumberedFetchers(h wire.HelloResponse) bool {
-	return slices.ContainsFunc(h.APIs, func(r wire.APIRange) bool { return r.API == wire.APIReplicaFetch && r.Max >= numberedFetchers })
 }
 
 // A watch notices that a single connection to a node has stopped. Heartbeats cannot, since they have their own.

@@ -1,7 +1,6 @@
 package peer
 
 import (
-	"errors"
 	"testing"
 	"time"
 
@@ -11,14 +10,13 @@ import (
 
 // A fetchConn is one of several connections, each with its own calls.
 type fetchConn struct {
-	version   wire.Version
 	pending   []func(*mem.Buf, error)
 	receiving bool
 	closed    bool
 }
 
 func (c *fetchConn) Hello() wire.HelloResponse {
-	return wire.HelloResponse{Node: 2, MaxInFlight: 8, APIs: []wire.APIRange{{API: wire.APIReplicaFetch, Max: c.version}}}
+	return wire.HelloResponse{Node: 2, MaxInFlight: 8}
 }
 
 func (c *fetchConn) GoBuf(_, _ wire.Message, done func(*mem.Buf, error)) {
@@ -45,24 +43,16 @@ func (f *fixture) fetch(req wire.ReplicaFetchRequest) {
 }
 
 // connectFetcher returns a fetcher's connection, on which its first request waits.
-func (f *fixture) connectFetcher(number uint16, version wire.Version) *fetchConn {
+func (f *fixture) connectFetcher(number uint16) *fetchConn {
 	f.fetch(wire.ReplicaFetchRequest{Fetcher: number})
-	c := &fetchConn{version: version}
+	c := new(fetchConn)
 	f.dials[len(f.dials)-1](c, nil)
 	return c
 }
 
-func TestOlderNodeGetsOnlyFetcher0(t *testing.T) {
-	f := newFixture()
-	first, second := f.connectFetcher(0, 3), f.connectFetcher(1, 3)
-	if len(first.pending) != 1 || !second.closed || len(f.outcomes) != 1 || !errors.Is(f.outcomes[0], wire.CodeUnsupported) {
-		t.Fatalf("%+v, %+v: %v", first, second, f.outcomes)
-	}
-}
-
 func TestResetDropsAllFetchers(t *testing.T) {
 	f := newFixture()
-	first, second := f.connectFetcher(0, 4), f.connectFetcher(17, 4)
+	first, second := f.connectFetcher(0), f.connectFetcher(17)
 	f.Reset(2, Replication)
 	if !first.closed || !second.closed || len(f.outcomes) != 2 {
 		t.Fatalf("%+v, %+v: %v", first, second, f.outcomes)
@@ -72,7 +62,7 @@ func TestResetDropsAllFetchers(t *testing.T) {
 func TestConnectionThatIsBrokenAlone(t *testing.T) {
 	// check sends requests that may wait so long, and returns when their connection is dropped.
 	check := func(f *fixture, prepare func(c *fetchConn), others *fetchConn, waitsMillis ...uint32) time.Duration {
-		began, c := f.now.Mono, f.connectFetcher(1, 4)
+		began, c := f.now.Mono, f.connectFetcher(1)
 		c.answer(nil)
 		prepare(c)
 		for _, wait := range waitsMillis {
@@ -95,7 +85,7 @@ func TestConnectionThatIsBrokenAlone(t *testing.T) {
 	}
 	f, silent, timeout := newFixture(), func(*fetchConn) {}, timeouts[Replication]
 	want("a silent node, which is for the failure detector", check(f, silent, nil, 250), timeout)
-	other := f.connectFetcher(2, 4)
+	other := f.connectFetcher(2)
 	want("a slow response", check(f, func(c *fetchConn) { c.receiving = true }, other, 250), timeout)
 	want("an ordinary request", check(f, silent, other, 250), 1250*time.Millisecond)
 	for f.now.Mono < 2*timeout+watchPause {
@@ -104,12 +94,12 @@ func TestConnectionThatIsBrokenAlone(t *testing.T) {
 	want("a parked request", check(f, silent, other, 2000), 3*time.Second)
 
 	f = newFixture()
-	want("an ordinary request behind a parked one", check(f, silent, f.connectFetcher(2, 4), 2000, 250), 1250*time.Millisecond)
+	want("an ordinary request behind a parked one", check(f, silent, f.connectFetcher(2), 2000, 250), 1250*time.Millisecond)
 }
 
 func TestLateResponsesKeepTheirConnection(t *testing.T) {
 	f := newFixture()
-	slow, other := f.connectFetcher(1, 4), f.connectFetcher(2, 4)
+	slow, other := f.connectFetcher(1), f.connectFetcher(2)
 	for range 3 {
 		f.fetch(wire.ReplicaFetchRequest{Fetcher: 1})
 	}

@@ -171,9 +171,6 @@ func (l *link) dial() {
 				if h.Cluster == (wire.UUID{}) {
 					err = fmt.Errorf("%s has not learnt its cluster yet", addr)
 				}
-			} else if l.fetcher > 0 && !servesNumberedFetchers(h) {
-				conn.Close()
-				err = errOneFetcher
 			}
 		}
 		l.connected(conn, err)

@@ -11,10 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -68,7 +64,7 @@ type Dialer func(to wire.NodeID, addr string, done func(Conn, error))
 // once, within about a second.
 type Prober func(addr string, done func(error))
 
-// Config holds what a Network needs. All fields but Foreign, Level and Log are required.
+// Config holds what a Network needs. All fields but Foreign and Log are required.
 type Config struct {
 	Self    wire.NodeID
 	Cluster wire.UUID
@@ -81,9 +77,7 @@ type Config struct {
 	Now     func() mem.Now
 	// Foreign takes over a connection whose peer greeted with another Cluster.
 	Foreign func(to wire.NodeID, conn Conn)
-	// Level returns the cluster's feature level. Only the messages of package brokerapi need it.
-	Level func() coord.Level
-	Log   *slog.Logger
+	Log     *slog.Logger
 }
 
 // A Network is one broker's connections to the others. It is safe for
@@ -138,23 +132,9 @@ func (n *Network) CallBuf(to wire.NodeID, ch Channel, req, resp wire.Message, do
 		done(nil, notSent(to, net.ErrClosed))
 	case to == n.config.Self:
 		wire.CallLocal(n.config.Local, req, resp, done)
-	case ch == Service && brokerapi.LegacyAction(req.API()) != "" && n.config.Level() < feature.PeerMessages:
-		n.callLegacy(to, req, resp, done)
 	default:
 		r.all()[ch].enqueue(newCall(req, resp, done))
 	}
-}
-
-// callLegacy sends a request as the action of Manage that older brokers expect.
-func (n *Network) callLegacy(to wire.NodeID, req, resp wire.Message, done func(*mem.Buf, error)) {
-	wrapped := manageapi.Request(brokerapi.LegacyAction(req.API()), brokerapi.LegacyBody(req))
-	result := new(wire.ManageResponse)
-	n.CallBuf(to, Service, wrapped, result, func(buf *mem.Buf, err error) {
-		if err == nil {
-			err = manageapi.Decode(result.Body, brokerapi.LegacyBody(resp))
-		}
-		done(buf, err)
-	})
 }
 
 // remote returns nil after Close.

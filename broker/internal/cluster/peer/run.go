@@ -23,7 +23,7 @@ func NewDialer(ctx context.Context, d wire.Dialer, self wire.NodeID, tlsFor func
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
 			conn, err := wire.Dial(ctx, d, addr, wire.DialOptions{
-				Client: fmt.Sprintf("node %d", self), Software: "teralog " + build.Version(),
+				Client: fmt.Sprintf("node %d", self), Software: build.Software(),
 				MaxInFlight: MaxInFlight, TLS: tlsFor(to),
 			})
 			if err != nil {

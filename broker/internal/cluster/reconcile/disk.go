@@ -12,7 +12,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -179,9 +178,6 @@ func (r *Reconciler) openLog(dir *storage.Dir, j *job, level coord.Level) error 
 		return err
 	}
 	t := j.topic
-	if level < feature.Replication {
-		return r.Set.Host(t.Name, j.id, dir, r.Settings(t), t.States[j.id.Partition].LeaderEpoch, j.action != reopen, r.Now())
-	}
 	if err := dir.RaiseLevel(int(level)); err != nil {
 		return err
 	}

@@ -9,9 +9,7 @@
 // directories, log ends and completed deletions. These reports derive from the
 // current state, so a lost one is simply made again.
 //
-// A start at feature level 2 runs in this order:
+// A start runs in this order:
 //
 //	recover logs → register, naming untrusted replicas → clear distrust on disk → unfence → take roles
-//
-// At level 1 nothing registers, and a broker leads every log that it opens.
 package reconcile

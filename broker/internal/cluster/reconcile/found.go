@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -42,7 +41,7 @@ func (r *Reconciler) sortFound(d *disk, image *coord.Image) error {
 			// So it may for a disk that was absent at the first start, and this may be the only copy.
 			everRecovered && state != nil && !state.HasReplica(r.self) && (returned || state.Leader == wire.NoNode):
 			err = d.dir.Orphan(found.Path)
-		case found.Err == nil && image.Level() >= feature.Replication && state != nil && !state.HasReplica(r.self):
+		case found.Err == nil && state != nil && !state.HasReplica(r.self):
 			if epoch := doubtfulEpoch(state); epoch > 0 && d.dir.SavedEpoch(found.ID) < epoch { // see mayHoldLostRecords
 				err = r.quarantine(d.dir, found.Topic, found.ID)
 				break

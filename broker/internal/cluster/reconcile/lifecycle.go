@@ -10,20 +10,18 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
 // A phase is a stage in the broker's membership:
 //
-//	idle → recovering → (unregistered →) registering → unfencing → serving → stopping
+//	idle → recovering → registering → unfencing → serving → stopping
 type phase uint8
 
 const (
-	idle         phase = iota
-	recovering         // the logs found on disk are being opened
-	unregistered       // serving at feature level 1
+	idle       phase = iota
+	recovering       // the logs found on disk are being opened
 	registering
 	unfencing
 	serving
@@ -50,11 +48,9 @@ func (r *Reconciler) advancePhase() {
 	self, s := r.image.Broker(r.self), &r.senders.lifecycle
 	settled := r.rolesSettled() && !slices.ContainsFunc(r.disks.Values(), func(d *disk) bool { return d.running })
 	switch r.phase {
-	case recovering, unregistered:
-		if settled && r.image.Level() >= feature.Replication {
+	case recovering:
+		if settled {
 			r.enter(registering)
-		} else if settled && r.phase == recovering && r.markRecovered() {
-			r.enter(unregistered)
 		}
 	case registering:
 		if self != nil && self.Incarnation == r.Registration.Incarnation {
@@ -80,7 +76,7 @@ func (r *Reconciler) advancePhase() {
 			r.finishHandOver(self)
 		}
 	}
-	if r.ready != nil && settled && (r.phase == unregistered || r.phase == serving && !r.senders.replicas.busy) {
+	if r.ready != nil && settled && r.phase == serving && !r.senders.replicas.busy {
 		r.ready()
 		r.ready = nil
 	}
@@ -109,22 +105,21 @@ func (r *Reconciler) register(previous *coord.Broker) {
 	if previous != nil {
 		cmd.Previous = previous.Epoch
 	}
-	upgrading := r.ready == nil // this process has led its logs all along
 	for _, id := range sorted(r.replicas) {
-		if p := r.replicas[id].p; p == nil && !r.neverCreated(id) || p != nil && !upgrading && (!p.Trusted() || r.rewindsTransactions(id)) {
+		if p := r.replicas[id].p; p == nil && !r.neverCreated(id) || p != nil && (!p.Trusted() || r.rewindsTransactions(id)) {
 			cmd.Untrusted = append(cmd.Untrusted, id)
 		}
 	}
 	for _, d := range r.Dirs {
 		// The data of a lone broker goes back in time as a whole.
-		if isCopy(d, previous) && !upgrading && len(r.image.Brokers()) > 1 {
+		if isCopy(d, previous) && len(r.image.Brokers()) > 1 {
 			cmd.UntrustedDirs = append(cmd.UntrustedDirs, d.ID())
 			r.copied = true
 		}
-		cmd.Unclean = cmd.Unclean || !d.Start().Clean && r.image.Level() >= feature.StaleCopies
+		cmd.Unclean = cmd.Unclean || !d.Start().Clean
 	}
 	r.send(&r.senders.lifecycle, cmd, func(err error) {
-		if code := wire.CodeOf(err); code == wire.CodeDiskFull && !upgrading && r.Coord.Controller() == r.self {
+		if code := wire.CodeOf(err); code == wire.CodeDiskFull && r.Coord.Controller() == r.self {
 			r.fail(fmt.Errorf("register node %d: %w: %w", r.self, err, syscall.ENOSPC))
 		} else if err != nil && !code.Retriable() && code != wire.CodeConflict {
 			r.fail(fmt.Errorf("register node %d: %w", r.self, err))
@@ -162,7 +157,7 @@ func (r *Reconciler) registered(epoch int64) {
 	if err := r.Set.Registered(epoch); err != nil {
 		r.Log.Warn("some replicas will be untrusted again after a restart", "err", err)
 	}
-	if !r.eachDir((*storage.Dir).SaveInventory) || !r.eachDir((*storage.Dir).SaveOrigin) || !r.markRecovered() {
+	if !r.eachDir((*storage.Dir).SaveInventory) || !r.eachDir((*storage.Dir).SaveOrigin) || !r.eachDir((*storage.Dir).Recovered) {
 		return
 	}
 	for id := range r.replicas {
@@ -170,8 +165,6 @@ func (r *Reconciler) registered(epoch int64) {
 	}
 	r.enter(unfencing)
 }
-
-func (r *Reconciler) markRecovered() bool { return r.eachDir((*storage.Dir).Recovered) }
 
 // eachDir calls f for each healthy directory. It returns false if the broker
 // cannot continue.

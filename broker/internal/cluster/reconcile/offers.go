@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -97,26 +96,5 @@ func (rep *replica) disputes(state *coord.Partition) bool {
 // broker has not been fenced or changed otherwise.
 func (r *Reconciler) doubtsLeader(rep *replica, state *coord.Partition) bool {
 	heard := rep.offeredAs != nil && rep.offeredAs == r.image.Broker(r.self)
-	return state.LeaderUnverified() && !heard && !r.controllerIgnoresLateOffers()
-}
-
-// controllerIgnoresLateOffers reports whether a doubt would keep a replica waiting until the next upgrade.
-func (r *Reconciler) controllerIgnoresLateOffers() bool {
-	b := r.image.Broker(r.Coord.Controller())
-	return b != nil && b.Epoch != 0 && b.MaxLevel < feature.RepeatedElections
-}
-
-// sendLateOffers asks to repeat the elections of doubted leaders. The replicas give way if an older
-// build has become the controller.
-func (r *Reconciler) sendLateOffers(offers []coord.LogOffer) {
-	r.send(&r.senders.replicas, coord.OfferLogs{Node: r.self, Epoch: r.Epoch(), Offers: offers}, func(error) {
-		if !r.controllerIgnoresLateOffers() {
-			return
-		}
-		for _, o := range offers {
-			if rep := r.replicas[o.ID]; rep != nil {
-				r.dirty[o.ID], rep.reassign = true, true
-			}
-		}
-	})
+	return state.LeaderUnverified() && !heard
 }

@@ -169,7 +169,7 @@ func (r *Reconciler) reportReplicas() {
 	case len(disputes) > 0:
 		r.send(&r.senders.replicas, coord.DisputeLeaders{Node: r.self, Epoch: r.Epoch(), Disputes: disputes}, nil)
 	case len(late) > 0:
-		r.sendLateOffers(late)
+		r.send(&r.senders.replicas, coord.OfferLogs{Node: r.self, Epoch: r.Epoch(), Offers: late}, nil)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -90,7 +89,7 @@ func (r *Reconciler) open(d *disk, rep *replica) {
 	case d.dir.Known(rep.id):
 		rep.disk = d
 		r.opened(rep, lostError{fmt.Errorf("the files of %s/%d are missing from %s, although it has a recovery point for them", rep.topic.Name, rep.id.Partition, d.dir.Path())})
-	case r.assigns() || r.image.Level() < feature.Replication:
+	case r.assigns():
 		// Not before registration has reported the log as missing: after another
 		// crash, an empty log would pass for a complete one.
 		r.enqueue(d, rep, create)
@@ -151,8 +150,8 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 		UncleanEpoch: state.LossEpoch, Tiered: t.Config.Tiered,
 		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, RewindRestart: r.image.RewindRestart(rep.id),
 		Adding:   slices.Contains(state.Adding, r.self),
-		HandOver: state.HandingOver(), Disputes: r.image.Level() >= feature.StaleCopies, UnverifiedEpoch: state.UnverifiedEpoch,
-		DoubtsLeader: doubts, ThrottleOnlyNew: r.image.Level() >= feature.UnthrottledCatchUp,
+		HandOver: state.HandingOver(), Disputes: true, UnverifiedEpoch: state.UnverifiedEpoch,
+		DoubtsLeader: doubts, ThrottleOnlyNew: true,
 	})
 	r.changing[rep.id] = true
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -15,7 +14,7 @@ import (
 // or permission, and tells the controller which deleted topics are gone from here.
 func (r *Reconciler) sweep() {
 	now := r.Now().Mono
-	if now < r.nextSweep || r.phase != serving && r.phase != unregistered {
+	if now < r.nextSweep || r.phase != serving {
 		return
 	}
 	r.nextSweep = now + sweepEvery
@@ -67,13 +66,12 @@ func curable(err error) bool {
 // mayConfirm reports whether the controller is waiting for this broker to
 // confirm the deletion of t, and no log of t is open or being opened.
 func (r *Reconciler) mayConfirm(t *coord.Topic) bool {
-	level1 := r.image.Level() < feature.Replication
-	for n, p := range t.States {
-		if level1 && !p.HasReplica(r.self) || r.replicas[wire.PartitionID{Topic: t.ID, Partition: int32(n)}] != nil {
+	for n := range t.States {
+		if r.replicas[wire.PartitionID{Topic: t.ID, Partition: int32(n)}] != nil {
 			return false
 		}
 	}
-	return level1 || slices.Contains(t.Holders, r.self)
+	return slices.Contains(t.Holders, r.self)
 }
 
 // holds reports whether a directory may still hold files of t. A directory that
@@ -107,11 +105,8 @@ func (r *Reconciler) registers(id wire.UUID) bool {
 
 func (r *Reconciler) confirmDeleted(gone []wire.TopicID) {
 	s := &r.senders.deletions
-	switch s.busy = false; {
-	case len(gone) == 0:
-	case r.image.Level() < feature.Replication:
-		r.send(s, coord.ForgetTopics{IDs: gone}, nil)
-	default:
+	s.busy = false
+	if len(gone) > 0 {
 		r.send(s, coord.ConfirmDeleted{Node: r.self, IDs: gone}, nil)
 	}
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/wire"
 )
@@ -134,9 +133,6 @@ func (p *Plan) text() string {
 	line("voters     %v\nlost       %v\nsurvivors  %v\n", p.Voters, p.Lost, p.Survivors)
 	if p.Damaged {
 		line("Later metadata entries are damaged. Prefer another survivor.")
-	}
-	if p.Level < feature.QuorumRecovery {
-		line("The feature level rises from %d to 3, so every survivor needs this version.", p.Level)
 	}
 	line("Partitions with a survivor that was in sync at that time: %d", p.InSync)
 	list("Partitions that may lose records, because no survivor was in sync", p.Behind)

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -124,11 +123,8 @@ func load(dir *storage.Dir) (Generation, error) {
 	return g, nil
 }
 
-// store replaces a file of dir, after shutting out the versions that would ignore it.
+// store replaces a file of dir.
 func store(dir *storage.Dir, name string, content []byte) error {
-	if err := dir.RaiseLevel(int(feature.QuorumRecovery)); err != nil {
-		return err
-	}
 	return storage.ReplaceFile(dir.FS(), path.Join(dir.Path(), name), content)
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
@@ -33,10 +32,7 @@ func refusal(why string) error {
 // After that, its logs could hold leader epochs that the new generation uses too.
 const maxOverlap = time.Hour
 
-const (
-	exchangeTimeout = time.Second
-	unawareFor      = 15 * time.Second // several redials
-)
+const exchangeTimeout = time.Second
 
 // Metadata is what a Guard needs to know of its broker's metadata log; see coord.Coord.
 type Metadata interface {
@@ -61,7 +57,6 @@ type Guard struct {
 	jobs     *work.Set
 	metadata atomic.Pointer[Metadata] // nil before Watch
 	ending   atomic.Bool
-	unaware  syncmap.Map // by node, the monotonic time at which it last refused the exchange
 }
 
 // NewGuard reads the generation of the metadata's directory. fail ends the process.
@@ -93,21 +88,8 @@ func (g *Guard) Meet(conn peer.Conn) {
 		cancel()
 		if conn.Close(); err == nil { // else the next dial tries again
 			g.learn(other)
-		} else if h := conn.Hello(); h.Cluster == g.Cluster && errors.Is(err, wire.CodeInvalidRequest) {
-			g.unaware.Store(h.Node, g.now().Mono)
 		}
 	})
-}
-
-// Unaware returns the running peers whose version is too old to learn of this generation.
-func (g *Guard) Unaware() (nodes []wire.NodeID) {
-	for node, at := range g.unaware.Range {
-		if g.now().Mono-at.(time.Duration) < unawareFor {
-			nodes = append(nodes, node.(wire.NodeID))
-		}
-	}
-	slices.Sort(nodes)
-	return nodes
 }
 
 // Exchange sends a generation to a peer, and passes done the peer's own.

@@ -1,13 +1,12 @@
 package recovery
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/cluster/migrate"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -54,10 +53,10 @@ func newPlan(dir *storage.Dir, s *coord.Survivor, g Generation, lost []wire.Node
 	if len(p.Voters) == 1 && s.Members.Voters[0].Incarnation == raft.UUID(dir.ID()) && !s.Damaged && !interrupted {
 		return p, nil
 	}
-	switch b := image.Broker(self); {
-	case s.Index > 0 && image.Level() < feature.Replication:
-		return nil, errors.New("the metadata is at feature level 1, which has no replicas to recover from; restore a backup")
-	case b == nil || len(b.Dirs) == 0 || b.Dirs[0].ID != dir.ID():
+	if err := migrate.CheckRecovery(int(image.Level())); err != nil && s.Index > 0 { // an upgrade was begun
+		return nil, err
+	}
+	if b := image.Broker(self); b == nil || len(b.Dirs) == 0 || b.Dirs[0].ID != dir.ID() {
 		return nil, fmt.Errorf("this directory's metadata does not list it as a member; use another survivor than node %d", self)
 	}
 	if err := p.sortBrokers(lost); err != nil {

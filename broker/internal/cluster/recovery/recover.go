@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
+	"github.com/teralog/teralog/broker/internal/cluster/migrate"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
@@ -79,6 +80,10 @@ func (r Request) Recover() (*Plan, error) { return r.run(true) }
 func (r Request) run(apply bool) (*Plan, error) {
 	node, err := storage.Owner(r.FS, r.Dir)
 	if err != nil {
+		return nil, err
+	}
+	level, err := storage.LevelOf(r.FS, r.Dir)
+	if err := cmp.Or(err, migrate.CheckRecovery(level)); err != nil {
 		return nil, err
 	}
 	dir, err := storage.OpenDir(r.FS, r.Dir, storage.DirOptions{Node: node, Boot: r.Boot, Reserve: -1, KeepJournal: true})
