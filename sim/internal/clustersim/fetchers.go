@@ -7,32 +7,13 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// releasedFetch is the version of ReplicaFetch in release 0.6.0, whose leaders serve one fetcher of each follower.
-const releasedFetch wire.Version = 3
-
 // drawFetchers returns a broker's replica-fetchers: one to four sessions with each leader.
 func (inj *injector) drawFetchers() int { return 1 + inj.c.Rand("fetchers").IntN(4) }
 
-// drawFetchVersion lets some processes replicate as the release does, so that restarts upgrade and downgrade leaders.
-func (inj *injector) drawFetchVersion() wire.Version {
-	if inj.c.OneIn("fetch version", 8) {
-		return releasedFetch
-	}
-	return wire.APIReplicaFetch.MaxVersion()
-}
-
-// version returns the version of api that both ends of the connection know.
-func (k *conn) version(api wire.API) wire.Version {
-	if api != wire.APIReplicaFetch || k.owner == nil {
-		return api.MaxVersion()
-	}
-	return min(k.owner.fetchVersion, k.server.fetchVersion)
-}
-
-// noteFetch checks that a connection carries one fetcher's requests, and that its leader can tell which.
+// noteFetch checks that a connection carries one fetcher's requests.
 func (k *conn) noteFetch(r *wire.ReplicaFetchRequest) {
 	c := k.up.c
-	if r.Fetcher > 0 && k.version(r.API()) <= releasedFetch || k.fetches && k.fetcher != r.Fetcher {
+	if k.fetches && k.fetcher != r.Fetcher {
 		c.Violate("node %d sent a request of fetcher %d on the wrong connection to node %d", k.up.from, r.Fetcher, k.up.to)
 	}
 	k.fetches, k.fetcher = true, r.Fetcher

@@ -12,19 +12,8 @@ import (
 func withFetchers(t *testing.T, f func(s scenario)) {
 	t.Helper()
 	script(t, "async", func(s scenario) {
-		for _, n := range s.nodes {
-			s.restartAs(n, wire.APIReplicaFetch.MaxVersion())
-		}
 		f(s)
 	}, func(c *broker.Config, _ *broker.Env) { c.ReplicaFetchers = 4 })
-}
-
-func (s scenario) restartAs(n *node, version wire.Version) {
-	n.crash(false)
-	n.start()
-	n.process.fetchVersion = version
-	s.pass(time.Second)
-	s.settle(healTime, s.unhealthy)
 }
 
 // busyConn returns the connection on which a follower fetches the scenario's partition.
@@ -82,20 +71,5 @@ func TestChangesOfSessionKeepTheISR(t *testing.T) {
 			s.writesResume(400 * time.Millisecond)
 		}
 		s.within(0, "no change of leader or ISR", func() bool { return s.state().PartitionEpoch == epoch })
-	})
-}
-
-func TestFetchersFollowTheLeadersRelease(t *testing.T) {
-	withFetchers(t, func(s scenario) {
-		n := s.after(s.controller(), 1)
-		for _, version := range []wire.Version{releasedFetch, releasedFetch + 1, releasedFetch} {
-			s.restartAs(n, version)
-			s.lead(n)
-			s.writesResume(400 * time.Millisecond)
-			s.pass(time.Second)
-			if k := s.busyConn(s.after(n, 1)); k != nil && k.fetcher > 0 != (version > releasedFetch) {
-				s.Violate("fetcher %d for a leader with version %d", k.fetcher, version)
-			}
-		}
 	})
 }

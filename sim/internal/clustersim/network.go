@@ -235,7 +235,7 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 		delay = hold(k.up.from, k.up.to, req)
 	}
 	api := req.API()
-	x, body := &exchange{done: done}, req.AppendTo(nil, k.version(api))
+	x, body := &exchange{done: done}, req.AppendTo(nil, api.MaxVersion())
 	switch r := req.(type) {
 	case *wire.BrokerHeartbeatRequest:
 		x.padded = r.Padding > 0
@@ -246,7 +246,7 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 		if k.broken {
 			return
 		}
-		call := wire.NewCall(api, k.version(api), body, func(frame []byte, files []wire.FileRange) {
+		call := wire.NewCall(api, api.MaxVersion(), body, func(frame []byte, files []wire.FileRange) {
 			if r, ok := req.(*wire.ProduceRequest); ok && k.up.c.standalone() {
 				k.up.c.durability.acknowledging(k.server, r, frame)
 			}
@@ -297,7 +297,7 @@ func (k *conn) finish(x *exchange, resp wire.Message, buf *mem.Buf) {
 	} else {
 		k.owner.received(resp.API())
 	}
-	err := wire.DecodeResponse(frame, resp, k.version(resp.API()))
+	err := wire.DecodeResponse(frame, resp, resp.API().MaxVersion())
 	if errors.Is(err, wire.ErrCorrupt) {
 		k.up.c.Violate("node %d sent a malformed response: %v", k.up.to, err)
 	}

@@ -59,9 +59,8 @@ type node struct {
 // A process is one run of a broker.
 type process struct {
 	*node
-	b            *broker.Broker
-	incarnation  wire.UUID
-	fetchVersion wire.Version // the newest of ReplicaFetch that it knows
+	b           *broker.Broker
+	incarnation wire.UUID
 	// broker.New runs as a coroutine, which yields wherever a real one would wait.
 	resume func() (struct{}, bool)
 	abort  func()
@@ -126,7 +125,7 @@ func (n *node) start() {
 	if n.process != nil {
 		return
 	}
-	c, p := n.c, &process{node: n, fetchVersion: n.c.faults.drawFetchVersion()}
+	c, p := n.c, &process{node: n}
 	c.Note("start", int64(n.id))
 	n.process, n.off = p, false
 	c.net.resumeNetwork()
