@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -43,15 +42,12 @@ func (r *adminRig) read(from client.Position) (client.Message, error) {
 // Clients outlive a restore of every broker. What they hold from the lost period
 // must not be mistaken for what was issued after it.
 func TestRestoreFromBackup(t *testing.T) {
-	for _, c := range []struct {
-		brokers int
-		level   coord.Level
-	}{{1, coord.Level1}, {1, coord.Level2}, {3, coord.Level2}} {
-		t.Run(fmt.Sprint(c), func(t *testing.T) {
+	for _, brokers := range []int{1, 3} {
+		t.Run(fmt.Sprint(brokers), func(t *testing.T) {
 			var backups, restored []*storage.MemFS
-			withAdminRig(t, c.brokers, func(r *adminRig) {
+			withAdminRig(t, brokers, func(r *adminRig) {
 				stopAll := func() (disks []*storage.MemFS) {
-					for n := range c.brokers {
+					for n := range brokers {
 						r.Stop(n + 1)
 						disks = append(disks, r.Disk(n+1).Clone())
 					}
@@ -78,7 +74,7 @@ func TestRestoreFromBackup(t *testing.T) {
 					r.t.Fatalf("a reader of the lost record goes on with %q: %v", m.Value, err)
 				}
 			}, func(config *broker.Config, env *broker.Env) {
-				if env.Level = c.level; restored != nil {
+				if restored != nil {
 					env.FS = restored[config.Node-1]
 				}
 			})

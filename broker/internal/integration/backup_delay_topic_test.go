@@ -3,13 +3,10 @@ package integration
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -56,14 +53,6 @@ func TestBackupKeepsCancellations(t *testing.T) {
 		must(open.CancelDelaysByKey(r.ctx, "t", records[0].Key))
 		backup := r.backUp()
 
-		old := newBackupRig(r.t, 1, r.store, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level4 })
-		job, err := old.restoreAll(backup.ID)
-		if err == nil {
-			_, err = old.Wait(r.ctx, job, nil)
-		}
-		if err == nil || !strings.Contains(err.Error(), "level 5") {
-			r.t.Errorf("a restore at level 4: got %v", err)
-		}
 		other := newBackupRig(r.t, 1, r.store)
 		other.wait(other.restoreAll(backup.ID))
 		time.Sleep(time.Minute)

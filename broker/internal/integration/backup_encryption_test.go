@@ -16,7 +16,6 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -271,19 +270,6 @@ func TestBrokerWithoutItsKey(t *testing.T) {
 	}
 }
 
-func TestEncryptionNeedsLevel4(t *testing.T) {
-	withBackupRig(t, 1, func(r *backupRig) {
-		r.topic("t", "tier=on", "local.retention.bytes=1")
-		r.fill(0, 10)
-		r.keyFinding("needs feature level 4")
-		r.says(r.outcome(r.Create(r.ctx, r.url, client.BackupOptions{})), "store-key-file")
-		if time.Sleep(10 * time.Second); len(files(r.store, "/")) > 0 {
-			t.Errorf("the store has %v", files(r.store, "/"))
-		}
-		r.want("t", 0, 10)
-	}, keysOf("a").configure, tiering, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
-}
-
 func TestAlteredTieredObjects(t *testing.T) {
 	for name, harm := range map[string]func(r *backupRig, objects []string){
 		"a bit":     func(r *backupRig, o []string) { r.ok(r.store.FlipBit(o[1], 100, 0)) },
@@ -391,24 +377,6 @@ func TestEncryptedBackupMinIO(t *testing.T) {
 	r = start("ba")
 	r.wait(r.restoreAll(""))
 	r.want("t", 0, 1000)
-}
-
-func TestEncryptedTopicIsNotRestoredBelowLevel4(t *testing.T) {
-	withBackupRig(t, 1, func(r *backupRig) {
-		r.topic("t", "tier=on")
-		r.upload(0, 12)
-		r.Stop(1)
-		old := newBackupRig(r.t, 1, r.store, keysOf("a").configure, tiering, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
-		_, _, err := old.c.RestoreTopic(r.ctx, "t", client.RestoreOptions{})
-		old.says(err, "restoring encrypted objects")
-
-		for _, head := range r.objects("/tier", ".head") {
-			plain, _ := objstore.SplitName(head)
-			r.decrypt("/tier/", head, plain)
-		}
-		_, _, err = old.c.RestoreTopic(r.ctx, "t", client.RestoreOptions{})
-		old.says(err, "restoring encrypted objects")
-	}, keysOf("a").configure, tiering)
 }
 
 // The controller has no key yet, so only the leader can stop the backup.

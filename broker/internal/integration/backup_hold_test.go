@@ -6,9 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,26 +32,6 @@ func TestRestoreBringsHoldsBack(t *testing.T) {
 			r.t.Errorf("got %d records from offset %d and %v, want %d from 1", len(got), restored.Partitions[0].Start, err, len(keys))
 		}
 		other.says(other.c.DeleteTopic(r.ctx, restored.ID), "on hold")
-	})
-}
-
-// A cluster that can still be rolled back must store nothing that the older version cannot read.
-func TestRestoreBelowLevel4(t *testing.T) {
-	withBackupRig(t, 1, func(r *backupRig) {
-		r.topic("t", "hold=on")
-		r.backUp()
-		old := newBackupRig(r.t, 1, r.store, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
-		old.says(old.outcome(old.restoreAll("")), "feature level 4")
-		old.says(old.outcome(old.restoreAs("copy")), "feature level 4")
-
-		old.wait(old.Restore(r.ctx, r.url, client.BackupRestoreOptions{Topics: map[string]string{"t": "scratch"}, Scratch: true}))
-		options := client.BackupRestoreOptions{Topics: map[string]string{"t": "copy"}, Settings: []wire.Setting{{Key: "hold", Value: "off"}}}
-		old.wait(old.Restore(r.ctx, r.url, options))
-		for _, s := range old.Broker(1).Image().Topic("copy").Settings {
-			if s.Key == "hold" {
-				r.t.Errorf("the topic stores %v", s)
-			}
-		}
 	})
 }
 

@@ -4,9 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,7 +41,7 @@ func TestDenialCoversRestoredCopies(t *testing.T) {
 	})
 }
 
-func TestBackupsKeepOriginsAtLevel3(t *testing.T) {
+func TestBackupsKeepOriginsOfDeletedTopics(t *testing.T) {
 	withBackupRig(t, 1, func(r *backupRig) {
 		original := r.topic("t")
 		time.Sleep(time.Second) // so that no other topic has its time of creation
@@ -68,5 +66,5 @@ func TestBackupsKeepOriginsAtLevel3(t *testing.T) {
 				}
 			}
 		}
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
+	})
 }

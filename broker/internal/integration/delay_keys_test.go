@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -275,19 +274,6 @@ func TestDelayKeysOverHTTP(t *testing.T) {
 			c.HTTPRecords = "off"
 		}
 	})
-}
-
-func TestDelayKeysNeedTheirLevel(t *testing.T) {
-	withTimeouts(t, func(r timeoutRig) {
-		r.schedule("secret", "old", time.Hour)
-		_, err := r.admin.CancelDelaysByKey(r.ctx, "orders", []byte("secret"))
-		r.want(wire.CodeUnsupported, err)
-		r.web(1, "admin").post("delays/cancel?dry_run=true", secretOrder, 403, "feature level 5")
-		r.web(1, "admin").post("delays/cancel", secretOrder, 403, "feature level 5", `"indefinite":false`)
-		r.wantPending("secret", "0:old")
-		r.want(nil, r.admin.UpgradeCluster(r.ctx, false))
-		r.wantCancelled(r.admin.CancelDelaysByKey, "secret", 1)
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = feature.DelayCancellations - 1 })
 }
 
 func TestTombstoneAwaitsTheRecordsBeforeAGrowth(t *testing.T) {

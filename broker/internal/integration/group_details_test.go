@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -51,19 +50,4 @@ func TestGroupDetailsObeyRights(t *testing.T) {
 		allow(wire.OpDescribe, wire.ResourceTopic, "salaries")
 		f("orders salaries", 1)
 	}, func(c *broker.Config, _ *broker.Env) { c.HTTP = "127.0.0.1:0" })
-}
-
-func TestShareSettingsNeedLevel4(t *testing.T) {
-	withLogins(t, 1, func(ctx context.Context, s *secured) {
-		alter := func(key, value string) error {
-			return s.admin.Operator().AlterGroup(ctx, "g", client.GroupChange{Set: []wire.Setting{{Key: key, Value: value}}})
-		}
-		s.want(nil, alter("consumer.session.timeout.ms", "9000"))
-		_, planErr := s.admin.Operator().Plan(ctx, client.ClusterFile{Text: []byte("[group g]\nshare.order = key")})
-		for _, err := range []error{alter("share.order", "key"), planErr} {
-			if err == nil || !strings.Contains(err.Error(), "level 4") {
-				t.Errorf("got %v, want a refusal that names level 4", err)
-			}
-		}
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
 }

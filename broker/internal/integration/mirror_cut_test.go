@@ -5,12 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -248,25 +245,6 @@ func TestDeniedDelaysStayDeniedInTheStandby(t *testing.T) {
 		b.must(b.CreateACLs(b.ctx, writes))
 		time.Sleep(3 * time.Second)
 		b.want("delivered with it", b.values("orders"), "revoked")
-	})
-}
-
-func TestSourceWithoutCuts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
-		a := newSite(t, network, store, "a", 1, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
-		b := newSite(t, network, store, "b", 1)
-		a.create("orders", 1)
-		a.must(a.write("orders", "one"))
-		a.commit(1)
-		value(a.schedule("moved", time.Hour))(a)
-		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
-		time.Sleep(40 * time.Second)
-		b.want("offset", b.committed(), 1)
-		b.fails(b.takeover("dr"), "topic orders is in no cut")
-		b.fails(fmt.Errorf("%v", value(b.Health(b.ctx))(b).Findings), "no cuts before feature level 4")
-		b.promote("dr")
-		b.want("pending", []int{a.pending(), b.pending()}, "[0 1]")
 	})
 }
 

@@ -4,15 +4,11 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -69,23 +65,6 @@ func TestDelaysFollowPlannedSwitches(t *testing.T) {
 		a.holds("orders", "0:sealed 2:staged 4:home")
 		a.want("pending at the end", a.pending()+b.pending(), 0)
 	})
-}
-
-func TestPromotionRefusesDelaysThatCannotMove(t *testing.T) {
-	for _, levels := range [][2]coord.Level{{coord.Level2, coord.Level3}, {coord.Level3, coord.Level2}} {
-		synctest.Test(t, func(t *testing.T) {
-			network, store := wire.NewMemNet(), storage.NewMemFS(1)
-			a := newSite(t, network, store, "a", 1, func(_ *broker.Config, env *broker.Env) { env.Level = levels[0] })
-			b := newSite(t, network, store, "b", 1, func(_ *broker.Config, env *broker.Env) { env.Level = levels[1] })
-			a.create("orders", 1)
-			id := value(a.schedule("x", time.Hour))(a)
-			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
-			b.refusesPromotion("1 for orders/0")
-			time.Sleep(3 * time.Second)
-			a.must(a.CancelDelay(a.ctx, id))
-			b.promote("dr")
-		})
-	}
 }
 
 // A coordinator repeats a release whose response it has missed.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/job/mirror/reconcile"
+	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
@@ -86,14 +86,12 @@ func TestUploadOvertakesFailback(t *testing.T) {
 		for _, fork := range []wire.Offset{0, 7} { // without a pointer, and with one
 			time.Sleep(time.Second)
 			image := a.Broker(1).Image()
-			id, forks := image.Topic("orders").ID, []wire.Offset{fork, 0}
-			cmd := value(reconcile.Rewind(image, id, forks))(a)
+			id := wire.PartitionID{Topic: image.Topic("orders").ID}
+			cmd := coord.MirrorTopic{ID: id.Topic, Rewind: []wire.Offset{fork, 0}, If: []coord.Op{tier.Unchanged(image, id)}}
 			a.tier()
 			a.must(a.write("orders", strings.Repeat("stranded ", 6)))
 			a.awaitUpload(fork + 1)
 			a.fails(a.submit(cmd), "has changed")
-			_, err := reconcile.Rewind(a.Broker(1).Image(), id, forks)
-			a.fails(err, "beyond the fork")
 		}
 	})
 }

@@ -168,7 +168,7 @@ func TestHeldTopicWithAWrongClockAndCallersThatNeverRead(t *testing.T) {
 	testenv.Long(t)
 	var clock wrongClock
 	withLogs(t, func(a, b *site) {
-		req := cut.NewRequest(cut.Actions, cut.Request{Topics: []wire.TopicID{a.Broker(1).Image().Topic("orders").ID}, Incremental: true})
+		req := cut.NewRequest(cut.Actions, cut.Request{Topics: []wire.TopicID{a.Broker(1).Image().Topic("orders").ID}, Incremental: true, Holes: true, Partial: true})
 		for _, addr := range a.addrs {
 			reader := &pausedReader{network: a.Net, resume: make(chan struct{})}
 			conn := value(wire.Dial(a.ctx, reader, addr, wire.DialOptions{}))(a)

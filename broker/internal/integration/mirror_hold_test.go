@@ -2,14 +2,10 @@ package integration
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,21 +39,6 @@ func TestCopyFollowsHolds(t *testing.T) {
 		b.force("dr")
 		b.want("after the promotion", b.hold(), client.Hold{Until: later})
 		b.want("the records", b.values("orders"), "first")
-	})
-}
-
-func TestReleaseOnACopyOfASourceWithoutHolds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
-		a := newSite(t, network, store, "a", 1, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
-		a.create("orders", 1)
-		b := newSite(t, network, store, "b", 1)
-		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
-		b.settle("dr")
-		b.must(b.Operator().HoldTopic(b.ctx, "orders", time.Time{}))
-		b.want("the copy's own hold", b.hold(), client.Hold{Open: true})
-		b.must(b.Operator().ReleaseHold(b.ctx, "orders"))
-		b.want("after its release", b.hold(), client.Hold{})
 	})
 }
 

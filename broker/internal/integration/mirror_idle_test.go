@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -36,7 +37,7 @@ func TestIdleSourceIsNotCutAgain(t *testing.T) {
 			a.must(a.call(1, cut.NewRequest(cut.Actions, body), &resp))
 			return cut.Decode(resp.Body, resp.Data, result)
 		}
-		topics, req := cut.SetOf(a.Broker(1).Image().Topic("orders").ID), cut.Request{Groups: []string{"*"}, Incremental: true}
+		topics, req := cut.SetOf(a.Broker(1).Image().Topic("orders").ID), cut.Request{Groups: []string{"*"}}
 		noticed := func(change func()) bool {
 			time.Sleep(7 * time.Second)
 			for range 2 {
@@ -207,7 +208,7 @@ func TestStoppedCompactedTopicLetsTheMirrorRest(t *testing.T) {
 		b.want("diverged", strings.Contains(b.status("dr").Problem(), "diverged"), true)
 		item, _ := b.Broker(1).Image().Get(meta.MirrorsTable, "dr")
 		var resp wire.MirrorCutResponse
-		conn := value(wire.Dial(b.ctx, b.Net, "b"+testcluster.PeerAddr(1), wire.DialOptions{}))(b)
+		conn := value(wire.Dial(b.ctx, b.Net, "b"+testcluster.PeerAddr(1), wire.DialOptions{Software: build.Software()}))(b)
 		defer conn.Close()
 		b.must(conn.Do(b.ctx, cut.NewRequest(checkpoint.Actions, checkpoint.ActivityRequest{Address: checkpoint.Address{Mirror: "dr", Version: item.Version}}), &resp))
 		var activity checkpoint.Activity

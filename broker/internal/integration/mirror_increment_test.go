@@ -17,7 +17,7 @@ import (
 )
 
 // cutText takes a cut in which every topic is available, and returns what does not depend on how it was sent.
-func (s *site) cutText(f *cut.Follower, broker int, topics cut.Set, incremental, loseResponse bool) (text string) {
+func (s *site) cutText(f *cut.Follower, broker int, topics cut.Set, loseResponse bool) (text string) {
 	ask := func(body, result any) ([][]byte, error) {
 		var resp wire.MirrorCutResponse
 		if err := s.call(broker, cut.NewRequest(cut.Actions, body), &resp); err != nil || loseResponse {
@@ -27,7 +27,7 @@ func (s *site) cutText(f *cut.Follower, broker int, topics cut.Set, incremental,
 		return cut.Decode(resp.Body, resp.Data, result)
 	}
 	s.Await("a cut is taken", func() bool {
-		resp, err := f.Take(ask, topics, cut.Request{Groups: []string{"*"}, Incremental: incremental, Partial: incremental})
+		resp, err := f.Take(ask, topics, cut.Request{Groups: []string{"*"}})
 		if err != nil && strings.Contains(err.Error(), "one of its parts") { // the follower would start afresh
 			s.must(err)
 		}
@@ -89,8 +89,8 @@ func TestIncrementsAddUpToTheWholeCut(t *testing.T) {
 				time.Sleep(3 * time.Second)
 			}
 			time.Sleep(100 * time.Millisecond)
-			got := a.cutText(&f, driver, asked, true, rnd.IntN(10) == 0)
-			a.want(fmt.Sprint("the cut of step ", step), got, a.cutText(new(cut.Follower), driver, asked, false, false))
+			got := a.cutText(&f, driver, asked, rnd.IntN(10) == 0)
+			a.want(fmt.Sprint("the cut of step ", step), got, a.cutText(new(cut.Follower), driver, asked, false))
 		}
 	})
 }

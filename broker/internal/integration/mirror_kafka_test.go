@@ -18,7 +18,6 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
@@ -475,9 +474,9 @@ func TestKafkaWildcardACLsSpareOwnTopics(t *testing.T) {
 func TestKafkaSpecIsChecked(t *testing.T) {
 	fromKafka(t, 1, nil, func(a, b *site) {
 		for source, want := range map[string]string{"PLAINTEXT://anode1:9092": "write kafka://", "kafka://anode1": "host:port",
-			"kafka://u:p@anode1:9092": "takes no user or password", "kafka://anode1:9092": "level 3"} {
+			"kafka://u:p@anode1:9092": "takes no user or password"} {
 			b.fails(b.CreateMirror(b.ctx, wire.MirrorSpec{Name: "dr", Source: []string{source}, Topics: []string{"*"}}), want)
 		}
 		b.fails(b.CreateMirror(b.ctx, wire.MirrorSpec{Name: "dr", Source: []string{"anode1:9092"}, Topics: []string{"*"}}), "kafka://anode1:9092")
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level2 })
+	})
 }

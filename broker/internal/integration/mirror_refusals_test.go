@@ -90,18 +90,16 @@ func TestDeniedPromotionEnds(t *testing.T) {
 }
 
 func TestCopyGetsTheSettingsInForce(t *testing.T) {
-	for level, newer := range map[coord.Level]string{coord.Level2: "[0s []]", coord.Level3: "[1h0m0s [{kafka.preallocate true}]]"} {
-		synctest.Test(t, func(t *testing.T) {
-			network, store := wire.NewMemNet(), storage.NewMemFS(1)
-			a := newSite(t, network, store, "a", 1)
-			b := newSite(t, network, store, "b", 1, func(_ *broker.Config, env *broker.Env) { env.Level = level })
-			a.must(a.Operator().AlterTopicDefaults(a.ctx, client.TopicChange{Set: []wire.Setting{{Key: "kafka.retention.ms", Value: "-1"}}}))
-			a.create("orders", 1, wire.Setting{Key: "kafka.preallocate", Value: "true"}, wire.Setting{Key: "time.max.ahead", Value: "1h"})
-			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
-			b.settle("dr")
-			topic := b.Broker(1).Image().Topic("orders")
-			b.want("retention", topic.Config.RetentionAge, "0s")
-			b.want("settings of level 3", []any{topic.Config.MaxTimeAhead, kafkaconfig.Ineffective(topic.Settings)}, newer)
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		a := newSite(t, network, store, "a", 1)
+		b := newSite(t, network, store, "b", 1)
+		a.must(a.Operator().AlterTopicDefaults(a.ctx, client.TopicChange{Set: []wire.Setting{{Key: "kafka.retention.ms", Value: "-1"}}}))
+		a.create("orders", 1, wire.Setting{Key: "kafka.preallocate", Value: "true"}, wire.Setting{Key: "time.max.ahead", Value: "1h"})
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		topic := b.Broker(1).Image().Topic("orders")
+		b.want("retention", topic.Config.RetentionAge, "0s")
+		b.want("other settings", []any{topic.Config.MaxTimeAhead, kafkaconfig.Ineffective(topic.Settings)}, "[1h0m0s [{kafka.preallocate true}]]")
+	})
 }

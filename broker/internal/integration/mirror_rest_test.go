@@ -10,11 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -160,18 +158,5 @@ func TestRestingMirrorWakes(t *testing.T) {
 			a.must(a.write("orders", "two"))
 		})
 		b.want("records", b.values("orders"), a.values("orders"))
-	})
-}
-
-func TestRestingMirrorCopiesFencesAfterAnUpgrade(t *testing.T) {
-	twoSites(t, 1, func(a, _ *site) {
-		c := newSite(a.t, a.Net, storage.NewMemFS(1), "c", 1, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level2 })
-		a.must(a.write("orders", "before"))
-		a.must(a.AddPartitions(a.ctx, "orders", 3, false))
-		c.must(c.CreateMirror(c.ctx, a.spec("dr")))
-		time.Sleep(40 * time.Second)
-		c.must(c.submit(coord.RaiseLevel{Level: coord.Level3}))
-		time.Sleep(15 * time.Second)
-		c.want("a fence is missing", c.Broker(1).Image().Topic("orders").NeedsFence(0, 2), false)
 	})
 }

@@ -53,7 +53,7 @@ func TestMirrorSessionsEndWithARole(t *testing.T) {
 		var f cut.Follower
 		for range 2 {
 			f.Check(ask)
-			f.Take(ask, cut.SetOf(r.orders), cut.Request{Incremental: true})
+			f.Take(ask, cut.SetOf(r.orders), cut.Request{})
 		}
 		lasts := startMirrorSession(r.t, conn, r.orders)
 		for _, role := range []string{"team", "guest"} {

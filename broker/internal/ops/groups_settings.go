@@ -75,7 +75,7 @@ func (h groupSettings) alter(who *admission.Caller, req manageapi.AlterGroupRequ
 // store calls done once the live brokers know the settings. See recordForPut for the audit record.
 func (h groupSettings) store(who *admission.Caller, name string, s group.Settings, validateOnly bool,
 	newID func() wire.UUID, done func(error)) {
-	change, err := s.Change(h.node.Image(), name)
+	change, err := s.Change(name)
 	if err != nil || validateOnly {
 		done(err)
 		return

@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -49,10 +48,6 @@ const (
 // TakeAll calls done once the coordinators have stored the records that the delay topics of a target hold now.
 // It gives up on records that cannot be taken, and after takeTimeout.
 func (d *Delays) TakeAll(target *coord.Topic, done func()) {
-	if d.node.Image().Level() < feature.DelayCancellations { // which brought the request
-		done()
-		return
-	}
 	deadline := d.node.Now().Mono + takeTimeout
 	done = sync.OnceFunc(done)
 	cancel := d.node.After(takeTimeout, done)

@@ -8,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -41,9 +40,6 @@ func (d *Delays) mirroring(id wire.PartitionID) (m delay.Mirroring) {
 // Export gives a promoted mirror the pending records of a sealed partition.
 func (d *Delays) Export(who *admission.Caller, req *wire.ExportDelaysRequest, reply func(wire.Message, error)) {
 	topic, err := d.data.ResolveFor(who, wire.OpRead, d.node.Image(), req.Target)
-	if err == nil && d.node.Image().Level() < feature.DelayMoves { // an older successor would not keep the records frozen
-		err = wire.Errorf(wire.CodeUnsupported, "moving delayed records needs feature level 3")
-	}
 	if err != nil {
 		reply(nil, err)
 		return
@@ -71,7 +67,7 @@ func (d *Delays) Import(req *wire.ImportDelaysRequest, reply func(wire.Message, 
 func (d *Delays) Cancel(who *admission.Caller, req *wire.CancelDelayRequest, reply func(wire.Message, error)) {
 	image := d.node.Image()
 	copied := d.mirrors.CopyOf(image, req.ID.Target.Topic)
-	if copied == nil || image.Level() < feature.DelayMoves {
+	if copied == nil {
 		d.CancelHere(req, reply)
 		return
 	}
@@ -94,9 +90,9 @@ func (d *Delays) CancelHere(req *wire.CancelDelayRequest, reply func(wire.Messag
 }
 
 // checkRelease refuses a release that was sent before a failback, since its records
-// may have moved. Coordinators below level 3 do not say when they sent it.
+// may have moved.
 func (d *Delays) checkRelease(id wire.PartitionID, req *wire.ReleaseRequest) error {
-	if d.node.Image().Level() >= feature.DelayMoves && req.MinEpoch < d.mirroring(id).Failback {
+	if req.MinEpoch < d.mirroring(id).Failback {
 		return wire.Errorf(wire.CodeBusy, "the release was sent before a failback")
 	}
 	return nil

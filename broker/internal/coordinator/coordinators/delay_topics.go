@@ -253,7 +253,7 @@ func invalidSettings(t *coord.Topic) []wire.Setting {
 		case "audit", "flush", "max.batch.bytes", "owner", "pool", "segment.bytes":
 			settings = append(settings, s)
 		case "audit.flush":
-			if t.Config.AuditAhead { // a lower feature level refuses even the default
+			if t.Config.AuditAhead {
 				settings = append(settings, s)
 			}
 		case coord.KeyMinRacks:

@@ -45,7 +45,7 @@ func newDelays(c Config, txns *Txns, resized func(wire.TopicID)) *Delays {
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
 		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays, Resized: resized,
 		Delivered: d.noteDelivery, CheckDelivery: d.checkDelivery,
-		Level: func() int { return int(n.Image().Level()) }, EraseAfter: c.EraseDelaysAfter, DelayStart: n.DelayStart,
+		EraseAfter: c.EraseDelaysAfter, DelayStart: n.DelayStart,
 		Authorize: func(w delay.Writer, id wire.TopicID) error {
 			t := n.Image().TopicByID(id)
 			if t == nil || c.CheckDelivery == nil {

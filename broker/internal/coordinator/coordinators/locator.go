@@ -4,7 +4,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,9 +33,6 @@ func (l Locator) Topic(kind wire.CoordinatorKind, create bool, done func(*coord.
 		return
 	}
 	l.Node.Barrier(func(err error) {
-		if err == nil && create {
-			err = l.Node.Image().Require(feature.Coordinators, kind.String()+"s")
-		}
 		if err != nil || !create || l.Node.Image().TopicByID(id) != nil {
 			found(err)
 			return

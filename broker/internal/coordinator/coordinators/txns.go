@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -33,13 +32,11 @@ func newTxns(c Config, groups *group.Coordinator) *Txns {
 	x := &Txns{node: n, locator: l, groups: groups}
 	x.Coordinator = txn.NewCoordinator(txn.Config{
 		Shards: c.shardConfig(wire.TxnCoordinator), Net: n.Net(), Leader: l.partitionLeader, LossEpoch: l.lossEpoch, Barrier: n.Barrier,
-		LeaderEpoch:   l.leaderEpoch,
-		DefersFlushes: func() bool { return n.Image().Level() >= feature.DeferredTxnFlush },
-		MaxTimeout:    c.TxnMaxTimeout,
-		Rewinds:       func() int64 { return n.Image().TableVersion(coord.RewindTable) },
-		Rewound:       func(ids []wire.PartitionID, since int64) bool { return n.Image().RewoundSince(ids, since) },
-		RecordsTies:   func() bool { return n.Image().Level() >= feature.PartialCuts },
-		DelayTarget:   func(id wire.TopicID) wire.TopicID { return targetOrSelf(n.Image(), id) },
+		LeaderEpoch: l.leaderEpoch,
+		MaxTimeout:  c.TxnMaxTimeout,
+		Rewinds:     func() int64 { return n.Image().TableVersion(coord.RewindTable) },
+		Rewound:     func(ids []wire.PartitionID, since int64) bool { return n.Image().RewoundSince(ids, since) },
+		DelayTarget: func(id wire.TopicID) wire.TopicID { return targetOrSelf(n.Image(), id) },
 		TimedOut: func(id string, timeout time.Duration) {
 			c.Events.Record(events.TxnTimedOut, slog.String("txn", id), slog.Duration("timeout", timeout))
 		},
@@ -62,9 +59,8 @@ func newTxns(c Config, groups *group.Coordinator) *Txns {
 
 // defersFlush spares the commit a round trip where every write is flushed anyway.
 func (x *Txns) defersFlush(id wire.PartitionID) bool {
-	image := x.node.Image()
-	t := image.TopicByID(id.Topic)
-	return image.Level() >= feature.DeferredTxnFlush && t != nil && t.Config.Flush != coord.FlushSync
+	t := x.node.Image().TopicByID(id.Topic)
+	return t != nil && t.Config.Flush != coord.FlushSync
 }
 
 // intercept implements dataplane.Plane.Transactional.
@@ -84,7 +80,7 @@ func (x *Txns) enlist(c Config, topic wire.TopicID, end txn.EndFunc, list txn.Li
 			slog.Bool("committed", outcome == wire.TxnCommitted), slog.Bool("known", outcome != wire.TxnEmpty))
 	}}
 	c.Work.Every(c.Work.NewQueue("staged txn", 1, 1), txn.SweepInterval, func() {
-		if x.locator.txnShards() > 0 && x.node.Image().Level() >= feature.StagedSweep {
+		if x.locator.txnShards() > 0 {
 			sweep.Run()
 		}
 	})

@@ -62,7 +62,7 @@ func (c *cancellation) drop(p *page, key []byte, match func(position int32, e en
 		holes = noHoles(entries, last)
 	}
 	holes = holes.with(positions)
-	if rest.count == 0 || p.producer != 0 || !m.c.marksCancellations() { // a cursor record would commit a staged page
+	if rest.count == 0 || p.producer != 0 { // a cursor record would commit a staged page
 		c.replace(p, (&page{cursor: rest, holes: holes, entries: entries}).pending(nil))
 		return true, nil
 	}

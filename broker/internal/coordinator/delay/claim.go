@@ -7,12 +7,11 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
-// ClaimTable holds a Claim for each partition of a delay topic, from feature level 4.
+// ClaimTable holds a Claim for each partition of a delay topic.
 const ClaimTable = "delay.claims"
 
 var errUnclaimed = errors.New("it waits for the controller, or for the coordinator of its previous target, " +
@@ -76,10 +75,10 @@ func (c Claim) op() coord.Op {
 	return coord.Op{Table: ClaimTable, Key: c.Source.String(), Value: b, Expect: c.version}
 }
 
-// mayTake reports whether r holds the claim on its source, or needs none.
+// mayTake reports whether r holds the claim on its source.
 func (r Route) mayTake(image *coord.Image) bool {
 	c := ClaimOf(image, r.Source)
-	return image.Level() < feature.DelayClaims || c.Route == r && c.phase == claimOpen ||
+	return c.Route == r && c.phase == claimOpen ||
 		mem.Mutant("delay topic taken without a claim")
 }
 
@@ -91,7 +90,7 @@ func takesInvalid(t *coord.Topic) bool {
 // shards from releasing there when a delay topic is deleted, and created again with another target.
 func (r Route) invalidRoute(image *coord.Image) (_ Route, needed bool) {
 	source := image.TopicByID(r.Source.Topic)
-	if source == nil || image.Level() < feature.InvalidClaims {
+	if source == nil {
 		return r, false
 	}
 	invalid := image.Topic(source.Name + coord.InvalidDelaysSuffix)
@@ -120,8 +119,8 @@ const maxClaimSteps = 1024
 func (s *intakes) advanceClaims(routes []Route) (settled bool) {
 	topics := s.m.c.config.Topics
 	image := topics.Image()
-	if s.claiming || image.Level() < feature.DelayClaims {
-		return !s.claiming
+	if s.claiming {
+		return false
 	}
 	settled = true
 	var ops []coord.Op

@@ -7,7 +7,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -18,8 +17,6 @@ type Config struct {
 	Shards shard.Config
 	Net    peer.Caller
 	Topics Topics // nil: there are no delay topics
-	// Level returns the cluster's feature level.
-	Level func() int
 	// EraseAfter is how long a cancelled record may stay in its page; 0: defaultEraseAfter.
 	EraseAfter time.Duration
 	// Clock converts a real time to the one by which records fall due, in milliseconds. It is
@@ -94,10 +91,6 @@ func (c *Coordinator) At(now mem.Now) mem.Now {
 		now.Wall = c.config.Clock(now.Wall)
 	}
 	return now
-}
-
-func (c *Coordinator) marksCancellations() bool {
-	return c.config.Level() >= feature.DelayCancellations
 }
 
 var errClockStep = &wire.Error{Code: wire.CodeBusy, Message: "a broker's clock has stepped, and the others may follow", RetryAfter: maxRetryPause}

@@ -269,7 +269,7 @@ func (m *machine) activateCopy(t *target, number int64, spans []Span, boundary w
 	}
 	rewritten = len(p.entries)
 	delete(t.copies, number)
-	if stays && len(es) < int(p.count) && m.c.marksCancellations() { // most pages may have holes, and clients are waiting
+	if stays && len(es) < int(p.count) { // most pages may have holes, and clients are waiting
 		m.place(p, transaction{})
 		c := cancellation{m: m}
 		_, err := c.drop(p, nil, func(position int32, _ entry) bool { return !wanted[position] })

@@ -17,7 +17,7 @@ func (r *rig) cut() (spans []Span, ids []PageID, pages [][]byte) {
 	target := wire.PartitionID{Topic: 2000}
 	r.expect(wire.CodeOK, func(done func(error)) {
 		taken := func(s Snapshot, _ error) { spans = s.Targets[0].Spans }
-		r.c.Snapshot(r.c.Shard(target), wire.UUID{1}, time.Millisecond, func(id wire.TopicID) bool { return id == 2000 }, nil, true, taken, done)
+		r.c.Snapshot(r.c.Shard(target), wire.UUID{1}, time.Millisecond, func(id wire.TopicID) bool { return id == 2000 }, nil, taken, done)
 	})
 	for _, s := range spans {
 		ids = append(ids, PageID{target, int64(s.Page)})
@@ -98,7 +98,7 @@ func TestOverlappingCutsDoNotStopDeliveries(t *testing.T) {
 	r := newRig(t)
 	id := r.schedule(wire.CodeOK, 0, wire.Record{Value: []byte("due")}, 500)[0]
 	for i := range byte(20) {
-		r.c.Snapshot(r.c.Shard(id.Target), wire.UUID{i}, 500*time.Millisecond, func(wire.TopicID) bool { return false }, nil, true, func(Snapshot, error) {}, func(error) {})
+		r.c.Snapshot(r.c.Shard(id.Target), wire.UUID{i}, 500*time.Millisecond, func(wire.TopicID) bool { return false }, nil, func(Snapshot, error) {}, func(error) {})
 		r.Advance(200 * time.Millisecond)
 	}
 	r.wantAfter(0, 0, "due")

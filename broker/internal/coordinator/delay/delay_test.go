@@ -12,7 +12,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -34,7 +33,6 @@ type rig struct {
 	deleted  bool
 	powerCut bool // takes what the next request appends, before that is repeated
 	lost     int
-	level    int
 
 	mirroring Mirroring
 	user      string   // who schedules
@@ -53,13 +51,13 @@ type fakeTarget struct {
 func newRig(t testing.TB) *rig { return newShardedRig(t, 1) }
 
 func newShardedRig(t testing.TB, count int) *rig {
-	r := &rig{Host: shardtest.New(count), t: t, level: feature.DelayBatches, verify: func() {}}
+	r := &rig{Host: shardtest.New(count), t: t, verify: func() {}}
+	r.topic.image = imageWithClaims(t, laterRoute)
 	shards := r.Config()
 	shards.Now = r.now
 	r.c = NewCoordinator(Config{Shards: shards, Net: r, Topics: &r.topic, EraseAfter: eraseAfter, Authorize: r.authorize,
 		Leader:     func(wire.PartitionID) (wire.NodeID, bool) { return 1, !r.deleted },
 		Mirroring:  func(wire.PartitionID) Mirroring { return r.mirroring },
-		Level:      func() int { return r.level },
 		DelayStart: func(accepted int64) (int64, bool) { return accepted + r.lead.Milliseconds(), r.lead >= 0 },
 		Barrier:    func(done func(error)) { done(nil) },
 		Verify: func(p wire.TxnProducer, _ int32, _ wire.TopicID, done func(int64, error)) {

@@ -63,6 +63,7 @@ func TestIdleDelayTopicsRest(t *testing.T) {
 		for range n {
 			topics.routes = append(topics.routes, Route{wire.PartitionID{Topic: wire.TopicID(3000 + len(topics.routes))}, 2000})
 		}
+		topics.image = imageWithClaims(t, topics.routes...)
 		r.c.RoutesChanged(0, func(error) {})
 		r.Settle()
 	}

@@ -376,7 +376,7 @@ func (s *intakes) take(in *intake, st *step, r *wire.FetchResult) (err error) {
 		return errFull
 	}
 	st.clock, st.now = m.c.config.Clock, m.c.Now().Wall
-	st.cancels, st.delayLead = m.c.marksCancellations(), m.c.batchLead
+	st.delayLead = m.c.batchLead
 	if in.cancelling != nil && in.cancelling.until > st.next.offset {
 		st.until = in.cancelling.until
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -110,9 +109,8 @@ func (in *intake) postponed(now time.Duration) bool {
 }
 
 // stranded reports whether in's source may hold postponed records, and has served no fetch that a request from that poll needs.
-// Version 0.6.0 defers from feature.DelayCancellations on, so a predecessor may have done so below feature.DelayBatches.
 func (s *intakes) stranded(in *intake, turn int) bool {
-	if in.answeredTurn >= min(turn, in.wantedTurn) || in.blocked == errUnclaimed || !s.m.c.marksCancellations() {
+	if in.answeredTurn >= min(turn, in.wantedTurn) || in.blocked == errUnclaimed {
 		return false
 	}
 	_, assigned := s.m.c.config.Topics.Replicas(in.Route)
@@ -152,7 +150,7 @@ func (s *intakes) lacksSpare(in *intake) bool {
 // maybeDefer sends a deferral in place of f, which has all the routes of its broker.
 func (s *intakes) maybeDefer(f *intakeFetch) bool {
 	m, st := s.m, s.stream(f.node)
-	if st.deferral != nil || !st.steady(f.sent) || m.c.config.Level() < feature.DelayBatches ||
+	if st.deferral != nil || !st.steady(f.sent) ||
 		slices.ContainsFunc(f.intakes, func(in *intake) bool { return !in.caughtUp() || s.lacksSpare(in) }) {
 		return false
 	}
@@ -171,7 +169,7 @@ func (s *intakes) maybeDefer(f *intakeFetch) bool {
 			if st.deferral != req {
 				return
 			}
-			if err != nil || resp.Urgent { // an older broker refuses the request
+			if err != nil || resp.Urgent {
 				st.since = m.shard.Now().Mono
 			}
 			s.endDeferral(st, err == nil && resp.Urgent)
@@ -414,7 +412,7 @@ func (s *Scan) Add(results []wire.FetchResult) (more bool, _ error) {
 		if r.Code != wire.CodeOK {
 			return false, r.Code
 		}
-		st := step{next: position{from.Offset, from.LastEpoch}, maxBatchBytes: int(s.req.Partitions[i].MaxBatchBytes), cancels: true}
+		st := step{next: position{from.Offset, from.LastEpoch}, maxBatchBytes: int(s.req.Partitions[i].MaxBatchBytes)}
 		st.clock, st.now, st.delayLead = s.c.config.Clock, s.c.Now().Wall, s.c.batchLead
 		if err := st.read(r); err != nil {
 			return false, err

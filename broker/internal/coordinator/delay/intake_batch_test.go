@@ -9,7 +9,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -183,19 +182,6 @@ func TestDistantRecordsAreTakenInBatches(t *testing.T) {
 	f(50, false, time.Minute, 24, 13, 3)
 	f(2000, false, 10*time.Second, 52, 26, 1) // the tombstones fill the batches
 	f(50, true, time.Minute, 3200, 3000, 30)  // each write is taken at once
-}
-
-// A broker of an older level deletes a delay topic without having its waiting records taken.
-func TestNothingWaitsForABatchBelowItsLevel(t *testing.T) {
-	r := newStreamRig(t)
-	r.level = feature.DelayBatches - 1
-	for range 20 {
-		r.stream(batchAfter/2, 50)
-		r.run(10 * roundTrip)
-		if got := r.c.scheduled.Load(); got != int64(r.orders+1) {
-			t.Fatalf("%d of %d records are taken", got, r.orders+1)
-		}
-	}
 }
 
 // The deletion of a delay topic and the seal of its target send such a request first.

@@ -140,7 +140,7 @@ func (s *intakes) setBehind(in *intake, behind bool) {
 	m := s.m
 	in.resuming = in.resuming && behind
 	i, ok := m.search(in.TargetPartition())
-	if !ok || !m.c.marksCancellations() {
+	if !ok {
 		return
 	}
 	t := m.targets[i]

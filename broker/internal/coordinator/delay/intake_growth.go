@@ -45,7 +45,7 @@ type feed struct {
 
 // grownFeed returns the feed of a delay topic if that or its target has grown, and else the zero value.
 func (s *intakes) grownFeed(via string, target wire.TopicID) feed {
-	if via == "" || s.m.c.config.Topics == nil || !s.m.c.marksCancellations() {
+	if via == "" || s.m.c.config.Topics == nil {
 		return feed{}
 	}
 	image := s.m.c.config.Topics.Image()

@@ -38,7 +38,6 @@ type step struct {
 	lead        int64                           // for the current batch
 	leadUnknown error
 
-	cancels        bool        // a tombstone is a cancellation, and not undeliverable
 	until          wire.Offset // where the step must end; 0: anywhere
 	keys           []brokerapi.CancelledKey
 	below          []int64 // for each key, the serial of the next record
@@ -104,7 +103,7 @@ func (s *step) add(b wire.Batch, rec *wire.Record) error {
 	due, err := dueTime(rec.Headers, appended+s.lead)
 	s.firstAppended, s.appended = cmp.Or(s.firstAppended, appended), appended
 	switch tooLarge := (Schedule{MaxBatchBytes: min(s.maxBatchBytes, wire.MaxScheduleBytes)}).checkSize(rec, len(body)); {
-	case err == errNoHeader && s.cancels && rec.Value == nil && rec.Key != nil && tooLarge == nil:
+	case err == errNoHeader && rec.Value == nil && rec.Key != nil && tooLarge == nil:
 		s.addTombstone(rec)
 	case err != nil || tooLarge != nil:
 		s.reject(*rec, cmp.Or(err, tooLarge))

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,6 +17,7 @@ var laterRoute = Route{wire.PartitionID{Topic: 3000}, 2000}
 // A fakeTopic is a delay topic for partition 0. It exists once it has a record, and returns one batch at a time.
 type fakeTopic struct {
 	Topics
+	image   *coord.Image
 	batches []wire.Batch
 	end     wire.Offset
 	asked   wire.Offset // by the last fetch that got a response
@@ -42,7 +43,20 @@ func (f *fakeTopic) Replicas(Route) (inSync, assigned int) {
 	return 1 + f.followers - f.lagging, 1 + f.followers
 }
 
-func (*fakeTopic) Image() *coord.Image { return new(coord.Image) }
+func (f *fakeTopic) Image() *coord.Image { return f.image }
+
+// imageWithClaims returns metadata in which the routes hold their claims.
+func imageWithClaims(t testing.TB, routes ...Route) *coord.Image {
+	h := nodetest.New(t)
+	for some := range slices.Chunk(routes, maxClaimSteps) {
+		var put coord.Put
+		for _, r := range some {
+			put.Ops = append(put.Ops, Claim{Route: r, phase: claimOpen, version: coord.Absent}.op())
+		}
+		h.Must(h.Submit(put))
+	}
+	return h.Node.Image()
+}
 
 func (f *fakeTopic) Admit(Route) (int, Writer, error) {
 	return 64 << 10, Writer{Via: "later"}, f.refusal
@@ -129,15 +143,6 @@ func TestOverdueRecordsAwaitTheTombstonesAfterAStart(t *testing.T) {
 	f(true, 1, 100*time.Millisecond)     // as after a restore
 	f(false, 1, 5*time.Second)           // the source's leader is still loading
 	f(false, wire.NoNode, 5*time.Second) // its only replica starts a little later
-}
-
-func TestTombstoneIsUndeliverableBeforeTheUpgrade(t *testing.T) {
-	r := newRig(t)
-	r.level = feature.DelayCancellations - 1
-	r.produce(timeout("a", "due", 1000), tombstone("a"))
-	r.takeAll()
-	r.wantAfter(2*time.Second, 0, "due")
-	r.wantAfter(0, 1, "")
 }
 
 func TestTimelyTombstoneSurvivesAnOutage(t *testing.T) {

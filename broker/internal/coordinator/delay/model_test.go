@@ -14,7 +14,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -97,9 +96,6 @@ func (m *model) cancelByID() {
 }
 
 func (m *model) cancelByKey() {
-	if m.level < feature.DelayCancellations {
-		return
-	}
 	keys, inTxn := []string{m.anyKey(), m.anyKey(), m.anyKey()}, m.maybeInTxn()
 	want := m.drop(func(r *modelRecord) bool { return !inTxn && slices.Contains(keys, r.key) })
 	for _, r := range m.records {
@@ -129,7 +125,7 @@ func (m *model) endTxn(commit bool) {
 func (m *model) produceSome() {
 	var records []wire.Record
 	for range 1 + m.rnd.IntN(20) {
-		if key := m.anyKey(); m.oneIn(3) && m.level >= feature.DelayCancellations {
+		if key := m.anyKey(); m.oneIn(3) {
 			m.drop(func(r *modelRecord) bool { return r.viaTopic && r.key == key })
 			records = append(records, tombstone(key))
 			continue
@@ -164,16 +160,14 @@ func (m *model) pass(d time.Duration) {
 }
 
 // promote continues in a standby from a cut, which the open transaction misses.
-func (m *model) promote(holes bool) {
+func (m *model) promote() {
 	from, to := m.rig, newRig(m.t)
-	to.step, to.level, to.mirroring.Role = time.Duration(from.now().Wall-to.now().Wall)*time.Millisecond, from.level, coord.MirrorTarget
+	to.step, to.mirroring.Role = time.Duration(from.now().Wall-to.now().Wall)*time.Millisecond, coord.MirrorTarget
 	taken := len(from.topic.batches)
-	if holes {
-		m.produceSome()
-	}
+	m.produceSome()
 	var cut Snapshot
 	from.expect(wire.CodeOK, func(done func(error)) {
-		from.c.Snapshot(0, wire.UUID{1}, time.Second, func(id wire.TopicID) bool { return id == 2000 }, []Route{laterRoute}, holes, func(s Snapshot, _ error) { cut = s }, done)
+		from.c.Snapshot(0, wire.UUID{1}, time.Second, func(id wire.TopicID) bool { return id == 2000 }, []Route{laterRoute}, func(s Snapshot, _ error) { cut = s }, done)
 	})
 	repeat := func(call func(done func(bool, error))) {
 		for more := true; more || m.oneIn(2); {
@@ -188,9 +182,6 @@ func (m *model) promote(holes bool) {
 	}
 	for _, t := range cut.Targets { // each has the release that is under way
 		for _, s := range t.Spans {
-			if !holes && s.Holes != "" {
-				m.t.Fatalf("an old standby gets holes")
-			}
 			ids := []PageID{{t.Target, int64(s.Page)}}
 			from.c.ReadPages(ids, func(pages [][]byte, _ error) { to.addCopies(wire.CodeOK, ids, pages) })
 			from.Settle()
@@ -247,17 +238,14 @@ func (m *model) wantErased() {
 func runModel(t testing.TB, seed uint64) {
 	m := &model{rig: newRig(t), rnd: rand.New(rand.NewPCG(seed, 0)), txnNumber: 1}
 	m.answersCatchUps = true
-	m.level = feature.DelayCancellations - 1
 	m.scheduleSome()
 	const steps = 600
-	upgradeAt, promoteAt := m.rnd.IntN(steps/3), m.rnd.IntN(steps)
+	promoteAt := m.rnd.IntN(steps)
 	for step := range steps {
 		m.powerCut = m.oneIn(40)
 		switch n := m.rnd.IntN(100); {
-		case step == upgradeAt:
-			m.level = feature.DelayBatches
 		case step == promoteAt:
-			m.promote(seed%4 != 0)
+			m.promote()
 		case n < 35:
 			m.scheduleSome()
 		case n < 50:

@@ -11,15 +11,15 @@ import (
 // The records of a shard's log, by the first byte of the key:
 //
 //	p offset i64   | target | producer i64 | number i64 | tier u8 | cursor | last due, serial | min, max serial | entries |
-//	c offset i64   | due i64 | serial i64 | position i32 | count i32 | with holes (feature level 5): size i32, since i64, Holes |
+//	c offset i64   | due i64 | serial i64 | position i32 | count i32 | with holes: size i32, since i64, Holes |
 //	t target       | producer epoch i16 | sequence i32 | leader epoch i32 | first, last due | per source: page i64, position i32, count i32 |
 //	s session id   | sequence i64 | now i64 | first serial i64 |
-//	i route        | next offset i64 | leader epoch i32 |   (feature level 3)
-//	x offset i64   | producer i64 | number i64 | per record: target, due i64, serial i64, key hash u32 |   (feature level 5)
-//	k offset i64   | route | append time i64 | partitions i32 | delay topic | per tombstone: time i64, key |   (feature level 5)
+//	i route        | next offset i64 | leader epoch i32 |
+//	x offset i64   | producer i64 | number i64 | per record: target, due i64, serial i64, key hash u32 |
+//	k offset i64   | route | append time i64 | partitions i32 | delay topic | per tombstone: time i64, key |
 //
 // A page with a producer belongs to a transaction, and counts as committed once
-// it has a cursor record. From feature level 4, one with copyProducer is a mirror's copy.
+// it has a cursor record. One with copyProducer is a mirror's copy.
 // If its tier has the bit hasWriter, | user | delay topic | follow
 // the entries. Older versions ignore them, and take such a page for one of the final tier.
 const (

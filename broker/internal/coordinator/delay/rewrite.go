@@ -79,11 +79,10 @@ func (t *target) removeFromTier(p *page) {
 // A rewriter is a machine's part that replaces pages: it merges them, and leaves out cancelled records
 // so that compaction erases those. It takes one step for each commit. The tick drives what has to wait.
 type rewriter struct {
-	m          *machine
-	busy       bool
-	merging    []*target     // each with full tiers, once
-	holed      []holedPage   // oldest first
-	eagerUntil time.Duration // holes are not left to gather
+	m       *machine
+	busy    bool
+	merging []*target   // each with full tiers, once
+	holed   []holedPage // oldest first
 }
 
 type holedPage struct {
@@ -124,8 +123,7 @@ func (r *rewriter) start(holed []*page) {
 }
 
 func (r *rewriter) erasureDue() bool {
-	now := r.m.shard.Now().Mono
-	return len(r.holed) > 0 && (r.holed[0].dueAt <= now || now < r.eagerUntil)
+	return len(r.holed) > 0 && r.holed[0].dueAt <= r.m.shard.Now().Mono
 }
 
 func (r *rewriter) wake() {

@@ -3,7 +3,6 @@ package delay
 import (
 	"bytes"
 	"cmp"
-	"math"
 	"slices"
 	"time"
 
@@ -39,7 +38,7 @@ type Backlog struct {
 	MaxBatchBytes int
 	Writer        Writer
 	Sealed        bool // the target is, so the backlog only grows
-	Cancels       bool `json:",omitzero"` // its tombstones do
+	Cancels       bool `json:",omitzero"` // always set; a broker of 0.7.0 would otherwise ignore the tombstones
 	Grown         bool `json:",omitzero"` // see Route.grown
 	Denied        bool `json:",omitzero"` // its records may not be delivered, so only its tombstones count
 }
@@ -60,9 +59,8 @@ const (
 
 // Snapshot describes the topics, and the routes into them, and begins no release until Release or
 // for d. It calls taken at once and, if that got no error, replicated once the state is durable.
-// Unless holes is set, no span has any.
 func (c *Coordinator) Snapshot(
-	n int32, token wire.UUID, d time.Duration, topics func(wire.TopicID) bool, routes []Route, holes bool,
+	n int32, token wire.UUID, d time.Duration, topics func(wire.TopicID) bool, routes []Route,
 	taken func(Snapshot, error), replicated func(error),
 ) {
 	c.shards.DoAt(n, func(m *machine) {
@@ -71,13 +69,7 @@ func (c *Coordinator) Snapshot(
 			taken(Snapshot{}, &wire.Error{Code: wire.CodeQuota, Message: "cuts have held deliveries for as long as they may", RetryAfter: wait})
 			return
 		}
-		if !holes { // such a standby needs a cut without untaken tombstones
-			m.intakes.stopBatching()
-		}
 		s, err := m.snapshot(topics, routes)
-		if err == nil && !holes {
-			err = m.splitAtHoles(s.Targets)
-		}
 		if err == nil {
 			m.hold.Begin(m.shard, token, d, func() {
 				now := m.shard.Now()
@@ -130,68 +122,7 @@ func (t *target) describe(pages map[wire.Offset]*page, authorize func(Writer, wi
 	return d
 }
 
-// maxSplitPages bounds the pages that one snapshot reads.
-const maxSplitPages = 1024
-
-// splitAtHoles serves a standby below feature.DelayCancellations.
-func (m *machine) splitAtHoles(targets []Pending) (err error) {
-	holed := 0
-	for _, t := range targets {
-		for _, s := range t.Spans {
-			if s.Holes != "" {
-				holed++
-			}
-		}
-	}
-	if holed > 0 {
-		m.rewriter.eagerUntil = m.shard.Now().Mono + expiryInterval
-		m.rewriter.wake()
-	}
-	if holed > maxSplitPages {
-		return wire.Errorf(wire.CodeBusy, "many delayed records were cancelled lately; upgrade the standby")
-	}
-	split := func(spans []Span) (whole []Span) {
-		for _, s := range spans {
-			if s.Holes == "" {
-				whole = append(whole, s)
-				continue
-			}
-			entries, unreadable := m.view(m.pages[s.Page])
-			if unreadable != nil {
-				err = unreadable
-				return nil
-			}
-			whole = s.appendRuns(whole, entries)
-		}
-		return whole
-	}
-	for i := range targets {
-		targets[i].Spans, targets[i].Releasing = split(targets[i].Spans), split(targets[i].Releasing)
-	}
-	return err
-}
-
-// appendRuns appends the spans between the holes of s.
-func (s Span) appendRuns(runs []Span, entries []byte) []Span {
-	left, open := s.Count, false
-	for position := range Holes("").scan(entries, s.Position, math.MaxInt32) {
-		if s.Holes.has(position) {
-			open = false
-			continue
-		}
-		if !open {
-			runs, open = append(runs, Span{Page: s.Page, Position: position, Denied: s.Denied}), true
-		}
-		runs[len(runs)-1].Count++
-		left--
-		if left == 0 {
-			break
-		}
-	}
-	return runs
-}
-
-// backlogs leaves out the routes that can neither deliver nor cancel.
+// backlogs returns those of the routes whose targets belong to this shard.
 func (s *intakes) backlogs(routes []Route) (all []Backlog, err error) {
 	m, config := s.m, &s.m.c.config
 	for _, r := range routes {
@@ -205,15 +136,13 @@ func (s *intakes) backlogs(routes []Route) (all []Backlog, err error) {
 		if !r.mayTake(config.Topics.Image()) {
 			return nil, wire.Errorf(wire.CodeBusy, "a delay topic is new, or is changing its target")
 		}
-		b.Cancels, b.Grown = m.c.marksCancellations(), r.grown(config.Topics.Image())
+		b.Cancels, b.Grown = true, r.grown(config.Topics.Image())
 		b.Sealed = m.frozen(r.TargetPartition()) != nil
 		if in := s.all[r]; in != nil {
 			b.From = in.stored.offset
 		}
 		b.Denied = config.Authorize(b.Writer, r.Target) != nil
-		if !b.Denied || b.Cancels {
-			all = append(all, b)
-		}
+		all = append(all, b)
 	}
 	return all, nil
 }
@@ -240,7 +169,7 @@ func (c *Coordinator) Untaken(b Backlog, read func() ([]byte, error)) (u Untaken
 	var es []entry
 	for next, size := (position{offset: b.From}), 0; ; {
 		st := step{next: next, firstSerial: b.FirstSerial, maxBatchBytes: b.MaxBatchBytes, clock: c.config.Clock, now: c.Now().Wall}
-		st.cancels, st.delayLead = b.Cancels, c.batchLead
+		st.delayLead = c.batchLead
 		for len(committed) > 0 && !st.full() {
 			if err := st.read(&wire.FetchResult{Data: committed[0]}); err != nil {
 				return u, err

@@ -62,7 +62,7 @@ func (s *TombstoneScan) add(b Backlog, batch wire.Batch) error {
 		return nil
 	}
 	for next := (position{offset: b.From}); next.offset < batch.NextOffset(); {
-		st := step{next: next, maxBatchBytes: b.MaxBatchBytes, cancels: true}
+		st := step{next: next, maxBatchBytes: b.MaxBatchBytes}
 		if err := st.read(&wire.FetchResult{Data: batch}); err != nil {
 			return err
 		}

@@ -94,7 +94,7 @@ func (g *consumerGroup) describeMember(who member, d *wire.MemberDescription) {
 }
 
 // HeartbeatConsumer serves the one request by which a member of a consumer group
-// joins, subscribes, releases partitions and leaves. It needs feature level 3.
+// joins, subscribes, releases partitions and leaves.
 func (c *Coordinator) HeartbeatConsumer(req kafkagroup.Heartbeat, done func(kafkagroup.HeartbeatResult, error)) {
 	if err := checkHeartbeat(&req); err != nil {
 		failure(done)(err)

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -49,13 +48,9 @@ type suspectOffset struct {
 	query wire.OffsetQuery
 }
 
-// partitionState returns nil for an unknown partition, and below the level at which
-// offsets carry epochs.
+// partitionState returns nil for an unknown partition.
 func (s *machine) partitionState(id wire.PartitionID) *coord.Partition {
-	if image := s.config.Image(); image.Level() >= feature.OffsetRewinds {
-		return image.Partition(id)
-	}
-	return nil
+	return s.config.Image().Partition(id)
 }
 
 // newOffset returns the stored form of an offset that is committed now.
@@ -97,9 +92,6 @@ func (s *machine) checkLosses() {
 	s.NewTimer(s.checkLosses).Reset(lossCheckInterval)
 	s.followRewinds()
 	image := s.config.Image()
-	if image.Level() < feature.OffsetRewinds {
-		return
-	}
 	byLeader := map[wire.NodeID][]suspectOffset{}
 	if s.losses.seen == nil || mayMakeSuspects(s.losses.seen, image) {
 		maps.Copy(s.losses.unchecked, s.groups)

@@ -18,7 +18,7 @@ const (
 	memberRecord  uint8 = 2 // member id
 	offsetRecord  uint8 = 3 // topic id, partition
 	pendingRecord uint8 = 4 // topic id, partition, producer id
-	tableRecord   uint8 = 5 // topic id, partition; from feature.StrictQueues
+	tableRecord   uint8 = 5 // topic id, partition
 )
 
 func (g *group) key(kind uint8) []byte {

@@ -2,7 +2,6 @@ package group
 
 import (
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -12,7 +11,7 @@ import (
 func (s *machine) followRewinds() {
 	image := s.config.Image()
 	version := image.TableVersion(coord.RewindTable)
-	if version == s.losses.rewinds || image.Level() < feature.OffsetRewinds || mem.Mutant("group offset stays beyond a fork") {
+	if version == s.losses.rewinds || mem.Mutant("group offset stays beyond a fork") {
 		return
 	}
 	s.losses.rewinds = version

@@ -7,11 +7,21 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
+	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
 
+// addOrdersToImage lets groups rest: the check for losses keeps waking those with offsets in an unknown topic.
+func (r *rig) addOrdersToImage() {
+	h := nodetest.New(r.t)
+	h.Must(h.Submit(coord.ImportTopic{Step: coord.ImportBegin, ID: ordersID, Name: "orders", Partitions: int32(r.orders.Partitions), Replication: 1}))
+	r.image = h.Node.Image()
+}
+
 func TestStoppedGroupsRest(t *testing.T) {
 	r := newRig(t, 1)
+	r.addOrdersToImage()
 	r.c.config.Retention = time.Hour
 	queriesInAMinute := func() int {
 		r.lagQueries = 0
@@ -81,6 +91,7 @@ func (r *rig) workInAMinute(heartbeat func()) int {
 
 func TestGroupsWithIdleMembersRest(t *testing.T) {
 	r := newRig(t, 2)
+	r.addOrdersToImage()
 	r.c.config.Retention = time.Hour
 	orders := r.orders
 	r.orders = Topic{}

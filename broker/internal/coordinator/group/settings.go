@@ -49,8 +49,8 @@ func SettingsOf(image *coord.Image, group string) Settings {
 	return s
 }
 
-// DecodeSettings reads an item of SettingsTable: two times in milliseconds, and from feature
-// level 4 the names and values of share settings.
+// DecodeSettings reads an item of SettingsTable: two times in milliseconds, and
+// the names and values of share settings.
 func DecodeSettings(item coord.Item) Settings {
 	r := wire.NewReader(item.Value)
 	s := Settings{Session: millis(r.U32()), Interval: millis(r.U32()), version: item.Version}
@@ -62,17 +62,6 @@ func DecodeSettings(item coord.Item) Settings {
 		s.share[name] = r.String()
 	}
 	return s
-}
-
-// Level returns the feature level from which s can be stored.
-func (s Settings) Level() coord.Level {
-	switch {
-	case s.strict() || s.share[deliveriesSetting] != "" && s.Share().MaxDeliveries == 0:
-		return feature.StrictQueues
-	case len(s.share) > 0:
-		return feature.ShareGroups
-	}
-	return feature.GroupSettings
 }
 
 // Effective fills in Kafka's defaults for the consumer protocol.
@@ -227,17 +216,10 @@ func DescribeChange(image *coord.Image, op coord.Op) string {
 	return strings.Join(changes, " ")
 }
 
-// Change is Store for a cluster that must have the feature level.
-func (s Settings) Change(image *coord.Image, group string) (coord.Op, error) {
+// Change is Store that also checks the name of the group.
+func (s Settings) Change(group string) (coord.Op, error) {
 	op, err := s.Store(group)
-	what := "group settings"
-	switch s.Level() {
-	case feature.ShareGroups:
-		what = "the settings of share groups"
-	case feature.StrictQueues:
-		what = "strict order and unlimited deliveries"
-	}
-	return op, cmp.Or(wire.CheckGroupName(group), err, image.Require(s.Level(), what))
+	return op, cmp.Or(wire.CheckGroupName(group), err)
 }
 
 // Store returns the operation that stores s. It conflicts with any change since SettingsOf.

@@ -74,7 +74,7 @@ func (g *shareGroup) checkGeneration(m member, generation int32, _ []wire.GroupO
 }
 
 // HeartbeatShare serves the one request by which a member of a share group joins,
-// subscribes and leaves. It needs feature level 4.
+// subscribes and leaves.
 func (c *Coordinator) HeartbeatShare(req kafkagroup.ShareHeartbeat, done func(kafkagroup.HeartbeatResult, error)) {
 	if err := checkShareHeartbeat(&req); err != nil {
 		failure(done)(err)

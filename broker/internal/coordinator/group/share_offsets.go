@@ -49,7 +49,7 @@ func (c *Coordinator) FetchConsumed(name string, ids []wire.PartitionID, stable 
 }
 
 // SeekShares replaces the states of partitions in an empty share group, which it creates
-// if needed. It needs feature level 4.
+// if needed.
 func (c *Coordinator) SeekShares(name string, offsets []wire.GroupOffset, done func(error)) {
 	c.inShard(name, done, func(s *machine) error {
 		g, err := s.shareOrNew(name)

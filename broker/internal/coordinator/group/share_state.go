@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -52,7 +51,7 @@ func (o offset) clipped(end wire.Offset, share bool) offset {
 
 // adoptShareKind makes a share group of one that has had no members, if a mirror commits states to it.
 func (g *group) adoptShareKind(o wire.GroupOffset) {
-	if g.protocolType == "" && len(g.members) == 0 && state.Is(o.Metadata) && g.shard.config.Image().Level() >= feature.ShareGroups {
+	if g.protocolType == "" && len(g.members) == 0 && state.Is(o.Metadata) {
 		g.setProtocolType(kafkagroup.ShareType)
 		g.save()
 	}
@@ -90,8 +89,8 @@ func (c *Coordinator) CommitMirrored(who wire.GroupMember, offsets []wire.GroupO
 
 // maxMetadata returns the limit for the metadata of a commit.
 func (g *group) maxMetadata(metadata string) int {
-	if state.Is(metadata) && (g.isShare() || g.protocolType == "") && g.shard.config.Image().Level() >= feature.ShareGroups {
-		return g.maxState()
+	if state.Is(metadata) && (g.isShare() || g.protocolType == "") {
+		return state.MaxExtendedBytes
 	}
 	return wire.MaxCommitMetadata
 }
@@ -256,8 +255,8 @@ func (g *shareGroup) checkWriter(st brokerapi.ShareState) error {
 		return errFencedShare
 	case g.suspect(st.ID):
 		return errSuspect
-	case len(st.Metadata) > g.maxState():
-		return wire.Errorf(wire.CodeTooLarge, "a share state of %d bytes; the limit is %d", len(st.Metadata), g.maxState())
+	case len(st.Metadata) > state.MaxExtendedBytes:
+		return wire.Errorf(wire.CodeTooLarge, "a share state of %d bytes; the limit is %d", len(st.Metadata), state.MaxExtendedBytes)
 	case g.lacksTable(st):
 		return errFencedShare
 	}

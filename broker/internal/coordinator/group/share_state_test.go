@@ -69,11 +69,11 @@ func TestStrictOrderBringsItsDefaults(t *testing.T) {
 	s := Settings{share: map[string]string{orderSetting: "strict"}}
 	describe := func() string {
 		e := s.Share()
-		return fmt.Sprint(e.ByKey, e.ResetEarliest, e.ReadCommitted, e.MaxDeliveries, e.Backoff[0] < e.Backoff[1], s.Level())
+		return fmt.Sprint(e.ByKey, e.ResetEarliest, e.ReadCommitted, e.MaxDeliveries, e.Backoff[0] < e.Backoff[1])
 	}
-	equal(t, "the settings", describe(), "true true true 0 true 5")
+	equal(t, "the settings", describe(), "true true true 0 true")
 	s.share[deliveriesSetting], s.share["share.auto.offset.reset"] = "7", "latest"
-	equal(t, "the settings", describe(), "true false true 7 true 5")
+	equal(t, "the settings", describe(), "true false true 7 true")
 	s.share["share.dead.letters"] = "false"
 	_, err := s.Store("g")
 	equal(t, "the refusal", wire.CodeOf(err), wire.CodeInvalidSetting)

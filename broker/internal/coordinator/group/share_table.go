@@ -4,27 +4,15 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
 // The table of a share state is large and rarely changes; see state.Split. A leader leaves it out of a
 // save if it is stored already, and the log has it as a record of its own, before the offsets that use it.
 
-func (g *group) hasExtendedStates() bool {
-	return g.shard.config.Image().Level() >= feature.StrictQueues
-}
-
-func (g *group) maxState() int {
-	if g.hasExtendedStates() {
-		return state.MaxExtendedBytes
-	}
-	return state.MaxBytes
-}
-
 // splitTable moves the table out of o's metadata.
 func (g *group) splitTable(o offset) offset {
-	if head, table := state.Split(o.metadata); table != "" && state.TableOf(head) != "" && g.hasExtendedStates() {
+	if head, table := state.Split(o.metadata); table != "" && state.TableOf(head) != "" {
 		o.metadata, o.table = head, table
 	}
 	return o
@@ -54,7 +42,7 @@ func (g *shareGroup) newOffset(st brokerapi.ShareState) offset {
 	o := g.shard.newOffset(wire.GroupOffset{ID: st.ID, Offset: st.Offset, Epoch: wire.NoEpoch, Metadata: st.Metadata}, shareOrder(st))
 	if state.TableOf(st.Metadata) != "" {
 		old := g.offsets[st.ID]
-		_, inline := state.Split(old.metadata) // if this broker had not learned of the feature level
+		_, inline := state.Split(old.metadata) // as stored during the raise to feature level 5
 		o.metadata, o.table = o.metadata+inline, old.table
 	}
 	return o

@@ -177,14 +177,13 @@ func (m *machine) followSettings(first bool) {
 	if m.stats.tracked.Load() > maxTracked {
 		window = minWindow
 	}
-	extended := m.image.Level() >= feature.StrictQueues
 	notices := s.Strict || s.DeadLetters && m.image.Level() >= feature.SafeTopicDefaults
-	if !changed && window == m.rules.MaxRecords && extended == m.rules.Extended && notices == m.rules.Notices {
+	if !changed && window == m.rules.MaxRecords && notices == m.rules.Notices {
 		return
 	}
 	m.rules = queue.Rules{
 		Lock: s.Lock, MaxDeliveries: s.MaxDeliveries, MaxRecords: window, Backoff: s.Backoff,
-		ByKey: s.ByKey, Strict: s.Strict, DeadLetters: s.DeadLetters || s.Strict, Extended: extended, Notices: notices,
+		ByKey: s.ByKey, Strict: s.Strict, DeadLetters: s.DeadLetters || s.Strict, Notices: notices,
 	}
 	m.partitions.eachStream(func(st *stream) {
 		st.q.SetRules(m.rulesFor(st))
@@ -198,7 +197,7 @@ func (m *machine) followSettings(first bool) {
 func (e *env) rulesFor(s *stream) queue.Rules {
 	rules := e.rules
 	rules.NoticeGaps = rules.Notices && !s.isRedriven()
-	if t := e.image.TopicByID(s.id.Topic); t != nil && rules.Extended {
+	if t := e.image.TopicByID(s.id.Topic); t != nil {
 		rules.MaxParked = min(maxTopicParked/len(t.States), state.MaxExtendedParked-state.MaxRecords)
 	}
 	return rules

@@ -78,14 +78,10 @@ type Config struct {
 	LossEpoch func(wire.PartitionID) wire.Epoch
 	// LeaderEpoch returns that of a partition in the local metadata.
 	LeaderEpoch func(wire.PartitionID) wire.Epoch
-	// DefersFlushes reports whether the cluster has feature.DeferredTxnFlush.
-	DefersFlushes func() bool
 	// Rewinds returns a number that rises with each failback, and Rewound whether
 	// a failback since then has voided records in any of the partitions.
 	Rewinds func() int64
 	Rewound func(ids []wire.PartitionID, since int64) bool
-	// RecordsTies reports whether the cluster has feature.PartialCuts.
-	RecordsTies func() bool
 	// DelayTarget returns the target of a delay topic, and any other topic itself.
 	DelayTarget func(wire.TopicID) wire.TopicID
 	// Barrier calls done once the local metadata is up to date.

@@ -28,7 +28,6 @@ type rig struct {
 	losses      map[wire.PartitionID]wire.Epoch
 	epoch       wire.Epoch // of every leader
 	flushes     []brokerapi.LedPartition
-	level4      bool
 	lagging     bool // the topic only seems deleted, until a barrier
 }
 
@@ -42,12 +41,10 @@ func newRig(t *testing.T) *rig {
 			}
 			return r.losses[id]
 		},
-		LeaderEpoch:   func(wire.PartitionID) wire.Epoch { return r.epoch },
-		DefersFlushes: func() bool { return !r.level4 },
-		RecordsTies:   func() bool { return !r.level4 },
-		DelayTarget:   func(id wire.TopicID) wire.TopicID { return id },
-		Rewinds:       func() int64 { return 0 },
-		Rewound:       func([]wire.PartitionID, int64) bool { return false },
+		LeaderEpoch: func(wire.PartitionID) wire.Epoch { return r.epoch },
+		DelayTarget: func(id wire.TopicID) wire.TopicID { return id },
+		Rewinds:     func() int64 { return 0 },
+		Rewound:     func([]wire.PartitionID, int64) bool { return false },
 		Barrier: func(done func(error)) {
 			if r.lagging {
 				r.deleted = 0

@@ -135,11 +135,10 @@ func (m *machine) save(e *entry) {
 		s.partitions = union(s.partitions, e.expected)
 	}
 	value := s.encode()
-	losses := len(e.lossEpochs) > 0 && m.c.config.DefersFlushes() // then RecordsTies holds too
-	if s.hasTargets() && m.c.config.RecordsTies() {
+	if s.hasTargets() {
 		value = appendTopics(value, s.targets)
 	}
-	for i := 0; losses && i < len(s.partitions); i++ {
+	for i := 0; len(e.lossEpochs) > 0 && i < len(s.partitions); i++ {
 		value = wire.AppendVarint(value, encodeLossEpoch(e.lossEpochs[s.partitions[i]]))
 	}
 	m.shard.Append(shard.Record{Key: []byte(e.name), Value: value})

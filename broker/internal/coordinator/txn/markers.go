@@ -40,7 +40,7 @@ func (m *machine) decideIn(protocol Protocol, e *entry, why cause) {
 	if protocol == V2 && why == committed && len(e.partitions) <= maxExpected {
 		e.expected = slices.Clone(e.partitions)
 	}
-	if why == committed && m.c.config.RecordsTies() {
+	if why == committed {
 		m.ties.note(m.shard, e.tiedTopics(m.c.config.DelayTarget))
 	}
 	e.decide(protocol, why, m.spare())

@@ -129,7 +129,7 @@ func (x *preparation) followMetadata(partitions []wire.PartitionID) {
 	for _, id := range partitions {
 		if _, exists := config.Leader(id); !exists {
 			delete(x.e.unflushed, id)
-		} else if x.e.inherited && !internal(id) && config.DefersFlushes() {
+		} else if x.e.inherited && !internal(id) {
 			setEpoch(&x.e.unflushed, id, config.LeaderEpoch(id))
 		}
 	}
@@ -149,7 +149,7 @@ func (x *preparation) commit() {
 // mayHaveLost reports whether a partition of e's open transaction has had an election that may have lost its records.
 func (m *machine) mayHaveLost(e *entry) bool {
 	lost := func(id wire.PartitionID) bool { return !internal(id) && m.c.config.LossEpoch(id) > e.lossEpochs[id] }
-	return slices.ContainsFunc(e.partitions, lost) && m.c.config.DefersFlushes() && !mem.Mutant("commit after a lost batch")
+	return slices.ContainsFunc(e.partitions, lost) && !mem.Mutant("commit after a lost batch")
 }
 
 // endPreparation returns the requests that waited for it, if there was one.

@@ -199,8 +199,8 @@ const confirmAfter = 100 * time.Millisecond
 
 // confirmAndEnd keeps a coordinator with old metadata from committing records that
 // a failback has voided. A failback ends the shard's leader epoch, but a decision
-// that is already in the log would be replicated in the next one. From feature
-// level 4, a failback also waits until no transaction is open in its topics.
+// that is already in the log would be replicated in the next one. A failback
+// also waits until no transaction is open in its topics.
 func (m *machine) confirmAndEnd(p Producer, commit bool, done func(Producer, error)) {
 	e, err := m.holder(p)
 	if err != nil || !commit || e.phase != wire.TxnOpen || m.shard.Now().Mono-e.began < confirmAfter {

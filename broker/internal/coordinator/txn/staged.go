@@ -31,8 +31,7 @@ type stagedTxn struct {
 	number   int64
 }
 
-// Run asks about the transactions that have stayed staged since the last call. It
-// needs feature level 3: an older coordinator would deny an open transaction.
+// Run asks about the transactions that have stayed staged since the last call.
 func (s *StagedSweep) Run() {
 	if s.running.Swap(true) {
 		return

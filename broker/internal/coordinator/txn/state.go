@@ -286,7 +286,7 @@ func decodeState(b []byte) (s state, err error) {
 			s.targets = readTopics(r)
 		}
 	}
-	if r.Left() > 0 { // from feature.DeferredTxnFlush
+	if r.Left() > 0 {
 		for _, id := range s.partitions {
 			setEpoch(&s.lossEpochs, id, decodeLossEpoch(r.Varint()))
 		}

@@ -13,7 +13,7 @@ const (
 	maxTies       = 128 // of a shard
 	maxTiedTopics = 32  // a wider transaction ties AnyTopic
 
-	// From feature.PartialCuts, a shard has a record for each of its ties. No transactional id begins with tieKey.
+	// A shard has a record for each of its ties. No transactional id begins with tieKey.
 	//
 	//	tieKey, slot | tieTable.forgotten | topics |
 	tieKey = 0
@@ -43,7 +43,7 @@ type tieTable struct {
 	marked    wire.Offset // no Mark is beyond it
 }
 
-// Ties returns a shard's present mark, and the ties of its commits since an earlier one. It needs feature.PartialCuts.
+// Ties returns a shard's present mark, and the ties of its commits since an earlier one.
 // It calls taken at once and, if that got no error, replicated once the mark is valid.
 func (c *Coordinator) Ties(n int32, since Mark, taken func(Mark, []Tie, error), replicated func(error)) {
 	c.shards.DoAt(n, func(m *machine) {
@@ -137,7 +137,7 @@ func (s *state) addTarget(ids []wire.PartitionID, target wire.TopicID) {
 	}
 }
 
-// hasTargets reports whether the record of s ends with its targets, from feature.PartialCuts.
+// hasTargets reports whether the record of s ends with its targets. One from before feature level 5 lacks them.
 func (s *state) hasTargets() bool {
 	return s.phase == wire.TxnOpen && slices.ContainsFunc(s.partitions, isDelayShard)
 }

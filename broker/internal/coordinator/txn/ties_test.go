@@ -54,39 +54,35 @@ func TestCommitsTieTopics(t *testing.T) {
 }
 
 func TestTieIsWrittenOnceBetweenMarks(t *testing.T) {
-	records := func(level4 bool) wire.Offset {
+	records := func(commit bool) wire.Offset {
 		r := newRig(t)
-		r.level4 = level4
 		p := r.claim(V2)
 		for range 20 {
-			p = r.transact(p, true, a, b)
+			p = r.transact(p, commit, a, b)
 		}
 		now, _ := r.ties(Mark{})
 		return now.Offset
 	}
-	if got := records(false) - records(true); got != 1 {
-		t.Errorf("got %d more records, want 1", got)
+	if got := records(true) - records(false); got != 1 {
+		t.Errorf("commits write %d more records than aborts, want 1", got)
 	}
 }
 
 func TestSchedulesTieTheirTargetsAcrossAFailover(t *testing.T) {
-	f := func(level4 bool, target wire.TopicID, want string) {
+	f := func(target wire.TopicID, want string) {
 		t.Helper()
 		r := newRig(t)
-		r.level4 = level4
 		p := r.claim(V2)
 		r.add(p, ok, a)
 		join := wire.JoinTxnRequest{Producer: p.Wire(), Partition: wire.PartitionID{Topic: coord.DelaysTopic, Partition: 1}, Target: target}
 		ask(r, ok, func(done func(wire.JoinTxnResponse, error)) { r.c.Join(join, done) })
-		r.level4 = false
 		r.Elect()
 		r.end(p, true, ok)
 		r.wantTies(Mark{}, want)
 	}
-	f(false, a.Topic, "[]")
-	f(false, b.Topic, "[[2000 2001]]")
-	f(false, AnyTopic, "[[0]]")
-	f(true, a.Topic, "[[0]]")
+	f(a.Topic, "[]")
+	f(b.Topic, "[[2000 2001]]")
+	f(AnyTopic, "[[0]]")
 }
 
 func TestForgottenTieTiesAnyTopic(t *testing.T) {

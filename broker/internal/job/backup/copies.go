@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -57,7 +56,7 @@ func checkNoneVoid(image *coord.Image) error {
 func (c *cut) hasMirrorCuts() bool {
 	for t := range included(c.before) {
 		if t.Config.Mirror == coord.MirrorTarget {
-			return c.before.Level() >= feature.StandbyBackups && c.before.TopicByID(coord.MirrorsTopic) != nil
+			return c.before.TopicByID(coord.MirrorsTopic) != nil
 		}
 	}
 	return false
@@ -220,7 +219,6 @@ func applyMirrorCuts(m *repo.Manifest, s checkpoint.Snapshot) (warnings []string
 			m.Items = append(m.Items, repo.Item{Table: offsetsTable, Key: group, Value: appendOffsets(nil, offsets)})
 		}
 	}
-	m.Version3 = m.Version3 || len(applied) > 0
 	warn := func(text string, names []string) {
 		if len(names) > 0 {
 			warnings = append(warnings, fmt.Sprintf("%s: %.*s.", text, maxTextBytes/3, strings.Join(names, ", ")))

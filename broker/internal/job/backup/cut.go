@@ -13,7 +13,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -156,9 +155,7 @@ func (c *cut) plan() (*repo.Manifest, error) {
 	}
 	s, j := c.d.s, &c.d.job
 	m := &repo.Manifest{ID: j.ID, Time: s.Node.Now().Wall, Scheduled: j.scheduled(), Cluster: s.Node.Cluster(), TierURL: s.TierURL, Brokers: c.nodes, Defaults: c.image.TopicDefaults()}
-	m.Version2 = c.image.Level() >= feature.BackupFormat2
-	m.Version3 = c.image.Level() >= feature.DelayCancellations && c.image.TopicByID(coord.DelaysTopic) != nil ||
-		hasLevel5Access(c.image)
+	m.Version2, m.Version3 = true, true
 	for _, table := range tables {
 		if table == ownership.OriginTable {
 			m.Items = append(m.Items, originItems(c.image)...)

@@ -6,27 +6,21 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
 // minRestoredEpoch is the lowest leader epoch of a topic that has ever been restored.
 const minRestoredEpoch = 1000
 
-// originItems returns the origins for a backup. An older version would refuse their table, so
-// below level 4 they go into that of the handlers, where it ignores all but dead-letter topics.
-// The letters of those are read again after a restore.
+// originItems returns the origins for a backup.
 func originItems(image *coord.Image) (items []repo.Item) {
 	for _, op := range ownership.ForBackup(image) {
-		if image.Level() >= feature.BackupFormat2 {
-			items = append(items, repo.Item{Table: op.Table, Key: op.Key, Value: op.Value})
-		} else if isLevel3Origin(ownership.Table, op.Key) {
-			items = append(items, repo.Item{Table: ownership.Table, Key: op.Key, Value: op.Value})
-		}
+		items = append(items, repo.Item{Table: op.Table, Key: op.Key, Value: op.Value})
 	}
 	return items
 }
 
+// isLevel3Origin reports whether an item is an origin that a backup of format 1 keeps in the table of the handlers.
 func isLevel3Origin(table, key string) bool {
 	return table == ownership.Table && !wire.IsDeadLetterTopic(key)
 }

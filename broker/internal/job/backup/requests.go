@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -36,9 +35,6 @@ func (s *Service) Serve(who *admission.Caller, m *wire.BackupRequest, reply func
 		reply(nil, err)
 	case r.Action != backupapi.List:
 		s.Node.Barrier(func(err error) {
-			if err == nil && (r.SkipDamaged || r.DryRun) { // an older controller would take the job over without them
-				err = s.Node.Image().Require(feature.BackupFormat2, "--skip-damaged or --dry-run")
-			}
 			if err != nil {
 				reply(nil, err)
 				return

@@ -7,11 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -73,16 +71,6 @@ func (d *driver) checkTarget() error {
 	if !d.wholeCluster() {
 		return nil
 	}
-	if d.plan.Version3 { // older brokers would deliver cancelled records in place of pending ones
-		if err := image.Require(feature.DelayCancellations, "restoring a whole cluster from this backup"); err != nil {
-			return err
-		}
-	}
-	if d.plan.Version2 { // older brokers would ignore its roles, and their denials
-		if err := image.Require(feature.BackupFormat2, "restoring a whole cluster from this backup"); err != nil {
-			return err
-		}
-	}
 	return d.checkEmpty(image)
 }
 
@@ -105,7 +93,7 @@ func (d *driver) checkObjects() error {
 
 func (d *driver) checkEmpty(image *coord.Image) error {
 	for t := range image.AllTopics() {
-		if t.ID != coord.AuditTopic && (!t.Internal() || image.Level() < feature.RepeatedRestores) {
+		if !t.Internal() {
 			return invalid("the cluster is not empty: it has the topic %s; start new brokers and keep clients away, or restore single topics with --topics", t.Name)
 		}
 	}
@@ -146,7 +134,7 @@ func (d *driver) awaitDeletions() error {
 
 // clearCoordinators deletes what clients or an earlier restore have left in the coordinators of an empty cluster.
 func (d *driver) clearCoordinators() error {
-	if !d.wholeCluster() || d.s.Node.Image().Level() < feature.RepeatedRestores {
+	if !d.wholeCluster() {
 		return nil
 	}
 	for _, id := range []wire.TopicID{coord.GroupsTopic, coord.TransactionsTopic, coord.DelaysTopic} {
@@ -159,17 +147,11 @@ func (d *driver) clearCoordinators() error {
 
 // checkTierIDs refuses to use the ids of deleted tiered topics while that could mix up their objects.
 func (d *driver) checkTierIDs(image *coord.Image) error {
-	reused := d.s.state().TierIDsSpent
 	for _, t := range d.plan.Topics {
 		id := d.plan.targets[t.ID].id
 		if tier.HasObjects(image, id) {
 			return waiting("the tiered objects of the deleted topic %s are still being removed", t.Name)
 		}
-		reused = reused || d.s.TierURL != "" && image.ImportEpoch(id) != 0
-	}
-	// An older broker ignores the fence, and its late deletion would hit the new objects.
-	if err := image.Require(feature.RepeatedRestores, "a second restore of tiered topics"); reused && err != nil {
-		return invalid("%v", err)
 	}
 	return nil
 }
@@ -331,9 +313,6 @@ func (d *driver) restoreItems() error {
 func (d *driver) missingItems() (ops []coord.Op) {
 	image, size := d.s.Node.Image(), 0
 	for _, item := range d.plan.Items {
-		if item.Table == delay.ClaimTable && image.Level() < feature.DelayClaims {
-			continue // no coordinator would keep it up to date
-		}
 		if _, exists := image.Get(item.Table, item.Key); !exists && size < coord.MaxPutBytes/2 && slices.Contains(tables, item.Table) {
 			ops = append(ops, coord.Op{Table: item.Table, Key: item.Key, Value: item.Value, Expect: coord.Absent})
 			size += len(item.Key) + len(item.Value) + 64
@@ -398,16 +377,14 @@ func finishImport(t *coord.Topic, seal bool) coord.ImportTopic {
 // discardTopics deletes the unfinished topics of a cancelled restore; see coord.ImportDiscard.
 func (d *driver) discardTopics() error {
 	var commands []coord.ImportTopic
-	tiered, unfinished := false, map[wire.TopicID]bool{}
+	unfinished := map[wire.TopicID]bool{}
 	for t := range d.s.Node.Image().AllTopics() {
 		if restoring(t) {
 			unfinished[t.ID] = true
-			tiered = tiered || t.Config.Tiered
 			commands = append(commands, coord.ImportTopic{Step: coord.ImportDiscard, ID: t.ID})
 		}
 	}
-	err := d.update(func(st *state) { st.TierIDsSpent = st.TierIDsSpent || tiered && d.wholeCluster() })
-	if err != nil {
+	if err := d.update(func(*state) {}); err != nil { // fails if another driver has taken the job over
 		return err
 	}
 	if err := d.importTopics(commands...); err != nil {

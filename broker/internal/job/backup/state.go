@@ -13,7 +13,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
-	"github.com/teralog/teralog/internal/feature"
 )
 
 const (
@@ -55,7 +54,6 @@ type state struct {
 	ScheduleFailure string // of the latest scheduled backup
 	ManualFailure   string // of a manual one, until any succeeds
 	CleanFailure    string // of the latest removal of unused objects
-	TierIDsSpent    bool   // a whole restore with tiered topics was cancelled; see checkTierIDs
 
 	Partitions, Chunks int // of the latest manifest
 
@@ -125,7 +123,7 @@ func (st *state) op() coord.Op {
 func (s *Service) save(st *state, done func(error)) {
 	ends := s.state().Job.active() && !st.Job.active()
 	image, ops := s.Node.Image(), []coord.Op{st.op()}
-	lock := st.Job.Phase == preparing && len(st.Job.Request.Topics) == 0 && image.Level() >= feature.RepeatedRestores
+	lock := st.Job.Phase == preparing && len(st.Job.Request.Topics) == 0
 	if _, locked := image.Get(coord.ImportLockTable, ""); lock != locked {
 		ops = append(ops, coord.Op{Table: coord.ImportLockTable, Delete: !lock})
 	}

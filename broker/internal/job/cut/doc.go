@@ -18,7 +18,7 @@
 // A barrier then shows that none of the leaders was deposed. No step relies on a clock, and
 // the source stores no cut. A cut is a set of parts (part.go).
 //
-// A partial cut leaves out the topics in which a partition has no leader or a new one, or is not ready or not replicated.
+// A cut leaves out the topics in which a partition has no leader or a new one, or is not ready or not replicated.
 // Every cut also says which topics transactions have tied together, so that a standby can use the rest (partial.go).
 //
 // The mirror's Follower has the last cut, and a Cursor into the changes of each leader and group coordinator. Those

@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -39,8 +38,11 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 	if !d.req.valid() {
 		return nil, errRequest
 	}
+	if !d.req.Incremental || !d.req.Holes || !d.req.Partial {
+		return nil, errOldStandby
+	}
 	now, image := d.s.Node.Now(), d.s.Node.Image()
-	if !d.resume(image, now.Mono) {
+	if !d.resume(now.Mono) {
 		return NewResponse(Response{NoSession: true}), nil
 	}
 	choice := selector{d.who, d.old.selection.asked.Apply(SetChange{d.req.Topics, d.req.Removed}), d.req.Patterns, d.req.Groups, now.Wall}
@@ -58,7 +60,7 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 	}
 	after := choice.next(before, d.s.Node.Image())
 	void, all := after.overtaken(before)
-	if all || len(void) > 0 && !d.scope.Partial {
+	if all {
 		return nil, busy("a topic or a leader changed during the cut")
 	}
 	d.found.Unavailable = append(d.found.Unavailable, void...)
@@ -66,12 +68,8 @@ func (d *driver) take(co *task.Coro) (*wire.MirrorCutResponse, error) {
 }
 
 // resume finds what the caller knows, and reports whether it could.
-func (d *driver) resume(image *coord.Image, now time.Duration) bool {
+func (d *driver) resume(now time.Duration) bool {
 	r := &d.req
-	r.Incremental = r.Incremental && image.Level() >= feature.LargeCuts
-	if !r.Incremental {
-		r.Cursor = Cursor{}
-	}
 	if r.Session == (wire.UUID{}) {
 		d.old = &session{selection: new(selection)}
 		if len(r.Cursor.Terms) > 0 {
@@ -80,7 +78,7 @@ func (d *driver) resume(image *coord.Image, now time.Duration) bool {
 		return true
 	}
 	d.old = d.s.sessions.use(r.Session, d.who, now)
-	return d.old != nil && r.Incremental
+	return d.old != nil
 }
 
 // plan sets the scope and the leaders.
@@ -88,13 +86,10 @@ func (d *driver) plan(s *selection) error {
 	offline := s.leaderless()
 	d.next.covered = s.wanted.Without(slices.Collect(offline.All())...)
 	d.found.Unavailable = slices.Collect(offline.All())
-	d.scope = scope{Groups: d.req.Groups, Holes: d.req.Holes}
+	d.scope = scope{Groups: d.req.Groups, Holes: true, Partial: true, Base: d.req.Base, ID: d.next.id, From: d.old.id}
 	d.scope.Routes = slices.DeleteFunc(slices.Clone(s.routes), func(r delay.Route) bool { return offline.Has(r.Target) })
-	if d.req.Partial && s.image.Level() >= feature.PartialCuts {
-		d.scope.Partial, d.scope.Base = true, d.req.Base
-	}
 	nodes := s.nodes(d.scope.Routes)
-	if slices.Contains(nodes, wire.NoNode) || offline.Len() > 0 && (!d.scope.Partial || d.next.covered.Len() == 0) {
+	if slices.Contains(nodes, wire.NoNode) || offline.Len() > 0 && d.next.covered.Len() == 0 {
 		return busy("a partition or a coordinator has no leader; see `teralog cluster health` there")
 	}
 	if s.wanted.Len() > 0 { // a caller without rights holds nothing
@@ -102,9 +97,6 @@ func (d *driver) plan(s *selection) error {
 	}
 	change := d.next.covered.Since(d.old.covered)
 	d.scope.Topics, d.scope.Removed = change.Added, change.Removed
-	if d.req.Incremental {
-		d.scope.ID, d.scope.From = d.next.id, d.old.id
-	}
 	if len(d.req.Cursor.Logs)+len(d.req.Cursor.Groups) > 0 {
 		d.scope.Unknown = d.next.covered.Since(d.old.known).Added
 	}

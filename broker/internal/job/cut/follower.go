@@ -77,6 +77,7 @@ func (f *Follower) Take(ask Ask, topics Set, req Request) (resp Response, err er
 
 // complete adds to a request what f has.
 func (f *Follower) complete(req Request, topics Set) Request {
+	req.Incremental, req.Holes, req.Partial = true, true, true
 	for _, p := range f.compared[:min(len(f.compared), maxHave)] {
 		req.Have = append(req.Have, p.header().Hash[:]...)
 	}
@@ -139,7 +140,7 @@ func (f *Follower) assemble(old *Follower, resp Response, parts []Part) error {
 		f.cursor, f.session, f.current = &inc.Cursor, inc.Session, inc.Session != wire.UUID{}
 		return f.update(inc, changes, old.compared)
 	}
-	f.compared = parts
+	f.compared = parts // a source below feature level 5 sends whole cuts
 	topics, err := States(parts)
 	for _, t := range topics {
 		f.put(t.Topic, t)

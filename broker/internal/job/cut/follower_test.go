@@ -33,7 +33,7 @@ func (s *fakeSource) drive(req *wire.MirrorCutRequest, found findings, parts []P
 		return NewResponse(nil, s.service.sessions.use(wire.UUID(more), nil, 0).nextPage()...), nil
 	}
 	d := driver{s: &s.service, req: body.(Request)}
-	if !d.resume(s.image, 0) {
+	if !d.resume(0) {
 		return NewResponse(Response{NoSession: true}), nil
 	}
 	chosen := selector{asked: d.old.selection.asked.Apply(SetChange{d.req.Topics, d.req.Removed})}.next(d.old.selection, s.image)
@@ -60,7 +60,7 @@ func (s *fakeSource) take(f *Follower, found findings, parts ...Part) error {
 		}
 		s.bytes += len(req.Body) + size
 		return Decode(resp.Body, resp.Data, result)
-	}, s.topics, Request{Incremental: true, Partial: true})
+	}, s.topics, Request{})
 	return err
 }
 
@@ -107,6 +107,37 @@ func TestFollowerAppliesIncrements(t *testing.T) {
 	f("unavailable", "none", findings{Unavailable: ids{id}}, end(0, 1, 7, false))
 	if err := s.take(follower, findings{}, end(0, 1, 7, false)); err != errIncomplete || follower.cursor != nil {
 		t.Errorf("without a partition: got %v and the cursor %v, want %v and none", err, follower.cursor, errIncomplete)
+	}
+}
+
+func TestFollowerTakesWholeCutsOfASourceBelowLevel5(t *testing.T) {
+	var follower Follower
+	f := func(want string, kept []byte, parts ...Part) {
+		t.Helper()
+		_, err := follower.Take(func(_, result any) (data [][]byte, _ error) {
+			*result.(*Response) = Response{Time: 1, Kept: kept}
+			for _, p := range parts {
+				data = append(data, Encode(p))
+			}
+			return data, nil
+		}, SetOf(orders), Request{})
+		if got := describe(cow.Get(follower.Topics, orders)); err != nil || got != want {
+			t.Errorf("got %q, %v; want %q", got, err, want)
+		}
+	}
+	ends := func(end wire.Offset) Part { return &EndsPart{Topic: orders, Ends: []End{{End: end}}} }
+	f("0-5", nil, &TopicPart{Topic: orders, Name: "orders"}, ends(5))
+	f("0-6", []byte{1, 0}, ends(6))
+	f("none", []byte{0, 0})
+}
+
+func TestStandbyBelowLevel5IsRefused(t *testing.T) {
+	d := driver{req: Request{Topics: ids{orders}}}
+	if _, err := d.take(nil); err != errOldStandby {
+		t.Errorf("the driver: got %v, want %v", err, errOldStandby)
+	}
+	if _, err := new(Service).survey(nil, order{Scope: scope{Topics: ids{orders}}}); err != errOldStandby {
+		t.Errorf("a leader: got %v, want %v", err, errOldStandby)
 	}
 }
 

@@ -38,7 +38,8 @@ type Request struct {
 	Groups   []string // patterns
 	Have     []byte   // the hashes of the caller's parts
 
-	// Incremental allows an Increment, from feature.LargeCuts.
+	// Incremental, Holes and Partial are always set. A source of 0.7.0 takes a lesser cut without
+	// them, and a standby of 0.7.0 leaves them out below feature level 5.
 	Incremental bool   `json:",omitzero"`
 	Cursor      Cursor `json:",omitzero"`
 	// Session, if set, stands for the last request's topics, which Topics and Removed then change. It also
@@ -46,11 +47,10 @@ type Request struct {
 	Session wire.UUID      `json:",omitzero"`
 	Removed []wire.TopicID `json:",omitempty"`
 	Known   SetChange      `json:",omitzero"`
-	// Holes allows parts with the holes of pages, and with cancellations that have not been taken.
-	Holes bool `json:",omitzero"`
-	// Partial allows a cut with Unavailable topics, and asks for its ties since the cut with the marks Base.
-	Partial bool  `json:",omitzero"`
-	Base    Marks `json:",omitempty"`
+	Holes   bool           `json:",omitzero"`
+	Partial bool           `json:",omitzero"`
+	// Base has the marks of the cut since which the response lists the ties.
+	Base Marks `json:",omitempty"`
 }
 
 // A Response completes the parts that it comes with.
@@ -61,7 +61,7 @@ type Response struct {
 	// Copies are the requested topics that are copies themselves. They grow without cuts.
 	Copies []wire.TopicID `json:",omitempty"`
 
-	// These respond to Partial, from feature.PartialCuts.
+	// A source below feature level 5 sets none of these, and no Increment.
 	Marks Marks     `json:",omitempty"`
 	Ties  []txn.Tie `json:",omitempty"`
 	// Unavailable names the topics that could not be cut. They are not among Others.

@@ -37,7 +37,7 @@ func HeaderOf(p Part) *Header { return p.header() }
 type TopicPart struct {
 	Header
 	Name       string
-	Partitions int32 // only in an Increment
+	Partitions int32 // 0 in the cut of a source below feature level 5
 	Lineage    int64 // changes when offsets of the topic may come to hold other records
 	Routes     int32 // a checksum of the ids of its delay topics
 

@@ -67,15 +67,16 @@ func TestActivationOfLevel5IsAPendingPart(t *testing.T) {
 }
 
 func TestOnlyChangedPartsTravel(t *testing.T) {
-	same, gone := HashOf([]byte("same")), HashOf([]byte("gone"))
+	part := func(n int32) []byte { return Encode(&PendingPart{Partition: n}) }
+	same, gone := HashOf(part(1)), HashOf(part(2))
 	req := Request{Have: append(gone[:], same[:]...)}
-	kept, changed := req.compare([][]byte{[]byte("same"), []byte("new")})
-	if len(changed) != 1 || string(changed[0]) != "new" || string(kept) != "\x00\x01" {
-		t.Errorf("got %q and kept %v; want new and [0 1]", changed, kept)
+	kept, changed := req.compare([][]byte{part(1), part(3)})
+	if len(changed) != 1 || !slices.Equal(changed[0], part(3)) || string(kept) != "\x00\x01" {
+		t.Errorf("got %x and kept %v; want %x and [0 1]", changed, kept, part(3))
 	}
 	s := newFakeSource(t)
 	large := &GroupPart{Topic: s.create("orders", 1, 1), Offsets: []wire.GroupOffset{{Metadata: strings.Repeat("m", MaxBytes)}}}
-	if _, err := s.drive(NewRequest(Actions, Request{Topics: ids{large.Topic}}), findings{}, []Part{large}); !errors.Is(err, wire.CodeTooLarge) {
+	if _, err := s.drive(NewRequest(Actions, Request{Topics: ids{large.Topic}}), findings{}, slices.Repeat([]Part{large}, maxPagedBytes/MaxBytes)); !errors.Is(err, wire.CodeTooLarge) {
 		t.Errorf("a large cut: got %v, want %v", err, wire.CodeTooLarge)
 	}
 }

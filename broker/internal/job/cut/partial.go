@@ -79,11 +79,9 @@ func (h *share) noteTies(co *task.Coro, n int32, found *findings) error {
 	return err
 }
 
-// leaveOut turns the failure of a user's partition into that of its topic alone, if the cut may be partial.
-func (h *share) leaveOut(p *partition, err error) error {
-	if err == nil || !h.scope.Partial {
-		return err
+// leaveOutOn turns the failure of a user's partition into that of its topic alone. err may be nil.
+func (h *share) leaveOutOn(p *partition, err error) {
+	if err != nil {
+		p.failed, h.unavailable = true, append(h.unavailable, p.id.Topic)
 	}
-	p.failed, h.unavailable = true, append(h.unavailable, p.id.Topic)
-	return nil
 }

@@ -43,13 +43,8 @@ func TestLeaderThatIsNotReadyFailsOnlyItsTopic(t *testing.T) {
 	target := c.create("logs", 1, 1)
 	later := c.create("later", 1, 1, wire.Setting{Key: "delay.target", Value: "logs"})
 	p := &partition{leadership: leadership{id: wire.PartitionID{Topic: later}}}
-	if err := new(share).leaveOut(p, errNotReady); err != errNotReady {
-		t.Errorf("for an older standby: got %v, want %v", err, errNotReady)
-	}
-	h := share{scope: scope{Partial: true}}
-	if err := h.leaveOut(p, h.noteStart(p)); err != nil {
-		t.Fatal(err)
-	}
+	var h share
+	h.leaveOutOn(p, h.noteStart(p))
 	var found findings
 	var resp Response
 	sent, _ := h.respond()

@@ -13,10 +13,8 @@ import (
 // respond follows the rounds. after is the selection for a later image.
 func (d *driver) respond(time int64, after *selection) (*wire.MirrorCutResponse, error) {
 	resp := Response{Time: time, Copies: slices.Collect(after.copies.All())}
-	if d.scope.Partial {
-		d.found.Unavailable = append(d.found.Unavailable, d.unauditable()...)
-		d.found.describe(&resp, after)
-	}
+	d.found.Unavailable = append(d.found.Unavailable, d.unauditable()...)
+	d.found.describe(&resp, after)
 	next := d.next
 	next.basis.changed = len(resp.Unavailable) > 0
 	next.known, next.others = after.wanted.Without(slices.Sorted(maps.Keys(resp.Unavailable))...), after.others
@@ -28,17 +26,10 @@ func (d *driver) respond(time int64, after *selection) (*wire.MirrorCutResponse,
 		return nil, err
 	}
 	parts = append(parts, d.topicParts(known.Added)...)
-	limit := MaxBytes
-	if d.req.Incremental {
-		limit = maxPagedBytes
-	}
-	if sizeOf(parts) > limit {
-		return nil, tooLarge("a cut", int64(limit))
+	if sizeOf(parts) > maxPagedBytes {
+		return nil, tooLarge("a cut", maxPagedBytes)
 	}
 	resp.Kept, parts = d.req.compare(parts)
-	if !d.req.Incremental {
-		return NewResponse(resp, parts...), nil
-	}
 	resp.Increment = &Increment{
 		Cursor:  Cursor{Terms: next.selection.terms[:], Logs: d.found.Logs, Groups: d.found.Offsets},
 		Dropped: known.Removed, WholeShards: d.found.WholeShards, NoOthers: AppendHalves(nil, others.Removed), Parts: len(parts),
@@ -61,7 +52,7 @@ func (r *Request) compare(parts [][]byte) (kept []byte, changed [][]byte) {
 		index[Hash(h)], kept = len(kept), append(kept, 0)
 	}
 	return kept, slices.DeleteFunc(parts, func(p []byte) bool {
-		if r.Incremental && !isDelayed(p) {
+		if !isDelayed(p) {
 			return false
 		}
 		i, has := index[HashOf(p)]
@@ -133,9 +124,7 @@ func (d *driver) topicParts(added []wire.TopicID) (parts [][]byte) {
 		p.Undrainable, p.Routed = undrainable[id]
 		p.Lineage, p.Routes = Losses(t), routes[id]
 		p.Volatile = t.Config.Cleanup.Compacts() || isHandlerTopic(t.Name)
-		if d.req.Incremental {
-			p.Partitions = int32(len(t.States))
-		}
+		p.Partitions = int32(len(t.States))
 		parts = append(parts, Encode(p))
 	}
 	return parts

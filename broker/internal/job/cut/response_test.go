@@ -25,10 +25,11 @@ func TestCutLeavesOutOnlyWhatCannotBeAudited(t *testing.T) {
 	audited := wire.Setting{Key: "audit", Value: "on"}
 	orders, bills, logs := c.create("orders", 1, 1, audited), c.create("bills", 1, 1, audited), c.create("logs", 1, 1)
 	s := &Service{Config: Config{Data: c.NewPlane(admission.Config{})}}
+	s.Node = c.Node
 	s.Data.Audit = trail
-	respond := func(partial bool) (*wire.MirrorCutResponse, error) {
+	respond := func() (*wire.MirrorCutResponse, error) {
 		chosen := selector{asked: SetOf(orders, bills, logs)}.next(new(selection), c.image)
-		d := driver{s: s, who: new(admission.Caller), scope: scope{Partial: partial},
+		d := driver{s: s, who: new(admission.Caller),
 			old: &session{selection: new(selection)}, next: &session{selection: chosen}}
 		// Only an UntakenPart shows records.
 		for _, p := range []Part{&UntakenPart{Header: Header{Topic: orders}}, &PendingPart{Header: Header{Topic: bills}}, &UntakenPart{Header: Header{Topic: logs}}} {
@@ -38,7 +39,7 @@ func TestCutLeavesOutOnlyWhatCannotBeAudited(t *testing.T) {
 	}
 	want := func(topics, unavailable string, accesses int) {
 		t.Helper()
-		encoded, err := respond(true)
+		encoded, err := respond()
 		c.Must(err)
 		var resp Response
 		parts, err := Decode(encoded.Body, encoded.Data, &resp)
@@ -54,8 +55,6 @@ func TestCutLeavesOutOnlyWhatCannotBeAudited(t *testing.T) {
 		}
 	}
 
-	_, err := respond(false)
-	c.Want(wire.CodeBusy, err)
 	want("bills logs", "orders", 0)
 	trail.behind = false
 	want("bills logs orders", "", 1)

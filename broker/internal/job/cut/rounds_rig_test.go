@@ -165,7 +165,7 @@ func (s *source) begin() {
 func (s *source) runThrough(last string) {
 	if s.waiting == nil {
 		s.outcome = ""
-		req := Request{Topics: ids{s.orders.ID().Topic}, Groups: []string{"*"}}
+		req := new(Follower).complete(Request{Groups: []string{"*"}}, SetOf(s.orders.ID().Topic))
 		s.service.Serve(new(admission.Caller), NewRequest(Actions, req), s.describe)
 		s.Settle()
 	}
@@ -187,8 +187,14 @@ func (s *source) describe(m wire.Message, err error) {
 		s.outcome = "no cut: " + err.Error()
 		return
 	}
-	data, err := Decode(nil, m.(*wire.MirrorCutResponse).Data, nil)
+	var resp Response
+	encoded := m.(*wire.MirrorCutResponse)
+	data, err := Decode(encoded.Body, encoded.Data, &resp)
 	s.Must(err)
+	if name, left := resp.Unavailable[s.orders.ID().Topic]; left {
+		s.outcome = "cut without " + name
+		return
+	}
 	parts, err := readParts(nil, nil, data)
 	s.Must(err)
 	states, err := States(parts)

@@ -74,11 +74,11 @@ func TestLapsedHoldVoidsTheCut(t *testing.T) {
 	`)
 }
 
-func TestNewLeaderEpochVoidsTheCut(t *testing.T) {
+func TestNewLeaderEpochLeavesTheTopicOut(t *testing.T) {
 	play(t, `
 		cut ends
 		grow          # begins a leader epoch
-		cut finish    => log 0..0, stable 0; no cut: BUSY: the leader of a partition is not ready
+		cut finish    => log 0..0, stable 0; cut without orders
 		cut finish    => log 0..0, stable 0; cut 0..0, stable 0
 	`)
 }

@@ -18,13 +18,13 @@ type scope struct {
 	Topics []wire.TopicID // ascending
 	Routes []delay.Route  // into those
 	Groups []string       // patterns
-	Holes  bool           `json:",omitzero"` // the standby has feature.DelayCancellations
 
-	Partial bool  `json:",omitzero"` // both clusters have feature.PartialCuts
+	// Holes and Partial are those of the Request, for brokers of 0.7.0.
+	Holes   bool  `json:",omitzero"`
+	Partial bool  `json:",omitzero"`
 	Base    Marks `json:",omitempty"`
 
-	// The rest is from feature.LargeCuts. The leader keeps the topics under ID. With
-	// From, they are those of an earlier ID, with Topics and without Removed.
+	// The leader keeps the topics under ID. With From, they are those of an earlier ID, with Topics and without Removed.
 	ID, From wire.UUID      `json:",omitzero"`
 	Removed  []wire.TopicID `json:",omitempty"`
 	// The leader reports its changes since these positions, and all of the topics in Unknown.
@@ -56,9 +56,7 @@ func (all *scopes) resolve(s scope, now time.Duration) (_ Set, known bool) {
 		*all = append(*all, from)
 	}
 	topics := from.topics.Apply(SetChange{s.Topics, s.Removed})
-	if s.ID != (wire.UUID{}) {
-		*all = append(*all, keptScope{s.ID, s.From, topics, now})
-	}
+	*all = append(*all, keptScope{s.ID, s.From, topics, now})
 	for len(*all) > 2*maxRequests || len(*all) > 0 && now-(*all)[0].usedAt > scopeLifetime {
 		*all = slices.Delete(*all, 0, 1)
 	}

@@ -87,17 +87,16 @@ func TestOfflineTopicIsLeftOut(t *testing.T) {
 	orders, logs, bills := c.create("orders", 2, 2), c.create("logs", 2, 1), c.create("bills", 2, 2)
 	c.create("later", 2, 1, wire.Setting{Key: "delay.target", Value: "bills"})
 	c.fence()
-	f := func(partial bool, want string, asked ...wire.TopicID) {
+	f := func(want string, asked ...wire.TopicID) {
 		t.Helper()
-		d := driver{req: Request{Partial: partial}, old: new(session), next: new(session)}
+		d := driver{old: new(session), next: new(session)}
 		err := d.plan(selector{asked: SetOf(asked...)}.next(new(selection), c.image))
 		if got := c.names(d.scope.Topics); got != want || (err != nil) != (want == "") || len(d.scope.Routes) > 0 {
 			t.Errorf("of %s the cut reads %q and %v (%v), want %q", c.names(asked), got, d.scope.Routes, err, want)
 		}
 	}
-	f(true, "orders", orders, logs, bills)
-	f(true, "", logs, bills)
-	f(false, "", orders, logs)
+	f("orders", orders, logs, bills)
+	f("", logs, bills)
 }
 
 func TestTopicsWithTheSameHalfStayAmongOthers(t *testing.T) {

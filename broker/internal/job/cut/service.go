@@ -15,7 +15,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -26,9 +25,9 @@ const (
 	maxRequestBytes = 4 << 20
 	maxMarks        = 1 << 14 // no topic has more partitions
 	maxPatterns     = 256
-	// MaxBytes bounds the parts of a cut that is no Increment, so that they fit one response and one append.
+	// MaxBytes bounds the parts in one response.
 	MaxBytes = 10 << 20
-	// maxPagedBytes bounds those of any cut, so that their hashes fit one append.
+	// maxPagedBytes bounds those of a cut, so that their hashes fit one append.
 	maxPagedBytes = 80 << 20
 	// maxShareBytes bounds one broker's parts as they are sent.
 	maxShareBytes = wire.MaxFrame - 1<<20
@@ -80,6 +79,8 @@ var (
 	errTooMany = busy("too many cuts are under way")
 	errMovedOn = busy("the cut has moved on")
 	errRequest = wire.Errorf(wire.CodeInvalidRequest, "the request for a cut has an unknown action, or is too large")
+	// errOldStandby is not UNSUPPORTED, which the standby would report as a fault of the source.
+	errOldStandby = wire.Errorf(wire.CodeInvalidRequest, "the source takes no cuts for a standby below feature level 5; run `teralog cluster upgrade` on the standby")
 )
 
 func (s *Service) run(limit *mem.Budget, reply func(wire.Message, error), f func(*task.Coro) (*wire.MirrorCutResponse, error)) {
@@ -100,9 +101,6 @@ func (s *Service) run(limit *mem.Budget, reply func(wire.Message, error), f func
 // Serve answers another cluster's mirror.
 func (s *Service) Serve(who *admission.Caller, req *wire.MirrorCutRequest, reply func(wire.Message, error)) {
 	s.run(s.requests, reply, func(co *task.Coro) (*wire.MirrorCutResponse, error) {
-		if err := s.Node.Image().Require(feature.MirrorCuts, "the cuts of mirrors"); err != nil {
-			return nil, err
-		}
 		if len(req.Body) > maxRequestBytes || len(req.Data) > 0 || Actions[req.Action] == nil {
 			return nil, errRequest
 		}

@@ -157,6 +157,9 @@ func (s *Service) step(co *task.Coro, o order) (*wire.MirrorCutResponse, error) 
 
 // survey notes the log starts before the cut, so no trim that rests on a later commit has moved them.
 func (s *Service) survey(co *task.Coro, o order) (findings, error) {
+	if !o.Scope.Holes || !o.Scope.Partial { // a driver of 0.7.0 would ignore the unavailable topics
+		return findings{}, errOldStandby
+	}
 	if s.Node.Image().Version() < o.Metadata {
 		if err := co.Wait(s.Node.Barrier); err != nil {
 			return findings{}, err
@@ -195,7 +198,8 @@ func (h *share) add(l leadership) error {
 		return p.check(p.view())
 	}
 	h.partitions, h.byID[l.id] = append(h.partitions, p), p
-	return h.leaveOut(p, h.noteStart(p))
+	h.leaveOutOn(p, h.noteStart(p))
+	return nil
 }
 
 func (h *share) noteStart(p *partition) error {
@@ -207,7 +211,7 @@ func (h *share) noteStart(p *partition) error {
 	if open := v.Log.OpenTxns(); len(open) > 0 && v.Log.EpochBefore(open[0].First+1) < state.LossEpoch {
 		return busy("a partition may have lost the marker of a committed transaction")
 	}
-	if h.scope.Partial && v.Stable < v.End && !h.image.CanCommit(h.image.TopicByID(p.id.Topic), state, state.ISR) {
+	if v.Stable < v.End && !h.image.CanCommit(h.image.TopicByID(p.id.Topic), state, state.ISR) {
 		return errNotReady // else all topics would wait for its markers
 	}
 	p.at.Start = h.s.Data.View(p.replica).Start
@@ -226,7 +230,7 @@ func (h *share) holdCommits(co *task.Coro, unavailable []wire.TopicID) (found fi
 	}
 	err := h.eachShard(co, coord.TransactionsTopic, func(co *task.Coro, n int32) error {
 		err := co.Wait(func(done func(error)) { h.s.Coordinators.Txns.HoldFor(held.Has, n, h.token, maxHold, done) })
-		if err != nil || !h.scope.Partial {
+		if err != nil {
 			return err
 		}
 		return h.noteTies(co, n, &found)
@@ -267,7 +271,7 @@ func (h *share) noteGroups(co *task.Coro, n int32, found *findings) error {
 func (h *share) noteDelays(co *task.Coro, n int32) error {
 	h.unreplicated.Add(1)
 	snapshot, err := task.Await(co, func(done func(delay.Snapshot, error)) {
-		h.s.delays().Snapshot(n, h.token, maxHold, h.topics.Has, h.scope.Routes, h.scope.Holes, done, h.replicated)
+		h.s.delays().Snapshot(n, h.token, maxHold, h.topics.Has, h.scope.Routes, done, h.replicated)
 	})
 	shards := h.image.TopicByID(coord.DelaysTopic)
 	lineage := HashOf(fmt.Append(nil, h.s.Node.Cluster(), shards.Created, h.image.ImportEpoch(shards.ID), shards.States[n].LossEpoch))
@@ -281,7 +285,8 @@ func (h *share) noteDelays(co *task.Coro, n int32) error {
 		}
 	}
 	h.found.Backlogs = append(h.found.Backlogs, snapshot.Backlogs...)
-	return cmp.Or(err, h.noteKept(n, snapshot.Kept))
+	h.noteKept(n, snapshot.Kept)
+	return err
 }
 
 // noteEnds takes the log ends and not the high watermarks, since acks=1 acknowledges the records between them.
@@ -289,9 +294,7 @@ func (h *share) noteEnds(co *task.Coro, releases []wire.Batch) error {
 	releases = slices.DeleteFunc(releases, func(b wire.Batch) bool { return len(b) < wire.HeaderSize })
 	h.addLate(releases)
 	for _, p := range h.partitions {
-		if err := h.leaveOut(p, h.noteEnd(p, p.view())); err != nil {
-			return err
-		}
+		h.leaveOutOn(p, h.noteEnd(p, p.view()))
 	}
 	of := func(b wire.Batch) *partition {
 		return h.byID[wire.PartitionID{Topic: b.Topic(), Partition: b.Partition()}]
@@ -307,7 +310,8 @@ func (h *share) noteEnds(co *task.Coro, releases []wire.Batch) error {
 			p.replica.Holds(header, func(v *repl.View, held bool) { done(result{v, held}, nil) })
 		})
 		p.at.Released = r.held
-		return h.leaveOut(p, cmp.Or(err, h.noteEnd(p, r.view)))
+		h.leaveOutOn(p, cmp.Or(err, h.noteEnd(p, r.view)))
+		return nil
 	})
 }
 
@@ -338,12 +342,10 @@ func (h *share) finish(co *task.Coro, backlogs []delay.Backlog) (*wire.MirrorCut
 	}
 	for _, b := range backlogs {
 		err := h.noteUntaken(co, b)
-		if err != nil && h.topics.Len() > 1 { // else the error says more
-			err = h.leaveOut(h.byID[b.Source], err)
-		}
-		if err != nil {
+		if err != nil && h.topics.Len() <= 1 { // the error says more than an unavailable topic
 			return nil, busy("a delay topic: %v; see `teralog cluster health` there", err)
 		}
+		h.leaveOutOn(h.byID[b.Source], err)
 	}
 	return h.respond()
 }
@@ -375,9 +377,7 @@ func (h *share) awaitReplication(co *task.Coro) error {
 	for pause := time.Millisecond; h.s.Node.Now().Mono < deadline; pause = task.Backoff(pause, time.Millisecond, 50*time.Millisecond) {
 		for ; len(left) > 0; left = left[1:] {
 			p, v := left[0], left[0].view()
-			if err := h.leaveOut(p, p.check(v)); err != nil {
-				return err
-			}
+			h.leaveOutOn(p, p.check(v))
 			if !p.failed && v.Committed < p.at.End {
 				break
 			}
@@ -395,9 +395,7 @@ func (h *share) awaitReplication(co *task.Coro) error {
 		if v := p.view(); p.check(v) == nil && v.Committed >= p.at.End {
 			continue
 		}
-		if err := h.leaveOut(p, late); err != nil {
-			return err
-		}
+		h.leaveOutOn(p, late)
 	}
 	return nil
 }

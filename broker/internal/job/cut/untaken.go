@@ -1,7 +1,6 @@
 package cut
 
 import (
-	"errors"
 	"math"
 	"time"
 
@@ -14,8 +13,6 @@ import (
 )
 
 const scanLifetime = 10 * time.Minute // without a cut that uses it
-
-var errOldStandby = errors.New("it has cancellations that are not applied yet; upgrade the standby")
 
 // A scan is the tombstones in [from, next) of a delay topic's partition, as its leader of one epoch has them.
 type scan struct {
@@ -33,9 +30,6 @@ func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
 	}
 	b.From = max(b.From, p.at.Start)
 	untaken, err := h.readBacklog(co, p, b)
-	if len(untaken.Cancelled) > 0 && !h.scope.Holes {
-		return errOldStandby
-	}
 	for _, keys := range untaken.Cancelled {
 		req := brokerapi.CancelInShardRequest{Keys: keys, Via: b.Writer.Via, Partition: b.Source.Partition, Below: b.FirstSerial, Grown: b.Grown}
 		h.parts = append(h.parts, &CancelPart{Header{Topic: b.Target}, req, 0})
@@ -47,15 +41,11 @@ func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
 }
 
 // noteKept adds the tombstones that a shard keeps for the untaken records of other partitions than theirs.
-func (h *share) noteKept(shard int32, kept []delay.Forwarded) error {
-	if len(kept) > 0 && !h.scope.Holes {
-		return busy("a delay topic: %v", errOldStandby)
-	}
+func (h *share) noteKept(shard int32, kept []delay.Forwarded) {
 	for _, f := range kept {
 		req := brokerapi.CancelInShardRequest{Keys: f.Keys, Via: f.Via, Partition: f.Source.Partition, Below: math.MinInt64 + delay.MoveShift, Grown: true}
 		h.parts = append(h.parts, &CancelPart{Header{Topic: f.Target}, req, shard})
 	}
-	return nil
 }
 
 // reader returns a function that reads p from *next to its end at the cut.
@@ -84,9 +74,6 @@ func (h *share) readBacklog(co *task.Coro, p *partition, b delay.Backlog) (delay
 		if err != delay.ErrBacklog || !b.Sealed {
 			return untaken, err
 		}
-	}
-	if !b.Cancels {
-		return delay.Untaken{}, nil
 	}
 	s := h.s.scans[p.id]
 	delete(h.s.scans, p.id) // another cut must not use it meanwhile

@@ -3,7 +3,7 @@
 // which are throttled and delete nothing before the new replica is in sync, and a change
 // of voters. So it stores nothing, and a new controller only has to wait again.
 //
-// From feature level 4 it also spreads votes over racks, and the replicas that the cluster
+// It also spreads votes over racks, and the replicas that the cluster
 // itself had to put in one rack. It leaves alone what an operator chose.
 //
 // It also starts the moves of a decommission, since package coord knows no sizes or rates.

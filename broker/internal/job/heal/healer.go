@@ -107,7 +107,7 @@ func (h *Healer) due(image *coord.Image, voters []wire.NodeID, now time.Duration
 // spread runs a round in which no broker is to be replaced.
 func (h *Healer) spread(image *coord.Image, voters []wire.NodeID, now time.Duration) {
 	p := &plan{image: image, gone: wire.NoNode, hosts: h.uptimes.since(now - voteDelay)}
-	if !p.automatic() || len(p.hosts) == 0 {
+	if len(p.hosts) == 0 {
 		h.finish(p)
 		return
 	}
@@ -124,7 +124,7 @@ func (h *Healer) spread(image *coord.Image, voters []wire.NodeID, now time.Durat
 }
 
 func (h *Healer) setVoters(p *plan, voters []wire.NodeID, next func(*plan)) {
-	h.submit(p, coord.SetVoters{Nodes: voters, Automatic: p.automatic()}, func() {
+	h.submit(p, coord.SetVoters{Nodes: voters, Automatic: true}, func() {
 		h.record(p, slog.String("voters", fmt.Sprint(voters)))
 	}, next)
 }
@@ -143,7 +143,7 @@ func (h *Healer) move(p *plan) {
 		h.finish(p)
 		return
 	}
-	h.submit(p, coord.Reassign{Moves: moves, Automatic: p.automatic()}, func() {
+	h.submit(p, coord.Reassign{Moves: moves, Automatic: true}, func() {
 		if !p.decommissioning() {
 			h.started.Add(int64(len(moves)))
 			h.record(p, slog.Int("replicas", len(moves)))

@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/balance"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -198,9 +197,6 @@ func (p *plan) rackUse(nodes []wire.NodeID, leaderRack string) map[string]int {
 func without(nodes []wire.NodeID, node wire.NodeID) []wire.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n wire.NodeID) bool { return n == node })
 }
-
-// automatic reports whether the round's commands may say that they are the cluster's own.
-func (p *plan) automatic() bool { return p.image.Level() >= feature.Racks }
 
 func (p *plan) pickVoter(candidates []*coord.Broker) *coord.Broker {
 	return lowest(candidates, p.load)[0]

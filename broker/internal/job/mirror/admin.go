@@ -1,14 +1,12 @@
 package mirror
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/reconcile"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -58,12 +56,8 @@ func (s *Service) acceptGaps(co *task.Coro, image *coord.Image, req *wire.AlterM
 		return host.UnknownMirror(name)
 	case meta.GapsNumber(rec, ops) > req.Gaps:
 		return host.Invalid("a gap has arisen or widened since number %d; see `teralog mirror status %s`", req.Gaps, name)
-	case len(ops) == 0 && image.Level() < feature.KafkaCopyChecks && slices.ContainsFunc(rec.FailedCopies, meta.FailedCopy.Splittable):
-		return image.Require(feature.KafkaCopyChecks, "leaving out a record that cannot be stored")
 	default:
-		if image.Level() >= feature.KafkaCopyChecks {
-			ops = append(ops, rec.AcceptSplits(image)...)
-		}
+		ops = append(ops, rec.AcceptSplits(image)...)
 		if rec.Pulls() && !rec.HasFailed() && rec.Failure != "" { // why a promotion was refused
 			rec.Failure = ""
 			ops = append(ops, rec.Op())

@@ -60,7 +60,7 @@ func answer(co *task.Coro, s *Service, spec wire.MirrorSpec, q mirrorcheck.Query
 	case q.Kind == mirrorcheck.KindPlan:
 		return reconcile.Plan(co, s.Host, spec)
 	case q.Kind == mirrorcheck.KindScan:
-		if err := reconcile.CheckScan(s.Host, spec, q); err != nil {
+		if err := reconcile.CheckScan(spec, q); err != nil {
 			return nil, err
 		}
 		return relay(reconcile.ScanSource(co, s.Host, spec, q))

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -39,7 +38,7 @@ func sortedIDs[V any](m map[wire.PartitionID]V) []wire.PartitionID {
 func raise(image *coord.Image, id wire.PartitionID, before wire.Offset) (_ coord.Op, needed bool) {
 	item, _ := image.Get(table, id.String())
 	op := coord.Op{Table: table, Key: id.String(), Value: wire.Append64(nil, before), Expect: cmp.Or(item.Version, coord.Absent)}
-	return op, image.Level() >= feature.Purges && image.Partition(id) != nil && markOf(item) < before
+	return op, image.Partition(id) != nil && markOf(item) < before
 }
 
 // Mark records that a user has trimmed a partition. A trim may be what frees a full

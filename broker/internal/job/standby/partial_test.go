@@ -44,7 +44,7 @@ func advanceTo(q *Queue, base *Cut, end wire.Offset) *Cut {
 	if next := q.AdvanceTopics(base, now); next != nil {
 		base = next
 	}
-	return encode(base, true).decode()
+	return encode(base).decode()
 }
 
 // wantState takes the ends of the topics, and their distinct offsets.
@@ -93,7 +93,7 @@ func TestWhatALaggingTopicHoldsBack(t *testing.T) {
 	f("a tie to offsets", "[20 10 10 10]", tie(15, coord.GroupsTopic, bills))
 	f("a tie to dead letters", "[20 10 10 10]", tie(15, bills, letters))
 	f("a forgotten tie", "[10 10 10 10]", tie(15, txn.AnyTopic))
-	f("an older source", "[10 10 10 10]", func(c *Cut) { c.Marks = nil })
+	f("a source below level 5", "[10 10 10 10]", func(c *Cut) { c.Marks = nil })
 	f("a coordinator has lost records", "[10 10 10 10]", func(c *Cut) { c.Marks[0].LossEpoch++ })
 	f("a new delay topic", "[10 10 20 10]", func(c *Cut) { c.Find(orders).Routed, c.Find(orders).Routes = true, 7 })
 	f("a topic has", "[10 10 20 10]", func(c *Cut) { c.Find(orders).Lineage++ })

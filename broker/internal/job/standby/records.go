@@ -10,17 +10,18 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// The records of @mirrors, from feature level 4. Numbers are varints.
+// The records of @mirrors. Numbers are varints. The header has no lists, so that a change
+// costs little. The entries for copies and for other topics count as parts.
 //
-//	mirror id         | time | taken at | number | other topics | XOR of the parts' hashes | per topic: copy, age, version |
+//	mirror id         | -1 | time | taken at | number | time ahead | XOR of the parts' hashes | per mark: loss epoch, offset |
 //	mirror id, hash   | a part, as package cut encodes it |
-//
-// From feature.LargeCuts the header has no lists, so that a change costs little. Their entries count as parts.
-//
-//	mirror id         | -1 | time | taken at | number | time ahead | XOR of the hashes | per mark: loss epoch, offset |
 //	mirror id, hash   | -1 | topic | copy | time, or 0 for the newest | version |
 //	mirror id, hash   | -2 | the half of another topic |
 //	mirror id, 's'    | hashes |    strays: parts that may be stored, but are not of the base
+//
+// Feature level 4 stored those entries in the header. That form is only read:
+//
+//	mirror id         | time | taken at | number | other topics | XOR of the parts' hashes | per topic: copy, age, version |
 const (
 	itemizedHeader = -1
 	copyEntry      = -1
@@ -28,11 +29,10 @@ const (
 	straysKey      = 's'
 )
 
-// An encoding is a base in one of the two forms.
+// An encoding is a base as it is stored.
 type encoding struct {
-	base     *Cut
-	itemized bool
-	sum      cut.Hash // of its parts
+	base *Cut
+	sum  cut.Hash // of its parts
 }
 
 func xorKeys(sum cut.Hash, parts map[cut.Hash][]byte) cut.Hash {
@@ -46,10 +46,8 @@ func xorKeys(sum cut.Hash, parts map[cut.Hash][]byte) cut.Hash {
 func (e *encoding) parts(topics, others []wire.TopicID) map[cut.Hash][]byte {
 	all := map[cut.Hash][]byte{}
 	addEntry := func(ns ...int64) {
-		if e.itemized {
-			b := cut.AppendInts(nil, ns...)
-			all[cut.HashOf(b)] = b
-		}
+		b := cut.AppendInts(nil, ns...)
+		all[cut.HashOf(b)] = b
 	}
 	for _, id := range topics {
 		t := e.base.Find(id)
@@ -69,7 +67,7 @@ func (e *encoding) parts(topics, others []wire.TopicID) map[cut.Hash][]byte {
 
 // follow sets e.sum. It returns the parts that only e has, and those that only s has.
 func (e *encoding) follow(s *stored) (fresh, unused map[cut.Hash][]byte) {
-	if old := s.saved; old.base == nil || old.itemized != e.itemized {
+	if old := s.saved; old.base == nil {
 		fresh, unused = e.parts(e.base.Changed(Topics{}), slices.Collect(e.base.Others.All())), maps.Clone(s.parts)
 		e.sum = xorKeys(cut.Hash{}, fresh)
 	} else {
@@ -88,17 +86,9 @@ func (e *encoding) follow(s *stored) (fresh, unused map[cut.Hash][]byte) {
 
 func (e *encoding) header() []byte {
 	c := e.base
-	if e.itemized {
-		b := append(cut.AppendInts(nil, itemizedHeader, c.Time, c.TakenAt, c.Number, c.ahead), e.sum[:]...)
-		for _, m := range c.Marks {
-			b = cut.AppendInts(b, int64(m.LossEpoch), int64(m.Offset))
-		}
-		return b
-	}
-	b := wire.AppendBytes(cut.AppendInts(nil, c.Time, c.TakenAt, c.Number), cut.AppendHalves(nil, slices.Collect(c.Others.All())))
-	b = append(b, e.sum[:]...)
-	for t := range c.All() {
-		b = cut.AppendInts(b, int64(t.Local), c.Time-c.TimeOf(t), t.Version)
+	b := append(cut.AppendInts(nil, itemizedHeader, c.Time, c.TakenAt, c.Number, c.ahead), e.sum[:]...)
+	for _, m := range c.Marks {
+		b = cut.AppendInts(b, int64(m.LossEpoch), int64(m.Offset))
 	}
 	return b
 }

@@ -41,14 +41,14 @@ func cutOf(t *testing.T, time int64, shift wire.TopicID, parts []cut.Part) *Cut 
 	return c
 }
 
-func encode(base *Cut, itemized bool) *stored {
-	e := encoding{base: base, itemized: itemized}
+func encode(base *Cut) *stored {
+	e := encoding{base: base}
 	parts, _ := e.follow(new(stored))
 	return &stored{header: e.header(), parts: parts}
 }
 
 // checksum covers all that is stored.
-func (c *Cut) checksum() string { return string(encode(c, true).header) }
+func (c *Cut) checksum() string { return string(encode(c).header) }
 
 func copiedTo(intactFrom wire.Offset, ends ...wire.Offset) Copies {
 	var c Copies
@@ -122,21 +122,19 @@ func TestStateOfEachCopy(t *testing.T) {
 }
 
 func TestIncompleteBaseIsNotUsed(t *testing.T) {
-	for _, itemized := range []bool{false, true} {
-		base := newCut(t, 7, 10, 20)
-		base.Others = cut.SetOf(cut.Half(3))
-		s := encode(base, itemized)
-		c := s.decode()
-		if got := c.For(2, 102); got == nil || c.TimeOf(got) != 7 || got.End(0).End != 20 || c.For(3, 103) != nil {
-			t.Fatalf("got %+v, want the end 20 at time 7, and nothing about topic 3", got)
+	base := newCut(t, 7, 10, 20)
+	base.Others = cut.SetOf(cut.Half(3))
+	s := encode(base)
+	c := s.decode()
+	if got := c.For(2, 102); got == nil || c.TimeOf(got) != 7 || got.End(0).End != 20 || c.For(3, 103) != nil {
+		t.Fatalf("got %+v, want the end 20 at time 7, and nothing about topic 3", got)
+	}
+	for h, encoded := range maps.Clone(s.parts) {
+		delete(s.parts, h)
+		if got := s.decode(); got.Time != 0 {
+			t.Errorf("without %x: got %+v, want no cut", encoded, got)
 		}
-		for h, encoded := range maps.Clone(s.parts) {
-			delete(s.parts, h)
-			if got := s.decode(); got.Time != 0 {
-				t.Errorf("without %x: got %+v, want no cut", encoded, got)
-			}
-			s.parts[h] = encoded
-		}
+		s.parts[h] = encoded
 	}
 }
 

@@ -7,8 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/job/cut"
-	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -101,11 +99,11 @@ func (s Store) Load(epoch wire.Epoch, mirror wire.UUID, done func(*Cut, error)) 
 	})
 }
 
-// Save replaces a mirror's base, in a cluster of the given level. After an error either of the two may be stored.
-func (s Store) Save(epoch wire.Epoch, level coord.Level, mirror wire.UUID, base *Cut, done func(error)) {
+// Save replaces a mirror's base. After an error either of the two may be stored.
+func (s Store) Save(epoch wire.Epoch, mirror wire.UUID, base *Cut, done func(error)) {
 	s.in(epoch, done, func(m *machine) error {
 		m.dropStrays(mirror)
-		next := encoding{base: base, itemized: level >= feature.LargeCuts}
+		next := encoding{base: base}
 		fresh, unused := next.follow(m.of(mirror))
 		var added []shard.Record
 		for _, h := range sortedKeys(fresh) {
@@ -120,7 +118,7 @@ func (s Store) Save(epoch wire.Epoch, level coord.Level, mirror wire.UUID, base 
 		// The log may end after any of these appends.
 		begin, commit := straysOf(mirror, added), append(header, straysOf(mirror, removed))
 		oversized := func(r shard.Record) bool { return !fits(r) }
-		if level < feature.LargeCuts || !fits(begin) || !fits(commit...) || slices.ContainsFunc(added, oversized) {
+		if !fits(begin) || !fits(commit...) || slices.ContainsFunc(added, oversized) {
 			return errTooLarge
 		}
 		m.write(begin)

@@ -1,6 +1,8 @@
 package standby
 
 import (
+	"bytes"
+	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -13,8 +15,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
 	"github.com/teralog/teralog/broker/internal/job/cut"
-	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -63,9 +63,9 @@ func (r *storeRig) reload() (base *Cut) {
 	return base
 }
 
-func (r *storeRig) save(level coord.Level, base *Cut) (err error) {
+func (r *storeRig) save(base *Cut) (err error) {
 	err = wire.CodeTimeout
-	r.store.Save(r.State(0).Epoch, level, mirrorID, base, func(outcome error) { err = outcome })
+	r.store.Save(r.State(0).Epoch, mirrorID, base, func(outcome error) { err = outcome })
 	r.Settle()
 	return err
 }
@@ -78,14 +78,11 @@ func TestLargeBaseIsReplacedAtomically(t *testing.T) {
 			Offsets: []wire.GroupOffset{{Metadata: strings.Repeat("m", 6<<20)}}}))
 		large.Find(1).Groups = append(large.Find(1).Groups, p.(*cut.GroupPart))
 	}
-	if err := newStoreRig(t).save(feature.LargeCuts-1, large); err != errTooLarge {
-		t.Errorf("at an earlier level: got %v, want %v", err, errTooLarge)
-	}
 	for allowed, saved := 0, false; !saved; allowed++ {
 		r := newStoreRig(t)
-		r.save(feature.LargeCuts, old)
+		r.save(old)
 		r.allowed = allowed
-		saved = r.save(feature.LargeCuts, large) == nil
+		saved = r.save(large) == nil
 		want, keys := old, 7
 		if saved {
 			want, keys = large, 10
@@ -106,13 +103,13 @@ func TestRenewal(t *testing.T) {
 		}
 	}
 	renew := func(at int64) {
-		r.save(feature.LargeCuts, r.reload().Renewed(at, at))
+		r.save(r.reload().Renewed(at, at))
 	}
-	r.save(feature.LargeCuts, newCut(t, 1, 10, 20, 30).Then(newCut(t, 2, 10, 20), copies))
+	r.save(newCut(t, 1, 10, 20, 30).Then(newCut(t, 2, 10, 20), copies))
 	renew(3)
 	renew(4)
 	f("the third was not in the cut", "4 4 1")
-	r.save(feature.LargeCuts, r.reload().Then(newCut(t, 5, 10), copies))
+	r.save(r.reload().Then(newCut(t, 5, 10), copies))
 	f("the second keeps its renewal", "5 4 1")
 	renew(6)
 	r.store.Retain(func() []wire.UUID { return nil }, func(error) {})
@@ -122,26 +119,62 @@ func TestRenewal(t *testing.T) {
 	}
 }
 
-// These records must never change. Those of level 4 are as 5c403bf wrote them.
-func TestFrozenRecords(t *testing.T) {
-	base := newCut(t, 9, 10)
-	base.TakenAt, base.Number, base.Others, base.Marks = 8, 7, cut.SetOf(cut.Half(2)), cut.Marks{{LossEpoch: 1, Offset: 5}}
-	for _, level := range []coord.Level{4, 5} {
-		want, err := os.ReadFile(fmt.Sprintf("../../../../testdata/vectors/mirror-base-level%d.txt", level))
+// frozenRecords returns the header and the parts that a feature level has stored. They must never change.
+func frozenRecords(t *testing.T, level int) (header []byte, parts [][]byte) {
+	text, err := os.ReadFile(fmt.Sprintf("../../../../testdata/vectors/mirror-base-level%d.txt", level))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var values [][]byte
+	for line := range strings.FieldsSeq(string(text)) {
+		value, err := hex.DecodeString(line)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := encode(base, level >= feature.LargeCuts)
-		got := fmt.Sprintf("%x\n", s.header)
-		for _, h := range sortedKeys(s.parts) {
-			got += fmt.Sprintf("%x\n", s.parts[h])
-		}
-		if got != string(want) {
-			t.Errorf("level %d: got %s, want %s", level, got, want)
-		}
+		values = append(values, value)
+	}
+	return values[0], values[1:]
+}
+
+func TestBaseOfLevel4IsReadAndReplaced(t *testing.T) {
+	want := newCut(t, 9, 10)
+	want.TakenAt, want.Number, want.Others = 8, 7, cut.SetOf(cut.Half(2))
+	header, parts := frozenRecords(t, 4)
+	r := newStoreRig(t)
+	r.Replicate(0, 100, shard.Record{Key: mirrorID[:], Value: header})
+	if got := r.reload(); got.Time != 0 {
+		t.Errorf("without its parts: got %+v, want no cut", got)
+	}
+	for i, part := range parts {
+		h := cut.HashOf(part)
+		r.Replicate(0, wire.Offset(101+i), shard.Record{Key: slices.Concat(mirrorID[:], h[:]), Value: part})
+	}
+	got := r.reload()
+	if got.Time != 9 || got.TimeOf(got.Find(1)) != 9 || got.Find(1).Local != want.Find(1).Local || got.Find(1).End(0).End != 10 ||
+		got.TakenAt != 8 || got.Number != 7 || !got.Others.Has(cut.Half(2)) {
+		t.Fatalf("got %+v, want %+v", got, want)
+	}
+	if err := r.save(got); err != nil {
+		t.Fatal(err)
+	}
+	if again := r.reload(); again.checksum() != got.checksum() {
+		t.Errorf("after a save: got %+v, want %+v", again, got)
+	}
+}
+
+func TestFrozenRecords(t *testing.T) {
+	base := newCut(t, 9, 10)
+	base.TakenAt, base.Number, base.Others, base.Marks = 8, 7, cut.SetOf(cut.Half(2)), cut.Marks{{LossEpoch: 1, Offset: 5}}
+	s := encode(base)
+	var parts [][]byte
+	for _, h := range sortedKeys(s.parts) {
+		parts = append(parts, s.parts[h])
+	}
+	if header, want := frozenRecords(t, 5); !bytes.Equal(s.header, header) || !reflect.DeepEqual(parts, want) {
+		t.Errorf("got %x and %x, want %x and %x", s.header, parts, header, want)
 	}
 	r := newStoreRig(t)
-	r.save(feature.LargeCuts, base)
+	r.save(base)
 	keys := r.Compact()
 	const stray = "0123456789abcdef"
 	for i, record := range [][2]string{{"s", stray}, {stray, "a part"}} {
@@ -152,7 +185,7 @@ func TestFrozenRecords(t *testing.T) {
 	}
 }
 
-func TestSuccessiveBasesAreStoredByTheirChangesThroughAnUpgrade(t *testing.T) {
+func TestSuccessiveBasesAreStoredByTheirChanges(t *testing.T) {
 	r, rnd, base := newStoreRig(t), rand.New(rand.NewPCG(1, 2)), new(Cut)
 	for step := range int64(400) {
 		id := 1 + wire.TopicID(rnd.IntN(6))
@@ -162,12 +195,10 @@ func TestSuccessiveBasesAreStoredByTheirChangesThroughAnUpgrade(t *testing.T) {
 			base.Put(id, nil)
 			base.Others = base.Others.With(cut.Half(id))
 		}
-		itemized := step >= 210
-		level := map[bool]coord.Level{false: feature.MirrorCuts, true: feature.LargeCuts}[itemized]
-		if err := r.save(level, base); err != nil {
+		if err := r.save(base); err != nil {
 			t.Fatal(err)
 		}
-		if step%20 == 0 && !reflect.DeepEqual(encode(r.reload(), itemized), encode(base, itemized)) {
+		if step%20 == 0 && !reflect.DeepEqual(encode(r.reload()), encode(base)) {
 			t.Fatalf("step %d: another base is stored", step)
 		}
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -73,7 +72,7 @@ func (s *Service) Close() { s.cancel() }
 
 // Changed follows a change of the metadata, or a reload of the key file.
 func (s *Service) Changed(image *coord.Image) {
-	if image.Level() >= feature.Encryption && (s.Keys.Current() != 0 || len(registered(image)) > 0) {
+	if s.Keys.Current() != 0 || len(registered(image)) > 0 {
 		s.publisher.Wake()
 		s.scanner.Wake()
 	}
@@ -156,14 +155,10 @@ func nodes(ids []wire.NodeID) string {
 	return "nodes " + list
 }
 
-// Health reports a key file that cannot be used yet and, on the controller, the keys that
-// some broker lacks.
+// Health reports, on the controller, the keys that some broker lacks.
 func (s *Service) Health(r *health.Report) {
 	const command = "teralog cluster keys"
 	image := s.Node.Image()
-	if s.Keys.Current() != 0 && image.Level() < feature.Encryption {
-		r.Problem("store_key", "store-key-file needs feature level 4, so this broker stores no object and no mirror's secret", "teralog cluster upgrade")
-	}
 	if !s.leads() {
 		return
 	}

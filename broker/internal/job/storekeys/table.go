@@ -7,11 +7,10 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
-// table needs feature level 4. It has an empty item for each registered key, and one with
+// table has an empty item for each registered key, and one with
 // the ids in the key file of each broker that has one.
 const (
 	table      = "store.keys"
@@ -83,7 +82,7 @@ func incomplete(image *coord.Image) []objstore.KeyID {
 // CheckWrite returns why a broker with these keys may store no object and no secret, or nil.
 func CheckWrite(image *coord.Image, keys *objstore.Keyring) error {
 	if keys.Current() != 0 {
-		return image.Require(feature.Encryption, "store-key-file")
+		return nil
 	}
 	for range image.Items(table, keyPrefix) {
 		return wire.Errorf(wire.CodeStoreKey, "the cluster encrypts what it stores, and this broker has no store-key-file")

@@ -159,7 +159,7 @@ func (t *Tier) getNode(r ref) (*node, error) {
 }
 
 // appendProducers appends the trailer of a manifest's object. It lies beyond the manifest's
-// ref, so readers do not load it, and older versions ignore it.
+// ref, so readers do not load it.
 //
 //	| length u32 | CRC u32 | snapshot of a storage.ProducerReplay |
 func appendProducers(b, snapshot []byte) []byte {

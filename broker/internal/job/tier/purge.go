@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -59,10 +58,9 @@ func (t *Tier) Purged(id wire.PartitionID, before wire.Offset) (bool, error) {
 	return false, nil
 }
 
-// deletesVersions reports whether old object versions go without a request. That cannot
-// be undone, so it waits until the upgrade cannot be either.
+// deletesVersions reports whether old object versions go without a request.
 func (t *Tier) deletesVersions() bool {
-	return t.PurgeInterval > 0 && t.Image().Level() >= feature.Purges
+	return t.PurgeInterval > 0
 }
 
 // purgeTrimmed takes the next step of a purge, and returns what to commit, if anything.

@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -52,10 +51,6 @@ func (t *Tier) planRestore(req *wire.RestoreTopicRequest) (cmd coord.RestoreTopi
 			return cmd, err
 		}
 		h, err := t.getHead(objects[n])
-		// While encryption is turned on, a leader without keys may write a plain head for an encrypted manifest.
-		if err == nil && (objstore.KeyOf(objects[n].Key) != 0 || objstore.KeyOf(h.manifest.key) != 0) { // an older leader would take the objects for damaged
-			err = t.Image().Require(feature.Encryption, "restoring encrypted objects")
-		}
 		if err == nil {
 			err = t.checkKeys(h.manifest)
 		}

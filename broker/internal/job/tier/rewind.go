@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -46,11 +45,8 @@ func (t *Tier) Rewind(
 	image := t.Image()
 	ptr, _ := lookup(image, id)
 	op, cuts := Unchanged(image, id), ptr.next() > fork
-	if !cuts && (ptr.start >= ptr.end || image.Level() < feature.SealedFailback) {
+	if !cuts && ptr.start >= ptr.end {
 		return op, nil
-	}
-	if err := image.Require(feature.SealedFailback, "setting aside tiered records beyond the fork"); err != nil {
-		return op, err
 	}
 	if ptr.adopted() {
 		return op, errStoreAhead

@@ -46,7 +46,7 @@ func planGroup(p *planner, s *section) {
 	if !valid || len(changes) == 0 {
 		return
 	}
-	op, err := next.Change(p.image, name)
+	op, err := next.Change(name)
 	if err != nil {
 		p.note(step{changes: changes, lines: lines}.blame(err), err)
 		return

@@ -41,7 +41,7 @@ func (q *Queue) park(idle bool, now time.Duration) bool {
 		}
 	}
 	q.parkBlocked(func(key uint64) bool { return stuck[key] && q.mayPark(key) })
-	if idle && q.Full() && q.rules.Extended && !mem.Mutant("failing keys keep the window") {
+	if idle && q.Full() && !mem.Mutant("failing keys keep the window") {
 		q.parkFailing()
 	}
 	if q.Full() {

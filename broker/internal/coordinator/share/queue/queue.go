@@ -23,8 +23,7 @@ type Rules struct {
 	MaxRecords    int   // of the window; at most state.MaxRecords
 	MaxParked     int   // keys, apart from waiting ones; at least a quarter of the window
 	ByKey         bool
-	Strict        bool // needs ByKey, DeadLetters and Extended
-	Extended      bool // states may have an extension
+	Strict        bool // needs ByKey and DeadLetters
 	DeadLetters   bool
 	Backoff       []time.Duration // by delivery; the last repeats
 }

@@ -14,7 +14,7 @@ import (
 func BenchmarkRounds(b *testing.B) {
 	const round, steps, apart = 512, 4, 400
 	var now mem.Now
-	q := Restore(state.At(0), Rules{Lock: time.Minute, MaxRecords: 2000, ByKey: true, Strict: true, Extended: true, DeadLetters: true}, now)
+	q := Restore(state.At(0), Rules{Lock: time.Minute, MaxRecords: 2000, ByKey: true, Strict: true, DeadLetters: true}, now)
 	worker, end, finished := member(1), wire.Offset(0), 0
 	var acks []Ack
 	for b.Loop() {

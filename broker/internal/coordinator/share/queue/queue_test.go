@@ -548,7 +548,7 @@ func TestRandomHistories(t *testing.T) {
 			m := &model{
 				rig: newRig(t, func(r *Rules) {
 					r.ByKey, r.Lock, r.Backoff = seed%4 > 0, 5*time.Second, []time.Duration{0, 4 * time.Second}
-					r.Extended, r.MaxParked = seed%3 > 0, int(seed%3)*200
+					r.MaxParked = int(seed%3) * 200
 					if seed%3 == 2 {
 						r.ByKey, r.Strict, r.MaxDeliveries = true, true, int16(seed%2)*3
 					}

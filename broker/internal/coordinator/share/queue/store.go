@@ -93,7 +93,7 @@ func (q *Queue) Snapshot(now mem.Now) state.State {
 
 // Encode returns the state to store, in the parts of state.Split.
 func (q *Queue) Encode(now mem.Now) (start wire.Offset, head, table string) {
-	if q.rules.Extended && q.Parked() > smallTable {
+	if q.Parked() > smallTable {
 		return q.parked.encode(q.head(now))
 	}
 	q.parked.forgetEncoding()
@@ -125,7 +125,7 @@ func (q *Queue) head(now mem.Now) state.State {
 		if r.kind.Dead() || r.offset < fence || q.rules.Strict && q.failing(r) {
 			key = r.key
 		}
-		if r.kind.Dead() && q.rules.Extended && reasonBytes < maxReasonBytes {
+		if r.kind.Dead() && reasonBytes < maxReasonBytes {
 			reason = q.window.reasons[r.offset]
 		}
 		if n := len(s.Runs); n > 0 && r.continues(&q.window.records[i-1]) && s.Runs[n-1].Key == key && s.Runs[n-1].Reason == reason {

@@ -12,7 +12,7 @@ import (
 )
 
 func strict(r *Rules) {
-	r.ByKey, r.Strict, r.Extended, r.MaxDeliveries, r.MaxParked = true, true, true, 0, 1000
+	r.ByKey, r.Strict, r.MaxDeliveries, r.MaxParked = true, true, 0, 1000
 }
 
 func (r *rig) write(letters []Letter) {
@@ -162,7 +162,7 @@ func TestGapBehindAFullWindowLeavesOneNotice(t *testing.T) {
 }
 
 func TestReasonSurvivesAFailover(t *testing.T) {
-	r := newRig(t, func(r *Rules) { r.Extended = true })
+	r := newRig(t, anyOrder)
 	r.append("a", "b")
 	r.expect(member(1), 9, "0 1")
 	r.q.Apply([]Ack{{Types: []int8{Reject}, Reason: "no such card"}}, r.now.Mono)
@@ -234,7 +234,7 @@ func TestKeyDoesNotWaitForItselfAcrossAFence(t *testing.T) {
 
 func TestNoticesWithoutStrictOrderHoldNoKey(t *testing.T) {
 	r := newRig(t, func(r *Rules) {
-		r.ByKey, r.Extended, r.Notices, r.NoticeGaps, r.MaxRecords, r.MaxParked = true, true, true, true, 4, 10
+		r.ByKey, r.Notices, r.NoticeGaps, r.MaxRecords, r.MaxParked = true, true, true, 4, 10
 	})
 	r.append("a", "a", "a", "a", "a", "a", "b", "a")
 	r.expect(member(1), 9, "0")

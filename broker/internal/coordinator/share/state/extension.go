@@ -26,8 +26,6 @@ import (
 //	           count, and each parked key that is new or has changed
 //	table      parked keys
 //	parked key key u64, flags, records, from, end - from, [deliveries, due], [origin + 1, letterAt]
-//
-// An older release takes such a state for malformed, and so repeats records.
 const separator = "."
 
 // Flags of a parked key.

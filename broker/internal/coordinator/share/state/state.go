@@ -12,7 +12,7 @@
 //	count, and for each parked key: key u64, from - start, records
 //	lockMillis, unless it is 0
 //
-// From feature.StrictQueues, further sections may follow; see extension.go.
+// Further sections may follow; see extension.go.
 package state
 
 import (

@@ -15,7 +15,7 @@ import (
 //	| magic 4 | version u16 | summary | body length u32 | body CRC u32 | header CRC u32 | body |
 //
 // The version also covers what the chunks and the metadata items hold. It must rise
-// when they can have bytes that a broker of feature level 3 cannot read. Version 2 has the
+// when they can have bytes that the last release cannot read. Version 2 has the
 // flag for holes, the kinds and keys of chunks, and only those settings that a user has set.
 // Version 3 has the same layout, and the cancellations of feature level 5 in @delays, or copies
 // that end at their mirror's cut, with items for its group offsets.

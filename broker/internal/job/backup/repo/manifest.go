@@ -31,8 +31,8 @@ type Summary struct {
 
 // A Manifest describes a backup.
 type Manifest struct {
-	Version2  bool // of the format; it needs feature level 4
-	Version3  bool // with Version2: its delayed records, its access rules or its mirrors' cuts need feature level 5
+	Version2  bool // the format is at least 2
+	Version3  bool // it is at least 3, as that of every new backup
 	ID        string
 	Time      int64
 	Scheduled bool

@@ -20,12 +20,12 @@ import (
 // a receipt is the cluster's own. Receipts outlast their mirror, so that a later mirror
 // between the two clusters, in either direction, knows which entries they share.
 
-// receiptsTable holds receipts by "table/key". It needs level 4.
+// receiptsTable holds receipts by "table/key".
 const receiptsTable = "mirror.receipts"
 
 var settingTables = []string{group.SettingsTable}
 
-// accessTables returns the tables that --acls copies. members needs feature.RoleTenants at the mirror.
+// accessTables returns the tables that --acls copies. members is manageapi.EntriesRequest.Members.
 func accessTables(members bool) []string {
 	tables := []string{auth.UserTable, acl.Table, admission.QuotaTable, admission.ClientQuotaTable}
 	if members {
@@ -53,7 +53,7 @@ func digestOf(value []byte, exists bool) digest {
 //
 //	| cluster | digest | mirror | promotion | superseded u8 |
 //
-// The last two are left out without a promotion. Older builds ignore them.
+// The last two are left out without a promotion.
 type receipt struct {
 	cluster wire.UUID
 	value   digest

@@ -14,7 +14,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -28,7 +27,6 @@ const (
 type listing struct {
 	manageapi.Entries
 	loaded   bool
-	members  bool     // auth.MemberTable was asked for
 	merged   int64    // the local entriesVersion that needs no change; 0: none
 	warnings []string // of the last merge
 }
@@ -48,9 +46,6 @@ type Listings struct{ access, settings listing }
 
 // Sync copies users, ACLs, quotas and group settings, as far as the mirror covers them.
 func (c Copier) Sync(co *task.Coro) error {
-	if c.Image().Level() < feature.MirroredAccess {
-		return nil
-	}
 	return cmp.Or(host.About("users, ACLs and quotas", c.SyncAccess(co)), host.About("group settings", c.syncSettings(co)))
 }
 
@@ -60,14 +55,12 @@ func (c Copier) SyncAccess(co *task.Coro) error {
 		return nil
 	}
 	l := &c.Listings.access
-	err := c.copy(co, manageapi.MirrorAccess, accessTables(c.Image().Level() >= feature.RoleTenants), l)
+	err := c.copy(co, manageapi.MirrorAccess, accessTables(true), l)
 	switch {
 	case err == host.ErrWait:
 		return nil // the next fetcher continues
 	case errors.Is(err, wire.CodeDenied):
 		err = fmt.Errorf("--acls needs a superuser of the source: %w", err)
-	case upstream.Unsupported(err):
-		err = host.Refusef("--acls needs a newer version of Teralog at the source")
 	}
 	return cmp.Or(err, c.storeReport(co, l, err))
 }
@@ -76,9 +69,7 @@ func (c Copier) syncSettings(co *task.Coro) error {
 	if len(c.Groups) == 0 {
 		return nil
 	}
-	err := c.Upstream.IfSupported(func() error {
-		return c.copy(co, manageapi.MirrorGroupSettings, settingTables, &c.Listings.settings)
-	})
+	err := c.copy(co, manageapi.MirrorGroupSettings, settingTables, &c.Listings.settings)
 	if err == host.ErrWait {
 		return nil
 	}
@@ -120,7 +111,7 @@ func (c Copier) read(co *task.Coro, action string, tables []string, l *listing) 
 	if err := c.Upstream.Manage(co, action, req, &all); err != nil {
 		return err
 	}
-	if l.loaded && l.Version == all.Version && l.members == req.Members {
+	if l.loaded && l.Version == all.Version {
 		l.Logins, l.Protections = all.Logins, all.Protections
 		return nil
 	}
@@ -140,7 +131,7 @@ func (c Copier) read(co *task.Coro, action string, tables []string, l *listing) 
 	if err := c.OnPool(co, func() error { return checkEntries(all.Entries, tables) }); err != nil {
 		return err
 	}
-	*l = listing{Entries: all, loaded: true, members: req.Members}
+	*l = listing{Entries: all, loaded: true}
 	return nil
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -234,7 +233,7 @@ func (m *merge) decide(id entryID) {
 
 // notesComparison reports whether an entry of the cluster's own needs a receipt for the promotion of next.
 func (m *merge) notesComparison(old, next receipt) bool {
-	if old.copied() || old.promotion == next.promotion || m.image.Level() < feature.MirrorRewinds {
+	if old.copied() || old.promotion == next.promotion {
 		return false
 	}
 	_, active := m.mirrors[old.mirror]

@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,8 +19,8 @@ type mergeRig struct {
 	t *testing.T
 }
 
-func newMergeRig(t *testing.T, level coord.Level) mergeRig {
-	r := mergeRig{nodetest.NewAtLevel(t, level), t}
+func newMergeRig(t *testing.T) mergeRig {
+	r := mergeRig{nodetest.New(t), t}
 	r.setAnn("first")
 	return r
 }
@@ -63,17 +62,15 @@ func (r mergeRig) follow(mirror meta.Record, value string, untouchedSince wire.U
 	return fmt.Sprint(m.warnings)
 }
 
-func TestComparisonIsNotedOnlyFromItsFeatureLevel(t *testing.T) {
-	r := newMergeRig(t, feature.MirrorRewinds-1)
+func TestComparisonIsNotedOnce(t *testing.T) {
+	r := newMergeRig(t)
 	back, promotion := r.addMirror("back", r.NewID()), r.NewID()
-	r.follow(back, "first", promotion, 0)
-	r.Must(r.Submit(coord.RaiseLevel{Level: feature.MirrorRewinds}))
 	r.follow(back, "first", promotion, 1)
 	r.follow(back, "first", promotion, 0)
 }
 
 func TestTwoMirrorsDoNotTakeTurnsNotingAComparison(t *testing.T) {
-	r := newMergeRig(t, coord.MaxLevel)
+	r := newMergeRig(t)
 	east, eastPromotion := r.addMirror("east", r.NewID()), r.NewID()
 	west, westPromotion := r.addMirror("west", r.NewID()), r.NewID()
 	r.follow(east, "first", eastPromotion, 1)
@@ -87,7 +84,7 @@ func TestTwoMirrorsDoNotTakeTurnsNotingAComparison(t *testing.T) {
 
 // The second mirror has taken over no topic, so it does not manage the entry.
 func TestChangeOfAnUnmanagedEntrySupersedesTheSources(t *testing.T) {
-	r := newMergeRig(t, coord.MaxLevel)
+	r := newMergeRig(t)
 	source, promotion := r.NewID(), r.NewID()
 	r.follow(r.addMirror("back", source), "first", promotion, 1)
 	r.setAnn("changed here")

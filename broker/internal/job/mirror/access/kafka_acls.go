@@ -13,7 +13,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
@@ -152,9 +151,6 @@ func (s aclScope) fromKafka(k protocol.ACL) (wire.ACL, error) {
 	a, err := acl.FromKafka(k)
 	if err == nil && wire.IsRole(a.Principal) {
 		err = errors.New("the members of a role in Kafka are unknown")
-	}
-	if err == nil && !s.unicodeNames && feature.NeedsUnicodeNames(a.Principal) {
-		err = errors.New("a name outside ASCII needs feature level 5")
 	}
 	return a, err
 }

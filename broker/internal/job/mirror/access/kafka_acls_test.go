@@ -29,8 +29,9 @@ func TestTranslateACLs(t *testing.T) {
 	f(`deny a read on topic "other"`, 0, rule(deny, "User:a", wire.OpRead, topic, "other"))
 	f("", 1, rule(allow, "User:a", wire.OpAll, wire.ResourceCluster, protocol.ClusterName))
 	f("", 2, reads, rule(deny, "Group:interns", wire.OpRead, topic, "*"))
-	f(`allow a read on topic "orders"`, 1, reads, rule(deny, "User:ü", wire.OpRead, topic, "*"))
-	f("", 2, rule(allow, "User:*", wire.OpRead, topic, "*"), rule(deny, "User:ü", wire.OpRead, topic, "orders"))
+	f(`deny ü read on topic "*"`, 0, rule(deny, "User:ü", wire.OpRead, topic, "*"))
+	f(`allow a read on topic "orders"`, 1, reads, rule(deny, "User:tab\t", wire.OpRead, topic, "*"))
+	f("", 2, rule(allow, "User:*", wire.OpRead, topic, "*"), rule(deny, "User:tab\t", wire.OpRead, topic, "orders"))
 
 	prefixed := func(kind wire.ResourceType, name string) protocol.ACL {
 		k := rule(allow, "User:a", wire.OpRead, kind, name)

@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -71,15 +70,11 @@ func keptFor(all []string) time.Duration {
 // NoteProtections stores the source's protections, and the given sentences on copies that lack those of their topics.
 // It follows Sync.
 func (c Copier) NoteProtections(co *task.Coro, topics []string) error {
-	if c.Image().Level() < feature.MirroredAccess {
-		return nil
-	}
 	source := &c.Listings.settings.Entries
 	if len(c.Groups) == 0 && c.Refresh { // Sync has not asked
 		var fresh manageapi.Entries
 		req := manageapi.EntriesRequest{Cluster: c.Cluster, VersionOnly: true}
-		err := c.Upstream.IfSupported(func() error { return c.Upstream.Manage(co, manageapi.MirrorGroupSettings, req, &fresh) })
-		if err != nil {
+		if err := c.Upstream.Manage(co, manageapi.MirrorGroupSettings, req, &fresh); err != nil {
 			return err
 		}
 		*source = fresh
@@ -88,7 +83,7 @@ func (c Copier) NoteProtections(co *task.Coro, topics []string) error {
 	report.Topics = abridged(topics, "%d more topics lack a protection")
 	switch {
 	case len(c.Groups) > 0 && !c.Listings.settings.loaded:
-	case source.Protections == nil && source.Logins.Required: // an older version, or the mirror's user may not see them
+	case source.Protections == nil && source.Logins.Required: // the mirror's user may not see them
 		report.Protections = []string{protectedByLogins, protectedByTrail}
 	default:
 		report.Protections = source.Protections[:min(len(source.Protections), maxProtections)]

@@ -162,7 +162,7 @@ func (c Copier) Plan(co *task.Coro, report *mirrorcheck.Plan) error {
 	if err := c.SyncAccess(co); err != nil {
 		return err
 	}
-	m, err := c.merge(co, accessTables(l.members), l)
+	m, err := c.merge(co, accessTables(true), l)
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/broker/internal/security/acl"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,14 +17,12 @@ import (
 type aclScope struct {
 	meta.Record
 	logins        host.Logins
-	unicodeNames  bool              // the feature level allows them
 	mirrored, own []string          // topics, sorted
 	added         map[wire.ACL]bool // by the mirror, earlier
 }
 
 func newACLScope(r *upstream.Instance, selected []wire.TopicMeta) aclScope {
 	s, image := aclScope{Record: r.Record, logins: r.Logins, added: map[wire.ACL]bool{}}, r.Image()
-	s.unicodeNames = image.Level() >= feature.UnicodeNames
 	for t := range image.AllTopics() {
 		if _, linked := meta.LinkOf(image, r.Name, t.Name); linked {
 			s.mirrored = append(s.mirrored, t.Name)

@@ -14,7 +14,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -171,9 +170,7 @@ func (k *Checkpointer) sendBoundsTo(node wire.NodeID, sent *sentBounds, r *upstr
 		return
 	}
 	o, all := BoundsRequest{Address: k.address(r)}, k.bounds.all
-	if k.s.Image().Level() >= feature.LargeCuts {
-		o.BoundsBefore, o.Bounds = sent.version, fetch.BoundsVersion{Epoch: k.epoch, At: k.s.Now().Mono}
-	}
+	o.BoundsBefore, o.Bounds = sent.version, fetch.BoundsVersion{Epoch: k.epoch, At: k.s.Now().Mono}
 	req := cut.NewRequest(Actions, o, encodeBounds(node, sent.all, all))
 	sent.busy = true
 	resp := new(wire.MirrorCutResponse)
@@ -182,7 +179,7 @@ func (k *Checkpointer) sendBoundsTo(node wire.NodeID, sent *sentBounds, r *upstr
 		*sent = sentBounds{crowding: crowding}
 		if err != nil {
 			keepSending()
-		} else if o.Bounds != (fetch.BoundsVersion{}) {
+		} else {
 			sent.all, sent.version = all, o.Bounds
 		}
 	})

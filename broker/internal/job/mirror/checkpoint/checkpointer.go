@@ -190,7 +190,7 @@ func (k *Checkpointer) save(co *task.Coro, base *standby.Cut) error {
 		k.pause = pause{}
 	}
 	k.saving = base
-	err := co.Wait(func(done func(error)) { k.store.Save(k.epoch, k.s.Image().Level(), k.r.ID, k.saving, done) })
+	err := co.Wait(func(done func(error)) { k.store.Save(k.epoch, k.r.ID, k.saving, done) })
 	if err != nil {
 		k.stop() // a successor loads whichever is stored
 		return err

@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -93,7 +92,7 @@ func (t *poller) checkLineage(co *task.Coro, r *upstream.Instance, c *standby.Cu
 			return nil
 		}
 		_, forks, err := verify.CopyForks(co, r, l)
-		if err != nil && c.Len() > 1 && t.k.s.Image().Level() >= feature.PartialCuts { // the others need not wait
+		if err != nil && c.Len() > 1 { // the others need not wait
 			unavailable[topic.Topic] = topic.Name
 			return nil
 		}

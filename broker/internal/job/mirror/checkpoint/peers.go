@@ -38,7 +38,7 @@ func (a Address) Addressee() Address { return a }
 
 // The requests to the brokers that copy records.
 type (
-	// A ProgressRequest gets a leader's progress as data. Without topics, or at level 4, it covers all.
+	// A ProgressRequest gets a leader's progress as data. Without topics, it covers all.
 	ProgressRequest struct {
 		Address
 		Topics []string `json:",omitempty"`

@@ -14,7 +14,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -104,7 +103,7 @@ func (t *poller) step(co *task.Coro) {
 			return // that has used up the source's patience
 		}
 	}
-	if errors.Is(err, wire.CodeUnsupported) || errors.Is(err, wire.CodeUnsupportedVersion) {
+	if errors.Is(err, wire.CodeUnsupported) {
 		err, t.dueAt = errOldSource, now+fetch.LocateEvery
 	}
 	if t.problem == nil {
@@ -144,7 +143,7 @@ func (t *poller) maybeRenew(co *task.Coro, r *upstream.Instance) (bool, error) {
 	quiet := now.Mono-t.changedAt >= quietAfter && t.under == k.setup() && t.problem == nil && k.problem == nil
 	reached := k.base.Time == t.latest && k.base.Newest() == t.latest && len(k.queue.Cuts()) == 0 && k.saving == nil
 	relist := len(t.pages.held) > 0 && now.Mono >= t.pages.relistAt
-	if !quiet || relist || !reached || r.State != wire.MirrorRunning || k.s.Image().Level() < feature.LargeCuts {
+	if !quiet || relist || !reached || r.State != wire.MirrorRunning {
 		return false, nil
 	}
 	at, err := t.last.Check(t.asker(co))
@@ -152,7 +151,7 @@ func (t *poller) maybeRenew(co *task.Coro, r *upstream.Instance) (bool, error) {
 		return false, err
 	}
 	base := k.base.Renewed(at, now.Wall) // only this coroutine could have queued another
-	if err := co.Wait(func(done func(error)) { k.store.Save(k.epoch, k.s.Image().Level(), r.ID, base, done) }); err != nil {
+	if err := co.Wait(func(done func(error)) { k.store.Save(k.epoch, r.ID, base, done) }); err != nil {
 		return false, err
 	}
 	k.base, k.baseAt, t.latest = base, k.s.Now().Mono, at
@@ -170,9 +169,7 @@ func (t *poller) locate(co *task.Coro) {
 
 func (t *poller) take(co *task.Coro, r *upstream.Instance) error {
 	k := t.k
-	req := cut.Request{Patterns: r.Topics, Groups: r.Groups, Incremental: k.s.Image().Level() >= feature.LargeCuts}
-	req.Holes = k.s.Image().Level() >= feature.DelayCancellations
-	req.Partial, req.Base = k.s.Image().Level() >= feature.PartialCuts, k.base.Marks
+	req := cut.Request{Patterns: r.Topics, Groups: r.Groups, Base: k.base.Marks}
 	under, asked, before, askedAt := k.setup(), t.wanted(r), k.copies().view, k.s.Now().Wall
 	changed := under != t.under
 	t.under, t.before = setup{}, &before // until the cut is queued

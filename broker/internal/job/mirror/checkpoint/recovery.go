@@ -15,7 +15,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -93,9 +92,7 @@ func (x recovery) record(co *task.Coro) error {
 		}
 		at := min(x.k.base.TimeOf(t.at), x.k.base.Time) // that of its offsets; the latest of these is reported for the whole mirror
 		on := meta.Recovered{MirrorCutTopic: wire.MirrorCutTopic{Time: at, Delays: t.at.CountDelays()}, Age: x.k.Age()}
-		if s.Image().Level() >= feature.PartialCuts {
-			on.Ahead = x.k.base.TimeOf(t.at) - at
-		}
+		on.Ahead = x.k.base.TimeOf(t.at) - at
 		own, boundaries, err := x.countPending(co, t)
 		if err != nil {
 			return err

@@ -10,13 +10,12 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
 // needsCheckpointer also holds after the recovery, while exported records may need the base's tombstones.
-func needsCheckpointer(r meta.Record, image *coord.Image) bool {
-	return r.TakesCuts(image) || r.MovesDelays && image.Level() >= feature.DelayCancellations
+func needsCheckpointer(r meta.Record) bool {
+	return r.TakesCuts() || r.MovesDelays
 }
 
 // Set runs a checkpointer for each mirror while this broker leads @mirrors.
@@ -40,7 +39,7 @@ func (ks *Set) Find(mirror string) *Checkpointer { return ks.byName[mirror] }
 func (ks *Set) live() (ids []wire.UUID) {
 	image := ks.s.Image()
 	for item := range image.Items(meta.MirrorsTable, "") {
-		if rec := meta.ReadRecord(item); needsCheckpointer(rec, image) {
+		if rec := meta.ReadRecord(item); needsCheckpointer(rec) {
 			ids = append(ids, rec.ID)
 		}
 	}
@@ -54,7 +53,7 @@ func (ks *Set) Tick(image *coord.Image, mirrors []*upstream.Instance) {
 	leads := state != nil && state.Leader == s.Node
 	for _, r := range mirrors {
 		k := ks.byName[r.Name]
-		if !leads || !needsCheckpointer(r.Record, image) {
+		if !leads || !needsCheckpointer(r.Record) {
 			continue
 		}
 		if k == nil || k.stopped || k.epoch != state.LeaderEpoch || k.r.ID != r.ID {

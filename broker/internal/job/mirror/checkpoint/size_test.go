@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -65,7 +64,7 @@ func allocationsOfACut(t *testing.T, topics wire.TopicID) float64 {
 		k.base = k.base.Then(k.queue.Advance(c.view), c.view)
 		c.followBase(k.base.Topics)
 		var err error = wire.CodeTimeout
-		store.Save(h.State(0).Epoch, feature.LargeCuts, wire.UUID{1}, k.base, func(outcome error) { err = outcome })
+		store.Save(h.State(0).Epoch, wire.UUID{1}, k.base, func(outcome error) { err = outcome })
 		h.Settle()
 		if due := k.offsets.due(k.base.Topics, c.links); err != nil || k.base.Time > 1 && len(due) != 100 {
 			t.Fatalf("got %v and %d groups to commit, want 100", err, len(due))

@@ -76,7 +76,7 @@ func (ks *Set) Snapshot(token wire.UUID, done func(Snapshot, error)) {
 		_, epoch := StoreLeader(image)
 		for item := range image.Items(meta.MirrorsTable, "") {
 			rec, k := meta.ReadRecord(item), ks.Find(item.Key)
-			if !rec.TakesCuts(image) {
+			if !rec.TakesCuts() {
 				continue
 			}
 			if !k.Loaded() || k.stopped || k.epoch != epoch || k.r.ID != rec.ID {

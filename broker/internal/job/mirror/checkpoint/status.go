@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -161,7 +160,7 @@ func (k *Checkpointer) Activity(trouble bool) Activity {
 func AskActivity(co *task.Coro, in *upstream.Instance) Activity {
 	image := in.Image()
 	store := image.Partition(meta.StorePartition)
-	if image.Level() < feature.LargeCuts || store == nil || store.Leader == wire.NoNode {
+	if store == nil || store.Leader == wire.NoNode {
 		return Activity{}
 	}
 	ask := func(co *task.Coro, node wire.NodeID) (q Activity) {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -111,7 +110,7 @@ func (b *Bounds) Of(image *coord.Image, id wire.PartitionID) Bound {
 	}
 	item, _ := image.Get(meta.LinksTable, t.Name)
 	rec, linked := meta.Find(image, wire.NewReader(item.Value).String())
-	if !linked || rec.FromKafka() || image.Level() < feature.MirrorCuts {
+	if !linked || rec.FromKafka() {
 		return none
 	}
 	return b.of(rec.ID, id)

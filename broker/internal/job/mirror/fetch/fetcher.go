@@ -74,11 +74,6 @@ func (r *Fetcher) Refresh(image *coord.Image) {
 	if changed {
 		r.assign(r.linked.Changed)
 	}
-	if old.Seen != nil && old.Seen.Level() != r.image.Level() { // a resting partition may now need a fence
-		for _, p := range r.partitions {
-			r.rouse(p)
-		}
-	}
 	if r.FromKafka() && (changed || old.Seen.TableVersion(meta.GapsTable) != r.image.TableVersion(meta.GapsTable)) {
 		r.gap = meta.FirstGap(r.image, r.Name, nil)
 	}

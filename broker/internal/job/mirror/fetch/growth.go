@@ -8,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -24,7 +23,7 @@ type fence struct {
 // nextFence returns the oldest fence of the source that a local partition lacks.
 func nextFence(image *coord.Image, id wire.PartitionID, source wire.TopicMeta) fence {
 	local := image.TopicByID(id.Topic)
-	if local == nil || image.Level() < feature.MirroredGrowth {
+	if local == nil {
 		return fence{}
 	}
 	for _, g := range source.Growths {

@@ -6,7 +6,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -57,7 +56,7 @@ func storeDoubt(r *Fetcher, f fetched, done func(error)) {
 	image := r.Image()
 	item, _ := image.Get(coord.DoubtTable, meta.PartitionKey(f.ID))
 	t := image.TopicByID(f.ID.Topic)
-	if image.Level() < feature.KafkaCopyChecks || t == nil || !t.Config.Cleanup.Compacts() || f.end <= f.sourceStart ||
+	if t == nil || !t.Config.Cleanup.Compacts() || f.end <= f.sourceStart ||
 		f.next.end <= meta.DoubtedUntil(item) || !hasHoles(f.data) {
 		done(nil)
 		return

@@ -15,7 +15,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,19 +30,19 @@ func Altered(image *coord.Image, req *wire.AlterMirrorRequest, keys *objstore.Ke
 	switch creates := req.Action == wire.MirrorCreate; {
 	case creates && exists && rec.ID == req.Request:
 		return rec, false, nil
-	case creates && exists && rec.State == wire.MirrorPromoted && req.Spec.Failback && image.Level() >= feature.MirrorRewinds:
+	case creates && exists && rec.State == wire.MirrorPromoted && req.Spec.Failback:
 		for _, l := range LinksOf(image, rec.Name) {
 			if !l.Promoted() { // the new mirror would go on copying into logs that have forked
 				return rec, false, host.Invalid("mirror %s is still promoting the undeleted topic %s; try again in a few seconds", rec.Name, l.Topic.Name)
 			}
 		}
-		return Record{MirrorSpec: req.Spec, ID: req.Request, Version: rec.Version}, true, CheckSpec(image, req.Spec)
+		return Record{MirrorSpec: req.Spec, ID: req.Request, Version: rec.Version}, true, CheckSpec(req.Spec)
 	case creates && exists:
 		return rec, false, host.Invalid("mirror %s exists already and is %v", rec.Name, rec.State)
 	case creates && len(slices.Collect(image.Items(MirrorsTable, ""))) >= MaxMirrors:
 		return rec, false, host.Invalid("a cluster has at most %d mirrors", MaxMirrors)
 	case creates:
-		return Record{MirrorSpec: req.Spec, ID: req.Request, Version: coord.Absent}, true, CheckSpec(image, req.Spec)
+		return Record{MirrorSpec: req.Spec, ID: req.Request, Version: coord.Absent}, true, CheckSpec(req.Spec)
 	case !exists:
 		return rec, false, host.UnknownMirror(req.Spec.Name)
 	case req.Action == wire.MirrorPromoteTopics || req.Action == wire.MirrorForcePromoteTopics:
@@ -51,7 +50,7 @@ func Altered(image *coord.Image, req *wire.AlterMirrorRequest, keys *objstore.Ke
 	case req.Action == wire.MirrorPromote && rec.Only != nil:
 		return rec, false, errPartlyPromoting(rec)
 	case req.Action > wire.MirrorSetAccess:
-		return rec.requested(req.Action, rec.TakesCuts(image) && image.Partition(StorePartition) != nil)
+		return rec.requested(req.Action, rec.TakesCuts() && image.Partition(StorePartition) != nil)
 	case rec.State >= wire.MirrorPromoting:
 		return rec, false, host.Invalid("mirror %s is %v and cannot be changed", rec.Name, rec.State)
 	case rec.FromKafka() != req.Spec.FromKafka():
@@ -68,11 +67,11 @@ func Altered(image *coord.Image, req *wire.AlterMirrorRequest, keys *objstore.Ke
 		}
 	}
 	rec.MirrorSpec, rec.secrets = spec, encryptedSecrets{}
-	return rec, true, CheckSpec(image, rec.MirrorSpec)
+	return rec, true, CheckSpec(rec.MirrorSpec)
 }
 
 // CheckSpec validates what needs no contact with the source.
-func CheckSpec(image *coord.Image, spec wire.MirrorSpec) error {
+func CheckSpec(spec wire.MirrorSpec) error {
 	switch {
 	case !wire.ValidName(spec.Name):
 		return wire.Errorf(wire.CodeInvalidName, "%.60q cannot name a mirror: use A-Z a-z 0-9 . _ -", spec.Name)
@@ -86,7 +85,7 @@ func CheckSpec(image *coord.Image, spec wire.MirrorSpec) error {
 	if _, err := DialOptions(spec.Access); err != nil {
 		return host.Invalid("TLS: %v", err)
 	}
-	return cmp.Or(checkAddresses(spec), checkPatterns(spec.Topics), checkKafka(image, spec))
+	return cmp.Or(checkAddresses(spec), checkPatterns(spec.Topics), checkKafka(spec))
 }
 
 func checkPatterns(patterns []string) error {
@@ -125,16 +124,12 @@ func checkAddresses(spec wire.MirrorSpec) error {
 }
 
 // checkKafka checks the options that depend on the kind of source.
-func checkKafka(image *coord.Image, spec wire.MirrorSpec) error {
+func checkKafka(spec wire.MirrorSpec) error {
 	switch m := spec.Access.Mechanism; {
 	case !spec.FromKafka() && m != "" && m != wire.OAuthBearer:
 		return host.Invalid("--source-mechanism needs a source that begins with %s, unless it is %s", wire.KafkaScheme, wire.OAuthBearer)
 	case m != "" && spec.Access.User == "":
 		return host.Invalid("--source-mechanism needs --source-user")
-	case m == wire.OAuthBearer && image.Level() < feature.Tokens:
-		return image.Require(feature.Tokens, "mirrors that log in with tokens")
-	case !spec.FromKafka() && spec.ACLs:
-		return image.Require(feature.MirroredAccess, "--acls with a Teralog source")
 	case !spec.FromKafka():
 		return nil
 	case spec.Failback:
@@ -142,7 +137,7 @@ func checkKafka(image *coord.Image, spec wire.MirrorSpec) error {
 	case m != "" && m != wire.SCRAMSHA256 && m != wire.SCRAMSHA512 && m != wire.SASLPlain && m != wire.OAuthBearer:
 		return host.Invalid("unknown mechanism %.40q; use %s, %s, %s or %s", m, wire.SCRAMSHA256, wire.SCRAMSHA512, wire.SASLPlain, wire.OAuthBearer)
 	}
-	return image.Require(feature.KafkaMirrors, "mirrors of Kafka")
+	return nil
 }
 
 // maxSilence is how long a source broker may send nothing while a request waits.
@@ -150,7 +145,7 @@ const maxSilence = 15 * time.Second
 
 // DialOptions needs the secrets of a in plain text.
 func DialOptions(a wire.MirrorAccess) (o wire.DialOptions, err error) {
-	o = wire.DialOptions{Client: "mirror", Software: "teralog " + build.Version(), Silence: maxSilence}
+	o = wire.DialOptions{Client: "mirror", Software: build.Software(), Silence: maxSilence}
 	if a.User != "" {
 		o.Credentials = &wire.Credentials{User: a.User, Password: a.Password, Mechanism: a.Mechanism}
 	}

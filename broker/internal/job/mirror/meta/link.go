@@ -17,7 +17,7 @@ type Link struct {
 	Local  wire.TopicID  // set by the promotion, like forks
 	Forks  []wire.Offset // by partition
 
-	VoidsDelays delay.Void // stored in place of local, since no user's topic has so low an id; level 4
+	VoidsDelays delay.Void // stored in place of local, since no user's topic has so low an id
 
 	Topic   *coord.Topic // not stored
 	Version int64        // of the item

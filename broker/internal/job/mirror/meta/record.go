@@ -22,14 +22,14 @@ type Record struct {
 	Failure       string
 	Version       int64 // of the item
 
-	// These end the item, where brokers of level 2 do not read.
+	// These end the item. The oldest items lack them.
 	MovesDelays  bool     // the promotion has yet to move delayed records
 	Only         []string // patterns of the topics being promoted; nil: all
 	FailedCopies []FailedCopy
 
-	choosing, recovering bool // the stages of a promotion that belong to the checkpointer; level 4
+	choosing, recovering bool // the stages of a promotion that belong to the checkpointer
 
-	secrets encryptedSecrets // in place of those in Access; level 4
+	secrets encryptedSecrets // in place of those in Access
 }
 
 // Op stores r unless it has changed since it was read.
@@ -40,7 +40,7 @@ func (r Record) Op() coord.Op {
 	if r.secrets.key != 0 {
 		b = wire.AppendBytes(wire.Append64(b, r.secrets.key), r.secrets.data)
 	}
-	if r.FromKafka() { // level 3
+	if r.FromKafka() {
 		b = wire.AppendCount(wire.AppendString(wire.AppendBool(b, r.ACLs), string(r.Access.Mechanism)), len(r.Only))
 		for _, pattern := range r.Only {
 			b = wire.AppendString(b, pattern)
@@ -52,7 +52,7 @@ func (r Record) Op() coord.Op {
 	return coord.Op{Table: MirrorsTable, Key: r.Name, Value: b, Expect: r.Version}
 }
 
-// The flags of a stored record, by bit. All but the first are of level 4.
+// The flags of a stored record, by bit.
 const (
 	flagMovesDelays = iota
 	flagAccess      // ACLs with a Teralog source

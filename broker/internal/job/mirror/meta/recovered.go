@@ -16,7 +16,7 @@ import (
 type Recovered struct {
 	wire.MirrorCutTopic
 	Age   time.Duration
-	Ahead int64 // milliseconds by which its records were newer than Time; from feature.PartialCuts
+	Ahead int64 // milliseconds by which its records were newer than Time
 
 	Activating bool  // the delayed records still belong to the source, though some may be pending here
 	Own        int64 // delayed records that were pending here before, or counted
@@ -26,7 +26,7 @@ type Recovered struct {
 	Boundaries map[int32]wire.Offset // of each shard in which the recovery activates records; see delay.Count
 }
 
-// Counted replaces landed.own while only tombstones remain to be applied. A cut has those from feature.DelayCancellations.
+// Counted replaces landed.own while only tombstones remain to be applied.
 const Counted = -1
 
 // Count takes the number of pending records after the activation. The records stay the source's until

@@ -7,7 +7,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -156,8 +155,8 @@ func (r Record) Ended() bool { return r.Forks() || r.State == wire.MirrorPromote
 func (r Record) Recovers() bool { return r.choosing || r.recovering }
 
 // TakesCuts reports whether a mirror's checkpointer maintains a base, or recovers to it.
-func (r Record) TakesCuts(image *coord.Image) bool {
-	return image.Level() >= feature.MirrorCuts && !r.FromKafka() && (!r.Ended() || r.Recovers())
+func (r Record) TakesCuts() bool {
+	return !r.FromKafka() && (!r.Ended() || r.Recovers())
 }
 
 // Promotes reports whether a promotion under way, or a later one of all topics, includes a topic.

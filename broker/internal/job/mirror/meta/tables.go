@@ -16,11 +16,11 @@ const (
 	LinksTable   = "mirror.topics" // links by topic name
 	HoldsTable   = cut.HoldsTable  // on a source: offsets by "topic id/mirror"
 	ACLsTable    = "mirror.acls"   // the rules that mirrors have added, by "mirror/rule"
-	splitsTable  = "mirror.splits" // by "topic id/partition": the offsets of batches that may be split; level 4
+	splitsTable  = "mirror.splits" // by "topic id/partition": the offsets of batches that may be split
 	GapsTable    = "mirror.gaps"   // gaps by "topic id/partition"
 )
 
-// AccessTable holds an accessReport in JSON by mirror name. It needs level 4.
+// AccessTable holds an accessReport in JSON by mirror name.
 const AccessTable = "mirror.access"
 
 // StorePartition is that of @mirrors, whose leader runs the checkpointers.

@@ -13,7 +13,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -144,7 +143,7 @@ func (r *round) checkDelays(co *task.Coro) error {
 			return err
 		}
 		r.hasDelays = true
-		if !exportable || r.Image().Level() < feature.DelayMoves {
+		if !exportable {
 			left = append(left, fmt.Sprint(n, " for ", p.name))
 		}
 		return nil
@@ -154,14 +153,14 @@ func (r *round) checkDelays(co *task.Coro) error {
 	}
 	slices.Sort(left)
 	return host.Refusef("delayed records would stay in the source (%.400s); moving them needs feature level 3 "+
-		"in both clusters: upgrade, wait until they are due, or use --force", strings.Join(left, ", "))
+		"there: run `teralog cluster upgrade` on the source, wait until they are due, or use --force", strings.Join(left, ", "))
 }
 
 func (r *round) countDelays(co *task.Coro, p delayedPartition) (n int64, exportable bool, err error) {
 	var resp wire.ExportDelaysResponse
 	err = r.Upstream.Call(co, p.addr, &wire.ExportDelaysRequest{Target: p.source, CountOnly: true}, &resp)
 	unsealed := r.dryRun && errors.Is(err, wire.CodeBusy) // the source exports only once it is sealed
-	if !unsealed && !errors.Is(err, wire.CodeUnsupported) && !errors.Is(err, wire.CodeUnsupportedVersion) {
+	if !unsealed && !errors.Is(err, wire.CodeUnsupported) {
 		return resp.Pending, true, err
 	}
 	var list wire.ListDelaysResponse
@@ -207,7 +206,7 @@ func (r *round) cancelExported(co *task.Coro) error {
 		return on.Lost > 0
 	}
 	store := image.Partition(meta.StorePartition)
-	if store == nil || image.Level() < feature.DelayCancellations || !slices.ContainsFunc(meta.LinksOf(image, r.Name), lostCopies) {
+	if store == nil || !slices.ContainsFunc(meta.LinksOf(image, r.Name), lostCopies) {
 		return nil
 	}
 	_, err := checkpoint.AskPeer(co, r.Host, store.Leader, checkpoint.CancelRequest{Address: checkpoint.AddressOf(r.Record)}, nil)

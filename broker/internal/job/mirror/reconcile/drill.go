@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -96,9 +95,6 @@ func (d drill) check(co *task.Coro) error {
 		if s.Key == coord.KeyMirrorRole && s.Value != "none" {
 			return fmt.Errorf("the source has %s=%s, so this cluster's records are not those of a drill", s.Key, s.Value)
 		}
-	}
-	if err := image.Require(feature.MirrorRewinds, "returning to the source after a drill"); err != nil {
-		return err
 	}
 	return d.checkHistory(co, flushBoundsOf(described.Settings))
 }

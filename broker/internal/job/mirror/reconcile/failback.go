@@ -9,10 +9,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
-	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -38,9 +36,7 @@ type failback struct {
 
 // command returns the command that voids the topic's records from the forks on.
 func (t failback) command(co *task.Coro, forks []wire.Offset) (none coord.MirrorTopic, _ error) {
-	switch image := t.r.Image(); {
-	case image.Level() < feature.SealedFailback:
-		return Rewind(image, t.topic, forks)
+	switch {
 	case t.r.dryRun:
 		return none, nil
 	case !mem.Mutant("failback voids an open transaction"):
@@ -328,18 +324,4 @@ func (r *round) forksOf(mirrors []wire.MirrorStatus, source wire.TopicMeta, loca
 		return nil, 0, fmt.Errorf("it has %d partitions in this cluster and %d in the source; add partitions at the source first", len(forks), len(source.Partitions))
 	}
 	return forks, shared, nil
-}
-
-// Rewind returns the command that voids a topic's records from the forks on. It
-// fails if an upload is committed first; its new leader epochs fence later ones.
-func Rewind(image *coord.Image, topic wire.TopicID, forks []wire.Offset) (coord.MirrorTopic, error) {
-	cmd := coord.MirrorTopic{ID: topic, Rewind: forks}
-	for n, fork := range forks {
-		id := wire.PartitionID{Topic: topic, Partition: int32(n)}
-		if end, _ := tier.Archived(image, id); end > fork {
-			return cmd, fmt.Errorf("tiered storage holds records of partition %d beyond the fork at offset %d; feature level 4 sets them aside", n, fork)
-		}
-		cmd.If = append(cmd.If, tier.Unchanged(image, id))
-	}
-	return cmd, nil
 }

@@ -35,9 +35,6 @@ func kafkaSettings(source []wire.Setting, tiered bool) (taken []wire.Setting) {
 
 // kafkaChanges returns what gives a copy the wanted settings, except where a user has set its own.
 func kafkaChanges(image *coord.Image, local *coord.Topic, wanted []wire.Setting) (set []wire.Setting, unset []string) {
-	if image.Level() < feature.Kafka44Settings {
-		wanted = kafkaconfig.WithoutKafka44(wanted)
-	}
 	have := local.Settings
 	for item := range image.Items(coord.OverridesTable, meta.TopicPrefix(local.ID)) {
 		_, key := meta.SplitKey(item.Key)

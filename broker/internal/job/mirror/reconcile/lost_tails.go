@@ -16,7 +16,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -36,9 +35,6 @@ type lostTail struct {
 // followPowerCuts rewinds the copies that have just diverged, if the source has lost only unflushed records.
 // It leaves the others to recordFailures, except for those that cannot be compared yet.
 func (r *round) followPowerCuts(co *task.Coro) error {
-	if r.Image().Level() < feature.MirrorRewinds {
-		return nil
-	}
 	fresh := func(p wire.MirrorPartition) bool {
 		return p.Fatal && failures.Parse(p.Error).Kind == failures.Diverged && r.FailureOf(p.ID) == nil
 	}
@@ -78,8 +74,6 @@ func RewindDiverged(co *task.Coro, s *host.Host, name string) error {
 		return host.UnknownMirror(name)
 	case rec.FromKafka():
 		return host.Invalid("--rewind needs a Teralog source")
-	case image.Level() < feature.MirrorRewinds:
-		return image.Require(feature.MirrorRewinds, "--rewind")
 	}
 	r := &round{Instance: upstream.NewInstance(s, rec)}
 	defer r.Close()

@@ -134,7 +134,7 @@ func PreviewForced(co *task.Coro, s *host.Host, rec meta.Record) (t mirrorcheck.
 		for _, d := range meta.DoubtsOf(image, rec) {
 			t.Warnings = append(t.Warnings, d.String())
 		}
-	case !rec.TakesCuts(image) || store == nil:
+	case !rec.TakesCuts() || store == nil:
 		t.Losses = []string{"there is no cut, so each topic loses " + checkpoint.LossWithoutCut}
 	case store.Leader == wire.NoNode:
 		t.Warnings = []string{"@mirrors has no leader, so a forced promotion would wait, unless it has --no-cut"}

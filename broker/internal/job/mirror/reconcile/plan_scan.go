@@ -47,11 +47,11 @@ func ScanSource(co *task.Coro, s *host.Host, spec wire.MirrorSpec, q mirrorcheck
 }
 
 // CheckScan validates the arguments of ScanSource.
-func CheckScan(s *host.Host, spec wire.MirrorSpec, q mirrorcheck.Query) error {
+func CheckScan(spec wire.MirrorSpec, q mirrorcheck.Query) error {
 	if !spec.FromKafka() || q.From < 0 || q.Partition < 0 {
 		return host.Invalid("a scan needs a Kafka source, a partition and an offset")
 	}
-	return meta.CheckSpec(s.Image(), spec)
+	return meta.CheckSpec(spec)
 }
 
 // tryCopy converts one fetch from scan.Next, and advances the scan. It blocks.

@@ -162,7 +162,7 @@ func (r *round) promoteUndeleted(co *task.Coro) error {
 	}
 	err := co.Steps(r.Confirm, r.giveBackDelays, r.voidDelays, r.observe, r.reopenDelayTopics, r.promoteTopics)
 	if err == host.ErrWait { // no command waits for this, so health has to tell
-		return fmt.Errorf("the undeleted topic %s is still read-only; each of its partitions needs a leader that runs 0.7.0 or later", left[0].Topic.Name)
+		return fmt.Errorf("the undeleted topic %s is still read-only; each of its partitions needs a leader", left[0].Topic.Name)
 	}
 	return err
 }

@@ -233,8 +233,7 @@ func (l *leftOutTopics) findHidden(co *task.Coro, r *round) error {
 	}
 	for some := range slices.Chunk(names, export.MaxHandlerGroups) {
 		var hidden []manageapi.HiddenTopic
-		err := r.Upstream.IfSupported(func() error { return r.Upstream.Manage(co, manageapi.MirrorHandlers, some, &hidden) })
-		if err != nil {
+		if err := r.Upstream.Manage(co, manageapi.MirrorHandlers, some, &hidden); err != nil {
 			return err
 		}
 		for _, h := range hidden {

@@ -25,7 +25,7 @@ func isTierSetting(key string) bool { return key == "tier" || strings.HasPrefix(
 // isLocal adds the settings that need what this cluster may lack: the source's users, or an object store.
 func (r *round) isLocal(key string) bool {
 	if key == "owner" {
-		return !r.ACLs || r.Image().Level() < feature.MirroredAccess
+		return !r.ACLs
 	}
 	return slices.Contains(localSettings, key) || !r.Tiered && isTierSetting(key)
 }
@@ -62,7 +62,6 @@ func (r *round) settingChanges(local *coord.Topic, source []wire.Setting) coord.
 		case want == "" && isOwn:
 			cmd.Unset = append(cmd.Unset, have.Key)
 		case want == "" || want == have.Value && varies == isOwn:
-		case image.Level() < feature.KafkaMirrors && !image.FollowsSource(local.ID, have.Key): // its override would not be recorded
 		case have.Key == coord.KeyHoldUntil && !local.Config.ExtendedBy(want, r.Now()):
 		case isTierSetting(have.Key) && valueOf(source, "tier") != "on", have.Key == "owner" && want == "none": // the source may lack them
 		default:
@@ -186,12 +185,9 @@ func (r *round) compareProtections(co *task.Coro) error {
 // settingsOfNew reduces a source topic's chosenSettings to those with which this cluster creates its own.
 func (r *round) settingsOfNew(settings []wire.Setting) []wire.Setting {
 	known, level := coord.TopicSettings(), r.Image().Level()
-	if level < feature.Kafka44Settings {
-		settings = kafkaconfig.WithoutKafka44(settings)
-	}
 	return slices.DeleteFunc(settings, func(s wire.Setting) bool {
 		if kafkaconfig.Stored(s.Key) != nil { // of a native source, it has no effect and is kept for Kafka's tools
-			return level < feature.KafkaSettings || strings.HasSuffix(s.Key, ".throttled.replicas")
+			return strings.HasSuffix(s.Key, ".throttled.replicas")
 		}
 		differs := slices.ContainsFunc(known, func(k coord.TopicSetting) bool {
 			chosen := k.Varies && level >= feature.SafeTopicDefaults

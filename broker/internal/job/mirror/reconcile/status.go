@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -34,7 +33,7 @@ func Gather(co *task.Coro, s *host.Host, image *coord.Image, rec meta.Record) wi
 		}
 	}
 	checkpointer := wire.NoNode
-	if !rec.TakesCuts(image) {
+	if !rec.TakesCuts() {
 		status.Cut = meta.RecoveredCut(image, rec)
 	} else {
 		status.Cut.Error = checkpoint.ErrUnreported.Error()
@@ -121,7 +120,7 @@ func (r *round) recordFailures(co *task.Coro) error {
 // remedy tells the operator how to continue a copy that has stopped.
 func (r *round) remedy(kind failures.Kind) string {
 	switch {
-	case kind == failures.Diverged && !r.FromKafka() && r.Image().Level() >= feature.MirrorRewinds:
+	case kind == failures.Diverged && !r.FromKafka():
 		return fmt.Sprintf("this may be the only copy of those records; `teralog mirror resume %s --rewind` moves them to quarantine and continues", r.Name)
 	case kind == failures.BadRecords:
 		return "`teralog mirror accept-gaps` leaves out only the records that cannot be stored"

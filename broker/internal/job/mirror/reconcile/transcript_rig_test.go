@@ -17,6 +17,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -237,8 +239,11 @@ func (s *site) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 	}
 }
 
-func (s *site) Hello() wire.HelloResponse { return wire.HelloResponse{Cluster: s.host.Cluster} }
-func (s *site) Close()                    {}
+func (s *site) Hello() wire.HelloResponse {
+	return wire.HelloResponse{Cluster: s.host.Cluster, Software: build.Software()}
+}
+
+func (s *site) Close() {}
 
 func (s *site) respond(req, resp wire.Message) error {
 	image := s.Node.Image()
@@ -285,6 +290,8 @@ func (s *site) respond(req, resp wire.Message) error {
 		if s.txn == nil {
 			resp.Epochs = map[int32]wire.Epoch{0: image.Topic("orders").States[0].LeaderEpoch}
 		}
+	case *wire.ManageResponse: // it has no group settings, protections or hidden topics
+		*resp = *manageapi.Response(nil)
 	case *wire.AlterTopicResponse, *wire.ListPartitionsResponse, *wire.ListGroupsResponse:
 	default:
 		return wire.CodeUnsupported

@@ -130,7 +130,7 @@ func TestMirrorsWaitForAnUndeletedCopy(t *testing.T) {
 		west round              => promoted
 		west undelete orders
 		west depose orders
-		west round              => problem: the undeleted topic orders is still read-only; each of its partitions needs a leader that runs 0.7.0 or later
+		west round              => problem: the undeleted topic orders is still read-only; each of its partitions needs a leader
 		west mirror --failback  => INVALID_REQUEST: mirror m is still promoting the undeleted topic orders; try again in a few seconds
 		east mirror --failback  => INVALID_REQUEST: topic orders: the source is still promoting it
 		west elect orders

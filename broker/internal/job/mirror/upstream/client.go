@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -33,8 +34,7 @@ type Client struct {
 	conns         map[string]*connection
 	kafka         *kafkasource.Topics // nil for a native source
 
-	oldUntil          time.Duration // see IfSupported
-	StaleDescriptions int           // descriptions from a broker without a controller
+	StaleDescriptions int // descriptions from a broker without a controller
 
 	descriptions map[wire.TopicID]wire.TopicDescription // during EachDescribed
 
@@ -141,7 +141,7 @@ func (m *Client) connect(key, addr string) *connection {
 	dialled := func(conn peer.Conn, err error) {
 		m.Post(func() {
 			if err == nil {
-				c.Conn, err = conn, m.admit(conn.Hello().Cluster)
+				c.Conn, err = conn, m.admit(conn.Hello())
 			}
 			if err != nil {
 				m.drop(key, c)
@@ -166,14 +166,17 @@ func (m *Client) connect(key, addr string) *connection {
 	return c
 }
 
-func (m *Client) admit(cluster wire.UUID) error {
+// admit checks the greeting of a new connection. Its errors are retried, also with the source's other brokers.
+func (m *Client) admit(hello wire.HelloResponse) error {
 	switch {
 	case m.conns == nil:
 		return net.ErrClosed
-	case m.SourceCluster != wire.UUID{} && cluster != m.SourceCluster:
-		return fmt.Errorf("it belongs to cluster %v, but the mirror copies cluster %v", cluster, m.SourceCluster)
+	case m.SourceCluster != wire.UUID{} && hello.Cluster != m.SourceCluster:
+		return fmt.Errorf("it belongs to cluster %v, but the mirror copies cluster %v", hello.Cluster, m.SourceCluster)
+	case m.kafka == nil && build.IsOldPeer(hello.Software):
+		return fmt.Errorf("it runs %.60q; upgrade the source to %s or later first", hello.Software, build.OldestPeer)
 	}
-	m.SourceCluster = cluster
+	m.SourceCluster = hello.Cluster
 	return nil
 }
 
@@ -231,25 +234,6 @@ func (m *Client) CallKafka(co *task.Coro, to Route, f func(*kafkasource.Conn) er
 // AskKafka is CallKafka for any broker.
 func (m *Client) AskKafka(co *task.Coro, f func(*kafkasource.Conn) error) error {
 	return m.TryBrokers(func(addr string) error { return m.CallKafka(co, Route{addr, AdminRoute}, f) })
-}
-
-// Unsupported reports whether the source is too old for a request.
-func Unsupported(err error) bool {
-	return errors.Is(err, wire.CodeUnsupported) || errors.Is(err, wire.CodeUnsupportedVersion)
-}
-
-// IfSupported runs an action that needs no right, and passes over a source that is too old for it.
-// Such a source may also deny it, and audits that, so it is not asked again for a while.
-func (m *Client) IfSupported(ask func() error) error {
-	if m.Now().Mono < m.oldUntil {
-		return nil
-	}
-	err := ask()
-	if Unsupported(err) || errors.Is(err, wire.CodeDenied) {
-		m.oldUntil = m.Now().Mono + 10*time.Minute
-		return nil
-	}
-	return err
 }
 
 // Manage sends an action of package manageapi to any broker.

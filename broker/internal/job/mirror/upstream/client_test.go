@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -22,8 +23,11 @@ type fakeBroker struct {
 	asked, conns int
 }
 
-func (b *fakeBroker) Hello() wire.HelloResponse { return wire.HelloResponse{Cluster: b.cluster} }
-func (b *fakeBroker) Close()                    { b.conns-- }
+func (b *fakeBroker) Hello() wire.HelloResponse {
+	return wire.HelloResponse{Cluster: b.cluster, Software: build.Software()}
+}
+
+func (b *fakeBroker) Close() { b.conns-- }
 func (b *fakeBroker) GoBuf(_, _ wire.Message, done func(*mem.Buf, error)) {
 	b.asked++
 	done(nil, b.err)
