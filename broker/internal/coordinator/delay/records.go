@@ -21,7 +21,7 @@ import (
 // A page with a producer belongs to a transaction, and counts as committed once
 // it has a cursor record. One with copyProducer is a mirror's copy.
 // If its tier has the bit hasWriter, | user | delay topic | follow
-// the entries. Older versions ignore them, and take such a page for one of the final tier.
+// the entries.
 const (
 	pageKind    = 'p'
 	cursorKind  = 'c'
@@ -63,7 +63,7 @@ func readCursor(r *wire.Reader) cursor { return cursor{rank{r.I64(), r.I64()}, r
 
 func (p *page) record(txn transaction) shard.Record {
 	p.setSize(pageHeaderBytes + len(p.entries))
-	tier := p.sizeClass() // for older versions
+	tier := p.sizeClass() // replay ignores the class
 	var trailer []byte
 	if p.writer.Value().Foreign {
 		tier |= foreignWriter

@@ -14,8 +14,7 @@ const minFlushEachTimeout = time.Minute
 // before it acknowledges it. No loss epoch is higher, so no power cut aborts the transaction.
 const flushedEach wire.Epoch = math.MaxInt32
 
-// storedFlushedEach is the form of flushedEach in the log. A coordinator of an older build lets leaders defer
-// their flushes whatever it finds there, so it must read a loss epoch that any loss exceeds.
+// storedFlushedEach is the form of flushedEach in the log.
 const storedFlushedEach = -1
 
 func encodeLossEpoch(epoch wire.Epoch) int64 {
@@ -68,11 +67,12 @@ func (m *machine) join(q wire.JoinTxnRequest, done func(wire.JoinTxnResponse, er
 			done(resp, err)
 		case e == nil || e.number != number || e.phase != wire.TxnOpen:
 			done(resp, errConcurrent) // it was decided meanwhile, so no flush would follow
-		case q.CanFlushEach && e.lossEpochs[q.Partition] == flushedEach:
+		case e.lossEpochs[q.Partition] == flushedEach:
 			resp.FlushEach = true
 			done(resp, nil)
-		default:
-			m.deferFlush(e, q, func(err error) { done(resp, err) })
+		default: // the commit waits for a flush of the partition
+			setEpoch(&e.unflushed, q.Partition, q.LeaderEpoch)
+			done(resp, nil)
 		}
 	}
 	if q.VerifyOnly {
@@ -81,20 +81,4 @@ func (m *machine) join(q wire.JoinTxnRequest, done func(wire.JoinTxnResponse, er
 	} else {
 		m.add(p, []wire.PartitionID{q.Partition}, q.Target, joined)
 	}
-}
-
-// deferFlush makes the commit of e's open transaction wait for a flush of q's partition.
-// It calls done when the leader may acknowledge unflushed writes.
-func (m *machine) deferFlush(e *entry, q wire.JoinTxnRequest, done func(error)) {
-	setEpoch(&e.unflushed, q.Partition, q.LeaderEpoch)
-	if !e.needsEachFlush() {
-		done(nil)
-		return
-	}
-	// The leader has an older build, so a loss must abort the transaction, also under the next coordinator.
-	if e.lossEpochs[q.Partition] == flushedEach {
-		e.lossEpochs[q.Partition] = max(m.c.config.LossEpoch(q.Partition), 0)
-		m.save(e)
-	}
-	m.shard.Commit(done)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// join is the request of a current leader that offers to defer its flushes.
+// join is the request of a leader that offers to defer its flushes.
 func (r *rig) join(p Producer, id wire.PartitionID, wantFlushEach bool) {
 	r.t.Helper()
 	if p.Protocol == V1 {
@@ -52,18 +52,6 @@ func TestPowerCutSparesTransactionsThatFlushEachWrite(t *testing.T) {
 	f(V2, native, time.Hour, wire.CodeTxnAborted)
 }
 
-func TestPowerCutAbortsWhatAnOlderLeaderHasLeftUnflushed(t *testing.T) {
-	for _, protocol := range []Protocol{V1, V2} {
-		r := newRig(t)
-		p := r.claim(protocol)
-		r.join(p, a, true)
-		r.joinUnflushed(p, a, 0)
-		r.cutPower()
-		r.join(p, a, false)
-		r.wantCode(r.startCommit(p), wire.CodeTxnAborted)
-	}
-}
-
 func TestNativeProducerDefersFlushesAfterItsOwnInit(t *testing.T) {
 	r := newRig(t)
 	p := r.init(Producer{TxnID: "t", ID: wire.NoProducer, Protocol: V2, Instance: wire.UUID{1}}, ok)
@@ -72,8 +60,7 @@ func TestNativeProducerDefersFlushesAfterItsOwnInit(t *testing.T) {
 	r.join(r.init(p, ok), a, false)
 }
 
-// An older coordinator takes the last number of the record for the partition's loss epoch, and aborts above it.
-func TestOlderCoordinatorTrustsNoStoredPromiseToFlush(t *testing.T) {
+func TestStoredFormOfFlushedEach(t *testing.T) {
 	r := newRig(t)
 	r.join(r.claim(V2), a, true)
 	end := r.State(0).End

@@ -10,6 +10,13 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
+// claimDeferring returns a producer whose time-out is short enough for its leaders to defer their flushes.
+func (r *rig) claimDeferring(protocol Protocol) Producer {
+	r.t.Helper()
+	p := Producer{TxnID: "t", ID: wire.NoProducer, Protocol: protocol}
+	return ask(r, ok, func(done func(Producer, error)) { r.c.Init(p, minFlushEachTimeout-time.Millisecond, done) })
+}
+
 // joinUnflushed does what precedes a write that a leader in epoch will not flush.
 func (r *rig) joinUnflushed(p Producer, id wire.PartitionID, epoch wire.Epoch) {
 	r.t.Helper()
@@ -37,7 +44,7 @@ func (r *rig) wantCode(got *wire.Code, want wire.Code) {
 func TestCommitWaitsForTheFlushWithoutItsProducer(t *testing.T) {
 	for _, protocol := range []Protocol{V1, V2} {
 		r := newRig(t)
-		p := r.claim(protocol)
+		p := r.claimDeferring(protocol)
 		r.add(p, ok, a)
 		r.joinUnflushed(p, b, 0)
 		r.down = 2
@@ -59,7 +66,7 @@ func TestCommitWaitsForTheFlushWithoutItsProducer(t *testing.T) {
 
 func TestDeposedLeaderIsNotAskedToFlush(t *testing.T) {
 	r := newRig(t)
-	p := r.claim(V2)
+	p := r.claimDeferring(V2)
 	r.joinUnflushed(p, a, 1)
 	commit := r.startCommit(p)
 	r.wantCode(commit, unanswered)
@@ -73,7 +80,7 @@ func TestLossAbortsOnlyTheTransactionsThatItMayConcern(t *testing.T) {
 		t.Helper()
 		r := newRig(t)
 		r.epoch, r.losses = 9, map[wire.PartitionID]wire.Epoch{b: 3}
-		p := r.transact(r.claim(protocol), true, a, b) // in V2, b then joins without a record
+		p := r.transact(r.claimDeferring(protocol), true, a, b) // in V2, b then joins without a record
 		r.joinUnflushed(p, a, 3)
 		r.joinUnflushed(p, b, 3)
 		r.losses[b] = lossEpoch
@@ -99,7 +106,7 @@ func TestWhatEndsAWaitingCommit(t *testing.T) {
 	f := func(event func(*rig), want wire.Code) {
 		t.Helper()
 		r := newRig(t)
-		p := r.claim(V2)
+		p := r.claimDeferring(V2)
 		r.joinUnflushed(p, a, 0)
 		r.joinUnflushed(p, b, 0)
 		r.down = 2
@@ -116,7 +123,7 @@ func TestWhatEndsAWaitingCommit(t *testing.T) {
 
 func TestJoinThatACommitOvertakesIsRefused(t *testing.T) {
 	r := newRig(t)
-	p := r.claim(V2)
+	p := r.claimDeferring(V2)
 	r.add(p, ok, a)
 	join := unanswered
 	r.c.Join(wire.JoinTxnRequest{Producer: p.Wire(), Partition: b, DefersFlush: true}, func(_ wire.JoinTxnResponse, err error) { join = wire.CodeOf(err) })
