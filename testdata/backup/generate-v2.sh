@@ -2,26 +2,12 @@
 # Writes the frozen backup in format 2, which client/cli/backup_test.go restores.
 # Generate it once, with the release that introduces feature level 4.
 #
-#   testdata/backup/generate.sh BINARY
+#   testdata/backup/generate-v2.sh BINARY
 set -euo pipefail
-bin=$(realpath "$1") out=$(realpath "$(dirname "$0")")/v2
-work=$(mktemp -d) pid=
-trap 'kill -9 $pid 2>/dev/null || true; rm -rf "$work"' EXIT
-cd "$work"
+source "$(dirname "$0")/../serve.sh"
 (umask 077 && echo 'sample admin password' >admin && echo 'sample shop password' >shop)
 
-start() {
-	: >ready
-	"$bin" serve --data-dir data --listen 127.0.0.1:0 --http '' --reserve 0 --log-level error \
-		--auth scram --allow-insecure-auth=true --admin-password-file admin >>ready &
-	pid=$!
-	until grep -q ready: ready; do
-		kill -0 $pid
-		sleep 0.1
-	done
-	TERALOG_SERVERS=$(grep -om1 '127.0.0.1:[0-9]*' ready)
-	export TERALOG_SERVERS
-}
+start() { serve --auth scram --allow-insecure-auth=true --admin-password-file admin; }
 as() { "$bin" "${@:2}" --auth-user "$1" --auth-password-file "$1"; }
 
 start
@@ -44,4 +30,4 @@ segment=$(grep -rl damaged data/topics/orders)
 printf X | dd of="$segment" bs=1 seek="$(grep -abo damaged "$segment" | cut -d: -f1)" conv=notrunc status=none
 start
 as admin backup create --to "file://$work/sample" --skip-damaged
-cp -rT sample "$out"
+cp -rT sample "$out/v2"
