@@ -1,9 +1,13 @@
 package bench
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"os"
+	"os/exec"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -33,7 +37,7 @@ func TestRollingUpgrade(t *testing.T) {
 	this, err := os.Executable()
 	must(err)
 	binary := release
-	nodes, err := cluster.Start(ctx, cluster.Config{Dir: t.TempDir(), Nodes: 3, Unchecked: true, Start: func(dir, listen string, flags ...string) (*cluster.Process, error) {
+	nodes, err := cluster.Start(ctx, cluster.Config{Dir: t.TempDir(), Nodes: 3, Start: func(dir, listen string, flags ...string) (*cluster.Process, error) {
 		return cluster.SpawnBinary(binary, dir, listen, flags...)
 	}})
 	must(err)
@@ -55,7 +59,7 @@ func TestRollingUpgrade(t *testing.T) {
 	must(err)
 	topics, err := admin.ListTopics(ctx)
 	must(err)
-	holder := int(topics[0].Partitions[0].Leader) // feature level 1 serves a topic only through that node
+	holder := int(topics[0].Partitions[0].Leader)
 	c := connect(nodes.Servers()[holder-1])
 
 	var newLevel bool // this build has a feature level that the release lacks
@@ -96,5 +100,66 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Error("the release opened a directory of a newer feature level")
 	case !newLevel && err != nil:
 		t.Errorf("the release refused a directory of its own feature level: %v", err)
+	}
+}
+
+// The release that TERALOG_RELEASE names is too old for a rolling upgrade.
+func TestUpgradeOfAStoppedCluster(t *testing.T) {
+	release := os.Getenv("TERALOG_RELEASE")
+	if release == "" {
+		t.Skip("TERALOG_RELEASE does not name a released binary")
+	}
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	this, err := os.Executable()
+	must(err)
+	dir := t.TempDir()
+	start := func(binary string, more ...string) *cluster.Cluster {
+		nodes, err := cluster.Start(ctx, cluster.Config{Dir: dir, Nodes: 3, Unchecked: binary == release, Start: func(dir, listen string, flags ...string) (*cluster.Process, error) {
+			return cluster.SpawnBinary(binary, dir, listen, slices.Concat(flags, more)...)
+		}})
+		must(err)
+		t.Cleanup(func() { nodes.KillAll() })
+		return nodes
+	}
+
+	old := start(release)
+	for _, args := range []string{"topic create orders", "produce orders -k o-1"} {
+		cmd := exec.CommandContext(ctx, release, strings.Fields(args)...)
+		cmd.Env, cmd.Stdin = []string{"TERALOG_SERVERS=" + old.Servers()[0]}, strings.NewReader("placed\npaid\n")
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", args, err, out)
+		}
+	}
+
+	// Beside the old brokers it exits, or waits if their feature level is its own.
+	must(old.Stop(3))
+	alone := exec.CommandContext(ctx, this, old.Args(3)...)
+	log, err := alone.StderrPipe()
+	must(errors.Join(err, alone.Start()))
+	named := false
+	for lines := bufio.NewScanner(log); !named && lines.Scan(); {
+		named = strings.Contains(lines.Text(), "--upgrade-data")
+	}
+	alone.Process.Kill()
+	alone.Wait()
+	if !named {
+		t.Fatal("a new broker among old ones does not name the way forward")
+	}
+	must(old.Restart(3))
+	old.KillAll()
+
+	c, err := client.New(client.Options{Servers: start(this, "--upgrade-data").Servers()})
+	must(err)
+	defer c.Close()
+	found, err := c.Lookup(ctx, "orders", client.LookupOptions{Filter: wire.Filter{Key: []byte("o-1")}})
+	if must(err); len(found) != 2 {
+		t.Errorf("got %d records, want 2", len(found))
 	}
 }
