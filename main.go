@@ -220,8 +220,5 @@ func dev(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 }
 
 func benchRun(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
-	if len(args) > 0 && args[0] == "raft" {
-		return broker.RaftLoad(ctx, args[1:], in, out, notes) // bench knows no raft
-	}
 	return bench.Run(ctx, args, bench.StartChild, in, out, notes)
 }

@@ -1,13 +1,10 @@
 package bench
 
 import (
-	"bytes"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"testing"
 
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -324,45 +321,6 @@ func TestForgottenPlace(t *testing.T) {
 	f("A5", 4, &Lossy{p, 6, 1}) // which took nothing of it
 }
 
-func TestHistoryFile(t *testing.T) {
-	testenv.Long(t)
-	testenv.Sequential(t)
-	w := newWorld(3)
-	w.live(500)
-	w.add(&Lossy{w.parts[0], 3, 2})
-	w.add(&Sought{1, w.parts[0]})
-	w.drain()
-	var file bytes.Buffer
-	r := NewRecorder(&file)
-	for _, e := range w.events {
-		if err := r.Record(e); err != nil {
-			t.Fatal(err)
-		}
-	}
-	r.Flush()
-	whole := bytes.Clone(file.Bytes())
-	n := 0
-	err := ReadHistory(&file, func(e Event) error {
-		if p, ok := e.(*Polled); ok && len(p.Reads) == 0 {
-			p.Reads = w.events[n].(*Polled).Reads // nil and empty are the same
-		}
-		if d, ok := e.(*Drained); ok && len(d.Reads) == 0 {
-			d.Reads = w.events[n].(*Drained).Reads
-		}
-		if !reflect.DeepEqual(e, w.events[n]) {
-			t.Fatalf("event %d is %+v, want %+v", n, e, w.events[n])
-		}
-		n++
-		return nil
-	})
-	if err != nil || n != len(w.events) {
-		t.Fatalf("read %d of %d events: %v", n, len(w.events), err)
-	}
-	for cut := range whole {
-		ReadHistory(bytes.NewReader(whole[:cut]), func(Event) error { return nil }) // must not panic
-	}
-}
-
 func TestValue(t *testing.T) {
 	for size := valueSize; size < 100; size++ {
 		id := ID{1, 2, uint64(size)}
@@ -382,13 +340,6 @@ func TestValue(t *testing.T) {
 			t.Fatalf("a value cut to %d bytes passes", size-1)
 		}
 	}
-}
-
-func FuzzReadHistory(f *testing.F) {
-	f.Add([]byte{0, 14, 0, 0, 2, 2, 0})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		ReadHistory(bytes.NewReader(b), func(Event) error { return nil })
-	})
 }
 
 // BenchmarkCheck is the cost of one record, sent, acknowledged, polled and

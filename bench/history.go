@@ -1,12 +1,10 @@
 package bench
 
 import (
-	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 
 	"github.com/teralog/teralog/wire"
 )
@@ -75,11 +73,7 @@ const (
 
 // An Event is one thing a client, or the test itself, saw. Events of a run are
 // in the order in which they happened.
-type Event interface {
-	kind() uint8
-	append(dst []byte) []byte
-	read(r *eventReader)
-}
+type Event interface{ isEvent() }
 
 // Sent says that a producer gave a record to its client.
 type Sent struct {
@@ -137,183 +131,9 @@ type Drained struct {
 	Reads     []Read
 }
 
-var eventKinds = [...]func() Event{
-	func() Event { return new(Sent) }, func() Event { return new(Decided) }, func() Event { return new(Polled) },
-	func() Event { return new(Sought) }, func() Event { return new(Lossy) }, func() Event { return new(Drained) },
-}
-
-func (*Sent) kind() uint8    { return 0 }
-func (*Decided) kind() uint8 { return 1 }
-func (*Polled) kind() uint8  { return 2 }
-func (*Sought) kind() uint8  { return 3 }
-func (*Lossy) kind() uint8   { return 4 }
-func (*Drained) kind() uint8 { return 5 }
-
-// A Recorder writes events to a file, for a checker that runs later or
-// elsewhere. One goroutine uses it.
-type Recorder struct {
-	w   *bufio.Writer
-	buf []byte
-}
-
-// NewRecorder returns a recorder on w. Flush it at the end.
-func NewRecorder(w io.Writer) *Recorder { return &Recorder{w: bufio.NewWriterSize(w, 256<<10)} }
-
-// Record appends one event.
-func (r *Recorder) Record(e Event) error {
-	r.buf = append(r.buf[:0], e.kind())
-	r.buf = e.append(r.buf)
-	_, err := r.w.Write(r.buf)
-	return err
-}
-
-// Flush writes out what is buffered.
-func (r *Recorder) Flush() error { return r.w.Flush() }
-
-// maxReads bounds the records of one event.
-const maxReads = 1 << 26
-
-// ReadHistory calls each with every event of a file that a Recorder wrote. The
-// event is valid during the call.
-func ReadHistory(file io.Reader, each func(Event) error) error {
-	r := &eventReader{r: bufio.NewReaderSize(file, 256<<10)}
-	kinds := [len(eventKinds)]Event{}
-	for n := 0; ; n++ {
-		kind, err := r.r.ReadByte()
-		if err == io.EOF {
-			return nil
-		}
-		if err == nil && int(kind) >= len(kinds) {
-			err = fmt.Errorf("kind %d", kind)
-		}
-		if err != nil {
-			return fmt.Errorf("history: event %d: %w", n, err)
-		}
-		if kinds[kind] == nil {
-			kinds[kind] = eventKinds[kind]()
-		}
-		kinds[kind].read(r)
-		if r.err != nil {
-			return fmt.Errorf("history: event %d: %w", n, r.err)
-		}
-		if err := each(kinds[kind]); err != nil {
-			return err
-		}
-	}
-}
-
-// An eventReader reads the fields of events; its first error stays.
-type eventReader struct {
-	r   *bufio.Reader
-	err error
-}
-
-func (r *eventReader) int() int64 {
-	if r.err != nil {
-		return 0
-	}
-	var v int64
-	if v, r.err = binary.ReadVarint(r.r); r.err == io.EOF {
-		r.err = io.ErrUnexpectedEOF
-	}
-	return v
-}
-
-func (r *eventReader) id() ID {
-	return ID{uint32(r.int()), uint32(r.int()), uint64(r.int())}
-}
-
-func (r *eventReader) partition() wire.PartitionID {
-	return wire.PartitionID{Topic: wire.TopicID(r.int()), Partition: int32(r.int())}
-}
-
-func (r *eventReader) reads(dst []Read) []Read {
-	n := r.int()
-	if n < 0 || n > maxReads {
-		r.err = fmt.Errorf("%d reads", n)
-	}
-	dst = dst[:0]
-	for ; n > 0 && r.err == nil; n-- {
-		dst = append(dst, Read{wire.Offset(r.int()), wire.Epoch(r.int()), r.id(), r.int() != 0})
-	}
-	return dst
-}
-
-func appendInts(dst []byte, vs ...int64) []byte {
-	for _, v := range vs {
-		dst = binary.AppendVarint(dst, v)
-	}
-	return dst
-}
-
-func (id ID) append(dst []byte) []byte {
-	return appendInts(dst, int64(id.Run), int64(id.Producer), int64(id.Counter))
-}
-
-func appendPartition(dst []byte, p wire.PartitionID) []byte {
-	return appendInts(dst, int64(p.Topic), int64(p.Partition))
-}
-
-func appendReads(dst []byte, rs []Read) []byte {
-	dst = appendInts(dst, int64(len(rs)))
-	for _, r := range rs {
-		dst = appendInts(dst, int64(r.Offset), int64(r.Epoch))
-		dst = appendInts(r.ID.append(dst), flag01(r.Sound))
-	}
-	return dst
-}
-
-func flag01(b bool) int64 {
-	if b {
-		return 1
-	}
-	return 0
-}
-
-func (e *Sent) append(dst []byte) []byte {
-	return appendInts(appendPartition(e.ID.append(dst), e.Partition), flag01(e.Idempotent))
-}
-
-func (e *Sent) read(r *eventReader) { *e = Sent{r.id(), r.partition(), r.int() != 0} }
-
-func (e *Decided) append(dst []byte) []byte {
-	return appendInts(e.ID.append(dst), int64(e.Outcome), int64(e.Offset), int64(e.Epoch))
-}
-
-func (e *Decided) read(r *eventReader) {
-	*e = Decided{r.id(), Outcome(r.int()), wire.Offset(r.int()), wire.Epoch(r.int())}
-	if e.Outcome > Info && r.err == nil {
-		r.err = fmt.Errorf("outcome %d", e.Outcome)
-	}
-}
-
-func (e *Polled) append(dst []byte) []byte {
-	dst = appendPartition(appendInts(dst, int64(e.Consumer)), e.Partition)
-	return appendReads(appendInts(dst, int64(e.Position), int64(e.Next)), e.Reads)
-}
-
-func (e *Polled) read(r *eventReader) {
-	*e = Polled{uint32(r.int()), r.partition(), wire.Offset(r.int()), wire.Offset(r.int()), r.reads(e.Reads)}
-}
-
-func (e *Sought) append(dst []byte) []byte {
-	return appendPartition(appendInts(dst, int64(e.Consumer)), e.Partition)
-}
-
-func (e *Sought) read(r *eventReader) { *e = Sought{uint32(r.int()), r.partition()} }
-
-func (e *Lossy) append(dst []byte) []byte {
-	return appendInts(appendPartition(dst, e.Partition), int64(e.Keep), int64(e.Epoch))
-}
-
-func (e *Lossy) read(r *eventReader) {
-	*e = Lossy{r.partition(), wire.Offset(r.int()), wire.Epoch(r.int())}
-}
-
-func (e *Drained) append(dst []byte) []byte {
-	return appendReads(appendInts(appendPartition(dst, e.Partition), int64(e.Start)), e.Reads)
-}
-
-func (e *Drained) read(r *eventReader) {
-	*e = Drained{r.partition(), wire.Offset(r.int()), r.reads(e.Reads)}
-}
+func (*Sent) isEvent()    {}
+func (*Decided) isEvent() {}
+func (*Polled) isEvent()  {}
+func (*Sought) isEvent()  {}
+func (*Lossy) isEvent()   {}
+func (*Drained) isEvent() {}

@@ -37,19 +37,6 @@ func TestFailoverCommand(t *testing.T) {
 	}
 }
 
-func TestRoundTripCommand(t *testing.T) {
-	testenv.Long(t)
-	if testing.Short() {
-		t.Skip("starts six broker processes")
-	}
-	var out bytes.Buffer
-	err := Run(t.Context(), []string{"round-trip", "--delay", "20ms", "--warm-up", "50ms", "--duration", "200ms", "--dir", t.TempDir(), "-ojson"}, StartChild, nil, &out, io.Discard)
-	var got struct{ Figures []scored.Score }
-	if err != nil || json.Unmarshal(out.Bytes(), &got) != nil || len(got.Figures) != 2 || got.Figures[0].Value < 20 {
-		t.Fatalf("%v: %s", err, &out)
-	}
-}
-
 // A dev cluster restarts a killed broker, and keeps its records between runs.
 func TestDev(t *testing.T) {
 	testenv.Medium(t)

@@ -55,8 +55,8 @@ the flags.
 
 // A workload is one word after `teralog bench`.
 type workload struct {
-	name, summary string                                                                                                  // without summary it is not listed
-	run           func(ctx context.Context, args []string, start loadgen.Start, in io.Reader, out, notes io.Writer) error // nil: main runs it
+	name, summary string // without summary it is not listed
+	run           func(ctx context.Context, args []string, start loadgen.Start, in io.Reader, out, notes io.Writer) error
 }
 
 // workloadGroups is in the order of the help.
@@ -75,26 +75,16 @@ var workloadGroups = []struct {
 		{"verify", "check every record of a load: none lost, duplicated or reordered", verify},
 	}},
 	{"Replication and failures", []workload{
-		{"replication", "CPU cost and latency of three replicas", scored.RunReplication},
-		{"round-trip", "replication across a network delay", scored.RunRoundTrip},
 		{"partitions", "CPU and memory of idle replicated partitions", scored.RunPartitions},
 		{"failover", "write stall after a leader is killed, suspended or stopped", scored.RunFailover},
-		{"stability", "leader changes under sustained load", scored.RunStability},
-		{"drain", "time to move leadership off a broker", scored.RunDrain},
-		{"move", "rate of a move between brokers, with and without a throttle", scored.RunMove},
-		{"raft", "metadata proposals on three nodes: throughput and latency", nil},
 	}},
 	{"Features", []workload{
-		{"group", "rebalances, rate and latency of consumer groups; handler workers", scored.RunGroup},
 		{"txn", "cost and latency of transactions", scored.RunTxn},
 		{"delay", "memory, rate and lateness of delayed records", scored.RunDelay},
 		{"lookup", "look-ups by key, and the cost of their index", scored.RunLookup},
-		{"compaction", "speed and memory of compacting 10 million keys", scored.RunCompaction},
 		{"tier", "uploads and remote reads against plain PUT and GET", scored.RunTier},
 		{"backup", "the pause, rate and memory of a backup", scored.RunBackup},
-		{"mirror", "throughput of a mirror across a long link", scored.RunMirror},
 		{"takeover", "cost and age of a mirror's cut, and a forced promotion", scored.RunTakeover},
-		{"security", "throughput with logins, 10,000 ACLs and tracing", scored.RunSecurity},
 	}},
 	{"Sizing and comparing", []workload{
 		{"plan", "the cluster that a workload needs, from costs measured here", suite.RunPlan},
@@ -138,7 +128,7 @@ func Run(ctx context.Context, args []string, start Start, in io.Reader, out, not
 	}
 	var names []string
 	for _, w := range workloads() {
-		if w.name == args[0] && w.run != nil {
+		if w.name == args[0] {
 			if err := w.run(ctx, args[1:], start.process, in, out, notes); !errors.Is(err, flag.ErrHelp) {
 				return err
 			}

@@ -3,9 +3,7 @@ package bench
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,27 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/bench/internal/scored"
 	"github.com/teralog/teralog/internal/harness/launch"
-	"github.com/teralog/teralog/sim/testenv"
 )
-
-func TestSecurityCommand(t *testing.T) {
-	testenv.Long(t)
-	if testing.Short() {
-		t.Skip("starts two broker processes")
-	}
-	dir := t.TempDir()
-	var out bytes.Buffer
-	err := Run(t.Context(), []string{"security", "--acls", "300", "--rounds", "1", "--volume", "8MiB", "--dir", dir, "-ojson"}, StartChild, nil, &out, io.Discard)
-	var got struct{ Figures []scored.Score }
-	if err != nil || json.Unmarshal(out.Bytes(), &got) != nil || len(got.Figures) != 1 || !strings.Contains(got.Figures[0].Note, "300 ACLs") {
-		t.Fatalf("%v: %s", err, &out)
-	}
-	if left, _ := os.ReadDir(dir); len(left) > 0 {
-		t.Fatalf("left behind: %v", left)
-	}
-}
 
 // manualScript surrounds the two blocks of security.md with a wait and with checks.
 const manualScript = `

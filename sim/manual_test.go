@@ -36,7 +36,7 @@ func TestManualLinks(t *testing.T) {
 		}
 	}
 	pages = append(pages, "../README.md", "../BENCHMARKS.md", "../CHANGELOG.md", "../docs/README.md",
-		"../bench/peers/README.md", "../deploy/test/README.md", "../testdata/README.md")
+		"../deploy/test/README.md", "../testdata/README.md")
 	for _, page := range pages {
 		prose := markdownSpan.ReplaceAllString(markdownFence.ReplaceAllString(readPage(t, page), ""), "")
 		for _, m := range markdownLink.FindAllStringSubmatch(prose, -1) {

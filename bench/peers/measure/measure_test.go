@@ -111,6 +111,6 @@ func TestCommandLine(t *testing.T) {
 
 	f("go run .")
 	f("go run . -rounds 3 -o=json", "-rounds", "3", "-o=json")
-	f("go run . -only 'produce 100 B/redis'", "-only", "produce 100 B/redis")
+	f("go run . -only 'produce 100 B/kafka'", "-only", "produce 100 B/kafka")
 	f("go run . 'a$b' '' 'it'\\''s'", "a$b", "", "it's")
 }

@@ -3,8 +3,6 @@ package scored
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"time"
 
@@ -43,60 +41,6 @@ func runScored(ctx context.Context, l *loadgen.Load, f *cmdline.Flags, args []st
 			return err
 		}
 		return writeScores(out, l.Format, l.Dir, scores)
-	})
-}
-
-// produceOnCluster runs a copy of the load on a new cluster.
-func produceOnCluster(ctx context.Context, l loadgen.Load, start loadgen.Start, d *loadgen.Display) (r *loadgen.Result, err error) {
-	return loadgen.WithTopic(ctx, &l, start, func(t *loadgen.Target) (*loadgen.Result, error) {
-		r, err := loadgen.MeasureProduce(ctx, t, &l, d)
-		return r, cmp.Or(err, ctx.Err())
-	})
-}
-
-const replicationHelp = `Usage: teralog bench replication [flags]
-
-Measures the cost of replication with acks=all and default topic settings: the
-CPU time per GB of all brokers against one broker with one replica, and the
-acknowledgement latency at a fixed rate of 100-byte records.
-
-  teralog bench replication --volume 2GB --duration 30s
-`
-
-// RunReplication is the command `teralog bench replication`.
-func RunReplication(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, out, notes io.Writer) error {
-	l, f := clusterLoad("replication", replicationHelp, 12)
-	l.Rate, l.Duration = 1_000_000, 8*time.Second
-	volume := int64(1 << 30)
-	l.RateFlag(f)
-	f.Var(cmdline.Size(&volume), "volume", "bytes of 1 KiB records written in each CPU run")
-	f.Var(cmdline.Duration(&l.Duration), "duration", "length of the latency run")
-	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "warm-up time of the latency run, not measured")
-	return runScored(ctx, l, f, args, out, func() ([]Score, error) {
-		replicated, paced := *l, *l
-		replicated.Rate, replicated.Records, replicated.WarmUp = 0, max(volume/l.Size, 10), 0
-		replicated.WarmBy = replicated.Records / 10
-		single := replicated
-		single.Nodes, single.Replicas = 1, 1
-		paced.Size = 100
-		var results []*loadgen.Result
-		for _, run := range []loadgen.Load{single, replicated, paced} {
-			r, err := produceOnCluster(ctx, run, start, loadgen.NewDisplay(notes, l.Quiet))
-			if err != nil {
-				return nil, err
-			}
-			if r.BrokerCPUPerGB == nil || r.Latency == nil {
-				return nil, errors.New("no CPU time or latency was measured; the benchmark needs Linux and at least one record")
-			}
-			results = append(results, r)
-		}
-		one, all, r := results[0], results[1], results[2]
-		return []Score{
-			AtMost("CPU per GB against one replica", loadgen.Over(*all.BrokerCPUPerGB, *one.BrokerCPUPerGB), 4, "times",
-				fmt.Sprintf("%.2f s/GB at %.0f MB/s against %.2f s/GB at %.0f MB/s", *all.BrokerCPUPerGB, all.MBPerSecond, *one.BrokerCPUPerGB, one.MBPerSecond)),
-			AtLeast("rate of 100 B records", r.RecordsPerSecond, 0.99*float64(l.Rate), "records/s", loadgen.Thousands(l.Rate)+" requested"),
-			AtMost("ack P99 at that rate", r.Latency.P99/1e3, 10, "ms", r.Latency.Text()),
-		}, nil
 	})
 }
 

@@ -5,71 +5,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
 )
-
-const compactionHelp = `Usage: teralog bench compaction [flags]
-
-Writes each key once, and one in ten again, to one partition, and compacts it
-without a throttle. Reports the size of the log over the time until it is fully
-compacted, and the broker's peak memory. Records have 100 bytes.
-
-  teralog bench compaction --keys 10000000
-`
-
-// RunCompaction is the command `teralog bench compaction`.
-func RunCompaction(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, out, _ io.Writer) error {
-	l, f := clusterLoad("compaction", compactionHelp, 1)
-	l.Nodes = 1
-	keys := f.Int64("keys", 10_000_000, "distinct keys")
-	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
-		if *keys < 10 {
-			return nil, cmdline.Usage(errors.New("--keys must be at least 10"))
-		}
-		l.Serve = append(l.Serve, "--compaction-rate", "0")
-		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
-			return measureCompaction(ctx, t, l.Topic, *keys)
-		})
-	})
-}
-
-func measureCompaction(ctx context.Context, t *loadgen.Target, topic string, keys int64) ([]Score, error) {
-	err := fillKeyed(ctx, t, topic, keys+keys/10, 100, func(i int64) int64 {
-		if i >= keys {
-			return (i - keys) * 10
-		}
-		return i
-	})
-	if err != nil {
-		return nil, err
-	}
-	var done []client.Compacted
-	took, peak, err := observe(t, func() (err error) {
-		if err = alterTopic(ctx, t, topic, "cleanup.policy", "compact"); err == nil {
-			done, err = t.Client.CompactTopic(ctx, topic)
-		}
-		return err
-	})
-	if err == nil {
-		err = readBack(ctx, t, topic, 0, keys)
-	}
-	if err != nil {
-		return nil, err
-	}
-	before, after := float64(done[0].BytesBefore)/1e6, float64(done[0].BytesAfter)/1e6
-	return []Score{
-		AtLeast("compaction rate", before/took.Seconds(), 200, "MB/s", fmt.Sprintf("%.0f MB to %.0f MB in %.1f s", before, after, took.Seconds())),
-		AtMost("peak memory of the broker", peak/(1<<20), 128, "MiB", loadgen.Thousands(keys)+" keys"),
-	}, nil
-}
 
 func alterTopic(ctx context.Context, t *loadgen.Target, topic, key, value string) error {
 	return t.Client.AlterTopic(ctx, topic, client.TopicChange{Set: []wire.Setting{{Key: key, Value: value}}})

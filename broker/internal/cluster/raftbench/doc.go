@@ -1,2 +1,0 @@
-// Package raftbench measures Raft over the brokers' own log store and transport.
-package raftbench
