@@ -5,7 +5,7 @@
 #
 #   deploy/test/kubernetes.sh ROOT install|upgrade      ROOT is from image.sh
 #
-# upgrade begins with the first released manifest, and with the binary of that release
+# upgrade begins with the first released manifest, and with the binary of the latest release
 # if TERALOG_RELEASE gives its absolute path.
 unshare_flags='--pid --kill-child --mount-proc' # no pod outlives the test
 source "$(dirname "$0")/lib.sh"
