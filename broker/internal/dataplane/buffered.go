@@ -176,7 +176,7 @@ func (f *Fetch) decompress() {
 		case err != nil && err != errMemory:
 			f.reject(s.index, err)
 		case plain.Buf != nil:
-			if f.Legacy {
+			if f.NativeCodecsOnly {
 				hideEmpty(plain.B)
 			}
 			r.Bytes, r.Next = uint32(len(plain.B)), next

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"hash/crc32"
 
-	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -29,16 +27,16 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // planCompression notes what is to happen to the batch of e. It leaves the broker's own
 // batches alone, since a coordinator looks for them in the log by their CRC.
-func (e *entry) planCompression(image *coord.Image, batch wire.Batch) {
+func (e *entry) planCompression(batch wire.Batch) {
 	p, config := e.request, &e.topic.Config
-	applies := p.Caller != nil && image.Level() >= feature.LeaderCompression
+	applies := p.Caller != nil
 	e.sentCRC, e.sentLength = batch.RecordsCRC(), batch.RecordsLength()
 	e.compressible = applies && !compressed(batch) && batch.RecordsLength() >= minCompressedBytes
 	codec := batch.Codec()
 	if codec == wire.Xerial {
 		codec = wire.Snappy
 	}
-	// Only a listener that compares originals itself recognizes the retry of a converted batch on every leader of this level.
+	// Only a listener that compares originals itself recognizes the retry of a converted batch on every leader.
 	convertible := applies && compressed(batch) && p.NameOriginals
 	e.unconverted = (e.compressible || convertible) && !config.KeepsCodecs() && codec != config.Compression
 	if e.unconverted && convertible && config.Compression == wire.None && int64(wire.HeaderSize+e.sentLength) > e.maxConvertedBytes() {

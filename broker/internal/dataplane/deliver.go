@@ -20,7 +20,7 @@ const (
 
 // deliver completes the fetch with the located spans.
 func (f *Fetch) deliver() {
-	if f.Inline != nil && f.total <= MaxInlineBytes && (f.Form == Files && !f.Legacy || f.total == 0) && f.Inline(int(f.total)) {
+	if f.Inline != nil && f.total <= MaxInlineBytes && (f.Form == Files && !f.NativeCodecsOnly || f.total == 0) && f.Inline(int(f.total)) {
 		return
 	}
 	if f.CopyBelow > 0 {
@@ -115,8 +115,8 @@ func (f *Fetch) verifySpans() (next *disk, intact bool) {
 // convert completes the fetch with verified spans in the requested form.
 func (f *Fetch) convert() {
 	switch {
-	case f.Form == Files && f.Legacy && f.total > 0:
-		f.continueOn(f.plane.cpu, nonBlocking, f.convertForLegacy)
+	case f.Form == Files && f.NativeCodecsOnly && f.total > 0:
+		f.continueOn(f.plane.cpu, nonBlocking, f.convertToNativeCodecs)
 	case f.Form == Files || f.total == 0:
 		for i := range f.spans {
 			if s := &f.spans[i]; !s.copied {

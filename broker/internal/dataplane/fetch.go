@@ -30,16 +30,16 @@ const (
 // A Fetch is a request for batches. It belongs to the plane until Done is
 // called. The caller must then call Release, and may reuse it.
 type Fetch struct {
-	Caller        *admission.Caller
-	Positions     []wire.FetchPartition
-	MinBytes      int64
-	MaxBytes      int64 // the first batch is returned whole, whatever its size
-	MaxWait       time.Duration
-	ReadCommitted bool
-	ListAborted   bool // results name their aborted transactions also without ReadCommitted
-	Form          Form
-	Legacy        bool            // the client predates the Kafka codecs; Form may then turn Plain
-	Cancelled     <-chan struct{} // closed if the client has gone; may be nil
+	Caller           *admission.Caller
+	Positions        []wire.FetchPartition
+	MinBytes         int64
+	MaxBytes         int64 // the first batch is returned whole, whatever its size
+	MaxWait          time.Duration
+	ReadCommitted    bool
+	ListAborted      bool // results name their aborted transactions also without ReadCommitted
+	Form             Form
+	NativeCodecsOnly bool            // the client reads neither Kafka's codecs nor empty batches; Form may then turn Plain
+	Cancelled        <-chan struct{} // closed if the client has gone; may be nil
 
 	// CopyBelow lets the Files form put a partition's batches into its result's Data, in place of
 	// a range, if they have fewer bytes and are in memory. The copy is private.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
@@ -39,7 +38,7 @@ func (d *Plane) follower(image *coord.Image, id wire.PartitionID, rack string) *
 func (f *Fetch) replica(image *coord.Image, i int) (*repl.View, *repl.Partition, error) {
 	q := &f.Positions[i]
 	v, p, err := f.plane.Reader(partitionOf(*q))
-	if err == nil || f.Rack == "" || wire.CodeOf(err) != wire.CodeNotLeader || image.Level() < feature.FollowerReads {
+	if err == nil || f.Rack == "" || wire.CodeOf(err) != wire.CodeNotLeader {
 		return v, p, err
 	}
 	f.following = append(f.following, i)
@@ -94,7 +93,7 @@ func (f *Fetch) sendBack(i int) {
 // rack. It reports whether there is one.
 func (f *Fetch) refer(image *coord.Image, i int, v *repl.View, now mem.Now) bool {
 	q, r, self := f.Positions[i], &f.Results[i], image.Broker(f.plane.Node)
-	if image.Level() < feature.FollowerReads || self == nil || self.Rack == f.Rack || q.Offset < v.Log.Start() || q.Offset > v.Committed {
+	if self == nil || self.Rack == f.Rack || q.Offset < v.Log.Start() || q.Offset > v.Committed {
 		return false
 	}
 	state := image.Partition(partitionOf(q))

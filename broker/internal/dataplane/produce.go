@@ -173,7 +173,7 @@ func (p *Produce) admit(image *coord.Image, run *topicRun, i int) error {
 	e.fence, e.refusal = fence, refusal
 	e.index, e.partition, e.bytes, e.records = i, partition, int64(len(batch)), int64(batch.Count())
 	e.topic, e.unchecked = topic, p.validates(topic) && compressed(batch)
-	e.planCompression(image, batch)
+	e.planCompression(batch)
 	p.charged += e.bytes
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/job/backup"
 	"github.com/teralog/teralog/internal/api/backupapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,7 +14,7 @@ var serveBackup = via(backups, (*backup.Service).Serve)
 // verifier, and the brokers reach its URL with their own files and credentials.
 var backupOps = []*Operation{
 	// /api/backups goes on to backup.list, as its caller.
-	{Name: "backup.status", Needs: Rights{Cluster: describe}, Level: feature.Backups,
+	{Name: "backup.status", Needs: Rights{Cluster: describe},
 		HTTP: routes{"/api/backup-jobs", "/api/backups"}, native: serveBackup, actions: []any{backupapi.Status}},
 	{Name: "backup.list", Needs: Rights{Cluster: alter}, Superuser: true,
 		native: serveBackup, actions: []any{backupapi.List}},
@@ -28,7 +27,7 @@ var backupOps = []*Operation{
 }
 
 func backupChange(name, action string) *Operation {
-	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Superuser: true, Audit: name, Level: feature.Backups,
+	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Superuser: true, Audit: name,
 		native: serveBackup, actions: []any{action}, check: on(checkBackup)}
 }
 

@@ -16,7 +16,6 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/fault"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -45,20 +44,20 @@ var clusterOps = []*Operation{
 		native: viaJSON(settings, (*overrides.Service).List), actions: []any{manageapi.ListSettings}},
 	{Name: "cluster.keys", Needs: Rights{Cluster: alter}, Superuser: true, // like backup.list, it takes a URL
 		native: viaJSON(storeKeys, (*storekeys.Service).List), actions: []any{manageapi.ListKeys}},
-	{Name: "cluster.set", Needs: Rights{Cluster: alterConfigs}, Audit: "cluster.set", Level: feature.ClusterSettings,
+	{Name: "cluster.set", Needs: Rights{Cluster: alterConfigs}, Audit: "cluster.set",
 		native: viaJSON(settings, (*overrides.Service).Alter), actions: []any{manageapi.AlterSettings},
 		tables: []string{overrides.Table}},
 	{Name: "cluster.throttle-setting", Needs: Rights{Cluster: alterConfigs}, Audit: "cluster.set",
 		Kafka: kafkaAlterConfigs, tables: []string{admin.ThrottleTable}},
-	{Name: "cluster.throttle", Needs: Rights{Cluster: alter}, Audit: "cluster.set", Level: feature.Administration,
+	{Name: "cluster.throttle", Needs: Rights{Cluster: alter}, Audit: "cluster.set",
 		Note:   "also `alter-configs`",
 		native: alterCluster, actions: []any{wire.ClusterSetThrottle, wire.ClusterThrottleNode}},
 
 	{Name: "cluster.export", Open: true, Note: fileNote,
 		native: viaJSON(files, (*clusterfile.Service).Export), actions: []any{manageapi.Export}},
-	{Name: "cluster.plan", Open: true, Note: fileNote, Level: feature.Administration,
+	{Name: "cluster.plan", Open: true, Note: fileNote,
 		native: viaJSON(files, (*clusterfile.Service).Plan), actions: []any{manageapi.Plan}},
-	{Name: "cluster.apply", Open: true, Note: fileNote, Level: feature.Administration,
+	{Name: "cluster.apply", Open: true, Note: fileNote,
 		native: viaJSON(files, (*clusterfile.Service).Apply), actions: []any{manageapi.Apply}},
 
 	{Name: "cluster.upgrade", Needs: Rights{Cluster: alter}, Audit: "cluster.upgrade",
@@ -83,7 +82,7 @@ var clusterOps = []*Operation{
 		func(c *check, cmd coord.Reassign) {
 			c.audit(cluster, "", "%d moves: %s", len(cmd.Moves), formatMoves(c.image, cmd.Moves))
 		}),
-	{Name: "partition.skip-damage", Needs: Rights{Cluster: alter}, Audit: "partition.skip-damage", Level: feature.SkipDamage,
+	{Name: "partition.skip-damage", Needs: Rights{Cluster: alter}, Audit: "partition.skip-damage",
 		native: via(damage, (*coordinators.Damage).Skip), check: on(checkSkipDamage)},
 	{Name: "dev.fault", Needs: Rights{Cluster: alter}, native: handle(injectFault), actions: []any{fault.Action}},
 }
@@ -94,7 +93,7 @@ var alterCluster = via(brokers, (*admin.Service).AlterCluster)
 
 // clusterChange returns the row for actions of AlterCluster that submit a command of type C.
 func clusterChange[C coord.Command](name string, actions []any, kafka keys, command func(*check, C)) *Operation {
-	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: feature.Administration,
+	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name,
 		Kafka: kafka, native: alterCluster, actions: actions, command: on(command)}
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -19,19 +18,12 @@ type Brokers struct {
 	Brokers []monitor.Overview `json:"brokers"`
 	Missing []wire.NodeID      `json:"missing_nodes"` // gave no response
 	Health  metrics.Health     `json:"health"`
-	Note    string             `json:"note,omitempty"`
 }
 
 // Brokers collects the overviews of all brokers.
 func (c *Call) Brokers() (Brokers, error) {
 	return run(c, "cluster.describe", cluster, "", func(done func(Brokers, error)) {
 		all := Brokers{Brokers: []monitor.Overview{}, Missing: []wire.NodeID{}, Health: metrics.ClusterHealth(c.image())}
-		if c.image().Level() < feature.Relay {
-			all.Brokers = append(all.Brokers, *c.services.Reporter.Overview())
-			all.Note = "Only this broker is shown until teralog cluster upgrade raises the feature level to 3."
-			done(all, nil)
-			return
-		}
 		req := manageapi.Request(manageapi.Overview, struct{}{})
 		admin.AskAllJSON(c.services.Cluster, req, 0, func(each []monitor.Overview, missing []wire.NodeID) {
 			all.Brokers, all.Missing = append(all.Brokers, each...), missing
@@ -102,7 +94,6 @@ func (c *Call) Backlog(t *coord.Topic) wire.PartitionLag {
 }
 
 // AskShard sends a listing request to a coordinator, and applies its row to the response.
-// Unlike a relayed request, it works below feature level 3.
 func (c *Call) AskShard(t *coord.Topic, shard int32, req, resp wire.Message) error {
 	err := c.askLeader(t, shard, req, resp)
 	return cmp.Or(Withhold(c.who, c.image(), req, resp), err)

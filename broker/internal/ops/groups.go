@@ -13,7 +13,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -23,10 +22,10 @@ var groupOps = []*Operation{
 	{Name: "group.join", Needs: Rights{Group: read, Topic: read},
 		native: via(groups, groupHandlers.join), check: on(checkJoinGroup)},
 	{Name: "group.join-classic", Needs: Rights{Group: read}, Kafka: keys{protocol.JoinGroup}},
-	{Name: "group.join-consumer", Needs: Rights{Group: read, Topic: describe}, Level: feature.ConsumerProtocol,
-		Kafka: keys{protocol.ConsumerGroupHeartbeat}, subject: "group.protocol=consumer"},
-	{Name: "group.join-share", Needs: Rights{Group: read, Topic: describe}, Level: feature.ShareGroups,
-		Kafka: keys{protocol.ShareGroupHeartbeat}, subject: "a share group"},
+	{Name: "group.join-consumer", Needs: Rights{Group: read, Topic: describe},
+		Kafka: keys{protocol.ConsumerGroupHeartbeat}},
+	{Name: "group.join-share", Needs: Rights{Group: read, Topic: describe},
+		Kafka: keys{protocol.ShareGroupHeartbeat}},
 	{Name: "group.sync", Needs: Rights{Group: read}, Kafka: keys{protocol.SyncGroup},
 		native: via(groups, groupHandlers.sync),
 		check:  on(func(c *check, r *wire.SyncGroupRequest) { c.need(groupID, r.Group) })},
@@ -36,7 +35,7 @@ var groupOps = []*Operation{
 	{Name: "group.leave", Needs: Rights{Group: read}, Kafka: keys{protocol.LeaveGroup},
 		native: via(groups, groupHandlers.leave),
 		check:  on(func(c *check, r *wire.LeaveGroupRequest) { c.need(groupID, r.Group) })},
-	{Name: "group.own", Needs: Rights{Group: read, Topic: read}, Audit: "group.own", Level: feature.HandlerRights,
+	{Name: "group.own", Needs: Rights{Group: read, Topic: read}, Audit: "group.own",
 		native: via(accounts, (*security.Service).PrepareHandler), check: on(checkPrepareHandler)},
 
 	{Name: "group.commit", Needs: Rights{Group: read, Topic: read}, Kafka: keys{protocol.OffsetCommit},
@@ -59,7 +58,7 @@ var groupOps = []*Operation{
 	{Name: "http.group", Needs: Rights{Group: describe}, HTTP: routes{"/api/group"}},
 	{Name: "group.settings", Needs: Rights{Group: describeConfigs}, Kafka: keys{protocol.DescribeConfigs},
 		native: viaJSON(settingsOfGroups, groupSettings.list), actions: []any{manageapi.GroupSettings}, check: on(checkNamedGroup)},
-	{Name: "group.alter", Needs: Rights{Group: alterConfigs}, Audit: "group.alter", Level: feature.GroupSettings,
+	{Name: "group.alter", Needs: Rights{Group: alterConfigs}, Audit: "group.alter",
 		Kafka: kafkaAlterConfigs, HTTP: routes{"POST /api/group/alter"}, tables: []string{group.SettingsTable},
 		native: viaJSON(settingsOfGroups, groupSettings.alter), actions: []any{manageapi.AlterGroup}, check: on(checkNamedGroup)},
 	{Name: "group.delete", Needs: Rights{Group: remove}, Audit: "group.delete", Kafka: keys{protocol.DeleteGroups},

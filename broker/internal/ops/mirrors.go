@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/export"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -52,7 +51,7 @@ var mirrorOps = []*Operation{
 func mirrored(s *Services) *export.Source { return s.Mirrors.Source }
 
 func mirrorChange(name string, actions ...any) *Operation {
-	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: feature.Mirrors,
+	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name,
 		native: handle(alterMirror), actions: actions, check: on(checkAlterMirror)}
 }
 

@@ -20,19 +20,19 @@ import (
 
 // PeerTable holds the services' operations on the peer listener, to which no quota or ACL
 // applies. Package node serves consensus and replication, which begin before any service exists.
-var PeerTable = withLegacyActions([]*Operation{
+var PeerTable = []*Operation{
 	{Name: "peer.fetch", native: byListener(wire.APIFetch)},
 	{Name: "peer.offsets", native: byListener(wire.APIListOffsets)},
 	{Name: "peer.lag", native: byListener(wire.APIPartitionLag)},
 	{Name: "peer.flush-audit", native: byListener(wire.APIReadAudit)},
-	{Name: "peer.audit.copy", Level: feature.AuditSpool, native: viaPeer(trail, (*audit.Trail).StoreCopies)},
-	{Name: "peer.audit.resend", Level: feature.AuditSpool, native: viaPeer(trail, (*audit.Trail).ReplaceCopy)},
-	{Name: "peer.audit.find", Level: feature.AuditSpool, native: viaPeer(trail, (*audit.Trail).FindCopy)},
-	{Name: "peer.backlog", Level: feature.Backlogs, native: viaPeer(groups, groupHandlers.exchangeBacklog)},
+	{Name: "peer.audit.copy", native: viaPeer(trail, (*audit.Trail).StoreCopies)},
+	{Name: "peer.audit.resend", native: viaPeer(trail, (*audit.Trail).ReplaceCopy)},
+	{Name: "peer.audit.find", native: viaPeer(trail, (*audit.Trail).FindCopy)},
+	{Name: "peer.backlog", native: viaPeer(groups, groupHandlers.exchangeBacklog)},
 	{Name: "peer.readers", Level: feature.SafeTopicDefaults, native: viaPeer(groups, groupHandlers.slowestReaders)},
 	{Name: "peer.give-way", Level: feature.SafeTopicDefaults, native: handle(giveWay)},
-	{Name: "peer.sizes", Level: feature.StorageQuotas, native: handle(serveSizes)},
-	{Name: "peer.changes", Level: feature.ChangeFeed, native: handle(serveChanges)},
+	{Name: "peer.sizes", native: handle(serveSizes)},
+	{Name: "peer.changes", native: handle(serveChanges)},
 
 	// Transactions and delays.
 	{Name: "peer.txn.join", native: viaPeer(txns, txnHandlers.join)},
@@ -42,7 +42,7 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.txn.abort", native: via(txns, txnHandlers.abort)},
 	{Name: "peer.delay.release", native: viaPeer(delays, (*coordinators.Delays).Release)},
 	{Name: "peer.delay.cancel", native: viaPeer(delays, (*coordinators.Delays).CancelHere)},
-	{Name: "peer.delay.cancel-keys", Level: feature.DelayCancellations, native: viaPeer(delays, (*coordinators.Delays).CancelInShard)},
+	{Name: "peer.delay.cancel-keys", native: viaPeer(delays, (*coordinators.Delays).CancelInShard)},
 	{Name: "peer.delay.await", native: viaPeer(delays, (*coordinators.Delays).Await)},
 
 	// Mirrors.
@@ -50,15 +50,15 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.mirror.delays", native: viaPeer(delays, (*coordinators.Delays).Import)},
 	{Name: "peer.mirror.cut", native: viaPeer(itself, (*Services).cutForPeer)},
 	{Name: "peer.mirror.describe", native: viaPeer(itself, (*Services).describeLocalMirrors)},
-	{Name: "peer.mirror.final", Level: feature.SealedFailback, native: viaPeer(mirrored, (*export.Source).ServeFinal)},
+	{Name: "peer.mirror.final", native: viaPeer(mirrored, (*export.Source).ServeFinal)},
 
 	// The states and dead letters of share groups.
-	{Name: "peer.share.load", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).Load)},
-	{Name: "peer.share.save", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).Save)},
-	{Name: "peer.share.resume", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).ServeResume)},
-	{Name: "peer.share.letters", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).AppendLetters)},
-	{Name: "peer.share.trim", Level: feature.ShareGroups, native: viaPeer(shares, (*coordinators.Shares).TrimRetries)},
-	{Name: "peer.share.offsets", Level: feature.StrictQueues, native: via(groups, groupHandlers.fetchOffsets)},
+	{Name: "peer.share.load", native: viaPeer(shares, (*coordinators.Shares).Load)},
+	{Name: "peer.share.save", native: viaPeer(shares, (*coordinators.Shares).Save)},
+	{Name: "peer.share.resume", native: viaPeer(shares, (*coordinators.Shares).ServeResume)},
+	{Name: "peer.share.letters", native: viaPeer(shares, (*coordinators.Shares).AppendLetters)},
+	{Name: "peer.share.trim", native: viaPeer(shares, (*coordinators.Shares).TrimRetries)},
+	{Name: "peer.share.offsets", native: via(groups, groupHandlers.fetchOffsets)},
 	{Name: "peer.txn.init", native: via(txns, txnHandlers.init)},
 	{Name: "peer.txn.end", native: via(txns, txnHandlers.end)},
 
@@ -79,36 +79,9 @@ var PeerTable = withLegacyActions([]*Operation{
 	{Name: "peer.group.describe", native: via(groups, groupHandlers.describe)},
 	{Name: "peer.group.details", native: viaJSON(groups, groupHandlers.details), actions: []any{manageapi.GroupDetails}},
 	{Name: "peer.txn.list", native: viaPeer(txns, txnHandlers.listForPeer)},
-})
+}
 
 var byPeerRequest = indexRequests(PeerTable)
-
-// withLegacyActions adds a row for each request that is an action of Manage below feature.PeerMessages.
-// These are served at every level, since the sender may not know yet that it has risen.
-func withLegacyActions(table []*Operation) []*Operation {
-	for _, op := range table {
-		if action := brokerapi.LegacyAction(op.native.api); action != "" {
-			table = append(table, &Operation{Name: op.Name, Level: op.Level, native: asLegacyAction(op.native), actions: []any{action}})
-		}
-	}
-	return table
-}
-
-func asLegacyAction(h handler) handler {
-	return handle(func(s *Services, who *admission.Caller, wrapped *wire.ManageRequest, reply Reply) {
-		req := brokerapi.NewRequest(h.api)
-		if err := manageapi.Decode(wrapped.Body, brokerapi.LegacyBody(req)); err != nil {
-			reply(nil, err)
-			return
-		}
-		h.serve(s, who, req, func(resp wire.Message, err error) {
-			if err == nil {
-				resp = manageapi.Response(brokerapi.LegacyBody(resp))
-			}
-			reply(resp, err)
-		})
-	})
-}
 
 // ServePeer is Serve for a request of another broker.
 func (s *Services) ServePeer(req wire.Message, reply Reply) {

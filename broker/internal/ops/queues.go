@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,8 +20,8 @@ const waitingInterval = 250 * time.Millisecond
 var queueOps = []*Operation{
 	{Name: "queue.describe", Needs: Rights{Group: read}, native: handle(describeQueue),
 		check: on(func(c *check, r *brokerapi.DescribeQueueRequest) { c.need(groupID, r.Group) })},
-	{Name: "queue.join", Needs: Rights{Group: read, Topic: read}, Level: feature.NativeQueues,
-		native: handle(heartbeatQueue), check: on(checkQueueHeartbeat), subject: "a native worker of a queue"},
+	{Name: "queue.join", Needs: Rights{Group: read, Topic: read},
+		native: handle(heartbeatQueue), check: on(checkQueueHeartbeat)},
 	{Name: "queue.fetch", Needs: shareFetchOp.Needs, native: byListener(brokerapi.APIQueueFetch), check: checkedLater},
 	{Name: "queue.acknowledge", Needs: shareFetchOp.Needs, native: byListener(brokerapi.APIQueueAck), check: checkedLater},
 }
@@ -81,7 +80,7 @@ func heartbeatQueue(s *Services, who *admission.Caller, req *brokerapi.QueueHear
 // After an error the request has not reached its session, and done is not called.
 func (s *Services) StartShare(who *admission.Caller, req *share.Request, done func(*share.Response, error)) error {
 	denial := shareFetchOp.Needs.Authorize(who, groupID, req.Group)
-	if err := cmp.Or(denial, shareFetchOp.requireLevel(s.Node.Image()), wire.CheckGroupName(req.Group)); err != nil {
+	if err := cmp.Or(denial, wire.CheckGroupName(req.Group)); err != nil {
 		return err
 	}
 	req.Caller = who

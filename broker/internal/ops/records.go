@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -38,7 +37,7 @@ var recordOps = []*Operation{
 		native: handle(cancelDelay),
 		check:  on(func(c *check, r *wire.CancelDelayRequest) { c.needTopic(r.ID.Target.Topic) })},
 	{Name: "delay.cancel-keys", Needs: Rights{Topic: write, TxnID: write}, Note: txnNote, Audit: "delay.cancel",
-		Level: feature.DelayCancellations, subject: "cancelling by key", native: handle(cancelKeys), check: on(checkCancelKeys)},
+		native: handle(cancelKeys), check: on(checkCancelKeys)},
 	{Name: "delay.list", Needs: Rights{Topic: describe}, Note: "`read` to see the records", HTTP: routes{"/api/delays"},
 		native: via(delays, (*coordinators.Delays).List), check: on(checkListDelays)},
 

@@ -18,11 +18,11 @@ import (
 var securityOps = []*Operation{
 	{Name: "login", Open: true, Kafka: keys{protocol.APIVersions, protocol.SASLHandshake, protocol.SASLAuthenticate},
 		native: byListener(wire.APIAuthenticate)},
-	{Name: "user.list", Needs: Rights{Cluster: describe}, Level: feature.AccessControl,
+	{Name: "user.list", Needs: Rights{Cluster: describe},
 		Kafka: keys{protocol.DescribeUserSCRAMCredentials}, native: via(accounts, (*security.Service).ListUsers)},
 	userChange("user.create", wire.UserCreate, protocol.AlterUserSCRAMCredentials),
 	userChange("user.passwd", wire.UserSetPassword, protocol.AlterUserSCRAMCredentials),
-	{Name: "user.alter", Needs: Rights{Cluster: alter}, Audit: "user.alter", Level: feature.AccessControl,
+	{Name: "user.alter", Needs: Rights{Cluster: alter}, Audit: "user.alter",
 		native: via(accounts, (*security.Service).AlterUser), actions: []any{wire.UserAlter, wire.UserAlterRoles},
 		tables: []string{auth.UserTable}},
 	userChange("user.delete", wire.UserDelete, protocol.AlterUserSCRAMCredentials),
@@ -34,22 +34,22 @@ var securityOps = []*Operation{
 		Level: feature.RequiredLogins, subject: "`cluster logins`", tables: []string{auth.RequiredTable},
 		native: via(accounts, (*security.Service).AlterLogins), actions: []any{brokerapi.LoginsOn, brokerapi.LoginsOff}},
 
-	{Name: "acl.list", Needs: Rights{Cluster: describe}, Level: feature.AccessControl, Kafka: keys{protocol.DescribeACLs},
+	{Name: "acl.list", Needs: Rights{Cluster: describe}, Kafka: keys{protocol.DescribeACLs},
 		HTTP: routes{"/api/access"}, native: via(accounts, (*security.Service).ListACLs)},
-	{Name: "acl.check", Needs: Rights{Cluster: describe}, Note: "nothing for one's own rights", Level: feature.AccessControl,
+	{Name: "acl.check", Needs: Rights{Cluster: describe}, Note: "nothing for one's own rights",
 		native: via(accounts, (*security.Service).CheckACL), check: on(exemptOwnRights)},
-	{Name: "acl.create", Needs: Rights{Cluster: alter}, Audit: "acl.create", Level: feature.AccessControl,
+	{Name: "acl.create", Needs: Rights{Cluster: alter}, Audit: "acl.create",
 		Kafka: keys{protocol.CreateACLs}, native: handle(alterACLs), actions: []any{addsACLs(true)},
 		tables: []string{acl.Table}},
-	{Name: "acl.delete", Needs: Rights{Cluster: alter}, Audit: "acl.delete", Level: feature.AccessControl,
+	{Name: "acl.delete", Needs: Rights{Cluster: alter}, Audit: "acl.delete",
 		Kafka: keys{protocol.DeleteACLs}, native: handle(alterACLs), actions: []any{addsACLs(false)}},
 
-	{Name: "quota.list", Needs: Rights{Cluster: describe}, Level: feature.AccessControl,
+	{Name: "quota.list", Needs: Rights{Cluster: describe},
 		native: via(accounts, (*security.Service).ListQuotas)},
-	{Name: "quota.set", Needs: Rights{Cluster: alter}, Audit: "quota.set", Level: feature.AccessControl,
+	{Name: "quota.set", Needs: Rights{Cluster: alter}, Audit: "quota.set",
 		native: via(accounts, (*security.Service).SetQuota), tables: []string{admission.QuotaTable}},
 	{Name: "client-quota.list", Needs: Rights{Cluster: describeConfigs}, Kafka: keys{protocol.DescribeClientQuotas}},
-	{Name: "client-quota.set", Needs: Rights{Cluster: alterConfigs}, Audit: "quota.set", Level: feature.ClientQuotas,
+	{Name: "client-quota.set", Needs: Rights{Cluster: alterConfigs}, Audit: "quota.set",
 		Kafka:  keys{protocol.AlterClientQuotas},
 		native: via(accounts, (*security.Service).SetClientQuotas), tables: []string{admission.ClientQuotaTable}},
 
@@ -60,7 +60,7 @@ var securityOps = []*Operation{
 }
 
 func userChange(name string, action wire.UserAction, kafka ...protocol.Key) *Operation {
-	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Level: feature.AccessControl, Kafka: kafka,
+	return &Operation{Name: name, Needs: Rights{Cluster: alter}, Audit: name, Kafka: kafka,
 		native: via(accounts, (*security.Service).AlterUser), actions: []any{action}, tables: []string{auth.UserTable}}
 }
 

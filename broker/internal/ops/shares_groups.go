@@ -42,9 +42,6 @@ func (c *Call) SeekShares(name string, offsets []wire.GroupOffset) error {
 	if err := c.need("group.seek", groupID, name); err != nil {
 		return err
 	}
-	if err := c.checkLevel(Named("group.join-share")); err != nil { // it may create the group
-		return err
-	}
 	start := func(done func(error)) { c.groups().SeekShares(name, offsets, done) }
 	if len(offsets) == 0 { // nothing changes, but the client still learns of a group that cannot be moved
 		return c.wait(start)

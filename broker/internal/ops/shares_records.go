@@ -4,13 +4,12 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/share"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
 // The data plane checks the right on each topic.
-var shareFetchOp = &Operation{Name: "share.fetch", Needs: Rights{Group: read, Topic: read}, Level: feature.ShareGroups,
-	Kafka: keys{protocol.ShareFetch, protocol.ShareAcknowledge}, subject: "a share group"}
+var shareFetchOp = &Operation{Name: "share.fetch", Needs: Rights{Group: read, Topic: read},
+	Kafka: keys{protocol.ShareFetch, protocol.ShareAcknowledge}}
 
 // ServeShare acknowledges and fetches records of a share group.
 func (c *Call) ServeShare(req *share.Request) (*share.Response, error) {

@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -39,17 +38,17 @@ var topicOps = []*Operation{
 	{Name: "topic.create", Needs: Rights{Topic: create}, Note: settingsNote, Audit: "topic.create",
 		Kafka: keys{protocol.CreateTopics}, HTTP: routes{"POST /api/topics"}, native: handle(createTopic),
 		check: on(func(c *check, r *wire.CreateTopicRequest) { c.need(topic, r.Name) }), command: on(checkCreation)},
-	{Name: "topic.alter", Needs: Rights{Topic: alterConfigs}, Audit: "topic.alter", Level: feature.Administration,
+	{Name: "topic.alter", Needs: Rights{Topic: alterConfigs}, Audit: "topic.alter",
 		Note:  "`alter` to change its replicas; " + settingsNote,
 		Kafka: kafkaAlterConfigs, HTTP: routes{"POST /api/topics/alter"},
 		native: alterTopic, actions: []any{wire.TopicConfigure}, check: on(checkAlterTopic), command: on(checkSettings)},
-	{Name: "topic.add-partitions", Needs: Rights{Topic: alter}, Audit: "topic.add-partitions", Level: feature.Administration,
+	{Name: "topic.add-partitions", Needs: Rights{Topic: alter}, Audit: "topic.add-partitions",
 		Kafka: keys{protocol.CreatePartitions}, HTTP: routes{"POST /api/topics/alter"},
 		native: alterTopic, actions: []any{wire.TopicAddPartitions}, check: on(checkAlterTopic),
 		command: on(func(c *check, cmd coord.AddPartitions) {
 			c.changeTopic(cmd.ID, "partitions=%d%s", cmd.Total, formatPlacement(cmd.Placement))
 		})},
-	{Name: "topic.defaults", Needs: Rights{Cluster: alterConfigs}, Audit: "topic.defaults", Level: feature.TopicDefaults,
+	{Name: "topic.defaults", Needs: Rights{Cluster: alterConfigs}, Audit: "topic.defaults",
 		Kafka: kafkaAlterConfigs, native: alterTopic, actions: []any{wire.TopicSetDefaults},
 		command: on(func(c *check, cmd coord.AlterDefaults) {
 			c.audit(cluster, "", "%s", formatSettings(0, cmd.Set, cmd.Unset))
@@ -57,14 +56,14 @@ var topicOps = []*Operation{
 	{Name: "topic.delete", Needs: Rights{Topic: remove}, Note: deletionNote + "; [`delete` on the cluster](#rights) covers the topic", Audit: "topic.delete",
 		Kafka: keys{protocol.DeleteTopics}, native: handle(deleteTopic), check: checkedLater,
 		command: on(checkDeletion)},
-	{Name: "topic.undelete", Needs: Rights{Topic: remove}, Audit: "topic.undelete", Level: feature.Administration,
+	{Name: "topic.undelete", Needs: Rights{Topic: remove}, Audit: "topic.undelete",
 		native: alterTopic, actions: []any{wire.TopicUndelete}, check: on(checkAlterTopic),
 		command: on(func(c *check, cmd coord.UndeleteTopic) { c.changeTrash(cmd.Name) })},
-	{Name: "topic.purge", Needs: Rights{Topic: remove}, Note: deletionNote, Audit: "topic.purge", Level: feature.Administration,
+	{Name: "topic.purge", Needs: Rights{Topic: remove}, Note: deletionNote, Audit: "topic.purge",
 		native: alterTopic, actions: []any{wire.TopicPurge}, check: on(checkAlterTopic),
 		command: on(checkTrashPurge)},
 	// A restore can expose another cluster's data.
-	{Name: "topic.restore", Needs: Rights{Cluster: alter}, Audit: "topic.restore", Level: feature.TieredStorage,
+	{Name: "topic.restore", Needs: Rights{Cluster: alter}, Audit: "topic.restore",
 		native: via(logs, (*admin.Logs).RestoreTopic),
 		command: on(func(c *check, cmd coord.RestoreTopic) {
 			c.audit(topic, cmd.Topic.Name, "partitions=%d", cmd.Topic.Partitions)
@@ -74,7 +73,7 @@ var topicOps = []*Operation{
 		native: handle(trim), check: on(checkTrim)},
 	{Name: "topic.compact", Needs: Rights{Topic: alter}, Audit: "topic.compact",
 		native: via(logs, (*admin.Logs).Compact), check: on(checkCompact)},
-	{Name: "topic.purge-trimmed", Needs: Rights{Topic: remove}, Audit: "topic.purge-trimmed", Level: feature.Purges,
+	{Name: "topic.purge-trimmed", Needs: Rights{Topic: remove}, Audit: "topic.purge-trimmed",
 		native: via(logs, (*admin.Logs).Purge), check: on(checkPurge)},
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -86,15 +85,12 @@ func aclChanges(image *coord.Image, add, remove []wire.ACL) ([]aclChange, error)
 	seen, adding := map[wire.ACL]bool{}, 0
 	for i, given := range slices.Concat(add, remove) {
 		a, err := acl.Canonical(given)
-		if err == nil && a.Op == wire.OpAlterOnly {
-			err = image.Require(feature.AlterOnlyACLs, "the operation alter-only")
-		}
 		if err != nil {
 			return nil, err
 		}
 		c := aclChange{a, i >= len(add)}
 		if _, exists := image.Get(acl.Table, acl.Key(a)); !seen[a] && exists == c.remove {
-			if err := checkNewRule(image, c); err != nil {
+			if err := checkNewRule(c); err != nil {
 				return nil, err
 			}
 			if c.Deny != c.remove {

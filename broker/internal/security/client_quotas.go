@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -59,9 +58,6 @@ func checkClientQuotas(image *coord.Image, quotas []wire.ClientQuota) error {
 		op := admission.ClientQuotaOp(q)
 		if _, exists := image.Get(op.Table, op.Key); exists || op.Delete {
 			continue
-		}
-		if err := acl.RequireNames(image, q.User); err != nil {
-			return err
 		}
 		if count++; count > maxClientQuotas {
 			return errTooManyClientQuotas

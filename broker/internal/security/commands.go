@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,10 +18,7 @@ import (
 // its audit record. done receives the command to submit.
 func (s *Service) Prepare(who *admission.Caller, cmd coord.Command, done func(coord.Command, error)) {
 	if !s.Trail.Enabled {
-		if s.Image().Level() >= feature.AccessControl {
-			cmd = s.Trail.Wrap(who, cmd) // for the topic's partition quota
-		}
-		done(cmd, nil)
+		done(s.Trail.Wrap(who, cmd), nil) // for the topic's partition quota
 		return
 	}
 	s.withMembership(who, func(err error) { done(nil, err) }, func(image *coord.Image) {

@@ -8,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -65,7 +64,7 @@ func (p *Preview) Quota(q wire.Quota) error {
 
 // ClientQuota tries Service.SetClientQuotas.
 func (p *Preview) ClientQuota(q wire.ClientQuota) error {
-	return p.put(admission.ClientQuotaOp(q), cmp.Or(p.Image.Require(feature.ClientQuotas, "client quotas"), checkClientQuotas(p.Image, []wire.ClientQuota{q})))
+	return p.put(admission.ClientQuotaOp(q), checkClientQuotas(p.Image, []wire.ClientQuota{q}))
 }
 
 // ACLs tries Service.AlterACLs. It does not advance Image.

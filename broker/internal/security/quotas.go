@@ -6,9 +6,7 @@ import (
 	"math"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -57,10 +55,7 @@ func quotaOp(image *coord.Image, change wire.Quota) (q wire.Quota, op coord.Op, 
 	item, exists := image.Get(admission.QuotaTable, key)
 	q = merge(admission.DecodeQuota(item), change)
 	if err = checkQuota(q); err == nil && !exists {
-		err = cmp.Or(acl.RequireNames(image, q.Name), checkCapacity(image, admission.QuotaTable, 1))
-	}
-	if err == nil && change.StoredBytes > 0 {
-		err = image.Require(feature.StorageQuotas, "a quota of stored bytes")
+		err = checkCapacity(image, admission.QuotaTable, 1)
 	}
 	op = coord.Op{Table: admission.QuotaTable, Key: key, Expect: cmp.Or(item.Version, coord.Absent), Value: admission.EncodeQuota(q)}
 	op.Delete = q == wire.Quota{Scope: q.Scope, Name: q.Name}

@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -39,15 +38,14 @@ func roleMembers(image *coord.Image) map[string][]string {
 }
 
 // checkNewRule validates the principal of a new rule. An older one may always be removed.
-func checkNewRule(image *coord.Image, c aclChange) error {
+func checkNewRule(c aclChange) error {
 	if c.remove {
 		return nil
 	}
-	err := acl.RequireNames(image, c.Principal)
 	if role, ok := strings.CutPrefix(c.Principal, wire.RolePrefix); ok {
-		return cmp.Or(image.Require(feature.Roles, "roles"), acl.CheckRole(role), err)
+		return acl.CheckRole(role)
 	}
-	return err
+	return nil
 }
 
 // checkRoles validates the roles that a user is to have.
@@ -74,7 +72,7 @@ func checkRoleChange(image *coord.Image, req *wire.AlterUserRequest) error {
 	case req.Action == wire.UserSetPassword || req.Action == wire.UserDelete:
 		return invalid("this action changes no roles")
 	}
-	if err := cmp.Or(image.Require(feature.Roles, "roles"), checkRoles(req.Grant), checkRoles(req.Revoke), acl.RequireNames(image, req.Grant...)); err != nil {
+	if err := cmp.Or(checkRoles(req.Grant), checkRoles(req.Revoke)); err != nil {
 		return err
 	}
 	return checkRoles(rolesAfter(auth.Lookup(image, req.User.Name).Roles, req))

@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/wire"
 )
@@ -131,12 +130,11 @@ func (s *Service) WriteMetrics(w *metrics.Writer) {
 // withCurrent calls f with current metadata, or fail.
 func (s *Service) withCurrent(fail func(error), f func(*coord.Image)) {
 	s.Barrier(func(err error) {
-		image := s.Image()
-		if err = cmp.Or(err, image.Require(feature.AccessControl, "access control")); err != nil {
+		if err != nil {
 			fail(err)
 			return
 		}
-		f(image)
+		f(s.Image())
 	})
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,7 +30,7 @@ func checkRoleEntry(image *coord.Image, req *wire.AlterUserRequest) error {
 		return wire.Errorf(wire.CodeInvalidName, "%.80q names a role; remove its tenant with `teralog user delete`", u.Name)
 	}
 	if creates {
-		return cmp.Or(acl.CheckRole(role), image.Require(feature.RoleTenants, "the tenant of a role"))
+		return acl.CheckRole(role)
 	}
 	return nil
 }

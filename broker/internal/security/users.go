@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -74,7 +73,7 @@ func checkUserRequest(image *coord.Image, req *wire.AlterUserRequest) error {
 	case u.Name == auth.Admin && (req.Action == wire.UserDelete || req.Action == wire.UserAlter && !u.Superuser):
 		return invalid("the superuser %s cannot be deleted or demoted; change its password instead", auth.Admin)
 	case req.Action == wire.UserCreate:
-		return cmp.Or(checkRoleEntry(image, req), acl.RequireNames(image, u.Name), checkRoleChange(image, req), checkCapacity(image, auth.UserTable, 1))
+		return cmp.Or(checkRoleEntry(image, req), checkRoleChange(image, req), checkCapacity(image, auth.UserTable, 1))
 	}
 	return cmp.Or(checkRoleEntry(image, req), checkRoleChange(image, req))
 }

@@ -4,37 +4,37 @@ import "github.com/teralog/teralog/wire"
 
 // A BacklogSize is what a group has not committed in one partition.
 type BacklogSize struct {
-	Known    bool  `json:"k,omitempty"`
-	Bytes    int64 `json:"b,omitempty"`
-	Unstable int64 `json:"u,omitempty"` // of them, those from the first open transaction on
+	Known    bool
+	Bytes    int64
+	Unstable int64 // of them, those from the first open transaction on
 }
 
 // A BacklogRequest tells a group's coordinator of the backlog in the partitions that Node leads.
 //
 //wire:api 79 memory=8
 type BacklogRequest struct {
-	Group string                `json:"group"`
-	Topic wire.TopicID          `json:"topic"`
-	Node  wire.NodeID           `json:"node"`
-	Sizes map[int32]BacklogSize `json:"sizes"`
+	Group string
+	Topic wire.TopicID
+	Node  wire.NodeID
+	Sizes map[int32]BacklogSize
 	// Confirm asks for offsets on which a deletion may rest. They must be replicated, current,
 	// and reflect the metadata of this version. 0: any will do.
-	Confirm wire.Offset `json:"confirm"`
+	Confirm wire.Offset
 	// LowSpace says that a disk with one of Node's replicas of the topic is nearly full.
-	LowSpace bool `json:"-"`
+	LowSpace bool
 }
 
 // A BacklogResponse describes a group in all partitions of a topic.
 type BacklogResponse struct {
-	Offsets   []wire.Offset `json:"offsets"` // the first that the group may still need
-	Sizes     []BacklogSize `json:"sizes"`
-	Confirmed bool          `json:"confirmed"`
-	Exists    bool          `json:"exists"`
-	Reads     bool          `json:"reads"` // it has an offset in the topic, or subscribes to it
+	Offsets   []wire.Offset // the first that the group may still need
+	Sizes     []BacklogSize
+	Confirmed bool
+	Exists    bool
+	Reads     bool // it has an offset in the topic, or subscribes to it
 	// Windows is parallel to Offsets for a share group, and set where the sender has a replica.
-	Windows []BacklogWindow `json:"-"`
+	Windows []BacklogWindow
 	// LowSpace lists the brokers that have lately reported it.
-	LowSpace []wire.NodeID `json:"-"`
+	LowSpace []wire.NodeID
 }
 
 // A BacklogWindow says that only so many records between a share group's offset and Next are unfinished.

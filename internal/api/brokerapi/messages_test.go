@@ -1,7 +1,6 @@
 package brokerapi
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"reflect"
@@ -119,22 +118,6 @@ func TestFrozenLayouts(t *testing.T) {
 		opaque := m.API().NewRequest()
 		if err := wire.DecodeBody(new(wire.Reader), opaque, latest, body); err != nil || !slices.Equal(opaque.AppendTo(nil, latest), body) {
 			t.Errorf("package wire does not keep the bytes of %s: %v", nameOf(m), err)
-		}
-	}
-}
-
-// The release of level 4 wrote the file.
-func TestLegacyBodies(t *testing.T) {
-	for _, m := range samples() {
-		action := LegacyAction(m.API())
-		if action == "" {
-			continue
-		}
-		body, _ := json.Marshal(LegacyBody(m))
-		wantLine(t, "manage-level4.txt", action+" "+string(body))
-		got := blank(m)
-		if err := json.Unmarshal(body, LegacyBody(got)); err != nil || !reflect.DeepEqual(got, m) {
-			t.Errorf("got %+v, %v; want %+v", got, err, m)
 		}
 	}
 }

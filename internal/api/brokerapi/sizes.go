@@ -11,12 +11,12 @@ type TopicSizes map[wire.TopicID]map[int32]int64
 //wire:api 80 memory=2
 //wire:long Topics Recall
 type SizesRequest struct {
-	Topics []wire.TopicID `json:"topics"`
-	Recall []wire.TopicID `json:"recall"` // of these, also for what it last heard from others
+	Topics []wire.TopicID
+	Recall []wire.TopicID // of these, also for what it last heard from others
 }
 
 // A SizesResponse has an entry for each part that the broker knows, even if it is empty.
 type SizesResponse struct {
-	Led      TopicSizes `json:"led"`
-	Recalled TopicSizes `json:"recalled"`
+	Led      TopicSizes
+	Recalled TopicSizes
 }

@@ -29,7 +29,7 @@ func EncodeQuota(q wire.Quota) (value []byte) {
 	for _, n := range []int64{q.Bytes, q.Requests, q.Connections, q.Partitions} {
 		value = wire.Append64(value, n)
 	}
-	if q.StoredBytes != 0 { // from feature level 4
+	if q.StoredBytes != 0 {
 		value = wire.Append64(value, q.StoredBytes)
 	}
 	return value

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/broker/internal/listener/console"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/recordjson"
 	"github.com/teralog/teralog/wire"
 )
@@ -40,9 +39,6 @@ func planCancelKey(r *request, topic string, key json.RawMessage) (*plan, error)
 
 // previewCancelKey counts the records only for a caller who could list them.
 func previewCancelKey(r *request, p *plan, topic string, key []byte) error {
-	if err := r.service.relay.Node.Image().Require(feature.DelayCancellations, "cancelling by key"); err != nil {
-		return err
-	}
 	if !r.ShowsRecords || !r.Caller.May(wire.OpRead, wire.ResourceTopic, topic) {
 		return nil
 	}

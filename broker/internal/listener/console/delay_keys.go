@@ -6,7 +6,6 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/delaysearch"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -14,8 +13,7 @@ import (
 // listDelaysByKey serves /api/delays with a key. It is a look-up, since it tells which keys exist.
 func listDelaysByKey(l *lookup) (any, error) {
 	image, page := l.b.Image(), &DelayPage{Topics: []*delayTopic{}, Records: []shownDelay{}}
-	err := cmp.Or(l.q.Caller.Authorize(wire.OpRead, wire.ResourceTopic, l.topic.Name),
-		RefuseDelayTopic(l.q, l.topic), image.Require(feature.Lookups, "look-ups of delayed records"))
+	err := cmp.Or(l.q.Caller.Authorize(wire.OpRead, wire.ResourceTopic, l.topic.Name), RefuseDelayTopic(l.q, l.topic))
 	shards := image.TopicByID(coord.DelaysTopic)
 	if err != nil || shards == nil {
 		return page, err

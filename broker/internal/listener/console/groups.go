@@ -157,7 +157,7 @@ func (b *Broker) showGroup(q *Query) (any, error) {
 	return page, nil
 }
 
-// addDetails adds the settings, and the states of a share group. An older coordinator has neither.
+// addDetails adds the settings, and the states of a share group. Only the page of a share group needs them.
 func (b *Broker) addDetails(q *Query, page *GroupPage) (manageapi.Details, error) {
 	var resp wire.ManageResponse
 	var details manageapi.Details

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,9 +18,6 @@ func (b *Broker) actionsOff(r *http.Request) string {
 		return "actions are off, because this broker has no logins; set auth, or use teralog dev"
 	case !viaLoopback(r) || !isLiteralHost(r.Host):
 		return "without logins, actions need a loopback connection to an IP address or localhost"
-	}
-	if b.Image().Level() < feature.Relay {
-		return "actions need feature level 3; run teralog cluster upgrade"
 	}
 	return ""
 }

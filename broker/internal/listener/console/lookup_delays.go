@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -29,9 +28,6 @@ func lookupDelays(l *lookup) error {
 	if shards == nil {
 		l.page.Complete, l.page.Progress = true, 1
 		return nil
-	}
-	if err := image.Require(feature.Lookups, "look-ups of delayed records"); err != nil {
-		return err
 	}
 	if l.next == 0 {
 		l.next = int64(len(shards.Partitions))

@@ -29,7 +29,7 @@ func lookupRecords(common *lookup) error {
 		l.previews, most = map[int32][]Record{}, maxRecords
 	}
 	l.limit = int(q.Number("limit", 1, most, 100))
-	l.page.Indexed = indexed(l.b.Image(), l.topic, &l.filter)
+	l.page.Indexed = l.topic.Config.KeyIndex().Serves(&l.filter)
 	if err := l.run(l.topic.ID, l.round); err != nil {
 		return err
 	}

@@ -97,14 +97,14 @@ func (b *Broker) searchRecords(q *Query) (any, error) {
 		cursor := parseCursor(q)
 		return &s.page, b.withTopic(q, func(t *coord.Topic) error {
 			defer s.reveal()
-			s.exact = s.indexedParts(b.Image(), t, key, header)
+			s.exact = s.indexedParts(t, key, header)
 			return s.allPartitions(t, cursor)
 		})
 	}
 	partition := q.Number("partition", 0, math.MaxInt32, 0)
 	return &s.page, b.withTopic(q, func(t *coord.Topic) error {
 		defer s.reveal()
-		s.exact = s.indexedParts(b.Image(), t, key, header)
+		s.exact = s.indexedParts(t, key, header)
 		return s.onePartition(t, partition)
 	})
 }

@@ -5,7 +5,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -14,14 +13,14 @@ const firstSkipOffsets = 4096
 
 // indexedParts returns the conditions of a search that have no wildcard, if the topic's index serves them.
 // There is one filter for each stored form of the key.
-func (s *search) indexedParts(image *coord.Image, t *coord.Topic, key, header string) []wire.Filter {
+func (s *search) indexedParts(t *coord.Topic, key, header string) []wire.Filter {
 	exact := func(pattern string) bool { return pattern != "" && strings.Trim(pattern, "*") == pattern }
 	var f wire.Filter
 	if name, value, _ := strings.Cut(header, "="); exact(value) {
 		f.Headers = []wire.Header{{Key: []byte(name), Value: []byte(value)}}
 	}
 	withKey := wire.Filter{Key: []byte(key), Headers: f.Headers}
-	if exact(key) && indexed(image, t, &withKey) {
+	if exact(key) && t.Config.KeyIndex().Serves(&withKey) {
 		if framed, known := s.framedKeys(t.Name, key); known {
 			all := []wire.Filter{withKey}
 			for _, key := range framed {
@@ -30,7 +29,7 @@ func (s *search) indexedParts(image *coord.Image, t *coord.Topic, key, header st
 			return all
 		}
 	}
-	if indexed(image, t, &f) {
+	if t.Config.KeyIndex().Serves(&f) {
 		return []wire.Filter{f}
 	}
 	return nil
@@ -44,10 +43,6 @@ func (s *search) framedKeys(topic, text string) (keys [][]byte, known bool) {
 	}
 	keys, err := s.decoder.Keys(topic, text)
 	return keys, err == nil
-}
-
-func indexed(image *coord.Image, t *coord.Topic, f *wire.Filter) bool {
-	return image.Level() >= feature.Lookups && t.Config.KeyIndex().Serves(f)
 }
 
 // skipMisses moves a search past offsets that hold no match. It stops at any error,

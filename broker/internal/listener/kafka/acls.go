@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/security/acl"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -49,22 +48,13 @@ func (rq *request) describeACLs(filter *protocol.ACLFilter) *protocol.DescribeAC
 	return resp
 }
 
-// alterOp returns the operation that is stored for Kafka's ALTER. Below level 3 it
-// is the wider one, since older brokers would ignore a rule with the other.
-func (rq *request) alterOp() (wire.Op, error) {
-	if err := rq.confirm(); err != nil || rq.image().Level() >= feature.AlterOnlyACLs {
-		return wire.OpAlterOnly, err
-	}
-	return wire.OpAlter, nil
-}
-
 func (rq *request) createACLs(req *protocol.CreateACLsRequest) *protocol.CreateACLsResponse {
 	var valid []wire.ACL
 	invalid := make([]error, len(req.ACLs))
 	for i, k := range req.ACLs {
 		var a wire.ACL
 		if a, invalid[i] = acl.FromKafka(k); invalid[i] == nil && a.Op == wire.OpAlter {
-			a.Op, invalid[i] = rq.alterOp()
+			a.Op = wire.OpAlterOnly // Kafka's ALTER does not include ALTER_CONFIGS
 		}
 		if invalid[i] == nil {
 			valid = append(valid, a)

@@ -15,7 +15,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/kafka/fetchsession"
 	"github.com/teralog/teralog/broker/internal/security/auth"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/transport"
 )
 
@@ -50,9 +49,6 @@ func (s *Server) accept(l *Listener, socket net.Conn) (*conn, error) {
 			return nil, fmt.Errorf("%w: TLS handshake: %w", errProtocol, err)
 		}
 		state, underlying = new(secure.State()), secure.Conn
-	}
-	if err := s.Image().Require(feature.KafkaListener, "the Kafka listener"); err != nil {
-		return nil, fmt.Errorf("%w: %w", errProtocol, err)
 	}
 	login := s.Logins.AcceptUnder(l.policy, admission.DefaultTenant, socket.RemoteAddr().String(), state, func() { underlying.Close() })
 	login.Gate = new(transport.Gate)

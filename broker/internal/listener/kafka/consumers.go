@@ -100,8 +100,6 @@ func heartbeatCode(err error) protocol.Code {
 		return protocol.UnreleasedInstanceID
 	case errors.Is(err, group.ErrUnknownAssignor):
 		return protocol.UnsupportedAssignor
-	case code == wire.CodeUnsupported: // the feature level is too low
-		return protocol.UnsupportedVersion
 	case code == wire.CodeInconsistentProtocol:
 		return protocol.GroupIDNotFound
 	case code == wire.CodeInvalidName, code == wire.CodeTooLarge:

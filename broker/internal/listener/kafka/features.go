@@ -12,41 +12,33 @@ import (
 // levelFeature is the cluster's feature level under a name of Kafka's kind.
 const levelFeature = "teralog.version"
 
-// A kafkaFeature is one of Kafka's versioned features. Here they all follow the feature level.
+// A kafkaFeature is one of Kafka's versioned features. Only levelFeature ever changes.
 type kafkaFeature struct {
 	name    string
 	version int16
-	since   coord.Level
 }
 
-// versionAt returns the version in force at a feature level, or 0 if the feature is off.
+// versionAt returns the version in force at a feature level.
 func (f kafkaFeature) versionAt(level coord.Level) int16 {
-	switch {
-	case level < f.since:
-		return 0
-	case f.name == levelFeature:
+	if f.name == levelFeature {
 		return int16(level)
 	}
 	return f.version
 }
 
 var features = []kafkaFeature{
-	{name: "group.version", version: 1, since: feature.ConsumerProtocol},
-	{name: "share.version", version: 1, since: feature.ShareGroups},
-	{name: "transaction.version", version: 2, since: feature.TransactionsV2},
-	{name: levelFeature, since: feature.KafkaListener},
+	{name: "group.version", version: 1},
+	{name: "share.version", version: 1},
+	{name: "transaction.version", version: 2},
+	{name: levelFeature},
 }
 
-func listFeatures(resp *protocol.APIVersionsResponse, image *coord.Image, apiVersion int16) {
+func listFeatures(resp *protocol.APIVersionsResponse, image *coord.Image) {
 	resp.FeaturesEpoch = int64(image.Level()) // clients keep the list with the highest epoch
 	for _, f := range features {
-		// Older clients fail on a range that begins at 0.
-		if lowest := f.versionAt(feature.KafkaListener); lowest > 0 || apiVersion >= 4 {
-			resp.Supported = append(resp.Supported, protocol.SupportedFeature{Name: f.name, Min: lowest, Max: f.versionAt(coord.MaxLevel)})
-		}
-		if v := f.versionAt(image.Level()); v > 0 {
-			resp.Finalized = append(resp.Finalized, protocol.FinalizedFeature{Name: f.name, Min: v, Max: v})
-		}
+		resp.Supported = append(resp.Supported, protocol.SupportedFeature{Name: f.name, Min: f.versionAt(feature.MinLevel), Max: f.versionAt(coord.MaxLevel)})
+		v := f.versionAt(image.Level())
+		resp.Finalized = append(resp.Finalized, protocol.FinalizedFeature{Name: f.name, Min: v, Max: v})
 	}
 }
 

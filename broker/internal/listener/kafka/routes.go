@@ -125,6 +125,6 @@ func (c *conn) apiVersions(req *protocol.APIVersionsRequest) *protocol.APIVersio
 		api := protocol.APIs[key]
 		resp.APIs = append(resp.APIs, protocol.VersionRange{Key: key, Min: api.MinVersion, Max: api.MaxVersion})
 	}
-	listFeatures(resp, c.image(), c.header.Version)
+	listFeatures(resp, c.image())
 	return resp
 }

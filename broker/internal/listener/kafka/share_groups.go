@@ -171,8 +171,6 @@ func (h *groupHandler) alterShareOffsets(req *protocol.AlterShareOffsetsRequest)
 
 func shareOffsetsCode(err error) protocol.Code {
 	switch wire.CodeOf(err) {
-	case wire.CodeUnsupported: // the feature level is too low
-		return protocol.UnsupportedVersion
 	case wire.CodeTooLarge:
 		return protocol.InvalidRequest
 	}

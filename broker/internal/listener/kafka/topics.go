@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
@@ -10,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -228,26 +226,5 @@ func (h *topicHandler) topicSettings(configs []protocol.Config) (settings []wire
 		}
 		settings = append(settings, kv)
 	}
-	if h.image().Level() < feature.Kafka44Settings {
-		settings = kafkaconfig.WithoutKafka44(settings)
-	}
-	if h.image().Level() < feature.KafkaSettings {
-		return level2Settings(h.image(), settings)
-	}
 	return settings, nil
-}
-
-// level2Settings rewrites settings for a controller that knows only those of level 2.
-func level2Settings(image *coord.Image, given []wire.Setting) ([]wire.Setting, error) {
-	settings, err := kafkaconfig.Translate(given)
-	settings = kafkaconfig.Without(settings, kafkaconfig.CompressionType) // it has no effect at this level
-	for _, s := range coord.TopicSettings() {
-		if at := slices.IndexFunc(settings, func(kv wire.Setting) bool { return kv.Key == s.Key }); at >= 0 && s.Level > feature.KafkaListener {
-			if settings[at].Value != s.DefaultAt(image.Level()) {
-				return nil, errorf(protocol.InvalidConfig, "%s", message(image.Require(s.Level, "the setting "+s.Key)))
-			}
-			settings = slices.Delete(settings, at, at+1)
-		}
-	}
-	return settings, err
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,7 +16,7 @@ func (rq *request) txnProtocol() txn.Protocol {
 	switch key, v := rq.header.Key, rq.header.Version; {
 	case key == protocol.Produce && v >= 12, key == protocol.TxnOffsetCommit && v >= 5, key == protocol.EndTxn && v >= 5:
 		return txn.V2
-	case key == protocol.InitProducerID && v >= 5 && rq.image().Level() >= feature.TransactionsV2: // older coordinators need a declaration
+	case key == protocol.InitProducerID && v >= 5:
 		return txn.Undeclared
 	}
 	return txn.V1

@@ -6,7 +6,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -57,7 +56,7 @@ func (s *Server) fetchAs(who *admission.Caller, c *wire.Call) {
 	if f.req.Plain {
 		f.Form = dataplane.Plain
 	}
-	f.Legacy = c.Version == 0 && s.Node.Image().Level() >= feature.KafkaListener // Kafka's codecs outlive its listener
+	f.NativeCodecsOnly = c.Version == 0
 	if f.resp.Session = f.req.Session > 0 && who != nil && !s.session(c).relayed; f.resp.Session {
 		if err := s.fetchSession(c, f.req.Session).Attach(&f.Fetch, f.req.Session); err != nil {
 			s.refuse(c, err)

@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -23,7 +22,7 @@ func (s *Server) metadata(c *wire.Call) {
 	}
 	// Version 0 has no index by which a client could ignore a stale response, and
 	// it takes one with too few partitions for a recreated topic.
-	mayBeStale := c.Version == 0 && len(req.Topics) > 0 && s.Node.Image().Level() >= feature.Replication
+	mayBeStale := c.Version == 0 && len(req.Topics) > 0
 	if req.All && req.NamesOnly {
 		resp, err := s.listNames(c, s.Node.Image(), &req)
 		respond(c, resp, err)

@@ -6,7 +6,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -39,9 +38,6 @@ func (r Relay) Call(ctx context.Context, who *admission.Caller, to wire.NodeID, 
 func (r Relay) send(ctx context.Context, to wire.NodeID, req Request) ([]byte, error) {
 	if to == wire.NoNode {
 		return nil, wire.Errorf(wire.CodeOffline, "the partition has no leader")
-	}
-	if err := r.Node.Image().Require(feature.Relay, "HTTP requests that involve another broker"); err != nil && to != r.Node.ID() {
-		return nil, err
 	}
 	resp := new(wire.ManageResponse)
 	if err := await(ctx, func(done func(error)) { r.Peers.Call(to, peer.Service, req.Message(), resp, done) }); err != nil {

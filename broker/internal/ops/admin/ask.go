@@ -17,7 +17,7 @@ func (s *Service) AskAll(req wire.Message, takes time.Duration, take func(wire.M
 	for _, b := range image.Brokers() {
 		nodes = append(nodes, b.Node)
 	}
-	if len(nodes) == 0 { // feature level 1 registers no brokers
+	if len(nodes) == 0 { // no broker has registered yet
 		nodes = append(nodes, s.Node.ID())
 	}
 	responses := make([]wire.Message, len(nodes))

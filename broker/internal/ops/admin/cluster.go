@@ -37,7 +37,7 @@ func (s *Service) describe(withFindings bool, done func(*wire.DescribeClusterRes
 
 // nodeQueries returns a query for each broker, ascending by id.
 func (s *Service) nodeQueries(image *coord.Image) (queries []*query) {
-	nodes := slices.Clone(s.Node.Coord().Voters()) // all there are at feature level 1
+	nodes := slices.Clone(s.Node.Coord().Voters()) // a voter may not have registered yet
 	for _, b := range image.Brokers() {
 		nodes = append(nodes, b.Node)
 	}
@@ -135,7 +135,7 @@ func whyDown(b *coord.Broker, err error) string {
 		return "has not registered"
 	case b.Fenced:
 		return cmp.Or(b.Reason, "starting")
-	case err == nil, errors.Is(err, wire.CodeBusy), errors.Is(err, wire.CodeUnsupportedVersion): // the last from an older build
+	case err == nil, errors.Is(err, wire.CodeBusy):
 		return ""
 	}
 	return "does not respond"

@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -64,18 +63,15 @@ func (s *Topics) DescribeIn(image *coord.Image, names []string, done func([]wire
 }
 
 // describedSettings lists the settings in force, and then those of Kafka that have no effect.
-// It leaves out those that a controller of level 2 would refuse from a client that copies the topic.
+// It leaves out those above the feature level, which the controller would refuse
+// from a client that copies the topic.
 func describedSettings(t *coord.Topic, level coord.Level) (all []wire.Setting) {
 	const maxBytes = 200 // a list of replicas can have 32 KiB, and all topics must fit one response
 	known := coord.TopicSettings()
 	for n, s := range t.Config.Settings() {
-		if known[n].Level <= max(level, feature.Administration) {
+		if known[n].Level <= level {
 			all = append(all, s)
 		}
-	}
-	compression := kafkaconfig.Named(kafkaconfig.CompressionType)
-	if value, ok := compression.In(t.Settings); ok && level < feature.LeaderCompression {
-		all = append(all, wire.Setting{Key: compression.Key(), Value: value})
 	}
 	for _, s := range kafkaconfig.Ineffective(t.Settings) {
 		if len(s.Value) > maxBytes {

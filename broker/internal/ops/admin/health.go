@@ -2,7 +2,6 @@ package admin
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -26,12 +25,7 @@ func (s *Service) Health(done func(*wire.HealthResponse)) {
 	})
 }
 
-// unchecked is only a warning for an older build, or a rolling upgrade would never
-// see a healthy cluster.
 func unchecked(node wire.NodeID, err error) wire.Finding {
-	if errors.Is(err, wire.CodeUnsupportedVersion) {
-		return wire.Finding{Kind: "not_checked", Severity: wire.SeverityWarning, Node: node, Cause: "it runs an older version that reports no findings"}
-	}
 	return wire.Finding{Kind: "not_checked", Severity: wire.SeverityProblem, Node: node,
 		Cause: fmt.Sprintf("it did not report its findings: %v", err), Command: "teralog events"}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -177,26 +176,7 @@ func (s *Topics) submit(cmd coord.Command, done func(coord.Result, error)) {
 
 // Check applies the rules that the controller leaves to the broker.
 func (s *Topics) Check(cmd coord.Command) error {
-	return cmp.Or(checkLevel(s.Node.Image(), cmd), s.checkTier(cmd), s.checkMirror(cmd))
-}
-
-// checkLevel keeps a command from an older controller, which could not decode it.
-func checkLevel(image *coord.Image, cmd coord.Command) error {
-	var placement *coord.Placement
-	switch c := cmd.(type) {
-	case coord.As:
-		return checkLevel(image, c.Command)
-	case coord.AlterDefaults:
-		return image.Require(feature.TopicDefaults, "topic defaults")
-	case coord.CreateTopic:
-		placement = c.Placement
-	case coord.AddPartitions:
-		placement = c.Placement
-	}
-	if placement != nil {
-		return image.Require(feature.ManualPlacement, "manual placement")
-	}
-	return nil
+	return cmp.Or(s.checkTier(cmd), s.checkMirror(cmd))
 }
 
 // checkTier refuses tier=on without a store: nothing of the topic would ever be deleted.
@@ -211,7 +191,7 @@ func (s *Topics) checkTier(cmd coord.Command) error {
 		settings = c.Set
 	}
 	if !s.HasStore && slices.Contains(coord.CanonicalSettings(settings), wire.Setting{Key: "tier", Value: "on"}) {
-		return cmp.Or(s.Node.Image().Require(feature.TieredStorage, "tiered storage"), error(tier.ErrNoStore))
+		return tier.ErrNoStore
 	}
 	return nil
 }

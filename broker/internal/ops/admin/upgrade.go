@@ -9,8 +9,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// checkUpgrade checks that every broker supports a feature level. It asks the
-// voters, which do not register at level 1.
+// checkUpgrade checks that every broker supports a feature level. It also asks the
+// voters, which must all be running.
 func (s *Service) checkUpgrade(level coord.Level, done func(error)) {
 	for _, other := range s.Node.Image().Brokers() {
 		if other.Epoch != 0 && other.MaxLevel < level {

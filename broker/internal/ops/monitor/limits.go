@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 )
@@ -22,9 +21,6 @@ func CheckMetadataLimits(r *health.Report, image *coord.Image) {
 		perTopic.Check(r, "topic "+t.Name, len(t.States))
 	}
 	total := health.Limit{Unit: "partitions", Max: coord.MaxClusterPartitions, Command: "teralog topic ls"}
-	if image.Level() < feature.Replication {
-		total.Max = coord.MaxPartitions
-	}
 	total.Check(r, "the cluster", partitions)
 
 	brokers := health.Limit{Unit: "brokers", Max: coord.MaxBrokers, Command: "teralog node ls"}

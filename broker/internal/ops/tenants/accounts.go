@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -72,9 +71,6 @@ type membership struct{ user, tenant string }
 
 // next returns the directory of image. It keeps the accounts that remain, and sets their limits.
 func (d *directory) next(image *coord.Image) *directory {
-	if image.Level() < feature.StorageQuotas {
-		return d
-	}
 	next := &directory{image: image, accounts: d.accountsIn(image)}
 	if len(next.accounts) == 0 {
 		return next
@@ -102,7 +98,7 @@ func rolesChanged(old, image *coord.Image) bool {
 			return true
 		}
 	}
-	return old.Level() != image.Level()
+	return false
 }
 
 func (d *directory) accountsIn(image *coord.Image) map[string]*account {

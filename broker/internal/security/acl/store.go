@@ -3,13 +3,11 @@ package acl
 import (
 	"cmp"
 	"net/netip"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -41,14 +39,6 @@ func CheckRole(name string) error {
 		return wire.Errorf(wire.CodeInvalidName, "%.80q is not a role name: use 1 to %d bytes of visible UTF-8 with composed accents (NFC), "+
 			"without *, outer spaces or words of mixed alphabets",
 			name, wire.MaxPrincipal-len(wire.RolePrefix))
-	}
-	return nil
-}
-
-// RequireNames returns an error if the feature level is too low for the name of a user or a role.
-func RequireNames(image *coord.Image, names ...string) error {
-	if slices.ContainsFunc(names, feature.NeedsUnicodeNames) {
-		return image.Require(feature.UnicodeNames, "a name outside ASCII")
 	}
 	return nil
 }

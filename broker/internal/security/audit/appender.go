@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,9 +37,7 @@ func (t *Trail) Changed(image *coord.Image) {
 	if t.copies.bytes.Load() > 0 {
 		t.copies.task.Wake()
 	}
-	if image.Level() >= feature.AuditSpool {
-		t.sender.changed(image, t.Node)
-	}
+	t.sender.changed(image, t.Node)
 }
 
 // drain starts the next step: create the topic, delete what it holds from the

@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -64,9 +63,6 @@ func (s *copySender) holders(probe bool) (all []holder) {
 
 // resend begins the next transfer to each holder that has none.
 func (t *Trail) resend() {
-	if t.Image().Level() < feature.AuditSpool {
-		return
-	}
 	holders := t.sender.holders(true)
 	t.sendCopies()
 	for _, h := range holders {

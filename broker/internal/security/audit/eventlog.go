@@ -17,8 +17,6 @@ type eventLog struct {
 	name string
 	id   batchID
 	seed uint32 // of the checksums
-	// padded has the file grow in steps, so that most syncs change neither its size nor its blocks.
-	padded bool
 
 	mu     sync.Mutex
 	frames []byte // all of them, since a new target needs a whole copy; nil once it is closed
@@ -149,7 +147,7 @@ func (l *eventLog) write(frames []byte) error {
 		l.file = f
 	}
 	end := l.written + int64(len(frames))
-	if l.padded && end > l.length {
+	if end > l.length { // the file grows in steps, so that most syncs change neither its size nor its blocks
 		frames = slices.Concat(frames, padding[end%int64(len(padding)):])
 	}
 	if _, err := l.file.WriteAt(frames, l.written); err != nil {

@@ -18,7 +18,7 @@ import (
 //
 // The CRC covers the file's name and the body, since a power loss can leave blocks of an older file.
 // A body begins with its kind. A file has either tallies and events, or lines.
-// From feature level 6 a log may end in padding.
+// A log may end in padding.
 const (
 	kindTally = 1 // a record as JSON; tallies are numbered from 0
 	kindEvent = 2 // varints: tally, count, bytes; id string; to the end, varints: partition, first, last - first

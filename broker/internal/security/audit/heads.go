@@ -18,7 +18,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -102,7 +101,7 @@ func (h *Heads) maybeUpload() error {
 	image := h.Image()
 	saved := savedHead(image)
 	head := wire.AuditChain{Seq: saved.Seq, Hash: saved.Hash}
-	if head.Hash == "" || head == h.last || image.Level() < feature.AuditArchive {
+	if head.Hash == "" || head == h.last {
 		return nil
 	}
 	if err := h.findOpenPage(); err != nil {

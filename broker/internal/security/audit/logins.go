@@ -59,7 +59,7 @@ func (t *Trail) countRepeat(who *admission.Caller, key wire.AuditRecord) bool {
 		l.seen = map[wire.AuditRecord]bool{}
 		l.task.WakeAt(t.Now().Mono + loginWindow)
 	}
-	if !l.seen[key] || t.ended(&r.repeats) || !r.repeats.log.usable() {
+	if !l.seen[key] || r.repeats.full() || !r.repeats.log.usable() {
 		if len(l.seen) < maxLogins {
 			l.seen[key] = true
 		}

@@ -81,7 +81,7 @@ func (t *Trail) ObserveID(who *admission.Caller, r wire.AuditRecord, err error, 
 }
 
 func (t *Trail) rotateIfEnded() {
-	if r := &t.recorder; t.ended(&r.batch) && r.spool.below(2) {
+	if r := &t.recorder; r.batch.full() && r.spool.below(2) {
 		t.rotate()
 	}
 }

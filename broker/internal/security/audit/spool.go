@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -111,12 +110,7 @@ func (t *Trail) Recover() error {
 
 // spools reports whether a new batch gets a file.
 func (t *Trail) spools() bool {
-	return t.FS != nil && !t.recorder.flusher.closed && t.Image().Level() >= feature.AuditSpool
-}
-
-// ended reports whether b is full, or began before the upgrade that gives it a file.
-func (t *Trail) ended(b *batch) bool {
-	return b.full() || b.log == nil && len(b.tallies) > 0 && t.spools()
+	return t.FS != nil && !t.recorder.flusher.closed
 }
 
 // begin adds a tally to b. The first one gives b its name and its log.
@@ -129,7 +123,6 @@ func (t *Trail) begin(b *batch, r wire.AuditRecord) *tally {
 	}
 	if len(b.tallies) == 0 && t.spools() {
 		b.log = newEventLog(t.FS, t.fileOf(b.id), b.id)
-		b.log.padded = t.Image().Level() >= feature.AuditNotices
 	}
 	return b.begin(r)
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
 )
@@ -114,10 +113,6 @@ func (c *Conn) useCertificate() {
 	var err error
 	if c.name, err = certificatePrincipal(c.certificate, c.logins.CertificateField); err != nil {
 		c.fail(err)
-		return
-	}
-	if err := acl.RequireNames(c.logins.Image(), c.name); err != nil {
-		c.fail(unauthenticated("%v", err))
 		return
 	}
 	c.user = Lookup(c.logins.Image(), c.name)
@@ -242,7 +237,7 @@ func (c *Conn) newCaller() *admission.Caller {
 	who.Gate = c.Gate
 	who.SetClient(c.client)
 	if c.logins.Required {
-		c.user.grant(who, c.identity(), c.logins.Image().Level())
+		c.user.grant(who, c.identity())
 		who.Guard = c.logins.Guard
 	}
 	return who
@@ -258,7 +253,7 @@ func (c *Conn) currentTenant() string {
 // applyRights gives the connection's Caller the current roles, and replaces it if more has changed.
 func (c *Conn) applyRights() {
 	who := c.caller.Load()
-	who.SetRoles(c.identity(), c.user.rolesOf(c.identity(), c.logins.Image().Level()))
+	who.SetRoles(c.identity(), c.user.rolesOf(c.identity()))
 	if who.Superuser != c.user.Superuser || who.Tenant != c.currentTenant() {
 		c.disconnect()
 		c.connect()
@@ -308,7 +303,7 @@ func (c *Conn) refresh() {
 	}
 	who := c.caller.Load()
 	if item, _ := image.Get(UserTable, c.name); item.Version == c.user.Version {
-		c.applyRights() // the level or the tenant of a role may have changed
+		c.applyRights() // the tenant of a role may have changed
 		return
 	}
 	user := Lookup(image, c.name)

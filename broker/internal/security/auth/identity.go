@@ -6,13 +6,12 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
 // An identity is the text by which a caller is known where its connection is not: at the
 // controller, at a broker that serves a relayed request, and in a delayed record. For a
-// password or a certificate it is the user's name. For a token, which needs level 4, it is
+// password or a certificate it is the user's name. For a token it is
 //
 //	| name | 0 | role | 0 | role | … |
 //
@@ -32,22 +31,19 @@ func Name(identity string) string {
 // Resolve returns a caller with the rights that an identity has in image, and no Guard.
 func Resolve(image *coord.Image, identity string) *admission.Caller {
 	who := new(admission.Caller)
-	Lookup(image, Name(identity)).grant(who, identity, image.Level())
+	Lookup(image, Name(identity)).grant(who, identity)
 	return who
 }
 
 // grant gives a new caller the rights of an identity whose user is u.
-func (u User) grant(who *admission.Caller, identity string, level coord.Level) {
+func (u User) grant(who *admission.Caller, identity string) {
 	who.Principal = Name(identity)
 	who.Superuser = u.Superuser && identity == who.Principal
-	who.SetRoles(identity, u.rolesOf(identity, level))
+	who.SetRoles(identity, u.rolesOf(identity))
 }
 
 // rolesOf returns the roles of u and of the identity's token, as ACLs name them.
-func (u User) rolesOf(identity string, level coord.Level) (all []string) {
-	if level < feature.Roles && wire.IsRole(identity) { // until then, such rules name users
-		return []string{identity}
-	}
+func (u User) rolesOf(identity string) (all []string) {
 	for _, role := range slices.Concat(u.Roles, strings.Split(identity, separator)[1:]) {
 		if role != "" {
 			all = append(all, wire.RolePrefix+role)
@@ -57,4 +53,4 @@ func (u User) rolesOf(identity string, level coord.Level) (all []string) {
 }
 
 // TokenRoles returns the roles that an identity has from its token, as ACLs name them.
-func TokenRoles(identity string) []string { return User{}.rolesOf(identity, feature.Tokens) }
+func TokenRoles(identity string) []string { return User{}.rolesOf(identity) }

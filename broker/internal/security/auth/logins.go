@@ -49,7 +49,6 @@ type Logins struct {
 	mu      sync.Mutex
 	conns   map[*Conn]struct{} // logged in
 	version int64              // of UserTable
-	level   coord.Level
 }
 
 func unauthenticated(format string, args ...any) error {
@@ -85,8 +84,8 @@ func New(c Config) *Logins {
 func (l *Logins) Refresh(image *coord.Image) {
 	var conns []*Conn
 	l.mu.Lock()
-	if version := image.TableVersion(UserTable); version != l.version || image.Level() != l.level {
-		l.version, l.level, conns = version, image.Level(), slices.Collect(maps.Keys(l.conns))
+	if version := image.TableVersion(UserTable); version != l.version {
+		l.version, conns = version, slices.Collect(maps.Keys(l.conns))
 	}
 	l.mu.Unlock()
 	for _, c := range conns {

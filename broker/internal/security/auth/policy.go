@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -41,9 +40,6 @@ func CheckAnonymous(image *coord.Image) error {
 	// Such a client would act as the superuser wherever only names are kept, as for a topic's owner.
 	if Lookup(image, Anonymous).Superuser {
 		return errAnonymousSuperuser
-	}
-	if err := image.Require(feature.Tokens, "a client without a login"); err != nil {
-		return unauthenticated("%v", err)
 	}
 	return nil
 }

@@ -24,8 +24,6 @@ import (
 // cookie is a random text, of which the key is a hash. The value is
 //
 //	| expiry i64 | identity |
-//
-// Older brokers accept no such cookie and ignore the table, so it needs no feature level.
 const sessionTable = "sessions"
 
 // EndedSession is the value of the cookie after a logout.

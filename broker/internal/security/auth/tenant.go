@@ -4,19 +4,15 @@ import (
 	"cmp"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 )
 
 // MemberTable holds, by user, the role from which its last token had a tenant, since a topic's
-// owner is only a name. It needs level 5.
+// owner is only a name.
 const MemberTable = "tenant.members"
 
 // TenantRole returns the first of some roles, by name, whose entry in UserTable has a tenant.
 // The roles have wire.RolePrefix.
 func TenantRole(image *coord.Image, roles []string) (first, tenant string) {
-	if image.Level() < feature.RoleTenants {
-		return "", ""
-	}
 	for _, role := range roles {
 		if _, exists := image.Get(UserTable, role); !exists || first != "" && first < role {
 			continue
@@ -33,7 +29,7 @@ func TenantRole(image *coord.Image, roles []string) (first, tenant string) {
 func (u User) tenantOf(image *coord.Image, identity string) string {
 	name := Name(identity)
 	member, _ := image.Get(MemberTable, name)
-	_, stored := TenantRole(image, u.rolesOf(name, image.Level()))
+	_, stored := TenantRole(image, u.rolesOf(name))
 	_, current := TenantRole(image, TokenRoles(identity))
 	_, earlier := TenantRole(image, []string{string(member.Value)})
 	return cmp.Or(u.Tenant, stored, current, earlier)

@@ -27,7 +27,7 @@ type User struct {
 	Tenant    string
 	Superuser bool
 	Verifiers []wire.Verifier
-	Roles     []string `json:",omitempty"` // sorted, without wire.RolePrefix; level 4
+	Roles     []string `json:",omitempty"` // sorted, without wire.RolePrefix
 	Version   int64    `json:"-"`          // of the entry; 0: there is none
 }
 

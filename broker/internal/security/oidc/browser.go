@@ -1,7 +1,6 @@
 package oidc
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -101,7 +100,7 @@ func (p *Provider) Redeem(ctx context.Context, a Attempt, callback string, query
 			if err == nil {
 				l.Roles, err = p.withAccessRoles(l.Roles, claims, tokens.Access)
 			}
-			done(l, cmp.Or(err, l.checkLevel(p.Image())))
+			done(l, err)
 		})
 	})
 }

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/security/acl"
-	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,8 +14,6 @@ const (
 	// maxRoleBytes bounds a token's roles, each with one more byte, since they travel with
 	// relayed requests and delayed records.
 	maxRoleBytes = 12 << 10
-	// maxOldRoleBytes applies below feature.ManyRoles.
-	maxOldRoleBytes = 4 << 10
 	// earlyLeeway allows for a provider whose clock is ahead. An expiry has no leeway.
 	earlyLeeway = time.Minute
 	maxSeconds  = 7e9 // in the year 2191
@@ -93,18 +89,6 @@ func (r Rules) hasAudience(claims object) bool {
 	return slices.ContainsFunc(claims.values(r.AudienceClaim), func(s string) bool { return slices.Contains(accepted, s) })
 }
 
-// checkLevel refuses a login that older brokers could not handle.
-func (l Login) checkLevel(image *coord.Image) error {
-	err := acl.RequireNames(image, l.User)
-	if err == nil && len(strings.Join(l.Roles, " ")) >= maxOldRoleBytes {
-		err = image.Require(feature.ManyRoles, "a token with over 4 KiB of roles")
-	}
-	if err != nil {
-		return refuse("%v", err)
-	}
-	return nil
-}
-
 // roles fails closed, because a rule may deny a role that it cannot tell: it refuses the token,
 // or adds acl.UnknownRoles. It leaves out the roles that no rule can mean.
 //
@@ -132,7 +116,7 @@ func (r Rules) roles(claims object) ([]string, error) {
 			return nil, refuse("only roles of oidc-service-issuer begin with %s", r.Reserved)
 		case role != "" && acl.CheckRole(r.Prefix+role) == nil:
 			roles = append(roles, r.Prefix+role)
-		case feature.NeedsUnicodeNames(role): // a rule may have another spelling that looks the same
+		case strings.ContainsFunc(role, func(r rune) bool { return r > '~' }): // a rule may have another spelling that looks the same
 			roles = append(roles, acl.UnknownRoles)
 		}
 	}

@@ -18,13 +18,12 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/oauth"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
-// KeyTable holds the last key set of each issuer. It needs level 4.
+// KeyTable holds the last key set of each issuer.
 const KeyTable = "oidc.keys"
 
 const (
@@ -144,7 +143,6 @@ func (p *Provider) verify(text string, rules Rules, abandoned func() bool, done 
 			issuer, rules = p.Services, p.Services.Rules
 		}
 		login, err := rules.check(t.claims, p.Now().Wall)
-		err = cmp.Or(err, login.checkLevel(p.Image()))
 		finish := func(err error) { done(t.claims, login, err) }
 		switch keys := issuer.currentKeys(); {
 		case err != nil || keys.signed(t):
@@ -155,9 +153,7 @@ func (p *Provider) verify(text string, rules Rules, abandoned func() bool, done 
 			finish(errCrowded)
 		}
 	}
-	if err := p.Image().Require(feature.Tokens, "logins with tokens"); err != nil {
-		done(nil, Login{}, refuse("%v", err))
-	} else if !p.verifying.Submit(check, func() { done(nil, Login{}, errNotJWT) }) {
+	if !p.verifying.Submit(check, func() { done(nil, Login{}, errNotJWT) }) {
 		done(nil, Login{}, errCrowded)
 	}
 }
@@ -307,7 +303,7 @@ func parseDiscovery(text []byte, issuer string) (e endpoints, _ error) {
 // cannot undo a newer one. After a failure the next fetch tries again.
 func (p *Provider) store(keys keySet, old coord.Item) {
 	value := keys.encode()
-	if bytes.Equal(value, old.Value) || p.Image().Level() < feature.Tokens {
+	if bytes.Equal(value, old.Value) {
 		return
 	}
 	op := coord.Op{Table: KeyTable, Key: p.Issuer, Value: value, Expect: cmp.Or(old.Version, coord.Absent)}
@@ -325,8 +321,6 @@ func (p *Provider) Probe(r *health.Report) {
 	p.mu.Unlock()
 	command := "curl " + health.Quote(p.discoveryURL())
 	switch {
-	case p.Image().Level() < feature.Tokens:
-		r.Problem("oidc_unavailable", "oidc-issuer is set, but tokens need feature level 4", "teralog cluster upgrade")
 	case failure != nil && keys == 0:
 		r.Problem("oidc_unavailable", fmt.Sprintf("no token of %s can log in, since its keys are unknown: %v", p.Issuer, failure), command)
 	case failure != nil:

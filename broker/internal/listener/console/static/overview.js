@@ -49,13 +49,12 @@ export function overview() {
   const start = h("p", { class: "lead" });
   const eventsPanel = panel("Events", "of all brokers, newest first", events);
   const brokers = table(brokerColumns, (b) => b.node, "No broker has responded yet.");
-  const note = h("p", { class: "notice fair", hidden: true });
   const choice = h("select", { "aria-label": "Broker", onchange: () => tick(local) });
   let local = null; // the overview of the broker that serves the page
   eventsPanel.classList.add("feed");
   const element = h("div", { class: "overview" },
     h("h1", { class: "hidden" }, "Overview"),
-    reasons, problemList, warningList, note,
+    reasons, problemList, warningList,
     h("div", { class: "tiles" }, Object.values(tiles).map((t) => t.element)),
     h("div", { class: "charts" }, throughput.element, latency.element, rates.element),
     brokers.element, eventsPanel,
@@ -89,8 +88,6 @@ export function overview() {
     say(tiles.hosted.value, count(o.topics));
     say(tiles.hosted.note, cluster ? partitionsText(cluster.health) : " ");
     draw();
-    note.hidden = !cluster?.note;
-    say(note, cluster?.note ?? "");
     const missing = (cluster?.missing_nodes ?? []).filter((node) => !all.some((b) => b.node === node));
     brokers.draw([...all.map((b) => ({ ...b, rates: now.nodes?.get(b.node) })), ...missing.map((node) => ({ node }))].sort((a, b) => a.node - b.node));
     keyed(choice, all, (b) => b.node, (b) => h("option", { value: b.node, selected: b.node === o.node }, `Node ${b.node}`));

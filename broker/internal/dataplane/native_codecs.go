@@ -2,14 +2,14 @@ package dataplane
 
 import "github.com/teralog/teralog/wire"
 
-// convertForLegacy decompresses a response if it holds a batch in one of the
+// convertToNativeCodecs decompresses a response if it holds a batch in one of the
 // codecs that only Kafka producers write, or an empty one.
-func (f *Fetch) convertForLegacy() {
-	f.Legacy = false
+func (f *Fetch) convertToNativeCodecs() {
+	f.NativeCodecsOnly = false
 	window := Buffers.Get(4 << 10)
 	for i := range f.spans {
 		if f.spans[i].needsConversion(window.B) {
-			f.Form, f.Legacy = Plain, true
+			f.Form, f.NativeCodecsOnly = Plain, true
 			break
 		}
 	}
