@@ -37,7 +37,7 @@ func (e *entry) planCompression(batch wire.Batch) {
 		codec = wire.Snappy
 	}
 	// Only a listener that compares originals itself recognizes the retry of a converted batch on every leader.
-	convertible := applies && compressed(batch) && p.NameOriginals
+	convertible := applies && compressed(batch) && p.Kafka.NameOriginals
 	e.unconverted = (e.compressible || convertible) && !config.KeepsCodecs() && codec != config.Compression
 	if e.unconverted && convertible && config.Compression == wire.None && int64(wire.HeaderSize+e.sentLength) > e.maxConvertedBytes() {
 		e.unconverted = false
@@ -95,7 +95,7 @@ func (e *entry) convert() error {
 func (e *entry) maybeCompareOriginal(refusal error) bool {
 	p := e.request
 	reused, ok := errors.AsType[reusedSequences](refusal)
-	if !ok || reused.Original() < 0 || !e.compressible || p.NameOriginals {
+	if !ok || reused.Original() < 0 || !e.compressible || p.Kafka.NameOriginals {
 		return false
 	}
 	e.compressible = false

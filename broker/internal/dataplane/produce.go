@@ -33,15 +33,7 @@ type Produce struct {
 
 	Rules storage.Rules // apply to every batch
 	TxnID string        // of transactional batches
-	TxnV1 bool          // the client adds partitions to its transaction itself
-
-	// AnySequence, if not nil, sets that rule for each batch separately.
-	AnySequence []bool
-	// Admitted and LoadAdmitted list the batches that have passed AdmitBacklog and AdmitLoad, ascending.
-	Admitted, LoadAdmitted []int
-	// NameOriginals gives a SEQUENCE_REUSED result the Base of the batch with the same sequences, if there is one.
-	// The listener must then compare their records, which a leader may have compressed or converted.
-	NameOriginals bool
+	Kafka KafkaRules    // zero unless the request is from the Kafka listener
 
 	Validated bool // the listener has already checked the batches, their sizes and their records
 	Timed     bool // the request is sampled for latency metrics
@@ -70,6 +62,24 @@ type Produce struct {
 	onValidate func()   // bound once
 	next       *Produce // in Stream
 	ready      bool     // in Stream
+}
+
+// KafkaRules is the part of a Produce that only the Kafka listener uses.
+type KafkaRules struct {
+	TxnV1 bool // the client adds partitions to its transaction itself
+	// NameOriginals gives a SEQUENCE_REUSED result the Base of the batch with the same sequences, if there is one.
+	// The listener must then compare their records, which a leader may have compressed or converted.
+	NameOriginals bool
+	// AnySequence, if not nil, sets that rule for each batch separately.
+	AnySequence []bool
+
+	// These list the batches that have passed AdmitBacklog and AdmitLoad, ascending.
+	backlogAdmitted, loadAdmitted []int
+}
+
+// Reset prepares k for the next request, and keeps its memory.
+func (k *KafkaRules) Reset() {
+	*k = KafkaRules{AnySequence: k.AnySequence[:0], backlogAdmitted: k.backlogAdmitted[:0], loadAdmitted: k.loadAdmitted[:0]}
 }
 
 // An entry is one admitted batch.
@@ -158,7 +168,7 @@ func (p *Produce) admit(image *coord.Image, run *topicRun, i int) error {
 	if err := d.Admission.CheckDisk(partition.Dir(), admission.Refuse); err != nil {
 		return err
 	}
-	if _, admitted := slices.BinarySearch(p.LoadAdmitted, i); !admitted {
+	if _, admitted := slices.BinarySearch(p.Kafka.loadAdmitted, i); !admitted {
 		if err := d.checkLoad(p.Caller, topic, partition, quota, p.began); err != nil {
 			return err
 		}
@@ -201,7 +211,7 @@ func (d *Plane) AdmitLoad(p *Produce, i int) error {
 	if err := d.checkLoad(p.Caller, topic, partition, d.Admission.TopicQuota(p.Caller, topic), d.Now()); err != nil {
 		return err
 	}
-	p.LoadAdmitted = append(p.LoadAdmitted, i)
+	p.Kafka.loadAdmitted = append(p.Kafka.loadAdmitted, i)
 	return nil
 }
 
@@ -214,7 +224,7 @@ func (p *Produce) checkStored(run *topicRun, partition *repl.Partition, i int) e
 	}
 	topic := run.topic
 	batch, retries := p.Batches[i], p.Acks != wire.AcksNone
-	_, admitted := slices.BinarySearch(p.Admitted, i)
+	_, admitted := slices.BinarySearch(p.Kafka.backlogAdmitted, i)
 	if topic.Config.BacklogBytes > 0 && p.plane.CheckBacklog != nil && !admitted {
 		if err := p.plane.CheckBacklog(topic, partition, batch, int64(len(batch)), retries, p.began); err != nil {
 			return err
@@ -240,7 +250,7 @@ func (d *Plane) AdmitBacklog(p *Produce, first, end int) error {
 		return err
 	}
 	for i := first; i < end; i++ {
-		p.Admitted = append(p.Admitted, i)
+		p.Kafka.backlogAdmitted = append(p.Kafka.backlogAdmitted, i)
 	}
 	return nil
 }
@@ -276,8 +286,8 @@ func (p *Produce) dispatch(postpone func(wire.Later)) {
 	for _, e := range p.entries {
 		rules := p.Rules
 		rules.Refusal = e.refusal
-		if p.AnySequence != nil {
-			rules.AnySequence = p.AnySequence[e.index]
+		if p.Kafka.AnySequence != nil {
+			rules.AnySequence = p.Kafka.AnySequence[e.index]
 		}
 		e.at.First = -1
 		p.writes = append(p.writes, repl.Write{
@@ -336,7 +346,7 @@ func (p *Produce) reject(i int, err error) {
 	if c, ok := errors.AsType[*storage.Conflict](err); ok {
 		r.Base = c.End
 	}
-	if e, ok := errors.AsType[reusedSequences](err); ok && p.NameOriginals {
+	if e, ok := errors.AsType[reusedSequences](err); ok && p.Kafka.NameOriginals {
 		r.Base = e.Original()
 	}
 	if e, ok := errors.AsType[*wire.Error](err); ok {

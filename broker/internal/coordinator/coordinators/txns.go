@@ -66,7 +66,7 @@ func (x *Txns) defersFlush(id wire.PartitionID) bool {
 // intercept implements dataplane.Plane.Transactional.
 func (x *Txns) intercept(request *dataplane.Produce, p *repl.Partition, writes []repl.Write) bool {
 	protocol := txn.V2
-	if request.TxnV1 {
+	if request.Kafka.TxnV1 {
 		protocol = txn.V1
 	}
 	return x.Participant.Intercept(request.TxnID, protocol, p, writes)

@@ -95,8 +95,8 @@ func (h *produceHandler) serve() error {
 	p.watch, p.Timed = h.watch, h.watch.running()
 	p.Caller, p.Stream = h.caller, &h.stream
 	p.Acks, p.Timeout = int8(req.Acks), millis(req.TimeoutMillis)
-	p.TxnID, p.TxnV1 = req.TransactionalID, h.txnProtocol() == txn.V1
-	p.Validated, p.NameOriginals = true, true
+	p.TxnID, p.Kafka.TxnV1 = req.TransactionalID, h.txnProtocol() == txn.V1
+	p.Validated, p.Kafka.NameOriginals = true, true
 	h.addBatches(p)
 	waited := h.awaitLeadership(p)
 	paced := h.pace(p)
@@ -124,7 +124,7 @@ func (h *produceHandler) addBatches(p *produce) {
 	body, space := h.in.frame.batchSpace(h.buffers, req)
 	p.body, p.Body = body, body.pooled
 	p.results = slices.Grow(p.results, p.decoder.Partitions()) // so that pointers into it stay valid
-	strict := p.TxnID != "" && !p.TxnV1                        // every transaction begins at sequence 0
+	strict := p.TxnID != "" && !p.Kafka.TxnV1                  // every transaction begins at sequence 0
 	h.sequences.beginRequest(h.data.Now)
 	wall := h.data.Now().Wall
 	for _, topic := range req.Topics {
@@ -158,7 +158,7 @@ func (h *produceHandler) addBatches(p *produce) {
 				continue
 			}
 			p.Batches = append(p.Batches, buf)
-			p.AnySequence = append(p.AnySequence, lenient && !strict)
+			p.Kafka.AnySequence = append(p.Kafka.AnySequence, lenient && !strict)
 			id := wire.PartitionID{Topic: t.ID, Partition: q.Partition}
 			p.accepted = append(p.accepted, acceptedBatch{id, r, seq, t.Config.TimeType == coord.AppendTime, limited})
 		}
@@ -255,8 +255,8 @@ func (p *produce) recycle() {
 	}
 	p.produceState = produceState{}
 	p.Caller, p.Stream, p.Defer, p.AckedBy = nil, nil, nil, nil
-	p.Results, p.AnySequence = p.Results[:0], p.AnySequence[:0]
-	p.Admitted, p.LoadAdmitted = p.Admitted[:0], p.LoadAdmitted[:0]
+	p.Results = p.Results[:0]
+	p.Kafka.Reset()
 	p.resp.Topics, p.results, p.accepted = p.resp.Topics[:0], p.results[:0], p.accepted[:0]
 	produces.Put(p)
 }
@@ -285,7 +285,7 @@ func (h *produceHandler) setProduceResult(p *produce, b acceptedBatch, r *wire.P
 		p.fail(b.result, &wire.Error{Code: r.Code, Message: r.Message})
 		if r.Code == wire.CodeQuota {
 			p.resp.ThrottleMillis = max(p.resp.ThrottleMillis, int32(r.RetryAfterMillis))
-		} else if r.Code == wire.CodeInvalidTxnState && p.TxnV1 && p.header.Version >= firstAbortableProduce {
+		} else if r.Code == wire.CodeInvalidTxnState && p.Kafka.TxnV1 && p.header.Version >= firstAbortableProduce {
 			b.result.Code = protocol.TransactionAbortable
 		} else if r.Code == wire.CodeSequenceReused {
 			h.sequencesReused.Add(1)

@@ -69,7 +69,7 @@ func (h *produceHandler) settleRebuilt(p *produce, i int) error {
 	// authorized and charged. With a caller, the quota that it has just used up would refuse it every time.
 	exact := &dataplane.Produce{
 		Acks: p.Acks, Timeout: p.Timeout, Batches: []wire.Batch{stored},
-		TxnID: p.TxnID, TxnV1: p.TxnV1, Validated: true,
+		TxnID: p.TxnID, Kafka: dataplane.KafkaRules{TxnV1: p.Kafka.TxnV1}, Validated: true,
 	}
 	err = h.wait(func(done func(error)) {
 		exact.Done = done
