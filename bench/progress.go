@@ -27,13 +27,3 @@ func (d *Display) Clear() { d.d.Clear() }
 func ReadPage(ctx context.Context, addr string) (map[string]float64, error) {
 	return loadgen.ReadPage(ctx, addr)
 }
-
-func (m Machine) String() string { return loadgen.Machine(m).String() }
-
-func (i *Interval) String() string {
-	twin := loadgen.Interval{
-		At: i.At, Seconds: i.Seconds, Records: i.Records, Bytes: i.Bytes, P50: i.P50, P99: i.P99, Max: i.Max,
-		ClientCPU: i.ClientCPU, BrokerCPU: i.BrokerCPU, BrokerMemory: i.BrokerMemory, Taken: loadgen.Taken(i.Taken),
-	}
-	return twin.String()
-}

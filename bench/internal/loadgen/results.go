@@ -1,5 +1,3 @@
-// Code generated from bench/results.go. DO NOT EDIT.
-
 package loadgen
 
 // A Result is what a run found. Every key is always there; null means that it

@@ -1,6 +1,4 @@
-package bench
-
-//go:generate sh ../internal/api/copytypes.sh internal/suite/results_gen_linux.go
+package suite
 
 // A Row is one figure of one workload beside the baseline of the machine, or
 // beside the workload that it is compared with.
