@@ -86,8 +86,6 @@ var arrows = map[string][]string{
 	"internal/smallfile":     {},
 	"internal/wiretext":      {},
 	"internal/topicchange":   {"wire", "internal/kafkaconfig"},
-
-	"broker/pagetest": {}, // empty
 }
 
 // testHelpers may be imported by every test.

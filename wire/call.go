@@ -32,11 +32,6 @@ type FileRange struct {
 	R        io.ReaderAt
 	Off, Len int64
 	Done     func() // called exactly once, on any goroutine, when R is no longer needed; may be nil
-
-	// Rest is ignored.
-	//
-	// Deprecated: local readers are not paced.
-	Rest func(took time.Duration) time.Duration
 }
 
 // done runs Done the first time it is called.
