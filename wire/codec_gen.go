@@ -29,7 +29,7 @@ func (m *HelloResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.MaxFrame)
 	dst = Append32(dst, m.MaxBatch)
 	dst = Append32(dst, m.MaxInFlight)
-	dst = appendSlice(dst, m.APIs)
+	dst = AppendSlice(dst, m.APIs, (*APIRange).append)
 	return dst
 }
 
@@ -41,7 +41,7 @@ func (m *HelloResponse) Decode(r *Reader, v Version) {
 	m.MaxFrame = r.U32()
 	m.MaxBatch = r.U32()
 	m.MaxInFlight = r.U32()
-	m.APIs = readSlice(r, m.APIs)
+	m.APIs = ReadSlice(r, m.APIs, (*APIRange).least, (*APIRange).decode)
 }
 
 func (*APIRange) least() int { return 6 }
@@ -65,7 +65,7 @@ func (*MetadataRequest) API() API { return APIMetadata }
 // AppendTo implements Message.
 func (m *MetadataRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendBool(dst, m.All)
-	dst = appendStrings(dst, m.Topics)
+	dst = AppendStrings(dst, m.Topics)
 	if v >= 2 {
 		dst = AppendBool(dst, m.NamesOnly)
 		dst = AppendCount(dst, len(m.Known))
@@ -83,12 +83,12 @@ func (m *MetadataRequest) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *MetadataRequest) Decode(r *Reader, v Version) {
 	m.All = r.Bool()
-	m.Topics = readStrings(r, m.Topics)
+	m.Topics = ReadStrings(r, m.Topics)
 	m.NamesOnly = false
 	m.Known = nil
 	if v >= 2 {
 		m.NamesOnly = r.Bool()
-		m.Known = resize(m.Known, arrayLen(r, 8))
+		m.Known = Resize(m.Known, r.ArrayLen(8))
 		for j := range m.Known {
 			m.Known[j] = r.U64()
 		}
@@ -106,13 +106,13 @@ func (*MetadataResponse) API() API { return APIMetadata }
 
 // AppendTo implements Message.
 func (m *MetadataResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Nodes)
+	dst = AppendSlice(dst, m.Nodes, (*NodeAddr).append)
 	dst = Append32(dst, m.Controller)
-	dst = appendSlice(dst, m.Topics)
+	dst = AppendSlice(dst, m.Topics, (*TopicMeta).append)
 	if v >= 1 {
 		for i := range m.Topics {
-			dst = appendSlice(dst, m.Topics[i].Replicas)
-			dst = appendSlice(dst, m.Topics[i].Growths)
+			dst = AppendSlice(dst, m.Topics[i].Replicas, (*ReplicaSet).append)
+			dst = AppendSlice(dst, m.Topics[i].Growths, (*Growth).append)
 		}
 	}
 	if v >= 1 {
@@ -131,13 +131,13 @@ func (m *MetadataResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *MetadataResponse) Decode(r *Reader, v Version) {
-	m.Nodes = readSlice(r, m.Nodes)
+	m.Nodes = ReadSlice(r, m.Nodes, (*NodeAddr).least, (*NodeAddr).decode)
 	m.Controller = NodeID(r.I32())
-	m.Topics = readSlice(r, m.Topics)
+	m.Topics = ReadSlice(r, m.Topics, (*TopicMeta).least, (*TopicMeta).decode)
 	if v >= 1 {
 		for i := range m.Topics {
-			m.Topics[i].Replicas = readSlice(r, m.Topics[i].Replicas)
-			m.Topics[i].Growths = readSlice(r, m.Topics[i].Growths)
+			m.Topics[i].Replicas = ReadSlice(r, m.Topics[i].Replicas, (*ReplicaSet).least, (*ReplicaSet).decode)
+			m.Topics[i].Growths = ReadSlice(r, m.Topics[i].Growths, (*Growth).least, (*Growth).decode)
 		}
 	}
 	m.Index = -1
@@ -175,7 +175,7 @@ func (m *TopicMeta) append(dst []byte) []byte {
 	dst = Append16(dst, m.Code)
 	dst = AppendString(dst, m.Name)
 	dst = Append64(dst, m.ID)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*PartitionMeta).append)
 	return dst
 }
 
@@ -183,7 +183,7 @@ func (m *TopicMeta) decode(r *Reader) {
 	m.Code = Code(r.U16())
 	m.Name = r.String()
 	m.ID = TopicID(r.U64())
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionMeta).least, (*PartitionMeta).decode)
 }
 
 func (*PartitionMeta) least() int { return 14 }
@@ -218,11 +218,11 @@ func (m *ReplicaSet) append(dst []byte) []byte {
 }
 
 func (m *ReplicaSet) decode(r *Reader) {
-	m.Replicas = resize(m.Replicas, arrayLen(r, 4))
+	m.Replicas = Resize(m.Replicas, r.ArrayLen(4))
 	for j := range m.Replicas {
 		m.Replicas[j] = NodeID(r.I32())
 	}
-	m.ISR = resize(m.ISR, arrayLen(r, 4))
+	m.ISR = Resize(m.ISR, r.ArrayLen(4))
 	for j := range m.ISR {
 		m.ISR[j] = NodeID(r.I32())
 	}
@@ -239,7 +239,7 @@ func (m *Growth) append(dst []byte) []byte {
 }
 
 func (m *Growth) decode(r *Reader) {
-	m.Epochs = resize(m.Epochs, arrayLen(r, 4))
+	m.Epochs = Resize(m.Epochs, r.ArrayLen(4))
 	for j := range m.Epochs {
 		m.Epochs[j] = Epoch(r.I32())
 	}
@@ -253,13 +253,13 @@ func (*ProduceResponse) API() API { return APIProduce }
 
 // AppendTo implements Message.
 func (m *ProduceResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Results)
+	dst = AppendSlice(dst, m.Results, (*ProduceResult).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *ProduceResponse) Decode(r *Reader, v Version) {
-	m.Results = readSlice(r, m.Results)
+	m.Results = ReadSlice(r, m.Results, (*ProduceResult).least, (*ProduceResult).decode)
 }
 
 func (*ProduceResult) least() int { return 35 }
@@ -309,7 +309,7 @@ func (m *FetchRequest) AppendTo(dst []byte, v Version) []byte {
 			dst = Append64(dst, m.Stops[j])
 		}
 	}
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*FetchPartition).append)
 	return dst
 }
 
@@ -334,12 +334,12 @@ func (m *FetchRequest) Decode(r *Reader, v Version) {
 	m.Stops = nil
 	if v >= 3 {
 		m.Filter = readFilter(r)
-		m.Stops = resize(m.Stops, arrayLen(r, 8))
+		m.Stops = Resize(m.Stops, r.ArrayLen(8))
 		for j := range m.Stops {
 			m.Stops[j] = Offset(r.I64())
 		}
 	}
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*FetchPartition).least, (*FetchPartition).decode)
 }
 
 func (*FetchPartition) least() int { return 32 }
@@ -424,7 +424,7 @@ func (m *ListOffsetsRequest) AppendTo(dst []byte, v Version) []byte {
 	if v >= 1 {
 		dst = AppendBool(dst, m.ReadCommitted)
 	}
-	dst = appendSlice(dst, m.Queries)
+	dst = AppendSlice(dst, m.Queries, (*OffsetQuery).append)
 	return dst
 }
 
@@ -434,7 +434,7 @@ func (m *ListOffsetsRequest) Decode(r *Reader, v Version) {
 	if v >= 1 {
 		m.ReadCommitted = r.Bool()
 	}
-	m.Queries = readSlice(r, m.Queries)
+	m.Queries = ReadSlice(r, m.Queries, (*OffsetQuery).least, (*OffsetQuery).decode)
 }
 
 func (*OffsetQuery) least() int { return 25 }
@@ -462,13 +462,13 @@ func (*ListOffsetsResponse) API() API { return APIListOffsets }
 
 // AppendTo implements Message.
 func (m *ListOffsetsResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Results)
+	dst = AppendSlice(dst, m.Results, (*OffsetResult).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *ListOffsetsResponse) Decode(r *Reader, v Version) {
-	m.Results = readSlice(r, m.Results)
+	m.Results = ReadSlice(r, m.Results, (*OffsetResult).least, (*OffsetResult).decode)
 }
 
 func (*OffsetResult) least() int { return 22 }
@@ -525,7 +525,7 @@ func (m *CreateTopicRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendString(dst, m.Name)
 	dst = Append32(dst, m.Partitions)
 	dst = Append16(dst, m.Replication)
-	dst = appendSlice(dst, m.Settings)
+	dst = AppendSlice(dst, m.Settings, (*Setting).append)
 	dst = AppendBool(dst, m.ValidateOnly)
 	if v >= 1 {
 		dst = appendPlacement(dst, m.Placement)
@@ -539,7 +539,7 @@ func (m *CreateTopicRequest) Decode(r *Reader, v Version) {
 	m.Name = r.String()
 	m.Partitions = r.I32()
 	m.Replication = r.I16()
-	m.Settings = readSlice(r, m.Settings)
+	m.Settings = ReadSlice(r, m.Settings, (*Setting).least, (*Setting).decode)
 	m.ValidateOnly = r.Bool()
 	m.Placement = nil
 	if v >= 1 {
@@ -607,13 +607,13 @@ func (*DescribeTopicsRequest) API() API { return APIDescribeTopics }
 
 // AppendTo implements Message.
 func (m *DescribeTopicsRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = appendStrings(dst, m.Topics)
+	dst = AppendStrings(dst, m.Topics)
 	return dst
 }
 
 // Decode implements Message.
 func (m *DescribeTopicsRequest) Decode(r *Reader, v Version) {
-	m.Topics = readStrings(r, m.Topics)
+	m.Topics = ReadStrings(r, m.Topics)
 }
 
 // API implements Message.
@@ -621,10 +621,10 @@ func (*DescribeTopicsResponse) API() API { return APIDescribeTopics }
 
 // AppendTo implements Message.
 func (m *DescribeTopicsResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Topics)
+	dst = AppendSlice(dst, m.Topics, (*TopicDescription).append)
 	if v >= 1 {
 		for i := range m.Topics {
-			dst = appendSlice(dst, m.Topics[i].Replicas)
+			dst = AppendSlice(dst, m.Topics[i].Replicas, (*ReplicaSet).append)
 		}
 	}
 	if v >= 2 {
@@ -632,12 +632,12 @@ func (m *DescribeTopicsResponse) AppendTo(dst []byte, v Version) []byte {
 	}
 	if v >= 3 {
 		for i := range m.Topics {
-			dst = appendStrings(dst, m.Topics[i].Origins)
+			dst = AppendStrings(dst, m.Topics[i].Origins)
 		}
 	}
 	if v >= 4 {
 		for i := range m.Topics {
-			dst = appendStrings(dst, m.Topics[i].Unset)
+			dst = AppendStrings(dst, m.Topics[i].Unset)
 		}
 	}
 	return dst
@@ -645,10 +645,10 @@ func (m *DescribeTopicsResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *DescribeTopicsResponse) Decode(r *Reader, v Version) {
-	m.Topics = readSlice(r, m.Topics)
+	m.Topics = ReadSlice(r, m.Topics, (*TopicDescription).least, (*TopicDescription).decode)
 	if v >= 1 {
 		for i := range m.Topics {
-			m.Topics[i].Replicas = readSlice(r, m.Topics[i].Replicas)
+			m.Topics[i].Replicas = ReadSlice(r, m.Topics[i].Replicas, (*ReplicaSet).least, (*ReplicaSet).decode)
 		}
 	}
 	m.Stale = false
@@ -657,12 +657,12 @@ func (m *DescribeTopicsResponse) Decode(r *Reader, v Version) {
 	}
 	if v >= 3 {
 		for i := range m.Topics {
-			m.Topics[i].Origins = readStrings(r, m.Topics[i].Origins)
+			m.Topics[i].Origins = ReadStrings(r, m.Topics[i].Origins)
 		}
 	}
 	if v >= 4 {
 		for i := range m.Topics {
-			m.Topics[i].Unset = readStrings(r, m.Topics[i].Unset)
+			m.Topics[i].Unset = ReadStrings(r, m.Topics[i].Unset)
 		}
 	}
 	m.check(r)
@@ -675,8 +675,8 @@ func (m *TopicDescription) append(dst []byte) []byte {
 	dst = AppendString(dst, m.Name)
 	dst = Append64(dst, m.ID)
 	dst = Append64(dst, m.Created)
-	dst = appendSlice(dst, m.Settings)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Settings, (*Setting).append)
+	dst = AppendSlice(dst, m.Partitions, (*PartitionDescription).append)
 	return dst
 }
 
@@ -685,8 +685,8 @@ func (m *TopicDescription) decode(r *Reader) {
 	m.Name = r.String()
 	m.ID = TopicID(r.U64())
 	m.Created = r.I64()
-	m.Settings = readSlice(r, m.Settings)
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Settings = ReadSlice(r, m.Settings, (*Setting).least, (*Setting).decode)
+	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionDescription).least, (*PartitionDescription).decode)
 }
 
 func (*PartitionDescription) least() int { return 78 }
@@ -769,13 +769,13 @@ func (*RecoveryResponse) API() API { return APIRecovery }
 
 // AppendTo implements Message.
 func (m *RecoveryResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendStrings(dst, m.Lines)
+	dst = AppendStrings(dst, m.Lines)
 	return dst
 }
 
 // Decode implements Message.
 func (m *RecoveryResponse) Decode(r *Reader, v Version) {
-	m.Lines = readStrings(r, m.Lines)
+	m.Lines = ReadStrings(r, m.Lines)
 }
 
 // API implements Message.
@@ -829,7 +829,7 @@ func (m *RaftRequest) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *RaftRequest) Decode(r *Reader, v Version) {
 	m.Answer = r.Bool()
-	m.Messages = resize(m.Messages, r.Count(1))
+	m.Messages = Resize(m.Messages, r.Count(1))
 	for j := range m.Messages {
 		m.Messages[j] = r.Bytes()
 	}
@@ -921,7 +921,7 @@ func (m *BrokerHeartbeatResponse) AppendTo(dst []byte, v Version) []byte {
 	for j := range m.Silent {
 		dst = Append32(dst, m.Silent[j])
 	}
-	dst = appendSlice(dst, m.Dirs)
+	dst = AppendSlice(dst, m.Dirs, (*DirReport).append)
 	if v >= 1 {
 		dst = AppendCount(dst, len(m.NoReplicaPort))
 		for j := range m.NoReplicaPort {
@@ -942,7 +942,7 @@ func (m *BrokerHeartbeatResponse) AppendTo(dst []byte, v Version) []byte {
 	if v >= 3 {
 		dst = Append32(dst, m.HeldMicros)
 		dst = Append32(dst, m.DiskWaitMicros)
-		dst = appendSlice(dst, m.Stalls)
+		dst = AppendSlice(dst, m.Stalls, (*DirStall).append)
 		dst = m.Delays.append(dst)
 		dst = AppendBytes(dst, m.Padding)
 	}
@@ -954,24 +954,24 @@ func (m *BrokerHeartbeatResponse) Decode(r *Reader, v Version) {
 	m.Incarnation = r.UUID()
 	m.Applied = Offset(r.I64())
 	m.MaxLevel = r.U16()
-	m.Silent = resize(m.Silent, arrayLen(r, 4))
+	m.Silent = Resize(m.Silent, r.ArrayLen(4))
 	for j := range m.Silent {
 		m.Silent[j] = NodeID(r.I32())
 	}
-	m.Dirs = readSlice(r, m.Dirs)
+	m.Dirs = ReadSlice(r, m.Dirs, (*DirReport).least, (*DirReport).decode)
 	m.NoReplicaPort = nil
 	m.NoClientPort = nil
 	m.Unwritable = nil
 	if v >= 1 {
-		m.NoReplicaPort = resize(m.NoReplicaPort, arrayLen(r, 4))
+		m.NoReplicaPort = Resize(m.NoReplicaPort, r.ArrayLen(4))
 		for j := range m.NoReplicaPort {
 			m.NoReplicaPort[j] = NodeID(r.I32())
 		}
-		m.NoClientPort = resize(m.NoClientPort, arrayLen(r, 4))
+		m.NoClientPort = Resize(m.NoClientPort, r.ArrayLen(4))
 		for j := range m.NoClientPort {
 			m.NoClientPort[j] = NodeID(r.I32())
 		}
-		m.Unwritable = resize(m.Unwritable, r.Count(16))
+		m.Unwritable = Resize(m.Unwritable, r.Count(16))
 		for j := range m.Unwritable {
 			m.Unwritable[j] = r.UUID()
 		}
@@ -988,7 +988,7 @@ func (m *BrokerHeartbeatResponse) Decode(r *Reader, v Version) {
 	if v >= 3 {
 		m.HeldMicros = r.U32()
 		m.DiskWaitMicros = r.U32()
-		m.Stalls = readSlice(r, m.Stalls)
+		m.Stalls = ReadSlice(r, m.Stalls, (*DirStall).least, (*DirStall).decode)
 		m.Delays.decode(r)
 		m.Padding = r.Bytes()
 	}
@@ -1044,7 +1044,7 @@ func (m *DelayReport) append(dst []byte) []byte {
 	dst = Append64(dst, m.Sent)
 	dst = Append64(dst, m.Received)
 	dst = Append64(dst, m.Bandwidth)
-	dst = appendSlice(dst, m.Peers)
+	dst = AppendSlice(dst, m.Peers, (*PeerDelay).append)
 	return dst
 }
 
@@ -1055,7 +1055,7 @@ func (m *DelayReport) decode(r *Reader) {
 	m.Sent = r.I64()
 	m.Received = r.I64()
 	m.Bandwidth = r.I64()
-	m.Peers = readSlice(r, m.Peers)
+	m.Peers = ReadSlice(r, m.Peers, (*PeerDelay).least, (*PeerDelay).decode)
 }
 
 func (m *Delay) append(dst []byte) []byte {
@@ -1120,14 +1120,14 @@ func (*DescribeReplicasRequest) API() API { return APIDescribeReplicas }
 // AppendTo implements Message.
 func (m *DescribeReplicasRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append64(dst, m.Index)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*PartitionID).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *DescribeReplicasRequest) Decode(r *Reader, v Version) {
 	m.Index = Offset(r.I64())
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionID).least, (*PartitionID).decode)
 }
 
 func (*PartitionID) least() int { return 12 }
@@ -1148,13 +1148,13 @@ func (*DescribeReplicasResponse) API() API { return APIDescribeReplicas }
 
 // AppendTo implements Message.
 func (m *DescribeReplicasResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Replicas)
+	dst = AppendSlice(dst, m.Replicas, (*PartitionDescription).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *DescribeReplicasResponse) Decode(r *Reader, v Version) {
-	m.Replicas = readSlice(r, m.Replicas)
+	m.Replicas = ReadSlice(r, m.Replicas, (*PartitionDescription).least, (*PartitionDescription).decode)
 }
 
 // API implements Message.
@@ -1179,13 +1179,13 @@ func (*FindCoordinatorResponse) API() API { return APIFindCoordinator }
 
 // AppendTo implements Message.
 func (m *FindCoordinatorResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Shards)
+	dst = AppendSlice(dst, m.Shards, (*ShardLeader).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *FindCoordinatorResponse) Decode(r *Reader, v Version) {
-	m.Shards = readSlice(r, m.Shards)
+	m.Shards = ReadSlice(r, m.Shards, (*ShardLeader).least, (*ShardLeader).decode)
 }
 
 func (*ShardLeader) least() int { return 9 }
@@ -1210,7 +1210,7 @@ func (*JoinGroupRequest) API() API { return APIJoinGroup }
 func (m *JoinGroupRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = m.GroupMember.append(dst)
 	dst = AppendString(dst, m.Client)
-	dst = appendStrings(dst, m.Topics)
+	dst = AppendStrings(dst, m.Topics)
 	dst = Append8(dst, m.Strategy)
 	dst = Append32(dst, m.SessionMillis)
 	dst = Append32(dst, m.RebalanceMillis)
@@ -1222,7 +1222,7 @@ func (m *JoinGroupRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *JoinGroupRequest) Decode(r *Reader, v Version) {
 	m.GroupMember.decode(r)
 	m.Client = r.String()
-	m.Topics = readStrings(r, m.Topics)
+	m.Topics = ReadStrings(r, m.Topics)
 	m.Strategy = Strategy(r.U8())
 	m.SessionMillis = r.U32()
 	m.RebalanceMillis = r.U32()
@@ -1261,14 +1261,14 @@ func (m *JoinGroupResponse) Decode(r *Reader, v Version) {
 func (m *GroupAssignment) append(dst []byte) []byte {
 	dst = Append32(dst, m.Generation)
 	dst = AppendBool(dst, m.Complete)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*GroupTopic).append)
 	return dst
 }
 
 func (m *GroupAssignment) decode(r *Reader) {
 	m.Generation = r.I32()
 	m.Complete = r.Bool()
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*GroupTopic).least, (*GroupTopic).decode)
 }
 
 func (*GroupTopic) least() int { return 10 }
@@ -1286,7 +1286,7 @@ func (m *GroupTopic) append(dst []byte) []byte {
 func (m *GroupTopic) decode(r *Reader) {
 	m.Name = r.String()
 	m.ID = TopicID(r.U64())
-	m.Partitions = resize(m.Partitions, arrayLen(r, 4))
+	m.Partitions = Resize(m.Partitions, r.ArrayLen(4))
 	for j := range m.Partitions {
 		m.Partitions[j] = r.I32()
 	}
@@ -1384,7 +1384,7 @@ func (*OffsetCommitRequest) API() API { return APIOffsetCommit }
 // AppendTo implements Message.
 func (m *OffsetCommitRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = m.GroupMember.append(dst)
-	dst = appendSlice(dst, m.Offsets)
+	dst = AppendSlice(dst, m.Offsets, (*GroupOffset).append)
 	dst = m.Order.append(dst)
 	return dst
 }
@@ -1392,7 +1392,7 @@ func (m *OffsetCommitRequest) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *OffsetCommitRequest) Decode(r *Reader, v Version) {
 	m.GroupMember.decode(r)
-	m.Offsets = readSlice(r, m.Offsets)
+	m.Offsets = ReadSlice(r, m.Offsets, (*GroupOffset).least, (*GroupOffset).decode)
 	m.Order.decode(r)
 }
 
@@ -1442,7 +1442,7 @@ func (*OffsetFetchRequest) API() API { return APIOffsetFetch }
 // AppendTo implements Message.
 func (m *OffsetFetchRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendString(dst, m.Group)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*PartitionID).append)
 	dst = AppendBool(dst, m.Stable)
 	return dst
 }
@@ -1450,7 +1450,7 @@ func (m *OffsetFetchRequest) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *OffsetFetchRequest) Decode(r *Reader, v Version) {
 	m.Group = r.String()
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionID).least, (*PartitionID).decode)
 	m.Stable = r.Bool()
 }
 
@@ -1459,13 +1459,13 @@ func (*OffsetFetchResponse) API() API { return APIOffsetFetch }
 
 // AppendTo implements Message.
 func (m *OffsetFetchResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Offsets)
+	dst = AppendSlice(dst, m.Offsets, (*FetchedOffset).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *OffsetFetchResponse) Decode(r *Reader, v Version) {
-	m.Offsets = readSlice(r, m.Offsets)
+	m.Offsets = ReadSlice(r, m.Offsets, (*FetchedOffset).least, (*FetchedOffset).decode)
 }
 
 func (*FetchedOffset) least() int { return 27 }
@@ -1500,13 +1500,13 @@ func (*ListGroupsResponse) API() API { return APIListGroups }
 
 // AppendTo implements Message.
 func (m *ListGroupsResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Groups)
+	dst = AppendSlice(dst, m.Groups, (*GroupSummary).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *ListGroupsResponse) Decode(r *Reader, v Version) {
-	m.Groups = readSlice(r, m.Groups)
+	m.Groups = ReadSlice(r, m.Groups, (*GroupSummary).least, (*GroupSummary).decode)
 }
 
 func (*GroupSummary) least() int { return 17 }
@@ -1574,19 +1574,19 @@ func (m *DescribeGroupResponse) Decode(r *Reader, v Version) {
 
 func (m *GroupDescription) append(dst []byte) []byte {
 	dst = m.GroupSummary.append(dst)
-	dst = appendSlice(dst, m.Members)
-	dst = appendSlice(dst, m.Partitions)
-	dst = appendSlice(dst, m.Rebalances)
-	dst = appendSlice(dst, m.History)
+	dst = AppendSlice(dst, m.Members, (*MemberDescription).append)
+	dst = AppendSlice(dst, m.Partitions, (*GroupPartition).append)
+	dst = AppendSlice(dst, m.Rebalances, (*GroupRebalance).append)
+	dst = AppendSlice(dst, m.History, (*LagSample).append)
 	return dst
 }
 
 func (m *GroupDescription) decode(r *Reader) {
 	m.GroupSummary.decode(r)
-	m.Members = readSlice(r, m.Members)
-	m.Partitions = readSlice(r, m.Partitions)
-	m.Rebalances = readSlice(r, m.Rebalances)
-	m.History = readSlice(r, m.History)
+	m.Members = ReadSlice(r, m.Members, (*MemberDescription).least, (*MemberDescription).decode)
+	m.Partitions = ReadSlice(r, m.Partitions, (*GroupPartition).least, (*GroupPartition).decode)
+	m.Rebalances = ReadSlice(r, m.Rebalances, (*GroupRebalance).least, (*GroupRebalance).decode)
+	m.History = ReadSlice(r, m.History, (*LagSample).least, (*LagSample).decode)
 }
 
 func (*MemberDescription) least() int { return 18 }
@@ -1596,8 +1596,8 @@ func (m *MemberDescription) append(dst []byte) []byte {
 	dst = AppendString(dst, m.Instance)
 	dst = AppendString(dst, m.Client)
 	dst = AppendString(dst, m.Host)
-	dst = appendStrings(dst, m.Topics)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendStrings(dst, m.Topics)
+	dst = AppendSlice(dst, m.Partitions, (*GroupTopic).append)
 	dst = Append64(dst, m.SilentMillis)
 	dst = AppendBool(dst, m.Overdue)
 	dst = AppendBool(dst, m.Blocking)
@@ -1611,13 +1611,13 @@ func (m *MemberDescription) decode(r *Reader) {
 	m.Instance = r.String()
 	m.Client = r.String()
 	m.Host = r.String()
-	m.Topics = readStrings(r, m.Topics)
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Topics = ReadStrings(r, m.Topics)
+	m.Partitions = ReadSlice(r, m.Partitions, (*GroupTopic).least, (*GroupTopic).decode)
 	m.SilentMillis = r.I64()
 	m.Overdue = r.Bool()
 	m.Blocking = r.Bool()
-	m.Metadata = readClone(r)
-	m.Assignment = readClone(r)
+	m.Metadata = ReadClone(r)
+	m.Assignment = ReadClone(r)
 }
 
 func (*GroupPartition) least() int { return 88 }
@@ -1722,14 +1722,14 @@ func (*DeleteGroupRequest) API() API { return APIDeleteGroup }
 // AppendTo implements Message.
 func (m *DeleteGroupRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendString(dst, m.Group)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*PartitionID).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *DeleteGroupRequest) Decode(r *Reader, v Version) {
 	m.Group = r.String()
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionID).least, (*PartitionID).decode)
 }
 
 // API implements Message.
@@ -1749,13 +1749,13 @@ func (*PartitionLagRequest) API() API { return APIPartitionLag }
 
 // AppendTo implements Message.
 func (m *PartitionLagRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Offsets)
+	dst = AppendSlice(dst, m.Offsets, (*GroupOffset).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *PartitionLagRequest) Decode(r *Reader, v Version) {
-	m.Offsets = readSlice(r, m.Offsets)
+	m.Offsets = ReadSlice(r, m.Offsets, (*GroupOffset).least, (*GroupOffset).decode)
 }
 
 // API implements Message.
@@ -1763,13 +1763,13 @@ func (*PartitionLagResponse) API() API { return APIPartitionLag }
 
 // AppendTo implements Message.
 func (m *PartitionLagResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*PartitionLag).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *PartitionLagResponse) Decode(r *Reader, v Version) {
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionLag).least, (*PartitionLag).decode)
 }
 
 // API implements Message.
@@ -1795,7 +1795,7 @@ func (m *ReplicaFetchRequest) AppendTo(dst []byte, v Version) []byte {
 		dst = AppendBool(dst, m.Watermarks)
 		dst = Append16(dst, m.Fetcher)
 	}
-	dst = appendSlice(dst, m.Positions)
+	dst = AppendSlice(dst, m.Positions, (*ReplicaPosition).append)
 	if v >= 1 {
 		for i := range m.Positions {
 			dst = AppendBool(dst, m.Positions[i].Readers)
@@ -1829,7 +1829,7 @@ func (m *ReplicaFetchRequest) Decode(r *Reader, v Version) {
 		m.Watermarks = r.Bool()
 		m.Fetcher = r.U16()
 	}
-	m.Positions = readSlice(r, m.Positions)
+	m.Positions = ReadSlice(r, m.Positions, (*ReplicaPosition).least, (*ReplicaPosition).decode)
 	if v >= 1 {
 		for i := range m.Positions {
 			m.Positions[i].Readers = r.Bool()
@@ -2057,7 +2057,7 @@ func (*TxnOffsetCommitRequest) API() API { return APITxnOffsetCommit }
 func (m *TxnOffsetCommitRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = m.Producer.append(dst)
 	dst = m.Member.append(dst)
-	dst = appendSlice(dst, m.Offsets)
+	dst = AppendSlice(dst, m.Offsets, (*GroupOffset).append)
 	dst = m.Order.append(dst)
 	return dst
 }
@@ -2066,7 +2066,7 @@ func (m *TxnOffsetCommitRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *TxnOffsetCommitRequest) Decode(r *Reader, v Version) {
 	m.Producer.decode(r)
 	m.Member.decode(r)
-	m.Offsets = readSlice(r, m.Offsets)
+	m.Offsets = ReadSlice(r, m.Offsets, (*GroupOffset).least, (*GroupOffset).decode)
 	m.Order.decode(r)
 }
 
@@ -2107,14 +2107,14 @@ func (*ListTxnsResponse) API() API { return APIListTxns }
 
 // AppendTo implements Message.
 func (m *ListTxnsResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Txns)
+	dst = AppendSlice(dst, m.Txns, (*TxnDescription).append)
 	dst = AppendString(dst, m.Next)
 	return dst
 }
 
 // Decode implements Message.
 func (m *ListTxnsResponse) Decode(r *Reader, v Version) {
-	m.Txns = readSlice(r, m.Txns)
+	m.Txns = ReadSlice(r, m.Txns, (*TxnDescription).least, (*TxnDescription).decode)
 	m.Next = r.String()
 }
 
@@ -2125,7 +2125,7 @@ func (m *TxnDescription) append(dst []byte) []byte {
 	dst = Append8(dst, m.State)
 	dst = Append32(dst, m.TimeoutMillis)
 	dst = Append64(dst, m.AgeMillis)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*PartitionID).append)
 	return dst
 }
 
@@ -2134,7 +2134,7 @@ func (m *TxnDescription) decode(r *Reader) {
 	m.State = TxnState(r.U8())
 	m.TimeoutMillis = r.U32()
 	m.AgeMillis = r.I64()
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionID).least, (*PartitionID).decode)
 }
 
 // API implements Message.
@@ -2232,14 +2232,14 @@ func (*WriteMarkersRequest) API() API { return APIWriteMarkers }
 // AppendTo implements Message.
 func (m *WriteMarkersRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = m.Marker.append(dst)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*PartitionID).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *WriteMarkersRequest) Decode(r *Reader, v Version) {
 	m.Marker.decode(r)
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionID).least, (*PartitionID).decode)
 	m.check(r)
 }
 
@@ -2265,13 +2265,13 @@ func (*WriteMarkersResponse) API() API { return APIWriteMarkers }
 
 // AppendTo implements Message.
 func (m *WriteMarkersResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Done)
+	dst = AppendSlice(dst, m.Done, (*PartitionID).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *WriteMarkersResponse) Decode(r *Reader, v Version) {
-	m.Done = readSlice(r, m.Done)
+	m.Done = ReadSlice(r, m.Done, (*PartitionID).least, (*PartitionID).decode)
 }
 
 // API implements Message.
@@ -2321,7 +2321,7 @@ func (*ScheduleRequest) API() API { return APISchedule }
 func (m *ScheduleRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = m.Session.append(dst)
 	dst = m.Txn.append(dst)
-	dst = appendSlice(dst, m.Times)
+	dst = AppendSlice(dst, m.Times, (*DelayTime).append)
 	dst = AppendBytes(dst, m.Batch)
 	return dst
 }
@@ -2330,8 +2330,8 @@ func (m *ScheduleRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *ScheduleRequest) Decode(r *Reader, v Version) {
 	m.Session.decode(r)
 	m.Txn.decode(r)
-	m.Times = readSlice(r, m.Times)
-	m.Batch = readBatch(r)
+	m.Times = ReadSlice(r, m.Times, (*DelayTime).least, (*DelayTime).decode)
+	m.Batch = ReadBatch(r)
 }
 
 func (m *DelaySession) append(dst []byte) []byte {
@@ -2449,10 +2449,10 @@ func (*ListDelaysResponse) API() API { return APIListDelays }
 
 // AppendTo implements Message.
 func (m *ListDelaysResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Targets)
-	dst = appendSlice(dst, m.Records)
+	dst = AppendSlice(dst, m.Targets, (*DelayTarget).append)
+	dst = AppendSlice(dst, m.Records, (*PendingRecord).append)
 	if v >= 1 {
-		dst = appendSlice(dst, m.Matches)
+		dst = AppendSlice(dst, m.Matches, (*DelayMatch).append)
 		dst = Append64(dst, m.Next)
 		dst = Append64(dst, m.End)
 		dst = Append64(dst, m.Unreadable)
@@ -2462,14 +2462,14 @@ func (m *ListDelaysResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *ListDelaysResponse) Decode(r *Reader, v Version) {
-	m.Targets = readSlice(r, m.Targets)
-	m.Records = readSlice(r, m.Records)
+	m.Targets = ReadSlice(r, m.Targets, (*DelayTarget).least, (*DelayTarget).decode)
+	m.Records = ReadSlice(r, m.Records, (*PendingRecord).least, (*PendingRecord).decode)
 	m.Matches = nil
 	m.Next = 0
 	m.End = 0
 	m.Unreadable = 0
 	if v >= 1 {
-		m.Matches = readSlice(r, m.Matches)
+		m.Matches = ReadSlice(r, m.Matches, (*DelayMatch).least, (*DelayMatch).decode)
 		m.Next = Offset(r.I64())
 		m.End = Offset(r.I64())
 		m.Unreadable = r.I64()
@@ -2548,7 +2548,7 @@ func (m *ReleaseRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *ReleaseRequest) Decode(r *Reader, v Version) {
 	m.MinEpoch = Epoch(r.I32())
 	m.Due = r.I64()
-	m.Batch = readBatch(r)
+	m.Batch = ReadBatch(r)
 }
 
 // API implements Message.
@@ -2599,15 +2599,15 @@ func (m *DescribeClusterResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.UnderReplicated)
 	dst = Append32(dst, m.UnderMinISR)
 	dst = Append32(dst, m.Moving)
-	dst = appendSlice(dst, m.Nodes)
-	dst = appendSlice(dst, m.Trash)
-	dst = appendStrings(dst, m.Warnings)
+	dst = AppendSlice(dst, m.Nodes, (*NodeDescription).append)
+	dst = AppendSlice(dst, m.Trash, (*TrashedTopic).append)
+	dst = AppendStrings(dst, m.Warnings)
 	if v >= 1 {
-		dst = appendSlice(dst, m.TopicDefaults)
-		dst = appendSlice(dst, m.NodeThrottles)
+		dst = AppendSlice(dst, m.TopicDefaults, (*Setting).append)
+		dst = AppendSlice(dst, m.NodeThrottles, (*NodeThrottle).append)
 	}
 	if v >= 2 {
-		dst = appendSlice(dst, m.KafkaListeners)
+		dst = AppendSlice(dst, m.KafkaListeners, (*NodeListener).append)
 	}
 	return dst
 }
@@ -2624,18 +2624,18 @@ func (m *DescribeClusterResponse) Decode(r *Reader, v Version) {
 	m.UnderReplicated = r.I32()
 	m.UnderMinISR = r.I32()
 	m.Moving = r.I32()
-	m.Nodes = readSlice(r, m.Nodes)
-	m.Trash = readSlice(r, m.Trash)
-	m.Warnings = readStrings(r, m.Warnings)
+	m.Nodes = ReadSlice(r, m.Nodes, (*NodeDescription).least, (*NodeDescription).decode)
+	m.Trash = ReadSlice(r, m.Trash, (*TrashedTopic).least, (*TrashedTopic).decode)
+	m.Warnings = ReadStrings(r, m.Warnings)
 	m.TopicDefaults = nil
 	m.NodeThrottles = nil
 	if v >= 1 {
-		m.TopicDefaults = readSlice(r, m.TopicDefaults)
-		m.NodeThrottles = readSlice(r, m.NodeThrottles)
+		m.TopicDefaults = ReadSlice(r, m.TopicDefaults, (*Setting).least, (*Setting).decode)
+		m.NodeThrottles = ReadSlice(r, m.NodeThrottles, (*NodeThrottle).least, (*NodeThrottle).decode)
 	}
 	m.KafkaListeners = nil
 	if v >= 2 {
-		m.KafkaListeners = readSlice(r, m.KafkaListeners)
+		m.KafkaListeners = ReadSlice(r, m.KafkaListeners, (*NodeListener).least, (*NodeListener).decode)
 	}
 }
 
@@ -2653,7 +2653,7 @@ func (m *NodeDescription) append(dst []byte) []byte {
 	dst = AppendBool(dst, m.Leaving)
 	dst = Append32(dst, m.Replicas)
 	dst = Append32(dst, m.Leaders)
-	dst = appendSlice(dst, m.Dirs)
+	dst = AppendSlice(dst, m.Dirs, (*DirDescription).append)
 	return dst
 }
 
@@ -2669,7 +2669,7 @@ func (m *NodeDescription) decode(r *Reader) {
 	m.Leaving = r.Bool()
 	m.Replicas = r.I32()
 	m.Leaders = r.I32()
-	m.Dirs = readSlice(r, m.Dirs)
+	m.Dirs = ReadSlice(r, m.Dirs, (*DirDescription).least, (*DirDescription).decode)
 }
 
 func (*DirDescription) least() int { return 38 }
@@ -2761,7 +2761,7 @@ func (*ListPartitionsResponse) API() API { return APIListPartitions }
 
 // AppendTo implements Message.
 func (m *ListPartitionsResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*PartitionStatus).append)
 	dst = m.Next.append(dst)
 	if v >= 1 {
 		for i := range m.Partitions {
@@ -2775,7 +2775,7 @@ func (m *ListPartitionsResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *ListPartitionsResponse) Decode(r *Reader, v Version) {
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionStatus).least, (*PartitionStatus).decode)
 	m.Next.decode(r)
 	if v >= 1 {
 		for i := range m.Partitions {
@@ -2795,7 +2795,7 @@ func (m *PartitionStatus) append(dst []byte) []byte {
 	dst = Append32(dst, m.Leader)
 	dst = Append32(dst, m.Epoch)
 	dst = Append16(dst, m.MinISR)
-	dst = appendSlice(dst, m.Replicas)
+	dst = AppendSlice(dst, m.Replicas, (*ReplicaStatus).append)
 	dst = AppendCount(dst, len(m.ISR))
 	for j := range m.ISR {
 		dst = Append32(dst, m.ISR[j])
@@ -2828,24 +2828,24 @@ func (m *PartitionStatus) decode(r *Reader) {
 	m.Leader = NodeID(r.I32())
 	m.Epoch = Epoch(r.I32())
 	m.MinISR = r.I16()
-	m.Replicas = readSlice(r, m.Replicas)
-	m.ISR = resize(m.ISR, arrayLen(r, 4))
+	m.Replicas = ReadSlice(r, m.Replicas, (*ReplicaStatus).least, (*ReplicaStatus).decode)
+	m.ISR = Resize(m.ISR, r.ArrayLen(4))
 	for j := range m.ISR {
 		m.ISR[j] = NodeID(r.I32())
 	}
-	m.ELR = resize(m.ELR, arrayLen(r, 4))
+	m.ELR = Resize(m.ELR, r.ArrayLen(4))
 	for j := range m.ELR {
 		m.ELR[j] = NodeID(r.I32())
 	}
-	m.LastKnown = resize(m.LastKnown, arrayLen(r, 4))
+	m.LastKnown = Resize(m.LastKnown, r.ArrayLen(4))
 	for j := range m.LastKnown {
 		m.LastKnown[j] = NodeID(r.I32())
 	}
-	m.Target = resize(m.Target, arrayLen(r, 4))
+	m.Target = Resize(m.Target, r.ArrayLen(4))
 	for j := range m.Target {
 		m.Target[j] = NodeID(r.I32())
 	}
-	m.Adding = resize(m.Adding, arrayLen(r, 4))
+	m.Adding = Resize(m.Adding, r.ArrayLen(4))
 	for j := range m.Adding {
 		m.Adding[j] = NodeID(r.I32())
 	}
@@ -2885,8 +2885,8 @@ func (m *AlterTopicRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append8(dst, m.Action)
 	dst = AppendBool(dst, m.ValidateOnly)
 	dst = AppendString(dst, m.Name)
-	dst = appendSlice(dst, m.Set)
-	dst = appendStrings(dst, m.Unset)
+	dst = AppendSlice(dst, m.Set, (*Setting).append)
+	dst = AppendStrings(dst, m.Unset)
 	dst = Append16(dst, m.Replication)
 	dst = Append32(dst, m.Partitions)
 	if v >= 1 {
@@ -2901,8 +2901,8 @@ func (m *AlterTopicRequest) Decode(r *Reader, v Version) {
 	m.Action = TopicAction(r.U8())
 	m.ValidateOnly = r.Bool()
 	m.Name = r.String()
-	m.Set = readSlice(r, m.Set)
-	m.Unset = readStrings(r, m.Unset)
+	m.Set = ReadSlice(r, m.Set, (*Setting).least, (*Setting).decode)
+	m.Unset = ReadStrings(r, m.Unset)
 	m.Replication = r.I16()
 	m.Partitions = r.I32()
 	m.Placement = nil
@@ -2938,7 +2938,7 @@ func (m *AlterClusterRequest) AppendTo(dst []byte, v Version) []byte {
 		dst = Append32(dst, m.Nodes[j])
 	}
 	dst = m.Partition.append(dst)
-	dst = appendSlice(dst, m.Moves)
+	dst = AppendSlice(dst, m.Moves, (*PartitionMove).append)
 	return dst
 }
 
@@ -2949,12 +2949,12 @@ func (m *AlterClusterRequest) Decode(r *Reader, v Version) {
 	m.ValidateOnly = r.Bool()
 	m.Value = r.I64()
 	m.Node = NodeID(r.I32())
-	m.Nodes = resize(m.Nodes, arrayLen(r, 4))
+	m.Nodes = Resize(m.Nodes, r.ArrayLen(4))
 	for j := range m.Nodes {
 		m.Nodes[j] = NodeID(r.I32())
 	}
 	m.Partition.decode(r)
-	m.Moves = readSlice(r, m.Moves)
+	m.Moves = ReadSlice(r, m.Moves, (*PartitionMove).least, (*PartitionMove).decode)
 }
 
 func (*PartitionMove) least() int { return 29 }
@@ -2971,7 +2971,7 @@ func (m *PartitionMove) append(dst []byte) []byte {
 
 func (m *PartitionMove) decode(r *Reader) {
 	m.ID.decode(r)
-	m.Replicas = resize(m.Replicas, arrayLen(r, 4))
+	m.Replicas = Resize(m.Replicas, r.ArrayLen(4))
 	for j := range m.Replicas {
 		m.Replicas[j] = NodeID(r.I32())
 	}
@@ -2995,13 +2995,13 @@ func (*NodeStatusRequest) API() API { return APINodeStatus }
 
 // AppendTo implements Message.
 func (m *NodeStatusRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*PartitionID).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *NodeStatusRequest) Decode(r *Reader, v Version) {
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionID).least, (*PartitionID).decode)
 }
 
 // API implements Message.
@@ -3009,19 +3009,19 @@ func (*NodeStatusResponse) API() API { return APINodeStatus }
 
 // AppendTo implements Message.
 func (m *NodeStatusResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Replicas)
-	dst = appendSlice(dst, m.Dirs)
+	dst = AppendSlice(dst, m.Replicas, (*ReplicaStatus).append)
+	dst = AppendSlice(dst, m.Dirs, (*DirDescription).append)
 	dst = Append32(dst, m.Offline)
-	dst = appendStrings(dst, m.Warnings)
+	dst = AppendStrings(dst, m.Warnings)
 	return dst
 }
 
 // Decode implements Message.
 func (m *NodeStatusResponse) Decode(r *Reader, v Version) {
-	m.Replicas = readSlice(r, m.Replicas)
-	m.Dirs = readSlice(r, m.Dirs)
+	m.Replicas = ReadSlice(r, m.Replicas, (*ReplicaStatus).least, (*ReplicaStatus).decode)
+	m.Dirs = ReadSlice(r, m.Dirs, (*DirDescription).least, (*DirDescription).decode)
 	m.Offline = r.I32()
-	m.Warnings = readStrings(r, m.Warnings)
+	m.Warnings = ReadStrings(r, m.Warnings)
 }
 
 // API implements Message.
@@ -3079,13 +3079,13 @@ func (*DescribeTierResponse) API() API { return APIDescribeTier }
 
 // AppendTo implements Message.
 func (m *DescribeTierResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*RemoteRange).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *DescribeTierResponse) Decode(r *Reader, v Version) {
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*RemoteRange).least, (*RemoteRange).decode)
 }
 
 func (*RemoteRange) least() int { return 24 }
@@ -3112,7 +3112,7 @@ func (m *RestoreTopicRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendText(dst, m.Name)
 	dst = AppendText(dst, m.Source)
 	dst = Append16(dst, m.Replication)
-	dst = appendSlice(dst, m.Settings)
+	dst = AppendSlice(dst, m.Settings, (*Setting).append)
 	return dst
 }
 
@@ -3122,7 +3122,7 @@ func (m *RestoreTopicRequest) Decode(r *Reader, v Version) {
 	m.Name = r.String()
 	m.Source = r.String()
 	m.Replication = r.I16()
-	m.Settings = readSlice(r, m.Settings)
+	m.Settings = ReadSlice(r, m.Settings, (*Setting).least, (*Setting).decode)
 }
 
 // API implements Message.
@@ -3131,14 +3131,14 @@ func (*RestoreTopicResponse) API() API { return APIRestoreTopic }
 // AppendTo implements Message.
 func (m *RestoreTopicResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = Append64(dst, m.ID)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*RemoteRange).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *RestoreTopicResponse) Decode(r *Reader, v Version) {
 	m.ID = TopicID(r.U64())
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*RemoteRange).least, (*RemoteRange).decode)
 }
 
 // API implements Message.
@@ -3179,9 +3179,9 @@ func (m *AlterMirrorRequest) Decode(r *Reader, v Version) {
 
 func (m *MirrorSpec) append(dst []byte) []byte {
 	dst = AppendString(dst, m.Name)
-	dst = appendStrings(dst, m.Source)
-	dst = appendStrings(dst, m.Topics)
-	dst = appendStrings(dst, m.Groups)
+	dst = AppendStrings(dst, m.Source)
+	dst = AppendStrings(dst, m.Topics)
+	dst = AppendStrings(dst, m.Groups)
 	dst = Append64(dst, m.Rate)
 	dst = Append8(dst, m.Codec)
 	dst = Append16(dst, m.Replication)
@@ -3192,9 +3192,9 @@ func (m *MirrorSpec) append(dst []byte) []byte {
 
 func (m *MirrorSpec) decode(r *Reader) {
 	m.Name = r.String()
-	m.Source = readStrings(r, m.Source)
-	m.Topics = readStrings(r, m.Topics)
-	m.Groups = readStrings(r, m.Groups)
+	m.Source = ReadStrings(r, m.Source)
+	m.Topics = ReadStrings(r, m.Topics)
+	m.Groups = ReadStrings(r, m.Groups)
 	m.Rate = r.I64()
 	m.Codec = Codec(r.U8())
 	m.Replication = r.I16()
@@ -3254,7 +3254,7 @@ func (*DescribeMirrorsResponse) API() API { return APIDescribeMirrors }
 
 // AppendTo implements Message.
 func (m *DescribeMirrorsResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Mirrors)
+	dst = AppendSlice(dst, m.Mirrors, (*MirrorStatus).append)
 	if v >= 1 {
 		for i := range m.Mirrors {
 			dst = AppendBool(dst, m.Mirrors[i].Spec.ACLs)
@@ -3271,7 +3271,7 @@ func (m *DescribeMirrorsResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *DescribeMirrorsResponse) Decode(r *Reader, v Version) {
-	m.Mirrors = readSlice(r, m.Mirrors)
+	m.Mirrors = ReadSlice(r, m.Mirrors, (*MirrorStatus).least, (*MirrorStatus).decode)
 	if v >= 1 {
 		for i := range m.Mirrors {
 			m.Mirrors[i].Spec.ACLs = r.Bool()
@@ -3294,7 +3294,7 @@ func (m *MirrorStatus) append(dst []byte) []byte {
 	dst = append(dst, m.SourceCluster[:]...)
 	dst = AppendBool(dst, m.Forced)
 	dst = AppendText(dst, m.Error)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*MirrorPartition).append)
 	return dst
 }
 
@@ -3305,7 +3305,7 @@ func (m *MirrorStatus) decode(r *Reader) {
 	m.SourceCluster = r.UUID()
 	m.Forced = r.Bool()
 	m.Error = r.String()
-	m.Partitions = readLongSlice(r, m.Partitions)
+	m.Partitions = ReadLongSlice(r, m.Partitions, (*MirrorPartition).least, (*MirrorPartition).decode)
 }
 
 func (*MirrorPartition) least() int { return 49 }
@@ -3341,7 +3341,7 @@ func (m *MirrorCut) append(dst []byte) []byte {
 	dst = Append64(dst, m.Time)
 	dst = Append64(dst, m.AgeMillis)
 	dst = AppendText(dst, m.Error)
-	dst = appendSlice(dst, m.Topics)
+	dst = AppendSlice(dst, m.Topics, (*MirrorCutTopic).append)
 	return dst
 }
 
@@ -3349,7 +3349,7 @@ func (m *MirrorCut) decode(r *Reader) {
 	m.Time = r.I64()
 	m.AgeMillis = r.I64()
 	m.Error = r.String()
-	m.Topics = readLongSlice(r, m.Topics)
+	m.Topics = ReadLongSlice(r, m.Topics, (*MirrorCutTopic).least, (*MirrorCutTopic).decode)
 }
 
 func (*MirrorCutTopic) least() int { return 20 }
@@ -3375,11 +3375,11 @@ func (m *MirrorCutTopic) decode(r *Reader) {
 	m.Time = r.I64()
 	m.Delays = r.I64()
 	m.Sealed = r.Bool()
-	m.CopyEnds = resize(m.CopyEnds, arrayLen(r, 8))
+	m.CopyEnds = Resize(m.CopyEnds, r.ArrayLen(8))
 	for j := range m.CopyEnds {
 		m.CopyEnds[j] = Offset(r.I64())
 	}
-	m.StableEnds = resize(m.StableEnds, arrayLen(r, 8))
+	m.StableEnds = Resize(m.StableEnds, r.ArrayLen(8))
 	for j := range m.StableEnds {
 		m.StableEnds[j] = Offset(r.I64())
 	}
@@ -3393,7 +3393,7 @@ func (m *MirrorFetchRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append8(dst, m.Codec)
 	dst = Append32(dst, m.MaxWaitMillis)
 	dst = Append32(dst, m.MaxBytes)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*FetchPartition).append)
 	if v >= 1 {
 		dst = Append64(dst, m.Session)
 		dst = Append32(dst, m.Sequence)
@@ -3406,7 +3406,7 @@ func (m *MirrorFetchRequest) Decode(r *Reader, v Version) {
 	m.Codec = Codec(r.U8())
 	m.MaxWaitMillis = r.U32()
 	m.MaxBytes = r.U32()
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*FetchPartition).least, (*FetchPartition).decode)
 	m.Session = 0
 	m.Sequence = 0
 	if v >= 1 {
@@ -3431,7 +3431,7 @@ func (m *MirrorFetchResponse) AppendTo(dst []byte, v Version) []byte {
 	if v >= 1 {
 		dst = Append64(dst, m.Session)
 		dst = Append64(dst, m.Index)
-		dst = appendSlice(dst, m.Woken)
+		dst = AppendSlice(dst, m.Woken, (*FetchPartition).append)
 	}
 	if v >= 2 {
 		dst = AppendString(dst, m.Quota)
@@ -3441,7 +3441,7 @@ func (m *MirrorFetchResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *MirrorFetchResponse) Decode(r *Reader, v Version) {
-	m.Final = resize(m.Final, arrayLen(r, 8))
+	m.Final = Resize(m.Final, r.ArrayLen(8))
 	for j := range m.Final {
 		m.Final[j] = Offset(r.I64())
 	}
@@ -3454,7 +3454,7 @@ func (m *MirrorFetchResponse) Decode(r *Reader, v Version) {
 	if v >= 1 {
 		m.Session = r.U64()
 		m.Index = Offset(r.I64())
-		m.Woken = readSlice(r, m.Woken)
+		m.Woken = ReadSlice(r, m.Woken, (*FetchPartition).least, (*FetchPartition).decode)
 	}
 	m.Quota = ""
 	if v >= 2 {
@@ -3480,7 +3480,7 @@ func (m *MirrorHoldRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *MirrorHoldRequest) Decode(r *Reader, v Version) {
 	m.Mirror = r.String()
 	m.Topic = TopicID(r.U64())
-	m.Offsets = resize(m.Offsets, arrayLen(r, 8))
+	m.Offsets = Resize(m.Offsets, r.ArrayLen(8))
 	for j := range m.Offsets {
 		m.Offsets[j] = Offset(r.I64())
 	}
@@ -3543,10 +3543,10 @@ func (m *AlterUserRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = append(dst, m.Request[:]...)
 	dst = Append8(dst, m.Action)
 	dst = m.User.append(dst)
-	dst = appendSlice(dst, m.Verifiers)
+	dst = AppendSlice(dst, m.Verifiers, (*Verifier).append)
 	if v >= 1 {
-		dst = appendStrings(dst, m.Grant)
-		dst = appendStrings(dst, m.Revoke)
+		dst = AppendStrings(dst, m.Grant)
+		dst = AppendStrings(dst, m.Revoke)
 	}
 	return dst
 }
@@ -3556,12 +3556,12 @@ func (m *AlterUserRequest) Decode(r *Reader, v Version) {
 	m.Request = r.UUID()
 	m.Action = UserAction(r.U8())
 	m.User.decode(r)
-	m.Verifiers = readSlice(r, m.Verifiers)
+	m.Verifiers = ReadSlice(r, m.Verifiers, (*Verifier).least, (*Verifier).decode)
 	m.Grant = nil
 	m.Revoke = nil
 	if v >= 1 {
-		m.Grant = readStrings(r, m.Grant)
-		m.Revoke = readStrings(r, m.Revoke)
+		m.Grant = ReadStrings(r, m.Grant)
+		m.Revoke = ReadStrings(r, m.Revoke)
 	}
 }
 
@@ -3596,9 +3596,9 @@ func (m *Verifier) append(dst []byte) []byte {
 func (m *Verifier) decode(r *Reader) {
 	m.Mechanism = Mechanism(r.String())
 	m.Iterations = r.U32()
-	m.Salt = readClone(r)
-	m.StoredKey = readClone(r)
-	m.ServerKey = readClone(r)
+	m.Salt = ReadClone(r)
+	m.StoredKey = ReadClone(r)
+	m.ServerKey = ReadClone(r)
 }
 
 // API implements Message.
@@ -3630,7 +3630,7 @@ func (*ListUsersResponse) API() API { return APIListUsers }
 
 // AppendTo implements Message.
 func (m *ListUsersResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Users)
+	dst = AppendSlice(dst, m.Users, (*User).append)
 	if v >= 1 {
 		for i := range m.Users {
 			dst = AppendString(dst, m.Users[i].Roles)
@@ -3641,7 +3641,7 @@ func (m *ListUsersResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *ListUsersResponse) Decode(r *Reader, v Version) {
-	m.Users = readSlice(r, m.Users)
+	m.Users = ReadSlice(r, m.Users, (*User).least, (*User).decode)
 	if v >= 1 {
 		for i := range m.Users {
 			m.Users[i].Roles = r.String()
@@ -3654,15 +3654,15 @@ func (*AlterACLsRequest) API() API { return APIAlterACLs }
 
 // AppendTo implements Message.
 func (m *AlterACLsRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Add)
-	dst = appendSlice(dst, m.Remove)
+	dst = AppendSlice(dst, m.Add, (*ACL).append)
+	dst = AppendSlice(dst, m.Remove, (*ACL).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *AlterACLsRequest) Decode(r *Reader, v Version) {
-	m.Add = readSlice(r, m.Add)
-	m.Remove = readSlice(r, m.Remove)
+	m.Add = ReadSlice(r, m.Add, (*ACL).least, (*ACL).decode)
+	m.Remove = ReadSlice(r, m.Remove, (*ACL).least, (*ACL).decode)
 }
 
 func (*ACL) least() int { return 7 }
@@ -3717,13 +3717,13 @@ func (*ListACLsResponse) API() API { return APIListACLs }
 
 // AppendTo implements Message.
 func (m *ListACLsResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.ACLs)
+	dst = AppendSlice(dst, m.ACLs, (*ACL).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *ListACLsResponse) Decode(r *Reader, v Version) {
-	m.ACLs = readSlice(r, m.ACLs)
+	m.ACLs = ReadSlice(r, m.ACLs, (*ACL).least, (*ACL).decode)
 }
 
 // API implements Message.
@@ -3839,9 +3839,9 @@ func (*ListQuotasResponse) API() API { return APIListQuotas }
 
 // AppendTo implements Message.
 func (m *ListQuotasResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Quotas)
+	dst = AppendSlice(dst, m.Quotas, (*Quota).append)
 	if v >= 1 {
-		dst = appendSlice(dst, m.Clients)
+		dst = AppendSlice(dst, m.Clients, (*ClientQuota).append)
 	}
 	if v >= 2 {
 		for i := range m.Quotas {
@@ -3853,10 +3853,10 @@ func (m *ListQuotasResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *ListQuotasResponse) Decode(r *Reader, v Version) {
-	m.Quotas = readSlice(r, m.Quotas)
+	m.Quotas = ReadSlice(r, m.Quotas, (*Quota).least, (*Quota).decode)
 	m.Clients = nil
 	if v >= 1 {
-		m.Clients = readSlice(r, m.Clients)
+		m.Clients = ReadSlice(r, m.Clients, (*ClientQuota).least, (*ClientQuota).decode)
 	}
 	if v >= 2 {
 		for i := range m.Quotas {
@@ -3871,7 +3871,7 @@ func (m *ClientQuota) append(dst []byte) []byte {
 	dst = AppendString(dst, m.User)
 	dst = AppendString(dst, m.Client)
 	dst = AppendString(dst, m.Limit)
-	dst = appendFloat(dst, m.Value)
+	dst = AppendFloat(dst, m.Value)
 	return dst
 }
 
@@ -3879,7 +3879,7 @@ func (m *ClientQuota) decode(r *Reader) {
 	m.User = r.String()
 	m.Client = r.String()
 	m.Limit = r.String()
-	m.Value = readFloat(r)
+	m.Value = ReadFloat(r)
 	m.check(r)
 }
 
@@ -3913,7 +3913,7 @@ func (m *ReadAuditResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *ReadAuditResponse) Decode(r *Reader, v Version) {
-	m.Lines = readClone(r)
+	m.Lines = ReadClone(r)
 	m.Next = Offset(r.I64())
 	m.End = Offset(r.I64())
 	m.Enabled = r.Bool()
@@ -3924,13 +3924,13 @@ func (*EventsRequest) API() API { return APIEvents }
 
 // AppendTo implements Message.
 func (m *EventsRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.After)
+	dst = AppendSlice(dst, m.After, (*EventCursor).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *EventsRequest) Decode(r *Reader, v Version) {
-	m.After = readSlice(r, m.After)
+	m.After = ReadSlice(r, m.After, (*EventCursor).least, (*EventCursor).decode)
 }
 
 func (*EventCursor) least() int { return 12 }
@@ -3951,13 +3951,13 @@ func (*EventsResponse) API() API { return APIEvents }
 
 // AppendTo implements Message.
 func (m *EventsResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Nodes)
+	dst = AppendSlice(dst, m.Nodes, (*NodeEvents).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *EventsResponse) Decode(r *Reader, v Version) {
-	m.Nodes = readSlice(r, m.Nodes)
+	m.Nodes = ReadSlice(r, m.Nodes, (*NodeEvents).least, (*NodeEvents).decode)
 }
 
 func (*NodeEvents) least() int { return 15 }
@@ -3974,7 +3974,7 @@ func (m *NodeEvents) decode(r *Reader) {
 	m.Node = NodeID(r.I32())
 	m.Code = Code(r.U16())
 	m.Lost = r.U64()
-	m.Lines = readClone(r)
+	m.Lines = ReadClone(r)
 }
 
 // API implements Message.
@@ -3995,14 +3995,14 @@ func (*HealthResponse) API() API { return APIHealth }
 // AppendTo implements Message.
 func (m *HealthResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = m.Cluster.AppendTo(dst, 0)
-	dst = appendSlice(dst, m.Findings)
+	dst = AppendSlice(dst, m.Findings, (*Finding).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *HealthResponse) Decode(r *Reader, v Version) {
 	m.Cluster.Decode(r, 0)
-	m.Findings = readSlice(r, m.Findings)
+	m.Findings = ReadSlice(r, m.Findings, (*Finding).least, (*Finding).decode)
 }
 
 func (*Finding) least() int { return 8 }
@@ -4048,13 +4048,13 @@ func (*SkipDamageResponse) API() API { return APISkipDamage }
 
 // AppendTo implements Message.
 func (m *SkipDamageResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Lost)
+	dst = AppendSlice(dst, m.Lost, (*OffsetRange).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *SkipDamageResponse) Decode(r *Reader, v Version) {
-	m.Lost = readSlice(r, m.Lost)
+	m.Lost = ReadSlice(r, m.Lost, (*OffsetRange).least, (*OffsetRange).decode)
 }
 
 func (*OffsetRange) least() int { return 16 }
@@ -4139,7 +4139,7 @@ func (*ExportDelaysRequest) API() API { return APIExportDelays }
 func (m *ExportDelaysRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = m.Target.append(dst)
 	dst = AppendBool(dst, m.CountOnly)
-	dst = appendSlice(dst, m.Remove)
+	dst = AppendSlice(dst, m.Remove, (*MovedDelay).append)
 	if v >= 2 {
 		dst = AppendBool(dst, m.RemoveAll)
 	}
@@ -4150,7 +4150,7 @@ func (m *ExportDelaysRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *ExportDelaysRequest) Decode(r *Reader, v Version) {
 	m.Target.decode(r)
 	m.CountOnly = r.Bool()
-	m.Remove = readSlice(r, m.Remove)
+	m.Remove = ReadSlice(r, m.Remove, (*MovedDelay).least, (*MovedDelay).decode)
 	m.RemoveAll = false
 	if v >= 2 {
 		m.RemoveAll = r.Bool()
@@ -4169,7 +4169,7 @@ func (m *MovedDelay) append(dst []byte) []byte {
 func (m *MovedDelay) decode(r *Reader) {
 	m.Due = r.I64()
 	m.Serial = r.I64()
-	m.Body = readClone(r)
+	m.Body = ReadClone(r)
 }
 
 // API implements Message.
@@ -4178,7 +4178,7 @@ func (*ExportDelaysResponse) API() API { return APIExportDelays }
 // AppendTo implements Message.
 func (m *ExportDelaysResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = Append64(dst, m.Pending)
-	dst = appendSlice(dst, m.Records)
+	dst = AppendSlice(dst, m.Records, (*MovedDelay).append)
 	if v >= 1 {
 		for i := range m.Records {
 			dst = AppendString(dst, m.Records[i].User)
@@ -4191,7 +4191,7 @@ func (m *ExportDelaysResponse) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *ExportDelaysResponse) Decode(r *Reader, v Version) {
 	m.Pending = r.I64()
-	m.Records = readSlice(r, m.Records)
+	m.Records = ReadSlice(r, m.Records, (*MovedDelay).least, (*MovedDelay).decode)
 	if v >= 1 {
 		for i := range m.Records {
 			m.Records[i].User = r.String()
@@ -4208,7 +4208,7 @@ func (m *ImportDelaysRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendString(dst, m.Mirror)
 	dst = Append64(dst, m.Version)
 	dst = m.Target.append(dst)
-	dst = appendSlice(dst, m.Records)
+	dst = AppendSlice(dst, m.Records, (*MovedDelay).append)
 	if v >= 1 {
 		for i := range m.Records {
 			dst = AppendString(dst, m.Records[i].User)
@@ -4223,7 +4223,7 @@ func (m *ImportDelaysRequest) Decode(r *Reader, v Version) {
 	m.Mirror = r.String()
 	m.Version = r.I64()
 	m.Target.decode(r)
-	m.Records = readSlice(r, m.Records)
+	m.Records = ReadSlice(r, m.Records, (*MovedDelay).least, (*MovedDelay).decode)
 	if v >= 1 {
 		for i := range m.Records {
 			m.Records[i].User = r.String()
@@ -4250,7 +4250,7 @@ func (*SetClientQuotasRequest) API() API { return APISetClientQuotas }
 // AppendTo implements Message.
 func (m *SetClientQuotasRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = append(dst, m.Request[:]...)
-	dst = appendSlice(dst, m.Quotas)
+	dst = AppendSlice(dst, m.Quotas, (*ClientQuota).append)
 	dst = AppendBool(dst, m.ValidateOnly)
 	return dst
 }
@@ -4258,7 +4258,7 @@ func (m *SetClientQuotasRequest) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *SetClientQuotasRequest) Decode(r *Reader, v Version) {
 	m.Request = r.UUID()
-	m.Quotas = readSlice(r, m.Quotas)
+	m.Quotas = ReadSlice(r, m.Quotas, (*ClientQuota).least, (*ClientQuota).decode)
 	m.ValidateOnly = r.Bool()
 }
 
@@ -4380,8 +4380,8 @@ func (m *MirrorCutRequest) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *MirrorCutRequest) Decode(r *Reader, v Version) {
 	m.Action = r.U8()
-	m.Body = readClone(r)
-	m.Data = readClone(r)
+	m.Body = ReadClone(r)
+	m.Data = ReadClone(r)
 }
 
 // API implements Message.
@@ -4396,6 +4396,6 @@ func (m *MirrorCutResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *MirrorCutResponse) Decode(r *Reader, v Version) {
-	m.Body = readClone(r)
-	m.Data = readClone(r)
+	m.Body = ReadClone(r)
+	m.Data = ReadClone(r)
 }

@@ -6,20 +6,11 @@ import (
 	"unsafe"
 )
 
-// The generated codecs call these functions. The generator copies this file into package
-// brokerapi, so it may use only the exported names of package wire.
+// The generated codecs call these functions, in this package and in others.
 
-// An element of an array in a message encodes and decodes itself.
-type element[T any] interface {
-	*T
-	append(dst []byte) []byte
-	decode(r *Reader)
-	least() int // bytes the smallest element takes, 1 or more; called on nil
-}
-
-// arrayLen reads the number of elements of an array in a message, as Count does
+// ArrayLen reads the number of elements of an array in a message, as Count does
 // and at most MaxCount.
-func arrayLen(r *Reader, least int) int {
+func (r *Reader) ArrayLen(least int) int {
 	n := r.Count(least)
 	if n > MaxCount {
 		r.Failf("array of %d elements, the limit is %d", n, MaxCount)
@@ -28,21 +19,22 @@ func arrayLen(r *Reader, least int) int {
 	return n
 }
 
-// readSlice reads a counted array into the memory of s, whose content is lost.
-func readSlice[T any, P element[T]](r *Reader, s []T) []T {
-	return readElements[T, P](r, s, arrayLen(r, P(nil).least()))
+// ReadSlice reads a counted array into the memory of s, whose content is lost.
+// least is called with nil, and returns the bytes of the smallest element, 1 or more.
+func ReadSlice[T any](r *Reader, s []T, least func(*T) int, decode func(*T, *Reader)) []T {
+	return readElements(r, s, r.ArrayLen(least(nil)), decode)
 }
 
-// readLongSlice is readSlice without the limit of MaxCount.
-func readLongSlice[T any, P element[T]](r *Reader, s []T) []T {
-	return readElements[T, P](r, s, r.Count(P(nil).least()))
+// ReadLongSlice is ReadSlice without the limit of MaxCount.
+func ReadLongSlice[T any](r *Reader, s []T, least func(*T) int, decode func(*T, *Reader)) []T {
+	return readElements(r, s, r.Count(least(nil)), decode)
 }
 
-func readElements[T any, P element[T]](r *Reader, s []T, n int) []T {
+func readElements[T any](r *Reader, s []T, n int, decode func(*T, *Reader)) []T {
 	s = s[:0]
 	for range n {
 		s = extend(s, n, r.Left())
-		P(&s[len(s)-1]).decode(r)
+		decode(&s[len(s)-1], r)
 		if r.Err() != nil {
 			return s[:0]
 		}
@@ -50,9 +42,9 @@ func readElements[T any, P element[T]](r *Reader, s []T, n int) []T {
 	return s
 }
 
-// readStrings reads a counted array of strings, as readSlice does.
-func readStrings(r *Reader, s []string) []string {
-	n := arrayLen(r, 1)
+// ReadStrings reads a counted array of strings, as ReadSlice does.
+func ReadStrings(r *Reader, s []string) []string {
+	n := r.ArrayLen(1)
 	s = s[:0]
 	for range n {
 		s = extend(s, n, r.Left())
@@ -80,22 +72,23 @@ func extend[T any](s []T, n, left int) []T {
 	return append(s, zero)
 }
 
-// resize returns n elements for the caller to overwrite, in the memory of s if they
-// fit. n must come from Count or arrayLen.
-func resize[T any](s []T, n int) []T {
+// Resize returns n elements for the caller to overwrite, in the memory of s if they
+// fit. n must come from Count or ArrayLen.
+func Resize[T any](s []T, n int) []T {
 	if n > cap(s) {
 		return make([]T, n)
 	}
 	return s[:n]
 }
 
-func readFloat(r *Reader) float64 { return math.Float64frombits(r.U64()) }
+// ReadFloat reads the bits of a float64.
+func ReadFloat(r *Reader) float64 { return math.Float64frombits(r.U64()) }
 
-// readClone reads bytes that outlive the input.
-func readClone(r *Reader) []byte { return slices.Clone(r.Bytes()) }
+// ReadClone reads bytes that outlive the input.
+func ReadClone(r *Reader) []byte { return slices.Clone(r.Bytes()) }
 
-// readBatch reads bytes that hold at least the header of a batch. They alias the input.
-func readBatch(r *Reader) Batch {
+// ReadBatch reads bytes that hold at least the header of a batch. They alias the input.
+func ReadBatch(r *Reader) Batch {
 	b := r.Bytes()
 	if len(b) < HeaderSize {
 		r.Failf("batch of %d bytes", len(b))
@@ -103,17 +96,17 @@ func readBatch(r *Reader) Batch {
 	return b
 }
 
-// appendSlice appends a counted array.
-func appendSlice[T any, P element[T]](dst []byte, s []T) []byte {
+// AppendSlice appends a counted array.
+func AppendSlice[T any](dst []byte, s []T, encode func(*T, []byte) []byte) []byte {
 	dst = AppendCount(dst, len(s))
 	for i := range s {
-		dst = P(&s[i]).append(dst)
+		dst = encode(&s[i], dst)
 	}
 	return dst
 }
 
-// appendStrings appends a counted array of strings.
-func appendStrings(dst []byte, s []string) []byte {
+// AppendStrings appends a counted array of strings.
+func AppendStrings(dst []byte, s []string) []byte {
 	dst = AppendCount(dst, len(s))
 	for _, v := range s {
 		dst = AppendString(dst, v)
@@ -121,4 +114,5 @@ func appendStrings(dst []byte, s []string) []byte {
 	return dst
 }
 
-func appendFloat(dst []byte, v float64) []byte { return Append64(dst, math.Float64bits(v)) }
+// AppendFloat appends the bits of v.
+func AppendFloat(dst []byte, v float64) []byte { return Append64(dst, math.Float64bits(v)) }

@@ -116,10 +116,10 @@ func (r *FetchResult) CaughtUp(readCommitted bool) bool {
 }
 
 func (m *FetchResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*FetchResult).append)
 	for i := 0; v >= 1 && i < len(m.Partitions); i++ {
 		p := &m.Partitions[i]
-		dst = appendSlice(Append64(dst, p.Stable), p.Aborted)
+		dst = AppendSlice(Append64(dst, p.Stable), p.Aborted, (*AbortedTxn).append)
 		if v >= 2 {
 			dst = Append32(AppendBool(dst, p.Referred), p.Replica)
 		}
@@ -140,10 +140,10 @@ func (m *FetchResponse) AppendTo(dst []byte, v Version) []byte {
 }
 
 func (m *FetchResponse) Decode(r *Reader, v Version) {
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*FetchResult).least, (*FetchResult).decode)
 	for i := 0; v >= 1 && i < len(m.Partitions); i++ {
 		p := &m.Partitions[i]
-		p.Stable, p.Aborted = Offset(r.I64()), readSlice(r, p.Aborted)
+		p.Stable, p.Aborted = Offset(r.I64()), ReadSlice(r, p.Aborted, (*AbortedTxn).least, (*AbortedTxn).decode)
 		if v >= 2 {
 			p.Referred, p.Replica = r.Bool(), NodeID(r.I32())
 		}

@@ -11,7 +11,7 @@ func appendPlacement(dst []byte, placement [][]NodeID) []byte {
 
 func readPlacement(r *Reader) (placement [][]NodeID) {
 	const least = 5 // a count and one node
-	for range arrayLen(r, least) {
+	for range r.ArrayLen(least) {
 		nodes := read32s(r, []NodeID(nil))
 		if len(nodes) == 0 {
 			r.Failf("a partition without replicas")

@@ -108,7 +108,7 @@ func (m *ProduceRequest) Decode(r *Reader, v Version) {
 		m.Routing = read32s(r, m.Routing)
 	}
 	m.Batches = m.Batches[:0]
-	n := arrayLen(r, 1+HeaderSize)
+	n := r.ArrayLen(1 + HeaderSize)
 	if m.Conditional && n != 1 {
 		r.Failf("a conditional append of %d batches", n)
 	}

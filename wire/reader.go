@@ -290,7 +290,7 @@ func (r *Reader) NullBytes() []byte {
 
 // read32s reads a counted array of integers into the memory of s.
 func read32s[T ~int32](r *Reader, s []T) []T {
-	s = resize(s, arrayLen(r, 4))
+	s = Resize(s, r.ArrayLen(4))
 	for i := range s {
 		s[i] = T(r.I32())
 	}

@@ -159,9 +159,9 @@ func (m *ReplicaFetchResponse) AppendTo(dst []byte, v Version) []byte {
 		dst = append(dst, m.MaxKeep)
 	}
 	if v >= 4 {
-		dst = appendSlice(dst, m.Watermarks)
+		dst = AppendSlice(dst, m.Watermarks, (*ReplicaWatermark).append)
 	}
-	dst = appendSlice(dst, m.Results)
+	dst = AppendSlice(dst, m.Results, (*ReplicaResult).append)
 	if v >= 2 {
 		defers := slices.ContainsFunc(m.Results, func(r ReplicaResult) bool { return r.DeferFrom != 0 })
 		dst = AppendBool(dst, defers)
@@ -184,9 +184,9 @@ func (m *ReplicaFetchResponse) Decode(r *Reader, v Version) {
 	}
 	m.Fetchers = v >= 4
 	if m.Watermarks = m.Watermarks[:0]; v >= 4 {
-		m.Watermarks = readSlice(r, m.Watermarks)
+		m.Watermarks = ReadSlice(r, m.Watermarks, (*ReplicaWatermark).least, (*ReplicaWatermark).decode)
 	}
-	m.Results = readSlice(r, m.Results)
+	m.Results = ReadSlice(r, m.Results, (*ReplicaResult).least, (*ReplicaResult).decode)
 	if v >= 2 && r.Bool() {
 		for i := range m.Results {
 			m.Results[i].DeferFrom = Offset(r.I64())

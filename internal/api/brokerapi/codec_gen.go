@@ -149,7 +149,7 @@ func (*LoadSharesRequest) API() API { return APILoadShares }
 func (m *LoadSharesRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendString(dst, m.Group)
 	dst = Append64(dst, m.Token)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*ShareOfLeader).append)
 	return dst
 }
 
@@ -157,7 +157,7 @@ func (m *LoadSharesRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *LoadSharesRequest) Decode(r *Reader, v Version) {
 	m.Group = r.String()
 	m.Token = r.U64()
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*ShareOfLeader).least, (*ShareOfLeader).decode)
 }
 
 func (*ShareOfLeader) least() int { return 16 }
@@ -180,14 +180,14 @@ func (*LoadSharesResponse) API() API { return APILoadShares }
 
 // AppendTo implements Message.
 func (m *LoadSharesResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Results)
+	dst = AppendSlice(dst, m.Results, (*ShareResult).append)
 	dst = Append32(dst, m.Leaders)
 	return dst
 }
 
 // Decode implements Message.
 func (m *LoadSharesResponse) Decode(r *Reader, v Version) {
-	m.Results = readSlice(r, m.Results)
+	m.Results = ReadSlice(r, m.Results, (*ShareResult).least, (*ShareResult).decode)
 	m.Leaders = r.I32()
 }
 
@@ -217,7 +217,7 @@ func (m *SaveSharesRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendString(dst, m.Producer.TxnID)
 	dst = Append64(dst, m.Producer.ID)
 	dst = Append16(dst, m.Producer.Epoch)
-	dst = appendSlice(dst, m.States)
+	dst = AppendSlice(dst, m.States, (*ShareState).append)
 	return dst
 }
 
@@ -227,7 +227,7 @@ func (m *SaveSharesRequest) Decode(r *Reader, v Version) {
 	m.Producer.TxnID = r.String()
 	m.Producer.ID = ProducerID(r.I64())
 	m.Producer.Epoch = r.I16()
-	m.States = readSlice(r, m.States)
+	m.States = ReadSlice(r, m.States, (*ShareState).least, (*ShareState).decode)
 }
 
 func (*ShareState) least() int { return 37 }
@@ -256,7 +256,7 @@ func (*SaveSharesResponse) API() API { return APISaveShares }
 
 // AppendTo implements Message.
 func (m *SaveSharesResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Results)
+	dst = AppendSlice(dst, m.Results, (*ShareResult).append)
 	dst = Append32(dst, m.Leaders)
 	dst = AppendBool(dst, m.Backlog)
 	if v >= 1 {
@@ -272,12 +272,12 @@ func (m *SaveSharesResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *SaveSharesResponse) Decode(r *Reader, v Version) {
-	m.Results = readSlice(r, m.Results)
+	m.Results = ReadSlice(r, m.Results, (*ShareResult).least, (*ShareResult).decode)
 	m.Leaders = r.I32()
 	m.Backlog = r.Bool()
 	if v >= 1 {
 		for i := range m.Results {
-			m.Results[i].Leaving = resize(m.Results[i].Leaving, arrayLen(r, 8))
+			m.Results[i].Leaving = Resize(m.Results[i].Leaving, r.ArrayLen(8))
 			for j := range m.Results[i].Leaving {
 				m.Results[i].Leaving[j] = r.U64()
 			}
@@ -302,7 +302,7 @@ func (m *ResumeSharesRequest) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *ResumeSharesRequest) Decode(r *Reader, v Version) {
 	m.Group = r.String()
-	m.Partitions = resize(m.Partitions, r.Count(12))
+	m.Partitions = Resize(m.Partitions, r.Count(12))
 	for j := range m.Partitions {
 		m.Partitions[j].Topic = TopicID(r.U64())
 		m.Partitions[j].Partition = r.I32()
@@ -377,11 +377,11 @@ func (m *BacklogResponse) AppendTo(dst []byte, v Version) []byte {
 	for j := range m.Offsets {
 		dst = Append64(dst, m.Offsets[j])
 	}
-	dst = appendSlice(dst, m.Sizes)
+	dst = AppendSlice(dst, m.Sizes, (*BacklogSize).append)
 	dst = AppendBool(dst, m.Confirmed)
 	dst = AppendBool(dst, m.Exists)
 	dst = AppendBool(dst, m.Reads)
-	dst = appendSlice(dst, m.Windows)
+	dst = AppendSlice(dst, m.Windows, (*BacklogWindow).append)
 	dst = AppendCount(dst, len(m.LowSpace))
 	for j := range m.LowSpace {
 		dst = Append32(dst, m.LowSpace[j])
@@ -391,16 +391,16 @@ func (m *BacklogResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *BacklogResponse) Decode(r *Reader, v Version) {
-	m.Offsets = resize(m.Offsets, arrayLen(r, 8))
+	m.Offsets = Resize(m.Offsets, r.ArrayLen(8))
 	for j := range m.Offsets {
 		m.Offsets[j] = Offset(r.I64())
 	}
-	m.Sizes = readSlice(r, m.Sizes)
+	m.Sizes = ReadSlice(r, m.Sizes, (*BacklogSize).least, (*BacklogSize).decode)
 	m.Confirmed = r.Bool()
 	m.Exists = r.Bool()
 	m.Reads = r.Bool()
-	m.Windows = readSlice(r, m.Windows)
-	m.LowSpace = resize(m.LowSpace, arrayLen(r, 4))
+	m.Windows = ReadSlice(r, m.Windows, (*BacklogWindow).least, (*BacklogWindow).decode)
+	m.LowSpace = Resize(m.LowSpace, r.ArrayLen(4))
 	for j := range m.LowSpace {
 		m.LowSpace[j] = NodeID(r.I32())
 	}
@@ -437,11 +437,11 @@ func (m *SizesRequest) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *SizesRequest) Decode(r *Reader, v Version) {
-	m.Topics = resize(m.Topics, r.Count(8))
+	m.Topics = Resize(m.Topics, r.Count(8))
 	for j := range m.Topics {
 		m.Topics[j] = TopicID(r.U64())
 	}
-	m.Recall = resize(m.Recall, r.Count(8))
+	m.Recall = Resize(m.Recall, r.Count(8))
 	for j := range m.Recall {
 		m.Recall[j] = TopicID(r.U64())
 	}
@@ -562,7 +562,7 @@ func (m *ChangesResponse) AppendTo(dst []byte, v Version) []byte {
 	for j := range m.Topics {
 		dst = Append64(dst, m.Topics[j])
 	}
-	dst = appendSlice(dst, m.Feeds)
+	dst = AppendSlice(dst, m.Feeds, (*FeedPosition).append)
 	return dst
 }
 
@@ -570,11 +570,11 @@ func (m *ChangesResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *ChangesResponse) Decode(r *Reader, v Version) {
 	m.Feed = r.UUID()
 	m.Position = r.I64()
-	m.Topics = resize(m.Topics, r.Count(8))
+	m.Topics = Resize(m.Topics, r.Count(8))
 	for j := range m.Topics {
 		m.Topics[j] = TopicID(r.U64())
 	}
-	m.Feeds = readSlice(r, m.Feeds)
+	m.Feeds = ReadSlice(r, m.Feeds, (*FeedPosition).least, (*FeedPosition).decode)
 }
 
 func (*FeedPosition) least() int { return 24 }
@@ -601,7 +601,7 @@ func (m *CancelKeysRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append64(dst, m.Txn.ID)
 	dst = Append16(dst, m.Txn.Epoch)
 	dst = Append64(dst, m.Topic)
-	dst = appendSlice(dst, m.Keys)
+	dst = AppendSlice(dst, m.Keys, (*CancelledKey).append)
 	if v >= 1 {
 		dst = AppendBool(dst, m.FirstAttempt)
 	}
@@ -616,7 +616,7 @@ func (m *CancelKeysRequest) Decode(r *Reader, v Version) {
 	m.Txn.ID = ProducerID(r.I64())
 	m.Txn.Epoch = r.I16()
 	m.Topic = TopicID(r.U64())
-	m.Keys = readSlice(r, m.Keys)
+	m.Keys = ReadSlice(r, m.Keys, (*CancelledKey).least, (*CancelledKey).decode)
 	m.FirstAttempt = false
 	if v >= 1 {
 		m.FirstAttempt = r.Bool()
@@ -632,7 +632,7 @@ func (m *CancelledKey) append(dst []byte) []byte {
 }
 
 func (m *CancelledKey) decode(r *Reader) {
-	m.Key = readClone(r)
+	m.Key = ReadClone(r)
 	m.Time = r.I64()
 }
 
@@ -664,7 +664,7 @@ func (m *CancelInShardRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append64(dst, m.Txn.ID)
 	dst = Append16(dst, m.Txn.Epoch)
 	dst = Append64(dst, m.Topic)
-	dst = appendSlice(dst, m.Keys)
+	dst = AppendSlice(dst, m.Keys, (*CancelledKey).append)
 	dst = AppendString(dst, m.Via)
 	dst = Append32(dst, m.Partition)
 	dst = Append64(dst, m.Below)
@@ -689,7 +689,7 @@ func (m *CancelInShardRequest) Decode(r *Reader, v Version) {
 	m.Txn.ID = ProducerID(r.I64())
 	m.Txn.Epoch = r.I16()
 	m.Topic = TopicID(r.U64())
-	m.Keys = readSlice(r, m.Keys)
+	m.Keys = ReadSlice(r, m.Keys, (*CancelledKey).least, (*CancelledKey).decode)
 	m.Via = r.String()
 	m.Partition = r.I32()
 	m.Below = r.I64()
@@ -726,7 +726,7 @@ func (m *CancelInShardResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *CancelInShardResponse) Decode(r *Reader, v Version) {
 	m.Cancelled = r.I64()
 	m.More = r.Bool()
-	m.Found = resize(m.Found, arrayLen(r, 1))
+	m.Found = Resize(m.Found, r.ArrayLen(1))
 	for j := range m.Found {
 		m.Found[j] = r.Bool()
 	}
@@ -781,7 +781,7 @@ func (m *QueueRules) decode(r *Reader) {
 	m.Renew = r.Bool()
 	m.ReadCommitted = r.Bool()
 	m.MaxDeliveries = r.I32()
-	m.BackoffMillis = resize(m.BackoffMillis, arrayLen(r, 4))
+	m.BackoffMillis = Resize(m.BackoffMillis, r.ArrayLen(4))
 	for j := range m.BackoffMillis {
 		m.BackoffMillis[j] = r.I32()
 	}
@@ -796,7 +796,7 @@ func (m *QueueHeartbeatRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendString(dst, m.Member)
 	dst = AppendString(dst, m.Client)
 	dst = Append32(dst, m.Epoch)
-	dst = appendStrings(dst, m.Topics)
+	dst = AppendStrings(dst, m.Topics)
 	return dst
 }
 
@@ -806,7 +806,7 @@ func (m *QueueHeartbeatRequest) Decode(r *Reader, v Version) {
 	m.Member = r.String()
 	m.Client = r.String()
 	m.Epoch = r.I32()
-	m.Topics = readStrings(r, m.Topics)
+	m.Topics = ReadStrings(r, m.Topics)
 }
 
 // API implements Message.
@@ -832,7 +832,7 @@ func (m *QueueHeartbeatResponse) Decode(r *Reader, v Version) {
 	m.IntervalMillis = r.U32()
 	m.Rules.decode(r)
 	m.HasAssignment = r.Bool()
-	m.Assignment = resize(m.Assignment, r.Count(12))
+	m.Assignment = Resize(m.Assignment, r.Count(12))
 	for j := range m.Assignment {
 		m.Assignment[j].Topic = TopicID(r.U64())
 		m.Assignment[j].Partition = r.I32()
@@ -868,12 +868,12 @@ func (m *QueueFetchRequest) Decode(r *Reader, v Version) {
 	m.Group = r.String()
 	m.Member = r.String()
 	m.Session = r.U64()
-	m.Add = resize(m.Add, r.Count(12))
+	m.Add = Resize(m.Add, r.Count(12))
 	for j := range m.Add {
 		m.Add[j].Topic = TopicID(r.U64())
 		m.Add[j].Partition = r.I32()
 	}
-	m.Forget = resize(m.Forget, r.Count(12))
+	m.Forget = Resize(m.Forget, r.Count(12))
 	for j := range m.Forget {
 		m.Forget[j].Topic = TopicID(r.U64())
 		m.Forget[j].Partition = r.I32()
@@ -890,7 +890,7 @@ func (*QueueFetchResponse) API() API { return APIQueueFetch }
 func (m *QueueFetchResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.LockMillis)
 	dst = Append64(dst, m.IdleMillis)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*QueuePartition).append)
 	dst = AppendCount(dst, len(m.Reclaimed))
 	for j := range m.Reclaimed {
 		dst = Append64(dst, m.Reclaimed[j].Topic)
@@ -903,8 +903,8 @@ func (m *QueueFetchResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *QueueFetchResponse) Decode(r *Reader, v Version) {
 	m.LockMillis = r.U32()
 	m.IdleMillis = r.I64()
-	m.Partitions = readSlice(r, m.Partitions)
-	m.Reclaimed = resize(m.Reclaimed, r.Count(12))
+	m.Partitions = ReadSlice(r, m.Partitions, (*QueuePartition).least, (*QueuePartition).decode)
+	m.Reclaimed = Resize(m.Reclaimed, r.Count(12))
 	for j := range m.Reclaimed {
 		m.Reclaimed[j].Topic = TopicID(r.U64())
 		m.Reclaimed[j].Partition = r.I32()
@@ -918,7 +918,7 @@ func (m *QueuePartition) append(dst []byte) []byte {
 	dst = Append32(dst, m.ID.Partition)
 	dst = Append16(dst, m.Code)
 	dst = AppendBool(dst, m.Redriven)
-	dst = appendSlice(dst, m.Records)
+	dst = AppendSlice(dst, m.Records, (*QueueRecord).append)
 	return dst
 }
 
@@ -927,7 +927,7 @@ func (m *QueuePartition) decode(r *Reader) {
 	m.ID.Partition = r.I32()
 	m.Code = Code(r.U16())
 	m.Redriven = r.Bool()
-	m.Records = readSlice(r, m.Records)
+	m.Records = ReadSlice(r, m.Records, (*QueueRecord).least, (*QueueRecord).decode)
 }
 
 func (*QueueRecord) least() int { return 39 }
@@ -942,7 +942,7 @@ func (m *QueueRecord) append(dst []byte) []byte {
 	dst = AppendBool(dst, m.Omitted)
 	dst = m.Key.append(dst)
 	dst = m.Value.append(dst)
-	dst = appendSlice(dst, m.Headers)
+	dst = AppendSlice(dst, m.Headers, (*QueueHeader).append)
 	return dst
 }
 
@@ -956,7 +956,7 @@ func (m *QueueRecord) decode(r *Reader) {
 	m.Omitted = r.Bool()
 	m.Key.decode(r)
 	m.Value.decode(r)
-	m.Headers = readSlice(r, m.Headers)
+	m.Headers = ReadSlice(r, m.Headers, (*QueueHeader).least, (*QueueHeader).decode)
 }
 
 func (m *NullableBytes) append(dst []byte) []byte {
@@ -967,7 +967,7 @@ func (m *NullableBytes) append(dst []byte) []byte {
 
 func (m *NullableBytes) decode(r *Reader) {
 	m.Null = r.Bool()
-	m.Bytes = readClone(r)
+	m.Bytes = ReadClone(r)
 }
 
 func (*QueueHeader) least() int { return 4 }
@@ -989,7 +989,7 @@ func (*QueueAckRequest) API() API { return APIQueueAck }
 // AppendTo implements Message.
 func (m *QueueAckRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append64(dst, m.Session)
-	dst = appendSlice(dst, m.Sets)
+	dst = AppendSlice(dst, m.Sets, (*QueueAckSet).append)
 	dst = AppendBool(dst, m.Close)
 	return dst
 }
@@ -997,7 +997,7 @@ func (m *QueueAckRequest) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *QueueAckRequest) Decode(r *Reader, v Version) {
 	m.Session = r.U64()
-	m.Sets = readSlice(r, m.Sets)
+	m.Sets = ReadSlice(r, m.Sets, (*QueueAckSet).least, (*QueueAckSet).decode)
 	m.Close = r.Bool()
 }
 
@@ -1006,14 +1006,14 @@ func (*QueueAckSet) least() int { return 13 }
 func (m *QueueAckSet) append(dst []byte) []byte {
 	dst = Append64(dst, m.ID.Topic)
 	dst = Append32(dst, m.ID.Partition)
-	dst = appendSlice(dst, m.Acks)
+	dst = AppendSlice(dst, m.Acks, (*QueueAck).append)
 	return dst
 }
 
 func (m *QueueAckSet) decode(r *Reader) {
 	m.ID.Topic = TopicID(r.U64())
 	m.ID.Partition = r.I32()
-	m.Acks = readSlice(r, m.Acks)
+	m.Acks = ReadSlice(r, m.Acks, (*QueueAck).least, (*QueueAck).decode)
 }
 
 func (*QueueAck) least() int { return 10 }
@@ -1037,14 +1037,14 @@ func (*QueueAckResponse) API() API { return APIQueueAck }
 // AppendTo implements Message.
 func (m *QueueAckResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.LockMillis)
-	dst = appendSlice(dst, m.Results)
+	dst = AppendSlice(dst, m.Results, (*QueueAckResult).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *QueueAckResponse) Decode(r *Reader, v Version) {
 	m.LockMillis = r.U32()
-	m.Results = readSlice(r, m.Results)
+	m.Results = ReadSlice(r, m.Results, (*QueueAckResult).least, (*QueueAckResult).decode)
 }
 
 func (*QueueAckResult) least() int { return 2 }
@@ -1063,13 +1063,13 @@ func (*CheckBacklogsRequest) API() API { return APICheckBacklogs }
 
 // AppendTo implements Message.
 func (m *CheckBacklogsRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = appendStrings(dst, m.Topics)
+	dst = AppendStrings(dst, m.Topics)
 	return dst
 }
 
 // Decode implements Message.
 func (m *CheckBacklogsRequest) Decode(r *Reader, v Version) {
-	m.Topics = readStrings(r, m.Topics)
+	m.Topics = ReadStrings(r, m.Topics)
 }
 
 // API implements Message.
@@ -1077,13 +1077,13 @@ func (*CheckBacklogsResponse) API() API { return APICheckBacklogs }
 
 // AppendTo implements Message.
 func (m *CheckBacklogsResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Warnings)
+	dst = AppendSlice(dst, m.Warnings, (*BacklogWarning).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *CheckBacklogsResponse) Decode(r *Reader, v Version) {
-	m.Warnings = readSlice(r, m.Warnings)
+	m.Warnings = ReadSlice(r, m.Warnings, (*BacklogWarning).least, (*BacklogWarning).decode)
 }
 
 func (*BacklogWarning) least() int { return 4 }
@@ -1109,14 +1109,14 @@ func (*FlushTxnRequest) API() API { return APIFlushTxn }
 // AppendTo implements Message.
 func (m *FlushTxnRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append64(dst, m.Producer)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*LedPartition).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *FlushTxnRequest) Decode(r *Reader, v Version) {
 	m.Producer = ProducerID(r.I64())
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*LedPartition).least, (*LedPartition).decode)
 }
 
 func (*LedPartition) least() int { return 16 }
@@ -1139,13 +1139,13 @@ func (*FlushTxnResponse) API() API { return APIFlushTxn }
 
 // AppendTo implements Message.
 func (m *FlushTxnResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Done)
+	dst = AppendSlice(dst, m.Done, (*LedPartition).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *FlushTxnResponse) Decode(r *Reader, v Version) {
-	m.Done = readSlice(r, m.Done)
+	m.Done = ReadSlice(r, m.Done, (*LedPartition).least, (*LedPartition).decode)
 }
 
 // API implements Message.
@@ -1154,14 +1154,14 @@ func (*CopyAuditRequest) API() API { return APICopyAudit }
 // AppendTo implements Message.
 func (m *CopyAuditRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.Origin)
-	dst = appendSlice(dst, m.Parts)
+	dst = AppendSlice(dst, m.Parts, (*AuditPart).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *CopyAuditRequest) Decode(r *Reader, v Version) {
 	m.Origin = NodeID(r.I32())
-	m.Parts = readSlice(r, m.Parts)
+	m.Parts = ReadSlice(r, m.Parts, (*AuditPart).least, (*AuditPart).decode)
 }
 
 func (*AuditPart) least() int { return 18 }
@@ -1196,7 +1196,7 @@ func (m *CopyAuditResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *CopyAuditResponse) Decode(r *Reader, v Version) {
-	m.Sizes = resize(m.Sizes, arrayLen(r, 8))
+	m.Sizes = Resize(m.Sizes, r.ArrayLen(8))
 	for j := range m.Sizes {
 		m.Sizes[j] = r.I64()
 	}
@@ -1239,7 +1239,7 @@ func (m *FindAuditResponse) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *FindAuditResponse) Decode(r *Reader, v Version) {
 	m.Wait = r.Bool()
-	m.Rest = readClone(r)
+	m.Rest = ReadClone(r)
 	m.Complete = r.Bool()
 }
 
@@ -1280,7 +1280,7 @@ func (*AwaitDelaysRequest) API() API { return APIAwaitDelays }
 
 // AppendTo implements Message.
 func (m *AwaitDelaysRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*AwaitedPartition).append)
 	dst = Append32(dst, m.MaxWaitMillis)
 	dst = Append64(dst, m.Until)
 	dst = AppendCount(dst, len(m.Keys))
@@ -1292,10 +1292,10 @@ func (m *AwaitDelaysRequest) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *AwaitDelaysRequest) Decode(r *Reader, v Version) {
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*AwaitedPartition).least, (*AwaitedPartition).decode)
 	m.MaxWaitMillis = r.U32()
 	m.Until = r.I64()
-	m.Keys = resize(m.Keys, arrayLen(r, 4))
+	m.Keys = Resize(m.Keys, r.ArrayLen(4))
 	for j := range m.Keys {
 		m.Keys[j] = r.U32()
 	}
@@ -1353,13 +1353,13 @@ func (*RecentBatchesResponse) API() API { return APIRecentBatches }
 
 // AppendTo implements Message.
 func (m *RecentBatchesResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Batches)
+	dst = AppendSlice(dst, m.Batches, (*RecentBatch).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *RecentBatchesResponse) Decode(r *Reader, v Version) {
-	m.Batches = readSlice(r, m.Batches)
+	m.Batches = ReadSlice(r, m.Batches, (*RecentBatch).least, (*RecentBatch).decode)
 }
 
 func (*RecentBatch) least() int { return 12 }
@@ -1407,7 +1407,7 @@ func (m *LoginsResponse) AppendTo(dst []byte, v Version) []byte {
 // Decode implements Message.
 func (m *LoginsResponse) Decode(r *Reader, v Version) {
 	m.Required = r.Bool()
-	m.Open = resize(m.Open, arrayLen(r, 4))
+	m.Open = Resize(m.Open, r.ArrayLen(4))
 	for j := range m.Open {
 		m.Open[j] = NodeID(r.I32())
 	}
@@ -1450,7 +1450,7 @@ func (*SlowestReadersRequest) API() API { return APISlowestReaders }
 func (m *SlowestReadersRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append32(dst, m.Shard)
 	dst = Append64(dst, m.Version)
-	dst = appendSlice(dst, m.Partitions)
+	dst = AppendSlice(dst, m.Partitions, (*ExpiredRecords).append)
 	return dst
 }
 
@@ -1458,7 +1458,7 @@ func (m *SlowestReadersRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *SlowestReadersRequest) Decode(r *Reader, v Version) {
 	m.Shard = r.I32()
 	m.Version = Offset(r.I64())
-	m.Partitions = readSlice(r, m.Partitions)
+	m.Partitions = ReadSlice(r, m.Partitions, (*ExpiredRecords).least, (*ExpiredRecords).decode)
 }
 
 func (*ExpiredRecords) least() int { return 20 }
@@ -1481,13 +1481,13 @@ func (*SlowestReadersResponse) API() API { return APISlowestReaders }
 
 // AppendTo implements Message.
 func (m *SlowestReadersResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = appendSlice(dst, m.Readers)
+	dst = AppendSlice(dst, m.Readers, (*SlowestReader).append)
 	return dst
 }
 
 // Decode implements Message.
 func (m *SlowestReadersResponse) Decode(r *Reader, v Version) {
-	m.Readers = readSlice(r, m.Readers)
+	m.Readers = ReadSlice(r, m.Readers, (*SlowestReader).least, (*SlowestReader).decode)
 }
 
 func (*SlowestReader) least() int { return 9 }
@@ -1518,7 +1518,7 @@ func (m *GiveWayRequest) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *GiveWayRequest) Decode(r *Reader, v Version) {
-	m.Partitions = resize(m.Partitions, arrayLen(r, 12))
+	m.Partitions = Resize(m.Partitions, r.ArrayLen(12))
 	for j := range m.Partitions {
 		m.Partitions[j].Topic = TopicID(r.U64())
 		m.Partitions[j].Partition = r.I32()

@@ -75,13 +75,6 @@ func writeInternalCodecs(s *schema) ([]byte, error) {
 	return format.Source(g.Bytes())
 }
 
-// copySupport returns the functions that the codecs call, for package brokerapi.
-func copySupport(source []byte) ([]byte, error) {
-	g := newGoFile(internalClause)
-	g.Write(bytes.TrimPrefix(source, []byte(wireClause)))
-	return format.Source(g.Bytes())
-}
-
 // codecs writes the methods of one package's structs.
 func (g *goFile) codecs(all *schema, internal bool) {
 	for _, s := range all.structs {
@@ -150,7 +143,7 @@ func (g *goFile) reset(sec section) {
 		case sec.since == 0 && f.ifField == "":
 		case sec.each == "":
 			g.line("m.%s = %s", f.path, cmp.Or(f.absent, f.form.zero))
-		case f.absent != "": // readSlice has cleared the elements
+		case f.absent != "": // ReadSlice has cleared the elements
 			g.line("for i := range m.%s {\nm.%s[i].%s = %s\n}", sec.each, sec.each, f.path, f.absent)
 		}
 	}

@@ -39,17 +39,17 @@ var primitives = map[string]primitive{
 	"uint16":       {"u16", 2, "0", "Append16(dst, $)", "r.U16()"},
 	"uint32":       {"u32", 4, "0", "Append32(dst, $)", "r.U32()"},
 	"uint64":       {"u64", 8, "0", "Append64(dst, $)", "r.U64()"},
-	"float64":      {"f64", 8, "0", "appendFloat(dst, $)", "readFloat(r)"},
+	"float64":      {"f64", 8, "0", "AppendFloat(dst, $)", "ReadFloat(r)"},
 	"bool":         {"bool", 1, "false", "AppendBool(dst, $)", "r.Bool()"},
 	"UUID":         {"uuid", 16, "UUID{}", "append(dst, $[:]...)", "r.UUID()"},
 	"string":       {"string", 1, `""`, "AppendString(dst, $)", "r.String()"},
 	"string text":  {"string", 1, `""`, "AppendText(dst, $)", "r.String()"},
 	"string long":  {"bytes", 1, `""`, "AppendString(dst, $)", "string(r.Bytes())"},
 	"[]byte":       {"bytes", 1, "nil", "AppendBytes(dst, $)", "r.Bytes()"},
-	"[]byte clone": {"bytes", 1, "nil", "AppendBytes(dst, $)", "readClone(r)"},
+	"[]byte clone": {"bytes", 1, "nil", "AppendBytes(dst, $)", "ReadClone(r)"},
 	"[]byte copy":  {"bytes", 1, "nil", "AppendBytes(dst, $)", "append($[:0], r.Bytes()...)"},
-	"Batch":        {"bytes", 1, "nil", "AppendBytes(dst, $)", "readBatch(r)"},
-	"[]string":     {"[]string", 1, "nil", "appendStrings(dst, $)", "readStrings(r, $)"},
+	"Batch":        {"bytes", 1, "nil", "AppendBytes(dst, $)", "ReadBatch(r)"},
+	"[]string":     {"[]string", 1, "nil", "AppendStrings(dst, $)", "ReadStrings(r, $)"},
 }
 
 func (p primitive) form() *form {
@@ -172,22 +172,24 @@ func (l *loader) sliceForm(element ast.Expr, option string) (*form, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := primitive{"[]" + e.layout, 1, "nil", "appendSlice(dst, $)", "readSlice(r, $)"}.form()
-	f.element = e.nested
+	f := &form{layout: "[]" + e.layout, minSize: 1, zero: "nil", element: e.nested}
 	if e.nested != nil && e.nested.api == nil && (option == "" || option == "long") && !isImported(element) {
 		e.nested.inArray = true
+		read := "ReadSlice"
 		if option == "long" {
-			f.decode = strings.Replace(f.decode, "readSlice", "readLongSlice", 1)
+			read = "ReadLongSlice"
 		}
+		f.encode = fmt.Sprintf("dst = AppendSlice(dst, $, (*%s).append)", e.nested.name)
+		f.decode = fmt.Sprintf("$ = %s(r, $, (*%s).least, (*%[2]s).decode)", read, e.nested.name)
 		return f, nil
 	}
-	count, ok := map[string]string{"": "arrayLen(r, %d)", "long": "r.Count(%d)"}[option]
+	count, ok := map[string]string{"": "r.ArrayLen(%d)", "long": "r.Count(%d)"}[option]
 	if !ok || e.nested != nil && !isImported(element) || strings.HasPrefix(e.layout, "[]") {
 		return nil, errNoForm("[]"+types.ExprString(element), option)
 	}
 	const loop = "\nfor j := range $ {\n%s\n}"
 	f.encode = fmt.Sprintf("dst = AppendCount(dst, len($))"+loop, bind(e.encode, "$[j]"))
-	f.decode = fmt.Sprintf("$ = resize($, "+count+")"+loop, e.size(), bind(e.decode, "$[j]"))
+	f.decode = fmt.Sprintf("$ = Resize($, "+count+")"+loop, e.size(), bind(e.decode, "$[j]"))
 	return f, nil
 }
 

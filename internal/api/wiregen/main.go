@@ -9,15 +9,13 @@ import (
 
 // Paths from the root of the module.
 const (
-	wireDir     = "wire"
-	supportFile = "wire/codec_support.go"
-	tableFile   = "wire/apis_gen.go"
-	codecFile   = "wire/codec_gen.go"
-	manualFile  = "docs/reference/protocol.md"
+	wireDir    = "wire"
+	tableFile  = "wire/apis_gen.go"
+	codecFile  = "wire/codec_gen.go"
+	manualFile = "docs/reference/protocol.md"
 
-	internalDir         = "internal/api/brokerapi"
-	internalCodecFile   = internalDir + "/codec_gen.go"
-	internalSupportFile = internalDir + "/support_gen.go"
+	internalDir       = "internal/api/brokerapi"
+	internalCodecFile = internalDir + "/codec_gen.go"
 )
 
 func main() {
@@ -54,14 +52,7 @@ func generate(root fs.FS) (map[string][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	support, err := fs.ReadFile(root, supportFile)
-	if err != nil {
-		return nil, err
-	}
 	files := map[string][]byte{}
-	if files[internalSupportFile], err = copySupport(support); err != nil {
-		return nil, fmt.Errorf("%s: %w", internalSupportFile, err)
-	}
 	if files[internalCodecFile], err = writeInternalCodecs(s); err != nil {
 		return nil, fmt.Errorf("%s: %w", internalCodecFile, err)
 	}

@@ -38,7 +38,6 @@ func ping(directives, fields, more string) fstest.MapFS {
 		` + more
 	return fstest.MapFS{
 		"wire/ping.go": {Data: []byte(source)},
-		supportFile:    {Data: []byte("package wire\n")},
 		codecFile:      {Data: []byte("<<<<<<< a conflict")},
 		manualFile:     {Data: []byte("# P\n\n## Requests\n\nIntro.\n\n## Codes\n")},
 	}
@@ -51,7 +50,7 @@ func TestOutput(t *testing.T) {
 		{name: "defined types", fields: "X ID; Y Name", file: codecFile,
 			want: "dst = Append32(dst, m.X) dst = AppendString(dst, string(m.Y)) return dst"},
 		{name: "count is checked", fields: "X []ID", file: codecFile,
-			want: "m.X = resize(m.X, arrayLen(r, 4)) for j := range m.X { m.X[j] = ID(r.I32()) }"},
+			want: "m.X = Resize(m.X, r.ArrayLen(4)) for j := range m.X { m.X[j] = ID(r.I32()) }"},
 		{name: "later field", directives: "since 1 X\ndefault X -1", fields: "X, Y int8", file: codecFile,
 			want: "m.Y = r.I8() m.X = -1 if v >= 1 { m.X = r.I8() }"},
 		{name: "paths share a loop", directives: "since 1 X[].C X[].B", fields: "X []Item", file: codecFile,
@@ -149,7 +148,7 @@ func TestUnexportedMessages(t *testing.T) {
 	contains(tableFile, `2: {"Pong", 0, 0, opaque(2), opaque(2), 40},`, true)
 	contains(tableFile, "APIPong", false)
 	contains(codecFile, "Pong", false)
-	contains(internalCodecFile, "m.X = resize(m.X, arrayLen(r, 10)) for j := range m.X { m.X[j].A = r.I64()", true)
+	contains(internalCodecFile, "m.X = Resize(m.X, r.ArrayLen(10)) for j := range m.X { m.X[j].A = r.I64()", true)
 	contains(internalCodecFile, "m.Y = readMap(r, 5, func() (key ID, value bool) {", true)
 	contains(manualFile, "request x []Item, y map[i32]bool", true)
 
