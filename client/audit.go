@@ -118,13 +118,9 @@ func (s *auditScan) take(page *wire.ReadAuditResponse) error {
 }
 
 // ProbeHiddenAuditHeads fails if AuditHeads may lack heads that delete markers hide, as it does on a
-// versioned bucket without s3:ListBucketVersions. An older broker reports nothing.
+// versioned bucket without s3:ListBucketVersions.
 func (o Operator) ProbeHiddenAuditHeads(ctx context.Context) error {
-	err := o.manage(ctx, 0, manageapi.AuditHeads, manageapi.HiddenHeadsProbe, new([]wire.AuditChain))
-	if err == nil || unknownAction(err) || errors.Is(err, wire.CodeInvalidRequest) {
-		return nil
-	}
-	return err
+	return o.manage(ctx, 0, manageapi.AuditHeads, manageapi.HiddenHeadsProbe, new([]wire.AuditChain))
 }
 
 // AuditHeads returns the ends of the audit chain that the cluster has written to its object
@@ -133,7 +129,7 @@ func (o Operator) ProbeHiddenAuditHeads(ctx context.Context) error {
 func (o Operator) AuditHeads(ctx context.Context) (all []wire.AuditChain, _ error) {
 	for page := 0; ; page++ {
 		var heads []wire.AuditChain
-		if err := o.manage(ctx, 0, manageapi.AuditHeads, page, &heads); err != nil && !unknownAction(err) {
+		if err := o.manage(ctx, 0, manageapi.AuditHeads, page, &heads); err != nil {
 			return nil, err
 		}
 		if len(heads) == 0 {

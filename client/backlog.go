@@ -2,11 +2,9 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/wire"
 )
 
 // A BacklogWarning says how one of a topic's backlog.groups holds up its producers or its retention.
@@ -17,11 +15,11 @@ type BacklogWarning struct {
 	Message string `json:"message"`
 }
 
-// BacklogWarnings needs only the right to describe the topics, unlike Client.Health. An older broker has none.
+// BacklogWarnings needs only the right to describe the topics, unlike Client.Health.
 func (o Operator) BacklogWarnings(ctx context.Context, topics ...string) ([]BacklogWarning, error) {
 	var resp brokerapi.CheckBacklogsResponse
 	err := o.c.administer(ctx, &brokerapi.CheckBacklogsRequest{Topics: topics}, &resp)
-	if err != nil && !errors.Is(err, wire.CodeUnsupportedVersion) {
+	if err != nil {
 		return nil, fmt.Errorf("check the backlogs: %w", err)
 	}
 	var all []BacklogWarning

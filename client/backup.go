@@ -141,7 +141,7 @@ func (b Backups) Restore(ctx context.Context, url string, o BackupRestoreOptions
 }
 
 // RestoreWarning names the holds and backlog rules that Restore would bring, or returns "". It reads
-// only the manifest. A broker whose version lacks feature level 5 refuses it.
+// only the manifest.
 func (b Backups) RestoreWarning(ctx context.Context, url string, o BackupRestoreOptions) (string, error) {
 	resp, err := b.call(ctx, backupapi.Request{Action: backupapi.List, Preview: true, URL: url, ID: o.ID, Topics: o.Topics, Settings: o.settings()})
 	return resp.Warning, err

@@ -3,14 +3,12 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/wire"
 )
 
 // recentBatchesTimeout bounds the wait for a leader, since the others' batches are a sample too.
@@ -24,8 +22,8 @@ type RecentBatches struct {
 }
 
 // RecentBatches asks a topic's leaders for its newest committed batches, over all partitions.
-// It needs the right to describe the topic. Leaders of an older release are left out. So are
-// those that fail or take over two seconds, which is an error only if no batch was found.
+// It needs the right to describe the topic. Leaders that fail or take over two seconds are
+// left out, which is an error only if no batch was found.
 func (o Operator) RecentBatches(ctx context.Context, topic string) (RecentBatches, error) {
 	batches, err := o.askLeadersForBatches(ctx, topic)
 	if len(batches) == 0 && err != nil {
@@ -71,7 +69,7 @@ func (o Operator) askLeadersForBatches(ctx context.Context, name string) ([]brok
 	for i, failure := range failures {
 		if failure == nil {
 			batches = append(batches, responses[i].Batches...)
-		} else if !errors.Is(failure, wire.CodeUnsupportedVersion) {
+		} else {
 			err = cmp.Or(err, failure)
 		}
 	}

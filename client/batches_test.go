@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,7 +19,7 @@ type batchLeader struct {
 }
 
 func (l batchLeader) hello() wire.HelloResponse {
-	hello := wire.HelloResponse{Node: l.id}
+	hello := wire.HelloResponse{Node: l.id, Software: build.Software()}
 	if l.state == "older" {
 		hello.APIs = slices.DeleteFunc(wire.APIs(), func(r wire.APIRange) bool { return r.API == new(brokerapi.RecentBatchesRequest).API() })
 	}

@@ -213,14 +213,10 @@ func (r *redrive) runAudited(ctx context.Context) error {
 	if r.o.Discard {
 		action = manageapi.Discard
 	}
-	refusal := r.c.Operator().manage(ctx, 0, action, report, new(struct{}))
-	if refusal != nil && !unknownAction(refusal) {
-		return refusal
-	}
-	err := cmp.Or(r.run(ctx), r.trim(ctx))
-	if refusal != nil {
+	if err := r.c.Operator().manage(ctx, 0, action, report, new(struct{})); err != nil {
 		return err
 	}
+	err := cmp.Or(r.run(ctx), r.trim(ctx))
 	report.Ended, report.Moved = true, r.done.Moved
 	if err != nil {
 		report.Code, report.Error = wire.CodeOf(err), fmt.Sprintf("%.500v", err)

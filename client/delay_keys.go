@@ -16,7 +16,7 @@ var errNullDelayKey = wire.Errorf(wire.CodeInvalidRequest, "a key is nil; delaye
 
 // CancelDelaysByKey removes the pending records of some keys from all partitions of a topic, and
 // returns their number. Finding none is no error. It leaves records whose release has begun, and
-// takes those of open transactions. A key may be empty, but not nil. It needs feature level 5.
+// takes those of open transactions. A key may be empty, but not nil.
 //
 // The call is not atomic. After an error the number counts the confirmed cancellations,
 // and the error wraps ErrUnanswered if a request had an unknown outcome.
@@ -106,9 +106,6 @@ func (k keyCanceller) send(ctx context.Context, req *brokerapi.CancelKeysRequest
 			stale = true
 		}
 	})
-	if errors.Is(err, wire.CodeUnsupportedVersion) {
-		err = fmt.Errorf("the broker is too old; upgrade the cluster, or cancel by id: %w", err)
-	}
 	return resp, change.outcome(err)
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -51,7 +52,7 @@ func withCluster(t *testing.T, test func(t *testing.T, b *fakeCluster, c *Client
 		b := &fakeCluster{fake: f, index: 10}
 		f.nodes = []wire.NodeAddr{{ID: 1, Addr: "one:1"}, {ID: 2, Addr: "two:1"}}
 		for _, n := range f.nodes {
-			srv := &wire.Server{Handler: fakeNode{b, n.ID}, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: n.ID} }}
+			srv := &wire.Server{Handler: fakeNode{b, n.ID}, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: n.ID, Software: build.Software()} }}
 			ln, err := f.net.Listen(n.Addr)
 			noError(t, err)
 			go srv.Serve(ln)

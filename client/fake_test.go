@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -71,7 +72,7 @@ func newFake(t testing.TB, topics map[string]int) *fake {
 	for name, n := range topics {
 		f.create(name, n)
 	}
-	f.srv = &wire.Server{Handler: f, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1} }}
+	f.srv = &wire.Server{Handler: f, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1, Software: build.Software()} }}
 	ln, err := f.net.Listen(fakeAddr)
 	if err != nil {
 		t.Fatal(err)

@@ -98,7 +98,7 @@ type WaitingKey struct {
 	Records   int64       `json:"records"` // behind it
 }
 
-// GroupDetails returns the details of a group, or UNKNOWN_GROUP. A broker that predates share groups has none.
+// GroupDetails returns the details of a group, or UNKNOWN_GROUP.
 func (o Operator) GroupDetails(ctx context.Context, group string) (*GroupDetails, error) {
 	var resp wire.ManageResponse
 	var reported manageapi.Details
@@ -107,7 +107,7 @@ func (o Operator) GroupDetails(ctx context.Context, group string) (*GroupDetails
 	if err == nil {
 		err = manageapi.Decode(resp.Body, &reported)
 	}
-	if err != nil && !unknownAction(err) {
+	if err != nil {
 		return nil, err
 	}
 	d := &GroupDetails{Settings: groupSettingsOf(reported.Settings), ReadCommitted: reported.ReadCommitted}

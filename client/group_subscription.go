@@ -16,7 +16,7 @@ type subscription struct {
 	named   []string
 	pattern *regexp.Regexp // may be nil
 	literal string         // part of every match
-	digest  uint64         // of the last listing; 0 from an older broker
+	digest  uint64         // of the last listing; 0 before the first
 	topics  []string       // sorted; replaced as a whole
 }
 

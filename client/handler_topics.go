@@ -18,7 +18,7 @@ func prepareHandler(ctx context.Context, c *Client, group, source string) error 
 	defer cancel()
 	err := c.meta.ask(ctx, &wire.PrepareHandlerRequest{Group: group, Topic: source}, new(wire.PrepareHandlerResponse))
 	switch wire.CodeOf(err) {
-	case wire.CodeUnsupported, wire.CodeUnsupportedVersion, wire.CodeDenied:
+	case wire.CodeUnsupported, wire.CodeDenied:
 		return nil
 	}
 	return err

@@ -2,11 +2,9 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
-	"github.com/teralog/teralog/internal/clusterhealth"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,11 +13,6 @@ import (
 func (c *Client) Health(ctx context.Context) (*wire.HealthResponse, error) {
 	resp := new(wire.HealthResponse)
 	err := c.administer(ctx, &wire.HealthRequest{}, resp)
-	if errors.Is(err, wire.CodeUnsupportedVersion) {
-		err = c.administer(ctx, &wire.DescribeClusterRequest{}, &resp.Cluster)
-		resp.Findings = append(clusterhealth.Findings(&resp.Cluster), wire.Finding{Kind: "not_checked", Severity: wire.SeverityWarning, Node: wire.NoNode,
-			Cause: "the responding broker runs an older version that checks only brokers and replicas"})
-	}
 	if err != nil {
 		return nil, fmt.Errorf("check the cluster's health: %w", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -23,7 +24,7 @@ type topic struct {
 	id      wire.TopicID
 	parts   []part // by partition number
 	growths []wire.Growth
-	digest  uint64        // 0 from an older broker
+	digest  uint64
 	round   uint64        // of the question it answers
 	at      time.Duration // when it was fetched
 }
@@ -66,8 +67,14 @@ func newMetadata(c *Client) *metadata {
 	return m
 }
 
-// admit closes a new connection, and returns why, unless it leads to the client's cluster.
+// admit closes a new connection, and returns why, unless it leads to the client's cluster. It also
+// refuses a release whose versions of the requests would silently drop fields.
 func (m *metadata) admit(conn *wire.Conn) error {
+	if software := conn.Hello().Software; build.IsOldPeer(software) {
+		conn.Close()
+		return fmt.Errorf("%w: %w", wire.ErrNotSent, wire.Errorf(wire.CodeUnsupportedVersion,
+			"the broker runs %.60q, and this client needs %s or later; upgrade the cluster, or use the client of its release", software, build.OldestPeer))
+	}
 	got := conn.Hello().Cluster
 	if got != (wire.UUID{}) {
 		m.cluster.CompareAndSwap(nil, &got)

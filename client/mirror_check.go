@@ -118,7 +118,7 @@ func (m Mirrors) PromoteWithoutCut(ctx context.Context, name string) (*wire.Mirr
 }
 
 // Rewind continues a mirror whose source has lost or replaced copied records. It moves those
-// to quarantine in the topics that have failed for that reason. It needs feature level 5.
+// to quarantine in the topics that have failed for that reason.
 func (m Mirrors) Rewind(ctx context.Context, name string) error {
 	return m.c.alterMirror(ctx, wire.MirrorRewind, wire.MirrorSpec{Name: name})
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/wiretext"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -92,12 +91,4 @@ func (o Operator) manage(ctx context.Context, takes time.Duration, action string
 		return err
 	}
 	return manageapi.Decode(resp.Body, result)
-}
-
-// unknownAction reports whether a broker is too old for an action of manage. Before it
-// says so, such a broker asks for describe on the cluster, which no new action needs.
-func unknownAction(err error) bool {
-	code := wire.CodeOf(err)
-	return code == wire.CodeUnsupported || code == wire.CodeUnsupportedVersion ||
-		code == wire.CodeDenied && wiretext.DeniesClusterDescribe(err)
 }

@@ -194,7 +194,7 @@ func (r *reading) take(x *Consumer) (done bool, err error) {
 	if !r.whole() {
 		n = r.sift(room[:n])
 	}
-	if f := x.o.Filter; f != nil { // an older broker sends everything
+	if f := x.o.Filter; f != nil { // a batch that the broker cannot decode comes whole
 		n = len(slices.DeleteFunc(room[:n], func(m Message) bool { return !f.Matches(&m.Record) }))
 	}
 	x.out = x.out[:len(x.out)+n]

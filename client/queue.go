@@ -17,7 +17,6 @@ import (
 // IsQueue reports whether a group is a queue: a share group, or one with share settings that has
 // never had members. Client.Handle works on a queue, but a GroupConsumer cannot join it.
 // IsQueue needs the right to read the group, and waits for its coordinator until ctx ends.
-// It is false on brokers that offer queues only to Kafka's clients.
 func (o Operator) IsQueue(ctx context.Context, group string) (bool, error) {
 	d, err := o.describeQueue(ctx, group)
 	return d.IsQueue, err
@@ -28,9 +27,6 @@ func (o Operator) describeQueue(ctx context.Context, group string) (d brokerapi.
 		return d, err
 	}
 	err = o.c.coordinators.ask(ctx, wire.GroupCoordinator, group, &brokerapi.DescribeQueueRequest{Group: group}, &d)
-	if code := wire.CodeOf(err); code == wire.CodeUnsupported || code == wire.CodeUnsupportedVersion {
-		return d, nil
-	}
 	return d, err
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,7 +30,7 @@ func newSink(tb testing.TB) *sink {
 		tb.Fatal(err)
 	}
 	s.ln = ln
-	s.srv = &wire.Server{Handler: s, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1} }}
+	s.srv = &wire.Server{Handler: s, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1, Software: build.Software()} }}
 	go s.srv.Serve(ln)
 	tb.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)

@@ -26,7 +26,7 @@ const (
 )
 
 // OpAlterOnly is Kafka's ALTER: in an ACL, it is OpAlter without alter-configs and
-// describe-configs. It needs feature level 3, and its number is not Kafka's.
+// describe-configs. Its number is not Kafka's.
 const OpAlterOnly Op = 128
 
 var opNames = []string{OpAll: "all", "read", "write", "create", "delete", "alter", "describe", "cluster-action", "describe-configs", "alter-configs", "idempotent-write"}
@@ -84,7 +84,7 @@ func (t ResourceType) Describe(name string) string {
 // Wildcard matches every principal, host or resource name.
 const Wildcard = "*"
 
-// RolePrefix precedes the name of a role in an ACL's principal, from feature level 4.
+// RolePrefix precedes the name of a role in an ACL's principal.
 const RolePrefix = "role:"
 
 // IsRole reports whether the principal of an ACL is a role.
@@ -122,7 +122,6 @@ const MaxPrincipal = 255
 // CheckPrincipal returns INVALID_NAME unless s can name a user. Names beginning with @ are
 // reserved. Names are compared by their bytes, so the usual ways in which one could imitate
 // another are refused: invisible characters, separate accents, and words of mixed alphabets.
-// Those outside ASCII need feature level 5.
 func CheckPrincipal(s string) error {
 	if s == "" || len(s) > MaxPrincipal || s[0] == '@' || s != strings.TrimSpace(s) || strings.ContainsFunc(s, unfitForName) {
 		return Errorf(CodeInvalidName, "%.80q is not a user name: use 1 to %d bytes of visible UTF-8 with composed accents (NFC), "+

@@ -157,18 +157,6 @@ func (c *Conn) encode(x *exchange, req Message) (transport.Message, error) {
 	if v == noVersion {
 		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker and this client share no version of %v", req.API())
 	}
-	if v == 0 && needsVersion1(req) {
-		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for conditional appends and read_committed")
-	}
-	if v == 0 && hasPlacement(req) {
-		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for manual placement")
-	}
-	if m, ok := req.(*SetQuotaRequest); ok && v == 0 && m.Quota.StoredBytes > 0 {
-		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for a quota of stored bytes")
-	}
-	if m, ok := req.(*AlterUserRequest); ok && v == 0 && len(m.Grant)+len(m.Revoke) > 0 {
-		return transport.Message{}, Errorf(CodeUnsupportedVersion, "the broker is too old for roles")
-	}
 	x.version = Version(v)
 	p := transport.Message{Ticket: &x.ticket, OneWay: unanswered(req)}
 	rest := 0
@@ -229,15 +217,4 @@ func (c *Conn) nextID(silent bool) uint32 {
 			return id
 		}
 	}
-}
-
-// needsVersion1 reports whether version 0 would silently drop a condition of req.
-func needsVersion1(req Message) bool {
-	switch m := req.(type) {
-	case *ProduceRequest:
-		return m.Conditional
-	case *FetchRequest:
-		return m.ReadCommitted
-	}
-	return false
 }

@@ -11,7 +11,7 @@ type CatchUpState uint8
 
 // The states of a CatchUp.
 const (
-	CatchUpUnknown    CatchUpState = 0 // too few commits were seen, the partition is unavailable, or the broker is older
+	CatchUpUnknown    CatchUpState = 0 // too few commits were seen, or the partition is unavailable
 	CatchUpDone       CatchUpState = 1 // there is no lag
 	CatchUpKeepingUp  CatchUpState = 2 // only recent records wait for the next commit
 	CatchUpGaining    CatchUpState = 3 // the lag shrinks

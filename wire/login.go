@@ -99,7 +99,7 @@ func (c *Conn) login(ctx context.Context, who *Credentials) (err error) {
 	default:
 		_, err = exchange("\x00" + who.User + "\x00" + who.Password)
 	}
-	if steps == 1 && (errors.Is(err, CodeUnsupported) || errors.Is(err, CodeUnsupportedVersion)) {
+	if steps == 1 && errors.Is(err, CodeUnsupported) {
 		return nil
 	}
 	return err
@@ -123,7 +123,7 @@ func (c *Conn) loginWithTokens(ctx context.Context, tokens TokenSource) error {
 		return Errorf(CodeUnauthenticated, "%s would send the token unencrypted; use TLS", OAuthBearer)
 	}
 	millis, err := login(ctx)
-	if errors.Is(err, CodeUnsupported) || errors.Is(err, CodeUnsupportedVersion) {
+	if errors.Is(err, CodeUnsupported) {
 		return nil
 	}
 	if err == nil {

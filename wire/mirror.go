@@ -24,7 +24,7 @@ type MirrorSpec struct {
 // KafkaScheme precedes the first address of a source that speaks Kafka's protocol.
 const KafkaScheme = "kafka://"
 
-// FromKafka reports whether the source speaks Kafka's protocol, which needs feature level 3.
+// FromKafka reports whether the source speaks Kafka's protocol.
 func (s *MirrorSpec) FromKafka() bool {
 	return len(s.Source) > 0 && strings.HasPrefix(s.Source[0], KafkaScheme)
 }

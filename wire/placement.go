@@ -21,13 +21,3 @@ func readPlacement(r *Reader) (placement [][]NodeID) {
 	}
 	return placement
 }
-
-func hasPlacement(req Message) bool {
-	switch m := req.(type) {
-	case *CreateTopicRequest:
-		return len(m.Placement) > 0
-	case *AlterTopicRequest:
-		return len(m.Placement) > 0
-	}
-	return false
-}

@@ -34,7 +34,7 @@ type ReplicaFetchRequest struct {
 	// From version 4.
 	Watermarks bool // the response may have them
 	// Fetcher numbers the follower's sessions on one lane. Each has a connection and partitions of
-	// its own. An older leader must get only 0, because it would let the sessions displace each other.
+	// its own.
 	Fetcher uint16
 }
 

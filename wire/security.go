@@ -49,7 +49,7 @@ type AlterUserRequest struct {
 	User      User
 	Verifiers []Verifier // empty: the user logs in by certificate only
 
-	// Roles to add and to remove, without RolePrefix. They need feature level 4.
+	// Roles to add and to remove, without RolePrefix.
 	Grant, Revoke []string
 }
 
@@ -133,7 +133,7 @@ type Quota struct {
 	Connections int64 // per broker; not for topics
 	Partitions  int64 // in the cluster
 
-	// StoredBytes limits all replicas of a tenant's topics together, from feature level 4. Unlike
+	// StoredBytes limits all replicas of a tenant's topics together. Unlike
 	// the others, a change leaves it as it is if it is 0, so that older programs do not erase it.
 	StoredBytes int64
 }

@@ -250,7 +250,7 @@ and settings of some topics to any cluster. Ctrl-C ends only the wait.
 		if len(o.Topics) > 0 {
 			fmt.Fprintln(notes, "note: --topics restores no group offsets and no pending delayed records")
 		}
-		// An older broker refuses this, and the job reports any other failure.
+		// The job reports any failure.
 		f.warned, _ = b.RestoreWarning(ctx, f.url, o)
 		if f.warned != "" {
 			fmt.Fprintln(notes, "warning:", printable(f.warned))

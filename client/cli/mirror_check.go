@@ -53,7 +53,7 @@ func planPromotion(ctx context.Context, f *flags, c *client.Client, name string,
 	mirrors := c.Operator().Mirrors()
 	var blockers []string
 	losses, warnings, err := mirrors.CheckForcedPromotion(ctx, name)
-	if !force && (err == nil || errors.Is(err, wire.CodeInvalidRequest)) { // an older broker knows only this check
+	if !force && err == nil {
 		blockers, err = mirrors.CheckPromotion(ctx, name, patterns)
 	}
 	if err != nil {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -61,8 +60,6 @@ func measureTraffic(ctx context.Context, c *client.Client, window time.Duration,
 		return client.Traffic{}, false, usageError("--measure takes 100ms to 10s, or 0")
 	}
 	switch traffic, err := c.Operator().Traffic(ctx, client.TrafficOptions{Window: window}); {
-	case errors.Is(err, wire.CodeUnsupportedVersion), errors.Is(err, wire.CodeUnsupported):
-		fmt.Fprintln(notes, "planning without traffic: the broker is too old to measure it")
 	case err != nil:
 		return client.Traffic{}, false, fmt.Errorf("measure traffic: %w", err)
 	case len(traffic.Missing) > 0:

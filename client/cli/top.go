@@ -110,7 +110,7 @@ func countRate(rate float64) string {
 
 func warnMissing(notes io.Writer, nodes []wire.NodeID) {
 	if len(nodes) > 0 {
-		fmt.Fprintf(notes, "warning: nothing from node %s, which may be down or run an older version\n", formatNodes(nodes...))
+		fmt.Fprintf(notes, "warning: nothing from node %s, which may be down\n", formatNodes(nodes...))
 	}
 }
 

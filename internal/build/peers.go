@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// OldestPeer is the oldest release that a broker works with, in its cluster or as a mirror's source.
+// OldestPeer is the oldest release that this one works with: as a broker of its cluster, as a
+// mirror's source, or as the broker of a client.
 const OldestPeer = "0.7.0"
 
 // Software returns the name of this program in a greeting.

@@ -1,4 +1,3 @@
 // Package clusterhealth derives the findings that follow from a cluster's
-// description. Brokers use it, and so does a client whose broker is too old to
-// report findings.
+// description. Brokers use it, and so does the client for its warnings about racks.
 package clusterhealth

@@ -89,7 +89,7 @@ func (c Cluster) metadata(ctx context.Context, topics ...string) (m wire.Metadat
 func (c Cluster) ask(ctx context.Context, addr string, req Request) (s Status, _ error) {
 	var resp wire.ManageResponse
 	err := c.call(ctx, addr, manageapi.Request(Action, req), &resp)
-	if errors.Is(err, wire.CodeUnsupported) || errors.Is(err, wire.CodeUnsupportedVersion) {
+	if errors.Is(err, wire.CodeUnsupported) {
 		return s, fmt.Errorf("%s: %w", addr, ErrDisabled)
 	}
 	if err == nil {

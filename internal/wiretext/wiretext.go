@@ -11,11 +11,6 @@ const TLSOnly = "this address speaks TLS only"
 // IsTLSOnly reports whether err quotes TLSOnly. A broker passes the refusal of a mirror's source on as text.
 func IsTLSOnly(err error) bool { return strings.Contains(err.Error(), TLSOnly) }
 
-// DeniesClusterDescribe reports whether err says that the user may not describe the cluster.
-func DeniesClusterDescribe(err error) bool {
-	return strings.Contains(err.Error(), "lacks the describe permission on the cluster")
-}
-
 const topicCausePrefix = "the partitions of topic "
 
 // PartitionsChanged returns the cause of a rebalance that follows a change of a topic's partitions.

@@ -177,5 +177,5 @@ type FileResult struct {
 }
 
 // HiddenHeadsProbe is a page of AuditHeads that is empty, and fails if the others lack the heads
-// behind delete markers. An older broker refuses it as invalid.
+// behind delete markers.
 const HiddenHeadsProbe = -2

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -33,10 +34,12 @@ func TestFailureSaysWhetherToCheck(t *testing.T) {
 // A scriptedNode is a cluster of one broker, whose coordinator gives one outcome after another.
 type scriptedNode struct{ outcomes []error }
 
-func (*scriptedNode) ID() wire.NodeID           { return 1 }
-func (*scriptedNode) Image() *coord.Image       { return new(coord.Image) }
-func (*scriptedNode) Hello() wire.HelloResponse { return wire.HelloResponse{} }
-func (*scriptedNode) Barrier(done func(error))  { done(nil) }
+func (*scriptedNode) ID() wire.NodeID     { return 1 }
+func (*scriptedNode) Image() *coord.Image { return new(coord.Image) }
+func (*scriptedNode) Hello() wire.HelloResponse {
+	return wire.HelloResponse{Software: build.Software()}
+}
+func (*scriptedNode) Barrier(done func(error)) { done(nil) }
 
 func (n *scriptedNode) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
 	r, _ := relay.Parse(req.(*wire.ManageRequest).Body)

@@ -166,7 +166,7 @@ func (l *recordLookup) take(r *lookupRange, result *wire.FetchResult, retryAfter
 }
 
 // takeBatches advances a range up to the first match that the page has no space for.
-// It applies every condition again, because an older leader sends all records.
+// It applies every condition again, because a batch that the leader cannot decode comes whole.
 func (l *recordLookup) takeBatches(r *lookupRange, result *wire.FetchResult) {
 	visit := func(batch wire.Batch, rec *wire.Record) error {
 		at := rec.Time
