@@ -29,7 +29,7 @@ type AuditOptions struct {
 // ScanAudit is Client.ReadAudit with a position. It visits each sequence number at most
 // once and in ascending order, so a caller resumes by giving the next one as Start.
 func (o Operator) ScanAudit(ctx context.Context, opts AuditOptions, visit func(line []byte) error) error {
-	s := auditScan{c: o.c, AuditOptions: opts, at: -1}
+	s := auditScan{c: o.Client, AuditOptions: opts, at: -1}
 	s.visit = func(line []byte) error {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -141,7 +141,7 @@ func (o Operator) AuditHeads(ctx context.Context) (all []wire.AuditChain, _ erro
 		return nil, nil
 	}
 	var trail wire.ReadAuditResponse
-	if err := o.c.askAny(ctx, &wire.ReadAuditRequest{From: -1}, &trail); err != nil {
+	if err := o.askAny(ctx, &wire.ReadAuditRequest{From: -1}, &trail); err != nil {
 		return nil, err
 	}
 	expired := func(h wire.AuditChain) bool {

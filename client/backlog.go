@@ -18,7 +18,7 @@ type BacklogWarning struct {
 // BacklogWarnings needs only the right to describe the topics, unlike Client.Health.
 func (o Operator) BacklogWarnings(ctx context.Context, topics ...string) ([]BacklogWarning, error) {
 	var resp brokerapi.CheckBacklogsResponse
-	err := o.c.administer(ctx, &brokerapi.CheckBacklogsRequest{Topics: topics}, &resp)
+	err := o.administer(ctx, &brokerapi.CheckBacklogsRequest{Topics: topics}, &resp)
 	if err != nil {
 		return nil, fmt.Errorf("check the backlogs: %w", err)
 	}

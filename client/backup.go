@@ -20,7 +20,7 @@ import (
 type Backups struct{ c *Client }
 
 // Backups returns the calls about backups.
-func (o Operator) Backups() Backups { return Backups(o) }
+func (o Operator) Backups() Backups { return Backups{o.Client} }
 
 // A Backup describes one backup at a URL. Only a complete one has figures.
 type Backup struct {

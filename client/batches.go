@@ -40,8 +40,7 @@ func (o Operator) RecentBatches(ctx context.Context, topic string) (RecentBatche
 }
 
 // askLeadersForBatches returns the batches of the leaders that respond, and the first error of the others.
-func (o Operator) askLeadersForBatches(ctx context.Context, name string) ([]brokerapi.RecentBatch, error) {
-	c := o.c
+func (c *Client) askLeadersForBatches(ctx context.Context, name string) ([]brokerapi.RecentBatch, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	t, err := c.meta.topic(ctx, name, true)

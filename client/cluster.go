@@ -79,7 +79,17 @@ func (c *Client) AlterTopic(ctx context.Context, name string, change TopicChange
 
 // AddPartitions grows a topic to total partitions, or only checks that it could.
 func (c *Client) AddPartitions(ctx context.Context, name string, total int32, validateOnly bool) error {
-	return c.Operator().AddPartitionsOn(ctx, name, total, nil, validateOnly)
+	return c.addPartitions(ctx, name, total, nil, validateOnly)
+}
+
+func (c *Client) addPartitions(ctx context.Context, name string, total int32, placement [][]wire.NodeID, validateOnly bool) error {
+	err := c.alterTopic(ctx, wire.AlterTopicRequest{Action: wire.TopicAddPartitions, Name: name, Partitions: total, Placement: placement, ValidateOnly: validateOnly})
+	if err == nil {
+		ctx, cancel := c.bounded(ctx)
+		defer cancel()
+		_, _ = c.meta.topic(ctx, name, true) // if this fails, the periodic refresh follows
+	}
+	return err
 }
 
 // UndeleteTopic brings back a topic that was deleted within its trash.period.

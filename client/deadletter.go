@@ -213,7 +213,7 @@ func (r *redrive) runAudited(ctx context.Context) error {
 	if r.o.Discard {
 		action = manageapi.Discard
 	}
-	if err := r.c.Operator().manage(ctx, 0, action, report, new(struct{})); err != nil {
+	if err := r.c.manage(ctx, 0, action, report, new(struct{})); err != nil {
 		return err
 	}
 	err := cmp.Or(r.run(ctx), r.trim(ctx))
@@ -224,7 +224,7 @@ func (r *redrive) runAudited(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
 	// The letters have moved whether or not this arrives. Without it the request stays open in the trail.
-	_ = r.c.Operator().manage(ctx, 0, action, report, new(struct{}))
+	_ = r.c.manage(ctx, 0, action, report, new(struct{}))
 	return err
 }
 

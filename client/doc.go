@@ -61,14 +61,15 @@
 //
 // # Administration
 //
-// [Client] manages topics, groups, users and brokers. [Client.Operator] adds cluster
+// [Client.Operator] returns an [Operator], which has every administrative call. It embeds
+// the [Client], whose calls manage topics, groups, users and brokers, and adds cluster
 // files, broker settings and backups. An error that wraps [ErrUnanswered] means that
 // the change may have been made. Newer calls fail until the cluster's upgrade is
 // finished; see docs/operate/upgrades.md.
 //
 // # Calls by subject
 //
-// The calls in parentheses are those of [Operator], and the others those of [Client].
+// An [Operator] has all of these calls, and a [Client] those outside parentheses.
 //
 //	Records       NewProducer, NewConsumer, Lookup, Offset, Offsets
 //	Groups        NewGroupConsumer, ListGroups, DescribeGroup, DeleteGroup,

@@ -50,7 +50,7 @@ func (o Operator) AlterGroup(ctx context.Context, group string, change GroupChan
 	for _, s := range change.Set {
 		req.Set = append(req.Set, manageapi.GroupSetting{Name: s.Key, Value: s.Value})
 	}
-	return o.c.alter(ctx, manageapi.Request(manageapi.AlterGroup, req))
+	return o.alter(ctx, manageapi.Request(manageapi.AlterGroup, req))
 }
 
 // GroupDetails completes the result of Client.DescribeGroup.
@@ -103,7 +103,7 @@ func (o Operator) GroupDetails(ctx context.Context, group string) (*GroupDetails
 	var resp wire.ManageResponse
 	var reported manageapi.Details
 	req := manageapi.Request(manageapi.GroupDetails, manageapi.GroupRequest{Group: group})
-	err := o.c.coordinators.askGroup(ctx, "describe group", group, req, &resp)
+	err := o.coordinators.askGroup(ctx, "describe group", group, req, &resp)
 	if err == nil {
 		err = manageapi.Decode(resp.Body, &reported)
 	}

@@ -188,7 +188,7 @@ func (h handling) join(ctx context.Context) error {
 			return refusal
 		}
 	}
-	queue, err := c.Operator().describeQueue(ctx, o.Group) // only now, so that consumer groups never depend on it
+	queue, err := c.describeQueue(ctx, o.Group) // only now, so that consumer groups never depend on it
 	if !queue.IsQueue {
 		return cmp.Or(err, refusal)
 	}

@@ -40,11 +40,11 @@ func (o Operator) HoldTopic(ctx context.Context, name string, until time.Time) e
 	if !until.IsZero() {
 		s = wire.Setting{Key: keyHoldUntil, Value: until.UTC().Format(time.RFC3339Nano)}
 	}
-	return o.c.AlterTopic(ctx, name, TopicChange{Set: []wire.Setting{s}})
+	return o.AlterTopic(ctx, name, TopicChange{Set: []wire.Setting{s}})
 }
 
 // ReleaseHold ends a topic's open hold, if it has one. A dated hold stays. A mirror's copy stays
 // on hold until its mirror has seen that the source is not.
 func (o Operator) ReleaseHold(ctx context.Context, name string) error {
-	return o.c.AlterTopic(ctx, name, TopicChange{Unset: []string{keyHold}})
+	return o.AlterTopic(ctx, name, TopicChange{Unset: []string{keyHold}})
 }

@@ -18,7 +18,7 @@ type Logins struct {
 // Logins returns whether the cluster requires logins. It needs feature level 7.
 func (o Operator) Logins(ctx context.Context) (Logins, error) {
 	var resp brokerapi.LoginsResponse
-	err := o.c.askAny(ctx, &brokerapi.LoginsRequest{Action: brokerapi.LoginsDescribe}, &resp)
+	err := o.askAny(ctx, &brokerapi.LoginsRequest{Action: brokerapi.LoginsDescribe}, &resp)
 	return Logins(resp), err
 }
 
@@ -31,6 +31,6 @@ func (o Operator) RequireLogins(ctx context.Context, required bool) (Logins, err
 		req.Action = brokerapi.LoginsOn
 	}
 	var resp brokerapi.LoginsResponse
-	err := sendChange(ctx, o.c.askAny, req, &resp)
+	err := sendChange(ctx, o.askAny, req, &resp)
 	return Logins(resp), err
 }

@@ -43,13 +43,12 @@ func (c *Client) ResumeMirror(ctx context.Context, name string) error {
 // promotion continues in the cluster.
 func (c *Client) PromoteMirror(ctx context.Context, name string, force bool) (*wire.MirrorStatus, error) {
 	if force {
-		return c.Operator().Mirrors().promote(ctx, name, wire.MirrorForcePromote)
+		return c.promoteMirror(ctx, name, wire.MirrorForcePromote)
 	}
-	return c.Operator().Mirrors().promote(ctx, name, wire.MirrorPromote)
+	return c.promoteMirror(ctx, name, wire.MirrorPromote)
 }
 
-func (m Mirrors) promote(ctx context.Context, name string, action wire.MirrorAction) (*wire.MirrorStatus, error) {
-	c := m.c
+func (c *Client) promoteMirror(ctx context.Context, name string, action wire.MirrorAction) (*wire.MirrorStatus, error) {
 	if err := c.alterMirror(ctx, action, wire.MirrorSpec{Name: name}); err != nil {
 		return nil, err
 	}

@@ -22,7 +22,7 @@ import (
 type Mirrors struct{ c *Client }
 
 // Mirrors returns the calls that plan, verify and partly promote mirrors.
-func (o Operator) Mirrors() Mirrors { return Mirrors(o) }
+func (o Operator) Mirrors() Mirrors { return Mirrors{o.Client} }
 
 type (
 	// A MirrorPlan lists the Topics, Groups and ACLs that a mirror would copy, with Notes on
@@ -114,7 +114,7 @@ func (m Mirrors) CheckForcedPromotion(ctx context.Context, name string) (losses,
 // PromoteWithoutCut is a forced Client.PromoteMirror for a mirror whose cut is too old or out of reach. It
 // keeps every copied record, even if that splits a transaction, and takes over no delayed record.
 func (m Mirrors) PromoteWithoutCut(ctx context.Context, name string) (*wire.MirrorStatus, error) {
-	return m.promote(ctx, name, wire.MirrorPromoteWithoutCut)
+	return m.c.promoteMirror(ctx, name, wire.MirrorPromoteWithoutCut)
 }
 
 // Rewind continues a mirror whose source has lost or replaced copied records. It moves those

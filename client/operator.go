@@ -8,10 +8,10 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// An Operator makes the administrative calls for a cluster's defaults, limits, placement,
-// traffic, group settings, backups, mirrors and imported users. Get one from [Client.Operator].
-// New administrative calls are added to Operator, not to Client.
-type Operator struct{ c *Client }
+// An Operator offers every administrative call: those of the [Client] that it embeds, and its own
+// for a cluster's defaults, limits, placement, traffic, group settings, backups, mirrors and
+// imported users. Get one from [Client.Operator]. Close closes that Client.
+type Operator struct{ *Client }
 
 // Operator returns the operator's calls, which use c's connections.
 func (c *Client) Operator() Operator { return Operator{c} }
@@ -19,7 +19,7 @@ func (c *Client) Operator() Operator { return Operator{c} }
 // AlterTopicDefaults changes the settings of all topics without values of their own, also
 // future ones. Client.DescribeCluster returns the defaults. change.Replication must be 0.
 func (o Operator) AlterTopicDefaults(ctx context.Context, change TopicChange) error {
-	return o.c.alterTopic(ctx, wire.AlterTopicRequest{
+	return o.alterTopic(ctx, wire.AlterTopicRequest{
 		Action: wire.TopicSetDefaults, Set: change.Set, Unset: change.Unset, Replication: change.Replication, ValidateOnly: change.ValidateOnly,
 	})
 }
@@ -27,29 +27,23 @@ func (o Operator) AlterTopicDefaults(ctx context.Context, change TopicChange) er
 // AddPartitionsOn is Client.AddPartitions with the replicas of each new partition; see
 // TopicSpec.Placement.
 func (o Operator) AddPartitionsOn(ctx context.Context, name string, total int32, placement [][]wire.NodeID, validateOnly bool) error {
-	err := o.c.alterTopic(ctx, wire.AlterTopicRequest{Action: wire.TopicAddPartitions, Name: name, Partitions: total, Placement: placement, ValidateOnly: validateOnly})
-	if err == nil {
-		ctx, cancel := o.c.bounded(ctx)
-		defer cancel()
-		_, _ = o.c.meta.topic(ctx, name, true) // if this fails, the periodic refresh follows
-	}
-	return err
+	return o.addPartitions(ctx, name, total, placement, validateOnly)
 }
 
 // SetNodeThrottle overrides Client.SetMoveThrottle for one broker. 0 removes the override.
 func (o Operator) SetNodeThrottle(ctx context.Context, node wire.NodeID, rate int64) error {
-	return o.c.alterCluster(ctx, wire.AlterClusterRequest{Action: wire.ClusterThrottleNode, Node: node, Value: rate})
+	return o.alterCluster(ctx, wire.AlterClusterRequest{Action: wire.ClusterThrottleNode, Node: node, Value: rate})
 }
 
 // SetClientQuotas sets or removes up to 16 client quotas at once.
 func (o Operator) SetClientQuotas(ctx context.Context, quotas ...wire.ClientQuota) error {
-	return o.c.alter(ctx, &wire.SetClientQuotasRequest{Request: newRequest(), Quotas: quotas})
+	return o.alter(ctx, &wire.SetClientQuotasRequest{Request: newRequest(), Quotas: quotas})
 }
 
 // ListClientQuotas lists the quotas that SetClientQuotas or Kafka's tools have set.
 func (o Operator) ListClientQuotas(ctx context.Context) ([]wire.ClientQuota, error) {
 	var resp wire.ListQuotasResponse
-	err := o.c.administer(ctx, new(wire.ListQuotasRequest), &resp)
+	err := o.administer(ctx, new(wire.ListQuotasRequest), &resp)
 	return resp.Clients, err
 }
 
@@ -75,17 +69,17 @@ func (o Operator) BrokerSettings(ctx context.Context) (settings []BrokerSetting,
 // AlterBrokerSettings overrides the configuration of one broker, or with node 0 of all.
 // Overrides last until they are unset.
 func (o Operator) AlterBrokerSettings(ctx context.Context, node wire.NodeID, set map[string]string, unset ...string) error {
-	return o.c.alter(ctx, manageapi.Request(manageapi.AlterSettings, manageapi.AlterSettingsRequest{Node: node, Set: set, Unset: unset}))
+	return o.alter(ctx, manageapi.Request(manageapi.AlterSettings, manageapi.AlterSettingsRequest{Node: node, Set: set, Unset: unset}))
 }
 
 // manage sends any broker a request that is meant to take it some time.
-func (o Operator) manage(ctx context.Context, takes time.Duration, action string, body, result any) error {
-	ctx, cancel := o.c.boundedBy(ctx, o.c.o.RequestTimeout+2*takes) // an attempt gets half
+func (c *Client) manage(ctx context.Context, takes time.Duration, action string, body, result any) error {
+	ctx, cancel := c.boundedBy(ctx, c.o.RequestTimeout+2*takes) // an attempt gets half
 	defer cancel()
 	req, resp := manageapi.Request(action, body), new(wire.ManageResponse)
-	err := o.c.meta.try(ctx, func(ctx context.Context, addr string) error {
-		defer o.c.watch(ctx, addr, takes, func(ctx context.Context) bool { return o.c.meta.fenced(ctx, addr) })()
-		return o.c.meta.exchange(ctx, addr, req, resp)
+	err := c.meta.try(ctx, func(ctx context.Context, addr string) error {
+		defer c.watch(ctx, addr, takes, func(ctx context.Context) bool { return c.meta.fenced(ctx, addr) })()
+		return c.meta.exchange(ctx, addr, req, resp)
 	})
 	if err != nil {
 		return err

@@ -47,14 +47,14 @@ func (f *OutageForecast) Survives() bool { return f.Quorum && len(f.Stopped) == 
 // PredictOutage says what would stop if the brokers failed now. It changes nothing, and does not
 // count on replicas that have yet to catch up. An unknown rack or node is INVALID_REQUEST.
 func (o Operator) PredictOutage(ctx context.Context, outage Outage) (*OutageForecast, error) {
-	cluster, err := o.c.DescribeCluster(ctx)
+	cluster, err := o.DescribeCluster(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if err := outage.check(cluster.Nodes); err != nil {
 		return nil, err
 	}
-	partitions, err := o.c.ListPartitions(ctx, "", wire.AnyPartition)
+	partitions, err := o.ListPartitions(ctx, "", wire.AnyPartition)
 	if err != nil {
 		return nil, err
 	}

@@ -22,11 +22,11 @@ func (o Operator) IsQueue(ctx context.Context, group string) (bool, error) {
 	return d.IsQueue, err
 }
 
-func (o Operator) describeQueue(ctx context.Context, group string) (d brokerapi.DescribeQueueResponse, err error) {
+func (c *Client) describeQueue(ctx context.Context, group string) (d brokerapi.DescribeQueueResponse, err error) {
 	if err := wire.CheckGroupName(group); err != nil {
 		return d, err
 	}
-	err = o.c.coordinators.ask(ctx, wire.GroupCoordinator, group, &brokerapi.DescribeQueueRequest{Group: group}, &d)
+	err = c.coordinators.ask(ctx, wire.GroupCoordinator, group, &brokerapi.DescribeQueueRequest{Group: group}, &d)
 	return d, err
 }
 

@@ -87,7 +87,7 @@ func (m *queueMember) unfinished(
 }
 
 func (m *queueMember) shares(ctx context.Context) (map[TopicPartition]SharePartition, error) {
-	d, err := Operator{c: m.c}.GroupDetails(ctx, m.o.Group)
+	d, err := m.c.Operator().GroupDetails(ctx, m.o.Group)
 	if err != nil {
 		return nil, err
 	}

@@ -12,11 +12,11 @@ import (
 // RackWarnings returns a warning if, under min.insync.racks, one stopped broker would stop a topic's
 // writes. An empty name selects all topics. Unlike Client.Health it lists every one.
 func (o Operator) RackWarnings(ctx context.Context, topic string) ([]wire.Finding, error) {
-	partitions, err := o.c.ListPartitions(ctx, topic, wire.AnyPartition)
+	partitions, err := o.ListPartitions(ctx, topic, wire.AnyPartition)
 	if err != nil || !slices.ContainsFunc(partitions, func(p wire.PartitionStatus) bool { return p.MinRacks > 1 }) {
 		return nil, err
 	}
-	cluster, err := o.c.DescribeCluster(ctx)
+	cluster, err := o.DescribeCluster(ctx)
 	if err != nil {
 		return nil, err
 	}

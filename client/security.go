@@ -31,7 +31,7 @@ func (o Operator) ImportUser(ctx context.Context, name string, verifiers []wire.
 	if replace {
 		req.Action = wire.UserSetPassword
 	}
-	return sendChange(ctx, o.c.askAny, req, new(wire.AlterUserResponse))
+	return sendChange(ctx, o.askAny, req, new(wire.AlterUserResponse))
 }
 
 // AlterUser sets a user's Tenant and Superuser, also for its open connections.

@@ -25,8 +25,7 @@ type RemovedUser struct {
 // It fails with CONFLICT while delayed records are pending that would lose their right to be delivered.
 // The rules go first, so a call that has failed halfway can be repeated.
 func (o Operator) RemoveUser(ctx context.Context, name string, options RemoveUserOptions) (RemovedUser, error) {
-	c := o.c
-	users, err := c.ListUsers(ctx)
+	users, err := o.ListUsers(ctx)
 	if err != nil {
 		return RemovedUser{}, err
 	}
@@ -37,7 +36,7 @@ func (o Operator) RemoveUser(ctx context.Context, name string, options RemoveUse
 	case i < 0:
 		return RemovedUser{}, wire.Errorf(wire.CodeUnknownUser, "there is no user %.80q", name)
 	}
-	acls, err := c.ListACLs(ctx)
+	acls, err := o.ListACLs(ctx)
 	if err != nil {
 		return RemovedUser{}, err
 	}
@@ -51,7 +50,7 @@ func (o Operator) RemoveUser(ctx context.Context, name string, options RemoveUse
 			rules.Removed = append(rules.Removed, a)
 		}
 	}
-	own := c.o.Credentials != nil && c.o.Credentials.User == name
+	own := o.o.Credentials != nil && o.o.Credentials.User == name
 	if own && !users[i].Superuser && slices.ContainsFunc(rules.Removed, func(a wire.ACL) bool { return a.Type == wire.ResourceCluster }) {
 		return RemovedUser{}, wire.Errorf(wire.CodeInvalidRequest, "user %s cannot delete itself, since that needs the rules that go first; log in as another user", name)
 	}
@@ -64,20 +63,20 @@ func (o Operator) RemoveUser(ctx context.Context, name string, options RemoveUse
 		return rules, nil
 	}
 	if len(rules.Removed) > 0 {
-		if err := c.DeleteACLs(ctx, rules.Removed...); err != nil {
+		if err := o.DeleteACLs(ctx, rules.Removed...); err != nil {
 			return RemovedUser{}, err
 		}
 	}
-	return rules, c.DeleteUser(ctx, name)
+	return rules, o.DeleteUser(ctx, name)
 }
 
 // checkNoDelaysOf returns an error unless every shard has said that it has no records of user.
 func (o Operator) checkNoDelaysOf(ctx context.Context, user string) error {
-	ctx, cancel := o.c.bounded(ctx)
+	ctx, cancel := o.bounded(ctx)
 	defer cancel()
-	counts, err := listShards(ctx, o.c, wire.DelayCoordinator, func(shard int32) (int64, error) {
+	counts, err := listShards(ctx, o.Client, wire.DelayCoordinator, func(shard int32) (int64, error) {
 		var resp brokerapi.UserDelaysResponse
-		err := o.c.coordinators.askShard(ctx, wire.DelayCoordinator, shard, &brokerapi.UserDelaysRequest{Shard: shard, User: user}, &resp)
+		err := o.coordinators.askShard(ctx, wire.DelayCoordinator, shard, &brokerapi.UserDelaysRequest{Shard: shard, User: user}, &resp)
 		return resp.Pending, err
 	})
 	if err != nil {
