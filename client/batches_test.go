@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"slices"
 	"testing"
 	"time"
 
@@ -21,7 +20,7 @@ type batchLeader struct {
 func (l batchLeader) hello() wire.HelloResponse {
 	hello := wire.HelloResponse{Node: l.id, Software: build.Software()}
 	if l.state == "older" {
-		hello.APIs = slices.DeleteFunc(wire.APIs(), func(r wire.APIRange) bool { return r.API == new(brokerapi.RecentBatchesRequest).API() })
+		hello.Software = "teralog 0.6.0"
 	}
 	return hello
 }
@@ -62,8 +61,8 @@ func TestRecentBatchesLeavesOutLeaders(t *testing.T) {
 	}
 
 	f("current", "current", RecentBatches{2, 30, time.UnixMilli(1)}, false)
-	f("older", "current", RecentBatches{1, 20, time.UnixMilli(2)}, false)
+	f("current", "older", RecentBatches{1, 10, time.UnixMilli(1)}, false)
 	f("current", "silent", RecentBatches{1, 10, time.UnixMilli(1)}, false)
-	f("older", "older", RecentBatches{}, false)
+	f("older", "older", RecentBatches{}, true)
 	f("silent", "silent", RecentBatches{}, true)
 }

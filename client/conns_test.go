@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -79,6 +80,31 @@ func TestOldAddressesAreForgotten(t *testing.T) {
 		}
 		if len(s.slots) != 3 || s.slots["replaced:1"] != nil {
 			t.Errorf("got the slots %v, want all but the oldest", s.slots)
+		}
+	})
+}
+
+// An old broker would ignore fields such as a produce's condition, so it gets no request at all.
+func TestOldBrokerIsRefused(t *testing.T) {
+	bubble(t, map[string]int{"t": 1}, func(t *testing.T, f *fake) {
+		old := &wire.Server{Handler: f, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1, Software: "teralog 0.6.0"} }}
+		ln, err := f.net.Listen("old:1")
+		noError(t, err)
+		go old.Serve(ln)
+		t.Cleanup(func() { old.Shutdown(context.Background()) })
+		c := f.client(t, func(o *Options) { *o = Options{Servers: []string{"old:1"}, Dialer: f.net} })
+
+		began := time.Now()
+		_, createErr := c.CreateTopic(t.Context(), TopicSpec{Name: "u"})
+		_, describeErr := c.Operator().DescribeCluster(t.Context())
+		_, metadataErr := c.Partitions(t.Context(), "t")
+		for _, err := range []error{createErr, describeErr, metadataErr} {
+			if !errors.Is(err, wire.CodeUnsupportedVersion) || errors.Is(err, ErrUnanswered) || !strings.Contains(err.Error(), "upgrade the cluster") {
+				t.Errorf("got %v, want a refusal that names the way forward", err)
+			}
+		}
+		if took := time.Since(began); took > time.Second || len(f.requests) > 0 {
+			t.Errorf("the refusals took %v, and the broker got %v", took, f.requests)
 		}
 	})
 }

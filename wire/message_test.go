@@ -366,7 +366,10 @@ func TestLeast(t *testing.T) {
 	check(t, new(PartitionDescription))
 }
 
-func check[T any, P element[T]](t *testing.T, p P) {
+func check(t *testing.T, p interface {
+	append([]byte) []byte
+	least() int
+}) {
 	t.Helper()
 	if got := len(p.append(nil)); got != p.least() {
 		t.Errorf("%T: zero value takes %d bytes, least is %d", p, got, p.least())

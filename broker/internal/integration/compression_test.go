@@ -17,8 +17,6 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -278,24 +276,6 @@ func TestRetryOfADeletedOriginalIsNotRefused(t *testing.T) {
 		c.produce(batch(0, compressible(0)), protocol.RequestTimedOut, -1)
 		c.write(c.request(1, compressible(1), wire.None), wire.CodeOK, 2)
 	})
-}
-
-func TestCompressionWaitsForItsLevel(t *testing.T) {
-	onCompressedTopic(t, 1, "lz4", func(c *compressedTopic) {
-		set := []wire.Setting{{Key: "compression.type", Value: "ZSTD"}}
-		c.expect(c.cluster.Call(1, &wire.AlterTopicRequest{Request: wire.UUID{1}, Action: wire.TopicConfigure, Name: "t", Set: set}, new(wire.AlterTopicResponse)), nil)
-		c.expect(c.cluster.Broker(1).Image().Topic("t").Overrides(), "[{kafka.compression.type zstd}]") // which the last release reads
-		var d wire.DescribeTopicsResponse
-		c.expect(c.cluster.Call(1, &wire.DescribeTopicsRequest{}, &d), nil)
-		c.expect(d.Topics[0].Settings[len(d.Topics[0].Settings)-1], "{kafka.compression.type zstd}")
-		c.write(c.request(0, compressible(0), wire.None), wire.CodeOK, 0)
-
-		c.expect(c.cluster.Call(1, &wire.AlterClusterRequest{Request: wire.UUID{2}, Action: wire.ClusterUpgrade}, new(wire.AlterClusterResponse)), nil)
-		c.write(c.request(0, compressible(0), wire.None), wire.CodeOK, 0)
-		c.write(c.request(1, compressible(1), wire.None), wire.CodeOK, 1)
-		codecs, _ := c.stored()
-		c.expect(codecs, "[none zstd]")
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level(feature.LeaderCompression - 1) })
 }
 
 func TestCopyFollowsCompressionAndKeepsItsBytes(t *testing.T) {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
@@ -185,17 +184,14 @@ func TestActionGuards(t *testing.T) {
 		s.want(wire.CodeUnsupported, conn.Do(ctx, &wire.ManageRequest{Action: manageapi.Relay}, &wire.ManageResponse{})) // only brokers name a caller
 	})
 	synctest.Test(t, func(t *testing.T) {
-		open := func(setting string, level coord.Level) webUser {
-			c := testcluster.Start(t, 1, func(c *broker.Config, e *broker.Env) { c.HTTPActions, e.Level = cmp.Or(setting, c.HTTPActions), level })
+		open := func(setting string) webUser {
+			c := testcluster.Start(t, 1, func(c *broker.Config, _ *broker.Env) { c.HTTPActions = cmp.Or(setting, c.HTTPActions) })
 			synctest.Wait()
 			return webUser{t: t, handler: c.Broker(1).HTTPHandler()}
 		}
-		f(open("", 0), nil, 403, "no logins")
-		f(open("off", 0), nil, 403, "http-actions = off")
-		old := open("local", coord.Level2)
-		f(old, nil, 403, "feature level 3")
-		old.get("brokers", 200, "Only this broker")
-		dev := open("local", 0)
+		f(open(""), nil, 403, "no logins")
+		f(open("off"), nil, 403, "http-actions = off")
+		dev := open("local")
 		crossSite(dev)
 		f(dev, func(r *http.Request) { arriveAt(r, "192.0.2.7") }, 403, "loopback")
 		f(dev, func(r *http.Request) { r.Host, r.TLS = "rebound.example", new(tls.ConnectionState) }, 403, "loopback")

@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
 )
@@ -70,12 +69,6 @@ func TestConsumerProtocol(t *testing.T) {
 		req.Epoch++
 		c.heartbeat(req, protocol.FencedMemberEpoch)
 	})
-}
-
-func TestConsumerProtocolNeedsLevel3(t *testing.T) {
-	onCluster(t, 1, func(_ *testcluster.Cluster, c *kafkaClient) {
-		c.heartbeat(c.firstHeartbeat("t"), protocol.UnsupportedVersion)
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level2 })
 }
 
 func TestGroupSettings(t *testing.T) {

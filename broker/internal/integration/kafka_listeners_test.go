@@ -14,7 +14,6 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/bearer"
 	"github.com/teralog/teralog/internal/testidp"
 	"github.com/teralog/teralog/sim/testca"
@@ -365,14 +364,6 @@ func (s *secured) aliceAsMonitor() *wire.Conn {
 	s.addRules(wire.ACL{Principal: "alice", Type: wire.ResourceCluster, Op: wire.OpDescribe})
 	time.Sleep(time.Second)
 	return s.aliceConn()
-}
-
-// A broker of level 3 could not read the identity of a client without a login.
-func TestKafkaClientsWithoutALoginNeedLevel4(t *testing.T) {
-	withLogins(t, 1, func(_ context.Context, s *secured) {
-		c := dialListener(s.t, s.Cluster, 1, 9093, nil)
-		c.expect(c.whoAmI(), "closed")
-	}, withListeners("open listen=node1:9093 anonymous"), func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
 }
 
 func TestKafkaListenerOptionsWithoutAuth(t *testing.T) {

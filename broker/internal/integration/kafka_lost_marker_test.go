@@ -5,9 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -26,10 +24,18 @@ type txnClient struct {
 const txnClientTimeoutMillis = 59_000
 
 func newTxnClient(c *kafkaClient) *txnClient {
+	return newTxnClientWithTimeout(c, txnClientTimeoutMillis)
+}
+
+// newFlushingTxnClient has each write flushed, so its transactions can commit after a power
+// cut, or without a partition's leader.
+func newFlushingTxnClient(c *kafkaClient) *txnClient { return newTxnClientWithTimeout(c, 120_000) }
+
+func newTxnClientWithTimeout(c *kafkaClient, timeoutMillis int32) *txnClient {
 	call[protocol.FindCoordinatorResponse](c, protocol.FindCoordinator, &protocol.FindCoordinatorRequest{Key: "x", Type: 1})
 	time.Sleep(time.Second)
 	p := call[protocol.InitProducerIDResponse](c, protocol.InitProducerID,
-		&protocol.InitProducerIDRequest{TransactionalID: new("x"), TimeoutMillis: txnClientTimeoutMillis, ProducerID: -1, ProducerEpoch: -1})
+		&protocol.InitProducerIDRequest{TransactionalID: new("x"), TimeoutMillis: timeoutMillis, ProducerID: -1, ProducerEpoch: -1})
 	c.expect(p.Code, protocol.OK)
 	return &txnClient{kafkaClient: c, id: p.ProducerID, epoch: p.ProducerEpoch}
 }
@@ -114,13 +120,10 @@ func (c *txnClient) expectAborted(firsts ...int64) {
 	c.expect(r.Aborted, want)
 }
 
-// flushEachWrite lets a transaction commit after a power cut, or without a partition's leader.
-func flushEachWrite(_ *broker.Config, env *broker.Env) { env.Level = feature.DeferredTxnFlush - 1 }
-
 func TestTwoLossesCommitNoAbortedRecord(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
 		plain.create()
-		c := newTxnClient(plain)
+		c := newFlushingTxnClient(plain)
 		c.begin()
 		c.write(0)
 		c.end(true)
@@ -139,14 +142,14 @@ func TestTwoLossesCommitNoAbortedRecord(t *testing.T) {
 		lose() // the marker of the third
 		c.end(true)
 		c.expectAborted(3)
-	}, withoutJournal, flushEachWrite)
+	}, withoutJournal)
 }
 
 // The coordinator's history does not reach back to the partition's last marker.
 func TestPowerCutKeepsTransactionInRarelyUsedPartition(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
 		plain.create()
-		c := newTxnClient(plain)
+		c := newFlushingTxnClient(plain)
 		for range 70 {
 			req := &protocol.AddOffsetsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Group: "g"}
 			c.expect(call[protocol.TxnResponse](c.kafkaClient, protocol.AddOffsetsToTxn, req).Code, protocol.OK)
@@ -157,14 +160,14 @@ func TestPowerCutKeepsTransactionInRarelyUsedPartition(t *testing.T) {
 		c.markLog(cluster)()
 		c.end(true)
 		c.expectAborted()
-	}, flushEachWrite)
+	})
 }
 
 func TestLostMarkerMergesNoTransactions(t *testing.T) {
 	f := func(commit, nextWrites bool, aborted int64) {
 		onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
 			plain.create()
-			c := newTxnClient(plain)
+			c := newFlushingTxnClient(plain)
 			c.begin()
 			c.write(0)
 			c.end(true)
@@ -181,7 +184,7 @@ func TestLostMarkerMergesNoTransactions(t *testing.T) {
 			}
 			c.end(!commit)
 			c.expectAborted(aborted)
-		}, withoutJournal, flushEachWrite)
+		}, withoutJournal)
 	}
 	f(false, true, 2)
 	f(false, false, 2)

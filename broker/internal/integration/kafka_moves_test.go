@@ -131,9 +131,10 @@ func TestFeaturesOnlyRise(t *testing.T) {
 			req := &protocol.UpdateFeaturesRequest{Updates: []protocol.FeatureUpdate{{Name: name, Version: version}}, ValidateOnly: validateOnly}
 			c.expect([]any{call[protocol.UpdateFeaturesResponse](c, protocol.UpdateFeatures, req).Code, cluster.Broker(1).Image().Level()}, []any{want, level})
 		}
-		f("group.version", 1, false, protocol.InvalidUpdateVersion, 2)
-		f("teralog.version", 3, true, protocol.OK, 2)
-		f("teralog.version", 3, false, protocol.OK, 3)
-		f("teralog.version", 2, false, protocol.InvalidUpdateVersion, 3)
-	}, atLevel2)
+		f("group.version", 0, false, protocol.InvalidUpdateVersion, 6)
+		f("group.version", 1, false, protocol.OK, 6)
+		f("teralog.version", 7, true, protocol.OK, 6)
+		f("teralog.version", 7, false, protocol.OK, 7)
+		f("teralog.version", 6, false, protocol.InvalidUpdateVersion, 7)
+	}, atLevel6)
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	native "github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
@@ -198,17 +197,6 @@ func TestSettingsOfKafka44(t *testing.T) {
 		c.expect(c.configured(topicResource, "t", 1), settings)
 		c.expect(c.configure(topicResource, "t", "remote.copy.lag.ms=-2"), protocol.InvalidConfig)
 	})
-	// Nothing is stored that the previous release could not read.
-	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
-		c.create()
-		c.expect(c.configure(topicResource, "t", settings...), protocol.OK)
-		c.expect(c.configured(topicResource, "t", 1), "[]")
-		image, set := cluster.Broker(1).Image(), []wire.Setting{{Key: "remote.copy.lag.ms", Value: "1"}}
-		for _, cmd := range []coord.Command{coord.AlterDefaults{Set: set}, coord.AlterTopic{ID: image.Topic("t").ID, Set: set}} {
-			_, err := image.Preview(cmd, mem.Now{})
-			c.expect(wire.CodeOf(err), wire.CodeUnsupported)
-		}
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
 }
 
 func TestValidationReturnsTheSettings(t *testing.T) {

@@ -50,7 +50,7 @@ func TestRestoreMergesNoTransactions(t *testing.T) {
 			shards := cluster.Broker(second).Image().TopicByID(coord.TransactionsTopic).States
 			return dialKafka(plain.T, cluster, int(shards[wire.ShardOf("x", len(shards))].Leader))
 		}
-		c := newTxnClient(coordinator())
+		c := newFlushingTxnClient(coordinator())
 		c.begin()
 		c.kafkaClient = dialKafka(plain.T, cluster, leader)
 		c.write(0)
@@ -75,5 +75,5 @@ func TestRestoreMergesNoTransactions(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		r := dialKafka(plain.T, cluster, leader).fetch(0)
 		c.expect(r.HighWatermark, 2) // one record and its marker
-	}, flushEachWrite)
+	})
 }

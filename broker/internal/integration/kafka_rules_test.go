@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
 )
@@ -39,38 +38,36 @@ func TestHoldRefusesKafkasDeletions(t *testing.T) {
 }
 
 func TestAlterDoesNotCoverSettings(t *testing.T) {
-	for level, wide := range map[coord.Level]bool{coord.Level2: true, coord.Level3: false} {
-		onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
-			const deny, allow = 2, 3
-			create := func(user string, op wire.Op, permission int8) {
-				rule := protocol.ACL{ResourceType: 2, Name: "t", PatternType: 3, Principal: "User:" + user, Host: "*", Operation: int8(op), Permission: permission}
-				c.expect(call[protocol.CreateACLsResponse](c, protocol.CreateACLs, &protocol.CreateACLsRequest{ACLs: []protocol.ACL{rule}}).Results[0].Code, protocol.OK)
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
+		const deny, allow = 2, 3
+		create := func(user string, op wire.Op, permission int8) {
+			rule := protocol.ACL{ResourceType: 2, Name: "t", PatternType: 3, Principal: "User:" + user, Host: "*", Operation: int8(op), Permission: permission}
+			c.expect(call[protocol.CreateACLsResponse](c, protocol.CreateACLs, &protocol.CreateACLsRequest{ACLs: []protocol.ACL{rule}}).Results[0].Code, protocol.OK)
+		}
+		createNative := func(op wire.Op) error {
+			return cluster.Call(1, &wire.AlterACLsRequest{Add: []wire.ACL{{Principal: "native", Type: wire.ResourceTopic, Name: "t", Op: op}}}, new(wire.AlterACLsResponse))
+		}
+		rights := func(user string) (allowed []bool) {
+			for _, op := range []wire.Op{wire.OpAlter, wire.OpDescribe, wire.OpAlterConfigs, wire.OpDescribeConfigs} {
+				var r wire.CheckACLResponse
+				c.expect(cluster.Call(1, &wire.CheckACLRequest{Principal: user, Type: wire.ResourceTopic, Name: "t", Op: op}, &r), nil)
+				allowed = append(allowed, r.Allowed)
 			}
-			createNative := func(op wire.Op) error {
-				return cluster.Call(1, &wire.AlterACLsRequest{Add: []wire.ACL{{Principal: "native", Type: wire.ResourceTopic, Name: "t", Op: op}}}, new(wire.AlterACLsResponse))
-			}
-			rights := func(user string) (allowed []bool) {
-				for _, op := range []wire.Op{wire.OpAlter, wire.OpDescribe, wire.OpAlterConfigs, wire.OpDescribeConfigs} {
-					var r wire.CheckACLResponse
-					c.expect(cluster.Call(1, &wire.CheckACLRequest{Principal: user, Type: wire.ResourceTopic, Name: "t", Op: op}, &r), nil)
-					allowed = append(allowed, r.Allowed)
-				}
-				return allowed
-			}
-			create("allowed", wire.OpAlter, allow)
-			create("denied", wire.OpAll, allow)
-			create("denied", wire.OpAlter, deny)
-			c.expect(createNative(wire.OpAlter), nil)
-			c.expect(rights("allowed"), []bool{true, true, wide, wide})
-			c.expect(rights("denied"), []bool{false, true, !wide, true})
-			c.expect(rights("native"), []bool{true, true, true, true})
+			return allowed
+		}
+		create("allowed", wire.OpAlter, allow)
+		create("denied", wire.OpAll, allow)
+		create("denied", wire.OpAlter, deny)
+		c.expect(createNative(wire.OpAlter), nil)
+		c.expect(rights("allowed"), []bool{true, true, false, false})
+		c.expect(rights("denied"), []bool{false, true, true, true})
+		c.expect(rights("native"), []bool{true, true, true, true})
 
-			filter := protocol.ACLFilter{ResourceType: 1, PatternType: 1, Operation: int8(wire.OpAlter), Permission: 1}
-			c.expect(len(call[protocol.DeleteACLsResponse](c, protocol.DeleteACLs, &protocol.DeleteACLsRequest{Filters: []protocol.ACLFilter{filter}}).Results[0].ACLs), 3)
-			c.expect(rights("allowed"), make([]bool, 4))
-			c.expect(createNative(wire.OpAlterOnly) != nil, wide)
-		}, func(_ *broker.Config, env *broker.Env) { env.Level = level })
-	}
+		filter := protocol.ACLFilter{ResourceType: 1, PatternType: 1, Operation: int8(wire.OpAlter), Permission: 1}
+		c.expect(len(call[protocol.DeleteACLsResponse](c, protocol.DeleteACLs, &protocol.DeleteACLsRequest{Filters: []protocol.ACLFilter{filter}}).Results[0].ACLs), 3)
+		c.expect(rights("allowed"), make([]bool, 4))
+		c.expect(createNative(wire.OpAlterOnly), nil)
+	})
 }
 
 func TestRestartedStaticLeaderStillLeads(t *testing.T) {

@@ -1,13 +1,11 @@
 package integration
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
@@ -42,8 +40,6 @@ func (c *kafkaClient) configured(kind int8, name string, source int8) (all []str
 	return all
 }
 
-func atLevel2(_ *broker.Config, env *broker.Env) { env.Level = coord.Level2 }
-
 func TestSettingsReadBackUnchanged(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
 		c.create("flush", "sync")
@@ -72,20 +68,6 @@ func TestSettingsReadBackUnchanged(t *testing.T) {
 		c.expect(cluster.Call(1, &wire.DescribeTopicsRequest{}, &d), nil)
 		c.expect(d.Topics[0].Settings[len(coord.TopicSettings()):], "[{kafka.compression.lz4.level 1}]")
 	})
-}
-
-func TestSettingsAtLevel2AreNative(t *testing.T) {
-	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
-		c.expect(c.create("retention.ms", "0", "compression.type", "lz4", "message.timestamp.before.max.ms", "9223372036854775807").Message, "")
-		c.expect(cluster.Broker(1).Image().Topic("t").Overrides(), "[{retention.age 1s}]")
-		c.expect(c.configure(topicResource, "t", "message.timestamp.after.max.ms=1"), protocol.InvalidConfig)
-		c.expect(c.configure(brokerResource, "", "log.retention.ms=1"), protocol.InvalidRequest)
-		c.expect(c.configure(topicResource, "t", "retention.ms", "preallocate"), protocol.OK)
-		c.expect(c.configured(topicResource, "t", 1), "[]")
-		var d wire.DescribeTopicsResponse
-		c.expect(cluster.Call(1, &wire.DescribeTopicsRequest{}, &d), nil)
-		c.expect(strings.Contains(fmt.Sprint(d.Topics[0].Settings), "time.max.ahead"), false)
-	}, atLevel2)
 }
 
 func TestTimeBoundsHoldForBothProtocols(t *testing.T) {

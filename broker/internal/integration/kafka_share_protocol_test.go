@@ -6,9 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"
 )
 
@@ -308,17 +306,4 @@ func TestShareGroupIsHiddenFromConsumerAPIs(t *testing.T) {
 		c.expect(c.shareHeartbeat("a", 0, "t").Code, protocol.GroupIDNotFound)
 		c.expect(c.alterShareOffset(0, 0), protocol.GroupIDNotFound)
 	})
-}
-
-func TestShareGroupsNeedLevel4(t *testing.T) {
-	onCluster(t, 1, func(_ *testcluster.Cluster, c *kafkaClient) {
-		c.create()
-		c.firstHeartbeat("")
-		c.expect(c.shareHeartbeat("a", 0, "t").Code, protocol.UnsupportedVersion)
-		c.expect(c.alterShareOffset(0, 0), protocol.UnsupportedVersion)
-		upgrade := &protocol.UpdateFeaturesRequest{Updates: []protocol.FeatureUpdate{{Name: "teralog.version", Version: 4}, {Name: "share.version", Version: 1}}}
-		c.expect(call[protocol.UpdateFeaturesResponse](c, protocol.UpdateFeatures, upgrade).Code, protocol.OK)
-		c.expect(c.alterShareOffset(0, 0), protocol.OK)
-		c.expect(c.describeShareGroup().State, "Empty")
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
 }

@@ -39,5 +39,5 @@ func TestTieredTopic(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
 		c.expect(cluster.Call(1, &wire.RestoreTopicRequest{Name: "t"}, new(wire.RestoreTopicResponse)), nil)
 		c.expect(cluster.Broker(1).Image().Topic("t").Config.RetentionAge, "0s")
-	}, withStore, atLevel2)
+	}, withStore)
 }

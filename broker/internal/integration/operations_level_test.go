@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
@@ -19,6 +18,7 @@ import (
 func TestEveryListenerChecksTheLevelOfARow(t *testing.T) {
 	refusal := regexp.MustCompile(`feature level \d+ is required|"Code":35\b|"Code":42}`) // the last for a response without a message
 	levelled := slices.DeleteFunc(slices.Clone(ops.Table), func(op *ops.Operation) bool { return op.Level == 0 })
+	levelled = append(levelled, ops.Named("acl.list"), ops.Named("backup.status")) // for the Kafka and HTTP listeners
 	for _, op := range levelled {
 		level := op.Level
 		t.Cleanup(func() { op.Level = level })
@@ -47,17 +47,15 @@ func TestPeerRowsHaveLevels(t *testing.T) {
 	withCluster(t, 1, func(r clusterRig) {
 		f := func(want wire.Code) {
 			r.t.Helper()
-			for _, req := range []wire.Message{new(brokerapi.SizesRequest), manageapi.Request("sizes", struct{}{})} {
-				if err := callAsPeer(r.Broker(1), req, brokerapi.NewResponse(req.API())); wire.CodeOf(err) != want {
-					r.t.Errorf("%v: got %v, want %v", req.API(), err, want)
-				}
+			if err := callAsPeer(r.Broker(1), new(brokerapi.GiveWayRequest), new(brokerapi.GiveWayResponse)); wire.CodeOf(err) != want {
+				r.t.Errorf("got %v, want %v", err, want)
 			}
 		}
 		f(wire.CodeUnsupported)
 		r.ok(r.client.UpgradeCluster(r.t.Context(), false))
 		f(wire.CodeOK)
-		if err := r.Call(1, new(brokerapi.SizesRequest), new(brokerapi.SizesResponse)); wire.CodeOf(err) != wire.CodeUnsupported {
+		if err := r.Call(1, new(brokerapi.GiveWayRequest), new(brokerapi.GiveWayResponse)); wire.CodeOf(err) != wire.CodeUnsupported {
 			r.t.Errorf("a client got %v, want UNSUPPORTED", err)
 		}
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = feature.StorageQuotas - 1 })
+	}, func(_ *broker.Config, env *broker.Env) { env.Level = feature.SafeTopicDefaults - 1 })
 }

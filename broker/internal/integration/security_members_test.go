@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/testidp"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/storage"
@@ -41,18 +40,11 @@ func TestTenantOfAnOwnerFollowsTheSource(t *testing.T) {
 		network, store := wire.NewMemNet(), storage.NewMemFS(1)
 		configure, create := tokenOwner(t)
 		a := newSite(t, network, store, "a", 1, configure)
-		b := newSite(t, network, store, "b", 1, func(c *broker.Config, env *broker.Env) {
-			configure(c, env)
-			env.Level = coord.Level4
-		})
+		b := newSite(t, network, store, "b", 1, configure)
 		create(a.ctx, a.Client, client.Options{Servers: a.addrs, Dialer: network})
 		b.must(b.CreateMirror(b.ctx, a.accessSpec("dr")))
 		b.settle("dr")
 		b.want("the role's tenant", auth.Lookup(b.Broker(1).Image(), "role:team").Tenant, "retail")
-		b.want("members at level 4", b.Broker(1).Image().TableLen(auth.MemberTable), 0)
-
-		b.must(b.UpgradeCluster(b.ctx, false))
-		b.settle("dr")
 		b.want("ann's tenant", auth.OwnerTenant(b.Broker(1).Image(), "ann"), "retail")
 	})
 }
@@ -70,20 +62,4 @@ func TestRestoreKeepsTheTenantOfAnOwner(t *testing.T) {
 			t.Errorf("ann's tenant is %q", got)
 		}
 	})
-}
-
-func TestRestoreOfNewAccessRulesNeedsLevel5(t *testing.T) {
-	for _, change := range []func(*backupRig){
-		func(r *backupRig) { r.ok(r.c.CreateACLs(r.ctx, denial("role:Aushilfskräfte", wire.OpRead, "t"))) },
-		func(r *backupRig) { r.ok(r.c.CreateUser(r.ctx, wire.User{Name: "role:team", Tenant: "retail"}, "")) },
-		func(r *backupRig) { r.ok(r.c.CreateUser(r.ctx, wire.User{Name: "ann", Roles: "Büro"}, "")) },
-		func(r *backupRig) { r.topic("owned", "owner=user:josé") },
-	} {
-		withBackupRig(t, 1, func(r *backupRig) {
-			r.topic("t")
-			change(r)
-			old := newBackupRig(r.t, 1, r.store, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level4 })
-			old.says(old.outcome(old.restoreAll(r.backUp().ID)), "restoring a whole cluster from this backup")
-		})
-	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/testidp"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/wire"
@@ -22,32 +21,24 @@ func groupIDs() (all []string) {
 	return all
 }
 
-func TestNamesAndManyRolesNeedLevel5(t *testing.T) {
+func TestUnicodeNamesAndManyRoles(t *testing.T) {
 	withSignOn(t, 1, func(ctx context.Context, r signOnRig) {
 		jose := r.idp.Token("josé", testidp.Claims{"roles": "Geschäftsführung"}, nil)
-		f := func(change, login error) {
-			r.t.Helper()
-			r.want(change, r.admin.CreateACLs(ctx, allowance("role:Geschäftsführung", wire.OpAll, "*")))
-			r.want(change, r.admin.CreateUser(ctx, wire.User{Name: "zoë"}, canary))
-			r.want(change, r.admin.AlterRoles(ctx, "alice", []string{"Geschäftsführung"}, nil))
-			r.want(change, r.admin.SetQuota(ctx, wire.Quota{Scope: wire.QuotaUser, Name: "josé", Partitions: 9}))
-			r.want(change, r.admin.AlterTopic(ctx, "orders", client.TopicChange{Set: []wire.Setting{{Key: "owner", Value: "user:josé"}}}))
-			r.want(change, r.admin.CreateUser(ctx, wire.User{Name: "role:team", Tenant: "retail"}, ""))
-			for _, token := range []string{jose, r.idp.Token("ann", testidp.Claims{"roles": groupIDs()}, nil)} {
-				_, err := r.logIn(token)
-				r.want(login, err)
-			}
+		r.want(nil, r.admin.CreateACLs(ctx, allowance("role:Geschäftsführung", wire.OpAll, "*")))
+		r.want(nil, r.admin.CreateUser(ctx, wire.User{Name: "zoë"}, canary))
+		r.want(nil, r.admin.AlterRoles(ctx, "alice", []string{"Geschäftsführung"}, nil))
+		r.want(nil, r.admin.SetQuota(ctx, wire.Quota{Scope: wire.QuotaUser, Name: "josé", Partitions: 9}))
+		r.want(nil, r.admin.AlterTopic(ctx, "orders", client.TopicChange{Set: []wire.Setting{{Key: "owner", Value: "user:josé"}}}))
+		r.want(nil, r.admin.CreateUser(ctx, wire.User{Name: "role:team", Tenant: "retail"}, ""))
+		for _, token := range []string{jose, r.idp.Token("ann", testidp.Claims{"roles": groupIDs()}, nil)} {
+			_, err := r.logIn(token)
+			r.want(nil, err)
 		}
-
-		f(wire.CodeUnsupported, wire.CodeUnauthenticated)
-		r.want(nil, r.admin.UpgradeCluster(ctx, false))
-		time.Sleep(time.Second)
-		f(nil, nil)
 		r.createTopic(r.clientOf(fixedToken(jose)), "made")
 		r.bearer(1, jose).get("session", 200, "josé")
 		_, err := r.dial(wire.Credentials{User: "zoë", Password: canary})
 		r.want(nil, err)
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level4 })
+	})
 }
 
 func TestServicesHaveTheirOwnIssuer(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
@@ -181,7 +182,7 @@ func TestRollingRestartToLogins(t *testing.T) {
 	})
 }
 
-func atLevel6(_ *broker.Config, e *broker.Env) { e.Level = coord.Level6 }
+func atLevel6(_ *broker.Config, e *broker.Env) { e.Level = feature.MinLevel }
 
 func TestUpgradeMakesASecureClusterRemember(t *testing.T) {
 	auth := authByNode{}

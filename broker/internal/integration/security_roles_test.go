@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -77,8 +76,6 @@ func TestRolesApplyToWorkInProgress(t *testing.T) {
 func TestUserWithTheNameOfARole(t *testing.T) {
 	withLogins(t, 1, func(ctx context.Context, s *secured) {
 		s.want(wire.CodeInvalidName, s.admin.CreateUser(ctx, wire.User{Name: "role:new"}, canary))
-		s.want(wire.CodeUnsupported, s.admin.CreateACLs(ctx, allowance("role:new", wire.OpRead, "orders")))
-		s.want(wire.CodeUnsupported, s.admin.AlterRoles(ctx, "alice", []string{"new"}, nil))
 
 		alice, _ := s.Broker(1).Image().Get("users", "alice")
 		s.want(nil, submitCommand(s.Broker(1), coord.Put{Ops: []coord.Op{ // as a release stored them
@@ -86,16 +83,11 @@ func TestUserWithTheNameOfARole(t *testing.T) {
 			{Table: "acls", Key: "role:ops\x00*\x00*\x00\x02\x02\x00\x00"},
 		}}))
 		old := s.client("role:ops")
-		s.want(nil, s.produce(old, 1))
-		s.createTopic(old, "before")
-
-		s.want(nil, s.admin.UpgradeCluster(ctx, false))
-		time.Sleep(time.Second)
 		s.want(wire.CodeDenied, s.produce(old, 1))
 		_, err := old.CreateTopic(ctx, client.TopicSpec{Name: "after"})
 		s.want(wire.CodeDenied, err)
 		s.wantCheck(old, "role:ops", false, "no rule")
 		s.alterRoles("role:ops", "ops", "")
 		s.want(nil, s.produce(old, 1))
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
+	})
 }

@@ -7,9 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -227,7 +225,4 @@ func TestStoredBytesAsASetting(t *testing.T) {
 			r.t.Errorf("the audit record %q lacks the limit", got)
 		}
 	})
-	withLogins(t, 1, func(ctx context.Context, s *secured) {
-		s.want(wire.CodeUnsupported, s.admin.SetQuota(ctx, storedQuota))
-	}, func(_ *broker.Config, e *broker.Env) { e.Level = coord.Level3 })
 }

@@ -52,9 +52,7 @@ func withSignOn(t *testing.T, nodes int, f func(context.Context, signOnRig), ada
 		ln, err := network().Listen(providerAddr)
 		s.want(nil, err)
 		r := signOnRig{s, testidp.NewFake(s.t, ln, providerAddr, tokenLifetime), network()}
-		if s.Broker(1).Image().Level() >= coord.Level4 {
-			s.addRules(allowance("role:team", wire.OpAll, "*"))
-		}
+		s.addRules(allowance("role:team", wire.OpAll, "*"))
 		time.Sleep(11 * time.Second) // the brokers have started before their provider
 		f(ctx, r)
 	}, append(adapt, func(c *broker.Config, env *broker.Env) {
@@ -362,17 +360,6 @@ func TestForgedTokensDoNotFloodTheProvider(t *testing.T) {
 			r.t.Errorf("the keys were fetched %d times in 10 s", n)
 		}
 	})
-}
-
-func TestTokensNeedLevel4(t *testing.T) {
-	withSignOn(t, 1, func(ctx context.Context, r signOnRig) {
-		_, err := r.logIn(r.idp.Token("ann", nil, nil))
-		r.want(wire.CodeUnauthenticated, err)
-		r.wantFinding(true)
-		r.want(nil, r.admin.UpgradeCluster(ctx, false))
-		time.Sleep(time.Second)
-		r.conn(r.idp.Token("ann", nil, nil))
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level3 })
 }
 
 func TestSignOnSettings(t *testing.T) {

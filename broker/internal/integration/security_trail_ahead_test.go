@@ -10,9 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -166,16 +164,14 @@ func TestDelayTopicWaitsAsItsStrictestOrigin(t *testing.T) {
 	f([]string{"audit=off"}, ahead, false)
 }
 
-func TestAuditFlushNeedsLevel6AndTheClustersRight(t *testing.T) {
+func TestAuditFlushNeedsTheClustersRight(t *testing.T) {
 	withLogins(t, 1, func(ctx context.Context, s *secured) {
-		s.want(wire.CodeUnsupported, s.alter("orders", "audit.flush=ahead"))
-		s.want(nil, s.admin.UpgradeCluster(ctx, false))
 		s.allow(wire.OpAll)
 		change := client.TopicChange{Set: []wire.Setting{{Key: "audit.flush", Value: "ahead"}}}
 		s.want(wire.CodeDenied, s.alice.AlterTopic(ctx, "orders", change))
 		s.want(nil, s.admin.AlterTopic(ctx, "orders", change))
 		s.want(wire.CodeInvalidSetting, s.alter("orders", "audit.flush=never"))
-	}, func(_ *broker.Config, env *broker.Env) { env.Level = coord.Level5 })
+	})
 }
 
 func TestDrainedBrokerTakesCopiesOnlyIfNoOtherDoes(t *testing.T) {

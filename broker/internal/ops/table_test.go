@@ -36,7 +36,7 @@ func TestIncompleteRowStopsTheProgram(t *testing.T) {
 		"unchecked topic":       {{Needs: Rights{Topic: read}, native: native}},
 		"unchecked group":       {{Needs: Rights{Cluster: describe, Group: read}, native: native}},
 		"unchecked txn id":      {{Needs: Rights{TxnID: write}, native: native}},
-		"unchecked level":       {{Open: true, Level: feature.ShareGroups, native: byListener(wire.APIFetch)}},
+		"unchecked level":       {{Open: true, Level: feature.MaxLevel, native: byListener(wire.APIFetch)}},
 		"one request, two rows": {{Open: true, native: native}, {Needs: Rights{Cluster: alter}, native: native}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -68,6 +68,5 @@ func TestManageHasNoNewActions(t *testing.T) {
 
 	f("client", byRequest, `alter-group alter-settings apply audit-heads dlq.discard dlq.redrive export fault group-details
 		group-settings keys measure mirror-access mirror-group-settings mirror-handlers plan settings`)
-	f("peer", byPeerRequest, `backlog final-partitions group-details measure overview relay settings
-		share-load share-resume share-save sizes`)
+	f("peer", byPeerRequest, `group-details measure overview relay settings`)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// fakeNode is node 1 below feature level 3, and its network.
+// fakeNode is node 1 below feature level 7, and its network.
 type fakeNode struct {
 	got  []Request
 	fail error
@@ -53,9 +53,9 @@ func TestDialer(t *testing.T) {
 			}
 		}
 		f(1, nil, 1)
-		f(2, wire.CodeUnsupported, 1) // an older broker gets nothing
+		f(2, nil, 2)
 		n.fail = wire.CodeTimeout
-		f(1, wire.CodeTimeout, 2) // the doubt reaches the client
+		f(1, wire.CodeTimeout, 3) // the doubt reaches the client
 	})
 }
 
@@ -92,30 +92,23 @@ func TestParseRefusesDamage(t *testing.T) {
 	}
 }
 
-// A broker of the release before level 4 refuses a version that it does not know.
-func TestVersionsBelowLevel4(t *testing.T) {
+// A broker of the release before level 7 refuses a version that it does not know.
+func TestVersionsBelowLevel7(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, who := &fakeNode{resp: new(wire.FetchResponse)}, new(admission.Caller)
+		n, who := &fakeNode{resp: new(wire.DescribeTopicsResponse)}, new(admission.Caller)
 		c, err := wire.Dial(t.Context(), Relay{n, n}.Dialer(who), Addr(1), wire.DialOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		req, resp := new(wire.FetchRequest), new(wire.FetchResponse)
+		req, resp := new(wire.DescribeTopicsRequest), new(wire.DescribeTopicsResponse)
 		if err := errors.Join(c.Do(t.Context(), req, resp), Relay{n, n}.Call(t.Context(), who, 1, req, resp)); err != nil {
 			t.Fatal(err)
 		}
 		for _, got := range n.got {
-			if got.Version != 2 {
-				t.Errorf("got a fetch of version %d, want 2", got.Version)
+			if got.Version != 3 {
+				t.Errorf("got version %d, want 3", got.Version)
 			}
 		}
 	})
-}
-
-func TestVersionsBelowLevel6(t *testing.T) {
-	n := new(fakeNode)
-	if got := (Relay{n, n}).version(wire.APIDescribeCluster); got != 1 {
-		t.Errorf("got a DescribeCluster of version %d, want 1", got)
-	}
 }

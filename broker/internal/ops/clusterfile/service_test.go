@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -114,7 +115,7 @@ func TestExportHasOnlyChosenReplicas(t *testing.T) {
 	r.apply(file)
 	r.equal(r.export(), file)
 
-	r = newRigAt(t, coord.Level6) // where no topic grows
+	r = newRigAt(t, feature.MinLevel) // where no topic grows
 	r.apply(file)
 	r.equal(r.export(), file+"|replicas = 1")
 }
@@ -128,9 +129,9 @@ func TestFileChoosesTheReplicasThatATopicHas(t *testing.T) {
 }
 
 func TestDefaultOfAHigherLevelIsNoChange(t *testing.T) {
-	r := newRigAt(t, coord.Level2)
-	r.apply("[topic a]|time.max.ahead = none")
-	r.refuses("[topic a]|time.max.ahead = 1h", "feature level 3")
+	r := newRigAt(t, feature.MinLevel)
+	r.apply("[topic a]|" + coord.KeyRepartition + " = refuse")
+	r.refuses("[topic a]|"+coord.KeyRepartition+" = allow", "feature level 7")
 }
 
 func TestOnlyPruneRemoves(t *testing.T) {

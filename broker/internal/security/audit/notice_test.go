@@ -13,7 +13,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -200,29 +199,43 @@ func TestWriteWaitsForANoticeWithItsOffsets(t *testing.T) {
 	f(offsets(0, 110, 10_000), true)
 }
 
-func TestFileIsPaddedFromLevel6(t *testing.T) {
-	f := func(level coord.Level, wantPadding bool) {
-		h := nodetest.NewAtLevel(t, level)
-		trail := newTrail(h)
-		var sizes []int64
-		for n := range 3 {
-			readTopics(trail, n, n+1)
-			file, err := h.FS.Open(spoolFiles(h)[0], storage.ReadWrite)
-			h.Must(err)
-			content, err := io.ReadAll(io.NewSectionReader(file, 0, 1<<20))
-			h.Must(err)
-			h.Must(file.Close())
-			if sizes = append(sizes, int64(len(content))); bytes.HasSuffix(content, []byte{padByte}) != wantPadding {
-				t.Errorf("level %d: the file ends in %x", level, content[len(content)-1])
-			}
+func TestFileIsPadded(t *testing.T) {
+	h := nodetest.New(t)
+	trail := newTrail(h)
+	var sizes []int64
+	for n := range 3 {
+		readTopics(trail, n, n+1)
+		file, err := h.FS.Open(spoolFiles(h)[0], storage.ReadWrite)
+		h.Must(err)
+		content, err := io.ReadAll(io.NewSectionReader(file, 0, 1<<20))
+		h.Must(err)
+		h.Must(file.Close())
+		sizes = append(sizes, int64(len(content)))
+		if !bytes.HasSuffix(content, []byte{padByte}) {
+			t.Errorf("the file ends in %x", content[len(content)-1])
 		}
-		if grows := sizes[0] != sizes[2]; grows == wantPadding {
-			t.Errorf("level %d: sizes %d", level, sizes)
-		}
-		wantReads(t, restart(h, h.FS.Clone()), 3)
 	}
-	f(coord.Level5, false)
-	f(coord.Level6, true)
+	if sizes[0] != sizes[2] {
+		t.Errorf("the file grows: sizes %d", sizes)
+	}
+	wantReads(t, restart(h, h.FS.Clone()), 3)
+}
+
+// Brokers below level 6 wrote no padding.
+func TestUnpaddedFileIsRead(t *testing.T) {
+	h := nodetest.New(t)
+	readTopics(newTrail(h), 0, 3)
+	disk, name := h.FS.Clone(), spoolFiles(h)[0]
+	file, err := disk.Open(name, storage.Read)
+	h.Must(err)
+	content, err := io.ReadAll(io.NewSectionReader(file, 0, 1<<20))
+	h.Must(err)
+	h.Must(file.Close())
+	for content[len(content)-1] == padByte {
+		content = content[:len(content)-1]
+	}
+	h.Must(storage.ReplaceFile(disk, name, content))
+	wantReads(t, restart(h, disk), 3)
 }
 
 func TestRareWriterToABusyPartitionDoesNotWait(t *testing.T) {

@@ -179,24 +179,27 @@ func TestCrashDuringAWriteNamesTheWriter(t *testing.T) {
 
 func TestOverloadKeepsEveryAccess(t *testing.T) {
 	testenv.Long(t)
-	f := func(level coord.Level, wantBehind bool) {
-		h := nodetest.NewAtLevel(t, level)
+	f := func(spools bool) {
+		h := nodetest.New(t)
 		trail := newTrail(h)
+		if !spools {
+			trail.FS = nil
+		}
 		trail.Submit = noController
 		const batches = maxInMemory + 1
 		for n := range batches {
 			readTopics(trail, n*maxTallies, (n+1)*maxTallies)
 			h.Advance(flushInterval)
 		}
-		if trail.Behind() != wantBehind || wantBehind != (len(spoolFiles(h)) == 0) {
-			t.Fatalf("at level %d, behind is %t with the files %q", level, trail.Behind(), spoolFiles(h))
+		if trail.Behind() == spools || spools != (len(spoolFiles(h)) > 0) {
+			t.Fatalf("spools is %t, and behind is %t with the files %q", spools, trail.Behind(), spoolFiles(h))
 		}
 		trail.Submit = h.Coord.Submit
 		wantReads(t, stored(h, trail), batches*maxTallies)
 		wantFindings(t, trail)
 	}
-	f(coord.MaxLevel, false)
-	f(4, true) // the events wait in memory
+	f(true)
+	f(false) // the events wait in memory
 }
 
 func TestFullSpoolRefusesOnlyAuditedAccess(t *testing.T) {
