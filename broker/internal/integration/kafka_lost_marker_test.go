@@ -122,7 +122,7 @@ func (c *txnClient) expectAborted(firsts ...int64) {
 
 func TestTwoLossesCommitNoAbortedRecord(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
-		plain.create()
+		plain.create("flush", "async")
 		c := newFlushingTxnClient(plain)
 		c.begin()
 		c.write(0)
@@ -148,7 +148,7 @@ func TestTwoLossesCommitNoAbortedRecord(t *testing.T) {
 // The coordinator's history does not reach back to the partition's last marker.
 func TestPowerCutKeepsTransactionInRarelyUsedPartition(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
-		plain.create()
+		plain.create("flush", "async")
 		c := newFlushingTxnClient(plain)
 		for range 70 {
 			req := &protocol.AddOffsetsToTxnRequest{TransactionalID: "x", ProducerID: c.id, ProducerEpoch: c.epoch, Group: "g"}
@@ -166,7 +166,7 @@ func TestPowerCutKeepsTransactionInRarelyUsedPartition(t *testing.T) {
 func TestLostMarkerMergesNoTransactions(t *testing.T) {
 	f := func(commit, nextWrites bool, aborted int64) {
 		onCluster(t, 1, func(cluster *testcluster.Cluster, plain *kafkaClient) {
-			plain.create()
+			plain.create("flush", "async")
 			c := newFlushingTxnClient(plain)
 			c.begin()
 			c.write(0)

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
@@ -116,7 +117,7 @@ func TestSecurityPeerCertificates(t *testing.T) {
 		// call sends a request to node 1, expecting the certificate of the given node.
 		call := func(own testca.Pair, expected wire.NodeID, req wire.Message) error {
 			config := certs.BoundTo(&tls.Config{RootCAs: ca.Pool(), Certificates: []tls.Certificate{own.TLS()}}, expected)
-			conn, err := wire.Dial(t.Context(), cluster.Net, testcluster.PeerAddr(1), wire.DialOptions{TLS: config})
+			conn, err := wire.Dial(t.Context(), cluster.Net, testcluster.PeerAddr(1), wire.DialOptions{TLS: config, Software: build.Software()})
 			if err != nil {
 				return err
 			}
