@@ -28,7 +28,6 @@ var bypasses = map[string]string{
 	"native/produce.go Data":          "Produce",
 	"native/produce.go Node":          "the clock",
 	"native/fetch.go Data":            "Fetch",
-	"native/fetch.go Node":            "the feature level selects the codecs",
 	"native/offsets.go Data":          "ListOffsets belongs to the data plane",
 	"native/metadata.go Node":         "addresses depend on the connection's listener",
 	"native/metadata.go Data":         "Metadata shows the state of this broker's replicas",
