@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
 )
@@ -15,7 +16,7 @@ import (
 func (r *backlogRig) saveShare(st state.State) {
 	r.Helper()
 	coordinator := must(r.c.DescribeGroup(r.ctx, "payments")).Coordinator
-	conn := must(wire.Dial(r.ctx, r.Net, testcluster.PeerAddr(int(coordinator)), wire.DialOptions{}))
+	conn := must(wire.Dial(r.ctx, r.Net, testcluster.PeerAddr(int(coordinator)), wire.DialOptions{Software: build.Software()}))
 	defer conn.Close()
 	t := r.Broker(1).Image().Topic("hot")
 	saved := brokerapi.ShareState{ID: wire.PartitionID{Topic: t.ID}, Token: 1, Sequence: 1}

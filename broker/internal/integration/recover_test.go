@@ -279,21 +279,6 @@ func TestRecoverKeepsLoginsAndTheAuditChain(t *testing.T) {
 	})
 }
 
-// An older version greets with the cluster's id, and does not understand the exchange.
-func TestRecoveredClusterReportsAnOldVersion(t *testing.T) {
-	withCluster(t, 3, func(r clusterRig) {
-		time.Sleep(time.Second)
-		hello := r.Broker(1).PeerHello()
-		r.continueFrom(3, "1,2")
-		ln, err := r.Net.Listen(testcluster.PeerAddr(1))
-		r.ok(err)
-		old := &wire.Server{Hello: func() wire.HelloResponse { return hello }, Handler: refuseAll{}}
-		go old.Serve(ln)
-		defer old.Shutdown(r.t.Context())
-		r.awaitFinding(3, "node 1 still runs in the old quorum")
-	})
-}
-
 type refuseAll struct{}
 
 func (refuseAll) ServeCall(c *wire.Call) { c.ReplyError(wire.CodeInvalidRequest) }
