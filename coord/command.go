@@ -38,19 +38,17 @@ func (Barrier) decide(d *decision) error {
 	return nil
 }
 
-// The numbers under which commands are forwarded. They never change meaning.
+// The numbers under which commands are forwarded. They never change meaning; 3 and 4 are retired.
 const (
 	commandCreateTopic       = 1
 	commandDeleteTopic       = 2
-	commandForgetTopics      = 3
-	commandBumpEpochs        = 4
 	commandAllocateProducers = 5
 	commandBarrier           = 6
 	commandAs                = 7
 	commandAddPartitions     = 19
 )
 
-// clusterCommands lists the commands from feature level 2 on by number. Their fields are
+// clusterCommands lists the commands from commandAs on by number. Their fields are
 // their layout, so a released one never gains, loses or reorders a field.
 var clusterCommands = [...]Command{
 	commandAs: As{},
@@ -80,7 +78,7 @@ var clusterCommands = [...]Command{
 	30: EndDirMove{},
 	31: RestoreTopic{},
 	32: MirrorTopic{},
-	33: DemoteBroker{}, // the controller submits it to itself, so no older build receives it
+	33: DemoteBroker{},
 	34: DeclareLoss{},
 	35: CopyFence{},
 	36: AlterDefaults{},
@@ -98,8 +96,6 @@ const commandVersion = 1
 //	| version u8 = 1 | command u8 |
 //	| 1: request UUID | name | partitions i32 | replication i16 | settings: count, { key | value } … | validateOnly u8 |
 //	| 2: request UUID | id u64 |
-//	| 3: ids: count, u64 … |
-//	| 4: directory UUID |
 //	| 5: count i64 |
 //	| 6: nothing |
 //	| 7 and above: the command's fields, integers as varints |
@@ -120,14 +116,6 @@ func appendCommand(dst []byte, cmd Command) []byte {
 		return wire.AppendBool(dst, c.ValidateOnly)
 	case DeleteTopic:
 		return wire.Append64(append(append(dst, commandDeleteTopic), c.Request[:]...), c.ID)
-	case ForgetTopics:
-		dst = wire.AppendCount(append(dst, commandForgetTopics), len(c.IDs))
-		for _, id := range c.IDs {
-			dst = wire.Append64(dst, id)
-		}
-		return dst
-	case BumpEpochs:
-		return append(append(dst, commandBumpEpochs), c.Dir[:]...)
 	case AllocateProducers:
 		return wire.Append64(append(dst, commandAllocateProducers), c.Count)
 	case Barrier:
@@ -186,14 +174,6 @@ func readCommand(r *wire.Reader, outermost bool) Command {
 		return readCreateTopic(r)
 	case commandDeleteTopic:
 		return DeleteTopic{Request: r.UUID(), ID: wire.TopicID(r.U64())}
-	case commandForgetTopics:
-		c := ForgetTopics{}
-		for range r.Count(8) {
-			c.IDs = append(c.IDs, wire.TopicID(r.U64()))
-		}
-		return c
-	case commandBumpEpochs:
-		return BumpEpochs{Dir: r.UUID()}
 	case commandAllocateProducers:
 		return AllocateProducers{Count: r.I64()}
 	case commandBarrier:

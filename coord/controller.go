@@ -23,7 +23,6 @@ type env struct {
 	unheard     []wire.NodeID // the brokers for which it waited in vain
 
 	dirs       []DirSpace // the controller's own; only for commands that create partitions
-	maxHosted  int        // partitions in dirs, at most; 0: no bound
 	space      func(wire.NodeID) ([]DirSpace, bool)
 	newTopicID func() wire.TopicID // random; any values, even known ones
 	random     func() uint64

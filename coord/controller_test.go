@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -25,6 +26,35 @@ func testEnv() env {
 		dirs:       []DirSpace{{ID: dirA, Free: 1 << 40}, {ID: dirB, Free: 1 << 40}},
 		newTopicID: func() wire.TopicID { id++; return id },
 	}
+}
+
+// runningBroker returns the record that makes node 7 a running broker with those directories.
+func runningBroker(maxHosted int, dirs ...wire.UUID) record {
+	b := &Broker{Registration: Registration{Node: 7, Incarnation: wire.UUID{7}, MaxLevel: MaxLevel, MaxHosted: maxHosted}, Epoch: 1}
+	for _, dir := range dirs {
+		b.Dirs = append(b.Dirs, BrokerDir{ID: dir})
+	}
+	return brokerSet{b}
+}
+
+// founding makes a cluster of the node and the directories of testEnv.
+var founding = change{records: []record{levelRaised{feature.MinLevel, nodes{7}}, runningBroker(0, dirA, dirB)}}
+
+// oneBroker is the image after founding, with no version yet.
+var oneBroker = func() *Image {
+	d := emptyImage.edit()
+	if err := d.replay(-1, entry{founding}); err != nil {
+		panic(err)
+	}
+	return &d.Image
+}()
+
+// emit is a command whose outcome is that record.
+type emit struct{ record }
+
+func (c emit) decide(d *decision) error {
+	d.emit(c.record)
+	return nil
 }
 
 // apply handles the commands one after the other and returns the image after
@@ -48,7 +78,7 @@ func create(name string, partitions int32, settings ...string) CreateTopic {
 }
 
 func TestCreateTopic(t *testing.T) {
-	i, r, err := apply(t, emptyImage, testEnv(), create("flights", 3, "flush=sync"))
+	i, r, err := apply(t, oneBroker, testEnv(), create("flights", 3, "flush=sync"))
 	if err != nil || r != (Result{Topic: 2000}) {
 		t.Fatalf("created %+v, %v", r, err)
 	}
@@ -56,21 +86,21 @@ func TestCreateTopic(t *testing.T) {
 	if topic == nil || i.TopicByID(2000) != topic || i.Version() != 0 || len(i.Topics()) != 1 {
 		t.Fatalf("image has %+v at version %d", topic, i.Version())
 	}
-	if topic.Config.Flush != FlushSync || topic.Created != 1_000_000 || !slices.Equal(topic.Settings, set("flush=sync")) {
+	if topic.Config.Flush != FlushSync || topic.Created != 1_000_000 || !slices.Equal(topic.Settings, set("flush=sync", "min.insync.replicas=1")) {
 		t.Fatalf("topic is %+v", topic)
 	}
 	want := []PartitionPlace{{7, 0, dirA}, {7, 0, dirB}, {7, 0, dirA}}
 	if !slices.Equal(topic.Partitions, want) {
 		t.Fatalf("partitions are %v, want %v", topic.Partitions, want)
 	}
-	if emptyImage.Topic("flights") != nil || cow.Len(emptyImage.hosted) != 0 {
+	if oneBroker.Topic("flights") != nil || cow.Len(oneBroker.hosted) != 0 {
 		t.Fatal("the image before has changed")
 	}
 }
 
 func TestCreateTopicRefused(t *testing.T) {
 	e := testEnv()
-	i, _, err := apply(t, emptyImage, e, create("taken", 1))
+	i, _, err := apply(t, oneBroker, e, create("taken", 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,17 +127,17 @@ func TestCreateTopicRefused(t *testing.T) {
 	f(create("a", -1), wire.CodeInvalidRequest)
 	f(create("a", MaxTopicPartitions+1), wire.CodeInvalidRequest)
 	f(CreateTopic{Name: "a", Partitions: 1, Replication: 3}, wire.CodeUnsupported)
-	f(CreateTopic{Name: "a", Partitions: 1, Replication: -1}, wire.CodeUnsupported)
+	f(CreateTopic{Name: "a", Partitions: 1, Replication: -1}, wire.CodeInvalidRequest)
 	f(create("a", 1, "flash=sync"), wire.CodeInvalidSetting)
 	f(create("taken", 1), wire.CodeTopicExists)
 
-	e.dirs = nil
+	e.dirs = []DirSpace{}
 	f(create("a", 1), wire.CodeOffline)
 }
 
 func TestCreateTopicLimits(t *testing.T) {
 	e := testEnv()
-	i := emptyImage
+	i := oneBroker
 	for n := range MaxPartitions / MaxTopicPartitions {
 		var err error
 		if i, _, err = apply(t, i, e, create(string(rune('a'+n)), MaxTopicPartitions)); err != nil {
@@ -123,19 +153,19 @@ func TestCreateTopicLimits(t *testing.T) {
 		i = after
 	}
 
-	f(wire.CodeQuota, create("more", 1))
+	f(wire.CodeQuota, create("more", 1)) // the broker's limit
+	full := *i
+	full.partitions, i = MaxClusterPartitions, &full
 	f(wire.CodeQuota, DeleteTopic{ID: 2000}, create("more", 1)) // its directories may still exist
-	f(nil, ForgetTopics{[]wire.TopicID{2000}}, create("more", MaxTopicPartitions))
+	f(nil, ConfirmDeleted{7, []wire.TopicID{2000}}, create("more", MaxTopicPartitions))
 	f(wire.CodeQuota, create("again", 1))
 }
 
 // TestCreateTopicMaxHosted fills a node that has fewer descriptors than there may
-// be partitions. Those of deleted topics and of directories that are gone do not
-// count.
+// be partitions. Those of deleted topics do not count.
 func TestCreateTopicMaxHosted(t *testing.T) {
 	e := testEnv()
-	e.maxHosted = 30
-	i, _, err := apply(t, emptyImage, e, create("a", 20), create("b", 10))
+	i, _, err := apply(t, oneBroker, e, emit{runningBroker(30, dirA, dirB)}, create("a", 20), create("b", 10))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,19 +181,15 @@ func TestCreateTopicMaxHosted(t *testing.T) {
 		t.Fatal(err)
 	}
 	full()
-	e.dirs = e.dirs[:1]
-	if _, _, err := apply(t, i, e, create("d", 15)); err != nil {
-		t.Fatal(err)
-	}
 }
 
 func TestValidateOnly(t *testing.T) {
 	c := create("a", 2)
 	c.ValidateOnly, c.Request = true, wire.UUID{1}
 	e := testEnv()
-	i, r, err := apply(t, emptyImage, e, c)
-	if err != nil || r.Topic != 0 || i != emptyImage {
-		t.Fatalf("validated: %+v, %v, changed %v", r, err, i != emptyImage)
+	i, r, err := apply(t, oneBroker, e, c)
+	if err != nil || r.Topic != 0 || i != oneBroker {
+		t.Fatalf("validated: %+v, %v, changed %v", r, err, i != oneBroker)
 	}
 	c.ValidateOnly = false
 	if _, r, err = apply(t, i, e, c); err != nil || r.Topic != 2000 {
@@ -173,7 +199,7 @@ func TestValidateOnly(t *testing.T) {
 
 func TestTopicIDs(t *testing.T) {
 	e := testEnv()
-	i, _, _ := apply(t, emptyImage, e, create("a", 1), create("b", 1), DeleteTopic{ID: 2001})
+	i, _, _ := apply(t, oneBroker, e, create("a", 1), create("b", 1), DeleteTopic{ID: 2001})
 	f := func(want wire.TopicID, draws ...wire.TopicID) {
 		t.Helper()
 		e.newTopicID = func() wire.TopicID {
@@ -202,7 +228,7 @@ func TestTopicIDs(t *testing.T) {
 // TestDeleteAndCreateAgain is what a client sees that holds the old topic's id.
 func TestDeleteAndCreateAgain(t *testing.T) {
 	e := testEnv()
-	i, old, _ := apply(t, emptyImage, e, create("orders", 2))
+	i, old, _ := apply(t, oneBroker, e, create("orders", 2))
 	i, _, err := apply(t, i, e, DeleteTopic{ID: old.Topic})
 	if err != nil || i.Topic("orders") != nil || !i.Deleted(old.Topic) || i.Hosted(dirA) != 0 {
 		t.Fatalf("deleted: %v, image has %+v", err, i)
@@ -233,11 +259,11 @@ func TestDeleteAndCreateAgain(t *testing.T) {
 	}
 
 	// Only once no directory bears the id may it be forgotten.
-	i, _, err = apply(t, i, e, ForgetTopics{[]wire.TopicID{old.Topic, now.Topic, old.Topic, 77}})
+	i, _, err = apply(t, i, e, ConfirmDeleted{7, []wire.TopicID{old.Topic, now.Topic, old.Topic, 77}})
 	if err != nil || i.Deleted(old.Topic) || i.Topic("orders") == nil || i.partitions != 1 {
 		t.Fatalf("forgotten: %v, image has %+v", err, i)
 	}
-	again, _, err := apply(t, i, e, ForgetTopics{[]wire.TopicID{old.Topic}})
+	again, _, err := apply(t, i, e, ConfirmDeleted{7, []wire.TopicID{old.Topic}})
 	if err != nil || again != i {
 		t.Fatalf("forgotten twice: %v, changed %v", err, again != i)
 	}
@@ -247,7 +273,7 @@ func TestRequests(t *testing.T) {
 	e := testEnv()
 	c := create("a", 1)
 	c.Request = wire.UUID{1}
-	i, first, _ := apply(t, emptyImage, e, c)
+	i, first, _ := apply(t, oneBroker, e, c)
 	again, r, err := apply(t, i, e, c)
 	if err != nil || r != first || again != i {
 		t.Fatalf("repeated: %+v, %v; the first was %+v", r, err, first)
@@ -289,10 +315,11 @@ func TestRequests(t *testing.T) {
 	}
 }
 
-func TestBumpEpochs(t *testing.T) {
+// Logs of feature level 1 have such a record for each start.
+func TestEpochsBumped(t *testing.T) {
 	e := testEnv()
-	i, _, _ := apply(t, emptyImage, e, create("a", 3), create("b", 1))
-	bumped, r, err := apply(t, i, e, BumpEpochs{dirB})
+	i, _, _ := apply(t, oneBroker, e, create("a", 3), create("b", 1))
+	bumped, r, err := apply(t, i, e, emit{epochsBumped{dirB}})
 	if err != nil || r.Offset != i.Version()+1 {
 		t.Fatalf("%+v, %v", r, err)
 	}
@@ -311,17 +338,12 @@ func TestBumpEpochs(t *testing.T) {
 	f(bumped, "a", 0, 1, 0)
 	f(bumped, "b", 1) // the directory with fewer partitions
 	f(i, "a", 0, 0, 0)
-	bumped, _, _ = apply(t, bumped, e, BumpEpochs{dirA}, BumpEpochs{dirB})
+	bumped, _, _ = apply(t, bumped, e, emit{epochsBumped{dirA}}, emit{epochsBumped{dirB}})
 	f(bumped, "a", 1, 2, 1)
-
-	same, r, err := apply(t, bumped, e, BumpEpochs{wire.UUID{0xc}})
-	if err != nil || same != bumped || r.Offset != bumped.Version() {
-		t.Fatalf("a directory without partitions: %+v, %v", r, err)
-	}
 }
 
 func TestAllocateProducers(t *testing.T) {
-	i := emptyImage
+	i := oneBroker
 	f := func(count int64, first wire.ProducerID, want error) {
 		t.Helper()
 		after, r, err := apply(t, i, testEnv(), AllocateProducers{count})
@@ -339,7 +361,7 @@ func TestAllocateProducers(t *testing.T) {
 	f(MaxProducerBlock+1, 0, wire.CodeInvalidRequest)
 	f(MaxProducerBlock, 1003, nil)
 
-	i = &Image{version: 3, nextProducer: math.MaxInt64 - 10}
+	i = &Image{version: 3, level: feature.MinLevel, nextProducer: math.MaxInt64 - 10}
 	f(11, 0, wire.CodeQuota)
 	f(10, math.MaxInt64-10, nil)
 	f(1, 0, wire.CodeQuota)

@@ -29,9 +29,6 @@ type Options struct {
 	// Dirs returns the data directories that take new partitions, healthy ones
 	// only. It is called in turns that create partitions.
 	Dirs func() []DirSpace
-	// MaxHosted is how many partitions those directories may hold in all before
-	// topics are refused; 0: as many as there may be.
-	MaxHosted int
 	// IgnoresCase says that the file system of a data directory takes two names that differ only
 	// in case for the same. While this node is the controller, it refuses such pairs of topics.
 	IgnoresCase bool
@@ -49,7 +46,7 @@ type Options struct {
 	// node becomes the controller. Without it, metadata that is restored from a
 	// backup issues ids again that producers still use.
 	Random func() uint64
-	// Level is the feature level of a cluster that this node founds; 0: Level1.
+	// Level is the feature level of a cluster that this node founds; 0: MaxLevel.
 	Level Level
 	// OnImage, if not nil, is told of each new image by the loop, and by Open,
 	// before the commands in it are answered. It must not block.
@@ -304,7 +301,7 @@ func (c *Coord) handle(now mem.Now) (worked bool) {
 		return false
 	}
 	p := proposal{image: c.Image(), block: c.loop.block}
-	e := env{now: now, node: c.o.Node, members: s.Members, maxHosted: c.o.MaxHosted, suspects: c.reportedSuspects(),
+	e := env{now: now, node: c.o.Node, members: s.Members, suspects: c.reportedSuspects(),
 		term: s.Term, random: c.o.Random, space: c.reportedSpace, newTopicID: c.o.NewTopicID, authorize: c.o.Authorize,
 		evacuationDelay: c.o.EvacuationDelay, ignoresCase: c.o.IgnoresCase}
 	tend := c.loop.upkeep.due(p.image, now.Mono) && len(c.queues[brokerPriority].waiting()) == 0 && !c.stops.Load()

@@ -35,7 +35,7 @@ func BenchmarkReplay(b *testing.B) {
 		partitions := int32(min(MaxTopicPartitions, MaxPartitions/topics))
 		var value []byte
 		e := testEnv()
-		d := emptyImage.edit()
+		d := oneBroker.edit()
 		for n := range topics {
 			decided, err := e.handle(&d.Image, create(fmt.Sprintf("orders.by.customer.%06d", n*7919%topics), partitions))
 			if err != nil {
@@ -56,7 +56,7 @@ func BenchmarkReplay(b *testing.B) {
 			for b.Loop() {
 				e, err := readEntry(entry)
 				if err == nil {
-					err = emptyImage.edit().replay(0, e)
+					err = oneBroker.edit().replay(0, e)
 				}
 				if err != nil {
 					b.Fatal(err)
@@ -98,7 +98,7 @@ func BenchmarkLookup(b *testing.B) {
 
 // manyTopics returns an image of n topics of one partition.
 func manyTopics(n int) *Image {
-	d := emptyImage.edit()
+	d := oneBroker.edit()
 	e := testEnv()
 	for at := range n {
 		decided, err := e.handle(&d.Image, create(fmt.Sprintf("orders.by.customer.%06d", at*7919%n), 1))

@@ -34,6 +34,10 @@ func newJournal() *memJournal {
 	if err := raft.Bootstrap(j, raft.Members{Voters: []raft.Peer{seven}}); err != nil {
 		panic(err)
 	}
+	founded := raft.Entry{Index: 2, Term: 1, Kind: raft.Command, Data: joinEntry(1, appendChange(nil, founding))}
+	if err := j.MemStore.Append([]raft.Entry{founded}); err != nil {
+		panic(err)
+	}
 	return j
 }
 
@@ -206,7 +210,7 @@ func TestOneFlushForMany(t *testing.T) {
 
 	f(1, 1, 1)
 	f(1000, 1, 1)
-	f(10, MaxTopicPartitions, 2)
+	f(10, MaxTopicPartitions, 5)
 }
 
 func TestProducersOfOneBlock(t *testing.T) {
@@ -292,9 +296,9 @@ func TestFailure(t *testing.T) {
 		}
 	}
 
-	f(func(j *memJournal) { j.appendErr = eio }, 3, wire.CodeStorageError, wire.CodeShuttingDown, wire.CodeShuttingDown)
-	f(func(j *memJournal) { j.flushErr = eio }, 3, wire.CodeStorageError, wire.CodeShuttingDown, wire.CodeShuttingDown)
-	f(func(j *memJournal) { j.snapshotErr = eio }, 3, wire.CodeOK, wire.CodeOffline, wire.CodeShuttingDown)
+	f(func(j *memJournal) { j.appendErr = eio }, 4, wire.CodeStorageError, wire.CodeShuttingDown, wire.CodeShuttingDown)
+	f(func(j *memJournal) { j.flushErr = eio }, 4, wire.CodeStorageError, wire.CodeShuttingDown, wire.CodeShuttingDown)
+	f(func(j *memJournal) { j.snapshotErr = eio }, 4, wire.CodeOK, wire.CodeOffline, wire.CodeShuttingDown)
 }
 
 func TestSnapshotsAreTaken(t *testing.T) {
@@ -302,7 +306,7 @@ func TestSnapshotsAreTaken(t *testing.T) {
 	c := testCoord(j, Options{SnapshotEvery: 3})
 	for n := range 10 {
 		j.snapshotErr = nil
-		if n == 3 {
+		if n == 2 {
 			j.snapshotErr = raft.ErrNoRoom
 		}
 		submit(c, create(fmt.Sprint("t", n), 1))
@@ -330,7 +334,7 @@ func TestSnapshotsBySize(t *testing.T) {
 		id := made[0].result.Topic
 		submit(c, DeleteTopic{ID: id})
 		turn(t, c)
-		submit(c, ForgetTopics{[]wire.TopicID{id}})
+		submit(c, ConfirmDeleted{7, []wire.TopicID{id}})
 		turn(t, c)
 		for _, e := range j.entries {
 			bytes += len(e)
@@ -437,7 +441,7 @@ func TestRunEndsWithTheLog(t *testing.T) {
 func replayAll(t *testing.T, i *Image, entries [][]byte) *Image {
 	t.Helper()
 	d := i.edit()
-	for _, b := range entries[i.version-1:] { // a membership and a no-op stand before the first
+	for _, b := range entries[i.version-2:] { // a membership, the founding and a no-op stand before the first
 		e, err := readEntry(b)
 		if err == nil {
 			err = d.replay(d.version+1, e)
@@ -471,8 +475,8 @@ func TestReplay(t *testing.T) {
 		}
 		m.compare(t, c.Image())
 		want := state(c.Image())
-		blank := &emptyImage.edit().Image
-		blank.version = 1
+		blank := &oneBroker.edit().Image
+		blank.version = 2
 		if got := replayAll(t, blank, j.entries); !bytes.Equal(state(got), want) || got.partitions != c.Image().partitions {
 			t.Fatalf("seed %d: the replay differs", seed)
 		}
@@ -519,7 +523,7 @@ func (m *model) submit(t *testing.T, c *Coord, rng *rand.Rand) {
 		for id := range m.deleted {
 			ids = append(ids, id)
 		}
-		c.Submit(ForgetTopics{ids}, func(_ Result, err error) {
+		c.Submit(ConfirmDeleted{7, ids}, func(_ Result, err error) {
 			for _, id := range ids {
 				if err == nil {
 					delete(m.deleted, id)
@@ -534,7 +538,7 @@ func (m *model) submit(t *testing.T, c *Coord, rng *rand.Rand) {
 			m.last = max(m.last, id)
 		})
 	case 4:
-		c.Submit(BumpEpochs{[]wire.UUID{dirA, dirB}[rng.IntN(2)]}, func(Result, error) {})
+		c.Submit(emit{epochsBumped{[]wire.UUID{dirA, dirB}[rng.IntN(2)]}}, func(Result, error) {})
 	}
 }
 

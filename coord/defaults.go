@@ -49,7 +49,7 @@ func (t *Topic) applicable(defaults, settings []wire.Setting) []wire.Setting {
 }
 
 // AlterDefaults changes the cluster's defaults for topic settings. They apply at once to
-// every topic without a value of its own. It needs feature level 3.
+// every topic without a value of its own.
 type AlterDefaults struct {
 	Request      wire.UUID // as in CreateTopic
 	Set          []wire.Setting
@@ -60,18 +60,12 @@ type AlterDefaults struct {
 func (c AlterDefaults) requestID() wire.UUID { return c.Request }
 
 func (c AlterDefaults) decide(d *decision) error {
-	if err := d.image.Require(feature.TopicDefaults, "topic defaults"); err != nil {
-		return err
-	}
 	set := CanonicalSettings(c.Set)
 	kept, err := withoutKeys(d.image.defaults, changedKeys(set, c.Unset))
 	if err != nil {
 		return err
 	}
 	for _, kv := range set {
-		if err := d.image.requireKafkaSetting(kv.Key); err != nil {
-			return err
-		}
 		if kv.Key == KeyRepartition {
 			if err := d.image.Require(feature.SafeTopicDefaults, "the setting "+kv.Key); err != nil {
 				return err

@@ -28,21 +28,9 @@ func (s *scene) equal(got, want any) {
 	}
 }
 
-func TestLevel2StoresNothingNew(t *testing.T) {
-	s := replicated(t)
-	for _, kv := range []string{"kafka.preallocate=true", "time.max.ahead=1h"} {
-		s.refuses(create("a", 1, kv), "level 3")
-		s.refuses(AlterTopic{ID: p0.Topic, Set: set(kv)}, "level 3")
-	}
-	s.refuses(AlterDefaults{Set: set("flush=sync")}, "level 3")
-	s.refuses(AddPartitions{ID: p0.Topic, Total: 2, Placement: &Placement{}}, "level 3")
-	s.do(AlterTopic{ID: p0.Topic, Set: set("time.max.ahead=none")})
-	s.equal(s.Topic("t").Overrides(), "[]")
-}
-
 func TestKafkaSettingsReplaceTheirCounterparts(t *testing.T) {
 	s := replicated(t, "retention.age=1h")
-	s.do(RaiseLevel{Level3}, AlterTopic{ID: p0.Topic, Set: set("kafka.retention.ms=0", "kafka.flush.messages=1")})
+	s.do(AlterTopic{ID: p0.Topic, Set: set("kafka.retention.ms=0", "kafka.flush.messages=1")})
 	s.equal([]any{s.config("t").RetentionAge, s.config("t").Flush}, []any{time.Second, FlushSync})
 	s.do(AlterTopic{ID: p0.Topic, Set: set("flush=interval"), Unset: []string{"retention"}})
 	s.equal(s.Topic("t").Overrides(), set("flush=interval"))
@@ -63,7 +51,6 @@ func TestMinISRFollowsReplicasAndDefaults(t *testing.T) {
 		s.pass(0)
 		s.equal(s.config("t").MinISR, want)
 	}
-	s.do(RaiseLevel{Level3})
 	after(create("t", 1, "kafka.min.insync.replicas=5"), 1)
 	after(AlterTopic{ID: p0.Topic, Replication: 3}, 1)
 	s.catchUp()
@@ -76,7 +63,7 @@ func TestMinISRFollowsReplicasAndDefaults(t *testing.T) {
 
 func TestDefaults(t *testing.T) {
 	s := replicated(t)
-	s.do(RaiseLevel{Level3}, create("own", 1, "retention.age=2h", "tier=on"), CreateInternalTopic{ID: AuditTopic})
+	s.do(create("own", 1, "retention.age=2h", "tier=on"), CreateInternalTopic{ID: AuditTopic})
 	before := s.Image
 	s.do(AlterDefaults{Set: set("kafka.retention.ms=3600000", "retention.bytes=1GiB")})
 	s.equal(len(slices.Collect(s.Changes(before))), 2)
@@ -96,7 +83,7 @@ func TestDefaults(t *testing.T) {
 
 func TestKafkaSettingOverridesAMirror(t *testing.T) {
 	s := newScene(t, 1)
-	s.do(RaiseLevel{Level3}, MirrorTopic{Name: "t", Partitions: 1}, AlterTopic{Request: wire.UUID{1}, ID: p0.Topic, Set: set("kafka.retention.ms=-1")})
+	s.do(MirrorTopic{Name: "t", Partitions: 1}, AlterTopic{Request: wire.UUID{1}, ID: p0.Topic, Set: set("kafka.retention.ms=-1")})
 	s.equal(s.FollowsSource(p0.Topic, "retention.age"), false)
 	s.do(AlterTopic{Request: wire.UUID{2}, ID: p0.Topic, Unset: []string{"kafka.retention.ms"}})
 	s.equal([]any{s.FollowsSource(p0.Topic, "retention.age"), s.config("t").RetentionAge}, "[true 0s]")
@@ -104,7 +91,7 @@ func TestKafkaSettingOverridesAMirror(t *testing.T) {
 
 func TestPreviewIsNotTakenForTheMirror(t *testing.T) {
 	s := newScene(t, 1)
-	s.do(RaiseLevel{Level3}, MirrorTopic{Name: "t", Partitions: 1}, AlterTopic{Request: wire.UUID{1}, ID: p0.Topic, Set: set("retention.age=1h")})
+	s.do(MirrorTopic{Name: "t", Partitions: 1}, AlterTopic{Request: wire.UUID{1}, ID: p0.Topic, Set: set("retention.age=1h")})
 	for _, c := range []AlterTopic{{ID: p0.Topic, Set: set("retention.age=2h")}, {ID: p0.Topic, Unset: []string{"retention.age"}}} {
 		_, err := s.Preview(c, mem.Now{})
 		s.equal(err, nil)
@@ -116,7 +103,6 @@ func TestManualPlacement(t *testing.T) {
 	on := func(replicas ...nodes) CreateTopic {
 		return CreateTopic{Name: "t", Partitions: 2, Placement: &Placement{replicas}}
 	}
-	s.do(RaiseLevel{Level3})
 	s.fence(3)
 	s.refuses(on(nodes{1}), "given for 1 partitions")
 	s.refuses(on(nodes{1}, nodes{1, 2}), "must have 1 replicas")

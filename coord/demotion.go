@@ -5,13 +5,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
-// demotionTable holds the demotions by node. A table, unlike a field of Broker,
-// can be stored at feature level 2.
+// demotionTable holds the demotions by node.
 const demotionTable = "demotions"
 
 // A Demotion says what is wrong with a broker that runs but cannot do all of its
@@ -21,7 +19,7 @@ type Demotion struct {
 	Peers     []wire.NodeID // the brokers with which it has a broken link
 	NoClients bool          // one of its client ports is unreachable
 	Dirs      []wire.UUID   // its full or stalled data directories
-	Slow      bool          // it is far slower than its peers; from feature level 4
+	Slow      bool          // it is far slower than its peers
 
 	Evidence string // the measurements when it was demoted, for operators
 }
@@ -41,7 +39,7 @@ func codeDemotion(c *codec, m *Demotion) {
 	codeList(c, &m.Peers, codeInt)
 	codeBool(c, &m.NoClients)
 	codeList(c, &m.Dirs, codeUUID)
-	// Builds from before level 4 ignore the rest of a stored demotion.
+	// A stored demotion may end here.
 	if m.Slow || m.Evidence != "" || c.decoding() && c.in.Left() > 0 {
 		codeBool(c, &m.Slow)
 		codeString(c, &m.Evidence)
@@ -71,13 +69,7 @@ func (d *draft) decodeDemotions() {
 
 // Listed reports whether clients should be told of a broker. b may be nil.
 func (i *Image) Listed(b *Broker) bool {
-	return b != nil && !b.Fenced && (!i.Demotion(b.Node).NoClients || i.Load(b.Node).Leaders > 0 || !i.allKnowDemotions())
-}
-
-// allKnowDemotions reports whether every possible controller would end a demotion
-// when its fault ends. A build from before level 3 leaves it in the table.
-func (i *Image) allKnowDemotions() bool {
-	return !slices.ContainsFunc(i.Brokers(), func(b *Broker) bool { return b.Epoch != 0 && b.MaxLevel < feature.Demotions })
+	return b != nil && !b.Fenced && (!i.Demotion(b.Node).NoClients || i.Load(b.Node).Leaders > 0)
 }
 
 // DemoteBroker replaces a broker's demotion, and in the same entry moves the
@@ -97,9 +89,6 @@ func (c DemoteBroker) code(f *codec) Command {
 
 func (c DemoteBroker) decide(d *decision) error {
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil || c.Demotion.Equal(d.demotion(c.Node)) {
-		return err
-	}
-	if err := d.image.Require(feature.SlowBrokers, "the demotion of a slow broker"); err != nil && c.Demotion.Slow {
 		return err
 	}
 	if evidence := c.Demotion.Evidence; len(evidence) > maxEvidence {
@@ -144,11 +133,10 @@ func (d *decision) asFollower(p *Partition, node wire.NodeID) fitness {
 
 // excludes reports whether node's replica stays out of the ISR, where it would hold
 // up writes for replica.lag.time. That never costs the ISR its minimum size, its racks or its
-// second copy. Below level 3 a leader may not know this rule, and would propose the
-// replica again and again.
+// second copy.
 func (d *decision) excludes(t *Topic, p *Partition, node wire.NodeID) bool {
 	rank := d.asFollower(p, node)
-	if d.image.level < feature.Demotions || node == p.Leader || rank == fit {
+	if node == p.Leader || rank == fit {
 		return false
 	}
 	rest := make([]wire.NodeID, 0, 2*MaxReplicas) // on the stack: leaders ask on every write

@@ -10,7 +10,7 @@ import (
 
 func demotable(t *testing.T) *scene {
 	s := replicated(t)
-	s.do(RaiseLevel{Level3}, TransferLeader{ID: p0, To: 1})
+	s.do(TransferLeader{ID: p0, To: 1})
 	return s
 }
 
@@ -54,6 +54,7 @@ func TestDemotion(t *testing.T) {
 		s.demote(1, Demotion{})
 		s.catchUp()
 		s.pass(preferredDelay)
+		s.handOver()
 		s.expectRoles("1 sss")
 	}
 
@@ -101,31 +102,17 @@ func TestNewPartitionsLeaveADemotedBroker(t *testing.T) {
 	}
 }
 
-func TestDemotionKeepsTheISRBelowLevel3(t *testing.T) {
-	s := replicated(t)
-	s.do(TransferLeader{ID: p0, To: 1})
-	s.fill(1)
-	s.expectRoles("2 sss")
-}
-
-func TestDemotionHidesNoBrokerAfterARollback(t *testing.T) {
+func TestDemotionHidesAnUnreachableBroker(t *testing.T) {
 	s := replicated(t)
 	s.demote(1, Demotion{NoClients: true})
 	if s.Listed(s.Broker(1)) {
 		t.Fatal("node 1 is listed")
-	}
-	older := s.Broker(3).Registration
-	older.Incarnation, older.MaxLevel = wire.UUID{0xff}, Level2
-	if s.do(RegisterBroker{Registration: older, Previous: s.epoch(3)}); !s.Listed(s.Broker(1)) {
-		t.Fatal("node 1 is hidden by a demotion that node 3, as the controller, would never end")
 	}
 }
 
 func TestSlowLeaderHandsOverWithoutALoss(t *testing.T) {
 	s := demotable(t)
 	m := Demotion{Slow: true, Evidence: "its flushes take 1s"}
-	s.refuses(DemoteBroker{1, s.epoch(1), m}, "feature level 4")
-	s.do(RaiseLevel{Level4})
 	s.demote(1, m)
 	s.equal(s.Demotion(1).Evidence, m.Evidence)
 	s.pass(time.Hour)

@@ -34,8 +34,8 @@ func TestFoundingNeverEndsAtAnotherLevel(t *testing.T) {
 		for nth := 1; ; nth++ {
 			disk := storage.NewMemFS(1)
 			disk.Fail(kind, nth, fault)
-			n, err := start(disk, "a", Options{Level: Level2})
-			if err == nil && (n.coord.Image().Level() != Level2 || n.dir.Level() != int(Level2)) {
+			n, err := start(disk, "a", Options{})
+			if err == nil && (n.coord.Image().Level() != MaxLevel || n.dir.Level() != int(MaxLevel)) {
 				t.Errorf("%s %d failed: level %d in a directory of level %d", kind, nth, n.coord.Image().Level(), n.dir.Level())
 			}
 			if disk.Count(kind) < nth {
@@ -68,8 +68,8 @@ func bootstrapped(t *testing.T, term raft.Term, others ...raft.Peer) *storage.Me
 
 // Another node may have committed a different second entry.
 func TestNoFoundingAfterTheFirstTerm(t *testing.T) {
-	for term, want := range map[raft.Term]Level{1: Level2, 2: Level1} {
-		if got := mustStart(t, bootstrapped(t, term), "a", Options{Level: Level2}).coord.Image().Level(); got != want {
+	for term, want := range map[raft.Term]Level{1: MaxLevel, 2: firstLevel} {
+		if got := mustStart(t, bootstrapped(t, term), "a", Options{}).coord.Image().Level(); got != want {
 			t.Errorf("level %d after a start in term %d, want %d", got, term, want)
 		}
 	}
@@ -116,7 +116,7 @@ func TestRunWaitsForABackgroundSnapshot(t *testing.T) {
 
 func TestFailedBackgroundSnapshotKeepsTheLog(t *testing.T) {
 	original := storage.NewMemFS(1)
-	n := mustStart(t, original, "a", Options{Level: Level2})
+	n := mustStart(t, original, "a", Options{})
 	for i := 0; n.coord.Image().Bytes() < backgroundBytes; i++ {
 		if _, err := n.do(Put{Ops: []Op{{Table: "t", Key: fmt.Sprint(i), Value: make([]byte, 60<<10)}}}); err != nil {
 			t.Fatal(err)

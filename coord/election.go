@@ -213,8 +213,8 @@ func epochFloor(age int64) wire.Epoch {
 }
 
 // TransferLeader makes an in-sync replica the leader and the preferred leader.
-// With wire.NoNode the controller picks one other than the current leader. From
-// feature level 4 the transfer ends later; see Partition.HandingOver.
+// With wire.NoNode the controller picks one other than the current leader. The
+// transfer ends later; see Partition.HandingOver.
 type TransferLeader struct {
 	Request wire.UUID // as in CreateTopic
 	ID      wire.PartitionID

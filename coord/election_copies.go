@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -124,8 +123,7 @@ type LogOffer struct {
 const lateEnd = -2
 
 // LateOffer is the offer of a replica that has missed the election of an unverified leader, and has
-// more records. It repeats that election, but is no candidacy in it. It works at level 4 too: the
-// controller of an older build ignores it, or during an election takes it for an abstention.
+// more records. It repeats that election, but is no candidacy in it.
 func LateOffer(id wire.PartitionID, leaderEpoch wire.Epoch) LogOffer {
 	return LogOffer{id, leaderEpoch, LogRange{LastEpoch: wire.NoEpoch, End: lateEnd}}
 }
@@ -151,8 +149,7 @@ func (c OfferLogs) decide(d *decision) error {
 
 // DisputeLeaders says that the sender has committed records that its leaders lack, as
 // when a stale copy was elected in its absence. Each such leader epoch ends. If other
-// records may have been committed at those offsets, the partition reports a loss. It
-// needs feature level 4.
+// records may have been committed at those offsets, the partition reports a loss.
 type DisputeLeaders struct {
 	Node     wire.NodeID
 	Epoch    int64 // broker epoch
@@ -168,9 +165,6 @@ type Dispute struct {
 }
 
 func (c DisputeLeaders) decide(d *decision) error {
-	if err := d.image.Require(feature.StaleCopies, "disputing a leader"); err != nil {
-		return err
-	}
 	if _, err := d.incarnation(c.Node, c.Epoch); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -34,7 +35,7 @@ type nodes = []wire.NodeID
 func newScene(t *testing.T, brokers int) *scene {
 	s := &scene{t: t, Image: emptyImage, env: testEnv(), disks: map[wire.NodeID]byte{}}
 	s.env.node, s.env.members.Voters = 99, []raft.Peer{{ID: 1}}
-	s.do(RaiseLevel{Level2})
+	s.do(RaiseLevel{feature.MinLevel})
 	for n := range wire.NodeID(brokers) {
 		s.restart(n+1, true)
 	}
@@ -146,6 +147,15 @@ func (s *scene) pass(d time.Duration) {
 	s.do(&s.upkeep)
 }
 
+// handOver ends the planned transfers, as leaders do once their followers have caught up.
+func (s *scene) handOver() {
+	for c := range s.Changes(nil) {
+		if c.New.HandingOver() {
+			s.do(s.propose(c.ID))
+		}
+	}
+}
+
 // catchUp brings every running replica into its ISR.
 func (s *scene) catchUp() {
 	for c := range s.Changes(nil) {
@@ -239,7 +249,9 @@ func TestStaleCommands(t *testing.T) {
 	s.expect("1 [1 2] [] []")
 
 	shrink := s.propose(p0, 1)
-	s.do(TransferLeader{ID: p0, To: 2}, shrink)
+	s.do(TransferLeader{ID: p0, To: 2})
+	s.handOver()
+	s.do(shrink)
 	s.expect("2 [1 2] [] []")
 }
 
@@ -281,8 +293,10 @@ func TestPreferredLeaderBacksOff(t *testing.T) {
 		s.pass(0)
 		s.catchUp()
 		s.pass(delay - time.Second)
+		s.handOver()
 		s.expect("2 [1 2 3] [] []")
 		s.pass(time.Second)
+		s.handOver()
 		s.expect("1 [1 2 3] [] []")
 	}
 }
@@ -298,9 +312,6 @@ func TestRandomCommands(t *testing.T) {
 		s, rng := replicated(t), rand.New(rand.NewPCG(uint64(seed), 0))
 		s.restart(4, true)
 		s.restart(5, true)
-		if seed%2 == 1 {
-			s.do(RaiseLevel{Level4})
-		}
 		complete := nodes{1, 2, 3}
 		for range 200 {
 			old, n := s.Partition(p0), wire.NodeID(1+rng.IntN(5))
@@ -350,18 +361,16 @@ func (s *scene) randomCommand(rng *rand.Rand, n wire.NodeID) Command {
 		AlterTopic{ID: p0.Topic, Replication: int16(len(some)), Set: set(fmt.Sprint("min.insync.replicas=", 1+rng.IntN(3)))},
 		AddPartitions{ID: p0.Topic, Total: 2}, SetVoters{Nodes: some},
 	}
-	if s.Level() >= Level4 {
-		crashed, drained := s.registration(n, true), s.propose(p0)
-		crashed.Unclean = true
-		log := LogRange{End: -1}
-		if slices.Contains(p.ELR, n) {
-			log.End = wire.Offset(rng.IntN(3))
-		}
-		offer := OfferLogs{n, epoch, []LogOffer{{p0, p.LeaderEpoch, log}}}
-		dispute := DisputeLeaders{n, epoch, []Dispute{{ID: p0, LeaderEpoch: p.LeaderEpoch}}}
-		late := OfferLogs{n, epoch, []LogOffer{LateOffer(p0, p.LeaderEpoch)}}
-		cmds = append(cmds, crashed, drained, drained, offer, offer, offer, offer, dispute, late)
+	crashed, drained := s.registration(n, true), s.propose(p0)
+	crashed.Unclean = true
+	log := LogRange{End: -1}
+	if slices.Contains(p.ELR, n) {
+		log.End = wire.Offset(rng.IntN(3))
 	}
+	offer := OfferLogs{n, epoch, []LogOffer{{p0, p.LeaderEpoch, log}}}
+	dispute := DisputeLeaders{n, epoch, []Dispute{{ID: p0, LeaderEpoch: p.LeaderEpoch}}}
+	late := OfferLogs{n, epoch, []LogOffer{LateOffer(p0, p.LeaderEpoch)}}
+	cmds = append(cmds, crashed, drained, drained, offer, offer, offer, offer, dispute, late)
 	return cmds[rng.IntN(len(cmds))]
 }
 
@@ -462,7 +471,6 @@ func TestUnreadableReplicaVouchesForNoOther(t *testing.T) {
 
 func TestOnlyALateOfferRepeatsTheElection(t *testing.T) {
 	s := replicated(t)
-	s.do(RaiseLevel{Level: Level4})
 	s.fence(3, 2, 1)
 	returns := func(n wire.NodeID) {
 		crashed := s.registration(n, true)

@@ -3,7 +3,6 @@ package coord
 import (
 	"fmt"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -72,7 +71,7 @@ func (d *draft) replay(at wire.Offset, e entry) error {
 func (d *draft) replayChange(c change) error {
 	done := request{id: c.request, sum: c.sum, offset: d.version}
 	for _, r := range c.records {
-		if r.kind() > (levelRaised{}).kind() && d.level < feature.Replication {
+		if r.kind() > (levelRaised{}).kind() && d.level < clusterLevel {
 			return inconsistent("record of kind %d at feature level %d", r.kind(), d.level)
 		}
 		if err := r.replay(d); err != nil {

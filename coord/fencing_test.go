@@ -90,12 +90,6 @@ func TestLeaderEpochsFollowTheTopicsAge(t *testing.T) {
 	s.pass(time.Hour)
 	s.restart(3, true)
 	s.equal(s.Partition(p0).LeaderEpoch, floor)
-
-	level1 := &scene{t: t, Image: emptyImage, env: testEnv()}
-	level1.do(create("t", 1))
-	level1.env.now.Wall += time.Hour.Milliseconds()
-	level1.do(BumpEpochs{level1.Partition(p0).Dirs[0]})
-	level1.equal(level1.Partition(p0).LeaderEpoch, floor)
 }
 
 func TestFounderMustRegisterFirst(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 // are gone.
 const (
 	MaxTopicPartitions   = 10_000    // partitions of one topic
-	MaxPartitions        = 100_000   // replicas on one broker; at feature level 1, partitions of all topics
+	MaxPartitions        = 100_000   // replicas on one broker
 	MaxClusterPartitions = 1_000_000 // partitions of all topics
 	MaxBrokers           = 4096
 	MaxRequests          = 4096 // request ids remembered, newest first
@@ -119,7 +119,7 @@ type request struct {
 	offset wire.Offset  // of its entry
 }
 
-var emptyImage = &Image{version: -1, level: Level1, nextProducer: 1}
+var emptyImage = &Image{version: -1, level: firstLevel, nextProducer: 1}
 
 // Version returns the offset of the last metadata entry in the image, -1 if
 // there is none.
@@ -206,8 +206,7 @@ func (t *Topic) partitionID(n int) wire.PartitionID {
 func (i *Image) Deleted(id wire.TopicID) bool { return cow.Get(i.deleted, id) != nil }
 
 // DeletedTopics returns the deleted topics whose directories may still exist,
-// ascending by id. A broker that has removed its own submits ConfirmDeleted, or
-// ForgetTopics at feature level 1.
+// ascending by id. A broker that has removed its own submits ConfirmDeleted.
 func (i *Image) DeletedTopics() []*Topic { return slices.Collect(cow.Values(i.deleted)) }
 
 // Hosted returns how many replicas are in the data directory.
@@ -216,7 +215,7 @@ func (i *Image) Hosted(dir wire.UUID) int { return cow.Get(i.hosted, string(dir[
 // Broker returns the broker with that id, or nil.
 func (i *Image) Broker(node wire.NodeID) *Broker { return cow.Get(i.brokers, node) }
 
-// Brokers returns all brokers, ascending by id; none at feature level 1.
+// Brokers returns all brokers, ascending by id.
 func (i *Image) Brokers() []*Broker { return slices.Collect(cow.Values(i.brokers)) }
 
 // Load returns how many partitions a broker has.

@@ -3,7 +3,6 @@ package coord
 import (
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -103,9 +102,7 @@ func (c LeaveISR) decide(d *decision) error {
 			// A replica enters the ELR at its end, so each gets a turn.
 			x.leave(c.Node, true)
 			x.lead(eligible[0])
-			if d.image.level >= feature.ResignedLeaders {
-				x.resigned = with(x.resigned, c.Node)
-			}
+			x.resigned = with(x.resigned, c.Node)
 		}
 		if c.Untrusted || c.Reopened {
 			x.resetProgress()

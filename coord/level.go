@@ -13,6 +13,12 @@ import (
 // upgrade can be rolled back until the level is raised.
 type Level uint16
 
+// The levels at which old metadata changes its layout. It is replayed at those until it is raised.
+const (
+	firstLevel   Level = 1 // one replica for each partition; brokers do not register
+	clusterLevel Level = 2 // clusterRecords and their form of snapshot
+)
+
 // The feature levels. Package internal/feature lists what each one brings.
 const (
 	Level1 Level = 1 // one replica for each partition; brokers do not register
@@ -56,7 +62,7 @@ func (c RaiseLevel) decide(d *decision) error {
 		}
 	}
 	raised := levelRaised{level: c.Level}
-	if d.image.level < feature.Replication {
+	if d.image.level < clusterLevel {
 		raised.founders = nodesOf(d.members.Voters)
 	}
 	d.emit(raised)
@@ -86,9 +92,9 @@ func (g levelGuard) Stage(s raft.Snapshot, offset uint64, data []byte) error {
 	return g.Store.Stage(s, offset, data)
 }
 
-// levelOf returns the level that an entry raises the cluster to, or Level1.
+// levelOf returns the level that an entry raises the cluster to, or firstLevel.
 func levelOf(e raft.Entry) Level {
-	level := Level1
+	level := firstLevel
 	if e.Kind != raft.Command {
 		return level
 	}
@@ -107,5 +113,5 @@ func levelOf(e raft.Entry) Level {
 func snapshotLevel(state []byte) Level {
 	r := wire.NewReader(state)
 	r.I64() // the version
-	return Level(max(-r.I64(), int64(Level1)))
+	return Level(max(-r.I64(), int64(firstLevel)))
 }

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -26,7 +25,7 @@ type RegisterBroker struct {
 	UntrustedDirs []wire.UUID
 	Untrusted     []wire.PartitionID
 	// Unclean says that the last process did not stop cleanly, so that the disks may
-	// be snapshots taken while it ran. It may be set from feature level 4 on.
+	// be snapshots taken while it ran.
 	Unclean bool
 }
 
@@ -71,7 +70,7 @@ func (c RegisterBroker) decide(d *decision) error {
 	d.setBroker(b, func(x *transition) {
 		dir, _ := x.Dir(c.Node)
 		x.leave(c.Node, trustedDirs[dir] && !untrusted[x.id])
-		if c.Unclean && d.image.level >= feature.StaleCopies && len(x.Replicas) > 1 && !mem.Mutant("stale copy elected") {
+		if c.Unclean && len(x.Replicas) > 1 && !mem.Mutant("stale copy elected") {
 			x.unverified = with(x.unverified, c.Node)
 		}
 	})

@@ -1,14 +1,13 @@
 package coord
 
 import (
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
 // DeclareLoss records that the leader of a partition is about to give up
 // committed records, the first at Offset. It begins a leader epoch that counts as
 // unclean, so that whatever depends on those records recovers as it does after an
-// unclean election. It needs feature level 3.
+// unclean election.
 type DeclareLoss struct {
 	ID     wire.PartitionID
 	Epoch  wire.Epoch // the current leader epoch
@@ -16,9 +15,6 @@ type DeclareLoss struct {
 }
 
 func (c DeclareLoss) decide(d *decision) error {
-	if err := d.image.Require(feature.SkipDamage, "skipping damage"); err != nil {
-		return err
-	}
 	t, err := d.image.Resolve(c.ID)
 	if err != nil {
 		return err

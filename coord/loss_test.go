@@ -6,8 +6,6 @@ func TestDeclareLoss(t *testing.T) {
 	s := replicated(t)
 	old := s.Partition(p0)
 	loss := DeclareLoss{p0, old.LeaderEpoch, 7}
-	s.refuses(loss, "feature level 3")
-	s.do(RaiseLevel{Level3})
 	s.do(loss)
 	if p := s.Partition(p0); p.Leader != old.Leader || p.LeaderEpoch <= old.LeaderEpoch || p.LossEpoch != p.LeaderEpoch || p.LossOffset != 7 {
 		t.Fatalf("%+v became %+v", old, p)

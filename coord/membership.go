@@ -127,7 +127,7 @@ type SetVoters struct {
 	Request      wire.UUID // as in CreateTopic
 	Nodes        []wire.NodeID
 	ValidateOnly bool
-	Automatic    bool // the cluster chose them; see Image.VotersChosen. It may be set from feature level 4 on.
+	Automatic    bool // the cluster chose them; see Image.VotersChosen.
 }
 
 func (c SetVoters) code(f *codec) Command {

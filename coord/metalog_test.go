@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
@@ -60,10 +61,22 @@ func startIn(disk storage.FS, dataDir, boot string, o Options) (*node, error) {
 	if err == nil {
 		err = dir.Recovered()
 	}
+	n := &node{dir, c}
+	if err == nil {
+		err = n.register()
+	}
 	if err != nil {
 		return nil, errors.Join(err, dir.Abandon())
 	}
-	return &node{dir, c}, nil
+	return n, nil
+}
+
+// register makes the node a running broker, unless it is one or the metadata awaits its upgrade.
+func (n *node) register() (err error) {
+	if i := n.coord.Image(); i.Level() >= feature.MinLevel && i.Broker(7).Epoch == 0 {
+		_, err = n.do(emit{runningBroker(0, n.dir.ID())})
+	}
+	return err
 }
 
 func mustStart(t *testing.T, disk *storage.MemFS, boot string, o Options) *node {
@@ -162,9 +175,12 @@ func script(disk *storage.MemFS, w *world) error {
 			return err
 		},
 		func() error { return w.producer(n) },
-		func() error { _, err := n.do(BumpEpochs{n.dir.ID()}); return err },
+		func() error { _, err := n.do(emit{epochsBumped{n.dir.ID()}}); return err },
 		func() error { return w.ask(n, 5, create("c", 500)) },
-		func() error { _, err := n.do(ForgetTopics{[]wire.TopicID{w.told[wire.UUID{1}].Topic}}); return err },
+		func() error {
+			_, err := n.do(ConfirmDeleted{7, []wire.TopicID{w.told[wire.UUID{1}].Topic}})
+			return err
+		},
 		func() error { return w.ask(n, 6, create("d", 1)) },
 		func() error { return n.stop() },
 	}
@@ -375,7 +391,7 @@ func TestDamage(t *testing.T) {
 func TestDamageBelowSnapshot(t *testing.T) {
 	disk := storage.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{SnapshotEvery: 4})
-	for at := range 8 {
+	for at := range 6 {
 		if _, err := n.do(create(fmt.Sprint("t", at), 1)); err != nil {
 			t.Fatal(err)
 		}
@@ -393,7 +409,7 @@ func TestDamageBelowSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	again, err := start(damaged.Clone(), "two", Options{})
-	if err != nil || len(again.coord.Image().Topics()) != 8 {
+	if err != nil || len(again.coord.Image().Topics()) != 6 {
 		t.Fatalf("%v", err)
 	}
 	if err := damaged.FlipBit(snapshots[1], 40, 0); err != nil {
@@ -434,7 +450,7 @@ func TestSnapshotDamage(t *testing.T) {
 		}
 		if !refused {
 			i := *n.coord.Image()
-			i.version = wire.Offset(1 + 12) // starts add entries that change nothing
+			i.version = wire.Offset(3 + 12) // starts add entries that change nothing
 			if !bytes.Equal(state(&i), want) {
 				t.Fatalf("%q flipped: another state", flipped)
 			}
@@ -669,7 +685,7 @@ func TestLogIsBounded(t *testing.T) {
 				_, err = n.do(DeleteTopic{ID: r.Topic})
 			}
 			if err == nil {
-				_, err = n.do(ForgetTopics{[]wire.TopicID{r.Topic}})
+				_, err = n.do(ConfirmDeleted{7, []wire.TopicID{r.Topic}})
 			}
 			if err != nil {
 				t.Fatal(err)

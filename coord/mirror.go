@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -40,9 +39,9 @@ const DoubtTable = "mirror.doubts"
 const LostTailTable = "mirror.tails"
 
 // MirrorTopic makes a topic the target of a mirror, or with Promote an ordinary
-// topic again. Every partition gets a new leader epoch. From feature level 4 it also
-// rewinds a topic that is a target already, if Link is an item of CutTable or DoubtTable,
-// and from level 5 of LostTailTable. Then a negative offset leaves its partition as it is.
+// topic again. Every partition gets a new leader epoch. It also
+// rewinds a topic that is a target already, if Link is an item of CutTable, DoubtTable
+// or LostTailTable. Then a negative offset leaves its partition as it is.
 type MirrorTopic struct {
 	ID      wire.TopicID // 0: create the topic
 	Promote bool
@@ -54,7 +53,7 @@ type MirrorTopic struct {
 	Settings    []wire.Setting
 
 	If   []Op // the command fails with CONFLICT unless each item has the version Expect, or is Absent
-	Link Op   // is applied in the same entry, as are, from feature level 4, those of If that have a Value
+	Link Op   // is applied in the same entry, as are those of If that have a Value
 }
 
 func (c MirrorTopic) decide(d *decision) error {
@@ -62,7 +61,7 @@ func (c MirrorTopic) decide(d *decision) error {
 		if item, _ := d.image.Get(op.Table, op.Key); cmp.Or(item.Version, Absent) != op.Expect {
 			return wire.Errorf(wire.CodeConflict, "%s %.80q has changed", op.Table, op.Key)
 		}
-		if len(op.Value) > 0 && d.image.level >= feature.SealedFailback {
+		if len(op.Value) > 0 {
 			if err := d.put(op); err != nil {
 				return err
 			}
@@ -75,8 +74,8 @@ func (c MirrorTopic) decide(d *decision) error {
 		return CreateTopic{Name: c.Name, Partitions: c.Partitions, Replication: c.Replication, Settings: c.withRole(c.Settings)}.create(d, byMirror)
 	}
 	old, err := d.liveTopic(c.ID)
-	continues := c.Link.Table == LostTailTable && d.image.level >= feature.MirrorRewinds // the voided offsets are copied again
-	lands := continues || (c.Link.Table == CutTable || c.Link.Table == DoubtTable) && d.image.level >= feature.MirrorCuts
+	continues := c.Link.Table == LostTailTable // the voided offsets are copied again
+	lands := continues || c.Link.Table == CutTable || c.Link.Table == DoubtTable
 	switch {
 	case err != nil:
 		return err
@@ -106,7 +105,7 @@ func (c MirrorTopic) decide(d *decision) error {
 			return err
 		}
 	}
-	if len(c.Rewind) > 0 && 0 < c.Partitions && int(c.Partitions) < len(t.States) && d.image.level >= feature.MirroredGrowth {
+	if len(c.Rewind) > 0 && 0 < c.Partitions && int(c.Partitions) < len(t.States) {
 		d.emit(growthsVoided{t.ID, c.Partitions})
 	}
 	if !continues {

@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -45,9 +44,6 @@ type CopyFence struct {
 }
 
 func (c CopyFence) decide(d *decision) error {
-	if err := d.image.Require(feature.MirroredGrowth, "mirroring the order of keys"); err != nil {
-		return err
-	}
 	t, err := d.image.Resolve(c.ID)
 	n, from := int(c.ID.Partition), int(c.From)
 	switch {
@@ -81,7 +77,7 @@ func (d *decision) setPendingFences(t *Topic) {
 }
 
 // fenceCopied sets a partition's pending fences in the growth from that many partitions
-// and in all earlier ones. It adds the growth if it is new. It needs feature level 3.
+// and in all earlier ones. It adds the growth if it is new.
 type fenceCopied struct {
 	id    wire.PartitionID
 	from  int32
@@ -118,7 +114,7 @@ func (r fenceCopied) replay(d *draft) error {
 }
 
 // growthsVoided removes a topic's growths from that many partitions or more. Their fences
-// lie in records that a failback has voided. It needs feature level 3.
+// lie in records that a failback has voided.
 type growthsVoided struct {
 	id   wire.TopicID
 	from int32

@@ -29,8 +29,6 @@ func TestCopyFences(t *testing.T) {
 		}
 	}
 
-	s.refuses(fence(0, 2), "feature level 3")
-	s.do(RaiseLevel{Level3})
 	s.refuses(fence(0, 3), "has changed") // the copy has not grown yet
 	f(AddPartitions{ID: topic, Total: 4}, "[{[- - -]}] 0 0 0 0")
 	deposed := fence(0, 3)

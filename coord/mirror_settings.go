@@ -4,17 +4,16 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
 // OverridesTable holds the settings that users have set on a mirror's copy, as keys
-// "topic id/setting". Below feature level 3 it has only the followedSettings.
+// "topic id/setting".
 const OverridesTable = "mirror.overrides"
 
 // These settings decide which records a topic keeps and accepts, so every mirror's
-// copy follows their changes at the source. From feature level 3 it follows most others too.
+// copy follows their changes at the source. It follows most others too.
 var followedSettings = []string{
 	keyBacklogBytes, keyBacklogGroups, KeyBacklogQueues, keyBacklogStrict,
 	"cleanup.policy", "compaction.lag", KeyHold, KeyHoldUntil, "max.batch.bytes",
@@ -36,7 +35,7 @@ func overridden(i *Image, topic wire.TopicID, setting string) bool {
 
 // FollowsSource reports whether a mirror of any source is to copy the changes of a setting.
 func (i *Image) FollowsSource(topic wire.TopicID, setting string) bool {
-	return !overridden(i, topic, setting) && slices.Contains(followedSettings, setting) && findSetting(setting).Level <= i.level
+	return !overridden(i, topic, setting) && slices.Contains(followedSettings, setting)
 }
 
 // noteOverrides records which settings c sets or unsets, and returns what
@@ -68,8 +67,8 @@ func (c AlterTopic) noteOverrides(d *decision, t *Topic) (AlterTopic, error) {
 	}
 	// Of two dates the later applies, and a user can only repeat the queues.
 	for _, s := range withoutSetting(withoutSetting(CanonicalSettings(c.Set), KeyHoldUntil), KeyBacklogQueues) {
-		if key := kafkaconfig.NativeKey(s.Key); mirrored && byUser && (d.image.level >= feature.KafkaMirrors || slices.Contains(followedSettings, key)) {
-			if err := d.put(Op{Table: OverridesTable, Key: overrideKey(t.ID, key)}); err != nil {
+		if mirrored && byUser {
+			if err := d.put(Op{Table: OverridesTable, Key: overrideKey(t.ID, kafkaconfig.NativeKey(s.Key))}); err != nil {
 				return c, err
 			}
 		}
@@ -85,7 +84,7 @@ func (d *decision) keepProtections(t *Topic) {
 		}
 	}
 	keep("audit", t.Config.Audit != 0)
-	keep("audit.flush", t.Config.Audit != 0 && !t.Config.AuditAhead && d.image.level >= feature.AuditNotices)
+	keep("audit.flush", t.Config.Audit != 0 && !t.Config.AuditAhead)
 	keep(KeyHold, t.Config.Hold)
 	keep("protected", t.Config.Protected)
 	keep("trash.period", t.Config.TrashPeriod > 0)

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -28,12 +29,8 @@ func putOld(t *testing.T, disk storage.FS, snapshot bool) {
 		t.Fatal(err)
 	}
 	d := emptyImage.edit()
-	command := func(name string) []byte {
-		decided, err := testEnv().handle(&d.Image, create(name, 2))
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := change{records: decided.records}
+	command := func(name string, id wire.TopicID) []byte {
+		c := change{records: []record{topicCreated{oldTopic(t, name, id, nil, dirA, dirB)}}}
 		if err := d.replayChange(c); err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +41,7 @@ func putOld(t *testing.T, disk storage.FS, snapshot bool) {
 		term  wire.Epoch
 		key   byte
 		value []byte
-	}{{1, 2, []byte{1, 1, 7, 0, 0, 0}}, {1, 0, nil}, {1, 1, command("a")}, {2, 0, nil}, {2, 1, command("b")}} {
+	}{{1, 2, []byte{1, 1, 7, 0, 0, 0}}, {1, 0, nil}, {1, 1, command("a", 2000)}, {2, 0, nil}, {2, 1, command("b", 2001)}} {
 		if _, err := b.Add(1, []byte{e.key}, e.value, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -97,6 +94,12 @@ func TestOldFormat(t *testing.T) {
 			}
 			if len(got) != len(names) || got[len(got)-1] != names[len(names)-1] {
 				t.Fatalf("start %d: topics %q, want %q", n, got, names)
+			}
+			if _, err := node.do(RaiseLevel{feature.MinLevel}); err != nil {
+				t.Fatal(err)
+			}
+			if err := node.register(); err != nil {
+				t.Fatal(err)
 			}
 			if _, err := node.do(create("c"+string(rune('0'+n)), 1)); err != nil {
 				t.Fatal(err)

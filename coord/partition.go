@@ -36,11 +36,11 @@ type Partition struct {
 	LossOffset wire.Offset
 
 	// UnverifiedEpoch is the newest leader epoch whose election relied on a replica
-	// that may be a stale copy, or 0. It is set from feature level 4 on.
+	// that may be a stale copy, or 0.
 	UnverifiedEpoch wire.Epoch
 
 	// Displaced says that the cluster put replicas in the same rack because another was unavailable,
-	// and is to spread them again. An operator's move ends that. It is set from feature level 4 on.
+	// and is to spread them again. An operator's move ends that.
 	Displaced bool
 
 	unclean bool         // an unclean election was requested

@@ -2,7 +2,7 @@ package coord
 
 import "github.com/teralog/teralog/wire"
 
-// A Placement names the brokers of new partitions. It needs feature level 3.
+// A Placement names the brokers of new partitions.
 type Placement struct {
 	Replicas [][]wire.NodeID // for each new partition, the preferred leader first
 }

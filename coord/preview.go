@@ -3,7 +3,6 @@ package coord
 import (
 	"math/rand/v2"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -12,9 +11,6 @@ import (
 // the error that the controller would give. It changes nothing. The ids and placement of
 // new topics are only examples, and free space is not considered.
 func (i *Image) Preview(cmd Command, now mem.Now) (*Image, error) {
-	if err := i.Require(feature.Administration, "a preview"); err != nil {
-		return nil, err
-	}
 	if c, ok := cmd.(AlterTopic); ok && c.Request == (wire.UUID{}) { // or it would count as a mirror's own
 		copy(c.Request[:], "preview")
 		cmd = c

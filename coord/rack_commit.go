@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -114,9 +113,6 @@ func (d *decision) applyMinRacks(defaults []wire.Setting) error {
 
 // checkDefaultMinRacks returns an error unless new topics could have that default.
 func (i *Image) checkDefaultMinRacks(racks int64) error {
-	if err := i.Require(feature.Racks, "the setting "+KeyMinRacks); err != nil {
-		return err
-	}
 	var hosts []wire.NodeID
 	for b := range cow.Values(i.brokers) {
 		if !b.Leaving && !b.Witness() {

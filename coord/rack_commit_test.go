@@ -10,10 +10,9 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// inRacks returns a scene at level 4 with one broker for each letter. w is a witness, and - has no rack.
+// inRacks returns a scene with one broker for each letter. w is a witness, and - has no rack.
 func inRacks(t *testing.T, racks string) *scene {
 	s := newScene(t, 0)
-	s.do(RaiseLevel{Level4})
 	for n, rack := range racks {
 		s.startIn(wire.NodeID(n+1), string(rack))
 	}
@@ -128,11 +127,6 @@ func TestMinRacksDefaultCoversEveryTopic(t *testing.T) {
 }
 
 func TestChangesThatCouldNeverCommit(t *testing.T) {
-	old := replicated(t)
-	old.do(RaiseLevel{Level3})
-	old.refuses(minRacksDefault(1), "feature level 4")
-	old.refuses(AlterTopic{ID: p0.Topic, Set: set("min.insync.racks=2")}, "feature level 4")
-
 	s := inRacks(t, "aab-w")
 	s.do(placedOn(1, 4))
 	s.refuses(minRacksDefault(3), "above the number of racks")

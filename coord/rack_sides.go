@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -31,9 +30,8 @@ func (c *Coord) reportedSuspects() []wire.NodeID {
 
 // HasTwoSides reports whether partition p of t is laid out for two sites: it is in two racks, each of
 // which has min.insync.replicas of it. A pair of replicas counts only in a cluster with a witness.
-// Below level 4 none is, since older brokers do not know the rules for two sides.
 func (i *Image) HasTwoSides(t *Topic, p *Partition) bool {
-	if i.level < feature.Racks || len(p.Replicas) < 2*int(t.Config.MinISR) || !i.Spans(p.Replicas, 2) || i.Spans(p.Replicas, 3) {
+	if len(p.Replicas) < 2*int(t.Config.MinISR) || !i.Spans(p.Replicas, 2) || i.Spans(p.Replicas, 3) {
 		return false
 	}
 	first := i.inRack(p.Replicas, i.Rack(p.Replicas[0]))

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -94,7 +93,7 @@ func (p *placer) displaces(replicas []wire.NodeID) bool {
 			most = max(most, image.inRack(replicas, rack))
 		}
 	}
-	return image.level >= feature.Racks && most > 1 && slices.ContainsFunc(p.hosts, func(h host) bool {
+	return most > 1 && slices.ContainsFunc(p.hosts, func(h host) bool {
 		return h.allowed && h.Rack != "" && !slices.Contains(replicas, h.Node) && image.inRack(replicas, h.Rack)+1 < most
 	})
 }
@@ -119,7 +118,7 @@ func (i *Image) VotersChosen() bool {
 // noteChooser records whose choice the new voters are.
 func (c SetVoters) noteChooser(d *decision) {
 	worse := d.image.crowding(c.Nodes) > d.image.crowding(nodesOf(d.members.Voters))
-	own := c.Automatic && d.image.level >= feature.Racks && (worse || !d.image.VotersChosen())
+	own := c.Automatic && (worse || !d.image.VotersChosen())
 	if _, was := d.image.Get(ownVotersTable, ""); own != was {
 		d.emit(itemSet{Op{Table: ownVotersTable, Delete: !own}})
 	}

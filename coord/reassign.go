@@ -14,7 +14,7 @@ type Reassign struct {
 	Request      wire.UUID // as in CreateTopic
 	Moves        []Move
 	ValidateOnly bool
-	Automatic    bool // the cluster chose the replicas; see Partition.Displaced. It may be set from feature level 4 on.
+	Automatic    bool // the cluster chose the replicas; see Partition.Displaced.
 }
 
 func (c Reassign) code(f *codec) Command {

@@ -44,7 +44,7 @@ func FuzzEntry(f *testing.F) {
 func someCommands() []Command {
 	full := create("a", 3, "flush=sync", "retention=1d")
 	full.Request, full.ValidateOnly = wire.UUID{5}, true
-	return []Command{full, DeleteTopic{wire.UUID{6}, 2000}, ForgetTopics{[]wire.TopicID{1, 2}}, BumpEpochs{dirA}, AllocateProducers{7}, Barrier{}}
+	return []Command{full, DeleteTopic{wire.UUID{6}, 2000}, AllocateProducers{7}, Barrier{}}
 }
 
 // FuzzCommand expects what is read of a command to be written as it was.
@@ -68,7 +68,7 @@ func FuzzState(f *testing.F) {
 	e[0].records = e[0].records[:2]
 	_ = d.replay(3, e)
 	f.Add(state(&d.Image))
-	_ = d.replay(4, entry{{records: []record{levelRaised{Level2, nodes{7}}, itemSet{Op{Table: "t", Key: "k"}}}}})
+	_ = d.replay(4, entry{{records: []record{levelRaised{clusterLevel, nodes{7}}, itemSet{Op{Table: "t", Key: "k"}}}}})
 	f.Add(state(&d.Image))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if i, err := readImage(b); err == nil {

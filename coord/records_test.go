@@ -11,17 +11,43 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// someImage returns an image in which nothing is empty.
-func someImage(t *testing.T) *Image {
-	t.Helper()
-	named := create("a", 3, "flush=sync", "retention.age=none")
-	named.Request = wire.UUID{1, 2, 3}
-	i, _, err := apply(t, emptyImage, testEnv(), named, create("b", 1), create("c", 2), DeleteTopic{wire.UUID{4}, 2002},
-		BumpEpochs{dirA}, AllocateProducers{1000})
-	if err != nil {
+// oldTopic returns a topic as feature level 1 created it, with a partition in each of dirs.
+func oldTopic(t *testing.T, name string, id wire.TopicID, settings []wire.Setting, dirs ...wire.UUID) *Topic {
+	topic := &Topic{Name: name, ID: id, Created: testEnv().now.Wall}
+	for _, dir := range dirs {
+		topic.Partitions = append(topic.Partitions, PartitionPlace{Leader: 7, Dir: dir})
+	}
+	topic.States = singleReplicas(topic.Partitions)
+	if err := topic.configure(settings); err != nil {
 		t.Fatal(err)
 	}
-	return i
+	return topic
+}
+
+// replayed returns the image after an entry for each change.
+func replayed(t *testing.T, changes ...change) *Image {
+	t.Helper()
+	d := emptyImage.edit()
+	for _, c := range changes {
+		if err := d.replay(d.version+1, entry{c}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return &d.Image
+}
+
+// someImage returns an image of feature level 1 in which nothing is empty.
+func someImage(t *testing.T) *Image {
+	t.Helper()
+	named, deletion := create("a", 3, "flush=sync", "retention.age=none"), DeleteTopic{wire.UUID{4}, 2002}
+	named.Request = wire.UUID{1, 2, 3}
+	return replayed(t,
+		change{named.Request, checksum(named), []record{topicCreated{oldTopic(t, "a", 2000, named.Settings, dirA, dirB, dirA)}}},
+		change{records: []record{topicCreated{oldTopic(t, "b", 2001, nil, dirB)}}},
+		change{records: []record{topicCreated{oldTopic(t, "c", 2002, nil, dirA, dirB)}}},
+		change{deletion.Request, checksum(deletion), []record{topicDeleted{2002}}},
+		change{records: []record{epochsBumped{dirA}}},
+		change{records: []record{producersAllocated{1, 1000}}})
 }
 
 // state returns the bytes that equal images have in common.
@@ -119,11 +145,8 @@ func TestReplayRefuses(t *testing.T) {
 // TestLeast holds the counts that are checked before memory is taken to the
 // smallest elements there are.
 func TestLeast(t *testing.T) {
-	topic := func(name string) CreateTopic { return create(name, 1) }
-	i, _, err := apply(t, emptyImage, testEnv(), topic("a"), topic("b"), topic("c"), DeleteTopic{ID: 2001})
-	if err != nil {
-		t.Fatal(err)
-	}
+	topic := func(name string, id wire.TopicID) record { return topicCreated{oldTopic(t, name, id, nil, dirA)} }
+	i := replayed(t, change{records: []record{topic("a", 2000), topic("b", 2001), topic("c", 2002), topicDeleted{2001}}})
 	if n := len(appendTopic(nil, i.Topic("a"))); n != leastTopic {
 		t.Fatalf("the smallest topic has %d bytes, not %d", n, leastTopic)
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/coord/internal/raftstore"
 	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
@@ -101,7 +100,7 @@ func (s *Survivor) Voters() []wire.NodeID {
 // RecoveryIndex returns the index at which Recover continues the log.
 func (s *Survivor) RecoveryIndex() raft.Index { return s.Index + indexGap }
 
-// Recover atomically replaces the log by a snapshot at feature level 3 or above, in
+// Recover atomically replaces the log by a snapshot in
 // which this broker is the only voter. Every partition then elects the longest log
 // among the brokers that are not lost, and reports a possible loss. audit is stored
 // as in As. The caller must first have cut this broker off from the old quorum for good.
@@ -133,7 +132,7 @@ func (s *Survivor) Recover(lost []wire.NodeID, audit []byte, now mem.Now) error 
 // recover fences all brokers and takes all partitions offline. Lost brokers keep their
 // assignments, so that their replacements get the replicas back.
 func (d *draft) recover(self wire.NodeID, lost []wire.NodeID, now mem.Now) error {
-	d.level, d.voters = max(d.level, feature.QuorumRecovery), nil
+	d.voters = nil
 	d.itemVersion += indexGap
 	d.noteRecovery(lost)
 	if d.nextProducer < wire.ReleaseProducer/2 {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -55,7 +54,7 @@ func (d *draft) noteRecovery(lost []wire.NodeID) {
 	d.setItem(Op{Table: recoveriesTable, Key: fmt.Sprintf("%020d", d.version), Value: wire.Append64(nil, d.version)})
 	for t := range d.AllTopics() {
 		d.setItem(Op{Table: recoveredTopicsTable, Key: fmt.Sprintf("%d/%d", d.version, t.ID), Value: wire.Append32(nil, int32(len(t.States)))})
-		mayBeTiered := t.Config.Tiered || d.level >= feature.ArchiveChecks && (!t.Internal() || t.ID == AuditTopic) // it may have missed tier=on
+		mayBeTiered := t.Config.Tiered || !t.Internal() || t.ID == AuditTopic // it may have missed tier=on
 		for n, p := range t.States {
 			key := t.partitionID(n).String()
 			if _, pending := d.Get(ArchiveCheckTable, key); mayBeTiered && !pending {

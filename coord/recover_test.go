@@ -23,6 +23,11 @@ func (s *scene) recoverQuorum() {
 	s.Image = &d.Image
 }
 
+// checkArchive does for p0 what tiered storage does once it has found no objects.
+func (s *scene) checkArchive() {
+	s.do(Put{Ops: []Op{{Table: ArchiveCheckTable, Key: p0.String(), Delete: true}}})
+}
+
 func (s *scene) restartAll(trusted bool) {
 	for _, b := range s.Brokers() {
 		s.restart(b.Node, trusted)
@@ -39,6 +44,7 @@ func TestRecoveriesRepeatNoLeaderEpoch(t *testing.T) {
 	s.equal(s.MissedRecovery(1) != nil, true)
 	s.restartAll(true)
 	s.equal(s.MissedRecovery(1) != nil, false)
+	s.checkArchive()
 	const unseen = 9 * epochGap
 	s.do(s.logEnd(1, unseen, 5), s.logEnd(2, 0, 5), s.logEnd(3, 0, 5))
 	s.equal(s.Partition(p0).LeaderEpoch, unseen+1)
@@ -51,8 +57,10 @@ func TestRecoveryBelievesOnlyATailFromBeyondItsBaseline(t *testing.T) {
 		s.do(s.propose(p0, 1, 2))
 		old := s.Partition(p0).LeaderEpoch
 		s.do(TransferLeader{ID: p0, To: 2})
+		s.handOver()
 		s.recoverQuorum()
 		s.restartAll(true)
+		s.checkArchive()
 		s.do(s.logEnd(1, old, 50), s.logEnd(2, old, 50), s.logEnd(3, old+wire.Epoch(lastEpoch), 70))
 		s.equal(s.Partition(p0).LossOffset, wantLoss)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
@@ -61,7 +62,7 @@ func (r *rig) start(n wire.NodeID) {
 		r.t.Fatal(err)
 	}
 	o := r.options
-	o.Node, o.Level, o.Random = n, Level2, r.rand.Uint64
+	o.Node, o.Level, o.Random = n, feature.MinLevel, r.rand.Uint64
 	o.NewTopicID = func() wire.TopicID { return wire.TopicID(r.rand.Uint64()) }
 	o.Dirs = func() []DirSpace { return []DirSpace{{ID: dir.ID(), Free: 1 << 40}} }
 	o.Cluster = &Cluster{Transport: r, Forward: r.forward, Pull: r.pull, Seeds: []wire.NodeID{1, 2}, First: func() (m raft.Members, _ error) {

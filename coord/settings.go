@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -113,7 +114,7 @@ type TopicConfig struct {
 	TombstoneRetention time.Duration
 	DirtyRatio         float64
 
-	Compression  wire.Codec // that leaders apply from feature level 6; see also KeepsCodecs
+	Compression  wire.Codec // that leaders apply; see also KeepsCodecs
 	uncompressed bool       // Compression is None because the setting asks for that
 
 	Validate    Validation
@@ -153,7 +154,7 @@ type TopicSetting struct {
 	Default string
 	Bounds  string // the values it takes, inclusive
 	Doc     string
-	Level   Level // the feature level that introduced it
+	Level   Level // the feature level that it needs
 
 	// Varies says that leaving the setting unset differs from setting it to Default. So it
 	// travels to another cluster only where a user has chosen it.
@@ -178,13 +179,13 @@ var nameSettings = []string{"owner", keyDelayTarget, keyIndexHeaders, keyBacklog
 
 // topicSettings has one row per key, ascending. A bound may be moved in a later
 // version: it holds for what is asked, not for what is already stored.
-var topicSettings = sortSettings(level1Settings, level2Settings, level3Settings, level4Settings, level5Settings, level6Settings, level7Settings)
+var topicSettings = sortSettings(slices.Concat(baseSettings, queueSettings), level7Settings)
 
-// sortSettings merges the settings of each feature level, from level 1 on.
+// sortSettings merges the settings of each feature level, from feature.MinLevel on.
 func sortSettings(levels ...[]TopicSetting) (all []TopicSetting) {
 	for n, settings := range levels {
 		for _, s := range settings {
-			s.Level = Level(n + 1)
+			s.Level = Level(feature.MinLevel + n)
 			all = append(all, s)
 		}
 	}
@@ -211,7 +212,9 @@ var defaultConfig = func() (c TopicConfig) {
 	return c
 }()
 
-var level1Settings = []TopicSetting{
+const keyMinISR = "min.insync.replicas"
+
+var baseSettings = []TopicSetting{
 	limit(size("cache.bytes", none, 1<<20, 1<<50, func(c *TopicConfig) *int64 { return &c.CacheBytes },
 		"newest bytes of a partition that stay in the page cache once they are durable; older ones are read from disk. With none, followers keep 16MiB unless the topic is compacted")),
 	varying(withDefault("sync", choice(KeyFlush, []string{"async", "interval", "sync"}, func(c *TopicConfig) *FlushMode { return &c.Flush },
@@ -240,11 +243,6 @@ var level1Settings = []TopicSetting{
 		"size at which a segment rolls; at least max.batch.bytes"),
 	choice("time.type", []string{"event", "append"}, func(c *TopicConfig) *TimeType { return &c.TimeType },
 		"source of record timestamps: the producer's clock, or the broker's at append"),
-}
-
-const keyMinISR = "min.insync.replicas"
-
-var level2Settings = []TopicSetting{
 	choice("cleanup.policy", []string{"delete", "compact", "compact,delete"}, func(c *TopicConfig) *CleanupPolicy { return &c.Cleanup },
 		"how old records are removed: by retention, by keeping only the latest record of each key, or both"),
 	measure("compaction.dirty.ratio", "0.5", 0, 1, func(c *TopicConfig) *float64 { return &c.DirtyRatio }, parseRatio, formatRatio,
@@ -293,9 +291,6 @@ var level2Settings = []TopicSetting{
 		"how long the topic can be undeleted after it is deleted")),
 	choice("validate", []string{"records", "header"}, func(c *TopicConfig) *Validation { return &c.Validate },
 		"what the leader checks before it appends a batch: every record, or only the header and checksums"),
-}
-
-var level3Settings = []TopicSetting{
 	optionalName(keyDelayTarget, wire.ValidName, func(c *TopicConfig) *string { return &c.DelayTarget },
 		"makes this a delay topic: each record moves to the named topic at the time in its deliver-at or delay header"),
 	optionalName("leader.rack", validRack, func(c *TopicConfig) *string { return &c.LeaderRack },
@@ -304,9 +299,6 @@ var level3Settings = []TopicSetting{
 		"with time.type=event, refuse a batch with a record this far ahead of the brokers' clocks; the default of retry and dead-letter topics is none"))),
 	limit(duration("time.max.behind", none, time.Millisecond, 36500*day, func(c *TopicConfig) *time.Duration { return &c.MaxTimeBehind },
 		"with time.type=event, refuse a batch with a record this far behind the broker's clock")),
-}
-
-var level4Settings = []TopicSetting{
 	limit(size(keyBacklogBytes, none, 1<<10, 1<<60, func(c *TopicConfig) *int64 { return &c.BacklogBytes },
 		"backlog of one of the backlog.groups, in all partitions together, at which producers are refused; they are slowed from half of it")),
 	{
@@ -322,9 +314,6 @@ var level4Settings = []TopicSetting{
 	holdUntilSetting,
 	indexHeadersSetting,
 	indexKeysSetting,
-}
-
-var level6Settings = []TopicSetting{
 	toggle("audit.flush", "sync", "ahead", func(c *TopicConfig) *bool { return &c.AuditAhead },
 		"what an audited read or write waits for: its own record, or a notice that covers the next few seconds"),
 	compressionSetting,

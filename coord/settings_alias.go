@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -115,15 +114,8 @@ func (s *TopicSetting) canonical(value string, millis bool) string {
 // is then left out.
 func (i *Image) acceptSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig, []wire.Setting, error) {
 	config, settings, err := parseSettings(CanonicalSettings(given), inherited...)
-	if err == nil && feature.NeedsUnicodeNames(config.Owner) {
-		err = i.Require(feature.UnicodeNames, "an owner whose name is not ASCII")
-	}
 	for _, kv := range settings {
-		if kv == (wire.Setting{Key: keyKafkaCompression, Value: compressionSetting.Default}) && i.level < feature.KafkaSettings {
-			settings = withoutSetting(settings, kv.Key)
-		} else if s := findSetting(kv.Key); s == nil { // one of Kafka's
-			err = cmp.Or(err, i.requireKafkaSetting(kv.Key))
-		} else if s.Level > i.level {
+		if s := findSetting(kv.Key); s != nil && s.Level > i.level {
 			if kv.Value != s.DefaultAt(i.level) {
 				return config, nil, i.Require(s.Level, "the setting "+s.Key)
 			}
@@ -131,14 +123,6 @@ func (i *Image) acceptSettings(given []wire.Setting, inherited ...wire.Setting) 
 		}
 	}
 	return config, settings, err
-}
-
-// requireKafkaSetting returns an error unless every broker can read the stored key.
-func (i *Image) requireKafkaSetting(key string) error {
-	if s := kafkaconfig.Stored(key); s != nil && s.Kafka44 {
-		return i.Require(feature.Kafka44Settings, "the setting "+key)
-	}
-	return i.Require(feature.KafkaSettings, "the setting "+key)
 }
 
 // changedKeys returns the stored keys that a request names. set is canonical.

@@ -7,8 +7,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// keyKafkaCompression stores compression.type, however it was given. Brokers of level 3 can read
-// that key, and topics from before level 6 already have it.
+// keyKafkaCompression stores compression.type, however it was given. Topics from before level 6
+// already have that key.
 const keyKafkaCompression = kafkaconfig.Prefix + kafkaconfig.CompressionType
 
 var compressionSetting = TopicSetting{

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
@@ -23,7 +22,7 @@ import (
 // the newest. Equal images give equal bytes.
 func appendState(dst []byte, i *Image) []byte {
 	s := clusterState{slices.Collect(i.AllTopics()), i.DeletedTopics(), i.Brokers(), slices.Collect(cow.Values(i.tables))}
-	if i.level >= feature.Replication {
+	if i.level >= clusterLevel {
 		c := codec{out: wire.Append64(dst, -int64(i.level))}
 		s.code(&c, i)
 		dst = c.out
@@ -115,7 +114,7 @@ func (s *clusterState) read(r *wire.Reader, i *Image) (err error) {
 	switch first := r.I64(); {
 	case first < -int64(MaxLevel):
 		return fmt.Errorf("snapshot of feature level %d: %w", -first, storage.ErrNewer)
-	case first <= -int64(feature.Replication):
+	case first <= -int64(clusterLevel):
 		i.level = Level(-first)
 		s.code(&codec{in: r}, i)
 	default:
@@ -140,7 +139,7 @@ func (s *clusterState) restore(d *draft) error {
 			return err
 		}
 		if n < len(s.deleted) {
-			if d.deleteTopic(t); d.level >= feature.Replication {
+			if d.deleteTopic(t); d.level >= clusterLevel {
 				cow.Set(&d.deleted, t.ID, t) // with the holders that are left
 			}
 		}

@@ -1,13 +1,13 @@
 package coord
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
 	"slices"
 
 	"github.com/teralog/teralog/coord/internal/raftstore"
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
@@ -41,7 +41,7 @@ func (c *Coord) bootstrap(m *raftstore.Store, self raft.Peer) (err error) {
 // a founder is ever in term 1, so this also completes a founding that a crash
 // interrupted.
 func (c *Coord) foundLevel(m *raftstore.Store) error {
-	if c.o.Level < feature.Replication || m.Term() != 1 {
+	if m.Term() != 1 {
 		return nil
 	}
 	s, err := m.Load()
@@ -52,7 +52,7 @@ func (c *Coord) foundLevel(m *raftstore.Store) error {
 	if err != nil {
 		return err
 	}
-	raised := change{records: []record{levelRaised{c.o.Level, nodesOf(first.Voters)}}}
+	raised := change{records: []record{levelRaised{cmp.Or(c.o.Level, MaxLevel), nodesOf(first.Voters)}}}
 	if err := c.loop.log.Append([]raft.Entry{{Index: 2, Term: 1, Kind: raft.Command, Data: joinEntry(1, appendChange(nil, raised))}}); err != nil {
 		return err
 	}

@@ -3,12 +3,11 @@ package coord
 import (
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
-// A succession is what feature level 4 adds to the choice of a partition's next leader.
+// A succession holds what bears on the choice of a partition's next leader.
 type succession struct {
 	// successor is empty, or holds the replica to which a planned transfer goes once the
 	// leader has refused writes and the ISR has its whole log.
@@ -83,7 +82,7 @@ func (p *Partition) HandingOver() bool { return len(p.successor) > 0 }
 // acknowledged records that no follower has yet.
 func (x *transition) drains() bool {
 	working := x.Leader != wire.NoNode && x.healthy(x.Leader)
-	return x.d.image.level >= feature.DrainedTransfers && working && x.Leader == x.old.Leader && !mem.Mutant("handover without a drain")
+	return working && x.Leader == x.old.Leader && !mem.Mutant("handover without a drain")
 }
 
 // handOver begins a planned transfer to an in-sync replica, in place of any other. One

@@ -220,9 +220,9 @@ func auditKey(entry wire.Offset, position int) string {
 // As submits a command on behalf of a principal. The controller checks it with
 // Options.Authorize. If the command changes anything, the same entry stores the
 // principal and puts Audit, unless empty, in AuditTable, so a failover can
-// neither lose nor repeat it. At feature level 1 only Command is submitted.
+// neither lose nor repeat it.
 type As struct {
-	Principal string // from level 4, a 0 and attributes may follow; only Authorize sees those
+	Principal string // a 0 and attributes may follow; only Authorize sees those
 	Audit     []byte
 	Command   Command // not another As
 }

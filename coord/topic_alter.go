@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -72,7 +71,7 @@ func (t *Topic) Replication() int {
 }
 
 // checkInternalSetting refuses the settings that an internal topic depends on.
-func (i *Image) checkInternalSetting(t *Topic, key string) error {
+func checkInternalSetting(t *Topic, key string) error {
 	family, _, _ := strings.Cut(key, ".")
 	switch {
 	case !t.Internal(), key == keyMinISR, key == KeyMinRacks, t.ID == AuditTopic && family == "retention":
@@ -80,7 +79,7 @@ func (i *Image) checkInternalSetting(t *Topic, key string) error {
 	case t.ID == AuditTopic && (key == KeyHold || key == KeyHoldUntil):
 		return nil
 	case t.ID == AuditTopic && (family == "tier" || family == "local" || family == "segment"):
-		return i.Require(feature.AuditArchive, "a tiered audit trail")
+		return nil
 	}
 	return wire.Errorf(wire.CodeInvalidSetting, "%s of the internal topic %s cannot be changed", key, t.Name)
 }
@@ -94,7 +93,7 @@ func (c AlterTopic) altered(image *Image, old *Topic) (*Topic, error) {
 		return nil, err
 	}
 	for _, key := range keys {
-		if err := image.checkInternalSetting(old, key); err != nil {
+		if err := checkInternalSetting(old, key); err != nil {
 			return nil, err
 		}
 	}
@@ -217,7 +216,7 @@ func (c AddPartitions) decide(d *decision) error {
 		return err
 	}
 	growth := pendingGrowth(len(t.States))
-	if t.Config.Mirror != MirrorTarget || d.image.level < feature.MirroredGrowth { // else see CopyFence
+	if t.Config.Mirror != MirrorTarget { // else see CopyFence
 		for n, p := range t.States {
 			growth.Epochs[n] = p.LeaderEpoch + 1 // or that of its next leader
 		}

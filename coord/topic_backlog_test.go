@@ -5,13 +5,7 @@ import "testing"
 func TestBacklogSettings(t *testing.T) {
 	s := replicated(t)
 	named := AlterTopic{ID: p0.Topic, Set: set("backlog.groups=a,b", "backlog.bytes=1MiB")}
-	s.do(RaiseLevel{Level3})
-	s.refuses(named, "feature level 4")
-	if s.FollowsSource(p0.Topic, keyBacklogGroups) {
-		t.Error("a mirror at level 3 would copy a setting that it cannot store")
-	}
-
-	s.do(RaiseLevel{Level4}, named)
+	s.do(named)
 	s.refuses(AlterDefaults{Set: set("backlog.groups=a")}, "no cluster default")
 	s.do(AlterTopic{ID: p0.Topic, Set: set("backlog.groups=a, b")})
 	s.refuses(AlterTopic{ID: p0.Topic, Set: set("backlog.groups=a, a")}, "twice")
@@ -22,7 +16,6 @@ func TestBacklogSettings(t *testing.T) {
 // The new epoch fences a deletion that the leader computed without the group.
 func TestNamingAGroupStartsALeaderEpoch(t *testing.T) {
 	s := replicated(t)
-	s.do(RaiseLevel{Level3}, RaiseLevel{Level4})
 	f := func(groups string, wantNew bool) {
 		t.Helper()
 		before := s.Partition(p0).LeaderEpoch

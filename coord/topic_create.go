@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/teralog/teralog/internal/feature"
@@ -81,17 +80,11 @@ func (c CreateTopic) create(d *decision, by creator) (err error) {
 	if err := cmp.Or(d.checkNameFree(c.Name), t.checkBacklog(0), d.image.checkDelayTarget(t, int(c.Partitions)), d.checkCapacity(int(c.Partitions))); err != nil {
 		return err
 	}
-	var created record = topicAdded{t}
-	if d.image.level < feature.Replication {
-		created, err = topicCreated{t}, d.placeLocally(t, int(c.Partitions), int(c.Replication))
-	} else {
-		err = d.placeTopic(t, int(c.Partitions), int(c.Replication), c.Placement)
-	}
-	if err != nil || c.ValidateOnly {
+	if err := d.placeTopic(t, int(c.Partitions), int(c.Replication), c.Placement); err != nil || c.ValidateOnly {
 		return err
 	}
 	t.ID, err = d.freeTopicID()
-	d.emit(created)
+	d.emit(topicAdded{t})
 	d.result.Topic = t.ID
 	if err == nil && by == byUser {
 		err = d.startHold(t)
@@ -125,36 +118,10 @@ func (d *decision) checkFolderFree(name string) error {
 }
 
 func (d *decision) checkCapacity(more int) error {
-	limit := MaxClusterPartitions
-	if d.image.level < feature.Replication {
-		limit = MaxPartitions
-	}
-	if d.image.partitions+more > limit {
+	if d.image.partitions+more > MaxClusterPartitions {
 		return wire.Errorf(wire.CodeQuota, "%d partitions exist, including deleted ones still on disk; %d more would exceed the limit of %d",
-			d.image.partitions, more, limit)
+			d.image.partitions, more, MaxClusterPartitions)
 	}
-	return nil
-}
-
-// placeLocally puts all partitions on the controller, as feature level 1 does.
-func (d *decision) placeLocally(t *Topic, partitions, replication int) error {
-	hosted := 0
-	for _, dir := range d.dirs {
-		hosted += d.image.Hosted(dir.ID)
-	}
-	switch {
-	case replication != 0 && replication != 1:
-		return d.image.Require(feature.Replication, "replication factor "+strconv.Itoa(replication))
-	case d.maxHosted > 0 && hosted+partitions > d.maxHosted:
-		return wire.Errorf(wire.CodeQuota, "node %d has %d partitions; %d more would exceed its limit of %d, half the open file limit (LimitNOFILE, ulimit -n)",
-			d.node, hosted, partitions, d.maxHosted)
-	case len(d.dirs) == 0:
-		return errNoDirs
-	}
-	for _, dir := range place(partitions, d.dirs, t.Config.SegmentBytes, d.image.Hosted) {
-		t.Partitions = append(t.Partitions, PartitionPlace{Leader: d.node, Dir: dir})
-	}
-	t.States = singleReplicas(t.Partitions)
 	return nil
 }
 
@@ -231,7 +198,7 @@ const (
 	TransactionsTopic wire.TopicID = 3
 	DelaysTopic       wire.TopicID = 4
 	AuditTopic        wire.TopicID = 5
-	MirrorsTopic      wire.TopicID = 6 // from feature level 4
+	MirrorsTopic      wire.TopicID = 6
 )
 
 var coordinatorSettings = []wire.Setting{
@@ -263,9 +230,6 @@ func (c CreateInternalTopic) decide(d *decision) error {
 	spec, ok := internalTopics[c.ID]
 	if !ok || c.Partitions < 0 || c.Partitions > MaxTopicPartitions {
 		return invalid("no internal topic can have id %d and %d partitions", c.ID, c.Partitions)
-	}
-	if err := d.image.Require(feature.MirrorCuts, "the cuts of mirrors"); err != nil && c.ID == MirrorsTopic {
-		return err
 	}
 	d.result.Topic = c.ID
 	if d.image.TopicByID(c.ID) != nil {

@@ -4,8 +4,6 @@ import "testing"
 
 func TestDelayTargetRules(t *testing.T) {
 	s := replicated(t)
-	s.refuses(create("d", 1, "delay.target=t"), "level 3")
-	s.do(RaiseLevel{Level3})
 	s.refuses(create("d", 1, "delay.target=missing"), "create that topic")
 	s.refuses(create("d", 1, "delay.target=@delays"), "not a valid name")
 	s.refuses(create("d", 2, "delay.target=t"), "keep their partition")

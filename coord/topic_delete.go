@@ -95,21 +95,6 @@ func (c PurgeTopic) decide(d *decision) error {
 	return err
 }
 
-// ForgetTopics drops deleted topics. Submit it only when no data directory
-// holds anything of them any more, deleted/ included. Ids that are not those of
-// deleted topics are ignored. At most MaxBatch ids.
-type ForgetTopics struct{ IDs []wire.TopicID }
-
-func (c ForgetTopics) decide(d *decision) error {
-	if err := checkBatch(len(c.IDs)); err != nil {
-		return err
-	}
-	if known := filter(c.IDs, d.image.Deleted); len(known) > 0 {
-		d.emit(topicsForgotten{slices.Compact(slices.Sorted(slices.Values(known)))})
-	}
-	return nil
-}
-
 // ConfirmDeleted says that a broker has no files of these deleted topics. A
 // topic is forgotten when the last of its Holders has confirmed.
 type ConfirmDeleted struct {

@@ -21,10 +21,7 @@ func (s *scene) held() bool { return s.TopicByID(p0.Topic).Config.Held() }
 func TestOpenHold(t *testing.T) {
 	s := replicated(t, "trash.period=1d")
 	hold := AlterTopic{ID: p0.Topic, Set: set("hold=on", "min.insync.replicas=1")}
-	s.do(RaiseLevel{Level3})
-	s.refuses(hold, "feature level 4")
 
-	s.do(RaiseLevel{Level4})
 	epoch := s.Partition(p0).LeaderEpoch
 	s.do(hold)
 	s.equal(s.Partition(p0).LeaderEpoch, epoch+1)
@@ -41,7 +38,6 @@ func TestOpenHold(t *testing.T) {
 
 func TestDatedHoldIsOnlyExtended(t *testing.T) {
 	s := replicated(t)
-	s.do(RaiseLevel{Level3}, RaiseLevel{Level4})
 	s.refuses(s.holdFor(-time.Minute), "has passed")
 	s.refuses(s.holdFor(101*365*day), "100 years")
 	s.refuses(AlterTopic{ID: p0.Topic, Set: set("hold.until=tomorrow")}, "not a time")
@@ -60,7 +56,7 @@ func TestDatedHoldIsOnlyExtended(t *testing.T) {
 
 func TestClockJumpEndsNoHold(t *testing.T) {
 	s := replicated(t)
-	s.do(RaiseLevel{Level3}, RaiseLevel{Level4}, s.holdFor(time.Hour))
+	s.do(s.holdFor(time.Hour))
 
 	from := s.env.now.Wall
 	s.env.now.Wall += (365 * day).Milliseconds()
@@ -73,7 +69,7 @@ func TestClockJumpEndsNoHold(t *testing.T) {
 
 func TestHoldsOfInternalTopics(t *testing.T) {
 	s := replicated(t)
-	s.do(RaiseLevel{Level3}, RaiseLevel{Level4}, CreateInternalTopic{ID: AuditTopic}, CreateInternalTopic{ID: GroupsTopic})
+	s.do(CreateInternalTopic{ID: AuditTopic}, CreateInternalTopic{ID: GroupsTopic})
 	s.refuses(AlterTopic{ID: GroupsTopic, Set: set("hold=on")}, "cannot be changed")
 	s.do(AlterTopic{ID: AuditTopic, Set: set("hold=on", "retention.age=1s")})
 	s.equal(s.TopicByID(AuditTopic).Config.Storage().RetentionAge, time.Duration(0))

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/internal/feature"
-	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,7 +19,7 @@ const (
 	ImportBegin                     // creates the topic with the role MirrorRestoring
 	ImportFinish                    // opens it to clients
 	ImportDiscard                   // deletes it, unless it is finished or a lost quorum may have finished it
-	ImportClear                     // deletes a coordinator's topic in a cluster without users' topics; feature level 4
+	ImportClear                     // deletes a coordinator's topic in a cluster without users' topics
 )
 
 // importTable describes each restored topic, by topic id. Older versions write only the first field.
@@ -37,7 +36,7 @@ const ImportLockTable = "imports.lock"
 const importEpochGap = 1000
 
 // ImportTopic takes a step in restoring a topic. The records keep their leader epochs,
-// which group offsets and growths refer to. It needs feature level 3.
+// which group offsets and growths refer to.
 type ImportTopic struct {
 	Step ImportStep
 	ID   wire.TopicID
@@ -59,9 +58,6 @@ type ImportTopic struct {
 }
 
 func (c ImportTopic) decide(d *decision) error {
-	if err := d.image.Require(feature.Backups, "restoring a backup"); err != nil {
-		return err
-	}
 	if item, _ := d.image.Get(c.If.Table, c.If.Key); item.Version != c.If.Expect {
 		return wire.Errorf(wire.CodeConflict, "the restore has moved on")
 	}
@@ -82,9 +78,6 @@ func (c ImportTopic) decide(d *decision) error {
 
 // clear loses nothing: offsets, transactions and delayed records all belong to users' topics.
 func (c ImportTopic) clear(d *decision) error {
-	if err := d.image.Require(feature.RepeatedRestores, "a restore into a cluster that clients have used"); err != nil {
-		return err
-	}
 	for t := range d.image.AllTopics() {
 		if !t.Internal() {
 			return invalid("the cluster is not empty: it has the topic %s", t.Name)
@@ -129,11 +122,8 @@ func (c ImportTopic) check(d *decision) error {
 // configure gives t the configuration that it had, whatever this cluster's defaults are.
 func (c ImportTopic) configure(d *decision, t *Topic) error {
 	own := withoutSetting(CanonicalSettings(c.Settings), KeyMirrorRole)
-	if d.image.level < feature.Kafka44Settings {
-		own = kafkaconfig.WithoutKafka44(own)
-	}
 	for _, s := range topicSettings {
-		if s.Level <= d.image.level || s.Key == KeyMinRacks || !hasSetting(own, s.Key) { // begin drops the racks
+		if s.Level <= d.image.level || !hasSetting(own, s.Key) {
 			continue
 		}
 		if !slices.Contains(own, wire.Setting{Key: s.Key, Value: s.DefaultAt(d.image.level)}) {
@@ -168,7 +158,7 @@ func (c ImportTopic) begin(d *decision) error {
 		return err
 	}
 	racks := min(len(d.placement(t).racks((*Broker).Active)), int(c.Replication))
-	if d.image.level < feature.Racks || int(t.Config.MinRacks) > max(racks, 1) { // the restore could commit nothing
+	if int(t.Config.MinRacks) > max(racks, 1) { // the restore could commit nothing
 		c.Settings, d.placer = withoutSetting(c.Settings, KeyMinRacks), nil
 		if err := c.configure(d, t); err != nil {
 			return err
@@ -195,7 +185,7 @@ func (c ImportTopic) begin(d *decision) error {
 	}
 	d.emit(topicAdded{t})
 	_, repeats := d.image.Imported(c.ID)
-	if d.image.ImportEpoch(c.ID) != 0 && d.image.level >= feature.RepeatedRestores {
+	if d.image.ImportEpoch(c.ID) != 0 {
 		repeats++
 	}
 	value := wire.Append64(wire.Append64(wire.Append32(nil, epoch), d.now.Wall), repeats)

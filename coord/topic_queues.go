@@ -21,7 +21,7 @@ const (
 	maxQueuesBytes = 8 << 10
 )
 
-var level5Settings = []TopicSetting{
+var queueSettings = []TopicSetting{
 	{
 		Key: KeyBacklogQueues, Default: none, Bounds: "GROUP,..., " + none,
 		Doc:    "the strict queues that read the topic; the brokers maintain it",
@@ -98,7 +98,7 @@ func (t *Topic) AwaitedGroups() []string {
 	return groups
 }
 
-// ListQueue adds a group to a topic's backlog.queues, or removes it. It needs feature level 5. Unlike
+// ListQueue adds a group to a topic's backlog.queues, or removes it. Unlike
 // a change of backlog.groups it starts no leader epoch: a reader must not disturb the producers.
 type ListQueue struct {
 	ID     wire.TopicID

@@ -5,15 +5,12 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestListQueue(t *testing.T) {
 	s := replicated(t)
-	s.do(RaiseLevel{Level3}, RaiseLevel{Level4})
-	s.refuses(ListQueue{ID: p0.Topic, Group: "a"}, "feature level 5")
-	s.do(RaiseLevel{feature.StrictQueues}, AlterTopic{ID: p0.Topic, Set: set("retention.age=1h", "backlog.groups=z")})
+	s.do(AlterTopic{ID: p0.Topic, Set: set("retention.age=1h", "backlog.groups=z")})
 	epoch := s.Partition(p0).LeaderEpoch
 	f := func(cmd Command, want ...string) {
 		t.Helper()

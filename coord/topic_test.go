@@ -52,6 +52,7 @@ func TestMoveAddsBeforeItRemoves(t *testing.T) {
 	s.do(move)
 	s.expect("1 [1 2 3] [] []")
 	s.catchUp()
+	s.handOver()
 	s.expect("4 [2 3 4] [] []")
 }
 
@@ -89,21 +90,6 @@ func TestProtectionAndTrash(t *testing.T) {
 			t.Fatalf("after %d confirmations, Deleted is %t", n+1, s.Deleted(p0.Topic))
 		}
 	}
-}
-
-func TestLevelGate(t *testing.T) {
-	s := &scene{t: t, Image: emptyImage, env: testEnv()}
-	s.env.members.Voters = append(s.env.members.Voters, seven)
-	s.do(As{"ann", []byte("note"), create("t", 1, "retention.ms=86400000", "cleanup.policy=delete")})
-	if got := s.Topic("t").Settings; !slices.Equal(got, set("retention.age=1d")) || snapshotLevel(state(s.Image)) != Level1 {
-		t.Fatalf("stored %v at level %d", got, snapshotLevel(state(s.Image)))
-	}
-	for _, cmd := range []Command{create("a", 1, "protected=true"), CreateTopic{Name: "a", Partitions: 1, Replication: 2}, Put{}, AlterTopic{ID: 2000}, s.registration(7, true)} {
-		s.refuses(cmd, "cluster upgrade")
-	}
-	s.do(RaiseLevel{Level2})
-	s.expect("7 [7] [] []")
-	s.refuses(RaiseLevel{Level1}, "cannot be lowered")
 }
 
 func TestSettingAliases(t *testing.T) {

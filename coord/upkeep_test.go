@@ -22,6 +22,7 @@ func TestLeadersReturnInBatches(t *testing.T) {
 	after := func(d time.Duration, want int) {
 		t.Helper()
 		s.pass(d)
+		s.handOver()
 		if got := s.Load(1).Leaders; got != want {
 			t.Fatalf("node 1 leads %d partitions, want %d", got, want)
 		}

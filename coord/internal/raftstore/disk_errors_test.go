@@ -57,7 +57,7 @@ func everyCall(disk *storage.MemFS) []namedCall {
 	return []namedCall{
 		start, open, load, vote(1), sync, add(1, 1, 10), add(2, 1, togetherBytes),
 		vote(2), add(2, 2, 10), add(3, 2, 10), sync,
-		{"RaiseLevel", func() error { return m.RaiseLevel(2) }},
+		{"RaiseLevel", func() error { return m.RaiseLevel(storage.MaxLevel) }},
 		{"SaveSnapshot", func() error { return m.SaveSnapshot(snapshot(2), state, 0) }},
 		{"SavePrepared", func() error { return m.SavePrepared(snapshot(3), m.Prepare(snapshot(3), state), 2) }},
 		{"State", func() error { return errorOf(m.State()) }},

@@ -43,9 +43,7 @@ func (m *Store) Reserve(n int) error {
 	const plenty = 1 << 20
 	_, free, err := m.dir.FS().Space(m.path())
 	if err == nil && free >= int64(n)+plenty {
-		if m.Level() > 1 {
-			m.log.Reserve(int64(n) + startHeadroom) // this entry does not depend on it
-		}
+		m.log.Reserve(int64(n) + startHeadroom) // this entry does not depend on it
 		return nil
 	}
 	for {

@@ -109,7 +109,7 @@ func (n *Node) openMetadata() (err error) {
 	}
 	c := &n.config
 	o := coord.Options{
-		Node: c.ID, Dirs: n.dirs.Spaces, MaxHosted: c.MaxFiles.maxReplicas(), Clock: n.env.Clock, Log: n.env.Log,
+		Node: c.ID, Dirs: n.dirs.Spaces, Clock: n.env.Clock, Log: n.env.Log,
 		SnapshotEvery: c.SnapshotEvery, Level: c.Level, Authorize: c.AuthorizeCommand, Random: random,
 		ClockSettled: n.env.Time.Settled, EvacuationDelay: EvacuationDelay,
 		IgnoresCase: slices.ContainsFunc(n.dirs.Open(), (*storage.Dir).IgnoresCase),
