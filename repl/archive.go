@@ -53,7 +53,6 @@ func (p *Partition) ensureContinuesArchive(a *Assignment) bool {
 	}
 	p.follower.stop()
 	p.setRole(restarting)
-	p.role.replicated = true
 	c := wait.ready.Load()
 	if !p.set.config.AwaitArchive {
 		c = &Continuation{Epoch: a.LeaderEpoch, End: end}

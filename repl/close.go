@@ -72,7 +72,7 @@ func (p *Partition) closeLog(now mem.Now) {
 		return
 	}
 	var err error
-	if p.cleanEnd, err = p.log.close(p.role.replicated); err != nil {
+	if p.cleanEnd, err = p.log.close(); err != nil {
 		p.closeErr = fmt.Errorf("close %v: %w", p.name, err)
 		if !storage.Shortage(err) {
 			p.dir.disk.Fail(p.closeErr)

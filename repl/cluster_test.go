@@ -28,9 +28,8 @@ type cluster struct {
 	tamper    func(*wire.ReplicaFetchResponse)
 	positions int // sent in requests
 	requests  int
-	empty     int  // responses without results
-	delay     int  // of a message, in ms
-	version0  bool // of ReplicaFetch
+	empty     int // responses without results
+	delay     int // of a message, in ms
 
 	proposals []func()
 	frozen    bool // the controller does not answer
@@ -119,9 +118,7 @@ func (c *cluster) call(from, to *node, req, resp wire.Message, done func(*mem.Bu
 	cancel := caller.rt.Wheel.At(at(c.ms+1000).Mono, func() { end(nil, wire.CodeTimeout) })
 	if r, ok := req.(*wire.ReplicaFetchRequest); ok {
 		c.positions += len(r.Positions)
-		if c.requests++; c.version0 {
-			r.Keep, r.Ahead, r.Watermarks = 0, 0, false
-		}
+		c.requests++
 	}
 	c.messages = append(c.messages, message{from.id, to.id, c.ms + c.delay, func() {
 		if to.set == nil {
@@ -130,7 +127,7 @@ func (c *cluster) call(from, to *node, req, resp wire.Message, done func(*mem.Bu
 		}
 		wire.CallLocal(to.set.ServePeer, req, resp, func(body *mem.Buf, err error) {
 			if r, ok := resp.(*wire.ReplicaFetchResponse); ok {
-				if r.Credits = r.Credits && !c.version0; len(r.Results)+len(r.Watermarks) == 0 {
+				if len(r.Results)+len(r.Watermarks) == 0 {
 					c.empty++
 				}
 				if c.tamper != nil {

@@ -46,8 +46,7 @@ type SetConfig struct {
 	MaxProducers int64
 
 	// Cores is how many processors the node may use. Unless it is 0, the node may fetch from one leader in
-	// several sessions. Call must then give each wire.ReplicaFetchRequest.Fetcher a connection of its own,
-	// and fail with UNSUPPORTED for any but 0 if the leader lacks version 4.
+	// several sessions. Call must then give each wire.ReplicaFetchRequest.Fetcher a connection of its own.
 	Cores    int
 	Fetchers int // see Set.SetFetchers
 

@@ -70,14 +70,11 @@ func TestFlushedWriteTakesOneRequest(t *testing.T) {
 }
 
 func TestIdleFollowersLearnTheHighWatermark(t *testing.T) {
-	for _, oldPeers := range []bool{false, true} {
-		c := newCluster(t, Settings{Flush: Sync})
-		c.version0 = oldPeers
-		c.write(1, acksAll, 3)
-		c.run(600)
-		for _, r := range c.nodes[1].p.Progress() {
-			c.want(fmt.Sprint("high watermark of node ", r.Node, ", and as its leader shows it"), []any{c.view(r.Node).Committed, r.HighWatermark}, "[3 3]")
-		}
+	c := newCluster(t, Settings{Flush: Sync})
+	c.write(1, acksAll, 3)
+	c.run(600)
+	for _, r := range c.nodes[1].p.Progress() {
+		c.want(fmt.Sprint("high watermark of node ", r.Node, ", and as its leader shows it"), []any{c.view(r.Node).Committed, r.HighWatermark}, "[3 3]")
 	}
 }
 

@@ -98,7 +98,7 @@ func (h *history) open(format bool) {
 		h.epoch++
 	}
 	h.set = NewSet(SetConfig{Manual: true, Dirs: []*storage.Dir{d}, PointEvery: 30 * time.Millisecond, TidyEvery: 100 * time.Millisecond})
-	if err := h.set.Host("t", testID, d, h.st, h.epoch, format, at(h.ms)); err != nil {
+	if err := leadAlone(h.set, "t", testID, d, h.st, h.epoch, format, at(h.ms)); err != nil {
 		h.fatalf("%v", err)
 	}
 	if err := d.Recovered(); err != nil {

@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/storage"
@@ -20,7 +19,6 @@ func TestSetReturnsDiskErrors(t *testing.T) {
 		t.Helper()
 		r := newRig(t, Settings{}, SetConfig{})
 		dir := r.p.Dir()
-		logtest.Want(t, "level", dir.RaiseLevel(feature.Replication), nil)
 		r.do(strings.Fields("produce a from=7"))
 		r.do([]string{"turn"})
 		r.fs.Fail(failing, 1, fault)
@@ -33,9 +31,6 @@ func TestSetReturnsDiskErrors(t *testing.T) {
 		return r.set.Relocate(r.p, storage.NewRelocation(dir, testDir(t, r.fs, "target"), "t", testID), r.now())
 	}
 
-	f("epoch of a new log", "write:leader-epoch", syscall.EIO, func(r *rig, dir *storage.Dir) error {
-		return r.set.Host("t", other, dir, Settings{}, 1, true, r.now())
-	})
 	f("new replica", "mkdir:partition", syscall.EIO, func(r *rig, dir *storage.Dir) error {
 		return r.set.Open("t", other, dir, Settings{}, true, r.now())
 	})

@@ -86,7 +86,7 @@ func (f *follower) lane() fetch.Lane {
 	switch a := f.role.current; {
 	case f.near || f.role.inSync():
 		return fetch.LaneSync
-	case a.ThrottleOnlyNew && !a.Adding && !f.backfill.created:
+	case !a.Adding && !f.backfill.created: // it has only fallen behind
 		return fetch.LaneUnthrottled
 	}
 	return fetch.LaneCatchUp
@@ -311,10 +311,6 @@ func (f *follower) dispute(from wire.Offset) {
 	a, to := f.role.current, f.log.offsets.highWatermark
 	err := fmt.Errorf("the leader, node %d in epoch %d, lacks committed offsets %d to %d; this replica keeps them",
 		a.Leader, a.LeaderEpoch, from, to-1)
-	if !a.Disputes {
-		f.loop.Abort(err)
-		return
-	}
 	f.disputed = true
 	f.events.emitInEpoch(Event{Kind: LeaderStale, From: from, To: to, Err: err})
 }

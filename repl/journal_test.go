@@ -13,10 +13,7 @@ import (
 // stalledJournal returns sync partitions of which the first has a write in a round whose
 // fsync waits for release to be closed.
 func stalledJournal(t *testing.T, partitions int, release chan struct{}) (*shop, *answer) {
-	s := openShop(t, 1, partitions, Settings{Flush: Sync}, SetConfig{PointEvery: time.Hour})
-	if err := s.set.dirs()[0].storage.RaiseLevel(4); err != nil {
-		t.Fatal(err)
-	}
+	s := openShopWith(t, 1, partitions, Settings{Flush: Sync}, SetConfig{PointEvery: time.Hour}, 0)
 	s.settled(0).want(t, wire.CodeOK, 0) // has the journal created
 	s.disks[0].ResetCounts()
 	s.disks[0].BeforeOp(func(op storage.Op) error {

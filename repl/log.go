@@ -223,14 +223,12 @@ func (l *localLog) edited(incomplete bool) {
 const maxReplayBytes = 128 << 20
 
 // capture leaves a checkpoint for the checkpointer, which asks once per interval.
-// That of a replicated log includes the high watermark.
-func (l *localLog) capture(replicated bool, interval time.Duration, now mem.Now) {
+// It includes the high watermark.
+func (l *localLog) capture(interval time.Duration, now mem.Now) {
 	if !l.checkpoints.AcceptCapture(l.flush.LargeFlushDue(interval)) {
 		return
 	}
-	if replicated {
-		l.checkpoints.SetHighWatermark(l.offsets.highWatermark, l.flush.End())
-	}
+	l.checkpoints.SetHighWatermark(l.offsets.highWatermark, l.flush.End())
 	l.storage.SnapshotAfter(maxReplayBytes / max(l.dir.hosted.Load(), 1))
 	l.checkpoints.Capture(now)
 }
@@ -263,13 +261,11 @@ func (l *localLog) updateSyncMarker(newest *Settings) {
 }
 
 // close flushes and closes the log, on which no background work may be running.
-func (l *localLog) close(replicated bool) (storage.CleanEnd, error) {
+func (l *localLog) close() (storage.CleanEnd, error) {
 	if err := l.checkpoints.SyncReclaimed(); err != nil {
 		return storage.CleanEnd{}, err
 	}
-	if replicated {
-		l.checkpoints.SetHighWatermark(l.offsets.highWatermark, l.flush.End())
-	}
+	l.checkpoints.SetHighWatermark(l.offsets.highWatermark, l.flush.End())
 	end, err := l.storage.Close()
 	if err == nil {
 		l.flush.Reset(l.flush.End())

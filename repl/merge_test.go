@@ -35,7 +35,7 @@ func TestMergedFlush(t *testing.T) {
 		defer s.stop()
 		defer s.set.Close()
 		synced := wire.PartitionID{Topic: 77}
-		if err := s.set.Host("u", synced, s.set.dirs()[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
+		if err := leadAlone(s.set, "u", synced, s.set.dirs()[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
 			t.Fatal(err)
 		}
 		// writes produces once to so many, and returns what their flushes took once
@@ -169,7 +169,7 @@ func TestBusyLogsShareOneSyncfsPerPeriod(t *testing.T) {
 
 		// A log with a shorter interval does not wait for the others.
 		eager := wire.PartitionID{Topic: 77}
-		if err := s.set.Host("u", eager, s.set.dirs()[0].storage, Settings{FlushEvery: time.Millisecond}, 0, true, s.clock.Now()); err != nil {
+		if err := leadAlone(s.set, "u", eager, s.set.dirs()[0].storage, Settings{FlushEvery: time.Millisecond}, 0, true, s.clock.Now()); err != nil {
 			t.Fatal(err)
 		}
 		p := s.set.Replica(eager)

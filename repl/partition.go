@@ -48,37 +48,28 @@ type Partition struct {
 	untrusted   atomic.Bool   // replicated records may be missing: set on opening, cleared by Set.Registered
 	interrupted atomic.Bool   // offline only because of a shortage: the loop sets it before publishing the error
 	hosted      atomic.Bool   // it is in the set's table
-	audience    Audience      // deprecated; belongs to callers and is never read here
 
 	// Written by the loop as it ends, and read only after that.
 	cleanEnd storage.CleanEnd // where the closed log ends; valid if closeErr is nil
 	closeErr error            // why the log did not close cleanly, or nil
 }
 
-// newPartition returns a partition without a role if it is replicated, and
-// otherwise one that this node leads alone.
-func newPartition(s *Set, d *directory, name sched.Name, log *storage.Log, st Settings, replicated bool) *Partition {
+// newPartition returns a partition without a role.
+func newPartition(s *Set, d *directory, name sched.Name, log *storage.Log, st Settings) *Partition {
 	p := &Partition{name: name, set: s, dir: d}
 	p.connect(log, &st)
 	p.configured.Store(&st)
 
 	v := log.View()
 	a := &Assignment{Leader: wire.NoNode, LeaderEpoch: v.Epoch()}
-	highWatermark := v.End() // recovery has fsynced everything
-	if replicated {
-		highWatermark = log.Recovery().Committed
-		p.untrusted.Store(!log.Trusted())
-		p.log.markedSync = log.MarkedSync()
-		p.repairer.Recovered()
-	} else {
-		a.Leader = s.config.Self
-		p.role.leading, p.leader.ready = true, true
-	}
-	p.role.self, p.role.epoch, p.role.replicated = s.config.Self, a.LeaderEpoch, replicated
+	p.untrusted.Store(!log.Trusted())
+	p.log.markedSync = log.MarkedSync()
+	p.repairer.Recovered()
+	p.role.self, p.role.epoch = s.config.Self, a.LeaderEpoch
 	p.role.newest.Store(a)
 	p.setRole(a)
 
-	p.log.restoreOffsets(highWatermark, p.repairer.Incomplete())
+	p.log.restoreOffsets(log.Recovery().Committed, p.repairer.Incomplete())
 	p.fetches.Init(s.config.MaxParked, p.log.offsets.highWatermark)
 	p.publisher.setLog(v)
 	p.publish()

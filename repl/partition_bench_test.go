@@ -17,7 +17,7 @@ func realSet(t testing.TB, st Settings) (*Set, *Partition, *mem.Clock) {
 	clock := mem.NewClock()
 	d := testDir(t, storage.OS(), t.TempDir()+"/data")
 	s := NewSet(SetConfig{Dirs: []*storage.Dir{d}, Clock: clock})
-	if err := s.Host("t", testID, d, st, 0, true, clock.Now()); err != nil {
+	if err := leadAlone(s, "t", testID, d, st, 0, true, clock.Now()); err != nil {
 		t.Fatal(err)
 	}
 	p, err := s.Leader(testID)

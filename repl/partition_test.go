@@ -362,7 +362,7 @@ func TestPanic(t *testing.T) {
 		r := newRig(t, st, SetConfig{})
 		other := testID
 		other.Partition++
-		if err := r.set.Host("t", other, r.p.dir.storage, st, 0, true, r.now()); err != nil {
+		if err := leadAlone(r.set, "t", other, r.p.dir.storage, st, 0, true, r.now()); err != nil {
 			t.Fatal(err)
 		}
 		r.play(story)
@@ -589,13 +589,13 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// TestHost opens what it may open.
-func TestHost(t *testing.T) {
+// TestOpen opens what it may open.
+func TestOpen(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{MaxHosted: 2})
 	d, other := r.p.dir.storage, wire.PartitionID{Topic: testID.Topic, Partition: 9}
 	f := func(id wire.PartitionID, epoch wire.Epoch, create bool, want wire.Code) {
 		t.Helper()
-		err := r.set.Host("t", id, d, Settings{}, epoch, create, r.now())
+		err := leadAlone(r.set, "t", id, d, Settings{}, epoch, create, r.now())
 		if wire.CodeOf(err) != want {
 			t.Fatalf("%v", err)
 		}
@@ -626,40 +626,35 @@ func TestHost(t *testing.T) {
 	f(wire.PartitionID{Topic: testID.Topic, Partition: 10}, 0, true, wire.CodeOffline)
 }
 
-func TestHostTwice(t *testing.T) {
+func TestOpenTwice(t *testing.T) {
 	defer func() {
 		if recover() == nil {
 			t.Fatal("one log was opened twice")
 		}
 	}()
 	r := newRig(t, Settings{}, SetConfig{})
-	r.set.Host("t", testID, r.p.dir.storage, Settings{}, 0, false, r.now())
+	leadAlone(r.set, "t", testID, r.p.dir.storage, Settings{}, 0, false, r.now())
 }
 
 // TestEpochOnAFullDisk: a disk without a byte and without a reserve does not keep
 // a partition from being led, and read.
 func TestEpochOnAFullDisk(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{})
-	dir, log := r.set.dirs()[0].storage, r.p.log.storage
-	for dir.Relieve() {
+	for r.set.dirs()[0].storage.Relieve() {
 	}
 	r.fs.SetCapacity(4096) // less than is taken
-	for i, create := range []bool{false, true} {
-		want := wire.Epoch(9 + i)
-		if err := setEpoch(log, want, create); err != nil || log.View().Epoch() != want {
-			t.Fatalf("epoch %d, %v", log.View().Epoch(), err)
-		}
+	assignAlone(r.p, 9, r.now())
+	if p, err := r.set.Leader(testID); err != nil || p.View().Epoch != 9 {
+		t.Fatalf("epoch %d, %v", r.p.View().Epoch, err)
 	}
 }
 
-// TestEpochOfANewPartition is in its file at once; a later one is not, before it has written.
-func TestEpochOfANewPartition(t *testing.T) {
+// A new leader epoch is not in its file before it has written.
+func TestNewEpochReplacesNoFile(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{})
-	for files, create := range []bool{false, true} {
-		r.fs.ResetCounts()
-		if err := setEpoch(r.p.log.storage, wire.Epoch(1+files), create); err != nil || r.fs.Count(storage.OpRename) != files {
-			t.Fatalf("new %t: %d files replaced, %v", create, r.fs.Count(storage.OpRename), err)
-		}
+	r.fs.ResetCounts()
+	if assignAlone(r.p, 1, r.now()); r.p.View().Epoch != 1 || r.fs.Count(storage.OpRename) != 0 {
+		t.Fatalf("epoch %d, %d files replaced", r.p.View().Epoch, r.fs.Count(storage.OpRename))
 	}
 }
 
@@ -671,7 +666,7 @@ func TestEpochFromTheReserve(t *testing.T) {
 		produce a; all; clock 1000; all | a=0 0≤1≤1,1
 		clock 2000; all; drop           |
 	`)
-	if err := r.set.Host("t", testID, r.p.dir.storage, Settings{Flush: Sync}, 1, false, r.now()); err != nil {
+	if err := leadAlone(r.set, "t", testID, r.p.dir.storage, Settings{Flush: Sync}, 1, false, r.now()); err != nil {
 		t.Fatal(err)
 	}
 	r.p, _ = r.set.Leader(testID)
@@ -695,7 +690,7 @@ func TestOpeningCountsOnce(t *testing.T) {
 	err := r.set.reserve(id(0))
 	p := &Partition{name: sched.Name{ID: id(0)}, set: r.set, dir: r.p.dir}
 	p.connect(r.p.log.storage, new(Settings))
-	r.set.put(p) // as Host does before it ends the reservation
+	r.set.put(p) // as Open does before it ends the reservation
 	last, beyond := r.set.reserve(id(1)), r.set.reserve(id(2))
 	if err != nil || last != nil || !errors.Is(beyond, wire.CodeOffline) {
 		t.Errorf("opening: %v; the last place: %v; beyond the limit: %v", err, last, beyond)

@@ -66,8 +66,8 @@ func (s *Set) FetchedBy(id wire.PartitionID, node wire.NodeID, epoch wire.Epoch)
 	return s.fetchServer.FetchedBy(id, node, epoch)
 }
 
-// SetCatchUpRate limits the bytes per second that this node fetches for replicas
-// outside the ISR, but see Assignment.ThrottleOnlyNew; 0 removes the limit. It takes
+// SetCatchUpRate limits the bytes per second that this node fetches for new replicas
+// outside the ISR; 0 removes the limit. It takes
 // effect with the next request.
 func (s *Set) SetCatchUpRate(rate int64) { s.fetchClient.SetCatchUpRate(rate) }
 

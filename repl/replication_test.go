@@ -257,7 +257,7 @@ func TestOnlyUncleanElectionTruncatesCommitted(t *testing.T) {
 			c.elect(3)
 			c.heal()
 			c.run(1000)
-			c.want("the replica keeps its records", []any{wire.CodeOf(c.view(1).Err), c.view(1).End}, "[OFFLINE 6]")
+			c.want("the replica keeps its records", []any{c.view(1).Err, c.view(1).End, c.ranges(1, LeaderStale)}, "[<nil> 6 3-6]")
 			continue
 		}
 		c.electUnclean(3)
@@ -372,7 +372,6 @@ func TestCatchUpThrottle(t *testing.T) {
 
 func TestCatchUpThrottleSparesOldReplicas(t *testing.T) {
 	c := newCluster(t, Settings{})
-	c.state.ThrottleOnlyNew = true
 	c.write(1, acksAll, 1)
 	c.kill(3)
 	c.setISR(1, 2)

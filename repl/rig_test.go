@@ -35,9 +35,15 @@ func at(ms int) mem.Now { return logtest.At(ms) }
 // testDir formats a data directory on fs.
 func testDir(t testing.TB, fs storage.FS, path string) *storage.Dir {
 	t.Helper()
+	return testDirWith(t, fs, path, 0)
+}
+
+// testDirWith takes storage.DirOptions.Journal.
+func testDirWith(t testing.TB, fs storage.FS, path string, journal int64) *storage.Dir {
+	t.Helper()
 	n := byte(0)
 	d, err := storage.OpenDir(fs, path, storage.DirOptions{
-		Node: 1, Boot: "boot", Format: true, Reserve: 1 << 16,
+		Node: 1, Boot: "boot", Format: true, Reserve: 1 << 16, Journal: journal,
 		NewID: func() (id wire.UUID) { n++; id[0] = n; return id },
 	})
 	if err != nil {
@@ -76,11 +82,37 @@ func newRig(t testing.TB, st Settings, c SetConfig) *rig {
 		}
 	}
 	r.set = NewSet(c)
-	if err := r.set.Host("t", testID, c.Dirs[0], st, 0, true, r.now()); err != nil {
+	if err := leadAlone(r.set, "t", testID, c.Dirs[0], st, 0, true, r.now()); err != nil {
 		t.Fatal(err)
 	}
 	r.p, _ = r.set.Leader(testID)
 	return r
+}
+
+// leadAlone opens a replica, and returns once it leads in epoch without followers.
+func leadAlone(s *Set, topic string, id wire.PartitionID, dir *storage.Dir, st Settings, epoch wire.Epoch, create bool, now mem.Now) error {
+	if err := s.Open(topic, id, dir, st, create, now); err != nil {
+		return err
+	}
+	assignAlone(s.Replica(id), epoch, now)
+	return nil
+}
+
+// withoutElections hides the events of leadAlone from onEvent, which may be nil.
+func withoutElections(onEvent func(Event)) func(Event) {
+	return func(e Event) {
+		if onEvent != nil && e.Kind != BecameLeader && e.Kind != LeaderReady {
+			onEvent(e)
+		}
+	}
+}
+
+func assignAlone(p *Partition, epoch wire.Epoch, now mem.Now) {
+	self := []wire.NodeID{p.set.config.Self}
+	p.Assign(Assignment{Leader: self[0], LeaderEpoch: epoch, Replicas: self, ISR: self, MinISR: 1})
+	if p.set.rt.Manual() {
+		p.Turn(now)
+	}
 }
 
 func (r *rig) now() mem.Now { return at(r.ms) }

@@ -36,14 +36,9 @@ type Assignment struct {
 	// Adding says that a move is adding this replica, and may delete another as
 	// soon as this one is in sync.
 	Adding bool
-	// ThrottleOnlyNew exempts a replica that has only fallen behind from the catch-up rate.
-	// The leader must know version 3 of ReplicaFetch.
-	ThrottleOnlyNew bool
 	// HandOver makes the leader refuse writes, and propose an empty ISR once its
 	// in-sync followers have its whole log.
 	HandOver bool
-	// Disputes makes a follower report LeaderStale and wait, instead of going offline.
-	Disputes bool
 	// DoubtsLeader says that the leader may be a stale copy, has committed nothing, and has not been compared
 	// with this log. A follower then reports LeaderDoubted and waits, instead of truncating.
 	DoubtsLeader bool
@@ -75,10 +70,9 @@ type role struct {
 	archive archiveWait
 
 	// Owned by the event loop.
-	current    *Assignment // in effect; lags behind newest during a log edit
-	epoch      wire.Epoch  // the leader epoch of the last real assignment
-	leading    bool        // this node leads in epoch
-	replicated bool        // roles come from Assign, and the high watermark is persisted
+	current *Assignment // in effect; lags behind newest during a log edit
+	epoch   wire.Epoch  // the leader epoch of the last real assignment
+	leading bool        // this node leads in epoch
 }
 
 func (r *role) leadsIn(epoch wire.Epoch) bool { return r.leading && r.epoch == epoch }
@@ -103,7 +97,6 @@ func (p *Partition) applyAssignment(now mem.Now) {
 		return
 	}
 	p.setRole(a)
-	p.role.replicated = true
 	if a.Leader != old.Leader || a.LeaderEpoch != old.LeaderEpoch {
 		p.follower.stop()
 		p.leader.drain.end()

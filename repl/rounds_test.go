@@ -40,18 +40,16 @@ func (c *cluster) longestAck(d int) (ms int) {
 }
 
 func TestAckTakesOneRoundTrip(t *testing.T) {
-	f := func(roundTrip, slack int, oldLeader func(*cluster)) {
+	f := func(roundTrip, slack int) {
 		t.Helper()
-		c, old := newDelayedCluster(t, Settings{}, roundTrip/2), newDelayedCluster(t, Settings{}, roundTrip/2)
-		oldLeader(old)
-		if before, now := old.longestAck(25*roundTrip), c.longestAck(25*roundTrip); now > roundTrip+slack || before <= now {
-			t.Errorf("the longest ack took %d ms, and %d ms with an old leader; the round trip is %d ms", now, before, roundTrip)
+		c := newDelayedCluster(t, Settings{}, roundTrip/2)
+		if got := c.longestAck(25 * roundTrip); got > roundTrip+slack {
+			t.Errorf("the longest ack took %d ms; the round trip is %d ms", got, roundTrip)
 		}
 	}
-	fourCredits := func(c *cluster) { c.tamper = func(r *wire.ReplicaFetchResponse) { r.MaxKeep = 0 } }
-	f(4, 0, func(c *cluster) { c.version0 = true })
-	f(30, 1, fourCredits)
-	f(60, 1, fourCredits)
+	f(4, 0)
+	f(30, 1)
+	f(60, 1)
 }
 
 func TestWindowFollowsTheLink(t *testing.T) {

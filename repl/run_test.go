@@ -30,17 +30,25 @@ type shop struct {
 	stop  func()
 }
 
+// openShop returns a shop without journals, in which each flush syncs its own log.
 func openShop(t testing.TB, disks, partitions int, st Settings, c SetConfig) *shop {
 	t.Helper()
+	return openShopWith(t, disks, partitions, st, c, -1)
+}
+
+// openShopWith takes storage.DirOptions.Journal.
+func openShopWith(t testing.TB, disks, partitions int, st Settings, c SetConfig, journal int64) *shop {
+	t.Helper()
 	s := &shop{t: t, clock: mem.NewClock()}
+	c.OnEvent = withoutElections(c.OnEvent)
 	c.Clock = s.clock
 	for i := range disks {
 		s.disks = append(s.disks, storage.NewMemFS(uint64(i)))
-		c.Dirs = append(c.Dirs, testDir(t, s.disks[i], "data"))
+		c.Dirs = append(c.Dirs, testDirWith(t, s.disks[i], "data", journal))
 	}
 	s.set = NewSet(c)
 	for i := range partitions {
-		if err := s.set.Host("t", s.id(i), c.Dirs[i%disks], st, 0, true, s.clock.Now()); err != nil {
+		if err := leadAlone(s.set, "t", s.id(i), c.Dirs[i%disks], st, 0, true, s.clock.Now()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -423,7 +431,7 @@ func TestFlushesThatMayWait(t *testing.T) {
 			defer s.stop()
 			defer s.set.Close()
 			synced := wire.PartitionID{Topic: 77}
-			if err := s.set.Host("u", synced, s.set.dirs()[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
+			if err := leadAlone(s.set, "u", synced, s.set.dirs()[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 			g := shut(s.disks[0])
@@ -482,7 +490,7 @@ func TestFlushTurns(t *testing.T) {
 		synctest.Wait()
 		for i := range n {
 			id := wire.PartitionID{Topic: 77, Partition: int32(i)}
-			if err := s.set.Host("synced", id, s.set.dirs()[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
+			if err := leadAlone(s.set, "synced", id, s.set.dirs()[0].storage, Settings{Flush: Sync}, 0, true, s.clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 			p, err := s.set.Leader(id)
@@ -812,7 +820,7 @@ func TestRecoveryPoints(t *testing.T) {
 			t.Fatal(err)
 		}
 		next := NewSet(SetConfig{Dirs: []*storage.Dir{d}, Clock: s.clock})
-		if err := next.Host("t", s.id(0), d, Settings{}, 0, false, s.clock.Now()); err != nil {
+		if err := leadAlone(next, "t", s.id(0), d, Settings{}, 0, false, s.clock.Now()); err != nil {
 			t.Fatal(err)
 		}
 		p, _ := next.Leader(s.id(0))

@@ -24,15 +24,15 @@ func newScrubRig(t *testing.T, c SetConfig) *scrubRig {
 	x := &scrubRig{rig: &rig{t: t, fs: storage.NewMemFS(1)}}
 	x.dir = testDir(t, x.fs, "data")
 	c.Manual, c.Dirs = true, []*storage.Dir{x.dir}
-	c.OnEvent = func(e Event) {
+	c.OnEvent = withoutElections(func(e Event) {
 		if e.Kind != SegmentRolled {
 			x.found = append(x.found, fmt.Sprintf("%v %d %d-%d", e.Kind, e.ID.Partition, e.From, e.To))
 		}
-	}
+	})
 	x.set = NewSet(c)
 	for i := range int32(3) {
 		id := wire.PartitionID{Topic: testID.Topic, Partition: i}
-		if err := x.set.Host("t", id, x.dir, Settings{Log: storage.Options{SegmentBytes: 3 << 20}}, 0, true, x.now()); err != nil {
+		if err := leadAlone(x.set, "t", id, x.dir, Settings{Log: storage.Options{SegmentBytes: 3 << 20}}, 0, true, x.now()); err != nil {
 			t.Fatal(err)
 		}
 		p, _ := x.set.Leader(id)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/repl/internal/disk"
 	"github.com/teralog/teralog/repl/internal/fetch"
 	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/repl/internal/sched"
@@ -87,37 +86,10 @@ func (s *Set) SetScrubRate(rate int64) {
 	}
 }
 
-// Host opens the log of a partition in dir, or creates it, and leads it with
-// epoch, which is recorded durably if it is newer than the log's. The log is
-// recovered and fsynced when Host returns. Several calls may run at once, for
-// different partitions.
-func (s *Set) Host(topic string, id wire.PartitionID, dir *storage.Dir, st Settings, epoch wire.Epoch, create bool, now mem.Now) error {
-	open := dir.Open
-	if create {
-		open = dir.Create
-	}
-	return s.host(topic, id, dir, st, false, create, func() (*storage.Log, error) {
-		l, err := open(topic, id, st.Log, now)
-		if err == nil {
-			if err = setEpoch(l, epoch, create); err != nil {
-				l.Close()
-			}
-		}
-		return l, err
-	})
-}
-
-// Open is Host for a replica, which has no role until Partition.Assign.
+// Open opens the log of a replica in dir, or creates it. The replica has no role until
+// Partition.Assign. The log is recovered and fsynced when Open returns. Several calls may
+// run at once, for different partitions.
 func (s *Set) Open(topic string, id wire.PartitionID, dir *storage.Dir, st Settings, create bool, now mem.Now) error {
-	return s.host(topic, id, dir, st, true, create, func() (*storage.Log, error) {
-		if create {
-			return dir.CreateReplica(topic, id, st.Log, s.fetchClient.BrokerEpoch() != 0, st.Flush == Sync, now)
-		}
-		return dir.OpenReplica(topic, id, st.Log, st.Flush == Sync, now)
-	})
-}
-
-func (s *Set) host(topic string, id wire.PartitionID, dir *storage.Dir, st Settings, replicated, create bool, open func() (*storage.Log, error)) error {
 	d := s.directory(dir)
 	if err := d.disk.Err(); err != nil {
 		return wire.Errorf(wire.CodeOffline, "host %s %d: %v", topic, id.Partition, err)
@@ -126,7 +98,13 @@ func (s *Set) host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 		return err
 	}
 	defer s.unreserve(id)
-	l, err := open()
+	var l *storage.Log
+	var err error
+	if create {
+		l, err = dir.CreateReplica(topic, id, st.Log, s.fetchClient.BrokerEpoch() != 0, st.Flush == Sync, now)
+	} else {
+		l, err = dir.OpenReplica(topic, id, st.Log, st.Flush == Sync, now)
+	}
 	if err != nil {
 		if errors.Is(err, storage.ErrSync) {
 			dir.Fail(err)
@@ -134,9 +112,9 @@ func (s *Set) host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 		}
 		return fmt.Errorf("host %s %d: %w", topic, id.Partition, err)
 	}
-	p := newPartition(s, d, sched.Name{Topic: topic, ID: id}, l, st, replicated)
+	p := newPartition(s, d, sched.Name{Topic: topic, ID: id}, l, st)
 	p.follower.backfill.marked = l.MarkedBackfill()
-	p.follower.backfill.created = replicated && (create || l.MarkedBackfill())
+	p.follower.backfill.created = create || l.MarkedBackfill()
 	if !s.put(p) {
 		return errShutdown // the directory may have a new owner, so its files are left alone
 	}
@@ -144,19 +122,6 @@ func (s *Set) host(topic string, id wire.PartitionID, dir *storage.Dir, st Setti
 		p.loop.Wake() // DiskFailed may have run before put
 	}
 	s.fetchServer.Rebind(id)
-	return nil
-}
-
-// setEpoch sets the log's leader epoch, which the metadata holds durably. Opening
-// writes no file for it, since that would dominate the start of a large node. A new
-// log does, if there is space, so that its first append does not have to.
-func setEpoch(l *storage.Log, epoch wire.Epoch, create bool) error {
-	if l.NoteEpoch(epoch); !create {
-		return nil
-	}
-	if err := l.SetEpoch(epoch); !disk.IsFull(err) {
-		return err
-	}
 	return nil
 }
 

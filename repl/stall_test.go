@@ -55,7 +55,7 @@ func TestStallingDisk(t *testing.T) {
 		s := openShop(t, 1, 0, Settings{}, SetConfig{MaxUnacked: unacked})
 		dir := s.set.dirs()[0].storage
 		for i, st := range []Settings{{Flush: Async}, {Flush: Interval, FlushBytes: flushBytes, FlushEvery: flushEvery}, {Flush: Sync}} {
-			if err := s.set.Host("t", s.id(i), dir, st, 0, true, s.clock.Now()); err != nil {
+			if err := leadAlone(s.set, "t", s.id(i), dir, st, 0, true, s.clock.Now()); err != nil {
 				t.Fatal(err)
 			}
 		}

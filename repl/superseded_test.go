@@ -5,7 +5,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -14,9 +13,6 @@ import (
 // overwritten returns a cluster whose log has a=1 and b=1, and from offset 2 on a=2.
 func overwritten(t *testing.T) *cluster {
 	c := newCluster(t, Settings{Log: storage.Options{Compacted: true}})
-	for _, n := range c.nodes[1:] {
-		c.must(n.dir.RaiseLevel(feature.SegmentRewrites))
-	}
 	c.put("a", "1")
 	c.put("b", "1")
 	c.put("a", "2")

@@ -67,7 +67,7 @@ func (u *upkeep) handleRequests(now mem.Now) {
 			p.ager.run(now)
 		case !p.log.usable():
 		case r.message.Kind == checkpoint.Capture:
-			p.log.capture(p.role.replicated, p.set.config.PointEvery, now)
+			p.log.capture(p.set.config.PointEvery, now)
 		case r.message.Kind == checkpoint.Saved:
 			p.log.checkpoints.Saved(r.message)
 			p.set.Notify(p) // compaction and purges wait for recovery points
@@ -111,7 +111,7 @@ func (u *upkeep) planJob(now mem.Now) {
 			p.publisher.detach(p.log.storage)
 			editor.StartEdit(u.editEnded)
 		}
-	case p.role.replicated:
+	default:
 		p.log.updateSyncMarker(p.configured.Load())
 	}
 }

@@ -28,7 +28,7 @@ func TestFlushDuringAFailedAppend(t *testing.T) {
 // operation. It reports whether the append had so many.
 func flushDuringFailedAppend(t *testing.T, write, step int) bool {
 	what, fs := fmt.Sprintf("write %d, step %d", write, step), NewMemFS(1)
-	d, err := OpenDir(fs, "data", DirOptions{Format: true, Level: 4, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+	d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 	noError(t, err)
 	l, err := d.CreateReplica("orders", orders3, Options{SegmentBytes: 4096}, true, true, at(1))
 	noError(t, err)
@@ -73,7 +73,7 @@ func flushDuringFailedAppend(t *testing.T, write, step int) bool {
 
 func TestFlushMarksItsSegmentDespiteAnUndoneAppend(t *testing.T) {
 	fs := NewMemFS(1)
-	d, err := OpenDir(fs, "data", DirOptions{Format: true, Level: 4, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+	d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 	noError(t, err)
 	l, err := d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
 	noError(t, err)

@@ -34,6 +34,7 @@ type Dir struct {
 	syncing  chan struct{} // holds a token from the start of its Sync until doubted has the outcome
 	reserve  reserve
 	files    *openFiles
+	level    atomic.Int32 // see Level
 	start    DirStart
 	found    []FoundPartition
 	unfit    []FoundPartition // those with an Err
@@ -73,7 +74,7 @@ type DirOptions struct {
 	Format  bool             // make it a data directory if it is empty or absent
 	NewID   func() wire.UUID // ids for what is formatted; random
 	Reserve int64            // bytes of the reserve; 0: 64 MiB, below 0: none
-	Level   int              // feature level of a directory that is formatted; 0: 1
+	Level   int              // feature level of a directory that is formatted; at least feature.MinLevel
 	Files   int              // older segments kept open at most; 0: 512
 	Journal int64            // bytes that the journal may grow to, at most 1 GiB; 0: 64 MiB, below 0: none
 
@@ -88,6 +89,8 @@ type DirOptions struct {
 // OpenDir takes a data directory into use: steps 1 and 2 of recovery. It fails
 // with ErrLocked while another process has it, with ErrIdentity if it is
 // another node's or cluster's, or nobody's and not to be formatted or not empty.
+//
+// It reads every feature level. The caller raises an old directory to feature.MinLevel before it opens a log.
 func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	w := &waits{}
 	files := newOpenFiles(o.Files)

@@ -538,7 +538,7 @@ func TestDiskErrorsInJournalFences(t *testing.T) {
 	release := func(r *diskRig) error { return r.log.home.release(allSegments) }
 	belowFences := func(r *diskRig) {
 		r.journalRecord()
-		r.dir.files.level.Store(feature.JournalFences - 1)
+		r.dir.level.Store(feature.JournalFences - 1)
 	}
 	failEachCall(t, diskCase{
 		name:    "release below their level",
@@ -785,7 +785,7 @@ func TestDiskErrorsInRelocation(t *testing.T) {
 			var err error
 			target, err = r.openDirAt("/target")
 			r.must(err)
-			target.files.level.Store(1)
+			target.level.Store(feature.MinLevel)
 			r.must(mkdirSynced(r.fs, "/target/"+movingName))
 			r.log.SetHighWatermark(8)
 		},
@@ -911,18 +911,18 @@ func TestDiskErrorsInStateFiles(t *testing.T) {
 		name: "scrub mark",
 		run:  func(r *diskRig) error { return r.dir.SaveScrubMark(ScrubMark{Began: 1}) },
 	}, diskCase{
-		name:    "level for a new replica",
-		prepare: func(r *diskRig) { r.dir.files.level.Store(1) },
+		name:    "level",
+		prepare: func(r *diskRig) { r.dir.level.Store(1) },
+		run:     func(r *diskRig) error { return r.dir.RaiseLevel(feature.MinLevel) },
+	}, diskCase{
+		name: "new replica",
 		run: func(r *diskRig) error {
 			return errorOf(r.dir.CreateReplica("other", wire.PartitionID{Topic: 5000}, r.options, false, false, at(1)))
 		},
 		optional: `^stat`,
 	}, diskCase{
-		name: "level for an old replica",
-		prepare: func(r *diskRig) {
-			r.kill()
-			r.dir.files.level.Store(1)
-		},
+		name:     "old replica",
+		prepare:  (*diskRig).kill,
 		run:      (*diskRig).openLog,
 		optional: recoveryOptional,
 	}, diskCase{
@@ -935,8 +935,7 @@ func TestDiskErrorsInStateFiles(t *testing.T) {
 				errorOf(r.dir.Siblings()), errorOf(r.dir.Reserved()), errorOf(r.log.View().UnlinkPending(4)))
 		},
 	}, diskCase{
-		name:    "level for an internal topic",
-		prepare: func(r *diskRig) { r.dir.files.level.Store(1) },
+		name: "internal topic",
 		run: func(r *diskRig) error {
 			return errorOf(r.dir.Create("@internal", wire.PartitionID{Topic: 2}, r.options, at(1)))
 		},

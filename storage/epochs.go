@@ -169,25 +169,6 @@ func decodeEpochs(b []byte, want wire.PartitionID) ([]epochStart, error) {
 	return list, nil
 }
 
-// SetEpoch records that leader epoch e writes from the log's end on. It is
-// durable when SetEpoch returns. An epoch below the newest is FENCED_EPOCH, the
-// newest again changes nothing.
-func (l *Log) SetEpoch(e wire.Epoch) error {
-	last := l.epochs.last()
-	if e < last {
-		return wire.Errorf(wire.CodeFencedEpoch, "leader epoch %d after %d", e, last)
-	}
-	if l.epochs.note(e, l.tail.End()); !l.epochs.dirty {
-		return nil
-	}
-	l.epochs.trim(l.durableStart)
-	if err := l.epochs.save(); err != nil {
-		return fmt.Errorf("record leader epoch %d: %w", e, err)
-	}
-	l.publish()
-	return nil
-}
-
 // CorrectEpoch records that leader epoch e begins at offset at, where the history
 // has an older one because it was rebuilt without some damaged batches. The owner
 // calls it, and swaps in no repair before EpochsCheckpointed: a restart would bring
@@ -206,8 +187,8 @@ func (l *Log) CorrectEpoch(e wire.Epoch, at wire.Offset) {
 // EpochsCheckpointed reports whether the last CorrectEpoch is durable. The owner calls it.
 func (l *Log) EpochsCheckpointed() bool { return l.flush.epochs.Load() >= l.epochs.corrected }
 
-// NoteEpoch is SetEpoch without the disk, for a caller who has e durable elsewhere. It
-// is recorded with the first recovery point behind a batch of it. If the power goes
+// NoteEpoch says that leader epoch e writes from the log's end on. The caller has e durable elsewhere.
+// It is recorded with the first recovery point behind a batch of it. If the power goes
 // before that, its batches tell of it at the next start, and if none is left, the epoch
 // before it ends where it would have begun. An e that is not new changes nothing.
 func (l *Log) NoteEpoch(e wire.Epoch) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
@@ -69,8 +70,8 @@ func falseFlushes(t *testing.T) (beside []string) {
 	return beside
 }
 
-func levelOptions(level int) DirOptions {
-	return DirOptions{Format: true, Level: level, Reserve: -1, Files: 1, NewID: func() wire.UUID { return wire.UUID{1} }}
+func oneFileOptions() DirOptions {
+	return DirOptions{Format: true, Reserve: -1, Files: 1, NewID: func() wire.UUID { return wire.UUID{1} }}
 }
 
 // Descriptors or inodes run out at each call that needs one, until the step fails.
@@ -84,7 +85,7 @@ func TestShortageAtEveryOpen(t *testing.T) {
 
 func shortageAt(t *testing.T, errno error, nth int) (reached bool) {
 	m := NewMemFS(1)
-	d, err := OpenDir(m, "data", levelOptions(1))
+	d, err := OpenDir(m, "data", oneFileOptions())
 	noError(t, err)
 	calls := 0
 	m.BeforeOp(func(op Op) error {
@@ -113,7 +114,7 @@ func shortageAt(t *testing.T, errno error, nth int) (reached bool) {
 	var l *Log
 	var p Point
 	o := Options{SegmentBytes: 4096}
-	step("raise level", func() error { return d.RaiseLevel(2) })
+	step("raise level", func() error { return d.RaiseLevel(MaxLevel) })
 	step("create", func() (err error) { l, err = d.Create("orders", orders3, o, at(1)); return err })
 	for i := range int32(3) {
 		step("append", func() error {
@@ -218,29 +219,36 @@ func TestScrubDropsLargePages(t *testing.T) {
 	}
 }
 
-func TestLevelAndInternalTopics(t *testing.T) {
+func TestInternalTopics(t *testing.T) {
 	m := NewMemFS(1)
-	d, err := OpenDir(m, "data", levelOptions(0))
+	d, err := OpenDir(m, "data", oneFileOptions())
 	noError(t, err)
-	released := func(m *MemFS) error {
-		_, err := readState(statefile.IdentityFile.WithVersion(1), m, "data/identity")
-		return err
-	}
-	noError(t, released(m))
 	if _, err := d.Create("@groups", orders3, Options{}, at(1)); wire.CodeOf(err) != wire.CodeInvalidName {
 		t.Fatalf("an internal name with a user's id: %v", err)
 	}
-	m.AfterOp(func(Op) {
-		after := m.Crash(CrashAny)
-		if _, err := after.Stat("data/internal"); err == nil && !errors.Is(released(after), ErrNewer) {
-			t.Fatal("a level 1 binary accepts a directory with internal topics")
-		}
-	})
 	_, err = d.Create("@groups", wire.PartitionID{Topic: 2}, Options{}, at(1))
 	noError(t, errors.Join(err, d.RaiseLevel(1)))
-	d, err = OpenDir(m.Crash(CrashNone), "data", levelOptions(1))
+	d, err = OpenDir(m.Crash(CrashNone), "data", oneFileOptions())
 	noError(t, err)
-	if got := fmt.Sprint(d.Level(), d.Partitions()); got != "2 [{@groups 2-0 data/internal/@groups/partition-0000 <nil>}]" {
+	if got := fmt.Sprint(d.Level(), d.Partitions()); got != "6 [{@groups 2-0 data/internal/@groups/partition-0000 <nil>}]" {
 		t.Fatal(got)
+	}
+}
+
+func TestOldDirectoryOpensAndIsRaised(t *testing.T) {
+	for level := 1; level < feature.MinLevel; level++ {
+		m := NewMemFS(1)
+		d, err := OpenDir(m, "data", oneFileOptions())
+		noError(t, err)
+		noError(t, d.writeIdentity(level))
+		m = m.Crash(CrashNone)
+		if d, err = OpenDir(m, "data", oneFileOptions()); err != nil || d.Level() != level {
+			t.Fatalf("open at level %d: %v", level, err)
+		}
+		noError(t, d.RaiseLevel(feature.MinLevel))
+		_, err = readState(statefile.IdentityFile.WithVersion(uint16(level)), m.Crash(CrashNone), "data/identity")
+		if !errors.Is(err, ErrNewer) {
+			t.Fatalf("a binary of level %d reads the raised directory: %v", level, err)
+		}
 	}
 }

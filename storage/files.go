@@ -18,7 +18,6 @@ type openFiles struct {
 	max   int
 	cache cacheCounts
 	tails pagecache.Tails
-	level atomic.Int32 // feature level of the directory
 
 	journal *Journal // of the directory; nil outside one
 
@@ -63,9 +62,7 @@ func (m *indexMaps) close() {
 }
 
 func newOpenFiles(max int) *openFiles {
-	o := &openFiles{max: orDefault(max, defaultOpenFiles)}
-	o.level.Store(MaxLevel)
-	return o
+	return &openFiles{max: orDefault(max, defaultOpenFiles)}
 }
 
 // take returns the log file of s, opened for reading if need be, and holds s

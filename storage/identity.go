@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
@@ -83,7 +84,7 @@ func (d *Dir) identify(o DirOptions) (formatted bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("cannot read the identity of data directory %s: %w", d.path, err)
 	}
-	d.files.level.Store(int32(level))
+	d.level.Store(int32(level))
 	switch i := d.identity; {
 	case i.Node != o.Node:
 		return false, fmt.Errorf("%s: %w: it belongs to node %d, this is node %d", d.path, ErrIdentity, i.Node, o.Node)
@@ -101,7 +102,7 @@ func (d *Dir) format(o DirOptions) error {
 	if d.identity.Cluster == (wire.UUID{}) {
 		d.identity.Cluster = o.NewID()
 	}
-	return d.writeIdentity(max(o.Level, 1))
+	return d.writeIdentity(max(o.Level, feature.MinLevel))
 }
 
 // mkdirSynced makes a directory whose name, and those of the parents it had to

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"maps"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
@@ -44,9 +43,7 @@ func (d *Dir) setPath(id wire.PartitionID, folder string) {
 	if d.topics[id.Topic] == 0 {
 		delete(d.topics, id.Topic)
 	}
-	if d.inventory != nil || d.Level() >= feature.Replication {
-		d.moved[id] = true
-	}
+	d.moved[id] = true
 }
 
 // NeverUsed reports whether it is certain that this directory has lost no record of a
@@ -58,12 +55,12 @@ func (d *Dir) NeverUsed(id wire.PartitionID) bool {
 	return d.inventory != nil && !d.inventory[id] && !known
 }
 
-// SaveInventory durably ends NeverUsed for all logs that exist. From feature level 2
-// on, the caller calls it before a log takes its first record. It forgets missing
+// SaveInventory durably ends NeverUsed for all logs that exist.
+// The caller calls it before a log takes its first record. It forgets missing
 // logs, so the controller must already know of those. After an error, which is never
 // a Shortage, the directory must fail.
 func (d *Dir) SaveInventory() error {
-	if err := d.usable(); err != nil || d.Level() < feature.Replication {
+	if err := d.usable(); err != nil {
 		return err
 	}
 	d.saving <- struct{}{}

@@ -158,7 +158,7 @@ func (j *Journal) rangeOf(l *Log) (r journalRange, ok bool) {
 	v := l.View()
 	s := v.active
 	switch {
-	case j.maxBytes == 0 || v.home.level() < feature.Journal || v.home.options.Load().Synced:
+	case j.maxBytes == 0 || v.home.options.Load().Synced:
 		return r, false
 	case l.flush.err() != nil:
 		return r, false

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/journal"
 	"github.com/teralog/teralog/wire"
@@ -19,7 +18,6 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 		run := func(t *testing.T) {
 			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
 			o := testDir("boot")
-			o.Level = feature.Journal
 			var err error
 			r.dir, err = OpenDir(r.fs, "/data", o)
 			r.must(err)

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
 	"github.com/teralog/teralog/wire"
@@ -79,7 +78,7 @@ func (j *Journal) recover(keep bool) error {
 		if err := j.replay(); err != nil {
 			return fmt.Errorf("replay the journal: %w", err)
 		}
-	} else if d.Level() < feature.Journal || !hasJournal(d.fs, d.path) {
+	} else if !hasJournal(d.fs, d.path) {
 		return nil
 	}
 	j.setState(journalStopped)

@@ -110,17 +110,15 @@ func TestJournalFailureIsFinal(t *testing.T) {
 func TestJournalGrowsToItsLimit(t *testing.T) {
 	for _, c := range []struct {
 		name        string
-		level       int
 		limit, want int64
 	}{
-		{"below its level", feature.Journal - 1, 0, 0},
-		{"turned off", feature.Journal, -1, 0},
-		{"limited", feature.Journal, 600 << 10, 600 << 10},
+		{"turned off", -1, 0},
+		{"limited", 600 << 10, 600 << 10},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
 			o := testDir("boot")
-			o.Level, o.Journal = c.level, c.limit
+			o.Journal = c.limit
 			var err error
 			r.dir, err = OpenDir(r.fs, "/data", o)
 			r.must(err)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/storage/internal/statefile"
-	"github.com/teralog/teralog/wire"
 )
 
 // MaxLevel is the newest feature level whose files this package understands.
@@ -12,7 +11,7 @@ const MaxLevel = statefile.MaxLevel
 
 // Level returns the feature level of the directory. Binaries that do not know
 // that level refuse to open it.
-func (d *Dir) Level() int { return int(d.files.level.Load()) }
+func (d *Dir) Level() int { return int(d.level.Load()) }
 
 // RaiseLevel durably raises the feature level; it never lowers it. Call it before
 // writing anything in a format of that level: an older binary would take unknown
@@ -36,14 +35,6 @@ func (d *Dir) writeIdentity(level int) error {
 	if err := d.writeState(statefile.IdentityFile.WithVersion(uint16(level)), identityName, d.identity.Encode()); err != nil {
 		return err
 	}
-	d.files.level.Store(int32(level))
+	d.level.Store(int32(level))
 	return nil
-}
-
-// level returns the feature level that limits the formats a log may write.
-func (h *home) level() int { return int(h.files.level.Load()) }
-
-// replicated reports whether the log of id has the files of a replica.
-func (o *openFiles) replicated(id wire.PartitionID) bool {
-	return o.level.Load() >= 2 && id.Topic != wire.MetadataTopic
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"fmt"
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
@@ -91,4 +92,23 @@ func TestCloseBeforeThePointIsHeardOf(t *testing.T) {
 	f(0, 0, 0)
 	f(10, 0, 0)
 	f(10, 5, 5)
+}
+
+// SetEpoch records that leader epoch e writes from the log's end on. It is
+// durable when SetEpoch returns. An epoch below the newest is FENCED_EPOCH, the
+// newest again changes nothing.
+func (l *Log) SetEpoch(e wire.Epoch) error {
+	last := l.epochs.last()
+	if e < last {
+		return wire.Errorf(wire.CodeFencedEpoch, "leader epoch %d after %d", e, last)
+	}
+	if l.epochs.note(e, l.tail.End()); !l.epochs.dirty {
+		return nil
+	}
+	l.epochs.trim(l.durableStart)
+	if err := l.epochs.save(); err != nil {
+		return fmt.Errorf("record leader epoch %d: %w", e, err)
+	}
+	l.publish()
+	return nil
 }

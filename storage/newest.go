@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,7 +42,7 @@ func (m *newestMarker) load(entries []Entry) {
 // unmarked reports whether the active segment still needs its marker.
 func (v *View) unmarked() bool {
 	m := &v.home.newest
-	return m.on.Load() && m.base.Load() < int64(v.active.base) && v.home.level() >= feature.NewestMarker
+	return m.on.Load() && m.base.Load() < int64(v.active.base)
 }
 
 // markNewest marks the active segment of v, whose name is durable, unless the log was

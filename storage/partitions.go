@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
@@ -39,11 +38,7 @@ func (d *Dir) create(topic string, id wire.PartitionID, o Options, markers []str
 	if err := d.usable(); err != nil {
 		return nil, err
 	}
-	if statefile.IsInternal(topic, id.Topic) {
-		if err := d.RaiseLevel(2); err != nil {
-			return nil, err
-		}
-	} else if id.Topic != wire.MetadataTopic && !wire.ValidName(topic) {
+	if !statefile.IsInternal(topic, id.Topic) && id.Topic != wire.MetadataTopic && !wire.ValidName(topic) {
 		return nil, wire.Errorf(wire.CodeInvalidName, "topic name %q", topic)
 	}
 	if d.Known(id) {
@@ -178,7 +173,7 @@ func (d *Dir) Open(topic string, id wire.PartitionID, o Options, now mem.Now) (*
 		err = d.Journal().release(id, dir, allSegments)
 	}
 	// The metadata log has a restart file of its own, in another format.
-	if err == nil && d.Level() >= feature.Replication && id.Topic != wire.MetadataTopic {
+	if err == nil && id.Topic != wire.MetadataTopic {
 		err = d.settle(d.resumeRestart(dir, id))
 	}
 	if err != nil {
@@ -205,11 +200,11 @@ func (d *Dir) openState(id wire.PartitionID) openState {
 	defer d.mu.Unlock()
 	s := openState{Warm: d.start.warm || d.open[id], Reopened: d.open[id], Alive: d.alive, Quarantine: d.in(quarantineName), Files: d.files}
 	s.Fence = fence
-	s.Replica, s.WithReserve = d.files.replicated(id), d.withReserve
+	s.Replica, s.WithReserve = id.Topic != wire.MetadataTopic, d.withReserve
 	if p, ok := d.points[id]; ok {
 		s.Point = (*Point)(&p)
 	}
-	s.CacheLost = d.suspect && d.Level() >= feature.NewestMarker
+	s.CacheLost = d.suspect
 	s.Untrimmed = s.Replica && s.Point == nil && !d.noPoints
 	if e, ok := d.ends[id]; ok {
 		s.Clean = &CleanEnd{Point(e.Point), e.Position, e.HeaderCRC}

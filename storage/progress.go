@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
 )
@@ -24,7 +23,7 @@ type Progress struct {
 // ok is false if only a Checkpoint can move the point.
 func (l *Log) Progress() (g Progress, ok bool) {
 	v := l.flush.durable.Load()
-	if v == nil || v.active != l.active || l.home.level() < feature.RecoveryProgress {
+	if v == nil || v.active != l.active {
 		return g, false
 	}
 	g = Progress{ID: l.home.id, log: l, durable: v, epochs: l.epochs.asked, hasProducers: !l.producers.Empty()}

@@ -173,7 +173,7 @@ func TestFirstSegmentsLostWithTheRecoveryPoints(t *testing.T) {
 func TestCreateUnderTwoShortages(t *testing.T) {
 	for step := 1; step <= 30; step++ {
 		fs := NewMemFS(1)
-		d, err := OpenDir(fs, "data", DirOptions{Format: true, Level: 2, Reserve: 1 << 20, NewID: func() wire.UUID { return wire.UUID{1} }})
+		d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: 1 << 20, NewID: func() wire.UUID { return wire.UUID{1} }})
 		if err != nil {
 			t.Fatal(err)
 		}

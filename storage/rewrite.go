@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/wire"
@@ -35,9 +34,6 @@ const (
 // segments. They lie below ActiveBase; their files may be missing.
 func (v *View) Rewrite(from, to wire.Offset) (*Rewrite, error) {
 	h := v.home
-	if h.level() < feature.SegmentRewrites {
-		return nil, wire.Errorf(wire.CodeUnsupported, "rewriting segments requires feature level 2; run `teralog cluster upgrade`")
-	}
 	if from < 0 || from >= to || to > v.active.base {
 		return nil, wire.Errorf(wire.CodeOutOfRange, "offsets %d to %d are not in sealed segments, which end at %d", from, to, v.active.base)
 	}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/wire"
@@ -65,7 +64,7 @@ func (d *Dir) begin(formatted bool, boot string) error {
 	d.start.Clean = formatted || shutdown.Clean
 	d.start.SameBoot, d.start.warm = shutdown.SameBoot, shutdown.Warm
 	d.boot = boot
-	d.journaled = last.Journal || lastErr != nil && d.Level() >= feature.Journal && hasJournal(d.fs, d.path)
+	d.journaled = last.Journal || lastErr != nil && hasJournal(d.fs, d.path)
 	if d.start.Clean {
 		d.ends = stop.Ends
 	}

@@ -368,7 +368,7 @@ func (d Doomed) Prepare() error {
 	if err := last.home.release(last.base + 1); err != nil {
 		return err
 	}
-	if !last.home.files.replicated(last.home.id) {
+	if last.home.id.Topic == wire.MetadataTopic {
 		return nil
 	}
 	return saveLogStart(last.home.fs, last.home.path, last.final.End())

@@ -30,7 +30,7 @@ func interruptedTruncations(t *testing.T, flushed bool, check func(what string, 
 	for to := range end {
 		for _, checkpoint := range []wire.Offset{0, to, end} {
 			fs := NewMemFS(1)
-			d, err := OpenDir(fs, "data", DirOptions{Format: true, Level: 4, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+			d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 			noError(t, err)
 			l, err := d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
 			noError(t, err)

@@ -18,9 +18,6 @@ const (
 // CreateReplica is Create for a replicated partition. Unless trusted, the empty
 // log may stand in for one that was lost. sync says whether it will run in sync mode.
 func (d *Dir) CreateReplica(topic string, id wire.PartitionID, o Options, trusted, sync bool, now mem.Now) (*Log, error) {
-	if err := d.RaiseLevel(2); err != nil {
-		return nil, err
-	}
 	var markers []string
 	if !trusted {
 		markers = append(markers, distrustName)
@@ -39,9 +36,6 @@ func (d *Dir) CreateReplica(topic string, id wire.PartitionID, o Options, truste
 // OpenReplica is Open for a replicated partition. It also decides whether the log
 // is Trusted. sync says whether it will run in sync mode.
 func (d *Dir) OpenReplica(topic string, id wire.PartitionID, o Options, sync bool, now mem.Now) (*Log, error) {
-	if err := d.RaiseLevel(2); err != nil {
-		return nil, err
-	}
 	l, err := d.Open(topic, id, o, now)
 	if err != nil {
 		return nil, err

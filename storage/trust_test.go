@@ -61,7 +61,7 @@ func TestLostNewestSegmentEndsTrust(t *testing.T) {
 		}
 	}
 	fs := NewMemFS(1)
-	d, err := OpenDir(fs, "data", DirOptions{Format: true, Level: 4, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+	d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 	must(err)
 	l, err := d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
 	must(err)

@@ -16,26 +16,23 @@ func (r *rig) commit() {
 
 func TestPointFollowsFlushesBetweenCheckpoints(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		level int
-		then  func(*rig)
-		want  string // the recovery point, high watermark and loss after a power cut
+		name string
+		then func(*rig)
+		want string // the recovery point, high watermark and loss after a power cut
 	}{
-		{"flush", 4, func(*rig) {}, "[4 4 0]"},
-		{"older feature level", 3, func(*rig) {}, "[4 4 0]"},
-		{"older checkpoint saved later", 4, func(r *rig) {
+		{"flush", func(*rig) {}, "[4 4 0]"},
+		{"older checkpoint saved later", func(r *rig) {
 			r.l.Capture(r.Pass(0))
 			r.commit()
 			r.c.save()
 		}, "[5 5 0]"},
-		{"truncation", 4, func(r *rig) {
+		{"truncation", func(r *rig) {
 			r.l.Invalidate()
 			want(t, "truncate", r.Disk.Dir().TruncateLog(r.Log, 3), nil)
 		}, "[3 3 0]"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newRig(t)
-			want(t, "level", r.Disk.Dir().RaiseLevel(c.level), nil)
 			r.commit()
 			for range 4 {
 				r.round()

@@ -42,7 +42,6 @@ func TestRecoveryPointsByVolume(t *testing.T) {
 
 func TestRollAndNewEpochNeedPromptCheckpoint(t *testing.T) {
 	r := newRig(t)
-	want(t, "level", r.Disk.Dir().RaiseLevel(4), nil)
 	prompt := func() bool {
 		r.l.Flushed(0)
 		return r.l.changed.Swap(false)

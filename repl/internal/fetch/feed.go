@@ -143,7 +143,7 @@ func (f *feed) serve(r *response, lazy bool) {
 		f.session.lazy.push(f)
 		f.noteSent(v)
 		return
-	case f.session.watermarks && at.CleanedByAll == v.CleanedByAll:
+	case at.CleanedByAll == v.CleanedByAll:
 		f.addWatermark(r, v)
 		return
 	}

@@ -28,9 +28,9 @@ type pair struct {
 	commits  []wire.Offset // high watermarks that came without a result
 	takes    bool          // the leader takes positions outside its event loop
 
-	complete          bool // the follower appends each result whole
-	stuck             bool // its event loop does not run
-	version3, noAhead bool // the two speak that version, or it asks for no results ahead
+	complete bool // the follower appends each result whole
+	stuck    bool // its event loop does not run
+	noAhead  bool // the follower asks for no results ahead
 
 	highWatermark wire.Offset
 	flushAwaited  wire.Offset
@@ -64,13 +64,8 @@ func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*me
 	}
 	p.lastDone = done
 	r := req.(*wire.ReplicaFetchRequest)
-	r.Watermarks = !p.version3
 	if p.noAhead {
 		r.Ahead = 0
-	}
-	if p.version3 && r.Fetcher > 0 {
-		done(nil, wire.CodeUnsupported)
-		return
 	}
 	p.requests = append(p.requests, *r)
 	read := func(body *mem.Buf, err error) {
@@ -78,7 +73,6 @@ func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*me
 			p.unread++
 			return
 		}
-		resp.(*wire.ReplicaFetchResponse).Fetchers = !p.version3
 		done(body, err)
 	}
 	p.network = append(p.network, func() { wire.CallLocal(serve, req, resp, read) })
@@ -334,15 +328,6 @@ func TestWatermarkForAnotherPositionIsDropped(t *testing.T) {
 	p.cursor.apply(&wire.ReplicaResult{Token: p.cursor.token, Code: wire.CodeTruncated}, p.Pass(0)) // overtakes it
 	p.cursor.Apply(p.Pass(0))
 	want(t, "high watermarks", p.commits, "[]")
-}
-
-func TestOldFollowerGetsWatermarkAsResult(t *testing.T) {
-	p := newPair(t)
-	p.version3 = true
-	p.report(1)
-	p.run(0)
-	p.commit(1)
-	want(t, "high watermarks, results", []any{p.commits, p.results}, "[[] [OK]]")
 }
 
 // A position that the leader takes outside its event loop still gets what has waited for its token.

@@ -1,7 +1,6 @@
 package fetch
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -276,9 +275,6 @@ func (f *fetcher) failed(session uint64, took time.Duration, err error) {
 	f.session, f.inFlight, f.parkedUntil = 0, 0, 0
 	f.limit.failed(took)
 	switch _, responded := err.(*wire.Error); {
-	case f.number > 0 && errors.Is(err, wire.CodeUnsupported):
-		f.silentSince = 0
-		f.client.rt.Spawn(f.refused)
 	case responded:
 		f.silentSince = 0
 	case f.delivering > 0: // the connection was not read, because this node's disk has stalled
@@ -290,12 +286,6 @@ func (f *fetcher) failed(session uint64, took time.Duration, err error) {
 	f.client.rt.Wheel.Set(&f.retry, f.client.rt.Mono()+f.backoff)
 }
 
-// refused moves the partitions to fetcher 0, the only one that their leader serves.
-func (f *fetcher) refused() {
-	f.client.setOlder(f.node, true)
-	f.reroute() // for a cursor that has joined while the spread changed
-}
-
 // received hands a response to its partitions, as one round. The results of a small response
 // are appended here, so that a single request reports them all and one fsync covers them,
 // unless a disk that hangs would then stop the replicas on other disks.
@@ -305,9 +295,6 @@ func (f *fetcher) received(x *exchange, now mem.Now) {
 		bytes += len(x.resp.Results[i].Data)
 	}
 	f.client.Charge(f.lane, bytes)
-	if x.resp.Fetchers && f.number == 0 {
-		f.client.setOlder(f.node, false)
-	}
 	inline := bytes <= maxInlineBytes && (f.number > 0 || len(f.client.spread.Load().disks) == 1)
 
 	f.mu.Lock()
@@ -343,8 +330,8 @@ func (f *fetcher) noteResponse(x *exchange, bytes int, took time.Duration) {
 	if x.req.Session == f.session {
 		f.inFlight--
 		f.backoff, f.silentSince = 0, 0
-		if resp.Credits {
-			f.window.received(min(max(int(resp.MaxKeep)+1, baseCredits), maxCredits), took-held, held, len(resp.Results)+len(resp.Watermarks))
+		if resp.Credits { // else a later request has displaced this one
+			f.window.received(min(int(resp.MaxKeep)+1, maxCredits), took-held, held, len(resp.Results)+len(resp.Watermarks))
 		}
 	}
 	f.limit.received(bytes, took-max(held-fetchWait, 0)) // parking says nothing about bandwidth

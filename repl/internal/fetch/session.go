@@ -33,18 +33,17 @@ type session struct {
 	urgent feedQueue // feeds with changes worth a response
 	lazy   feedQueue // feeds of which only watermarks changed
 
-	mu         sync.Mutex // never taken in an event loop
-	feeds      map[wire.PartitionID]*feed
-	sequence   uint64        // of the next request
-	credits    []credit      // oldest first, at most maxCredits
-	ahead      uint64        // the newest request's Ahead
-	deadline   time.Duration // of the oldest credit; without one, of the session
-	armed      time.Duration // when timer fires, at most deadline; 0: it is not set
-	lazyAt     time.Duration // lazy is not served before
-	spaces     bool          // the follower's window has grown; see creditInterval
-	spacing    bool          // spacer is set, and only an expired request is answered before it fires
-	watermarks bool          // the follower takes them without a result
-	closed     bool
+	mu       sync.Mutex // never taken in an event loop
+	feeds    map[wire.PartitionID]*feed
+	sequence uint64        // of the next request
+	credits  []credit      // oldest first, at most maxCredits
+	ahead    uint64        // the newest request's Ahead
+	deadline time.Duration // of the oldest credit; without one, of the session
+	armed    time.Duration // when timer fires, at most deadline; 0: it is not set
+	lazyAt   time.Duration // lazy is not served before
+	spaces   bool          // the follower's window has grown; see creditInterval
+	spacing  bool          // spacer is set, and only an expired request is answered before it fires
+	closed   bool
 }
 
 // A credit is a waiting request.
@@ -66,7 +65,6 @@ func (s *session) accept(c *wire.Call, req *request, now time.Duration) error {
 		return errTooManySessions
 	}
 	s.sequence++
-	s.watermarks = req.Watermarks
 	for i := range req.Positions {
 		if src := s.record(&req.Positions[i], now); src != nil {
 			req.due = append(req.due, src)

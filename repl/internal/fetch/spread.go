@@ -47,13 +47,12 @@ func (s Sizing) perDisk(disks int) int {
 type spread struct {
 	Sizing
 	disks []*disk.Monitor // those that may have replicas; only grows
-	older []wire.NodeID   // leaders that keep only one session for each lane
 }
 
 // route returns the fetcher for a partition on disk d.
 func (s *spread) route(leader wire.NodeID, lane Lane, id wire.PartitionID, d *disk.Monitor) route {
 	n, i := s.perDisk(len(s.disks)), slices.Index(s.disks, d)
-	if lane != LaneSync || n*len(s.disks) <= 1 || i < 0 || slices.Contains(s.older, leader) {
+	if lane != LaneSync || n*len(s.disks) <= 1 || i < 0 {
 		return route{node: leader, lane: lane}
 	}
 	b := bucket(id, n)
@@ -89,19 +88,6 @@ func (c *Client) AddDisk(d *disk.Monitor) {
 // Resize lets change edit the sizing. It must not call the client.
 func (c *Client) Resize(change func(*Sizing)) { c.respread(func(s *spread) { change(&s.Sizing) }) }
 
-// setOlder notes whether a leader has refused a numbered fetcher, or has shown that it takes them.
-func (c *Client) setOlder(leader wire.NodeID, older bool) {
-	if slices.Contains(c.spread.Load().older, leader) == older {
-		return
-	}
-	c.respread(func(s *spread) {
-		s.older = slices.DeleteFunc(slices.Clone(s.older), func(n wire.NodeID) bool { return n == leader })
-		if older {
-			s.older = append(s.older, leader)
-		}
-	})
-}
-
 // respread publishes a changed copy of the spread. Each cursor follows it with its next position.
 func (c *Client) respread(change func(*spread)) {
 	c.mu.Lock()
@@ -109,7 +95,7 @@ func (c *Client) respread(change func(*spread)) {
 	old := c.spread.Load()
 	s := *old
 	change(&s)
-	if s.Sizing == old.Sizing && len(s.disks) == len(old.disks) && slices.Equal(s.older, old.older) {
+	if s.Sizing == old.Sizing && len(s.disks) == len(old.disks) {
 		return
 	}
 	c.spread.Store(&s)

@@ -142,25 +142,6 @@ func TestIdlePartitionChangesItsSession(t *testing.T) {
 	want(t, "fetchers", p.cursor.client.Fetchers(), 1)
 }
 
-func TestOlderLeaderGetsOneSession(t *testing.T) {
-	p := newPair(t)
-	p.resize(maxPerDisk)
-	p.version3 = true
-	p.report(1)
-	for range 4 {
-		p.run(fetchWait)
-		want(t, "sessions", p.sessions(), "[0]")
-	}
-	want(t, "silent leaders", p.cursor.client.SilentLeaders(), "[]")
-	p.version3 = false
-	for range 3 {
-		p.run(fetchWait)
-	}
-	want(t, "fetcher 0 after the upgrade", slices.Contains(p.sessions(), 0), false)
-	p.produce()
-	want(t, "results", p.results, "[OK]")
-}
-
 func TestOneSilentFetcherMakesItsLeaderSilent(t *testing.T) {
 	p := newPair(t)
 	p.Pass(fetchWait)

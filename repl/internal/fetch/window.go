@@ -23,12 +23,12 @@ const (
 )
 
 // A window decides how many requests a fetcher keeps at the leader. Each is a credit
-// for one response. The zero value suits a new session, whose leader may know no credits.
+// for one response. The zero value suits a new session.
 //
 // The window grows while the leader uses credits soon after they arrive. It shrinks if they wait
 // long there, or if responses queue up on the way, which means that the link is full.
 type window struct {
-	accepted  int           // credits that the leader keeps at most; 0: it knows none
+	accepted  int           // credits that the leader keeps at most; 0: it has not responded yet
 	roundTrip time.Duration // the shortest seen, without the wait at the leader
 	growth    float64       // credits beyond baseCredits
 	busy      bool          // the last response had results

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -21,7 +20,6 @@ type wideJournal struct {
 
 func newWideJournal(t *testing.T) *wideJournal {
 	f := logtest.New(t)
-	want(t, "level", f.Disk.Dir().RaiseLevel(feature.Journal), nil)
 	w := &wideJournal{Fixture: f, t: t, scheduler: NewScheduler(f.Runtime, f.Disk, 1, 0)}
 	for n := range int32(300) {
 		l := f.Sibling(n + 1)

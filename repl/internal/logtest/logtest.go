@@ -56,7 +56,6 @@ func New(t testing.TB) *Fixture {
 		NewID: func() wire.UUID { id[0]++; return id },
 	})
 	Want(t, "open directory", err, nil)
-	Want(t, "allow repairs", dir.RaiseLevel(2), nil)
 	f.Log, err = dir.Create(Name.Topic, Name.ID, storage.Options{}, At(0))
 	Want(t, "create log", err, nil)
 	f.Disk = disk.NewMonitor(f.Runtime, dir, disk.Limits{SlowAfter: time.Second, FailAfter: 30 * time.Second}, f)

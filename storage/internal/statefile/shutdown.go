@@ -15,7 +15,7 @@ type Running struct {
 	// look like the crash of a process that had lost nothing.
 	Suspect bool
 	Boot    string // the kernel's boot id, "" if unknown, or the result of WithCache
-	Journal bool   // the journal files are in use; only from feature level 4
+	Journal bool   // the journal files are in use
 }
 
 // Encode returns | start u64 | suspect u8 | boot length uvarint | boot id |, and then a

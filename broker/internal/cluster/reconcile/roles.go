@@ -150,8 +150,8 @@ func (r *Reconciler) assign(rep *replica, state *coord.Partition) {
 		UncleanEpoch: state.LossEpoch, Tiered: t.Config.Tiered,
 		RewindEpoch: rewindEpoch, RewindOffset: rewindOffset, RewindRestart: r.image.RewindRestart(rep.id),
 		Adding:   slices.Contains(state.Adding, r.self),
-		HandOver: state.HandingOver(), Disputes: true, UnverifiedEpoch: state.UnverifiedEpoch,
-		DoubtsLeader: doubts, ThrottleOnlyNew: true,
+		HandOver: state.HandingOver(), UnverifiedEpoch: state.UnverifiedEpoch,
+		DoubtsLeader: doubts,
 	})
 	r.changing[rep.id] = true
 }
