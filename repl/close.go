@@ -80,7 +80,7 @@ func (p *Partition) closeLog(now mem.Now) {
 		p.goOffline(p.closeErr)
 		return
 	}
-	p.loop.unsettled = true
+	p.loop.withUpkeep = true
 	p.advance(true, now)
 	p.loop.err = p.loop.closing.Load()
 	p.publish()

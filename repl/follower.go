@@ -111,7 +111,7 @@ func (f *follower) position(now mem.Now) wire.ReplicaPosition {
 		CleanedByAll:   f.log.cleanedByAll,
 		Sync:           f.log.flush.Syncing() || f.backlogAtRisk(),
 		Verify:         f.corrupt > 0,
-		Damaged:        f.loop.unsettled && f.repairer.Pending(),
+		Damaged:        f.loop.withUpkeep && f.repairer.Pending(),
 		Readers:        int64(now.Mono) < f.readUntil.Load(),
 	}
 }
@@ -159,7 +159,7 @@ func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 	wasBehind := f.log.flush.End() < r.HighWatermark
 	complete = f.obey(r, now)
 	if !complete || wasBehind || f.leaderStart > f.log.offsets.start {
-		f.loop.unsettled = true
+		f.loop.withUpkeep = true
 	}
 	return complete
 }

@@ -11,16 +11,16 @@ import (
 func (p *Partition) iterate(due signals, now mem.Now) (flushDue bool) {
 	defer p.recoverPanic()
 	l := &p.loop
-	l.unsettled = l.asksForUpkeep(due, now) || p.source.Changed() || p.dir.disk.Err() != nil
+	l.withUpkeep = l.asksForUpkeep(due, now) || p.source.Changed() || p.dir.disk.Err() != nil
 	p.writer.sample(l.tasks, now)
 	moved := p.log.collectFlush(now)
-	if l.unsettled {
+	if l.withUpkeep {
 		p.upkeep.applyChanges(now)
 	}
 	if due&dueResults != 0 && p.follower.cursor.Apply(now) {
 		moved = true
 	}
-	if len(l.tasks) > 0 || l.unsettled { // omittedAborts must see each change of the settings
+	if len(l.tasks) > 0 || l.withUpkeep { // omittedAborts must see each change of the settings
 		p.stageWrites(now)
 		p.writer.appendStaged(p.role.epoch, now)
 	}
@@ -65,7 +65,7 @@ func (p *Partition) stageWrites(now mem.Now) {
 // advance moves the offsets and publishes them. Only then does it acknowledge writes, report
 // to the leader and wake fetches. moved says that a result or a flush may have changed a follower's position.
 func (p *Partition) advance(moved bool, now mem.Now) {
-	o, upkeep := &p.log.offsets, p.loop.unsettled
+	o, upkeep := &p.log.offsets, p.loop.withUpkeep
 	oldStart, bound := o.start, p.follower.highWatermark
 	if upkeep {
 		p.upkeep.maintainLog(now)
@@ -95,13 +95,13 @@ func (p *Partition) advance(moved bool, now mem.Now) {
 }
 
 // incomplete is repair.Repairer.Incomplete, which a settled partition need not ask.
-func (p *Partition) incomplete() bool { return p.loop.unsettled && p.repairer.Incomplete() }
+func (p *Partition) incomplete() bool { return p.loop.withUpkeep && p.repairer.Incomplete() }
 
 // plan sets the timer for the earliest deadline, and reports whether a flush is due.
 func (p *Partition) plan(now mem.Now) (flushDue bool) {
 	l, f := &p.loop, &p.follower
 	var next time.Duration
-	if l.unsettled {
+	if l.withUpkeep {
 		p.upkeep.planJob(now)
 		next = earliest(now, f.cursor.Deadline(), f.backfill.turn.Deadline(), p.log.editor.Deadline(), p.repairer.Deadline())
 		l.unsettled = !p.upkeep.settled(now)

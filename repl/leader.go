@@ -76,7 +76,7 @@ func (l *leader) refusal(w *Write) error {
 		return errSuspended
 	case l.drain.on, l.role.current.HandOver:
 		return errDraining
-	case l.loop.unsettled && l.repairer.Incomplete():
+	case l.loop.withUpkeep && l.repairer.Incomplete():
 		return errRepairing
 	case w.Acks == wire.AcksAll && l.tracker.BelowMinimum():
 		refused, _ := l.belowMinimum()

@@ -54,7 +54,7 @@ func (l *localLog) view() *storage.View { return l.storage.View() }
 func (l *localLog) usable() bool { return l.loop.Err() == nil && !l.editing() }
 
 // editing reports whether an edit owns the log. A settled partition need not ask the editor.
-func (l *localLog) editing() bool { return l.loop.unsettled && l.editor.OwnsLog() }
+func (l *localLog) editing() bool { return l.loop.withUpkeep && l.editor.OwnsLog() }
 
 // canAppendInline reports whether an append of n bytes is unlikely to block.
 func (l *localLog) canAppendInline(n int64) bool {
@@ -160,7 +160,7 @@ func (l *localLog) reportRoll() {
 
 // planFlush is flush.State.Plan, except that no flush starts around a log edit.
 func (l *localLog) planFlush(awaited bool, now mem.Now) (due bool, next time.Duration) {
-	if l.loop.unsettled && l.editor.Scheduled() || l.editing() {
+	if l.loop.withUpkeep && l.editor.Scheduled() || l.editing() {
 		return false, 0
 	}
 	awaited = awaited || l.trimNeedsFlush

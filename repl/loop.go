@@ -45,7 +45,8 @@ type eventLoop struct {
 	flushDue atomic.Bool   // an iteration has planned a flush, which has yet to be started
 
 	// Owner only.
-	unsettled  bool          // the next iteration includes the upkeep, even without dueUpkeep
+	withUpkeep bool          // this iteration includes the upkeep; between iterations, the last one did
+	unsettled  bool          // the next iteration must include the upkeep, even without dueUpkeep
 	err        error         // why the partition is offline; never cleared
 	timerAt    time.Duration // when timer fires; 0: it is not set
 	lastAt     time.Duration // the time of the last iteration
@@ -76,7 +77,7 @@ type eventLoop struct {
 func (l *eventLoop) init(rt *sched.Runtime, c *SetConfig, h handler, guard *sched.Guard, f *flush.Log) {
 	*l = eventLoop{
 		rt: rt, config: c, handler: h, guard: guard, flush: f,
-		unsettled: true,
+		withUpkeep: true, unsettled: true,
 		handed:    make(chan struct{}, 1),
 		closeWake: make(chan struct{}, 1),
 		stopped:   make(chan struct{}),

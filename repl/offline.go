@@ -33,7 +33,7 @@ func (p *Partition) goOffline(why error) {
 // markOffline publishes that the partition is offline.
 func (p *Partition) markOffline(why error) {
 	p.loop.err = wire.Errorf(wire.CodeOffline, "the partition is offline: %v", why)
-	p.loop.unsettled = true
+	p.loop.withUpkeep, p.loop.unsettled = true, true
 	p.log.flush.Abandon()
 	p.interrupted.Store(errors.Is(why, storage.ErrInterrupted))
 	p.readable = p.dir.disk.Err() != nil && !errors.Is(why, ErrHangs)

@@ -15,7 +15,7 @@ type upkeep struct {
 }
 
 // settled reports whether appends, flushes and commits give the upkeep nothing to do.
-// Whatever else can make it false must wake the loop, or set eventLoop.unsettled.
+// Whatever else can make it false must wake the loop or, within an iteration, set eventLoop.withUpkeep.
 func (u *upkeep) settled(now mem.Now) bool {
 	p := u.p
 	switch {
