@@ -33,15 +33,17 @@ type Partition struct {
 	source     fetch.Source             // followers' positions: sessions write, the loop reads; kept in every role
 	loop       eventLoop                // queues work and runs it on one goroutine at a time
 
-	// Owned by the event loop. None of these parts calls the Partition directly.
+	// Owned by the event loop. These parts hold no *Partition; they use what connect gives them.
 	log      localLog         // the log and its offsets; not to be touched while an edit owns it
 	follower follower         // copies the leader's log; reset with each leader epoch
 	writer   writer           // writes from their checks to their acks; empty unless leading
 	leader   leader           // followers' progress, trims and drain; idle unless leading
 	repairer *repair.Repairer // restores damaged records in any role; setRole keeps its assignment current
-	upkeep   upkeep           // all that an append, a flush or a commit does not need
-	ager     ager             // retention and expiry
 	readable bool             // the flushed records can still be read; false unless offline
+
+	// Owned by the event loop. These work across the parts above, so they call the Partition.
+	upkeep upkeep // all that an append, a flush or a commit does not need
+	ager   ager   // retention and expiry
 
 	// Shared between goroutines, and rarely used.
 	donor       *repair.Donor // reads for other replicas' repairs, on workers, from Views only
