@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/storage"
 )
@@ -65,9 +66,9 @@ func TestConfigCheckReadsTheDataDirectory(t *testing.T) {
 		}
 	}
 
-	f(coord.Level7, "scram", "", exitcode.Config, "this cluster requires logins")
-	f(coord.Level7, "scram", "auth = none", exitcode.Config, "cluster logins off")
-	f(coord.Level7, "scram", "auth = scram\nallow-insecure-auth = true", 0, "")
-	f(coord.Level6, "", "listen = :7400", 0, "`teralog cluster upgrade` refuses")
-	f(coord.Level7, "", "listen = :7400", exitcode.Config, "cluster init")
+	f(coord.MaxLevel, "scram", "", exitcode.Config, "this cluster requires logins")
+	f(coord.MaxLevel, "scram", "auth = none", exitcode.Config, "cluster logins off")
+	f(coord.MaxLevel, "scram", "auth = scram\nallow-insecure-auth = true", 0, "")
+	f(feature.MinLevel, "", "listen = :7400", 0, "`teralog cluster upgrade` refuses")
+	f(coord.MaxLevel, "", "listen = :7400", exitcode.Config, "cluster init")
 }

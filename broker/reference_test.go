@@ -57,9 +57,9 @@ func TestReference(t *testing.T) {
 		return table
 	})
 	f("topic-settings.md", func(string) string {
-		table := markdownHeader("Setting", "Default", "Values", "Level", "Meaning")
+		table := markdownHeader("Setting", "Default", "Values", "Meaning")
 		for _, s := range coord.TopicSettings() {
-			table += markdownRow(markdownCode(s.Key), markdownCode(s.Default), s.Bounds, fmt.Sprint(s.Level), s.Doc)
+			table += markdownRow(markdownCode(s.Key), markdownCode(s.Default), s.Bounds, s.Doc)
 		}
 		return table
 	})

@@ -19,18 +19,8 @@ const (
 	clusterLevel Level = 2 // clusterRecords and their form of snapshot
 )
 
-// The feature levels. Package internal/feature lists what each one brings.
-const (
-	Level1 Level = 1 // one replica for each partition; brokers do not register
-	Level2 Level = 2 // replication and everything built on it
-	Level3 Level = 3 // brokers act on partial failures
-	Level4 Level = 4 // protection against wrong clocks, copied disks and superseded clusters
-	Level5 Level = 5 // binary messages between brokers for share groups, backlogs and sizes
-	Level6 Level = 6 // notices in the audit trail
-	Level7 Level = 7 // fences and overlapping rounds in the journal
-
-	MaxLevel Level = feature.MaxLevel
-)
+// MaxLevel is the newest level of this build. Package internal/feature lists what each one brings.
+const MaxLevel Level = feature.MaxLevel
 
 // Level returns the committed feature level.
 func (i *Image) Level() Level { return i.level }

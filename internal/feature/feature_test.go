@@ -13,7 +13,7 @@ func TestReleasedLevelsAreClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for level, want := range map[int]int{2: 8, 3: 22, 4: 27, 5: 17, 6: 5} {
+	for level, want := range map[int]int{6: 1} { // MinLevel
 		constants := regexp.MustCompile(fmt.Sprintf(`(?m)^\t\w+ += %d$`, level))
 		if got := len(constants.FindAll(source, -1)); got != want {
 			t.Errorf("level %d has %d changes, and was released with %d", level, got, want)

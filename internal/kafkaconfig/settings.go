@@ -26,7 +26,6 @@ type Setting struct {
 	Native  string // the key of its counterpart; "": none
 	Default string // if it has no counterpart
 	Retired bool   // Kafka 4 no longer has it
-	Kafka44 bool   // it needs feature.Kafka44Settings; it has no effect
 	Values
 }
 
@@ -43,7 +42,7 @@ var All = []Setting{
 	{Name: CompressionType, Broker: CompressionType, Native: CompressionType, Values: words("producer", "uncompressed", "gzip", "lz4", "snappy", "zstd")},
 	{Name: "compression.zstd.level", Broker: "compression.zstd.level", Default: "3", Values: integers(-131072, 22)},
 	{Name: "delete.retention.ms", Broker: "log.cleaner.delete.retention.ms", Native: "tombstone.retention", Values: longs(0).millis(0, century)},
-	{Name: "errors.deadletterqueue.group.enable", Default: "false", Kafka44: true, Values: booleans},
+	{Name: "errors.deadletterqueue.group.enable", Default: "false", Values: booleans},
 	{Name: "file.delete.delay.ms", Broker: "log.segment.delete.delay.ms", Default: "60000", Values: longs(0)},
 	{Name: flushMessages, Broker: "log.flush.interval.messages", Default: maxLong, Values: longs(0)},
 	{Name: flushMillis, Broker: "log.flush.interval.ms", Native: "flush.interval", Values: longs(0).millis(1, 3600_000)},
@@ -54,7 +53,7 @@ var All = []Setting{
 	{Name: "local.retention.ms", Broker: "log.local.retention.ms", Native: "local.retention.age", Values: longs(-2).millis(1000, century).orNone("-2")},
 	{Name: "max.compaction.lag.ms", Broker: "log.cleaner.max.compaction.lag.ms", Native: "compaction.max.lag", Values: longs(1).millis(1, century).orNone(maxLong)},
 	{Name: "max.decompressed.message.bytes", Broker: "max.decompressed.message.bytes", Default: "2147483639",
-		Kafka44: true, Values: integers(1, 2147483639)},
+		Values: integers(1, 2147483639)},
 	{Name: "max.message.bytes", Broker: "message.max.bytes", Native: "max.batch.bytes", Values: ints(0).bytes(1<<10, 16<<20-64<<10)},
 	{Name: "message.downconversion.enable", Retired: true, Values: booleans},
 	{Name: "message.format.version", Retired: true, Values: formatVersions},
@@ -66,8 +65,8 @@ var All = []Setting{
 	{Name: "min.compaction.lag.ms", Broker: "log.cleaner.min.compaction.lag.ms", Native: "compaction.lag", Values: longs(0).millis(0, century)},
 	{Name: MinISR, Broker: MinISR, Native: MinISR, Values: ints(1)},
 	{Name: "preallocate", Broker: "log.preallocate", Default: "false", Values: booleans},
-	{Name: "remote.copy.lag.bytes", Broker: "log.remote.copy.lag.bytes", Default: "-1", Kafka44: true, Values: longs(-1)},
-	{Name: "remote.copy.lag.ms", Broker: "log.remote.copy.lag.ms", Default: "0", Kafka44: true, Values: longs(-1)},
+	{Name: "remote.copy.lag.bytes", Broker: "log.remote.copy.lag.bytes", Default: "-1", Values: longs(-1)},
+	{Name: "remote.copy.lag.ms", Broker: "log.remote.copy.lag.ms", Default: "0", Values: longs(-1)},
 	{Name: "remote.log.copy.disable", Default: "false", Values: booleans},
 	{Name: "remote.log.delete.on.disable", Default: "false", Values: booleans},
 	{Name: RemoteStorage, Native: "tier", Values: tiering},

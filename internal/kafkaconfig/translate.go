@@ -72,14 +72,6 @@ func Without(settings []wire.Setting, key string) []wire.Setting {
 	})
 }
 
-// WithoutKafka44 returns a copy of settings without the valid ones that need feature.Kafka44Settings.
-func WithoutKafka44(settings []wire.Setting) []wire.Setting {
-	return slices.DeleteFunc(slices.Clone(settings), func(kv wire.Setting) bool {
-		s := Stored(kv.Key)
-		return s != nil && s.Kafka44 && s.Check(kv.Value) == nil
-	})
-}
-
 // Ineffective returns those of a topic's stored settings that have no effect.
 func Ineffective(settings []wire.Setting) (all []wire.Setting) {
 	for _, kv := range settings {

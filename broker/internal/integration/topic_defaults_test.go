@@ -12,11 +12,12 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
-func foundedAtLevel6(_ *broker.Config, env *broker.Env) { env.Level = coord.Level6 }
+func foundedAtLevel6(_ *broker.Config, env *broker.Env) { env.Level = feature.MinLevel }
 
 func settingsFrom(pairs ...string) (all []wire.Setting) {
 	for _, pair := range pairs {
@@ -155,7 +156,7 @@ func TestRestoreKeepsWhatUsersChose(t *testing.T) {
 }
 
 func TestCopiesHaveOnlyChosenSettings(t *testing.T) {
-	levels := []coord.Level{coord.Level6, coord.Level7}
+	levels := []coord.Level{feature.MinLevel, coord.MaxLevel}
 	for _, source := range levels {
 		for _, standby := range levels {
 			t.Run(fmt.Sprint(source, " to ", standby), func(t *testing.T) {

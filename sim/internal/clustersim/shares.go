@@ -146,7 +146,6 @@ func (w *shares) keepMembersAlive() {
 }
 
 // neverExpire also lifts the limit of deliveries, since a last delivery is not repeated after a lost connection.
-// That needs feature.StrictQueues.
 func (r *shareRules) neverExpire() { r.lock, r.limit = time.Hour, 0 }
 
 func (g *shareGroup) settings() [][2]string {
