@@ -19,8 +19,8 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client/cli"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/text/spelling"
 	"github.com/teralog/teralog/sim"
-	"github.com/teralog/teralog/wire"
 )
 
 // A command reads its own flags from args. It writes what was asked for to
@@ -140,7 +140,7 @@ func run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 	hint := "`teralog help` lists the commands"
 	if strings.HasPrefix(name, "-") {
 		hint = "flags go after the command"
-	} else if near := wire.Nearest(name, names); near != "" {
+	} else if near := spelling.Nearest(name, names); near != "" {
 		hint = fmt.Sprintf("did you mean %q?", near)
 	}
 	return cli.ReportError(notes, "teralog", args, exitcode.Misuse(fmt.Errorf("unknown command %q; %s", name, hint)))

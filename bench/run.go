@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/orders"
 	"github.com/teralog/teralog/bench/internal/scored"
 	"github.com/teralog/teralog/bench/internal/suite"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/spelling"
 )
 
 // A Start runs a broker as a child process on the files in dir, listening on
@@ -138,7 +138,7 @@ func Run(ctx context.Context, args []string, start Start, in io.Reader, out, not
 			names = append(names, w.name)
 		}
 	}
-	if near := wire.Nearest(args[0], names); near != "" {
+	if near := spelling.Nearest(args[0], names); near != "" {
 		return cmdline.Usage(fmt.Errorf("unknown workload %q; did you mean %q?", args[0], near))
 	}
 	return cmdline.Usage(fmt.Errorf("unknown workload %q; see teralog bench --help", args[0]))

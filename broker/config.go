@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -234,7 +235,7 @@ func (c *Config) Check() error {
 	case c.FailureTimeout > liveness.MaxTimeout:
 		return fmt.Errorf("failure-timeout %v is above the limit of %v", c.FailureTimeout, liveness.MaxTimeout)
 	case c.ConnMemory > c.Memory:
-		return fmt.Errorf("connection-memory %s is more than memory, %s", wire.FormatSize(c.ConnMemory), wire.FormatSize(c.Memory))
+		return fmt.Errorf("connection-memory %s is more than memory, %s", units.FormatSize(c.ConnMemory), units.FormatSize(c.Memory))
 	}
 	return cmp.Or(c.checkWatermarks(), c.checkKafkaListeners(), c.checkListeners(), c.checkSecurity(), c.registrySettings().Check())
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -217,7 +218,7 @@ func (l KafkaListener) checkLogins(c *Config) error {
 func (c *Config) kafkaWarnings() (all []string) {
 	if len(c.kafkaListeners()) > 0 && c.Memory < 200<<20 {
 		all = append(all, fmt.Sprintf("memory limits Kafka requests to %s, and a client that sends a larger one repeats it without end; "+
-			"raise memory to 200MiB, or limit the request size of franz-go and sarama", wire.FormatSize(c.Memory/2)))
+			"raise memory to 200MiB, or limit the request size of franz-go and sarama", units.FormatSize(c.Memory/2)))
 	}
 	if !c.requiresLogin() {
 		return all

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/config"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/spelling"
 )
 
 // This file reads and writes the setting kafka-listener.
@@ -94,7 +94,7 @@ func (l *KafkaListener) parse(words []string) error {
 		case name == "":
 			return fmt.Errorf("write each option as option=VALUE, without spaces")
 		case i < 0:
-			if near := wire.Nearest(strings.ToLower(name), names); near != "" {
+			if near := spelling.Nearest(strings.ToLower(name), names); near != "" {
 				return fmt.Errorf("unknown option %q; did you mean %q?", name, near)
 			}
 			return fmt.Errorf("unknown option %.60q; the options are %s", name, strings.Join(names, ", "))

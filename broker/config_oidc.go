@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/internal/bearer"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/oauth"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -60,7 +61,7 @@ func (c *Config) providerClient(dialer wire.Dialer, setting, ca string) (*http.C
 	if err != nil {
 		return nil, err
 	}
-	lines, err := wire.TextLines(text)
+	lines, err := textfile.Lines(text)
 	roots := x509.NewCertPool()
 	if err != nil || !roots.AppendCertsFromPEM([]byte(strings.Join(lines, "\n"))) {
 		return nil, fmt.Errorf("%s: %s holds no PEM certificate", setting, ca)
@@ -122,7 +123,7 @@ func (c *Config) tokenFile(setting, path string) func() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		lines, err := wire.TextLines(text)
+		lines, err := textfile.Lines(text)
 		token := strings.TrimSpace(strings.Join(lines, "\n"))
 		if err := cmp.Or(err, bearer.Check(token)); err != nil {
 			return "", fmt.Errorf("%s %s: %w", setting, path, err)

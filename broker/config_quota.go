@@ -9,7 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // The keys of quotas.
@@ -69,7 +69,7 @@ func parseTenant(s string) (t Tenant, err error) {
 		name, value, _ := strings.Cut(w, "=")
 		switch name {
 		case "bytes":
-			t.Rates.Bytes, err = wire.ParseSize(value)
+			t.Rates.Bytes, err = units.ParseSize(value)
 		case "requests":
 			t.Rates.Requests, err = strconv.Atoi(value)
 			if err != nil || t.Rates.Requests < 1 || t.Rates.Requests > math.MaxInt32 {
@@ -109,7 +109,7 @@ func joinTenants(ts []Tenant) string {
 			all[i] += " tls"
 		}
 		if t.Rates.Bytes > 0 {
-			all[i] += " bytes=" + wire.FormatSize(t.Rates.Bytes)
+			all[i] += " bytes=" + units.FormatSize(t.Rates.Bytes)
 		}
 		if t.Rates.Requests > 0 {
 			all[i] += " requests=" + strconv.Itoa(t.Rates.Requests)

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 
 	"github.com/teralog/teralog/broker/internal/base/host"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // fromHost is the source of a setting that sizeFor has chosen.
@@ -58,6 +58,6 @@ func (c *Config) maxProducers() int64 {
 
 // logSizes reports the settings that depend on the host.
 func (c *Config) logSizes(log *slog.Logger) {
-	log.Info("sizes", "memory", wire.FormatSize(c.Memory), "tier-cache", wire.FormatSize(c.TierCache),
-		"journal", wire.FormatSize(c.Journal), "read-workers", c.ReadWorkers)
+	log.Info("sizes", "memory", units.FormatSize(c.Memory), "tier-cache", units.FormatSize(c.TierCache),
+		"journal", units.FormatSize(c.Journal), "read-workers", c.ReadWorkers)
 }

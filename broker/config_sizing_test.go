@@ -7,7 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/host"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 func TestDefaultsFitTheHost(t *testing.T) {
@@ -18,7 +18,7 @@ func TestDefaultsFitTheHost(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.sizeFor(r)
-		got := fmt.Sprintf("%s %s %s %d", wire.FormatSize(c.Memory), wire.FormatSize(c.TierCache), wire.FormatSize(c.Journal), c.ReadWorkers)
+		got := fmt.Sprintf("%s %s %s %d", units.FormatSize(c.Memory), units.FormatSize(c.TierCache), units.FormatSize(c.Journal), c.ReadWorkers)
 		if err := c.Check(); got != want || err != nil {
 			t.Errorf("memory, tier-cache, journal and read-workers are %s, want %s; %v", got, want, err)
 		}
@@ -43,7 +43,7 @@ func TestSizingLowersNoHiddenLimit(t *testing.T) {
 		c := DefaultConfig()
 		c.sizeFor(host.Resources{Memory: memory, Cores: 2})
 		if c.Memory/2 < kafkaRequest || c.Memory/4*3 < kafkaRequest+results || producers(c) < producers(unsized) {
-			t.Errorf("%d MiB give memory = %s and %d producers", memory>>20, wire.FormatSize(c.Memory), producers(c))
+			t.Errorf("%d MiB give memory = %s and %d producers", memory>>20, units.FormatSize(c.Memory), producers(c))
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/config"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
@@ -80,11 +81,11 @@ func count(name, doc string, low, high int, field func(*Config) *int) Key {
 }
 
 func size(name, doc string, low, high int64, field func(*Config) *int64) Key {
-	return bind(name, doc, field, func(s string) (int64, error) { return config.Size(s, low, high) }, wire.FormatSize)
+	return bind(name, doc, field, func(s string) (int64, error) { return config.Size(s, low, high) }, units.FormatSize)
 }
 
 func duration(name, doc string, low time.Duration, field func(*Config) *time.Duration) Key {
-	return bind(name, doc, field, func(s string) (time.Duration, error) { return config.Duration(s, low) }, wire.FormatDuration)
+	return bind(name, doc, field, func(s string) (time.Duration, error) { return config.Duration(s, low) }, units.FormatDuration)
 }
 
 func parseUUIDs(s string) (ids []wire.UUID, _ error) {

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
-	"github.com/teralog/teralog/wire"
 )
 
 const logHelp = `Usage: teralog log dump|verify|decrypt PATH [flags]
@@ -53,8 +53,8 @@ func Log(_ context.Context, args []string, _ io.Reader, out, _ io.Writer) error 
 	records := f.Bool("records", false, "")
 	keyFile := f.String("store-key-file", "", "")
 	format := f.String("o", "text", "")
-	wire.AliasFlag(f, "o", "output")
-	paths, err := wire.ParseFlags(f, args[1:])
+	flagset.Alias(f, "o", "output")
+	paths, err := flagset.Parse(f, args[1:])
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(out, logHelp)

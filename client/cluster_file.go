@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -45,7 +46,7 @@ func (o Operator) Export(ctx context.Context, only ...string) (text string, err 
 // rights. It changes nothing. The error has a line for each problem.
 func (o Operator) Plan(ctx context.Context, f ClusterFile) (*FilePlan, error) {
 	if len(f.Text) > manageapi.MaxFileBytes {
-		return nil, wire.Errorf(wire.CodeTooLarge, "%s is larger than %s", f.Name, wire.FormatSize(manageapi.MaxFileBytes))
+		return nil, wire.Errorf(wire.CodeTooLarge, "%s is larger than %s", f.Name, units.FormatSize(manageapi.MaxFileBytes))
 	}
 	var r manageapi.FileResult
 	p := &FilePlan{request: manageapi.FileRequest{Name: f.Name, Text: f.Text, Only: f.Only, Prune: f.Prune}}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -121,7 +122,7 @@ func (o *HandlerOptions) fill() error {
 	case o.MaxBatch < 1 || o.MaxBatch > maxMaxBatch:
 		return fmt.Errorf("client: a handler's MaxBatch must be between 1 and %d", maxMaxBatch)
 	case slices.ContainsFunc(o.Retry.Delays, func(d time.Duration) bool { return d < 0 || d > wire.MaxDelay }):
-		return wire.Errorf(wire.CodeInvalidRequest, "retry delays must be between 0 and %s", wire.FormatDuration(wire.MaxDelay))
+		return wire.Errorf(wire.CodeInvalidRequest, "retry delays must be between 0 and %s", units.FormatDuration(wire.MaxDelay))
 	case o.Retry.Forever && len(o.Retry.Delays) == 0:
 		return errors.New("client: retrying forever needs a delay")
 	case o.Consumer.Filter != nil: // a changed filter would drop the pending retries

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/internal/bearer"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -47,7 +48,7 @@ func (l Login) Credentials() (*wire.Credentials, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &wire.Credentials{User: wire.Unquote(strings.TrimSpace(l.User)), Password: password, Mechanism: wire.Mechanism(strings.ToUpper(l.Mechanism))}, nil
+	return &wire.Credentials{User: textfile.Unquote(strings.TrimSpace(l.User)), Password: password, Mechanism: wire.Mechanism(strings.ToUpper(l.Mechanism))}, nil
 }
 
 // ReadPasswordFile returns the one line of a file; see wire.ParsePasswordFile.
@@ -67,7 +68,7 @@ func (path tokenFile) Token(context.Context) (string, error) {
 
 // parseTokenFile never quotes the text in its errors.
 func parseTokenFile(text []byte) (string, error) {
-	lines, err := wire.TextLines(text)
+	lines, err := textfile.Lines(text)
 	if err != nil {
 		return "", err
 	}
@@ -78,12 +79,12 @@ func parseTokenFile(text []byte) (string, error) {
 	if len(words) != 1 {
 		return "", fmt.Errorf("expected one line with only the access token, found %d words", len(words))
 	}
-	token := wire.Unquote(words[0]) // as jq prints it without -r
+	token := textfile.Unquote(words[0]) // as jq prints it without -r
 	return token, bearer.Check(token)
 }
 
 func readSecret(kind, path string, parse func([]byte) (string, error)) (string, error) {
-	path = wire.Unquote(path)
+	path = textfile.Unquote(path)
 	if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(path, "~/") {
 		path = filepath.Join(home, path[2:])
 	}

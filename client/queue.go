@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/client/internal/worker"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -126,7 +127,7 @@ func (h *queueHost) Trouble(err error) { h.c.causes.set(&h.cause, err) }
 
 func (h *queueHost) Handle(ctx context.Context, records []worker.Record, done func([]error)) {
 	if records[0].Omitted {
-		done([]error{wire.Errorf(wire.CodeTooLarge, "the uncompressed record exceeds %s", wire.FormatSize(wire.MaxBatchBytes))})
+		done([]error{wire.Errorf(wire.CodeTooLarge, "the uncompressed record exceeds %s", units.FormatSize(wire.MaxBatchBytes))})
 		return
 	}
 	batch := make([]Delivery, len(records))

@@ -11,8 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/teralog/teralog/internal/smallfile"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/textfile"
 )
 
 // TLSFiles configures TLS from PEM files. The zero value means plaintext.
@@ -75,8 +74,8 @@ func (f TLSFiles) Config() (*tls.Config, error) {
 
 // readPEM undoes what editors do to a file: a byte order mark, UTF-16 and other line ends.
 func readPEM(path string) ([]byte, error) {
-	b, err := smallfile.Read(path)
-	if lines, notText := wire.TextLines(b); notText == nil {
+	b, err := textfile.Read(path)
+	if lines, notText := textfile.Lines(b); notText == nil {
 		b = []byte(strings.Join(lines, "\n"))
 	}
 	return b, err

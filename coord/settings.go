@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/text/spelling"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -423,11 +425,11 @@ func parseRatio(s string) (float64, error) {
 func formatRatio(r float64) string { return strconv.FormatFloat(r, 'g', -1, 64) }
 
 func size(key, def string, least, most int64, field func(*TopicConfig) *int64, doc string) TopicSetting {
-	return measure(key, def, least, most, field, wire.ParseSize, wire.FormatSize, doc)
+	return measure(key, def, least, most, field, units.ParseSize, units.FormatSize, doc)
 }
 
 func duration(key, def string, least, most time.Duration, field func(*TopicConfig) *time.Duration, doc string) TopicSetting {
-	return measure(key, def, least, most, field, wire.ParseDuration, wire.FormatDuration, doc)
+	return measure(key, def, least, most, field, units.ParseDuration, units.FormatDuration, doc)
 }
 
 func parseWhole(s string) (int64, error) {
@@ -504,7 +506,7 @@ func parseSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig
 	}
 	if c.MaxBatchBytes > c.SegmentBytes {
 		return c, nil, wire.Errorf(wire.CodeInvalidSetting, "max.batch.bytes=%s is above segment.bytes=%s: a batch must fit in one segment",
-			wire.FormatSize(c.MaxBatchBytes), wire.FormatSize(c.SegmentBytes))
+			units.FormatSize(c.MaxBatchBytes), units.FormatSize(c.SegmentBytes))
 	}
 	return c, sorted, nil
 }
@@ -547,7 +549,7 @@ func unknownSetting(key string) error {
 	for i, s := range topicSettings {
 		known[i] = s.Key
 	}
-	if near := wire.Nearest(key, known); near != "" {
+	if near := spelling.Nearest(key, known); near != "" {
 		return wire.Errorf(wire.CodeInvalidSetting, "unknown setting %.60q; did you mean %q?", key, near)
 	}
 	return wire.Errorf(wire.CodeInvalidSetting, "unknown setting %.60q; valid settings are %s", key, strings.Join(known, ", "))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -100,7 +101,7 @@ func (s *TopicSetting) canonical(value string, millis bool) string {
 	case choice != "":
 		return choice
 	case millis && err == nil && 0 <= number && number <= int64(never/time.Millisecond):
-		value = wire.FormatDuration(time.Duration(number) * time.Millisecond)
+		value = units.FormatDuration(time.Duration(number) * time.Millisecond)
 	}
 	var c TopicConfig
 	if s.parse(&c, value) != nil {

@@ -18,6 +18,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/teralog/teralog/internal/bearer"
+	"github.com/teralog/teralog/internal/text/textfile"
 )
 
 // Credentials log a connection in. They print and marshal without the password.
@@ -59,7 +60,7 @@ func checkPassword(s string) error {
 // ParsePasswordFile returns the only non-blank line of a text file, without
 // surrounding space. Errors never quote the text.
 func ParsePasswordFile(text []byte) (string, error) {
-	lines, err := TextLines(text)
+	lines, err := textfile.Lines(text)
 	if err != nil {
 		return "", err
 	}

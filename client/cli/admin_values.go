@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -66,7 +67,7 @@ func parseThrottle(s string) (int64, error) {
 	if size == "none" || size == "off" || size == "unlimited" {
 		return 0, nil
 	}
-	rate, err := wire.ParseSize(size)
+	rate, err := units.ParseSize(size)
 	if err != nil {
 		return 0, usageError("%q is not a throttle; write bytes per second, such as 50MiB/s, or none", s)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -101,7 +102,7 @@ func auditResource(r *wire.AuditRecord) string {
 // pastTimeFlag defines a flag for a time, in which a plain duration means that long ago.
 func (f *flags) pastTimeFlag(to *time.Time, name, doc string, notes io.Writer) {
 	f.Func(name, doc, func(s string) error {
-		if d, err := wire.ParseDuration(s); err == nil && d > 0 {
+		if d, err := units.ParseDuration(s); err == nil && d > 0 {
 			*to = time.Now().Add(-d)
 			return nil
 		}
@@ -261,7 +262,7 @@ func (a *auditCheck) readFile(path string, in io.Reader) error {
 		defer file.Close()
 		in = file
 	}
-	for lines := wire.NewLineReader(in, 1<<20); ; {
+	for lines := newLineReader(in, 1<<20); ; {
 		line, err := lines.Next()
 		if line = bytes.TrimSpace(line); err == nil && len(line) > 0 {
 			err = a.next(line)

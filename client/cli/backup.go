@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -46,13 +47,13 @@ func newBackupFlags(help, urlFlag string, out, notes io.Writer) *backupFlags {
 }
 
 func (f *backupFlags) addRate() {
-	f.limitFlag(&f.rate, "rate", "limit in bytes per second for the whole cluster, such as 100MB (default none)", wire.ParseSize)
+	f.limitFlag(&f.rate, "rate", "limit in bytes per second for the whole cluster, such as 100MB (default none)", units.ParseSize)
 	f.rate = 0
 }
 
 func (f *backupFlags) addMaxPause(d *time.Duration) {
 	f.Func("max-pause", "how long a cut may delay transaction commits, 10ms to 2500ms (default 150ms)", func(value string) (err error) {
-		if *d, err = wire.ParseDuration(value); err == nil && *d < time.Millisecond {
+		if *d, err = units.ParseDuration(value); err == nil && *d < time.Millisecond {
 			err = errors.New("a cut needs a pause")
 		}
 		return err

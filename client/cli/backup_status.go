@@ -8,7 +8,7 @@ import (
 	"io"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 type backupScheduleJSON struct {
@@ -24,7 +24,7 @@ func describeSchedule(s client.BackupSchedule) (*backupScheduleJSON, string) {
 		return nil, "no backups are scheduled"
 	}
 	return &backupScheduleJSON{s.URL, s.Every.Milliseconds(), s.Keep, s.Rate, s.MaxPause.Milliseconds()},
-		fmt.Sprintf("a backup goes to %s every %s; the newest %d are kept", printable(s.URL), wire.FormatDuration(s.Every), s.Keep)
+		fmt.Sprintf("a backup goes to %s every %s; the newest %d are kept", printable(s.URL), units.FormatDuration(s.Every), s.Keep)
 }
 
 func backupSchedule(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
@@ -39,7 +39,7 @@ Replaces the cluster's schedule. The first backup to a new URL begins at once.
 	var s client.BackupSchedule
 	f.addMaxPause(&s.MaxPause)
 	f.Func("every", "time between the starts of two backups, such as 6h or 1d", func(value string) (err error) {
-		s.Every, err = wire.ParseDuration(value)
+		s.Every, err = units.ParseDuration(value)
 		return err
 	})
 	f.IntVar(&s.Keep, "keep", 0, "how many scheduled backups to keep; others are never deleted")

@@ -12,6 +12,7 @@ import (
 	"unicode"
 
 	"github.com/teralog/teralog/internal/certdir"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -72,7 +73,7 @@ func (f *certFlags) printCerts(all ...certdir.Entry) error {
 
 // parseHosts reads the value of --hosts.
 func parseHosts(s string) ([]string, error) {
-	hosts := strings.FieldsFunc(wire.Unquote(s), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	hosts := strings.FieldsFunc(textfile.Unquote(s), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 	if len(hosts) == 0 {
 		return nil, usageError("--hosts needs names or addresses, separated by commas")
 	}

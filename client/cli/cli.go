@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/spelling"
 )
 
 // A subcommand is one verb of a command such as `teralog topic`.
@@ -46,7 +46,7 @@ func dispatch(ctx context.Context, command string, subs []subcommand, args []str
 		_, err := fmt.Fprint(out, help)
 		return err
 	}
-	if near := wire.Nearest(args[0], known); near != "" {
+	if near := spelling.Nearest(args[0], known); near != "" {
 		return usageError("unknown subcommand %q; did you mean %q?", args[0], near)
 	}
 	return usageError("unknown subcommand %q; expected one of %s, followed by its flags", args[0], strings.Join(known, ", "))

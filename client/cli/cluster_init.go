@@ -17,6 +17,7 @@ import (
 	"unicode"
 
 	"github.com/teralog/teralog/internal/certdir"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -164,7 +165,7 @@ func (l *layout) config(i int) []byte {
 
 // parseWords reads a list whose entries need no quotes in a configuration.
 func parseWords(flag, s string) (words []string, _ error) {
-	if s = strings.TrimSpace(wire.Unquote(s)); s == "" {
+	if s = strings.TrimSpace(textfile.Unquote(s)); s == "" {
 		return nil, nil
 	}
 	for word := range strings.SplitSeq(s, ",") {

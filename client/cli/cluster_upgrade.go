@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -147,8 +148,8 @@ func (t topicSettings) compacts() bool {
 
 // rollsSooner reports whether a quarter of the retention is below the segment.age in force.
 func (t topicSettings) rollsSooner() bool {
-	retention, err := wire.ParseDuration(t.value("retention.age"))
-	age, _ := wire.ParseDuration(t.value("segment.age"))
+	retention, err := units.ParseDuration(t.value("retention.age"))
+	age, _ := units.ParseDuration(t.value("segment.age"))
 	return err == nil && t.deletes() && t.unset("segment.age") && retention/4 < age
 }
 

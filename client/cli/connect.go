@@ -16,7 +16,9 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/client/oauth"
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/resolve"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -47,7 +49,7 @@ type connection struct {
 
 func (n *connection) addFlags(set *flag.FlagSet) {
 	set.StringVar(&n.servers, "servers", cmp.Or(os.Getenv("TERALOG_SERVERS"), defaultServer), "bootstrap brokers, separated by commas (TERALOG_SERVERS)")
-	wire.AliasFlag(set, "servers", "bootstrap-server")
+	flagset.Alias(set, "servers", "bootstrap-server")
 	set.DurationVar(&n.requestTimeout, "request-timeout", 30*time.Second, "how long to retry a failing request")
 	n.tls.Flags(set)
 	env := client.LoginFromEnv()
@@ -67,7 +69,7 @@ func (n *connection) credentials() (*wire.Credentials, error) {
 	if who == nil || who.Tokens != nil {
 		return nil, errors.New("--auth-token-url needs the client's id in --auth-user and its secret in --auth-password-file")
 	}
-	grant := oauth.ClientCredentials{TokenURL: wire.Unquote(n.tokenURL), ID: who.User, Secret: who.Password, Scope: n.tokenScope}
+	grant := oauth.ClientCredentials{TokenURL: textfile.Unquote(n.tokenURL), ID: who.User, Secret: who.Password, Scope: n.tokenScope}
 	tokens, err := grant.TokenSource()
 	return &wire.Credentials{Tokens: tokens}, err
 }
@@ -90,7 +92,7 @@ func (n *connection) options() (o client.Options, err error) {
 }
 
 func parseServers(s string) ([]string, error) {
-	servers := strings.FieldsFunc(wire.Unquote(s), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+	servers := strings.FieldsFunc(textfile.Unquote(s), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 	if len(servers) == 0 {
 		return nil, usageError("--servers is empty")
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -56,7 +57,7 @@ func (e *execFlags) parseRetries(s string) error {
 			policy.Forever = true
 			break
 		}
-		delay, err := wire.ParseDuration(part)
+		delay, err := units.ParseDuration(part)
 		if err != nil {
 			return fmt.Errorf("%q is not a wait; list one per retry, such as 1s,10s,1m", part)
 		}

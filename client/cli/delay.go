@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -143,7 +144,7 @@ func delayCancel(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 		}
 		ids := make([]client.DelayID, len(args))
 		for i, arg := range args {
-			if ids[i], err = wire.ParseDelayID(wire.Unquote(strings.TrimSpace(arg))); err != nil {
+			if ids[i], err = wire.ParseDelayID(textfile.Unquote(strings.TrimSpace(arg))); err != nil {
 				return usageError("%w", err)
 			}
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -225,7 +226,7 @@ func parseLetterRate(s string) (perSecond float64, err error) {
 	n, err := strconv.ParseFloat(strings.TrimSpace(count), 64)
 	per := time.Second
 	if err == nil && unit != "" {
-		per, err = wire.ParseDuration("1 " + strings.TrimSpace(unit))
+		per, err = units.ParseDuration("1 " + strings.TrimSpace(unit))
 	}
 	if err != nil || !(n > 0) {
 		return 0, fmt.Errorf("%q is not a positive rate; write it like 100, 100/s or 30/m", s)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -91,7 +92,7 @@ func faultAdd(kind fault.Kind) faultAction {
 	return func(ctx context.Context, f *flags, c fault.Cluster, args []string) (err error) {
 		added := fault.Fault{Kind: kind}
 		if kind == fault.Throttle {
-			if added.Rate, err = wire.ParseSize(strings.TrimSuffix(args[0], "/s")); err != nil {
+			if added.Rate, err = units.ParseSize(strings.TrimSuffix(args[0], "/s")); err != nil {
 				return usageError("%w", err)
 			}
 		} else if len(args) > 0 {
@@ -111,7 +112,7 @@ func faultJSON(f fault.Fault) map[string]any {
 func faultAdvance(ctx context.Context, f *flags, c fault.Cluster, args []string) error {
 	d, err := time.ParseDuration(args[0])
 	if err != nil {
-		d, err = wire.ParseDuration(args[0]) // knows days
+		d, err = units.ParseDuration(args[0]) // knows days
 	}
 	if err != nil {
 		return usageError("%w", err)

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/schemaregistry"
-	"github.com/teralog/teralog/wire"
 )
 
 // flags are a command's own flags, the connection flags and -o.
@@ -58,7 +58,7 @@ func (f *flags) formats(choices ...string) {
 
 func (f *flags) json() bool { return f.format == "json" || f.format == "jsonl" }
 
-func (f *flags) alias(name string, aliases ...string) { wire.AliasFlag(f.FlagSet, name, aliases...) }
+func (f *flags) alias(name string, aliases ...string) { flagset.Alias(f.FlagSet, name, aliases...) }
 
 // choice defines a flag that takes one of the choices, by default the first.
 func (f *flags) choice(name, doc string, choices ...string) *string {
@@ -76,7 +76,7 @@ func (f *flags) isSet(name string) (set bool) {
 // runLocal parses args and calls do with least to most arguments, or prints the
 // help. It does not connect.
 func (f *flags) runLocal(ctx context.Context, args []string, least, most int, do func(args []string) error) error {
-	rest, err := wire.ParseFlags(f.FlagSet, args)
+	rest, err := flagset.Parse(f.FlagSet, args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		f.printHelp()
@@ -102,10 +102,10 @@ func (f *flags) printHelp() {
 		set.Lookup(g.Name).DefValue = g.DefValue // Var takes the parsed value for the default
 	})
 	fmt.Fprintf(f.out, "%s\nFlags:\n", f.usage)
-	wire.PrintFlags(f.out, &own)
+	flagset.Print(f.out, &own)
 	if f.connects {
 		fmt.Fprint(f.out, "\nConnection flags:\n")
-		wire.PrintFlags(f.out, &shared)
+		flagset.Print(f.out, &shared)
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/textfile"
 )
 
 // keyHexFlag adds --key-hex, which sets the named flag to bytes that no argument can hold.
@@ -24,7 +24,7 @@ func (f *flags) keyHexFlag(name string) {
 func parseHex(s string) (string, error) {
 	var b []byte
 	separators := strings.NewReplacer(":", " ", "-", " ", ",", " ", `\x`, " ")
-	s = strings.ToLower(wire.Unquote(strings.TrimSpace(s)))
+	s = strings.ToLower(textfile.Unquote(strings.TrimSpace(s)))
 	for group := range strings.FieldsSeq(separators.Replace(s)) {
 		part, err := hex.DecodeString(strings.TrimPrefix(group, "0x"))
 		if err != nil || s[0] == '-' {

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/textfile"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -62,7 +64,7 @@ func (m *mirrorFlags) apply(spec *wire.MirrorSpec) (setAccess bool, err error) {
 			spec.Groups = slices.DeleteFunc(splitPatterns(m.groups), func(g string) bool { return g == "none" })
 		case "rate":
 			if spec.Rate = 0; m.rate != "none" {
-				spec.Rate, bad = wire.ParseSize(strings.TrimSuffix(m.rate, "/s"))
+				spec.Rate, bad = units.ParseSize(strings.TrimSuffix(m.rate, "/s"))
 			}
 		case "compression":
 			spec.Codec, bad = wire.ParseCodec(*m.codec)
@@ -99,7 +101,7 @@ func splitSource(values list) []string {
 
 func splitPatterns(values list) (all []string) {
 	for _, value := range values {
-		for s := range strings.SplitSeq(wire.Unquote(strings.TrimSpace(value)), ",") {
+		for s := range strings.SplitSeq(textfile.Unquote(strings.TrimSpace(value)), ",") {
 			if s = strings.TrimSpace(s); s != "" {
 				all = append(all, s)
 			}
@@ -142,11 +144,11 @@ func readCredential(name string) (string, error) {
 	defer f.Close()
 	b, readErr := io.ReadAll(io.LimitReader(f, wire.MaxString))
 	if len(b) == wire.MaxString {
-		return "", usageError("%s must be smaller than %s", name, wire.FormatSize(wire.MaxString))
+		return "", usageError("%s must be smaller than %s", name, units.FormatSize(wire.MaxString))
 	}
-	lines, err := wire.TextLines(b)
+	lines, err := textfile.Lines(b)
 	text := strings.Join(lines, "\n") + "\n"
-	if err = cmp.Or(readErr, err, wire.CheckUTF8([]byte(text))); err != nil {
+	if err = cmp.Or(readErr, err, textfile.CheckUTF8([]byte(text))); err != nil {
 		return "", usageError("%s: %w", name, err)
 	}
 	return text, nil

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/certdir"
-	"github.com/teralog/teralog/internal/smallfile"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -55,11 +55,11 @@ func readBrokerFolders(dir certdir.Dir) (all []brokerFolder, _ error) {
 }
 
 func readConfigLines(path string) ([]string, error) {
-	data, err := smallfile.Read(path)
+	data, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
 	}
-	lines, err := wire.TextLines(data)
+	lines, err := textfile.Lines(data)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
@@ -71,7 +71,7 @@ func settingIn(lines []string, key string) string {
 	for _, line := range lines {
 		if m := settingLine.FindStringSubmatch(line); m != nil && m[1] == key {
 			value, _, _ := strings.Cut(m[2], "#")
-			return wire.Unquote(strings.TrimSpace(value))
+			return textfile.Unquote(strings.TrimSpace(value))
 		}
 	}
 	return ""

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/certdir"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -180,7 +181,7 @@ only peers changes, to the other brokers in DIR.
 			return f.prepareReplacement(dir, wire.NodeID(*node))
 		}
 		b := newBroker{node: wire.NodeID(*node)}
-		if b.host, err = certdir.ParseHost(strings.TrimSpace(wire.Unquote(*host))); err != nil {
+		if b.host, err = certdir.ParseHost(strings.TrimSpace(textfile.Unquote(*host))); err != nil {
 			return usageError("--host: %w", err)
 		}
 		racks, err := parseWords("rack", *rack)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -40,7 +41,7 @@ func newProduceMode(f *flags) *produceMode {
 		deliverAt:  f.String("deliver-at", "", "deliver the records at this time, such as 2030-01-31T09:00:00Z"),
 	}
 	f.Func("delay", "deliver each record after this `duration`, such as 30m or 7d (at most 366d)", func(s string) (err error) {
-		m.delay, err = wire.ParseDelay(s)
+		m.delay, err = units.ParseDelay(s)
 		return err
 	})
 	f.alias("txn", "transactional-id")
@@ -65,7 +66,7 @@ func (m *produceMode) check(acks client.Acks) error {
 	case set("delay") && set("deliver-at"):
 		return usageError("give --delay or --deliver-at, not both")
 	case m.delay > wire.MaxDelay:
-		return usageError("--delay is out of range: it must be at most one year (%s)", wire.FormatDuration(wire.MaxDelay))
+		return usageError("--delay is out of range: it must be at most one year (%s)", units.FormatDuration(wire.MaxDelay))
 	case !set("deliver-at"):
 		return nil
 	}
@@ -74,7 +75,7 @@ func (m *produceMode) check(acks client.Acks) error {
 	case err != nil:
 		return err
 	case time.Until(m.at) > wire.MaxDelay:
-		return usageError("--deliver-at %s is out of range: it must be at most one year (%s) ahead", formatTime(ms), wire.FormatDuration(wire.MaxDelay))
+		return usageError("--deliver-at %s is out of range: it must be at most one year (%s) ahead", formatTime(ms), units.FormatDuration(wire.MaxDelay))
 	case time.Since(m.at) > time.Second:
 		fmt.Fprintf(m.f.notes, "warning: --deliver-at %s is in the past; the records are delivered at once\n", formatTime(ms))
 	}

@@ -18,7 +18,8 @@ import (
 	"syscall"
 
 	"github.com/teralog/teralog/internal/certdir"
-	"github.com/teralog/teralog/internal/smallfile"
+	"github.com/teralog/teralog/internal/cli/flagset"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -55,13 +56,13 @@ func readProfiles(path string) (*profileFile, error) {
 		target, _ := filepath.EvalSymlinks(path)
 		p.path = cmp.Or(target, path)
 	}
-	b, err := smallfile.Read(p.path)
+	b, err := textfile.Read(p.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	lines, err := wire.TextLines(b)
+	lines, err := textfile.Lines(b)
 	b = []byte(strings.Join(lines, "\n"))
-	if err = cmp.Or(err, wire.CheckUTF8(b)); err == nil && len(bytes.TrimSpace(b)) > 0 {
+	if err = cmp.Or(err, textfile.CheckUTF8(b)); err == nil && len(bytes.TrimSpace(b)) > 0 {
 		d := json.NewDecoder(bytes.NewReader(b))
 		d.DisallowUnknownFields()
 		err = d.Decode(p)
@@ -173,7 +174,7 @@ func (f *flags) applyProfile() error {
 		if f.isSet(key) || isRegistryFlag(key) && !withRegistry {
 			continue
 		}
-		if _, err := wire.ParseFlags(f.FlagSet, []string{"--" + key + "=" + value}); err != nil {
+		if _, err := flagset.Parse(f.FlagSet, []string{"--" + key + "=" + value}); err != nil {
 			return usageError("%s: profile %q: %w", p.path, name, err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -62,11 +63,11 @@ Takes effect at once. Limits that are not given stay; 0 or none removes one.
 		})
 	}
 	f.alias("user", "principal")
-	f.limitFlag(&q.Bytes, "bytes", "bytes produced and fetched per second, on each broker", wire.ParseSize)
+	f.limitFlag(&q.Bytes, "bytes", "bytes produced and fetched per second, on each broker", units.ParseSize)
 	f.limitFlag(&q.Requests, "requests", "requests per second, on each broker", parseLimit)
 	f.limitFlag(&q.Connections, "connections", "connections to each broker", parseLimit)
 	f.limitFlag(&q.Partitions, "partitions", "partitions in the cluster", parseLimit)
-	f.limitFlag(&q.StoredBytes, "stored-bytes", "bytes on all disks, in the topics that a tenant's users own", wire.ParseSize)
+	f.limitFlag(&q.StoredBytes, "stored-bytes", "bytes on all disks, in the topics that a tenant's users own", units.ParseSize)
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		if q.Scope == "" || max(q.Bytes, q.Requests, q.Connections, q.Partitions, q.StoredBytes) == wire.KeepQuota {
 			return usageError("give one of --tenant, --user and --topic, and at least one of --bytes, --requests, --connections, --partitions and --stored-bytes")
@@ -88,7 +89,7 @@ func quotaLs(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) 
 		for _, q := range quotas {
 			rows = append(rows, map[string]any{"scope": q.Scope, "name": q.Name, "bytes": q.Bytes, "requests": q.Requests, "connections": q.Connections, "partitions": q.Partitions,
 				"stored_bytes": q.StoredBytes})
-			cells := []any{wire.FormatSize(q.Bytes), q.Requests, q.Connections, q.Partitions, wire.FormatSize(q.StoredBytes)}
+			cells := []any{units.FormatSize(q.Bytes), q.Requests, q.Connections, q.Partitions, units.FormatSize(q.StoredBytes)}
 			for i, limit := range []int64{q.Bytes, q.Requests, q.Connections, q.Partitions, q.StoredBytes} {
 				if limit == 0 {
 					cells[i] = "-"

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -22,8 +23,8 @@ each its own allowance. The most specific quota applies; none removes a limit.
 	user := f.String("user", "", "the user, or *")
 	name := f.String("client", "", "the client's name, or *")
 	var produce, fetch int64
-	f.limitFlag(&produce, "produce-bytes", "bytes produced per second, on each broker", wire.ParseSize)
-	f.limitFlag(&fetch, "fetch-bytes", "bytes fetched per second, on each broker", wire.ParseSize)
+	f.limitFlag(&produce, "produce-bytes", "bytes produced per second, on each broker", units.ParseSize)
+	f.limitFlag(&fetch, "fetch-bytes", "bytes fetched per second, on each broker", units.ParseSize)
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		var quotas []wire.ClientQuota
 		add := func(limit string, value int64) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/schemaregistry"
-	"github.com/teralog/teralog/internal/smallfile"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -65,13 +65,13 @@ type recordDecoder struct {
 // open applies the flags, which must include the profile's by now. It contacts no registry.
 func (d *recordDecoder) open(ctx context.Context, f *flags) error {
 	s := f.registry
-	s.URL = wire.Unquote(strings.TrimSpace(s.URL))
+	s.URL = textfile.Unquote(strings.TrimSpace(s.URL))
 	files := map[string][]byte{} // CheckFiles fills it; a file may be a pipe, which can be read only once
 	read := func(setting, path string, _ bool) ([]byte, error) {
 		if text, known := files[path]; known {
 			return text, nil
 		}
-		text, err := smallfile.Read(path)
+		text, err := textfile.Read(path)
 		if err != nil {
 			return nil, fmt.Errorf("--%s: %w", setting, err)
 		}

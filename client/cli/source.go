@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -78,11 +79,11 @@ func (s *source) isJSON() bool { return strings.HasPrefix(*s.format, "json") }
 func (s *source) reader(in io.Reader) recordReader {
 	switch {
 	case *s.format == "raw":
-		return wire.NewRawLineReader(in, maxLine)
+		return newRawLineReader(in, maxLine)
 	case s.isJSON():
 		return recordjson.NewSplitter(in)
 	}
-	return wire.NewLineReader(in, maxLine)
+	return newLineReader(in, maxLine)
 }
 
 // skips reports whether text is a blank line among keyed ones.
@@ -96,7 +97,7 @@ func (s *source) warnEncoding(notes io.Writer, line int64, text []byte) {
 	if s.warned || *s.format != "lines" {
 		return
 	}
-	if err := wire.CheckUTF8(text); err != nil {
+	if err := textfile.CheckUTF8(text); err != nil {
 		s.warned = true
 		fmt.Fprintf(notes, "warning: line %d is sent unchanged, but %v (use --input raw for binary data)\n", line, err)
 	}

@@ -7,8 +7,6 @@ import (
 	"io"
 	"os"
 	"strings"
-
-	"github.com/teralog/teralog/wire"
 )
 
 // isTerminal reports whether a person is at the other end of f.
@@ -47,7 +45,7 @@ func confirm(ctx context.Context, in io.Reader, notes io.Writer, yes bool, actio
 		word = name
 	}
 	fmt.Fprintf(notes, "This will %s. Type %s to confirm: ", action, word)
-	answer, err := wire.NewLineReader(interruptible(ctx, in), 4096).Next()
+	answer, err := newLineReader(interruptible(ctx, in), 4096).Next()
 	if err != nil || strings.TrimSpace(string(answer)) != name {
 		return errors.New("not confirmed; nothing was changed")
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -89,7 +90,7 @@ func topScreen(a client.Traffic, replace bool) []byte {
 		if t.LimitBytes == 0 {
 			tenants.row(t.Tenant, roughSize(t.StoredBytes), "-", "-")
 		} else {
-			tenants.row(t.Tenant, roughSize(t.StoredBytes), wire.FormatSize(t.LimitBytes), fmt.Sprint(100*t.StoredBytes/t.LimitBytes, "%"))
+			tenants.row(t.Tenant, roughSize(t.StoredBytes), units.FormatSize(t.LimitBytes), fmt.Sprint(100*t.StoredBytes/t.LimitBytes, "%"))
 		}
 	}
 	for _, t := range []*table{topics, partitions, clients, tenants} {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/internal/topicchange"
 	"github.com/teralog/teralog/wire"
 )
@@ -92,7 +93,7 @@ func parseHoldEnd(s string, notes io.Writer) (time.Time, error) {
 		}
 		return end, nil
 	}
-	if _, err := wire.ParseDuration(s); err == nil {
+	if _, err := units.ParseDuration(s); err == nil {
 		return time.Time{}, usageError("--until takes a time; for a duration from now, write +%s", printable(strings.TrimSpace(s)))
 	}
 	ms, err := parseTime("--until", s, notes)

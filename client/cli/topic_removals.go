@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/internal/topicchange"
 	"github.com/teralog/teralog/internal/wiretext"
 	"github.com/teralog/teralog/wire"
@@ -34,7 +35,7 @@ func changeOfPlan(plan *client.FilePlan) settingsChange {
 	s := settingsChange{topics: map[string]topicchange.Change{}}
 	for _, c := range plan.Changes {
 		key, value, found := wiretext.ParseSettingChange(c.Detail)
-		setting := wire.Setting{Key: key, Value: wire.Unquote(value)}
+		setting := wire.Setting{Key: key, Value: textfile.Unquote(value)}
 		switch {
 		case c.Action != "alter" || !found:
 		case c.Kind == "defaults":

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -63,7 +64,7 @@ func formatTxns(txns []wire.TxnDescription, names topicsByID) ([]txnJSON, *table
 			age = (time.Duration(d.AgeMillis) * time.Millisecond).String()
 		}
 		all = append(all, j)
-		t.row(p.TxnID, d.State, age, wire.FormatDuration(time.Duration(d.TimeoutMillis)*time.Millisecond), len(d.Partitions), p.ID, p.Epoch)
+		t.row(p.TxnID, d.State, age, units.FormatDuration(time.Duration(d.TimeoutMillis)*time.Millisecond), len(d.Partitions), p.ID, p.Epoch)
 	}
 	return all, t
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/kafkadump"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -63,7 +64,7 @@ of Kafka's dump tool for the metadata snapshot and log of one controller. Keep i
 			}
 			users := planImport(dumped, existing, *replace, len(named) > 0)
 			if !*dry {
-				err = applyImport(ctx, c, users, wire.Unquote(strings.TrimSpace(f.login.User)))
+				err = applyImport(ctx, c, users, textfile.Unquote(strings.TrimSpace(f.login.User)))
 			}
 			return errors.Join(f.printImport(users, *dry), importError(users, err))
 		})

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/textfile"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/internal/topicchange"
 	"github.com/teralog/teralog/wire"
 )
@@ -21,7 +23,7 @@ func parseSettings(given list) (settings []wire.Setting, err error) {
 		if !ok {
 			return nil, usageError("-c %q is not of the form key=value", s)
 		}
-		settings = append(settings, wire.Setting{Key: strings.TrimSpace(k), Value: wire.Unquote(strings.TrimSpace(v))})
+		settings = append(settings, wire.Setting{Key: strings.TrimSpace(k), Value: textfile.Unquote(strings.TrimSpace(v))})
 	}
 	return settings, nil
 }
@@ -45,7 +47,7 @@ func parseHeaders(given list) (headers []wire.Header, err error) {
 // parseTime reads the value of a flag as milliseconds since the epoch.
 func parseTime(name, s string, notes io.Writer) (int64, error) {
 	s = strings.TrimPrefix(s, "@")
-	ms, err := wire.ParseTime(s, time.Now())
+	ms, err := units.ParseTime(s, time.Now())
 	if err != nil {
 		return 0, usageError("%s: %w", name, err)
 	}

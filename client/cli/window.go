@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/seek"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 const windowHelp = `  start, end       the oldest record; only new records (also beginning, earliest, latest)
@@ -21,7 +21,7 @@ TIME is RFC 3339, 2026-01-01, '2026-01-01 10:00:00' (UTC), Unix seconds or ms, n
 func explainWindow(notes io.Writer, w seek.Window, name, s string) {
 	s = strings.TrimPrefix(s, "@")
 	explain := func(text string, p seek.Place) bool {
-		ms, err := wire.ParseTime(text, time.Now())
+		ms, err := units.ParseTime(text, time.Now())
 		ok := err == nil && p == seek.Place{Kind: seek.AtTime, N: ms}
 		if ok {
 			explainTime(notes, name, text, ms)

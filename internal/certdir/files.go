@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/teralog/teralog/internal/smallfile"
+	"github.com/teralog/teralog/internal/text/textfile"
 )
 
 // WriteNew writes a private file, and fails if it exists.
@@ -50,7 +50,7 @@ func Replace(path string, text []byte, mode os.FileMode) error {
 
 // readCerts returns at least one certificate, or an error.
 func readCerts(path string) ([]*x509.Certificate, error) {
-	text, err := smallfile.Read(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func parseCerts(text []byte) (certs []*x509.Certificate, _ error) {
 }
 
 func readKey(path string) (crypto.Signer, error) {
-	text, err := smallfile.Read(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -57,7 +58,7 @@ func (f Fault) OnGroup() bool { return f.Kind == Rebalance || f.Kind == ExpireSe
 func (f Fault) String() string {
 	switch {
 	case f.Kind == Throttle:
-		return fmt.Sprintf("%s %s/s", f.Kind, wire.FormatSize(f.Rate))
+		return fmt.Sprintf("%s %s/s", f.Kind, units.FormatSize(f.Rate))
 	case f.Name != "":
 		return fmt.Sprintf("%s %q", f.Kind, f.Name)
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // A Type is the type of a setting, numbered as in DescribeConfigs.
@@ -90,9 +90,9 @@ func (v Values) converted(toNative, fromNative func(string) string) Values {
 func (v Values) millis(lowest, highest int64) Values {
 	v.maxNative = highest
 	return v.converted(func(s string) string {
-		return wire.FormatDuration(time.Duration(min(max(number(s), lowest), highest)) * time.Millisecond)
+		return units.FormatDuration(time.Duration(min(max(number(s), lowest), highest)) * time.Millisecond)
 	}, func(s string) string {
-		d, _ := wire.ParseDuration(s)
+		d, _ := units.ParseDuration(s)
 		return strconv.FormatInt(d.Milliseconds(), 10)
 	})
 }
@@ -101,9 +101,9 @@ func (v Values) millis(lowest, highest int64) Values {
 func (v Values) bytes(lowest, highest int64) Values {
 	v.maxNative = highest
 	return v.converted(func(s string) string {
-		return wire.FormatSize(min(max(number(s), lowest), highest))
+		return units.FormatSize(min(max(number(s), lowest), highest))
 	}, func(s string) string {
-		n, _ := wire.ParseSize(s)
+		n, _ := units.ParseSize(s)
 		return strconv.FormatInt(n, 10)
 	})
 }

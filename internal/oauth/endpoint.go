@@ -17,6 +17,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -80,7 +81,7 @@ func send(ctx context.Context, c *http.Client, req *http.Request) (body []byte, 
 	defer resp.Body.Close()
 	body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	if len(body) > maxResponseBytes {
-		err = fmt.Errorf("the response of %.200s exceeds %s", req.URL, wire.FormatSize(maxResponseBytes))
+		err = fmt.Errorf("the response of %.200s exceeds %s", req.URL, units.FormatSize(maxResponseBytes))
 	}
 	return body, resp.StatusCode, err
 }

@@ -14,6 +14,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/teralog/teralog/internal/text/textfile"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,7 +38,7 @@ var errDecoded = errors.New("the record has been decoded, and its JSON would rep
 // ParseLine reads one JSON record. Every field is optional; a missing partition
 // is -1. The result may alias text.
 func ParseLine(text []byte) (l Record, hasTime bool, err error) {
-	if err := wire.CheckUTF8(text); err != nil {
+	if err := textfile.CheckUTF8(text); err != nil {
 		return l, false, err
 	}
 	if text = bytes.TrimSpace(text); !bytes.HasPrefix(text, []byte("{")) {
@@ -159,7 +161,7 @@ func jsonString(v []byte) ([]byte, error) {
 
 // jsonInt reads a whole number, also when written as "7" or 7.0.
 func jsonInt[T ~int32 | ~int64](v []byte) (T, error) {
-	n, err := strconv.ParseInt(strings.TrimSuffix(wire.Unquote(string(v)), ".0"), 10, 64)
+	n, err := strconv.ParseInt(strings.TrimSuffix(textfile.Unquote(string(v)), ".0"), 10, 64)
 	if err != nil || int64(T(n)) != n {
 		return 0, fmt.Errorf("expected a whole number, found %.40q", v)
 	}
@@ -171,7 +173,7 @@ func jsonTime(v []byte) (int64, error) {
 		return ms, nil
 	}
 	text, _ := jsonBytes(v)
-	if ms, err := wire.ParseTime(string(text), time.Now()); err == nil && bytes.Count(text, []byte("-")) >= 2 {
+	if ms, err := units.ParseTime(string(text), time.Now()); err == nil && bytes.Count(text, []byte("-")) >= 2 {
 		return ms, nil
 	}
 	return 0, fmt.Errorf("expected milliseconds since 1970 or a time such as 2026-01-01T10:00:00Z, found %.40q", text)

@@ -7,6 +7,8 @@ import (
 	"io"
 	"slices"
 
+	"github.com/teralog/teralog/internal/text/textfile"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -30,9 +32,9 @@ type Splitter struct {
 	line  int64  // on which it began
 }
 
-// NewSplitter returns a splitter of text in any encoding that wire.LineReader takes.
+// NewSplitter returns a splitter of text in any encoding that textfile.NewReader takes.
 func NewSplitter(in io.Reader) *Splitter {
-	return &Splitter{in: bufio.NewReader(wire.NewTextReader(in)), maxBytes: maxTextBytes}
+	return &Splitter{in: bufio.NewReader(textfile.NewReader(in)), maxBytes: maxTextBytes}
 }
 
 // Line returns the line on which the last piece began.
@@ -54,7 +56,7 @@ func (s *Splitter) Next() ([]byte, error) {
 	case s.err != nil && s.err != io.EOF:
 		return nil, fmt.Errorf("after line %d: %w", s.lines, s.err)
 	case len(s.piece) > s.maxBytes:
-		return nil, fmt.Errorf("line %d: %w", s.line, wire.Errorf(wire.CodeTooLarge, "the record's JSON is longer than %s", wire.FormatSize(int64(s.maxBytes))))
+		return nil, fmt.Errorf("line %d: %w", s.line, wire.Errorf(wire.CodeTooLarge, "the record's JSON is longer than %s", units.FormatSize(int64(s.maxBytes))))
 	case len(s.piece) > 0:
 		return s.piece, nil
 	case s.inArray:

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // A Decoder decodes the records of one page or command. It is not safe for concurrent use.
@@ -73,7 +73,7 @@ func (d *Decoder) decode(stored []byte, isHead bool) Result {
 		return Result{}
 	}
 	if limit := d.budget.JSONBytes; limit > 0 && d.written > limit {
-		return Result{Err: fmt.Errorf("this request has reached its limit of %s of decoded text", wire.FormatSize(int64(limit)))}
+		return Result{Err: fmt.Errorf("this request has reached its limit of %s of decoded text", units.FormatSize(int64(limit)))}
 	}
 	schemas, err := d.get(entryKey{id: id})
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/teralog/teralog/internal/avro"
 	"github.com/teralog/teralog/internal/protobuf"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // Limits on one fetch.
@@ -104,7 +104,7 @@ func (f *fetch) get(path string, v any) error {
 	case err != nil:
 		return failure{err}
 	case f.bytes > maxFetchBytes:
-		return fmt.Errorf("with its references it exceeds the limit of %s", wire.FormatSize(maxFetchBytes))
+		return fmt.Errorf("with its references it exceeds the limit of %s", units.FormatSize(maxFetchBytes))
 	case resp.StatusCode != http.StatusOK:
 		return refusal(resp.StatusCode, body)
 	case json.Unmarshal(body, v) != nil:

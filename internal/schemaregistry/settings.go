@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/internal/oauth"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -103,7 +104,7 @@ func (s Settings) load(read FileReader) (credentials, error) {
 // pem undoes what editors do to a file: a byte order mark, UTF-16 and other line ends.
 func (read FileReader) pem(setting, path string, private bool) ([]byte, error) {
 	text, err := read(setting, path, private)
-	if lines, notText := wire.TextLines(text); notText == nil {
+	if lines, notText := textfile.Lines(text); notText == nil {
 		text = []byte(strings.Join(lines, "\n"))
 	}
 	return text, err

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // A Place names a point of every partition at once, before the partitions
@@ -71,7 +71,7 @@ func parsePlace(s string, now time.Time) (Place, error) {
 	digits := strings.TrimLeft(s, "+-")
 	n, err := strconv.ParseInt(digits, 10, 64)
 	if err != nil && strings.HasPrefix(s, "-") {
-		if t, err := wire.ParseTime(s, now); err == nil {
+		if t, err := units.ParseTime(s, now); err == nil {
 			return Place{AtTime, t}, nil
 		}
 	}
@@ -87,7 +87,7 @@ func parsePlace(s string, now time.Time) (Place, error) {
 }
 
 func parseTimes(s string, now time.Time) (Window, error) {
-	if t, err := wire.ParseTime(s, now); err == nil {
+	if t, err := units.ParseTime(s, now); err == nil {
 		return Window{Place{AtTime, t}, Place{Kind: Never}}, nil
 	}
 	var reversed error
@@ -98,7 +98,7 @@ func parseTimes(s string, now time.Time) (Window, error) {
 		w := Window{Place{Kind: AtStart}, Place{Kind: Never}}
 		var err error
 		if s[:i] != "" {
-			if w.From.N, err = wire.ParseTime(s[:i], now); err != nil {
+			if w.From.N, err = units.ParseTime(s[:i], now); err != nil {
 				continue
 			}
 			w.From.Kind = AtTime
@@ -126,12 +126,12 @@ func parseTimeEnd(s string, from Place, now time.Time) (Place, error) {
 		return Place{Kind: AtEnd}, nil
 	}
 	if after, ok := strings.CutPrefix(s, "+"); ok && from.Kind == AtTime {
-		d, err := wire.ParseDuration(after)
+		d, err := units.ParseDuration(after)
 		if err != nil || from.N > math.MaxInt64-d.Milliseconds() {
 			return Place{}, fmt.Errorf("%q is not a duration", s)
 		}
 		return Place{AtTime, from.N + d.Milliseconds()}, nil
 	}
-	t, err := wire.ParseTime(s, now)
+	t, err := units.ParseTime(s, now)
 	return Place{AtTime, t}, err
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/text/spelling"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,10 +34,10 @@ func (c Change) backlogs(ctx context.Context, groups Groups) (all []Consequence)
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	_, bytes := c.values("backlog.bytes")
-	limit, _ := wire.ParseSize(bytes) // 0 for none
+	limit, _ := units.ParseSize(bytes) // 0 for none
 	before, after := c.groups()
 	for _, name := range after {
-		if slices.Contains(before, name) && !tightens(c, "backlog.bytes", wire.ParseSize) {
+		if slices.Contains(before, name) && !tightens(c, "backlog.bytes", units.ParseSize) {
 			continue
 		}
 		g, err := groups.DescribeGroup(ctx, name)
@@ -93,7 +95,7 @@ func suggest(ctx context.Context, groups Groups, name string) string {
 	for _, g := range listed {
 		names = append(names, g.Name)
 	}
-	if near := wire.Nearest(name, names); near != "" {
+	if near := spelling.Nearest(name, names); near != "" {
 		return fmt.Sprintf(" (did you mean %q?)", near)
 	}
 	return ""

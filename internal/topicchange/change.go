@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -107,7 +108,7 @@ func (c Change) MayDelete() bool {
 	}
 	before, after := c.groups()
 	dropped := slices.ContainsFunc(before, func(group string) bool { return !slices.Contains(after, group) })
-	return dropped || tightens(c, "retention.age", wire.ParseDuration) || tightens(c, "retention.bytes", wire.ParseSize)
+	return dropped || tightens(c, "retention.age", units.ParseDuration) || tightens(c, "retention.bytes", units.ParseSize)
 }
 
 // tightens compares a limit before and after. What parse refuses, such as none or -1, is no limit.

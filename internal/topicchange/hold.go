@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,7 +17,7 @@ var wholeYears = regexp.MustCompile(`(?i)^\s*(\d+)\s*y[a-z]*`)
 // HoldEnd returns the end of a hold of that duration. Whole years are calendar years, since
 // seven times 365 days would end before a legal period does.
 func HoldEnd(duration string, now time.Time) (time.Time, error) {
-	d, err := wire.ParseDuration(duration)
+	d, err := units.ParseDuration(duration)
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -35,7 +36,7 @@ func ResolveHold(settings []wire.Setting, now time.Time) {
 		if strings.TrimSpace(s.Key) != keyHoldUntil {
 			continue
 		}
-		ms, err := wire.ParseTime(s.Value, now)
+		ms, err := units.ParseTime(s.Value, now)
 		end := time.UnixMilli(ms)
 		if duration, ok := strings.CutPrefix(strings.TrimSpace(s.Value), "+"); ok {
 			end, err = HoldEnd(duration, now)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -100,21 +101,21 @@ func (c Change) Removal(now time.Time, oldest func() time.Time) string {
 	if deletes, newly := applies("delete"); deletes {
 		queues := valueOf(c.Before.Settings, "backlog.queues", none) // every limit waits for these
 		newly = newly || c.stopsWaiting() && (queues != none && queues != "" || len(c.Before.Settings) == 0)
-		age, limited, lower := limitOf(c, "retention.age", wire.ParseDuration)
+		age, limited, lower := limitOf(c, "retention.age", units.ParseDuration)
 		if limited && (newly || lower || c.endsGrace("retention.age", age)) && older(age) {
 			return fmt.Sprintf("%s has records that are older than retention.age=%s.", name, c.after("retention.age"))
 		}
-		bytes, limited, lower := limitOf(c, "retention.bytes", wire.ParseSize)
+		bytes, limited, lower := limitOf(c, "retention.bytes", units.ParseSize)
 		if limited && (newly || lower) && c.mayExceed(bytes) {
 			return fmt.Sprintf("%s has a partition that is larger than retention.bytes=%s.", name, c.after("retention.bytes"))
 		}
 	}
 	if compacts, newly := applies("compact"); compacts {
-		lag, _, lower := limitOf(c, "compaction.lag", wire.ParseDuration)
+		lag, _, lower := limitOf(c, "compaction.lag", units.ParseDuration)
 		if (newly || lower) && older(lag) {
 			return fmt.Sprintf("Compaction will keep only the latest record of each key in %s.", name)
 		}
-		age, _, lower := limitOf(c, "tombstone.retention", wire.ParseDuration)
+		age, _, lower := limitOf(c, "tombstone.retention", units.ParseDuration)
 		if (lower || c.endsGrace("tombstone.retention", age)) && older(age) {
 			return fmt.Sprintf("%s may have tombstones that are older than tombstone.retention=%s.", name, c.after("tombstone.retention"))
 		}
@@ -164,7 +165,7 @@ func (c Change) stopsWaiting() bool {
 
 // endsGrace reports whether a built-in period, which waits for unread records, becomes one of age that does not.
 func (c Change) endsGrace(key string, age time.Duration) bool {
-	standard, _ := wire.ParseDuration(builtIn[key])
+	standard, _ := units.ParseDuration(builtIn[key])
 	return slices.Contains(c.Before.Unset, key) && (valueOf(c.Set, key, "") != "" || c.stopsWaiting()) && age < standard+builtInGrace
 }
 

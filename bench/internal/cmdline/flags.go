@@ -11,7 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/text/spelling"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,13 +37,13 @@ func NewFlags(help string) *Flags {
 // to out and the error is flag.ErrHelp.
 func (f *Flags) Parse(args []string, out io.Writer) error {
 	if f.Lookup("o") != nil && f.Lookup("output") == nil {
-		wire.AliasFlag(f.FlagSet, "o", "output")
+		flagset.Alias(f.FlagSet, "o", "output")
 	}
 	f.VisitAll(func(g *flag.Flag) { g.DefValue = g.Value.String() }) // a workload may have changed a shared default
-	switch rest, err := wire.ParseFlags(f.FlagSet, args); {
+	switch rest, err := flagset.Parse(f.FlagSet, args); {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprintf(out, "%s\nFlags:\n", f.help)
-		wire.PrintFlags(out, f.FlagSet)
+		flagset.Print(out, f.FlagSet)
 		return err
 	case err != nil:
 		return Usage(err)
@@ -86,7 +89,7 @@ func OneOf(to *string, words ...string) flag.Value {
 			}
 		}
 		known := strings.Join(words, ", ")
-		if near := wire.Nearest(s, words); near != "" {
+		if near := spelling.Nearest(s, words); near != "" {
 			return "", fmt.Errorf("expected one of %s; did you mean %q?", known, near)
 		}
 		return "", fmt.Errorf("expected one of %s", known)
@@ -193,12 +196,12 @@ func Var[T any](to *T, parse func(string) (T, error), format func(T) string) fla
 
 // Size returns a flag for a number of bytes, such as 1KiB.
 func Size(to *int64) flag.Value {
-	return Var(to, wire.ParseSize, wire.FormatSize)
+	return Var(to, units.ParseSize, units.FormatSize)
 }
 
 // Duration returns a flag for a duration, such as 30s or 7d.
 func Duration(to *time.Duration) flag.Value {
-	return Var(to, wire.ParseDuration, wire.FormatDuration)
+	return Var(to, units.ParseDuration, units.FormatDuration)
 }
 
 // Within returns a usage error unless a flag's value is from least to most.

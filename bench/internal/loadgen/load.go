@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -100,7 +101,7 @@ func (l *Load) BrokerFlags(f *cmdline.Flags) {
 	f.StringVar(&l.server, "server", "", "running brokers, host:port separated by commas (by default brokers are started)")
 	f.IntVar(&l.pid, "broker-pid", 0, "pid of a local broker, to report its CPU and memory")
 	f.StringVar(&l.http, "broker-http", "", "host:port of that broker's metrics")
-	wire.AliasFlag(f.FlagSet, "server", "servers")
+	flagset.Alias(f.FlagSet, "server", "servers")
 	l.tlsFiles.Flags(f.FlagSet)
 	f.Lookup("tls").Usage += "; started brokers use it among themselves too"
 	f.BoolVar(&l.keep, "keep", false, "keep the started brokers' directory and print its path")

@@ -14,8 +14,8 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/fanout"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/harness/launch"
-	"github.com/teralog/teralog/wire"
 )
 
 const scaleHelp = `Usage: teralog bench scale --server ADDRS [flags]
@@ -44,7 +44,7 @@ func newScaleRun() (*scaleRun, *cmdline.Flags) {
 	l, f := NewLoad("scale"), cmdline.NewFlags(scaleHelp)
 	s := &scaleRun{load: l}
 	f.StringVar(&l.server, "server", "", "running brokers, host:port separated by commas")
-	wire.AliasFlag(f.FlagSet, "server", "servers")
+	flagset.Alias(f.FlagSet, "server", "servers")
 	f.StringVar(&s.metrics, "broker-http", "", "host:port of each broker's metrics, separated by commas, to report their CPU")
 	f.IntVar(&s.processes, "processes", 4, "load processes of the last step")
 	f.Func("runner", "command that starts a load process; may be repeated (default: this program)", func(command string) error {

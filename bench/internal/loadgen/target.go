@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -178,13 +179,13 @@ func (t *Target) Prepare(ctx context.Context, l *Load) error {
 
 // same reports whether two values of a setting mean the same.
 func same(a, b string) bool {
-	sizeA, errA := wire.ParseSize(a)
-	sizeB, errB := wire.ParseSize(b)
+	sizeA, errA := units.ParseSize(a)
+	sizeB, errB := units.ParseSize(b)
 	if errA == nil && errB == nil {
 		return sizeA == sizeB
 	}
-	timeA, errA := wire.ParseDuration(a)
-	timeB, errB := wire.ParseDuration(b)
+	timeA, errA := units.ParseDuration(a)
+	timeB, errB := units.ParseDuration(b)
 	return a == b || errA == nil && errB == nil && timeA == timeB
 }
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 func decimal(v float64) string { return strconv.FormatFloat(v, 'f', 3, 64) }
@@ -210,7 +210,7 @@ func Text[T int | int64](n T) string { return strconv.FormatInt(int64(n), 10) }
 
 // Spaced writes bytes as text does, 64 KiB, and not as a flag does.
 func Spaced(bytes int64) string {
-	s := wire.FormatSize(bytes)
+	s := units.FormatSize(bytes)
 	if digits := strings.TrimRight(s, "KMGTiB"); digits != s {
 		return digits + " " + s[len(digits):]
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/internal/baseline"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // baselines returns all cases in the order of the report.
@@ -35,7 +35,7 @@ func streamBaselines() (all []baselineCase) {
 	return all
 }
 
-func sized(n int) string { return wire.FormatSize(int64(n)) }
+func sized(n int) string { return units.FormatSize(int64(n)) }
 
 // A shape of produce: 16KiB x 16 are 16 batches of 16 KiB in flight.
 type produceShape struct{ batch, window int }

@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/compare"
 	"github.com/teralog/teralog/bench/internal/loadgen"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/textfile"
 )
 
 const compareHelp = `Usage: teralog bench compare A.json B.json [flags]
@@ -69,12 +69,12 @@ func readResults(name string) (*compare.Results, error) {
 	if len(data) > maxBytes {
 		return nil, fmt.Errorf("larger than %s", loadgen.Spaced(maxBytes))
 	}
-	lines, err := wire.TextLines(data)
+	lines, err := textfile.Lines(data)
 	if err != nil {
 		return nil, err
 	}
 	data = []byte(strings.Join(lines, "\n"))
-	if err := wire.CheckUTF8(data); err != nil {
+	if err := textfile.CheckUTF8(data); err != nil {
 		return nil, err
 	}
 	return compare.Parse(data)

@@ -22,7 +22,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/internal/harness/launch"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 const suiteHelp = `Usage: teralog bench suite [flags]
@@ -381,7 +381,7 @@ func (s *suite) slowed(rate int64) int64 {
 	return rate
 }
 
-func (s *suite) lasting(d time.Duration) string { return wire.FormatDuration(s.shortened(d)) }
+func (s *suite) lasting(d time.Duration) string { return units.FormatDuration(s.shortened(d)) }
 
 // shortened is a time, of a second at most if all is small.
 func (s *suite) shortened(d time.Duration) time.Duration {

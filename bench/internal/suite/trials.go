@@ -10,7 +10,7 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/baseline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // An outcome is what one run of one side measured: a result, and what a result
@@ -281,7 +281,7 @@ const orderKeys = 100_000
 
 func (f flow) flags() (flags []string) {
 	if f.linger > 0 {
-		flags = append(flags, "--linger", wire.FormatDuration(f.linger), "--batch", "1MiB")
+		flags = append(flags, "--linger", units.FormatDuration(f.linger), "--batch", "1MiB")
 	}
 	if f.orders {
 		flags = append(flags, "--keys", loadgen.Text(orderKeys), "--headers")
@@ -328,10 +328,10 @@ func openLoop(f flow, lasts time.Duration) trial {
 		name += ", with keys and two headers"
 	}
 	if f.linger > 0 {
-		name += ", linger " + wire.FormatDuration(f.linger)
+		name += ", linger " + units.FormatDuration(f.linger)
 	}
 	t := trial{
-		section: sectionLatency, name: name + ", 12 partitions, 1 tail, " + wire.FormatDuration(lasts),
+		section: sectionLatency, name: name + ", 12 partitions, 1 tail, " + units.FormatDuration(lasts),
 		against: "receive, verify, one write per read, same rate, background flush",
 		baseline: func(ctx context.Context, s *suite) (*outcome, error) {
 			f := f

@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,7 +21,7 @@ func (d *Plane) CheckTimeAhead(b wire.Batch, c *coord.TopicConfig, now int64) er
 		return nil
 	}
 	return wire.Errorf(wire.CodeInvalidBatch, "a record has time %d and the broker %d, in Unix milliseconds; the topic's time.max.ahead (message.timestamp.after.max.ms) is %s",
-		b.MaxTime(), now, wire.FormatDuration(c.MaxTimeAhead))
+		b.MaxTime(), now, units.FormatDuration(c.MaxTimeAhead))
 }
 
 // CheckTimeBehind applies a topic's time.max.behind to a verified batch. now is in Unix
@@ -34,7 +35,7 @@ func CheckTimeBehind(b wire.Batch, c *coord.TopicConfig, now int64, d *wire.Deco
 		var r *wire.Record
 		if r, err = d.Next(); err == nil && r.Time != noTime && r.Time < now-c.MaxTimeBehind.Milliseconds() {
 			return wire.Errorf(wire.CodeInvalidBatch, "a record has time %d and the broker %d; the topic's time.max.behind (message.timestamp.before.max.ms) is %s",
-				r.Time, now, wire.FormatDuration(c.MaxTimeBehind))
+				r.Time, now, units.FormatDuration(c.MaxTimeBehind))
 		}
 	}
 	return err

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/wire"
 )
 
 // Flag defines -o, and returns whether it asks for JSON once f is parsed.
@@ -42,7 +42,7 @@ func Verdict(err error) string {
 // If the line asks for help, Parse writes that to w.
 func Parse(f *flag.FlagSet, args []string, w io.Writer, help string) (run bool, _ error) {
 	f.SetOutput(io.Discard)
-	switch rest, err := wire.ParseFlags(f, args); {
+	switch rest, err := flagset.Parse(f, args); {
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(w, help)
 		return false, nil

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/textfile"
 )
 
 // entrySeparator joins the entries of a Repeated setting into one value.
@@ -75,7 +75,7 @@ func JoinEntries(all []Entry) string {
 
 // fileEntries returns the entries in a line of a file, with configDir resolved in each option.
 func fileEntries(value, file string) ([]Entry, error) {
-	all, err := Entries(wire.Unquote(value))
+	all, err := Entries(textfile.Unquote(value))
 	if err != nil {
 		return nil, err
 	}

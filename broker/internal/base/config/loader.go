@@ -13,7 +13,10 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/cli/flagset"
+	"github.com/teralog/teralog/internal/text/spelling"
+	"github.com/teralog/teralog/internal/text/textfile"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 const (
@@ -44,7 +47,7 @@ type Setting struct {
 
 func (s Setting) apply(value, source string) error {
 	if !s.Raw {
-		value = wire.Unquote(value)
+		value = textfile.Unquote(value)
 	}
 	err := s.Set(value, source)
 	if err != nil && s.Secret {
@@ -83,7 +86,7 @@ func (l Loader) Set(name, value, source string) error {
 	names := l.names()
 	i := slices.Index(names, name)
 	if i < 0 {
-		if near := wire.Nearest(strings.ToLower(name), names); near != "" {
+		if near := spelling.Nearest(strings.ToLower(name), names); near != "" {
 			return fmt.Errorf("unknown setting %q; did you mean %q?", name, near)
 		}
 		return fmt.Errorf("unknown setting %.60q; teralog serve --help lists the settings", name)
@@ -101,9 +104,9 @@ func (l Loader) Read(file string, r io.Reader) error {
 		return err
 	}
 	if len(text) > maxFileBytes {
-		return fmt.Errorf("%s is larger than %s", file, wire.FormatSize(maxFileBytes))
+		return fmt.Errorf("%s is larger than %s", file, units.FormatSize(maxFileBytes))
 	}
-	lines, err := wire.TextLines(text)
+	lines, err := textfile.Lines(text)
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}
@@ -143,7 +146,7 @@ func splitLine(line string) (name, value string, _ error) {
 		return "", "", fmt.Errorf("%.60q is not of the form key = value", strings.Fields(line)[0])
 	}
 	name, value = strings.TrimSpace(name), strings.TrimSpace(value)
-	if err := wire.CheckUTF8([]byte(line)); err != nil && !exists(value) { // an existing path may be in any encoding
+	if err := textfile.CheckUTF8([]byte(line)); err != nil && !exists(value) { // an existing path may be in any encoding
 		return "", "", err
 	}
 	return name, value, nil
@@ -201,7 +204,7 @@ func (l Loader) ReadEnv(environ []string) error {
 			if err := l[i].applyExposed(strings.TrimSpace(value), name); err != nil {
 				return err
 			}
-		} else if near := wire.Nearest(short, slices.Concat(otherEnv, known)); near != "" {
+		} else if near := spelling.Nearest(short, slices.Concat(otherEnv, known)); near != "" {
 			return fmt.Errorf("%s is not a setting; did you mean %s%s?", name, envPrefix, near)
 		}
 	}
@@ -216,7 +219,7 @@ func (l Loader) ParseFlags(args []string) (map[string]string, error) {
 		set.Func(name, "", func(v string) error {
 			switch earlier, twice := values[name]; {
 			case l.repeated(name):
-				v = earlier + entrySeparator + wire.Unquote(v)
+				v = earlier + entrySeparator + textfile.Unquote(v)
 			case twice:
 				return errors.New("the flag is given twice")
 			}
@@ -232,7 +235,7 @@ func (l Loader) ParseFlags(args []string) (map[string]string, error) {
 			args[i] += "=true"
 		}
 	}
-	rest, err := wire.ParseFlags(set, args)
+	rest, err := flagset.Parse(set, args)
 	if err == nil && len(rest) > 0 {
 		err = fmt.Errorf("unexpected argument %q", rest[0])
 	}

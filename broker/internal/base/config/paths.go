@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/textfile"
 )
 
 const quotes = "\"'“”‘’"
@@ -17,7 +17,7 @@ const maxDataDirs = 64
 
 // Path unquotes a path and expands a leading ~ or $HOME.
 func Path(s string) (string, error) {
-	s = wire.Unquote(s)
+	s = textfile.Unquote(s)
 	if strings.TrimLeft(s, quotes) != s || strings.TrimRight(s, `"”`) != s {
 		return "", fmt.Errorf("%q has an unmatched quote", s)
 	}
@@ -39,7 +39,7 @@ const configDir = "$CONFIG_DIR/"
 
 // expandConfigDir resolves configDir at the start of a setting's value in a file.
 func expandConfigDir(name, value, file string) (string, error) {
-	rest, ok := strings.CutPrefix(wire.Unquote(value), configDir)
+	rest, ok := strings.CutPrefix(textfile.Unquote(value), configDir)
 	if !ok {
 		return value, nil
 	}
@@ -63,7 +63,7 @@ func dataDir(literal, unquoted string) (string, error) {
 
 // DataDirs parses a comma-separated list of data directories, quoted singly or as a whole.
 func DataDirs(s string) (dirs []string, _ error) {
-	literal, unquoted := strings.Split(s, ","), strings.Split(wire.Unquote(s), ",")
+	literal, unquoted := strings.Split(s, ","), strings.Split(textfile.Unquote(s), ",")
 	if len(literal) > maxDataDirs {
 		return nil, fmt.Errorf("%d data directories; the limit is %d", len(literal), maxDataDirs)
 	}

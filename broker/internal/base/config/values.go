@@ -9,7 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/textfile"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // Count parses a whole number from low to high.
@@ -23,18 +24,18 @@ func Count(s string, low, high int) (int, error) {
 
 // Size parses a number of bytes from low to high.
 func Size(s string, low, high int64) (int64, error) {
-	n, err := wire.ParseSize(s)
+	n, err := units.ParseSize(s)
 	if err == nil && (n < low || n > high) {
-		err = fmt.Errorf("%s is outside the range %s to %s", s, wire.FormatSize(low), wire.FormatSize(high))
+		err = fmt.Errorf("%s is outside the range %s to %s", s, units.FormatSize(low), units.FormatSize(high))
 	}
 	return n, err
 }
 
 // Duration parses a duration of at least low.
 func Duration(s string, low time.Duration) (time.Duration, error) {
-	d, err := wire.ParseDuration(s)
+	d, err := units.ParseDuration(s)
 	if err == nil && d < low {
-		err = fmt.Errorf("%s is below the minimum of %s", s, wire.FormatDuration(low))
+		err = fmt.Errorf("%s is below the minimum of %s", s, units.FormatDuration(low))
 	}
 	return d, err
 }
@@ -76,7 +77,7 @@ func List(s string) (items []string) {
 		return nil
 	}
 	for item := range strings.SplitSeq(s, ",") {
-		items = append(items, wire.Unquote(strings.TrimSpace(item)))
+		items = append(items, textfile.Unquote(strings.TrimSpace(item)))
 	}
 	return items
 }

@@ -15,8 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/smallfile"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/textfile"
 )
 
 // issued has the fields of every issuer's response.
@@ -38,7 +37,7 @@ func parseIssued(body []byte) (issued, error) {
 		issued
 		Expiration string
 	}
-	lines, err := wire.TextLines(body)
+	lines, err := textfile.Lines(body)
 	if err != nil || json.Unmarshal([]byte(strings.Join(lines, "\n")), &got) != nil {
 		return issued{}, errMalformed
 	}
@@ -72,7 +71,7 @@ func ask(ctx context.Context, client *http.Client, method, url, body string, hea
 
 // readToken is called for each refresh, since the platform rotates the file.
 func readToken(file string) (string, error) {
-	text, err := smallfile.Read(file)
+	text, err := textfile.Read(file)
 	return strings.TrimSpace(string(text)), err
 }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -79,7 +80,7 @@ func (k masterKey) derive(salt []byte, purpose string) []byte {
 
 // parseKeys reads a key file. Its errors never quote the text.
 func parseKeys(text []byte) (keys []masterKey, _ error) {
-	lines, err := wire.TextLines(text)
+	lines, err := textfile.Lines(text)
 	if err != nil {
 		return nil, err
 	}

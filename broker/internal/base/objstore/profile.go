@@ -10,8 +10,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/teralog/teralog/internal/smallfile"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/textfile"
 )
 
 // A profile is one section of AWS's shared files.
@@ -43,15 +42,15 @@ var comment = regexp.MustCompile(`(^|\s)[#;].*`)
 
 func withoutComment(s string) string { return strings.TrimSpace(comment.ReplaceAllString(s, "")) }
 
-func (p profile) get(key string) string { return wire.Unquote(withoutComment(p.values[key])) }
+func (p profile) get(key string) string { return textfile.Unquote(withoutComment(p.values[key])) }
 
 // read adds the values that p does not have yet.
 func (p *profile) read(file string) error {
-	text, err := smallfile.Read(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return err
 	}
-	lines, err := wire.TextLines(text)
+	lines, err := textfile.Lines(text)
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
 	}

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/textfile"
 )
 
 var headerLine = regexp.MustCompile(`^([\w.-]+)[ \t]*[:=][ \t]*([ -~]+?)([ \t]+#.*)?$`)
@@ -14,7 +14,7 @@ var headerLine = regexp.MustCompile(`^([\w.-]+)[ \t]*[:=][ \t]*([ -~]+?)([ \t]+#
 // ParseHeaders reads lines of the form "Name: value" or "Name=value", and comments
 // that begin with #. Errors do not quote the text, which holds secrets.
 func ParseHeaders(text []byte) (http.Header, error) {
-	lines, err := wire.TextLines(text)
+	lines, err := textfile.Lines(text)
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func ParseHeaders(text []byte) (http.Header, error) {
 		case headers[name] != nil:
 			return nil, fmt.Errorf("line %d: %s is given twice", i+1, name)
 		default:
-			headers.Set(name, wire.Unquote(m[2]))
+			headers.Set(name, textfile.Unquote(m[2]))
 		}
 	}
 	return headers, nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peer"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/wire"
@@ -46,8 +47,8 @@ func Command(ctx context.Context, args []string, r Request, dialer wire.Dialer, 
 	f.StringVar(&r.Dir, "data-dir", "", "")
 	f.Func("lost", "", r.addLost)
 	dryRun, yes, format := f.Bool("dry-run", false, ""), f.Bool("yes", false, ""), f.String("o", "text", "")
-	wire.AliasFlag(f, "o", "output")
-	rest, err := wire.ParseFlags(f, args)
+	flagset.Alias(f, "o", "output")
+	rest, err := flagset.Parse(f, args)
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		_, err := io.WriteString(out, help)

@@ -3,6 +3,7 @@ package coordinators
 import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -14,7 +15,7 @@ func (d *Delays) CancelKeys(who *admission.Caller, req *brokerapi.CancelKeysRequ
 	}
 	if n := len(req.Keys); n == 0 || n > brokerapi.MaxCancelledKeys || n > 1 && size > brokerapi.MaxCancelledKeyBytes || size > wire.MaxScheduleBytes {
 		reply(nil, wire.Errorf(wire.CodeInvalidRequest, "%d keys of %d bytes; want 1 to %d, of at most %s",
-			n, size, brokerapi.MaxCancelledKeys, wire.FormatSize(brokerapi.MaxCancelledKeyBytes)))
+			n, size, brokerapi.MaxCancelledKeys, units.FormatSize(brokerapi.MaxCancelledKeyBytes)))
 		return
 	}
 	d.node.Barrier(func(err error) { // a record may be in a partition that has just been added

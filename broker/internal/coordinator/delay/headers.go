@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -54,7 +55,7 @@ func parseDeliverAt(s string, now int64) (int64, error) {
 	if t, err := time.Parse(time.RFC3339, s); err == nil { // rounded up, so that it is not early
 		return t.Add(time.Millisecond - 1).UnixMilli(), nil
 	}
-	at, err := wire.ParseTime(s, time.UnixMilli(now))
+	at, err := units.ParseTime(s, time.UnixMilli(now))
 	if err != nil { // it would repeat the header, which can be long
 		return 0, errors.New("want Unix milliseconds or a time such as 2027-03-01T09:00:00Z")
 	}
@@ -67,7 +68,7 @@ func parseDelay(s string) (int64, error) {
 	if _, err := strconv.ParseFloat(s, 64); err == nil {
 		s += "ms"
 	}
-	d, err := wire.ParseDelay(s)
+	d, err := units.ParseDelay(s)
 	if err != nil {
 		return 0, errors.New("want milliseconds or a duration such as 30m")
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/syncmap"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -77,7 +78,7 @@ func (q *Quota) Check(now mem.Now, bulk bool) error {
 	}
 	switch {
 	case bytes > requests:
-		return overQuota(q.scope.bytes, min(bytes, cmp.Or(q.maxWait, bytes)), "%s may use %s a second", q.owner, wire.FormatSize(q.rates.Bytes))
+		return overQuota(q.scope.bytes, min(bytes, cmp.Or(q.maxWait, bytes)), "%s may use %s a second", q.owner, units.FormatSize(q.rates.Bytes))
 	case requests > 0:
 		return overQuota(q.scope.requests, requests, "%s may make %d requests a second", q.owner, q.rates.Requests)
 	}

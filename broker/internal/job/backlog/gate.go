@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -86,6 +87,6 @@ func (v verdict) refusal(t *coord.Topic) error {
 		outcome = "refused until the backlog is below"
 	}
 	message := fmt.Sprintf("group %q is behind: writes to %s are %s backlog.bytes=%s",
-		v.group, t.Name, outcome, wire.FormatSize(t.Config.BacklogBytes))
+		v.group, t.Name, outcome, units.FormatSize(t.Config.BacklogBytes))
 	return &wire.Error{Code: wire.CodeBusy, Message: message, RetryAfter: v.wait}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/storage"
-	"github.com/teralog/teralog/wire"
 )
 
 const (
@@ -76,7 +76,7 @@ func size(bytes int64) string {
 	for bytes/unit >= 10<<10 {
 		unit <<= 10
 	}
-	return wire.FormatSize(bytes / unit * unit)
+	return units.FormatSize(bytes / unit * unit)
 }
 
 func describeCommand(g groupStatus) string { return "teralog group describe " + health.Quote(g.name) }
@@ -137,7 +137,7 @@ func checkGroup(r *health.Report, t *coord.Topic, g groupStatus) {
 		r.Warning("backlog_group", cause, "teralog topic describe "+health.Quote(t.Name))
 	}
 	limit := t.Config.BacklogBytes
-	cause := fmt.Sprintf("group %q is %s behind in %s, which has backlog.bytes=%s", g.name, size(g.bytes), t.Name, wire.FormatSize(limit))
+	cause := fmt.Sprintf("group %q is %s behind in %s, which has backlog.bytes=%s", g.name, size(g.bytes), t.Name, units.FormatSize(limit))
 	switch {
 	case limit == 0 || t.Config.Mirror == coord.MirrorTarget:
 	case g.bytes >= limit:

@@ -9,7 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // A holdUp is a reason why partitions of one topic that this broker leads keep what has expired.
@@ -77,7 +77,7 @@ func (w *Waits) health(r *health.Report) {
 			r.Warning("backlog_unknown", fmt.Sprintf("%s, since the offsets of groups are unavailable: %v", keeps, h.err), "teralog partition ls --unhealthy")
 			continue
 		}
-		cause := fmt.Sprintf("%s for group %q; they are deleted unread at an age of %s, or once a disk reaches disk-warn", keeps, h.group, wire.FormatDuration(limit))
+		cause := fmt.Sprintf("%s for group %q; they are deleted unread at an age of %s, or once a disk reaches disk-warn", keeps, h.group, units.FormatDuration(limit))
 		r.Warning("backlog_retained", cause, "teralog group why "+health.Quote(h.group))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -27,11 +28,11 @@ func (d *driver) keepOldRecords() error {
 		case err != nil:
 			return err
 		case expired:
-			c := coord.AlterTopic{ID: t.ID, Set: []wire.Setting{{Key: retentionAge, Value: wire.FormatDuration(t.Config.RetentionAge + t.Config.RetentionGrace() + extra)}}}
+			c := coord.AlterTopic{ID: t.ID, Set: []wire.Setting{{Key: retentionAge, Value: units.FormatDuration(t.Config.RetentionAge + t.Config.RetentionGrace() + extra)}}}
 			names, commands = append(names, t.Name), append(commands, c)
 		}
 	}
-	outcome := "it was raised by " + wire.FormatDuration(extra) + " to keep them, and by seven more days where it was not set"
+	outcome := "it was raised by " + units.FormatDuration(extra) + " to keep them, and by seven more days where it was not set"
 	for _, s := range d.givenSettings() {
 		if kafkaconfig.NativeKey(s.Key) == retentionAge {
 			outcome, commands = "they may expire at once", nil

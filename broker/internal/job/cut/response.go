@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -151,5 +152,5 @@ func sizeOf(parts [][]byte) (n int) {
 }
 
 func tooLarge(what string, limit int64) error {
-	return wire.Errorf(wire.CodeTooLarge, "%s would exceed %s; divide the topics among several mirrors", what, wire.FormatSize(limit))
+	return wire.Errorf(wire.CodeTooLarge, "%s would exceed %s; divide the topics among several mirrors", what, units.FormatSize(limit))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/internal/bearer"
 	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -41,7 +42,7 @@ var minVersions = map[protocol.Key]int16{
 // maxVersions keep to the layouts with one group and with topic names.
 var maxVersions = map[protocol.Key]int16{protocol.OffsetFetch: 7, protocol.ListOffsets: 7}
 
-var errResponseSize = fmt.Errorf("the response exceeds %s", wire.FormatSize(maxResponseBytes))
+var errResponseSize = fmt.Errorf("the response exceeds %s", units.FormatSize(maxResponseBytes))
 
 // A Conn is a connection to one Kafka broker. Its methods are safe for concurrent use,
 // and all but Go and GoBuf block. After an error that wraps wire.ErrConnLost it is closed.

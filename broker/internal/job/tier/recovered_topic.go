@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -98,10 +99,10 @@ func missedSettings(c *coord.TopicConfig, stored []wire.Setting, now mem.Now) (s
 		case "tier", "local.retention.age", "local.retention.bytes", "cleanup.policy":
 			missed = !c.Tiered && !slices.Contains(c.Settings(), s)
 		case "retention.age":
-			age, _ := wire.ParseDuration(s.Value) // 0 for "none"
+			age, _ := units.ParseDuration(s.Value) // 0 for "none"
 			missed = longer(int64(age), int64(c.RetentionAge))
 		case "retention.bytes":
-			size, _ := wire.ParseSize(s.Value)
+			size, _ := units.ParseSize(s.Value)
 			missed = longer(size, c.RetentionBytes)
 		case coord.KeyHold:
 			missed = s.Value == "on" && !c.Hold

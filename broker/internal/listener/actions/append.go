@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -72,18 +73,18 @@ func parseDelay(after, at string, now time.Time) (_ *client.DelayedRecord, err e
 	case after != "" && at != "":
 		return nil, invalid("delay and at exclude each other")
 	case after != "":
-		if d.After, err = wire.ParseDelay(after); err != nil {
+		if d.After, err = units.ParseDelay(after); err != nil {
 			return nil, invalid("delay: %v", err)
 		}
 	default:
-		millis, err := wire.ParseTime(at, now)
+		millis, err := units.ParseTime(at, now)
 		if err != nil {
 			return nil, invalid("at: %v (in a URL, write + as %%2B)", err)
 		}
 		d.At = time.UnixMilli(millis)
 	}
 	if d.After > wire.MaxDelay || d.At.Sub(now) > wire.MaxDelay {
-		return nil, wire.Errorf(wire.CodeInvalidDelay, "a delay is at most %s", wire.FormatDuration(wire.MaxDelay))
+		return nil, wire.Errorf(wire.CodeInvalidDelay, "a delay is at most %s", units.FormatDuration(wire.MaxDelay))
 	}
 	return &d, nil
 }
@@ -183,7 +184,7 @@ func (a *appendPlan) summary() string {
 	case a.expected >= 0:
 		s += fmt.Sprintf(" at offset %d", a.expected)
 	case a.delay != nil && a.delay.At.IsZero():
-		s += " after " + wire.FormatDuration(a.delay.After)
+		s += " after " + units.FormatDuration(a.delay.After)
 	case a.delay != nil:
 		s += " at " + formatTime(a.delay.At.UnixMilli())
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,7 +33,7 @@ func (r *request) decode(v any) error {
 	if err != nil {
 		return err
 	}
-	lines, err := wire.TextLines(body)
+	lines, err := textfile.Lines(body)
 	if err != nil {
 		return invalid("the body: %v", err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -96,7 +97,7 @@ func (b *Broker) parseFetch(q *Query, t *coord.Topic) (_ *wire.FetchRequest, lea
 	if q.Text("partition") == "" && len(t.Partitions) > 1 {
 		q.fail("partition is required: %s has partitions 0 to %d", t.Name, len(t.Partitions)-1)
 	}
-	wait, err := wire.ParseDuration(cmp.Or(q.Text("wait"), "0s"))
+	wait, err := units.ParseDuration(cmp.Or(q.Text("wait"), "0s"))
 	if err != nil || wait > maxFetchWait {
 		q.fail("wait is %q; expected a duration up to %v", q.Text("wait"), maxFetchWait)
 	}

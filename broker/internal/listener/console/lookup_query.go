@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -130,7 +131,7 @@ func firstLookupCursor(q *Query, now time.Time) lookupCursor {
 		if q.Text(name) == "" {
 			return open
 		}
-		at, err := wire.ParseTime(q.Text(name), now)
+		at, err := units.ParseTime(q.Text(name), now)
 		if err != nil {
 			q.fail("%s: %v", name, err)
 		}

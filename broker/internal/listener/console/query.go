@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/internal/schemaregistry"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -113,7 +114,7 @@ func (q *Query) finds(texts ...string) bool {
 // MaxBodyBytes bounds the body of an action.
 const MaxBodyBytes = 4 << 20
 
-var errLargeBody = wire.Errorf(wire.CodeTooLarge, "a body is at most %s", wire.FormatSize(MaxBodyBytes))
+var errLargeBody = wire.Errorf(wire.CodeTooLarge, "a body is at most %s", units.FormatSize(MaxBodyBytes))
 
 // Body reads the request's body.
 func (q *Query) Body() ([]byte, error) {

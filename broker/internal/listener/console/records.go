@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -132,7 +133,7 @@ func parseOrigin(q *Query, now mem.Now) (o origin) {
 		case param != "time":
 			o.value = q.Number(param, 0, math.MaxInt64, 0)
 		default:
-			if o.value, err = wire.ParseTime(q.Text(param), time.UnixMilli(now.Wall)); err != nil {
+			if o.value, err = units.ParseTime(q.Text(param), time.UnixMilli(now.Wall)); err != nil {
 				q.fail("%v", err)
 			}
 		}

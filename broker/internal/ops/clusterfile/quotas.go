@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,7 +37,7 @@ func formatLimit(key string, limit float64) string {
 	case limit == 0:
 		return "none"
 	case strings.HasSuffix(key, "bytes") && limit <= maxExact:
-		return wire.FormatSize(int64(limit))
+		return units.FormatSize(int64(limit))
 	}
 	return strconv.FormatFloat(limit, 'f', -1, 64)
 }
@@ -51,7 +52,7 @@ func parseLimit(e entry) (float64, error) {
 	case err == nil && (strings.Trim(text, "0123456789") == "" || slices.Contains(clientKeys[2:], e.key)):
 		return n, nil
 	case strings.HasSuffix(e.key, "bytes"):
-		size, err := wire.ParseSize(text)
+		size, err := units.ParseSize(text)
 		return float64(size), err
 	}
 	return 0, fmt.Errorf("%s takes a whole number or none, not %.40q", e.key, e.value())

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -75,7 +76,7 @@ func (s *Service) Export(who *admission.Caller, req manageapi.FileRequest, done 
 
 func checkSize(bytes int) error {
 	if bytes > manageapi.MaxFileBytes {
-		return wire.Errorf(wire.CodeTooLarge, "a cluster file has at most %s; use --only for one part at a time", wire.FormatSize(manageapi.MaxFileBytes))
+		return wire.Errorf(wire.CodeTooLarge, "a cluster file has at most %s; use --only for one part at a time", units.FormatSize(manageapi.MaxFileBytes))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -93,7 +94,7 @@ func (p problem) describe(file string) string {
 
 // parse splits a file into sections, whatever its encoding and line ends.
 func parse(text []byte) (all []*section, bad problems) {
-	lines, err := wire.TextLines(text)
+	lines, err := textfile.Lines(text)
 	if bad.note(0, err) && len(lines) == 0 {
 		bad.note(0, errors.New("the file is empty, as after a failed export"))
 	}
@@ -160,14 +161,14 @@ func split(s string, stop rune) (words []string, rest string, err error) {
 		case r == '"':
 			quoted, bad := strconv.QuotedPrefix(s)
 			word, _ = strconv.Unquote(quoted)
-			s, closed, err = s[len(quoted):], bad == nil, wire.CheckUTF8([]byte(quoted))
+			s, closed, err = s[len(quoted):], bad == nil, textfile.CheckUTF8([]byte(quoted))
 		case closingQuotes[r] != "":
 			word, s, closed = strings.Cut(s[size:], closingQuotes[r])
-			err = wire.CheckUTF8([]byte(word))
+			err = textfile.CheckUTF8([]byte(word))
 		default:
 			tail := strings.TrimLeftFunc(s, func(r rune) bool { return r != stop && !isBlank(r) })
 			word, s = s[:len(s)-len(tail)], tail
-			err = wire.CheckUTF8([]byte(word))
+			err = textfile.CheckUTF8([]byte(word))
 		}
 		if !closed || err != nil {
 			return nil, "", cmp.Or(err, errors.New(`a quote is not closed, or has a \ that is not doubled`))

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -44,7 +45,7 @@ func (a *account) admit(bytes int64, reserve, retries bool) error {
 		format = "tenant %s has reached its quota of %s stored; writes wait for retention, a trim or a purge"
 	}
 	a.refused++
-	return &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf(format, a.name, wire.FormatSize(a.gate.limit)), RetryAfter: minRound}
+	return &wire.Error{Code: wire.CodeBusy, Message: fmt.Sprintf(format, a.name, units.FormatSize(a.gate.limit)), RetryAfter: minRound}
 }
 
 // A status is a copy of an account.

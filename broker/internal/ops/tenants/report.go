@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 const (
@@ -86,7 +86,7 @@ func (s *Service) statuses() (all []status) {
 // and a problem would stop a rolling restart.
 func (s *Service) Health(r *health.Report) {
 	for _, st := range s.statuses() {
-		cause := fmt.Sprintf("tenant %s stores %d%% of its quota of %s", st.name, int64(100*st.share()), wire.FormatSize(st.limit))
+		cause := fmt.Sprintf("tenant %s stores %d%% of its quota of %s", st.name, int64(100*st.share()), units.FormatSize(st.limit))
 		command := "teralog top --match " + health.Quote(st.name)
 		switch {
 		case st.check(false, true) == unmeasured:

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/security/acl"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -127,7 +128,7 @@ func sortRoles(roles []string) ([]string, error) {
 	slices.Sort(roles)
 	roles = slices.Compact(roles)
 	if len(strings.Join(roles, " ")) >= maxRoleBytes {
-		return nil, refuse("the token's %d roles exceed %s", len(roles), wire.FormatSize(maxRoleBytes))
+		return nil, refuse("the token's %d roles exceed %s", len(roles), units.FormatSize(maxRoleBytes))
 	}
 	return roles, nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 const (
@@ -42,7 +42,7 @@ func protections(h *host.Host) []string {
 	case t.Config.RetentionAge == 0:
 		all = append(all, trailKeptFor+forever)
 	default:
-		all = append(all, trailKeptFor+wire.FormatDuration(t.Config.RetentionAge))
+		all = append(all, trailKeptFor+units.FormatDuration(t.Config.RetentionAge))
 	}
 	return all
 }
@@ -60,7 +60,7 @@ func missing(source, here []string) []string {
 func keptFor(all []string) time.Duration {
 	for _, p := range all {
 		if text, ok := strings.CutPrefix(p, trailKeptFor); ok {
-			d, _ := wire.ParseDuration(text)
+			d, _ := units.ParseDuration(text)
 			return cmp.Or(d, math.MaxInt64)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -78,7 +79,7 @@ func CheckSpec(spec wire.MirrorSpec) error {
 	case len(spec.Source) == 0 || len(spec.Topics) == 0 || max(len(spec.Source), len(spec.Topics), len(spec.Groups)) > maxListLength:
 		return host.Invalid("a mirror needs 1 to %d source addresses and topic patterns", maxListLength)
 	case spec.Rate != 0 && (spec.Rate < minRate || spec.Rate > maxRate):
-		return host.Invalid("the rate must be 0 for no limit, or %s to %s per second", wire.FormatSize(minRate), wire.FormatSize(maxRate))
+		return host.Invalid("the rate must be 0 for no limit, or %s to %s per second", units.FormatSize(minRate), units.FormatSize(maxRate))
 	case !spec.Codec.Known() || spec.Replication < 0:
 		return host.Invalid("unsupported codec %v or replication factor %d", spec.Codec, spec.Replication)
 	}

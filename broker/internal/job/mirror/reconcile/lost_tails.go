@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -264,10 +265,10 @@ func flushBoundsOf(settings []wire.Setting) (b flushBounds) {
 		case s.Key == "flush" && s.Value == "sync":
 			return flushBounds{}
 		case s.Key == "flush.bytes":
-			size, _ := wire.ParseSize(s.Value)
+			size, _ := units.ParseSize(s.Value)
 			b.bytes = 2 * size // as much again arrives during the flush
 		case s.Key == "flush.interval":
-			interval, _ := wire.ParseDuration(s.Value)
+			interval, _ := units.ParseDuration(s.Value)
 			b.age = interval + checkpoint.FlushSlack
 		}
 	}

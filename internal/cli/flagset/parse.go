@@ -1,4 +1,4 @@
-package wire
+package flagset
 
 import (
 	"errors"
@@ -8,14 +8,17 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/teralog/teralog/internal/text/spelling"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
-// ParseFlags is the flag grammar of every teralog command. It sets the flags
+// Parse is the flag grammar of every teralog command. It sets the flags
 // in args and returns the other arguments. Beyond what package flag accepts,
 // flags may follow arguments, one-letter flags may be combined (-qZ) and
-// joined to their value (-n1), and durations use ParseDuration. Everything
+// joined to their value (-n1), and durations use units.ParseDuration. Everything
 // after "--" is an argument. For -h and --help the error is flag.ErrHelp.
-func ParseFlags(set *flag.FlagSet, args []string) (positional []string, err error) {
+func Parse(set *flag.FlagSet, args []string) (positional []string, err error) {
 	for len(args) > 0 {
 		arg := args[0]
 		args = args[1:]
@@ -65,7 +68,7 @@ func splitFlag(set *flag.FlagSet, arg string) ([]givenFlag, error) {
 	}
 	var known []string
 	set.VisitAll(func(f *flag.Flag) { known = append(known, f.Name) })
-	near := Nearest(name, known)
+	near := spelling.Nearest(name, known)
 	// -form is a mistyped -from, not -f with the value "orm".
 	typo := near != "" && len(name) > 3 && near[0] == name[0] && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz-") == ""
 	if given := splitLetters(set, text); given != nil && !long && !typo {
@@ -101,7 +104,7 @@ func setFlag(set *flag.FlagSet, f *flag.Flag, value string) error {
 	if g, ok := f.Value.(flag.Getter); ok {
 		switch g.Get().(type) {
 		case time.Duration:
-			if d, err := ParseDuration(value); err == nil {
+			if d, err := units.ParseDuration(value); err == nil {
 				value = d.String()
 			}
 			expected = "a duration such as 250ms, 90s, 1h30m or 7d"
@@ -139,18 +142,18 @@ type flagAlias struct {
 
 func (a flagAlias) IsBoolFlag() bool { return isBoolFlag(a.of) }
 
-// AliasFlag adds other names for a flag that set already has. After
-// ParseFlags, set.Visit reports the flag under its original name.
-func AliasFlag(set *flag.FlagSet, name string, aliases ...string) {
+// Alias adds other names for a flag that set already has. After
+// Parse, set.Visit reports the flag under its original name.
+func Alias(set *flag.FlagSet, name string, aliases ...string) {
 	f := set.Lookup(name)
 	for _, alias := range aliases {
 		set.Var(flagAlias{f.Value, f}, alias, f.Usage)
 	}
 }
 
-// PrintFlags writes one line of help for each flag, with its aliases and its
+// Print writes one line of help for each flag, with its aliases and its
 // default.
-func PrintFlags(w io.Writer, set *flag.FlagSet) {
+func Print(w io.Writer, set *flag.FlagSet) {
 	aliases := map[string]string{}
 	set.VisitAll(func(f *flag.Flag) {
 		if a, ok := f.Value.(flagAlias); ok {

@@ -1,4 +1,4 @@
-package wire
+package units
 
 import (
 	"math/rand/v2"
@@ -107,22 +107,5 @@ func TestUnitsRoundTrip(t *testing.T) {
 		if got, err := ParseDuration(FormatDuration(d)); err != nil || got != d {
 			t.Fatalf("duration %d printed as %s reads as %d, %v", d, FormatDuration(d), got, err)
 		}
-	}
-}
-
-func TestNearest(t *testing.T) {
-	f := func(s, want string) {
-		t.Helper()
-		if got := Nearest(s, []string{"data-dir", "listen", "flush.bytes"}); got != want {
-			t.Fatalf("Nearest(%q) = %q, want %q", s, got, want)
-		}
-	}
-
-	f("datadir", "data-dir")
-	f("lisen", "listen")
-	f("flush_bytes", "flush.bytes")
-	f("zebra", "")
-	if got := Nearest("x", []string{"p", "at"}); got != "" {
-		t.Fatalf("a single letter is corrected to %q", got)
 	}
 }

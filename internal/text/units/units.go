@@ -1,4 +1,4 @@
-package wire
+package units
 
 import (
 	"fmt"
@@ -9,10 +9,6 @@ import (
 	"time"
 	"unicode"
 )
-
-// The grammar of sizes, durations and times that people type. It stands here
-// because topic settings travel as text: broker, client and command line must
-// read the same text as the same number.
 
 // sizeUnits is keyed by the unit in lower case, without its final "b".
 var sizeUnits = map[string]int64{
@@ -171,36 +167,4 @@ func ParseTime(s string, now time.Time) (int64, error) {
 		}
 	}
 	return 0, fmt.Errorf("%q is not a time; write it like 2026-09-18T10:00:00Z, 2026-09-18, 1789034400000 (ms) or -15m", s)
-}
-
-// Nearest returns the entry of known that is closest to s by edit distance,
-// or "" if none is close enough to be a likely slip of the keyboard.
-func Nearest(s string, known []string) string {
-	best, at := "", max(2, len(s)/3)+1
-	for _, k := range known {
-		if d := editDistance(s, k); d < at && d < min(len(s), len(k)) {
-			best, at = k, d
-		}
-	}
-	return best
-}
-
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(cost, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }

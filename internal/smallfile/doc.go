@@ -1,2 +1,0 @@
-// Package smallfile reads files that a user names and that should be small, such as certificates.
-package smallfile
