@@ -84,6 +84,6 @@ race() {
 
 # The packages in which goroutines share the most state.
 concurrent=(
-	./mem ./wire ./raft ./coord ./repl ./repl/internal/pending ./client ./client/internal/sender ./internal/{task,transport,syncmap}
+	./mem ./wire ./wire/rpc ./wire/rpc/transport ./raft ./coord ./repl ./repl/internal/pending ./client ./client/internal/sender ./internal/{task,syncmap}
 	./broker ./broker/internal/{base/work,base/events,cluster/peer,listener/kafka}
 )

@@ -23,6 +23,7 @@ import (
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Broker is one server. ServeCall may be called from anywhere; in a manual
@@ -44,7 +45,7 @@ type Broker struct {
 
 	guard atomic.Pointer[security.Service] // for the controller, which starts before the services
 
-	server      *wire.Server // the connections of native clients
+	server      *rpc.Server // the connections of native clients
 	tlsListener net.Listener
 	lateHTTP    atomic.Pointer[lateHTTP] // nil unless Serve runs the broker
 	reporter    *monitor.Reporter
@@ -129,14 +130,14 @@ func (b *Broker) Image() *coord.Image { return b.node.Image() }
 func (b *Broker) Quorum() raft.Status { return b.node.Coord().Status() }
 
 // Stats returns the counters of the server's connections.
-func (b *Broker) Stats() wire.ServerStats { return b.server.Stats() }
+func (b *Broker) Stats() rpc.ServerStats { return b.server.Stats() }
 
 // Recovery returns what the start found and did, one line each.
 func (b *Broker) Recovery() []string { return b.node.Recovery() }
 
 // ServeCall serves one request of a client. It never blocks, so it may run on the
 // connection's reader. The response waits until its audit events are durable.
-func (b *Broker) ServeCall(c *wire.Call) {
+func (b *Broker) ServeCall(c *rpc.Call) {
 	if b.native == nil { // called from Env.Yield
 		c.ReplyError(wire.Errorf(wire.CodeUnsupported, "%v is not served here", c.API))
 		return
@@ -145,7 +146,7 @@ func (b *Broker) ServeCall(c *wire.Call) {
 }
 
 // ServePeerCall serves a request from another broker. It never blocks.
-func (b *Broker) ServePeerCall(c *wire.Call) { b.node.ServePeer(c) }
+func (b *Broker) ServePeerCall(c *rpc.Call) { b.node.ServePeer(c) }
 
 // HandOver moves this broker's leaderships to others and takes it out of every
 // ISR, as far as a controller responds in time. Only Close may follow done. Run

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A coldRig is a broker in a synctest bubble with two data directories on a disk
@@ -23,7 +24,7 @@ type coldRig struct {
 	*live
 	t       *testing.T
 	fs      *storage.MemFS
-	network *wire.MemNet
+	network *rpc.MemNet
 	id      wire.TopicID
 	dirs    []string // of each partition
 }
@@ -33,7 +34,7 @@ const coldPartitions = 6
 func coldBubble(t *testing.T, f func(r *coldRig), set ...func(*Config)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := &coldRig{t: t, fs: storage.NewMemFS(1), network: wire.NewMemNet()}
+		r := &coldRig{t: t, fs: storage.NewMemFS(1), network: rpc.NewMemNet()}
 		r.fs.KeepCache()
 		r.live = run(t, single(r.fs, "data,other", r.network, set...))
 		defer func() {
@@ -60,7 +61,7 @@ func coldBubble(t *testing.T, f func(r *coldRig), set ...func(*Config)) {
 	})
 }
 
-func (r *coldRig) dial() *wire.Conn { return dial(r.t, r.network, "broker:1") }
+func (r *coldRig) dial() *rpc.Conn { return dial(r.t, r.network, "broker:1") }
 
 func (r *coldRig) folder(p int32) string {
 	return fmt.Sprintf("%s/topics/t/partition-%04d/", r.dirs[p], p)
@@ -84,7 +85,7 @@ func (r *coldRig) forget(p int32) {
 }
 
 // fetch reads from a partition.
-func (r *coldRig) fetch(c *wire.Conn, p int32, at wire.Offset, plain bool) wire.FetchResult {
+func (r *coldRig) fetch(c *rpc.Conn, p int32, at wire.Offset, plain bool) wire.FetchResult {
 	r.t.Helper()
 	req := fetchOf(r.id, p, at)
 	req.Plain, req.MaxBytes = plain, 1<<20
@@ -152,7 +153,7 @@ func TestColdReadStalls(t *testing.T) {
 
 		began := time.Now()
 		batch := func(p int32) wire.Batch { return batchOf(t, wire.BuilderOptions{Topic: r.id, Partition: p}, "new") }
-		for _, c := range []*wire.Conn{hot, cold} {
+		for _, c := range []*rpc.Conn{hot, cold} {
 			for _, p := range []int32{0, warm, other} {
 				if res := sendOn(t, c, batch(p))[0]; res.Code != wire.CodeOK {
 					t.Fatalf("produce to partition %d: %v", p, res.Code)

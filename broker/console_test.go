@@ -196,7 +196,7 @@ func TestOverview(t *testing.T) {
 	if o.Counters.Records != 2 || o.Counters.BytesIn == 0 || o.Counters.BytesIn != o.Counters.BytesOut {
 		t.Fatalf("%+v", o.Counters)
 	}
-	lat := &r.b.server.Times().Calls[wire.APIProduce]
+	lat := r.b.server.Times().Of(wire.APIProduce)
 	for _, d := range []time.Duration{time.Microsecond, 3 * time.Millisecond, 4 * time.Millisecond, time.Hour} {
 		lat.Record(d)
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // An Env is a broker's access to the disk, the network, time and randomness. NewEnv
@@ -73,7 +74,7 @@ type Env struct {
 	machineClock *mem.Clock
 }
 
-// A PeerConn is a connection to another broker, with the contract of *wire.Conn.
+// A PeerConn is a connection to another broker, with the contract of *rpc.Conn.
 type PeerConn interface {
 	GoBuf(req, resp wire.Message, done func(*mem.Buf, error))
 	Hello() wire.HelloResponse
@@ -119,7 +120,7 @@ func (e *Env) mirrorDialer(ctx context.Context) mirrorhost.Dialer {
 	if !e.Manual && e.Dial != nil {
 		return upstream.NewDialer(ctx, e.Dial)
 	}
-	return func(addr string, _ wire.DialOptions, done func(peer.Conn, error)) {
+	return func(addr string, _ rpc.DialOptions, done func(peer.Conn, error)) {
 		if e.Connect == nil {
 			done(nil, wire.Errorf(wire.CodeUnsupported, "this broker has no dialer"))
 			return

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestKinds(t *testing.T) {
@@ -73,7 +74,7 @@ func lines(b *Broker) (all []string) {
 // not answer where the events are, then.
 func TestEventsOverRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs, network := storage.NewMemFS(1), wire.NewMemNet()
+		fs, network := storage.NewMemFS(1), rpc.NewMemNet()
 		life := func(n int) []string {
 			l := run(t, single(fs, "data", network))
 			c := dial(t, network, "broker:1")

@@ -7,10 +7,11 @@ import (
 
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestFetchSession(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *wire.MemNet) {
+	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 3)

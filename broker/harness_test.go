@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/storage"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // Package inproc imports this one, so the tests in it cannot import inproc. They reach it through
@@ -29,7 +29,7 @@ type HarnessNode interface {
 
 // A NodeSetup holds optional fields of inproc.Cluster and inproc.Node.
 type NodeSetup struct {
-	Net       *wire.MemNet
+	Net       *rpc.MemNet
 	Adapt     func(*Config, *Env)
 	BeforeRun func(*Broker, net.Listener) net.Listener
 }
@@ -43,7 +43,7 @@ type live struct {
 
 // single describes a broker with the comma-separated data directories dirs. It listens at
 // broker:1, or on loopback if network is nil.
-func single(fs storage.FS, dirs string, network *wire.MemNet, set ...func(*Config)) NodeSetup {
+func single(fs storage.FS, dirs string, network *rpc.MemNet, set ...func(*Config)) NodeSetup {
 	return NodeSetup{Net: network, Adapt: func(c *Config, env *Env) {
 		env.FS, env.MaxFiles = fs, descriptorLimit()
 		c.DataDirs, c.Reserve = strings.Split(dirs, ","), 0

@@ -9,19 +9,20 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A trio is three brokers that keep the metadata together, over a network and
 // disks in memory, in a bubble.
 type trio struct {
 	t       *testing.T
-	net     *wire.MemNet
+	net     *rpc.MemNet
 	adapt   func(i int, c *Config) // may be nil
 	members []HarnessNode
 }
 
 func newTrio(t *testing.T) *trio {
-	c := &trio{t: t, net: wire.NewMemNet()}
+	c := &trio{t: t, net: rpc.NewMemNet()}
 	var ids [3]byte // they seed the election timeouts, and must not repeat after a restart
 	c.members = FoundCluster(t, 3, NodeSetup{Net: c.net, Adapt: func(config *Config, env *Env) {
 		i := int(config.Node) - 1
@@ -191,7 +192,7 @@ func TestPeerListener(t *testing.T) {
 		c.start(0, 1, 2)
 		f := func(addr string, req, resp wire.Message, want wire.Code) {
 			t.Helper()
-			conn, err := wire.Dial(t.Context(), c.net, addr, wire.DialOptions{})
+			conn, err := rpc.Dial(t.Context(), c.net, addr, rpc.DialOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // TestProduceRefusals sends each kind of bad batch amid good ones of the same
@@ -369,7 +370,7 @@ func TestProduceRequests(t *testing.T) {
 		t.Helper()
 		var code wire.Code
 		answers := 0
-		r.b.ServeCall(wire.NewCall(wire.APIProduce, 0, body, func(frame []byte, _ []wire.FileRange) {
+		r.b.ServeCall(rpc.NewCall(wire.APIProduce, 0, body, func(frame []byte, _ []wire.FileRange) {
 			answers++
 			code = wire.Code(binary.LittleEndian.Uint16(frame[8:]))
 		}))

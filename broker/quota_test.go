@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/listener/native"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestTenants(t *testing.T) {
@@ -190,14 +191,14 @@ func TestCreateRate(t *testing.T) {
 type town struct {
 	*live
 	fs  *storage.MemFS
-	net *wire.MemNet
+	net *rpc.MemNet
 }
 
 // inTown runs f in a bubble with such a broker.
 func inTown(t *testing.T, set func(*Config), f func(t *testing.T, w *town)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &town{fs: storage.NewMemFS(1), net: wire.NewMemNet()}
+		w := &town{fs: storage.NewMemFS(1), net: rpc.NewMemNet()}
 		defaults := func(c *Config) { c.Listen, c.AcceptRate = "main:1", 0 }
 		w.live = run(t, single(w.fs, "data", w.net, defaults, set))
 		f(t, w)
@@ -210,7 +211,7 @@ func inTown(t *testing.T, set func(*Config), f func(t *testing.T, w *town)) {
 // A customer produces or reads on a connection of its own, as fast as it is let.
 type customer struct {
 	w       *town
-	c       *wire.Conn
+	c       *rpc.Conn
 	deaf    bool // does not wait when told to
 	bytes   int64
 	refused int

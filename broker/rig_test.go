@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A rig is a manual broker on a disk in memory. Its time stands still until
@@ -121,7 +122,7 @@ type pending struct {
 // begin sends a request and does not wait.
 func (r *rig) begin(req, resp wire.Message) *pending {
 	p := &pending{resp: resp}
-	c := wire.NewCall(req.API(), 0, req.AppendTo(nil, 0), func(frame []byte, files []wire.FileRange) {
+	c := rpc.NewCall(req.API(), 0, req.AppendTo(nil, 0), func(frame []byte, files []wire.FileRange) {
 		p.answers++
 		p.silent = frame == nil
 		if frame == nil {

@@ -24,14 +24,15 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // bubble runs f in a synctest bubble with a broker on a disk and a network in
 // memory, and stops the broker if f did not.
-func bubble(t *testing.T, f func(t *testing.T, l *live, fs *storage.MemFS, network *wire.MemNet)) {
+func bubble(t *testing.T, f func(t *testing.T, l *live, fs *storage.MemFS, network *rpc.MemNet)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		fs, network := storage.NewMemFS(1), wire.NewMemNet()
+		fs, network := storage.NewMemFS(1), rpc.NewMemNet()
 		l := run(t, single(fs, "data", network))
 		f(t, l, fs, network)
 		if err := l.stop(); err != nil {
@@ -40,30 +41,30 @@ func bubble(t *testing.T, f func(t *testing.T, l *live, fs *storage.MemFS, netwo
 	})
 }
 
-func dial(t testing.TB, d wire.Dialer, addr string) *wire.Conn {
+func dial(t testing.TB, d wire.Dialer, addr string) *rpc.Conn {
 	t.Helper()
-	c, err := wire.Dial(context.Background(), d, addr, wire.DialOptions{Client: "test"})
+	c, err := rpc.Dial(context.Background(), d, addr, rpc.DialOptions{Client: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-func do(t testing.TB, c *wire.Conn, req, resp wire.Message) {
+func do(t testing.TB, c *rpc.Conn, req, resp wire.Message) {
 	t.Helper()
 	if err := c.Do(context.Background(), req, resp); err != nil {
 		t.Fatalf("%v: %v", req.API(), err)
 	}
 }
 
-func createOn(t testing.TB, c *wire.Conn, name string, partitions int32, settings ...wire.Setting) wire.TopicID {
+func createOn(t testing.TB, c *rpc.Conn, name string, partitions int32, settings ...wire.Setting) wire.TopicID {
 	t.Helper()
 	var resp wire.CreateTopicResponse
 	do(t, c, &wire.CreateTopicRequest{Name: name, Partitions: partitions, Settings: settings}, &resp)
 	return resp.ID
 }
 
-func sendOn(t testing.TB, c *wire.Conn, batches ...wire.Batch) []wire.ProduceResult {
+func sendOn(t testing.TB, c *rpc.Conn, batches ...wire.Batch) []wire.ProduceResult {
 	t.Helper()
 	var resp wire.ProduceResponse
 	do(t, c, &wire.ProduceRequest{Acks: wire.AcksAll, Batches: batches}, &resp)
@@ -71,7 +72,7 @@ func sendOn(t testing.TB, c *wire.Conn, batches ...wire.Batch) []wire.ProduceRes
 }
 
 // goOn sends a request; what comes of it is awaited elsewhere.
-func goOn(c *wire.Conn, req, resp wire.Message) <-chan error {
+func goOn(c *rpc.Conn, req, resp wire.Message) <-chan error {
 	done := make(chan error, 1)
 	c.Go(req, resp, func(err error) { done <- err })
 	return done
@@ -80,7 +81,7 @@ func goOn(c *wire.Conn, req, resp wire.Message) <-chan error {
 // TestParkedFetch checks that a fetch that waits delays nothing behind it on
 // its connection, is answered when its time is up, and not before.
 func TestParkedFetch(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *wire.MemNet) {
+	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 1)
@@ -112,7 +113,7 @@ func TestParkedFetch(t *testing.T) {
 // TestStop checks that a stop answers what waits, that what it acknowledged is
 // there, and that the next start is a clean one.
 func TestStop(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *wire.MemNet) {
+	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 1, wire.Setting{Key: "flush", Value: "sync"})
@@ -177,7 +178,7 @@ func TestStop(t *testing.T) {
 // TestManyPartitions makes and deletes a topic whose partitions are worked on
 // several at a time, and one of which some cannot be made.
 func TestManyPartitions(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *wire.MemNet) {
+	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		const n = 300
@@ -221,7 +222,7 @@ func TestMetadataHangs(t *testing.T) {
 	f := func(hangs string, stop bool) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			fs, network := storage.NewMemFS(1), wire.NewMemNet()
+			fs, network := storage.NewMemFS(1), rpc.NewMemNet()
 			l := run(t, single(fs, "data", network))
 			c := dial(t, network, "broker:1")
 			defer c.Close()
@@ -269,7 +270,7 @@ func TestMetadataHangs(t *testing.T) {
 // and deleted elsewhere.
 func TestOtherDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs, network := storage.NewMemFS(1), wire.NewMemNet()
+		fs, network := storage.NewMemFS(1), rpc.NewMemNet()
 		l := run(t, single(fs, "data,other", network))
 		c := dial(t, network, "broker:1")
 		defer c.Close()
@@ -309,7 +310,7 @@ func TestOtherDiskHangs(t *testing.T) {
 
 // TestDrain checks that a stop does not wait for ever for a disk that hangs.
 func TestDrain(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *wire.MemNet) {
+	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 1, wire.Setting{Key: "flush", Value: "sync"})
@@ -340,7 +341,7 @@ func TestDrain(t *testing.T) {
 // at each other, with large and small requests; it is for the race detector and
 // the checked build. Whatever was acknowledged is there, once and in order.
 func TestCrowd(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *wire.MemNet) {
+	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *rpc.MemNet) {
 		const parts, producers, rounds = 4, 6, 60
 		admin := dial(t, network, "broker:1")
 		defer admin.Close()
@@ -485,7 +486,7 @@ func TestCrowd(t *testing.T) {
 
 // TestIdleBuffers: a broker that is left alone gives up what its work has taken.
 func TestIdleBuffers(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *wire.MemNet) {
+	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		sendOn(t, c, batchOf(t, wire.BuilderOptions{Topic: createOn(t, c, "t", 1)}, strings.Repeat("v", 500_000)))
@@ -500,7 +501,7 @@ func TestIdleBuffers(t *testing.T) {
 }
 
 // loopback runs a broker on real files and a real socket.
-func loopback(t testing.TB) (*live, *wire.Conn) {
+func loopback(t testing.TB) (*live, *rpc.Conn) {
 	t.Helper()
 	l := run(t, single(storage.OS(), t.TempDir(), nil))
 	c := dial(t, new(net.Dialer), l.b.config.Listen)
@@ -656,7 +657,7 @@ func TestColdDamage(t *testing.T) {
 // TestGoneFetches fills the lot with fetches of connections that are gone: who
 // comes then finds a place when told to come again.
 func TestGoneFetches(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *wire.MemNet) {
+	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 1)

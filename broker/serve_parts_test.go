@@ -19,10 +19,11 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // servingPartly starts a broker, and returns a connection to it.
-func servingPartly(t *testing.T, args ...string) *wire.Conn {
+func servingPartly(t *testing.T, args ...string) *rpc.Conn {
 	line, stop := serving(t, filepath.Join(t.TempDir(), "data"), args...)
 	c := dial(t, new(net.Dialer), said(t, line, "ready: listen"))
 	t.Cleanup(func() {
@@ -44,7 +45,7 @@ func eventually(t *testing.T, what string, done func() bool) {
 	}
 }
 
-func hasFinding(t *testing.T, c *wire.Conn, kind, text string) bool {
+func hasFinding(t *testing.T, c *rpc.Conn, kind, text string) bool {
 	var resp wire.HealthResponse
 	do(t, c, &wire.HealthRequest{}, &resp)
 	return slices.ContainsFunc(resp.Findings, func(f wire.Finding) bool { return f.Kind == kind && strings.Contains(f.Cause, text) })

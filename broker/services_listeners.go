@@ -24,14 +24,14 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // newServer sets the limits of native connections. It precedes the services, which
 // share its memory budget.
-func (b *Broker) newServer() *wire.Server {
+func (b *Broker) newServer() *rpc.Server {
 	c := &b.config
-	return &wire.Server{
+	return &rpc.Server{
 		Requests:    mem.NewPool("requests"),
 		Replies:     mem.NewPool("replies"),
 		Hello:       b.node.Hello,

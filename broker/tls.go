@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 func (c *Config) keyFiles() certs.Files {
@@ -62,7 +62,7 @@ func httpsConfig(c Config, running *atomic.Pointer[Broker]) (*tls.Config, error)
 		return nil, err
 	}
 	return &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if wire.PeerClosed(hello.Conn) { // it gave up while it waited to be accepted
+		if transport.PeerClosed(hello.Conn) { // it gave up while it waited to be accepted
 			return nil, io.EOF
 		}
 		store := first

@@ -23,6 +23,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // TestTLSSettings gives settings that would leave somebody unencrypted who believes
@@ -85,8 +86,8 @@ func said(t *testing.T, line, word string) string {
 	return addr
 }
 
-func dialTLS(t *testing.T, addr string, config *tls.Config) (*wire.Conn, error) {
-	c, err := wire.Dial(context.Background(), &net.Dialer{}, addr, wire.DialOptions{Client: "test", TLS: config})
+func dialTLS(t *testing.T, addr string, config *tls.Config) (*rpc.Conn, error) {
+	c, err := rpc.Dial(context.Background(), &net.Dialer{}, addr, rpc.DialOptions{Client: "test", TLS: config})
 	if err == nil {
 		t.Cleanup(c.Close)
 	}
@@ -111,7 +112,7 @@ func TestServeTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for c, want := range map[*wire.Conn]string{plain: plainAddr, alive: addr} {
+	for c, want := range map[*rpc.Conn]string{plain: plainAddr, alive: addr} {
 		var m wire.MetadataResponse
 		do(t, c, &wire.MetadataRequest{}, &m)
 		if m.Nodes[0].Addr != want {
@@ -128,7 +129,7 @@ func TestServeTLS(t *testing.T) {
 			t.Fatal(r.Results[0])
 		}
 	}
-	read := func(c *wire.Conn, from wire.Offset, most uint32) []byte {
+	read := func(c *rpc.Conn, from wire.Offset, most uint32) []byte {
 		var r wire.FetchResponse
 		b, err := c.DoBuf(context.Background(), &wire.FetchRequest{Replica: -1, MaxBytes: most, MinBytes: 1,
 			Partitions: []wire.FetchPartition{{Topic: id, Offset: from, Epoch: -1, LastEpoch: -1, MaxBytes: most}}}, &r)
@@ -300,7 +301,7 @@ func TestPeersByTLS(t *testing.T) {
 		at := fmt.Sprintf("node%d:7401", c.leader()+1)
 		f := func(config *tls.Config, want string) {
 			t.Helper()
-			conn, err := wire.Dial(context.Background(), c.net, at, wire.DialOptions{TLS: config})
+			conn, err := rpc.Dial(context.Background(), c.net, at, rpc.DialOptions{TLS: config})
 			if err == nil {
 				conn.Close()
 			}

@@ -14,10 +14,11 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // tracedBroker returns a connection that ACLs apply to, and a request that it may send.
-func tracedBroker(t *testing.T, collector http.HandlerFunc, sample float64) (*wire.Conn, *wire.ProduceRequest) {
+func tracedBroker(t *testing.T, collector http.HandlerFunc, sample float64) (*rpc.Conn, *wire.ProduceRequest) {
 	server := httptest.NewServer(collector)
 	t.Cleanup(server.Close)
 	l := run(t, single(storage.OS(), t.TempDir(), nil, func(c *Config) {
@@ -26,8 +27,8 @@ func tracedBroker(t *testing.T, collector http.HandlerFunc, sample float64) (*wi
 		c.TraceHeadersFile = testca.Write(t, t.TempDir(), "headers", []byte("X-Key: opensesame"), 0o600)
 	}))
 	t.Cleanup(func() { l.stop() })
-	login := func(user string) *wire.Conn {
-		c, err := wire.Dial(t.Context(), new(net.Dialer), l.b.config.Listen, wire.DialOptions{Credentials: &wire.Credentials{User: user, Password: "secret"}})
+	login := func(user string) *rpc.Conn {
+		c, err := rpc.Dial(t.Context(), new(net.Dialer), l.b.config.Listen, rpc.DialOptions{Credentials: &wire.Credentials{User: user, Password: "secret"}})
 		if err != nil {
 			t.Fatal(err)
 		}

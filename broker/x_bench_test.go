@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // benchProduce sends requests of one batch through ServeCall to a broker on a
@@ -23,7 +24,7 @@ func benchProduce(b *testing.B, size int) {
 	b.SetBytes(int64(len(batch)))
 	b.ReportAllocs()
 	for n := 0; b.Loop(); n++ {
-		r.b.ServeCall(wire.NewCall(wire.APIProduce, 0, body, func([]byte, []wire.FileRange) { answers++ }))
+		r.b.ServeCall(rpc.NewCall(wire.APIProduce, 0, body, func([]byte, []wire.FileRange) { answers++ }))
 		leader.Turn(r.now)
 		if n%4096 == 4095 { // let the old segments go
 			r.pass(11e9)

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // TopicSpec describes a topic to create.
@@ -161,7 +162,7 @@ func (c *Client) Offsets(ctx context.Context, name string, at Position) ([]Found
 // lookup finds a position at the leader of a partition and says of which
 // topic, by id, that holds. With want not 0 the topic must have that id.
 func (c *Client) lookup(ctx context.Context, name string, partition int32, at Position, want wire.TopicID) (f Found, id wire.TopicID, err error) {
-	err = c.onLeader(ctx, name, partition, want, func(conn *wire.Conn, t *topic) error {
+	err = c.onLeader(ctx, name, partition, want, func(conn *rpc.Conn, t *topic) error {
 		id = t.id
 		f = Found{Partition: partition, Offset: wire.Offset(at.n), Time: -1, Epoch: wire.NoEpoch}
 		if at.kind == exactly {
@@ -199,7 +200,7 @@ func (c *Client) Trim(ctx context.Context, name string, partition int32, before 
 	defer cancel()
 	ctx, change := beginChange(ctx, wire.APITrim)
 	var pinned wire.TopicID // a repetition must not hit another topic of that name
-	err = c.onLeader(ctx, name, partition, 0, func(conn *wire.Conn, t *topic) error {
+	err = c.onLeader(ctx, name, partition, 0, func(conn *rpc.Conn, t *topic) error {
 		if pinned != 0 && pinned != t.id {
 			return wire.Errorf(wire.CodeTopicRecreated, "topic %q was deleted and created again", name)
 		}
@@ -222,7 +223,7 @@ func (c *Client) Trim(ctx context.Context, name string, partition int32, before 
 // fresh metadata when f learns that it talked to the wrong one. If the topic
 // turns out to be another one than cached, that is found out first, unless the
 // caller wants the one with this id.
-func (c *Client) onLeader(ctx context.Context, name string, partition int32, want wire.TopicID, f func(*wire.Conn, *topic) error) error {
+func (c *Client) onLeader(ctx context.Context, name string, partition int32, want wire.TopicID, f func(*rpc.Conn, *topic) error) error {
 	fresh := false
 	return c.retry(ctx, func(ctx context.Context) error {
 		if fresh {

@@ -7,18 +7,19 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // TestUnanswered makes a topic of 1,000 partitions, which gets 40 s, with a broker
 // that takes its time: an error says whether the topic may be there.
 func TestUnanswered(t *testing.T) {
 	// serve answers a call that came after so long, at once or later.
-	f := func(what string, serve func(c *wire.Call, after time.Duration), want wire.Code, unanswered bool) {
+	f := func(what string, serve func(c *rpc.Call, after time.Duration), want wire.Code, unanswered bool) {
 		t.Helper()
 		bubble(t, nil, func(t *testing.T, b *fake) {
 			began := time.Now()
 			b.mu.Lock()
-			b.onCall = func(c *wire.Call) bool {
+			b.onCall = func(c *rpc.Call) bool {
 				if c.API != wire.APICreateTopic {
 					return false
 				}
@@ -37,37 +38,37 @@ func TestUnanswered(t *testing.T) {
 	}
 	busy := &wire.Error{Code: wire.CodeBusy, RetryAfter: time.Second}
 
-	f("answered late", func(c *wire.Call, after time.Duration) {
+	f("answered late", func(c *rpc.Call, after time.Duration) {
 		time.AfterFunc(35*time.Second-after, func() { c.Reply(&wire.CreateTopicResponse{ID: 5000}) })
 	}, wire.CodeOK, false)
-	f("answered too late", func(c *wire.Call, after time.Duration) {
+	f("answered too late", func(c *rpc.Call, after time.Duration) {
 		time.AfterFunc(50*time.Second-after, func() { c.Reply(&wire.CreateTopicResponse{ID: 5000}) })
 	}, wire.CodeTimeout, true)
-	f("refused", func(c *wire.Call, _ time.Duration) { c.ReplyError(wire.CodeInvalidSetting) }, wire.CodeInvalidSetting, false)
+	f("refused", func(c *rpc.Call, _ time.Duration) { c.ReplyError(wire.CodeInvalidSetting) }, wire.CodeInvalidSetting, false)
 	asked := 0
-	f("refused by a limit", func(c *wire.Call, _ time.Duration) {
+	f("refused by a limit", func(c *rpc.Call, _ time.Duration) {
 		asked++
 		c.ReplyError(wire.CodeQuota)
 	}, wire.CodeQuota, false)
 	if asked != 1 {
 		t.Errorf("a limit was asked about %d times", asked)
 	}
-	f("refused by a rate", func(c *wire.Call, after time.Duration) {
+	f("refused by a rate", func(c *rpc.Call, after time.Duration) {
 		if after > 20*time.Second {
 			c.Reply(&wire.CreateTopicResponse{ID: 5000})
 			return
 		}
 		c.ReplyError(&wire.Error{Code: wire.CodeQuota, RetryAfter: 9 * time.Second})
 	}, wire.CodeOK, false)
-	f("refused after an attempt that was lost", func(c *wire.Call, after time.Duration) {
+	f("refused after an attempt that was lost", func(c *rpc.Call, after time.Duration) {
 		if after > time.Second {
 			c.ReplyError(wire.CodeTopicExists)
 			return
 		}
 		time.AfterFunc(time.Minute, c.NoReply)
 	}, wire.CodeTopicExists, true)
-	f("busy all the time", func(c *wire.Call, _ time.Duration) { c.ReplyError(busy) }, wire.CodeBusy, false)
-	f("busy after an attempt that was lost", func(c *wire.Call, after time.Duration) {
+	f("busy all the time", func(c *rpc.Call, _ time.Duration) { c.ReplyError(busy) }, wire.CodeBusy, false)
+	f("busy after an attempt that was lost", func(c *rpc.Call, after time.Duration) {
 		if after > time.Second {
 			c.ReplyError(busy)
 			return
@@ -85,7 +86,7 @@ func TestRefusedChangeAfterAnUnknownAttempt(t *testing.T) {
 				c.coordinators.merge(wire.GroupCoordinator, leaders)
 				c.coordinators.merge(wire.TxnCoordinator, leaders)
 				b.mu.Lock()
-				b.onCall = func(c *wire.Call) bool {
+				b.onCall = func(c *rpc.Call) bool {
 					switch c.API {
 					case api:
 						code := next

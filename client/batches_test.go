@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A batchLeader leads one of a fake's two partitions. It has one batch, of 10 × id records.
@@ -25,7 +26,7 @@ func (l batchLeader) hello() wire.HelloResponse {
 	return hello
 }
 
-func (l batchLeader) ServeCall(c *wire.Call) {
+func (l batchLeader) ServeCall(c *rpc.Call) {
 	if c.API == wire.APIMetadata {
 		meta := l.metadata(&wire.MetadataRequest{All: true})
 		meta.Topics[0].Partitions[1].Leader = 2
@@ -46,7 +47,7 @@ func TestRecentBatchesLeavesOutLeaders(t *testing.T) {
 			f.nodes = []wire.NodeAddr{{ID: 1, Addr: "one:1"}, {ID: 2, Addr: "two:1"}}
 			for i, state := range []string{first, second} {
 				leader := batchLeader{f, f.nodes[i].ID, state}
-				server := &wire.Server{Handler: leader, Hello: leader.hello}
+				server := &rpc.Server{Handler: leader, Hello: leader.hello}
 				ln, err := f.net.Listen(f.nodes[i].Addr)
 				noError(t, err)
 				go server.Serve(ln)

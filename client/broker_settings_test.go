@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func (r *logRig) setBroker(name, value string) {
@@ -104,7 +105,7 @@ func TestConnectionLimitsChangeForBothProtocols(t *testing.T) {
 		})
 	}
 	f("native", func(ctx context.Context, d wire.Dialer) error {
-		conn, err := wire.Dial(ctx, d, testcluster.Addr(1), wire.DialOptions{})
+		conn, err := rpc.Dial(ctx, d, testcluster.Addr(1), rpc.DialOptions{})
 		if err == nil {
 			context.AfterFunc(ctx, conn.Close)
 		}

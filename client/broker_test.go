@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func dial(t *testing.T, o client.Options) *client.Client {
@@ -124,7 +125,7 @@ func TestAdmin(t *testing.T) {
 // TestRestarts produces and consumes while the broker stops and starts again
 // at the same address: every record is there once and in order.
 func TestRestarts(t *testing.T) {
-	network := wire.NewMemNet()
+	network := rpc.NewMemNet()
 	cluster := inproc.Cluster{Net: network}
 	if err := cluster.Start(1, inproc.Settings("listen=broker:1")); err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A change follows the attempts of one admin call that changes something. It travels in
@@ -39,7 +40,7 @@ func sendChange(ctx context.Context, route func(ctx context.Context, req, resp w
 }
 
 // attemptOn is conn.Do for a request that may belong to a change.
-func attemptOn(ctx context.Context, conn *wire.Conn, req, resp wire.Message) error {
+func attemptOn(ctx context.Context, conn *rpc.Conn, req, resp wire.Message) error {
 	err := conn.Do(ctx, req, resp)
 	if err == nil || retry.Judge(err).Definite {
 		return err

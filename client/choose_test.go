@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // TestAllAreWatched: a record that comes to any partition of a consumer that waits is
@@ -76,7 +77,7 @@ func TestBackOffRecallsNothing(t *testing.T) {
 	bubble(t, map[string]int{"t": 2}, func(t *testing.T, b *fake) {
 		x := newConsumer(t, b.client(t), ConsumerOptions{})
 		for p := range int32(2) {
-			b.intercept(func(c *wire.Call) bool {
+			b.intercept(func(c *rpc.Call) bool {
 				refuse := p == 0 && c.API == wire.APIFetch
 				if refuse {
 					c.ReplyError(&wire.Error{Code: wire.CodeQuota, RetryAfter: time.Second})

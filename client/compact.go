@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // Compacted says what CompactTopic did to one partition.
@@ -32,7 +33,7 @@ func (c *Client) CompactTopic(ctx context.Context, name string) ([]Compacted, er
 		ctx, cancel := c.bounded(ctx)
 		defer cancel()
 		ctx, change := beginChange(ctx, wire.APICompact)
-		err = c.onLeader(ctx, name, partition, t.id, func(conn *wire.Conn, _ *topic) error {
+		err = c.onLeader(ctx, name, partition, t.id, func(conn *rpc.Conn, _ *topic) error {
 			return attemptOn(ctx, conn, &wire.CompactRequest{ID: wire.PartitionID{Topic: t.id, Partition: partition}, Target: target}, &resp)
 		})
 		if err != nil {

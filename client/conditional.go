@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/client/internal/sender"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A ConflictError says that ProduceAt appended nothing, because the partition
@@ -105,7 +106,7 @@ func (p *Producer) appendAt(ctx context.Context, expected wire.Offset, records [
 	wire.Batch(buf.B).SetProducer(id.Producer, id.Epoch, 0)
 	req := wire.ProduceRequest{Acks: p.o.Acks.wire(), TimeoutMillis: uint32(p.c.o.RequestTimeout.Milliseconds() / 4),
 		Batches: []wire.Batch{buf.B}, Conditional: true, ExpectedEnd: expected}
-	err = p.c.onLeader(ctx, log.Topic, log.Partition, t.id, func(conn *wire.Conn, _ *topic) error {
+	err = p.c.onLeader(ctx, log.Topic, log.Partition, t.id, func(conn *rpc.Conn, _ *topic) error {
 		var resp wire.ProduceResponse
 		err := conn.Do(ctx, &req, &resp)
 		if err == nil && len(resp.Results) != 1 {

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // conns keeps one connection per address. Admin calls, each producer and each
@@ -28,7 +29,7 @@ type conns struct {
 
 // A slot is the connection to one address, or the reason why there is none.
 type slot struct {
-	conn       *wire.Conn
+	conn       *rpc.Conn
 	dialing    chan struct{} // not nil while somebody dials; closed at the end of it
 	cancelDial context.CancelFunc
 	lookup     chan resolve.Dialer // of a look-up whose result no dial has used yet; it belongs to the dialling goroutine
@@ -47,7 +48,7 @@ func newConns(c *Client) *conns {
 }
 
 // ready returns the living connection to addr, or nil. It never waits.
-func (s *conns) ready(addr string) *wire.Conn {
+func (s *conns) ready(addr string) *rpc.Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if k := s.slots[addr]; k != nil && k.conn != nil && k.conn.Err() == nil {
@@ -60,7 +61,7 @@ func (s *conns) ready(addr string) *wire.Conn {
 // callers one dials and the others wait for it. While an address that failed
 // is being left alone, get fails at once with what it failed with. An error
 // means that nothing was sent.
-func (s *conns) get(ctx context.Context, addr string) (*wire.Conn, error) {
+func (s *conns) get(ctx context.Context, addr string) (*rpc.Conn, error) {
 	for {
 		k, dialing, conn, err := s.look(addr)
 		switch {
@@ -79,7 +80,7 @@ func (s *conns) get(ctx context.Context, addr string) (*wire.Conn, error) {
 
 // look returns the living connection to addr, or why there is none, or what
 // to wait for; if none of them, the caller is to dial on behalf of the slot.
-func (s *conns) look(addr string) (k *slot, dialing <-chan struct{}, conn *wire.Conn, err error) {
+func (s *conns) look(addr string) (k *slot, dialing <-chan struct{}, conn *rpc.Conn, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -124,7 +125,7 @@ func (s *conns) resolve(ctx context.Context, addr string, k *slot) resolve.Diale
 }
 
 // dial connects to addr on behalf of all who wait for the slot.
-func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, error) {
+func (s *conns) dial(ctx context.Context, addr string, k *slot) (*rpc.Conn, error) {
 	wanted, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.mu.Lock()
@@ -137,7 +138,7 @@ func (s *conns) dial(ctx context.Context, addr string, k *slot) (*wire.Conn, err
 	}
 	bounded, stop := context.WithTimeout(wanted, cmp.Or(timeout, defaultDialTimeout))
 	defer stop()
-	conn, err := wire.Dial(bounded, dialer, addr, wire.DialOptions{Client: s.c.o.Name, Software: "teralog " + build.Version(), Pool: frames, TLS: s.c.o.TLS, Credentials: s.c.o.Credentials})
+	conn, err := rpc.Dial(bounded, dialer, addr, rpc.DialOptions{Client: s.c.o.Name, Software: "teralog " + build.Version(), Pool: frames, TLS: s.c.o.TLS, Credentials: s.c.o.Credentials})
 	if err == nil {
 		err = s.c.meta.admit(conn)
 	}

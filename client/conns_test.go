@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // errDial is how an everyOther fails.
@@ -87,7 +88,7 @@ func TestOldAddressesAreForgotten(t *testing.T) {
 // An old broker would ignore fields such as a produce's condition, so it gets no request at all.
 func TestOldBrokerIsRefused(t *testing.T) {
 	bubble(t, map[string]int{"t": 1}, func(t *testing.T, f *fake) {
-		old := &wire.Server{Handler: f, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1, Software: "teralog 0.6.0"} }}
+		old := &rpc.Server{Handler: f, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1, Software: "teralog 0.6.0"} }}
 		ln, err := f.net.Listen("old:1")
 		noError(t, err)
 		go old.Serve(ln)

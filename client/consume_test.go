@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // put appends one batch of records with these event times, or values if there
@@ -174,7 +175,7 @@ func TestGaps(t *testing.T) {
 			t.Fatal(got, err)
 		}
 		// A broker may move a reader on without any batch.
-		b.intercept(func(c *wire.Call) bool {
+		b.intercept(func(c *rpc.Call) bool {
 			var req wire.FetchRequest
 			if c.API != wire.APIFetch || c.Decode(&req) != nil || req.Partitions[0].Offset != 500 {
 				return false
@@ -212,7 +213,7 @@ func TestFetchErrors(t *testing.T) {
 		t.Helper()
 		bubble(t, map[string]int{"t": 1, "u": 1}, func(t *testing.T, b *fake) {
 			b.put("t", 0, wire.None, []int64{1, 2, 3})
-			b.intercept(func(c *wire.Call) bool {
+			b.intercept(func(c *rpc.Call) bool {
 				var req wire.FetchRequest
 				if c.API != wire.APIFetch || c.Decode(&req) != nil || len(req.Partitions) != 1 || req.Partitions[0].Offset != 3 {
 					return false
@@ -289,7 +290,7 @@ func TestFetchRetries(t *testing.T) {
 	bubble(t, map[string]int{"t": 1}, func(t *testing.T, b *fake) {
 		b.put("t", 0, wire.None, []int64{1, 2, 3})
 		codes := []wire.Code{wire.CodeOffsetNotAvailable, wire.CodeNotLeader, wire.CodeBusy, wire.CodeOffline, wire.CodeShuttingDown, wire.CodeUnknownEpoch}
-		b.intercept(func(c *wire.Call) bool {
+		b.intercept(func(c *rpc.Call) bool {
 			if c.API != wire.APIFetch || len(codes) == 0 {
 				return false
 			}
@@ -516,7 +517,7 @@ func TestEpochOfPosition(t *testing.T) {
 		b.topics["t"].parts[0].epoch = 4
 		b.put("t", 0, wire.None, []int64{4, 5, 6})
 		var asked []wire.FetchPartition
-		b.intercept(func(c *wire.Call) bool {
+		b.intercept(func(c *rpc.Call) bool {
 			var req wire.FetchRequest
 			if c.API == wire.APIFetch && c.Decode(&req) == nil {
 				asked = append(asked, req.Partitions[0])

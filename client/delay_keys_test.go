@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestCancelDelaysByKeyRequests(t *testing.T) {
@@ -20,7 +21,7 @@ func TestCancelDelaysByKeyRequests(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			broker := newFake(t, map[string]int{"t": 1})
 			var requests []string
-			broker.intercept(func(c *wire.Call) bool {
+			broker.intercept(func(c *rpc.Call) bool {
 				var req brokerapi.CancelKeysRequest
 				if c.API != req.API() || c.Decode(&req) != nil {
 					return false

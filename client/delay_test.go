@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestScheduleAllServesPartitionsInParallel(t *testing.T) {
@@ -18,7 +19,7 @@ func TestScheduleAllServesPartitionsInParallel(t *testing.T) {
 			broker := newFake(t, map[string]int{"t": partitions})
 			var mu sync.Mutex
 			shardOf := map[wire.UUID]int32{} // by session
-			broker.intercept(func(c *wire.Call) bool {
+			broker.intercept(func(c *rpc.Call) bool {
 				if c.API == wire.APIFindCoordinator {
 					c.Reply(&wire.FindCoordinatorResponse{Shards: slices.Repeat([]wire.ShardLeader{{Node: 1, Addr: fakeAddr}}, shards)})
 					return true

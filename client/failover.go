@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A hung broker sends no error, so the client learns of its replacement from the
@@ -241,7 +242,7 @@ func (s *conns) clearBackoff(leader wire.NodeID) {
 // requests may run inside the call.
 func (s *conns) drop(addr string) {
 	s.mu.Lock()
-	var conn *wire.Conn
+	var conn *rpc.Conn
 	if k := s.slots[addr]; k != nil {
 		if conn = k.conn; k.cancelDial != nil {
 			k.cancelDial()

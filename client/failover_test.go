@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A fakeCluster serves one fake's logs from two brokers. Only the leader
@@ -26,7 +27,7 @@ type fakeNode struct {
 	id wire.NodeID
 }
 
-func (n fakeNode) ServeCall(c *wire.Call) {
+func (n fakeNode) ServeCall(c *rpc.Call) {
 	meta := n.metadata(&wire.MetadataRequest{All: true})
 	n.mu.Lock()
 	leads, frozen := n.leader == n.id, n.frozen
@@ -52,7 +53,7 @@ func withCluster(t *testing.T, test func(t *testing.T, b *fakeCluster, c *Client
 		b := &fakeCluster{fake: f, index: 10}
 		f.nodes = []wire.NodeAddr{{ID: 1, Addr: "one:1"}, {ID: 2, Addr: "two:1"}}
 		for _, n := range f.nodes {
-			srv := &wire.Server{Handler: fakeNode{b, n.ID}, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: n.ID, Software: build.Software()} }}
+			srv := &rpc.Server{Handler: fakeNode{b, n.ID}, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: n.ID, Software: build.Software()} }}
 			ln, err := f.net.Listen(n.Addr)
 			noError(t, err)
 			go srv.Serve(ln)
@@ -183,7 +184,7 @@ func TestKeylessAvoidOffline(t *testing.T) {
 	bubble(t, map[string]int{"t": 3}, func(t *testing.T, b *fake) {
 		meta := b.metadata(&wire.MetadataRequest{All: true})
 		meta.Topics[0].Partitions[1].Code = wire.CodeOffline
-		b.intercept(func(c *wire.Call) bool {
+		b.intercept(func(c *rpc.Call) bool {
 			if c.API != wire.APIMetadata {
 				return false
 			}
@@ -244,8 +245,8 @@ func TestTimeoutsNameTheCause(t *testing.T) {
 }
 
 // refuseAll fails every request except those for metadata.
-func refuseAll(code wire.Code) func(*wire.Call) bool {
-	return func(c *wire.Call) bool {
+func refuseAll(code wire.Code) func(*rpc.Call) bool {
+	return func(c *rpc.Call) bool {
 		if c.API == wire.APIMetadata {
 			return false
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // fakeAddr is where the fake broker listens in its network.
@@ -22,8 +23,8 @@ const fakeAddr = "broker:1"
 // A fake is a broker in memory: it keeps real batches, checks sequences as a
 // leader must, and parks fetches. Tests bend it through its fields.
 type fake struct {
-	net *wire.MemNet
-	srv *wire.Server
+	net *rpc.MemNet
+	srv *rpc.Server
 
 	mu           sync.Mutex
 	topics       map[string]*fakeTopic
@@ -35,7 +36,7 @@ type fake struct {
 	// after (append true) it was taken.
 	onProduce func(b wire.Batch) (code wire.Code, append bool)
 	// onCall, if not nil, may take a call over.
-	onCall func(c *wire.Call) bool
+	onCall func(c *rpc.Call) bool
 	nodes  []wire.NodeAddr
 	leader wire.NodeID
 }
@@ -67,12 +68,12 @@ type fakeBatch struct {
 }
 
 func newFake(t testing.TB, topics map[string]int) *fake {
-	f := &fake{net: wire.NewMemNet(), topics: map[string]*fakeTopic{}, requests: map[wire.API]int{},
+	f := &fake{net: rpc.NewMemNet(), topics: map[string]*fakeTopic{}, requests: map[wire.API]int{},
 		lastTopic: wire.FirstUserTopic, nodes: []wire.NodeAddr{{ID: 1, Addr: fakeAddr}}, leader: 1}
 	for name, n := range topics {
 		f.create(name, n)
 	}
-	f.srv = &wire.Server{Handler: f, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1, Software: build.Software()} }}
+	f.srv = &rpc.Server{Handler: f, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1, Software: build.Software()} }}
 	ln, err := f.net.Listen(fakeAddr)
 	if err != nil {
 		t.Fatal(err)
@@ -122,7 +123,7 @@ func (f *fake) count(a wire.API) int {
 }
 
 // intercept sets onCall.
-func (f *fake) intercept(onCall func(c *wire.Call) bool) {
+func (f *fake) intercept(onCall func(c *rpc.Call) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.onCall = onCall
@@ -141,7 +142,7 @@ func (f *fake) part(id wire.TopicID, p int32) (*fakePart, wire.Code) {
 	return nil, wire.CodeTopicRecreated
 }
 
-func (f *fake) ServeCall(c *wire.Call) {
+func (f *fake) ServeCall(c *rpc.Call) {
 	f.mu.Lock()
 	f.requests[c.API]++
 	onCall := f.onCall
@@ -321,7 +322,7 @@ func (p *fakePart) append(b wire.Batch) (wire.Offset, wire.Code) {
 }
 
 // fetch answers once there is something or the time is over.
-func (f *fake) fetch(c *wire.Call, m *wire.FetchRequest, deadline time.Time) {
+func (f *fake) fetch(c *rpc.Call, m *wire.FetchRequest, deadline time.Time) {
 	for {
 		f.mu.Lock()
 		r, ready := f.look(m)

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -113,9 +114,9 @@ type fetching struct {
 	busy     bool // the broker had no memory to decompress; stored batches need none
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
-	timeout  *time.Timer               // ends ctx
-	overdue  *time.Timer               // calls Consumer.suspect
-	conn     atomic.Pointer[wire.Conn] // while the request waits on it
+	timeout  *time.Timer              // ends ctx
+	overdue  *time.Timer              // calls Consumer.suspect
+	conn     atomic.Pointer[rpc.Conn] // while the request waits on it
 }
 
 // begin gives a request so long. One context serves until it is ended: a new one for each

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // After a topic has grown, the older and the newer records of a key may be in
@@ -211,7 +212,7 @@ func (g *GroupConsumer) probe(ctx context.Context, topic string, id wire.Partiti
 func (g *GroupConsumer) confirmEnd(ctx context.Context, name string, id wire.PartitionID, end Found) error {
 	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: brokerapi.EndProbe(id, end.Epoch, end.Offset)}
 	var resp wire.FetchResponse
-	err := g.c.onLeader(ctx, name, id.Partition, id.Topic, func(conn *wire.Conn, _ *topic) error { return conn.Do(ctx, req, &resp) })
+	err := g.c.onLeader(ctx, name, id.Partition, id.Topic, func(conn *rpc.Conn, _ *topic) error { return conn.Do(ctx, req, &resp) })
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // TestHostileBroker: no answer makes the client panic, hang past
@@ -21,7 +22,7 @@ func TestHostileBroker(t *testing.T) {
 			}
 			rnd := rand.New(rand.NewPCG(seed, 1))
 			b.mu.Lock()
-			b.onCall = func(c *wire.Call) bool { return mischief(b, c, rnd) }
+			b.onCall = func(c *rpc.Call) bool { return mischief(b, c, rnd) }
 			b.mu.Unlock()
 			c := b.client(t, func(o *Options) { o.RequestTimeout = time.Second })
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
@@ -51,7 +52,7 @@ func TestHostileBroker(t *testing.T) {
 
 // mischief answers some calls wrongly: with any code, with fields at their
 // extremes and counts that do not fit, with bodies cut, stretched or flipped.
-func mischief(b *fake, c *wire.Call, rnd *rand.Rand) bool {
+func mischief(b *fake, c *rpc.Call, rnd *rand.Rand) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch rnd.IntN(5) {

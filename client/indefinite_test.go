@@ -11,11 +11,12 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A severedDialer connects a client to the network, except while it is down.
 type severedDialer struct {
-	*wire.MemNet
+	*rpc.MemNet
 	down atomic.Bool
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A topic is what the cluster said about one topic: immutable once cached.
@@ -69,7 +70,7 @@ func newMetadata(c *Client) *metadata {
 
 // admit closes a new connection, and returns why, unless it leads to the client's cluster. It also
 // refuses a release whose versions of the requests would silently drop fields.
-func (m *metadata) admit(conn *wire.Conn) error {
+func (m *metadata) admit(conn *rpc.Conn) error {
 	if software := conn.Hello().Software; build.IsOldPeer(software) {
 		conn.Close()
 		return fmt.Errorf("%w: %w", wire.ErrNotSent, wire.Errorf(wire.CodeUnsupportedVersion,

@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/client/internal/sender"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // TestOutcome: a record is failed only if every attempt was definite.
@@ -61,7 +62,7 @@ func TestOutcome(t *testing.T) {
 // TestRetryAfter: the broker's wish is observed.
 func TestRetryAfter(t *testing.T) {
 	bubble(t, map[string]int{"t": 1}, func(t *testing.T, b *fake) {
-		b.intercept(func(c *wire.Call) bool {
+		b.intercept(func(c *rpc.Call) bool {
 			if c.API != wire.APIProduce {
 				return false
 			}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // TestBareAmongOthers gives bare values together with records that differ from them in
@@ -67,7 +68,7 @@ func TestBareAmongOthers(t *testing.T) {
 // requests notes, from now on, how many records each batch of each request has.
 func requests(t *testing.T, b *fake) *[][]int {
 	var sent [][]int
-	b.intercept(func(c *wire.Call) bool {
+	b.intercept(func(c *rpc.Call) bool {
 		if c.API != wire.APIProduce {
 			return false
 		}

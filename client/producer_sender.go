@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/client/internal/sender"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // This file adapts the client's types to package sender. No conversion on the path of
@@ -102,12 +103,12 @@ func (t *topic) forSender() *sender.Metadata {
 
 type senderConns struct{ *conns }
 
-func (s senderConns) Ready(addr string) *wire.Conn { return s.ready(addr) }
+func (s senderConns) Ready(addr string) *rpc.Conn  { return s.ready(addr) }
 func (s senderConns) ClearBackoff(n wire.NodeID)   { s.clearBackoff(n) }
 func (s senderConns) NoResponse(addr string) error { return s.c.meta.noResponse(addr) }
 func (s senderConns) Drop(addr string)             { s.drop(addr) }
 func (s senderConns) Close()                       { s.close() }
 
-func (s senderConns) Get(ctx context.Context, addr string) (*wire.Conn, error) {
+func (s senderConns) Get(ctx context.Context, addr string) (*rpc.Conn, error) {
 	return s.get(ctx, addr)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Purge is the removal of a partition's trimmed records from the files of every replica
@@ -32,7 +33,7 @@ func (p *Purge) poll(ctx context.Context) error {
 	ctx, cancel := p.c.bounded(ctx)
 	defer cancel()
 	var resp wire.PurgeResponse
-	err := p.c.onLeader(ctx, p.topic, p.id.Partition, p.id.Topic, func(conn *wire.Conn, t *topic) error {
+	err := p.c.onLeader(ctx, p.topic, p.id.Partition, p.id.Topic, func(conn *rpc.Conn, t *topic) error {
 		p.id.Topic = t.id
 		return attemptOn(ctx, conn, &wire.PurgeRequest{ID: p.id, Before: p.progress.Before}, &resp)
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // IsQueue reports whether a group is a queue: a share group, or one with share settings that has
@@ -109,7 +110,7 @@ func (h *queueHost) Close() error {
 	return nil
 }
 
-func (h *queueHost) Connect(ctx context.Context, node wire.NodeID) (*wire.Conn, error) {
+func (h *queueHost) Connect(ctx context.Context, node wire.NodeID) (*rpc.Conn, error) {
 	addr, ok := h.c.meta.addr(node)
 	if !ok {
 		return nil, wire.Errorf(wire.CodeNotLeader, "the broker is fenced")

@@ -6,18 +6,19 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // TestThrottledFetch: a partition over its topic's quota is asked for again when
 // the broker said, and no sooner, whether it was one of several in an answer or
 // all that was asked for.
 func TestThrottledFetch(t *testing.T) {
-	f := func(refuse func(c *wire.Call, topic wire.TopicID)) {
+	f := func(refuse func(c *rpc.Call, topic wire.TopicID)) {
 		t.Helper()
 		bubble(t, map[string]int{"t": 1}, func(t *testing.T, b *fake) {
 			b.put("t", 0, wire.None, []int64{1, 2, 3})
 			var asked atomic.Int64
-			b.intercept(func(c *wire.Call) bool {
+			b.intercept(func(c *rpc.Call) bool {
 				var req wire.FetchRequest
 				if c.API != wire.APIFetch || asked.Add(1) > 1 {
 					return false
@@ -41,11 +42,11 @@ func TestThrottledFetch(t *testing.T) {
 			}
 		})
 	}
-	f(func(c *wire.Call, topic wire.TopicID) {
+	f(func(c *rpc.Call, topic wire.TopicID) {
 		c.RetryAfter(20 * time.Second)
 		c.Reply(&wire.FetchResponse{Partitions: []wire.FetchResult{{Topic: topic, Code: wire.CodeQuota, Data: []byte{}}}})
 	})
-	f(func(c *wire.Call, _ wire.TopicID) {
+	f(func(c *rpc.Call, _ wire.TopicID) {
 		c.ReplyError(&wire.Error{Code: wire.CodeQuota, Message: "slowly", RetryAfter: 20 * time.Second})
 	})
 }

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestMeasurementIsNotOverdueWithinItsWindow(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, b *fake) {
 		const window = 10 * time.Second
 		c := b.client(t, func(o *Options) { o.RequestTimeout = 2 * time.Second })
-		b.intercept(func(call *wire.Call) bool {
+		b.intercept(func(call *rpc.Call) bool {
 			if call.API != wire.APIManage {
 				return false
 			}

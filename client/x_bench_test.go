@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // sink is a broker over TCP that takes batches unseen, or serves the same
@@ -16,7 +17,7 @@ import (
 // transport.
 type sink struct {
 	ln  net.Listener
-	srv *wire.Server
+	srv *rpc.Server
 
 	mu     sync.Mutex
 	stored []byte // whole batches, served again and again
@@ -30,7 +31,7 @@ func newSink(tb testing.TB) *sink {
 		tb.Fatal(err)
 	}
 	s.ln = ln
-	s.srv = &wire.Server{Handler: s, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1, Software: build.Software()} }}
+	s.srv = &rpc.Server{Handler: s, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1, Software: build.Software()} }}
 	go s.srv.Serve(ln)
 	tb.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -49,7 +50,7 @@ func (s *sink) client(tb testing.TB) *Client {
 	return c
 }
 
-func (s *sink) ServeCall(c *wire.Call) {
+func (s *sink) ServeCall(c *rpc.Call) {
 	switch c.API {
 	case wire.APIProduce:
 		var m wire.ProduceRequest

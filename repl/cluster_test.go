@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A cluster is three manual sets with one replicated partition, a network that
@@ -125,7 +126,7 @@ func (c *cluster) call(from, to *node, req, resp wire.Message, done func(*mem.Bu
 			end(nil, wire.CodeNotLeader)
 			return
 		}
-		wire.CallLocal(to.set.ServePeer, req, resp, func(body *mem.Buf, err error) {
+		rpc.CallLocal(to.set.ServePeer, req, resp, func(body *mem.Buf, err error) {
 			if r, ok := resp.(*wire.ReplicaFetchResponse); ok {
 				if len(r.Results)+len(r.Watermarks) == 0 {
 					c.empty++

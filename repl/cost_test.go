@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // The figures of these tests are those of docs/contribute/write-path.md.
@@ -90,7 +91,7 @@ func TestAllocationsForEachBatch(t *testing.T) {
 		dir := testDir(t, storage.OS(), t.TempDir()+"/data")
 		sets[node] = NewSet(SetConfig{Dirs: []*storage.Dir{dir}, Clock: clock, Self: node,
 			Call: func(to wire.NodeID, _ Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
-				wire.CallLocal(sets[to].ServePeer, req, resp, done)
+				rpc.CallLocal(sets[to].ServePeer, req, resp, done)
 			}})
 	}
 	var leaders []*Partition

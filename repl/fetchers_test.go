@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // connections carry a follower's fetches to one leader. As on a network, a goroutine for
@@ -45,7 +46,7 @@ func (c *connections) queue(fetcher uint16) chan func() {
 func (c *connections) call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
 	q := c.queue(req.(*wire.ReplicaFetchRequest).Fetcher)
 	timeout := time.AfterFunc(5*time.Second, func() { done(nil, wire.ErrConnLost) })
-	wire.CallLocal(c.leader.ServePeer, req, resp, func(body *mem.Buf, err error) {
+	rpc.CallLocal(c.leader.ServePeer, req, resp, func(body *mem.Buf, err error) {
 		q <- func() {
 			if timeout.Stop() {
 				done(body, err)

@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/fetch"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Lane is one of the two kinds of connection from a follower to a leader.
@@ -29,7 +30,7 @@ func (t transport) Call(to wire.NodeID, lane fetch.Lane, req, resp wire.Message,
 func PeerAPIs() []wire.API { return []wire.API{wire.APIReplicaFetch, wire.APIReplicaRead} }
 
 // ServePeer handles another replica's request. It does not wait for the disk.
-func (s *Set) ServePeer(c *wire.Call) {
+func (s *Set) ServePeer(c *rpc.Call) {
 	serve := s.fetchServer.Serve
 	if c.API == wire.APIReplicaRead {
 		serve = s.serveRead
@@ -40,7 +41,7 @@ func (s *Set) ServePeer(c *wire.Call) {
 }
 
 // serveRead gives another replica batches for a repair.
-func (s *Set) serveRead(c *wire.Call) error {
+func (s *Set) serveRead(c *rpc.Call) error {
 	var req wire.ReplicaReadRequest
 	if err := c.Decode(&req); err != nil {
 		return err

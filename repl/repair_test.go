@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func segmentPath(base wire.Offset) string { return fmt.Sprintf("%s/%020d.log", partitionPath, base) }
@@ -349,7 +350,7 @@ func TestDonorSaysWhyItSendsNothing(t *testing.T) {
 	read := func(req wire.ReplicaReadRequest) *outcome {
 		o := &outcome{"waiting"}
 		req.ID, req.To = testID, 1
-		wire.CallLocal(c.nodes[1].set.ServePeer, &req, new(wire.ReplicaReadResponse), func(_ *mem.Buf, err error) { o.set(0, err) })
+		rpc.CallLocal(c.nodes[1].set.ServePeer, &req, new(wire.ReplicaReadResponse), func(_ *mem.Buf, err error) { o.set(0, err) })
 		return o
 	}
 	o := read(wire.ReplicaReadRequest{RewindEpoch: 1})

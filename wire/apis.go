@@ -7,6 +7,9 @@ import "fmt"
 // An API numbers a kind of request. Numbers never change their meaning.
 type API uint16
 
+// NumAPIs is the length of an array that is indexed by known APIs.
+const NumAPIs = len(apis)
+
 // A Version numbers the form of one API's messages.
 type Version uint16
 
@@ -40,6 +43,12 @@ func (m *opaqueMessage) Decode(r *Reader, _ Version)           { m.body = r.Raw(
 
 // Known reports whether this build speaks the API in any version.
 func (a API) Known() bool { return a > 0 && int(a) < len(apis) }
+
+// MinVersion returns the oldest version of the API, which must be known.
+func (a API) MinVersion() Version { return apis[a].min }
+
+// MaxVersion returns the newest version of the API, which must be known.
+func (a API) MaxVersion() Version { return apis[a].max }
 
 // Supports reports whether this build speaks version v of the API.
 func (a API) Supports(v Version) bool {

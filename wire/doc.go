@@ -1,6 +1,6 @@
-// Package wire is the protocol: batches, messages, and the connections that
-// carry them; the same code for brokers and clients. All integers are
-// little-endian. CRCs are CRC-32C.
+// Package wire is the protocol: batches, errors and messages, the same code for
+// brokers and clients. Package rpc has the connections that carry them. All
+// integers are little-endian. CRCs are CRC-32C.
 //
 // # Batches
 //
@@ -34,13 +34,9 @@
 // Batch reads and checks headers, Decoder and Batch.Records read records,
 // Builder makes batches.
 //
-// # Frames and messages
+// # Messages
 //
-//	request   | size u32 | api u16 | version u16 | correlation u32 | flags u32 | body |
-//	response  | size u32 | correlation u32 | code u16 | flags u16 | throttleMillis u32 | body |
-//
-// size counts what follows it. A response whose code is not 0 has one string
-// as its body, a message for people. A body is exactly the fields of its
+// A message is the body of a request or response frame. A body is exactly the fields of its
 // version: fixed integers, strings and bytes after their length, arrays after
 // their count; lengths and counts are minimal uvarints. Bytes left over are an
 // error, but in Hello, whose reader skips what it does not know.

@@ -4,13 +4,19 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/teralog/teralog/internal/transport"
 )
 
 // ErrCorrupt is the base of every error that says: these bytes are damaged,
 // or were never what they claim to be. Test for it with errors.Is.
-var ErrCorrupt = transport.ErrCorrupt
+var ErrCorrupt = errors.New("corrupt")
+
+// ErrNotSent means that no byte of a request was written, so it had no effect.
+// ErrConnLost means that the connection ended after some of the request may have
+// been written and before its response came, so its outcome is unknown.
+var (
+	ErrNotSent  = errors.New("request not sent")
+	ErrConnLost = errors.New("connection lost")
+)
 
 // A Code is the outcome of a request, or of one part of it, as the protocol
 // numbers it. It is an error; numbers never change their meaning.

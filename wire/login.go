@@ -10,14 +10,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/teralog/teralog/internal/bearer"
 	"github.com/teralog/teralog/internal/text/textfile"
 )
 
@@ -75,69 +73,7 @@ func ParsePasswordFile(text []byte) (string, error) {
 	return password, nil
 }
 
-// login authenticates a new connection. A broker without logins needs none,
-// which lets clients get their credentials before a cluster requires them.
-func (c *Conn) login(ctx context.Context, who *Credentials) (err error) {
-	if who.Tokens != nil {
-		return c.loginWithTokens(ctx, who.Tokens)
-	}
-	m, steps := cmp.Or(who.Mechanism, SCRAMSHA256), 0
-	exchange := func(message string) (string, error) {
-		var resp AuthenticateResponse
-		steps++
-		err := c.Do(ctx, &AuthenticateRequest{m, message}, &resp)
-		return resp.Message, err
-	}
-	switch {
-	case m.hash() != nil:
-		err = scramLogin(m, who, rand.Text(), exchange)
-	case m == OAuthBearer:
-		err = Errorf(CodeUnauthenticated, "%s needs a source of tokens", m)
-	case m != SASLPlain:
-		err = Errorf(CodeUnauthenticated, "unknown mechanism %q; use %s, %s or %s", m, SCRAMSHA256, SCRAMSHA512, SASLPlain)
-	case c.sock.TLS() == nil:
-		err = Errorf(CodeUnauthenticated, "PLAIN would send the password unencrypted; use TLS or SCRAM")
-	default:
-		_, err = exchange("\x00" + who.User + "\x00" + who.Password)
-	}
-	if steps == 1 && errors.Is(err, CodeUnsupported) {
-		return nil
-	}
-	return err
-}
-
-// loginWithTokens logs in, and renews the login until the connection ends.
-func (c *Conn) loginWithTokens(ctx context.Context, tokens TokenSource) error {
-	login := func(ctx context.Context) (int64, error) {
-		token, err := tokens.Token(ctx)
-		if err != nil {
-			return 0, err
-		}
-		if err := bearer.Check(token); err != nil {
-			return 0, Errorf(CodeUnauthenticated, "%v", err)
-		}
-		var resp AuthenticateResponse
-		err = c.Do(ctx, &AuthenticateRequest{OAuthBearer, bearer.Message(token)}, &resp)
-		return resp.SessionMillis, err
-	}
-	if remote, ok := c.sock.RemoteAddr().(*net.TCPAddr); ok && c.sock.TLS() == nil && !remote.IP.IsLoopback() {
-		return Errorf(CodeUnauthenticated, "%s would send the token unencrypted; use TLS", OAuthBearer)
-	}
-	millis, err := login(ctx)
-	if errors.Is(err, CodeUnsupported) {
-		return nil
-	}
-	if err == nil {
-		open, cancel := context.WithCancel(context.Background())
-		c.mu.Lock()
-		c.endRenewals = cancel
-		c.mu.Unlock()
-		go bearer.Renew(open, millis, login)
-	}
-	return err
-}
-
-// SCRAM logs in over another protocol than Teralog's. exchange sends one message to the
+// SCRAM runs the client's side of a SCRAM login. exchange sends one message to the
 // server and returns its response.
 func (c *Credentials) SCRAM(exchange func(message string) (string, error)) error {
 	m := cmp.Or(c.Mechanism, SCRAMSHA256)

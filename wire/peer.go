@@ -27,6 +27,9 @@ type RaftRequest struct {
 	ReplyTo  string // from version 1: the sender's peer listener, or empty
 }
 
+// OneWay reports whether the request gets no response. Package rpc calls it.
+func (m *RaftRequest) OneWay() bool { return !m.Answer }
+
 // RaftResponse says that the messages were taken, and all before them.
 type RaftResponse struct{}
 

@@ -64,15 +64,15 @@ type ProduceResult struct {
 }
 
 func (m *ProduceRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = m.appendHead(dst, v)
+	dst = m.AppendHead(dst, v)
 	for _, b := range m.Batches {
 		dst = append(dst, b...)
 	}
 	return dst
 }
 
-// appendHead appends what comes before the batches.
-func (m *ProduceRequest) appendHead(dst []byte, v Version) []byte {
+// AppendHead appends what comes before the batches.
+func (m *ProduceRequest) AppendHead(dst []byte, v Version) []byte {
 	dst = Append8(dst, m.Acks)
 	dst = Append32(dst, m.TimeoutMillis)
 	if v >= 1 {
@@ -89,8 +89,8 @@ func (m *ProduceRequest) appendHead(dst []byte, v Version) []byte {
 	return dst
 }
 
-// headLen bounds the length of what appendHead appends.
-func (m *ProduceRequest) headLen() int {
+// MaxHeadLen bounds the length of what AppendHead appends.
+func (m *ProduceRequest) MaxHeadLen() int {
 	return 1 + 4 + len(m.TxnID) + 1 + 8 + 4*len(m.Routing) + binary.MaxVarintLen32*(3+len(m.Batches))
 }
 

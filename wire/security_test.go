@@ -80,9 +80,6 @@ func TestPasswordFiles(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
-	if o := (DialOptions{Credentials: &Credentials{Password: "canary"}}); strings.Contains(fmt.Sprintf("%v %#v %+v", o, o, *o.Credentials), "canary") {
-		t.Error("credentials print their password")
-	}
 }
 
 func TestAuditChain(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // The partitions that a command works on at once. A change waits for the disks, up to a second.
@@ -215,9 +216,9 @@ func handshake(ctx context.Context, o client.Options, addr string) error {
 	return err
 }
 
-func dial(ctx context.Context, o client.Options, addr string) (*wire.Conn, error) {
+func dial(ctx context.Context, o client.Options, addr string) (*rpc.Conn, error) {
 	d := resolve.Addr(ctx, cmp.Or[wire.Dialer](o.Dialer, &net.Dialer{}), addr)
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	return wire.Dial(ctx, d, addr, wire.DialOptions{Client: o.Name, Software: build.Version(), TLS: o.TLS, Credentials: o.Credentials})
+	return rpc.Dial(ctx, d, addr, rpc.DialOptions{Client: o.Name, Software: build.Version(), TLS: o.TLS, Credentials: o.Credentials})
 }

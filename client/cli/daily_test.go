@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func init() { commands["top"], commands["client"] = Top, Client }
@@ -79,7 +80,7 @@ func TestTopAndSettingsCoverTheCluster(t *testing.T) {
 	s.fails("top --interval 1h", "", exitUsage, "100ms to 10s")
 
 	for _, addr := range strings.Split(os.Getenv("TERALOG_SERVERS"), ",") {
-		conn, err := wire.Dial(t.Context(), new(net.Dialer), addr, wire.DialOptions{Client: "a\x1b[2J", Software: "lib 1"})
+		conn, err := rpc.Dial(t.Context(), new(net.Dialer), addr, rpc.DialOptions{Client: "a\x1b[2J", Software: "lib 1"})
 		if err != nil {
 			t.Fatal(err)
 		}

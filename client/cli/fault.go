@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // DevFault is the command `teralog dev fault`.
@@ -60,7 +61,7 @@ func faultCommand(usage, summary, help string, do faultAction) subcommand {
 			}
 			ctx, cancel := context.WithTimeout(ctx, o.RequestTimeout)
 			defer cancel()
-			dial := wire.DialOptions{Client: o.Name, Software: build.Version(), TLS: o.TLS, Credentials: o.Credentials}
+			dial := rpc.DialOptions{Client: o.Name, Software: build.Version(), TLS: o.TLS, Credentials: o.Credentials}
 			return do(ctx, f, fault.Cluster{Servers: o.Servers, Options: dial}, args)
 		})
 	}}

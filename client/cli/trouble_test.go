@@ -12,16 +12,17 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A relay forwards requests to a broker and alters the fetch responses.
 type relay struct {
 	addr   string
-	broker *wire.Conn
+	broker *rpc.Conn
 	fetch  func(*wire.FetchResult)
 }
 
-func (r *relay) ServeCall(c *wire.Call) {
+func (r *relay) ServeCall(c *rpc.Call) {
 	req, resp := c.API.NewRequest(), c.API.NewResponse()
 	err := c.Decode(req)
 	if err == nil {
@@ -50,7 +51,7 @@ func alterFetches(t *testing.T, fetch func(*wire.FetchResult)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := &wire.Server{Handler: &relay{ln.Addr().String(), conn, fetch}, Hello: conn.Hello}
+	srv := &rpc.Server{Handler: &relay{ln.Addr().String(), conn, fetch}, Hello: conn.Hello}
 	go srv.Serve(ln)
 	t.Cleanup(func() { conn.Close(); srv.Shutdown(t.Context()) })
 	t.Setenv("TERALOG_SERVERS", ln.Addr().String())

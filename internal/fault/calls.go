@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -102,7 +103,7 @@ func (c Cluster) call(ctx context.Context, addr string, req, resp wire.Message) 
 	d := resolve.Addr(ctx, &net.Dialer{}, addr)
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	conn, err := wire.Dial(ctx, d, addr, c.Options)
+	conn, err := rpc.Dial(ctx, d, addr, c.Options)
 	if err == nil {
 		defer conn.Close()
 		err = conn.Do(ctx, req, resp)

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Cluster injects faults into running brokers. Each method waits until all live brokers
 // show its effect, or ctx ends. It keeps no state and is safe for concurrent use.
 type Cluster struct {
 	Servers []string
-	Options wire.DialOptions
+	Options rpc.DialOptions
 }
 
 // Add injects f and returns it with its id. A fault on a group first waits for that to be stable.

@@ -17,12 +17,13 @@ import (
 	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Cluster is a set of brokers, numbered from 1. Its methods belong to the
 // test's goroutine and fail the test on any error.
 type Cluster struct {
-	Net *wire.MemNet // what clients dial
+	Net *rpc.MemNet // what clients dial
 
 	t       testing.TB
 	adapt   []Option
@@ -46,7 +47,7 @@ func Start(t testing.TB, n int, adapt ...Option) *Cluster {
 // New is like Start, but leaves the brokers down, so that the test can fill
 // their disks first.
 func New(t testing.TB, n int, adapt ...Option) *Cluster {
-	c := &Cluster{Net: wire.NewMemNet(), t: t, adapt: adapt}
+	c := &Cluster{Net: rpc.NewMemNet(), t: t, adapt: adapt}
 	c.brokers.Net = c.Net
 	for i := 1; i <= n; i++ {
 		c.add()
@@ -214,7 +215,7 @@ func (c *Cluster) Await(what string, holds func() bool) {
 // Call sends one request to the client listener of broker n. resp must not have
 // byte slices that alias the response.
 func (c *Cluster) Call(n int, req, resp wire.Message) error {
-	conn, err := wire.Dial(c.t.Context(), c.Net, Addr(n), wire.DialOptions{})
+	conn, err := rpc.Dial(c.t.Context(), c.Net, Addr(n), rpc.DialOptions{})
 	if err != nil {
 		return err
 	}

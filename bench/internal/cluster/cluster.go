@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // MaxNodes bounds the size of a local cluster.
@@ -160,7 +161,7 @@ func (c *Cluster) each(f func(id int) error) error {
 func (c *Cluster) Metadata(ctx context.Context, id int) (*wire.MetadataResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	conn, err := wire.Dial(ctx, &net.Dialer{}, c.servers[id-1], wire.DialOptions{Client: "teralog-local", Software: build.Version()})
+	conn, err := rpc.Dial(ctx, &net.Dialer{}, c.servers[id-1], rpc.DialOptions{Client: "teralog-local", Software: build.Version()})
 	if err != nil {
 		return nil, err
 	}

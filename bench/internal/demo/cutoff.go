@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // Billing turns each checkout into an invoice and a delayed reminder, in one
@@ -114,7 +115,7 @@ func (d *demo) sellWithout(ctx context.Context, s *shop, victim int) error {
 
 // findingsAt returns the kinds of findings that one broker reports.
 func findingsAt(ctx context.Context, server string) (kinds []string, err error) {
-	conn, err := wire.Dial(ctx, &net.Dialer{}, server, wire.DialOptions{})
+	conn, err := rpc.Dial(ctx, &net.Dialer{}, server, rpc.DialOptions{})
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const idleHelp = `Usage: teralog bench idle [flags]
@@ -109,17 +110,17 @@ func measureIdle(ctx context.Context, t *Target, l *Load, d *Display) (*Result, 
 const portsEach = 20_000
 
 // dialAll opens n connections, a few at a time.
-func dialAll(ctx context.Context, t *Target, n int, m *meter) ([]*wire.Conn, error) {
+func dialAll(ctx context.Context, t *Target, n int, m *meter) ([]*rpc.Conn, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	conns := make([]*wire.Conn, n)
+	conns := make([]*rpc.Conn, n)
 	var next atomic.Int64
 	var running sync.WaitGroup
 	for range 8 {
 		running.Go(func() {
 			for i := int(next.Add(1)) - 1; i < n && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
 				began := time.Now()
-				c, err := wire.Dial(ctx, dialerFor(t.Addr, i), t.Addr, wire.DialOptions{Client: "teralog-bench", Software: build.Version(), TLS: t.tls})
+				c, err := rpc.Dial(ctx, dialerFor(t.Addr, i), t.Addr, rpc.DialOptions{Client: "teralog-bench", Software: build.Version(), TLS: t.tls})
 				if err != nil {
 					cancel(fmt.Errorf("connection %d: %w", i+1, err))
 					return

@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const takeoverHelp = `Usage: teralog bench takeover [flags]
@@ -128,7 +129,7 @@ func (b *takeoverBench) cost(ctx context.Context, rounds int) (Score, error) {
 	if err != nil {
 		return Score{}, err
 	}
-	conn, err := wire.Dial(ctx, new(net.Dialer), strings.Split(b.source.Addr, ",")[0], wire.DialOptions{})
+	conn, err := rpc.Dial(ctx, new(net.Dialer), strings.Split(b.source.Addr, ",")[0], rpc.DialOptions{})
 	if err != nil {
 		return Score{}, err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const tierHelp = `Usage: teralog bench tier --tier-url s3://BUCKET/PREFIX --tier-endpoint URL [flags]
@@ -146,7 +147,7 @@ func measureUpload(ctx context.Context, t *loadgen.Target, topic string) (wire.R
 
 // seekRequests returns the reads from the store that one fetch causes.
 func seekRequests(ctx context.Context, t *loadgen.Target, topic wire.TopicID, at wire.Offset) (float64, error) {
-	conn, err := wire.Dial(ctx, new(net.Dialer), t.Servers[0], wire.DialOptions{})
+	conn, err := rpc.Dial(ctx, new(net.Dialer), t.Servers[0], rpc.DialOptions{})
 	if err != nil {
 		return 0, err
 	}

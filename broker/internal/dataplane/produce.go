@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // maxBatches bounds the batches of one produce request.
@@ -39,7 +40,7 @@ type Produce struct {
 	Timed     bool // the request is sampled for latency metrics
 	// Defer, if set, may postpone an append until the listener has submitted
 	// its other buffered requests. It is called only within Plane.Produce.
-	Defer func(wire.Later)
+	Defer func(rpc.Later)
 	// Done receives nil if Results is valid. An error means that nothing was appended.
 	Done func(error)
 
@@ -274,7 +275,7 @@ func (p *Produce) retain() *mem.Buf {
 }
 
 // dispatch hands the entries to their partitions, one call per partition.
-func (p *Produce) dispatch(postpone func(wire.Later)) {
+func (p *Produce) dispatch(postpone func(rpc.Later)) {
 	slices.SortStableFunc(p.entries, func(a, b *entry) int {
 		x, y := a.partition.ID(), b.partition.ID()
 		return cmp.Or(cmp.Compare(x.Topic, y.Topic), cmp.Compare(x.Partition, y.Partition))
@@ -320,7 +321,7 @@ func (p *Produce) deadline() time.Duration {
 	return p.began.Mono + p.Timeout
 }
 
-func (p *Produce) append(partition *repl.Partition, writes []repl.Write, postpone func(wire.Later)) {
+func (p *Produce) append(partition *repl.Partition, writes []repl.Write, postpone func(rpc.Later)) {
 	switch {
 	case p.plane.Transactional != nil && slices.ContainsFunc(writes, func(w repl.Write) bool { return w.Batch.Transactional() }) &&
 		p.plane.Transactional(p, partition, writes):

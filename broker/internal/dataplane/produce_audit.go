@@ -3,10 +3,10 @@ package dataplane
 import (
 	"sync/atomic"
 
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 // A produceAudit is the audit state of a request that writes to an audited topic. Other requests have none.

@@ -22,6 +22,7 @@ import (
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // slowNames returns a dialer whose resolver gives 127.0.0.1 for every name after a delay. It opens no socket for that.
@@ -76,7 +77,7 @@ func TestDialsOutlastASlowLookUp(t *testing.T) {
 	}
 	d := slowNames(10500 * time.Millisecond) // two silent name servers
 	peer.NewDialer(ctx, d, 2, func(wire.NodeID) *tls.Config { return nil })(1, addr, expect("a peer"))
-	upstream.NewDialer(ctx, d)(addr, wire.DialOptions{}, expect("a mirror"))
+	upstream.NewDialer(ctx, d)(addr, rpc.DialOptions{}, expect("a mirror"))
 	c := must(client.New(client.Options{Servers: []string{addr}, Dialer: d}))
 	defer c.Close()
 	var err error

@@ -10,13 +10,14 @@ import (
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // saveShare stores a state of "payments" in partition 0, as that partition's leader would.
 func (r *backlogRig) saveShare(st state.State) {
 	r.Helper()
 	coordinator := must(r.c.DescribeGroup(r.ctx, "payments")).Coordinator
-	conn := must(wire.Dial(r.ctx, r.Net, testcluster.PeerAddr(int(coordinator)), wire.DialOptions{Software: build.Software()}))
+	conn := must(rpc.Dial(r.ctx, r.Net, testcluster.PeerAddr(int(coordinator)), rpc.DialOptions{Software: build.Software()}))
 	defer conn.Close()
 	t := r.Broker(1).Image().Topic("hot")
 	saved := brokerapi.ShareState{ID: wire.PartitionID{Topic: t.ID}, Token: 1, Sequence: 1}

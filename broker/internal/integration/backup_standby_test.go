@@ -18,13 +18,14 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestBackupOfAStandbyEndsAtTheCut(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		const url = "file:///backups"
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = url }
 		a, b, c := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 3, root), newSite(t, network, store, "c", 3, root)
 		a.create("orders", 2)
@@ -57,7 +58,7 @@ func TestBackupOfAStandbyEndsAtTheCut(t *testing.T) {
 func TestBackupOfABusyStandbySplitsNoTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const url = "file:///backups"
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = url }
 		a, b, c := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1, root), newSite(t, network, store, "c", 1, root)
 		a.create("orders", 1)
@@ -91,7 +92,7 @@ const standbyBackups = "file:///backups"
 // threeSites runs f with a source that has "orders", its future standby, and an empty cluster.
 func threeSites(t *testing.T, brokers int, f func(a, b, c *site)) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = standbyBackups }
 		a := newSite(t, network, store, "a", 1)
 		a.create("orders", 2)
@@ -170,7 +171,7 @@ func TestRestoredStandbyDeliversEachDelayedRecordOnce(t *testing.T) {
 func TestBackupPausesTheMirrorsCut(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = standbyBackups }
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1, root)
 		a.create("orders", 1)

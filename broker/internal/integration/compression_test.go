@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A compressedTopic is partition 0 of the topic "t", through the native protocol.
@@ -49,9 +50,9 @@ func (c *compressedTopic) request(sequence int32, value string, codec wire.Codec
 	return &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 5000, Batches: []wire.Batch{buf.B}}
 }
 
-func (c *compressedTopic) dial() *wire.Conn {
+func (c *compressedTopic) dial() *rpc.Conn {
 	c.Helper()
-	conn, err := wire.Dial(c.Context(), c.cluster.Net, c.site+testcluster.Addr(c.leader), wire.DialOptions{})
+	conn, err := rpc.Dial(c.Context(), c.cluster.Net, c.site+testcluster.Addr(c.leader), rpc.DialOptions{})
 	if err != nil {
 		c.Fatal(err)
 	}
@@ -280,7 +281,7 @@ func TestRetryOfADeletedOriginalIsNotRefused(t *testing.T) {
 
 func TestCopyFollowsCompressionAndKeepsItsBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1)
 		a.create("orders", 1)
 		source := &compressedTopic{&kafkaClient{T: t}, a.Cluster, a.Broker(1).Image().Topic("orders").ID, 1, "a"}

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestStateOfOneAmongManyWaitingKeys(t *testing.T) {
@@ -26,7 +27,7 @@ func TestStateOfOneAmongManyWaitingKeys(t *testing.T) {
 	u.ok(nil, u.admin.SetGroupOffsets(t.Context(), "q", client.GroupOffset{Topic: "t"}))
 	d, err := u.admin.DescribeGroup(t.Context(), "q")
 	u.ok(d, err)
-	conn, err := wire.Dial(t.Context(), new(net.Dialer), u.nodes[d.Coordinator-1].listen, wire.DialOptions{})
+	conn, err := rpc.Dial(t.Context(), new(net.Dialer), u.nodes[d.Coordinator-1].listen, rpc.DialOptions{})
 	u.ok(conn, err)
 	defer conn.Close()
 	o := wire.GroupOffset{ID: wire.PartitionID{Topic: id}, Epoch: wire.NoEpoch}

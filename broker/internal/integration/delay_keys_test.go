@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const orderTimeout = 20 * time.Second
@@ -344,7 +345,7 @@ func TestDelayKeysOfAClientThatNeverReads(t *testing.T) {
 		time.Sleep(3 * time.Second)
 
 		reader := &pausedReader{network: a.Net, resume: make(chan struct{})}
-		conn := value(wire.Dial(a.ctx, reader, a.addrs[0], wire.DialOptions{}))(a)
+		conn := value(rpc.Dial(a.ctx, reader, a.addrs[0], rpc.DialOptions{}))(a)
 		defer conn.Close()
 		defer close(reader.resume)
 		reader.paused.Store(true)

@@ -10,13 +10,14 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestClientsAreListedAndLimitedAtRunTime(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, first *kafkaClient) {
 		manage := func(action string, body any) string {
 			resp, done := new(wire.ManageResponse), make(chan error, 1)
-			wire.CallLocal(cluster.Broker(1).ServeCall, manageapi.Request(action, body), resp, func(_ *mem.Buf, err error) { done <- err })
+			rpc.CallLocal(cluster.Broker(1).ServeCall, manageapi.Request(action, body), resp, func(_ *mem.Buf, err error) { done <- err })
 			first.expect(<-done, nil)
 			return resp.Body
 		}

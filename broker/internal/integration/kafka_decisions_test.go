@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // An aclScene is a broker with logins and the topic "t".
@@ -62,7 +63,7 @@ func TestDeletionNeedsDescribe(t *testing.T) {
 		byID := c.tryDelete(protocol.TopicRef{ID: s.describe().ID})
 		s.expect([]any{byID.Code, byID.Name, byID.Message}, []any{protocol.TopicAuthorizationFailed, "", "the client may not describe the topic with this id"})
 
-		conn, err := wire.Dial(s.Context(), s.cluster.Net, testcluster.Addr(1), wire.DialOptions{Credentials: &wire.Credentials{User: name, Password: everyPassword}})
+		conn, err := rpc.Dial(s.Context(), s.cluster.Net, testcluster.Addr(1), rpc.DialOptions{Credentials: &wire.Credentials{User: name, Password: everyPassword}})
 		s.expect(err, nil)
 		defer conn.Close()
 		var meta wire.MetadataResponse

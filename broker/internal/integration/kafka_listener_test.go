@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // onCluster runs f in simulated time with a client of broker 1.
@@ -173,7 +173,7 @@ func TestStopDoesNotWaitForIdleClients(t *testing.T) {
 
 func TestNativeClientAtTheKafkaPort(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
-		_, err := wire.Dial(c.Context(), cluster.Net, kafkaAddr(1), wire.DialOptions{})
+		_, err := rpc.Dial(c.Context(), cluster.Net, kafkaAddr(1), rpc.DialOptions{})
 		c.expect(strings.Contains(fmt.Sprint(err), "a Kafka or HTTP port"), true)
 	})
 }

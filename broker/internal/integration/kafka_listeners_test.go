@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // withListeners takes a value of kafka-listener, in which {n} stands for the node.
@@ -360,7 +361,7 @@ func TestKafkaClientsWithoutALogin(t *testing.T) {
 	}, withKafka, withListeners("open listen=node{n}:9093 anonymous allow-insecure-auth sasl=plain,scram-sha-256"))
 }
 
-func (s *secured) aliceAsMonitor() *wire.Conn {
+func (s *secured) aliceAsMonitor() *rpc.Conn {
 	s.addRules(wire.ACL{Principal: "alice", Type: wire.ResourceCluster, Op: wire.OpDescribe})
 	time.Sleep(time.Second)
 	return s.aliceConn()

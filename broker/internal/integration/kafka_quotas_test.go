@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func quotaRequest(op protocol.QuotaOp, entity ...protocol.EntityPart) *protocol.AlterClientQuotasRequest {
@@ -29,7 +30,7 @@ func TestClientQuotaLimitsOneDirectionOfBothProtocols(t *testing.T) {
 			c.send(h, &protocol.ProduceRequest{Acks: 1, Topics: inTopic(protocol.ProducePartition{Records: batch(int32(n), strings.Repeat("v", 10_000))})})
 			c.expect(receive[protocol.ProduceResponse](c, h).ThrottleMillis/1000, 9*n)
 		}
-		native, err := wire.Dial(c.Context(), cluster.Net, testcluster.Addr(1), wire.DialOptions{Client: "slow"})
+		native, err := rpc.Dial(c.Context(), cluster.Net, testcluster.Addr(1), rpc.DialOptions{Client: "slow"})
 		c.expect(err, nil)
 		defer native.Close()
 		fetch := func() wire.Code {

@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const everyPassword = "secret"
@@ -63,7 +64,7 @@ func (c *kafkaClient) logInAs(user string) *kafkaClient {
 func asAdmin(t *testing.T, f func(cluster *testcluster.Cluster, c *kafkaClient, native func(req, resp wire.Message))) {
 	password := testca.Write(t, t.TempDir(), "password", []byte(everyPassword), 0o600)
 	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
-		conn, err := wire.Dial(c.Context(), cluster.Net, testcluster.Addr(1), wire.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: everyPassword}})
+		conn, err := rpc.Dial(c.Context(), cluster.Net, testcluster.Addr(1), rpc.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: everyPassword}})
 		c.expect(err, nil)
 		defer conn.Close()
 		f(cluster, c.logInAs("admin"), func(req, resp wire.Message) { c.expect(conn.Do(c.Context(), req, resp), nil) })

@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // eachOldSample runs f in a bubble for each frozen sample that needs the upgrade.
@@ -193,18 +194,18 @@ func TestUpgradeOfDataNamesCompressedTopics(t *testing.T) {
 // unreachable is the handler of a broker that must get no request.
 type unreachable struct{ t *testing.T }
 
-func (u unreachable) ServeCall(c *wire.Call) { u.t.Errorf("the old broker got %v", c.API) }
+func (u unreachable) ServeCall(c *rpc.Call) { u.t.Errorf("the old broker got %v", c.API) }
 
 // 0.6.0 has the same feature level as 0.7.0, and is known by its greeting.
 func TestPeersOfOldReleasesAreRefused(t *testing.T) {
 	withCluster(t, 3, func(r clusterRig) {
-		_, err := wire.Dial(r.t.Context(), r.Net, testcluster.PeerAddr(1), wire.DialOptions{Client: "node 3", Software: "teralog 0.6.0"})
+		_, err := rpc.Dial(r.t.Context(), r.Net, testcluster.PeerAddr(1), rpc.DialOptions{Client: "node 3", Software: "teralog 0.6.0"})
 		r.wantError(err, "--upgrade-data")
 
 		hello := r.Broker(3).PeerHello()
 		hello.Software = "teralog 0.6.0"
 		r.Kill(3)
-		old := &wire.Server{
+		old := &rpc.Server{
 			Hello:   func() wire.HelloResponse { return hello },
 			Handler: unreachable{r.t},
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // securedSites is twoSites with logins and Kafka listeners.
@@ -30,7 +31,7 @@ func securedSites(t *testing.T, f func(a, b *site)) {
 		c.KafkaListen = kafkaAddrOf(c.Listen)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, logins)
 		a.create("orders", 1)
 		f(a, newSite(t, network, store, "b", 1, logins))
@@ -54,8 +55,8 @@ func (s *site) addUsers(password string, names ...string) {
 // wantLogin tries both listeners.
 func (s *site) wantLogin(user, password string, want bool) {
 	s.t.Helper()
-	o := wire.DialOptions{Credentials: &wire.Credentials{User: user, Password: password}, Silence: time.Minute}
-	native, err := wire.Dial(s.ctx, s.Net, s.addrs[0], o)
+	o := rpc.DialOptions{Credentials: &wire.Credentials{User: user, Password: password}, Silence: time.Minute}
+	native, err := rpc.Dial(s.ctx, s.Net, s.addrs[0], o)
 	if err == nil {
 		native.Close()
 	}

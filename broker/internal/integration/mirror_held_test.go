@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // withLogs mirrors orders, and logs, whose only replica is on broker 3. The two have shared a transaction long ago.
@@ -171,7 +172,7 @@ func TestHeldTopicWithAWrongClockAndCallersThatNeverRead(t *testing.T) {
 		req := cut.NewRequest(cut.Actions, cut.Request{Topics: []wire.TopicID{a.Broker(1).Image().Topic("orders").ID}, Incremental: true, Holes: true, Partial: true})
 		for _, addr := range a.addrs {
 			reader := &pausedReader{network: a.Net, resume: make(chan struct{})}
-			conn := value(wire.Dial(a.ctx, reader, addr, wire.DialOptions{}))(a)
+			conn := value(rpc.Dial(a.ctx, reader, addr, rpc.DialOptions{}))(a)
 			defer conn.Close()
 			defer close(reader.resume)
 			reader.paused.Store(true)

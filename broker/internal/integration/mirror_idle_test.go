@@ -14,10 +14,11 @@ import (
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func (s *site) call(n int, req, resp wire.Message) error {
-	conn := value(wire.Dial(s.ctx, s.Net, s.addrs[n-1], wire.DialOptions{}))(s)
+	conn := value(rpc.Dial(s.ctx, s.Net, s.addrs[n-1], rpc.DialOptions{}))(s)
 	defer conn.Close()
 	return conn.Do(s.ctx, req, resp)
 }
@@ -208,7 +209,7 @@ func TestStoppedCompactedTopicLetsTheMirrorRest(t *testing.T) {
 		b.want("diverged", strings.Contains(b.status("dr").Problem(), "diverged"), true)
 		item, _ := b.Broker(1).Image().Get(meta.MirrorsTable, "dr")
 		var resp wire.MirrorCutResponse
-		conn := value(wire.Dial(b.ctx, b.Net, "b"+testcluster.PeerAddr(1), wire.DialOptions{Software: build.Software()}))(b)
+		conn := value(rpc.Dial(b.ctx, b.Net, "b"+testcluster.PeerAddr(1), rpc.DialOptions{Software: build.Software()}))(b)
 		defer conn.Close()
 		b.must(conn.Do(b.ctx, cut.NewRequest(checkpoint.Actions, checkpoint.ActivityRequest{Address: checkpoint.Address{Mirror: "dr", Version: item.Version}}), &resp))
 		var activity checkpoint.Activity

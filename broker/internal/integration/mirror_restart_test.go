@@ -10,13 +10,14 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A slow network makes a cut last as long as a large one does.
 func TestCutsCompleteWhileLeadersChange(t *testing.T) {
 	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", 3, func(c *broker.Config, _ *broker.Env) { c.Rack = fmt.Sprint(c.Node) })
 		b := newSite(t, network, store, "b", 1)
 		var topics []string

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // copyUnflushed has b copy "kept stranded stranded", which a need not have flushed yet.
@@ -398,7 +399,7 @@ func TestMirrorDoesNotEmptyACopyByItself(t *testing.T) {
 func TestMirrorDoesNotEmptyAFollowerByItself(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 3)
 		a.create("orders", 1)
 		a.set("orders", "cleanup.policy", "compact")

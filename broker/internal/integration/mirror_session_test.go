@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // firstMirrorFetch starts a session at the beginning of a topic's partition 0.
@@ -24,7 +25,7 @@ func firstMirrorFetch(topic wire.TopicID) *wire.MirrorFetchRequest {
 }
 
 // startMirrorSession returns a function that sends the session's next request, and reports whether it has lasted.
-func startMirrorSession(t testing.TB, conn *wire.Conn, topic wire.TopicID) (lasts func() bool) {
+func startMirrorSession(t testing.TB, conn *rpc.Conn, topic wire.TopicID) (lasts func() bool) {
 	req := firstMirrorFetch(topic)
 	lasts = func() bool {
 		var resp wire.MirrorFetchResponse
@@ -70,7 +71,7 @@ func TestMirrorSessionsEndWithARole(t *testing.T) {
 
 func TestMirrorSessionEndsOnlyWithItsOwnTopics(t *testing.T) {
 	twoSites(t, 1, func(a, _ *site) {
-		conn := value(wire.Dial(a.ctx, a.Net, a.addrs[0], wire.DialOptions{}))(a)
+		conn := value(rpc.Dial(a.ctx, a.Net, a.addrs[0], rpc.DialOptions{}))(a)
 		defer conn.Close()
 		lasts := startMirrorSession(a.t, conn, a.Broker(1).Image().Topic("orders").ID)
 		a.create("other", 1)
@@ -86,7 +87,7 @@ func TestMirrorSessionWithAWrongClock(t *testing.T) {
 		for _, skew := range []time.Duration{eightDays, -eightDays} {
 			t.Run(fmt.Sprint(name, " ", skew), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					network, store := wire.NewMemNet(), storage.NewMemFS(1)
+					network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 					clocks := map[string]*wrongClock{"source": {}, "standby": {}}
 					a := newSite(t, network, store, "a", 1, clocks["source"].option)
 					b := newSite(t, network, store, "b", 1, clocks["standby"].option)
@@ -142,7 +143,7 @@ func TestMirrorSessionOfAPeerThatNeverReads(t *testing.T) {
 		time.Sleep(untilRest)
 
 		reader := &pausedReader{network: a.Net, resume: make(chan struct{})}
-		conn := value(wire.Dial(a.ctx, reader, a.addrs[0], wire.DialOptions{}))(a)
+		conn := value(rpc.Dial(a.ctx, reader, a.addrs[0], rpc.DialOptions{}))(a)
 		defer conn.Close()
 		defer close(reader.resume)
 		startMirrorSession(a.t, conn, a.Broker(1).Image().Topic("orders").ID)

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // With its old offset, the group would skip what it was reset to read again.
@@ -20,7 +21,7 @@ func TestResetOffsetIsCopied(t *testing.T) {
 		b.want("group offset", b.committed(), 2)
 
 		id := wire.PartitionID{Topic: a.Broker(1).Image().Topic("orders").ID}
-		conn := value(wire.Dial(a.ctx, a.Net, a.addrs[0], wire.DialOptions{}))(a)
+		conn := value(rpc.Dial(a.ctx, a.Net, a.addrs[0], rpc.DialOptions{}))(a)
 		defer conn.Close()
 		reset := &wire.OffsetCommitRequest{
 			Group: "billing", Offsets: []wire.GroupOffset{{ID: id, Offset: -1}},
@@ -35,7 +36,7 @@ func TestResetOffsetIsCopied(t *testing.T) {
 func TestDryRunAcceptsAReservedName(t *testing.T) {
 	const name, url = "__consumer_offsets", "file:///backups"
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) { c.BackupRoot = "file:///" })
 		b := newSite(t, network, store, "b", 1)
 		a.create("orders", 1)

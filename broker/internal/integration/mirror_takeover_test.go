@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func (s *site) reverse(promoted *site, groups ...string) {
@@ -122,7 +123,7 @@ func TestFailbackOfTieredTopic(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				network, store := wire.NewMemNet(), storage.NewMemFS(1)
+				network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 				a, b := newSite(t, network, store, "a", c.brokers), newSite(t, network, store, "b", 1)
 				a.create("orders", 1)
 				a.tier()

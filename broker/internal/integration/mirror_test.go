@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A site is one cluster and a client of it.
@@ -31,14 +32,14 @@ type site struct {
 // twoSites runs f with two clusters on one network. The first has the topic "orders".
 func twoSites(t *testing.T, brokers int, f func(a, b *site), source ...testcluster.Option) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		a := newSite(t, network, store, "a", brokers, source...)
 		a.create("orders", 2)
 		f(a, newSite(t, network, store, "b", brokers))
 	})
 }
 
-func newSite(t *testing.T, network *wire.MemNet, store storage.FS, name string, brokers int, options ...testcluster.Option) *site {
+func newSite(t *testing.T, network *rpc.MemNet, store storage.FS, name string, brokers int, options ...testcluster.Option) *site {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
 	s := &site{t: t, ctx: ctx, codec: wire.Snappy}

@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // writeNoise sends n batches of one record with 64 KiB that do not compress, and with one of ten keys.
@@ -109,7 +109,7 @@ func TestStandbyUploadsBeyondTheCutsThatWait(t *testing.T) {
 func TestVerifyReadsManySmallSegmentsAtOnce(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1)
 		const partitions, segments = 128, 4
 		a.create("orders", partitions, settings("audit=on tier=on segment.age=10s local.retention.age=1s")...)

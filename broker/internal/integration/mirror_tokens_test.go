@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // sourceDials counts the connections to site a.
@@ -38,7 +39,7 @@ func TestMirrorLogsInWithTokens(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	for _, kafka := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			network, store := wire.NewMemNet(), storage.NewMemFS(1)
+			network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 			ln, _ := network.Listen(provider)
 			idp := testidp.NewFake(t, ln, provider, lifetime)
 			a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) {
@@ -105,7 +106,7 @@ func TestRolesFollowTheSource(t *testing.T) {
 func TestStandbyWarnsOfOtherIssuers(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		same := func(c *broker.Config, _ *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
 			c.OIDCIssuer, c.OIDCAudience = "http://"+providerAddr, "teralog"

@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // drainQueue runs a native worker of the queue "g" until the end, or for at most limit.
@@ -119,7 +120,7 @@ func TestNativeWorkerThatNeverReads(t *testing.T) {
 		}
 		q.worker("creates the group")
 		socket := &stallingConn{network: cluster.Net, resume: make(chan struct{})}
-		conn, err := wire.Dial(q.Context(), socket, testcluster.Addr(1), wire.DialOptions{})
+		conn, err := rpc.Dial(q.Context(), socket, testcluster.Addr(1), rpc.DialOptions{})
 		q.expect(err, nil)
 		socket.stalled.Store(true)
 		ids := []wire.PartitionID{{Topic: cluster.Broker(1).Image().Topic("t").ID}}

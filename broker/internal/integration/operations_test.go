@@ -31,6 +31,7 @@ import (
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A kafkaRequest is sent in the newest version that names topics.
@@ -60,7 +61,7 @@ func (r httpRequest) pattern() string {
 type actor struct {
 	*secured
 	name   string
-	native *wire.Conn
+	native *rpc.Conn
 	kafka  net.Conn
 	http   http.Handler
 

@@ -25,6 +25,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // briefOverloads each set up the topic "t" so that ten writes a second meet refusals.
@@ -119,7 +120,7 @@ func TestLoginStormEnds(t *testing.T) {
 		},
 		"native": func(ctx context.Context, cluster *testcluster.Cluster) error {
 			credentials := &wire.Credentials{User: "admin", Password: "secret", Mechanism: wire.SASLPlain}
-			conn, err := wire.Dial(ctx, cluster.Net, "node1:7443", wire.DialOptions{TLS: secure, Credentials: credentials})
+			conn, err := rpc.Dial(ctx, cluster.Net, "node1:7443", rpc.DialOptions{TLS: secure, Credentials: credentials})
 			if err == nil {
 				conn.Close()
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // The files pairs*_test.go test features together: one flow of orders, which each
@@ -73,7 +74,7 @@ type pairRun struct {
 	t            *testing.T
 	ctx          context.Context
 	features     []string
-	net          *wire.MemNet
+	net          *rpc.MemNet
 	store        storage.FS
 	passwordFile string
 	id           wire.TopicID // at the first site
@@ -97,7 +98,7 @@ func testTogether(t *testing.T, features ...string) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			t.Cleanup(cancel)
-			r := &pairRun{t: t, ctx: ctx, features: features, net: wire.NewMemNet(), store: storage.NewMemFS(1), passwordFile: file, seen: map[string][]int{}}
+			r := &pairRun{t: t, ctx: ctx, features: features, net: rpc.NewMemNet(), store: storage.NewMemFS(1), passwordFile: file, seen: map[string][]int{}}
 			r.flow()
 		})
 	})

@@ -21,6 +21,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func recoverOn(disk storage.FS, args ...string) (string, error) {
@@ -281,4 +282,4 @@ func TestRecoverKeepsLoginsAndTheAuditChain(t *testing.T) {
 
 type refuseAll struct{}
 
-func (refuseAll) ServeCall(c *wire.Call) { c.ReplyError(wire.CodeInvalidRequest) }
+func (refuseAll) ServeCall(c *rpc.Call) { c.ReplyError(wire.CodeInvalidRequest) }

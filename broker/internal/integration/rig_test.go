@@ -5,6 +5,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func must[T any](v T, err error) T {
@@ -17,7 +18,7 @@ func must[T any](v T, err error) T {
 // callAsPeer sends b a request as another broker does.
 func callAsPeer(b *broker.Broker, req, resp wire.Message) error {
 	done := make(chan error, 1)
-	wire.CallLocal(b.ServePeerCall, req, resp, func(_ *mem.Buf, err error) { done <- err })
+	rpc.CallLocal(b.ServePeerCall, req, resp, func(_ *mem.Buf, err error) { done <- err })
 	return <-done
 }
 

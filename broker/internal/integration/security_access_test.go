@@ -19,12 +19,13 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestSecurityConnectionQuotas(t *testing.T) {
 	for _, q := range []wire.Quota{{Scope: wire.QuotaUser, Name: "bob", Connections: 2}, {Scope: wire.QuotaTenant, Name: "shop", Connections: 2}} {
 		withLogins(t, 1, func(ctx context.Context, s *secured) {
-			connect := func(user string, want error) *wire.Conn {
+			connect := func(user string, want error) *rpc.Conn {
 				s.t.Helper()
 				time.Sleep(time.Second)
 				c, err := s.dial(wire.Credentials{User: user, Password: canary})
@@ -117,7 +118,7 @@ func TestSecurityPeerCertificates(t *testing.T) {
 		// call sends a request to node 1, expecting the certificate of the given node.
 		call := func(own testca.Pair, expected wire.NodeID, req wire.Message) error {
 			config := certs.BoundTo(&tls.Config{RootCAs: ca.Pool(), Certificates: []tls.Certificate{own.TLS()}}, expected)
-			conn, err := wire.Dial(t.Context(), cluster.Net, testcluster.PeerAddr(1), wire.DialOptions{TLS: config, Software: build.Software()})
+			conn, err := rpc.Dial(t.Context(), cluster.Net, testcluster.PeerAddr(1), rpc.DialOptions{TLS: config, Software: build.Software()})
 			if err != nil {
 				return err
 			}

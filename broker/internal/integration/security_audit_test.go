@@ -13,11 +13,12 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // callAsAdmin sends one request to one broker, without retries.
 func (s *secured) callAsAdmin(node int, req wire.Message) error {
-	c, err := wire.Dial(s.t.Context(), s.Net, testcluster.Addr(node), wire.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: canary}})
+	c, err := rpc.Dial(s.t.Context(), s.Net, testcluster.Addr(node), rpc.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: canary}})
 	if err != nil {
 		return err
 	}

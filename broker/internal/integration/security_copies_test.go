@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func allowance(user string, op wire.Op, topic string) wire.ACL {
@@ -47,7 +48,7 @@ func (s *secured) purgeTopic(name string) {
 }
 
 // fetchCode fetches from the end of a topic's first partition.
-func (s *secured) fetchCode(conn *wire.Conn, topic string, wait time.Duration) wire.Code {
+func (s *secured) fetchCode(conn *rpc.Conn, topic string, wait time.Duration) wire.Code {
 	end, err := s.admin.Offset(s.t.Context(), topic, 0, client.End())
 	s.want(nil, err)
 	id := s.Broker(1).Image().Topic(topic).ID

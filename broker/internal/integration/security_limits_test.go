@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestSecurityQuotaCannotLockOutSuperusers(t *testing.T) {
@@ -84,10 +85,10 @@ func TestSecurityOnEveryListener(t *testing.T) {
 			*c = config
 			env.Log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		}).Net
-		f := func(addr string, o wire.DialOptions, want error) *wire.Conn {
+		f := func(addr string, o rpc.DialOptions, want error) *rpc.Conn {
 			t.Helper()
 			o.Client = "\x1b[2J\nforged"
-			conn, err := wire.Dial(t.Context(), network, addr, o)
+			conn, err := rpc.Dial(t.Context(), network, addr, o)
 			if err == nil {
 				t.Cleanup(conn.Close)
 				err = conn.Do(t.Context(), &wire.ListUsersRequest{}, &wire.ListUsersResponse{})
@@ -100,8 +101,8 @@ func TestSecurityOnEveryListener(t *testing.T) {
 			return &tls.Config{RootCAs: ca.Pool(), Certificates: []tls.Certificate{pair.TLS()}}
 		}
 		for _, addr := range []string{"broker:1", "broker:3"} {
-			f(addr, wire.DialOptions{}, wire.CodeUnauthenticated)
-			conn := f(addr, wire.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: canary}}, nil)
+			f(addr, rpc.DialOptions{}, wire.CodeUnauthenticated)
+			conn := f(addr, rpc.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: canary}}, nil)
 			for _, api := range []wire.API{wire.APICommand, wire.APIReplicaFetch, wire.APIWriteMarkers, wire.APIBrokerHeartbeat, wire.APIPullMetadata} {
 				s.want(wire.CodeUnsupported, conn.Do(t.Context(), api.NewRequest(), api.NewResponse()))
 			}
@@ -109,12 +110,12 @@ func TestSecurityOnEveryListener(t *testing.T) {
 			again := &wire.AuthenticateRequest{Mechanism: wire.SCRAMSHA256, Message: "n,,n=alice,r=x"}
 			s.want(wire.CodeUnauthenticated, conn.Do(t.Context(), again, &wire.AuthenticateResponse{}))
 		}
-		f("broker:2", wire.DialOptions{TLS: holder("alice")}, wire.CodeDenied)
-		f("broker:2", wire.DialOptions{TLS: holder("@broker")}, wire.CodeUnauthenticated)
+		f("broker:2", rpc.DialOptions{TLS: holder("alice")}, wire.CodeDenied)
+		f("broker:2", rpc.DialOptions{TLS: holder("@broker")}, wire.CodeUnauthenticated)
 		for password, want := range map[string]error{canary: nil, canary + "x": wire.CodeUnauthenticated} {
-			f("broker:2", wire.DialOptions{TLS: holder("admin"), Credentials: &wire.Credentials{User: "admin", Password: password, Mechanism: wire.SASLPlain}}, want)
+			f("broker:2", rpc.DialOptions{TLS: holder("admin"), Credentials: &wire.Credentials{User: "admin", Password: password, Mechanism: wire.SASLPlain}}, want)
 		}
-		conn := f("broker:2", wire.DialOptions{TLS: holder("admin")}, nil)
+		conn := f("broker:2", rpc.DialOptions{TLS: holder("admin")}, nil)
 		time.Sleep(6 * time.Second)
 		s.want(wire.CodeUnauthenticated, conn.Do(t.Context(), &wire.ListUsersRequest{}, &wire.ListUsersResponse{}))
 	})

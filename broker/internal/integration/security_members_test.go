@@ -13,12 +13,13 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // tokenOwner returns the settings of a cluster that takes tokens, and a function with which ann,
 // who has only a token, creates the topic orders there for the tenant retail.
 func tokenOwner(t *testing.T) (func(*broker.Config, *broker.Env), func(context.Context, *client.Client, client.Options)) {
-	password, network := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600), wire.NewMemNet()
+	password, network := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600), rpc.NewMemNet()
 	idp := testidp.NewFake(t, must(network.Listen(providerAddr)), providerAddr, time.Hour)
 	configure := func(c *broker.Config, env *broker.Env) {
 		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
@@ -37,7 +38,7 @@ func tokenOwner(t *testing.T) (func(*broker.Config, *broker.Env), func(context.C
 
 func TestTenantOfAnOwnerFollowsTheSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := wire.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 		configure, create := tokenOwner(t)
 		a := newSite(t, network, store, "a", 1, configure)
 		b := newSite(t, network, store, "b", 1, configure)

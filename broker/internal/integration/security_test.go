@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const canary = "canary-password"
@@ -72,15 +73,15 @@ func (s *secured) client(user string) *client.Client {
 	return c
 }
 
-func (s *secured) dial(who wire.Credentials) (*wire.Conn, error) {
-	c, err := wire.Dial(s.t.Context(), s.Net, testcluster.Addr(1), wire.DialOptions{Credentials: &who})
+func (s *secured) dial(who wire.Credentials) (*rpc.Conn, error) {
+	c, err := rpc.Dial(s.t.Context(), s.Net, testcluster.Addr(1), rpc.DialOptions{Credentials: &who})
 	if err == nil {
 		s.t.Cleanup(func() { c.Close() })
 	}
 	return c, err
 }
 
-func (s *secured) aliceConn() *wire.Conn {
+func (s *secured) aliceConn() *rpc.Conn {
 	c, err := s.dial(wire.Credentials{User: "alice", Password: canary, Mechanism: wire.SCRAMSHA512})
 	if err != nil {
 		s.t.Fatal(err)

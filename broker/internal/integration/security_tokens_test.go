@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -32,7 +33,7 @@ const (
 type signOnRig struct {
 	*secured
 	idp    *testidp.Fake
-	idpNet *wire.MemNet
+	idpNet *rpc.MemNet
 }
 
 // A splitDialer reaches the provider on a network that outlasts the brokers.
@@ -47,7 +48,7 @@ func (d splitDialer) DialContext(ctx context.Context, network, addr string) (net
 
 func withSignOn(t *testing.T, nodes int, f func(context.Context, signOnRig), adapt ...testcluster.Option) {
 	secret := testca.Write(t, t.TempDir(), "secret", []byte(testidp.Secret+"\r\n"), 0o600)
-	network := sync.OnceValue(wire.NewMemNet) // in the bubble
+	network := sync.OnceValue(rpc.NewMemNet) // in the bubble
 	withLogins(t, nodes, func(ctx context.Context, s *secured) {
 		ln, err := network().Listen(providerAddr)
 		s.want(nil, err)
@@ -66,11 +67,11 @@ type fixedToken string
 
 func (t fixedToken) Token(context.Context) (string, error) { return string(t), nil }
 
-func (r signOnRig) logIn(token string) (*wire.Conn, error) {
+func (r signOnRig) logIn(token string) (*rpc.Conn, error) {
 	return r.dial(wire.Credentials{Tokens: fixedToken(token)})
 }
 
-func (r signOnRig) conn(token string) *wire.Conn {
+func (r signOnRig) conn(token string) *rpc.Conn {
 	r.t.Helper()
 	conn, err := r.logIn(token)
 	if err != nil {
@@ -115,11 +116,11 @@ func (r signOnRig) wantExpired(want int) {
 	}
 }
 
-func ping(ctx context.Context, conn *wire.Conn) error {
+func ping(ctx context.Context, conn *rpc.Conn) error {
 	return conn.Do(ctx, &wire.MetadataRequest{}, &wire.MetadataResponse{})
 }
 
-func renew(ctx context.Context, conn *wire.Conn, token string) (time.Duration, error) {
+func renew(ctx context.Context, conn *rpc.Conn, token string) (time.Duration, error) {
 	var resp wire.AuthenticateResponse
 	err := conn.Do(ctx, &wire.AuthenticateRequest{Mechanism: wire.OAuthBearer, Message: "n,,\x01auth=Bearer " + token + "\x01\x01"}, &resp)
 	return time.Duration(resp.SessionMillis) * time.Millisecond, err
@@ -388,5 +389,5 @@ func relayedIsSuperuser(b *broker.Broker, identity string) bool {
 	if callAsPeer(b, req.Message(), &resp) != nil {
 		return false
 	}
-	return wire.DecodeResponse([]byte(resp.Body), new(wire.ListUsersResponse), req.Version) == nil
+	return rpc.DecodeResponse([]byte(resp.Body), new(wire.ListUsersResponse), req.Version) == nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // An auditedRequest is a read or a write of orders by one of the listeners.
@@ -243,7 +244,7 @@ func TestEmbeddedCallsWaitForTheirAuditEvents(t *testing.T) {
 			}
 			try := func(when string, want bool) {
 				resp, done := req.API().NewResponse(), make(chan bool, 1)
-				wire.CallLocal(s.Broker(1).ServeCall, req, resp, func(_ *mem.Buf, err error) {
+				rpc.CallLocal(s.Broker(1).ServeCall, req, resp, func(_ *mem.Buf, err error) {
 					done <- err == nil && strings.Contains(fmt.Sprintf("%+v", resp), r.served)
 				})
 				if got := <-done; got != want {
@@ -307,7 +308,7 @@ func TestAuditFlushWithAWrongClockAndAClientThatNeverReads(t *testing.T) {
 // fetchWithoutReading fills a connection to node 1 with responses that have orders.
 func (s *secured) fetchWithoutReading(ctx context.Context, p *client.Producer) (stop func()) {
 	reader := &pausedReader{network: s.Net, resume: make(chan struct{})}
-	conn := must(wire.Dial(ctx, reader, s.Addrs()[0], wire.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: canary}}))
+	conn := must(rpc.Dial(ctx, reader, s.Addrs()[0], rpc.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: canary}}))
 	must(p.Produce(ctx, client.Record{Topic: "orders", Value: make([]byte, 512<<10)}))
 	reader.paused.Store(true)
 	from := []wire.FetchPartition{{Topic: s.orders, Epoch: -1, LastEpoch: -1, MaxBytes: 1 << 20}}

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 type slowDialer struct{ wire.Dialer }
@@ -58,8 +59,8 @@ func TestUnreadResponsesDelayNoOtherClient(t *testing.T) {
 		defer time.Sleep(2 * time.Second) // for bytes on their way
 		topic := r.create("t", 1, 1)
 		r.writeLarge(r.client, "t")
-		hoard := func(fetches int) *wire.Conn {
-			conn, err := wire.Dial(r.t.Context(), slowDialer{r.Net}, r.Addrs()[0], wire.DialOptions{})
+		hoard := func(fetches int) *rpc.Conn {
+			conn, err := rpc.Dial(r.t.Context(), slowDialer{r.Net}, r.Addrs()[0], rpc.DialOptions{})
 			r.ok(err)
 			at := wire.FetchPartition{Topic: topic, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}
 			req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1 << 20, Plain: true, Partitions: []wire.FetchPartition{at}}

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func foundedAtLevel6(_ *broker.Config, env *broker.Env) { env.Level = feature.MinLevel }
@@ -161,7 +162,7 @@ func TestCopiesHaveOnlyChosenSettings(t *testing.T) {
 		for _, standby := range levels {
 			t.Run(fmt.Sprint(source, " to ", standby), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					network, store := wire.NewMemNet(), storage.NewMemFS(1)
+					network, store := rpc.NewMemNet(), storage.NewMemFS(1)
 					a := newSite(t, network, store, "a", 1, func(_ *broker.Config, env *broker.Env) { env.Level = source })
 					b := newSite(t, network, store, "b", 1, func(_ *broker.Config, env *broker.Env) { env.Level = standby })
 					copied := func() *coord.Topic {

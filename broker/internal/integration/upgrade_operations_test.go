@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A layout says which node gets a request, and which ones lead and coordinate its subject.
@@ -90,7 +91,7 @@ func (r *upgradeRig) connect(via wire.NodeID) *actor {
 	n := r.node(via)
 	a := &actor{secured: &secured{t: r.t, admin: r.admin}, name: superuser.User, http: &webProxy{addr: n.http}, mayBeCut: true}
 	var err error
-	a.native, err = wire.Dial(r.ctx, &net.Dialer{}, n.listen, wire.DialOptions{Credentials: superuser})
+	a.native, err = rpc.Dial(r.ctx, &net.Dialer{}, n.listen, rpc.DialOptions{Credentials: superuser})
 	r.ok(err)
 	a.kafka, err = net.Dial("tcp", n.kafka)
 	r.ok(err)

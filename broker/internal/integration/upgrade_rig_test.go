@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // An upgradeRig is a cluster of real processes with logins, each of which runs the binary in
@@ -77,7 +78,7 @@ func startRelease(t *testing.T, size int) *upgradeRig {
 		r.ok(n.AwaitReady(ctx))
 	}
 	r.await("the superuser exists", func() error {
-		conn, err := wire.Dial(ctx, &net.Dialer{}, servers[0], wire.DialOptions{Credentials: superuser})
+		conn, err := rpc.Dial(ctx, &net.Dialer{}, servers[0], rpc.DialOptions{Credentials: superuser})
 		if err == nil {
 			conn.Close()
 		}
@@ -166,7 +167,7 @@ func (r *upgradeRig) stopHalfway(f func(stage string)) {
 
 // call sends one request to a node, on a connection of its own. resp must not refer to its frame.
 func (r *upgradeRig) call(via wire.NodeID, req, resp wire.Message) error {
-	conn, err := wire.Dial(r.ctx, &net.Dialer{}, r.node(via).listen, wire.DialOptions{Credentials: superuser})
+	conn, err := rpc.Dial(r.ctx, &net.Dialer{}, r.node(via).listen, rpc.DialOptions{Credentials: superuser})
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // grants is a guard that allows the permissions it lists.
@@ -52,7 +53,7 @@ func user(all ...security.Permission) *admission.Caller {
 func onT(op wire.Op) security.Permission { return may(op, topic, "t") }
 func onG(op wire.Op) security.Permission { return may(op, groupID, "g") }
 
-func call(req wire.Message) *wire.Call { return wire.NewCall(req.API(), 0, req.AppendTo(nil, 0), nil) }
+func call(req wire.Message) *rpc.Call { return rpc.NewCall(req.API(), 0, req.AppendTo(nil, 0), nil) }
 
 // withTopic returns metadata with the topic "t", and its partition.
 func withTopic(t *testing.T) (*coord.Image, wire.PartitionID) {

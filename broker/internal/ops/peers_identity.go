@@ -4,11 +4,12 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // AuthorizePeer checks that a request on the peer listener speaks only for the node that
 // the connection's certificate names.
-func AuthorizePeer(node wire.NodeID, call *wire.Call) error {
+func AuthorizePeer(node wire.NodeID, call *rpc.Call) error {
 	if call.API != wire.APIRaft && call.API != wire.APIReplicaFetch && call.API != wire.APICommand {
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Cluster is a sender's source of metadata. Only the methods that take a context may
@@ -39,9 +40,9 @@ type Leader struct {
 // callbacks of requests in flight, so the sender holds no lock when it calls them.
 type Conns interface {
 	// Ready returns an open connection, or nil. It does not block.
-	Ready(addr string) *wire.Conn
+	Ready(addr string) *rpc.Conn
 	// Get dials if necessary. An error wraps wire.ErrNotSent.
-	Get(ctx context.Context, addr string) (*wire.Conn, error)
+	Get(ctx context.Context, addr string) (*rpc.Conn, error)
 	// ClearBackoff allows a broker to be dialled at once.
 	ClearBackoff(wire.NodeID)
 	// NoResponse returns the error that names a silent broker.

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A link sends the batches of the partitions that one broker leads. Sender.mu guards
@@ -81,7 +82,7 @@ func (l *link) run() {
 
 // next claims a request, or returns how long to wait for one, or a connection on which one
 // has timed out. Closing that fails its requests, which are then sent again.
-func (l *link) next() (req *request, wait time.Duration, stuck *wire.Conn) {
+func (l *link) next() (req *request, wait time.Duration, stuck *rpc.Conn) {
 	s := l.s
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,7 +198,7 @@ func (l *link) hasUnsent() bool {
 }
 
 // conn returns the open connection to the broker, or nil.
-func (l *link) conn() *wire.Conn {
+func (l *link) conn() *rpc.Conn {
 	addr, ok := l.s.cluster.Addr(l.node)
 	if !ok {
 		return nil
@@ -206,7 +207,7 @@ func (l *link) conn() *wire.Conn {
 }
 
 // connect returns the connection to the broker, and dials if necessary.
-func (l *link) connect() (*wire.Conn, error) {
+func (l *link) connect() (*rpc.Conn, error) {
 	addr, ok := l.s.cluster.Addr(l.node)
 	if !ok {
 		return nil, fmt.Errorf("%w: node %d has no known address", wire.ErrNotSent, l.node)

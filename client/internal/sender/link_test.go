@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // claimed adds two records, of which the second closes a batch, and returns its request.
@@ -207,8 +208,8 @@ func TestLeaderMovesDuringRequest(t *testing.T) {
 				synctest.Wait()
 			}
 			add(nil)
-			var held *wire.Call
-			b.intercept(func(c *wire.Call) bool {
+			var held *rpc.Call
+			b.intercept(func(c *rpc.Call) bool {
 				if held == nil {
 					held = c
 					return true

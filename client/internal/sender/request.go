@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A request is one produce request in flight. The goroutine that claimed it owns it until
@@ -15,7 +16,7 @@ import (
 type request struct {
 	s             *Sender
 	link          *link
-	conn          *wire.Conn // nil until send has dialled, if the link's goroutine claimed it
+	conn          *rpc.Conn // nil until send has dialled, if the link's goroutine claimed it
 	batches       []*batch
 	size          int // their bytes
 	msg           wire.ProduceRequest
@@ -90,7 +91,7 @@ func (req *request) sendClaimed() {
 
 // roundTrip sends a claimed request and handles its response on the caller's goroutine.
 func (req *request) roundTrip(ctx context.Context) {
-	var sent wire.Pending
+	var sent rpc.Pending
 	err := req.build()
 	if err == nil {
 		sent, err = req.conn.Begin(ctx, &req.msg, &req.resp)

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const fakeAddr = "broker:1"
@@ -24,7 +25,7 @@ var testPool = mem.NewPool("sender tests")
 
 // A fake is a Cluster whose brokers share one address, and append every batch in sequence.
 type fake struct {
-	net    *wire.MemNet
+	net    *rpc.MemNet
 	dialer wire.Dialer
 	ids    map[string]wire.TopicID
 	sizes  map[string]int
@@ -34,7 +35,7 @@ type fake struct {
 	leader   wire.NodeID
 	lastID   wire.ProducerID
 	requests int
-	onCall   func(*wire.Call) (taken bool)
+	onCall   func(*rpc.Call) (taken bool)
 	logs     map[wire.PartitionID][]wire.Batch
 }
 
@@ -42,7 +43,7 @@ type fake struct {
 func bubble(t *testing.T, partitions map[string]int, f func(*testing.T, *fake)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		network := wire.NewMemNet()
+		network := rpc.NewMemNet()
 		b := &fake{net: network, dialer: network, ids: map[string]wire.TopicID{}, sizes: partitions, leader: 1, logs: map[wire.PartitionID][]wire.Batch{}}
 		for name := range partitions {
 			b.ids[name] = wire.FirstUserTopic + wire.TopicID(len(b.ids))
@@ -51,7 +52,7 @@ func bubble(t *testing.T, partitions map[string]int, f func(*testing.T, *fake)) 
 		if err != nil {
 			t.Fatal(err)
 		}
-		server := &wire.Server{Handler: b, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1} }}
+		server := &rpc.Server{Handler: b, Hello: func() wire.HelloResponse { return wire.HelloResponse{Node: 1} }}
 		go server.Serve(listener)
 		t.Cleanup(func() {
 			server.Shutdown(t.Context())
@@ -94,7 +95,7 @@ func (b *fake) NewProducerID(context.Context) (wire.InitProducerResponse, error)
 	return wire.InitProducerResponse{Producer: b.lastID}, nil
 }
 
-func (b *fake) intercept(onCall func(*wire.Call) (taken bool)) {
+func (b *fake) intercept(onCall func(*rpc.Call) (taken bool)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.onCall = onCall
@@ -106,7 +107,7 @@ func (b *fake) count() int {
 	return b.requests
 }
 
-func (b *fake) ServeCall(c *wire.Call) {
+func (b *fake) ServeCall(c *rpc.Call) {
 	b.mu.Lock()
 	b.requests++
 	taken := b.onCall != nil && b.onCall(c)
@@ -163,14 +164,14 @@ func (b *fake) records(topic string, partition int) (all []string) {
 type fakeConns struct {
 	dialer wire.Dialer
 	mu     sync.Mutex
-	conn   *wire.Conn
+	conn   *rpc.Conn
 }
 
 func (c *fakeConns) ClearBackoff(wire.NodeID) {}
 func (c *fakeConns) NoResponse(string) error  { return errLost }
 func (c *fakeConns) Drop(string)              { c.Close() }
 
-func (c *fakeConns) Ready(string) *wire.Conn {
+func (c *fakeConns) Ready(string) *rpc.Conn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.conn == nil || c.conn.Err() != nil {
@@ -179,11 +180,11 @@ func (c *fakeConns) Ready(string) *wire.Conn {
 	return c.conn
 }
 
-func (c *fakeConns) Get(ctx context.Context, addr string) (*wire.Conn, error) {
+func (c *fakeConns) Get(ctx context.Context, addr string) (*rpc.Conn, error) {
 	if conn := c.Ready(addr); conn != nil {
 		return conn, nil
 	}
-	conn, err := wire.Dial(ctx, c.dialer, addr, wire.DialOptions{Pool: testPool})
+	conn, err := rpc.Dial(ctx, c.dialer, addr, rpc.DialOptions{Pool: testPool})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.conn = conn

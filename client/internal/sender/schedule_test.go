@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // Behind a request in flight, a small one waits up to holdBack, and a large one not at
@@ -22,9 +23,9 @@ func TestHoldBack(t *testing.T) {
 				t.Fatal(err)
 			}
 			synctest.Wait()
-			var held *wire.Call
+			var held *rpc.Call
 			var arrived []time.Time
-			b.intercept(func(c *wire.Call) bool {
+			b.intercept(func(c *rpc.Call) bool {
 				arrived = append(arrived, time.Now())
 				if held == nil {
 					held = c // the first response is late
@@ -88,7 +89,7 @@ func TestOpenBatchesShareAHeldRequest(t *testing.T) {
 		s := b.sender(t, Config{})
 		warm(t, s)
 		var delayed sync.Map
-		b.intercept(func(c *wire.Call) bool {
+		b.intercept(func(c *rpc.Call) bool {
 			_, again := delayed.LoadAndDelete(c)
 			if !again {
 				delayed.Store(c, true)
@@ -137,7 +138,7 @@ func TestOpenBatchStaysBehindClosedOne(t *testing.T) {
 func TestRestOfFullRequestIsNotHeldBack(t *testing.T) {
 	const parts = 40
 	bubble(t, map[string]int{"t": parts}, func(t *testing.T, b *fake) {
-		var produces []*wire.Call
+		var produces []*rpc.Call
 		var arrived []time.Time
 		b.idGate = make(chan struct{})
 		s := b.sender(t, Config{})
@@ -145,7 +146,7 @@ func TestRestOfFullRequestIsNotHeldBack(t *testing.T) {
 			enqueue(t, s, pinned(i, 130<<10), nil) // a batch of its own
 		}
 		synctest.Wait()
-		b.intercept(func(c *wire.Call) bool {
+		b.intercept(func(c *rpc.Call) bool {
 			produces, arrived = append(produces, c), append(arrived, time.Now())
 			return true
 		})

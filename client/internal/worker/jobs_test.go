@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // An idleHost's handlers never finish by themselves.
@@ -159,6 +160,6 @@ func TestEveryDueJobGetsItsTurn(t *testing.T) {
 
 type unreachableHost struct{ idleHost }
 
-func (unreachableHost) Connect(context.Context, wire.NodeID) (*wire.Conn, error) {
+func (unreachableHost) Connect(context.Context, wire.NodeID) (*rpc.Conn, error) {
 	return nil, wire.ErrNotSent
 }

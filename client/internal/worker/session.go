@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 type session struct {
 	node       wire.NodeID
 	number     uint64
-	conn       *wire.Conn // nil until the first response
+	conn       *rpc.Conn // nil until the first response
 	fetch, ack slot
 	interrupt  slot  // for the request that ends an idle poll
 	err        error // of the last request

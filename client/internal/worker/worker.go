@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // tickInterval is the precision of the worker's deadlines.
@@ -25,7 +26,7 @@ type Record struct {
 // A Host connects a worker to its client and its handler.
 type Host interface {
 	// Connect returns the worker's own connection to a broker.
-	Connect(ctx context.Context, node wire.NodeID) (*wire.Conn, error)
+	Connect(ctx context.Context, node wire.NodeID) (*rpc.Conn, error)
 	// Suspect asks for a new View. It does not block.
 	Suspect()
 	// Trouble reports why the worker is held up, or nil.

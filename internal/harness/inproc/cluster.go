@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // AnyPort is an address that Found replaces with a reserved loopback port.
@@ -19,9 +20,9 @@ const AnyPort = "127.0.0.1:0"
 
 // A Cluster is a set of nodes. The zero value is an empty cluster on loopback.
 type Cluster struct {
-	Net    *wire.MemNet // nil: loopback
-	Nodes  []*Node      // in the order of their ids, which count from 1
-	Failed func(error)  // if set, is called when a broker ends without Stop or Kill
+	Net    *rpc.MemNet // nil: loopback
+	Nodes  []*Node     // in the order of their ids, which count from 1
+	Failed func(error) // if set, is called when a broker ends without Stop or Kill
 
 	reserved sockets // see reservePort
 	closed   atomic.Bool

@@ -7,12 +7,13 @@ import (
 	"sync"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // sockets tracks the sockets of one run of a broker, so that a kill can close them as the
 // kernel would. Connections are not wrapped, since the broker uses their descriptors.
 type sockets struct {
-	net *wire.MemNet // nil: loopback
+	net *rpc.MemNet // nil: loopback
 
 	mu        sync.Mutex
 	listeners []net.Listener

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 var want = logtest.Want
@@ -57,7 +58,7 @@ func (p *pair) FetchView() View {
 }
 
 func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
-	serve := func(c *wire.Call) {
+	serve := func(c *rpc.Call) {
 		if err := p.server.Serve(c); err != nil {
 			c.ReplyError(err)
 		}
@@ -75,7 +76,7 @@ func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*me
 		}
 		done(body, err)
 	}
-	p.network = append(p.network, func() { wire.CallLocal(serve, req, resp, read) })
+	p.network = append(p.network, func() { rpc.CallLocal(serve, req, resp, read) })
 }
 
 func (p *pair) Deliver(int, bool, mem.Now) {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -32,7 +33,7 @@ func (r *response) entries() int { return len(r.Results) + len(r.Watermarks) }
 func (r *response) full() bool { return r.bytes >= r.maxBytes || r.entries() >= maxPositions }
 
 // send responds to c, and ends the use of the ranges.
-func (r *response) send(c *wire.Call) {
+func (r *response) send(c *rpc.Call) {
 	size := 0
 	for i := range r.ranges {
 		size += int(r.ranges[i].Len)
@@ -47,7 +48,7 @@ func (r *response) send(c *wire.Call) {
 	}
 }
 
-// Fill implements wire.Filler. It fails if a range is not in memory.
+// Fill implements rpc.Filler. It fails if a range is not in memory.
 func (r *response) Fill(p []byte) bool {
 	for i := range r.ranges {
 		n := r.ranges[i].Len

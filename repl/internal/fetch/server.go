@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const maxSessions = 8192
@@ -65,8 +66,8 @@ func (s *Server) Throttled(node wire.NodeID) bool {
 // A request is the reusable state of one Serve call.
 type request struct {
 	wire.ReplicaFetchRequest
-	due       []*Source    // the partitions that its positions make iterate
-	displaced []*wire.Call // earlier requests that it ends
+	due       []*Source   // the partitions that its positions make iterate
+	displaced []*rpc.Call // earlier requests that it ends
 }
 
 // noResults is the response to a displaced request. It is never changed.
@@ -85,7 +86,7 @@ func (r *request) release() {
 
 // Serve handles a ReplicaFetch request without blocking. If it returns an error,
 // the caller must respond with it.
-func (s *Server) Serve(c *wire.Call) error {
+func (s *Server) Serve(c *rpc.Call) error {
 	req := requests.Get().(*request)
 	defer req.release()
 	if err := c.Decode(&req.ReplicaFetchRequest); err != nil {

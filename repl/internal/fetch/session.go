@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // lazyEvery is the least time between two passes over a session's lazy queue.
@@ -48,14 +49,14 @@ type session struct {
 
 // A credit is a waiting request.
 type credit struct {
-	call              *wire.Call
+	call              *rpc.Call
 	maxBytes          int
 	arrived, deadline time.Duration
 	parked            bool // when it arrived
 }
 
 // accept makes c a waiting request and records its positions.
-func (s *session) accept(c *wire.Call, req *request, now time.Duration) error {
+func (s *session) accept(c *rpc.Call, req *request, now time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -189,7 +190,7 @@ func (s *session) reply() {
 }
 
 // collect takes the oldest request and its response, or nil if it keeps waiting.
-func (s *session) collect() (c *wire.Call, r *response) {
+func (s *session) collect() (c *rpc.Call, r *response) {
 	r = responses.Get().(*response)
 	s.mu.Lock()
 	defer s.mu.Unlock()

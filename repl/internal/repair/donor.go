@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -32,7 +33,7 @@ func (s *Server) BytesOut() int64 { return s.bytesOut.Load() }
 
 // Serve reads from d on a worker and responds to c. If it returns an error, the
 // caller must respond with it.
-func (s *Server) Serve(c *wire.Call, req *wire.ReplicaReadRequest, d *Donor) error {
+func (s *Server) Serve(c *rpc.Call, req *wire.ReplicaReadRequest, d *Donor) error {
 	if !s.running.TryTake(1) {
 		return wire.Errorf(wire.CodeBusy, "too many repairs read from this broker")
 	}

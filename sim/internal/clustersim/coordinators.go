@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // createCoordinators creates the internal topics of the given kinds.
@@ -39,7 +40,7 @@ func (c *cluster) repeatPeerCalls(apis ...wire.API) {
 			body := req.AppendTo(nil, api.MaxVersion())
 			c.After(c.Between("late peer call", 0, 500*time.Millisecond), func() {
 				if n := c.node(to); n.serving() && !n.process.paused {
-					n.process.b.ServePeerCall(wire.NewCall(api, api.MaxVersion(), body, func([]byte, []wire.FileRange) {}))
+					n.process.b.ServePeerCall(rpc.NewCall(api, api.MaxVersion(), body, func([]byte, []wire.FileRange) {}))
 					n.process.received(api)
 				}
 			})

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // durability checks the flush modes of a standalone broker. Only a power cut or a failed
@@ -77,7 +78,7 @@ func (d *durability) beforeCrash(n *node, power bool) {
 // flush=interval, the unflushed acknowledged records stay within the topic's bounds.
 func (d *durability) acknowledging(p *process, req *wire.ProduceRequest, frame []byte) {
 	var resp wire.ProduceResponse
-	if p.dead || p.diskStopped() || wire.DecodeResponse(frame, &resp, wire.APIProduce.MaxVersion()) != nil {
+	if p.dead || p.diskStopped() || rpc.DecodeResponse(frame, &resp, wire.APIProduce.MaxVersion()) != nil {
 		return
 	}
 	for i, b := range req.Batches {

@@ -19,7 +19,7 @@ func (k *conn) noteFetch(r *wire.ReplicaFetchRequest) {
 	k.fetches, k.fetcher = true, r.Fetcher
 }
 
-// Receiving is wire.Conn.Receiving. A response of several packets counts as begun while it is on its way.
+// Receiving is rpc.Conn.Receiving. A response of several packets counts as begun while it is on its way.
 func (k *conn) Receiving() bool {
 	const packetBytes = 1500
 	p := &k.down

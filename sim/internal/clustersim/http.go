@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -144,7 +145,7 @@ func (r *httpRequest) relay(to wire.NodeID, req, resp wire.Message, done func(er
 	body := wire.Append16(wire.Append16(wire.AppendString(wire.AppendString(nil, ""), "192.0.2.1:1"), req.API()), v)
 	r.call(to, &wire.ManageRequest{Action: "relay", Body: string(wire.AppendBytes(body, req.AppendTo(nil, v)))}, func(frame string, err error) {
 		if err == nil {
-			err = wire.DecodeResponse([]byte(frame), resp, v)
+			err = rpc.DecodeResponse([]byte(frame), resp, v)
 		}
 		if produced, ok := resp.(*wire.ProduceResponse); ok && err == nil && produced.Results[0].Code != wire.CodeOK {
 			err = produced.Results[0].Code

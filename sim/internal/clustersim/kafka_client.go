@@ -168,7 +168,7 @@ func (s kafkaServerEnd) Close() error {
 	return nil
 }
 
-// PeerClosed is for wire.PeerClosed.
+// PeerClosed is for transport.PeerClosed.
 func (s kafkaServerEnd) PeerClosed() bool { return s.ended }
 
 // A kafkaWriter encodes the fields of a flexible version. It shares no code with the broker's codec.

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -246,7 +247,7 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 		if k.broken {
 			return
 		}
-		call := wire.NewCall(api, api.MaxVersion(), body, func(frame []byte, files []wire.FileRange) {
+		call := rpc.NewCall(api, api.MaxVersion(), body, func(frame []byte, files []wire.FileRange) {
 			if r, ok := req.(*wire.ProduceRequest); ok && k.up.c.standalone() {
 				k.up.c.durability.acknowledging(k.server, r, frame)
 			}
@@ -270,7 +271,7 @@ func (k *conn) respond(x *exchange, resp wire.Message, frame []byte, files []wir
 	if frame == nil {
 		return
 	}
-	buf, err := wire.JoinResponse(frame, files)
+	buf, err := rpc.JoinResponse(frame, files)
 	if k.broken || k.server.dead || k.server.diskStopped() {
 		return
 	}
@@ -297,7 +298,7 @@ func (k *conn) finish(x *exchange, resp wire.Message, buf *mem.Buf) {
 	} else {
 		k.owner.received(resp.API())
 	}
-	err := wire.DecodeResponse(frame, resp, resp.API().MaxVersion())
+	err := rpc.DecodeResponse(frame, resp, resp.API().MaxVersion())
 	if errors.Is(err, wire.ErrCorrupt) {
 		k.up.c.Violate("node %d sent a malformed response: %v", k.up.to, err)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // operator compacts single replicas, so that coordinator logs roll and replicas
@@ -36,7 +37,7 @@ func (n *node) compact(id wire.PartitionID) {
 	}
 	const api = wire.APICompact
 	req := &wire.CompactRequest{ID: id, Target: n.view(id).Stable}
-	n.process.b.ServePeerCall(wire.NewCall(api, api.MaxVersion(), req.AppendTo(nil, api.MaxVersion()), func([]byte, []wire.FileRange) {}))
+	n.process.b.ServePeerCall(rpc.NewCall(api, api.MaxVersion(), req.AppendTo(nil, api.MaxVersion()), func([]byte, []wire.FileRange) {}))
 	n.process.received(api)
 }
 

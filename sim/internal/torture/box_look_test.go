@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // look compares what a start found with what was promised.
@@ -100,7 +101,7 @@ func (b *box) lookAt(t *testing.T, ctx context.Context, n int, topic loadTopic, 
 // before it. Where what they had read is gone, and by now something else lies
 // there, they must be told.
 func (b *box) askPositions(t *testing.T, ctx context.Context, n int) {
-	conn, err := wire.Dial(ctx, &net.Dialer{}, b.p.Addr, wire.DialOptions{Client: "torture"})
+	conn, err := rpc.Dial(ctx, &net.Dialer{}, b.p.Addr, rpc.DialOptions{Client: "torture"})
 	if err != nil {
 		t.Fatal(err)
 	}

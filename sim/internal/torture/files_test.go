@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A crowded broker may open fewer files than its clients would like to take.
@@ -137,9 +138,9 @@ func TestTooFewFiles(t *testing.T) {
 	}
 	c.fill(p, partitions)
 
-	var idle []*wire.Conn
+	var idle []*rpc.Conn
 	for len(idle) <= crowdedFiles {
-		nc, err := wire.Dial(t.Context(), &net.Dialer{}, c.addr, wire.DialOptions{Client: "idle"})
+		nc, err := rpc.Dial(t.Context(), &net.Dialer{}, c.addr, rpc.DialOptions{Client: "idle"})
 		if err != nil {
 			break // refused
 		}

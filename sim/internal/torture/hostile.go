@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // hostile runs misbehaving clients, with at most 72 connections at a time.
@@ -138,7 +139,7 @@ func (v hostileConn) huge() {
 	v.greet()
 	n := v.rnd.Uint32() | 1<<25
 	if v.rnd.IntN(2) == 0 {
-		n = wire.MaxFrame
+		n = rpc.MaxFrame
 	}
 	v.c.Write(append(binary.LittleEndian.AppendUint32(nil, n), make([]byte, 64)...))
 	v.wait(2 * time.Second)

@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // An ackedRecord is one acknowledged record.
@@ -94,7 +95,7 @@ func (t *torture) askEpochStarts(ctx context.Context, topic loadTopic, p int32) 
 		return nil, fmt.Errorf("describe: %+v", ds)
 	}
 	d := ds[0].Partitions[p]
-	conn, err := wire.Dial(ctx, &net.Dialer{}, t.nodes[d.Leader-1].addr, wire.DialOptions{Client: "torture"})
+	conn, err := rpc.Dial(ctx, &net.Dialer{}, t.nodes[d.Leader-1].addr, rpc.DialOptions{Client: "torture"})
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +127,7 @@ func epochStartOffset(e wire.Epoch, ask func(last wire.Epoch) (wire.Offset, wire
 
 // askEpochEnd fetches beyond the end of epoch last. The leader responds with the offset
 // and the epoch up to which its log is sure to match that reader's.
-func askEpochEnd(ctx context.Context, conn *wire.Conn, id wire.PartitionID, last wire.Epoch) (wire.Offset, wire.Epoch, error) {
+func askEpochEnd(ctx context.Context, conn *rpc.Conn, id wire.PartitionID, last wire.Epoch) (wire.Offset, wire.Epoch, error) {
 	req := wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: []wire.FetchPartition{{
 		Topic: id.Topic, Partition: id.Partition, Offset: 1 << 60, Epoch: wire.NoEpoch, LastEpoch: last, MaxBytes: 1}}}
 	var resp wire.FetchResponse

@@ -3,11 +3,11 @@ package metrics
 import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // Server writes the metrics of the native listeners.
-func Server(w *Writer, server *wire.Server) {
+func Server(w *Writer, server *rpc.Server) {
 	s := server.Stats()
 	count := func(name, help string, n int64) { w.Counter(name, help, float64(n)) }
 	w.Gauge("teralog_connections", "Open connections of native clients.", float64(s.Conns))
@@ -41,7 +41,7 @@ func Server(w *Writer, server *wire.Server) {
 }
 
 // Stages writes where requests spend their time.
-func Stages(w *Writer, server *wire.Times, verify *mem.Latency, set *repl.Times) {
+func Stages(w *Writer, server *rpc.Times, verify *mem.Latency, set *repl.Times) {
 	w.Family("teralog_stage_seconds", Histogram, "Time per request stage, sampled one in seven. admission: until the handler starts. "+
 		"verify: checking batches. queue: waiting for the partition. append: writing the log. flush: waiting for the disk. replication: waiting for the followers. reply: sending the response.", "stage")
 	w.Histogram(&server.Admission, "admission")

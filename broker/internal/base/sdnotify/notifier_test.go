@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // TestNotifyEnv reads what a manager leaves in the environment.
@@ -67,7 +67,7 @@ func TestWatchdogPatience(t *testing.T) {
 // TestDoor asks whether somebody accepts.
 func TestListenerProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ln, err := wire.NewMemNet().Listen("broker:1")
+		ln, err := rpc.NewMemNet().Listen("broker:1")
 		if err != nil {
 			t.Fatal(err)
 		}

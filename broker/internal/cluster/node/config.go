@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Peer is a node and the address of its peer listener.
@@ -68,7 +69,7 @@ type Config struct {
 	BackfillRate func(*coord.Image, wire.NodeID) int64
 	// AuthorizePeer, if set, requires peer certificates to name their node, and checks
 	// each request against that name.
-	AuthorizePeer func(wire.NodeID, *wire.Call) error
+	AuthorizePeer func(wire.NodeID, *rpc.Call) error
 }
 
 // An Archive reads what the metadata says about the object store.

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // openPeers sets up the connections to other brokers and the listeners for them, which
@@ -40,7 +41,7 @@ func (n *Node) openListeners() error {
 		return nil
 	}
 	guard := &peerGuard{authorize: c.AuthorizePeer, next: n.ServePeer}
-	n.listener = &wire.Server{
+	n.listener = &rpc.Server{
 		Handler: guard, Greet: guard.greet, Session: func(any) any { return new(wire.NodeID) },
 		Hello: n.PeerHello, MaxInFlight: peer.MaxInFlight, Unfit: n.env.Events.HandshakeFailed, Log: n.env.Log,
 	}
@@ -75,11 +76,11 @@ func (n *Node) listen(name, addr string) error {
 // A peerGuard binds a connection to the node that its certificate names, and keeps that
 // id as the connection's session.
 type peerGuard struct {
-	authorize func(wire.NodeID, *wire.Call) error // nil: certificates name no node
-	next      func(*wire.Call)
+	authorize func(wire.NodeID, *rpc.Call) error // nil: certificates name no node
+	next      func(*rpc.Call)
 }
 
-func (g *peerGuard) greet(c *wire.Call) error {
+func (g *peerGuard) greet(c *rpc.Call) error {
 	var hello wire.HelloRequest
 	if err := c.Decode(&hello); err != nil {
 		return err
@@ -94,7 +95,7 @@ func (g *peerGuard) greet(c *wire.Call) error {
 	return nil
 }
 
-func (g *peerGuard) ServeCall(c *wire.Call) {
+func (g *peerGuard) ServeCall(c *rpc.Call) {
 	if g.authorize != nil {
 		if err := g.authorize(*c.Session().(*wire.NodeID), c); err != nil {
 			c.ReplyError(err)

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A State is a stage in a broker's life, as clients see it.
@@ -41,7 +42,7 @@ type Node struct {
 	// Open sets these, in this order.
 	guard      *recovery.Guard
 	net        *peer.Network
-	listener   *wire.Server // for peers; nil on a standalone or manual node
+	listener   *rpc.Server // for peers; nil on a standalone or manual node
 	coord      *coord.Coord
 	set        *repl.Set
 	reconciler *reconcile.Reconciler

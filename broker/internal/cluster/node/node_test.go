@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestOnlyCloseMakesTheNextStartClean(t *testing.T) {
@@ -42,9 +43,9 @@ func TestPeersReachServicesAfterTheMetadata(t *testing.T) {
 	h := nodetest.New(t)
 	var got []wire.Code
 	call := func(req wire.Message) {
-		wire.CallLocal(h.Node.ServePeer, req, req.API().NewResponse(), func(_ *mem.Buf, err error) { got = append(got, wire.CodeOf(err)) })
+		rpc.CallLocal(h.Node.ServePeer, req, req.API().NewResponse(), func(_ *mem.Buf, err error) { got = append(got, wire.CodeOf(err)) })
 	}
-	h.Attach(func(*coord.Image) { call(&wire.HealthRequest{}) }, node.Handlers{wire.APIHealth: func(c *wire.Call) { c.Reply(&wire.HealthResponse{}) }})
+	h.Attach(func(*coord.Image) { call(&wire.HealthRequest{}) }, node.Handlers{wire.APIHealth: func(c *rpc.Call) { c.Reply(&wire.HealthResponse{}) }})
 	h.Node.SetState(node.Serving)
 	call(&wire.HealthRequest{})
 	call(&wire.RecoveryRequest{})
@@ -55,8 +56,8 @@ func TestPeersReachServicesAfterTheMetadata(t *testing.T) {
 
 func TestBroadcastIgnoresALateResponse(t *testing.T) {
 	h := nodetest.New(t)
-	var held *wire.Call
-	h.Attach(func(*coord.Image) {}, node.Handlers{wire.APIHealth: func(c *wire.Call) { held = c }})
+	var held *rpc.Call
+	h.Attach(func(*coord.Image) {}, node.Handlers{wire.APIHealth: func(c *rpc.Call) { held = c }})
 	var got []error
 	h.Must(h.Wait(func(done func(error)) {
 		h.Node.Broadcast([]wire.NodeID{1}, &wire.HealthRequest{}, func(_ int, _ wire.Message, err error) { got = append(got, err) }, func() { done(nil) })

@@ -11,16 +11,17 @@ import (
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // Handlers maps APIs to the functions that serve them. None may block.
-type Handlers map[wire.API]func(*wire.Call)
+type Handlers map[wire.API]func(*rpc.Call)
 
 // route publishes the node's own peer handlers together with those of the services.
 func (n *Node) route(services Handlers) {
 	handlers := Handlers{
 		wire.APIIntroduce:        n.serveIntroduce,
-		wire.APIRaft:             func(c *wire.Call) { peer.ServeRaft(c, n.deliverRaft) },
+		wire.APIRaft:             func(c *rpc.Call) { peer.ServeRaft(c, n.deliverRaft) },
 		wire.APICommand:          n.serveCommand,
 		wire.APIPullMetadata:     n.servePull,
 		wire.APIBrokerHeartbeat:  n.serveHeartbeat,
@@ -34,7 +35,7 @@ func (n *Node) route(services Handlers) {
 }
 
 // ServePeer serves a request from another broker. It may be called during Open.
-func (n *Node) ServePeer(c *wire.Call) {
+func (n *Node) ServePeer(c *rpc.Call) {
 	starting := n.State() == Starting // first, since handlers are added until it changes
 	if handlers := n.handlers.Load(); handlers != nil && (*handlers)[c.API] != nil {
 		(*handlers)[c.API](c)
@@ -57,11 +58,11 @@ func (n *Node) deliverRaft(m raft.Message, replyTo string) {
 	n.coord.Deliver(m)
 }
 
-func (n *Node) serveIntroduce(c *wire.Call) {
+func (n *Node) serveIntroduce(c *rpc.Call) {
 	c.Reply(&wire.IntroduceResponse{Incarnation: n.dirs.Metadata().ID(), Fresh: n.coord.Fresh() && n.guard.Index == 0})
 }
 
-func (n *Node) serveHeartbeat(c *wire.Call) {
+func (n *Node) serveHeartbeat(c *rpc.Call) {
 	var req wire.BrokerHeartbeatRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
@@ -83,7 +84,7 @@ func (n *Node) serveHeartbeat(c *wire.Call) {
 	})
 }
 
-func (n *Node) serveCommand(c *wire.Call) {
+func (n *Node) serveCommand(c *rpc.Call) {
 	var req wire.CommandRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
@@ -100,7 +101,7 @@ func (n *Node) serveCommand(c *wire.Call) {
 	})
 }
 
-func (n *Node) servePull(c *wire.Call) {
+func (n *Node) servePull(c *rpc.Call) {
 	var req wire.PullMetadataRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
@@ -117,7 +118,7 @@ func (n *Node) servePull(c *wire.Call) {
 	n.coord.ServePull(req.Body, func(body []byte, err error) { respond(c, &wire.PullMetadataResponse{Body: body}, err) })
 }
 
-func (n *Node) serveDescribeReplicas(c *wire.Call) {
+func (n *Node) serveDescribeReplicas(c *rpc.Call) {
 	var req wire.DescribeReplicasRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
@@ -141,7 +142,7 @@ func (n *Node) serveDescribeReplicas(c *wire.Call) {
 	})
 }
 
-func respond(c *wire.Call, resp wire.Message, err error) {
+func respond(c *rpc.Call, resp wire.Message, err error) {
 	if err != nil {
 		c.ReplyError(err)
 		return

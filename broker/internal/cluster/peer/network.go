@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Channel is a class of traffic with its own connection to each node.
@@ -50,7 +51,7 @@ type Caller interface {
 	Call(to wire.NodeID, ch Channel, req, resp wire.Message, done func(error))
 }
 
-// A Conn is an established connection, with the contract of *wire.Conn.
+// A Conn is an established connection, with the contract of *rpc.Conn.
 type Conn interface {
 	GoBuf(req, resp wire.Message, done func(*mem.Buf, error))
 	Hello() wire.HelloResponse
@@ -72,7 +73,7 @@ type Config struct {
 	// is called for each dial.
 	Address func(wire.NodeID, Channel) string
 	Dial    Dialer
-	Local   func(*wire.Call) // serves calls addressed to Self
+	Local   func(*rpc.Call) // serves calls addressed to Self
 	Wheel   *mem.Wheel
 	Now     func() mem.Now
 	// Foreign takes over a connection whose peer greeted with another Cluster.
@@ -131,7 +132,7 @@ func (n *Network) CallBuf(to wire.NodeID, ch Channel, req, resp wire.Message, do
 	case r == nil:
 		done(nil, notSent(to, net.ErrClosed))
 	case to == n.config.Self:
-		wire.CallLocal(n.config.Local, req, resp, done)
+		rpc.CallLocal(n.config.Local, req, resp, done)
 	default:
 		r.all()[ch].enqueue(newCall(req, resp, done))
 	}

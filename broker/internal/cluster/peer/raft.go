@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -83,7 +84,7 @@ func (t *RaftTransport) flush(to *raftTarget) {
 
 // ServeRaft passes the messages of a RaftRequest to deliver and ends the call.
 // replyTo is the sender's address, if the request has it.
-func ServeRaft(c *wire.Call, deliver func(m raft.Message, replyTo string)) {
+func ServeRaft(c *rpc.Call, deliver func(m raft.Message, replyTo string)) {
 	var req wire.RaftRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // dialTimeout covers TCP, TLS and Hello.
@@ -22,7 +23,7 @@ func NewDialer(ctx context.Context, d wire.Dialer, self wire.NodeID, tlsFor func
 			d := resolve.Addr(ctx, d, addr)
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
-			conn, err := wire.Dial(ctx, d, addr, wire.DialOptions{
+			conn, err := rpc.Dial(ctx, d, addr, rpc.DialOptions{
 				Client: fmt.Sprintf("node %d", self), Software: build.Software(),
 				MaxInFlight: MaxInFlight, TLS: tlsFor(to),
 			})

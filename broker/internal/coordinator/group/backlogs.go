@@ -6,6 +6,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // Counting exactly takes a read per batch. It is worth it for small backlogs, and
@@ -30,7 +31,7 @@ type Backlogs struct {
 }
 
 // Serve handles a coordinator's PartitionLag request.
-func (b *Backlogs) Serve(c *wire.Call) {
+func (b *Backlogs) Serve(c *rpc.Call) {
 	var req wire.PartitionLagRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A readRig has a coordinator that stores nothing, and a leader whose reads wait for finish.
@@ -44,20 +45,20 @@ func newReadRig(t *testing.T, partitions int32, records int) *readRig {
 	return r
 }
 
-func (r *readRig) load(c *wire.Call) {
+func (r *readRig) load(c *rpc.Call) {
 	var req brokerapi.LoadSharesRequest
 	r.Must(c.Decode(&req))
 	c.Reply(&brokerapi.LoadSharesResponse{Results: make([]brokerapi.ShareResult, len(req.Partitions))})
 }
 
-func (r *readRig) save(c *wire.Call) {
+func (r *readRig) save(c *rpc.Call) {
 	var req brokerapi.SaveSharesRequest
 	r.Must(c.Decode(&req))
 	c.Reply(&brokerapi.SaveSharesResponse{Results: make([]brokerapi.ShareResult, len(req.States))})
 }
 
 // fetch returns one batch at a time.
-func (r *readRig) fetch(c *wire.Call) {
+func (r *readRig) fetch(c *rpc.Call) {
 	var req wire.FetchRequest
 	r.Must(c.Decode(&req))
 	r.read[wire.PartitionID{Topic: req.Partitions[0].Topic, Partition: req.Partitions[0].Partition}]++

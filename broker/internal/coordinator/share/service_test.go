@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A rig is a service on one node, with a coordinator that holds the state of one partition.
@@ -51,7 +52,7 @@ func newRigAt(t *testing.T, level coord.Level, settings ...string) *rig {
 	return r
 }
 
-func (r *rig) fetch(c *wire.Call) {
+func (r *rig) fetch(c *rpc.Call) {
 	var req wire.FetchRequest
 	r.Must(c.Decode(&req))
 	if r.backgroundReads++; r.backgroundReads > 1000 {
@@ -66,7 +67,7 @@ func (r *rig) fetch(c *wire.Call) {
 	r.s.Data.Fetch(f)
 }
 
-func (r *rig) coordinate(c *wire.Call) {
+func (r *rig) coordinate(c *rpc.Call) {
 	if r.failing {
 		c.ReplyError(wire.CodeCoordinatorUnavailable)
 		return

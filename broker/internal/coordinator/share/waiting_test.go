@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A strictRig has a key whose second record waits behind the dead letter of its first.
@@ -40,7 +41,7 @@ func newStrictRig(t *testing.T) *strictRig {
 	return r
 }
 
-func (r *strictRig) load(c *wire.Call) {
+func (r *strictRig) load(c *rpc.Call) {
 	var req brokerapi.LoadSharesRequest
 	var resp brokerapi.LoadSharesResponse
 	r.Must(c.Decode(&req))
@@ -54,13 +55,13 @@ func (r *strictRig) load(c *wire.Call) {
 	c.Reply(&resp)
 }
 
-func (r *strictRig) save(c *wire.Call) {
+func (r *strictRig) save(c *rpc.Call) {
 	var req brokerapi.SaveSharesRequest
 	r.Must(c.Decode(&req))
 	c.Reply(&brokerapi.SaveSharesResponse{Results: make([]brokerapi.ShareResult, len(req.States))})
 }
 
-func (r *strictRig) listOffsets(c *wire.Call) {
+func (r *strictRig) listOffsets(c *rpc.Call) {
 	var req wire.ListOffsetsRequest
 	r.Must(c.Decode(&req))
 	r.s.Data.ListOffsets(nil, req.Queries, false, func(results []wire.OffsetResult, err error) {
@@ -69,7 +70,7 @@ func (r *strictRig) listOffsets(c *wire.Call) {
 	})
 }
 
-func (r *strictRig) fetchProgress(c *wire.Call) {
+func (r *strictRig) fetchProgress(c *rpc.Call) {
 	if f := r.onProgress; f != nil {
 		r.onProgress = nil
 		f()

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 // A Caller is the client behind a connection. The nil Caller is the broker

@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Host is a cluster of one with the data directories "a" and "b". It belongs to one
@@ -120,9 +121,9 @@ func Serve[R any](h *Host, who *admission.Caller, method func(*admission.Caller,
 }
 
 // Call passes an encoded request to a listener, and decodes its response.
-func (h *Host) Call(serve func(*wire.Call), req, resp wire.Message) error {
+func (h *Host) Call(serve func(*rpc.Call), req, resp wire.Message) error {
 	h.t.Helper()
-	return h.Wait(func(done func(error)) { wire.CallLocal(serve, req, resp, func(_ *mem.Buf, err error) { done(err) }) })
+	return h.Wait(func(done func(error)) { rpc.CallLocal(serve, req, resp, func(_ *mem.Buf, err error) { done(err) }) })
 }
 
 // Must fails the test with an error.

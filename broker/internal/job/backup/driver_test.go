@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A driverRig runs single steps of a driver, and answers its orders.
@@ -32,7 +33,7 @@ func newDriverRig(t *testing.T, p phase) *driverRig {
 	return r
 }
 
-func (r *driverRig) serve(c *wire.Call) {
+func (r *driverRig) serve(c *rpc.Call) {
 	if r.refusal != nil {
 		c.ReplyError(r.refusal)
 		return

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/internal/cow"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A fakeSource is a driver's broker whose leaders report given parts.
@@ -55,7 +56,7 @@ func (s *fakeSource) take(f *Follower, found findings, parts ...Part) error {
 			return nil, err
 		}
 		size := len(resp.Body) + len(resp.Data)
-		if len(req.Body) > maxRequestBytes || size > wire.MaxFrame {
+		if len(req.Body) > maxRequestBytes || size > rpc.MaxFrame {
 			return nil, fmt.Errorf("a request of %d bytes, and a response of %d", len(req.Body), size)
 		}
 		s.bytes += len(req.Body) + size

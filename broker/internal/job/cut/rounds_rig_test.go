@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 var roundNames = []string{survey: "survey", hold: "hold", noteGroups: "groups", noteDelays: "delays", noteEnds: "ends", finish: "finish", cancel: "cancel"}
@@ -31,7 +32,7 @@ type source struct {
 
 	producer txn.Producer
 	commit   string // the state of the last one
-	waiting  *wire.Call
+	waiting  *rpc.Call
 	outcome  string // of the cut; empty while it runs
 }
 
@@ -45,7 +46,7 @@ func play(t *testing.T, transcript string) {
 	s.set = coordinators.New(coordinators.Config{Node: h.Node, Data: data, Work: h.Work, Events: h.Events, Log: h.Log, NewID: h.NewID, Mirrors: noMirrors{}})
 	s.service = New(Config{Node: h.Node, Data: data, Coordinators: s.set, Work: h.Work, NewID: h.NewID})
 	h.Attach(func(*coord.Image) { s.set.Refresh() }, node.Handlers{
-		wire.APIMirrorCut: func(c *wire.Call) { s.waiting = c },
+		wire.APIMirrorCut: func(c *rpc.Call) { s.waiting = c },
 		wire.APIJoinTxn: handle(func(req *wire.JoinTxnRequest, reply func(wire.Message, error)) {
 			s.set.Txns.Join(*req, func(resp wire.JoinTxnResponse, err error) { reply(&resp, err) })
 		}),
@@ -68,8 +69,8 @@ func (noMirrors) VoidsDelays(*coord.Image, string) delay.Void { return delay.Voi
 func handle[R any, P interface {
 	*R
 	wire.Message
-}](serve func(P, func(wire.Message, error))) func(*wire.Call) {
-	return func(c *wire.Call) {
+}](serve func(P, func(wire.Message, error))) func(*rpc.Call) {
+	return func(c *rpc.Call) {
 		req := P(new(R))
 		if err := c.Decode(req); err != nil {
 			c.ReplyError(err)

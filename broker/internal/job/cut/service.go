@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -30,7 +31,7 @@ const (
 	// maxPagedBytes bounds those of a cut, so that their hashes fit one append.
 	maxPagedBytes = 80 << 20
 	// maxShareBytes bounds one broker's parts as they are sent.
-	maxShareBytes = wire.MaxFrame - 1<<20
+	maxShareBytes = rpc.MaxFrame - 1<<20
 	// MaxPages bounds the ids of a PagesRequest.
 	MaxPages = 1024
 

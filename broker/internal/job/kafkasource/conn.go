@@ -20,6 +20,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -48,7 +49,7 @@ var errResponseSize = fmt.Errorf("the response exceeds %s", units.FormatSize(max
 // and all but Go and GoBuf block. After an error that wraps wire.ErrConnLost it is closed.
 type Conn struct {
 	raw, socket net.Conn // below and above TLS
-	options     wire.DialOptions
+	options     rpc.DialOptions
 	topics      *Topics
 	versions    map[protocol.Key]int16
 	cluster     wire.UUID // zero until the connection is ready
@@ -73,7 +74,7 @@ type turn struct {
 
 // Dial connects and logs in within dialTimeout of the look-up. The connection ends with ctx. All
 // connections to a cluster share topics. o.Pool and o.Silence must be set.
-func Dial(ctx context.Context, d wire.Dialer, addr string, o wire.DialOptions, topics *Topics) (*Conn, error) {
+func Dial(ctx context.Context, d wire.Dialer, addr string, o rpc.DialOptions, topics *Topics) (*Conn, error) {
 	d = resolve.Addr(ctx, d, addr)
 	limited, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -91,7 +92,7 @@ func Dial(ctx context.Context, d wire.Dialer, addr string, o wire.DialOptions, t
 }
 
 // DialSimulated is Dial in a coroutine of s.
-func DialSimulated(s task.Simulator, addr string, o wire.DialOptions, topics *Topics) (*Conn, error) {
+func DialSimulated(s task.Simulator, addr string, o rpc.DialOptions, topics *Topics) (*Conn, error) {
 	raw, err := s.Dial(addr)
 	if err != nil {
 		return nil, err
@@ -105,7 +106,7 @@ func DialSimulated(s task.Simulator, addr string, o wire.DialOptions, topics *To
 	return c, nil
 }
 
-func newConn(ctx context.Context, raw net.Conn, o wire.DialOptions, topics *Topics) *Conn {
+func newConn(ctx context.Context, raw net.Conn, o rpc.DialOptions, topics *Topics) *Conn {
 	c := &Conn{raw: raw, socket: raw, options: o, topics: topics, versions: map[protocol.Key]int16{protocol.APIVersions: 0}, turns: make(chan turn, 1)}
 	first := turn{previous: make(chan struct{})}
 	close(first.previous)

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A cannedSocket answers every request with the same body.
@@ -36,7 +37,7 @@ func (*cannedSocket) Close() error                     { return nil }
 var testPool = mem.NewPool("test")
 
 func cannedConn(version int16, body []byte) *Conn {
-	c := newConn(context.Background(), &cannedSocket{body: body}, wire.DialOptions{Pool: testPool}, new(Topics))
+	c := newConn(context.Background(), &cannedSocket{body: body}, rpc.DialOptions{Pool: testPool}, new(Topics))
 	for key, api := range protocol.APIs {
 		c.versions[key] = min(max(version, api.MinVersion), api.MaxVersion)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestUnreachableSourceStallsOnlyARunningMirror(t *testing.T) {
@@ -20,7 +21,7 @@ func TestUnreachableSourceStallsOnlyARunningMirror(t *testing.T) {
 	s := New(host.Config{
 		Node: h.Node.ID(), Work: h.Work, Now: h.Now, Image: h.Node.Image, Barrier: h.Node.Barrier, Controller: h.Node.ID, Net: h.Node.Net(),
 		Submit: func(_ coord.Command, done func(coord.Result, error)) { done(coord.Result{}, wire.CodeBusy) }, Store: shardtest.New(0).Config(),
-		Dial: func(_ string, _ wire.DialOptions, done func(peer.Conn, error)) {
+		Dial: func(_ string, _ rpc.DialOptions, done func(peer.Conn, error)) {
 			dials++
 			done(nil, errors.New("no route"))
 		},

@@ -3,7 +3,7 @@ package console
 import (
 	"net/http"
 
-	"github.com/teralog/teralog/internal/transport"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 // A gatedWriter holds a response back until the audit events of its request are durable,

@@ -12,14 +12,14 @@ import (
 	"testing/synctest"
 
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 var largeBody = strings.Repeat("x", 60*testenv.SlowBytesPerSecond)
 
 // startServer serves routes with large responses, and returns how to connect.
 func startServer(t *testing.T) (connect func() net.Conn) {
-	s, network := NewServer(slog.New(slog.DiscardHandler)), wire.NewMemNet()
+	s, network := NewServer(slog.New(slog.DiscardHandler)), rpc.NewMemNet()
 	for _, pattern := range []string{"/metrics", "/large", "POST /large"} {
 		s.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			if _, err := io.Copy(io.Discard, r.Body); err == nil {

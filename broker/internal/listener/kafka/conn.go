@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/kafka/fetchsession"
 	"github.com/teralog/teralog/broker/internal/security/auth"
-	"github.com/teralog/teralog/internal/transport"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 // A conn is one client connection: it reads each request and passes it to a handler. It

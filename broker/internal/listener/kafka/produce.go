@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A produce is a produce request that has not been answered yet. Its memory serves later ones.
@@ -63,8 +64,8 @@ type produceHandler struct {
 	hints     *leaderHints
 	pipeline  *pipeline
 	round     round
-	roundOpen bool             // the current request leaves the round to the next one
-	postpone  func(wire.Later) // round.postpone, bound once
+	roundOpen bool            // the current request leaves the round to the next one
+	postpone  func(rpc.Later) // round.postpone, bound once
 	stream    dataplane.Stream
 	sequences firstSequences
 	pacer     pacer

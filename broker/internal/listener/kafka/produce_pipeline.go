@@ -7,9 +7,9 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 const (

@@ -1,6 +1,8 @@
 package kafka
 
-import "github.com/teralog/teralog/wire"
+import (
+	"github.com/teralog/teralog/wire/rpc"
+)
 
 // maxRoundBytes bounds the requests of a round. The partitions of a larger request go to
 // their followers one by one, so that replication overlaps the remaining appends.
@@ -15,10 +17,10 @@ type round struct {
 	requests    []*produce
 	charged     int64 // to memory, for the requests that wait for a later one
 	peerChecked bool  // the client was still connected after these requests had arrived
-	partitions  []wire.Later
+	partitions  []rpc.Later
 }
 
-func (r *round) postpone(partition wire.Later) { r.partitions = append(r.partitions, partition) }
+func (r *round) postpone(partition rpc.Later) { r.partitions = append(r.partitions, partition) }
 
 // enqueue adds p to the round, and reports whether the next request can join it without waiting.
 func (h *produceHandler) enqueue(p *produce) (open bool) {

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 type countedFile struct {

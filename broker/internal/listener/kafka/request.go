@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 // A request is the request that a connection is serving, and what every handler does with
@@ -69,7 +70,7 @@ func (rq *request) wait(start func(done func(error))) error {
 }
 
 func (rq *request) peerClosed() bool {
-	rq.gone = rq.gone || wire.PeerClosed(rq.socket)
+	rq.gone = rq.gone || transport.PeerClosed(rq.socket)
 	return rq.gone
 }
 

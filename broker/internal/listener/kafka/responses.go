@@ -4,8 +4,9 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 const (
@@ -84,7 +85,7 @@ func (fw *frameWriter) addRecords(s *recordSet) error {
 		if err := fw.flush(); err != nil {
 			return err
 		}
-		if err := fw.socket.WriteFile(transport.FileRange{R: s.file.R, Off: b.off, Len: b.len}); err != nil {
+		if err := fw.socket.WriteFile(wire.FileRange{R: s.file.R, Off: b.off, Len: b.len}); err != nil {
 			return err
 		}
 	}

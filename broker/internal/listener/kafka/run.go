@@ -9,8 +9,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/internal/ratelimit"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 // serve accepts connections until ln is closed, as it is by Shutdown.

@@ -22,10 +22,11 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 // Config connects a Server to its broker. Each callback runs once, on any goroutine.
@@ -37,7 +38,7 @@ type Config struct {
 	Admission *admission.Controller
 	Logins    *auth.Logins
 	Memory    *mem.Budget // shared with the other listeners
-	Times     *wire.Times // likewise
+	Times     *rpc.Times  // likewise
 	Log       *slog.Logger
 	Faults    *inject.Service // nil in production
 	Simulator task.Simulator  // likewise

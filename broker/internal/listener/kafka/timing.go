@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // nativeAPIs gives the native API in whose metrics a request also counts, or 0.
@@ -73,7 +74,7 @@ func firstTimed() int { return rand.IntN(timedEvery) }
 
 // A stopwatch times a sampled request. The zero value records nothing.
 type stopwatch struct {
-	times *wire.Times
+	times *rpc.Times
 	api   wire.API
 	start time.Time
 }

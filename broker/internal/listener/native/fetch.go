@@ -7,22 +7,23 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A fetchCall adapts a native fetch request to the data plane.
 type fetchCall struct {
 	dataplane.Fetch
 	server *Server
-	call   *wire.Call
+	call   *rpc.Call
 	req    wire.FetchRequest
 	resp   wire.FetchResponse
 }
 
 var fetchCalls sync.Pool
 
-func (s *Server) fetch(c *wire.Call) { s.fetchAs(s.caller(c), c) }
+func (s *Server) fetch(c *rpc.Call) { s.fetchAs(s.caller(c), c) }
 
-func (s *Server) fetchAs(who *admission.Caller, c *wire.Call) {
+func (s *Server) fetchAs(who *admission.Caller, c *rpc.Call) {
 	f, ok := fetchCalls.Get().(*fetchCall)
 	if !ok {
 		f = new(fetchCall)
@@ -67,7 +68,7 @@ func (s *Server) fetchAs(who *admission.Caller, c *wire.Call) {
 }
 
 // fetchSession returns the connection's fetch session, or nil. Request 1 replaces it.
-func (s *Server) fetchSession(c *wire.Call, sequence uint32) *dataplane.Session {
+func (s *Server) fetchSession(c *rpc.Call, sequence uint32) *dataplane.Session {
 	conn := s.session(c)
 	if sequence == 1 {
 		conn.fetches.Close()

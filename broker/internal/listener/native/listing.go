@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // keptListings is for a client whose consumers have different patterns.
@@ -25,7 +26,7 @@ type listingDigest struct {
 
 // listNames serves a request with All and NamesOnly. Repeating it costs nothing per topic
 // until topics or rights change.
-func (s *Server) listNames(c *wire.Call, image *coord.Image, req *wire.MetadataRequest) (*wire.MetadataResponse, error) {
+func (s *Server) listNames(c *rpc.Call, image *coord.Image, req *wire.MetadataRequest) (*wire.MetadataResponse, error) {
 	who, conn := s.caller(c), s.session(c)
 	resp := s.listNodes(c, image)
 	next := listings{visibility: s.VisibilityFor(who, image)}

@@ -10,11 +10,12 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // metadata tells a client where partitions are. Clients take a missing topic as
 // final, so its absence is confirmed with the controller first.
-func (s *Server) metadata(c *wire.Call) {
+func (s *Server) metadata(c *rpc.Call) {
 	var req wire.MetadataRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
@@ -42,7 +43,7 @@ func (s *Server) metadata(c *wire.Call) {
 	s.Node.Barrier(reply)
 }
 
-func (s *Server) listNodes(c *wire.Call, image *coord.Image) *wire.MetadataResponse {
+func (s *Server) listNodes(c *rpc.Call, image *coord.Image) *wire.MetadataResponse {
 	resp := &wire.MetadataResponse{Controller: s.Node.Coord().Controller(), Index: image.Version()}
 	if s.Node.Detector().Stale() {
 		resp.Controller = wire.NoNode // so that clients prefer another broker's response
@@ -118,7 +119,7 @@ func (s *Server) reachable(id wire.PartitionID, leader wire.NodeID, nodes []wire
 	return wire.CodeOK
 }
 
-func (s *Server) findCoordinator(c *wire.Call) {
+func (s *Server) findCoordinator(c *rpc.Call) {
 	var req wire.FindCoordinatorRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
@@ -140,7 +141,7 @@ func (s *Server) findCoordinator(c *wire.Call) {
 
 // nodeAddr returns where the sender of c reaches a node: at the kind of listener that it
 // used for this one. It is "" if the node has none.
-func (s *Server) nodeAddr(c *wire.Call, node wire.NodeID) string {
+func (s *Server) nodeAddr(c *rpc.Call, node wire.NodeID) string {
 	switch tenant := s.session(c).tenant; {
 	case s.session(c).relayed && node != wire.NoNode:
 		return relay.Addr(node)

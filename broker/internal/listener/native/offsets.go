@@ -3,11 +3,12 @@ package native
 import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
-func (s *Server) listOffsets(c *wire.Call) { s.listOffsetsAs(s.caller(c), c) }
+func (s *Server) listOffsets(c *rpc.Call) { s.listOffsetsAs(s.caller(c), c) }
 
-func (s *Server) listOffsetsAs(who *admission.Caller, c *wire.Call) {
+func (s *Server) listOffsetsAs(who *admission.Caller, c *rpc.Call) {
 	var req wire.ListOffsetsRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)

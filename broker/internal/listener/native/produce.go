@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // maxPooledParts bounds the batches or partitions of a request whose memory is reused.
@@ -16,7 +17,7 @@ const maxPooledParts = 256
 type produceCall struct {
 	dataplane.Produce
 	server *Server
-	call   *wire.Call
+	call   *rpc.Call
 	req    wire.ProduceRequest
 	resp   wire.ProduceResponse
 
@@ -25,11 +26,11 @@ type produceCall struct {
 
 var produceCalls sync.Pool
 
-func (s *Server) produce(c *wire.Call) {
+func (s *Server) produce(c *rpc.Call) {
 	p, ok := produceCalls.Get().(*produceCall)
 	if !ok {
 		p = new(produceCall)
-		p.Done, p.Defer = p.reply, func(w wire.Later) { p.call.Defer(w) }
+		p.Done, p.Defer = p.reply, func(w rpc.Later) { p.call.Defer(w) }
 	}
 	p.server, p.call = s, c
 	if err := c.Decode(&p.req); err != nil {
@@ -48,7 +49,7 @@ func (s *Server) produce(c *wire.Call) {
 
 // timeFirst times the first produce request of a session, and otherwise returns nil.
 // Sampling alone never sees a client that writes once and leaves, or a relayed request.
-func (s *Server) timeFirst(c *wire.Call) (stop func()) {
+func (s *Server) timeFirst(c *rpc.Call) (stop func()) {
 	if produced := &s.session(c).produced; produced.Load() || produced.Swap(true) || c.Timed() {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // queueFetchBytes bounds the records of a response, apart from its first.
@@ -53,7 +54,7 @@ func (q *queueSession) onClose(disconnect func()) {
 }
 
 // startShare passes a request to its session. It responds to an error, and leaves a success to done.
-func (s *Server) startShare(c *wire.Call, number uint64, req *share.Request, done func(*share.Response)) {
+func (s *Server) startShare(c *rpc.Call, number uint64, req *share.Request, done func(*share.Response)) {
 	q := s.session(c).queue
 	if q == nil || q.number != number {
 		c.ReplyError(errNoQueueSession)
@@ -95,7 +96,7 @@ func queueError(err error) error {
 	return err
 }
 
-func (s *Server) queueFetch(c *wire.Call) {
+func (s *Server) queueFetch(c *rpc.Call) {
 	var req brokerapi.QueueFetchRequest
 	err := c.Decode(&req)
 	if err == nil {
@@ -113,7 +114,7 @@ func (s *Server) queueFetch(c *wire.Call) {
 }
 
 // deliver responds to a fetch. Records that it cannot send count as never delivered.
-func (s *Server) deliver(c *wire.Call, req *share.Request, resp *share.Response) {
+func (s *Server) deliver(c *rpc.Call, req *share.Request, resp *share.Response) {
 	c.Retime()
 	send := func(body wire.FileRange, err error) {
 		if err == nil {
@@ -152,7 +153,7 @@ func (s *Server) maybeOpenQueue(conn *session, req *brokerapi.QueueFetchRequest)
 	return nil
 }
 
-func (s *Server) queueAck(c *wire.Call) {
+func (s *Server) queueAck(c *rpc.Call) {
 	var req brokerapi.QueueAckRequest
 	settle := &share.Request{Concurrent: true}
 	err := c.Decode(&req)

@@ -7,11 +7,12 @@ import (
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // connectionHandlers serve the operations that need the state of a connection, or go
 // straight to the data plane. Each is reached only if it has a row in ops.Table.
-var connectionHandlers = map[wire.API]func(*Server, *wire.Call){
+var connectionHandlers = map[wire.API]func(*Server, *rpc.Call){
 	wire.APIAuthenticate:    (*Server).authenticate,
 	wire.APIMetadata:        (*Server).metadata,
 	wire.APIFindCoordinator: (*Server).findCoordinator,
@@ -24,7 +25,7 @@ var connectionHandlers = map[wire.API]func(*Server, *wire.Call){
 }
 
 // serveOperation serves all other requests of clients.
-func (s *Server) serveOperation(c *wire.Call) {
+func (s *Server) serveOperation(c *rpc.Call) {
 	req := brokerapi.NewRequest(c.API)
 	if err := c.Decode(req); err != nil {
 		c.ReplyError(err)
@@ -50,8 +51,8 @@ func (s *Server) PeerHandlers() node.Handlers {
 	own := node.Handlers{
 		wire.APIPartitionLag: s.Coordinators.Groups.Backlogs.Serve,
 		wire.APIReadAudit:    s.flushAudit,
-		wire.APIFetch:        func(c *wire.Call) { s.fetchAs(nil, c) },
-		wire.APIListOffsets:  func(c *wire.Call) { s.listOffsetsAs(nil, c) },
+		wire.APIFetch:        func(c *rpc.Call) { s.fetchAs(nil, c) },
+		wire.APIListOffsets:  func(c *rpc.Call) { s.listOffsetsAs(nil, c) },
 	}
 	all := node.Handlers{}
 	for _, op := range ops.PeerTable {
@@ -64,7 +65,7 @@ func (s *Server) PeerHandlers() node.Handlers {
 	return all
 }
 
-func (s *Server) servePeerOperation(c *wire.Call) {
+func (s *Server) servePeerOperation(c *rpc.Call) {
 	req := brokerapi.NewRequest(c.API)
 	if err := c.Decode(req); err != nil {
 		c.ReplyError(err)
@@ -79,18 +80,18 @@ func (s *Server) servePeerOperation(c *wire.Call) {
 }
 
 // flushAudit serves a broker that is about to read the audit trail.
-func (s *Server) flushAudit(c *wire.Call) {
+func (s *Server) flushAudit(c *rpc.Call) {
 	s.Security.Trail.FlushForReader(func() { c.Reply(&wire.ReadAuditResponse{}) })
 }
 
 // refuse responds with an error, and counts it if a limit caused it.
-func (s *Server) refuse(c *wire.Call, err error) {
+func (s *Server) refuse(c *rpc.Call, err error) {
 	s.Admission.Refused(s.caller(c), err)
 	c.ReplyError(err)
 }
 
 // respond sends the outcome of a request, and counts no refusal.
-func respond(c *wire.Call, resp wire.Message, err error) {
+func respond(c *rpc.Call, resp wire.Message, err error) {
 	switch err {
 	case nil:
 		c.Reply(resp)

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // MaxHoldOff bounds how long a connection over its quota is left unread.
@@ -29,7 +30,7 @@ type Config struct {
 
 // A route is one API of the client listeners.
 type route struct {
-	serve    func(*Server, *wire.Call)
+	serve    func(*Server, *rpc.Call)
 	requests mem.Counter
 }
 
@@ -37,7 +38,7 @@ type route struct {
 type Server struct {
 	Config
 
-	conns      *wire.Server
+	conns      *rpc.Server
 	routes     map[wire.API]*route // fixed after NewServer
 	socketless session             // shared by calls without a connection
 	digests    digestCache
@@ -47,7 +48,7 @@ type Server struct {
 }
 
 // NewServer installs a server as the handler of conns, which must not be serving yet.
-func NewServer(c Config, conns *wire.Server) *Server {
+func NewServer(c Config, conns *rpc.Server) *Server {
 	s := &Server{Config: c, conns: conns, routes: map[wire.API]*route{}}
 	s.socketless.caller.Store(newEmbeddedCaller())
 	s.socketless.produced.Store(true) // such calls are never timed
@@ -74,7 +75,7 @@ func (s *Server) Serve(ln net.Listener, tenant string, secure func() *tls.Config
 }
 
 // ServeCall serves one request. It never blocks, so it may run on the connection's reader.
-func (s *Server) ServeCall(c *wire.Call) {
+func (s *Server) ServeCall(c *rpc.Call) {
 	r := s.routes[c.API]
 	if r == nil {
 		c.ReplyError(wire.Errorf(wire.CodeUnsupported, "%v is not served here", c.API))

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A rig is a server with a data plane and security, but no other services.
@@ -32,7 +33,7 @@ func newRig(t *testing.T, limits admission.Config) rig {
 	guard.Update(h.Node.Image())
 	services := &ops.Services{Node: h.Node, Data: data, Security: guard, Coordinators: &coordinators.Set{Groups: new(coordinators.Groups)}}
 	c := Config{Services: services, Admission: data.Admission}
-	return rig{h, NewServer(c, new(wire.Server)), h.Create("t")}
+	return rig{h, NewServer(c, new(rpc.Server)), h.Create("t")}
 }
 
 func (r rig) call(req wire.Message) error { return r.Call(r.s.ServeCall, req, req.API().NewResponse()) }
@@ -53,7 +54,7 @@ func TestMalformedRequestReachesNoService(t *testing.T) {
 	for _, handlers := range []node.Handlers{clients, peers} {
 		for api, serve := range handlers {
 			err := r.Wait(func(done func(error)) {
-				serve(wire.NewCall(api, 0, []byte{0xff}, func(frame []byte, _ []wire.FileRange) { done(wire.DecodeResponse(frame, api.NewResponse(), 0)) }))
+				serve(rpc.NewCall(api, 0, []byte{0xff}, func(frame []byte, _ []wire.FileRange) { done(rpc.DecodeResponse(frame, api.NewResponse(), 0)) }))
 			})
 			if err == nil {
 				t.Errorf("%v accepts a malformed body", api)
@@ -73,7 +74,7 @@ func TestClientsCannotActAsBrokers(t *testing.T) {
 func TestFetchHasTheRightsOfItsListener(t *testing.T) {
 	r := newRig(t, admission.Config{})
 	r.Must(r.call(&wire.ProduceRequest{Acks: wire.AcksAll, Batches: []wire.Batch{r.Batch(r.p.ID(), "k=payload")}}))
-	f := func(serve func(*wire.Call), want wire.Code) {
+	f := func(serve func(*rpc.Call), want wire.Code) {
 		t.Helper()
 		var resp wire.FetchResponse
 		r.Must(r.Call(serve, r.fetchRequest(), &resp))
@@ -135,7 +136,7 @@ func TestWaitingTopicChangeHoldsNoBuffer(t *testing.T) {
 	r.s.Security.Image, r.s.Security.Barrier = r.Node.Image, func(done func(error)) { resume = done }
 	create, remove := &wire.CreateTopicRequest{Name: "u", Partitions: 1}, &wire.DeleteTopicRequest{ID: r.p.ID().Topic}
 	for _, req := range []wire.Message{create, remove} {
-		c := wire.NewCall(req.API(), 0, req.AppendTo(nil, 0), func([]byte, []wire.FileRange) {})
+		c := rpc.NewCall(req.API(), 0, req.AppendTo(nil, 0), func([]byte, []wire.FileRange) {})
 		body := c.Body().Retain()
 		r.s.ServeCall(c)
 		if body.Shared() {

@@ -7,8 +7,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/auth"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 // A session is the state of one client connection.
@@ -40,7 +41,7 @@ func closeSession(v any) {
 }
 
 // session returns the session of c. Calls without a connection share one.
-func (s *Server) session(c *wire.Call) *session {
+func (s *Server) session(c *rpc.Call) *session {
 	if conn, ok := c.Session().(*session); ok {
 		return conn
 	}
@@ -48,10 +49,10 @@ func (s *Server) session(c *wire.Call) *session {
 }
 
 // caller returns the client that sent c.
-func (s *Server) caller(c *wire.Call) *admission.Caller { return s.session(c).caller.Load() }
+func (s *Server) caller(c *rpc.Call) *admission.Caller { return s.session(c).caller.Load() }
 
 // greet begins the login of a client connection at its Hello.
-func (s *Server) greet(c *wire.Call) (err error) {
+func (s *Server) greet(c *rpc.Call) (err error) {
 	var hello wire.HelloRequest
 	if err := c.Decode(&hello); err != nil {
 		return err
@@ -69,7 +70,7 @@ func (s *Server) greet(c *wire.Call) (err error) {
 	return err
 }
 
-func (s *Server) authenticate(c *wire.Call) {
+func (s *Server) authenticate(c *rpc.Call) {
 	var req wire.AuthenticateRequest
 	login := s.session(c).login
 	if err := c.Decode(&req); err != nil || login == nil {
@@ -86,7 +87,7 @@ func (s *Server) authenticate(c *wire.Call) {
 
 // identify returns the caller of a request and keeps it for the handler. Only
 // the program that embeds the broker can make calls without a connection.
-func (s *Server) identify(c *wire.Call) (*admission.Caller, error) {
+func (s *Server) identify(c *rpc.Call) (*admission.Caller, error) {
 	conn := s.session(c)
 	if conn == &s.socketless && !conn.relayed {
 		return conn.identifyEmbedded(c), nil
@@ -105,7 +106,7 @@ func newEmbeddedCaller() *admission.Caller { return &admission.Caller{Gate: new(
 
 // identifyEmbedded holds the response to c at the gate that the embedding program's calls
 // share. A failed gate ends the calls in flight, as a lost connection would, and is replaced.
-func (conn *session) identifyEmbedded(c *wire.Call) *admission.Caller {
+func (conn *session) identifyEmbedded(c *rpc.Call) *admission.Caller {
 	if old := conn.caller.Load(); old.Gate.Err() != nil {
 		conn.caller.CompareAndSwap(old, newEmbeddedCaller())
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // Frames begin as follows; see docs/reference/protocol.md.
@@ -22,7 +23,7 @@ import (
 const sizeBytes, headerBytes = 4, 16
 
 // maxFrame leaves space for the identity within a frame of the peer listener.
-const maxFrame = wire.MaxFrame - 8<<10
+const maxFrame = rpc.MaxFrame - 8<<10
 
 // A Dialer gives a client in-memory connections whose requests are relayed as one
 // caller. Requests without a response, such as a produce with acks=0, are not supported.
@@ -94,8 +95,8 @@ func (d *Dialer) serve(ctx context.Context, c net.Conn, node wire.NodeID) {
 }
 
 func (d *Dialer) respond(ctx context.Context, node wire.NodeID, req Request) (frame []byte) {
-	local := func() *wire.Call {
-		return wire.NewCall(req.API, req.Version, nil, func(b []byte, _ []wire.FileRange) { frame = bytes.Clone(b) })
+	local := func() *rpc.Call {
+		return rpc.NewCall(req.API, req.Version, nil, func(b []byte, _ []wire.FileRange) { frame = bytes.Clone(b) })
 	}
 	if req.API == wire.APIHello {
 		hello := d.relay.Node.Hello()
@@ -124,7 +125,7 @@ func (d *Dialer) respond(ctx context.Context, node wire.NodeID, req Request) (fr
 // refused reports whether a response proves that its request has had no effect.
 func refused(req Request, frame []byte) bool {
 	resp := req.API.NewResponse()
-	if err := wire.DecodeResponse(frame, resp, req.Version); err != nil {
+	if err := rpc.DecodeResponse(frame, resp, req.Version); err != nil {
 		return wire.CodeOf(err).Definite()
 	}
 	produced, ok := resp.(*wire.ProduceResponse)

@@ -6,6 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // An Identity is a caller that the sending broker has authenticated.
@@ -45,9 +46,9 @@ func Parse(body string) (Request, error) {
 }
 
 // Call returns the call for a native handler. reply receives the response for the sender.
-func (r Request) Call(reply func(wire.Message, error)) *wire.Call {
-	return wire.NewCall(r.API, r.Version, r.Body, func(frame []byte, files []wire.FileRange) {
-		whole, err := wire.JoinResponse(frame, files)
+func (r Request) Call(reply func(wire.Message, error)) *rpc.Call {
+	return rpc.NewCall(r.API, r.Version, r.Body, func(frame []byte, files []wire.FileRange) {
+		whole, err := rpc.JoinResponse(frame, files)
 		if err != nil {
 			reply(nil, wire.Errorf(wire.CodeStorageError, "%v", err))
 			return

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Node is the broker that relays.
@@ -31,7 +32,7 @@ func (r Relay) Call(ctx context.Context, who *admission.Caller, to wire.NodeID, 
 	if err != nil {
 		return err
 	}
-	return wire.DecodeResponse(frame, resp, v)
+	return rpc.DecodeResponse(frame, resp, v)
 }
 
 // send returns the response frame. An error's code says whether the request may have run.

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // fakeNode is node 1 below feature level 7, and its network.
@@ -41,7 +42,7 @@ func TestDialer(t *testing.T) {
 		n, who := &fakeNode{resp: &wire.InitProducerResponse{Producer: 7}}, &admission.Caller{Principal: "alice", Addr: "192.0.2.1:5"}
 		f := func(to wire.NodeID, want error, sent int) {
 			t.Helper()
-			c, err := wire.Dial(t.Context(), Relay{n, n}.Dialer(who), Addr(to), wire.DialOptions{})
+			c, err := rpc.Dial(t.Context(), Relay{n, n}.Dialer(who), Addr(to), rpc.DialOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -96,7 +97,7 @@ func TestParseRefusesDamage(t *testing.T) {
 func TestVersionsBelowLevel7(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, who := &fakeNode{resp: new(wire.DescribeTopicsResponse)}, new(admission.Caller)
-		c, err := wire.Dial(t.Context(), Relay{n, n}.Dialer(who), Addr(1), wire.DialOptions{})
+		c, err := rpc.Dial(t.Context(), Relay{n, n}.Dialer(who), Addr(1), rpc.DialOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -17,13 +17,14 @@ import (
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Reporter describes one broker for the console.
 type Reporter struct {
 	Node      *node.Node
 	Data      *dataplane.Plane
-	Server    *wire.Server
+	Server    *rpc.Server
 	Events    *events.Buffer
 	Queue     *work.Queue // for ServeOverview
 	StartTook time.Duration
@@ -136,7 +137,7 @@ func (rp *Reporter) Overview() *Overview {
 		Counters: counters{
 			Records: rp.Data.Stats().Records, BytesIn: rp.Data.Stats().Bytes, BytesOut: rp.Data.Stats().FetchedBytes, Requests: rp.Requests(),
 		},
-		Latency: newLatency(&rp.Server.Times().Calls[wire.APIProduce]),
+		Latency: newLatency(rp.Server.Times().Of(wire.APIProduce)),
 		Limits:  []usage{}, Refused: rp.refusals(), Directories: rp.directories(), Reasons: []string{}, Recovery: append([]string{}, rp.Node.Recovery()...),
 	}
 	if over := len(o.Recovery) - maxRecoveryLines; over > 0 {

@@ -12,9 +12,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 func register(h *nodetest.Host, node wire.NodeID, pool string) {

@@ -13,9 +13,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 func writeTo(topic string) dataplane.Access { return dataplane.Access{Op: wire.OpWrite, Topic: topic} }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 // maxSyncWait bounds how long one sync holds responses back, so that clients can leave a hung disk.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 const (

@@ -117,7 +117,7 @@ func TestThrottle(t *testing.T) {
 func TestSecretsCompareInConstantTime(t *testing.T) {
 	files, _ := filepath.Glob("*.go")
 	early := regexp.MustCompile(`(bytes|slices)\.(Equal|Compare)\(|DeepEqual|(?i:password|proof|signature|Key)\)? [!=]= (string\(|[a-z]+\b[^(])`)
-	for _, name := range append(files, "../../../../wire/scram.go", "../../../../wire/login.go") {
+	for _, name := range append(files, "../../../../wire/scram.go", "../../../../wire/login.go", "../../../../wire/rpc/login.go") {
 		text, err := os.ReadFile(name)
 		if found := early.Find(text); err != nil || found != nil && !strings.HasSuffix(name, "_test.go") {
 			t.Errorf("%s: %s %v", name, found, err)

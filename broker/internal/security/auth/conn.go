@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/transport"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 // A refused connection stays open for a moment so that the client can read why.

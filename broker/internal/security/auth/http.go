@@ -8,7 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/oidc"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/internal/transport"
+	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
 type gateKey struct{}

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // Config connects the mirrors to their broker. No function may block.
@@ -63,10 +64,10 @@ type Config struct {
 type Submit func(coord.Command, func(coord.Result, error))
 
 // A Dialer connects to a client listener without blocking, and calls done once.
-type Dialer func(addr string, o wire.DialOptions, done func(peer.Conn, error))
+type Dialer func(addr string, o rpc.DialOptions, done func(peer.Conn, error))
 
 // A KafkaDialer is a Dialer for a Kafka listener. Its connections are *kafkasource.Conn.
-type KafkaDialer func(addr string, o wire.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error))
+type KafkaDialer func(addr string, o rpc.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error))
 
 // Logins says how this cluster names its clients.
 type Logins struct {

@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -145,8 +146,8 @@ func checkKafka(spec wire.MirrorSpec) error {
 const maxSilence = 15 * time.Second
 
 // DialOptions needs the secrets of a in plain text.
-func DialOptions(a wire.MirrorAccess) (o wire.DialOptions, err error) {
-	o = wire.DialOptions{Client: "mirror", Software: build.Software(), Silence: maxSilence}
+func DialOptions(a wire.MirrorAccess) (o rpc.DialOptions, err error) {
+	o = rpc.DialOptions{Client: "mirror", Software: build.Software(), Silence: maxSilence}
 	if a.User != "" {
 		o.Credentials = &wire.Credentials{User: a.User, Password: a.Password, Mechanism: a.Mechanism}
 	}

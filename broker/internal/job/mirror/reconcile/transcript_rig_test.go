@@ -22,6 +22,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A site has real metadata and the real reconciler of its mirror "m". Its logs, fetcher,
@@ -74,7 +75,7 @@ func newSite(t *testing.T, name string, changes *[]string) *site {
 		Node: 1, Cluster: wire.UUID{name[0]}, Work: s.Work, Wheel: s.Work.Wheel(), Now: s.Now, Image: s.Node.Image, Barrier: s.Node.Barrier,
 		Controller: func() wire.NodeID { return 1 }, Submit: s.submit, Net: s, Trail: new(audit.Trail),
 		Tier:         &tier.Tier{Config: tier.Config{Image: s.Node.Image}},
-		Dial:         func(_ string, _ wire.DialOptions, done func(peer.Conn, error)) { done(s.other, nil) },
+		Dial:         func(_ string, _ rpc.DialOptions, done func(peer.Conn, error)) { done(s.other, nil) },
 		StateChanged: func(string, wire.MirrorState, string) {},
 	})
 	return s

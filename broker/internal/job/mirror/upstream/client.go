@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A Client is the client of a source cluster. It belongs to the serial queue, on
@@ -59,10 +60,10 @@ func NewClient(s *host.Host, rec meta.Record) *Client {
 
 // meta.DialOptions decrypts the secrets for each connection, so that it works once their key is there.
 // All connections share their tokens.
-func (m *Client) dialOptions() (wire.DialOptions, error) {
+func (m *Client) dialOptions() (rpc.DialOptions, error) {
 	a, err := meta.Vault{Keys: m.Keys}.Access(m.mirror)
 	if err != nil {
-		return wire.DialOptions{}, err
+		return rpc.DialOptions{}, err
 	}
 	o, err := meta.DialOptions(a)
 	if err != nil || a.Mechanism != wire.OAuthBearer {

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 // A fakeBroker answers every request with err.
@@ -36,7 +37,7 @@ func (b *fakeBroker) GoBuf(_, _ wire.Message, done func(*mem.Buf, error)) {
 func TestClientAsksOnlyItsOwnCluster(t *testing.T) {
 	h, source := nodetest.New(t), wire.UUID{1}
 	brokers := map[string]*fakeBroker{"a": {cluster: wire.UUID{2}}, "b": {cluster: source, err: wire.CodeBusy}, "c": {cluster: source}}
-	s := host.New(host.Config{Work: h.Work, Dial: func(addr string, _ wire.DialOptions, done func(peer.Conn, error)) {
+	s := host.New(host.Config{Work: h.Work, Dial: func(addr string, _ rpc.DialOptions, done func(peer.Conn, error)) {
 		brokers[addr].conns++
 		done(brokers[addr], nil)
 	}})

@@ -11,18 +11,19 @@ import (
 	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const dialTimeout = 5 * time.Second
 
 // NewDialer returns a Dialer for real connections, which end with ctx.
 func NewDialer(ctx context.Context, d wire.Dialer) host.Dialer {
-	return func(addr string, o wire.DialOptions, done func(peer.Conn, error)) {
+	return func(addr string, o rpc.DialOptions, done func(peer.Conn, error)) {
 		go func() {
 			d := resolve.Addr(ctx, d, addr)
 			limited, cancel := context.WithTimeout(ctx, dialTimeout)
 			defer cancel()
-			conn, err := wire.Dial(limited, d, addr, o)
+			conn, err := rpc.Dial(limited, d, addr, o)
 			if err != nil {
 				done(nil, err)
 				return
@@ -34,7 +35,7 @@ func NewDialer(ctx context.Context, d wire.Dialer) host.Dialer {
 
 // A boundConn is closed when a context ends.
 type boundConn struct {
-	*wire.Conn
+	*rpc.Conn
 	unbind func() bool
 }
 
@@ -46,7 +47,7 @@ func (c boundConn) Close() {
 // NewKafkaDialer returns a KafkaDialer whose connections end with ctx. Unless s is nil, it
 // takes the place of ctx and d.
 func NewKafkaDialer(ctx context.Context, d wire.Dialer, s task.Simulator) host.KafkaDialer {
-	return func(addr string, o wire.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error)) {
+	return func(addr string, o rpc.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error)) {
 		o.Pool = dataplane.Buffers
 		dial := func() (*kafkasource.Conn, error) {
 			if s != nil {
