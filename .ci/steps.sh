@@ -85,5 +85,5 @@ race() {
 # The packages in which goroutines share the most state.
 concurrent=(
 	./mem ./wire ./wire/rpc ./wire/rpc/transport ./raft ./coord ./repl ./repl/internal/pending ./client ./client/internal/sender ./internal/{task,syncmap}
-	./broker ./broker/internal/{base/work,base/events,cluster/peer,listener/kafka}
+	./broker ./broker/internal/{base/work,base/events,cluster/peernet,listener/kafka}
 )

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/audit"
@@ -73,7 +73,7 @@ func (l auditLoad) must(err error) {
 // discardedCopies stands for the brokers that hold copies, whose work does not pass through the metadata log.
 type discardedCopies struct{}
 
-func (discardedCopies) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (discardedCopies) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	if req, ok := req.(*brokerapi.CopyAuditRequest); ok {
 		resp := resp.(*brokerapi.CopyAuditResponse)
 		for _, part := range req.Parts {

@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/job/storekeys"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
@@ -106,7 +106,7 @@ func (b *Broker) nodeEnv() node.Env {
 		Listen: e.Listen, Dial: e.Dial, Stop: e.Stop, Manual: e.Manual, Yield: b.yield, Probe: e.Probe, QuickElections: e.faults != nil,
 	}
 	if e.Connect != nil {
-		ne.Connect = func(_ wire.NodeID, addr string, done func(peer.Conn, error)) {
+		ne.Connect = func(_ wire.NodeID, addr string, done func(peernet.Conn, error)) {
 			e.Connect(addr, func(c PeerConn, err error) { done(c, err) })
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/host"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	mirrorhost "github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/coord"
@@ -120,7 +120,7 @@ func (e *Env) mirrorDialer(ctx context.Context) mirrorhost.Dialer {
 	if !e.Manual && e.Dial != nil {
 		return upstream.NewDialer(ctx, e.Dial)
 	}
-	return func(addr string, _ rpc.DialOptions, done func(peer.Conn, error)) {
+	return func(addr string, _ rpc.DialOptions, done func(peernet.Conn, error)) {
 		if e.Connect == nil {
 			done(nil, wire.Errorf(wire.CodeUnsupported, "this broker has no dialer"))
 			return

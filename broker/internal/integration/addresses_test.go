@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/harness/inproc"
@@ -64,9 +64,9 @@ func TestDialsOutlastASlowLookUp(t *testing.T) {
 	addr, ctx := "broker.test.:"+port, t.Context()
 	var all sync.WaitGroup
 	defer all.Wait()
-	expect := func(who string) func(peer.Conn, error) {
+	expect := func(who string) func(peernet.Conn, error) {
 		all.Add(1)
-		return func(conn peer.Conn, err error) {
+		return func(conn peernet.Conn, err error) {
 			defer all.Done()
 			if err != nil {
 				t.Errorf("%s: %v", who, err)
@@ -76,7 +76,7 @@ func TestDialsOutlastASlowLookUp(t *testing.T) {
 		}
 	}
 	d := slowNames(10500 * time.Millisecond) // two silent name servers
-	peer.NewDialer(ctx, d, 2, func(wire.NodeID) *tls.Config { return nil })(1, addr, expect("a peer"))
+	peernet.NewDialer(ctx, d, 2, func(wire.NodeID) *tls.Config { return nil })(1, addr, expect("a peer"))
 	upstream.NewDialer(ctx, d)(addr, rpc.DialOptions{}, expect("a mirror"))
 	c := must(client.New(client.Options{Servers: []string{addr}, Dialer: d}))
 	defer c.Close()

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
@@ -77,7 +77,7 @@ func (c *Call) OpenReader(t *coord.Topic, partition int64) (*Reader, error) {
 // callPeer asks a broker with this one's own rights. onResponse runs while the response's memory is valid.
 func (s *Services) callPeer(node wire.NodeID, req, resp wire.Message, onResponse func() wire.Code) error {
 	_, err := task.Block(context.Background(), nil, nil, task.NoValue(func(done func(error)) {
-		s.Node.Net().Call(node, peer.Service, req, resp, func(err error) {
+		s.Node.Net().Call(node, peernet.Service, req, resp, func(err error) {
 			if err == nil {
 				if code := onResponse(); code != wire.CodeOK {
 					err = code

@@ -12,7 +12,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/cow"
@@ -147,7 +147,7 @@ func (r *letterReader) request(image *coord.Image, t *coord.Topic, s *letterScan
 		MaxBytes: letterFetchBytes,
 	}}}
 	var resp wire.FetchResponse
-	r.node.Net().Call(leader, peer.Service, req, &resp, func(err error) {
+	r.node.Net().Call(leader, peernet.Service, req, &resp, func(err error) {
 		if err != nil || len(resp.Partitions) != 1 {
 			done(cmp.Or[error](err, wire.CodeInternal))
 			return

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -16,7 +16,7 @@ import (
 // A link serves requests from its feed, or never responds without one.
 type link struct{ feed *Feed }
 
-func (l *link) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (l *link) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	if l.feed != nil {
 		*resp.(*brokerapi.ChangesResponse) = *l.feed.Since(req.(*brokerapi.ChangesRequest))
 		done(nil)

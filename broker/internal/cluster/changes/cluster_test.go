@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health/healthtest"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -47,7 +47,7 @@ func newCluster(t *testing.T, size int) *cluster {
 	return c
 }
 
-func (c *cluster) Call(to wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (c *cluster) Call(to wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	c.requests++
 	if to == c.deaf {
 		return

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
@@ -127,7 +127,7 @@ func (c *Cursor) ask(node wire.NodeID, req brokerapi.ChangesRequest, done func(*
 		}
 	}
 	resp, cancel := new(brokerapi.ChangesResponse), c.config.Wheel.At(c.config.Now().Mono+pollTimeout, func() { end(nil) })
-	c.config.Net.Call(node, peer.Service, &req, resp, func(err error) {
+	c.config.Net.Call(node, peernet.Service, &req, resp, func(err error) {
 		if cancel(); err != nil {
 			end(nil)
 		} else {

@@ -4,7 +4,7 @@ import (
 	"container/list"
 	"sync"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
@@ -19,7 +19,7 @@ type Config struct {
 	Image func() *coord.Image
 	Now   func() mem.Now
 	Wheel *mem.Wheel
-	Net   peer.Caller
+	Net   peernet.Caller
 }
 
 // A Feed records in which topics this broker has seen activity. It holds each existing topic at most once,

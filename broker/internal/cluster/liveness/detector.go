@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -28,8 +28,8 @@ const (
 // A Detector is one broker's watch on all brokers. It is safe for concurrent use.
 type Detector struct {
 	metadata *coord.Coord
-	peers    *peer.Network
-	dial     peer.Prober
+	peers    *peernet.Network
+	dial     peernet.Prober
 	clock    *clustertime.Clock
 	stale    atomic.Bool
 	judges   atomic.Bool // view.judges at the last tick
@@ -46,7 +46,7 @@ type Options struct {
 
 // New returns the detector of node self. If dial is nil, it checks no client ports.
 // Its heartbeats also carry the readings of clock.
-func New(self wire.NodeID, o Options, metadata *coord.Coord, peers *peer.Network, dial peer.Prober,
+func New(self wire.NodeID, o Options, metadata *coord.Coord, peers *peernet.Network, dial peernet.Prober,
 	clock *clustertime.Clock) *Detector {
 	v := view{self: self, timeout: int(max(o.Timeout, MinTimeout) / TickInterval), keepSlow: o.KeepSlow}
 	return &Detector{metadata: metadata, peers: peers, dial: dial, clock: clock, view: v}
@@ -120,7 +120,7 @@ func (d *Detector) appendPolls(actions []func(), s *session) []func() {
 		return actions
 	}
 	if s.heartbeat.silence == v.timeout { // or its calls would wait out their long timeout
-		actions = append(actions, func() { d.peers.Reset(node, peer.Service) })
+		actions = append(actions, func() { d.peers.Reset(node, peernet.Service) })
 	}
 	if !s.replicaPort.busy && !s.portRests() && s.Addr(coord.ListenerReplica) != "" {
 		s.replicaPort.busy = true
@@ -166,7 +166,7 @@ func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 	resp := new(wire.BrokerHeartbeatResponse)
 	req, sent := heartbeat(wait), d.clock.Now().Mono
 	req.Delays = d.judges.Load()
-	d.peers.Call(node, peer.Heartbeat, req, resp, func(err error) {
+	d.peers.Call(node, peernet.Heartbeat, req, resp, func(err error) {
 		took := d.clock.Now().Mono - sent
 		if err == nil && node != d.view.self {
 			d.clock.Observe(node, resp.Clock, took-wait)
@@ -201,7 +201,7 @@ func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 }
 
 func (d *Detector) pollReplicaPort(s *session, node wire.NodeID) {
-	d.peers.Call(node, peer.ReplicaProbe, heartbeat(usualWait), new(wire.BrokerHeartbeatResponse), func(err error) {
+	d.peers.Call(node, peernet.ReplicaProbe, heartbeat(usualWait), new(wire.BrokerHeartbeatResponse), func(err error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		s.replicaPort.finish(err)

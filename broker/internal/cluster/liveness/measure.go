@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -97,7 +97,7 @@ func (d *Detector) Measure(set *repl.Set, dirs []*storage.Dir, now mem.Now) {
 	m.received.advance(stats.BytesIn, now.Mono)
 
 	for _, s := range v.sessions {
-		s.inUse = d.peers.TakeTrouble(s.Node, peer.Service, TickInterval) || set.ReplicatesWith(s.Node)
+		s.inUse = d.peers.TakeTrouble(s.Node, peernet.Service, TickInterval) || set.ReplicatesWith(s.Node)
 		inSync, outside := set.TakeFollowerDelays(s.Node)
 		s.copying.add(inSync)
 		if outside > 0 && v.countsOutsideISR(s, outside, image) {

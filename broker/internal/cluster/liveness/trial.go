@@ -3,7 +3,7 @@ package liveness
 import (
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -120,7 +120,7 @@ func (d *Detector) runTrial(from *session, node wire.NodeID, load int64, early b
 func (d *Detector) fetchPadding(from *session, node wire.NodeID, bytes int64, done func(bytes int, took, distance time.Duration)) {
 	req := &wire.BrokerHeartbeatRequest{Padding: uint32(min(max(bytes, minPadding), MaxPadding))}
 	began, resp := d.clock.Now().Mono, new(wire.BrokerHeartbeatResponse)
-	d.peers.Call(node, peer.CatchUp, req, resp, func(error) {
+	d.peers.Call(node, peernet.CatchUp, req, resp, func(error) {
 		took := d.clock.Now().Mono - began - duration(resp.HeldMicros)
 		d.mu.Lock()
 		distance := from.distance.estimate

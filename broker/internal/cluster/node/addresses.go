@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/host"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/wire"
@@ -18,9 +18,9 @@ import (
 type addresses struct {
 	config *Config
 	log    *slog.Logger
-	own    syncmap.Map // listener name → advertised address
-	seed   Peer        // the member that Join reached, if any
-	book   *peer.Book  // peer addresses that survive a restart
+	own    syncmap.Map   // listener name → advertised address
+	seed   Peer          // the member that Join reached, if any
+	book   *peernet.Book // peer addresses that survive a restart
 }
 
 // advertise stores and returns the address of one of this node's listeners. A wildcard
@@ -123,11 +123,11 @@ func (n *Node) ListenerAddr(node wire.NodeID, listener string) string {
 
 // peerAddr returns where to dial a node. The configuration overrides the
 // metadata, so that an operator can move voters that are down.
-func (n *Node) peerAddr(node wire.NodeID, ch peer.Channel) string {
+func (n *Node) peerAddr(node wire.NodeID, ch peernet.Channel) string {
 	if node == n.config.ID {
 		return n.ListenerAddr(node, coord.ListenerPeer)
 	}
-	if ch == peer.Replication || ch == peer.CatchUp || ch == peer.ReplicaProbe {
+	if ch == peernet.Replication || ch == peernet.CatchUp || ch == peernet.ReplicaProbe {
 		if addr := n.ListenerAddr(node, coord.ListenerReplica); addr != "" {
 			return addr
 		}

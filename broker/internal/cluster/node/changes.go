@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/repl"
@@ -43,7 +43,7 @@ func (n *Node) brokersChanged(old, image *coord.Image) {
 		wasUp := was != nil && !was.Fenced
 		if wasUp && (now.Fenced || now.Epoch != was.Epoch) {
 			n.env.Events.Record(events.BrokerFenced, node, slog.Int64("epoch", was.Epoch), slog.String("reason", whyFenced(was, now)))
-			for _, ch := range []peer.Channel{peer.Replication, peer.CatchUp, peer.Service, peer.Audit} {
+			for _, ch := range []peernet.Channel{peernet.Replication, peernet.CatchUp, peernet.Service, peernet.Audit} {
 				n.net.Reset(now.Node, ch) // or calls to a hung broker would wait out their timeouts
 			}
 		}
@@ -54,7 +54,7 @@ func (n *Node) brokersChanged(old, image *coord.Image) {
 		default:
 			n.env.Events.Record(events.BrokerDemoted, node, slog.String("reason", liveness.Explain(now, m)), slog.String("evidence", m.Evidence))
 			if slices.Contains(m.Peers, n.config.ID) {
-				n.net.Reset(now.Node, peer.Service)
+				n.net.Reset(now.Node, peernet.Service)
 			}
 		}
 		if !now.Fenced && (!wasUp || now.Epoch != was.Epoch) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
@@ -77,7 +77,7 @@ func (n *Node) Broadcast(nodes []wire.NodeID, req wire.Message, onResult func(i 
 			})
 		}
 		cancel := n.After(BroadcastTimeout, func() { end(wire.CodeTimeout) })
-		n.net.Call(node, peer.Service, req, resp, func(err error) {
+		n.net.Call(node, peernet.Service, req, resp, func(err error) {
 			cancel()
 			end(err)
 		})

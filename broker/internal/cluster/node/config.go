@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/cluster/clustertime"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -111,8 +111,8 @@ type Env struct {
 	// control jobs, and does so in Yield while the start waits. Its error aborts the start.
 	Manual  bool
 	Yield   func() error
-	Connect peer.Dialer // replaces Dial
-	Probe   peer.Prober // of a manual node; nil: client ports are not checked
+	Connect peernet.Dialer // replaces Dial
+	Probe   peernet.Prober // of a manual node; nil: client ports are not checked
 }
 
 // clustered reports whether the node can have peers.

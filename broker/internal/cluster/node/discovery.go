@@ -6,18 +6,18 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
-// greetTimeout bounds a request on a connection that no peer.Network watches.
+// greetTimeout bounds a request on a connection that no peernet.Network watches.
 const greetTimeout = time.Second
 
 // findCluster returns the cluster id for the first data directory; zero means the id
 // that it has, or a random one.
-func (n *Node) findCluster(dial peer.Dialer) (id wire.UUID, err error) {
+func (n *Node) findCluster(dial peernet.Dialer) (id wire.UUID, err error) {
 	c, fs := &n.config, n.env.FS
 	formatted, err := storage.Formatted(fs, c.Dirs[0])
 	used := func(path string) bool {
@@ -29,7 +29,7 @@ func (n *Node) findCluster(dial peer.Dialer) (id wire.UUID, err error) {
 		return id, err
 	case c.Join == "" && len(c.Founders) > 0 && !slices.ContainsFunc(c.Dirs, used):
 		return n.discoverCluster(dial)
-	case c.Join == "", formatted && peer.HasBook(fs, c.Dirs[0]): // a member does not depend on the node that it joined
+	case c.Join == "", formatted && peernet.HasBook(fs, c.Dirs[0]): // a member does not depend on the node that it joined
 		return id, nil
 	}
 	var hello wire.HelloResponse
@@ -47,7 +47,7 @@ type greeting struct {
 
 // discoverCluster asks the founders for the cluster's id. Meanwhile this node greets
 // them with the zero id.
-func (n *Node) discoverCluster(dial peer.Dialer) (id wire.UUID, err error) {
+func (n *Node) discoverCluster(dial peernet.Dialer) (id wire.UUID, err error) {
 	if err := n.openListeners(); err != nil {
 		return id, err
 	}
@@ -76,8 +76,8 @@ func (n *Node) discoverCluster(dial peer.Dialer) (id wire.UUID, err error) {
 }
 
 // greet passes done the cluster id of a peer.
-func (n *Node) greet(dial peer.Dialer, p Peer, done func(wire.UUID, error)) {
-	dial(p.Node, p.Addr, func(conn peer.Conn, err error) {
+func (n *Node) greet(dial peernet.Dialer, p Peer, done func(wire.UUID, error)) {
+	dial(p.Node, p.Addr, func(conn peernet.Conn, err error) {
 		if err != nil {
 			done(wire.UUID{}, err)
 			return

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
@@ -18,8 +18,8 @@ import (
 
 // greetSeed fills hello from the join address, and checks that it is another node's
 // peer listener.
-func greetSeed(c *Config, dial peer.Dialer, hello *wire.HelloResponse, done func(error)) {
-	dial(wire.NoNode, c.Join, func(conn peer.Conn, err error) {
+func greetSeed(c *Config, dial peernet.Dialer, hello *wire.HelloResponse, done func(error)) {
+	dial(wire.NoNode, c.Join, func(conn peernet.Conn, err error) {
 		if err != nil {
 			done(wire.Errorf(wire.CodeTimeout, "join %s: %v", c.Join, err))
 			return
@@ -49,7 +49,7 @@ func greetSeed(c *Config, dial peer.Dialer, hello *wire.HelloResponse, done func
 type founder struct {
 	config  *Config
 	control *control
-	net     peer.Caller
+	net     peernet.Caller
 	log     *slog.Logger
 	disk    wire.UUID // the id of the metadata's directory, which identifies a voter
 }
@@ -98,7 +98,7 @@ func (f *founder) introduce(responses []*wire.IntroduceResponse, done func(error
 			continue
 		}
 		r := new(wire.IntroduceResponse)
-		f.net.Call(p.Node, peer.Raft, &wire.IntroduceRequest{Node: f.config.ID, Incarnation: f.disk}, r, func(err error) {
+		f.net.Call(p.Node, peernet.Raft, &wire.IntroduceRequest{Node: f.config.ID, Incarnation: f.disk}, r, func(err error) {
 			if errs[i] = err; err != nil {
 				responded()
 				return
@@ -128,9 +128,9 @@ func (c *Config) checkSeed(node wire.NodeID, err error) error {
 }
 
 // AskLevel finds the highest feature level that a node supports.
-func AskLevel(peers peer.Caller, node wire.NodeID, done func(coord.Level, error)) {
+func AskLevel(peers peernet.Caller, node wire.NodeID, done func(coord.Level, error)) {
 	resp := new(wire.BrokerHeartbeatResponse)
-	peers.Call(node, peer.Heartbeat, &wire.BrokerHeartbeatRequest{}, resp, func(err error) {
+	peers.Call(node, peernet.Heartbeat, &wire.BrokerHeartbeatRequest{}, resp, func(err error) {
 		done(coord.Level(resp.MaxLevel), err)
 	})
 }

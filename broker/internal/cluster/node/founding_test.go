@@ -5,7 +5,7 @@ import (
 	"io"
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -15,7 +15,7 @@ var founders = []Peer{{1, "a:1"}, {2, "b:1"}, {3, "c:1"}}
 // fakePeers responds for nodes that are "fresh", "member", "old" or "down".
 type fakePeers map[wire.NodeID]string
 
-func (p fakePeers) Call(to wire.NodeID, _ peer.Channel, _, resp wire.Message, done func(error)) {
+func (p fakePeers) Call(to wire.NodeID, _ peernet.Channel, _, resp wire.Message, done func(error)) {
 	var err error
 	switch r := resp.(type) {
 	case *wire.IntroduceResponse:

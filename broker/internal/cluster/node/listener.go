@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/cluster/migrate"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
@@ -18,15 +18,15 @@ import (
 
 // openPeers sets up the connections to other brokers and the listeners for them, which
 // are separate so that clients cannot crowd them out.
-func (n *Node) openPeers(dial peer.Dialer) (err error) {
+func (n *Node) openPeers(dial peernet.Dialer) (err error) {
 	c := &n.config
-	if n.addrs.book, err = peer.OpenBook(n.dirs.Metadata()); err != nil {
+	if n.addrs.book, err = peernet.OpenBook(n.dirs.Metadata()); err != nil {
 		return err
 	}
 	if n.guard, err = recovery.NewGuard(n.dirs.Metadata(), n.control.work, n.env.Now, n.control.fail); err != nil {
 		return err
 	}
-	n.net = peer.New(peer.Config{
+	n.net = peernet.New(peernet.Config{
 		Self: c.ID, Cluster: n.guard.PeerID(), Foreign: n.meetForeign, Address: n.peerAddr, Dial: dial,
 		Local: n.ServePeer, Wheel: n.control.work.Wheel(), Now: n.env.Now, Log: n.env.Log,
 	})
@@ -43,7 +43,7 @@ func (n *Node) openListeners() error {
 	guard := &peerGuard{authorize: c.AuthorizePeer, next: n.ServePeer}
 	n.listener = &rpc.Server{
 		Handler: guard, Greet: guard.greet, Session: func(any) any { return new(wire.NodeID) },
-		Hello: n.PeerHello, MaxInFlight: peer.MaxInFlight, Unfit: n.env.Events.HandshakeFailed, Log: n.env.Log,
+		Hello: n.PeerHello, MaxInFlight: peernet.MaxInFlight, Unfit: n.env.Events.HandshakeFailed, Log: n.env.Log,
 	}
 	if err := n.listen(coord.ListenerPeer, c.PeerListen); err != nil || c.ReplicaListen == "" {
 		return err

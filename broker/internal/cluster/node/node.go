@@ -7,7 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/cluster/reconcile"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/coord"
@@ -41,7 +41,7 @@ type Node struct {
 
 	// Open sets these, in this order.
 	guard      *recovery.Guard
-	net        *peer.Network
+	net        *peernet.Network
 	listener   *rpc.Server // for peers; nil on a standalone or manual node
 	coord      *coord.Coord
 	set        *repl.Set
@@ -89,7 +89,7 @@ func (n *Node) Now() mem.Now { return n.env.Now() }
 func (n *Node) Dirs() *Dirs { return n.dirs }
 
 // Net returns the connections to other brokers.
-func (n *Node) Net() *peer.Network { return n.net }
+func (n *Node) Net() *peernet.Network { return n.net }
 
 // Coord returns the node's copy of the metadata log.
 func (n *Node) Coord() *coord.Coord { return n.coord }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/repl"
@@ -21,7 +21,7 @@ type Handlers map[wire.API]func(*rpc.Call)
 func (n *Node) route(services Handlers) {
 	handlers := Handlers{
 		wire.APIIntroduce:        n.serveIntroduce,
-		wire.APIRaft:             func(c *rpc.Call) { peer.ServeRaft(c, n.deliverRaft) },
+		wire.APIRaft:             func(c *rpc.Call) { peernet.ServeRaft(c, n.deliverRaft) },
 		wire.APICommand:          n.serveCommand,
 		wire.APIPullMetadata:     n.servePull,
 		wire.APIBrokerHeartbeat:  n.serveHeartbeat,

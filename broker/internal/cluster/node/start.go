@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
 	"github.com/teralog/teralog/broker/internal/cluster/migrate"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/cluster/reconcile"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/coord"
@@ -80,7 +80,7 @@ func (n *Node) startControl() context.Context {
 	return dials
 }
 
-func (n *Node) openDirs(dial peer.Dialer) error {
+func (n *Node) openDirs(dial peernet.Dialer) error {
 	cluster, err := n.findCluster(dial)
 	if err != nil {
 		return err
@@ -129,7 +129,7 @@ func (n *Node) openMetadata() (err error) {
 			return f.firstVoters()
 		}
 		calls := transport{n.net}
-		o.Cluster = &coord.Cluster{Transport: peer.NewRaftTransport(n.net), First: first, Forward: calls.forward, Pull: calls.pull, Seeds: n.addrs.seeds()}
+		o.Cluster = &coord.Cluster{Transport: peernet.NewRaftTransport(n.net), First: first, Forward: calls.forward, Pull: calls.pull, Seeds: n.addrs.seeds()}
 	}
 	if n.coord, err = coord.Open(n.dirs.Metadata(), o, n.env.Now()); err != nil {
 		return err
@@ -142,7 +142,7 @@ func (n *Node) openMetadata() (err error) {
 }
 
 // startLoops starts the metadata loop and, in a cluster, the failure detector.
-func (n *Node) startLoops(prober peer.Prober) {
+func (n *Node) startLoops(prober peernet.Prober) {
 	jobs := n.control.work
 	n.barriers = reconcile.NewBarriers(n.coord, jobs.Wheel(), n.env.Now, n.config.clustered())
 	options := liveness.Options{Timeout: n.config.FailureTimeout, KeepSlow: n.config.KeepSlowBrokers}
@@ -164,7 +164,7 @@ func (n *Node) startLoops(prober peer.Prober) {
 		n.detector.Tick()
 		n.tickClock()
 		if current := n.coord.Controller(); current != controller && current != wire.NoNode {
-			n.net.Reset(controller, peer.Command) // it may hang, with commands that can now be retried
+			n.net.Reset(controller, peernet.Command) // it may hang, with commands that can now be retried
 			n.env.Events.Record(events.ControllerChanged, slog.Int("node", int(current)))
 			controller = current
 		}
@@ -208,7 +208,7 @@ func (n *Node) RunReplicas() (stop func()) {
 }
 
 // catchUp waits for current metadata, and makes sure that no other process runs as this node.
-func (n *Node) catchUp(dial peer.Dialer) error {
+func (n *Node) catchUp(dial peernet.Dialer) error {
 	self := n.config.ID
 	// The clone of a voter never gets metadata, which goes to its original.
 	n.refuseTwin(dial, cmp.Or(n.config.founderAddr(self), n.addrs.book.Address(self)), func(error) {})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/migrate"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/cluster/recovery"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/exitcode"
@@ -55,7 +55,7 @@ func (f *foreignPeers) current(now time.Duration) []foreignPeer {
 
 // meetForeign takes over a connection to a node that greeted with another id. A start
 // ends if most founders belong to one other cluster.
-func (n *Node) meetForeign(node wire.NodeID, conn peer.Conn) {
+func (n *Node) meetForeign(node wire.NodeID, conn peernet.Conn) {
 	defer n.guard.Meet(conn)
 	cluster, now := conn.Hello().Cluster, n.Now().Mono
 	if cluster == (wire.UUID{}) || cluster == n.Cluster() || recovery.IsGeneration(cluster) {
@@ -75,9 +75,9 @@ func (n *Node) meetForeign(node wire.NodeID, conn peer.Conn) {
 }
 
 // refusingOldPeers returns a dialer that fails at the greeting of a release before build.OldestPeer.
-func (n *Node) refusingOldPeers(dial peer.Dialer) peer.Dialer {
-	return func(node wire.NodeID, addr string, done func(peer.Conn, error)) {
-		dial(node, addr, func(conn peer.Conn, err error) {
+func (n *Node) refusingOldPeers(dial peernet.Dialer) peernet.Dialer {
+	return func(node wire.NodeID, addr string, done func(peernet.Conn, error)) {
+		dial(node, addr, func(conn peernet.Conn, err error) {
 			if err != nil || !build.IsOldPeer(conn.Hello().Software) {
 				done(conn, err)
 				return
@@ -108,12 +108,12 @@ func (n *Node) ProbeForeign(r *health.Report) {
 
 // refuseTwin ends the start if another process of this cluster has this node's number
 // and listens at addr, which may be empty. It then calls done with nil in any case.
-func (n *Node) refuseTwin(dial peer.Dialer, addr string, done func(error)) {
+func (n *Node) refuseTwin(dial peernet.Dialer, addr string, done func(error)) {
 	if addr == "" {
 		done(nil)
 		return
 	}
-	dial(n.config.ID, addr, func(conn peer.Conn, err error) {
+	dial(n.config.ID, addr, func(conn peernet.Conn, err error) {
 		if err != nil {
 			done(nil)
 			return

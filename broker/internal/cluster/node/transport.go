@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -12,12 +12,12 @@ import (
 )
 
 // A transport carries the calls of coord and repl, each on its channel.
-type transport struct{ net *peer.Network }
+type transport struct{ net *peernet.Network }
 
 // forward passes a command to the controller.
 func (t transport) forward(to wire.NodeID, command []byte, done func(coord.Result, error)) {
 	r := new(wire.CommandResponse)
-	t.net.Call(to, peer.Command, &wire.CommandRequest{Command: command}, r, func(err error) {
+	t.net.Call(to, peernet.Command, &wire.CommandRequest{Command: command}, r, func(err error) {
 		done(coord.Result{Offset: r.Offset, Topic: r.Topic, First: r.First, Count: r.Count}, err)
 	})
 }
@@ -25,38 +25,38 @@ func (t transport) forward(to wire.NodeID, command []byte, done func(coord.Resul
 // pull reads committed metadata from a voter.
 func (t transport) pull(to wire.NodeID, request []byte, done func([]byte, error)) {
 	r := new(wire.PullMetadataResponse)
-	t.net.Call(to, peer.Raft, &wire.PullMetadataRequest{Body: request}, r, func(err error) { done(r.Body, err) })
+	t.net.Call(to, peernet.Raft, &wire.PullMetadataRequest{Body: request}, r, func(err error) { done(r.Body, err) })
 }
 
 // callReplica carries replica fetches.
 func (t transport) callReplica(to wire.NodeID, lane repl.Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
 	if lane == repl.LaneCatchUp {
-		t.net.CallBuf(to, peer.CatchUp, req, resp, done)
+		t.net.CallBuf(to, peernet.CatchUp, req, resp, done)
 		return
 	}
 	t.net.Fetch(to, req.(*wire.ReplicaFetchRequest), resp, done)
 }
 
 // dialer returns the means to connect to other brokers until ctx is done.
-func (e *Env) dialer(ctx context.Context, c *Config) peer.Dialer {
+func (e *Env) dialer(ctx context.Context, c *Config) peernet.Dialer {
 	switch {
 	case e.Connect != nil:
 		return e.Connect
 	case !c.clustered():
-		return func(_ wire.NodeID, _ string, done func(peer.Conn, error)) {
+		return func(_ wire.NodeID, _ string, done func(peernet.Conn, error)) {
 			done(nil, errors.New("this broker was started without peer-listen"))
 		}
 	}
-	return peer.NewDialer(ctx, e.Dial, c.ID, c.peerTLS)
+	return peernet.NewDialer(ctx, e.Dial, c.ID, c.peerTLS)
 }
 
 // prober returns the means to check other brokers' client ports, or nil.
-func (e *Env) prober(ctx context.Context, c *Config) peer.Prober {
+func (e *Env) prober(ctx context.Context, c *Config) peernet.Prober {
 	switch {
 	case c.SkipClientProbes:
 		return nil
 	case e.Manual:
 		return e.Probe
 	}
-	return peer.NewProber(ctx, e.Dial)
+	return peernet.NewProber(ctx, e.Dial)
 }

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
@@ -107,7 +107,7 @@ func (p *Plan) checkStopped(ctx context.Context, dialer wire.Dialer) error {
 		}
 		probes.Go(func() {
 			probed := make(chan error)
-			peer.NewProber(ctx, resolve.Addr(ctx, dialer, addr))(addr, func(err error) { probed <- err })
+			peernet.NewProber(ctx, resolve.Addr(ctx, dialer, addr))(addr, func(err error) { probed <- err })
 			if <-probed == nil {
 				running[i] = fmt.Errorf("node %d accepts connections at %s; stop every broker first, or just start this one if the cluster works again", b.Node, addr)
 			}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
@@ -78,7 +78,7 @@ func (g *Guard) CheckComplete(last raft.Index) error {
 }
 
 // Meet takes over a connection to a peer that greeted with another id.
-func (g *Guard) Meet(conn peer.Conn) {
+func (g *Guard) Meet(conn peernet.Conn) {
 	if g.metadata.Load() == nil || !IsGeneration(g.ID) && !IsGeneration(conn.Hello().Cluster) {
 		conn.Close()
 		return
@@ -93,7 +93,7 @@ func (g *Guard) Meet(conn peer.Conn) {
 }
 
 // Exchange sends a generation to a peer, and passes done the peer's own.
-func Exchange(conn peer.Conn, own Generation, done func(Generation, error)) {
+func Exchange(conn peernet.Conn, own Generation, done func(Generation, error)) {
 	resp := new(wire.PullMetadataResponse)
 	conn.GoBuf(&wire.PullMetadataRequest{Body: own.encode()}, resp, func(buf *mem.Buf, err error) {
 		var other Generation

@@ -8,7 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -91,5 +91,5 @@ func (c groupCluster) Leader(id wire.PartitionID) wire.NodeID {
 }
 
 func (c groupCluster) Call(to wire.NodeID, req, resp wire.Message, done func(error)) {
-	c.node.Net().Call(to, peer.Service, req, resp, done)
+	c.node.Net().Call(to, peernet.Service, req, resp, done)
 }

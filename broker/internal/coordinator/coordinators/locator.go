@@ -2,7 +2,7 @@ package coordinators
 
 import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -72,7 +72,7 @@ func (l Locator) Call(kind wire.CoordinatorKind, key string, req wire.Message, d
 			done(err)
 			return
 		}
-		l.Node.Net().Call(node, peer.Service, req, req.API().NewResponse(), done)
+		l.Node.Net().Call(node, peernet.Service, req, req.API().NewResponse(), done)
 	})
 }
 

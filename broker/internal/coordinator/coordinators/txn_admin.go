@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -27,7 +27,7 @@ func (x *Txns) FindActive(id wire.ProducerID, done func(wire.TxnDescription, err
 
 func (x *Txns) findAfter(node wire.NodeID, id wire.ProducerID, after string, done func(wire.TxnDescription, error)) {
 	page := new(wire.ListTxnsResponse)
-	x.node.Net().Call(node, peer.Service, &wire.ListTxnsRequest{Shard: txn.ShardOf(id), ActiveOnly: true, After: after}, page, func(err error) {
+	x.node.Net().Call(node, peernet.Service, &wire.ListTxnsRequest{Shard: txn.ShardOf(id), ActiveOnly: true, After: after}, page, func(err error) {
 		if err != nil {
 			done(wire.TxnDescription{}, err)
 		} else if at := slices.IndexFunc(page.Txns, func(d wire.TxnDescription) bool { return d.Producer.ID == id }); at >= 0 {

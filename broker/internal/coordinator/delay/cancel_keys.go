@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
@@ -54,7 +54,7 @@ func (c *Coordinator) CancelKeys(req brokerapi.CancelInShardRequest, done func(b
 		if leader == wire.NoNode {
 			respond(wire.Errorf(wire.CodeCoordinatorUnavailable, "delay coordinator %d has no leader", s))
 		} else {
-			c.config.Net.Call(leader, peer.Service, &part, &responses[i], respond)
+			c.config.Net.Call(leader, peernet.Service, &part, &responses[i], respond)
 		}
 	}
 	finished()

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/mem"
@@ -15,7 +15,7 @@ import (
 // A Config connects a Coordinator to its broker. No function may block.
 type Config struct {
 	Shards shard.Config
-	Net    peer.Caller
+	Net    peernet.Caller
 	Topics Topics // nil: there are no delay topics
 	// EraseAfter is how long a cancelled record may stay in its page; 0: defaultEraseAfter.
 	EraseAfter time.Duration

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -74,7 +74,7 @@ func (r *rig) now() mem.Now {
 	return mem.Now{Mono: r.Now().Mono, Wall: r.Now().Wall + r.step.Milliseconds()}
 }
 
-func (r *rig) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (r *rig) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	if fetch, ok := req.(*wire.FetchRequest); ok {
 		r.topic.respond = func() {
 			resp.(*wire.FetchResponse).Partitions = []wire.FetchResult{r.topic.read(fetch.Partitions[0].Offset)}

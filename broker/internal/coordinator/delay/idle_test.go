@@ -5,7 +5,7 @@ import (
 	"time"
 	"unique"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -47,7 +47,7 @@ type idleTopics struct {
 
 func (f *idleTopics) Routes(int32) []Route { return f.routes }
 
-func (f *idleTopics) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (f *idleTopics) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	f.fetches, f.last = f.fetches+1, req.(*wire.FetchRequest)
 	resp.(*wire.FetchResponse).Partitions = make([]wire.FetchResult, len(f.last.Partitions))
 	f.r.c.shards.DoAt(0, func(m *machine) {

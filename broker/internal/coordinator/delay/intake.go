@@ -9,7 +9,7 @@ import (
 	"time"
 	"unique"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -266,7 +266,7 @@ func (s *intakes) send(f *intakeFetch) {
 	}
 	s.busy[f.node] = f
 	var resp wire.FetchResponse
-	s.m.c.config.Net.Call(f.node, peer.Service, &f.req, &resp, func(err error) {
+	s.m.c.config.Net.Call(f.node, peernet.Service, &f.req, &resp, func(err error) {
 		if err == nil && len(resp.Partitions) != len(f.intakes) {
 			err = fmt.Errorf("%d results for %d partitions", len(resp.Partitions), len(f.intakes))
 		}

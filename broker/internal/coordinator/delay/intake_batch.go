@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -164,7 +164,7 @@ func (s *intakes) maybeDefer(f *intakeFetch) bool {
 		in.fetch, in.deferred, in.coveredUntil = nil, true, req.Until
 	}
 	var resp brokerapi.AwaitDelaysResponse
-	m.c.config.Net.Call(f.node, peer.Service, req, &resp, func(err error) {
+	m.c.config.Net.Call(f.node, peernet.Service, req, &resp, func(err error) {
 		m.shard.Post(func() {
 			if st.deferral != req {
 				return

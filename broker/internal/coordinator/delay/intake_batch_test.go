@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -63,7 +63,7 @@ func (r *streamRig) read(from wire.Offset) []wire.FetchResult {
 	return []wire.FetchResult{result}
 }
 
-func (r *streamRig) Call(node wire.NodeID, ch peer.Channel, req, resp wire.Message, done func(error)) {
+func (r *streamRig) Call(node wire.NodeID, ch peernet.Channel, req, resp wire.Message, done func(error)) {
 	var serve func() (responds bool, _ error)
 	sent := r.Now().Mono
 	expired := func(millis uint32) bool { return r.Now().Mono-sent >= time.Duration(millis)*time.Millisecond }

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
@@ -140,7 +140,7 @@ func (s *intakes) confirmEnd(in *intake, r *wire.FetchResult) bool {
 	in.end.inFlight = true
 	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: brokerapi.EndProbe(in.Source, epoch, r.End)}
 	resp := new(wire.FetchResponse)
-	config.Net.Call(leader, peer.Service, req, resp, func(err error) {
+	config.Net.Call(leader, peernet.Service, req, resp, func(err error) {
 		confirmed := err == nil && brokerapi.CheckEndProbe(resp.Partitions) == nil
 		s.m.shard.Post(func() {
 			in.end.inFlight, in.end.failed = false, !confirmed

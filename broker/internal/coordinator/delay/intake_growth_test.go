@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health/healthtest"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -24,7 +24,7 @@ func (g *grownTopic) Image() *coord.Image { return g.image }
 
 func (g *grownTopic) Routes(int32) []Route { return []Route{g.route} }
 
-func (g *grownTopic) Call(node wire.NodeID, ch peer.Channel, req, resp wire.Message, done func(error)) {
+func (g *grownTopic) Call(node wire.NodeID, ch peernet.Channel, req, resp wire.Message, done func(error)) {
 	if _, forwarded := req.(*brokerapi.CancelInShardRequest); !forwarded {
 		g.r.Call(node, ch, req, resp, done)
 	}

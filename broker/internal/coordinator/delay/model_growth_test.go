@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -61,7 +61,7 @@ func (g *grownRig) Routes(shard int32) []Route {
 	return slices.DeleteFunc(slices.Clone(g.routes[:]), func(r Route) bool { return g.c.Shard(r.TargetPartition()) != shard })
 }
 
-func (g *grownRig) Call(node wire.NodeID, ch peer.Channel, req, resp wire.Message, done func(error)) {
+func (g *grownRig) Call(node wire.NodeID, ch peernet.Channel, req, resp wire.Message, done func(error)) {
 	switch req := req.(type) {
 	case *wire.FetchRequest:
 		n, from := req.Partitions[0].Partition, req.Partitions[0].Offset

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -141,7 +141,7 @@ func (m *machine) send(t *target) {
 	attempt, i := t.attempt, t.intent
 	recalled, minEpoch := i.recalled, max(t.leaderEpoch, m.c.config.Mirroring(t.id).Failback)
 	var resp wire.ReleaseResponse
-	m.c.config.Net.Call(node, peer.Service, &wire.ReleaseRequest{MinEpoch: minEpoch, Due: i.lastDue, Batch: i.batch}, &resp, func(err error) {
+	m.c.config.Net.Call(node, peernet.Service, &wire.ReleaseRequest{MinEpoch: minEpoch, Due: i.lastDue, Batch: i.batch}, &resp, func(err error) {
 		m.shard.Post(func() {
 			switch {
 			case t.intent != i || i.acknowledged != nil:

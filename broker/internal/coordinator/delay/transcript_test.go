@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/script"
@@ -135,7 +135,7 @@ func (tr *transcript) parse(args []string) (records []wire.Record, delays []int6
 }
 
 // Call prints each release, and what the rig's target does with it.
-func (tr *transcript) Call(node wire.NodeID, ch peer.Channel, req, resp wire.Message, done func(error)) {
+func (tr *transcript) Call(node wire.NodeID, ch peernet.Channel, req, resp wire.Message, done func(error)) {
 	release, ok := req.(*wire.ReleaseRequest)
 	if !ok {
 		tr.rig.Call(node, ch, req, resp, done)

@@ -3,7 +3,7 @@ package share
 import (
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
@@ -59,7 +59,7 @@ func (t *callTable) endMoved() {
 // toLeader sends a request whose response does not alias its frame. resp is valid only after a success.
 func (t *callTable) toLeader(about wire.PartitionID, req, resp wire.Message, done func(error)) {
 	if to, finish := t.begin(about, done); to != wire.NoNode {
-		t.Node.Net().Call(to, peer.Service, req, resp, finish)
+		t.Node.Net().Call(to, peernet.Service, req, resp, finish)
 	}
 }
 
@@ -119,7 +119,7 @@ func (t *callTable) fetch(id wire.PartitionID, r *reading, inspect func() error,
 	}
 	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: readBytes, ReadCommitted: r.readCommitted, Partitions: []wire.FetchPartition{t.position(id, r.from)}}
 	resp := new(wire.FetchResponse)
-	t.Node.Net().CallBuf(to, peer.Service, req, resp, func(frame *mem.Buf, err error) {
+	t.Node.Net().CallBuf(to, peernet.Service, req, resp, func(frame *mem.Buf, err error) {
 		if err != nil {
 			finish(err)
 			return

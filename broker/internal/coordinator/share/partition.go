@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
@@ -230,7 +230,7 @@ func (ps *partitionSet) maintain(s *stream) {
 	if to := ps.leaderOf(s.id); s.saves.savedStart > s.saves.trimmed && to != wire.NoNode {
 		s.saves.trimmed = s.saves.savedStart
 		req := &wire.TrimRequest{Topic: s.id.Topic, Partition: s.id.Partition, Before: s.saves.savedStart}
-		ps.Node.Net().Call(to, peer.Service, req, new(wire.TrimResponse), func(err error) {
+		ps.Node.Net().Call(to, peernet.Service, req, new(wire.TrimResponse), func(err error) {
 			if wire.CodeOf(err).Retriable() { // a hold refuses for good
 				ps.post(func() { s.saves.trimmed = 0 })
 			}

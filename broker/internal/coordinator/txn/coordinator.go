@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -69,7 +69,7 @@ func ShardOf(id wire.ProducerID) int32 { return int32((id - wire.FirstTxnProduce
 // A Config connects a Coordinator to its broker.
 type Config struct {
 	Shards shard.Config
-	Net    peer.Caller
+	Net    peernet.Caller
 	// MaxTimeout is the longest time-out that a producer may ask for; 0: DefaultMaxTimeout.
 	MaxTimeout time.Duration
 	// Leader looks a partition up in the local metadata.

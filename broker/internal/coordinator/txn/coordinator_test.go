@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
@@ -56,7 +56,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-func (r *rig) Call(to wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (r *rig) Call(to wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	if to == r.down && (!r.onlyMarkers || req.API() == wire.APIWriteMarkers) {
 		done(wire.CodeTimeout)
 		return

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -76,7 +76,7 @@ func (m *machine) sendMarkers(e *entry) {
 	for _, node := range slices.Sorted(maps.Keys(byLeader)) {
 		r.calls++
 		var resp wire.WriteMarkersResponse
-		m.c.config.Net.Call(node, peer.Service, &wire.WriteMarkersRequest{Marker: marker, Partitions: byLeader[node]}, &resp, func(err error) {
+		m.c.config.Net.Call(node, peernet.Service, &wire.WriteMarkersRequest{Marker: marker, Partitions: byLeader[node]}, &resp, func(err error) {
 			m.shard.Post(func() { m.marked(e, r, resp.Done, err) })
 		})
 	}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -27,7 +27,7 @@ var (
 // Set its fields before use. Its methods do not block and, except for Sweep, may
 // be called from any goroutine.
 type Participant struct {
-	Net peer.Caller
+	Net peernet.Caller
 	Now func() mem.Now
 	// Shards returns the number of coordinator shards, 0 before their first use.
 	Shards func() int
@@ -93,7 +93,7 @@ func (a *Participant) join(p Producer, req wire.JoinTxnRequest, done func(wire.J
 		done(resp, errNoCoordinator)
 	default:
 		req.Producer, req.VerifyOnly = p.Wire(), p.Protocol == V1
-		a.Net.Call(node, peer.Service, &req, &resp, func(err error) {
+		a.Net.Call(node, peernet.Service, &req, &resp, func(err error) {
 			if code := wire.CodeOf(err); code.Retriable() && code != wire.CodeConcurrentTxn {
 				err = wire.Errorf(wire.CodeConcurrentTxn, "transaction coordinator on broker %d: %v", node, err)
 			}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
@@ -78,7 +78,7 @@ func (x *preparation) send() {
 	for _, node := range slices.Sorted(maps.Keys(byLeader)) {
 		req, resp := &brokerapi.FlushTxnRequest{Producer: x.e.writer.id, Partitions: byLeader[node]}, new(brokerapi.FlushTxnResponse)
 		slices.SortFunc(req.Partitions, func(a, b brokerapi.LedPartition) int { return comparePartitions(a.ID, b.ID) })
-		config.Net.Call(node, peer.Service, req, resp, x.then(func() { x.noteFlushed(resp.Done) }))
+		config.Net.Call(node, peernet.Service, req, resp, x.then(func() { x.noteFlushed(resp.Done) }))
 	}
 	if stale {
 		asked := slices.Clone(x.e.partitions)

@@ -3,7 +3,7 @@ package txn
 import (
 	"sync/atomic"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -63,7 +63,7 @@ func (s *StagedSweep) resolve(t stagedTxn) {
 	}
 	req := &wire.ResolveTxnRequest{Producer: t.producer, Previous: t.number - 1, Partition: wire.PartitionID{Topic: s.Topic, Partition: t.shard}}
 	var resp wire.ResolveTxnResponse
-	a.Net.Call(node, peer.Service, req, &resp, func(err error) {
+	a.Net.Call(node, peernet.Service, req, &resp, func(err error) {
 		if err != nil || resp.State.Active() {
 			return
 		}

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -68,7 +68,7 @@ func (a *Participant) resolve(partition *repl.Partition, view *repl.View, t stor
 	req := &wire.ResolveTxnRequest{Producer: t.Producer, Epoch: t.Epoch, Previous: t.Previous, Partition: partition.ID(),
 		AfterLoss: a.afterLoss(partition.ID(), view, t)}
 	var resp wire.ResolveTxnResponse
-	a.Net.Call(node, peer.Service, req, &resp, func(err error) {
+	a.Net.Call(node, peernet.Service, req, &resp, func(err error) {
 		if err != nil || resp.State.Active() {
 			done(err)
 			return

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/changes"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
@@ -202,7 +202,7 @@ func (w *Waits) slowestReaders(co *task.Coro, checks []check) ([]brokerapi.Slowe
 
 // call leaves resp undefined after an error.
 func (w *Waits) call(co *task.Coro, to wire.NodeID, req, resp wire.Message) error {
-	send := func(done func(error)) { w.Node.Net().Call(to, peer.Service, req, resp, done) }
+	send := func(done func(error)) { w.Node.Net().Call(to, peernet.Service, req, resp, done) }
 	_, err := task.AwaitWithin(co, askTimeout, errNoResponse, task.NoValue(send))
 	return err
 }

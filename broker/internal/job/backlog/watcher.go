@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -270,7 +270,7 @@ func (s *Service) exchange(co *task.Coro, req brokerapi.BacklogRequest) (*broker
 				return
 			}
 			resp := new(brokerapi.BacklogResponse)
-			n.Net().Call(to, peer.Service, &req, resp, func(err error) { done(resp, err) })
+			n.Net().Call(to, peernet.Service, &req, resp, func(err error) { done(resp, err) })
 		})
 	})
 }

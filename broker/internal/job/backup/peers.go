@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/action"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
@@ -166,7 +166,7 @@ func (d *driver) envelope(image *coord.Image) envelope {
 const orderTimeout = 3 * time.Second
 
 func (d *driver) call(co *task.Coro, node wire.NodeID, req, resp wire.Message) error {
-	send := func(done func(error)) { d.s.Node.Net().Call(node, peer.Service, req, resp, done) }
+	send := func(done func(error)) { d.s.Node.Net().Call(node, peernet.Service, req, resp, done) }
 	_, err := task.AwaitWithin(co, orderTimeout, wire.CodeTimeout, task.NoValue(send))
 	return err
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane"
@@ -199,9 +199,9 @@ func (s *Service) forwardRead(co *task.Coro, who *admission.Caller, ids PagesReq
 }
 
 // Call sends a request to a broker of this cluster, and decodes the response.
-func Call(co *task.Coro, net peer.Caller, to wire.NodeID, limit time.Duration, req *wire.MirrorCutRequest, v any) ([][]byte, error) {
+func Call(co *task.Coro, net peernet.Caller, to wire.NodeID, limit time.Duration, req *wire.MirrorCutRequest, v any) ([][]byte, error) {
 	resp := new(wire.MirrorCutResponse)
-	call := func(done func(error)) { net.Call(to, peer.Service, req, resp, done) }
+	call := func(done func(error)) { net.Call(to, peernet.Service, req, resp, done) }
 	late := wire.Errorf(wire.CodeTimeout, "broker %d did not respond within %v", to, limit)
 	if _, err := task.AwaitWithin(co, limit, late, task.NoValue(call)); err != nil {
 		return nil, err

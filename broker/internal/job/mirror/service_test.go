@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
@@ -21,7 +21,7 @@ func TestUnreachableSourceStallsOnlyARunningMirror(t *testing.T) {
 	s := New(host.Config{
 		Node: h.Node.ID(), Work: h.Work, Now: h.Now, Image: h.Node.Image, Barrier: h.Node.Barrier, Controller: h.Node.ID, Net: h.Node.Net(),
 		Submit: func(_ coord.Command, done func(coord.Result, error)) { done(coord.Result{}, wire.CodeBusy) }, Store: shardtest.New(0).Config(),
-		Dial: func(_ string, _ rpc.DialOptions, done func(peer.Conn, error)) {
+		Dial: func(_ string, _ rpc.DialOptions, done func(peernet.Conn, error)) {
 			dials++
 			done(nil, errors.New("no route"))
 		},

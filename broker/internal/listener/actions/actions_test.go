@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/broker/internal/listener/relay"
@@ -41,7 +41,7 @@ func (*scriptedNode) Hello() wire.HelloResponse {
 }
 func (*scriptedNode) Barrier(done func(error)) { done(nil) }
 
-func (n *scriptedNode) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (n *scriptedNode) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	r, _ := relay.Parse(req.(*wire.ManageRequest).Body)
 	call := r.Call(func(m wire.Message, err error) {
 		*resp.(*wire.ManageResponse) = *m.(*wire.ManageResponse)

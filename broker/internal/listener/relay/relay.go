@@ -3,7 +3,7 @@ package relay
 import (
 	"context"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
@@ -22,7 +22,7 @@ type Node interface {
 // A Relay is safe for concurrent use. Its methods block until their context ends.
 type Relay struct {
 	Node  Node
-	Peers peer.Caller
+	Peers peernet.Caller
 }
 
 // Call sends req to a broker as who. Byte slices in resp stay valid.
@@ -41,7 +41,7 @@ func (r Relay) send(ctx context.Context, to wire.NodeID, req Request) ([]byte, e
 		return nil, wire.Errorf(wire.CodeOffline, "the partition has no leader")
 	}
 	resp := new(wire.ManageResponse)
-	if err := await(ctx, func(done func(error)) { r.Peers.Call(to, peer.Service, req.Message(), resp, done) }); err != nil {
+	if err := await(ctx, func(done func(error)) { r.Peers.Call(to, peernet.Service, req.Message(), resp, done) }); err != nil {
 		return nil, err
 	}
 	if len(resp.Body) < headerBytes {

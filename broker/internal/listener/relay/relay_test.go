@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -25,7 +25,7 @@ func (*fakeNode) Image() *coord.Image       { return new(coord.Image) }
 func (*fakeNode) Hello() wire.HelloResponse { return wire.HelloResponse{} }
 func (*fakeNode) Barrier(done func(error))  { done(nil) }
 
-func (n *fakeNode) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (n *fakeNode) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	r, err := Parse(req.(*wire.ManageRequest).Body)
 	if n.got = append(n.got, r); err != nil || n.fail != nil {
 		done(cmp.Or(err, n.fail))

@@ -9,7 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
@@ -112,7 +112,7 @@ func (s *Topics) describePartitions(image *coord.Image, ids []wire.PartitionID, 
 		}
 		var first sync.Once
 		cancel := s.Node.After(timeout, func() { first.Do(responded) })
-		s.Node.Net().Call(leader, peer.Service, req, resp, func(err error) {
+		s.Node.Net().Call(leader, peernet.Service, req, resp, func(err error) {
 			cancel()
 			first.Do(func() {
 				if err == nil && len(resp.Replicas) == len(req.Partitions) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/compactor"
@@ -44,7 +44,7 @@ func (l *Logs) Compact(_ *admission.Caller, req *wire.CompactRequest, reply func
 		for _, r := range p.Progress() {
 			if err == nil && r.Node != l.Node.ID() && r.InSync && r.Cleaned < resp.Target {
 				// The client's next poll repeats a call that fails.
-				l.Node.Net().Call(r.Node, peer.Service, &wire.CompactRequest{ID: req.ID, Target: resp.Target}, new(wire.CompactResponse), func(error) {})
+				l.Node.Net().Call(r.Node, peernet.Service, &wire.CompactRequest{ID: req.ID, Target: resp.Target}, new(wire.CompactResponse), func(error) {})
 			}
 		}
 		reply(resp, err)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/node"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
 )
@@ -76,7 +76,7 @@ func (s *Service) askWithin(timeout time.Duration, image *coord.Image, node wire
 	}
 	var once sync.Once
 	cancel := s.Node.After(timeout, func() { once.Do(func() { done(wire.CodeTimeout) }) })
-	s.Node.Net().Call(node, peer.Service, req, resp, func(err error) {
+	s.Node.Net().Call(node, peernet.Service, req, resp, func(err error) {
 		cancel()
 		once.Do(func() { done(err) })
 	})

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
@@ -146,7 +146,7 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 	answered := work.Countdown(len(sources)+1, finish)
 	for i, b := range sources {
 		resp := new(brokerapi.FindAuditResponse)
-		t.Peers.Call(b.Node, peer.Service, new(req), resp, func(err error) {
+		t.Peers.Call(b.Node, peernet.Service, new(req), resp, func(err error) {
 			if err == nil {
 				responses[i].Store(resp)
 			}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
@@ -132,7 +132,7 @@ func (t *Trail) sendFile(to wire.NodeID, id batchID, file []byte, offset int, do
 	end := min(offset+maxCopyRequestBytes, len(file))
 	part := brokerapi.AuditPart{Stream: id.stream, Number: id.number, Offset: int64(offset), Data: file[offset:end]}
 	req, resp := &brokerapi.ResendAuditRequest{Origin: t.Node, Part: part, Last: end == len(file)}, new(brokerapi.ResendAuditResponse)
-	t.Peers.Call(to, peer.Service, req, resp, func(err error) {
+	t.Peers.Call(to, peernet.Service, req, resp, func(err error) {
 		if err != nil || req.Last {
 			done(resp.Incarnation, err)
 		} else {

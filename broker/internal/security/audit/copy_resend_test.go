@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
@@ -54,7 +54,7 @@ func (p *pair) startHolder() {
 	p.holder = New(c)
 }
 
-func (p *pair) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (p *pair) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	if p.holder == nil {
 		done(wire.CodeTimeout)
 		return

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
@@ -249,7 +249,7 @@ func (t *Trail) sendCopies() {
 	s.mu.Unlock()
 	for _, call := range calls {
 		resp := new(brokerapi.CopyAuditResponse)
-		t.Peers.Call(call.to.node, peer.Audit, &brokerapi.CopyAuditRequest{Origin: t.Node, Parts: call.parts}, resp, func(err error) {
+		t.Peers.Call(call.to.node, peernet.Audit, &brokerapi.CopyAuditRequest{Origin: t.Node, Parts: call.parts}, resp, func(err error) {
 			s.mu.Lock()
 			s.answered(call, resp, err, t.Now().Mono)
 			s.mu.Unlock()

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
@@ -218,7 +218,7 @@ func TestCopiesOfARemovedBrokerShareOneWait(t *testing.T) {
 // peerFunc answers each FindAuditRequest at once.
 type peerFunc func(to wire.NodeID, req *brokerapi.FindAuditRequest, resp *brokerapi.FindAuditResponse) error
 
-func (f peerFunc) Call(to wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (f peerFunc) Call(to wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	done(f(to, req.(*brokerapi.FindAuditRequest), resp.(*brokerapi.FindAuditResponse)))
 }
 

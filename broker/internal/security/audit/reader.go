@@ -3,7 +3,7 @@ package audit
 import (
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -56,7 +56,7 @@ func (t *Trail) readWhenDrained(version int64, deadline time.Duration, since int
 
 func (t *Trail) callLeader(req, resp wire.Message, done func(error)) {
 	if p := t.Image().Partition(partition); p != nil && p.Leader != wire.NoNode {
-		t.Peers.Call(p.Leader, peer.Service, req, resp, done)
+		t.Peers.Call(p.Leader, peernet.Service, req, resp, done)
 	} else {
 		done(wire.Errorf(wire.CodeOffline, "the audit topic has no leader"))
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/coord"
@@ -30,7 +30,7 @@ type Config struct {
 	Node        wire.NodeID
 	Incarnation wire.UUID // of this process, as in its registration
 	Topic       *internaltopic.Replicas
-	Peers       peer.Caller
+	Peers       peernet.Caller
 	Work        *work.Set
 	Log         *slog.Logger
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
@@ -210,7 +210,7 @@ func (tr *transcript) submit(cmd coord.Command, done func(coord.Result, error)) 
 }
 
 // Call serves a request to a broker, and prints the events that it brings there.
-func (tr *transcript) Call(to wire.NodeID, ch peer.Channel, req, resp wire.Message, done func(error)) {
+func (tr *transcript) Call(to wire.NodeID, ch peernet.Channel, req, resp wire.Message, done func(error)) {
 	p := &tr.brokers[to]
 	if p.stalled {
 		p.requests = append(p.requests, func() { tr.Call(to, ch, req, resp, done) })

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
@@ -183,7 +183,7 @@ func (k *Checkpointer) sendBoundsTo(node wire.NodeID, sent *sentBounds, r *upstr
 			sent.all, sent.version = all, o.Bounds
 		}
 	})
-	k.s.Net.Call(node, peer.Service, req, resp, func(err error) {
+	k.s.Net.Call(node, peernet.Service, req, resp, func(err error) {
 		if err == nil {
 			_, err = cut.Decode(resp.Body, nil, &crowding)
 		}

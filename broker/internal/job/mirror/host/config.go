@@ -3,7 +3,7 @@ package host
 import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane"
@@ -28,7 +28,7 @@ type Config struct {
 	Now         func() mem.Now
 	Data        *dataplane.Plane
 	Dirs        func() []*storage.Dir // the open ones
-	Net         peer.Caller
+	Net         peernet.Caller
 	Dial        Dialer
 	DialKafka   KafkaDialer                              // nil: Kafka sources are refused
 	Tokens      func(id, secret string) wire.TokenSource // nil: OAUTHBEARER is refused
@@ -64,10 +64,10 @@ type Config struct {
 type Submit func(coord.Command, func(coord.Result, error))
 
 // A Dialer connects to a client listener without blocking, and calls done once.
-type Dialer func(addr string, o rpc.DialOptions, done func(peer.Conn, error))
+type Dialer func(addr string, o rpc.DialOptions, done func(peernet.Conn, error))
 
 // A KafkaDialer is a Dialer for a Kafka listener. Its connections are *kafkasource.Conn.
-type KafkaDialer func(addr string, o rpc.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error))
+type KafkaDialer func(addr string, o rpc.DialOptions, topics *kafkasource.Topics, done func(peernet.Conn, error))
 
 // Logins says how this cluster names its clients.
 type Logins struct {

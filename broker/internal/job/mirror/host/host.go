@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
@@ -101,7 +101,7 @@ func (s *Host) Request(done func(error), run func(*task.Coro) error) {
 
 // CallPeer sends req to a broker of this cluster. The response must have no byte slices.
 func (s *Host) CallPeer(co *task.Coro, node wire.NodeID, req, resp wire.Message) error {
-	return co.Wait(func(done func(error)) { s.Net.Call(node, peer.Service, req, resp, done) })
+	return co.Wait(func(done func(error)) { s.Net.Call(node, peernet.Service, req, resp, done) })
 }
 
 // OnPool waits while the pool runs f.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
@@ -75,7 +75,7 @@ func newSite(t *testing.T, name string, changes *[]string) *site {
 		Node: 1, Cluster: wire.UUID{name[0]}, Work: s.Work, Wheel: s.Work.Wheel(), Now: s.Now, Image: s.Node.Image, Barrier: s.Node.Barrier,
 		Controller: func() wire.NodeID { return 1 }, Submit: s.submit, Net: s, Trail: new(audit.Trail),
 		Tier:         &tier.Tier{Config: tier.Config{Image: s.Node.Image}},
-		Dial:         func(_ string, _ rpc.DialOptions, done func(peer.Conn, error)) { done(s.other, nil) },
+		Dial:         func(_ string, _ rpc.DialOptions, done func(peernet.Conn, error)) { done(s.other, nil) },
 		StateChanged: func(string, wire.MirrorState, string) {},
 	})
 	return s
@@ -222,7 +222,7 @@ func (s *site) submit(cmd coord.Command, done func(coord.Result, error)) {
 }
 
 // Call serves the site's own reconciler.
-func (s *site) Call(_ wire.NodeID, _ peer.Channel, req, resp wire.Message, done func(error)) {
+func (s *site) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	done(s.respond(req, resp))
 }
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
@@ -45,7 +45,7 @@ type Client struct {
 
 // A connection is being dialled while Conn is nil.
 type connection struct {
-	peer.Conn
+	peernet.Conn
 	waiting []func(error)
 }
 
@@ -106,11 +106,11 @@ func (m *Client) Disconnect(r Route) {
 // GoBuf sends req on a route. Unless there is an error,
 // done must release the buffer that resp aliases.
 func (m *Client) GoBuf(to Route, req, resp wire.Message, done func(*mem.Buf, error)) {
-	m.use(to, func(c peer.Conn, done func(*mem.Buf, error)) { c.GoBuf(req, resp, done) }, done)
+	m.use(to, func(c peernet.Conn, done func(*mem.Buf, error)) { c.GoBuf(req, resp, done) }, done)
 }
 
 // use starts a request once the route is connected.
-func (m *Client) use(to Route, start func(peer.Conn, func(*mem.Buf, error)), done func(*mem.Buf, error)) {
+func (m *Client) use(to Route, start func(peernet.Conn, func(*mem.Buf, error)), done func(*mem.Buf, error)) {
 	if m.conns == nil {
 		m.Post(func() { done(nil, net.ErrClosed) })
 		return
@@ -139,7 +139,7 @@ func (m *Client) use(to Route, start func(peer.Conn, func(*mem.Buf, error)), don
 func (m *Client) connect(key, addr string) *connection {
 	c := new(connection)
 	m.conns[key] = c
-	dialled := func(conn peer.Conn, err error) {
+	dialled := func(conn peernet.Conn, err error) {
 		m.Post(func() {
 			if err == nil {
 				c.Conn, err = conn, m.admit(conn.Hello())
@@ -221,7 +221,7 @@ func (m *Client) TryBrokers(attempt func(addr string) error) (err error) {
 
 // GoKafka runs f, which blocks, on a goroutine of its own.
 func (m *Client) GoKafka(to Route, f func(*kafkasource.Conn) error, done func(error)) {
-	m.use(to, func(c peer.Conn, done func(*mem.Buf, error)) {
+	m.use(to, func(c peernet.Conn, done func(*mem.Buf, error)) {
 		conn := c.(*kafkasource.Conn)
 		conn.Go(func() { done(nil, f(conn)) })
 	}, func(_ *mem.Buf, err error) { done(err) })

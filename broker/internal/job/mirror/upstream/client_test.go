@@ -6,7 +6,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
@@ -37,7 +37,7 @@ func (b *fakeBroker) GoBuf(_, _ wire.Message, done func(*mem.Buf, error)) {
 func TestClientAsksOnlyItsOwnCluster(t *testing.T) {
 	h, source := nodetest.New(t), wire.UUID{1}
 	brokers := map[string]*fakeBroker{"a": {cluster: wire.UUID{2}}, "b": {cluster: source, err: wire.CodeBusy}, "c": {cluster: source}}
-	s := host.New(host.Config{Work: h.Work, Dial: func(addr string, _ rpc.DialOptions, done func(peer.Conn, error)) {
+	s := host.New(host.Config{Work: h.Work, Dial: func(addr string, _ rpc.DialOptions, done func(peernet.Conn, error)) {
 		brokers[addr].conns++
 		done(brokers[addr], nil)
 	}})

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
@@ -18,7 +18,7 @@ const dialTimeout = 5 * time.Second
 
 // NewDialer returns a Dialer for real connections, which end with ctx.
 func NewDialer(ctx context.Context, d wire.Dialer) host.Dialer {
-	return func(addr string, o rpc.DialOptions, done func(peer.Conn, error)) {
+	return func(addr string, o rpc.DialOptions, done func(peernet.Conn, error)) {
 		go func() {
 			d := resolve.Addr(ctx, d, addr)
 			limited, cancel := context.WithTimeout(ctx, dialTimeout)
@@ -47,7 +47,7 @@ func (c boundConn) Close() {
 // NewKafkaDialer returns a KafkaDialer whose connections end with ctx. Unless s is nil, it
 // takes the place of ctx and d.
 func NewKafkaDialer(ctx context.Context, d wire.Dialer, s task.Simulator) host.KafkaDialer {
-	return func(addr string, o rpc.DialOptions, topics *kafkasource.Topics, done func(peer.Conn, error)) {
+	return func(addr string, o rpc.DialOptions, topics *kafkasource.Topics, done func(peernet.Conn, error)) {
 		o.Pool = dataplane.Buffers
 		dial := func() (*kafkasource.Conn, error) {
 			if s != nil {

@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peer"
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
@@ -31,7 +31,7 @@ func fetchLocal(co *task.Coro, h *host.Host, req *wire.FetchRequest) (wire.Fetch
 	}
 	at.Epoch = state.LeaderEpoch
 	return task.Await(co, func(done func(wire.FetchResult, error)) {
-		h.Net.Call(state.Leader, peer.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
+		h.Net.Call(state.Leader, peernet.Service, req, resp, func(err error) { done(soleResult(resp, err)) })
 	})
 }
 

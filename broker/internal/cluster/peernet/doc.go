@@ -1,4 +1,4 @@
-// Package peer carries requests between brokers.
+// Package peernet carries requests between brokers.
 //
 // A Network keeps one connection per node and Channel, so bulk replication
 // cannot delay Raft or heartbeats. Each numbered replica fetcher has one more.
@@ -7,4 +7,4 @@
 //
 // Only run.go opens sockets. The simulator supplies its own Dialer and drives
 // the timers, so everything else here runs in simulation too.
-package peer
+package peernet
