@@ -33,8 +33,8 @@ func (i *Image) Require(level Level, what string) error {
 	return wire.Errorf(wire.CodeUnsupported, "feature level %d is required for %s, and the cluster is at level %d; run `teralog cluster upgrade`", level, what, i.level)
 }
 
-// RaiseLevel raises the feature level for good, if every registered broker supports it. Every
-// running broker supports feature.MinLevel, whichever binary the stored registrations name.
+// RaiseLevel raises the feature level for good, if every registered broker supports it. For
+// feature.MinLevel the registrations do not count, since they name the binaries of a stopped cluster.
 type RaiseLevel struct{ Level Level }
 
 func (c RaiseLevel) decide(d *decision) error {

@@ -79,6 +79,12 @@ func (l *Log) MarkSync(on bool) error {
 	return l.home.setMarker(syncModeName, on)
 }
 
+// MarkSync is Log.MarkSync(true) for a log that is not open yet, and that has only ever run in sync mode.
+func (d *Dir) MarkSync(found FoundPartition) error {
+	h := home{fs: d.fs, path: found.Path}
+	return d.settle(d.withReserve(func() error { return h.setMarker(syncModeName, true) }))
+}
+
 // ClearDistrust is called once the controller knows that the log was not
 // Trusted. It may run beside the owner.
 func (l *Log) ClearDistrust() error {

@@ -220,5 +220,5 @@ func dial(ctx context.Context, o client.Options, addr string) (*rpc.Conn, error)
 	d := resolve.Addr(ctx, cmp.Or[wire.Dialer](o.Dialer, &net.Dialer{}), addr)
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	return rpc.Dial(ctx, d, addr, rpc.DialOptions{Client: o.Name, Software: build.Version(), TLS: o.TLS, Credentials: o.Credentials})
+	return rpc.Dial(ctx, d, addr, rpc.DialOptions{Client: o.Name, Software: build.Software(), TLS: o.TLS, Credentials: o.Credentials})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,6 +27,16 @@ func eachOldSample(t *testing.T, f func(t *testing.T, level, nodes int)) {
 	for _, s := range [][2]int{{1, 1}, {1, 3}, {2, 3}, {3, 3}, {4, 3}, {5, 3}} {
 		t.Run(fmt.Sprintf("level %d on %d nodes", s[0], s[1]), func(t *testing.T) { f(t, s[0], s[1]) })
 	}
+}
+
+// loadOriginal is loadSample for disks that do not count as copies, which are not trusted and wait for all voters.
+func loadOriginal(t *testing.T, level, nodes int) clusterRig {
+	r := loadSample(t, level, nodes)
+	for n := 1; n <= nodes && level >= 3; n++ {
+		r.ok(r.Disk(n).Remove("data/origin"))
+		r.ok(r.Disk(n).SyncDir("data"))
+	}
+	return r
 }
 
 func withoutUpgradeData(c *broker.Config, _ *broker.Env) { c.UpgradeData = false }
@@ -62,9 +73,10 @@ type crash struct {
 	disks  []*storage.MemFS
 }
 
-// crashesOfUpgrade starts r, and returns what a kill and what a power cut would have left
-// before each sync or rename outside the replicas' folders.
-func (r clusterRig) crashesOfUpgrade() (crashes []crash) {
+// crashesOfUpgrade starts r. Before every stride-th sync or rename outside the replicas' folders,
+// it keeps what a kill and what a power cut would have left.
+func (r clusterRig) crashesOfUpgrade(stride int) (crashes []crash) {
+	steps := 0
 	var disks []*storage.MemFS
 	for n := range r.Addrs() {
 		disks = append(disks, r.Disk(n+1))
@@ -76,6 +88,9 @@ func (r clusterRig) crashesOfUpgrade() (crashes []crash) {
 			defer mu.Unlock()
 			isStep := op.Kind == storage.OpSync || op.Kind == storage.OpSyncDir || op.Kind == storage.OpRename
 			if !isStep || strings.Contains(op.Name, "/topics/") || strings.Contains(op.Name, "/internal/") {
+				return nil
+			}
+			if steps++; steps%stride != 0 {
 				return nil
 			}
 			killed, cut := crash{before: op}, crash{before: op}
@@ -98,16 +113,16 @@ func (r clusterRig) crashesOfUpgrade() (crashes []crash) {
 func TestUpgradeOfDataSurvivesAKillAtEachStep(t *testing.T) {
 	eachOldSample(t, func(t *testing.T, level, nodes int) {
 		synctest.Test(t, func(t *testing.T) {
-			r := loadSample(t, level, nodes)
-			crashes := r.crashesOfUpgrade()
-			if len(crashes) < 20*nodes {
-				t.Fatalf("got only %d crashes", len(crashes))
-			}
+			r := loadOriginal(t, level, nodes)
 			stride := 1
 			if testenv.Quick() {
-				stride = len(crashes)/3 | 1
+				stride = 15 * nodes
 			}
-			for i := stride / 2; i < len(crashes); i += stride {
+			crashes := r.crashesOfUpgrade(stride)
+			if len(crashes) == 0 {
+				t.Fatal("the upgrade took no steps")
+			}
+			for i := range crashes {
 				t.Logf("crash %d of %d, before %s %s", i, len(crashes), crashes[i].before.Kind, crashes[i].before.Name)
 				r.killAll()
 				for n, disk := range crashes[i].disks {
@@ -117,6 +132,7 @@ func TestUpgradeOfDataSurvivesAKillAtEachStep(t *testing.T) {
 				r = connectTo(t, r.Cluster, r.Addrs()...)
 				r.write("rolled", 1000, 1001)
 				r.expectSample(feature.MinLevel, 1001)
+				r.expectNoLoss("packed")
 				if level > 1 {
 					r.expectCoordinators()
 				}
@@ -152,10 +168,7 @@ func TestBrokerThatMissedTheUpgradeOfData(t *testing.T) {
 			return
 		}
 		synctest.Test(t, func(t *testing.T) {
-			r := loadSample(t, level, nodes)
-			for n := 1; n <= nodes && level >= 3; n++ {
-				r.ok(r.Disk(n).Remove("data/origin")) // or they count as copies, which wait for all voters
-			}
+			r := loadOriginal(t, level, nodes)
 			r.Restart(1, 2)
 			r.create("new", 1, 2)
 			r.Restart(3)
@@ -164,17 +177,40 @@ func TestBrokerThatMissedTheUpgradeOfData(t *testing.T) {
 	})
 }
 
-// A stop without lost records must not look like a loss, although level 1 registered no broker.
-func TestUpgradeOfDataReportsNoLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := openSample(t, 1, 1)
-		for topic := range r.Broker(1).Image().AllTopics() {
-			for _, p := range topic.States {
-				if p.LossEpoch != 0 {
-					t.Errorf("%s has a possible loss", topic.Name)
-				}
+func (r clusterRig) expectNoLoss(topics ...string) {
+	r.t.Helper()
+	for _, name := range topics {
+		for n, p := range r.Broker(1).Image().Topic(name).States {
+			if p.LossEpoch != 0 {
+				r.t.Errorf("%s/%d has a possible loss", name, n)
 			}
 		}
+	}
+}
+
+// Level 1 registered no broker, and did not mark the replicas that were in sync mode.
+func TestUpgradeOfDataReportsOnlyPossibleLosses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { openSample(t, 1, 1).expectNoLoss("packed", "rolled") })
+	synctest.Test(t, func(t *testing.T) {
+		r := loadSample(t, 1, 1)
+		r.ok(r.Disk(1).Remove("data/clean")) // as after a power cut
+		r.Restart()
+		r.expectNoLoss("packed")
+		if r.state(1, "rolled").LossEpoch == 0 {
+			t.Error("the topic with flush=async reports no possible loss")
+		}
+	})
+}
+
+func TestUpgradeOfDataOnAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := loadSample(t, 1, 1)
+		r.Disk(1).Fail(storage.OpWrite+":identity", 0, syscall.ENOSPC)
+		r.wantError(r.TryRestart(1), "no space left")
+		r.Disk(1).Heal()
+		r.Restart()
+		r.expectSample(feature.MinLevel, 1000)
+		r.expectNoLoss("packed", "rolled")
 	})
 }
 

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/wire"
 )
 
 // WaysForward tells an operator how to get from an earlier release to this one.
@@ -29,11 +31,12 @@ func CheckDir(disk storage.FS, dir string, allowed bool) error {
 	return nil
 }
 
-// RaiseDirs raises the directories that a broker has just opened. It passes each failure to
-// tolerate, which returns whether the broker can do without that directory.
+// RaiseDirs raises the directories that a broker has just opened. It passes the failure of a disk
+// to tolerate, which returns whether the broker can do without that directory. A full one ends the
+// start instead: taken offline, it would lose the trust in its replicas.
 func RaiseDirs(dirs []*storage.Dir, tolerate func(*storage.Dir, error) bool) error {
 	for _, d := range dirs {
-		if err := d.RaiseLevel(feature.MinLevel); err != nil && !tolerate(d, err) {
+		if err := d.RaiseLevel(feature.MinLevel); err != nil && (storage.Shortage(err) || !tolerate(d, err)) {
 			return fmt.Errorf("upgrade the data directory %s: %w", d.Path(), err)
 		}
 	}
@@ -52,6 +55,9 @@ func RaiseCluster(c *coord.Coord, allowed bool, log *slog.Logger, done func(erro
 	default:
 		c.Submit(coord.RaiseLevel{Level: feature.MinLevel}, func(_ coord.Result, err error) {
 			if c.Image().Level() < feature.MinLevel { // another broker may have been first, and gone further
+				if errors.Is(err, wire.CodeUnsupported) { // from a controller of the last release
+					err = fmt.Errorf("%w; %s", err, WaysForward)
+				}
 				done(fmt.Errorf("raise the feature level from %d to %d: %w", from, feature.MinLevel, err))
 				return
 			}
@@ -60,6 +66,26 @@ func RaiseCluster(c *coord.Coord, allowed bool, log *slog.Logger, done func(erro
 			done(nil)
 		})
 	}
+}
+
+// MarkSyncReplicas gives the replicas of flush=sync topics the marker that level 1 did not have, until the
+// broker has registered for the first time. Without it, a power cut would count as a possible loss.
+func MarkSyncReplicas(image *coord.Image, dirs []*storage.Dir) error {
+	if self := image.Broker(dirs[0].Node()); self == nil || self.Epoch != 0 {
+		return nil
+	}
+	for _, d := range dirs {
+		for _, found := range d.Partitions() {
+			t := image.TopicByID(found.ID.Topic)
+			if t == nil || found.Err != nil || d.Failed() != nil || t.Config.Flush != coord.FlushSync || !t.Config.Chosen(coord.KeyFlush) {
+				continue
+			}
+			if err := d.MarkSync(found); err != nil {
+				return fmt.Errorf("upgrade %s: %w", found.Path, err)
+			}
+		}
+	}
+	return nil
 }
 
 // warnOfCompression names the topics with a compression.type, which earlier levels stored without applying it.

@@ -56,6 +56,9 @@ func (n *Node) Open() (err error) {
 	if err := n.Retry("the upgrade of the data", raise); err != nil {
 		return err
 	}
+	if err := migrate.MarkSyncReplicas(n.Image(), n.dirs.Open()); err != nil {
+		return err
+	}
 	if admit := n.config.Admit; admit != nil {
 		if err := admit(n.Image()); err != nil {
 			return err
