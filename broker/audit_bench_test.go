@@ -20,7 +20,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -89,7 +89,7 @@ func (l auditLoad) record(ctx context.Context, principals int) (refusing func() 
 	var trails []*audit.Trail
 	for n := range wire.NodeID(40) {
 		c := first.security.Trail.Config
-		c.Node, c.Work, c.FS, c.Peers = 100+n, set, storage.NewMemFS(1), discardedCopies{}
+		c.Node, c.Work, c.FS, c.Peers = 100+n, set, vfs.NewMemFS(1), discardedCopies{}
 		c.Dir = "spool"
 		l.must(c.FS.Mkdir(c.Dir))
 		trails = append(trails, audit.New(c))

@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -23,7 +23,7 @@ import (
 type coldRig struct {
 	*live
 	t       *testing.T
-	fs      *storage.MemFS
+	fs      *vfs.MemFS
 	network *rpc.MemNet
 	id      wire.TopicID
 	dirs    []string // of each partition
@@ -34,7 +34,7 @@ const coldPartitions = 6
 func coldBubble(t *testing.T, f func(r *coldRig), set ...func(*Config)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := &coldRig{t: t, fs: storage.NewMemFS(1), network: rpc.NewMemNet()}
+		r := &coldRig{t: t, fs: vfs.NewMemFS(1), network: rpc.NewMemNet()}
 		r.fs.KeepCache()
 		r.live = run(t, single(r.fs, "data,other", r.network, set...))
 		defer func() {
@@ -75,7 +75,7 @@ func (r *coldRig) file(p int32, base wire.Offset) string {
 func (r *coldRig) forget(p int32) {
 	r.t.Helper()
 	for _, base := range []wire.Offset{0, 10} {
-		f, err := r.fs.Open(r.file(p, base), storage.Read)
+		f, err := r.fs.Open(r.file(p, base), vfs.Read)
 		if err != nil {
 			r.t.Fatal(err)
 		}
@@ -128,8 +128,8 @@ func TestColdReadStalls(t *testing.T) {
 				close(open)
 			}
 		}()
-		r.fs.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpRead && op.Cold && strings.HasPrefix(op.Name, r.folder(0)) {
+		r.fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRead && op.Cold && strings.HasPrefix(op.Name, r.folder(0)) {
 				stalled.Add(1)
 				<-open
 			}

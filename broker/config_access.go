@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // This file decides whether a broker may run without logins.
@@ -52,7 +53,7 @@ func (c *Config) exposure() string {
 
 // checkAccessOnDisk refuses what the data directories already show to be wrong. It opens none of
 // them, so it can run beside a broker, and before any port serves.
-func (c *Config) checkAccessOnDisk(disk storage.FS) error {
+func (c *Config) checkAccessOnDisk(disk vfs.FS) error {
 	if c.requiresLogin() {
 		return nil
 	}

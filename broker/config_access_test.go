@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 func TestConfigCheckFindsOpenAccess(t *testing.T) {
@@ -54,7 +54,7 @@ func TestConfigCheckReadsTheDataDirectory(t *testing.T) {
 	f := func(level coord.Level, auth, text string, code int, want string) {
 		t.Helper()
 		dir := t.TempDir()
-		b, err := OpenManual(storage.OS(), func(c *Config, env *Env) {
+		b, err := OpenManual(vfs.OS(), func(c *Config, env *Env) {
 			c.DataDirs, c.Auth, c.AllowInsecureAuth, c.AdminPasswordFile, env.Level = []string{dir}, auth, true, password, level
 		})
 		if err != nil {

@@ -7,11 +7,12 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // checkReplaces returns an error if c, in the place of the installed configuration, would
 // take another node's data directory or leave one with replicas behind.
-func (c *Config) checkReplaces(installed *Config, fs storage.FS) error {
+func (c *Config) checkReplaces(installed *Config, fs vfs.FS) error {
 	accounted := slices.Clone(c.LostDirs)
 	for _, dir := range c.Dirs() {
 		if owner, err := storage.Owner(fs, dir); err == nil && owner != c.Node {

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // checkText runs config check on a file in a folder of its own, and returns its warnings and its error as text.
@@ -35,7 +36,7 @@ func TestConfigCheckBeforeTheInstallation(t *testing.T) {
 	if err := stop(); err != nil {
 		t.Fatal(err)
 	}
-	id, _ := storage.DirID(storage.OS(), used)
+	id, _ := storage.DirID(vfs.OS(), used)
 	if err := os.CopyFS(filepath.Join(etc, "copy"), os.DirFS(used)); err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -39,7 +39,7 @@ func (c *Config) Dirs() []string {
 }
 
 // checkDisk refuses a start that the data directories show to be wrong. It writes nothing.
-func (c *Config) checkDisk(disk storage.FS) error {
+func (c *Config) checkDisk(disk vfs.FS) error {
 	if len(c.Dirs()) == 0 {
 		return nil
 	}

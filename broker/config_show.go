@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A Setting is a key as it is in force. The value of a secret is hidden.
@@ -127,11 +127,11 @@ func checkConfig(file string, flags []string) (c Config, warnings []string, err 
 		if absent == nil {
 			before, _ = readServe(append([]string{"--config", installed}, flags...), os.Environ()) // the new file may be its correction
 		}
-		if err := c.checkReplaces(&before, storage.OS()); err != nil {
+		if err := c.checkReplaces(&before, vfs.OS()); err != nil {
 			return c, nil, exitcode.With(exitcode.Config, err)
 		}
 	}
-	if err := c.checkDisk(storage.OS()); err != nil {
+	if err := c.checkDisk(vfs.OS()); err != nil {
 		return c, nil, err
 	}
 	var store *certs.Store

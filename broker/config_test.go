@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 func TestConfigRead(t *testing.T) {
@@ -256,7 +256,7 @@ func TestConfigSavedForms(t *testing.T) {
 func TestDataUnderLiteralName(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, dir := range []string{"~/log", `"/srv/log"`} {
-		if err := run(t, single(storage.OS(), dir, nil)).stop(); err != nil {
+		if err := run(t, single(vfs.OS(), dir, nil)).stop(); err != nil {
 			t.Fatal(err)
 		}
 		c := DefaultConfig()

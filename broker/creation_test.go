@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,9 +19,9 @@ func (r *rig) reportedLoss() bool {
 func TestInterruptedCreationIsNoLoss(t *testing.T) {
 	for flush, power := range map[string]bool{"async": false, "sync": true} {
 		r := newRig(t)
-		var images []*storage.MemFS
+		var images []*vfs.MemFS
 		disk := r.fs
-		disk.AfterOp(func(op storage.Op) {
+		disk.AfterOp(func(op vfs.Op) {
 			if op.Changes() {
 				images = append(images, disk.Clone())
 			}

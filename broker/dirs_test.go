@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,7 +20,7 @@ func newDisks(t *testing.T, dirs ...string) (*rig, wire.TopicID) {
 	t.Helper()
 	r := newRig(t)
 	r.stop()
-	r.fs = storage.NewMemFS(2)
+	r.fs = vfs.NewMemFS(2)
 	r.config.DataDirs = dirs
 	r.start()
 	id := r.create("t", 4)
@@ -160,8 +161,8 @@ func TestDeadDisk(t *testing.T) {
 	}
 	r.fs.Heal()
 	r.fs.Fail("open:b/lock", 0, syscall.EIO)
-	r.fs.Fail("lock:b/lock", 0, storage.ErrLocked)
-	if err := r.tryStart(); !errors.Is(err, storage.ErrLocked) || !strings.Contains(err.Error(), "another process uses the data directory b") {
+	r.fs.Fail("lock:b/lock", 0, vfs.ErrLocked)
+	if err := r.tryStart(); !errors.Is(err, vfs.ErrLocked) || !strings.Contains(err.Error(), "another process uses the data directory b") {
 		t.Fatalf("started beside another process: %v", err)
 	}
 }
@@ -171,7 +172,7 @@ func TestDeadDisk(t *testing.T) {
 func TestMetadataDir(t *testing.T) {
 	r := newRig(t)
 	r.stop()
-	r.fs = storage.NewMemFS(3)
+	r.fs = vfs.NewMemFS(3)
 	r.config.MetadataDir, r.config.DataDirs = "core", []string{"one", "two"}
 	r.start()
 	id := r.create("t", 4, flushAsync)
@@ -229,7 +230,7 @@ func TestMetadataDir(t *testing.T) {
 // write there is acknowledged any more, nor is it later, what was durable before
 // can be read, and the other directory serves on.
 func TestFailedDirectory(t *testing.T) {
-	f := func(how string, fail func(fs *storage.MemFS)) {
+	f := func(how string, fail func(fs *vfs.MemFS)) {
 		t.Helper()
 		r, id := newDisks(t, "a", "b")
 		sync := r.create("sync", 4, wire.Setting{Key: "flush", Value: "sync"})
@@ -307,10 +308,10 @@ func TestFailedDirectory(t *testing.T) {
 		}
 	}
 
-	f("an fsync fails", func(fs *storage.MemFS) { fs.Fail("sync:b/", 1, syscall.EIO) })
-	f("the disk was full after all", func(fs *storage.MemFS) { fs.Fail("sync:b/", 1, syscall.ENOSPC) })
-	f("a write fails", func(fs *storage.MemFS) { fs.Fail("write:b/topics", 1, syscall.EIO) })
-	f("remounted read-only", func(fs *storage.MemFS) {
+	f("an fsync fails", func(fs *vfs.MemFS) { fs.Fail("sync:b/", 1, syscall.EIO) })
+	f("the disk was full after all", func(fs *vfs.MemFS) { fs.Fail("sync:b/", 1, syscall.ENOSPC) })
+	f("a write fails", func(fs *vfs.MemFS) { fs.Fail("write:b/topics", 1, syscall.EIO) })
+	f("remounted read-only", func(fs *vfs.MemFS) {
 		for _, kind := range []string{"write", "truncate", "allocate", "mkdir", "rename", "remove", "sync", "syncdir"} {
 			fs.Fail(kind+":b/", 0, syscall.EROFS)
 		}

@@ -19,7 +19,7 @@ import (
 	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -27,7 +27,7 @@ import (
 // An Env is a broker's access to the disk, the network, time and randomness. NewEnv
 // returns the real one; the simulator makes its own.
 type Env struct {
-	FS    storage.FS
+	FS    vfs.FS
 	Boot  string           // changes with every start of the machine; "": unknown
 	NewID func() wire.UUID // random
 	Now   func() mem.Now
@@ -37,7 +37,7 @@ type Env struct {
 	// LogLevel, if set, follows the changes of the setting log-level.
 	LogLevel *slog.LevelVar
 	// TierFS holds the file:// object stores of the tier and of backups; nil: FS.
-	TierFS storage.FS
+	TierFS vfs.FS
 	// ReadStoreKeys, if set, returns the text of Config.StoreKeyFile in place of the file system.
 	ReadStoreKeys func() ([]byte, error)
 	// MaxFiles is how many descriptors the process may have; 0: no limit.
@@ -88,11 +88,11 @@ func NewEnv(log *slog.Logger) (Env, error) {
 	host.CheckMetrics(notes)
 	start := time.Now()
 	now := clustertime.Machine(func() time.Duration { return time.Since(start) }, time.Now)
-	return Env{FS: storage.OS(), Boot: boot, NewID: randomID, Now: now, Built: build.CommitTime(), Clock: mem.ClockOf(now), Log: log, MaxFiles: descriptorLimit(),
+	return Env{FS: vfs.OS(), Boot: boot, NewID: randomID, Now: now, Built: build.CommitTime(), Clock: mem.ClockOf(now), Log: log, MaxFiles: descriptorLimit(),
 		Listen: listenTCP, Dial: &net.Dialer{}}, nil
 }
 
-func (e *Env) storeFS() storage.FS {
+func (e *Env) storeFS() vfs.FS {
 	if e.TierFS != nil {
 		return e.TierFS
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -74,7 +74,7 @@ func lines(b *Broker) (all []string) {
 // not answer where the events are, then.
 func TestEventsOverRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs, network := storage.NewMemFS(1), rpc.NewMemNet()
+		fs, network := vfs.NewMemFS(1), rpc.NewMemNet()
 		life := func(n int) []string {
 			l := run(t, single(fs, "data", network))
 			c := dial(t, network, "broker:1")
@@ -88,8 +88,8 @@ func TestEventsOverRestart(t *testing.T) {
 		}
 		life(1)
 		heal := make(chan struct{})
-		fs.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpWrite && strings.HasSuffix(op.Name, events.FileName) {
+		fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, events.FileName) {
 				<-heal
 			}
 			return nil

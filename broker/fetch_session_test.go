@@ -5,13 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestFetchSession(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *rpc.MemNet) {
+	bubble(t, func(t *testing.T, l *live, _ *vfs.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 3)

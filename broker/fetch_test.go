@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -183,7 +183,7 @@ func TestFetchWaits(t *testing.T) {
 	}, time.Second, code(wire.CodeOutOfRange))
 	f("delete", 1, func(r *rig, id wire.TopicID) { r.delete(id) }, 0, code(wire.CodeTopicRecreated))
 	f("offline", 1, func(r *rig, id wire.TopicID) {
-		r.fs.Fail(storage.OpWrite, 0, storage.ErrStopped)
+		r.fs.Fail(vfs.OpWrite, 0, vfs.ErrStopped)
 		r.begin(&wire.ProduceRequest{Acks: 1, Batches: []wire.Batch{batchOf(r.t, wire.BuilderOptions{Topic: id}, "v")}}, new(wire.ProduceResponse))
 	}, time.Second, code(wire.CodeOffline))
 	f("shutdown", 1, func(r *rig, id wire.TopicID) { r.b.data.Drain() }, 0, values())

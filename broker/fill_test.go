@@ -7,7 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -107,8 +107,8 @@ func TestDiskSlow(t *testing.T) {
 			t.Fatal(on)
 		}
 		release := make(chan struct{})
-		l.fs.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync && strings.HasPrefix(op.Name, "one/topics/") {
+		l.fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && strings.HasPrefix(op.Name, "one/topics/") {
 				<-release
 			}
 			return nil

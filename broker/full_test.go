@@ -10,16 +10,16 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // takesSpace reports whether an operation may be refused for want of space.
-func takesSpace(fs *storage.MemFS, op storage.Op) bool {
+func takesSpace(fs *vfs.MemFS, op vfs.Op) bool {
 	switch op.Kind {
-	case storage.OpWrite, storage.OpAllocate, storage.OpMkdir, storage.OpRename:
+	case vfs.OpWrite, vfs.OpAllocate, vfs.OpMkdir, vfs.OpRename:
 		return true
-	case storage.OpOpen: // those that make a file
+	case vfs.OpOpen: // those that make a file
 		_, err := fs.Stat(op.Name)
 		return err != nil
 	}
@@ -121,8 +121,8 @@ func TestFullDiskEverywhere(t *testing.T) {
 		t.Helper()
 		l := newFullLife(first, topics)
 		seen := 0
-		l.fs.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpStat || !takesSpace(l.fs, op) {
+		l.fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpStat || !takesSpace(l.fs, op) {
 				return nil
 			}
 			if seen++; seen != nth {
@@ -196,7 +196,7 @@ func TestDrainedReserve(t *testing.T) {
 		l := newFullLife(first, topics)
 		l.live()
 		l.pass(3 * time.Second)
-		reserve, err := l.fs.Open("data/reserve", storage.ReadWrite)
+		reserve, err := l.fs.Open("data/reserve", vfs.ReadWrite)
 		if err == nil {
 			err = reserve.Truncate(0)
 		}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -15,7 +15,7 @@ var (
 	// FoundCluster returns the nodes of a new cluster, all down. They are killed when the test ends.
 	FoundCluster func(t testing.TB, size int, setup NodeSetup) []HarnessNode
 	// OpenManual is inproc.OpenManual.
-	OpenManual func(storage.FS, func(*Config, *Env)) (*Broker, error)
+	OpenManual func(vfs.FS, func(*Config, *Env)) (*Broker, error)
 )
 
 // A HarnessNode is an *inproc.Node.
@@ -43,7 +43,7 @@ type live struct {
 
 // single describes a broker with the comma-separated data directories dirs. It listens at
 // broker:1, or on loopback if network is nil.
-func single(fs storage.FS, dirs string, network *rpc.MemNet, set ...func(*Config)) NodeSetup {
+func single(fs vfs.FS, dirs string, network *rpc.MemNet, set ...func(*Config)) NodeSetup {
 	return NodeSetup{Net: network, Adapt: func(c *Config, env *Env) {
 		env.FS, env.MaxFiles = fs, descriptorLimit()
 		c.DataDirs, c.Reserve = strings.Split(dirs, ","), 0

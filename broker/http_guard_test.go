@@ -17,7 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -123,7 +123,7 @@ func TestFront(t *testing.T) {
 
 // TestReady has a broker begin, serve with one of two directories gone, and end.
 func TestReady(t *testing.T) {
-	r := &rig{t: t, fs: storage.NewMemFS(1), config: DefaultConfig()}
+	r := &rig{t: t, fs: vfs.NewMemFS(1), config: DefaultConfig()}
 	r.config.DataDirs, r.config.Reserve = []string{"data", "more"}, 64<<10
 	r.start()
 	defer func() { r.b.Close() }()

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 const logHelp = `Usage: teralog log dump|verify|decrypt PATH [flags]
@@ -72,7 +73,7 @@ func Log(_ context.Context, args []string, _ io.Reader, out, _ io.Writer) error 
 	case *keyFile != "":
 		return exitcode.With(exitcode.Usage, errors.New("only decrypt takes --store-key-file"))
 	case args[0] == "dump":
-		return storage.Dump(out, storage.OS(), paths[0], storage.DumpOptions{Records: *records, JSON: *format != "text"})
+		return storage.Dump(out, vfs.OS(), paths[0], storage.DumpOptions{Records: *records, JSON: *format != "text"})
 	}
 	return verifyLog(out, paths[0], *format == "json")
 }
@@ -83,7 +84,7 @@ func verifyLog(out io.Writer, path string, asJSON bool) error {
 	if asJSON {
 		text = &report
 	}
-	damaged, err := storage.VerifyPath(text, storage.OS(), path)
+	damaged, err := storage.VerifyPath(text, vfs.OS(), path)
 	if err == nil && asJSON {
 		err = json.NewEncoder(out).Encode(map[string]any{"path": path, "damaged": damaged, "report": strings.Split(strings.TrimSpace(report.String()), "\n")})
 	}

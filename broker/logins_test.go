@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -30,7 +30,7 @@ func TestSecurityRulesAreComplete(t *testing.T) {
 
 func TestSecurityHTTP(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("canary"), 0o600)
-	l := run(t, single(storage.NewMemFS(1), "data", rpc.NewMemNet(), func(c *Config) {
+	l := run(t, single(vfs.NewMemFS(1), "data", rpc.NewMemNet(), func(c *Config) {
 		c.Auth, c.AllowInsecureAuth, c.AdminPasswordFile, c.HTTP, c.HTTPPprof, c.HTTPRecords = "scram", true, password, "127.0.0.1:0", true, "on"
 	}))
 	defer l.stop()

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -68,11 +68,11 @@ func startMany(t *testing.T, n int32, power bool) (ops int, each int64) {
 	before := liveHeap()
 	r.start()
 	each = (liveHeap() - before) / int64(n)
-	for _, kind := range []string{storage.OpOpen, storage.OpMkdir, storage.OpRename, storage.OpRemove, storage.OpReadDir, storage.OpStat, storage.OpSyncDir,
-		storage.OpRead, storage.OpWrite, storage.OpTruncate, storage.OpSync, storage.OpAllocate, storage.OpMap} {
+	for _, kind := range []string{vfs.OpOpen, vfs.OpMkdir, vfs.OpRename, vfs.OpRemove, vfs.OpReadDir, vfs.OpStat, vfs.OpSyncDir,
+		vfs.OpRead, vfs.OpWrite, vfs.OpTruncate, vfs.OpSync, vfs.OpAllocate, vfs.OpMap} {
 		ops += r.fs.Count(kind)
 	}
-	if got := r.fs.Count(storage.OpRename); got > int(n)/10 {
+	if got := r.fs.Count(vfs.OpRename); got > int(n)/10 {
 		t.Errorf("a start of %d partitions replaces %d files", n, got)
 	}
 	if got := len(r.b.Set().Partitions()); got != int(n) {

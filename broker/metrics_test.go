@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/metrics"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -105,7 +105,7 @@ var _ io.Writer = writerFunc(nil)
 // TestTimesOfRequests produces and fetches over a connection, often enough for
 // each kind of time, and reads the histograms.
 func TestTimesOfRequests(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *rpc.MemNet) {
+	bubble(t, func(t *testing.T, l *live, _ *vfs.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 1, wire.Setting{Key: "flush", Value: "sync"})

@@ -15,7 +15,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/sdnotify"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -126,10 +126,10 @@ func (w *ward) after(d time.Duration) int {
 }
 
 // guarded runs f with a ward on fs, in a bubble.
-func guarded(t *testing.T, dirs string, f func(w *ward, fs *storage.MemFS, network *rpc.MemNet)) *ward {
+func guarded(t *testing.T, dirs string, f func(w *ward, fs *vfs.MemFS, network *rpc.MemNet)) *ward {
 	w := &ward{}
 	synctest.Test(t, func(t *testing.T) {
-		fs, network := storage.NewMemFS(1), rpc.NewMemNet()
+		fs, network := vfs.NewMemFS(1), rpc.NewMemNet()
 		n := &sdnotify.Notifier{Send: w.hear, Interval: beatEvery, Log: quiet}
 		setup := single(fs, dirs, network)
 		setup.BeforeRun = func(b *Broker, ln net.Listener) net.Listener { return b.notifyReady(n, ln, "here") }
@@ -142,7 +142,7 @@ func guarded(t *testing.T, dirs string, f func(w *ward, fs *storage.MemFS, netwo
 // TestWatchdogBeats counts beats of a broker in health, and none after it has
 // said that it stops.
 func TestWatchdogBeats(t *testing.T) {
-	w := guarded(t, "data", func(w *ward, _ *storage.MemFS, network *rpc.MemNet) {
+	w := guarded(t, "data", func(w *ward, _ *vfs.MemFS, network *rpc.MemNet) {
 		c := dial(w.t, network, "broker:1")
 		createOn(w.t, c, "t", 4)
 		c.Close()
@@ -164,7 +164,7 @@ func TestWatchdogBeats(t *testing.T) {
 // TestWatchdogStuck keeps the loop of the timers from its work: the beats stop,
 // and come again with it.
 func TestWatchdogStuck(t *testing.T) {
-	guarded(t, "data", func(w *ward, _ *storage.MemFS, _ *rpc.MemNet) {
+	guarded(t, "data", func(w *ward, _ *vfs.MemFS, _ *rpc.MemNet) {
 		w.after(3 * beatEvery)
 		free := make(chan struct{})
 		w.b.work.Wheel().At(0, func() { <-free })
@@ -186,13 +186,13 @@ func TestWatchdogStuck(t *testing.T) {
 // ends, and the process does not: no beat is missed.
 func TestWatchdogDisk(t *testing.T) {
 	testenv.Long(t)
-	guarded(t, "data,other", func(w *ward, fs *storage.MemFS, network *rpc.MemNet) {
+	guarded(t, "data,other", func(w *ward, fs *vfs.MemFS, network *rpc.MemNet) {
 		c := dial(w.t, network, "broker:1")
 		id := createOn(w.t, c, "t", 4)
 		open := make(chan struct{})
 		var hangs atomic.Int32
-		fs.BeforeOp(func(op storage.Op) error {
-			if (op.Kind == storage.OpSync || op.Kind == storage.OpSyncDir) && strings.Contains(op.Name, "other/") {
+		fs.BeforeOp(func(op vfs.Op) error {
+			if (op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir) && strings.Contains(op.Name, "other/") {
 				hangs.Add(1)
 				<-open
 			}

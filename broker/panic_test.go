@@ -4,13 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // explode lets the next call of a kind on a file whose path holds name panic.
 func (r *rig) explode(kind, name string) {
-	r.fs.BeforeOp(func(op storage.Op) error {
+	r.fs.BeforeOp(func(op vfs.Op) error {
 		if op.Kind == kind && strings.Contains(op.Name, name) {
 			r.fs.BeforeOp(nil)
 			panic("in the disk")
@@ -31,7 +31,7 @@ func TestPanicInARequest(t *testing.T) {
 		if p.answers != 0 {
 			t.Fatalf("%s was answered on the spot", what)
 		}
-		r.explode(storage.OpRead, ".log")
+		r.explode(vfs.OpRead, ".log")
 		if later != nil {
 			later()
 		}
@@ -63,7 +63,7 @@ func TestPanicInARequest(t *testing.T) {
 
 	r.stop()
 	r.start() // now the first look reads the disk
-	r.explode(storage.OpRead, ".log")
+	r.explode(vfs.OpRead, ".log")
 	if err := r.ask(fetchOf(id, 0, 0), new(wire.FetchResponse)); wire.CodeOf(err) != wire.CodeInternal {
 		t.Fatalf("a fetch whose first look panics: %v", err)
 	}
@@ -76,7 +76,7 @@ func TestPanicInARequest(t *testing.T) {
 // panic: it is offline, what needs it is told so, and the others are served.
 func TestPanicInAPartition(t *testing.T) {
 	r := newRig(t)
-	r.explode(storage.OpSyncDir, "partition-0001")
+	r.explode(vfs.OpSyncDir, "partition-0001")
 	var created wire.CreateTopicResponse
 	if err := r.ask(&wire.CreateTopicRequest{Name: "t", Partitions: 3}, &created); wire.CodeOf(err) != wire.CodeOffline {
 		t.Fatalf("create: %v", err)
@@ -96,7 +96,7 @@ func TestPanicInAPartition(t *testing.T) {
 	r.start() // which makes it
 	r.write(id, 1, "d")
 	r.kill(true)
-	r.explode(storage.OpOpen, "partition-0001/leader-epoch")
+	r.explode(vfs.OpOpen, "partition-0001/leader-epoch")
 	r.start()
 	f()
 	if err := r.ask(&wire.DeleteTopicRequest{ID: id}, &wire.DeleteTopicResponse{}); err != nil {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -213,7 +213,7 @@ func TestProduceMerged(t *testing.T) {
 		t.Fatal(err)
 	}
 	leader.Turn(r.now)
-	if n := r.fs.Count(storage.OpWrite); n != 1 {
+	if n := r.fs.Count(vfs.OpWrite); n != 1 {
 		t.Fatalf("%d writes, want 1", n)
 	}
 	at := wire.Offset(0)

@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/listener/native"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -190,7 +190,7 @@ func TestCreateRate(t *testing.T) {
 // in memory.
 type town struct {
 	*live
-	fs  *storage.MemFS
+	fs  *vfs.MemFS
 	net *rpc.MemNet
 }
 
@@ -198,7 +198,7 @@ type town struct {
 func inTown(t *testing.T, set func(*Config), f func(t *testing.T, w *town)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &town{fs: storage.NewMemFS(1), net: rpc.NewMemNet()}
+		w := &town{fs: vfs.NewMemFS(1), net: rpc.NewMemNet()}
 		defaults := func(c *Config) { c.Listen, c.AcceptRate = "main:1", 0 }
 		w.live = run(t, single(w.fs, "data", w.net, defaults, set))
 		f(t, w)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -22,7 +22,7 @@ import (
 // the test moves it, and nothing happens but in settle.
 type rig struct {
 	t      testing.TB
-	fs     *storage.MemFS
+	fs     *vfs.MemFS
 	now    mem.Now
 	boot   int
 	ids    uint64
@@ -32,7 +32,7 @@ type rig struct {
 
 // newRig returns a rig whose broker has started on an empty disk.
 func newRig(t testing.TB, set ...func(*Config)) *rig {
-	r := &rig{t: t, fs: storage.NewMemFS(1), now: mem.Now{Wall: 1_750_000_000_000}, config: DefaultConfig()}
+	r := &rig{t: t, fs: vfs.NewMemFS(1), now: mem.Now{Wall: 1_750_000_000_000}, config: DefaultConfig()}
 	r.config.DataDirs, r.config.Reserve = []string{"data"}, 64<<10
 	r.config.Auth, r.config.HTTPRecords = "none", "local"
 	for _, f := range set {
@@ -81,7 +81,7 @@ func (r *rig) kill(power bool) {
 		return
 	}
 	r.boot++
-	r.fs = r.fs.Crash(storage.CrashNone)
+	r.fs = r.fs.Crash(vfs.CrashNone)
 }
 
 // wantEvent expects one event that says so.

@@ -22,17 +22,17 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
 // bubble runs f in a synctest bubble with a broker on a disk and a network in
 // memory, and stops the broker if f did not.
-func bubble(t *testing.T, f func(t *testing.T, l *live, fs *storage.MemFS, network *rpc.MemNet)) {
+func bubble(t *testing.T, f func(t *testing.T, l *live, fs *vfs.MemFS, network *rpc.MemNet)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		fs, network := storage.NewMemFS(1), rpc.NewMemNet()
+		fs, network := vfs.NewMemFS(1), rpc.NewMemNet()
 		l := run(t, single(fs, "data", network))
 		f(t, l, fs, network)
 		if err := l.stop(); err != nil {
@@ -81,7 +81,7 @@ func goOn(c *rpc.Conn, req, resp wire.Message) <-chan error {
 // TestParkedFetch checks that a fetch that waits delays nothing behind it on
 // its connection, is answered when its time is up, and not before.
 func TestParkedFetch(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *rpc.MemNet) {
+	bubble(t, func(t *testing.T, l *live, _ *vfs.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 1)
@@ -113,7 +113,7 @@ func TestParkedFetch(t *testing.T) {
 // TestStop checks that a stop answers what waits, that what it acknowledged is
 // there, and that the next start is a clean one.
 func TestStop(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *rpc.MemNet) {
+	bubble(t, func(t *testing.T, l *live, fs *vfs.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 1, wire.Setting{Key: "flush", Value: "sync"})
@@ -125,8 +125,8 @@ func TestStop(t *testing.T) {
 			fetched = append(fetched, new(wire.FetchResponse))
 			parked = append(parked, goOn(c, req, fetched[len(fetched)-1]))
 		}
-		fs.BeforeOp(func(op storage.Op) error { // the disk takes a second for each fsync
-			if op.Kind == storage.OpSync && strings.HasSuffix(op.Name, ".log") {
+		fs.BeforeOp(func(op vfs.Op) error { // the disk takes a second for each fsync
+			if op.Kind == vfs.OpSync && strings.HasSuffix(op.Name, ".log") {
 				time.Sleep(time.Second)
 			}
 			return nil
@@ -178,7 +178,7 @@ func TestStop(t *testing.T) {
 // TestManyPartitions makes and deletes a topic whose partitions are worked on
 // several at a time, and one of which some cannot be made.
 func TestManyPartitions(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *rpc.MemNet) {
+	bubble(t, func(t *testing.T, l *live, fs *vfs.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		const n = 300
@@ -198,8 +198,8 @@ func TestManyPartitions(t *testing.T) {
 				t.Fatalf("%d partitions are left", len(left))
 			}
 		}
-		fs.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpOpen && strings.Contains(op.Name, "7/0") { // the log of each tenth
+		fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpOpen && strings.Contains(op.Name, "7/0") { // the log of each tenth
 				return syscall.EIO
 			}
 			return nil
@@ -222,15 +222,15 @@ func TestMetadataHangs(t *testing.T) {
 	f := func(hangs string, stop bool) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			fs, network := storage.NewMemFS(1), rpc.NewMemNet()
+			fs, network := vfs.NewMemFS(1), rpc.NewMemNet()
 			l := run(t, single(fs, "data", network))
 			c := dial(t, network, "broker:1")
 			defer c.Close()
 			createOn(t, c, "t", 1)
 			open := make(chan struct{})
 			defer close(open)
-			fs.BeforeOp(func(op storage.Op) error {
-				if (op.Kind == storage.OpSync || op.Kind == storage.OpSyncDir) && strings.Contains(op.Name, hangs) {
+			fs.BeforeOp(func(op vfs.Op) error {
+				if (op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir) && strings.Contains(op.Name, hangs) {
 					<-open
 				}
 				return nil
@@ -270,15 +270,15 @@ func TestMetadataHangs(t *testing.T) {
 // and deleted elsewhere.
 func TestOtherDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs, network := storage.NewMemFS(1), rpc.NewMemNet()
+		fs, network := vfs.NewMemFS(1), rpc.NewMemNet()
 		l := run(t, single(fs, "data,other", network))
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		old := createOn(t, c, "old", 4)
 		open := make(chan struct{})
 		defer close(open)
-		fs.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSyncDir && strings.Contains(op.Name, "other/") {
+		fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSyncDir && strings.Contains(op.Name, "other/") {
 				<-open
 			}
 			return nil
@@ -310,13 +310,13 @@ func TestOtherDiskHangs(t *testing.T) {
 
 // TestDrain checks that a stop does not wait for ever for a disk that hangs.
 func TestDrain(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *rpc.MemNet) {
+	bubble(t, func(t *testing.T, l *live, fs *vfs.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 1, wire.Setting{Key: "flush", Value: "sync"})
 		hang := make(chan struct{})
-		fs.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync && strings.Contains(op.Name, "topics") {
+		fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && strings.Contains(op.Name, "topics") {
 				<-hang
 			}
 			return nil
@@ -341,7 +341,7 @@ func TestDrain(t *testing.T) {
 // at each other, with large and small requests; it is for the race detector and
 // the checked build. Whatever was acknowledged is there, once and in order.
 func TestCrowd(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, fs *storage.MemFS, network *rpc.MemNet) {
+	bubble(t, func(t *testing.T, l *live, fs *vfs.MemFS, network *rpc.MemNet) {
 		const parts, producers, rounds = 4, 6, 60
 		admin := dial(t, network, "broker:1")
 		defer admin.Close()
@@ -486,7 +486,7 @@ func TestCrowd(t *testing.T) {
 
 // TestIdleBuffers: a broker that is left alone gives up what its work has taken.
 func TestIdleBuffers(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *rpc.MemNet) {
+	bubble(t, func(t *testing.T, l *live, _ *vfs.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		sendOn(t, c, batchOf(t, wire.BuilderOptions{Topic: createOn(t, c, "t", 1)}, strings.Repeat("v", 500_000)))
@@ -503,7 +503,7 @@ func TestIdleBuffers(t *testing.T) {
 // loopback runs a broker on real files and a real socket.
 func loopback(t testing.TB) (*live, *rpc.Conn) {
 	t.Helper()
-	l := run(t, single(storage.OS(), t.TempDir(), nil))
+	l := run(t, single(vfs.OS(), t.TempDir(), nil))
 	c := dial(t, new(net.Dialer), l.b.config.Listen)
 	t.Cleanup(func() {
 		c.Close()
@@ -569,7 +569,7 @@ func TestSendfile(t *testing.T) {
 func TestColdDamage(t *testing.T) {
 	testenv.Medium(t)
 	dir := t.TempDir()
-	l := run(t, single(storage.OS(), dir, nil))
+	l := run(t, single(vfs.OS(), dir, nil))
 	defer l.stop()
 	c := dial(t, new(net.Dialer), l.b.config.Listen)
 	defer c.Close()
@@ -583,9 +583,9 @@ func TestColdDamage(t *testing.T) {
 	if err != nil || len(logs) != 2 {
 		t.Fatal(logs, err)
 	}
-	drop := func(name string) storage.File {
+	drop := func(name string) vfs.File {
 		t.Helper()
-		f, err := storage.OS().Open(name, storage.ReadWrite)
+		f, err := vfs.OS().Open(name, vfs.ReadWrite)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -657,7 +657,7 @@ func TestColdDamage(t *testing.T) {
 // TestGoneFetches fills the lot with fetches of connections that are gone: who
 // comes then finds a place when told to come again.
 func TestGoneFetches(t *testing.T) {
-	bubble(t, func(t *testing.T, l *live, _ *storage.MemFS, network *rpc.MemNet) {
+	bubble(t, func(t *testing.T, l *live, _ *vfs.MemFS, network *rpc.MemNet) {
 		c := dial(t, network, "broker:1")
 		defer c.Close()
 		id := createOn(t, c, "t", 1)

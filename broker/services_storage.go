@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -62,7 +62,7 @@ func (b *Broker) indexService() (service, error) {
 func (c *Config) purgeInterval() time.Duration { return c.PurgeWithin / 2 }
 
 // tierStore returns the configured object store, or nil, without accessing it.
-func (c *Config) tierStore(fs storage.FS, now func() mem.Now, keys *objstore.Keyring) (objstore.Store, error) {
+func (c *Config) tierStore(fs vfs.FS, now func() mem.Now, keys *objstore.Keyring) (objstore.Store, error) {
 	if c.TierURL == "" && c.TierEndpoint == "" {
 		return nil, nil
 	}

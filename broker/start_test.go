@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,7 +20,7 @@ import (
 // removes the file.
 func (r *rig) overwrite(name string, change func(old []byte) []byte) {
 	r.t.Helper()
-	f, err := r.fs.Open(name, storage.ReadWrite)
+	f, err := r.fs.Open(name, vfs.ReadWrite)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -104,7 +105,7 @@ func TestStartDamagedFiles(t *testing.T) {
 	names := r.files(folder)
 	other := map[string][]byte{}
 	for _, name := range r.files(neighbor) {
-		f, err := r.fs.Open(neighbor+"/"+name, storage.Read)
+		f, err := r.fs.Open(neighbor+"/"+name, vfs.Read)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -127,7 +128,7 @@ func TestStartDamagedFiles(t *testing.T) {
 		},
 	}
 	damaged := 0
-	for _, base := range []*storage.MemFS{clean, killed} {
+	for _, base := range []*vfs.MemFS{clean, killed} {
 		for _, name := range names {
 			if strings.HasSuffix(name, ".log") || name == "partition-manifest" {
 				continue
@@ -389,7 +390,7 @@ func TestStartOrphans(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range r.files(from) {
-			f, err := r.fs.Open(from+"/"+name, storage.Read)
+			f, err := r.fs.Open(from+"/"+name, vfs.Read)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -397,7 +398,7 @@ func TestStartOrphans(t *testing.T) {
 			b := make([]byte, n)
 			f.ReadAt(b, 0)
 			f.Close()
-			g, err := r.fs.Open(to+"/"+name, storage.CreateNew)
+			g, err := r.fs.Open(to+"/"+name, vfs.CreateNew)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -501,7 +502,7 @@ func TestStartWithoutMetadata(t *testing.T) {
 func TestStartTwice(t *testing.T) {
 	r := newRig(t)
 	mine := r.b
-	if err := r.tryStart(); !errors.Is(err, storage.ErrLocked) {
+	if err := r.tryStart(); !errors.Is(err, vfs.ErrLocked) {
 		t.Fatalf("a second process: %v", err)
 	}
 	r.b = mine
@@ -534,7 +535,7 @@ func TestStartDiskFull(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.fs.SetCapacity(total - free)
-		r.fs.Fail(storage.OpWrite+":partition-0000/leader-epoch-checkpoint", 1, syscall.ENOSPC) // where the rest has left room
+		r.fs.Fail(vfs.OpWrite+":partition-0000/leader-epoch-checkpoint", 1, syscall.ENOSPC) // where the rest has left room
 		r.start()
 		for p := range int32(3) {
 			if got := r.readAll(id, p); !slices.Equal(got, []string{"v"}) {
@@ -565,9 +566,9 @@ func TestStartSyncFails(t *testing.T) {
 	for nth := 1; ; nth++ {
 		r := &rig{t: t, fs: first.fs.Clone(), now: first.now, boot: 1, ids: 1000, config: first.config}
 		r.fs.ResetCounts()
-		r.fs.Fail(storage.OpSync, nth, syscall.EIO)
+		r.fs.Fail(vfs.OpSync, nth, syscall.EIO)
 		err := r.tryStart()
-		if err == nil && r.fs.Count(storage.OpSync) < nth {
+		if err == nil && r.fs.Count(vfs.OpSync) < nth {
 			break // the start needs no more of them
 		}
 		var exit interface{ ExitCode() int }
@@ -591,7 +592,7 @@ func TestStartSyncFails(t *testing.T) {
 func TestMetadataFails(t *testing.T) {
 	r := newRig(t)
 	r.create("t", 1)
-	r.fs.Fail(storage.OpSync, 1, syscall.EIO)
+	r.fs.Fail(vfs.OpSync, 1, syscall.EIO)
 	p := r.begin(&wire.CreateTopicRequest{Name: "u", Partitions: 1}, new(wire.CreateTopicResponse))
 	r.settle()
 	if p.answers != 1 || p.err == nil {

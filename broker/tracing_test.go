@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -21,7 +21,7 @@ import (
 func tracedBroker(t *testing.T, collector http.HandlerFunc, sample float64) (*rpc.Conn, *wire.ProduceRequest) {
 	server := httptest.NewServer(collector)
 	t.Cleanup(server.Close)
-	l := run(t, single(storage.OS(), t.TempDir(), nil, func(c *Config) {
+	l := run(t, single(vfs.OS(), t.TempDir(), nil, func(c *Config) {
 		c.Auth, c.AllowInsecureAuth, c.AdminPasswordFile = "scram", true, testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 		c.TraceEndpoint, c.TraceSample = server.URL, sample
 		c.TraceHeadersFile = testca.Write(t, t.TempDir(), "headers", []byte("X-Key: opensesame"), 0o600)

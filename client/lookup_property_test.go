@@ -13,7 +13,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -23,7 +23,7 @@ var lookupSeeds = flag.Uint64("lookup-seeds", 0, "seeds of TestLookupEqualsScan"
 type lookupRun struct {
 	*logRig
 	rnd        *rand.Rand
-	store      *storage.MemFS
+	store      *vfs.MemFS
 	compacted  bool
 	partitions int32
 	written    int
@@ -42,7 +42,7 @@ func TestLookupEqualsScan(t *testing.T) {
 }
 
 func runLookups(t *testing.T, seed uint64) {
-	store := storage.NewMemFS(seed)
+	store := vfs.NewMemFS(seed)
 	r := &lookupRun{logRig: newLogRig(t, 3, tierOn(store)), rnd: rand.New(rand.NewPCG(seed, 0)), store: store,
 		compacted: seed%3 == 1, partitions: 1}
 	kind := [][]string{nil, {"cleanup.policy=compact", "compaction.repartition=allow"}, {"tier=on", "local.retention.bytes=1"}}[seed%3]
@@ -168,7 +168,7 @@ func (r *lookupRun) diverge() {
 }
 
 func (r *lookupRun) damage() {
-	for _, disk := range []*storage.MemFS{r.store, r.Disk(1), r.Disk(2), r.Disk(3)} {
+	for _, disk := range []*vfs.MemFS{r.store, r.Disk(1), r.Disk(2), r.Disk(3)} {
 		for _, name := range filesWithSuffix(disk, "/", ".keys") {
 			if r.rnd.IntN(2) == 0 && disk.FlipBit(name, r.rnd.Int64N(600), 3) != nil {
 				disk.Remove(name)

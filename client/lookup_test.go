@@ -13,7 +13,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/keyindex"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -42,19 +42,19 @@ func (r *logRig) lookup(o client.LookupOptions) []client.Message {
 }
 
 // find looks up the record that fill has given a key, and returns the bytes read from disk.
-func (r *logRig) find(key int, disk *storage.MemFS) int64 {
+func (r *logRig) find(key int, disk *vfs.MemFS) int64 {
 	r.t.Helper()
 	disk.ResetCounts()
 	if found := r.lookup(byKey(key)); len(found) != 1 || found[0].Offset != wire.Offset(key) {
 		r.t.Fatalf("key %d: got %d records, want the one at that offset", key, len(found))
 	}
-	return disk.CountBytes(storage.OpRead)
+	return disk.CountBytes(vfs.OpRead)
 }
 
 func TestIndexIsBuiltAndRebuilt(t *testing.T) {
 	for _, tier := range []string{"off", "on"} {
 		synctest.Test(t, func(t *testing.T) {
-			disk := storage.NewMemFS(1)
+			disk := vfs.NewMemFS(1)
 			r := newLogRig(t, 1, tierOn(disk))
 			r.ok(r.create("segment.bytes=100KiB", "local.retention.bytes=1", "tier="+tier))
 			r.fill(0, 500)
@@ -93,7 +93,7 @@ func TestIndexIsBuiltAndRebuilt(t *testing.T) {
 
 func TestPurgeCoversTheIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := storage.NewMemFS(1)
+		store := vfs.NewMemFS(1)
 		r := newLogRig(t, 3, tierOn(store))
 		r.ok(r.create("index.keys=on", "tier=on"))
 		r.fill(0, 10)
@@ -101,7 +101,7 @@ func TestPurgeCoversTheIndex(t *testing.T) {
 			t.Helper()
 			time.Sleep(5 * time.Second)
 			got := 0
-			for _, disk := range []*storage.MemFS{store, r.Disk(1), r.Disk(2), r.Disk(3)} {
+			for _, disk := range []*vfs.MemFS{store, r.Disk(1), r.Disk(2), r.Disk(3)} {
 				got += r.indexesWith(disk, byKey(key).Filter)
 			}
 			if got != want {
@@ -121,9 +121,9 @@ func TestPurgeCoversTheIndex(t *testing.T) {
 }
 
 // indexesWith counts the files of a disk whose first chunk has candidates for f.
-func (r *logRig) indexesWith(disk *storage.MemFS, f wire.Filter) (n int) {
+func (r *logRig) indexesWith(disk *vfs.MemFS, f wire.Filter) (n int) {
 	for _, name := range filesWithSuffix(disk, "/", ".keys") {
-		file, err := disk.Open(name, storage.Read)
+		file, err := disk.Open(name, vfs.Read)
 		r.ok(err)
 		var base wire.Offset
 		r.ok(errorOf(fmt.Sscanf(path.Base(name), "%d", &base)))
@@ -148,7 +148,7 @@ func TestLookupIsCompleteOrFails(t *testing.T) {
 		fails(client.LookupOptions{}, "needs a key")
 		fails(byKey(strings.Repeat("k", 70_000)), "limits")
 		fails(client.LookupOptions{Filter: byKey(9).Filter, MaxBytes: 500}, "exceed 500")
-		store.BeforeOp(func(storage.Op) error { return syscall.EIO })
+		store.BeforeOp(func(vfs.Op) error { return syscall.EIO })
 		fails(byKey(1), "STORAGE_ERROR")
 		store.BeforeOp(nil)
 		r.ok(store.FlipBit(filesWithSuffix(store, "/", ".log")[0], 1500, 0))

@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,14 +26,14 @@ func purgeWithin(d time.Duration) func(*broker.Config, *broker.Env) {
 }
 
 // holders returns the files that hold the secret, on the brokers' disks and on others.
-func (r *logRig) holders(disks ...*storage.MemFS) (names []string) {
+func (r *logRig) holders(disks ...*vfs.MemFS) (names []string) {
 	for n := range r.Addrs() {
 		disks = append(disks, r.Disk(n+1))
 	}
 	for i, disk := range disks {
 		disk = disk.Clone()
 		for _, name := range filesWithSuffix(disk, "/", "") {
-			f, err := disk.Open(name, storage.ReadWrite)
+			f, err := disk.Open(name, vfs.ReadWrite)
 			r.ok(err)
 			size, err := f.Size()
 			r.ok(err)
@@ -47,7 +47,7 @@ func (r *logRig) holders(disks ...*storage.MemFS) (names []string) {
 	return names
 }
 
-func (r *logRig) wantHolders(n int, disks ...*storage.MemFS) {
+func (r *logRig) wantHolders(n int, disks ...*vfs.MemFS) {
 	r.t.Helper()
 	names := r.holders(disks...)
 	if n > 0 { // a journal may have a copy for as long as a segment does
@@ -115,7 +115,7 @@ func TestPurgeOnRequest(t *testing.T) {
 	f := func(sealed bool, before wire.Offset, settings ...string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			store := storage.NewMemFS(1)
+			store := vfs.NewMemFS(1)
 			r := newLogRig(t, 3, purgeWithin(0), tierOn(store))
 			r.ok(r.create(settings...))
 			r.putSecrets(r.p)

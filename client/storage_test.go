@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -120,7 +120,7 @@ func (r *logRig) awaitISR(n int) {
 	r.Await("the replicas are in sync", func() bool { return len(r.Broker(1).Image().Partition(r.id).ISR) == n })
 }
 
-func filesWithSuffix(fs storage.FS, dir, suffix string) (names []string) {
+func filesWithSuffix(fs vfs.FS, dir, suffix string) (names []string) {
 	entries, _ := fs.ReadDir(dir)
 	for _, e := range entries {
 		if name := path.Join(dir, e.Name); e.Dir {
@@ -204,10 +204,10 @@ func TestShortagePasses(t *testing.T) {
 			r := newLogRig(t, 1, func(_ *broker.Config, env *broker.Env) { env.SnapshotEvery = 1 })
 			var short atomic.Bool
 			disk := r.Disk(1)
-			disk.BeforeOp(func(op storage.Op) error {
-				needs := op.Kind == storage.OpOpen || op.Kind == storage.OpSyncDir || op.Kind == storage.OpReadDir
+			disk.BeforeOp(func(op vfs.Op) error {
+				needs := op.Kind == vfs.OpOpen || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpReadDir
 				if errno == syscall.ENOSPC {
-					if needs = op.Kind == storage.OpOpen || op.Kind == storage.OpMkdir; needs {
+					if needs = op.Kind == vfs.OpOpen || op.Kind == vfs.OpMkdir; needs {
 						_, absent := disk.Stat(op.Name)
 						needs = absent != nil
 					}

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,7 +20,7 @@ func TestTierPassesLostBatch(t *testing.T) {
 	f := func(nodes, damaged int) {
 		synctest.Test(t, func(t *testing.T) {
 			r, store := newTierRig(t, nodes)
-			store.BeforeOp(func(storage.Op) error { return syscall.EIO })
+			store.BeforeOp(func(vfs.Op) error { return syscall.EIO })
 			r.fill(0, 10)
 			if time.Sleep(3 * time.Second); nodes > 1 {
 				r.Stop(3)
@@ -90,7 +91,7 @@ func TestTierBadManifest(t *testing.T) {
 			r.evicted()
 			time.Sleep(3 * time.Second)
 			name := filesWithSuffix(store, "/", ".manifest")[0]
-			file, err := store.Open(name, storage.Read)
+			file, err := store.Open(name, vfs.Read)
 			r.ok(err)
 			defer file.Close()
 			data := make([]byte, 4096)
@@ -119,10 +120,10 @@ func TestTierBadManifest(t *testing.T) {
 // An outage that outlasts the disk stops writes instead of deleting records.
 func TestTierOutageFillsDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := storage.NewMemFS(1)
-		r := newLogRig(t, 1, tierOn(store), func(_ *broker.Config, env *broker.Env) { env.FS.(*storage.MemFS).SetCapacity(8 << 20) })
+		store := vfs.NewMemFS(1)
+		r := newLogRig(t, 1, tierOn(store), func(_ *broker.Config, env *broker.Env) { env.FS.(*vfs.MemFS).SetCapacity(8 << 20) })
 		r.ok(r.create("tier=on", "local.retention.bytes=1", "segment.bytes=512KiB", "max.batch.bytes=256KiB"))
-		store.BeforeOp(func(storage.Op) error { return syscall.EIO })
+		store.BeforeOp(func(vfs.Op) error { return syscall.EIO })
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		n := 0

@@ -15,15 +15,16 @@ import (
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
-func tierOn(store storage.FS) testcluster.Option {
+func tierOn(store vfs.FS) testcluster.Option {
 	return func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = "file:///tier", store }
 }
 
-func newTierRig(t *testing.T, nodes int, settings ...string) (*logRig, *storage.MemFS) {
-	store := storage.NewMemFS(1)
+func newTierRig(t *testing.T, nodes int, settings ...string) (*logRig, *vfs.MemFS) {
+	store := vfs.NewMemFS(1)
 	r := newLogRig(t, nodes, tierOn(store))
 	r.ok(r.create(append(settings, "tier=on", "local.retention.bytes=1")...))
 	return r, store
@@ -102,7 +103,7 @@ func TestTierOutage(t *testing.T) {
 		r.fill(0, 10)
 		r.evicted()
 		back := make(chan struct{})
-		store.BeforeOp(func(storage.Op) error { <-back; return syscall.EIO })
+		store.BeforeOp(func(vfs.Op) error { <-back; return syscall.EIO })
 		r.fill(10, 30)
 		time.Sleep(3 * time.Second)
 		r.want(client.At(9), 9, 30)
@@ -152,8 +153,8 @@ func TestTierDeposedLeader(t *testing.T) {
 		r, store := newTierRig(t, 3)
 		var uploads atomic.Int32
 		resume := []chan struct{}{make(chan struct{}), make(chan struct{})}
-		store.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpRead && strings.HasSuffix(op.Name, ".manifest") {
+		store.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRead && strings.HasSuffix(op.Name, ".manifest") {
 				<-resume[min(uploads.Add(1), 2)-1]
 			}
 			return nil
@@ -175,13 +176,13 @@ func TestTierDeposedLeader(t *testing.T) {
 
 func TestTierDamage(t *testing.T) {
 	for name, c := range map[string]struct {
-		harm     func(store *storage.MemFS, objects []string) error
+		harm     func(store *vfs.MemFS, objects []string) error
 		from, to int
 	}{
-		"missing":        {func(s *storage.MemFS, o []string) error { return s.Remove(o[1]) }, 3, 6},
-		"bit flip":       {func(s *storage.MemFS, o []string) error { return s.FlipBit(o[1], 1500, 0) }, 4, 5},
-		"truncated":      {func(s *storage.MemFS, o []string) error { return storage.ReplaceFile(s, o[1], []byte("TLB")) }, 3, 6},
-		"another object": {func(s *storage.MemFS, o []string) error { return s.Rename(o[0], o[1]) }, 3, 6},
+		"missing":        {func(s *vfs.MemFS, o []string) error { return s.Remove(o[1]) }, 3, 6},
+		"bit flip":       {func(s *vfs.MemFS, o []string) error { return s.FlipBit(o[1], 1500, 0) }, 4, 5},
+		"truncated":      {func(s *vfs.MemFS, o []string) error { return storage.ReplaceFile(s, o[1], []byte("TLB")) }, 3, 6},
+		"another object": {func(s *vfs.MemFS, o []string) error { return s.Rename(o[0], o[1]) }, 3, 6},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r, store := newTierRig(t, 1)
@@ -240,8 +241,8 @@ func TestTierRestore(t *testing.T) {
 // A broker that starts from a backup must not delete what the store got later.
 func TestTierAfterBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := storage.NewMemFS(1)
-		var backup atomic.Pointer[storage.MemFS]
+		store := vfs.NewMemFS(1)
+		var backup atomic.Pointer[vfs.MemFS]
 		r := newLogRig(t, 1, tierOn(store), func(_ *broker.Config, env *broker.Env) {
 			if disk := backup.Load(); disk != nil {
 				env.FS = disk
@@ -275,7 +276,7 @@ func TestTierMinIO(t *testing.T) {
 	t.Setenv("AWS_SESSION_TOKEN", "")
 	r := newLogRig(t, 3, func(c *broker.Config, env *broker.Env) {
 		c.TierURL, c.TierEndpoint = "s3://"+testenv.MinIOBucket+"/drill", endpoint
-		env.FS.(*storage.MemFS).SetCapacity(disk)
+		env.FS.(*vfs.MemFS).SetCapacity(disk)
 	})
 	r.ok(r.create("tier=on", "local.retention.bytes=1", "segment.bytes=3MiB", "max.batch.bytes=1MiB"))
 	kills := 0

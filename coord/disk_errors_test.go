@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -30,9 +31,9 @@ func TestFoundingIsDurable(t *testing.T) {
 }
 
 func TestFoundingNeverEndsAtAnotherLevel(t *testing.T) {
-	for kind, fault := range map[string]error{storage.OpWrite: syscall.EIO, storage.OpOpen: syscall.EMFILE, storage.OpRead: syscall.EMFILE} {
+	for kind, fault := range map[string]error{vfs.OpWrite: syscall.EIO, vfs.OpOpen: syscall.EMFILE, vfs.OpRead: syscall.EMFILE} {
 		for nth := 1; ; nth++ {
-			disk := storage.NewMemFS(1)
+			disk := vfs.NewMemFS(1)
 			disk.Fail(kind, nth, fault)
 			n, err := start(disk, "a", Options{})
 			if err == nil && (n.coord.Image().Level() != MaxLevel || n.dir.Level() != int(MaxLevel)) {
@@ -49,8 +50,8 @@ func TestFoundingNeverEndsAtAnotherLevel(t *testing.T) {
 }
 
 // bootstrapped returns a disk whose log has only its first entry, with a vote of that term.
-func bootstrapped(t *testing.T, term raft.Term, others ...raft.Peer) *storage.MemFS {
-	disk := storage.NewMemFS(1)
+func bootstrapped(t *testing.T, term raft.Term, others ...raft.Peer) *vfs.MemFS {
+	disk := vfs.NewMemFS(1)
 	dir, err := storage.OpenDir(disk, dataDir, storage.DirOptions{Node: 7, Boot: "a", Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +99,7 @@ func TestOpenStoreReturnsDiskErrors(t *testing.T) {
 
 func TestRunWaitsForABackgroundSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := mustStart(t, storage.NewMemFS(1), "a", Options{Clock: mem.NewClock()}).coord
+		c := mustStart(t, vfs.NewMemFS(1), "a", Options{Clock: mem.NewClock()}).coord
 		ctx, cancel := context.WithCancel(t.Context())
 		resume, ended := make(chan struct{}), make(chan error, 1)
 		go func() { ended <- c.Run(ctx) }()
@@ -115,14 +116,14 @@ func TestRunWaitsForABackgroundSnapshot(t *testing.T) {
 }
 
 func TestFailedBackgroundSnapshotKeepsTheLog(t *testing.T) {
-	original := storage.NewMemFS(1)
+	original := vfs.NewMemFS(1)
 	n := mustStart(t, original, "a", Options{})
 	for i := 0; n.coord.Image().Bytes() < backgroundBytes; i++ {
 		if _, err := n.do(Put{Ops: []Op{{Table: "t", Key: fmt.Sprint(i), Value: make([]byte, 60<<10)}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, failing := range []string{"", storage.OpWrite, storage.OpRename} {
+	for _, failing := range []string{"", vfs.OpWrite, vfs.OpRename} {
 		disk := original.Clone()
 		if failing != "" {
 			disk.Fail(failing+":prepared", 0, syscall.ENOSPC)
@@ -134,7 +135,7 @@ func TestFailedBackgroundSnapshotKeepsTheLog(t *testing.T) {
 		if saved := n.coord.Status().Snapshot > 0; saved != (failing == "") {
 			t.Errorf("%q fails: %+v", failing, n.coord.Status())
 		}
-		if after := mustStart(t, disk.Crash(storage.CrashNone), "b", Options{}); after.coord.Image().Bytes() < backgroundBytes {
+		if after := mustStart(t, disk.Crash(vfs.CrashNone), "b", Options{}); after.coord.Image().Bytes() < backgroundBytes {
 			t.Errorf("%q fails: the metadata is lost", failing)
 		}
 	}

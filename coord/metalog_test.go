@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -40,11 +41,11 @@ func voteBytes(sequence uint64, term, node int32, incarnation wire.UUID) []byte 
 
 // start opens the data directory and the metadata in it. boot names the run of
 // the machine.
-func start(disk storage.FS, boot string, o Options) (*node, error) {
+func start(disk vfs.FS, boot string, o Options) (*node, error) {
 	return startIn(disk, dataDir, boot, o)
 }
 
-func startIn(disk storage.FS, dataDir, boot string, o Options) (*node, error) {
+func startIn(disk vfs.FS, dataDir, boot string, o Options) (*node, error) {
 	ids := byte(0)
 	dir, err := storage.OpenDir(disk, dataDir, storage.DirOptions{
 		Node: 7, Boot: boot, Format: true, Reserve: 64 << 10,
@@ -79,7 +80,7 @@ func (n *node) register() (err error) {
 	return err
 }
 
-func mustStart(t *testing.T, disk *storage.MemFS, boot string, o Options) *node {
+func mustStart(t *testing.T, disk *vfs.MemFS, boot string, o Options) *node {
 	t.Helper()
 	n, err := start(disk, boot, o)
 	if err != nil {
@@ -154,7 +155,7 @@ func (w *world) producer(n *node) error {
 // script is what a node does in two starts, with a snapshot every few entries.
 // Some entries span pages of the disk, others share one. It ends at the first
 // error.
-func script(disk *storage.MemFS, w *world) error {
+func script(disk *vfs.MemFS, w *world) error {
 	o := Options{SnapshotEvery: 3}
 	n, err := start(disk, "one", o)
 	if err != nil {
@@ -193,7 +194,7 @@ func script(disk *storage.MemFS, w *world) error {
 }
 
 // check starts a node on what a crash left and holds it to what w was told.
-func (w *world) check(disk *storage.MemFS) error {
+func (w *world) check(disk *vfs.MemFS) error {
 	n, err := start(disk, "three", Options{SnapshotEvery: 3})
 	if err != nil {
 		return err
@@ -251,7 +252,7 @@ func TestCrash(t *testing.T) {
 	testenv.Sequential(t)
 	stops, crashes := 0, 0
 	for finished := false; !finished; stops++ {
-		disk, w := storage.NewMemFS(uint64(stops)), newWorld()
+		disk, w := vfs.NewMemFS(uint64(stops)), newWorld()
 		disk.StopAfter(stops)
 		finished = script(disk, w) == nil
 		for name, crashed := range disk.Crashes(24) {
@@ -273,24 +274,24 @@ func TestCrashTwice(t *testing.T) {
 	testenv.Sequential(t)
 	for seed := range testenv.Cases(uint64(150)) {
 		rng := rand.New(rand.NewPCG(seed, 3))
-		disk, w := storage.NewMemFS(seed), newWorld()
+		disk, w := vfs.NewMemFS(seed), newWorld()
 		disk.StopAfter(20 + rng.IntN(250))
 		_ = script(disk, w) // ends at the stop, or before it
 		for range 3 {
-			disk = disk.Crash(storage.CrashAny)
+			disk = disk.Crash(vfs.CrashAny)
 			disk.StopAfter(rng.IntN(60))
 			if n, err := start(disk, "again", Options{SnapshotEvery: 1}); err == nil {
 				w.term = n.term()
 			}
 		}
-		if err := w.check(disk.Crash(storage.CrashAny)); err != nil {
+		if err := w.check(disk.Crash(vfs.CrashAny)); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
 }
 
 // metadataFiles returns the names in metadata/ that end in suffix.
-func metadataFiles(t *testing.T, disk *storage.MemFS, suffix string) []string {
+func metadataFiles(t *testing.T, disk *vfs.MemFS, suffix string) []string {
 	t.Helper()
 	es, err := disk.ReadDir(path.Join(dataDir, metadataName))
 	if err != nil {
@@ -305,9 +306,9 @@ func metadataFiles(t *testing.T, disk *storage.MemFS, suffix string) []string {
 	return names
 }
 
-func content(t *testing.T, disk *storage.MemFS, name string) []byte {
+func content(t *testing.T, disk *vfs.MemFS, name string) []byte {
 	t.Helper()
-	f, err := disk.Open(name, storage.Read)
+	f, err := disk.Open(name, vfs.Read)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -325,14 +326,14 @@ func content(t *testing.T, disk *storage.MemFS, name string) []byte {
 // node from starting and leaves the log as it was.
 func TestDamage(t *testing.T) {
 	testenv.Sequential(t)
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{})
 	for _, name := range []string{"a", "b", "c"} {
 		if _, err := n.do(create(name, 1)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	lost := disk.Crash(storage.CrashNone)
+	lost := disk.Crash(vfs.CrashNone)
 	if err := n.stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -346,7 +347,7 @@ func TestDamage(t *testing.T) {
 		last = len(whole) - len(b)
 	}
 
-	f := func(disk *storage.MemFS, from, to int, boot string, refused bool) {
+	f := func(disk *vfs.MemFS, from, to int, boot string, refused bool) {
 		t.Helper()
 		for at := from; at < to; at++ {
 			damaged := disk.Clone()
@@ -373,7 +374,7 @@ func TestDamage(t *testing.T) {
 
 	for size := range len(whole) {
 		cut := disk.Clone()
-		file, err := cut.Open(log, storage.ReadWrite)
+		file, err := cut.Open(log, vfs.ReadWrite)
 		if err == nil {
 			err = file.Truncate(int64(size))
 		}
@@ -389,7 +390,7 @@ func TestDamage(t *testing.T) {
 // TestDamageBelowSnapshot damages an entry that a snapshot stands for. The state
 // is whole without it, so the node starts; without the snapshot it does not.
 func TestDamageBelowSnapshot(t *testing.T) {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{SnapshotEvery: 4})
 	for at := range 6 {
 		if _, err := n.do(create(fmt.Sprint("t", at), 1)); err != nil {
@@ -404,7 +405,7 @@ func TestDamageBelowSnapshot(t *testing.T) {
 	for range 5 {
 		spoilt += int64(wire.Batch(log[spoilt:]).Len())
 	}
-	damaged := disk.Crash(storage.CrashNone)
+	damaged := disk.Crash(vfs.CrashNone)
 	if err := damaged.FlipBit(metadataFiles(t, disk, ".log")[0], spoilt+100, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -421,7 +422,7 @@ func TestDamageBelowSnapshot(t *testing.T) {
 }
 
 func TestSnapshotDamage(t *testing.T) {
-	whole := storage.NewMemFS(1)
+	whole := vfs.NewMemFS(1)
 	n := mustStart(t, whole, "one", Options{SnapshotEvery: 4})
 	for at := range 12 {
 		if _, err := n.do(create(fmt.Sprint("t", at), 1)); err != nil {
@@ -464,7 +465,7 @@ func TestSnapshotDamage(t *testing.T) {
 }
 
 func TestVoteFile(t *testing.T) {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{})
 	if _, err := n.do(create("a", 1)); err != nil {
 		t.Fatal(err)
@@ -482,7 +483,7 @@ func TestVoteFile(t *testing.T) {
 	}
 	name := metadataFiles(t, disk, "vote")[0]
 
-	f := func(change func(*storage.MemFS) error, refused bool) {
+	f := func(change func(*vfs.MemFS) error, refused bool) {
 		t.Helper()
 		disk := disk.Clone()
 		if err := change(disk); err != nil {
@@ -495,17 +496,17 @@ func TestVoteFile(t *testing.T) {
 			t.Fatalf("term %d, it was %d", n.term(), first+1)
 		}
 	}
-	flip := func(at int64) func(*storage.MemFS) error {
-		return func(disk *storage.MemFS) error { return disk.FlipBit(name, at, 0) }
+	flip := func(at int64) func(*vfs.MemFS) error {
+		return func(disk *vfs.MemFS) error { return disk.FlipBit(name, at, 0) }
 	}
 
-	f(func(*storage.MemFS) error { return nil }, false)
+	f(func(*vfs.MemFS) error { return nil }, false)
 	f(flip(10), false) // either slot may be lost
 	f(flip(voteSlot+10), false)
-	f(func(disk *storage.MemFS) error { return errors.Join(flip(10)(disk), flip(voteSlot+10)(disk)) }, true)
-	f(func(disk *storage.MemFS) error { return disk.Remove(name) }, true)
-	f(func(disk *storage.MemFS) error { // one of another disk
-		f, err := disk.Open(name, storage.ReadWrite)
+	f(func(disk *vfs.MemFS) error { return errors.Join(flip(10)(disk), flip(voteSlot+10)(disk)) }, true)
+	f(func(disk *vfs.MemFS) error { return disk.Remove(name) }, true)
+	f(func(disk *vfs.MemFS) error { // one of another disk
+		f, err := disk.Open(name, vfs.ReadWrite)
 		if err == nil {
 			_, err = f.WriteAt(voteBytes(99, 50, 7, wire.UUID{0xff}), voteSlot)
 		}
@@ -516,7 +517,7 @@ func TestVoteFile(t *testing.T) {
 // TestMissing takes the metadata away under partitions: the node must not start
 // as an empty one.
 func TestMissing(t *testing.T) {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{})
 	r, err := n.do(create("a", 1))
 	if err != nil {
@@ -556,15 +557,15 @@ func TestMissing(t *testing.T) {
 func TestFailures(t *testing.T) {
 	testenv.Sequential(t)
 	eio := errors.New("I/O error")
-	for _, kind := range []string{storage.OpWrite, storage.OpSync, storage.OpSyncDir, storage.OpRename, storage.OpRead} {
+	for _, kind := range []string{vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir, vfs.OpRename, vfs.OpRead} {
 		for nth := 1; ; nth++ {
-			disk, w := storage.NewMemFS(uint64(nth)), newWorld()
+			disk, w := vfs.NewMemFS(uint64(nth)), newWorld()
 			disk.Fail(kind, nth, eio)
 			if err := script(disk, w); err == nil {
 				break
 			}
 			disk.Heal()
-			if err := w.check(disk.Crash(storage.CrashAny)); err != nil {
+			if err := w.check(disk.Crash(vfs.CrashAny)); err != nil {
 				t.Fatalf("%s %d failed: %v", kind, nth, err)
 			}
 		}
@@ -574,7 +575,7 @@ func TestFailures(t *testing.T) {
 // TestFullDisk fills the disk: the reserve keeps metadata writable for a while,
 // then changes are refused definitely, and all goes on with new room.
 func TestFullDisk(t *testing.T) {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{})
 	if _, err := n.do(create("first", 1)); err != nil {
 		t.Fatal(err)
@@ -614,7 +615,7 @@ func TestOnDisk(t *testing.T) {
 	name := t.TempDir() + "/data"
 	var last wire.Epoch
 	for at := range 3 {
-		n, err := startIn(storage.OS(), name, "one", Options{SnapshotEvery: 2})
+		n, err := startIn(vfs.OS(), name, "one", Options{SnapshotEvery: 2})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -640,7 +641,7 @@ func TestOnDisk(t *testing.T) {
 // TestScale creates as many partitions as one topic may have, and many topics,
 // and reads them back from the log and from a snapshot.
 func TestScale(t *testing.T) {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{Queue: 6000})
 	if _, err := n.do(create("wide", MaxTopicPartitions)); err != nil {
 		t.Fatal(err)
@@ -675,7 +676,7 @@ func TestScale(t *testing.T) {
 func TestLogIsBounded(t *testing.T) {
 	testenv.Long(t)
 	testenv.Sequential(t)
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	most := 0
 	for range 4 {
 		n := mustStart(t, disk, "one", Options{SnapshotEvery: 30})

@@ -9,13 +9,14 @@ import (
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // putOld writes the metadata of a node as it was before there was Raft: a
 // membership of version 1, a no-op a start, commands, votes for itself, and, if
 // asked for, a snapshot of version 1.
-func putOld(t *testing.T, disk storage.FS, snapshot bool) {
+func putOld(t *testing.T, disk vfs.FS, snapshot bool) {
 	t.Helper()
 	ids := byte(0)
 	dir, err := storage.OpenDir(disk, dataDir, storage.DirOptions{
@@ -80,9 +81,9 @@ func putOld(t *testing.T, disk storage.FS, snapshot bool) {
 // TestOldFormat starts on what a node left that knew no Raft, again and again.
 func TestOldFormat(t *testing.T) {
 	for _, snapshot := range []bool{false, true} {
-		disk := storage.NewMemFS(1)
+		disk := vfs.NewMemFS(1)
 		putOld(t, disk, snapshot)
-		disk = disk.Crash(storage.CrashNone)
+		disk = disk.Crash(vfs.CrashNone)
 		for n, names := range [][]string{{"a", "b"}, {"a", "b", "c0"}, {"a", "b", "c0", "c1"}} {
 			node := mustStart(t, disk, "new", Options{SnapshotEvery: 4})
 			if node.term() != wire.Epoch(3+n) {
@@ -113,7 +114,7 @@ func TestOldFormat(t *testing.T) {
 
 // TestOneSync expects a change of the metadata to cost one fsync.
 func TestOneSync(t *testing.T) {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{})
 	disk.ResetCounts()
 	for at := range 10 {
@@ -121,7 +122,7 @@ func TestOneSync(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if syncs, dirs := disk.Count(storage.OpSync), disk.Count(storage.OpSyncDir); syncs != 10 || dirs != 0 {
+	if syncs, dirs := disk.Count(vfs.OpSync), disk.Count(vfs.OpSyncDir); syncs != 10 || dirs != 0 {
 		t.Fatalf("10 topics took %d fsyncs, and %d of folders", syncs, dirs)
 	}
 }
@@ -129,9 +130,9 @@ func TestOneSync(t *testing.T) {
 // TestHeld has the disk become full between the look for room and the append:
 // the change waits, and is made once there is room again.
 func TestHeld(t *testing.T) {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{})
-	disk.Fail(storage.OpWrite+":.log", 0, syscall.ENOSPC)
+	disk.Fail(vfs.OpWrite+":.log", 0, syscall.ENOSPC)
 	var o outcome
 	n.coord.Submit(create("a", 1), o.done)
 	for range 3 {
@@ -148,7 +149,7 @@ func TestHeld(t *testing.T) {
 		t.Fatalf("with room again: %+v", o)
 	}
 	want := state(n.coord.Image())
-	again, err := start(disk.Crash(storage.CrashNone), "two", Options{})
+	again, err := start(disk.Crash(vfs.CrashNone), "two", Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -78,7 +79,7 @@ func TestElectionAfterARecoveryWaitsForTheArchive(t *testing.T) {
 	s.expect("1 [1] [] []")
 }
 
-func openDataDir(t *testing.T, disk *storage.MemFS) *storage.Dir {
+func openDataDir(t *testing.T, disk *vfs.MemFS) *storage.Dir {
 	dir, err := storage.OpenDir(disk, dataDir, storage.DirOptions{Node: 7, Boot: "a", Reserve: -1})
 	if err != nil {
 		t.Fatal(err)
@@ -87,9 +88,9 @@ func openDataDir(t *testing.T, disk *storage.MemFS) *storage.Dir {
 }
 
 // recoverOn fails the nth disk operation of a recovery, and reports whether there was one.
-func recoverOn(t *testing.T, disk *storage.MemFS, nth int) (injected bool, err error) {
+func recoverOn(t *testing.T, disk *vfs.MemFS, nth int) (injected bool, err error) {
 	dir := openDataDir(t, disk)
-	disk.BeforeOp(func(storage.Op) error {
+	disk.BeforeOp(func(vfs.Op) error {
 		nth--
 		if nth == 0 {
 			return syscall.EMFILE
@@ -105,7 +106,7 @@ func recoverOn(t *testing.T, disk *storage.MemFS, nth int) (injected bool, err e
 
 func TestRecoveryKeepsEveryTopicThroughDiskErrors(t *testing.T) {
 	const topics = 6
-	original := storage.NewMemFS(1)
+	original := vfs.NewMemFS(1)
 	n := mustStart(t, original, "a", Options{SnapshotEvery: 5})
 	for i := range topics {
 		if _, err := n.do(create(fmt.Sprint("t", i), 1)); err != nil {
@@ -116,7 +117,7 @@ func TestRecoveryKeepsEveryTopicThroughDiskErrors(t *testing.T) {
 		disk := original.Clone()
 		var err error
 		injected, err = recoverOn(t, disk, nth)
-		dir := openDataDir(t, disk.Crash(storage.CrashNone))
+		dir := openDataDir(t, disk.Crash(vfs.CrashNone))
 		after, openErr := OpenSurvivor(dir, mem.Now{})
 		if openErr != nil || after.Damaged {
 			t.Fatalf("operation %d failed (%v): the metadata is damaged: %v", nth, err, openErr)
@@ -135,7 +136,7 @@ func TestRecoveryKeepsEveryTopicThroughDiskErrors(t *testing.T) {
 }
 
 func TestRecoveryWritesNoLogThatCannotBeUsed(t *testing.T) {
-	f := func(name string, disk *storage.MemFS) {
+	f := func(name string, disk *vfs.MemFS) {
 		t.Helper()
 		s, err := OpenSurvivor(openDataDir(t, disk), mem.Now{})
 		if err != nil {

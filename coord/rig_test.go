@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,7 +21,7 @@ type rig struct {
 	t        testing.TB
 	founders int
 	options  Options
-	disks    map[wire.NodeID]*storage.MemFS
+	disks    map[wire.NodeID]*vfs.MemFS
 	coords   []*Coord // by node; nil: down
 	dirs     map[wire.NodeID]wire.UUID
 	now      mem.Now
@@ -28,7 +29,7 @@ type rig struct {
 }
 
 func newRig(t testing.TB, founders int, o Options) *rig {
-	r := &rig{t: t, founders: founders, options: o, disks: map[wire.NodeID]*storage.MemFS{}, coords: make([]*Coord, 8),
+	r := &rig{t: t, founders: founders, options: o, disks: map[wire.NodeID]*vfs.MemFS{}, coords: make([]*Coord, 8),
 		dirs: map[wire.NodeID]wire.UUID{}, rand: rand.New(rand.NewPCG(1, 2))}
 	for n := range wire.NodeID(founders) {
 		r.wipe(n + 1)
@@ -48,7 +49,7 @@ func (r *rig) uuid() wire.UUID {
 }
 
 func (r *rig) wipe(n wire.NodeID) {
-	r.disks[n], r.dirs[n], r.coords[n] = storage.NewMemFS(1), r.uuid(), nil
+	r.disks[n], r.dirs[n], r.coords[n] = vfs.NewMemFS(1), r.uuid(), nil
 }
 
 func (r *rig) kill(n wire.NodeID) { r.disks[n], r.coords[n] = r.disks[n].Clone(), nil }

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/raft"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -56,7 +56,7 @@ func TestFullMetadataRefusesOnlyGrowth(t *testing.T) {
 }
 
 func TestCommandsPassALargeSnapshot(t *testing.T) {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	n := mustStart(t, disk, "one", Options{SnapshotEvery: 2})
 	var jobs []func()
 	n.coord.loop.spawn = func(f func()) { jobs = append(jobs, f) }
@@ -82,7 +82,7 @@ func TestCommandsPassALargeSnapshot(t *testing.T) {
 }
 
 func TestOversizedSnapshotIsSkipped(t *testing.T) {
-	store := mustStart(t, storage.NewMemFS(1), "one", Options{}).coord.loop.log.(levelGuard)
+	store := mustStart(t, vfs.NewMemFS(1), "one", Options{}).coord.loop.log.(levelGuard)
 	s := raft.Snapshot{Index: 1, Term: 1, Size: 256 << 20}
 	if err := store.SavePrepared(s, store.Prepare(s, make([]byte, s.Size)), 0); !errors.Is(err, raft.ErrNoRoom) {
 		t.Errorf("got %v, want the error with which the log is kept", err)

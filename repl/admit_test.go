@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -64,8 +64,8 @@ func TestAdmitStuckAppend(t *testing.T) {
 		admit := func(i int) wire.Code { return wire.CodeOf(s.leader(i).Admit(s.clock.Now())) }
 		var stuck atomic.Bool
 		release := make(chan struct{})
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpWrite && !stuck.Swap(true) {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite && !stuck.Swap(true) {
 				<-release
 			}
 			return nil

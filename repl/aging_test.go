@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -82,7 +83,7 @@ func TestCrashReplaysADirectorysShare(t *testing.T) {
 		c.run(5000)
 		files, err := c.nodes[1].fs.ReadDir(fmt.Sprintf("data/topics/t/partition-%04d", testID.Partition))
 		c.must(err)
-		isSnapshot := func(e storage.Entry) bool { return strings.HasSuffix(e.Name, ".producers") }
+		isSnapshot := func(e vfs.Entry) bool { return strings.HasSuffix(e.Name, ".producers") }
 		c.want(fmt.Sprint("a producer snapshot among ", logs, " logs"), slices.ContainsFunc(files, isSnapshot), want)
 	}
 }

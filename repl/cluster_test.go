@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -39,7 +40,7 @@ type cluster struct {
 
 type node struct {
 	id     wire.NodeID
-	fs     *storage.MemFS
+	fs     *vfs.MemFS
 	boot   int
 	dir    *storage.Dir
 	set    *Set // nil while down
@@ -64,7 +65,7 @@ func newDelayedCluster(t *testing.T, st Settings, delay int) *cluster {
 	all := []wire.NodeID{1, 2, 3}
 	c.state = Assignment{Leader: 1, Replicas: all, ISR: all, MinISR: 2}
 	for _, id := range all {
-		c.nodes[id] = &node{id: id, fs: storage.NewMemFS(uint64(id))}
+		c.nodes[id] = &node{id: id, fs: vfs.NewMemFS(uint64(id))}
 		c.start(id)
 	}
 	c.run(0)
@@ -184,14 +185,14 @@ func (c *cluster) kill(id wire.NodeID) {
 	n.set, n.fs = nil, n.fs.Clone()
 }
 
-func (c *cluster) cutPower(id wire.NodeID, model storage.CrashModel) {
+func (c *cluster) cutPower(id wire.NodeID, model vfs.CrashModel) {
 	n := c.nodes[id]
 	n.set, n.fs, n.boot = nil, n.fs.Crash(model), n.boot+1
 }
 
 func (c *cluster) wipe(id wire.NodeID) {
 	n := c.nodes[id]
-	n.set, n.fs = nil, storage.NewMemFS(9)
+	n.set, n.fs = nil, vfs.NewMemFS(9)
 }
 
 func (c *cluster) isolate(ids ...wire.NodeID) {

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -41,7 +42,7 @@ func batchCost(t *testing.T, mode FlushMode, pauseMillis int) string {
 	for _, n := range c.nodes[1:] {
 		routine = append(routine, (n.p.loop.iterations-n.p.upkeep.runs+batches/2)/batches)
 		upkeeps += n.p.upkeep.runs
-		reads += int64(n.fs.Count(storage.OpRead))
+		reads += int64(n.fs.Count(vfs.OpRead))
 	}
 	if seconds := int64(batches * pauseMillis / 1000); upkeeps > 12*(1+seconds) {
 		t.Errorf("%d iterations with upkeep in %d s", upkeeps, seconds)
@@ -88,7 +89,7 @@ func TestAllocationsForEachBatch(t *testing.T) {
 	clock, all := mem.NewClock(), []wire.NodeID{1, 2, 3}
 	sets := map[wire.NodeID]*Set{}
 	for _, node := range all {
-		dir := testDir(t, storage.OS(), t.TempDir()+"/data")
+		dir := testDir(t, vfs.OS(), t.TempDir()+"/data")
 		sets[node] = NewSet(SetConfig{Dirs: []*storage.Dir{dir}, Clock: clock, Self: node,
 			Call: func(to wire.NodeID, _ Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
 				rpc.CallLocal(sets[to].ServePeer, req, resp, done)

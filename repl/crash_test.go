@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -30,7 +31,7 @@ type history struct {
 	seed  uint64
 	rand  *rand.Rand
 	st    Settings
-	fs    *storage.MemFS
+	fs    *vfs.MemFS
 	set   *Set
 	p     *Partition
 	ms    int
@@ -72,7 +73,7 @@ func TestCrash(t *testing.T) {
 
 func newHistory(t *testing.T, seed uint64, st Settings) *history {
 	st.Log = storage.Options{SegmentBytes: 1500, IndexInterval: 128, SnapshotBytes: 2000}
-	h := &history{t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, uint64(st.Flush))), st: st, fs: storage.NewMemFS(seed)}
+	h := &history{t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, uint64(st.Flush))), st: st, fs: vfs.NewMemFS(seed)}
 	h.open(true)
 	return h
 }
@@ -86,7 +87,7 @@ func (h *history) fatalf(format string, args ...any) {
 func (h *history) open(format bool) {
 	h.t.Helper()
 	h.lied = false
-	h.fs.AfterOp(func(op storage.Op) { h.lied = h.lied || op.Kind == storage.OpSync && op.Err != nil })
+	h.fs.AfterOp(func(op vfs.Op) { h.lied = h.lied || op.Kind == vfs.OpSync && op.Err != nil })
 	d, err := storage.OpenDir(h.fs, "data", storage.DirOptions{
 		Node: 1, Boot: fmt.Sprint(h.boot), Format: format, Reserve: -1,
 		NewID: func() wire.UUID { return wire.UUID{1} },
@@ -122,7 +123,7 @@ func (h *history) live() {
 		case n < 8:
 			h.trim()
 		case n < 9 && sick:
-			h.fs.Fail(storage.OpSync, 1+h.rand.IntN(10), syscall.EIO)
+			h.fs.Fail(vfs.OpSync, 1+h.rand.IntN(10), syscall.EIO)
 		case n < 10 && sick:
 			h.fs.Fail("write:.log", 1, syscall.ENOSPC)
 		default:
@@ -194,7 +195,7 @@ func (h *history) crash() {
 	h.t.Helper()
 	power := h.rand.IntN(3) > 0
 	if power {
-		h.fs = h.fs.Crash(storage.CrashAny)
+		h.fs = h.fs.Crash(vfs.CrashAny)
 		h.boot++
 	} else {
 		h.fs = h.fs.Clone()
@@ -205,7 +206,7 @@ func (h *history) crash() {
 
 	// What is served after a start outlives the next power cut.
 	end := h.p.View().End
-	h.fs = h.fs.Crash(storage.CrashAny)
+	h.fs = h.fs.Crash(vfs.CrashAny)
 	h.boot++
 	h.open(false)
 	if again := h.p.View().End; again != end {

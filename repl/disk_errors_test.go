@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -102,7 +103,7 @@ func TestCloseWaitsForWorkOnTheFiles(t *testing.T) {
 
 	f("checkpointer", func(s *shop, wait func()) {
 		s.settled(0)
-		s.disks[0].BeforeOp(func(op storage.Op) error {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
 			if strings.Contains(op.Name, "recovery-points") {
 				wait()
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -96,8 +97,8 @@ func TestHungDiskStopsOnlyItsOwnFetchers(t *testing.T) {
 
 			hang := make(chan struct{})
 			var hung atomic.Int32
-			follower.disks[0].BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpWrite && strings.HasSuffix(op.Name, ".log") {
+			follower.disks[0].BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, ".log") {
 					hung.Add(1)
 					<-hang
 				}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -63,7 +64,7 @@ func TestFailedEditTakesTheFollowerOffline(t *testing.T) {
 		t.Helper()
 		c := newUncommittedCluster(t)
 		n := c.nodes[2]
-		n.fs.BeforeOp(func(op storage.Op) error {
+		n.fs.BeforeOp(func(op vfs.Op) error {
 			if op.Changes() && n.p.log.editor.OwnsLog() {
 				return syscall.EIO
 			}

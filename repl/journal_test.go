@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,8 +16,8 @@ func stalledJournal(t *testing.T, partitions int, release chan struct{}) (*shop,
 	s := openShopWith(t, 1, partitions, Settings{Flush: Sync}, SetConfig{PointEvery: time.Hour}, 0)
 	s.settled(0).want(t, wire.CodeOK, 0) // has the journal created
 	s.disks[0].ResetCounts()
-	s.disks[0].BeforeOp(func(op storage.Op) error {
-		if op.Kind == storage.OpSync && strings.Contains(op.Name, "journal") {
+	s.disks[0].BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync && strings.Contains(op.Name, "journal") {
 			<-release
 		}
 		return nil
@@ -46,7 +46,7 @@ func TestSyncPartitionsShareOneFsync(t *testing.T) {
 		for _, a := range answers {
 			a.want(t, wire.CodeOK, 0)
 		}
-		if got := s.disks[0].Count(storage.OpSync); got != 2 {
+		if got := s.disks[0].Count(vfs.OpSync); got != 2 {
 			t.Errorf("two rounds took %d fsyncs, want 2", got)
 		}
 	})

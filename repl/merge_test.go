@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/checkpoint"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -56,7 +57,7 @@ func TestMergedFlush(t *testing.T) {
 					t.Fatalf("of %d written to, partition %d is flushed to %d of %d", many, i, v.Flushed, ends[i])
 				}
 			}
-			return s.disks[0].Count(storage.OpSync), s.disks[0].Count(storage.OpSyncVolume)
+			return s.disks[0].Count(vfs.OpSync), s.disks[0].Count(vfs.OpSyncVolume)
 		}
 
 		if files, volume := writes(minMerged - 1); files != minMerged-1 || volume != 0 {
@@ -86,15 +87,15 @@ func TestMergedFlush(t *testing.T) {
 			}
 		}}}, true)
 		synctest.Wait()
-		if files, volume := s.disks[0].Count(storage.OpSync), s.disks[0].Count(storage.OpSyncVolume); answered != 1 || files != 1 || volume != 0 {
+		if files, volume := s.disks[0].Count(vfs.OpSync), s.disks[0].Count(vfs.OpSyncVolume); answered != 1 || files != 1 || volume != 0 {
 			t.Fatalf("a sync topic beside it: %d answers, %d syncs of files, %d of the file system", answered, files, volume)
 		}
 
 		// After one that takes longer than its logs account for there is none for a while.
 		slow := func(took time.Duration) {
 			time.Sleep(2 * time.Second)
-			s.disks[0].BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpSyncVolume {
+			s.disks[0].BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSyncVolume {
 					time.Sleep(took)
 				}
 				return nil
@@ -122,9 +123,9 @@ func TestMergedFlush(t *testing.T) {
 		// A sync of the file system that fails says nothing, and is the last; those of
 		// the files do.
 		time.Sleep(2 * time.Second)
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSyncVolume {
-				return storage.ErrElsewhere
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSyncVolume {
+				return vfs.ErrElsewhere
 			}
 			return nil
 		})
@@ -163,7 +164,7 @@ func TestBusyLogsShareOneSyncfsPerPeriod(t *testing.T) {
 		write()
 		s.disks[0].ResetCounts()
 		write()
-		if files, volume := s.disks[0].Count(storage.OpSync), s.disks[0].Count(storage.OpSyncVolume); files != 0 || volume != periods {
+		if files, volume := s.disks[0].Count(vfs.OpSync), s.disks[0].Count(vfs.OpSyncVolume); files != 0 || volume != periods {
 			t.Fatalf("%d syncs of files and %d of the file system in %d periods", files, volume, periods)
 		}
 
@@ -193,8 +194,8 @@ func TestCheckpointsRoundRobin(t *testing.T) {
 			s := openShop(t, 1, n, Settings{FlushEvery: time.Second / 2}, SetConfig{})
 			defer s.stop()
 			defer s.set.Close()
-			s.disks[0].BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpSync {
+			s.disks[0].BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSync {
 					time.Sleep(sync)
 				}
 				return nil
@@ -231,7 +232,7 @@ func TestMergedFlushFails(t *testing.T) {
 		s := openShop(t, 1, n, Settings{}, SetConfig{PointEvery: time.Hour})
 		defer s.stop()
 		defer s.set.Close()
-		s.disks[0].Fail(storage.OpSyncVolume, 1, syscall.EIO)
+		s.disks[0].Fail(vfs.OpSyncVolume, 1, syscall.EIO)
 		for i := range n {
 			s.produce(i, true, wire.AcksAll)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,7 +16,7 @@ import (
 func realSet(t testing.TB, st Settings) (*Set, *Partition, *mem.Clock) {
 	t.Helper()
 	clock := mem.NewClock()
-	d := testDir(t, storage.OS(), t.TempDir()+"/data")
+	d := testDir(t, vfs.OS(), t.TempDir()+"/data")
 	s := NewSet(SetConfig{Dirs: []*storage.Dir{d}, Clock: clock})
 	if err := leadAlone(s, "t", testID, d, st, 0, true, clock.Now()); err != nil {
 		t.Fatal(err)

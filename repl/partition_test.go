@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -653,8 +654,8 @@ func TestEpochOnAFullDisk(t *testing.T) {
 func TestNewEpochReplacesNoFile(t *testing.T) {
 	r := newRig(t, Settings{}, SetConfig{})
 	r.fs.ResetCounts()
-	if assignAlone(r.p, 1, r.now()); r.p.View().Epoch != 1 || r.fs.Count(storage.OpRename) != 0 {
-		t.Fatalf("epoch %d, %d files replaced", r.p.View().Epoch, r.fs.Count(storage.OpRename))
+	if assignAlone(r.p, 1, r.now()); r.p.View().Epoch != 1 || r.fs.Count(vfs.OpRename) != 0 {
+		t.Fatalf("epoch %d, %d files replaced", r.p.View().Epoch, r.fs.Count(vfs.OpRename))
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -28,8 +28,8 @@ func TestFlushesAreSpread(t *testing.T) {
 		}
 		begun := time.Now()
 		var mu sync.Mutex // flushes and the checkpointer run beside each other
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind != storage.OpSync {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind != vfs.OpSync {
 				return nil
 			}
 			at, isLog := time.Since(begun), strings.HasSuffix(op.Name, ".log")

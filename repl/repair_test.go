@@ -8,7 +8,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -22,12 +22,12 @@ func (c *cluster) flip(id wire.NodeID, offset wire.Offset) {
 	r, err := v.Log.Find(offset, v.End, 1)
 	c.must(err)
 	defer r.Done()
-	c.must(c.nodes[id].fs.FlipBit(r.R.(storage.File).Name(), r.Off+wire.HeaderSize+3, 1))
+	c.must(c.nodes[id].fs.FlipBit(r.R.(vfs.File).Name(), r.Off+wire.HeaderSize+3, 1))
 }
 
 func (c *cluster) shorten(id wire.NodeID, base wire.Offset, size int64) {
 	c.Helper()
-	f, err := c.nodes[id].fs.Open(segmentPath(base), storage.ReadWrite)
+	f, err := c.nodes[id].fs.Open(segmentPath(base), vfs.ReadWrite)
 	c.must(err)
 	defer f.Close()
 	c.must(f.Truncate(size))
@@ -66,7 +66,7 @@ func TestRepairFromPeers(t *testing.T) {
 	c.want("write meanwhile", c.write(1, acksAll, 1), 10)
 	c.converge()
 	c.want("repaired on the leader", c.ranges(1, LogRepaired), "1-2 3-4")
-	c.cutPower(2, storage.CrashAny)
+	c.cutPower(2, vfs.CrashAny)
 	c.start(2)
 	c.converge()
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -53,7 +54,7 @@ func TestLeaderWaitsForItsProducerState(t *testing.T) {
 func TestIncompleteLeaderResigns(t *testing.T) {
 	for want, isr := range map[string][]wire.NodeID{"0-0": {3, 1, 2}, "": {3, 1}} {
 		c := missedBatch(t)
-		c.nodes[3].fs.Fail(storage.OpRename, 0, storage.ErrDiskFull) // the repair cannot end
+		c.nodes[3].fs.Fail(vfs.OpRename, 0, storage.ErrDiskFull) // the repair cannot end
 		c.frozen = true
 		c.heal()
 		c.elect(isr...)

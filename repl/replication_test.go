@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -99,7 +100,7 @@ func TestProposedMemberHoldsTheHighWatermark(t *testing.T) {
 	c.setISR(1, 2)
 	c.run(500)
 	c.want("proposals", len(c.proposals), 1)
-	c.cutPower(3, storage.CrashNone)
+	c.cutPower(3, vfs.CrashNone)
 	o := c.write(1, acksAll, 1)
 	c.run(10_000)
 	c.want("while the outcome is unknown", o, "waiting")
@@ -312,7 +313,7 @@ func TestTrimAndRestartFromLeader(t *testing.T) {
 	c.want("while an in-sync replica has not heard of it", o, "waiting")
 	c.converge()
 	c.want("trim", o, 13)
-	c.cutPower(2, storage.CrashNone)
+	c.cutPower(2, vfs.CrashNone)
 	c.start(2)
 	c.want("start after a power cut", c.view(2).Start, 13)
 
@@ -424,7 +425,7 @@ func TestTrust(t *testing.T) {
 		c.kill(2)
 		c.want("after registration", c.start(2), true)
 	}
-	power := func(c *cluster) { c.cutPower(2, storage.CrashNone) }
+	power := func(c *cluster) { c.cutPower(2, vfs.CrashNone) }
 	f([]FlushMode{Async}, func(c *cluster) { c.kill(2) }, true)
 	f([]FlushMode{Async}, power, false)
 	f([]FlushMode{Interval}, power, false)
@@ -452,11 +453,11 @@ func TestPowerCutDuringLogEdit(t *testing.T) {
 		c.write(2, acksAll, 12)
 		c.trim(trim)
 		c.run(4000)
-		var disks []*storage.MemFS
+		var disks []*vfs.MemFS
 		fs := c.nodes[1].fs
-		fs.AfterOp(func(storage.Op) {
+		fs.AfterOp(func(vfs.Op) {
 			if c.nodes[1].p.log.editor.OwnsLog() && fs.Pending() > 0 {
-				disks = append(disks, fs.Crash(storage.CrashAny))
+				disks = append(disks, fs.Crash(vfs.CrashAny))
 			}
 		})
 		c.converge()
@@ -464,7 +465,7 @@ func TestPowerCutDuringLogEdit(t *testing.T) {
 			t.Fatalf("only %d crash points", len(disks))
 		}
 		for _, disk := range disks {
-			c.cutPower(1, storage.CrashNone)
+			c.cutPower(1, vfs.CrashNone)
 			c.nodes[1].fs = disk
 			c.elect(2, 3)
 			c.start(1)
@@ -538,7 +539,7 @@ func (h *randomRun) disturb(rng *rand.Rand) {
 	case n < 97 && len(others) < len(h.state.ISR):
 		h.elect(append([]wire.NodeID{id}, others...)...)
 	case n >= 97 && len(others) > 0:
-		[]func(wire.NodeID){h.kill, h.wipe, func(id wire.NodeID) { h.cutPower(id, storage.CrashAny) }}[n-97](id)
+		[]func(wire.NodeID){h.kill, h.wipe, func(id wire.NodeID) { h.cutPower(id, vfs.CrashAny) }}[n-97](id)
 		h.elect(others...)
 		h.start(id)
 		h.checked[id] = 0

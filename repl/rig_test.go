@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -33,13 +34,13 @@ const (
 func at(ms int) mem.Now { return logtest.At(ms) }
 
 // testDir formats a data directory on fs.
-func testDir(t testing.TB, fs storage.FS, path string) *storage.Dir {
+func testDir(t testing.TB, fs vfs.FS, path string) *storage.Dir {
 	t.Helper()
 	return testDirWith(t, fs, path, 0)
 }
 
 // testDirWith takes storage.DirOptions.Journal.
-func testDirWith(t testing.TB, fs storage.FS, path string, journal int64) *storage.Dir {
+func testDirWith(t testing.TB, fs vfs.FS, path string, journal int64) *storage.Dir {
 	t.Helper()
 	n := byte(0)
 	d, err := storage.OpenDir(fs, path, storage.DirOptions{
@@ -57,7 +58,7 @@ func testDirWith(t testing.TB, fs storage.FS, path string, journal int64) *stora
 // before: who was answered how, what happened, and the offsets if they moved.
 type rig struct {
 	t      testing.TB
-	fs     *storage.MemFS
+	fs     *vfs.MemFS
 	set    *Set
 	p      *Partition
 	seen   []string
@@ -70,7 +71,7 @@ type rig struct {
 }
 
 func newRig(t testing.TB, st Settings, c SetConfig) *rig {
-	r := &rig{t: t, fs: storage.NewMemFS(1), sent: map[wire.ProducerID]int32{}, bodies: mem.NewPool("bodies")}
+	r := &rig{t: t, fs: vfs.NewMemFS(1), sent: map[wire.ProducerID]int32{}, bodies: mem.NewPool("bodies")}
 	c.Manual = true
 	c.Dirs = []*storage.Dir{testDir(t, r.fs, "data")}
 	c.OnEvent = func(e Event) {
@@ -203,7 +204,7 @@ func (r *rig) do(args []string) {
 		r.note("%s=%d", rest[0], r.fs.Count(rest[0]))
 	case "explode": // the next call of a kind on a file of that name
 		kind, name, _ := strings.Cut(rest[0], ":")
-		r.fs.BeforeOp(func(op storage.Op) error {
+		r.fs.BeforeOp(func(op vfs.Op) error {
 			if op.Kind == kind && strings.Contains(op.Name+op.To, name) {
 				r.fs.BeforeOp(nil)
 				panic("in the disk")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,7 +26,7 @@ import (
 type shop struct {
 	t     testing.TB
 	clock *mem.Clock
-	disks []*storage.MemFS
+	disks []*vfs.MemFS
 	set   *Set
 	stop  func()
 }
@@ -43,7 +44,7 @@ func openShopWith(t testing.TB, disks, partitions int, st Settings, c SetConfig,
 	c.OnEvent = withoutElections(c.OnEvent)
 	c.Clock = s.clock
 	for i := range disks {
-		s.disks = append(s.disks, storage.NewMemFS(uint64(i)))
+		s.disks = append(s.disks, vfs.NewMemFS(uint64(i)))
 		c.Dirs = append(c.Dirs, testDirWith(t, s.disks[i], "data", journal))
 	}
 	s.set = NewSet(c)
@@ -216,8 +217,8 @@ func TestUnlinkHoldsUpNobody(t *testing.T) {
 		defer s.set.Close()
 		p := s.leader(0)
 		begun, held := make(chan struct{}, 100), make(chan struct{})
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpRemove && strings.HasSuffix(op.Name, ".log") {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRemove && strings.HasSuffix(op.Name, ".log") {
 				begun <- struct{}{}
 				<-held
 			}
@@ -253,8 +254,8 @@ func TestSlowUnlinkDelaysNoOtherLog(t *testing.T) {
 		var begun atomic.Int32
 		held := make(chan struct{})
 		defer close(held)
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpRemove && strings.HasSuffix(op.Name, ".log") {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRemove && strings.HasSuffix(op.Name, ".log") {
 				begun.Add(1)
 				<-held
 			}
@@ -295,7 +296,7 @@ func TestBackgroundFlush(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		synctest.Wait()
-		if n := s.disks[0].Count(storage.OpSync); n != 0 {
+		if n := s.disks[0].Count(vfs.OpSync); n != 0 {
 			t.Fatalf("%d syncs while nothing was written", n)
 		}
 	})
@@ -309,13 +310,13 @@ type gate struct {
 }
 
 // shut holds every further sync of a .log on d until lift.
-func shut(d *storage.MemFS) *gate { return shutOn(d, ".log") }
+func shut(d *vfs.MemFS) *gate { return shutOn(d, ".log") }
 
 // shutOn is shut for files whose name has one of the parts.
-func shutOn(d *storage.MemFS, parts ...string) *gate {
+func shutOn(d *vfs.MemFS, parts ...string) *gate {
 	g := &gate{open: make(chan struct{})}
-	d.BeforeOp(func(op storage.Op) error {
-		if op.Kind != storage.OpSync || !slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(op.Name, part) }) {
+	d.BeforeOp(func(op vfs.Op) error {
+		if op.Kind != vfs.OpSync || !slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(op.Name, part) }) {
 			return nil
 		}
 		g.mu.Lock()
@@ -476,8 +477,8 @@ func TestFlushTurns(t *testing.T) {
 		defer s.set.Close()
 		var order strings.Builder
 		open := make(chan struct{})
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync && strings.Contains(op.Name, ".log") {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && strings.Contains(op.Name, ".log") {
 				order.WriteString(map[bool]string{true: "s", false: "a"}[strings.Contains(op.Name, "synced")])
 				<-open
 			}
@@ -597,8 +598,8 @@ func TestOwnFileHangs(t *testing.T) {
 func TestPanicInBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openShop(t, 1, 3, Settings{Flush: Sync}, SetConfig{Flushers: 1})
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync && strings.Contains(op.Name, "partition-0001") {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && strings.Contains(op.Name, "partition-0001") {
 				panic("in the disk")
 			}
 			return nil
@@ -712,8 +713,8 @@ func TestMergedCheckpointsHang(t *testing.T) {
 			var merging atomic.Bool
 			resume := make(chan struct{})
 			defer close(resume)
-			s.disks[0].BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpSyncVolume || op.Kind == storage.OpSync && diskHangs && merging.Load() {
+			s.disks[0].BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSyncVolume || op.Kind == vfs.OpSync && diskHangs && merging.Load() {
 					merging.Store(true)
 					<-resume
 				}
@@ -849,8 +850,8 @@ func TestCheckpointerIsBounded(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync && strings.HasSuffix(op.Name, ".index") {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && strings.HasSuffix(op.Name, ".index") {
 				time.Sleep(100 * time.Millisecond)
 				busy.Add(100)
 			}
@@ -1017,8 +1018,8 @@ func TestLoopsTurn(t *testing.T) {
 
 		f(nil)
 		hang := make(chan struct{})
-		s.disks[1].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync {
+		s.disks[1].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync {
 				<-hang
 			}
 			return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/repl/internal/checkpoint"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,7 +22,7 @@ type scrubRig struct {
 }
 
 func newScrubRig(t *testing.T, c SetConfig) *scrubRig {
-	x := &scrubRig{rig: &rig{t: t, fs: storage.NewMemFS(1)}}
+	x := &scrubRig{rig: &rig{t: t, fs: vfs.NewMemFS(1)}}
 	x.dir = testDir(t, x.fs, "data")
 	c.Manual, c.Dirs = true, []*storage.Dir{x.dir}
 	c.OnEvent = withoutElections(func(e Event) {
@@ -179,8 +180,8 @@ func TestScrubClosing(t *testing.T) {
 	if err := x.fs.FlipBit(x.file(1, 3), 950<<10, 2); err != nil {
 		t.Fatal(err)
 	}
-	x.fs.BeforeOp(func(op storage.Op) error {
-		if op.Kind == storage.OpRead && op.Name == x.file(1, 3) {
+	x.fs.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpRead && op.Name == x.file(1, 3) {
 			p.loop.closing.Store(&wire.Error{Code: wire.CodeNotLeader})
 		}
 		return nil

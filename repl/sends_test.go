@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // queuedAck returns a write whose response, like a connection's, follows the iteration.
@@ -32,7 +33,7 @@ func TestEnterHoldsNoResponse(t *testing.T) {
 			synctest.Wait()
 
 			disk := make(chan struct{})
-			s.disks[0].BeforeOp(func(op storage.Op) error {
+			s.disks[0].BeforeOp(func(op vfs.Op) error {
 				if strings.Contains(op.Kind, "sync") {
 					<-disk
 				}

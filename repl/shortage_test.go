@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,10 +25,10 @@ func atEveryShortage(t *testing.T, setUp func(*cluster) (start func())) {
 			c.send(7, 0)
 			c.write(1, acksAll, 9)
 			start, n, calls := setUp(c), c.nodes[1], 0
-			n.fs.BeforeOp(func(op storage.Op) error {
-				needs := op.Kind == storage.OpOpen || op.Kind == storage.OpSyncDir || op.Kind == storage.OpReadDir
+			n.fs.BeforeOp(func(op vfs.Op) error {
+				needs := op.Kind == vfs.OpOpen || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpReadDir
 				if errno == syscall.ENOSPC {
-					needs = op.Kind == storage.OpWrite || op.Kind == storage.OpRename
+					needs = op.Kind == vfs.OpWrite || op.Kind == vfs.OpRename
 				}
 				if needs {
 					if calls++; calls > nth {

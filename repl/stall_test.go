@@ -9,18 +9,18 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // stalling makes the fsyncs of a disk take 1 ms, one in fifty of them 50 ms, and
 // once a minute nothing comes back for 2 s.
-func stalling(d *storage.MemFS) {
+func stalling(d *vfs.MemFS) {
 	var mu sync.Mutex
 	rnd := rand.New(rand.NewPCG(1, 2))
 	begun := time.Now()
-	d.BeforeOp(func(op storage.Op) error {
-		if op.Kind != storage.OpSync && op.Kind != storage.OpSyncDir {
+	d.BeforeOp(func(op vfs.Op) error {
+		if op.Kind != vfs.OpSync && op.Kind != vfs.OpSyncDir {
 			return nil
 		}
 		mu.Lock()

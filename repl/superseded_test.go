@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -109,7 +110,7 @@ var waysToLoseAValue = map[string]func(*cluster){
 	"an abandoned pass": func(c *cluster) { c.compact(2, false) },
 	"a power cut in a pass": func(c *cluster) {
 		c.compact(2, false)
-		c.cutPower(2, storage.CrashNone)
+		c.cutPower(2, vfs.CrashNone)
 		c.start(2)
 		c.run(0)
 	},

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/repl/internal/checkpoint"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,8 +21,8 @@ func TestTrimOvertakesOtherCheckpoints(t *testing.T) {
 		for i := range n {
 			s.produce(i, true, wire.AcksAll)
 		}
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync {
 				time.Sleep(20 * time.Millisecond)
 			}
 			return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -155,10 +156,10 @@ func TestCommitsDoNotWaitForAlignedLogs(t *testing.T) {
 			var holdSync atomic.Bool
 			resume := make(chan struct{})
 			defer close(resume)
-			s.disks[0].BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpSyncVolume {
+			s.disks[0].BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSyncVolume {
 					time.Sleep(100 * time.Millisecond)
-				} else if op.Kind == storage.OpSync && holdSync.Swap(false) {
+				} else if op.Kind == vfs.OpSync && holdSync.Swap(false) {
 					<-resume
 				}
 				return nil
@@ -199,7 +200,7 @@ func TestCommitsDoNotWaitForAlignedLogs(t *testing.T) {
 					t.Fatalf("commit %d: %v, flushed to %d of %d", k, flushed, v.Flushed, end)
 				}
 			}
-			if got := s.disks[0].Count(storage.OpSyncVolume); got < 3 {
+			if got := s.disks[0].Count(vfs.OpSyncVolume); got < 3 {
 				t.Fatalf("only %d syncs of the file system", got)
 			}
 		})

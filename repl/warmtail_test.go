@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 func TestOnlyFollowersDropTheirPages(t *testing.T) {
@@ -12,8 +13,8 @@ func TestOnlyFollowersDropTheirPages(t *testing.T) {
 	c := newCluster(t, Settings{Flush: Sync, WarmTail: 2 << 20})
 	var dropped [4]int64
 	for _, n := range c.nodes[1:] {
-		n.fs.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpDropCache {
+		n.fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpDropCache {
 				dropped[n.id] += op.N
 			}
 			return nil

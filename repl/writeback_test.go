@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -39,8 +40,8 @@ func TestDirtyLimit(t *testing.T) {
 		defer s.stop()
 		defer s.set.Close()
 		open := make(chan struct{})
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync || op.Kind == storage.OpWriteBack {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync || op.Kind == vfs.OpWriteBack {
 				<-open
 			}
 			return nil
@@ -83,21 +84,21 @@ type slowDisk struct {
 	dirty map[string]int64 // bytes of each file that it has not written
 }
 
-func slowDown(d *storage.MemFS, rate int64) *slowDisk {
+func slowDown(d *vfs.MemFS, rate int64) *slowDisk {
 	s := &slowDisk{rate: rate, busy: make(chan struct{}, 1), dirty: map[string]int64{}}
 	d.BeforeOp(s.before)
 	return s
 }
 
-func (s *slowDisk) before(op storage.Op) error {
+func (s *slowDisk) before(op vfs.Op) error {
 	n := op.N
 	switch {
-	case op.Kind == storage.OpWrite:
+	case op.Kind == vfs.OpWrite:
 		s.take(op.Name, -n)
 		return nil
-	case op.Kind == storage.OpSync:
+	case op.Kind == vfs.OpSync:
 		n = math.MaxInt64
-	case op.Kind != storage.OpWriteBack || !op.Wait:
+	case op.Kind != vfs.OpWriteBack || !op.Wait:
 		return nil
 	}
 	n = s.take(op.Name, n) // what is written to after this is another call's
@@ -171,11 +172,11 @@ func TestWriteBackPace(t *testing.T) {
 		defer s.stop()
 		defer s.set.Close()
 		var told, waited int64
-		s.disks[0].BeforeOp(func(op storage.Op) error {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
 			switch {
-			case op.Kind == storage.OpSync && strings.HasSuffix(op.Name, logSuffix):
+			case op.Kind == vfs.OpSync && strings.HasSuffix(op.Name, logSuffix):
 				t.Errorf("a flush of %s", op.Name)
-			case op.Kind != storage.OpWriteBack:
+			case op.Kind != vfs.OpWriteBack:
 			case op.Wait:
 				waited += op.N
 			default:
@@ -220,7 +221,7 @@ func TestWriteBackFails(t *testing.T) {
 			s := openShop(t, 1, 1, Settings{FlushBytes: 1 << 40, FlushEvery: time.Hour}, SetConfig{DirtyLimit: 4 * chunkBytes})
 			defer s.stop()
 			defer s.set.Close()
-			s.disks[0].Fail(storage.OpWriteBack, 0, err)
+			s.disks[0].Fail(vfs.OpWriteBack, 0, err)
 			for range 3 * chunkBytes >> 20 {
 				s.produceBytes(0, 1000<<10)
 			}
@@ -245,8 +246,8 @@ func TestRollsTogether(t *testing.T) {
 		defer s.set.Close()
 		time.Sleep(time.Minute) // whatever a start leaves to do is done
 		var syncs atomic.Int32
-		s.disks[0].BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync || op.Kind == storage.OpSyncDir {
+		s.disks[0].BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir {
 				time.Sleep(50 * time.Millisecond)
 				syncs.Add(1)
 			}

@@ -11,11 +11,12 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestAppendIsOneWrite(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, Options{})
 	var bs []wire.Batch
 	for i := range 64 {
@@ -23,7 +24,7 @@ func TestAppendIsOneWrite(t *testing.T) {
 	}
 	fs.ResetCounts()
 	a := mustAppend(t, l, 5, bs...)
-	if n, all := fs.Count(OpWrite), ops(fs); n != 1 || all != 1 {
+	if n, all := fs.Count(vfs.OpWrite), ops(fs); n != 1 || all != 1 {
 		t.Fatalf("64 batches: %d writes, %d operations, want one", n, all)
 	}
 	if l.tail.Len() < 15 {
@@ -38,7 +39,7 @@ func TestAppendIsOneWrite(t *testing.T) {
 // TestLargeAppendIsOneWrite: batches too large to be joined go out by one call
 // too, and allocate nothing but the view.
 func TestLargeAppendIsOneWrite(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, Options{})
 	f := func(l *Log) func() {
 		var bs []wire.Batch
@@ -50,7 +51,7 @@ func TestLargeAppendIsOneWrite(t *testing.T) {
 	one := f(l)
 	fs.ResetCounts()
 	one()
-	if n := fs.Count(OpWrite); n != 1 || l.View().End() != 20 {
+	if n := fs.Count(vfs.OpWrite); n != 1 || l.View().End() != 20 {
 		t.Fatalf("20 batches: %d writes, then the end is %d", n, l.View().End())
 	}
 	mustContents(t, l.View())
@@ -58,7 +59,7 @@ func TestLargeAppendIsOneWrite(t *testing.T) {
 	if mem.Checked || testenv.Race { // released buffers are not used again, or at random
 		return
 	}
-	l, err := createLog(OS(), t.TempDir(), "orders", orders3, Options{IndexInterval: 1 << 20, SnapshotBytes: 1 << 30}, nil, at(1))
+	l, err := createLog(vfs.OS(), t.TempDir(), "orders", orders3, Options{IndexInterval: 1 << 20, SnapshotBytes: 1 << 30}, nil, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,8 +69,8 @@ func TestLargeAppendIsOneWrite(t *testing.T) {
 	}
 }
 
-func ops(fs *MemFS) (n int) {
-	for _, kind := range []string{OpOpen, OpMkdir, OpRename, OpRemove, OpReadDir, OpSyncDir, OpRead, OpWrite, OpTruncate, OpSync, OpAllocate, OpDropCache, OpMap, OpClose, OpSize} {
+func ops(fs *vfs.MemFS) (n int) {
+	for _, kind := range []string{vfs.OpOpen, vfs.OpMkdir, vfs.OpRename, vfs.OpRemove, vfs.OpReadDir, vfs.OpSyncDir, vfs.OpRead, vfs.OpWrite, vfs.OpTruncate, vfs.OpSync, vfs.OpAllocate, vfs.OpDropCache, vfs.OpMap, vfs.OpClose, vfs.OpSize} {
 		n += fs.Count(kind)
 	}
 	return n
@@ -78,7 +79,7 @@ func ops(fs *MemFS) (n int) {
 // TestIndexInterval: many batches appended at once are indexed as if they had
 // come one by one.
 func TestIndexInterval(t *testing.T) {
-	one, many := newTestLog(t, NewMemFS(1), Options{}), newTestLog(t, NewMemFS(1), Options{})
+	one, many := newTestLog(t, vfs.NewMemFS(1), Options{}), newTestLog(t, vfs.NewMemFS(1), Options{})
 	var bs []wire.Batch
 	for i := range 1000 {
 		bs = append(bs, maker{mark: i, value: 900}.batch(t))
@@ -100,7 +101,7 @@ func TestAppendAllocations(t *testing.T) {
 		t.Skip("released buffers are not used again")
 	}
 	dir := t.TempDir()
-	l, err := createLog(OS(), dir, "orders", orders3, Options{}, nil, at(1))
+	l, err := createLog(vfs.OS(), dir, "orders", orders3, Options{}, nil, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +153,7 @@ func TestAppendAllocations(t *testing.T) {
 func TestRollBeforeOverflow(t *testing.T) {
 	f := func(base wire.Offset, delta int32, wantRoll bool) {
 		t.Helper()
-		l := newTestLog(t, NewMemFS(1), Options{})
+		l := newTestLog(t, vfs.NewMemFS(1), Options{})
 		l.active.base, l.start = 0, base // as if batches of compaction covered what is below
 		l.tail.SkipTo(1, base)
 		b := wideBatch(t, delta)
@@ -169,7 +170,7 @@ func TestRollBeforeOverflow(t *testing.T) {
 
 	g := func(size int64, wantRoll bool) {
 		t.Helper()
-		l := newTestLog(t, NewMemFS(1), Options{SegmentBytes: 1 << 40})
+		l := newTestLog(t, vfs.NewMemFS(1), Options{SegmentBytes: 1 << 40})
 		l.tail.SkipTo(size, l.tail.End())
 		n, _ := l.fit(l.fill(), []wire.Batch{stampedAt(maker{}.sized(t, 200), 0)})
 		if (n == 0) != wantRoll {
@@ -184,7 +185,7 @@ func TestRollBeforeOverflow(t *testing.T) {
 // TestSparseOffsets: batches that cover a thousand million offsets each, as
 // compaction leaves them, are found again across segments.
 func TestSparseOffsets(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{IndexInterval: 1}
 	l := newTestLog(t, fs, o)
 	next := wire.Offset(0)
@@ -226,7 +227,7 @@ func stampedAt(b wire.Batch, at wire.Offset) wire.Batch {
 func TestOffsetLimit(t *testing.T) {
 	f := func(end wire.Offset, records int, want error) {
 		t.Helper()
-		l := newTestLog(t, NewMemFS(1), Options{})
+		l := newTestLog(t, vfs.NewMemFS(1), Options{})
 		if err := l.begin(end); err != nil {
 			t.Fatal(err)
 		}
@@ -254,7 +255,7 @@ func TestAppendFails(t *testing.T) {
 	run := func(kind string, fail error, wantCode wire.Code, made bool) {
 		t.Helper()
 		for nth := 1; ; nth++ {
-			fs := NewMemFS(uint64(nth))
+			fs := vfs.NewMemFS(uint64(nth))
 			l := newTestLog(t, fs, o)
 			want := []wire.Batch{maker{mark: 1, value: 60}.batch(t)}
 			mustAppend(t, l, 1, want...)
@@ -285,7 +286,7 @@ func TestAppendFails(t *testing.T) {
 			if _, err := l.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			check("restarted", reopen(t, fs.Crash(CrashNone), o, nil))
+			check("restarted", reopen(t, fs.Crash(vfs.CrashNone), o, nil))
 			if err == nil && nth > 30 { // no operation is left to fail
 				return
 			}
@@ -297,7 +298,7 @@ func TestAppendFails(t *testing.T) {
 		run(kind, fail, wantCode, true)
 	}
 	f("", syscall.ENOSPC, wire.CodeDiskFull)
-	f("write", ShortWrite{N: 30, Err: syscall.ENOSPC}, wire.CodeDiskFull)
+	f("write", vfs.ShortWrite{N: 30, Err: syscall.ENOSPC}, wire.CodeDiskFull)
 	f("", syscall.EIO, wire.CodeInternal)
 	f("open", syscall.EMFILE, wire.CodeBusy)
 	f("open", syscall.ENFILE, wire.CodeBusy)
@@ -312,10 +313,10 @@ func join(bs []wire.Batch) (all []byte) {
 
 // TestAppendBreaks: the write fails and so does cutting it off.
 func TestAppendBreaks(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, Options{})
 	mustAppend(t, l, 1, maker{}.batch(t))
-	fs.Fail("write", 1, ShortWrite{N: 40, Err: syscall.ENOSPC})
+	fs.Fail("write", 1, vfs.ShortWrite{N: 40, Err: syscall.ENOSPC})
 	fs.Fail("truncate", 1, syscall.EIO)
 	_, err := l.Append([]wire.Batch{maker{}.batch(t)}, 0, at(1))
 	if !errors.Is(err, ErrBroken) || wire.CodeOf(err).Definite() {
@@ -333,7 +334,7 @@ func TestAppendBreaks(t *testing.T) {
 }
 
 func TestDiskFull(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{SegmentBytes: 20_000, IndexInterval: 100}
 	l := newTestLog(t, fs, o)
 	if err := l.SetEpoch(0); err != nil {
@@ -364,13 +365,13 @@ func TestDiskFull(t *testing.T) {
 	if _, err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	mustContents(t, reopen(t, fs.Crash(CrashNone), o, &p).View())
+	mustContents(t, reopen(t, fs.Crash(vfs.CrashNone), o, &p).View())
 }
 
 // TestFailedSync: after one failure no flush is ever a success again.
 func TestFailedSync(t *testing.T) {
 	for _, fail := range []error{syscall.EIO, syscall.ENOSPC} {
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		l := newTestLog(t, fs, Options{})
 		mustAppend(t, l, 1, maker{}.batch(t))
 		if _, err := l.Flush(); err != nil {
@@ -390,7 +391,7 @@ func TestFailedSync(t *testing.T) {
 }
 
 func TestRollByAge(t *testing.T) {
-	l := newTestLog(t, NewMemFS(1), Options{SegmentAge: time.Second})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{SegmentAge: time.Second})
 	f := func(now int64, want bool) {
 		t.Helper()
 		if a := mustAppend(t, l, now, maker{}.batch(t)); a.Rolled != want {
@@ -409,7 +410,7 @@ func TestRollByAge(t *testing.T) {
 }
 
 func TestEpochFence(t *testing.T) {
-	l := newTestLog(t, NewMemFS(1), Options{})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{})
 	if err := l.SetEpoch(5); err != nil {
 		t.Fatal(err)
 	}
@@ -428,7 +429,7 @@ func TestEpochFence(t *testing.T) {
 // TestCrossedRolls appends from batches large and small over every segment size.
 func TestCrossedRolls(t *testing.T) {
 	for size := int64(100); size < 1500; size += 97 {
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		o := Options{SegmentBytes: size, IndexInterval: 150}
 		l := newTestLog(t, fs, o)
 		var want []wire.Batch

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -27,7 +28,7 @@ func TestFlushDuringAFailedAppend(t *testing.T) {
 // flushDuringFailedAppend fails the given write, and flushes before the given disk
 // operation. It reports whether the append had so many.
 func flushDuringFailedAppend(t *testing.T, write, step int) bool {
-	what, fs := fmt.Sprintf("write %d, step %d", write, step), NewMemFS(1)
+	what, fs := fmt.Sprintf("write %d, step %d", write, step), vfs.NewMemFS(1)
 	d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 	noError(t, err)
 	l, err := d.CreateReplica("orders", orders3, Options{SegmentBytes: 4096}, true, true, at(1))
@@ -35,7 +36,7 @@ func flushDuringFailedAppend(t *testing.T, write, step int) bool {
 	flush := func(want wire.Offset) (afterPowerLoss *Log) {
 		got, err := l.Flush()
 		noError(t, err)
-		_, afterPowerLoss = openTestReplica(t, fs.Crash(CrashNone))
+		_, afterPowerLoss = openTestReplica(t, fs.Crash(vfs.CrashNone))
 		if kept := afterPowerLoss.View().End(); got != want || kept < want {
 			t.Errorf("%s: flushed to %d, and a power loss keeps %d; want %d", what, got, kept, want)
 		}
@@ -46,14 +47,14 @@ func flushDuringFailedAppend(t *testing.T, write, step int) bool {
 	for offset := wire.Offset(1); len(batches) < 2*4096; offset++ {
 		batches = slices.Concat(batches, wire.EmptyBatch(orders3, offset, offset+1, 1, 1))
 	}
-	fs.BeforeOp(func(op Op) error {
+	fs.BeforeOp(func(op vfs.Op) error {
 		if len(l.home.syncs.token) > 0 {
 			return nil // a flush would wait for this sync
 		}
 		if step--; step == 0 {
 			flush(1)
 		}
-		if op.Kind == OpWrite && strings.HasSuffix(op.Name, logSuffix) {
+		if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, logSuffix) {
 			if write--; write == 0 {
 				return syscall.ENOSPC
 			}
@@ -72,7 +73,7 @@ func flushDuringFailedAppend(t *testing.T, write, step int) bool {
 }
 
 func TestFlushMarksItsSegmentDespiteAnUndoneAppend(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 	noError(t, err)
 	l, err := d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
@@ -81,8 +82,8 @@ func TestFlushMarksItsSegmentDespiteAnUndoneAppend(t *testing.T) {
 	noError(t, l.Roll())
 	replicateEmpty(t, l, 1, 2, 1)
 	var refusal error
-	fs.BeforeOp(func(op Op) error {
-		if op.Kind == OpSyncDir {
+	fs.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpSyncDir {
 			fs.BeforeOp(nil)
 			b := wire.EmptyBatch(orders3, 2, 3, 1, 1)
 			noError(t, l.write([]wire.Batch{b}, int64(len(b))))

@@ -1,6 +1,10 @@
 package storage
 
-import "path"
+import (
+	"path"
+
+	"github.com/teralog/teralog/storage/vfs"
+)
 
 // backfillName is an empty file in the folder of a new replica that has yet to catch up.
 const backfillName = "backfill"
@@ -15,7 +19,7 @@ func (l *Log) MarkBackfill(on bool) error {
 	if !on {
 		return l.home.fs.Remove(name)
 	}
-	f, err := l.home.fs.Open(name, Create)
+	f, err := l.home.fs.Open(name, vfs.Create)
 	if err != nil {
 		return err
 	}

@@ -5,17 +5,10 @@ import (
 
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // This file applies the page-cache policies of package pagecache to segments.
-
-// A cacheFile is a File that can report which of its pages are cached.
-type cacheFile interface {
-	readNow(p []byte, off int64) bool     // fills p only if that needs no disk read
-	resident(off, n int64) bool           // whether the whole range is cached
-	absent(off, n int64) []pagecache.Span // the parts that are not
-	prefetch(off, n int64)                // starts read-ahead from off, without waiting
-}
 
 // An extent is a byte range of a segment's file.
 type extent = pagecache.Extent
@@ -26,9 +19,9 @@ func (s *segment) extent(from, to int64) extent {
 
 // checkResident precedes a read of n bytes at off. If verified bytes among them
 // were evicted, it records that before the read loads them again.
-func (s *segment) checkResident(f File, x *index.Index, off, n int64) {
+func (s *segment) checkResident(f vfs.File, x *index.Index, off, n int64) {
 	n = min(n, x.Size()-off)
-	if c, ok := f.(cacheFile); ok && s.verified.Overlaps(off, off+n) && !c.resident(off, n) {
+	if c, ok := f.(vfs.CachedFile); ok && s.verified.Overlaps(off, off+n) && !c.Resident(off, n) {
 		s.verified.Evicted(off, off+n, x.Size())
 	}
 }
@@ -36,11 +29,11 @@ func (s *segment) checkResident(f File, x *index.Index, off, n int64) {
 // Sound reports whether the range may be sent without a CRC check. If not, the
 // caller calls Check first.
 func (r *Range) Sound() bool {
-	c, ok := r.R.(cacheFile)
+	c, ok := r.R.(vfs.CachedFile)
 	if !ok {
 		return r.s.verified.Contains(r.Off, r.Off+r.Len) // an in-memory disk evicts nothing
 	}
-	absent := !c.resident(r.Off, r.Len)
+	absent := !c.Resident(r.Off, r.Len)
 	if absent {
 		_, x := r.v.picture(r.v.holds(r.s.base))
 		r.s.verified.Evicted(r.Off, r.Off+r.Len, x.Size())
@@ -63,12 +56,12 @@ func (r *Range) ReadNow(p []byte) bool {
 	if r.s.copies.Read(p, r.Off) {
 		return true
 	}
-	c, ok := r.R.(cacheFile)
+	c, ok := r.R.(vfs.CachedFile)
 	if !ok {
 		n, _ := r.R.ReadAt(p, r.Off)
 		return n == len(p)
 	}
-	return c.readNow(p, r.Off)
+	return c.ReadNow(p, r.Off)
 }
 
 // track registers r for drop-behind, unless it lies in the active segment.

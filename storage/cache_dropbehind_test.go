@@ -5,13 +5,14 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // cachedLog makes a log on a disk that keeps its cache.
-func cachedLog(t *testing.T, o Options) (*MemFS, *Log) {
+func cachedLog(t *testing.T, o Options) (*vfs.MemFS, *Log) {
 	t.Helper()
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	m.KeepCache()
 	if err := m.Mkdir("p"); err != nil {
 		t.Fatal(err)
@@ -25,7 +26,7 @@ func cachedLog(t *testing.T, o Options) (*MemFS, *Log) {
 
 // A coldLog is such a log of several sealed segments of 8 MiB, of which nothing is
 // in memory, and an active one.
-func coldLog(t *testing.T) (*MemFS, *Log) {
+func coldLog(t *testing.T) (*vfs.MemFS, *Log) {
 	t.Helper()
 	const size = 64 << 10
 	m, l := cachedLog(t, Options{SegmentBytes: 8 << 20})
@@ -39,7 +40,7 @@ func coldLog(t *testing.T) (*MemFS, *Log) {
 	}
 	t.Cleanup(func() { l.Close() })
 	for _, s := range l.View().sealed {
-		f, err := m.Open(s.name(logSuffix), Read)
+		f, err := m.Open(s.name(logSuffix), vfs.Read)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,21 +51,21 @@ func coldLog(t *testing.T) (*MemFS, *Log) {
 }
 
 // cached returns how many bytes of a sealed segment are in memory.
-func cachedOf(t *testing.T, m *MemFS, s *segment) int64 {
+func cachedOf(t *testing.T, m *vfs.MemFS, s *segment) int64 {
 	t.Helper()
 	return cachedBelow(t, m, s, s.final.Size())
 }
 
 // cachedBelow is the same of any segment's first size bytes, in whole pages.
-func cachedBelow(t *testing.T, m *MemFS, s *segment, size int64) int64 {
+func cachedBelow(t *testing.T, m *vfs.MemFS, s *segment, size int64) int64 {
 	t.Helper()
-	f, err := m.Open(s.name(logSuffix), Read)
+	f, err := m.Open(s.name(logSuffix), vfs.Read)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
 	n := pagesOf(size) * pageSize
-	for _, x := range f.(cacheFile).absent(0, size) {
+	for _, x := range f.(vfs.CachedFile).Absent(0, size) {
 		n -= x.To - x.From
 	}
 	return n
@@ -77,7 +78,7 @@ func TestCatchUp(t *testing.T) {
 	m, l := coldLog(t)
 	v := l.View()
 	used := v.sealed[1]
-	f, err := m.Open(used.name(logSuffix), Read)
+	f, err := m.Open(used.name(logSuffix), vfs.Read)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +135,7 @@ func TestLead(t *testing.T) {
 		}
 		end, lead := r.Off+r.Len, min(r.Len, maxLead)
 		last := end + lead + readAheadBytes // that the kernel may bring in
-		r.R.(File).DropCache(0, 0)          // what Find has read
+		r.R.(vfs.File).DropCache(0, 0)      // what Find has read
 		s.verified.Add(last-1, last)
 		if err := r.Check(); err != nil {
 			t.Fatal(err)
@@ -154,8 +155,8 @@ func TestFindCached(t *testing.T) {
 	m, l := coldLog(t)
 	v := l.View()
 	reads := 0
-	m.BeforeOp(func(op Op) error {
-		if op.Kind == OpRead && op.Cold || op.Kind == OpMap {
+	m.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpRead && op.Cold || op.Kind == vfs.OpMap {
 			reads++
 		}
 		return nil

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // TestEvictOld appends and flushes by chance, alone or as one of many. After each flush the newest bytes
@@ -19,8 +20,8 @@ func TestEvictOld(t *testing.T) {
 		m, l := cachedLog(t, Options{SegmentBytes: segment, CacheBytes: keep})
 		defer l.Close()
 		dropped := int64(0)
-		m.BeforeOp(func(op Op) error {
-			if op.Kind == OpDropCache {
+		m.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpDropCache {
 				dropped += op.N
 			}
 			return nil
@@ -31,7 +32,7 @@ func TestEvictOld(t *testing.T) {
 				mustAppend(t, l, 1, maker{}.sized(t, 1000+rnd.IntN(400<<10)))
 			}
 			if rnd.IntN(2) == 0 {
-				if _, ok := (&Dir{volume: memVolume{m}, syncing: make(chan struct{}, 1)}).FlushLogs([]*Log{l}, claimAll); !ok {
+				if _, ok := (&Dir{volume: volumeOf(t, m), syncing: make(chan struct{}, 1)}).FlushLogs([]*Log{l}, claimAll); !ok {
 					t.Fatal("the volume was not synced")
 				}
 			} else if _, err := l.Flush(); err != nil {
@@ -69,11 +70,11 @@ func TestEvictOldSpares(t *testing.T) {
 	m, l := coldLog(t)
 	l.o.CacheBytes = 1 << 20
 	var fails error
-	m.BeforeOp(func(op Op) error {
+	m.BeforeOp(func(op vfs.Op) error {
 		switch op.Kind {
-		case OpDropCache:
+		case vfs.OpDropCache:
 			t.Errorf("%d bytes of %s are dropped", op.N, op.Name)
-		case OpSync:
+		case vfs.OpSync:
 			return fails
 		}
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,7 +19,7 @@ func TestColdReads(t *testing.T) {
 	const batches, size, hit = 64, 3000, 20
 	dir := t.TempDir()
 	o := Options{SegmentBytes: batches / 2 * size}
-	l, err := createLog(OS(), dir, "orders", orders3, o, nil, at(1))
+	l, err := createLog(vfs.OS(), dir, "orders", orders3, o, nil, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +53,7 @@ func TestColdReads(t *testing.T) {
 
 	drop := func(hurt bool) {
 		t.Helper()
-		f, err := OS().Open(segmentName(dir, 0, logSuffix), ReadWrite)
+		f, err := vfs.OS().Open(segmentName(dir, 0, logSuffix), vfs.ReadWrite)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -63,7 +64,7 @@ func TestColdReads(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		evict(t, f.(osFile), batches/2*size)
+		evict(t, f.(vfs.CachedFile), batches/2*size)
 	}
 	drop(true)
 	for from := wire.Offset(10); from < hit; {
@@ -93,7 +94,7 @@ func TestColdReads(t *testing.T) {
 // checked, in memory or not, what is appended is not.
 func TestVerifiedAfterRestart(t *testing.T) {
 	dir := t.TempDir()
-	l, err := createLog(OS(), dir, "orders", orders3, Options{SegmentBytes: 3 * 3000}, nil, at(1))
+	l, err := createLog(vfs.OS(), dir, "orders", orders3, Options{SegmentBytes: 3 * 3000}, nil, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +102,7 @@ func TestVerifiedAfterRestart(t *testing.T) {
 		mustAppend(t, l, int64(i), maker{mark: i}.sized(t, 3000))
 	}
 	end := closeLog(t, l)
-	l, err = openLog(OS(), dir, "orders", orders3, Options{SegmentBytes: 3 * 3000}, openState{Point: &end.Point, Clean: &end}, at(1))
+	l, err = openLog(vfs.OS(), dir, "orders", orders3, Options{SegmentBytes: 3 * 3000}, openState{Point: &end.Point, Clean: &end}, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +134,7 @@ func TestReadNow(t *testing.T) {
 	needPageCache(t)
 	dir := t.TempDir()
 	o := Options{SegmentBytes: 5 * 3000}
-	l, err := createLog(OS(), dir, "orders", orders3, o, nil, at(1))
+	l, err := createLog(vfs.OS(), dir, "orders", orders3, o, nil, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,14 +166,14 @@ func TestReadNow(t *testing.T) {
 	}
 	f("written", "-----+++")
 	end := closeLog(t, l)
-	if l, err = openLog(OS(), dir, "orders", orders3, o, openState{Point: &end.Point, Clean: &end}, at(1)); err != nil {
+	if l, err = openLog(vfs.OS(), dir, "orders", orders3, o, openState{Point: &end.Point, Clean: &end}, at(1)); err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	f("opened", "--------")
 	mustAppend(t, l, 9, maker{mark: 9}.sized(t, 3000))
 	f("appended to", "--------+")
-	evict(t, l.file.(osFile), 9000)
+	evict(t, l.file.(vfs.CachedFile), 9000)
 	r, err := l.View().Find(8, 9, 1)
 	if err != nil {
 		t.Fatal(err)
@@ -194,14 +195,14 @@ func TestReadNow(t *testing.T) {
 func TestBroughtBack(t *testing.T) {
 	testenv.Sequential(t)
 	const batch, second = 1 << 20, pagecache.EvictionMargin>>20 + 4
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	fs.KeepCache()
 	l := newTestLog(t, fs, Options{})
 	for i := range 30 {
 		mustAppend(t, l, 5, maker{mark: i}.sized(t, batch))
 	}
 	mustFlush(t, l)
-	f, err := fs.Open(segmentName(logDir, 0, logSuffix), Read)
+	f, err := fs.Open(segmentName(logDir, 0, logSuffix), vfs.Read)
 	if err != nil {
 		t.Fatal(err)
 	}

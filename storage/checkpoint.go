@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -189,9 +190,9 @@ func (p *Point) clearIndex() {
 
 // writePages writes the captured entries and returns the files, to be synced
 // and closed. It opens them itself: the owner may close its own.
-func (c *Checkpoint) writePages() (files []File, err error) {
+func (c *Checkpoint) writePages() (files []vfs.File, err error) {
 	for _, p := range c.pages {
-		f, err := c.log.home.fs.Open(p.name, ReadWrite)
+		f, err := c.log.home.fs.Open(p.name, vfs.ReadWrite)
 		if err != nil {
 			return files, err
 		}
@@ -203,13 +204,13 @@ func (c *Checkpoint) writePages() (files []File, err error) {
 	return files, nil
 }
 
-func closeAll(files []File) {
+func closeAll(files []vfs.File) {
 	for _, f := range files {
 		f.Close()
 	}
 }
 
-func (c *Checkpoint) syncIndexes(pages []File) error {
+func (c *Checkpoint) syncIndexes(pages []vfs.File) error {
 	for _, f := range pages {
 		if err := syncFile(f); err != nil {
 			return err
@@ -228,7 +229,7 @@ func (c *Checkpoint) syncIndexes(pages []File) error {
 // was deleted meanwhile.
 func (s *segment) syncIndexes() error {
 	for _, x := range index.Kinds {
-		f, err := s.home.fs.Open(s.name(x.Suffix()), ReadWrite)
+		f, err := s.home.fs.Open(s.name(x.Suffix()), vfs.ReadWrite)
 		if notExist(err) {
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // Mergeable reports whether Dir.MergeCheckpoints can do all of c's fsyncs.
@@ -65,5 +66,5 @@ func (c *Checkpoint) writeUnsynced() error {
 	if err != nil {
 		return err
 	}
-	return writeFile(h.fs, path.Join(h.path, epochsName+tempSuffix), Create, b, false)
+	return writeFile(h.fs, path.Join(h.path, epochsName+tempSuffix), vfs.Create, b, false)
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // mergedCheckpoints gives both logs a new epoch and a checkpoint, and saves the recovery points.
@@ -44,7 +46,7 @@ func (r *journalRig) runMerged(during func()) ([]Point, error) {
 }
 
 // checkMerged expects the first log to be whole after a power cut, without a repair.
-func (r *journalRig) checkMerged(model CrashModel) error {
+func (r *journalRig) checkMerged(model vfs.CrashModel) error {
 	crashed, saved := r.fs.Crash(model), epochs{}
 	saved.home = &home{fs: crashed, path: r.logs[0].home.path, id: journalID(0)}
 	if err := saved.load(); err != nil || saved.last() != 5 {
@@ -64,7 +66,7 @@ func (r *journalRig) checkMerged(model CrashModel) error {
 func crashMergedCheckpoints(t *testing.T) error {
 	r := newJournalRig(t)
 	r.must(r.mergedCheckpoints(func() { r.crashAfterEachOp(r.fs) }))
-	return cmp.Or(r.failed, r.checkMerged(CrashNone), r.checkMerged(CrashAny))
+	return cmp.Or(r.failed, r.checkMerged(vfs.CrashNone), r.checkMerged(vfs.CrashAny))
 }
 
 func TestMergedCheckpointsSurvivePowerCuts(t *testing.T) {
@@ -73,13 +75,13 @@ func TestMergedCheckpointsSurvivePowerCuts(t *testing.T) {
 
 // Whichever call fails, either the recovery points are true or there are none.
 func TestMergedCheckpointsLeaveFailuresToRun(t *testing.T) {
-	for kind, failure := range map[string]error{OpOpen: syscall.EMFILE, OpWrite: syscall.ENOSPC, OpRename: syscall.ENOSPC, OpSyncVolume: syscall.EIO} {
+	for kind, failure := range map[string]error{vfs.OpOpen: syscall.EMFILE, vfs.OpWrite: syscall.ENOSPC, vfs.OpRename: syscall.ENOSPC, vfs.OpSyncVolume: syscall.EIO} {
 		for n := 1; n <= 6; n++ {
 			r := newJournalRig(t)
 			err := r.mergedCheckpoints(func() { r.fs.Fail(kind, n, failure) })
 			if err == nil {
-				err = r.checkMerged(CrashNone)
-			} else if kind == OpSyncVolume && errors.Is(err, ErrSync) {
+				err = r.checkMerged(vfs.CrashNone)
+			} else if kind == vfs.OpSyncVolume && errors.Is(err, ErrSync) {
 				continue
 			}
 			if err != nil {
@@ -92,8 +94,8 @@ func TestMergedCheckpointsLeaveFailuresToRun(t *testing.T) {
 func TestMergedCheckpointsLeaveSavedEpochsAlone(t *testing.T) {
 	r := newJournalRig(t)
 	r.must(r.mergedCheckpoints(func() {}))
-	r.fs.AfterOp(func(op Op) {
-		if op.Kind == OpSync || path.Base(op.Name) == epochsName+tempSuffix {
+	r.fs.AfterOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpSync || path.Base(op.Name) == epochsName+tempSuffix {
 			t.Errorf("needless call: %s %s", op.Kind, op.Name)
 		}
 	})

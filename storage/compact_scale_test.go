@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -22,7 +23,7 @@ func appendKeys(t *testing.T, l *Log, from, to int, value string) {
 
 func TestCompactMoreKeysThanTheMapHolds(t *testing.T) {
 	const keys = 25_000 // the map holds under 10,000
-	l, o := newTestLog(t, NewMemFS(1), Options{SegmentBytes: 100 << 10}), CompactOptions{MapBytes: 4 * minFilterBytes}
+	l, o := newTestLog(t, vfs.NewMemFS(1), Options{SegmentBytes: 100 << 10}), CompactOptions{MapBytes: 4 * minFilterBytes}
 	wantValues := func(value string, want int) {
 		t.Helper()
 		records, got := committedRecords(t, l.View()), 0
@@ -51,7 +52,7 @@ func TestCompactMoreKeysThanTheMapHolds(t *testing.T) {
 }
 
 func TestCompactMergesLeaderEpochs(t *testing.T) {
-	l, live := newTestLog(t, NewMemFS(1), Options{}), int64(0)
+	l, live := newTestLog(t, vfs.NewMemFS(1), Options{}), int64(0)
 	for epoch := range wire.Epoch(50) {
 		noError(t, l.SetEpoch(epoch+1))
 		appendKeys(t, l, 0, 500, "v")

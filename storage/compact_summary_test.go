@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,7 +33,7 @@ func incrementalPass(t *testing.T, l *Log, now int64) int64 {
 
 func TestIncrementalCostFollowsChanges(t *testing.T) {
 	const segmentBytes, pages = 1 << 20, 100
-	l := newTestLog(t, NewMemFS(1), Options{SegmentBytes: segmentBytes})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{SegmentBytes: segmentBytes})
 	for page := range pages {
 		records := []string{fmt.Sprintf("p%d=<%d>%s", page, page, strings.Repeat("x", 32<<10))}
 		for i := range 500 {
@@ -61,7 +62,7 @@ func TestIncrementalCostFollowsChanges(t *testing.T) {
 }
 
 func TestIncrementalExpiresSkippedTombstones(t *testing.T) {
-	l := newTestLog(t, NewMemFS(1), Options{SegmentBytes: 4096})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{SegmentBytes: 4096})
 	long := strings.Repeat("k", 1000)
 	appendKeyed(t, l, "a", long)
 	incrementalPass(t, l, 1)
@@ -74,7 +75,7 @@ func TestIncrementalExpiresSkippedTombstones(t *testing.T) {
 
 func TestIncrementalBoundsSummaries(t *testing.T) {
 	for _, garbage := range []int{1, 500 << 10} {
-		l := newTestLog(t, NewMemFS(1), Options{})
+		l := newTestLog(t, vfs.NewMemFS(1), Options{})
 		appendKeyed(t, l, "0="+strings.Repeat("x", garbage))
 		appendKeys(t, l, 0, 500, "v")
 		incrementalPass(t, l, 1)
@@ -85,7 +86,7 @@ func TestIncrementalBoundsSummaries(t *testing.T) {
 }
 
 func TestIncrementalStopsAtKnownDamage(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	l := newTestLog(t, m, Options{SegmentBytes: 4096})
 	appendKeyed(t, l, "a="+strings.Repeat("x", 1000))
 	incrementalPass(t, l, 1)
@@ -123,7 +124,7 @@ func essentials(t *testing.T, l *Log) (all []string) {
 // randomHistory returns the essentials after each round of writes and passes, and the bytes read.
 // It has transactions, passes that end within a segment or are abandoned, truncations and restarts.
 func randomHistory(t *testing.T, seed uint64, o CompactOptions) (rounds [][]string, read int64) {
-	rnd, m := rand.New(rand.NewPCG(seed, 1)), NewMemFS(seed)
+	rnd, m := rand.New(rand.NewPCG(seed, 1)), vfs.NewMemFS(seed)
 	l := newTestLog(t, m, Options{SegmentBytes: 2048})
 	record := func() string {
 		return strings.TrimSuffix(fmt.Sprint(rnd.IntN(1+rnd.IntN(200)), "=", strings.Repeat("v", 200*rnd.IntN(3))), "=")
@@ -170,7 +171,7 @@ func randomHistory(t *testing.T, seed uint64, o CompactOptions) (rounds [][]stri
 		rounds = append(rounds, essentials(t, l))
 		switch rnd.IntN(20) {
 		case 0:
-			m = m.Crash(CrashNone)
+			m = m.Crash(vfs.CrashNone)
 			l = reopen(t, m, l.o, &point)
 		case 1, 2:
 			l.Checkpointed(l.PointBelow(o.Stable - 1))

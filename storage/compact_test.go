@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -94,14 +95,14 @@ func compactAll(t *testing.T, l *Log, o CompactOptions, now int64) {
 }
 
 func TestCompactTombstones(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	l := newTestLog(t, m, Options{})
 	appendKeyed(t, l, "a=1", "b=1", "=x", "c=1")
 	mustAppend(t, l, 1, malformed(t))
 	appendKeyed(t, l, "a=2", "=y", "c", "b")
 	o := CompactOptions{TombstoneRetention: time.Second, CleanedByAll: 8}
 	compactAll(t, l, o, 5000)
-	l = reopen(t, m.Crash(CrashNone), l.o, &l.point)
+	l = reopen(t, m.Crash(vfs.CrashNone), l.o, &l.point)
 	compactAll(t, l, o, 5999)
 	wantRecords(t, l, "2:=x 4:malformed 5:a=2 6:=y 7:c 8:b")
 	compactAll(t, l, o, 6000)
@@ -118,7 +119,7 @@ func TestCompactTombstones(t *testing.T) {
 }
 
 func TestCompactionDue(t *testing.T) {
-	l := newTestLog(t, NewMemFS(1), Options{})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{})
 	appendKeyed(t, l, "a="+strings.Repeat("x", 1000))
 	compactAll(t, l, CompactOptions{}, 1)
 	appendKeyed(t, l, "a=2")
@@ -139,7 +140,7 @@ func TestCompactionDue(t *testing.T) {
 }
 
 func TestCompactTransactions(t *testing.T) {
-	l := newTestLog(t, NewMemFS(1), Options{})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{})
 	write := func(epoch int16, record string) {
 		mustAppend(t, l, 1, keyedBatch(t, wire.BuilderOptions{Producer: 7, ProducerEpoch: epoch, Transactional: true}, record))
 	}
@@ -176,7 +177,7 @@ func TestCompactTransactions(t *testing.T) {
 }
 
 func copyOfLog(t *testing.T, l *Log) *Log {
-	replica := newTestLog(t, NewMemFS(2), Options{})
+	replica := newTestLog(t, vfs.NewMemFS(2), Options{})
 	for b := range wire.Batches(mustContents(t, l.View())) {
 		_, err := replica.AppendStamped([]wire.Batch{b})
 		noError(t, err)
@@ -185,7 +186,7 @@ func copyOfLog(t *testing.T, l *Log) *Log {
 }
 
 func TestCompactKeepsSequences(t *testing.T) {
-	l := newTestLog(t, NewMemFS(1), Options{})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{})
 	batch := func(i int32) wire.Batch {
 		return keyedBatch(t, wire.BuilderOptions{Producer: 7, ProducerEpoch: 3, BaseSequence: 2 * i}, "a=1", "b=1")
 	}
@@ -206,7 +207,7 @@ func TestCompactKeepsSequences(t *testing.T) {
 }
 
 func TestCompactStopsAtDamage(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	l, _ := swapLog(t, m)
 	noError(t, m.FlipBit(logName(2), 500, 1))
 	var bad *CorruptRange
@@ -219,7 +220,7 @@ func TestCompactStopsAtDamage(t *testing.T) {
 // power cuts in the middle of passes.
 func TestCompactRandom(t *testing.T) {
 	for seed := range uint64(6) {
-		rnd, m := rand.New(rand.NewPCG(seed, 1)), NewMemFS(seed)
+		rnd, m := rand.New(rand.NewPCG(seed, 1)), vfs.NewMemFS(seed)
 		l := newTestLog(t, m, Options{SegmentBytes: 4096})
 		o := CompactOptions{MapBytes: 400, Stable: math.MaxInt64, CleanedByAll: math.MaxInt64}
 		latest := func() map[string]string {
@@ -248,7 +249,7 @@ func TestCompactRandom(t *testing.T) {
 			for c := l.PlanCompaction(o, at(1)); c != nil && runPass(c, 1) == nil; {
 				c = l.PlanCompaction(o, at(1))
 			}
-			m = m.Crash(CrashAny)
+			m = m.Crash(vfs.CrashAny)
 			if l = reopen(t, m, l.o, &p); !maps.Equal(latest(), want) {
 				t.Fatalf("seed %d, epoch %d: the latest values changed", seed, epoch)
 			}
@@ -268,7 +269,7 @@ func TestCompactRandom(t *testing.T) {
 }
 
 func TestCompactedPast(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	l := newTestLog(t, m, Options{})
 	appendKeyed(t, l, "a=1")
 	appendKeyed(t, l, "a=2")
@@ -292,7 +293,7 @@ func TestCompactedPast(t *testing.T) {
 	noError(t, err)
 	c.Close()
 	f("after an unfinished pass", 1, true)
-	l = reopen(t, m.Crash(CrashNone), l.o, &l.point)
+	l = reopen(t, m.Crash(vfs.CrashNone), l.o, &l.point)
 	f("after a crash", 1, true)
 	f("after a crash", 2, false)
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -66,7 +67,7 @@ func (r *recovery) cutFrom(i int, why string) error {
 func (r *recovery) cutFiles(i int) error {
 	for _, f := range slices.Backward(r.found[i:]) {
 		s := newSegment(r.log.home, f.base)
-		file, err := r.log.home.fs.Open(s.name(logSuffix), Read)
+		file, err := r.log.home.fs.Open(s.name(logSuffix), vfs.Read)
 		if err != nil {
 			return err
 		}
@@ -87,7 +88,7 @@ func (r *recovery) cutFiles(i int) error {
 // into a file of their own. Its name tells their content, so that a recovery
 // done again makes no second copy and overwrites no other. Without room the
 // bytes are dropped, and the report says so.
-func (r *recovery) quarantine(f File, pos, size int64, at wire.Offset) error {
+func (r *recovery) quarantine(f vfs.File, pos, size int64, at wire.Offset) error {
 	if size == pos {
 		return nil
 	}
@@ -111,7 +112,7 @@ func (r *recovery) quarantine(f File, pos, size int64, at wire.Offset) error {
 	return fmt.Errorf("quarantine: %w", err)
 }
 
-func (r *recovery) copyCut(f File, pos, size int64, at wire.Offset) (name string, err error) {
+func (r *recovery) copyCut(f vfs.File, pos, size int64, at wire.Offset) (name string, err error) {
 	fs, dir := r.log.home.fs, r.in.Quarantine
 	if err := fs.Mkdir(dir); err != nil {
 		return "", err
@@ -131,8 +132,8 @@ func (r *recovery) copyCut(f File, pos, size int64, at wire.Offset) (name string
 }
 
 // copySynced makes the file name from bytes of f and returns their CRC.
-func copySynced(fs FS, name string, f io.ReaderAt, pos, size int64) (sum uint32, err error) {
-	to, err := fs.Open(name, Create)
+func copySynced(fs vfs.FS, name string, f io.ReaderAt, pos, size int64) (sum uint32, err error) {
+	to, err := fs.Open(name, vfs.Create)
 	if err != nil {
 		return 0, err
 	}

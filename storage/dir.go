@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,12 +25,12 @@ import (
 // later change returns that error.
 type Dir struct {
 	identity statefile.Identity
-	fs       FS // watched
+	fs       vfs.FS // watched
 	waits    *waits
 	path     string
 	boot     string
 	lock     io.Closer
-	volume   Volume        // nil: its Sync cannot be believed
+	volume   vfs.Volume    // nil: its Sync cannot be believed
 	doubted  atomic.Bool   // it said once that a file had failed, and not which
 	syncing  chan struct{} // holds a token from the start of its Sync until doubted has the outcome
 	reserve  reserve
@@ -91,11 +92,11 @@ type DirOptions struct {
 // another node's or cluster's, or nobody's and not to be formatted or not empty.
 //
 // It reads every feature level. The caller raises an old directory to feature.MinLevel before it opens a log.
-func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
+func OpenDir(fsys vfs.FS, name string, o DirOptions) (*Dir, error) {
 	w := &waits{}
 	files := newOpenFiles(o.Files)
-	births, _ := fsys.(birthTimes)
-	caches, _ := fsys.(cacheIdentifier)
+	births, _ := fsys.(vfs.BirthTimes)
+	caches, _ := fsys.(vfs.CacheIdentifier)
 	fsys = watchedFS{evictingFS{fsys, files}, w}
 	d := &Dir{fs: fsys, waits: w, path: path.Clean(name), files: files, saving: make(chan struct{}, 1), syncing: make(chan struct{}, 1),
 		open: map[wire.PartitionID]bool{}}
@@ -114,7 +115,7 @@ func OpenDir(fsys FS, name string, o DirOptions) (*Dir, error) {
 	}
 	d.lock = lock
 	if caches != nil {
-		o.Boot = statefile.WithCache(o.Boot, caches.cacheID(d.path))
+		o.Boot = statefile.WithCache(o.Boot, caches.CacheID(d.path))
 	}
 	if d.volume, err = fsys.Volume(d.path); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return nil, errors.Join(err, lock.Close())
@@ -212,7 +213,7 @@ func (d *Dir) Node() wire.NodeID { return d.identity.Node }
 func (d *Dir) Path() string { return d.path }
 
 // FS returns the disk that it lies on, with Waiting looking on.
-func (d *Dir) FS() FS { return d.fs }
+func (d *Dir) FS() vfs.FS { return d.fs }
 
 // Start returns how the last use of the directory ended.
 func (d *Dir) Start() DirStart { return d.start }

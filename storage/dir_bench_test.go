@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // filledDir is a directory of n empty partitions that was stopped in order.
-func filledDir(b *testing.B, fs FS, path string, n int) {
+func filledDir(b *testing.B, fs vfs.FS, path string, n int) {
 	b.Helper()
 	d, err := OpenDir(fs, path, testDir("boot"))
 	if err != nil {
@@ -34,7 +35,7 @@ func filledDir(b *testing.B, fs FS, path string, n int) {
 // BenchmarkStart opens a directory of 1,000 empty partitions and all their logs
 // after a clean stop.
 func BenchmarkStart(b *testing.B) {
-	fs, path := OS(), b.TempDir()+"/data"
+	fs, path := vfs.OS(), b.TempDir()+"/data"
 	const n = 1000
 	filledDir(b, fs, path, n)
 	for b.Loop() {
@@ -63,7 +64,7 @@ func BenchmarkStart(b *testing.B) {
 
 // BenchmarkSavePoints changes one recovery point of 10,000.
 func BenchmarkSavePoints(b *testing.B) {
-	d, err := OpenDir(OS(), b.TempDir()+"/data", testDir("boot"))
+	d, err := OpenDir(vfs.OS(), b.TempDir()+"/data", testDir("boot"))
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -87,8 +88,8 @@ func BenchmarkSavePoints(b *testing.B) {
 // BenchmarkMemFS appends, syncs and reads back small records on a MemFS, as a
 // simulation does.
 func BenchmarkMemFS(b *testing.B) {
-	m := NewMemFS(1)
-	f, err := m.Open("f", Create)
+	m := vfs.NewMemFS(1)
+	f, err := m.Open("f", vfs.Create)
 	if err != nil {
 		b.Fatal(err)
 	}

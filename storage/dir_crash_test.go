@@ -9,11 +9,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // state opens what a crash left and tells what it holds.
-func state(t *testing.T, what string, m *MemFS, boot string) (string, *Dir) {
+func state(t *testing.T, what string, m *vfs.MemFS, boot string) (string, *Dir) {
 	t.Helper()
 	d, err := OpenDir(m, "/data", testDir(boot))
 	if err != nil {
@@ -81,19 +82,19 @@ func TestDirCrashes(t *testing.T) {
 		{"close", func(d *Dir) error { return d.Close(nil) }, []string{"audit.6000-0", "clean, audit.6000-0"}},
 	}
 
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	var d *Dir
 	for what, left := range m.Crashes(1) {
 		state(t, what, left, "same") // nothing at all
 	}
 	everyCrash(t, m, func() (err error) { d, err = OpenDir(m, "/data", testDir("same")); return err },
-		func(what string, left *MemFS, boot string) {
+		func(what string, left *vfs.MemFS, boot string) {
 			if got, _ := state(t, "open: "+what, left, boot); got != "" && got != "clean" {
 				t.Fatalf("open: %s: %q", what, got)
 			}
 		})
 	for _, s := range steps {
-		everyCrash(t, m, func() error { return s.do(d) }, func(what string, left *MemFS, boot string) {
+		everyCrash(t, m, func() error { return s.do(d) }, func(what string, left *vfs.MemFS, boot string) {
 			what = s.name + ": " + what
 			got, d := state(t, what, left, boot)
 			if !slices.Contains(s.want, got) {
@@ -109,7 +110,7 @@ func TestDirCrashes(t *testing.T) {
 			if err := s.do(d); err != nil && !notExist(err) {
 				t.Fatalf("%s: done again: %v", what, err)
 			}
-			got, _ = state(t, what, left.Crash(CrashNone), "third")
+			got, _ = state(t, what, left.Crash(vfs.CrashNone), "third")
 			if s.name == "orphan" {
 				return // after half a move it lies there twice, now under two names
 			}
@@ -131,20 +132,20 @@ func TestDirCrashes(t *testing.T) {
 // TestCrashesDuringStart cuts the power during starts that follow a clean stop,
 // a death and a power cut, twice in a row.
 func TestCrashesDuringStart(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "same")
 	closeDir(t, d, mustCreate(t, d, ordersID))
 	clean := m.Clone()
 	mustOpenDir(t, m, "same")
-	for _, from := range []*MemFS{clean, m.Clone(), m.Crash(CrashPages)} {
+	for _, from := range []*vfs.MemFS{clean, m.Clone(), m.Crash(vfs.CrashPages)} {
 		everyCrash(t, from, func() error { _, err := OpenDir(from, "/data", testDir("same")); return err },
-			func(what string, left *MemFS, boot string) {
+			func(what string, left *vfs.MemFS, boot string) {
 				once := left.Clone()
 				if got, _ := state(t, what, once, boot); !strings.Contains(got, "5000-3") {
 					t.Fatalf("%s: %q", what, got)
 				}
 				for range 4 {
-					if got, d := state(t, what, once.Crash(CrashAny), "third"); !strings.Contains(got, "5000-3") || d.Start().Clean {
+					if got, d := state(t, what, once.Crash(vfs.CrashAny), "third"); !strings.Contains(got, "5000-3") || d.Start().Clean {
 						t.Fatalf("%s: a second power cut: %q, %+v", what, got, d.Start())
 					}
 				}
@@ -160,14 +161,14 @@ func TestCrashesDuringStart(t *testing.T) {
 // TestDirFailures lets every disk call of a start and of each method fail in turn:
 // each says so, and what is left opens.
 func TestDirFailures(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "same")
 	closeDir(t, d, mustCreate(t, d, ordersID))
 	other := wire.PartitionID{Topic: 6000}
 	f := func(name string, do func(d *Dir) error) {
 		t.Helper()
 		for _, fault := range []error{syscall.EIO, syscall.EROFS} {
-			everyFailure(t, m, fault, func(m *MemFS) error {
+			everyFailure(t, m, fault, func(m *vfs.MemFS) error {
 				d, err := OpenDir(m, "/data", testDir("same"))
 				if err != nil {
 					return err
@@ -177,10 +178,10 @@ func TestDirFailures(t *testing.T) {
 					t.Fatalf("%s: %v, and the directory goes on", name, err)
 				}
 				return err
-			}, func(what string, left *MemFS, err error) {
+			}, func(what string, left *vfs.MemFS, err error) {
 				// What cannot be removed matters to nobody; a partition whose
 				// manifest cannot be read is listed as such.
-				if err == nil && !strings.Contains(what, OpRemove) && !strings.Contains(what, "open "+"/data/topics") {
+				if err == nil && !strings.Contains(what, vfs.OpRemove) && !strings.Contains(what, "open "+"/data/topics") {
 					t.Fatalf("%s: %s: no error", name, what)
 				}
 				got, _ := state(t, what, left.Clone(), "same")
@@ -209,12 +210,12 @@ func TestDirFailures(t *testing.T) {
 func TestDeleteSeveral(t *testing.T) {
 	id := func(n int32) wire.PartitionID { return wire.PartitionID{Topic: 5000, Partition: n} }
 	doomed := []wire.PartitionID{id(0), id(2), id(1)}
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "same")
 	for n := range int32(4) {
 		mustCreate(t, d, id(n)).Close()
 	}
-	everyCrash(t, m, func() error { return d.Delete(append(doomed, id(77))...) }, func(what string, left *MemFS, boot string) {
+	everyCrash(t, m, func() error { return d.Delete(append(doomed, id(77))...) }, func(what string, left *vfs.MemFS, boot string) {
 		got, d := state(t, what, left, boot)
 		for n := range int32(3) {
 			if !strings.Contains(got, id(n).String()) {
@@ -231,14 +232,14 @@ func TestDeleteSeveral(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: done again: %v", what, err)
 		}
-		if got, _ := state(t, what, left.Crash(CrashNone), "third"); got != "5000-3, 5000-0, 5000-1, 5000-2" {
+		if got, _ := state(t, what, left.Crash(vfs.CrashNone), "third"); got != "5000-3, 5000-0, 5000-1, 5000-2" {
 			t.Fatalf("%s: done again: %q", what, got)
 		}
 	})
 	if err := d.Delete(doomed...); !notExist(err) {
 		t.Fatalf("deleted twice: %v", err)
 	}
-	m.Fail(OpRename, 1, syscall.ENOSPC) // which the reserve helps
+	m.Fail(vfs.OpRename, 1, syscall.ENOSPC) // which the reserve helps
 	if err := d.Delete(id(3)); err != nil || d.uses(5000) {
 		t.Fatalf("on a full disk: %v", err)
 	}
@@ -248,7 +249,7 @@ func TestDeleteSeveral(t *testing.T) {
 // each disk operation of any: what was made is there and opens, and what was
 // not can be made.
 func TestCreateAtOnce(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "same")
 	var mu sync.Mutex
 	made := map[wire.PartitionID]bool{}
@@ -257,7 +258,7 @@ func TestCreateAtOnce(t *testing.T) {
 		all[i] = wire.PartitionID{Topic: wire.TopicID(5000 + i%3), Partition: int32(i)}
 	}
 	name := func(id wire.PartitionID) string { return fmt.Sprintf("t%d", id.Topic) }
-	judge := func(left *MemFS) error {
+	judge := func(left *vfs.MemFS) error {
 		d, err := OpenDir(left, "/data", testDir("other"))
 		if err != nil {
 			return err
@@ -282,13 +283,13 @@ func TestCreateAtOnce(t *testing.T) {
 		}
 		return nil
 	}
-	m.AfterOp(func(op Op) {
+	m.AfterOp(func(op vfs.Op) {
 		if !op.Changes() {
 			return
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if err := judge(m.Crash(CrashAny)); err != nil {
+		if err := judge(m.Crash(vfs.CrashAny)); err != nil {
 			t.Errorf("after %s %s: %v", op.Kind, op.Name, err)
 		}
 	})
@@ -312,7 +313,7 @@ func TestCreateAtOnce(t *testing.T) {
 	close(next)
 	makers.Wait()
 	m.AfterOp(nil)
-	if err := judge(m.Crash(CrashNone)); err != nil {
+	if err := judge(m.Crash(vfs.CrashNone)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -321,22 +322,22 @@ func TestCreateAtOnce(t *testing.T) {
 // with nothing left, which writes over the file that says it runs: whatever the cut
 // leaves of that, the next start works and takes the stop for an unclean one.
 func TestRunningOverwritten(t *testing.T) {
-	m := NewMemFS(7)
+	m := vfs.NewMemFS(7)
 	mustOpenDir(t, m, "boot-1")
-	if err := writeSynced(m, "/data/reserve", ReadWrite, nil); err != nil {
+	if err := writeSynced(m, "/data/reserve", vfs.ReadWrite, nil); err != nil {
 		t.Fatal(err)
 	}
 	total, free, _ := m.Space("/data")
-	m = m.Crash(CrashNone)
+	m = m.Crash(vfs.CrashNone)
 	m.SetCapacity(total - free)
 	over := 0
 	for n := 1; ; n++ {
 		c, seen := m.Clone(), 0
-		c.BeforeOp(func(op Op) error {
+		c.BeforeOp(func(op vfs.Op) error {
 			if seen++; seen >= n {
 				return errors.New("no power")
 			}
-			if op.Kind == OpWrite && op.Name == "/data/running" {
+			if op.Kind == vfs.OpWrite && op.Name == "/data/running" {
 				over++
 			}
 			return nil
@@ -363,7 +364,7 @@ func TestRunningOverwritten(t *testing.T) {
 }
 
 func TestDeletedPartitionNeverLooksLost(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "same")
 	l := mustCreate(t, d, ordersID)
 	noError(t, d.SavePoints([]Point{mustPoint(t, l)}))
@@ -371,7 +372,7 @@ func TestDeletedPartitionNeverLooksLost(t *testing.T) {
 		noError(t, d.Delete(ordersID))
 		_, err := d.Purge()
 		return err
-	}, func(what string, disk *MemFS, boot string) {
+	}, func(what string, disk *vfs.MemFS, boot string) {
 		d := mustOpenDir(t, disk, boot)
 		if known, here := d.Known(ordersID), d.uses(ordersID.Topic); known != here {
 			t.Fatalf("%s: it has a recovery point: %t, a folder: %t", what, known, here)

@@ -3,11 +3,13 @@ package storage
 import (
 	"bytes"
 	"fmt"
+	"math/rand/v2"
 	"syscall"
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,8 +17,8 @@ import (
 // every log is a prefix of what was appended to it, and holds what was flushed.
 type dirLife struct {
 	t       *testing.T
-	r       *random
-	fs      *MemFS
+	r       *rand.Rand
+	fs      *vfs.MemFS
 	boot    int
 	history map[wire.PartitionID]*lifeLog
 	deleted map[wire.PartitionID]bool
@@ -50,8 +52,8 @@ func (l *dirLife) options() DirOptions { return testDir(fmt.Sprint("boot", l.boo
 // process or a power cut, and returns how the use before them counts to have
 // ended then.
 func (l *dirLife) interrupt(how string) string {
-	for l.r.below(3) == 0 {
-		n := 1 + l.r.below(60)
+	for l.r.IntN(3) == 0 {
+		n := 1 + l.r.IntN(60)
 		l.note("start(%d)", n)
 		l.fs.StopAfter(n)
 		if d, err := OpenDir(l.fs, "/data", l.options()); err == nil {
@@ -62,14 +64,14 @@ func (l *dirLife) interrupt(how string) string {
 			}
 		}
 		l.interrupted = true
-		if l.r.below(2) == 0 {
+		if l.r.IntN(2) == 0 {
 			l.note("death")
 			l.fs = l.fs.Clone()
 			continue
 		}
 		l.note("cut")
 		l.boot++
-		l.fs = l.fs.Crash(CrashAny)
+		l.fs = l.fs.Crash(vfs.CrashAny)
 		how = "cut"
 	}
 	return how
@@ -156,8 +158,8 @@ func (l *dirLife) check(id wire.PartitionID, log *Log, how string) {
 // directory.
 func (l *dirLife) step() error {
 	ids := statefile.SortedPartitions(l.logs)
-	if len(ids) == 0 || l.r.below(12) == 0 {
-		id := wire.PartitionID{Topic: wire.TopicID(5000 + l.r.below(1000)), Partition: int32(l.r.below(3))}
+	if len(ids) == 0 || l.r.IntN(12) == 0 {
+		id := wire.PartitionID{Topic: wire.TopicID(5000 + l.r.IntN(1000)), Partition: int32(l.r.IntN(3))}
 		if l.history[id] != nil || l.deleted[id] {
 			return nil
 		}
@@ -168,11 +170,11 @@ func (l *dirLife) step() error {
 		}
 		return err
 	}
-	id := ids[l.r.below(len(ids))]
+	id := ids[l.r.IntN(len(ids))]
 	log, h := l.logs[id], l.history[id]
-	switch l.r.below(10) {
+	switch l.r.IntN(10) {
 	default:
-		b := maker{id: id, mark: l.r.below(1 << 20), value: l.r.below(1500)}.batch(l.t)
+		b := maker{id: id, mark: l.r.IntN(1 << 20), value: l.r.IntN(1500)}.batch(l.t)
 		l.note("append(%v)", id)
 		_, err := log.Append([]wire.Batch{b}, max(log.View().Epoch(), 0), at(1))
 		if err == nil {
@@ -203,7 +205,7 @@ func (l *dirLife) step() error {
 		log.Checkpointed(p)
 		return nil
 	case 4:
-		if l.r.below(4) > 0 {
+		if l.r.IntN(4) > 0 {
 			return nil
 		}
 		l.note("delete(%v)", id)
@@ -226,17 +228,17 @@ func (l *dirLife) step() error {
 // than a power cut: the page cache may lie.
 func (l *dirLife) end(err error) (how string) {
 	l.t.Helper()
-	switch choice := l.r.below(4); {
+	switch choice := l.r.IntN(4); {
 	case err != nil:
 		l.note("fail")
 		l.dir.Fail(err)
 		how = "cut"
-		l.fs = []*MemFS{l.fs.Clone(), l.fs.Crash(CrashAny)}[choice%2]
+		l.fs = []*vfs.MemFS{l.fs.Clone(), l.fs.Crash(vfs.CrashAny)}[choice%2]
 	case choice == 0:
 		l.note("close")
 		how = "clean"
 		l.close()
-		l.fs = []*MemFS{l.fs.Clone(), l.fs.Crash(CrashAny)}[l.r.below(2)]
+		l.fs = []*vfs.MemFS{l.fs.Clone(), l.fs.Crash(vfs.CrashAny)}[l.r.IntN(2)]
 	case choice == 1:
 		l.note("death")
 		how = "death"
@@ -245,7 +247,7 @@ func (l *dirLife) end(err error) (how string) {
 		l.note("cut")
 		how = "cut"
 		l.boot++
-		l.fs = l.fs.Crash(CrashAny)
+		l.fs = l.fs.Crash(vfs.CrashAny)
 	}
 	return how
 }
@@ -272,17 +274,17 @@ func TestDirLives(t *testing.T) {
 	testenv.Sequential(t)
 	ends := map[string]int{}
 	for seed := range testenv.Cases(uint64(200)) {
-		l := &dirLife{t: t, r: &random{seed: seed}, fs: NewMemFS(seed),
+		l := &dirLife{t: t, r: rand.New(rand.NewPCG(seed, 0)), fs: vfs.NewMemFS(seed),
 			history: map[wire.PartitionID]*lifeLog{}, deleted: map[wire.PartitionID]bool{}}
 		l.note("seed %d:", seed)
 		how := "clean"
 		for range 8 {
 			l.start(how)
-			if l.r.below(3) == 0 {
-				l.fs.Fail(OpSync, 5+l.r.below(20), syscall.EIO)
+			if l.r.IntN(3) == 0 {
+				l.fs.Fail(vfs.OpSync, 5+l.r.IntN(20), syscall.EIO)
 			}
 			var err error
-			for steps := l.r.below(40); steps > 0 && err == nil; steps-- {
+			for steps := l.r.IntN(40); steps > 0 && err == nil; steps-- {
 				err = l.step()
 			}
 			l.fs.Heal()

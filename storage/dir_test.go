@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -28,7 +29,7 @@ func testDir(boot string) DirOptions {
 		NewID: func() wire.UUID { n++; return wire.UUID{0xd0, n} }}
 }
 
-func mustOpenDir(t *testing.T, m FS, boot string) *Dir {
+func mustOpenDir(t *testing.T, m vfs.FS, boot string) *Dir {
 	t.Helper()
 	d, err := OpenDir(m, "/data", testDir(boot))
 	if err != nil {
@@ -61,7 +62,7 @@ func closeDir(t *testing.T, d *Dir, ls ...*Log) {
 	}
 }
 
-func names(t *testing.T, m FS, dir string) (names []string) {
+func names(t *testing.T, m vfs.FS, dir string) (names []string) {
 	t.Helper()
 	es, err := m.ReadDir(dir)
 	if err != nil {
@@ -74,7 +75,7 @@ func names(t *testing.T, m FS, dir string) (names []string) {
 }
 
 func TestDirLife(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "boot")
 	if s := d.Start(); s != (DirStart{Number: 1, Clean: true, Empty: true}) {
 		t.Fatalf("first start: %+v", s)
@@ -82,7 +83,7 @@ func TestDirLife(t *testing.T) {
 	if d.ID() != (wire.UUID{0xd0, 1}) || d.Cluster() != testCluster || d.Node() != 1 || d.Path() != "/data" {
 		t.Fatalf("identity: %v %v %v %v", d.ID(), d.Cluster(), d.Node(), d.Path())
 	}
-	if _, err := OpenDir(m, "/data", testDir("boot")); !errors.Is(err, ErrLocked) {
+	if _, err := OpenDir(m, "/data", testDir("boot")); !errors.Is(err, vfs.ErrLocked) {
 		t.Fatalf("a second process: %v", err)
 	}
 	l := mustCreate(t, d, ordersID)
@@ -119,7 +120,7 @@ func TestDirLife(t *testing.T) {
 }
 
 func TestCleanStopIsBelievedOnce(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "boot")
 	l := mustCreate(t, d, ordersID)
 	if err := d.Close(nil); err == nil {
@@ -145,7 +146,7 @@ func TestCleanStopIsBelievedOnce(t *testing.T) {
 		t.Fatalf("use after close: %v", err)
 	}
 
-	m = m.Crash(CrashNone) // a clean stop holds under any boot
+	m = m.Crash(vfs.CrashNone) // a clean stop holds under any boot
 	d = mustOpenDir(t, m, "other")
 	if s := d.Start(); !s.Clean || s.SameBoot || s.Empty || s.Number != 3 {
 		t.Fatalf("after a clean stop: %+v", s)
@@ -156,7 +157,7 @@ func TestCleanStopIsBelievedOnce(t *testing.T) {
 	if s := d.openState(ordersID); s.Clean != nil {
 		t.Fatal("the end of the clean stop was handed out twice")
 	}
-	for _, left := range []*MemFS{m.Clone(), m.Crash(CrashNone)} {
+	for _, left := range []*vfs.MemFS{m.Clone(), m.Crash(vfs.CrashNone)} {
 		if slices.Contains(names(t, left, "/data"), cleanName) {
 			t.Fatal("the clean mark outlived the start after it")
 		}
@@ -164,7 +165,7 @@ func TestCleanStopIsBelievedOnce(t *testing.T) {
 }
 
 func TestCleanMarkMustFit(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	closeDir(t, mustOpenDir(t, m, "boot"))
 	f := func(what string, change func(d *Dir) error, want bool) {
 		t.Helper()
@@ -184,16 +185,16 @@ func TestCleanMarkMustFit(t *testing.T) {
 	f("beside a failed note", func(d *Dir) error {
 		return d.writeState(statefile.FailedFile, failedName, statefile.Failure{Start: 1, Reason: "x"}.Encode())
 	}, false)
-	f("beside a damaged failed note", func(d *Dir) error { return writeSynced(d.fs, "/data/failed", Create, []byte("torn")) }, false)
-	f("damaged", func(d *Dir) error { return d.fs.(*MemFS).FlipBit("/data/clean", 17, 0) }, false)
+	f("beside a damaged failed note", func(d *Dir) error { return writeSynced(d.fs, "/data/failed", vfs.Create, []byte("torn")) }, false)
+	f("damaged", func(d *Dir) error { return d.fs.(*vfs.MemFS).FlipBit("/data/clean", 17, 0) }, false)
 	f("of a newer start than running", func(d *Dir) error { return d.fs.Remove("/data/running") }, false)
-	f("beside a damaged running", func(d *Dir) error { return d.fs.(*MemFS).FlipBit("/data/running", 17, 0) }, false)
+	f("beside a damaged running", func(d *Dir) error { return d.fs.(*vfs.MemFS).FlipBit("/data/running", 17, 0) }, false)
 }
 
 func TestIdentityIsRefused(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	closeDir(t, mustOpenDir(t, m, "boot"))
-	f := func(what string, change func(o *DirOptions, m *MemFS)) {
+	f := func(what string, change func(o *DirOptions, m *vfs.MemFS)) {
 		t.Helper()
 		o, m := testDir("boot"), m.Clone()
 		change(&o, m)
@@ -207,21 +208,21 @@ func TestIdentityIsRefused(t *testing.T) {
 			t.Fatalf("%s: it was refused and changed from %v to %v", what, before, after)
 		}
 	}
-	f("another node", func(o *DirOptions, _ *MemFS) { o.Node = 2 })
-	f("another cluster", func(o *DirOptions, _ *MemFS) { o.Cluster = wire.UUID{0xc2} })
-	f("identity lost", func(_ *DirOptions, m *MemFS) { m.Remove("/data/identity") })
-	f("identity damaged", func(_ *DirOptions, m *MemFS) { m.FlipBit("/data/identity", 20, 3) })
-	f("identity cut", func(_ *DirOptions, m *MemFS) {
-		id, _ := m.Open("/data/identity", ReadWrite)
+	f("another node", func(o *DirOptions, _ *vfs.MemFS) { o.Node = 2 })
+	f("another cluster", func(o *DirOptions, _ *vfs.MemFS) { o.Cluster = wire.UUID{0xc2} })
+	f("identity lost", func(_ *DirOptions, m *vfs.MemFS) { m.Remove("/data/identity") })
+	f("identity damaged", func(_ *DirOptions, m *vfs.MemFS) { m.FlipBit("/data/identity", 20, 3) })
+	f("identity cut", func(_ *DirOptions, m *vfs.MemFS) {
+		id, _ := m.Open("/data/identity", vfs.ReadWrite)
 		id.Truncate(7)
 	})
-	f("empty where a disk should be mounted", func(o *DirOptions, m *MemFS) {
+	f("empty where a disk should be mounted", func(o *DirOptions, m *vfs.MemFS) {
 		m.RemoveAll("/data")
 		m.Mkdir("/data/lost+found")
 		o.Format = false
 	})
 	for _, left := range []string{"topics/orders/partition-0000", "metadata", "orphans", "recovery-points"} {
-		f("only "+left, func(_ *DirOptions, m *MemFS) {
+		f("only "+left, func(_ *DirOptions, m *vfs.MemFS) {
 			m.RemoveAll("/data")
 			m.Mkdir("/data/" + left)
 		})
@@ -243,9 +244,9 @@ func TestIdentityIsRefused(t *testing.T) {
 }
 
 func TestSuspicionOutlivesADeath(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	mustOpenDir(t, m, "a")
-	m = m.Crash(CrashNone)
+	m = m.Crash(vfs.CrashNone)
 	d := mustOpenDir(t, m, "b")
 	if s := d.Start(); s.Clean || s.SameBoot {
 		t.Fatalf("after a power cut: %+v", s)
@@ -281,10 +282,10 @@ func TestSuspicionOutlivesADeath(t *testing.T) {
 }
 
 func TestFailIsFinal(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "boot")
 	l := mustCreate(t, d, ordersID)
-	m.Fail(OpSync+":recovery-points", 1, syscall.EIO)
+	m.Fail(vfs.OpSync+":recovery-points", 1, syscall.EIO)
 	if err := d.SavePoints([]Point{somePoint(5000, 3)}); !errors.Is(err, ErrSync) {
 		t.Fatalf("points whose fsync fails: %v", err)
 	}
@@ -325,7 +326,7 @@ func TestFailIsFinal(t *testing.T) {
 }
 
 func TestDeleteOrphanPurge(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "boot")
 	a, b := ordersID, wire.PartitionID{Topic: 5000, Partition: 4}
 	la, lb := mustCreate(t, d, a), mustCreate(t, d, b)
@@ -340,8 +341,8 @@ func TestDeleteOrphanPurge(t *testing.T) {
 	}
 	holds(true)
 	var synced []string
-	m.AfterOp(func(op Op) {
-		if op.Kind == OpSyncDir {
+	m.AfterOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpSyncDir {
 			synced = append(synced, op.Name)
 		}
 	})
@@ -398,7 +399,7 @@ func TestDeleteOrphanPurge(t *testing.T) {
 }
 
 func TestScanFindsWhatCannotBeOpened(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "boot")
 	for i := range int32(4) {
 		l := mustCreate(t, d, wire.PartitionID{Topic: 5000, Partition: i})
@@ -409,7 +410,7 @@ func TestScanFindsWhatCannotBeOpened(t *testing.T) {
 	}
 	d.Abandon()
 	in := "/data/topics/orders/partition-000"
-	log, _ := m.Open(in+"0/00000000000000000000.log", ReadWrite)
+	log, _ := m.Open(in+"0/00000000000000000000.log", vfs.ReadWrite)
 	mustWrite(t, log, "records", 0)
 	m.Remove(in + "0/" + manifestName)          // lost, with bytes there
 	m.FlipBit(in+"1/"+manifestName, 30, 0)      // damaged
@@ -476,13 +477,13 @@ func TestScanFindsWhatCannotBeOpened(t *testing.T) {
 }
 
 func TestPointsLostOrDamaged(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "boot")
 	mustCreate(t, d, ordersID).Close()
 	if err := d.SavePoints([]Point{somePoint(5000, 3)}); err != nil {
 		t.Fatal(err)
 	}
-	f := func(what string, damage func(m *MemFS), want bool) {
+	f := func(what string, damage func(m *vfs.MemFS), want bool) {
 		t.Helper()
 		m := m.Clone()
 		damage(m)
@@ -491,22 +492,22 @@ func TestPointsLostOrDamaged(t *testing.T) {
 			t.Fatalf("%s: point there %v, want %v", what, got, want)
 		}
 	}
-	f("nothing", func(m *MemFS) {}, true)
-	f("removed", func(m *MemFS) { m.Remove("/data/recovery-points") }, false)
-	f("a flipped bit", func(m *MemFS) { m.FlipBit("/data/recovery-points", 50, 1) }, false)
+	f("nothing", func(m *vfs.MemFS) {}, true)
+	f("removed", func(m *vfs.MemFS) { m.Remove("/data/recovery-points") }, false)
+	f("a flipped bit", func(m *vfs.MemFS) { m.FlipBit("/data/recovery-points", 50, 1) }, false)
 	if l, err := d.Open("orders", ordersID, Options{}, dirNow); err != nil {
 		t.Fatal(err)
 	} else {
 		closeDir(t, d, l)
 	}
-	f("lost after a clean stop, whose ends say the same", func(m *MemFS) { m.Remove("/data/recovery-points") }, true)
-	f("a temporary beside it", func(m *MemFS) {
+	f("lost after a clean stop, whose ends say the same", func(m *vfs.MemFS) { m.Remove("/data/recovery-points") }, true)
+	f("a temporary beside it", func(m *vfs.MemFS) {
 		mustWrite(t, mustOpen(t, m, "/data/recovery-points.tmp"), strings.Repeat("torn", 100), 0)
 	}, true)
 }
 
 func TestSavePointsWritesOnlyChanges(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "boot")
 	mustCreate(t, d, ordersID)
 	save := func(p Point, writes int) {
@@ -515,7 +516,7 @@ func TestSavePointsWritesOnlyChanges(t *testing.T) {
 		if err := d.SavePoints([]Point{p}); err != nil {
 			t.Fatal(err)
 		}
-		if got := m.Count(OpWrite); got != writes {
+		if got := m.Count(vfs.OpWrite); got != writes {
 			t.Fatalf("%d writes, want %d", got, writes)
 		}
 	}
@@ -527,7 +528,7 @@ func TestSavePointsWritesOnlyChanges(t *testing.T) {
 }
 
 func TestReserve(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "boot")
 	l := mustCreate(t, d, ordersID)
 	defer l.Close()
@@ -587,7 +588,7 @@ func TestReserve(t *testing.T) {
 func TestFullDiskAtFsyncIsFinal(t *testing.T) {
 	f := func(kind string, do func(d *Dir) error) {
 		t.Helper()
-		m := NewMemFS(1)
+		m := vfs.NewMemFS(1)
 		d := mustOpenDir(t, m, "boot")
 		mustCreate(t, d, ordersID).Close()
 		m.Fail(kind, 1, syscall.ENOSPC)
@@ -598,16 +599,16 @@ func TestFullDiskAtFsyncIsFinal(t *testing.T) {
 			t.Fatalf("%s: the reserve was given for it: %v, %v", kind, e, err)
 		}
 	}
-	f(OpSync+":recovery-points", func(d *Dir) error { return d.SavePoints([]Point{somePoint(5000, 3)}) })
-	f(OpSyncDir, func(d *Dir) error { return d.SavePoints([]Point{somePoint(5000, 3)}) })
-	f(OpSyncDir+":deleted", func(d *Dir) error { return d.Delete(ordersID) })
-	f(OpSyncDir+":orders", func(d *Dir) error { return d.Delete(ordersID) })
+	f(vfs.OpSync+":recovery-points", func(d *Dir) error { return d.SavePoints([]Point{somePoint(5000, 3)}) })
+	f(vfs.OpSyncDir, func(d *Dir) error { return d.SavePoints([]Point{somePoint(5000, 3)}) })
+	f(vfs.OpSyncDir+":deleted", func(d *Dir) error { return d.Delete(ordersID) })
+	f(vfs.OpSyncDir+":orders", func(d *Dir) error { return d.Delete(ordersID) })
 }
 
 // TestDirConcurrent is for the race detector: names change, points are saved,
 // logs are opened and questions asked at once.
 func TestDirConcurrent(t *testing.T) {
-	d := mustOpenDir(t, NewMemFS(1), "boot")
+	d := mustOpenDir(t, vfs.NewMemFS(1), "boot")
 	const n = 20
 	var points []Point
 	for i := range int32(n) {
@@ -657,9 +658,9 @@ func TestDirConcurrent(t *testing.T) {
 // move to orphans/, starts again, and cuts the power: the folder is still there.
 func TestOrphanOutlivesADeathAndACut(t *testing.T) {
 	const stray, precious = "/data/topics/stray/partition-0000", "somebody's bytes"
-	holds := func(m *MemFS) bool {
+	holds := func(m *vfs.MemFS) bool {
 		for _, dir := range []string{stray, "/data/orphans/stray.partition-0000"} {
-			f, err := m.Open(dir+"/00000000000000000000.log", Read)
+			f, err := m.Open(dir+"/00000000000000000000.log", vfs.Read)
 			if err != nil {
 				continue
 			}
@@ -672,14 +673,14 @@ func TestOrphanOutlivesADeathAndACut(t *testing.T) {
 	}
 	died := 0
 	for stop := 1; ; stop++ {
-		m := NewMemFS(1)
+		m := vfs.NewMemFS(1)
 		if err := mustOpenDir(t, m, "boot").Abandon(); err != nil {
 			t.Fatal(err)
 		}
 		if err := m.Mkdir(stray); err != nil {
 			t.Fatal(err)
 		}
-		f, err := m.Open(stray+"/00000000000000000000.log", CreateNew)
+		f, err := m.Open(stray+"/00000000000000000000.log", vfs.CreateNew)
 		if err != nil {
 			t.Fatal(err)
 		}

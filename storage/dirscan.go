@@ -6,12 +6,13 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // A dirScan finds the partitions of a data directory while it is being opened.
 type dirScan struct {
-	fs   FS
+	fs   vfs.FS
 	root string
 
 	found   []FoundPartition            // sorted by path
@@ -98,7 +99,7 @@ func (s *dirScan) misplaced(m statefile.Manifest, dir string) error {
 }
 
 // holdsBytes reports whether a folder's entries include a non-empty segment.
-func holdsBytes(es []Entry) bool {
+func holdsBytes(es []vfs.Entry) bool {
 	for _, e := range es {
 		if strings.HasSuffix(e.Name, logSuffix) && e.Size > 0 {
 			return true
@@ -122,7 +123,7 @@ func partitionPath(dir, topic string, id wire.PartitionID) string {
 // tidyDir creates the folders of a data directory and removes temporaries. It fsyncs
 // the folders: a crash during a rename may have left the new name only in memory, and
 // the scan that follows removes the old name's parent.
-func tidyDir(fsys FS, dir string) error {
+func tidyDir(fsys vfs.FS, dir string) error {
 	for _, name := range []string{topicsName, quarantineName, orphansName, deletedName} {
 		if err := fsys.Mkdir(dir + "/" + name); err != nil {
 			return err

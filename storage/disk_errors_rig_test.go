@@ -12,13 +12,14 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // A diskRig is one replica in sync mode, alone in its data directory.
 type diskRig struct {
 	t       *testing.T
-	fs      *MemFS
+	fs      *vfs.MemFS
 	dir     *Dir
 	log     *Log // nil while it is closed
 	options Options
@@ -29,7 +30,7 @@ var rigFolder = partitionPath("/data", "orders", orders3)
 // newDiskRig returns a log with segments at offsets 0, 4, 7 and 10, and a recovery point at its
 // end, 12. It has two leader epochs, an idempotent producer and an aborted transaction.
 func newDiskRig(t *testing.T, synced bool) *diskRig {
-	r := &diskRig{t: t, fs: NewMemFS(1), options: Options{SegmentBytes: 4096, IndexInterval: 256, Compacted: true, Synced: synced}}
+	r := &diskRig{t: t, fs: vfs.NewMemFS(1), options: Options{SegmentBytes: 4096, IndexInterval: 256, Compacted: true, Synced: synced}}
 	r.must(r.openDir())
 	r.must(r.create())
 	abort := wire.Marker{Producer: wire.FirstTxnProducer, Number: 1}.Batch(orders3, 1)
@@ -169,7 +170,7 @@ func factsOf(l *Log) facts {
 }
 
 // recovered returns the facts that a start finds on a copy of the disk.
-func (r *diskRig) recovered(disk *MemFS) facts {
+func (r *diskRig) recovered(disk *vfs.MemFS) facts {
 	disk.SetCapacity(0)
 	next := &diskRig{t: r.t, fs: disk, options: r.options}
 	r.must(next.openDir())
@@ -212,7 +213,7 @@ func failEachCall(t *testing.T, cases ...diskCase) {
 			want := c.runHealthy(t)
 			optional := either(alwaysOptional, c.optional)
 			for n, op := range want.calls {
-				if op.Kind != OpClose && op.Kind != OpDropCache && (op.Err == nil || notExist(op.Err)) {
+				if op.Kind != vfs.OpClose && op.Kind != vfs.OpDropCache && (op.Err == nil || notExist(op.Err)) {
 					c.runFailing(t, n, optional, want)
 				}
 			}
@@ -230,7 +231,7 @@ func (c diskCase) rig(t *testing.T) *diskRig {
 
 // A healthyRun is what an operation does without a fault.
 type healthyRun struct {
-	calls         []Op
+	calls         []vfs.Op
 	before, after facts // that survive a power cut
 	served        facts // by the open log afterwards
 }
@@ -247,15 +248,15 @@ func (h healthyRun) requireKept(t *testing.T, when string, got facts) {
 // runHealthy also cuts the power before each fsync of a folder, and requires the result to be durable.
 func (c diskCase) runHealthy(t *testing.T) (h healthyRun) {
 	r := c.rig(t)
-	h.before = r.recovered(r.fs.Crash(CrashNone))
-	earlier := r.fs.effects
+	h.before = r.recovered(r.fs.Crash(vfs.CrashNone))
+	earlier := r.fs.Changes()
 	crashes := map[string]facts{}
-	r.fs.AfterOp(func(op Op) { h.calls = append(h.calls, op) })
-	r.fs.BeforeOp(func(op Op) error {
-		if op.Kind == OpRename && !strings.HasSuffix(op.Name, nextSegmentName) && slices.Contains(r.fs.Unsynced(""), op.Name) {
+	r.fs.AfterOp(func(op vfs.Op) { h.calls = append(h.calls, op) })
+	r.fs.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpRename && !strings.HasSuffix(op.Name, nextSegmentName) && slices.Contains(r.fs.Unsynced(""), op.Name) {
 			t.Errorf("%s is renamed before it is durable", op.Name)
 		}
-		if op.Kind == OpSyncDir {
+		if op.Kind == vfs.OpSyncDir {
 			for kept, disk := range r.fs.Crashes(testenv.Cases(30)) {
 				crashes[fmt.Sprintf("a power cut at call %d that %s", len(h.calls), kept)] = r.recovered(disk)
 			}
@@ -268,10 +269,10 @@ func (c diskCase) runHealthy(t *testing.T) (h healthyRun) {
 	if len(h.calls) == 0 {
 		t.Fatal("the operation does not call the disk")
 	}
-	if left := slices.DeleteFunc(unsyncedPaths("/", r.fs.root, earlier), either(alwaysUnsynced, c.unsynced).MatchString); len(left) > 0 {
+	if left := slices.DeleteFunc(unsyncedPaths(r.fs, "/", earlier), either(alwaysUnsynced, c.unsynced).MatchString); len(left) > 0 {
 		t.Errorf("not durable: %v", left)
 	}
-	h.after, h.served = r.recovered(r.fs.Crash(CrashNone)), factsOf(r.log)
+	h.after, h.served = r.recovered(r.fs.Crash(vfs.CrashNone)), factsOf(r.log)
 	healthyRun{before: h.before, after: r.recovered(r.fs.Clone())}.requireKept(t, "a power cut afterwards", h.after)
 	for when, got := range crashes {
 		h.requireKept(t, when, got)
@@ -280,16 +281,17 @@ func (c diskCase) runHealthy(t *testing.T) (h healthyRun) {
 	return h
 }
 
-// unsyncedPaths lists the files and names under n that have a pending effect later than the given one.
-func unsyncedPaths(name string, n *memNode, after uint64) (paths []string) {
-	for _, e := range n.pending {
+// unsyncedPaths lists the files and names under a path that have a pending effect later than the given one.
+func unsyncedPaths(fs *vfs.MemFS, name string, after uint64) (paths []string) {
+	n, _ := fs.Inspect(name)
+	for _, e := range n.Unsynced() {
 		// An outdated marker of the newest segment is harmless.
-		if e.seq > after && !strings.HasPrefix(e.unset, newestPrefix) {
-			paths = append(paths, path.Join(name, e.unset, e.name))
+		if e.Number > after && !strings.HasPrefix(e.Removed, newestPrefix) {
+			paths = append(paths, path.Join(name, e.Removed, e.Name))
 		}
 	}
-	for base, child := range n.names {
-		paths = append(paths, unsyncedPaths(path.Join(name, base), child, after)...)
+	for base := range n.Children() {
+		paths = append(paths, unsyncedPaths(fs, path.Join(name, base), after)...)
 	}
 	return slices.Compact(paths)
 }
@@ -302,15 +304,15 @@ func (c diskCase) runFailing(t *testing.T, n int, optional *regexp.Regexp, want 
 	r.fs.Fail("", n+1, syscall.EIO)
 	err := c.run(r)
 	r.fs.Heal()
-	got := r.recovered(r.fs.Crash(CrashNone))
+	got := r.recovered(r.fs.Crash(vfs.CrashNone))
 	want.requireKept(t, when+", then the power", got)
 	if op.Changes() {
 		want.requireKept(t, when+", then the process", r.recovered(r.fs.Clone()))
 	}
-	outdatedMarker := op.Kind == OpRemove && strings.Contains(op.Name, newestPrefix)
+	outdatedMarker := op.Kind == vfs.OpRemove && strings.Contains(op.Name, newestPrefix)
 	switch {
 	case err != nil:
-		if !errors.Is(err, syscall.EIO) || strings.HasPrefix(op.Kind, OpSync) && !errors.Is(err, ErrSync) {
+		if !errors.Is(err, syscall.EIO) || strings.HasPrefix(op.Kind, vfs.OpSync) && !errors.Is(err, ErrSync) {
 			t.Errorf("%s: the error hides its cause: %v", when, err)
 		}
 	case !optional.MatchString(call) && !outdatedMarker:

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -70,7 +71,7 @@ func (r *diskRig) salvage() error {
 func TestDiskErrorsInStart(t *testing.T) {
 	failEachCall(t, diskCase{
 		name:    "format",
-		prepare: func(r *diskRig) { r.fs = NewMemFS(1) },
+		prepare: func(r *diskRig) { r.fs = vfs.NewMemFS(1) },
 		run:     func(r *diskRig) error { return errorOf(r.openDirAt("/new/data")) },
 	}, diskCase{
 		name: "after a clean stop",
@@ -85,14 +86,14 @@ func TestDiskErrorsInStart(t *testing.T) {
 	}, diskCase{
 		name: "end of recovery",
 		prepare: func(r *diskRig) {
-			r.fs = r.fs.Crash(CrashNone)
+			r.fs = r.fs.Crash(vfs.CrashNone)
 			r.must(r.start())
 		},
 		run: func(r *diskRig) error { return r.dir.Recovered() },
 	}, diskCase{
 		name: "on a full disk",
 		prepare: func(r *diskRig) {
-			r.fs = r.fs.Crash(CrashNone)
+			r.fs = r.fs.Crash(vfs.CrashNone)
 			r.must(r.start())
 			r.must(r.fs.Remove("/data/reserve"))
 			r.fs.Fail("open:running.tmp", 0, syscall.ENOSPC)
@@ -107,14 +108,14 @@ func TestDiskErrorsInJournalReplay(t *testing.T) {
 		name: "intact",
 		prepare: func(r *diskRig) {
 			r.journalRecord()
-			r.fs = r.fs.Crash(CrashNone)
+			r.fs = r.fs.Crash(vfs.CrashNone)
 		},
 		run: (*diskRig).startDir,
 	}, diskCase{
 		name: "damaged",
 		prepare: func(r *diskRig) {
 			r.journalRecord()
-			r.fs = r.fs.Crash(CrashNone)
+			r.fs = r.fs.Crash(vfs.CrashNone)
 			r.must(r.fs.FlipBit("/data/journal-0", pageSize+100, 1))
 		},
 		run: (*diskRig).startDir,
@@ -213,7 +214,7 @@ func TestDiskErrorsInRecoveryOfLostFiles(t *testing.T) {
 			r.must(r.append(4000))
 			r.must(r.flush())
 			r.remove(fileAt(12, logSuffix))
-			r.fs = r.fs.Crash(CrashNone)
+			r.fs = r.fs.Crash(vfs.CrashNone)
 			r.kill()
 		},
 		run:      (*diskRig).openLog,
@@ -245,7 +246,7 @@ func TestDiskErrorsInRecoveryOfTornTail(t *testing.T) {
 		prepare: func(r *diskRig) {
 			r.must(inOrder(r.log.Roll, r.flush))
 			putFile(r.t, r.fs, segmentName(rigFolder, 12, logSuffix), make([]byte, 1000))
-			r.fs = r.fs.Crash(CrashNone)
+			r.fs = r.fs.Crash(vfs.CrashNone)
 			r.must(errorOf(openJournalDir(r.fs, "/data", "another boot")))
 			r.kill()
 		},
@@ -398,7 +399,7 @@ func TestDiskErrorsInAppend(t *testing.T) {
 		unsynced: `\.log$|index$`,
 	}, diskCase{
 		name:     "refused and undone",
-		prepare:  func(r *diskRig) { r.fs.Fail("write:13.log", 1, ShortWrite{500, syscall.ENOSPC}) },
+		prepare:  func(r *diskRig) { r.fs.Fail("write:13.log", 1, vfs.ShortWrite{500, syscall.ENOSPC}) },
 		run:      func(r *diskRig) error { return unlessRefused(r.append(10, 4000, 4000)) },
 		optional: `^truncate`,
 	}, diskCase{
@@ -413,7 +414,7 @@ func TestDiskErrorsInAppend(t *testing.T) {
 		optional: `^truncate`,
 	}, diskCase{
 		name:    "refused in the active segment",
-		prepare: func(r *diskRig) { r.fs.Fail("write:.log", 1, ShortWrite{500, syscall.ENOSPC}) },
+		prepare: func(r *diskRig) { r.fs.Fail("write:.log", 1, vfs.ShortWrite{500, syscall.ENOSPC}) },
 		run:     func(r *diskRig) error { return unlessRefused(r.append(10, 1000)) },
 	}, diskCase{
 		name: "into a preallocated file",
@@ -796,7 +797,7 @@ func TestDiskErrorsInRelocation(t *testing.T) {
 			if _, _, err := move.Step(l.View(), 700); err != nil {
 				return err
 			}
-			if err := writeSynced(r.fs, "/target/moving/outdated", Create, nil); err != nil {
+			if err := writeSynced(r.fs, "/target/moving/outdated", vfs.Create, nil); err != nil {
 				return err
 			}
 			end, err := l.Close()
@@ -973,9 +974,9 @@ func TestDiskErrorsInReads(t *testing.T) {
 				r.fs = stopped.Clone()
 				calls := 0
 				r.must(r.start())
-				r.fs.BeforeOp(func(op Op) error {
+				r.fs.BeforeOp(func(op vfs.Op) error {
 					calls++
-					if calls == n || op.Kind == OpMap && !indexed {
+					if calls == n || op.Kind == vfs.OpMap && !indexed {
 						return syscall.EIO
 					}
 					return nil

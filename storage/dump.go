@@ -15,6 +15,7 @@ import (
 
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/journal"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,7 +30,7 @@ type DumpOptions struct {
 // what is being written meanwhile may look torn at the end. Damaged bytes are
 // printed as such and stepped over; err is the disk's or w's. Segments appear as
 // they will be once the directory's journal is replayed.
-func Dump(w io.Writer, fs FS, path string, o DumpOptions) error {
+func Dump(w io.Writer, fs vfs.FS, path string, o DumpOptions) error {
 	out := bufio.NewWriter(w)
 	d := &inspector{fs: fs, o: o, show: textPrinter{out}.print}
 	if o.JSON {
@@ -46,7 +47,7 @@ func Dump(w io.Writer, fs FS, path string, o DumpOptions) error {
 // VerifyPath checks every byte of what Dump would print: batches, their records and order,
 // index files, producer snapshots, leader epochs, manifest. It prints a line for each
 // thing that is wrong and one for each partition, and returns how many are wrong.
-func VerifyPath(w io.Writer, fs FS, path string) (damaged int, err error) {
+func VerifyPath(w io.Writer, fs vfs.FS, path string) (damaged int, err error) {
 	out := bufio.NewWriter(w)
 	text := textPrinter{out}
 	d := &inspector{fs: fs, show: func(l line) {
@@ -117,7 +118,7 @@ func (t *text) String() string {
 
 // An inspector reads logs offline.
 type inspector struct {
-	fs    FS
+	fs    vfs.FS
 	o     DumpOptions
 	show  func(line)
 	wrong int
@@ -171,7 +172,7 @@ func (d *inspector) inspect(name string) error {
 }
 
 // partition goes through a partition's folder.
-func (d *inspector) partition(dir string, es []Entry) error {
+func (d *inspector) partition(dir string, es []vfs.Entry) error {
 	d.id, d.next, d.wrong = wire.PartitionID{}, -1, 0
 	m, err := readManifest(d.fs, dir)
 	switch {
@@ -220,7 +221,7 @@ func (d *inspector) partition(dir string, es []Entry) error {
 // segment goes through one .log file and returns what its index should say, or
 // nil if damage makes that unknown, and its size with the journal's entries.
 func (d *inspector) segment(name string, size int64) (*index.Index, int64, error) {
-	f, err := d.fs.Open(name, Read)
+	f, err := d.fs.Open(name, vfs.Read)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -230,7 +231,7 @@ func (d *inspector) segment(name string, size int64) (*index.Index, int64, error
 	return t, size, err
 }
 
-func (d *inspector) batches(f File, name string, size int64) (*index.Index, error) {
+func (d *inspector) batches(f vfs.File, name string, size int64) (*index.Index, error) {
 	d.show(line{Kind: "segment", File: name, Bytes: size})
 	d.learn(f)
 	base := max(d.next, 0)
@@ -270,7 +271,7 @@ func (d *inspector) batches(f File, name string, size int64) (*index.Index, erro
 
 // ahead reports whether all that stands from pos on is space that the metadata log
 // has allocated ahead: it gives that back when it ends or begins another file.
-func (d *inspector) ahead(f File, name string, pos, size int64) bool {
+func (d *inspector) ahead(f vfs.File, name string, pos, size int64) bool {
 	if d.id.Topic != wire.MetadataTopic {
 		return false
 	}
@@ -289,7 +290,7 @@ func (d *inspector) damageAt(name string, pos int64, due wire.Offset, err error)
 
 // learn takes partition and first offset from the first batch if nothing told
 // them before.
-func (d *inspector) learn(f File) {
+func (d *inspector) learn(f vfs.File) {
 	var h [wire.HeaderSize]byte
 	f.ReadAt(h[:], 0) // what is missing is no header
 	b, err := wire.ParseHeader(h[:])
@@ -304,7 +305,7 @@ func (d *inspector) learn(f File) {
 	}
 }
 
-func (d *inspector) batch(f File, name string, pos int64, b wire.Batch) error {
+func (d *inspector) batch(f vfs.File, name string, pos int64, b wire.Batch) error {
 	id, epoch, seq := b.Producer()
 	base, last, at, stamp, leader := b.BaseOffset(), b.LastOffset(), index.MaxEventTime(b), b.AppendTime(), b.LeaderEpoch()
 	if b.Count() == 0 || b.Control() {
@@ -351,7 +352,7 @@ func (d *inspector) record(r *wire.Record, stamp int64, leader wire.Epoch) {
 func (d *inspector) indexes(dir string, base wire.Offset, t *index.Index, size int64) error {
 	for _, x := range index.Kinds {
 		name := segmentName(dir, base, x.Suffix())
-		f, err := d.fs.Open(name, Read)
+		f, err := d.fs.Open(name, vfs.Read)
 		if notExist(err) {
 			continue
 		}
@@ -367,7 +368,7 @@ func (d *inspector) indexes(dir string, base wire.Offset, t *index.Index, size i
 	return nil
 }
 
-func (d *inspector) index(f File, x index.Kind, name string, base wire.Offset, t *index.Index, size int64) error {
+func (d *inspector) index(f vfs.File, x index.Kind, name string, base wire.Offset, t *index.Index, size int64) error {
 	n, err := f.Size()
 	if err != nil {
 		return err
@@ -417,7 +418,7 @@ func (d *inspector) epochs(dir string) error {
 	return err
 }
 
-func (d *inspector) snapshots(dir string, es []Entry) error {
+func (d *inspector) snapshots(dir string, es []vfs.Entry) error {
 	for _, e := range es {
 		at, ok := parseName(e, snapshotSuffix)
 		if !ok {

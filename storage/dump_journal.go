@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/storage/internal/journal"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // inspectRoot is inspect for the path that the user gave, which may lie inside a data
@@ -45,11 +46,11 @@ func (d *inspector) loadJournal(dir string) error {
 }
 
 // replayed returns a segment's file and size as the next start will leave them.
-func (d *inspector) replayed(f File, name string, size int64) (File, int64) {
+func (d *inspector) replayed(f vfs.File, name string, size int64) (vfs.File, int64) {
 	if len(d.journaled) == 0 {
 		return f, size
 	}
-	base, named := parseName(Entry{Name: path.Base(name)}, logSuffix)
+	base, named := parseName(vfs.Entry{Name: path.Base(name)}, logSuffix)
 	m, err := readManifest(d.fs, path.Dir(name))
 	i := slices.IndexFunc(d.journaled, func(es []journal.Entry) bool { return es[0].ID == m.ID && es[0].Base == base })
 	if !named || err != nil || i < 0 {
@@ -66,7 +67,7 @@ func (d *inspector) replayed(f File, name string, size int64) (File, int64) {
 
 // A replayedFile reads as if its entries, which ascend, had been written to it.
 type replayedFile struct {
-	File
+	vfs.File
 	entries []journal.Entry
 }
 

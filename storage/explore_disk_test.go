@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A faultMix says how the disk of one seed fails.
@@ -59,19 +61,19 @@ func (d *faultyDisk) delay(longOneIn int) {
 	d.p.tasks.sleep(delay)
 }
 
-func (d *faultyDisk) before(op Op) error {
+func (d *faultyDisk) before(op vfs.Op) error {
 	if d.quiet {
 		return nil
 	}
 	p := d.p
 	d.delay(32)
 	if p.ended() {
-		return ErrStopped
+		return vfs.ErrStopped
 	}
-	if op.Kind == OpTruncate && strings.HasSuffix(op.Name, reserveName) {
+	if op.Kind == vfs.OpTruncate && strings.HasSuffix(op.Name, reserveName) {
 		d.checkReserve(op)
 	}
-	records := op.Kind == OpWrite && strings.HasSuffix(op.Name, logSuffix)
+	records := op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, logSuffix)
 	if records && p.oneIn(6) {
 		p.startFlush()
 	}
@@ -90,42 +92,43 @@ func (d *faultyDisk) before(op Op) error {
 }
 
 // checkReserve precedes a change of the reserve's length.
-func (d *faultyDisk) checkReserve(op Op) {
-	file, _ := d.p.fs.find(op.Name)
-	d.p.countIf(op.Off < file.seen.size, "reserve used")
-	if op.Off > file.seen.size && pagesOf(op.Off) > file.alloc {
-		d.p.report(fmt.Errorf("the reserve is hollow: it grows to %d bytes with %d blocks", op.Off, file.alloc))
+func (d *faultyDisk) checkReserve(op vfs.Op) {
+	file, _ := d.p.fs.Inspect(op.Name)
+	d.p.countIf(op.Off < file.Size(), "reserve used")
+	if op.Off > file.Size() && op.Off > file.Allocated() {
+		d.p.report(fmt.Errorf("the reserve is hollow: it grows to %d bytes with %d allocated", op.Off, file.Allocated()))
 	}
 }
 
 func (d *faultyDisk) fillOrFree() {
 	fs := d.p.fs
-	if fs.capacity > 0 {
+	used, capacity := fs.Usage()
+	if capacity > 0 {
 		fs.SetCapacity(0)
 	} else {
-		fs.SetCapacity((fs.used + d.p.rand.Int64N(4)) * pageSize)
+		fs.SetCapacity(used + d.p.rand.Int64N(4)*pageSize)
 	}
 }
 
 // fault returns the error of the current burst, if op can fail with it.
-func (d *faultyDisk) fault(op Op) error {
+func (d *faultyDisk) fault(op vfs.Op) error {
 	switch d.errno {
 	case syscall.ENOSPC:
-		if op.Kind == OpWrite {
+		if op.Kind == vfs.OpWrite {
 			end := (op.Off + d.p.rand.Int64N(op.N+1)) / pageSize * pageSize
-			return ShortWrite{int(max(end-op.Off, 0)), d.errno}
+			return vfs.ShortWrite{int(max(end-op.Off, 0)), d.errno}
 		}
-		_, absent := d.p.fs.find(op.Name)
-		if op.Kind == OpAllocate || op.Kind == OpOpen && absent != nil && d.p.dir != nil {
+		_, exists := d.p.fs.Inspect(op.Name)
+		if op.Kind == vfs.OpAllocate || op.Kind == vfs.OpOpen && !exists && d.p.dir != nil {
 			d.markerRefused = d.markerRefused || strings.Contains(op.Name, newestPrefix)
 			return d.errno
 		}
 	case syscall.EMFILE:
-		if op.Kind == OpOpen || op.Kind == OpSyncDir || op.Kind == OpReadDir {
+		if op.Kind == vfs.OpOpen || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpReadDir {
 			return d.errno
 		}
 	case syscall.EIO:
-		if strings.HasPrefix(op.Kind, OpSync) || op.Wait || op.Changes() && op.Kind != OpLock && d.burst%2 == 0 {
+		if strings.HasPrefix(op.Kind, vfs.OpSync) || op.Wait || op.Changes() && op.Kind != vfs.OpLock && d.burst%2 == 0 {
 			d.failed = true
 			return d.errno
 		}
@@ -133,7 +136,7 @@ func (d *faultyDisk) fault(op Op) error {
 	return nil
 }
 
-func (d *faultyDisk) after(op Op) {
+func (d *faultyDisk) after(op vfs.Op) {
 	p := d.p
 	if d.quiet || p.ended() || !op.Changes() && op.Err == nil {
 		return
@@ -141,13 +144,13 @@ func (d *faultyDisk) after(op Op) {
 	if p.trace != nil {
 		p.print("   ", op.Kind, op.Name, op.To, op.Off, op.N, op.Err)
 	}
-	if op.Kind != OpOpen && op.Err == nil && p.oneIn(24) {
+	if op.Kind != vfs.OpOpen && op.Err == nil && p.oneIn(24) {
 		p.probe(d.partitionOf(op))
 	}
-	if p.oneIn(1000) || op.Kind == OpRemove && strings.HasSuffix(op.Name, logSuffix) && p.oneIn(16) {
+	if p.oneIn(1000) || op.Kind == vfs.OpRemove && strings.HasSuffix(op.Name, logSuffix) && p.oneIn(16) {
 		p.end("a crash")
 	}
-	if op.Kind == OpSyncVolume || op.Kind == OpSync && strings.Contains(op.Name, "journal") {
+	if op.Kind == vfs.OpSyncVolume || op.Kind == vfs.OpSync && strings.Contains(op.Name, "journal") {
 		d.delay(2) // so that appends fall inside the flush
 	} else {
 		d.delay(16)
@@ -155,7 +158,7 @@ func (d *faultyDisk) after(op Op) {
 }
 
 // partitionOf returns the partition whose files op concerns, or else any.
-func (d *faultyDisk) partitionOf(op Op) int32 {
+func (d *faultyDisk) partitionOf(op vfs.Op) int32 {
 	i := slices.IndexFunc(d.p.logs, func(m logModel) bool { return strings.HasPrefix(op.Name, m.path()) })
 	if i < 0 {
 		i = d.p.rand.IntN(len(d.p.logs))

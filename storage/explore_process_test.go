@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A machine is what outlives a process: the disk, and what each log on it must hold.
 type machine struct {
-	fs    *MemFS
+	fs    *vfs.MemFS
 	boot  int
 	logs  []logModel
 	cause string // of the last crash
@@ -146,7 +148,7 @@ func (p *process) crash() *machine {
 		m.boot++
 	}
 	if m.cause != kill {
-		m.fs = p.fs.Crash([]CrashModel{CrashNone, CrashPrefix, CrashPages, CrashTorn}[p.rand.IntN(4)])
+		m.fs = p.fs.Crash([]vfs.CrashModel{vfs.CrashNone, vfs.CrashPrefix, vfs.CrashPages, vfs.CrashTorn}[p.rand.IntN(4)])
 	} else {
 		m.fs = p.fs.Clone()
 	}
@@ -160,17 +162,17 @@ func (p *process) crash() *machine {
 
 // mayTear reports whether a power cut may leave a torn segment or a gap in a log's folder.
 // Recovery cannot tell those from a loss.
-func mayTear(fs *MemFS, folder string) bool {
-	dir, _ := fs.find(folder)
-	for _, names := range []map[string]*memNode{dir.names, dir.diskNames} {
+func mayTear(fs *vfs.MemFS, folder string) bool {
+	dir, _ := fs.Inspect(folder)
+	for _, names := range []map[string]vfs.Node{dir.Children(), dir.DurableChildren()} {
 		for name, file := range names {
-			if strings.HasSuffix(name, logSuffix) && len(file.pending) > 0 {
+			if strings.HasSuffix(name, logSuffix) && len(file.Unsynced()) > 0 {
 				return true
 			}
 		}
 	}
-	return slices.ContainsFunc(dir.pending, func(e *effect) bool {
-		return strings.HasSuffix(e.name, logSuffix) && e.node.seen.size > 0
+	return slices.ContainsFunc(dir.Unsynced(), func(e vfs.Change) bool {
+		return strings.HasSuffix(e.Name, logSuffix) && e.Node.Size() > 0
 	})
 }
 
@@ -204,7 +206,7 @@ func (p *process) checkRecovery(m *machine, want *logModel) error {
 		return err
 	}
 	if d.start.warm && !d.start.Clean {
-		seen, kept := fileNames(p.t, m.fs, l), fileNames(p.t, m.fs.Crash(CrashNone), l)
+		seen, kept := fileNames(p.t, m.fs, l), fileNames(p.t, m.fs.Crash(vfs.CrashNone), l)
 		if !slices.Equal(seen, kept) {
 			return fmt.Errorf("recovery is not durable: it leaves %v, and a power cut %v", seen, kept)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,18 +39,18 @@ func falseFlushes(t *testing.T) (beside []string) {
 		"write-back": func(l *Log) { l.WriteBack(); l.WriteBack() },
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			m := NewMemFS(1)
+			m := vfs.NewMemFS(1)
 			l := newTestLog(t, m, Options{})
 			mustAppend(t, l, 1, maker{value: 20_000}.batch(t))
 			resume, flushed := make(chan struct{}), make(chan error, 1)
-			m.BeforeOp(func(op Op) error {
-				if op.Kind != OpSync && !op.Wait {
+			m.BeforeOp(func(op vfs.Op) error {
+				if op.Kind != vfs.OpSync && !op.Wait {
 					return nil
 				}
 				m.BeforeOp(nil)
 				return syscall.EIO
 			})
-			m.AfterOp(func(op Op) {
+			m.AfterOp(func(op vfs.Op) {
 				if errors.Is(op.Err, syscall.EIO) {
 					<-resume
 				}
@@ -84,15 +85,15 @@ func TestShortageAtEveryOpen(t *testing.T) {
 }
 
 func shortageAt(t *testing.T, errno error, nth int) (reached bool) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d, err := OpenDir(m, "data", oneFileOptions())
 	noError(t, err)
 	calls := 0
-	m.BeforeOp(func(op Op) error {
-		needs := op.Kind == OpOpen || op.Kind == OpSyncDir || op.Kind == OpReadDir
+	m.BeforeOp(func(op vfs.Op) error {
+		needs := op.Kind == vfs.OpOpen || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpReadDir
 		if errno == syscall.ENOSPC {
-			_, absent := m.find(op.Name)
-			needs = op.Kind == OpMkdir || op.Kind == OpOpen && absent != nil
+			_, exists := m.Inspect(op.Name)
+			needs = op.Kind == vfs.OpMkdir || op.Kind == vfs.OpOpen && !exists
 		}
 		if needs {
 			if calls++; calls > nth {
@@ -145,17 +146,17 @@ func shortageAt(t *testing.T, errno error, nth int) (reached bool) {
 }
 
 func TestRecoveryReleasesPreallocation(t *testing.T) {
-	m, o := NewMemFS(1), Options{SegmentBytes: 1 << 20}
+	m, o := vfs.NewMemFS(1), Options{SegmentBytes: 1 << 20}
 	l := newTestLog(t, m, o)
 	for range 6 {
 		mustAppend(t, l, 1, maker{value: 60_000}.batch(t))
 	}
 	p := mustPoint(t, l)
-	unused := func(m *MemFS) int64 {
+	unused := func(m *vfs.MemFS) int64 {
 		total, free, _ := m.Space(logDir)
 		return total - free - l.View().Bytes()
 	}
-	for _, after := range []*MemFS{m.Clone(), m.Crash(CrashNone)} {
+	for _, after := range []*vfs.MemFS{m.Clone(), m.Crash(vfs.CrashNone)} {
 		before := unused(after)
 		reopen(t, after, o, &p)
 		if got := unused(after); before < 500_000 || got > 32<<10 {
@@ -173,7 +174,7 @@ func malformed(t *testing.T) wire.Batch {
 }
 
 func TestStoredMalformedBatch(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	l := newTestLog(t, m, Options{})
 	understated := maker{times: []int64{2000, 3000}}.batch(t)
 	binary.LittleEndian.PutUint64(understated[40:], 2000)
@@ -193,7 +194,7 @@ func TestStoredMalformedBatch(t *testing.T) {
 }
 
 func TestUnreadableSegment(t *testing.T) {
-	m, o := NewMemFS(1), Options{SegmentBytes: 4096}
+	m, o := vfs.NewMemFS(1), Options{SegmentBytes: 4096}
 	l := newTestLog(t, m, o)
 	mustAppend(t, l, 1, maker{value: 3000}.batch(t), maker{value: 3000}.batch(t))
 	v := reopenClean(t, m, o, closeLog(t, l)).View()
@@ -210,17 +211,17 @@ func TestUnreadableSegment(t *testing.T) {
 }
 
 func TestScrubDropsLargePages(t *testing.T) {
-	m := NewMemFS(1)
-	f, err := m.Open("f", Create)
+	m := vfs.NewMemFS(1)
+	f, err := m.Open("f", vfs.Create)
 	noError(t, err)
 	dropRead(f, []pagecache.Span{{To: 1 << 20}}, 70_000, 64<<10)
-	if got := m.CountBytes(OpDropCache); got != 128<<10 {
+	if got := m.CountBytes(vfs.OpDropCache); got != 128<<10 {
 		t.Errorf("dropped %d bytes, want two pages of 64 KiB", got)
 	}
 }
 
 func TestInternalTopics(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d, err := OpenDir(m, "data", oneFileOptions())
 	noError(t, err)
 	if _, err := d.Create("@groups", orders3, Options{}, at(1)); wire.CodeOf(err) != wire.CodeInvalidName {
@@ -228,7 +229,7 @@ func TestInternalTopics(t *testing.T) {
 	}
 	_, err = d.Create("@groups", wire.PartitionID{Topic: 2}, Options{}, at(1))
 	noError(t, errors.Join(err, d.RaiseLevel(1)))
-	d, err = OpenDir(m.Crash(CrashNone), "data", oneFileOptions())
+	d, err = OpenDir(m.Crash(vfs.CrashNone), "data", oneFileOptions())
 	noError(t, err)
 	if got := fmt.Sprint(d.Level(), d.Partitions()); got != "6 [{@groups 2-0 data/internal/@groups/partition-0000 <nil>}]" {
 		t.Fatal(got)
@@ -237,16 +238,16 @@ func TestInternalTopics(t *testing.T) {
 
 func TestOldDirectoryOpensAndIsRaised(t *testing.T) {
 	for level := 1; level < feature.MinLevel; level++ {
-		m := NewMemFS(1)
+		m := vfs.NewMemFS(1)
 		d, err := OpenDir(m, "data", oneFileOptions())
 		noError(t, err)
 		noError(t, d.writeIdentity(level))
-		m = m.Crash(CrashNone)
+		m = m.Crash(vfs.CrashNone)
 		if d, err = OpenDir(m, "data", oneFileOptions()); err != nil || d.Level() != level {
 			t.Fatalf("open at level %d: %v", level, err)
 		}
 		noError(t, d.RaiseLevel(feature.MinLevel))
-		_, err = readState(statefile.IdentityFile.WithVersion(uint16(level)), m.Crash(CrashNone), "data/identity")
+		_, err = readState(statefile.IdentityFile.WithVersion(uint16(level)), m.Crash(vfs.CrashNone), "data/identity")
 		if !errors.Is(err, ErrNewer) {
 			t.Fatalf("a binary of level %d reads the raised directory: %v", level, err)
 		}

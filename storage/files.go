@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // defaultOpenFiles is how many sealed segments a data directory keeps open.
@@ -31,8 +32,8 @@ type openFiles struct {
 
 // A slot is what openFiles knows of one segment.
 type slot struct {
-	log        File                 // nil if not open
-	shared     atomic.Pointer[File] // log, for holders to read without the mutex
+	log        vfs.File                 // nil if not open
+	shared     atomic.Pointer[vfs.File] // log, for holders to read without the mutex
 	maps       atomic.Pointer[indexMaps]
 	refs       atomic.Int32 // holders, plus one if pinned; reaches and leaves 0 only under the mutex
 	pinned     bool         // not to be closed: being written, or not yet durable
@@ -42,15 +43,15 @@ type slot struct {
 }
 
 // indexMaps are the mapped .index and .timeindex.
-type indexMaps [2]Mapping
+type indexMaps [2]vfs.Mapping
 
 // findable reports whether the first n entries by offset are there and in memory.
 func (m *indexMaps) findable(n int) bool {
 	if m == nil {
 		return false
 	}
-	c, ok := m[0].(interface{ resident(n int) bool })
-	return !ok || c.resident(n*index.Kinds[0].Width())
+	c, ok := m[0].(vfs.CachedMapping)
+	return !ok || c.Resident(n*index.Kinds[0].Width())
 }
 
 func (m *indexMaps) close() {
@@ -67,14 +68,14 @@ func newOpenFiles(max int) *openFiles {
 
 // take returns the log file of s, opened for reading if need be, and holds s
 // until give. A deleted segment can be taken as long as somebody holds it.
-func (o *openFiles) take(s *segment) (File, error) {
+func (o *openFiles) take(s *segment) (vfs.File, error) {
 	if !s.slot.addShared(1) && !o.takeIdle(s) {
 		return nil, errGone
 	}
 	if f := s.slot.shared.Load(); f != nil {
 		return *f, nil
 	}
-	f, err := s.home.fs.Open(s.name(logSuffix), Read)
+	f, err := s.home.fs.Open(s.name(logSuffix), vfs.Read)
 	if err != nil && o.isGone(s) {
 		err = errGone // between the two locks
 	} else {
@@ -121,7 +122,7 @@ func (o *openFiles) isGone(s *segment) bool {
 }
 
 // keepLog gives s the file f, or closes f if s has got one meanwhile.
-func (o *openFiles) keepLog(s *segment, f File) File {
+func (o *openFiles) keepLog(s *segment, f vfs.File) vfs.File {
 	o.mu.Lock()
 	had := s.slot.log
 	if had == nil {
@@ -160,7 +161,7 @@ func (o *openFiles) give(s *segment) {
 }
 
 // pin keeps f open for s until unpin.
-func (o *openFiles) pin(s *segment, f File) {
+func (o *openFiles) pin(s *segment, f vfs.File) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.slot.log = f
@@ -267,7 +268,7 @@ func (o *openFiles) remove(s *segment) {
 
 // closing is what a slot gave up, to be closed outside the lock.
 type closing struct {
-	log  File
+	log  vfs.File
 	maps *indexMaps
 }
 
@@ -285,4 +286,10 @@ func (x closing) close() {
 	if x.log != nil {
 		x.log.Close()
 	}
+}
+
+// Descriptors returns how many files so many data directories, with so many partitions in all,
+// keep open at most, including the reserve. Readers hold further ones while they respond.
+func Descriptors(dirs, partitions int) int {
+	return partitions + dirs*(2+len(journalNames)*journalLanes+3*defaultOpenFiles) + vfs.SpareFiles
 }

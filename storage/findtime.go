@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -110,7 +111,7 @@ func (v *View) findTimeIn(s *segment, x *index.Index, c Clock, t int64, memory *
 
 // findRecord looks into the batch b that stands at w: the first record at or
 // after t, -1 if there is none.
-func (v *View) findRecord(f File, w *walker, b wire.Batch, c Clock, t int64, memory *mem.Budget) (wire.Offset, int64, error) {
+func (v *View) findRecord(f vfs.File, w *walker, b wire.Batch, c Clock, t int64, memory *mem.Budget) (wire.Offset, int64, error) {
 	if c == AppendTime || b.AppendTimeType() {
 		if b.Count() == 0 {
 			return -1, 0, nil // what compaction left of whole batches
@@ -130,7 +131,7 @@ func (v *View) findRecord(f File, w *walker, b wire.Batch, c Clock, t int64, mem
 
 // records calls use with the records of the batch b that stands at w, until it
 // returns errFound. A damaged batch is remembered and a *CorruptRange.
-func (v *View) records(f File, w *walker, b wire.Batch, memory *mem.Budget, use func(*wire.Record) error) error {
+func (v *View) records(f vfs.File, w *walker, b wire.Batch, memory *mem.Budget, use func(*wire.Record) error) error {
 	base, next := b.BaseOffset(), b.NextOffset()
 	if n := heldBytes(b); memory != nil {
 		if !memory.TryTake(n) {
@@ -274,7 +275,7 @@ func (v *View) greatestIn(s *segment, x *index.Index, bound wire.Offset, memory 
 }
 
 // greatestOf looks into the batch b that stands at w.
-func (v *View) greatestOf(f File, w *walker, b wire.Batch, bound wire.Offset, memory *mem.Budget) (int64, error) {
+func (v *View) greatestOf(f vfs.File, w *walker, b wire.Batch, bound wire.Offset, memory *mem.Budget) (int64, error) {
 	greatest := int64(math.MinInt64)
 	err := v.records(f, w, b, memory, func(r *wire.Record) error {
 		if r.Offset >= v.start && r.Offset < bound {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -58,7 +59,7 @@ func TestFindTimeDisorder(t *testing.T) {
 		}
 	}
 	for boundary := range len(times) {
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		l := newTestLog(t, fs, Options{IndexInterval: 1})
 		for i, at := range times {
 			if i == boundary && i > 0 {
@@ -94,7 +95,7 @@ func TestFindTimeRandom(t *testing.T) {
 	for seed := range testenv.Cases(uint64(60)) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		o := Options{SegmentBytes: 300 + rnd.Int64N(3000), IndexInterval: 1 + rnd.IntN(600), AppendTime: seed%7 == 6}
-		fs := NewMemFS(seed)
+		fs := vfs.NewMemFS(seed)
 		l := newTestLog(t, fs, o)
 		var rs []stamped
 		now := int64(1000)
@@ -141,7 +142,7 @@ func TestFindTimeRandom(t *testing.T) {
 		}
 		check("written", l.View())
 		p := mustPoint(t, l)
-		check("crashed", reopen(t, fs.Crash(CrashNone), o, &p).View())
+		check("crashed", reopen(t, fs.Crash(vfs.CrashNone), o, &p).View())
 		check("restarted", reopenClean(t, fs, o, closeLog(t, l)).View())
 	}
 }
@@ -149,7 +150,7 @@ func TestFindTimeRandom(t *testing.T) {
 // TestFindTimeLies puts into .timeindex what must not be believed.
 func TestFindTimeLies(t *testing.T) {
 	o := Options{SegmentBytes: 2000, IndexInterval: 200}
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, o)
 	var rs []stamped
 	for i := range 40 {
@@ -211,7 +212,7 @@ func TestFindTimeLies(t *testing.T) {
 // No repair covers trimmed records, so their damage would block lookups for good.
 func TestFindTimeIgnoresTrimmedDamage(t *testing.T) {
 	for damaged := range wire.Offset(6) {
-		disk := NewMemFS(1)
+		disk := vfs.NewMemFS(1)
 		l := newTestLog(t, disk, Options{})
 		if err := l.SetEpoch(0); err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -78,7 +79,7 @@ func (m maker) sized(t testing.TB, n int) wire.Batch {
 
 func at(wall int64) mem.Now { return mem.Now{Wall: wall} }
 
-func newTestLog(t testing.TB, fs FS, o Options) *Log {
+func newTestLog(t testing.TB, fs vfs.FS, o Options) *Log {
 	t.Helper()
 	for _, d := range []string{logDir, testQuarantine} {
 		if err := fs.Mkdir(d); err != nil {
@@ -95,7 +96,7 @@ func newTestLog(t testing.TB, fs FS, o Options) *Log {
 	return l
 }
 
-func reopen(t testing.TB, fs FS, o Options, p *Point) *Log {
+func reopen(t testing.TB, fs vfs.FS, o Options, p *Point) *Log {
 	t.Helper()
 	l, err := openLog(fs, logDir, "orders", orders3, o, openState{Point: p, Quarantine: testQuarantine}, at(1))
 	if err != nil {
@@ -104,7 +105,7 @@ func reopen(t testing.TB, fs FS, o Options, p *Point) *Log {
 	return l
 }
 
-func reopenClean(t testing.TB, fs FS, o Options, end CleanEnd) *Log {
+func reopenClean(t testing.TB, fs vfs.FS, o Options, end CleanEnd) *Log {
 	t.Helper()
 	l, err := openLog(fs, logDir, "orders", orders3, o, openState{Point: &end.Point, Clean: &end, Quarantine: testQuarantine}, at(1))
 	if err != nil {
@@ -202,9 +203,9 @@ func mustContents(t testing.TB, v *View) []byte {
 	return all
 }
 
-func fileBytes(t testing.TB, fs FS, name string) []byte {
+func fileBytes(t testing.TB, fs vfs.FS, name string) []byte {
 	t.Helper()
-	f, err := fs.Open(name, Read)
+	f, err := fs.Open(name, vfs.Read)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -220,9 +221,9 @@ func fileBytes(t testing.TB, fs FS, name string) []byte {
 	return b
 }
 
-func putFile(t testing.TB, fs FS, name string, b []byte) {
+func putFile(t testing.TB, fs vfs.FS, name string, b []byte) {
 	t.Helper()
-	if err := writeSynced(fs, name, Create, b); err != nil {
+	if err := writeSynced(fs, name, vfs.Create, b); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -219,7 +220,7 @@ func (s *segment) sync() error {
 // writeAhead has the disk write most of what a sync would have to, and again what
 // was appended meanwhile, as often as it has become much. It returns the size of
 // the file that it found last.
-func (s *segment) writeAhead(f File) (size int64, err error) {
+func (s *segment) writeAhead(f vfs.File) (size int64, err error) {
 	for range 8 {
 		if size, err = f.Size(); err != nil {
 			return 0, err

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,7 +16,7 @@ func TestFlushVouchesOnlyForWhatItSynced(t *testing.T) {
 			r := newDiskRig(t, false)
 			r.journalRecord()
 			r.must(r.append(10))
-			r.fs.AfterOp(func(op Op) {
+			r.fs.AfterOp(func(op vfs.Op) {
 				if op.Kind == lastCall {
 					r.fs.AfterOp(nil)
 					r.must(r.append(10))
@@ -27,21 +28,21 @@ func TestFlushVouchesOnlyForWhatItSynced(t *testing.T) {
 				if end != want || r.log.Flushed() > want || progress.durable.End() != want {
 					t.Fatalf("reported %d, flushed %d, progress %d; want %d", end, r.log.Flushed(), progress.durable.End(), want)
 				}
-				requireComplete(t, startReplica(t, r.fs.Crash(CrashNone)).log, want)
+				requireComplete(t, startReplica(t, r.fs.Crash(vfs.CrashNone)).log, want)
 			}
 		})
 	}
 
-	f("fsync", OpSync, func(r *diskRig) wire.Offset {
+	f("fsync", vfs.OpSync, func(r *diskRig) wire.Offset {
 		end, err := r.log.Flush()
 		r.must(err)
 		return end
 	})
-	f("syncfs", OpSyncVolume, func(r *diskRig) wire.Offset {
+	f("syncfs", vfs.OpSyncVolume, func(r *diskRig) wire.Offset {
 		ends, _ := r.dir.FlushLogs([]*Log{r.log}, claimAll)
 		return ends[0]
 	})
-	f("journal", OpSync, func(r *diskRig) wire.Offset {
+	f("journal", vfs.OpSync, func(r *diskRig) wire.Offset {
 		ends := make([]wire.Offset, 1)
 		r.must(r.maintain())
 		r.must(r.dir.Journal().Commit([]*Log{r.log}, ends))
@@ -52,7 +53,8 @@ func TestFlushVouchesOnlyForWhatItSynced(t *testing.T) {
 func TestFullDiskRefusesAppendsWithoutFailingTheLog(t *testing.T) {
 	r := newDiskRig(t, false)
 	r.must(r.log.Roll())
-	r.fs.SetCapacity((r.fs.used + 1) * pageSize)
+	used, _ := r.fs.Usage()
+	r.fs.SetCapacity(used + pageSize)
 	for range 3 {
 		err := r.append(3 * pageSize)
 		requireError(t, err, syscall.ENOSPC)
@@ -63,12 +65,12 @@ func TestFullDiskRefusesAppendsWithoutFailingTheLog(t *testing.T) {
 	r.must(r.append(10))
 	r.must(r.flush())
 	r.fs.SetCapacity(0)
-	requireComplete(t, startReplica(t, r.fs.Crash(CrashNone)).log, 13)
+	requireComplete(t, startReplica(t, r.fs.Crash(vfs.CrashNone)).log, 13)
 }
 
 // during runs work once, before the next call of a kind on a file whose name ends in suffix.
 func (r *diskRig) during(kind, suffix string, work func()) {
-	r.fs.BeforeOp(func(op Op) error {
+	r.fs.BeforeOp(func(op vfs.Op) error {
 		if op.Kind == kind && strings.HasSuffix(op.Name, suffix) {
 			r.fs.BeforeOp(nil)
 			work()
@@ -80,7 +82,7 @@ func (r *diskRig) during(kind, suffix string, work func()) {
 func TestFlushThatATruncationOvertakesVouchesForNothing(t *testing.T) {
 	r := newDiskRig(t, false)
 	r.must(r.append(10, 4000))
-	r.during(OpSyncDir, "", func() { r.must(r.log.Truncate(12)) })
+	r.during(vfs.OpSyncDir, "", func() { r.must(r.log.Truncate(12)) })
 	r.must(r.flush())
 	if got := r.log.Flushed(); got != 12 {
 		t.Errorf("flushed to %d, want 12", got)
@@ -93,10 +95,10 @@ func TestFlushInsideTheUndoOfAnAppend(t *testing.T) {
 	r := newDiskRig(t, false)
 	r.must(r.append(10))
 	r.fs.Fail("write:.log", 2, syscall.ENOSPC)
-	r.during(OpRemove, logSuffix, func() {
-		r.during(OpTruncate, logSuffix, func() {
+	r.during(vfs.OpRemove, logSuffix, func() {
+		r.during(vfs.OpTruncate, logSuffix, func() {
 			r.must(r.flush())
-			if end := startReplica(t, r.fs.Crash(CrashNone)).log.View().End(); end < 13 {
+			if end := startReplica(t, r.fs.Crash(vfs.CrashNone)).log.View().End(); end < 13 {
 				t.Errorf("the log ends at %d after a flush to 13", end)
 			}
 		})
@@ -113,7 +115,7 @@ func TestFailedWriteAheadFailsTheFlush(t *testing.T) {
 		r.must(r.append(10))
 		r.must(r.log.file.Truncate(aheadFrom + 1))
 		r.log.active.written.Store(0)
-		r.fs.Fail(OpWriteBack, nth, syscall.EIO)
+		r.fs.Fail(vfs.OpWriteBack, nth, syscall.EIO)
 		requireError(t, r.flush(), ErrSync)
 	}
 }
@@ -122,7 +124,7 @@ func TestSavedHighWatermark(t *testing.T) {
 	r := newDiskRig(t, false)
 	requireSaved := func(want wire.Offset) {
 		t.Helper()
-		if got := startReplica(t, r.fs.Crash(CrashNone)).log.Recovery().Committed; got != want {
+		if got := startReplica(t, r.fs.Crash(vfs.CrashNone)).log.Recovery().Committed; got != want {
 			t.Errorf("a start finds the high watermark %d, want %d", got, want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -28,7 +29,7 @@ func TestFrozen(t *testing.T) {
 	if *update {
 		writeFrozen(t)
 	}
-	disk := NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	es, err := os.ReadDir(frozenDir)
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +77,7 @@ func TestFrozen(t *testing.T) {
 
 // writeFrozen makes a partition with every kind of batch.
 func writeFrozen(t *testing.T) {
-	disk := NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	l := newTestLog(t, disk, frozenOptions)
 	if err := writeManifest(disk, logDir, statefile.Manifest{Topic: "orders", ID: orders3, Created: 1_000_000_000_000}); err != nil {
 		t.Fatal(err)
@@ -154,7 +155,7 @@ func TestVerifyPath(t *testing.T) {
 	l.producers.Commit()
 	mustPoint(t, l)
 	closeLog(t, l)
-	verify := func(disk FS) (int, string) {
+	verify := func(disk vfs.FS) (int, string) {
 		t.Helper()
 		var out bytes.Buffer
 		n, err := VerifyPath(&out, disk, ".")
@@ -183,7 +184,7 @@ func TestVerifyPath(t *testing.T) {
 func TestVerifyAhead(t *testing.T) {
 	f := func(topic wire.TopicID, behind string, want int) {
 		t.Helper()
-		fs, id := NewMemFS(1), wire.PartitionID{Topic: topic}
+		fs, id := vfs.NewMemFS(1), wire.PartitionID{Topic: topic}
 		if err := fs.Mkdir(logDir); err != nil {
 			t.Fatal(err)
 		}
@@ -203,7 +204,7 @@ func TestVerifyAhead(t *testing.T) {
 		if err := writeManifest(fs, logDir, statefile.Manifest{Topic: "__metadata", ID: id}); err != nil {
 			t.Fatal(err)
 		}
-		file, err := fs.Open(logName(0), ReadWrite)
+		file, err := fs.Open(logName(0), vfs.ReadWrite)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -246,7 +247,7 @@ func FuzzDump(f *testing.F) {
 	f.Add([]byte(nil), []byte(nil))
 	f.Add(join(bs), fileBytes(f, fs, segmentName(logDir, 0, offsetSuffix)))
 	f.Fuzz(func(t *testing.T, file, index []byte) {
-		disk := NewMemFS(1)
+		disk := vfs.NewMemFS(1)
 		disk.Mkdir(logDir)
 		putFile(t, disk, logName(0), file)
 		putFile(t, disk, segmentName(logDir, 0, offsetSuffix), index)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/internal/keyindex"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -55,7 +56,7 @@ func TestCorrectEpoch(t *testing.T) {
 		t.Error("the correction counts as durable before a checkpoint")
 	}
 	r.must(r.savePoint())
-	got := startReplica(t, r.fs.Crash(CrashNone)).log.epochs.list
+	got := startReplica(t, r.fs.Crash(vfs.CrashNone)).log.epochs.list
 	if !slices.Equal(got, []epochStart{{0, 0}, {1, 2}, {2, 4}}) || !r.log.EpochsCheckpointed() {
 		t.Errorf("history %v, checkpointed %t", got, r.log.EpochsCheckpointed())
 	}
@@ -110,7 +111,7 @@ func TestSupersededEpochOnlyRises(t *testing.T) {
 	for _, leader := range []wire.Epoch{3, 5, 4} {
 		r.must(r.log.PrepareCopy(wire.EmptyBatch(orders3, 12, 14, 2, 1), leader))
 	}
-	for _, l := range []*Log{r.log, startReplica(t, r.fs.Crash(CrashNone)).log} {
+	for _, l := range []*Log{r.log, startReplica(t, r.fs.Crash(vfs.CrashNone)).log} {
 		if l.SupersededFrom(0, 5) || !l.SupersededFrom(0, 6) {
 			t.Errorf("got %+v, want epoch 5", l.superseded)
 		}
@@ -124,7 +125,7 @@ func TestUnreadStopsAtTheStableOffset(t *testing.T) {
 }
 
 func TestRecoveryFailsIfItCannotCutATornTail(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
+	r := startReplica(t, vfs.NewMemFS(1))
 	r.add(1, 200)
 	mustFlush(t, r.log)
 	noError(t, r.fs.FlipBit(r.log.active.name(logSuffix), 200, 1))
@@ -149,8 +150,8 @@ func TestEditsStopAtAShortage(t *testing.T) {
 	}
 	failedSave := func(r *diskRig) {
 		r.must(r.append(10))
-		r.fs.BeforeOp(func(op Op) error {
-			if op.Kind == OpSyncDir && op.Name == "/data" {
+		r.fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSyncDir && op.Name == "/data" {
 				r.fs.BeforeOp(nil)
 				return syscall.EMFILE
 			}
@@ -160,14 +161,14 @@ func TestEditsStopAtAShortage(t *testing.T) {
 	}
 	truncate := func(r *diskRig) error { return r.dir.TruncateLog(r.log, 12) }
 
-	f("truncation, journal", stoppedJournal, OpSyncDir, truncate)
-	f("restart, journal", stoppedJournal, OpSyncDir, func(r *diskRig) error { return r.dir.RestartLog(r.log, 20, nil) })
-	f("truncation, stale point", failedSave, OpSyncDir, truncate)
+	f("truncation, journal", stoppedJournal, vfs.OpSyncDir, truncate)
+	f("restart, journal", stoppedJournal, vfs.OpSyncDir, func(r *diskRig) error { return r.dir.RestartLog(r.log, 20, nil) })
+	f("truncation, stale point", failedSave, vfs.OpSyncDir, truncate)
 }
 
 func TestRestartFailsIfItCannotOpenItsProducers(t *testing.T) {
 	r := newDiskRig(t, false)
-	r.during(OpRemove, restartName, func() { r.fs.Fail("open:"+snapshotSuffix, 0, syscall.EMFILE) })
+	r.during(vfs.OpRemove, restartName, func() { r.fs.Fail("open:"+snapshotSuffix, 0, syscall.EMFILE) })
 	requireError(t, r.dir.RestartLog(r.log, 20, r.log.ProducersBefore(20)), ErrInterrupted)
 }
 
@@ -193,7 +194,7 @@ func TestTruncationKeepsASequenceOrFails(t *testing.T) {
 		}
 		r.fs.Heal()
 		r.must(r.dir.TruncateLog(r.log, 12))
-		if _, duplicate, err := startReplica(t, r.fs.Crash(CrashNone)).log.Producers().Stage(retry, 12, at(1)); duplicate || err != nil {
+		if _, duplicate, err := startReplica(t, r.fs.Crash(vfs.CrashNone)).log.Producers().Stage(retry, 12, at(1)); duplicate || err != nil {
 			t.Errorf("the retry: duplicate %t, %v", duplicate, err)
 		}
 	}
@@ -204,12 +205,11 @@ func TestRestartIsDurableAroundItsCommitFile(t *testing.T) {
 	r := newDiskRig(t, false)
 	putFile(t, r.fs, rigFolder+"/"+restartName, nil)
 	requireDurable := func() {
-		folder, _ := r.fs.find(rigFolder)
-		if left := unsyncedPaths(rigFolder, folder, 0); len(left) > 0 {
+		if left := unsyncedPaths(r.fs, rigFolder, 0); len(left) > 0 {
 			t.Errorf("not durable: %v", left)
 		}
 	}
-	r.during(OpRemove, restartName, requireDurable)
+	r.during(vfs.OpRemove, restartName, requireDurable)
 	r.must(errorOf(r.dir.completeRestart(rigFolder, orders3, 0, nil)))
 	requireDurable()
 }
@@ -217,7 +217,7 @@ func TestRestartIsDurableAroundItsCommitFile(t *testing.T) {
 func TestNamesAreDurableBeforeTheFileThatPromisesThem(t *testing.T) {
 	f := func(r *diskRig, promise, promised string, work func() error) {
 		err := fmt.Errorf("%s was not written", promise)
-		r.during(OpRename, promise+tempSuffix, func() { _, err = r.fs.Crash(CrashNone).Stat(promised) })
+		r.during(vfs.OpRename, promise+tempSuffix, func() { _, err = r.fs.Crash(vfs.CrashNone).Stat(promised) })
 		r.must(work())
 		r.must(err)
 	}
@@ -234,7 +234,7 @@ func TestNamesAreDurableBeforeTheFileThatPromisesThem(t *testing.T) {
 // A key index is built, loaded, merged and queried while one disk call fails.
 func TestKeyIndexHidesNoRecordAfterADiskError(t *testing.T) {
 	o := Options{SegmentBytes: 4096}
-	stopped := NewMemFS(1)
+	stopped := vfs.NewMemFS(1)
 	l := newTestLog(t, stopped, o)
 	for key := range 6 {
 		appendKeyed(t, l, fmt.Sprintf("%d=%0300d", key, 0))
@@ -254,7 +254,7 @@ func TestKeyIndexHidesNoRecordAfterADiskError(t *testing.T) {
 		for range 3 {
 			v.IndexKeys(&builder, byKey)
 		}
-		failed = len(disk.faults.armed) == 0
+		failed = disk.Armed() == 0
 		disk.Heal()
 		wantNoMiss(t, v)
 	}
@@ -268,7 +268,7 @@ func TestTruncationDoesNotCountAsAFlush(t *testing.T) {
 		t.Errorf("flushed to %d, want 12", got)
 	}
 	r.must(r.flush())
-	requireComplete(t, startReplica(t, r.fs.Crash(CrashNone)).log, 14)
+	requireComplete(t, startReplica(t, r.fs.Crash(vfs.CrashNone)).log, 14)
 }
 
 func TestReclaimWaitsUntilATrimIsDurable(t *testing.T) {
@@ -327,7 +327,7 @@ func TestRecoveryReportsEachFailedReadOfASuspectSegment(t *testing.T) {
 
 func TestWalkerReportsFailedReadsBeyondItsWindow(t *testing.T) {
 	for _, size := range []int{400, 4000} { // the second batch fits the window, or does not
-		r := startReplica(t, NewMemFS(1))
+		r := startReplica(t, vfs.NewMemFS(1))
 		r.log.SetOptions(Options{})
 		noError(t, r.log.Reset(0))
 		r.add(1, 500, size)
@@ -335,7 +335,7 @@ func TestWalkerReportsFailedReadsBeyondItsWindow(t *testing.T) {
 		first, err := w.batch()
 		noError(t, err)
 		w.skip(first)
-		r.fs.Fail(OpRead, 1, syscall.EIO)
+		r.fs.Fail(vfs.OpRead, 1, syscall.EIO)
 		requireError(t, errorOf(w.batch()), syscall.EIO)
 		requireError(t, w.readErr, syscall.EIO)
 		w.close()
@@ -343,7 +343,7 @@ func TestWalkerReportsFailedReadsBeyondItsWindow(t *testing.T) {
 }
 
 func TestOriginThatCannotBeWritten(t *testing.T) {
-	for _, call := range []string{OpOpen, OpSync} {
+	for _, call := range []string{vfs.OpOpen, vfs.OpSync} {
 		r := newDiskRig(t, false)
 		r.dir.origin.births = sameBirth{}
 		r.fs.Fail(call, 1, syscall.EIO)
@@ -353,7 +353,7 @@ func TestOriginThatCannotBeWritten(t *testing.T) {
 
 type sameBirth struct{}
 
-func (sameBirth) birthTime(string) (int64, bool) { return 1, true }
+func (sameBirth) BirthTime(string) (int64, bool) { return 1, true }
 
 func TestTimeLookupRefusesADamagedBatch(t *testing.T) {
 	r := newDiskRig(t, false)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -37,7 +38,7 @@ const (
 
 // Formatted reports whether the directory name has an identity. The error says
 // that nobody can tell.
-func Formatted(fs FS, name string) (bool, error) {
+func Formatted(fs vfs.FS, name string) (bool, error) {
 	_, err := fs.Stat(path.Join(name, identityName))
 	if notExist(err) {
 		return false, nil
@@ -46,24 +47,24 @@ func Formatted(fs FS, name string) (bool, error) {
 }
 
 // Owner returns the node that the data directory name belongs to.
-func Owner(fs FS, name string) (wire.NodeID, error) {
+func Owner(fs vfs.FS, name string) (wire.NodeID, error) {
 	identity, err := readIdentity(fs, name)
 	return identity.Node, err
 }
 
 // DirID returns the id of the data directory name, without opening it. A copy has the same.
-func DirID(fs FS, name string) (wire.UUID, error) {
+func DirID(fs vfs.FS, name string) (wire.UUID, error) {
 	identity, err := readIdentity(fs, name)
 	return identity.Directory, err
 }
 
 // LevelOf returns the feature level of the data directory name, without opening it.
-func LevelOf(fs FS, name string) (int, error) {
+func LevelOf(fs vfs.FS, name string) (int, error) {
 	_, level, err := readStateVersion(statefile.IdentityFile, fs, path.Join(name, identityName))
 	return int(level), err
 }
 
-func readIdentity(fs FS, name string) (statefile.Identity, error) {
+func readIdentity(fs vfs.FS, name string) (statefile.Identity, error) {
 	b, _, err := readStateVersion(statefile.IdentityFile, fs, path.Join(name, identityName))
 	if err != nil {
 		return statefile.Identity{Node: wire.NoNode}, err
@@ -107,7 +108,7 @@ func (d *Dir) format(o DirOptions) error {
 
 // mkdirSynced makes a directory whose name, and those of the parents it had to
 // make, are durable when it returns.
-func mkdirSynced(fs FS, name string) error {
+func mkdirSynced(fs vfs.FS, name string) error {
 	parent := path.Dir(name)
 	if _, err := fs.Stat(parent); notExist(err) {
 		if err := mkdirSynced(fs, parent); err != nil {
@@ -122,7 +123,7 @@ func mkdirSynced(fs FS, name string) error {
 
 // prepareDir makes the directory if it may. One that must not be formatted is not
 // touched before it has shown an identity.
-func prepareDir(fsys FS, dir string, format bool) error {
+func prepareDir(fsys vfs.FS, dir string, format bool) error {
 	if _, err := fsys.Stat(dir + "/" + identityName); !notExist(err) {
 		return err
 	}
@@ -139,7 +140,7 @@ func prepareDir(fsys FS, dir string, format bool) error {
 // refuseFormat says why the directory, which has no identity, must not be
 // given one: it may be the place where a disk is not mounted, or a data
 // directory that lost its identity.
-func refuseFormat(fsys FS, dir string, format bool) error {
+func refuseFormat(fsys vfs.FS, dir string, format bool) error {
 	es, err := fsys.ReadDir(dir)
 	if err != nil && !notExist(err) {
 		return err

@@ -11,13 +11,14 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // A testReplica is one replica in sync mode with segments of 4 KiB, alone on its disk.
 type testReplica struct {
 	t   *testing.T
-	fs  *MemFS
+	fs  *vfs.MemFS
 	dir *Dir
 	log *Log
 }
@@ -25,7 +26,7 @@ type testReplica struct {
 var smallSegments = Options{SegmentBytes: 4096}
 
 // startReplica recovers the replica on fs without a reboot, or creates it.
-func startReplica(t *testing.T, fs *MemFS) *testReplica {
+func startReplica(t *testing.T, fs *vfs.MemFS) *testReplica {
 	t.Helper()
 	o := testDir("one boot")
 	o.Level, o.Reserve = MaxLevel, -1
@@ -93,11 +94,11 @@ func requireComplete(t *testing.T, l *Log, end wire.Offset) {
 }
 
 func TestAppendIsUndoneWhileACheckpointSavesEpochs(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
+	r := startReplica(t, vfs.NewMemFS(1))
 	r.add(1, 10)
 	var refusal error
-	r.fs.BeforeOp(func(op Op) error {
-		if op.Kind == OpRename && strings.HasSuffix(op.To, epochsName) {
+	r.fs.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpRename && strings.HasSuffix(op.To, epochsName) {
 			r.fs.BeforeOp(nil)
 			r.fs.Fail("write:.log", 2, syscall.ENOSPC)
 			refusal = r.tryAdd(2, 3000, 3000)
@@ -109,13 +110,13 @@ func TestAppendIsUndoneWhileACheckpointSavesEpochs(t *testing.T) {
 }
 
 func TestTruncationLowersAPointWhoseSaveFailed(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
+	r := startReplica(t, vfs.NewMemFS(1))
 	r.add(1, 10)
 	noError(t, r.log.Roll())
 	r.add(1, 10, 10)
 	p, err := r.log.Checkpoint(at(1)).Run()
 	noError(t, err)
-	r.fs.Fail(OpSyncDir, 1, syscall.EMFILE)
+	r.fs.Fail(vfs.OpSyncDir, 1, syscall.EMFILE)
 	requireError(t, r.dir.SavePoints([]Point{p}), ErrNoFiles)
 	noError(t, r.dir.TruncateLog(r.log, 1))
 	r.add(2, 70, 70, 70, 70)
@@ -125,7 +126,7 @@ func TestTruncationLowersAPointWhoseSaveFailed(t *testing.T) {
 
 func TestRecoveryCorrectsEpochsThatMissedATruncation(t *testing.T) {
 	for _, epoch := range []wire.Epoch{2, 3, 4} {
-		r := startReplica(t, NewMemFS(1))
+		r := startReplica(t, vfs.NewMemFS(1))
 		r.add(1, 10, 10, 10)
 		r.add(3, 10)
 		noError(t, r.dir.savePoint(r.log))
@@ -143,7 +144,7 @@ func TestRecoveryCorrectsEpochsThatMissedATruncation(t *testing.T) {
 // A snapshot has the transaction open, and its marker is in a trimmed segment.
 func TestTrimmedTransactionStaysCommitted(t *testing.T) {
 	f := func(name string, then func(r *testReplica)) {
-		r := startReplica(t, NewMemFS(1))
+		r := startReplica(t, vfs.NewMemFS(1))
 		_, err := r.log.AppendReplicated(stampedBatch(0, 1, 10, wire.FirstTxnProducer), 1)
 		noError(t, err)
 		noError(t, r.dir.savePoint(r.log))
@@ -171,7 +172,7 @@ func TestTrimmedTransactionStaysCommitted(t *testing.T) {
 }
 
 func TestReclaimKeepsTheSegmentOfTheRecoveryPoint(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
+	r := startReplica(t, vfs.NewMemFS(1))
 	r.add(1, 3000)
 	noError(t, r.log.Trim(1))
 	c := r.log.Checkpoint(at(1))
@@ -191,8 +192,8 @@ func TestReclaimKeepsTheSegmentOfTheRecoveryPoint(t *testing.T) {
 }
 
 func TestRefusedWriteStaysOutAfterAPowerCut(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
-	r.fs.Fail("write:.log", 1, ShortWrite{500, syscall.ENOSPC})
+	r := startReplica(t, vfs.NewMemFS(1))
+	r.fs.Fail("write:.log", 1, vfs.ShortWrite{500, syscall.ENOSPC})
 	requireError(t, r.tryAdd(1, 10, 1000), ErrDiskFull)
 	for _, disk := range r.fs.Crashes(50) {
 		requireComplete(t, startReplica(t, disk).log, 0)
@@ -217,7 +218,7 @@ func (r *testReplica) compact(stable wire.Offset) (ran bool) {
 }
 
 func TestCompactionWaitsUntilATrimIsDurable(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
+	r := startReplica(t, vfs.NewMemFS(1))
 	abort := wire.Marker{Producer: wire.FirstTxnProducer, Number: 1}.Batch(orders3, 1)
 	mustAppend(t, r.log, 1, stampedBatch(0, 0, 10, wire.FirstTxnProducer), abort)
 	noError(t, r.log.Roll())
@@ -239,7 +240,7 @@ func TestCompactionWaitsUntilATrimIsDurable(t *testing.T) {
 
 // All batches that the log remembers of a producer are uncommitted, and are then truncated.
 func TestCompactionKeepsTheLastCommittedSequence(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
+	r := startReplica(t, vfs.NewMemFS(1))
 	committed := maker{producer: 7}.batch(t)
 	mustAppend(t, r.log, 1, committed, maker{}.batch(t))
 	noError(t, r.log.Roll())
@@ -258,10 +259,10 @@ func TestCompactionKeepsTheLastCommittedSequence(t *testing.T) {
 
 func TestConcurrentUsesOfTheReserveAddUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		d := mustOpenDir(t, fs, "one boot")
-		fs.BeforeOp(func(op Op) error {
-			if op.Kind == OpTruncate {
+		fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpTruncate {
 				fs.BeforeOp(nil)
 				go d.Relieve()
 				synctest.Wait()
@@ -285,12 +286,12 @@ func (r *testReplica) syncSeal() {
 // A power cut keeps the trailers of a roll and loses its new segment. The next start has no
 // space to replace the indexes, and is then killed.
 func TestLostRollLeavesNoTrailers(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
+	r := startReplica(t, vfs.NewMemFS(1))
 	r.add(1, 10)
 	noError(t, r.dir.savePoint(r.log))
 	noError(t, r.log.Roll())
 	r.syncSeal()
-	disk := r.fs.Crash(CrashNone)
+	disk := r.fs.Crash(vfs.CrashNone)
 	disk.Fail("write:"+offsetSuffix, 0, syscall.ENOSPC)
 	r = startReplica(t, disk)
 	requireComplete(t, r.log, 1)
@@ -299,7 +300,7 @@ func TestLostRollLeavesNoTrailers(t *testing.T) {
 }
 
 func TestEmptySegmentOfARefusedAppendIsNoLoss(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
+	r := startReplica(t, vfs.NewMemFS(1))
 	r.add(1, 10)
 	noError(t, r.dir.savePoint(r.log))
 	r.fs.Fail("write:.log", 1, syscall.ENOSPC)
@@ -313,14 +314,14 @@ func TestEmptySegmentOfARefusedAppendIsNoLoss(t *testing.T) {
 }
 
 func TestResumedRestartIsAtomic(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
+	r := startReplica(t, vfs.NewMemFS(1))
 	r.add(1, 3000, 3000)
 	noError(t, r.dir.savePoint(r.log))
-	r.fs.Fail(OpSyncDir, 1, syscall.EMFILE)
+	r.fs.Fail(vfs.OpSyncDir, 1, syscall.EMFILE)
 	requireError(t, r.dir.RestartLog(r.log, 9, nil), ErrInterrupted)
 	r.log.Close()
-	r.fs.AfterOp(func(op Op) {
-		if op.Kind != OpRemove || !strings.HasSuffix(op.Name, logSuffix) {
+	r.fs.AfterOp(func(op vfs.Op) {
+		if op.Kind != vfs.OpRemove || !strings.HasSuffix(op.Name, logSuffix) {
 			return
 		}
 		for what, disk := range r.fs.Crashes(10) {
@@ -333,7 +334,7 @@ func TestResumedRestartIsAtomic(t *testing.T) {
 }
 
 func TestTruncationAfterAnUnsavedTrimKeepsAborts(t *testing.T) {
-	r := startReplica(t, NewMemFS(1))
+	r := startReplica(t, vfs.NewMemFS(1))
 	abort := wire.Marker{Producer: wire.FirstTxnProducer, Number: 1}.Batch(orders3, 1)
 	mustAppend(t, r.log, 1, stampedBatch(0, 0, 10, wire.FirstTxnProducer), abort)
 	noError(t, r.log.Roll())

@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // Both files are patched from the changes since their last save.
 func TestInventoryAndPointsFollowTheLogs(t *testing.T) {
-	rnd, m := rand.New(rand.NewPCG(1, 0)), NewMemFS(1)
+	rnd, m := rand.New(rand.NewPCG(1, 0)), vfs.NewMemFS(1)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -58,7 +59,7 @@ func TestInventoryAndPointsFollowTheLogs(t *testing.T) {
 }
 
 func TestInventoryForgetsALogDeletedBeforeARestart(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d := mustOpenDir(t, m, "boot")
 	mustCreate(t, d, ordersID).release()
 	if err := errors.Join(d.RaiseLevel(MaxLevel), d.SaveInventory(), d.Delete(ordersID)); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -103,7 +104,7 @@ func (r journalRange) size() int64 { return r.view.tail.Size() - r.from }
 // A journalRound is an admitted round, which has its number and its place in a file.
 type journalRound struct {
 	journal.Round
-	file     File
+	file     vfs.File
 	position int64
 	ranges   []journalRange
 	body     int64 // the size of their entries

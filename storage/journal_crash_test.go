@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,15 +21,15 @@ import (
 // small rounds each. Scenarios change the first replica.
 type journalRig struct {
 	t      *testing.T
-	fs     *MemFS
+	fs     *vfs.MemFS
 	dir    *Dir
 	logs   []*Log
 	marks  int
 	failed error
 
 	level       int
-	watchChange func(Op) // sees the operations of a change that removes records; may be nil
-	removed     []string // records that the next wipe must take from the journal
+	watchChange func(vfs.Op) // sees the operations of a change that removes records; may be nil
+	removed     []string     // records that the next wipe must take from the journal
 
 	acked   map[batchPlace]string // must survive a crash
 	written map[batchPlace]string // nothing else may
@@ -41,11 +42,11 @@ type batchPlace struct {
 
 func journalID(log int) wire.PartitionID { return wire.PartitionID{Topic: 5000, Partition: int32(log)} }
 
-func openJournalDir(m FS, name, boot string) (*Dir, error) {
+func openJournalDir(m vfs.FS, name, boot string) (*Dir, error) {
 	return openJournalDirAt(MaxLevel, m, name, boot)
 }
 
-func openJournalDirAt(level int, m FS, name, boot string) (*Dir, error) {
+func openJournalDirAt(level int, m vfs.FS, name, boot string) (*Dir, error) {
 	o := testDir(boot)
 	o.Level, o.Journal = level, 8*pageSize
 	return OpenDir(m, name, o)
@@ -54,7 +55,7 @@ func openJournalDirAt(level int, m FS, name, boot string) (*Dir, error) {
 func newJournalRig(t *testing.T) *journalRig { return newJournalRigAt(t, MaxLevel) }
 
 func newJournalRigAt(t *testing.T, level int) *journalRig {
-	r := &journalRig{t: t, level: level, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+	r := &journalRig{t: t, level: level, fs: vfs.NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
 	var err error
 	r.dir, err = openJournalDirAt(level, r.fs, "/data", "boot")
 	r.must(err)
@@ -152,7 +153,7 @@ func (r *journalRig) wipe() {
 }
 
 func (r *journalRig) holdsRemoved() bool {
-	disk := r.fs.Crash(CrashNone)
+	disk := r.fs.Crash(vfs.CrashNone)
 	return slices.ContainsFunc(journalNames[:], func(name string) bool {
 		file, _ := readJournalFile(disk, "/data/"+name)
 		return slices.ContainsFunc(r.removed, func(records string) bool { return bytes.Contains(file, []byte(records)) })
@@ -160,7 +161,7 @@ func (r *journalRig) holdsRemoved() bool {
 }
 
 // check recovers a crashed disk and compares it with the model.
-func (r *journalRig) check(m *MemFS) error {
+func (r *journalRig) check(m *vfs.MemFS) error {
 	d, err := openJournalDir(m, "/data", "next boot")
 	if err != nil {
 		return err
@@ -193,10 +194,10 @@ func (r *journalRig) check(m *MemFS) error {
 }
 
 // crashAfterEachOp cuts the power of a copy of m after each of its operations.
-func (r *journalRig) crashAfterEachOp(m *MemFS) {
-	m.AfterOp(func(op Op) {
-		for _, model := range []CrashModel{CrashNone, CrashAny} {
-			if r.failed != nil || !op.Changes() || op.Kind == OpOpen {
+func (r *journalRig) crashAfterEachOp(m *vfs.MemFS) {
+	m.AfterOp(func(op vfs.Op) {
+		for _, model := range []vfs.CrashModel{vfs.CrashNone, vfs.CrashAny} {
+			if r.failed != nil || !op.Changes() || op.Kind == vfs.OpOpen {
 				return
 			}
 			if err := r.check(m.Crash(model)); err != nil {
@@ -212,7 +213,7 @@ func crashJournal(t *testing.T, level int, scenario func(*journalRig)) error {
 	r := newJournalRigAt(t, level)
 	r.crashAfterEachOp(r.fs)
 	scenario(r)
-	crashed := []*MemFS{r.fs.Clone(), r.fs.Crash(CrashPages)}
+	crashed := []*vfs.MemFS{r.fs.Clone(), r.fs.Crash(vfs.CrashPages)}
 	r.wipe()
 	for _, m := range crashed {
 		r.crashAfterEachOp(m)
@@ -296,14 +297,14 @@ var journalScenarios = map[string]func(*journalRig){
 	"deletion":   func(r *journalRig) { r.recreate(func() error { return r.dir.Delete(journalID(0)) }) },
 	"quarantine": func(r *journalRig) { r.recreate(func() error { return r.dir.Quarantine(journalID(0)) }) },
 	"move": func(r *journalRig) {
-		target, err := openJournalDirAt(r.level, NewMemFS(2), "/other", "boot")
+		target, err := openJournalDirAt(r.level, vfs.NewMemFS(2), "/other", "boot")
 		r.must(err)
 		move := NewRelocation(r.dir, target, "orders", journalID(0))
 		r.must(move.Finish(r.logs[0], closeLog(r.t, r.logs[0]), dirNow))
 		r.removing(0, 3, func() error { return r.dir.Delete(journalID(0)) })
 	},
 	"move and return": func(r *journalRig) {
-		other, err := openJournalDirAt(r.level, NewMemFS(2), "/other", "boot")
+		other, err := openJournalDirAt(r.level, vfs.NewMemFS(2), "/other", "boot")
 		r.must(err)
 		r.must(NewRelocation(r.dir, other, "orders", journalID(0)).Finish(r.logs[0], closeLog(r.t, r.logs[0]), dirNow))
 		r.removing(0, 3, func() error { return r.dir.Delete(journalID(0)) })
@@ -341,7 +342,7 @@ var journalScenarios = map[string]func(*journalRig){
 		r.rounds(1)
 	},
 	"full disk in a round, and a new journal": func(r *journalRig) {
-		r.fs.Fail("write:journal", 1, ShortWrite{512, syscall.ENOSPC})
+		r.fs.Fail("write:journal", 1, vfs.ShortWrite{512, syscall.ENOSPC})
 		r.rounds(3)
 	},
 	"full disk in a deletion": func(r *journalRig) {
@@ -350,7 +351,7 @@ var journalScenarios = map[string]func(*journalRig){
 	},
 	"clean stop": func(r *journalRig) {
 		closeDir(r.t, r.dir, r.logs...)
-		if hasJournal(r.fs.Crash(CrashNone), "/data") {
+		if hasJournal(r.fs.Crash(vfs.CrashNone), "/data") {
 			r.t.Error("the journal outlives a clean stop")
 		}
 	},

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,7 +37,7 @@ func parseFence(name string) (round uint64, ok bool) {
 }
 
 // unfenced returns those of a segment's entries that the fence in its folder lets pass.
-func unfenced(fs FS, folder string, entries []journal.Entry) ([]journal.Entry, error) {
+func unfenced(fs vfs.FS, folder string, entries []journal.Entry) ([]journal.Entry, error) {
 	files, err := fs.ReadDir(folder)
 	for _, f := range files {
 		if fence, ok := parseFence(f.Name); ok && !mem.Mutant("journal replayed over a fence") {
@@ -122,7 +123,7 @@ func (j *Journal) files() [2]*journalFile { return [...]*journalFile{j.spare, j.
 // setFence may run beside itself for one log, as for a swap and an unlink. The higher fence stays.
 func (j *Journal) setFence(id wire.PartitionID, folder string, round uint64) error {
 	fs := j.dir.fs
-	f, err := fs.Open(path.Join(folder, fenceName(round)), Create)
+	f, err := fs.Open(path.Join(folder, fenceName(round)), vfs.Create)
 	if err == nil {
 		f.Close()
 		err = syncDir(fs, folder)

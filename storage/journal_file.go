@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,7 +19,7 @@ type journalFile struct {
 
 	// Each lane has its own descriptor, since Linux reports a write error once to each.
 	// They are nil before the file is created, and are set under Journal.mu.
-	handles [journalLanes]File
+	handles [journalLanes]vfs.File
 
 	size     int64  // bytes written ahead
 	zeroed   int64  // at least size; WriteShare has extended the file so far
@@ -193,7 +194,7 @@ func (c copiedSegment) sync() error {
 		defer c.done()
 	} else {
 		// A broken log has closed the file without a flush, or an append was undone.
-		f, err = c.home.fs.Open(c.name(logSuffix), ReadWrite)
+		f, err = c.home.fs.Open(c.name(logSuffix), vfs.ReadWrite)
 		if err != nil && !c.needsJournal() {
 			return nil // it was synced and removed meanwhile
 		}

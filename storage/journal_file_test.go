@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/journal"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,7 +17,7 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 	testenv.Medium(t)
 	f := func(name string, fault func(*journalRig), wantErr error, wantSyncs int) {
 		run := func(t *testing.T) {
-			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+			r := &journalRig{t: t, fs: vfs.NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
 			o := testDir("boot")
 			var err error
 			r.dir, err = OpenDir(r.fs, "/data", o)
@@ -41,10 +42,10 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 			}
 			err = j.Maintain()
 			const ownSyncs = 1 // of the journal file's new header
-			if syncs := int(r.fs.Count(OpSync)) - ownSyncs; !errors.Is(err, wantErr) || err == nil && syncs != wantSyncs {
+			if syncs := int(r.fs.Count(vfs.OpSync)) - ownSyncs; !errors.Is(err, wantErr) || err == nil && syncs != wantSyncs {
 				t.Errorf("got %v after %d fsyncs of segments, want %v after %d", err, syncs, wantErr, wantSyncs)
 			}
-			d, err := openJournalDir(r.fs.Crash(CrashNone), "/data", "next")
+			d, err := openJournalDir(r.fs.Crash(vfs.CrashNone), "/data", "next")
 			r.must(err)
 			for n, before := range r.logs {
 				l, err := d.OpenReplica("orders", journalID(n), Options{}, true, dirNow)
@@ -60,15 +61,15 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 	f("no fault", func(*journalRig) {}, nil, 0)
 	f("no syncfs", func(r *journalRig) { r.dir.volume = nil }, nil, minSegmentsForSyncfs)
 	f("no syncfs, apart", func(r *journalRig) { r.dir.volume = nil }, nil, minSegmentsForSyncfs)
-	f("a failed fsync, apart", func(r *journalRig) { r.dir.volume = nil; r.fs.Fail(OpSync, 5, syscall.EIO) }, ErrSync, 0)
-	f("another program's error", func(r *journalRig) { r.fs.Fail(OpSyncVolume, 1, ErrElsewhere) }, nil, minSegmentsForSyncfs)
-	f("lost pages", func(r *journalRig) { r.fs.Fail(OpSyncVolume, 1, syscall.EIO) }, ErrSync, 0)
+	f("a failed fsync, apart", func(r *journalRig) { r.dir.volume = nil; r.fs.Fail(vfs.OpSync, 5, syscall.EIO) }, ErrSync, 0)
+	f("another program's error", func(r *journalRig) { r.fs.Fail(vfs.OpSyncVolume, 1, vfs.ErrElsewhere) }, nil, minSegmentsForSyncfs)
+	f("lost pages", func(r *journalRig) { r.fs.Fail(vfs.OpSyncVolume, 1, syscall.EIO) }, ErrSync, 0)
 	f("an error that an earlier syncfs took", func(r *journalRig) {
-		r.fs.Fail(OpSyncVolume, 1, syscall.EIO)
+		r.fs.Fail(vfs.OpSyncVolume, 1, syscall.EIO)
 		r.dir.FlushLogs(nil, claimAll)
 	}, ErrSync, 0)
 	f("an error that a flush took", func(r *journalRig) {
-		r.fs.Fail(OpSync, 1, syscall.EIO)
+		r.fs.Fail(vfs.OpSync, 1, syscall.EIO)
 		if _, err := r.logs[7].Flush(); err == nil {
 			r.t.Fatal("the flush succeeded")
 		}
@@ -78,7 +79,7 @@ func TestJournalRetiresManySegmentsTogether(t *testing.T) {
 func TestMergedFlushWritesLittleAtATime(t *testing.T) {
 	const logs, failing = 40, 7
 	for _, fault := range []error{nil, syscall.EIO, errors.ErrUnsupported} {
-		r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+		r := &journalRig{t: t, fs: vfs.NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
 		var err error
 		r.dir, err = OpenDir(r.fs, "/data", testDir("boot"))
 		r.must(err)
@@ -88,9 +89,9 @@ func TestMergedFlushWritesLittleAtATime(t *testing.T) {
 			r.append(n, 100<<10)
 			dirty += r.logs[n].View().tail.Size()
 		}
-		r.fs.BeforeOp(func(op Op) error {
+		r.fs.BeforeOp(func(op vfs.Op) error {
 			switch {
-			case op.Kind != OpWriteBack:
+			case op.Kind != vfs.OpWriteBack:
 			case op.Wait && strings.HasPrefix(op.Name, r.logs[failing].home.path+"/") && fault != nil:
 				return fault
 			case op.Wait:
@@ -127,11 +128,11 @@ func TestJournalRetiresInShares(t *testing.T) {
 			dirty, written := extentBytes(unwritten(j.unsynced(j.spare))), int64(0)
 			for ; ; round() {
 				before := written
-				r.fs.BeforeOp(func(op Op) error {
-					if op.Kind == OpSync {
+				r.fs.BeforeOp(func(op vfs.Op) error {
+					if op.Kind == vfs.OpSync {
 						t.Errorf("a share waits for an fsync of %s", op.Name)
 					}
-					if op.Kind != OpWriteBack || !op.Wait {
+					if op.Kind != vfs.OpWriteBack || !op.Wait {
 						return nil
 					}
 					written += op.N
@@ -152,7 +153,7 @@ func TestJournalRetiresInShares(t *testing.T) {
 			if err := j.Maintain(); !errors.Is(err, wantErr) {
 				t.Errorf("Maintain: got %v, want %v", err, wantErr)
 			}
-			r.must(r.check(r.fs.Crash(CrashNone)))
+			r.must(r.check(r.fs.Crash(vfs.CrashNone)))
 		})
 	}
 	testenv.Medium(t)
@@ -171,8 +172,8 @@ func TestSlowWriteBackLeavesTheJournalSpace(t *testing.T) {
 		r.must(j.Maintain())
 	}
 	full := j.Stats().Full
-	r.fs.AfterOp(func(op Op) {
-		if op.Kind == OpWriteBack && op.Wait && j.Stats().Full == full {
+	r.fs.AfterOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpWriteBack && op.Wait && j.Stats().Full == full {
 			r.roundOfAll(batchBytes)
 			r.roundOfAll(batchBytes)
 		}
@@ -185,7 +186,7 @@ func TestSlowWriteBackLeavesTheJournalSpace(t *testing.T) {
 	if got := j.Stats().Full - full; got > 0 {
 		t.Errorf("%d flushes have found the journal full", got)
 	}
-	r.must(r.check(r.fs.Crash(CrashNone)))
+	r.must(r.check(r.fs.Crash(vfs.CrashNone)))
 }
 
 // Megabytes of zeros at once would hold up the rounds behind them.
@@ -203,7 +204,7 @@ func TestJournalGrowsInShares(t *testing.T) {
 			measure := func(step func()) {
 				r.fs.ResetCounts()
 				step()
-				longest = max(longest, r.fs.CountBytes(OpWrite))
+				longest = max(longest, r.fs.CountBytes(vfs.OpWrite))
 			}
 			for more := true; more; round() {
 				if fault != nil && j.shareDue() > 0.5 {
@@ -211,12 +212,12 @@ func TestJournalGrowsInShares(t *testing.T) {
 				}
 				measure(func() { more = j.WriteShare() })
 			}
-			r.must(r.check(r.fs.Crash(CrashAny)))
+			r.must(r.check(r.fs.Crash(vfs.CrashAny)))
 			measure(func() { r.must(j.Maintain()) })
 			if j.spare.size != fileBytes || fault == nil && longest > maxGentleBytes {
 				t.Errorf("the file has %d bytes, of which %d were written at once", j.spare.size, longest)
 			}
-			r.must(r.check(r.fs.Crash(CrashNone)))
+			r.must(r.check(r.fs.Crash(vfs.CrashNone)))
 		})
 	}
 
@@ -243,12 +244,12 @@ func TestMaintenanceWaitsForRunningRound(t *testing.T) {
 			r.fs.ResetCounts()
 			go func() { results <- maintain(j) }()
 			synctest.Wait()
-			if len(results) > 0 || r.fs.Count(OpWrite) > 0 {
+			if len(results) > 0 || r.fs.Count(vfs.OpWrite) > 0 {
 				t.Error("it has not waited for the round")
 			}
 			close(release)
 			r.must(errors.Join(<-results, <-results))
-			r.must(r.check(r.fs.Crash(CrashNone)))
+			r.must(r.check(r.fs.Crash(vfs.CrashNone)))
 		}
 		t.Run(name, func(t *testing.T) { synctest.Test(t, run) })
 	}
@@ -282,7 +283,7 @@ func TestRoundsFarAheadOfAStalledOne(t *testing.T) {
 		if got := j.Stats().Rounds - before; got != journal.MaxOverlap {
 			t.Errorf("%d rounds have overtaken it, want %d", got, journal.MaxOverlap)
 		}
-		err := r.check(r.fs.Crash(CrashNone))
+		err := r.check(r.fs.Crash(vfs.CrashNone))
 		close(release)
 		r.must(errors.Join(err, <-result))
 	})
@@ -291,8 +292,8 @@ func TestRoundsFarAheadOfAStalledOne(t *testing.T) {
 // holdRound starts a round whose write waits until release is closed. It needs a synctest bubble.
 func (r *journalRig) holdRound(release <-chan struct{}, result chan<- error) {
 	r.append(0, 20)
-	r.fs.BeforeOp(func(op Op) error {
-		if op.Kind == OpWrite {
+	r.fs.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpWrite {
 			<-release
 		}
 		return nil
@@ -303,7 +304,7 @@ func (r *journalRig) holdRound(release <-chan struct{}, result chan<- error) {
 }
 
 func newWideJournalRig(t *testing.T, logs int, fileBytes int64) *journalRig {
-	r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+	r := &journalRig{t: t, fs: vfs.NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
 	o := testDir("boot")
 	o.Level, o.Journal = MaxLevel, 2*fileBytes
 	var err error

@@ -11,11 +11,12 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // hasJournal reports whether a data directory may have a journal file.
-func hasJournal(fs FS, dir string) bool {
+func hasJournal(fs vfs.FS, dir string) bool {
 	return slices.ContainsFunc(journalNames[:], func(name string) bool {
 		_, err := fs.Stat(path.Join(dir, name))
 		return !notExist(err)
@@ -24,7 +25,7 @@ func hasJournal(fs FS, dir string) bool {
 
 // readJournal returns the live entries of a data directory, grouped by segment and
 // oldest first. damage is as for journal.Read; err is the disk's.
-func readJournal(fs FS, dir string) (segments [][]journal.Entry, damage, err error) {
+func readJournal(fs vfs.FS, dir string) (segments [][]journal.Entry, damage, err error) {
 	var files [2][]byte
 	for i, name := range journalNames {
 		files[i], err = readJournalFile(fs, path.Join(dir, name))
@@ -50,8 +51,8 @@ func readJournal(fs FS, dir string) (segments [][]journal.Entry, damage, err err
 	return segments, damage, nil
 }
 
-func readJournalFile(fs FS, name string) ([]byte, error) {
-	f, err := fs.Open(name, Read)
+func readJournalFile(fs vfs.FS, name string) ([]byte, error) {
+	f, err := fs.Open(name, vfs.Read)
 	if err != nil {
 		return nil, err
 	}
@@ -143,8 +144,8 @@ func (d *Dir) unreadFolderOf(e journal.Entry) (string, error) {
 }
 
 // hasSegment reports whether a folder's segment at base begins with a batch of partition id.
-func hasSegment(fs FS, folder string, id wire.PartitionID, base wire.Offset) bool {
-	f, err := fs.Open(segmentName(folder, base, logSuffix), Read)
+func hasSegment(fs vfs.FS, folder string, id wire.PartitionID, base wire.Offset) bool {
+	f, err := fs.Open(segmentName(folder, base, logSuffix), vfs.Read)
 	if err != nil {
 		return false
 	}
@@ -174,7 +175,7 @@ func (d *Dir) replayEntries(entries []journal.Entry) (o replayOutcome, err error
 	if err != nil || len(entries) == 0 {
 		return replayOutcome{folder: o.folder, whole: true}, err
 	}
-	f, err := d.fs.Open(segmentName(o.folder, entries[0].Base, logSuffix), ReadWrite)
+	f, err := d.fs.Open(segmentName(o.folder, entries[0].Base, logSuffix), vfs.ReadWrite)
 	if notExist(err) {
 		return o, nil
 	}
@@ -196,7 +197,7 @@ func (d *Dir) replayEntries(entries []journal.Entry) (o replayOutcome, err error
 
 // writeEntries durably writes entries into their file. It also writes bytes that look right:
 // after a failed fsync the page cache shows what the disk lacks.
-func (d *Dir) writeEntries(f File, entries []journal.Entry) (bytes int64, err error) {
+func (d *Dir) writeEntries(f vfs.File, entries []journal.Entry) (bytes int64, err error) {
 	var run []byte
 	for i, e := range entries {
 		run = append(run, e.Data...)
@@ -221,7 +222,7 @@ func (d *Dir) writeEntries(f File, entries []journal.Entry) (bytes int64, err er
 
 // intactBefore reports whether the batches between the recovery point and an entry are intact.
 // They were durable before it was written, but after a power cut recovery forgives zeros there.
-func (d *Dir) intactBefore(f File, e journal.Entry) bool {
+func (d *Dir) intactBefore(f vfs.File, e journal.Entry) bool {
 	p := d.points[e.ID]
 	if !d.suspect || p.SegmentBase > e.Base {
 		return true

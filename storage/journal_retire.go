@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/journal"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -206,7 +207,7 @@ func (j *Journal) create() error {
 	j.setState(journalStopped)
 	for _, f := range []*journalFile{j.active, j.spare} {
 		for lane := range f.handles {
-			file, err := j.dir.fs.Open(f.name, Create)
+			file, err := j.dir.fs.Open(f.name, vfs.Create)
 			if err != nil {
 				return err
 			}

@@ -8,18 +8,19 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 const journaledSegment = "/data/topics/orders/partition-0000/00000000000000000000.log"
 
-func removeJournal(m *MemFS) error { return removeSynced(m, "/data", journalNames[:]...) }
+func removeJournal(m *vfs.MemFS) error { return removeSynced(m, "/data", journalNames[:]...) }
 
 // damageJournal reports whether a start after a power cut and harm finds damage, and
 // whether the first replica is trusted even after one more power cut.
-func damageJournal(t *testing.T, harm func(*MemFS) error) (damaged, trusted bool) {
+func damageJournal(t *testing.T, harm func(*vfs.MemFS) error) (damaged, trusted bool) {
 	r := newJournalRig(t)
-	m := r.fs.Crash(CrashNone)
+	m := r.fs.Crash(vfs.CrashNone)
 	r.must(harm(m))
 	problems, err := VerifyPath(io.Discard, m, "/data")
 	r.must(err)
@@ -29,7 +30,7 @@ func damageJournal(t *testing.T, harm func(*MemFS) error) (damaged, trusted bool
 	if damaged && problems == 0 {
 		t.Error("VerifyPath misses the damage")
 	}
-	d, err = openJournalDir(m.Crash(CrashNone), "/data", "third")
+	d, err = openJournalDir(m.Crash(vfs.CrashNone), "/data", "third")
 	r.must(err)
 	l, err := d.OpenReplica("orders", journalID(0), Options{}, true, dirNow)
 	r.must(err)
@@ -38,31 +39,31 @@ func damageJournal(t *testing.T, harm func(*MemFS) error) (damaged, trusted bool
 
 func TestJournalDamage(t *testing.T) {
 	const name = "/data/journal-0" // its second and third page hold a round each
-	flip := func(at int64) func(*MemFS) error {
-		return func(m *MemFS) error { return m.FlipBit(name, at, 1) }
+	flip := func(at int64) func(*vfs.MemFS) error {
+		return func(m *vfs.MemFS) error { return m.FlipBit(name, at, 1) }
 	}
-	loseSector := func(at int) func(*MemFS) error {
-		return func(m *MemFS) error {
+	loseSector := func(at int) func(*vfs.MemFS) error {
+		return func(m *vfs.MemFS) error {
 			b := fileBytes(t, m, name)
 			clear(b[at:][:512])
-			return writeSynced(m, name, ReadWrite, b)
+			return writeSynced(m, name, vfs.ReadWrite, b)
 		}
 	}
-	shorten := func(name string, size int) func(*MemFS) error {
-		return func(m *MemFS) error { return writeSynced(m, name, ReadWrite, fileBytes(t, m, name)[:size]) }
+	shorten := func(name string, size int) func(*vfs.MemFS) error {
+		return func(m *vfs.MemFS) error { return writeSynced(m, name, vfs.ReadWrite, fileBytes(t, m, name)[:size]) }
 	}
 	for _, c := range []struct {
 		name             string
-		harm             func(*MemFS) error
+		harm             func(*vfs.MemFS) error
 		damaged, trusted bool
 	}{
-		{"intact", func(*MemFS) error { return nil }, false, true},
+		{"intact", func(*vfs.MemFS) error { return nil }, false, true},
 		{"torn last round", loseSector(2*pageSize + 512), false, true},
 		{"hole in an earlier round", loseSector(pageSize + 512), true, false},
 		{"bit in the last round", flip(2*pageSize + 100), true, false},
 		{"bit in the header", flip(30), true, false},
 		{"short file", shorten(name, 2*pageSize), true, false},
-		{"one file missing", func(m *MemFS) error { return m.Remove(name) }, true, false},
+		{"one file missing", func(m *vfs.MemFS) error { return m.Remove(name) }, true, false},
 		{"both missing", removeJournal, true, false},
 		{"segment ends before its entries", shorten(journaledSegment, 0), false, false},
 	} {
@@ -79,8 +80,8 @@ func TestDumpIncludesJournal(t *testing.T) {
 	for _, name := range []string{"/", "/data", "/data/topics/orders", journaledSegment} {
 		var got, want strings.Builder
 		r.must(Dump(&want, r.fs, name, DumpOptions{Records: true}))
-		r.must(Dump(&got, r.fs.Crash(CrashGrownZero), name, DumpOptions{Records: true}))
-		r.must(Dump(&got, r.fs.Crash(CrashNone), name, DumpOptions{Records: true}))
+		r.must(Dump(&got, r.fs.Crash(vfs.CrashGrownZero), name, DumpOptions{Records: true}))
+		r.must(Dump(&got, r.fs.Crash(vfs.CrashNone), name, DumpOptions{Records: true}))
 		if got.String() != want.String()+want.String() {
 			t.Errorf("%s after two kinds of power cut:\n%s\nwant twice:\n%s", name, &got, &want)
 		}
@@ -102,7 +103,7 @@ func TestJournalFailureIsFinal(t *testing.T) {
 			restarted := r.fs.Clone() // its cache shows the lost pages
 			_, err := openJournalDir(restarted, "/data", "boot")
 			r.must(err)
-			r.must(r.check(restarted.Crash(CrashNone)))
+			r.must(r.check(restarted.Crash(vfs.CrashNone)))
 		})
 	}
 }
@@ -116,7 +117,7 @@ func TestJournalGrowsToItsLimit(t *testing.T) {
 		{"limited", 600 << 10, 600 << 10},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := &journalRig{t: t, fs: NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
+			r := &journalRig{t: t, fs: vfs.NewMemFS(1), acked: map[batchPlace]string{}, written: map[batchPlace]string{}}
 			o := testDir("boot")
 			o.Journal = c.limit
 			var err error
@@ -145,7 +146,7 @@ func TestJournalGrowsToItsLimit(t *testing.T) {
 
 func TestRefusedWriteIsCutDurablyBeforeTheNextCommit(t *testing.T) {
 	r := newJournalRig(t)
-	r.fs.Fail("write:.log", 1, ShortWrite{500, syscall.ENOSPC})
+	r.fs.Fail("write:.log", 1, vfs.ShortWrite{500, syscall.ENOSPC})
 	refused := maker{id: journalID(0), value: 900}.batch(t)
 	if _, err := r.logs[0].Append([]wire.Batch{refused}, 0, dirNow); !errors.Is(err, ErrDiskFull) {
 		t.Fatalf("got %v, want a full disk", err)
@@ -160,7 +161,7 @@ func TestRefusedWriteIsCutDurablyBeforeTheNextCommit(t *testing.T) {
 }
 
 func TestKeptJournalIsJudgedByNextStart(t *testing.T) {
-	damaged, trusted := damageJournal(t, func(m *MemFS) error {
+	damaged, trusted := damageJournal(t, func(m *vfs.MemFS) error {
 		if err := m.FlipBit("/data/journal-0", 2*pageSize+100, 1); err != nil {
 			return err
 		}
@@ -185,7 +186,7 @@ func TestOrphanedCopyLeavesJournalAlone(t *testing.T) {
 	r := newJournalRig(t)
 	manifest := fileBytes(t, r.fs, r.logs[0].home.path+"/"+manifestName)
 	r.must(r.fs.Mkdir(stray))
-	r.must(writeSynced(r.fs, stray+"/"+manifestName, Create, manifest))
+	r.must(writeSynced(r.fs, stray+"/"+manifestName, vfs.Create, manifest))
 	r.must(r.dir.Orphan(stray))
 	if r.dir.Journal().WipeDue() {
 		t.Error("the entries of the open log were erased")
@@ -196,8 +197,8 @@ func TestOrphanedCopyLeavesJournalAlone(t *testing.T) {
 func TestChangesWaitForNoOtherLog(t *testing.T) {
 	for _, name := range []string{"truncation", "truncation in place", "rewind", "restart", "retention", "purge", "deletion", "quarantine"} {
 		r := newJournalRig(t)
-		r.watchChange = func(op Op) {
-			if op.Kind == OpSyncVolume || op.Kind == OpSync && (strings.HasPrefix(op.Name, r.logs[1].home.path) || strings.HasPrefix(op.Name, "/data/journal")) {
+		r.watchChange = func(op vfs.Op) {
+			if op.Kind == vfs.OpSyncVolume || op.Kind == vfs.OpSync && (strings.HasPrefix(op.Name, r.logs[1].home.path) || strings.HasPrefix(op.Name, "/data/journal")) {
 				t.Errorf("%s: %s of %s", name, op.Kind, op.Name)
 			}
 		}
@@ -211,14 +212,14 @@ func TestRoundsFinishInAnyOrder(t *testing.T) {
 	r := newJournalRig(t)
 	r.rounds(1) // begins a file
 	r.append(0, 20)
-	r.fs.BeforeOp(func(op Op) error {
-		if op.Kind != OpWrite || !strings.Contains(op.Name, "journal") {
+	r.fs.BeforeOp(func(op vfs.Op) error {
+		if op.Kind != vfs.OpWrite || !strings.Contains(op.Name, "journal") {
 			return nil
 		}
 		r.fs.BeforeOp(nil)
 		r.crashAfterEachOp(r.fs)
 		r.round()
-		r.must(r.check(r.fs.Crash(CrashNone)))
+		r.must(r.check(r.fs.Crash(vfs.CrashNone)))
 		return nil
 	})
 	before := r.dir.Journal().Stats().Rounds
@@ -237,8 +238,8 @@ func TestOverlappingRoundsBothSeeAnError(t *testing.T) {
 	r.append(1, 20)
 	commit := func(log int) error { return r.dir.Journal().Commit(r.logs[log:log+1], make([]wire.Offset, 1)) }
 	var second error
-	r.fs.AfterOp(func(op Op) {
-		if op.Kind == OpWrite && strings.Contains(op.Name, "journal") {
+	r.fs.AfterOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpWrite && strings.Contains(op.Name, "journal") {
 			r.fs.AfterOp(nil)
 			r.fs.Fail("sync:journal", 1, syscall.EIO)
 			second = commit(1)
@@ -252,7 +253,7 @@ func TestOverlappingRoundsBothSeeAnError(t *testing.T) {
 func TestJournalOutlivesAStartThatCannotReadAManifest(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.EMFILE, syscall.EACCES} {
 		r := newJournalRig(t)
-		disk := r.fs.Crash(CrashNone)
+		disk := r.fs.Crash(vfs.CrashNone)
 		disk.Fail("open:"+manifestName, 1, errno)
 		_, err := openJournalDir(disk, "/data", "next boot")
 		requireError(t, err, errno)
@@ -264,11 +265,11 @@ func TestBadSectorInAManifestDoesNotStopTheDirectory(t *testing.T) {
 	// afterward returns the log that is found once the manifest can be read again.
 	afterward := func(r *diskRig) *Log {
 		r.journalRecord()
-		r.fs = r.fs.Crash(CrashNone)
+		r.fs = r.fs.Crash(vfs.CrashNone)
 		r.fs.Fail("read:"+manifestName, 0, syscall.EIO)
 		noError(t, r.openDir())
 		requireError(t, r.dir.Partitions()[0].Err, syscall.EIO)
-		r.fs = r.fs.Crash(CrashNone)
+		r.fs = r.fs.Crash(vfs.CrashNone)
 		noError(t, r.start())
 		return r.log
 	}
@@ -293,11 +294,11 @@ func TestOldFenceThatComesBackIsHarmless(t *testing.T) {
 	r.openAgain(1)
 	r.rounds(2)
 	r.must(r.logs[0].home.setMarker(old, true))
-	r.must(r.check(r.fs.Crash(CrashNone)))
+	r.must(r.check(r.fs.Crash(vfs.CrashNone)))
 }
 
 func TestBadSectorBelowAnEntryDoesNotStopTheDirectory(t *testing.T) {
-	disk := newJournalRig(t).fs.Crash(CrashNone)
+	disk := newJournalRig(t).fs.Crash(vfs.CrashNone)
 	disk.Fail("read:"+journaledSegment, 1, syscall.EIO)
 	d, err := openJournalDir(disk, "/data", "next boot")
 	noError(t, err)
@@ -332,7 +333,7 @@ func TestWipeAfterDeletionOfABrokenLog(t *testing.T) {
 func TestMoveFailsWithoutItsFence(t *testing.T) {
 	r := newJournalRig(t)
 	r.must(r.dir.Delete(journalID(0)))
-	other, err := openJournalDir(NewMemFS(2), "/other", "boot")
+	other, err := openJournalDir(vfs.NewMemFS(2), "/other", "boot")
 	r.must(err)
 	l, err := other.CreateReplica("orders", journalID(0), Options{}, true, true, dirNow)
 	r.must(err)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/teralog/teralog/internal/keyindex"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -75,7 +76,7 @@ func (s *segment) loadKeys() (*keyState, error) {
 
 func (s *segment) readKeyState() (*keyState, error) {
 	k := s.noKeys(false)
-	f, err := s.home.fs.Open(s.name(keysSuffix), Read)
+	f, err := s.home.fs.Open(s.name(keysSuffix), vfs.Read)
 	if notExist(err) {
 		return k, nil
 	} else if err != nil {
@@ -109,7 +110,7 @@ func (s *segment) readKeyState() (*keyState, error) {
 
 // matchesChunk reports whether the last batch of c is still in its place. Its header covers the
 // offset, the leader epoch and the append time, so the batches before it are the same too.
-func (s *segment) matchesChunk(log File, c *keyindex.Chunk) bool {
+func (s *segment) matchesChunk(log vfs.File, c *keyindex.Chunk) bool {
 	v := s.home.latest.Load()
 	_, x := v.picture(v.holds(s.base))
 	pos := c.Pos + c.Len - c.LastLen
@@ -143,7 +144,7 @@ func (v *View) KeyCandidates(f *wire.Filter, from wire.Offset) keyindex.Candidat
 		return none
 	}
 	k, found := s.keys.Load(), none
-	file, err := s.home.fs.Open(s.name(keysSuffix), Read)
+	file, err := s.home.fs.Open(s.name(keysSuffix), vfs.Read)
 	if err == nil {
 		defer file.Close()
 		file.Scattered() // only advice

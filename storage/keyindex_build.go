@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/internal/keyindex"
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 const (
@@ -95,7 +96,7 @@ func (t *keyStep) run() (worked bool, err error) {
 // costs a few reads for each.
 func (t *keyStep) merge() error {
 	s, k := t.segment, &t.next
-	f, err := s.home.fs.Open(s.name(keysSuffix), Read)
+	f, err := s.home.fs.Open(s.name(keysSuffix), vfs.Read)
 	if err == nil {
 		defer f.Close()
 	}
@@ -120,8 +121,8 @@ func (t *keyStep) scan() error {
 		return err
 	}
 	defer s.done()
-	if c, ok := f.(cacheFile); ok {
-		absent := c.absent(start.logPos, min(keyStepBytes+readAheadBytes, t.picture.Size()-start.logPos))
+	if c, ok := f.(vfs.CachedFile); ok {
+		absent := c.Absent(start.logPos, min(keyStepBytes+readAheadBytes, t.picture.Size()-start.logPos))
 		defer t.evict(f, absent)
 	}
 	scanner := t.view.Scan(start.offset, t.picture.End())
@@ -145,7 +146,7 @@ func (t *keyStep) scan() error {
 }
 
 // evict drops the pages that scan has brought in.
-func (t *keyStep) evict(f File, absent []pagecache.Span) {
+func (t *keyStep) evict(f vfs.File, absent []pagecache.Span) {
 	read := t.builder.Span()
 	end := read.Pos + read.Len
 	for _, x := range absent {
@@ -184,8 +185,8 @@ func (t *keyStep) write(chunk []byte) error {
 }
 
 // replaceTail makes data the content of a file from a position on.
-func replaceTail(fs FS, name string, at int64, data []byte) error {
-	f, err := fs.Open(name, Create)
+func replaceTail(fs vfs.FS, name string, at int64, data []byte) error {
+	f, err := fs.Open(name, vfs.Create)
 	if err != nil {
 		return err
 	}

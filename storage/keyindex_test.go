@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/internal/keyindex"
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -42,7 +43,7 @@ func wantNoMiss(t *testing.T, v *View) {
 	}
 }
 
-func keyFileNames(t *testing.T, m *MemFS) []string {
+func keyFileNames(t *testing.T, m *vfs.MemFS) []string {
 	return slices.DeleteFunc(names(t, m, logDir), func(name string) bool { return !strings.HasSuffix(name, keysSuffix) })
 }
 
@@ -55,7 +56,7 @@ func TestKeyIndexThroughTruncationsAndCrashes(t *testing.T) {
 }
 
 func runKeyIndex(t *testing.T, seed uint64) {
-	rnd, m, o := rand.New(rand.NewPCG(seed, 0)), NewMemFS(seed), Options{SegmentBytes: 4096}
+	rnd, m, o := rand.New(rand.NewPCG(seed, 0)), vfs.NewMemFS(seed), Options{SegmentBytes: 4096}
 	l, key := newTestLog(t, m, o), 10000
 	var b keyindex.Builder
 	for range 60 {
@@ -64,7 +65,7 @@ func runKeyIndex(t *testing.T, seed uint64) {
 		case 0:
 			noError(t, l.Truncate(max(old.End()-below(rnd, 30), 0)))
 		case 1:
-			m = m.Crash(CrashAny)
+			m = m.Crash(vfs.CrashAny)
 			l = reopen(t, m, o, nil)
 			old = l.View()
 		case 2:
@@ -97,7 +98,7 @@ func runKeyIndex(t *testing.T, seed uint64) {
 }
 
 func TestKeyIndexIsMergedAndKept(t *testing.T) {
-	m, o := NewMemFS(1), Options{SegmentBytes: 64 << 10}
+	m, o := vfs.NewMemFS(1), Options{SegmentBytes: 64 << 10}
 	l := newTestLog(t, m, o)
 	for i := 0; i < 3000; i += 500 {
 		appendKeys(t, l, i, i+500, "value")
@@ -111,14 +112,14 @@ func TestKeyIndexIsMergedAndKept(t *testing.T) {
 	}
 	m.ResetCounts()
 	c := l.View().KeyCandidates(&wire.Filter{Key: []byte("7")}, 0)
-	if reads := m.Count(OpRead); reads != 3 || c.End != 3000 {
+	if reads := m.Count(vfs.OpRead); reads != 3 || c.End != 3000 {
 		t.Fatalf("%d reads up to offset %d, want those of one chunk up to 3000", reads, c.End)
 	}
 }
 
 // The owner removes a segment just before the indexer creates its file.
 func TestKeyIndexDoesNotOutliveItsSegment(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	l := newTestLog(t, m, Options{})
 	appendKeyed(t, l, "secret=1")
 	noError(t, l.Roll())
@@ -127,7 +128,7 @@ func TestKeyIndexDoesNotOutliveItsSegment(t *testing.T) {
 	mustPoint(t, l)
 	old.KeyCandidates(&wire.Filter{}, 0)
 	removed := 0
-	m.BeforeOp(func(op Op) error {
+	m.BeforeOp(func(op vfs.Op) error {
 		if op.Name == segmentName(logDir, 0, keysSuffix) {
 			m.BeforeOp(nil)
 			removed, _ = l.Reclaim()
@@ -141,14 +142,14 @@ func TestKeyIndexDoesNotOutliveItsSegment(t *testing.T) {
 }
 
 func TestKeyIndexDoesNotOutliveAShortenedSegment(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	l := newTestLog(t, m, Options{})
 	appendKeyed(t, l, "secret=1")
 	appendKeyed(t, l, "secret=2")
 	noError(t, l.Roll())
 	old := l.View()
 	old.KeyCandidates(&wire.Filter{}, 0)
-	m.BeforeOp(func(op Op) error {
+	m.BeforeOp(func(op vfs.Op) error {
 		if op.Name == segmentName(logDir, 0, keysSuffix) {
 			m.BeforeOp(nil)
 			noError(t, l.Truncate(1))
@@ -163,13 +164,13 @@ func TestKeyIndexDoesNotOutliveAShortenedSegment(t *testing.T) {
 }
 
 func TestKeyIndexSurvivesAFullDisk(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	l := newTestLog(t, m, Options{SegmentBytes: 64 << 10})
 	appendKeys(t, l, 0, 1000, "value")
 	indexAll(t, l.View(), byKey)
 	before, _ := l.View().KeyIndexBytes(byKey)
 	appendKeys(t, l, 1000, 2000, "value")
-	m.Fail(OpWrite, 1, syscall.ENOSPC)
+	m.Fail(vfs.OpWrite, 1, syscall.ENOSPC)
 	if _, _, err := l.View().IndexKeys(new(keyindex.Builder), byKey); !Shortage(err) {
 		t.Fatalf("got %v, want a full disk", err)
 	}
@@ -181,7 +182,7 @@ func TestKeyIndexSurvivesAFullDisk(t *testing.T) {
 
 // A trimmed segment is in no view while it waits for its removal.
 func TestKeyIndexOfATrimmedSegmentIsDropped(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	l := newTestLog(t, m, Options{})
 	appendKeyed(t, l, "secret=1")
 	noError(t, l.Roll())

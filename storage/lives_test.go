@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,7 +22,7 @@ type life struct {
 	seed  uint64
 	rnd   *rand.Rand
 	o     Options
-	fs    *MemFS
+	fs    *vfs.MemFS
 	l     *Log
 	point *Point
 
@@ -56,7 +57,7 @@ func TestRandomLives(t *testing.T) {
 
 func newLife(t *testing.T, seed uint64) *life {
 	rnd := rand.New(rand.NewPCG(seed, 99))
-	x := &life{t: t, seed: seed, rnd: rnd, fs: NewMemFS(seed), now: 1000, seqs: map[wire.ProducerID]int32{}}
+	x := &life{t: t, seed: seed, rnd: rnd, fs: vfs.NewMemFS(seed), now: 1000, seqs: map[wire.ProducerID]int32{}}
 	x.o = Options{
 		SegmentBytes: 500 + rnd.Int64N(30_000), IndexInterval: 1 + rnd.IntN(5000),
 		SnapshotBytes: 1 + rnd.Int64N(20_000), RetentionBytes: 5000 + rnd.Int64N(60_000),
@@ -189,7 +190,7 @@ func (x *life) restart() {
 	case 1:
 		x.fs, in.Warm = x.fs.Clone(), true
 	case 2:
-		x.fs = x.fs.Crash(CrashAny)
+		x.fs = x.fs.Crash(vfs.CrashAny)
 	}
 	in.Point = x.point
 	epoch := x.l.View().Epoch()
@@ -272,15 +273,15 @@ func (x *life) judgeProducers() {
 func TestNoteEpoch(t *testing.T) {
 	f := func(then string, want wire.Epoch) {
 		t.Helper()
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		l := newTestLog(t, fs, Options{})
 		mustAppend(t, l, 1, maker{}.batch(t))
 		p := mustPoint(t, l)
 		first := p.Offset
 		fs.ResetCounts()
 		l.NoteEpoch(5)
-		if l.NoteEpoch(4); l.View().Epoch() != 5 || l.Checkpoint(at(2)) != nil || fs.Count(OpOpen) > 0 {
-			t.Fatalf("epoch %d, %d files opened, or a recovery point is due", l.View().Epoch(), fs.Count(OpOpen))
+		if l.NoteEpoch(4); l.View().Epoch() != 5 || l.Checkpoint(at(2)) != nil || fs.Count(vfs.OpOpen) > 0 {
+			t.Fatalf("epoch %d, %d files opened, or a recovery point is due", l.View().Epoch(), fs.Count(vfs.OpOpen))
 		}
 		for step := range strings.FieldsSeq(then) {
 			var err error
@@ -299,7 +300,7 @@ func TestNoteEpoch(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		l = reopen(t, fs.Crash(CrashNone), Options{}, &p)
+		l = reopen(t, fs.Crash(vfs.CrashNone), Options{}, &p)
 		if got := l.View().Epoch(); got != want {
 			t.Fatalf("%q: epoch %d, want %d", then, got, want)
 		}
@@ -321,7 +322,7 @@ func TestNoteEpoch(t *testing.T) {
 // passes that epoch's batches, so it must record it.
 func TestEpochOwed(t *testing.T) {
 	for _, next := range []string{"a later one", "one captured meanwhile", "the close"} {
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		l := newTestLog(t, fs, Options{})
 		write := func(e wire.Epoch) *Checkpoint {
 			if _, err := l.Append([]wire.Batch{maker{}.batch(t)}, e, at(1)); err != nil {
@@ -338,7 +339,7 @@ func TestEpochOwed(t *testing.T) {
 			second = write(5)
 		}
 		fs.ResetCounts()
-		fs.Fail(OpRename, 1, syscall.ENOSPC)
+		fs.Fail(vfs.OpRename, 1, syscall.ENOSPC)
 		if _, err := first.Run(); !isDiskFull(err) {
 			t.Fatal(err)
 		}
@@ -362,7 +363,7 @@ func TestEpochOwed(t *testing.T) {
 				t.Errorf("%s: it is recorded again", next)
 			}
 		}
-		if e, to := reopen(t, fs.Crash(CrashNone), Options{}, &end.Point).View().EpochEnd(4); e != 0 || to != before {
+		if e, to := reopen(t, fs.Crash(vfs.CrashNone), Options{}, &end.Point).View().EpochEnd(4); e != 0 || to != before {
 			t.Errorf("%s: epoch %d ends at %d", next, e, to)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -105,7 +106,7 @@ type Log struct {
 	sealed []*segment   // ascending, without the active one; shared with views, replaced on change
 	doomed []*segment   // below start, still on disk
 	active *segment
-	file   File                   // of active
+	file   vfs.File               // of active
 	parts  [][]byte               // of one write
 	space  pagecache.Preallocator // of file
 	seen   wire.Offset            // the log end at the last Rest
@@ -137,7 +138,7 @@ type sums struct{ bytes, maxTime int64 }
 
 // A home is what the segments of one log share.
 type home struct {
-	fs         FS
+	fs         vfs.FS
 	path       string
 	id         wire.PartitionID
 	files      *openFiles
@@ -161,7 +162,7 @@ type home struct {
 }
 
 // createLog makes the empty log in path, whose manifest is already durable.
-func createLog(fs FS, path, topic string, id wire.PartitionID, o Options, files *openFiles, now mem.Now) (*Log, error) {
+func createLog(fs vfs.FS, path, topic string, id wire.PartitionID, o Options, files *openFiles, now mem.Now) (*Log, error) {
 	l := newLog(fs, path, topic, id, o, files)
 	if err := l.begin(0); err != nil {
 		return nil, fmt.Errorf("create log %s: %w", path, noRoom(err))
@@ -176,7 +177,7 @@ func createLog(fs FS, path, topic string, id wire.PartitionID, o Options, files 
 	return l, nil
 }
 
-func newLog(fs FS, path, topic string, id wire.PartitionID, o Options, files *openFiles) *Log {
+func newLog(fs vfs.FS, path, topic string, id wire.PartitionID, o Options, files *openFiles) *Log {
 	o = o.filled()
 	if files == nil {
 		files = newOpenFiles(0)
@@ -202,7 +203,7 @@ func newLog(fs FS, path, topic string, id wire.PartitionID, o Options, files *op
 // after the next Flush.
 func (l *Log) begin(base wire.Offset) error {
 	s := newSegment(l.home, base)
-	f, err := l.home.fs.Open(s.name(logSuffix), CreateNew)
+	f, err := l.home.fs.Open(s.name(logSuffix), vfs.CreateNew)
 	if err != nil {
 		return err
 	}
@@ -212,7 +213,7 @@ func (l *Log) begin(base wire.Offset) error {
 
 // writeTo makes s the active segment, whose file f is empty and has so many bytes of
 // disk space.
-func (l *Log) writeTo(s *segment, f File, allocated int64) {
+func (l *Log) writeTo(s *segment, f vfs.File, allocated int64) {
 	l.home.files.pin(s, f)
 	s.verified.Reset(0)
 	l.active, l.file, l.tail = s, f, index.New(s.base)

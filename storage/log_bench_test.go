@@ -3,12 +3,13 @@ package storage
 import (
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 func benchLog(b *testing.B, o Options) *Log {
 	b.Helper()
-	l, err := createLog(OS(), b.TempDir(), "orders", orders3, o, nil, at(1))
+	l, err := createLog(vfs.OS(), b.TempDir(), "orders", orders3, o, nil, at(1))
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -4,15 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"io/fs"
-	"maps"
-	"slices"
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,7 +19,7 @@ import (
 type crashRun struct {
 	t     *testing.T
 	o     Options
-	fs    *MemFS
+	fs    *vfs.MemFS
 	l     *Log
 	at    string // the step under way
 	marks int
@@ -54,7 +52,7 @@ const crashPoints = "recovery-points"
 var crashOptions = Options{SegmentBytes: 3 * pageSize, IndexInterval: pageSize, SnapshotBytes: 2 * pageSize, RetentionBytes: 4 * pageSize}
 
 func newCrashRun(t *testing.T, o Options) *crashRun {
-	r := &crashRun{t: t, o: o, fs: NewMemFS(7), epoch: wire.NoEpoch, branches: make([][]wire.Batch, 1)}
+	r := &crashRun{t: t, o: o, fs: vfs.NewMemFS(7), epoch: wire.NoEpoch, branches: make([][]wire.Batch, 1)}
 	for _, d := range []string{logDir, testQuarantine} {
 		r.fs.Mkdir(d)
 	}
@@ -157,8 +155,8 @@ func (r *crashRun) reclaim(want bool) {
 
 // run plays the whole story; each disk that a death or a power cut may leave
 // after each operation is handed to judge.
-func (r *crashRun) run(judge func(disk *MemFS, sameBoot bool, how string)) {
-	r.fs.AfterOp(func(op Op) {
+func (r *crashRun) run(judge func(disk *vfs.MemFS, sameBoot bool, how string)) {
+	r.fs.AfterOp(func(op vfs.Op) {
 		if !op.Changes() {
 			return
 		}
@@ -188,12 +186,12 @@ func (r *crashRun) run(judge func(disk *MemFS, sameBoot bool, how string)) {
 
 // isNew reports whether no equal disk was judged yet against the same
 // expectations.
-func (r *crashRun) isNew(disk *MemFS) bool {
+func (r *crashRun) isNew(disk *vfs.MemFS) bool {
 	expected := fmt.Sprint(r.floor, r.start, r.epoch, len(r.branches), len(r.branches[0]))
 	if expected != r.expected {
 		r.expected, r.seen = expected, map[uint64]bool{}
 	}
-	sum := disk.sum()
+	sum := disk.Checksum()
 	known := r.seen[sum]
 	r.seen[sum] = true
 	return !known
@@ -231,7 +229,7 @@ func (r *crashRun) script() {
 }
 
 // open is recovery of a disk as the data directory would ask for it.
-func (r *crashRun) open(disk FS, sameBoot bool) (*Log, error) {
+func (r *crashRun) open(disk vfs.FS, sameBoot bool) (*Log, error) {
 	in := openState{Quarantine: testQuarantine, Warm: sameBoot}
 	if err := disk.SyncDir("."); err != nil { // as step 2 of a start does
 		return nil, err
@@ -382,7 +380,7 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-func (r *crashRun) judge(disk *MemFS, sameBoot bool, how string) {
+func (r *crashRun) judge(disk *vfs.MemFS, sameBoot bool, how string) {
 	t := r.t
 	l, err := r.open(disk, sameBoot)
 	if err == nil {
@@ -393,15 +391,15 @@ func (r *crashRun) judge(disk *MemFS, sameBoot bool, how string) {
 	}
 	first := mustContents(t, l.View())
 	if disk.Pending() > 0 {
-		cut := disk.Crash(CrashNone)
+		cut := disk.Crash(vfs.CrashNone)
 		again, err := r.open(cut, false)
 		if err != nil || !bytes.Equal(mustContents(t, again.View()), first) || again.View().End() != l.View().End() {
 			t.Fatalf("%s: a power cut after recovery took back what was served: %v", how, err)
 		}
 	}
-	before := disk.sum()
+	before := disk.Checksum()
 	again, err := r.open(disk, sameBoot)
-	if err != nil || disk.sum() != before {
+	if err != nil || disk.Checksum() != before {
 		t.Fatalf("%s: a second recovery changed the disk: %v\n%s", how, err, tree(t, disk))
 	}
 	if rep := again.Recovery(); rep.Cut > 0 || rep.Zeros > 0 {
@@ -413,12 +411,12 @@ func (r *crashRun) judge(disk *MemFS, sameBoot bool, how string) {
 // judgeAppend goes on with a recovered log: batches of the size most had before,
 // under the same epoch, so that only what recovery made durable keeps the old
 // bytes from standing behind the new ones.
-func (r *crashRun) judgeAppend(disk *MemFS, l *Log, first []byte, how string) {
+func (r *crashRun) judgeAppend(disk *vfs.MemFS, l *Log, first []byte, how string) {
 	t := r.t
 	b := bytes.Clone(r.more)
 	mustAppend(t, l, 2000, b)
 	longer := append(bytes.Clone(first), b...)
-	after, err := r.open(disk.Crash(CrashAny), false)
+	after, err := r.open(disk.Crash(vfs.CrashAny), false)
 	if err != nil {
 		t.Fatalf("%s: appended, power cut: %v", how, err)
 	}
@@ -428,37 +426,14 @@ func (r *crashRun) judgeAppend(disk *MemFS, l *Log, first []byte, how string) {
 	if _, err := l.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	after, err = r.open(disk.Crash(CrashNone), false)
+	after, err = r.open(disk.Crash(vfs.CrashNone), false)
 	if err != nil || !bytes.Equal(mustContents(t, after.View()), longer) {
 		t.Fatalf("%s: appended, flushed, power cut: %v", how, err)
 	}
 }
 
-var sumSeed = maphash.MakeSeed()
-
-// sum is equal for disks that hold the same.
-func (m *MemFS) sum() uint64 {
-	var h maphash.Hash
-	h.SetSeed(sumSeed)
-	var visit func(name string, n *memNode)
-	visit = func(name string, n *memNode) {
-		fmt.Fprintln(&h, name, n.isDir, n.seen.size, len(n.names))
-		for i, page := range n.seen.pages {
-			if page = bytes.TrimRight(page, "\x00"); len(page) > 0 {
-				fmt.Fprintln(&h, i)
-				h.Write(page)
-			}
-		}
-		for _, name := range slices.Sorted(maps.Keys(n.names)) {
-			visit(name, n.names[name])
-		}
-	}
-	visit("", m.root)
-	return h.Sum64()
-}
-
 // tree lists names and contents of the log and the quarantine.
-func tree(t testing.TB, disk FS) string {
+func tree(t testing.TB, disk vfs.FS) string {
 	var b bytes.Buffer
 	for _, dir := range []string{logDir, testQuarantine} {
 		es, err := disk.ReadDir(dir)

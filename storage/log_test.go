@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -14,7 +15,7 @@ func TestAppendAndReopen(t *testing.T) {
 	testenv.Sequential(t)
 	f := func(o Options, batches, size int) {
 		t.Helper()
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		l := newTestLog(t, fs, o)
 		if err := l.SetEpoch(0); err != nil {
 			t.Fatal(err)
@@ -45,8 +46,8 @@ func TestAppendAndReopen(t *testing.T) {
 		if _, err := l.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		check("crash, recovery point", reopen(t, fs.Crash(CrashAny), o, &mid))
-		check("crash, no recovery point", reopen(t, fs.Crash(CrashAny), o, nil))
+		check("crash, recovery point", reopen(t, fs.Crash(vfs.CrashAny), o, &mid))
+		check("crash, no recovery point", reopen(t, fs.Crash(vfs.CrashAny), o, nil))
 		end := closeLog(t, l)
 		again := reopenClean(t, fs, o, end)
 		check("clean", again)
@@ -70,7 +71,7 @@ func TestAppendAndReopen(t *testing.T) {
 func TestCloseBeforeThePointIsHeardOf(t *testing.T) {
 	f := func(records, trim int, want wire.Offset) {
 		t.Helper()
-		l := newTestLog(t, NewMemFS(1), Options{})
+		l := newTestLog(t, vfs.NewMemFS(1), Options{})
 		for i := range records {
 			mustAppend(t, l, 5, maker{mark: i}.batch(t))
 		}

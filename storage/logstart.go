@@ -5,6 +5,7 @@ import (
 	"path"
 
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,7 +19,7 @@ const logStartName = "log-start"
 
 // saveLogStart precedes the deletion of segments. It ignores a Shortage, which
 // the deletion may be about to end.
-func saveLogStart(fs FS, dir string, start wire.Offset) error {
+func saveLogStart(fs vfs.FS, dir string, start wire.Offset) error {
 	err := writeState(statefile.LogStartFile, fs, path.Join(dir, logStartName), wire.Append64(nil, start))
 	if Shortage(err) || notExist(err) { // the partition may have been deleted
 		return nil

@@ -4,11 +4,12 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 const manifestName = "partition-manifest"
 
-func readManifest(fs FS, dir string) (statefile.Manifest, error) {
+func readManifest(fs vfs.FS, dir string) (statefile.Manifest, error) {
 	b, err := readState(statefile.ManifestFile, fs, dir+"/"+manifestName)
 	if err != nil {
 		return statefile.Manifest{}, err
@@ -20,6 +21,6 @@ func readManifest(fs FS, dir string) (statefile.Manifest, error) {
 	return m, nil
 }
 
-func writeManifest(fs FS, dir string, m statefile.Manifest) error {
+func writeManifest(fs vfs.FS, dir string, m statefile.Manifest) error {
 	return writeState(statefile.ManifestFile, fs, dir+"/"+manifestName, m.Encode())
 }

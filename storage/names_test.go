@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,7 +17,7 @@ func TestOpenIgnoresRaftFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	fs, id := NewMemFS(1), wire.PartitionID{Topic: wire.MetadataTopic}
+	fs, id := vfs.NewMemFS(1), wire.PartitionID{Topic: wire.MetadataTopic}
 	o := DirOptions{Format: true, Level: MaxLevel, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }}
 	d, err := OpenDir(fs, "data", o)
 	ok(err)

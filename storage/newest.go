@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -29,7 +30,7 @@ type newestMarker struct {
 func newestName(base wire.Offset) string { return fmt.Sprintf("%s%020d", newestPrefix, base) }
 
 // load takes in the markers among the sorted entries of a log's folder.
-func (m *newestMarker) load(entries []Entry) {
+func (m *newestMarker) load(entries []vfs.Entry) {
 	for _, e := range entries {
 		digits, ok := strings.CutPrefix(e.Name, newestPrefix)
 		if base, err := strconv.ParseInt(digits, 10, 64); ok && err == nil {
@@ -57,7 +58,7 @@ func (l *Log) markNewest(v *View, cuts int64) error {
 	if !v.unmarked() || l.flush.cuts.Load() != cuts {
 		return nil
 	}
-	f, err := h.fs.Open(path.Join(h.path, newestName(base)), Create)
+	f, err := h.fs.Open(path.Join(h.path, newestName(base)), vfs.Create)
 	if isDiskFull(err) {
 		return nil // a full disk must not fail a flush; the next one tries again
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,7 +35,7 @@ const nextSegmentName = "next-segment" + tempSuffix
 // A nextSegment is an empty segment that a roll is about to make the active one.
 type nextSegment struct {
 	*segment
-	file      File
+	file      vfs.File
 	allocated int64 // bytes preallocated
 }
 
@@ -46,7 +47,7 @@ func (ns *nextSegments) preallocate(v *View) {
 		return
 	}
 	name := path.Join(ns.home.path, nextSegmentName)
-	f, err := ns.home.fs.Open(name, Create)
+	f, err := ns.home.fs.Open(name, vfs.Create)
 	if err != nil {
 		ns.state.Store(nextAbsent)
 		return
@@ -86,13 +87,13 @@ func (ns *nextSegments) create(base wire.Offset) (n nextSegment, err error) {
 		defer ns.state.Store(nextAbsent)
 		if ns.home.fs.Rename(path.Join(ns.home.path, nextSegmentName), name) == nil {
 			n.allocated = ns.home.options.Load().SegmentBytes
-			if n.file, err = ns.home.fs.Open(name, ReadWrite); err != nil {
+			if n.file, err = ns.home.fs.Open(name, vfs.ReadWrite); err != nil {
 				ns.home.fs.Remove(name)
 			}
 			return n, err
 		}
 	}
-	n.file, err = ns.home.fs.Open(name, CreateNew)
+	n.file, err = ns.home.fs.Open(name, vfs.CreateNew)
 	return n, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,11 +19,6 @@ const originName = "origin"
 
 // An operator creates this file where creation times go back too, as in a snapshot.
 const restoredName = "restored"
-
-// birthTimes is implemented by an FS that may know when a file was created.
-type birthTimes interface {
-	birthTime(name string) (ns int64, ok bool)
-}
 
 // Restored reports whether the directory, when it was opened, was a copy or was
 // marked as restored. It may then lack a period that clients have seen.
@@ -47,8 +43,8 @@ func (d *Dir) SaveOrigin() error {
 
 // An origin detects that a data directory is a copy. It does not change after load.
 type origin struct {
-	fs       FS
-	births   birthTimes // nil: the FS has none
+	fs       vfs.FS
+	births   vfs.BirthTimes // nil: the FS has none
 	dir      string
 	restored bool // the result of load
 }
@@ -58,7 +54,7 @@ func (o *origin) content(name string) []byte {
 	if o.births == nil {
 		return nil
 	}
-	if ns, ok := o.births.birthTime(name); ok {
+	if ns, ok := o.births.BirthTime(name); ok {
 		return wire.Append64(nil, ns)
 	}
 	return nil
@@ -89,7 +85,7 @@ func (o *origin) write() error {
 		return nil
 	}
 	// ReplaceFile goes on to use this temporary, and a rename keeps its creation time.
-	f, err := o.fs.Open(name+tempSuffix, Create)
+	f, err := o.fs.Open(name+tempSuffix, vfs.Create)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,7 +18,7 @@ func TestCopiesOfADirectoryCountAsRestored(t *testing.T) {
 		}
 	}
 	now := func() int64 { // creation times have a coarse clock
-		ns, ok := osFS{}.birthTime(t.TempDir())
+		ns, ok := vfs.OS().(vfs.BirthTimes).BirthTime(t.TempDir())
 		if !ok {
 			t.Skip("the file system has no creation times")
 		}
@@ -25,7 +26,7 @@ func TestCopiesOfADirectoryCountAsRestored(t *testing.T) {
 	}
 	start := func(name string, register, want bool) {
 		t.Helper()
-		d, err := OpenDir(OS(), root+name, DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+		d, err := OpenDir(vfs.OS(), root+name, DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 		must(err)
 		if d.Restored() != want {
 			t.Fatalf("restored is %v, want %v", !want, want)
@@ -61,7 +62,7 @@ func TestCopiesOfADirectoryCountAsRestored(t *testing.T) {
 }
 
 func TestUnknownBootIDTrustsNeitherDiskNorCache(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	for i, boot := range []string{"a", "", "", "a"} {
 		d, err := OpenDir(fs, "data", DirOptions{Format: true, Boot: boot, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -104,7 +105,7 @@ func (d *Dir) clearLeftover(dir string) error {
 	if err != nil {
 		return err
 	}
-	if holdsBytes(es) || slices.ContainsFunc(es, func(e Entry) bool { return e.Name == manifestName }) {
+	if holdsBytes(es) || slices.ContainsFunc(es, func(e vfs.Entry) bool { return e.Name == manifestName }) {
 		return fmt.Errorf("%s: %w", dir, fs.ErrExist)
 	}
 	return d.fs.RemoveAll(dir)

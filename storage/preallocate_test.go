@@ -8,13 +8,14 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // A growing is a log of segments of nine steps, and how much of its disk is used.
 type growing struct {
 	t    *testing.T
-	fs   *MemFS
+	fs   *vfs.MemFS
 	l    *Log
 	now  int64 // ms
 	idle int64 // bytes used beside the batches when the log is empty
@@ -23,7 +24,7 @@ type growing struct {
 const growStep, growParts = 8 << 20, 9 // as Log.step has it for such segments
 
 func newGrowing(t *testing.T) *growing {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	g := &growing{t: t, fs: fs, l: newTestLog(t, fs, Options{SegmentBytes: growParts * growStep, IndexInterval: 1 << 20}), now: 5}
 	g.idle = g.unused()
 	return g
@@ -71,7 +72,7 @@ func TestPreallocation(t *testing.T) {
 	l := g.l
 	g.slow()
 	g.grow(growStep - 100_000)
-	if n := g.fs.Count(OpAllocate); n != 0 || g.unused() > g.idle+pageSize {
+	if n := g.fs.Count(vfs.OpAllocate); n != 0 || g.unused() > g.idle+pageSize {
 		t.Fatalf("a file of %d bytes: %d allocations, %d bytes beside its own", l.tail.Size(), n, g.unused())
 	}
 	for l.tail.Size() < (growParts-1)*growStep {
@@ -80,7 +81,7 @@ func TestPreallocation(t *testing.T) {
 			t.Fatalf("at %d bytes of log %d more are taken", l.tail.Size(), g.unused())
 		}
 	}
-	if n := g.fs.Count(OpAllocate); n != 3 { // for 8 more MiB, 16, and 32
+	if n := g.fs.Count(vfs.OpAllocate); n != 3 { // for 8 more MiB, 16, and 32
 		t.Fatalf("%d allocations for %d bytes", n, l.tail.Size())
 	}
 	for _, step := range []int64{0, 14_000} { // ms for the first of nine
@@ -88,7 +89,7 @@ func TestPreallocation(t *testing.T) {
 		fast.grow(1)
 		fast.now += step
 		fast.grow((growParts - 1) * growStep)
-		if n := fast.fs.Count(OpAllocate); n != 1 {
+		if n := fast.fs.Count(vfs.OpAllocate); n != 1 {
 			t.Fatalf("%d allocations for %d bytes of a log that grows by a step in %d ms", n, fast.l.tail.Size(), step)
 		}
 	}
@@ -114,7 +115,7 @@ func TestPreallocation(t *testing.T) {
 		t.Fatalf("%d bytes are taken ahead where %d are free", got, 2*growParts*growStep)
 	}
 
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l = newTestLog(t, fs, Options{SegmentBytes: 1 << 20, IndexInterval: 1 << 20})
 	total, free, _ := fs.Space(".")
 	fs.SetCapacity(total - free + 40*pageSize)
@@ -147,8 +148,8 @@ func TestNextSegmentFile(t *testing.T) {
 		t.Fatalf("a flush took %d bytes for the next segment", got)
 	}
 	g.grow(6 * growStep) // the active segment has all of its space
-	g.fs.BeforeOp(func(op Op) error {
-		if op.Kind == OpAllocate {
+	g.fs.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpAllocate {
 			t.Errorf("an append takes space for %s", op.Name)
 		}
 		return nil
@@ -159,7 +160,7 @@ func TestNextSegmentFile(t *testing.T) {
 	}
 	g.fs.BeforeOp(nil)
 	ahead = g.unused()
-	g.fs.Fail(OpAllocate, 1, syscall.ENOSPC)
+	g.fs.Fail(vfs.OpAllocate, 1, syscall.ENOSPC)
 	mustFlush(t, g.l)
 	if g.unused() != ahead || g.hasNext() {
 		t.Fatal("a file is left that got no space")
@@ -221,7 +222,7 @@ func TestRollFreesNothing(t *testing.T) {
 		for len(g.l.sealed) == 0 {
 			mustAppend(t, g.l, g.now, maker{value: value}.batch(t))
 		}
-		if n := g.fs.Count(OpTruncate); n != 0 {
+		if n := g.fs.Count(vfs.OpTruncate); n != 0 {
 			t.Errorf("values of %d bytes: a roll cut %d files", value, n)
 		}
 	}
@@ -249,9 +250,9 @@ func TestRest(t *testing.T) {
 	if got := g.unused() - g.idle; got > pageSize {
 		t.Fatalf("a log at rest keeps %d bytes", got)
 	}
-	calls := g.fs.Count(OpTruncate)
+	calls := g.fs.Count(vfs.OpTruncate)
 	g.l.Rest()
-	if n := g.fs.Count(OpTruncate); n != calls {
+	if n := g.fs.Count(vfs.OpTruncate); n != calls {
 		t.Fatal("a log at rest is cut again")
 	}
 	g.grow(growStep - 100_000)
@@ -269,7 +270,7 @@ func TestRest(t *testing.T) {
 func TestPreallocationOfManyLogs(t *testing.T) {
 	g := newGrowing(t)
 	g.fs.SetCapacity(1 << 40)
-	f, err := g.fs.Open("taken", Create)
+	f, err := g.fs.Open("taken", vfs.Create)
 	if err != nil {
 		t.Fatal(err)
 	}

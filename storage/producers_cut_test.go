@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,7 +16,7 @@ func TestTruncationKeepsTheNextSequence(t *testing.T) {
 	batch := func(seq int32) wire.Batch { return maker{producer: 7, seq: seq, times: []int64{1, 1}}.batch(t) }
 	for batches := int32(1); batches <= producer.MaxBatches+1; batches++ {
 		for _, after := range []string{"one cut", "two cuts", "restart", "power cut", "crash after the cut", "damage"} {
-			fs := NewMemFS(1)
+			fs := vfs.NewMemFS(1)
 			d, l := openTestReplica(t, fs)
 			err := d.RestartLog(l, start, nil)
 			replicateEmpty(t, l, start, start+1, 1)
@@ -28,16 +29,16 @@ func TestTruncationKeepsTheNextSequence(t *testing.T) {
 			if after == "damage" {
 				l.home.damage.add(l.View().End()-2, l.View().End())
 			}
-			var justCut *MemFS
-			fs.AfterOp(func(op Op) {
-				if justCut == nil && op.Kind == OpTruncate && strings.HasSuffix(op.Name, logSuffix) {
+			var justCut *vfs.MemFS
+			fs.AfterOp(func(op vfs.Op) {
+				if justCut == nil && op.Kind == vfs.OpTruncate && strings.HasSuffix(op.Name, logSuffix) {
 					justCut = fs.Clone()
 				}
 			})
 			err = errors.Join(err, d.TruncateLog(l, start+1))
 			switch after {
 			case "power cut":
-				_, l = openTestReplica(t, fs.Crash(CrashNone))
+				_, l = openTestReplica(t, fs.Crash(vfs.CrashNone))
 			case "crash after the cut":
 				_, l = openTestReplica(t, justCut)
 			case "two cuts":

@@ -9,12 +9,13 @@ import (
 
 	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // TestProducersAfterRetention: a producer's batches are deleted, its state is not.
 func TestProducersAfterRetention(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{SegmentBytes: 500, RetentionBytes: 600, SnapshotBytes: 100}
 	l := newTestLog(t, fs, o)
 	send := func(l *Log, seq int32, mark int) (Appended, bool, error) {
@@ -53,14 +54,14 @@ func TestProducersAfterRetention(t *testing.T) {
 			t.Fatalf("%s: the next batch: %+v, %v, %v", how, a, isDup, err)
 		}
 	}
-	check("crashed", reopen(t, fs.Crash(CrashNone), o, &p))
+	check("crashed", reopen(t, fs.Crash(vfs.CrashNone), o, &p))
 	check("restarted", reopenClean(t, fs, o, closeLog(t, l)))
 }
 
 // TestProducerSnapshots damages snapshots in every way: recovery comes to the
 // same state from an older one, or from the log alone.
 func TestProducerSnapshots(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{SegmentBytes: 2000, SnapshotBytes: 500}
 	l := newTestLog(t, fs, o)
 	rnd := rand.New(rand.NewPCG(1, 1))
@@ -84,7 +85,7 @@ func TestProducerSnapshots(t *testing.T) {
 	if len(l.snapshots) != 3 {
 		t.Fatalf("snapshots %v are kept, want two and one for the next checkpoint to remove", l.snapshots)
 	}
-	f := func(how string, spoil func(disk *MemFS, name string)) {
+	f := func(how string, spoil func(disk *vfs.MemFS, name string)) {
 		t.Helper()
 		for sound := range l.snapshots {
 			disk := fs.Clone()
@@ -97,24 +98,24 @@ func TestProducerSnapshots(t *testing.T) {
 			}
 		}
 	}
-	put := func(b []byte) func(*MemFS, string) {
-		return func(disk *MemFS, name string) { putFile(t, disk, name, b) }
+	put := func(b []byte) func(*vfs.MemFS, string) {
+		return func(disk *vfs.MemFS, name string) { putFile(t, disk, name, b) }
 	}
 	good := fileBytes(t, fs, segmentName(logDir, l.snapshots[2], snapshotSuffix))
-	f("as they are", func(*MemFS, string) {})
-	f("missing", func(disk *MemFS, name string) { disk.Remove(name) })
+	f("as they are", func(*vfs.MemFS, string) {})
+	f("missing", func(disk *vfs.MemFS, name string) { disk.Remove(name) })
 	f("empty", put(nil))
 	f("torn", put(good[:len(good)/2]))
 	f("ones", put(bytes.Repeat([]byte{0xff}, 100)))
 	f("of another offset", put(fileBytes(t, fs, segmentName(logDir, l.snapshots[0], snapshotSuffix))))
-	f("of another partition", func(disk *MemFS, name string) {
+	f("of another partition", func(disk *vfs.MemFS, name string) {
 		for _, at := range l.snapshots {
 			if name == segmentName(logDir, at, snapshotSuffix) {
 				putFile(t, disk, name, statefile.SnapshotFile.Encode(producer.New(o.producerLimits()).Encode(wire.PartitionID{Topic: 4243}, at)))
 			}
 		}
 	})
-	f("newer than the end", func(disk *MemFS, _ string) {
+	f("newer than the end", func(disk *vfs.MemFS, _ string) {
 		putFile(t, disk, segmentName(logDir, 1000, snapshotSuffix), statefile.SnapshotFile.Encode(producer.New(o.producerLimits()).Encode(orders3, 1000)))
 	})
 }
@@ -122,7 +123,7 @@ func TestProducerSnapshots(t *testing.T) {
 // TestSnapshotBeforeDeletion: a restart forgets that a roll asked for a snapshot.
 // One is taken all the same before the batches that it replaces may go.
 func TestSnapshotBeforeDeletion(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, Options{})
 	b := maker{producer: 7, mark: 1}.batch(t)
 	if _, _, err := l.Producers().Stage(b, 0, at(1)); err != nil {
@@ -134,7 +135,7 @@ func TestSnapshotBeforeDeletion(t *testing.T) {
 		t.Fatal(rolled, err)
 	}
 	l = reopen(t, fs.Clone(), Options{}, nil)
-	fs = l.home.fs.(*MemFS)
+	fs = l.home.fs.(*vfs.MemFS)
 	mustAppend(t, l, 2, maker{}.batch(t))
 	l.Flush()
 	if err := l.Trim(1); err != nil {
@@ -144,7 +145,7 @@ func TestSnapshotBeforeDeletion(t *testing.T) {
 	if n, err := l.Reclaim(); n != 1 || err != nil {
 		t.Fatalf("reclaimed %d: %v", n, err)
 	}
-	l = reopen(t, fs.Crash(CrashNone), Options{}, &p)
+	l = reopen(t, fs.Crash(vfs.CrashNone), Options{}, &p)
 	again := maker{producer: 7, mark: 1}.batch(t)
 	if dup, isDup, err := l.Producers().Stage(again, 2, at(3)); !isDup || dup.First != 0 || err != nil {
 		t.Fatalf("the batch was let in twice: %+v, %v, %v", dup, isDup, err)
@@ -154,7 +155,7 @@ func TestSnapshotBeforeDeletion(t *testing.T) {
 // TestStaleSnapshots: old snapshots go, never by a call of the owner, and the log knows
 // of each that is there, though removals fail: a truncation must find them all.
 func TestStaleSnapshots(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, Options{SnapshotBytes: 1})
 	for i, want := range []int{1, 2, 3, 3, 4, 5, 3, 3} {
 		b := maker{producer: 1, seq: int32(i)}.batch(t)
@@ -171,7 +172,7 @@ func TestStaleSnapshots(t *testing.T) {
 			t.Fatal(err)
 		}
 		fs.Heal()
-		fs.AfterOp(func(op Op) { t.Errorf("the owner calls the disk: %v", op) })
+		fs.AfterOp(func(op vfs.Op) { t.Errorf("the owner calls the disk: %v", op) })
 		l.Checkpointed(p)
 		fs.AfterOp(nil)
 		var there []wire.Offset

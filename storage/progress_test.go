@@ -4,6 +4,7 @@ import (
 	"io"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,7 +19,7 @@ func (r *journalRig) saveProgress() bool {
 	return len(refused) == 0
 }
 
-func (r *journalRig) reopen(m *MemFS) (*Dir, *Log) {
+func (r *journalRig) reopen(m *vfs.MemFS) (*Dir, *Log) {
 	d, err := openJournalDir(m, "/data", "next boot")
 	r.must(err)
 	l, err := d.OpenReplica("orders", journalID(0), Options{}, true, dirNow)
@@ -27,14 +28,14 @@ func (r *journalRig) reopen(m *MemFS) (*Dir, *Log) {
 }
 
 func TestLossBelowProgressIsNoTornTail(t *testing.T) {
-	shorten := func(m *MemFS) error {
+	shorten := func(m *vfs.MemFS) error {
 		b := fileBytes(t, m, journaledSegment)
-		return writeSynced(m, journaledSegment, ReadWrite, b[:len(b)-10])
+		return writeSynced(m, journaledSegment, vfs.ReadWrite, b[:len(b)-10])
 	}
 	for _, c := range []struct {
 		name string
 		size int
-		harm func(*MemFS) error
+		harm func(*vfs.MemFS) error
 	}{
 		{"short segment", maxJournalEntry, shorten},
 		{"lost journal", 20, removeJournal},
@@ -45,7 +46,7 @@ func TestLossBelowProgressIsNoTornTail(t *testing.T) {
 			r.append(0, c.size)
 			r.commit()
 			r.saveProgress()
-			m := r.fs.Crash(CrashNone)
+			m := r.fs.Crash(vfs.CrashNone)
 			r.must(c.harm(m))
 			if _, l := r.reopen(m); l.Trusted() || l.View().End() != 4 || l.Recovery().Lost != 4 {
 				t.Errorf("got trusted %t and %v, want a reported loss below offset 4", l.Trusted(), l.Recovery())
@@ -64,7 +65,7 @@ func TestRecoveryCompletesIndexBelowProgress(t *testing.T) {
 	want := r.logs[0].tail
 	r.append(0, 20) // not durable
 	r.saveProgress()
-	m := r.fs.Crash(CrashNone)
+	m := r.fs.Crash(vfs.CrashNone)
 	d, l := r.reopen(m)
 	if got := l.Recovery(); !l.Trusted() || got.Point != want.End() || len(got.Rebuilt) > 0 {
 		t.Errorf("got trusted %t and %v, want an intact log with its point at %d", l.Trusted(), got, want.End())

@@ -8,6 +8,7 @@ import (
 	"path"
 	"syscall"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -108,7 +109,7 @@ func (d *Dir) copyBatches(v *View, from wire.Offset, dir string) error {
 		if err != nil {
 			return err
 		}
-		_, err = copySynced(d.fs, segmentName(dir, r.First, logSuffix), r.R.(File), r.Off, r.Off+r.Len)
+		_, err = copySynced(d.fs, segmentName(dir, r.First, logSuffix), r.R.(vfs.File), r.Off, r.Off+r.Len)
 		if r.Done(); err != nil {
 			return err
 		}

@@ -10,15 +10,16 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // TestReadersBesideTheOwner reads, looks up times, flushes and makes recovery
 // points while the owner appends, rolls, trims and unlinks.
 func TestReadersBesideTheOwner(t *testing.T) {
-	for _, fs := range []FS{NewMemFS(1), OS()} {
+	for _, fs := range []vfs.FS{vfs.NewMemFS(1), vfs.OS()} {
 		dir := "p"
-		if fs == OS() {
+		if fs == vfs.OS() {
 			dir = t.TempDir()
 		} else {
 			fs.Mkdir(dir)
@@ -129,7 +130,7 @@ func readOn(t *testing.T, v *View, at wire.Offset, reader int) wire.Offset {
 // TestResident asks about a range whose pages were dropped.
 func TestResident(t *testing.T) {
 	needPageCache(t)
-	l, err := createLog(OS(), t.TempDir(), "orders", orders3, Options{}, nil, at(1))
+	l, err := createLog(vfs.OS(), t.TempDir(), "orders", orders3, Options{}, nil, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -159,7 +160,7 @@ func TestResident(t *testing.T) {
 // look-up meets a fault, the index is made anew from the log, the answer stands.
 func TestMappedFileFaults(t *testing.T) {
 	dir := t.TempDir()
-	l, err := createLog(OS(), dir, "orders", orders3, Options{SegmentBytes: 1 << 20, IndexInterval: 16}, nil, at(1))
+	l, err := createLog(vfs.OS(), dir, "orders", orders3, Options{SegmentBytes: 1 << 20, IndexInterval: 16}, nil, at(1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +199,7 @@ func TestMappedFileFaults(t *testing.T) {
 // TestIndexLies: entries that point to the middle of a batch, or to another one,
 // are found out by the header there.
 func TestIndexLies(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{SegmentBytes: 4000, IndexInterval: 200}
 	l := newTestLog(t, fs, o)
 	var bs []wire.Batch

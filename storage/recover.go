@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -61,7 +62,7 @@ type foundLog struct {
 // openLog opens the log in path. It leaves a state from which opening gives the
 // same log again, wherever it is interrupted. An error that wraps ErrSync, or
 // that the disk returned, ends the data directory.
-func openLog(fs FS, path, topic string, id wire.PartitionID, o Options, in openState, now mem.Now) (*Log, error) {
+func openLog(fs vfs.FS, path, topic string, id wire.PartitionID, o Options, in openState, now mem.Now) (*Log, error) {
 	r := &recovery{log: newLog(fs, path, topic, id, o, in.Files), in: in, names: in.Reopened, last: wire.NoEpoch, has: map[string]int64{}}
 	if err := r.run(now); err != nil {
 		r.log.release()
@@ -124,7 +125,7 @@ func (r *recovery) list() error {
 }
 
 // parseName returns the offset that names the file e.
-func parseName(e Entry, suffix string) (wire.Offset, bool) {
+func parseName(e vfs.Entry, suffix string) (wire.Offset, bool) {
 	digits, ok := strings.CutSuffix(e.Name, suffix)
 	if e.Dir || !ok || len(digits) != 20 || strings.Trim(digits, "0123456789") != "" {
 		return 0, false
@@ -247,7 +248,7 @@ func (r *recovery) adoptOne(s *segment, size int64, end wire.Offset) error {
 func (r *recovery) readTrailers(s *segment, size int64) (t index.Index, ok bool) {
 	var got [2]index.Trailer
 	for i, x := range index.Kinds {
-		f, err := r.log.home.fs.Open(s.name(x.Suffix()), Read)
+		f, err := r.log.home.fs.Open(s.name(x.Suffix()), vfs.Read)
 		if err != nil {
 			return t, false
 		}
@@ -352,7 +353,7 @@ func (r *recovery) push(f foundLog) error {
 		return err
 	}
 	s := newSegment(r.log.home, f.base)
-	file, err := r.log.home.fs.Open(s.name(logSuffix), ReadWrite)
+	file, err := r.log.home.fs.Open(s.name(logSuffix), vfs.ReadWrite)
 	if err != nil {
 		return err
 	}

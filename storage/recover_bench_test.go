@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -16,7 +17,7 @@ func BenchmarkOpenSegments(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
-			m, id, o := NewMemFS(1), wire.PartitionID{Topic: 5000}, Options{SegmentBytes: 4096}
+			m, id, o := vfs.NewMemFS(1), wire.PartitionID{Topic: 5000}, Options{SegmentBytes: 4096}
 			d, err := OpenDir(m, "/data", testDir("boot"))
 			must(err)
 			l, err := d.Create("orders", id, o, dirNow)

@@ -11,14 +11,15 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // golden writes n batches, flushed, in segments of about segmentBytes, and
 // returns them with their positions in their files.
-func golden(t testing.TB, o Options, n int) (*MemFS, *Log, []wire.Batch) {
+func golden(t testing.TB, o Options, n int) (*vfs.MemFS, *Log, []wire.Batch) {
 	t.Helper()
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, o)
 	if err := l.SetEpoch(0); err != nil {
 		t.Fatal(err)
@@ -40,7 +41,7 @@ func position(bs []wire.Batch, i int) int { return len(join(bs[:i])) }
 
 // recovered opens what file bytes leave and expects the first keep batches. It
 // then appends, flushes and opens again.
-func recovered(t *testing.T, how string, fs *MemFS, file []byte, bs []wire.Batch, keep int) RecoveryReport {
+func recovered(t *testing.T, how string, fs *vfs.MemFS, file []byte, bs []wire.Batch, keep int) RecoveryReport {
 	t.Helper()
 	disk := fs.Clone()
 	putFile(t, disk, logName(0), file)
@@ -61,7 +62,7 @@ func recovered(t *testing.T, how string, fs *MemFS, file []byte, bs []wire.Batch
 		t.Fatalf("%s: next append at offset %d", how, a.First)
 	}
 	l.Flush()
-	again := reopen(t, disk.Crash(CrashNone), Options{}, nil)
+	again := reopen(t, disk.Crash(vfs.CrashNone), Options{}, nil)
 	if got := mustContents(t, again.View()); !bytes.Equal(got, append(want, b...)) {
 		t.Fatalf("%s: opened again: %d bytes", how, len(got))
 	}
@@ -137,7 +138,7 @@ func TestRecoverBadBytes(t *testing.T) {
 
 	// A page keeps what the file had there before: the write was lost.
 	big := make([]wire.Batch, 5)
-	fs2 := NewMemFS(1)
+	fs2 := vfs.NewMemFS(1)
 	l := newTestLog(t, fs2, Options{})
 	for i := range big {
 		big[i] = maker{mark: i, times: []int64{1, 2}, value: 6000}.batch(t)
@@ -157,7 +158,7 @@ func TestRecoverDamageBelow(t *testing.T) {
 	fs, l, bs := golden(t, Options{SegmentBytes: 1000, IndexInterval: 300}, 40)
 	p := mustPoint(t, l)
 	end := closeLog(t, l)
-	f := func(how string, segment wire.Offset, spoil func(disk *MemFS, name string)) {
+	f := func(how string, segment wire.Offset, spoil func(disk *vfs.MemFS, name string)) {
 		t.Helper()
 		for _, clean := range []bool{false, true} {
 			disk := fs.Clone()
@@ -193,19 +194,19 @@ func TestRecoverDamageBelow(t *testing.T) {
 	}
 	last := l.active.base
 	middle := l.sealed[2].base
-	f("a segment is missing", middle, func(disk *MemFS, name string) { disk.Remove(name) })
-	f("the first is missing", 0, func(disk *MemFS, name string) { disk.Remove(name) })
-	f("a segment is short", middle, func(disk *MemFS, name string) {
+	f("a segment is missing", middle, func(disk *vfs.MemFS, name string) { disk.Remove(name) })
+	f("the first is missing", 0, func(disk *vfs.MemFS, name string) { disk.Remove(name) })
+	f("a segment is short", middle, func(disk *vfs.MemFS, name string) {
 		b := fileBytes(t, disk, name)
 		putFile(t, disk, name, b[:len(b)/2])
 	})
-	f("a segment is empty", middle, func(disk *MemFS, name string) { putFile(t, disk, name, nil) })
-	f("the active one is missing", last, func(disk *MemFS, name string) { disk.Remove(name) })
-	f("the active one is short", last, func(disk *MemFS, name string) {
+	f("a segment is empty", middle, func(disk *vfs.MemFS, name string) { putFile(t, disk, name, nil) })
+	f("the active one is missing", last, func(disk *vfs.MemFS, name string) { disk.Remove(name) })
+	f("the active one is short", last, func(disk *vfs.MemFS, name string) {
 		b := fileBytes(t, disk, name)
 		putFile(t, disk, name, b[:len(b)-10])
 	})
-	f("the last header below the point", last, func(disk *MemFS, name string) { disk.FlipBit(name, end.Position+20, 3) })
+	f("the last header below the point", last, func(disk *vfs.MemFS, name string) { disk.FlipBit(name, end.Position+20, 3) })
 }
 
 // TestRecoverOtherEnd: a clean stop names the log's last batch. What stands
@@ -254,7 +255,7 @@ func TestRecoverOtherEnd(t *testing.T) {
 // segment. Reading says so where it happens, and goes on behind it.
 func TestRecoverZeroedHeader(t *testing.T) {
 	o := Options{SegmentBytes: 100_000, IndexInterval: 4096}
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, o)
 	var bs []wire.Batch
 	for i := range 300 {
@@ -312,7 +313,7 @@ func TestRecoverSmallFiles(t *testing.T) {
 	mustAppend(t, l, 100, b)
 	bs = append(bs, b)
 	end := closeLog(t, l)
-	other := NewMemFS(2)
+	other := vfs.NewMemFS(2)
 	other.Mkdir(logDir)
 	l2, err := createLog(other, logDir, "orders", wire.PartitionID{Topic: 4242, Partition: 9}, o, nil, at(1))
 	if err != nil {
@@ -331,12 +332,12 @@ func TestRecoverSmallFiles(t *testing.T) {
 			continue
 		}
 		good := fileBytes(t, fs, name)
-		ways := map[string]func(disk *MemFS){
-			"deleted":     func(disk *MemFS) { disk.Remove(name) },
-			"empty":       func(disk *MemFS) { putFile(t, disk, name, nil) },
-			"seven bytes": func(disk *MemFS) { putFile(t, disk, name, good[:min(7, len(good))]) },
-			"ones":        func(disk *MemFS) { putFile(t, disk, name, bytes.Repeat([]byte{0xff}, len(good))) },
-			"another's": func(disk *MemFS) {
+		ways := map[string]func(disk *vfs.MemFS){
+			"deleted":     func(disk *vfs.MemFS) { disk.Remove(name) },
+			"empty":       func(disk *vfs.MemFS) { putFile(t, disk, name, nil) },
+			"seven bytes": func(disk *vfs.MemFS) { putFile(t, disk, name, good[:min(7, len(good))]) },
+			"ones":        func(disk *vfs.MemFS) { putFile(t, disk, name, bytes.Repeat([]byte{0xff}, len(good))) },
+			"another's": func(disk *vfs.MemFS) {
 				if _, err := other.Stat(name); err == nil {
 					putFile(t, disk, name, fileBytes(t, other, name))
 				} else {
@@ -395,7 +396,7 @@ func TestRecoverNested(t *testing.T) {
 		t.Fatal(err)
 	}
 	fs.FlipBit(s.name(logSuffix), int64(at0.Pos)+30, 1)
-	open := func(disk FS) (*Log, error) {
+	open := func(disk vfs.FS) (*Log, error) {
 		return openLog(disk, logDir, "orders", orders3, o, openState{Point: &p, Quarantine: testQuarantine}, at(1))
 	}
 	calm := fs.Clone()
@@ -406,8 +407,8 @@ func TestRecoverNested(t *testing.T) {
 	want := tree(t, calm)
 	rnd := rand.New(rand.NewPCG(5, 5))
 	disks := 0
-	var nest func(disk *MemFS, depth int)
-	nest = func(disk *MemFS, depth int) {
+	var nest func(disk *vfs.MemFS, depth int)
+	nest = func(disk *vfs.MemFS, depth int) {
 		for n := 0; ; n++ {
 			if depth > 1 {
 				n += 2 + rnd.IntN(20) // deeper, a few moments will do
@@ -416,7 +417,7 @@ func TestRecoverNested(t *testing.T) {
 			run.StopAfter(n)
 			_, err := open(run)
 			run.Heal()
-			after := run.Crash(CrashAny)
+			after := run.Crash(vfs.CrashAny)
 			disks++
 			final := after.Clone()
 			l, err2 := open(final)
@@ -487,7 +488,7 @@ func TestRecoverCommitted(t *testing.T) {
 func TestRecoverLostPoint(t *testing.T) {
 	fs, l, bs := golden(t, Options{}, 5)
 	p := mustPoint(t, l)
-	f := func(how string, lose func(disk *MemFS), from wire.Offset) {
+	f := func(how string, lose func(disk *vfs.MemFS), from wire.Offset) {
 		t.Helper()
 		disk := fs.Clone()
 		lose(disk)
@@ -500,20 +501,20 @@ func TestRecoverLostPoint(t *testing.T) {
 		}
 		again.Flush()
 		p2 := mustPoint(t, again)
-		third := reopen(t, disk.Crash(CrashNone), Options{}, &p2)
+		third := reopen(t, disk.Crash(vfs.CrashNone), Options{}, &p2)
 		if third.View().End() != 11 || len(third.Recovery().Damaged) != 1 || third.Recovery().Damaged[0] != (CorruptRange{from, 10}) {
 			t.Fatalf("%s: third start: %v", how, third.Recovery())
 		}
 	}
-	f("cut", func(disk *MemFS) { putFile(t, disk, logName(0), join(bs[:3])) }, 6)
-	f("empty", func(disk *MemFS) { putFile(t, disk, logName(0), nil) }, 0)
-	f("gone", func(disk *MemFS) { disk.Remove(logName(0)) }, 0)
+	f("cut", func(disk *vfs.MemFS) { putFile(t, disk, logName(0), join(bs[:3])) }, 6)
+	f("empty", func(disk *vfs.MemFS) { putFile(t, disk, logName(0), nil) }, 0)
+	f("gone", func(disk *vfs.MemFS) { disk.Remove(logName(0)) }, 0)
 }
 
 // TestOffsetsOnce kills a log in async mode and starts it twice: an offset that
 // was answered is never another record's under the same epoch.
 func TestOffsetsOnce(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, Options{})
 	l.SetEpoch(0)
 	var bs []wire.Batch
@@ -538,7 +539,7 @@ func TestOffsetsOnce(t *testing.T) {
 // TestRecoverEpochs opens a log of epochs 0 and 1, and of 3 that wrote nothing,
 // with a file of epochs that says other than its batches.
 func TestRecoverEpochs(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, Options{})
 	for i, e := range []wire.Epoch{0, 0, 1, 1, 1, 3} {
 		if err := l.SetEpoch(e); err != nil {
@@ -614,7 +615,7 @@ func TestEpochsAtEnd(t *testing.T) {
 // TestCompactedTails: a batch of which compaction left nothing, and one that
 // lost its last records, are walked over; the answer says where to go on.
 func TestCompactedTails(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, Options{})
 	short := wideBatch(t, 9) // offsets 0 to 9, one record left
 	empty := emptied(t, 991_580)
@@ -676,7 +677,7 @@ func FuzzRecover(f *testing.F) {
 			read(segmentName("", 0, offsetSuffix)[1:]), read(segmentName("", 0, timeSuffix)[1:]), read(epochsName))
 	}
 	f.Fuzz(func(t *testing.T, way uint8, first, second, index, timeindex, epochs []byte) {
-		disk := NewMemFS(1)
+		disk := vfs.NewMemFS(1)
 		disk.Mkdir(logDir)
 		disk.SyncDir(".")
 		putFile(t, disk, logName(0), first)
@@ -690,7 +691,7 @@ func FuzzRecover(f *testing.F) {
 	})
 }
 
-func fuzzOpen(t *testing.T, disk *MemFS, o Options, p *Point) {
+func fuzzOpen(t *testing.T, disk *vfs.MemFS, o Options, p *Point) {
 	l := reopen(t, disk, o, p)
 	v := l.View()
 	for from := v.Start(); from < v.End(); {
@@ -714,7 +715,7 @@ func fuzzOpen(t *testing.T, disk *MemFS, o Options, p *Point) {
 	v.FindTime(EventTime, 5, v.End(), nil)
 	a := mustAppend(t, l, 1, maker{}.batch(t))
 	p2 := mustPoint(t, l)
-	again := reopen(t, disk.Crash(CrashNone), o, &p2)
+	again := reopen(t, disk.Crash(vfs.CrashNone), o, &p2)
 	if again.View().End() != a.Last+1 || again.View().Start() != v.Start() {
 		t.Fatalf("opened again: %d to %d, want %d to %d", again.View().Start(), again.View().End(), v.Start(), a.Last+1)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -131,12 +132,12 @@ func (r *Relocation) copyIndexes(s *segment) error {
 
 // extend copies a file up to size. If whole, the copy then ends there and is durable.
 func (r *Relocation) extend(name string, f *copiedFile, size int64, whole bool) (err error) {
-	src, err := r.from.fs.Open(path.Join(partitionPath(r.from.path, r.topic, r.id), name), Read)
+	src, err := r.from.fs.Open(path.Join(partitionPath(r.from.path, r.topic, r.id), name), vfs.Read)
 	if err != nil {
 		return err
 	}
 	defer src.Close()
-	dst, err := r.to.fs.Open(path.Join(r.to.in(movingName), name), Create)
+	dst, err := r.to.fs.Open(path.Join(r.to.in(movingName), name), vfs.Create)
 	if err != nil {
 		return err
 	}
@@ -164,7 +165,7 @@ func (r *Relocation) extend(name string, f *copiedFile, size int64, whole bool) 
 }
 
 // readBack checks what the disk holds of the bytes that were just synced.
-func (r *Relocation) readBack(dst File, f *copiedFile) error {
+func (r *Relocation) readBack(dst vfs.File, f *copiedFile) error {
 	dst.DropCache(0, 0) // only advice
 	defer dst.DropCache(0, 0)
 	sum := crc32.New(castagnoli)

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/producer"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -296,7 +297,7 @@ func (l *Log) moveActive(at wire.Offset) error {
 // because recovery would take that for a loss.
 func (l *Log) renewActive() error {
 	h, name := l.home, l.active.name(logSuffix)
-	if err := writeSynced(h.fs, name+tempSuffix, Create, nil); err != nil {
+	if err := writeSynced(h.fs, name+tempSuffix, vfs.Create, nil); err != nil {
 		return err
 	}
 	if err := l.active.removeIndexes(); err != nil {
@@ -309,7 +310,7 @@ func (l *Log) renewActive() error {
 	if err := h.fs.Rename(name+tempSuffix, name); err != nil {
 		return err
 	}
-	f, err := h.fs.Open(name, ReadWrite)
+	f, err := h.fs.Open(name, vfs.ReadWrite)
 	if err == nil {
 		l.writeTo(newSegment(h, l.active.base), f, 0)
 	}

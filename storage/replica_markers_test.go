@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -12,7 +13,7 @@ import (
 func TestNewReplicaInheritsMarkers(t *testing.T) {
 	f := func(highWatermark wire.Offset, b wire.Batch, want string) {
 		t.Helper()
-		leader, replica := newTestLog(t, NewMemFS(1), Options{}), newTestLog(t, NewMemFS(2), Options{})
+		leader, replica := newTestLog(t, vfs.NewMemFS(1), Options{}), newTestLog(t, vfs.NewMemFS(2), Options{})
 		lead(t, leader, 1, txnBatch(t, 7, 0, 0), Rules{Txn: 1})
 		lead(t, leader, 1, wire.Marker{Producer: 7, Epoch: 1, Number: 1}.Batch(orders3, 1), Rules{})
 		if snapshot := leader.ProducersBefore(leader.Stable(highWatermark)); snapshot != nil {

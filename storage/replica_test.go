@@ -6,10 +6,11 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
-func openTestReplica(t *testing.T, fs *MemFS) (*Dir, *Log) {
+func openTestReplica(t *testing.T, fs *vfs.MemFS) (*Dir, *Log) {
 	t.Helper()
 	d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 	if err != nil {
@@ -37,7 +38,7 @@ func replicateEmpty(t *testing.T, l *Log, from, to wire.Offset, e wire.Epoch) {
 // A range that is being sent must never show the batches that replace it.
 func TestTruncateLogContinuesInANewFile(t *testing.T) {
 	for cut := range wire.Offset(2) {
-		d, l := openTestReplica(t, NewMemFS(1))
+		d, l := openTestReplica(t, vfs.NewMemFS(1))
 		replicateEmpty(t, l, 0, 1, 1)
 		replicateEmpty(t, l, 1, 2, 1)
 		r, err := l.View().Find(cut, 2, 1)
@@ -58,7 +59,7 @@ func TestTruncateLogContinuesInANewFile(t *testing.T) {
 
 func TestReplicaEpochsSurviveRestart(t *testing.T) {
 	const epochs = 6000
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	d, l := openTestReplica(t, fs)
 	for e := range wire.Epoch(epochs) {
 		replicateEmpty(t, l, wire.Offset(e), wire.Offset(e+1), e)
@@ -76,7 +77,7 @@ func TestReplicaEpochsSurviveRestart(t *testing.T) {
 
 // A reader that took its view before a truncation must not lose its position.
 func TestViewFromBeforeATruncation(t *testing.T) {
-	d, l := openTestReplica(t, NewMemFS(1))
+	d, l := openTestReplica(t, vfs.NewMemFS(1))
 	for offset := range wire.Offset(3) {
 		b := maker{}.batch(t)
 		b.Stamp(offset, 1, 1, false)
@@ -101,7 +102,7 @@ func TestViewFromBeforeATruncation(t *testing.T) {
 // Segments that vanish before a log's first recovery point must not pass for a trim.
 func TestFirstSegmentsLostBeforeAnyRecoveryPoint(t *testing.T) {
 	for lost := range wire.Offset(3) {
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		d, l := openTestReplica(t, fs)
 		other, err := d.CreateReplica("other", wire.PartitionID{Topic: orders3.Topic + 1}, Options{}, true, false, at(1))
 		if err == nil {
@@ -129,7 +130,7 @@ func TestFirstSegmentsLostBeforeAnyRecoveryPoint(t *testing.T) {
 func TestFirstSegmentsLostWithTheRecoveryPoints(t *testing.T) {
 	for how, start := range map[string]wire.Offset{"new": 0, "swap": 0, "trim": 2, "interrupted trim": 2, "restart": 2} {
 		for lost := range wire.Offset(3) {
-			fs := NewMemFS(1)
+			fs := vfs.NewMemFS(1)
 			d, l := openTestReplica(t, fs)
 			var err error
 			if how == "restart" {
@@ -172,14 +173,14 @@ func TestFirstSegmentsLostWithTheRecoveryPoints(t *testing.T) {
 // A full disk at any step, and then no descriptor to clean up, is still only a shortage.
 func TestCreateUnderTwoShortages(t *testing.T) {
 	for step := 1; step <= 30; step++ {
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: 1 << 20, NewID: func() wire.UUID { return wire.UUID{1} }})
 		if err != nil {
 			t.Fatal(err)
 		}
-		fs.Fail([]string{OpOpen, OpWrite, OpRename}[step%3], (step+2)/3, syscall.ENOSPC)
+		fs.Fail([]string{vfs.OpOpen, vfs.OpWrite, vfs.OpRename}[step%3], (step+2)/3, syscall.ENOSPC)
 		for nth := 1; nth <= 4; nth++ {
-			fs.Fail(OpRemove+":partition-", nth, syscall.EMFILE)
+			fs.Fail(vfs.OpRemove+":partition-", nth, syscall.EMFILE)
 		}
 		_, err = d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
 		if fs.Heal(); Shortage(err) {
@@ -193,7 +194,7 @@ func TestCreateUnderTwoShortages(t *testing.T) {
 
 // A repair asks for the epochs that the history names, and no donor has one that is too new.
 func TestMissingSegmentKeepsNoUnconfirmedEpoch(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	_, l := openTestReplica(t, fs)
 	replicateEmpty(t, l, 0, 3, 0)
 	if err := l.SetEpoch(1); err != nil { // it led without writing
@@ -214,11 +215,11 @@ func TestMissingSegmentKeepsNoUnconfirmedEpoch(t *testing.T) {
 }
 
 func TestRetriedTruncationShortensTheFile(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	_, l := openTestReplica(t, fs)
 	replicateEmpty(t, l, 0, 1, 1)
 	replicateEmpty(t, l, 1, 2, 1)
-	fs.Fail(OpTruncate, 1, syscall.ENOSPC)
+	fs.Fail(vfs.OpTruncate, 1, syscall.ENOSPC)
 	if err := l.cut(1, false); !isDiskFull(err) {
 		t.Fatalf("got %v, want a full disk", err)
 	}
@@ -229,7 +230,7 @@ func TestRetriedTruncationShortensTheFile(t *testing.T) {
 }
 
 func TestIndexRebuildDuringATruncationFindsNoDamage(t *testing.T) {
-	d, l := openTestReplica(t, NewMemFS(1))
+	d, l := openTestReplica(t, vfs.NewMemFS(1))
 	replicateEmpty(t, l, 0, 1, 1)
 	replicateEmpty(t, l, 1, 2, 1)
 	s, size := l.active, l.tail.Size()

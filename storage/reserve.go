@@ -3,13 +3,15 @@ package storage
 import (
 	"fmt"
 	"syscall"
+
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A reserve is disk space taken up front, so that metadata, starts, deletes and
 // trims go on when records have filled the disk. Its file is as long as what it
 // holds. Records never take of it: they meet a full disk while it stands.
 type reserve struct {
-	fs   FS
+	fs   vfs.FS
 	name string
 	size int64 // bytes when full
 
@@ -31,7 +33,7 @@ func (r reserve) fill() error {
 	}
 	r.resizing <- struct{}{}
 	defer func() { <-r.resizing }()
-	f, err := r.fs.Open(r.name, Create)
+	f, err := r.fs.Open(r.name, vfs.Create)
 	if err != nil {
 		return err
 	}
@@ -62,7 +64,7 @@ func (r reserve) fill() error {
 func (r reserve) give() (bool, error) {
 	r.resizing <- struct{}{}
 	defer func() { <-r.resizing }()
-	f, err := r.fs.Open(r.name, ReadWrite)
+	f, err := r.fs.Open(r.name, vfs.ReadWrite)
 	if notExist(err) {
 		return false, nil
 	}

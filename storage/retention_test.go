@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -44,7 +45,7 @@ func TestExpired(t *testing.T) {
 // segment goes in the end.
 func TestRetention(t *testing.T) {
 	const day = 24 * 3600 * 1000
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{SegmentBytes: 300, RetentionAge: 48 * time.Hour}
 	l := newTestLog(t, fs, o)
 	now := int64(1_700_000_000_000)
@@ -80,7 +81,7 @@ func TestRetention(t *testing.T) {
 			t.Fatalf("%s is still there", e.Name)
 		}
 	}
-	l = reopen(t, fs.Crash(CrashNone), o, &p)
+	l = reopen(t, fs.Crash(vfs.CrashNone), o, &p)
 	if v := l.View(); v.Start() != 6 || v.End() != 6 || len(l.Recovery().Damaged) > 0 {
 		t.Fatalf("%v", l.Recovery())
 	}
@@ -95,7 +96,7 @@ func TestRetentionAfterAJump(t *testing.T) {
 	var l *Log
 	var now mem.Now // what the next look sees
 	fill := func() {
-		l = newTestLog(t, NewMemFS(1), o)
+		l = newTestLog(t, vfs.NewMemFS(1), o)
 		l.looked = mem.Now{Wall: begun}
 		for i := range 16 {
 			now = mem.Now{Mono: time.Duration(i) * hour, Wall: begun + int64(i)*hour.Milliseconds()}
@@ -156,7 +157,7 @@ func TestRetentionAfterAJump(t *testing.T) {
 		t.Helper()
 		fill()
 		p := mustPoint(t, l)
-		fs := l.home.fs.(*MemFS).Clone()
+		fs := l.home.fs.(*vfs.MemFS).Clone()
 		now = mem.Now{Wall: now.Wall + absent.Milliseconds()} // another process
 		in := openState{Point: &p, Quarantine: testQuarantine, Alive: now.Wall - absent.Milliseconds()}
 		var err error
@@ -174,7 +175,7 @@ func TestRetentionAfterAJump(t *testing.T) {
 // TestTrimUnsynced trims over a segment whose end was never fsynced, flushes, and
 // cuts the power before any recovery point names the new start.
 func TestTrimUnsynced(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{SegmentBytes: 3 * pageSize}
 	l := newTestLog(t, fs, o)
 	for i := range 12 {
@@ -190,14 +191,14 @@ func TestTrimUnsynced(t *testing.T) {
 	if err != nil || end != 12 {
 		t.Fatalf("flushed to %d: %v", end, err)
 	}
-	if again := reopen(t, fs.Crash(CrashNone), o, nil); again.View().End() != end {
+	if again := reopen(t, fs.Crash(vfs.CrashNone), o, nil); again.View().End() != end {
 		t.Fatalf("%d was flushed: %v", end, again.Recovery())
 	}
 	p := mustPoint(t, l)
 	if n, err := l.Reclaim(); n != 2 || err != nil {
 		t.Fatalf("reclaimed %d: %v", n, err)
 	}
-	if again := reopen(t, fs.Crash(CrashNone), o, &p); again.View().End() != end || again.View().Start() != 8 {
+	if again := reopen(t, fs.Crash(vfs.CrashNone), o, &p); again.View().End() != end || again.View().Start() != 8 {
 		t.Fatalf("%v", again.Recovery())
 	}
 }
@@ -205,7 +206,7 @@ func TestTrimUnsynced(t *testing.T) {
 // TestAppendTimeTopic: where append time is the records' time, what clients
 // claim is ignored everywhere.
 func TestAppendTimeTopic(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{AppendTime: true, SegmentBytes: 400, IndexInterval: 1}
 	l := newTestLog(t, fs, o)
 	for i := range 10 {
@@ -255,7 +256,7 @@ func TestTruncate(t *testing.T) {
 			}
 		}
 		check("then", l, want)
-		check("a power cut", reopen(t, fs.Crash(CrashNone), o, nil), want)
+		check("a power cut", reopen(t, fs.Crash(vfs.CrashNone), o, nil), want)
 		b := maker{mark: 500, times: []int64{7, 7}, value: 40}.batch(t)
 		mustAppend(t, l, 50, b)
 		want = append(want[:len(want):len(want)], b)
@@ -272,7 +273,7 @@ func TestTruncate(t *testing.T) {
 
 func TestClockSetBackPostponesNoRetention(t *testing.T) {
 	const today, year = 1_700_000_000_000, 365 * 24 * 3600 * 1000
-	l := newTestLog(t, NewMemFS(1), Options{SegmentBytes: 300, RetentionAge: time.Hour})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{SegmentBytes: 300, RetentionAge: time.Hour})
 	for i := range 3 {
 		if _, err := l.Append([]wire.Batch{maker{mark: i, value: 100}.batch(t)}, 0, mem.Now{Wall: today + year}); err != nil {
 			t.Fatal(err)

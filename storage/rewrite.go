@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,7 +20,7 @@ type Rewrite struct {
 	old      []*segment
 	held     []*segment // old ones kept open, so that Close frees their blocks, not Swap
 	temp     string     // prefix of the temporary names
-	file     File       // nil once the log has it
+	file     vfs.File   // nil once the log has it
 	maps     *indexMaps // set by Finish
 	tail     index.Index
 	pending  []byte // appended, not yet written
@@ -43,7 +44,7 @@ func (v *View) Rewrite(from, to wire.Offset) (*Rewrite, error) {
 	}
 	w := &Rewrite{view: v, from: from, to: to, old: v.sealed[i:j], tail: index.New(from),
 		temp: fmt.Sprintf("%s/rewrite-%020d", h.path, h.files.rewrites.Add(1))}
-	f, err := h.fs.Open(w.name(logSuffix), CreateNew)
+	f, err := h.fs.Open(w.name(logSuffix), vfs.CreateNew)
 	if err != nil {
 		return nil, noRoom(err)
 	}
@@ -156,8 +157,8 @@ func (w *Rewrite) Finish() error {
 	return nil
 }
 
-func (w *Rewrite) writeIndex(x index.Kind) (Mapping, error) {
-	f, err := w.view.home.fs.Open(w.name(x.Suffix()), CreateNew)
+func (w *Rewrite) writeIndex(x index.Kind) (vfs.Mapping, error) {
+	f, err := w.view.home.fs.Open(w.name(x.Suffix()), vfs.CreateNew)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,13 +26,6 @@ type DirStart struct {
 	Empty bool // no partition lies here, and none is missing
 
 	warm bool // the machine may have run on since, whatever failed: its cache may show what the disk has not
-}
-
-// A cacheIdentifier is an FS that can tell when it has lost its page cache without a
-// reboot, as when a file system shuts down and is mounted again.
-type cacheIdentifier interface {
-	// cacheID returns an id that changes, within one boot, whenever dir loses its page cache.
-	cacheID(dir string) string
 }
 
 // begin is step 2 of recovery: it reads how the last start ended and makes it
@@ -195,7 +189,7 @@ func (d *Dir) Condemn(err error) (note func()) {
 // that refuses every step has shut down, and loses its cache when it is mounted again.
 func (d *Dir) markFailed(cause error) {
 	// An empty marker comes first, since the fsync of the full one is likely to fail or hang.
-	if f, err := d.fs.Open(d.in(failedName), Create); err == nil {
+	if f, err := d.fs.Open(d.in(failedName), vfs.Create); err == nil {
 		f.Close()
 	} else if running, err := loadState(d, statefile.RunningFile, runningName, statefile.DecodeRunning); err == nil {
 		running.Suspect = true // has the same effect, and needs no new inode or block

@@ -4,13 +4,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // Without a reboot, a replica is trusted only if its unflushed records must have survived.
 func TestUnflushedRecordsLostWithoutAReboot(t *testing.T) {
-	f := func(name string, wantTrusted bool, fault func(*MemFS, *Dir) *MemFS) {
+	f := func(name string, wantTrusted bool, fault func(*vfs.MemFS, *Dir) *vfs.MemFS) {
 		t.Helper()
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		d := mustOpenDir(t, fs, "boot")
 		_, err := d.CreateReplica("orders", ordersID, Options{}, true, false, dirNow)
 		noError(t, err)
@@ -22,8 +24,8 @@ func TestUnflushedRecordsLostWithoutAReboot(t *testing.T) {
 			t.Errorf("%s: trusted %t after the start %+v", name, l.Trusted(), start)
 		}
 	}
-	fail := func(fs *MemFS, d *Dir, refused func(Op) bool) {
-		fs.BeforeOp(func(op Op) error {
+	fail := func(fs *vfs.MemFS, d *Dir, refused func(vfs.Op) bool) {
+		fs.BeforeOp(func(op vfs.Op) error {
 			if refused(op) {
 				return syscall.EIO
 			}
@@ -32,18 +34,18 @@ func TestUnflushedRecordsLostWithoutAReboot(t *testing.T) {
 		d.Fail(ErrSync)
 	}
 
-	f("kill", true, func(fs *MemFS, _ *Dir) *MemFS { return fs.Clone() })
-	f("kill, then a new mount", false, func(fs *MemFS, _ *Dir) *MemFS { return fs.Crash(CrashNone) })
-	f("shutdown, then a new mount", false, func(fs *MemFS, d *Dir) *MemFS {
-		fail(fs, d, func(Op) bool { return true })
-		return fs.Crash(CrashNone)
+	f("kill", true, func(fs *vfs.MemFS, _ *Dir) *vfs.MemFS { return fs.Clone() })
+	f("kill, then a new mount", false, func(fs *vfs.MemFS, _ *Dir) *vfs.MemFS { return fs.Crash(vfs.CrashNone) })
+	f("shutdown, then a new mount", false, func(fs *vfs.MemFS, d *Dir) *vfs.MemFS {
+		fail(fs, d, func(vfs.Op) bool { return true })
+		return fs.Crash(vfs.CrashNone)
 	})
-	f("every fsync fails", false, func(fs *MemFS, d *Dir) *MemFS {
-		fail(fs, d, func(op Op) bool { return op.Kind == OpSync || op.Kind == OpSyncDir })
+	f("every fsync fails", false, func(fs *vfs.MemFS, d *Dir) *vfs.MemFS {
+		fail(fs, d, func(op vfs.Op) bool { return op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir })
 		return fs.Clone()
 	})
-	f("no marker can be created", false, func(fs *MemFS, d *Dir) *MemFS {
-		fail(fs, d, func(op Op) bool { return strings.Contains(op.Name, failedName) })
+	f("no marker can be created", false, func(fs *vfs.MemFS, d *Dir) *vfs.MemFS {
+		fail(fs, d, func(op vfs.Op) bool { return strings.Contains(op.Name, failedName) })
 		return fs.Clone()
 	})
 }

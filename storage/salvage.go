@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -86,7 +87,7 @@ func (v *View) IntactBatch(from, to wire.Offset) (batch []byte, next wire.Offset
 // eachIntact passes keep the batches that have valid checksums, from the one that holds
 // from up to the segment's given size and end.
 func (s *segment) eachIntact(from wire.Offset, size int64, end wire.Offset, keep func(wire.Batch) error) error {
-	f, err := s.home.fs.Open(s.name(logSuffix), Read)
+	f, err := s.home.fs.Open(s.name(logSuffix), vfs.Read)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -52,7 +53,7 @@ func (s *Scanner) fill() error {
 	}
 	defer r.Done()
 	_, x := r.v.picture(r.v.holds(r.s.base))
-	r.s.checkResident(r.R.(File), x, r.Off, r.Len+readAheadBytes)
+	r.s.checkResident(r.R.(vfs.File), x, r.Off, r.Len+readAheadBytes)
 	s.buf = slices.Grow(s.buf[:0], int(r.Len))[:r.Len]
 	n, err := r.R.ReadAt(s.buf, r.Off)
 	if err != nil && err != io.EOF {

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -50,7 +51,7 @@ func (v *View) Scrub(from wire.Offset, n int64) (Scrubbed, error) {
 		return Scrubbed{Next: x.End()}, storageError(err)
 	}
 	defer s.done()
-	f, err := s.home.fs.Open(s.name(logSuffix), Read) // not the readers' file: theirs reads ahead
+	f, err := s.home.fs.Open(s.name(logSuffix), vfs.Read) // not the readers' file: theirs reads ahead
 	if err != nil {
 		if notExist(err) {
 			err = nil // deleted
@@ -66,7 +67,7 @@ func (v *View) Scrub(from wire.Offset, n int64) (Scrubbed, error) {
 }
 
 // scrubIn is Scrub within s, whose picture is x, through f.
-func (v *View) scrubIn(f File, s *segment, x *index.Index, from wire.Offset, n int64) (Scrubbed, error) {
+func (v *View) scrubIn(f vfs.File, s *segment, x *index.Index, from wire.Offset, n int64) (Scrubbed, error) {
 	p := index.Query{Rel: clamp(int64(from - s.base)), Pos: math.MaxUint32}
 	at, err := s.find(x, p)
 	if err != nil {
@@ -74,8 +75,8 @@ func (v *View) scrubIn(f File, s *segment, x *index.Index, from wire.Offset, n i
 	}
 	start := int64(at.Pos)
 	var absent []pagecache.Span
-	if c, ok := f.(cacheFile); ok {
-		absent = c.absent(start, min(n+wire.MaxBatchBytes, x.Size()-start))
+	if c, ok := f.(vfs.CachedFile); ok {
+		absent = c.Absent(start, min(n+wire.MaxBatchBytes, x.Size()-start))
 	}
 	w := newWalker(f, v.home.id, start, s.base+wire.Offset(at.Rel), x.Size(), scanBytes)
 	defer w.close()
@@ -131,7 +132,7 @@ func (v *View) scrubbed(known []CorruptRange, bad *CorruptRange) Scrubbed {
 
 // dropRead drops what of absent was read, up to the end of the page that holds end:
 // the kernel drops whole pages only.
-func dropRead(f File, absent []pagecache.Span, end, page int64) {
+func dropRead(f vfs.File, absent []pagecache.Span, end, page int64) {
 	for _, x := range absent {
 		if x.From < end {
 			f.DropCache(x.From, min(x.To, (end+page-1)/page*page)-x.From)

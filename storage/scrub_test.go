@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -39,7 +40,7 @@ func TestScrub(t *testing.T) {
 	m, l := coldLog(t)
 	v := l.View()
 	sealed := v.sealed[0].final.Size() + v.sealed[1].final.Size() + v.sealed[2].final.Size()
-	hot, err := m.Open(v.sealed[0].name(logSuffix), Read)
+	hot, err := m.Open(v.sealed[0].name(logSuffix), vfs.Read)
 	if err != nil {
 		t.Fatal(err)
 	}

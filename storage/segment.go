@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -53,7 +54,7 @@ type segment struct {
 	done        func()                         // gives back one take; made once, so that Find allocates nothing
 	summary     atomic.Pointer[segmentSummary] // nil unless an incremental compaction pass left one
 
-	idx   [2]File     // the index files while they are written; nil before the first page, and between pages where many logs are open
+	idx   [2]vfs.File // the index files while they are written; nil before the first page, and between pages where many logs are open
 	made  bool        // they are there, and the next recovery point syncs their names
 	short bool        // sealed, but the disk had no room for all of its index
 	loose atomic.Bool // sealed, and its index files await an fsync

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,7 +16,7 @@ func (s *segment) openIndexes() error {
 		if s.idx[i] != nil {
 			continue
 		}
-		f, err := s.home.fs.Open(s.name(x.Suffix()), Create)
+		f, err := s.home.fs.Open(s.name(x.Suffix()), vfs.Create)
 		if err != nil {
 			return err
 		}
@@ -96,7 +97,7 @@ func (s *segment) replaceIndexes(t *index.Index, sealed bool) error {
 }
 
 func (s *segment) replaceIndex(x index.Kind, name string, entries index.Pending, end []byte) error {
-	f, err := s.home.fs.Open(name+tempSuffix, Create)
+	f, err := s.home.fs.Open(name+tempSuffix, vfs.Create)
 	if err != nil {
 		return err
 	}
@@ -206,7 +207,7 @@ func (s *segment) maps(t *index.Index) (*indexMaps, error) {
 }
 
 func (s *segment) mapIndex(m *indexMaps, i int, x index.Kind, t *index.Index) error {
-	f, err := s.home.fs.Open(s.name(x.Suffix()), Read)
+	f, err := s.home.fs.Open(s.name(x.Suffix()), vfs.Read)
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,10 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"syscall"
+
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // Shortage reports whether err is a lack of descriptors, disk space or inodes.
@@ -26,17 +29,19 @@ func breakage(err error) error {
 	return ErrBroken
 }
 
+func notExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
+
 func noDescriptors(err error) bool {
 	return !errors.Is(err, ErrSync) && (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE))
 }
 
 // An evictingFS closes idle segments when descriptors run out.
 type evictingFS struct {
-	FS
+	vfs.FS
 	files *openFiles
 }
 
-func (e evictingFS) Open(name string, mode Mode) (File, error) {
+func (e evictingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 	f, err := e.FS.Open(name, mode)
 	if noDescriptors(err) && e.files.closeIdle() {
 		return e.FS.Open(name, mode)

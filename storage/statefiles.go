@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,7 +26,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 const tempSuffix = ".tmp"
 
 // writeState is ReplaceFile with a header before the body.
-func writeState(k statefile.Format, fs FS, name string, body []byte) error {
+func writeState(k statefile.Format, fs vfs.FS, name string, body []byte) error {
 	b, err := encodeState(k, name, body)
 	if err != nil {
 		return err
@@ -43,8 +44,8 @@ func encodeState(k statefile.Format, name string, body []byte) ([]byte, error) {
 
 // overwriteState writes over the file in place, which takes no new space. A crash may
 // leave what readState calls damaged.
-func overwriteState(k statefile.Format, fs FS, name string, body []byte) error {
-	return writeSynced(fs, name, ReadWrite, k.Encode(body))
+func overwriteState(k statefile.Format, fs vfs.FS, name string, body []byte) error {
+	return writeSynced(fs, name, vfs.ReadWrite, k.Encode(body))
 }
 
 // ReplaceFile makes b the whole content of the file name, which may be absent.
@@ -55,9 +56,9 @@ func overwriteState(k statefile.Format, fs FS, name string, body []byte) error {
 // The temporary is synced before the rename, since a name may reach the disk
 // before the bytes it names; the directory after it, since the name may not
 // reach it at all.
-func ReplaceFile(fs FS, name string, b []byte) error {
+func ReplaceFile(fs vfs.FS, name string, b []byte) error {
 	temp := name + tempSuffix
-	if err := writeSynced(fs, temp, Create, b); err != nil {
+	if err := writeSynced(fs, temp, vfs.Create, b); err != nil {
 		fs.Remove(temp) // the next write and the next start do not need this to work
 		return err
 	}
@@ -68,10 +69,12 @@ func ReplaceFile(fs FS, name string, b []byte) error {
 	return syncDir(fs, path.Dir(name))
 }
 
-func writeSynced(fs FS, name string, m Mode, b []byte) error { return writeFile(fs, name, m, b, true) }
+func writeSynced(fs vfs.FS, name string, m vfs.Mode, b []byte) error {
+	return writeFile(fs, name, m, b, true)
+}
 
 // writeFile makes b the content of the file name, durably if sync is set.
-func writeFile(fs FS, name string, m Mode, b []byte, sync bool) (err error) {
+func writeFile(fs vfs.FS, name string, m vfs.Mode, b []byte, sync bool) (err error) {
 	f, err := fs.Open(name, m)
 	if err != nil {
 		return err
@@ -90,7 +93,7 @@ func writeFile(fs FS, name string, m Mode, b []byte, sync bool) (err error) {
 	return syncFile(f)
 }
 
-func syncFile(f File) error {
+func syncFile(f vfs.File) error {
 	err := f.Sync()
 	if err != nil && mem.Mutant("fsync retried") {
 		err = f.Sync()
@@ -103,7 +106,7 @@ func syncFile(f File) error {
 
 // syncDir fsyncs a directory. If it could not be opened no fsync has failed,
 // and the error wraps ErrNoFiles instead of ErrSync.
-func syncDir(fs FS, name string) error {
+func syncDir(fs vfs.FS, name string) error {
 	err := fs.SyncDir(name)
 	if err == nil || noDescriptors(err) {
 		return noRoom(err)
@@ -113,14 +116,14 @@ func syncDir(fs FS, name string) error {
 
 // readState returns the body of the file name. The error wraps fs.ErrNotExist,
 // wire.ErrCorrupt or ErrNewer, or is the disk's.
-func readState(k statefile.Format, fs FS, name string) ([]byte, error) {
+func readState(k statefile.Format, fs vfs.FS, name string) ([]byte, error) {
 	body, _, err := readStateVersion(k, fs, name)
 	return body, err
 }
 
 // readStateVersion is readState, and also returns the version the file was written in.
-func readStateVersion(k statefile.Format, fs FS, name string) ([]byte, uint16, error) {
-	f, err := fs.Open(name, Read)
+func readStateVersion(k statefile.Format, fs vfs.FS, name string) ([]byte, uint16, error) {
+	f, err := fs.Open(name, vfs.Read)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -145,7 +148,7 @@ func readStateVersion(k statefile.Format, fs FS, name string) ([]byte, uint16, e
 
 // removeTemps removes what an interrupted write left among the entries of dir.
 // It need not be durable: a temporary that comes back is removed again.
-func removeTemps(fs FS, dir string, es []Entry) error {
+func removeTemps(fs vfs.FS, dir string, es []vfs.Entry) error {
 	for _, e := range es {
 		if e.Dir || !strings.HasSuffix(e.Name, tempSuffix) {
 			continue
@@ -158,7 +161,7 @@ func removeTemps(fs FS, dir string, es []Entry) error {
 }
 
 // removeSynced durably removes files of dir, which may be absent.
-func removeSynced(fsys FS, dir string, names ...string) error {
+func removeSynced(fsys vfs.FS, dir string, names ...string) error {
 	for _, name := range names {
 		if err := fsys.Remove(dir + "/" + name); err != nil && !notExist(err) {
 			return err

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,10 +18,10 @@ var testFile = statefile.FailedFile // any format with room for 64 KiB
 // everyCrash runs a script on m and shows check each disk that may be left if
 // everything stops after any one of its operations: by the death of the process
 // (boot "same") or by a power cut, with every subset of what was not synced.
-func everyCrash(t *testing.T, m *MemFS, script func() error, check func(what string, d *MemFS, boot string)) {
+func everyCrash(t *testing.T, m *vfs.MemFS, script func() error, check func(what string, d *vfs.MemFS, boot string)) {
 	t.Helper()
 	n := 0
-	m.AfterOp(func(op Op) {
+	m.AfterOp(func(op vfs.Op) {
 		if !op.Changes() {
 			return
 		}
@@ -43,12 +44,12 @@ func everyCrash(t *testing.T, m *MemFS, script func() error, check func(what str
 
 // everyFailure runs a script on copies of a disk, with every changing operation
 // failing in turn, and shows check what it left and returned.
-func everyFailure(t *testing.T, m *MemFS, err error, script func(m *MemFS) error, check func(what string, d *MemFS, got error)) {
+func everyFailure(t *testing.T, m *vfs.MemFS, err error, script func(m *vfs.MemFS) error, check func(what string, d *vfs.MemFS, got error)) {
 	t.Helper()
 	for nth := 1; ; nth++ {
 		d := m.Clone()
 		seen, what := 0, ""
-		d.BeforeOp(func(op Op) error {
+		d.BeforeOp(func(op vfs.Op) error {
 			if !op.Changes() {
 				return nil
 			}
@@ -73,7 +74,7 @@ func everyFailure(t *testing.T, m *MemFS, err error, script func(m *MemFS) error
 func TestStateFileIsReplacedWhole(t *testing.T) {
 	long, short := []byte(strings.Repeat("old", 2000)), []byte("new")
 	for _, to := range [][2][]byte{{nil, short}, {long, short}, {short, long}, {long, long[:len(long)-1]}} {
-		m := NewMemFS(1)
+		m := vfs.NewMemFS(1)
 		m.Mkdir("d")
 		m.SyncDir("/")
 		old := "absent"
@@ -83,7 +84,7 @@ func TestStateFileIsReplacedWhole(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		read := func(d *MemFS) string {
+		read := func(d *vfs.MemFS) string {
 			b, err := readState(testFile, d, "d/f")
 			if notExist(err) {
 				return "absent"
@@ -93,17 +94,17 @@ func TestStateFileIsReplacedWhole(t *testing.T) {
 			}
 			return string(b)
 		}
-		either := func(what string, d *MemFS) {
+		either := func(what string, d *vfs.MemFS) {
 			t.Helper()
 			if got := read(d); got != old && got != string(to[1]) {
 				t.Fatalf("%s: %.60q is neither old nor new", what, got)
 			}
-			if err := writeState(testFile, d, "d/f", []byte("next")); err != nil || read(d.Crash(CrashNone)) != "next" {
+			if err := writeState(testFile, d, "d/f", []byte("next")); err != nil || read(d.Crash(vfs.CrashNone)) != "next" {
 				t.Fatalf("%s: it cannot be written again: %v", what, err)
 			}
 		}
-		everyFailure(t, m, syscall.EIO, func(d *MemFS) error { return writeState(testFile, d, "d/f", to[1]) },
-			func(what string, d *MemFS, err error) {
+		everyFailure(t, m, syscall.EIO, func(d *vfs.MemFS) error { return writeState(testFile, d, "d/f", to[1]) },
+			func(what string, d *vfs.MemFS, err error) {
 				if err == nil {
 					t.Fatalf("%s: no error", what)
 				}
@@ -113,7 +114,7 @@ func TestStateFileIsReplacedWhole(t *testing.T) {
 				either(what, d)
 			})
 		everyCrash(t, m, func() error { return writeState(testFile, m, "d/f", to[1]) },
-			func(what string, d *MemFS, _ string) { either(what, d) })
+			func(what string, d *vfs.MemFS, _ string) { either(what, d) })
 		for what, d := range m.Crashes(100) {
 			if got := read(d); got != string(to[1]) {
 				t.Fatalf("after the write: %s: %.60q", what, got)
@@ -123,7 +124,7 @@ func TestStateFileIsReplacedWhole(t *testing.T) {
 }
 
 func TestStateFileOnAFullDisk(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	if err := writeState(testFile, m, "f", []byte("old")); err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +141,7 @@ func TestStateFileOnAFullDisk(t *testing.T) {
 }
 
 func TestRemoveTemps(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	m.Mkdir("d/sub.tmp")
 	for _, name := range []string{"d/f", "d/f.tmp", "d/g.1.tmp"} {
 		mustOpen(t, m, name).Close()
@@ -156,13 +157,13 @@ func TestRemoveTemps(t *testing.T) {
 }
 
 func TestStateFileLimitsAndErrors(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	small := statefile.OriginFile
 	tooLong := make([]byte, small.MaxBytes()-statefile.FileBytes(nil)+1)
 	if err := writeState(small, m, "f", tooLong); err == nil {
 		t.Fatal("a file above its limit was written")
 	}
-	durable(t, m, "f", string(small.Encode(tooLong)))
+	mustWrite(t, mustOpen(t, m, "f"), string(small.Encode(tooLong)), 0)
 	if _, err := readState(small, m, "f"); !errors.Is(err, wire.ErrCorrupt) {
 		t.Fatalf("a file above its limit: %v", err)
 	}

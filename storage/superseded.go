@@ -6,6 +6,7 @@ import (
 	"path"
 	"strings"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,7 +32,7 @@ type supersededMarker struct {
 }
 
 // load takes in the marker among the entries of a log's folder.
-func (m *supersededMarker) load(entries []Entry) {
+func (m *supersededMarker) load(entries []vfs.Entry) {
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name, supersededPrefix) {
 			continue
@@ -56,7 +57,7 @@ func (l *Log) markSuperseded(epoch wire.Epoch, end wire.Offset) error {
 		err = h.fs.Rename(path.Join(h.path, m.file), path.Join(h.path, name))
 	}
 	if m.file == "" || notExist(err) {
-		err = writeSynced(h.fs, path.Join(h.path, name), Create, nil)
+		err = writeSynced(h.fs, path.Join(h.path, name), vfs.Create, nil)
 	}
 	if err == nil {
 		m.file = name

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -117,16 +118,16 @@ func (h *home) completeSwap(name string, s *segment, old []*segment) error {
 }
 
 // finishSwaps completes interrupted swaps and returns the directory's entries.
-func (h *home) finishSwaps() ([]Entry, error) {
+func (h *home) finishSwaps() ([]vfs.Entry, error) {
 	es, err := h.fs.ReadDir(h.path)
 	if err != nil {
 		return nil, err
 	}
-	h.keys.present.Store(slices.ContainsFunc(es, func(e Entry) bool { return path.Ext(e.Name) == keysSuffix }))
+	h.keys.present.Store(slices.ContainsFunc(es, func(e vfs.Entry) bool { return path.Ext(e.Name) == keysSuffix }))
 	for _, e := range es {
 		first, second, _ := strings.Cut(e.Name, "-")
-		from, isFrom := parseName(Entry{Name: first}, "")
-		to, isTo := parseName(Entry{Name: second}, swapSuffix)
+		from, isFrom := parseName(vfs.Entry{Name: first}, "")
+		to, isTo := parseName(vfs.Entry{Name: second}, swapSuffix)
 		if !isFrom || !isTo {
 			continue
 		}

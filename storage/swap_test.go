@@ -5,11 +5,12 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // swapLog returns a log with one batch in each of five segments.
-func swapLog(t *testing.T, m *MemFS) (*Log, Point) {
+func swapLog(t *testing.T, m *vfs.MemFS) (*Log, Point) {
 	l := newTestLog(t, m, Options{SegmentBytes: 4096})
 	for i := range 5 {
 		mustAppend(t, l, 1, maker{mark: i, value: 3000}.batch(t))
@@ -31,14 +32,14 @@ func otherBatches(t *testing.T, l *Log, from, to wire.Offset) *Rewrite {
 }
 
 func TestSwapCrash(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	l, p := swapLog(t, m)
 	view, old := l.View(), mustContents(t, l.View())
 	held, err := view.Find(1, 2, 1)
 	noError(t, err)
 	w := otherBatches(t, l, 1, 4)
-	var disks []*MemFS
-	m.AfterOp(func(op Op) {
+	var disks []*vfs.MemFS
+	m.AfterOp(func(op vfs.Op) {
 		if op.Changes() {
 			for _, disk := range m.Crashes(24) {
 				disks = append(disks, disk)
@@ -57,7 +58,7 @@ func TestSwapCrash(t *testing.T) {
 	for i, disk := range disks {
 		disk.StopAfter(1 + i%12) // recovery is interrupted too
 		openLog(disk, logDir, "orders", orders3, l.o, openState{Point: &p}, at(1))
-		got := mustContents(t, reopen(t, disk.Crash(CrashAny), l.o, &p).View())
+		got := mustContents(t, reopen(t, disk.Crash(vfs.CrashAny), l.o, &p).View())
 		if !bytes.Equal(got, swapped) && (!bytes.Equal(got, old) || i == len(disks)-1) {
 			t.Fatalf("crash %d of %d left neither the old log nor the new", i, len(disks))
 		}
@@ -66,7 +67,7 @@ func TestSwapCrash(t *testing.T) {
 
 func TestSwapFillsMissingSegment(t *testing.T) {
 	for base := range wire.Offset(4) {
-		m := NewMemFS(1)
+		m := vfs.NewMemFS(1)
 		l, p := swapLog(t, m)
 		noError(t, m.Remove(logName(base)))
 		l = reopen(t, m, l.o, &p)
@@ -75,7 +76,7 @@ func TestSwapFillsMissingSegment(t *testing.T) {
 		noError(t, l.Swap(w))
 		w.Close()
 		mustContents(t, view)
-		mustContents(t, reopen(t, m.Crash(CrashNone), l.o, &p).View())
+		mustContents(t, reopen(t, m.Crash(vfs.CrashNone), l.o, &p).View())
 	}
 }
 
@@ -85,7 +86,7 @@ func TestSwapStale(t *testing.T) {
 		"truncate": func(l *Log) error { return l.Truncate(2) },
 		"swap":     func(l *Log) error { return l.Swap(otherBatches(t, l, 2, 3)) },
 	} {
-		m := NewMemFS(1)
+		m := vfs.NewMemFS(1)
 		l, _ := swapLog(t, m)
 		w := otherBatches(t, l, 1, 3)
 		noError(t, change(l))

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -71,7 +72,7 @@ func (r *recovery) proven(i int, from wire.Offset) (bool, error) {
 		return false, nil
 	}
 	for _, f := range r.found[i:] {
-		file, err := r.log.home.fs.Open(segmentName(r.log.home.path, f.base, logSuffix), Read)
+		file, err := r.log.home.fs.Open(segmentName(r.log.home.path, f.base, logSuffix), vfs.Read)
 		if err != nil {
 			return false, err
 		}

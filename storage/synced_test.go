@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/storage/internal/statefile"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -41,7 +42,7 @@ func together(t testing.TB, n, mark, size int) []wire.Batch {
 func TestSyncedTogether(t *testing.T) {
 	testenv.Sequential(t)
 	for _, o := range []Options{{Synced: true}, {Synced: true, SegmentBytes: 16000}} {
-		disk := NewMemFS(1)
+		disk := vfs.NewMemFS(1)
 		l := newTestLog(t, disk, o)
 		if err := l.SetEpoch(0); err != nil {
 			t.Fatal(err)
@@ -74,7 +75,7 @@ func TestSyncedTogether(t *testing.T) {
 func TestSyncedAhead(t *testing.T) {
 	const step = 4 * pageSize
 	o := Options{Synced: true, SegmentBytes: pagecache.StepsPerSegment * step, SegmentAge: time.Hour}
-	disk := NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	l := newTestLog(t, disk, o)
 	if err := l.SetEpoch(0); err != nil {
 		t.Fatal(err)
@@ -85,7 +86,7 @@ func TestSyncedAhead(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	size := func(fs FS, name string) int64 {
+	size := func(fs vfs.FS, name string) int64 {
 		e, err := fs.Stat(logDir + "/" + name)
 		if err != nil {
 			t.Fatal(err)
@@ -150,7 +151,7 @@ func TestSyncedAhead(t *testing.T) {
 func TestSyncedProof(t *testing.T) {
 	for _, segment := range []int64{0, 700} {
 		o := Options{Synced: true, SegmentBytes: segment}
-		disk := NewMemFS(1)
+		disk := vfs.NewMemFS(1)
 		l := newTestLog(t, disk, o)
 		if err := l.SetEpoch(0); err != nil {
 			t.Fatal(err)
@@ -167,7 +168,7 @@ func TestSyncedProof(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			name := r.R.(File).Name()
+			name := r.R.(vfs.File).Name()
 			r.Done()
 			for _, at := range []int64{20, 110} { // in the header, in the records
 				disk := disk.Clone()
@@ -194,7 +195,7 @@ func TestSyncedProof(t *testing.T) {
 
 // TestTruncateDamaged truncates a log at, behind and before a damaged batch.
 func TestTruncateDamaged(t *testing.T) {
-	disk := NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	o := Options{Synced: true}
 	l := newTestLog(t, disk, o)
 	if err := l.SetEpoch(0); err != nil {
@@ -224,7 +225,7 @@ func TestTruncateDamaged(t *testing.T) {
 		if _, err := again.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		again = reopen(t, disk.Crash(CrashNone), o, nil)
+		again = reopen(t, disk.Crash(vfs.CrashNone), o, nil)
 		if rep := again.Recovery(); again.View().End() != to+1 || len(rep.Damaged) != damaged {
 			t.Fatalf("truncated to %d: %v", to, rep)
 		}
@@ -233,7 +234,7 @@ func TestTruncateDamaged(t *testing.T) {
 
 // TestFindBehindDamage reads a batch whose index entry leads over a damaged one.
 func TestFindBehindDamage(t *testing.T) {
-	disk := NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	l := newTestLog(t, disk, Options{})
 	if err := l.SetEpoch(0); err != nil {
 		t.Fatal(err)
@@ -266,7 +267,7 @@ func TestFindBehindDamage(t *testing.T) {
 
 // TestTruncateMissing truncates a log to an offset whose file is gone.
 func TestTruncateMissing(t *testing.T) {
-	disk := NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	o := Options{Synced: true, SegmentBytes: 700}
 	l := newTestLog(t, disk, o)
 	if err := l.SetEpoch(0); err != nil {
@@ -291,7 +292,7 @@ func TestTruncateMissing(t *testing.T) {
 		if err := again.Truncate(2); err != nil {
 			t.Fatal(err)
 		}
-		again = reopen(t, disk.Crash(CrashNone), o, &below)
+		again = reopen(t, disk.Crash(vfs.CrashNone), o, &below)
 		if r := again.Recovery(); len(r.Damaged) > 0 && r.Damaged[0].To > 2 || r.Lost > 0 || again.View().End() != 2 {
 			t.Fatalf("without %v, base %d: %v, point %+v", gone, base, r, below)
 		}
@@ -303,7 +304,7 @@ func TestTruncateMissing(t *testing.T) {
 
 // TestPointBelow truncates a log below its recovery point.
 func TestPointBelow(t *testing.T) {
-	disk := NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	o := Options{Synced: true, SegmentBytes: 700}
 	l := newTestLog(t, disk, o)
 	if err := l.SetEpoch(0); err != nil {
@@ -329,7 +330,7 @@ func TestPointBelow(t *testing.T) {
 		if err := cut.Truncate(to); err != nil {
 			t.Fatal(err)
 		}
-		for _, again := range []*Log{reopen(t, disk.Clone(), o, &p), reopen(t, disk.Crash(CrashNone), o, &p)} {
+		for _, again := range []*Log{reopen(t, disk.Clone(), o, &p), reopen(t, disk.Crash(vfs.CrashNone), o, &p)} {
 			if r := again.Recovery(); again.View().End() != to || len(r.Damaged) > 0 || r.Lost > 0 {
 				t.Fatalf("truncated to %d: %v", to, r)
 			}
@@ -342,7 +343,7 @@ func TestPointBelow(t *testing.T) {
 func TestReset(t *testing.T) {
 	for _, to := range []wire.Offset{0, 4, 6, 9, 30} {
 		for stop := 0; ; stop++ {
-			disk := NewMemFS(uint64(stop))
+			disk := vfs.NewMemFS(uint64(stop))
 			o := Options{Synced: true, SegmentBytes: 700}
 			l := newTestLog(t, disk, o)
 			if err := l.SetEpoch(5); err != nil {
@@ -360,7 +361,7 @@ func TestReset(t *testing.T) {
 			point := l.ResetPoint(to) // saved
 			disk.StopAfter(stop)
 			err := l.Reset(to)
-			disk = disk.Crash(CrashAny)
+			disk = disk.Crash(vfs.CrashAny)
 			l = reopen(t, disk, o, &point)
 			if err != nil {
 				if err := l.Reset(to); err != nil {
@@ -378,7 +379,7 @@ func TestReset(t *testing.T) {
 			if _, err := l.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			again := reopen(t, disk.Crash(CrashNone), o, &point)
+			again := reopen(t, disk.Crash(vfs.CrashNone), o, &point)
 			if r := again.Recovery(); again.View().Start() != to || again.View().End() != to+1 || len(r.Damaged) > 0 || r.Lost > 0 {
 				t.Fatalf("to %d: %v", to, r)
 			}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A syncGuard serializes the calls that can report a write-back error of one log
@@ -37,6 +38,6 @@ func (g syncGuard) do(call func() error) error {
 }
 
 // file fsyncs a segment file.
-func (g syncGuard) file(f File) error {
+func (g syncGuard) file(f vfs.File) error {
 	return g.do(func() error { return syncFile(f) })
 }

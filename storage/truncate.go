@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -191,7 +192,7 @@ func (l *Log) cutSegments(to wire.Offset) error {
 // index files, since old views and their maps go on with the old ones.
 func (l *Log) cutActive(t index.Index) error {
 	old := l.active
-	f, err := l.home.fs.Open(old.name(logSuffix), ReadWrite)
+	f, err := l.home.fs.Open(old.name(logSuffix), vfs.ReadWrite)
 	if err != nil {
 		return err
 	}

@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // killsDuring returns the disk as a kill would leave it after each change that work makes below dir.
-func killsDuring(fs *MemFS, dir string, work func()) (disks []*MemFS) {
-	fs.AfterOp(func(op Op) {
+func killsDuring(fs *vfs.MemFS, dir string, work func()) (disks []*vfs.MemFS) {
+	fs.AfterOp(func(op vfs.Op) {
 		if op.Changes() && strings.Contains(op.Name, dir) {
 			disks = append(disks, fs.Clone())
 		}
@@ -23,13 +24,13 @@ func killsDuring(fs *MemFS, dir string, work func()) (disks []*MemFS) {
 
 // interruptedTruncations calls check with each state of the disk during a truncation to each offset.
 // The log is in sync mode, and has two records in each segment.
-func interruptedTruncations(t *testing.T, flushed bool, check func(what string, disk *MemFS, to wire.Offset)) {
+func interruptedTruncations(t *testing.T, flushed bool, check func(what string, disk *vfs.MemFS, to wire.Offset)) {
 	testenv.Medium(t)
 	testenv.Sequential(t)
 	const end wire.Offset = 7
 	for to := range end {
 		for _, checkpoint := range []wire.Offset{0, to, end} {
-			fs := NewMemFS(1)
+			fs := vfs.NewMemFS(1)
 			d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 			noError(t, err)
 			l, err := d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
@@ -54,7 +55,7 @@ func interruptedTruncations(t *testing.T, flushed bool, check func(what string, 
 }
 
 // fileNames lists the files of l's segments.
-func fileNames(t *testing.T, disk *MemFS, l *Log) (names []string) {
+func fileNames(t *testing.T, disk *vfs.MemFS, l *Log) (names []string) {
 	entries, err := disk.ReadDir(l.home.path)
 	noError(t, err)
 	for _, e := range entries {
@@ -66,7 +67,7 @@ func fileNames(t *testing.T, disk *MemFS, l *Log) (names []string) {
 }
 
 // checkRecovery requires a trusted log with the records below to, in which the next record is durable once flushed.
-func checkRecovery(t *testing.T, what string, disk *MemFS, to wire.Offset) {
+func checkRecovery(t *testing.T, what string, disk *vfs.MemFS, to wire.Offset) {
 	t.Helper()
 	_, l := openTestReplica(t, disk)
 	end := l.View().End()
@@ -74,24 +75,24 @@ func checkRecovery(t *testing.T, what string, disk *MemFS, to wire.Offset) {
 		t.Errorf("%s: trusted %t, end %d", what, l.Trusted(), end)
 		return
 	}
-	if seen, durable := fileNames(t, disk, l), fileNames(t, disk.Crash(CrashNone), l); !slices.Equal(seen, durable) {
+	if seen, durable := fileNames(t, disk, l), fileNames(t, disk.Crash(vfs.CrashNone), l); !slices.Equal(seen, durable) {
 		t.Errorf("%s: recovery leaves %v, and a power loss %v", what, seen, durable)
 	}
 	replicateEmpty(t, l, end, end+1, 1)
 	_, err := l.Flush()
 	noError(t, err)
-	if _, l = openTestReplica(t, disk.Crash(CrashNone)); l.View().End() != end+1 || !l.Trusted() {
+	if _, l = openTestReplica(t, disk.Crash(vfs.CrashNone)); l.View().End() != end+1 || !l.Trusted() {
 		t.Errorf("%s: after a later power loss: trusted %t, end %d, want %d", what, l.Trusted(), l.View().End(), end+1)
 	}
 }
 
 func TestKillDuringTruncation(t *testing.T) {
-	interruptedTruncations(t, false, func(what string, disk *MemFS, to wire.Offset) { checkRecovery(t, what, disk, to) })
+	interruptedTruncations(t, false, func(what string, disk *vfs.MemFS, to wire.Offset) { checkRecovery(t, what, disk, to) })
 }
 
 func TestKillsDuringTruncationAndItsRecovery(t *testing.T) {
 	testenv.Long(t)
-	interruptedTruncations(t, true, func(what string, disk *MemFS, to wire.Offset) {
+	interruptedTruncations(t, true, func(what string, disk *vfs.MemFS, to wire.Offset) {
 		for i, disk := range killsDuring(disk, "topics/", func() { openTestReplica(t, disk) }) {
 			checkRecovery(t, fmt.Sprintf("%s, recovery step %d", what, i), disk, to)
 		}
@@ -99,8 +100,8 @@ func TestKillsDuringTruncationAndItsRecovery(t *testing.T) {
 }
 
 func TestPowerLossDuringTruncation(t *testing.T) {
-	interruptedTruncations(t, true, func(what string, disk *MemFS, to wire.Offset) {
-		for _, model := range []CrashModel{CrashNone, CrashPrefix, CrashPages, CrashPages, CrashPages, CrashTorn} {
+	interruptedTruncations(t, true, func(what string, disk *vfs.MemFS, to wire.Offset) {
+		for _, model := range []vfs.CrashModel{vfs.CrashNone, vfs.CrashPrefix, vfs.CrashPages, vfs.CrashPages, vfs.CrashPages, vfs.CrashTorn} {
 			checkRecovery(t, fmt.Sprintf("%s, model %v", what, model), disk.Crash(model), to)
 		}
 	})

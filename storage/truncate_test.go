@@ -3,13 +3,14 @@ package storage
 import (
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // Replicas compact on their own, so the offset at which they part can lie inside a batch.
 func TestCutInsideABatchVouchesForNothingBeyondTheEnd(t *testing.T) {
 	for to := range wire.Offset(9) {
-		l := newTestLog(t, NewMemFS(1), Options{})
+		l := newTestLog(t, vfs.NewMemFS(1), Options{})
 		for range 3 {
 			mustAppend(t, l, 1, maker{times: []int64{1, 2, 3}}.batch(t))
 		}

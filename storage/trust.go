@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -97,7 +98,7 @@ func (l *Log) ClearDistrust() error {
 func (h *home) setMarker(name string, present bool) error {
 	name = path.Join(h.path, name)
 	if present {
-		if err := writeSynced(h.fs, name, Create, nil); err != nil {
+		if err := writeSynced(h.fs, name, vfs.Create, nil); err != nil {
 			return err
 		}
 	} else if err := h.fs.Remove(name); err != nil && !notExist(err) {

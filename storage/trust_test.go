@@ -5,13 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // A kill at any disk operation of an append, or inside one of its writes, loses
 // nothing that was counted, even if the append spans several segments.
 func TestInterruptedAppendKeepsTrust(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 	if err != nil {
 		t.Fatal(err)
@@ -25,12 +26,12 @@ func TestInterruptedAppendKeepsTrust(t *testing.T) {
 	for offset := wire.Offset(1); len(batches) < 3*4096; offset++ {
 		batches = slices.Concat(batches, wire.EmptyBatch(orders3, offset, offset+1, 1, 1))
 	}
-	var killed []*MemFS
-	fs.AfterOp(func(op Op) {
+	var killed []*vfs.MemFS
+	fs.AfterOp(func(op vfs.Op) {
 		killed = append(killed, fs.Clone())
-		if op.Kind == OpWrite && strings.HasSuffix(op.Name, logSuffix) {
+		if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, logSuffix) {
 			torn := fs.Clone()
-			f, err := torn.Open(op.Name, ReadWrite)
+			f, err := torn.Open(op.Name, vfs.ReadWrite)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -60,7 +61,7 @@ func TestLostNewestSegmentEndsTrust(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	d, err := OpenDir(fs, "data", DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 	must(err)
 	l, err := d.CreateReplica("orders", orders3, Options{}, true, true, at(1))
@@ -71,7 +72,7 @@ func TestLostNewestSegmentEndsTrust(t *testing.T) {
 		_, err := l.Flush()
 		must(err)
 		for _, lost := range []bool{false, true} {
-			disk := fs.Crash(CrashNone)
+			disk := fs.Crash(vfs.CrashNone)
 			if lost {
 				must(disk.Remove(l.active.name(logSuffix)))
 			}
@@ -109,7 +110,7 @@ func TestZerosAfterAPowerCut(t *testing.T) {
 				b[from] ^= 1
 			}
 			clear(b[from:to])
-			r.must(writeSynced(disk, journaledSegment, ReadWrite, b))
+			r.must(writeSynced(disk, journaledSegment, vfs.ReadWrite, b))
 			for range 2 { // the verdict outlasts the replay
 				d, err := openJournalDir(disk, "/data", boot)
 				r.must(err)

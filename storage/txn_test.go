@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,7 +32,7 @@ func lead(t *testing.T, l *Log, now int64, b wire.Batch, r Rules) string {
 }
 
 func TestTransactionRules(t *testing.T) {
-	l, now := newTestLog(t, NewMemFS(1), Options{ProducerRetention: time.Second, MaxProducers: 1}), int64(1)
+	l, now := newTestLog(t, vfs.NewMemFS(1), Options{ProducerRetention: time.Second, MaxProducers: 1}), int64(1)
 	f := func(b wire.Batch, r Rules, want string) {
 		t.Helper()
 		if got := lead(t, l, now, b, r); got != want {
@@ -69,7 +70,7 @@ func TestTransactionRules(t *testing.T) {
 }
 
 func TestConditionalAndLenientWrites(t *testing.T) {
-	l := newTestLog(t, NewMemFS(1), Options{ProducerRetention: time.Second})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{ProducerRetention: time.Second})
 	f := func(now int64, id wire.ProducerID, seq int32, r Rules, want string) {
 		t.Helper()
 		if got := lead(t, l, now, maker{producer: id, seq: seq, times: []int64{1}}.batch(t), r); got != want {
@@ -117,7 +118,7 @@ func (m txnModel) derive(hw wire.Offset) (aborted []wire.AbortedTxn, stable wire
 	return aborted, hw
 }
 
-func txnIndexNames(t *testing.T, fs FS) []string {
+func txnIndexNames(t *testing.T, fs vfs.FS) []string {
 	return slices.DeleteFunc(names(t, fs, logDir), func(name string) bool { return !strings.HasSuffix(name, txnIndexSuffix) })
 }
 
@@ -125,7 +126,7 @@ func txnIndexNames(t *testing.T, fs FS) []string {
 // truncations and damaged index files.
 func TestTransactionIndex(t *testing.T) {
 	for seed := range uint64(20) {
-		rnd, fs, o := rand.New(rand.NewPCG(seed, 0)), NewMemFS(seed), Options{SegmentBytes: 1500, SnapshotBytes: 500}
+		rnd, fs, o := rand.New(rand.NewPCG(seed, 0)), vfs.NewMemFS(seed), Options{SegmentBytes: 1500, SnapshotBytes: 500}
 		l := newTestLog(t, fs, o)
 		point := mustPoint(t, l)
 		var model txnModel
@@ -147,7 +148,7 @@ func TestTransactionIndex(t *testing.T) {
 				noError(t, l.Truncate(to))
 				point = mustPoint(t, l)
 			default:
-				fs = fs.Crash(CrashPrefix)
+				fs = fs.Crash(vfs.CrashPrefix)
 				if files := txnIndexNames(t, fs); n == 19 && len(files) > 0 {
 					putFile(t, fs, logDir+"/"+files[0], make([]byte, rnd.IntN(3)*7))
 				}
@@ -167,7 +168,7 @@ func TestTransactionIndex(t *testing.T) {
 
 func TestTransactionIndexFollowsRetention(t *testing.T) {
 	const n = producer.ChunkEntries + 500
-	fs, o := NewMemFS(1), Options{SegmentBytes: 16 << 10, SnapshotBytes: 1}
+	fs, o := vfs.NewMemFS(1), Options{SegmentBytes: 16 << 10, SnapshotBytes: 1}
 	l := newTestLog(t, fs, o)
 	abort := func(number int64) {
 		mustAppend(t, l, 1, txnBatch(t, 7, 0, 0), wire.Marker{Producer: 7, Number: number}.Batch(orders3, 1))

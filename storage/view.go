@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/producer"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -211,8 +212,8 @@ func (v *View) nextBase(s *segment) wire.Offset {
 }
 
 // findable reports whether what findIn needs for from is in memory.
-func (s *segment) findable(f File, x *index.Index, from wire.Offset) bool {
-	c, ok := f.(cacheFile)
+func (s *segment) findable(f vfs.File, x *index.Index, from wire.Offset) bool {
+	c, ok := f.(vfs.CachedFile)
 	if _, recent := s.findRecent(x, from, x.End(), 1); recent || !ok {
 		return true
 	}
@@ -220,11 +221,11 @@ func (s *segment) findable(f File, x *index.Index, from wire.Offset) bool {
 		return false
 	}
 	at, err := s.find(x, index.Query{Rel: clamp(int64(from - s.base)), Pos: math.MaxUint32})
-	return err != nil || c.resident(int64(at.Pos), min(s.home.every+wire.HeaderSize, x.Size()-int64(at.Pos)))
+	return err != nil || c.Resident(int64(at.Pos), min(s.home.every+wire.HeaderSize, x.Size()-int64(at.Pos)))
 }
 
 // findIn is Find within the picture x of s, which is taken.
-func (v *View) findIn(f File, s *segment, x *index.Index, from, bound wire.Offset, maxBytes int64) (Range, error) {
+func (v *View) findIn(f vfs.File, s *segment, x *index.Index, from, bound wire.Offset, maxBytes int64) (Range, error) {
 	if r, ok := s.findRecent(x, from, bound, maxBytes); ok {
 		return r, nil
 	}
@@ -296,7 +297,7 @@ func (v *View) extend(r *Range, s *segment, x *index.Index, w *walker, bound wir
 // walkFrom returns a walker at the batch that p names in s, and the entry that
 // says so. That a batch header stands there is proved, or the index is made
 // anew first. The walker reads an index interval at once.
-func (s *segment) walkFrom(f File, x *index.Index, p index.Query) (walker, index.Entry, error) {
+func (s *segment) walkFrom(f vfs.File, x *index.Index, p index.Query) (walker, index.Entry, error) {
 	for again := false; ; again = true {
 		at, err := s.find(x, p)
 		if err != nil {
@@ -345,7 +346,7 @@ func (r *Range) Check() error {
 	_, x := r.v.picture(r.v.holds(r.s.base))
 	end := r.Off + r.Len
 	lead := min(r.Len, maxLead, x.Size()-end)
-	if f, ok := r.R.(File); ok {
+	if f, ok := r.R.(vfs.File); ok {
 		r.s.checkResident(f, x, r.Off, r.Len+lead+readAheadBytes)
 	}
 	w := newWalker(r.R, r.v.home.id, r.Off, r.First, end, scanBytes)
@@ -355,8 +356,8 @@ func (r *Range) Check() error {
 		switch {
 		case err == io.EOF:
 			r.s.verified.Add(r.Off, end)
-			if c, ok := r.R.(cacheFile); ok {
-				c.prefetch(end, lead)
+			if c, ok := r.R.(vfs.CachedFile); ok {
+				c.Prefetch(end, lead)
 			}
 			r.v.home.dropBehindReaders()
 			return nil

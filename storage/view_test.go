@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,7 +21,7 @@ import (
 func TestFindWhole(t *testing.T) {
 	testenv.Sequential(t)
 	for _, o := range []Options{{}, {SegmentBytes: 900, IndexInterval: 1}, {SegmentBytes: 2500, IndexInterval: 700}} {
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		l := newTestLog(t, fs, o)
 		var bs []wire.Batch
 		for i := range 30 {
@@ -47,7 +48,7 @@ func TestFindWhole(t *testing.T) {
 // headers are not read, for younger.
 func TestAppendedBy(t *testing.T) {
 	const batches = 3 * index.RecentBatches
-	l := newTestLog(t, NewMemFS(1), Options{})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{})
 	for i := range batches {
 		mustAppend(t, l, int64(1+i), maker{mark: i, times: make([]int64, 1)}.batch(t))
 	}
@@ -103,7 +104,7 @@ func judgeFind(t *testing.T, v *View, bs []wire.Batch, from, bound wire.Offset, 
 func firstBatch(p []byte) wire.Batch { return wire.Batch(p[:wire.Batch(p).Len()]) }
 
 func TestFindOutside(t *testing.T) {
-	l := newTestLog(t, NewMemFS(1), Options{})
+	l := newTestLog(t, vfs.NewMemFS(1), Options{})
 	for i := range 5 {
 		mustAppend(t, l, 1, maker{mark: i}.batch(t))
 	}
@@ -124,7 +125,7 @@ func TestFindOutside(t *testing.T) {
 // TestNewestWithoutDisk: who follows the end reads nothing to find it, even just
 // after a roll.
 func TestNewestWithoutDisk(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, Options{SegmentBytes: 5000})
 	for i := range 200 {
 		before := l.View().End()
@@ -147,7 +148,7 @@ func TestNewestWithoutDisk(t *testing.T) {
 // entries, one index interval of headers, and one batch.
 func TestLookupCost(t *testing.T) {
 	testenv.Sequential(t)
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{SegmentBytes: 8000, IndexInterval: 1000}
 	l := newTestLog(t, fs, o)
 	rnd := rand.New(rand.NewPCG(1, 2))
@@ -170,7 +171,7 @@ func TestLookupCost(t *testing.T) {
 		warm() // opens and maps the segment's files, once
 		fs.ResetCounts()
 		warm()
-		if n, b := ops(fs), fs.CountBytes(OpRead); n > 1 || b > window {
+		if n, b := ops(fs), fs.CountBytes(vfs.OpRead); n > 1 || b > window {
 			t.Fatalf("Find(%d): %d operations, %d bytes; want one read of an index interval", from, n, b)
 		}
 		for _, c := range []Clock{EventTime, AppendTime} {
@@ -179,7 +180,7 @@ func TestLookupCost(t *testing.T) {
 			if err != nil || at != from {
 				t.Fatalf("FindTime: %d, want %d: %v", at, from, err)
 			}
-			if n, b := ops(fs), fs.CountBytes(OpRead); n > 2 || b > window+batch {
+			if n, b := ops(fs), fs.CountBytes(vfs.OpRead); n > 2 || b > window+batch {
 				t.Fatalf("FindTime(%d) of offset %d: %d operations, %d bytes; want an index interval and a batch", c, from, n, b)
 			}
 		}
@@ -207,7 +208,7 @@ func (v *View) sealedTime(c Clock, offset wire.Offset) int64 {
 // TestDeletedSegmentStaysOpen: what a reader holds it can read to the end; the
 // file closes with the last Done.
 func TestDeletedSegmentStaysOpen(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	l := newTestLog(t, fs, Options{SegmentBytes: 300})
 	for i := range 20 {
 		mustAppend(t, l, 1, maker{mark: i, value: 50}.batch(t))
@@ -245,7 +246,7 @@ func TestDeletedSegmentStaysOpen(t *testing.T) {
 // TestOpenFilesBound: sealed segments nobody reads are closed, the least recently
 // used first.
 func TestOpenFilesBound(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	files := newOpenFiles(3)
 	fs.Mkdir(logDir)
 	l, err := createLog(fs, logDir, "orders", orders3, Options{SegmentBytes: 200}, files, at(1))
@@ -284,7 +285,7 @@ func TestOpenFilesBound(t *testing.T) {
 func TestCrowded(t *testing.T) {
 	f := func(logs, wantEach int) {
 		t.Helper()
-		fs := NewMemFS(1)
+		fs := vfs.NewMemFS(1)
 		files := newOpenFiles(4)
 		var all []*Log
 		for i := range logs {
@@ -307,7 +308,8 @@ func TestCrowded(t *testing.T) {
 				}
 				l.Checkpointed(p)
 			}
-			if n := handles(fs.root) - files.count; n != logs*wantEach {
+			root, _ := fs.Inspect("/")
+			if n := handles(root) - files.count; n != logs*wantEach {
 				t.Fatalf("round %d: %d logs have %d files open, want %d each", round, logs, n, wantEach)
 			}
 		}
@@ -330,17 +332,17 @@ func TestCrowded(t *testing.T) {
 }
 
 // handles returns how many files are open below n.
-func handles(n *memNode) (open int) {
-	for _, c := range n.names {
+func handles(n vfs.Node) (open int) {
+	for _, c := range n.Children() {
 		open += handles(c)
 	}
-	return open + n.handles
+	return open + n.Handles()
 }
 
 // TestUnreadable: the disk cannot read a part of a sealed segment. That is no end
 // of the log, the rest is served, and nothing spins.
 func TestUnreadable(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{SegmentBytes: 20_000, IndexInterval: 1000}
 	l := newTestLog(t, fs, o)
 	for i := range 100 {
@@ -372,7 +374,7 @@ func TestUnreadable(t *testing.T) {
 // Check; then what runs towards the damage stops before it, what starts in it is
 // told, and the rest is served.
 func TestDamage(t *testing.T) {
-	fs := NewMemFS(1)
+	fs := vfs.NewMemFS(1)
 	o := Options{SegmentBytes: 4000, IndexInterval: 500}
 	l := newTestLog(t, fs, o)
 	var bs []wire.Batch
@@ -424,7 +426,7 @@ func TestDamageCoversOnlyBadBatches(t *testing.T) {
 			return r.Next, err
 		},
 	}
-	fs, o := NewMemFS(1), Options{SegmentBytes: 4000, IndexInterval: 4000}
+	fs, o := vfs.NewMemFS(1), Options{SegmentBytes: 4000, IndexInterval: 4000}
 	l := newTestLog(t, fs, o)
 	batch := maker{times: []int64{1, 2, 3}, value: 50}
 	for i := range 40 {

@@ -6,12 +6,13 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // manyLogs makes a directory with three logs, each of more than one segment,
 // nothing of which is durable yet but the names of the folders.
-func manyLogs(t *testing.T, m *MemFS) (*Dir, []*Log) {
+func manyLogs(t *testing.T, m *vfs.MemFS) (*Dir, []*Log) {
 	t.Helper()
 	d := mustOpenDir(t, m, "boot")
 	var logs []*Log
@@ -30,9 +31,9 @@ func manyLogs(t *testing.T, m *MemFS) (*Dir, []*Log) {
 }
 
 // wantDurable expects the ends of the logs to be what a power cut leaves.
-func wantDurable(t *testing.T, m *MemFS, logs []*Log, ends []wire.Offset) {
+func wantDurable(t *testing.T, m *vfs.MemFS, logs []*Log, ends []wire.Offset) {
 	t.Helper()
-	left := m.Crash(CrashNone)
+	left := m.Crash(vfs.CrashNone)
 	d, err := OpenDir(left, "/data", testDir("next"))
 	if err != nil {
 		t.Fatal(err)
@@ -56,21 +57,21 @@ func wantDurable(t *testing.T, m *MemFS, logs []*Log, ends []wire.Offset) {
 func claimAll(int) bool { return true }
 
 func TestFlushLogs(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d, logs := manyLogs(t, m)
 	m.ResetCounts()
 	ends, ok := d.FlushLogs(logs, claimAll)
 	if want := []wire.Offset{5, 6, 7}; !ok || !slices.Equal(ends, want) {
 		t.Fatalf("%v, %v; want %v", ends, ok, want)
 	}
-	if n, files, names := m.Count(OpSyncVolume), m.Count(OpSync), m.Count(OpSyncDir); n != 1 || files+names != 0 {
+	if n, files, names := m.Count(vfs.OpSyncVolume), m.Count(vfs.OpSync), m.Count(vfs.OpSyncDir); n != 1 || files+names != 0 {
 		t.Fatalf("%d syncs of the file system, %d of files, %d of directories", n, files, names)
 	}
 	wantDurable(t, m, logs, ends)
 
 	// A flush of one log has nothing left to do; what comes after is not durable.
-	if to, err := logs[2].Flush(); to != 7 || err != nil || m.Count(OpSync)+m.Count(OpSyncDir) != 0 {
-		t.Fatalf("flushed again to %d, %v, with %d syncs", to, err, m.Count(OpSync)+m.Count(OpSyncDir))
+	if to, err := logs[2].Flush(); to != 7 || err != nil || m.Count(vfs.OpSync)+m.Count(vfs.OpSyncDir) != 0 {
+		t.Fatalf("flushed again to %d, %v, with %d syncs", to, err, m.Count(vfs.OpSync)+m.Count(vfs.OpSyncDir))
 	}
 	mustAppend(t, logs[0], 9, maker{id: logs[0].home.id, mark: 9}.sized(t, 3000))
 	wantDurable(t, m, logs, ends)
@@ -80,12 +81,12 @@ func TestFlushLogs(t *testing.T) {
 // not later either, and not for logs that were not asked about: which log it hit
 // only its own flush says.
 func TestFlushLogsFails(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d, logs := manyLogs(t, m)
 	if _, err := logs[1].Flush(); err != nil {
 		t.Fatal(err)
 	}
-	m.Fail(OpSyncVolume, 1, syscall.EIO)
+	m.Fail(vfs.OpSyncVolume, 1, syscall.EIO)
 	for i, some := range [][]*Log{logs[:2], logs, logs[2:]} {
 		if ends, ok := d.FlushLogs(some, claimAll); ok {
 			t.Fatalf("call %d: flushed to %v", i, ends)
@@ -107,9 +108,9 @@ func TestFlushLogsFails(t *testing.T) {
 // TestFlushLogsAfterAFailure: a log whose flush failed stays where it was, and a
 // directory that failed is flushed no more.
 func TestFlushLogsAfterAFailure(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	d, logs := manyLogs(t, m)
-	m.Fail(OpSync, 1, syscall.EIO)
+	m.Fail(vfs.OpSync, 1, syscall.EIO)
 	if _, err := logs[0].Flush(); !errors.Is(err, ErrSync) {
 		t.Fatal(err)
 	}
@@ -126,7 +127,7 @@ func TestFlushLogsAfterAFailure(t *testing.T) {
 // TestVolume has the machine's disk make a directory durable, as far as a process
 // can tell.
 func TestVolume(t *testing.T) {
-	v, err := OS().Volume(t.TempDir())
+	v, err := vfs.OS().Volume(t.TempDir())
 	if errors.Is(err, errors.ErrUnsupported) {
 		t.Skip(err)
 	}
@@ -139,7 +140,7 @@ func TestVolume(t *testing.T) {
 	if v.Sync() == nil {
 		t.Fatal("synced by a descriptor that is closed")
 	}
-	if _, err := OS().Volume(t.TempDir() + "/none"); !notExist(err) {
+	if _, err := vfs.OS().Volume(t.TempDir() + "/none"); !notExist(err) {
 		t.Fatal(err)
 	}
 }

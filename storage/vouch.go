@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/internal/index"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -84,7 +85,7 @@ func (r *recovery) loadEntries(n int) bool {
 	}
 	var raw [2]*mem.Buf
 	for i, x := range index.Kinds {
-		f, err := r.log.home.fs.Open(r.log.active.name(x.Suffix()), Read)
+		f, err := r.log.home.fs.Open(r.log.active.name(x.Suffix()), vfs.Read)
 		if err != nil {
 			return false
 		}

@@ -4,12 +4,14 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A watchedFS is a disk of which somebody can see who waits for it: else nobody
 // would notice one that never answers.
 type watchedFS struct {
-	FS
+	vfs.FS
 	waits *waits
 }
 
@@ -80,15 +82,15 @@ func (w watchedFS) Rename(old, new string) error {
 	return w.FS.Rename(old, new)
 }
 
-func (w watchedFS) Open(name string, mode Mode) (File, error) {
+func (w watchedFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 	f, err := w.FS.Open(name, mode)
-	if err != nil || mode == Read {
+	if err != nil || mode == vfs.Read {
 		return f, err
 	}
 	switch f := f.(type) {
-	case sysFile:
+	case vfs.SysFile:
 		return watchedSysFile{f, w.waits}, nil
-	case memCacheFile:
+	case vfs.CachedFile:
 		return watchedMemFile{f, w.waits}, nil
 	}
 	return watchedFile{f, w.waits}, nil
@@ -96,7 +98,7 @@ func (w watchedFS) Open(name string, mode Mode) (File, error) {
 
 // A watchedFile is a file that may be synced.
 type watchedFile struct {
-	File
+	vfs.File
 	waits *waits
 }
 
@@ -122,65 +124,57 @@ func (f watchedFile) WriteBack(off, n int64, wait bool) error {
 	return f.File.WriteBack(off, n, wait)
 }
 
-// A sysFile is a file of the real disk, and more than a File: readers send its
-// bytes by sendfile, and ask what of it is in memory.
-type sysFile interface {
-	File
-	SysFd() uintptr
-	cacheFile
-}
-
 type watchedSysFile struct {
-	sysFile
+	vfs.SysFile
 	waits *waits
 }
 
 func (f watchedSysFile) WriteAt(b []byte, off int64) (int, error) {
 	defer f.waits.endWrite(f.waits.beginWrite())
-	return f.sysFile.WriteAt(b, off)
+	return f.SysFile.WriteAt(b, off)
 }
 
 func (f watchedSysFile) WriteParts(parts [][]byte, off int64) (int, error) {
 	defer f.waits.endWrite(f.waits.beginWrite())
-	return f.sysFile.WriteParts(parts, off)
+	return f.SysFile.WriteParts(parts, off)
 }
 
 func (f watchedSysFile) Sync() error {
 	defer f.waits.end(f.waits.begin())
-	return f.sysFile.Sync()
+	return f.SysFile.Sync()
 }
 
 func (f watchedSysFile) WriteBack(off, n int64, wait bool) error {
 	if wait {
 		defer f.waits.end(f.waits.begin())
 	}
-	return f.sysFile.WriteBack(off, n, wait)
+	return f.SysFile.WriteBack(off, n, wait)
 }
 
 // A watchedMemFile is the same over a MemFS that keeps its cache.
 type watchedMemFile struct {
-	memCacheFile
+	vfs.CachedFile
 	waits *waits
 }
 
 func (f watchedMemFile) WriteAt(b []byte, off int64) (int, error) {
 	defer f.waits.endWrite(f.waits.beginWrite())
-	return f.memCacheFile.WriteAt(b, off)
+	return f.CachedFile.WriteAt(b, off)
 }
 
 func (f watchedMemFile) WriteParts(parts [][]byte, off int64) (int, error) {
 	defer f.waits.endWrite(f.waits.beginWrite())
-	return f.memCacheFile.WriteParts(parts, off)
+	return f.CachedFile.WriteParts(parts, off)
 }
 
 func (f watchedMemFile) Sync() error {
 	defer f.waits.end(f.waits.begin())
-	return f.memCacheFile.Sync()
+	return f.CachedFile.Sync()
 }
 
 func (f watchedMemFile) WriteBack(off, n int64, wait bool) error {
 	if wait {
 		defer f.waits.end(f.waits.begin())
 	}
-	return f.memCacheFile.WriteBack(off, n, wait)
+	return f.CachedFile.WriteBack(off, n, wait)
 }

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/teralog/teralog/storage/internal/pagecache"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -94,7 +95,7 @@ const (
 
 // writeBack starts the write-back of a range of f, or waits for it. The error is
 // errors.ErrUnsupported if there is no such call, else it wraps ErrSync.
-func (g syncGuard) writeBack(f File, x pagecache.Span, wait bool) error {
+func (g syncGuard) writeBack(f vfs.File, x pagecache.Span, wait bool) error {
 	if !wait { // this consumes no error, so it need not hold up a flush
 		if err := writeRange(f, x, false); err != nil {
 			return g.do(func() error { return err })
@@ -110,7 +111,7 @@ func (g syncGuard) writeBack(f File, x pagecache.Span, wait bool) error {
 	return nil
 }
 
-func writeRange(f File, x pagecache.Span, wait bool) error {
+func writeRange(f vfs.File, x pagecache.Span, wait bool) error {
 	if x.From >= x.To {
 		return nil
 	}

@@ -6,11 +6,13 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // TestWriteBack follows what the disk is told to write, over two rolls.
 func TestWriteBack(t *testing.T) {
-	m := NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	if err := m.Mkdir("p"); err != nil {
 		t.Fatal(err)
 	}
@@ -20,8 +22,8 @@ func TestWriteBack(t *testing.T) {
 	}
 	defer l.Close()
 	var told []string
-	m.BeforeOp(func(op Op) error {
-		if op.Kind == OpWriteBack {
+	m.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpWriteBack {
 			told = append(told, fmt.Sprintf("%d+%d %v", op.Off, op.N, op.Wait))
 		}
 		return nil
@@ -48,7 +50,7 @@ func TestWriteBack(t *testing.T) {
 	}
 	f(1, 3000, "3000+3000 false")
 
-	m.Fail(OpWriteBack, 1, syscall.EIO)
+	m.Fail(vfs.OpWriteBack, 1, syscall.EIO)
 	mustAppend(t, l, 1, maker{}.sized(t, 3000))
 	if _, err := l.WriteBack(); !errors.Is(err, ErrSync) {
 		t.Fatalf("a disk that does not write: %v", err)

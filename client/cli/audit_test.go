@@ -16,7 +16,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -55,7 +55,7 @@ type auditedCluster struct {
 	topics int
 }
 
-func startAudited(t *testing.T, store *storage.MemFS, seed byte) *auditedCluster {
+func startAudited(t *testing.T, store *vfs.MemFS, seed byte) *auditedCluster {
 	var ids atomic.Int32
 	a := &auditedCluster{t: t, Cluster: testcluster.Start(t, 1, func(c *broker.Config, env *broker.Env) {
 		c.Audit, c.TierURL, env.TierFS = true, "file:///store", store
@@ -96,7 +96,7 @@ func (a *auditedCluster) verify(start int64, want string) {
 
 func TestAuditVerifyFindsACutEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := startAudited(t, storage.NewMemFS(1), 1)
+		a := startAudited(t, vfs.NewMemFS(1), 1)
 		a.record(2)
 		cut := a.Backup() // of the disks, so the metadata forgets the later records too
 		a.record(2)
@@ -114,7 +114,7 @@ func TestAuditVerifyFindsACutEnd(t *testing.T) {
 
 func TestAuditVerifyRaisesNoFalseAlarm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := storage.NewMemFS(1)
+		store := vfs.NewMemFS(1)
 		a, other := startAudited(t, store, 1), startAudited(t, store, 2) // such as a mirror, or a restored cluster
 		a.record(3)
 		other.record(1)
@@ -131,10 +131,10 @@ func TestAuditVerifyRaisesNoFalseAlarm(t *testing.T) {
 
 func TestAuditHeadFailureShowsInHealth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := storage.NewMemFS(1)
+		store := vfs.NewMemFS(1)
 		a := startAudited(t, store, 1)
 		var down atomic.Bool
-		store.BeforeOp(func(storage.Op) error {
+		store.BeforeOp(func(vfs.Op) error {
 			if down.Load() {
 				return syscall.EIO
 			}
@@ -159,7 +159,7 @@ func TestAuditHeadFailureShowsInHealth(t *testing.T) {
 
 func TestAuditFollowOutlastsAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := startAudited(t, storage.NewMemFS(1), 1)
+		a := startAudited(t, vfs.NewMemFS(1), 1)
 		a.record(2)
 		ctx, cancel := context.WithCancel(t.Context())
 		chain, ended := wire.AuditChain{Seq: 1}, make(chan error)

@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/internal/harness/inproc"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -79,7 +79,7 @@ func (c *Cluster) startBrokers(o *options) error {
 		o.config.Node = n.Config.Node
 		n.Config, n.Log = o.config, o.log.With("broker", o.config.Node)
 		n.Adapt = func(_ *broker.Config, env *broker.Env) {
-			env.TierFS = storage.OS()
+			env.TierFS = vfs.OS()
 			fault.Enable(env, host{n, &c.brokers})
 		}
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/internal/harness/inproc"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -81,7 +82,7 @@ func (c *Cluster) Addrs() (addrs []string) { return c.brokers.Servers() }
 func (c *Cluster) Broker(n int) *broker.Broker { return c.node(n).Broker() }
 
 // Disk returns the current disk of broker n. Its data directory is "data".
-func (c *Cluster) Disk(n int) *storage.MemFS { return c.node(n).Disk }
+func (c *Cluster) Disk(n int) *vfs.MemFS { return c.node(n).Disk }
 
 // Join starts one more broker, which joins through broker 1, and returns its number.
 func (c *Cluster) Join() int {
@@ -167,24 +168,24 @@ func (c *Cluster) Isolate(n int) {
 // CutPower is Kill that also loses what the broker has not flushed.
 func (c *Cluster) CutPower(n int) {
 	node := c.node(n)
-	disk := node.Disk.Crash(storage.CrashNone)
+	disk := node.Disk.Crash(vfs.CrashNone)
 	c.Kill(n)
 	node.Disk, node.Boots = disk, node.Boots+1
 }
 
 // Reboot gives broker n, which is down, another disk and a new boot id.
-func (c *Cluster) Reboot(n int, disk *storage.MemFS) {
+func (c *Cluster) Reboot(n int, disk *vfs.MemFS) {
 	c.node(n).Disk = disk
 	c.node(n).Boots++
 }
 
 // Wipe gives broker n, which is down, an empty disk.
-func (c *Cluster) Wipe(n int) { c.node(n).Disk = storage.NewMemFS(c.ids.Add(1)) }
+func (c *Cluster) Wipe(n int) { c.node(n).Disk = vfs.NewMemFS(c.ids.Add(1)) }
 
 // Backup stops every broker, copies the disks and starts the brokers again. The
 // function it returns restores those copies, as the manual describes for snapshots.
 func (c *Cluster) Backup() (restore func()) {
-	var copies []*storage.MemFS
+	var copies []*vfs.MemFS
 	for i, n := range c.brokers.Nodes {
 		c.Stop(i + 1)
 		copies = append(copies, n.Disk.Clone())

@@ -9,7 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,8 +26,8 @@ func TestWorkersReadOnlyTheirOwnDisk(t *testing.T) {
 	h.Advance(5 * time.Second)
 	d := h.NewPlane(admission.Config{})
 	dirs, readers := map[string]bool{}, 0
-	h.FS.BeforeOp(func(op storage.Op) error {
-		if op.Kind == storage.OpRead && strings.HasSuffix(op.Name, ".log") {
+	h.FS.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpRead && strings.HasSuffix(op.Name, ".log") {
 			dirs[strings.TrimLeft(op.Name, "/")[:1]] = true
 		}
 		return nil

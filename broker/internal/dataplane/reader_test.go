@@ -6,11 +6,12 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestNoReadsBeforeTheReplicaLeads(t *testing.T) {
-	dir, err := storage.OpenDir(storage.NewMemFS(1), "data", storage.DirOptions{Node: 1, Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+	dir, err := storage.OpenDir(vfs.NewMemFS(1), "data", storage.DirOptions{Node: 1, Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,16 +7,16 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // A lyingFS silently changes the records of a replica that is moved onto it.
-type lyingFS struct{ storage.FS }
+type lyingFS struct{ vfs.FS }
 
-type lyingFile struct{ storage.File }
+type lyingFile struct{ vfs.File }
 
-func (l lyingFS) Open(name string, mode storage.Mode) (storage.File, error) {
+func (l lyingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 	f, err := l.FS.Open(name, mode)
 	if err == nil && strings.Contains(name, "/moving/") {
 		f = lyingFile{f}

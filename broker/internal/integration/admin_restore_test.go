@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -44,9 +44,9 @@ func (r *adminRig) read(from client.Position) (client.Message, error) {
 func TestRestoreFromBackup(t *testing.T) {
 	for _, brokers := range []int{1, 3} {
 		t.Run(fmt.Sprint(brokers), func(t *testing.T) {
-			var backups, restored []*storage.MemFS
+			var backups, restored []*vfs.MemFS
 			withAdminRig(t, brokers, func(r *adminRig) {
-				stopAll := func() (disks []*storage.MemFS) {
+				stopAll := func() (disks []*vfs.MemFS) {
 					for n := range brokers {
 						r.Stop(n + 1)
 						disks = append(disks, r.Disk(n+1).Clone())

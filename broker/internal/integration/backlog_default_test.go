@@ -16,7 +16,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -379,7 +379,7 @@ func TestCopyWaitsForTheMirroredGroups(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		var clock defaultsRig
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1, clock.clocks), newSite(t, network, store, "b", 1, clock.clocks)
 		a.ctx, b.ctx = t.Context(), t.Context()
 		a.create("orders", 1)

@@ -12,12 +12,12 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 func withEmptyStore() testcluster.Option {
-	store := storage.NewMemFS(1)
+	store := vfs.NewMemFS(1)
 	store.Mkdir("/store")
 	return func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = "file:///store", store }
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -45,7 +45,7 @@ func (r *backupRig) verifiedTrail() (text string) {
 
 func TestTieredTrailIsRestoredBesideANewChain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := storage.NewMemFS(1)
+		store := vfs.NewMemFS(1)
 		old := newBackupRig(t, 1, store, auditedInStore(1))
 		old.topic("t")
 		time.Sleep(time.Second)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -110,7 +110,7 @@ func TestFailedCleanUpIsReported(t *testing.T) {
 
 func TestHangingStoreIsReported(t *testing.T) {
 	withBackupRig(t, 1, func(r *backupRig) {
-		r.store.BeforeOp(func(storage.Op) error { <-r.ctx.Done(); return nil })
+		r.store.BeforeOp(func(vfs.Op) error { <-r.ctx.Done(); return nil })
 		must(r.Create(r.ctx, r.url, client.BackupOptions{}))
 		if time.Sleep(130 * time.Second); !r.finds("backup_stalled") {
 			r.t.Fatal("no finding")
@@ -133,7 +133,7 @@ func TestCancelledScheduledBackupStaysStopped(t *testing.T) {
 
 func TestManualBackupHidesNoFailureOfTheSchedule(t *testing.T) {
 	withBackupRig(t, 1, func(r *backupRig) {
-		r.store.Fail(storage.OpWrite, 0, syscall.EIO)
+		r.store.Fail(vfs.OpWrite, 0, syscall.EIO)
 		r.ok(r.SetSchedule(r.ctx, client.BackupSchedule{URL: "file:///elsewhere", Every: time.Hour, Keep: 1}))
 		r.Await("it fails", func() bool { return r.finds("backup_failed") })
 		r.store.Heal()
@@ -157,8 +157,8 @@ func (r *backupRig) commitSlowly(d time.Duration) (lands time.Time) {
 	r.ok(tx.Begin())
 	must(tx.Produce(r.ctx, keyed("t", 0)))
 	lands = time.Now().Add(d)
-	r.Disk(1).BeforeOp(func(op storage.Op) error {
-		if op.Kind == storage.OpSync && strings.Contains(op.Name, "topics/t/") {
+	r.Disk(1).BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync && strings.Contains(op.Name, "topics/t/") {
 			time.Sleep(time.Until(lands))
 		}
 		return nil

@@ -9,12 +9,12 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // damage flips a bit in the header or the records of the batch at an offset, in the files of dir.
-func (r *backupRig) damage(fs *storage.MemFS, dir string, offset wire.Offset, header bool) {
+func (r *backupRig) damage(fs *vfs.MemFS, dir string, offset wire.Offset, header bool) {
 	r.t.Helper()
 	topic := r.Broker(1).Image().Topic("t").ID
 	for _, name := range files(fs, dir) {

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -30,8 +30,8 @@ func (r *backupRig) recoverOnLast() {
 // holdCleanUp makes the clean-up of a complete backup wait until open is closed.
 func (r *backupRig) holdCleanUp() (open chan struct{}) {
 	open = make(chan struct{})
-	r.store.BeforeOp(func(op storage.Op) error {
-		if op.Kind == storage.OpRemove && strings.HasSuffix(op.Name, "plan-00000001") {
+	r.store.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpRemove && strings.HasSuffix(op.Name, "plan-00000001") {
 			select {
 			case <-open:
 			case <-r.ctx.Done():
@@ -55,7 +55,7 @@ func TestRecoveryDoesNotReplaceACompleteBackup(t *testing.T) {
 		r.topic("t")
 		r.fill(0, 5)
 		open := make(chan struct{})
-		r.store.BeforeOp(func(storage.Op) error { <-open; return nil })
+		r.store.BeforeOp(func(vfs.Op) error { <-open; return nil })
 		job := must(r.Create(r.ctx, r.url, client.BackupOptions{}))
 		time.Sleep(time.Second)
 		r.Kill(3)

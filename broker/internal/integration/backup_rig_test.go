@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -28,11 +29,11 @@ type backupRig struct {
 	ctx   context.Context
 	c     *client.Client
 	p     *client.Producer
-	store *storage.MemFS
+	store *vfs.MemFS
 	url   string
 }
 
-func newBackupRig(t *testing.T, nodes int, store *storage.MemFS, adapt ...testcluster.Option) *backupRig {
+func newBackupRig(t *testing.T, nodes int, store *vfs.MemFS, adapt ...testcluster.Option) *backupRig {
 	adapt = slices.Insert(adapt, 0, func(c *broker.Config, env *broker.Env) {
 		c.BackupRoot, env.TierFS, env.TidyEvery = "file:///", store, time.Second
 	})
@@ -166,7 +167,7 @@ func (r *backupRig) flip(name string) {
 	r.ok(storage.ReplaceFile(r.store, name, content))
 }
 
-func files(fs storage.FS, dir string) (names []string) {
+func files(fs vfs.FS, dir string) (names []string) {
 	entries, _ := fs.ReadDir(dir)
 	for _, e := range entries {
 		if name := path.Join(dir, e.Name); e.Dir {
@@ -178,12 +179,12 @@ func files(fs storage.FS, dir string) (names []string) {
 	return names
 }
 
-func readFile(fs storage.FS, name string) []byte {
-	f := must(fs.Open(name, storage.Read))
+func readFile(fs vfs.FS, name string) []byte {
+	f := must(fs.Open(name, vfs.Read))
 	defer f.Close()
 	return must(io.ReadAll(io.NewSectionReader(f, 0, 1<<30)))
 }
 
 func withBackupRig(t *testing.T, nodes int, f func(*backupRig), adapt ...testcluster.Option) {
-	synctest.Test(t, func(t *testing.T) { f(newBackupRig(t, nodes, storage.NewMemFS(1), adapt...)) })
+	synctest.Test(t, func(t *testing.T) { f(newBackupRig(t, nodes, vfs.NewMemFS(1), adapt...)) })
 }

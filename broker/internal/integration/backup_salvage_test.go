@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A new cut reuses the holes of the first, whose index knew nothing of later aborts.
@@ -78,7 +78,7 @@ func TestSkipDamagedReadsATruncatedObject(t *testing.T) {
 		r.topic("t")
 		r.play(". . .")
 		r.backUp()
-		f := must(r.store.Open(files(r.store, "/backups/records")[0], storage.ReadWrite))
+		f := must(r.store.Open(files(r.store, "/backups/records")[0], vfs.ReadWrite))
 		r.ok(f.Truncate(must(f.Size()) - 1))
 		r.ok(f.Close())
 		r.salvage("2-2", "0 1")

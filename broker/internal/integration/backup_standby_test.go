@@ -16,7 +16,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -25,7 +25,7 @@ func TestBackupOfAStandbyEndsAtTheCut(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		const url = "file:///backups"
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = url }
 		a, b, c := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 3, root), newSite(t, network, store, "c", 3, root)
 		a.create("orders", 2)
@@ -58,7 +58,7 @@ func TestBackupOfAStandbyEndsAtTheCut(t *testing.T) {
 func TestBackupOfABusyStandbySplitsNoTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const url = "file:///backups"
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = url }
 		a, b, c := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1, root), newSite(t, network, store, "c", 1, root)
 		a.create("orders", 1)
@@ -92,7 +92,7 @@ const standbyBackups = "file:///backups"
 // threeSites runs f with a source that has "orders", its future standby, and an empty cluster.
 func threeSites(t *testing.T, brokers int, f func(a, b, c *site)) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = standbyBackups }
 		a := newSite(t, network, store, "a", 1)
 		a.create("orders", 2)
@@ -141,8 +141,8 @@ func TestRestoredStandbyDeliversEachDelayedRecordOnce(t *testing.T) {
 				time.Sleep(100 * time.Millisecond)
 			}
 			value(backups.Wait(b.ctx, job, nil))(b)
-			c.Disk(1).BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpSync {
+			c.Disk(1).BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSync {
 					time.Sleep(time.Millisecond)
 				}
 				return nil
@@ -171,7 +171,7 @@ func TestRestoredStandbyDeliversEachDelayedRecordOnce(t *testing.T) {
 func TestBackupPausesTheMirrorsCut(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		root := func(c *broker.Config, _ *broker.Env) { c.BackupRoot = standbyBackups }
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1, root)
 		a.create("orders", 1)
@@ -182,7 +182,7 @@ func TestBackupPausesTheMirrorsCut(t *testing.T) {
 		defer time.Sleep(time.Second) // for the call that is held
 		defer store.BeforeOp(nil)
 		defer held.Store(false)
-		store.BeforeOp(func(op storage.Op) error {
+		store.BeforeOp(func(op vfs.Op) error {
 			for wait := strings.Contains(op.Name, "backups"); wait; wait = held.Load() {
 				time.Sleep(20 * time.Millisecond)
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -131,8 +132,8 @@ func TestUnreplicatedRecordsAreIncluded(t *testing.T) {
 		id := wire.PartitionID{Topic: r.topic("t", "flush=sync")}
 		r.fill(0, 1)
 		follower := int(r.Broker(1).Image().Partition(id).Leader)%3 + 1
-		r.Disk(follower).BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync && strings.Contains(op.Name, "topics/t/") {
+		r.Disk(follower).BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && strings.Contains(op.Name, "topics/t/") {
 				time.Sleep(500 * time.Millisecond)
 			}
 			return nil
@@ -251,7 +252,7 @@ func TestSchedule(t *testing.T) {
 		manual := r.backUp()
 		r.ok(r.SetSchedule(r.ctx, client.BackupSchedule{URL: r.url, Every: time.Minute, Keep: 2}))
 		time.Sleep(130 * time.Second)
-		r.store.Fail(storage.OpWrite, 0, syscall.EIO)
+		r.store.Fail(vfs.OpWrite, 0, syscall.EIO)
 		time.Sleep(2 * time.Minute)
 		all := must(r.List(r.ctx, r.url))
 		if len(all) != 3 || all[0].ID != manual.ID || all[1].Time < manual.Started+60_000 || !r.finds("backup_failed") || !r.finds("backup_overdue") {

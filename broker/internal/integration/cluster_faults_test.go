@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // Opening a log blocks for twice the session timeout on every broker. Heartbeats
@@ -23,8 +23,8 @@ func TestSlowOpenFencesNoBroker(t *testing.T) {
 		r.write("old", 0, 1)
 		before, opens := r.state(1, "old").PartitionEpoch, time.Now().Add(4*time.Second)
 		for n := 1; n <= 3; n++ {
-			r.Disk(n).BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpOpen && strings.Contains(op.Name, "topics/new/") {
+			r.Disk(n).BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpOpen && strings.Contains(op.Name, "topics/new/") {
 					time.Sleep(time.Until(opens))
 				}
 				return nil

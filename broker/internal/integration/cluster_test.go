@@ -18,7 +18,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -265,8 +265,8 @@ func TestBadDirectoryMovesLeadership(t *testing.T) {
 			r.write("t", 0, 3)
 			leader := int(r.state(1, "t").Leader)
 			dir := r.Broker(leader).Set().Partitions()[0].Dir().Path()
-			r.Disk(leader).BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpSync && strings.Contains(op.Name, dir+"/") {
+			r.Disk(leader).BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSync && strings.Contains(op.Name, dir+"/") {
 					return fault(r.t.Context().Done())
 				}
 				return nil

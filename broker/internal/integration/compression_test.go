@@ -18,7 +18,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -281,7 +281,7 @@ func TestRetryOfADeletedOriginalIsNotRefused(t *testing.T) {
 
 func TestCopyFollowsCompressionAndKeepsItsBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1)
 		a.create("orders", 1)
 		source := &compressedTopic{&kafkaClient{T: t}, a.Cluster, a.Broker(1).Image().Topic("orders").ID, 1, "a"}

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,19 +37,19 @@ func (r *waitsRig) slowDisks(busyFsync time.Duration) {
 		time.Sleep(slowSyncfs)
 	})
 	for n := 1; n <= 3; n++ {
-		r.Disk(n).BeforeOp(func(op storage.Op) error {
+		r.Disk(n).BeforeOp(func(op vfs.Op) error {
 			segmentOfT := strings.Contains(op.Name, "/topics/t/") && strings.HasSuffix(op.Name, ".log")
 			switch {
-			case op.Kind == storage.OpSyncVolume:
+			case op.Kind == vfs.OpSyncVolume:
 				time.Sleep(slowSyncfs)
-			case op.Kind == storage.OpSync && strings.Contains(op.Name, "/topics/busy/"):
+			case op.Kind == vfs.OpSync && strings.Contains(op.Name, "/topics/busy/"):
 				time.Sleep(busyFsync)
-			case op.Kind == storage.OpSync:
+			case op.Kind == vfs.OpSync:
 				time.Sleep(cloudFsync)
-			case op.Kind == storage.OpTruncate && segmentOfT && n == 3:
+			case op.Kind == vfs.OpTruncate && segmentOfT && n == 3:
 				r.truncations.Add(1)
 			}
-			for op.Kind == storage.OpWrite && segmentOfT && n == 2 && r.lagging.Load() {
+			for op.Kind == vfs.OpWrite && segmentOfT && n == 2 && r.lagging.Load() {
 				time.Sleep(time.Millisecond)
 			}
 			return nil
@@ -236,8 +237,8 @@ func TestStartAfterAKillIsAsFastWithSync(t *testing.T) {
 				r.writeEach("t", partitions, client.AcksAll)
 			}
 			r.Kill(1)
-			r.Disk(1).BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpSync {
+			r.Disk(1).BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSync {
 					time.Sleep(cloudFsync)
 				}
 				return nil
@@ -284,11 +285,11 @@ func TestJournalRetiresInTime(t *testing.T) {
 			return r.Broker(1).Set().Partitions()[0].Dir().Journal().Stats()
 		}
 		before := loadFor(8 * time.Second) // the files grow
-		r.Disk(1).BeforeOp(func(op storage.Op) error {
+		r.Disk(1).BeforeOp(func(op vfs.Op) error {
 			switch op.Kind {
-			case storage.OpSyncVolume:
-				return storage.ErrElsewhere
-			case storage.OpSync:
+			case vfs.OpSyncVolume:
+				return vfs.ErrElsewhere
+			case vfs.OpSync:
 				time.Sleep(cloudFsync)
 			}
 			return nil
@@ -347,7 +348,7 @@ func TestRemovedRecordsLeaveTheJournal(t *testing.T) {
 }
 
 func (r *waitsRig) fileHas(n int, name, text string) bool {
-	f, err := r.Disk(n).Crash(storage.CrashNone).Open(name, storage.Read)
+	f, err := r.Disk(n).Crash(vfs.CrashNone).Open(name, vfs.Read)
 	r.ok(err)
 	defer f.Close()
 	size, err := f.Size()

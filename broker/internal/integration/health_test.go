@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -173,7 +173,7 @@ func TestReadersWaitForARepair(t *testing.T) {
 }
 
 func TestHealthOfWrongTierURL(t *testing.T) {
-	store, url := storage.NewMemFS(9), "file:///right"
+	store, url := vfs.NewMemFS(9), "file:///right"
 	withHealthRig(t, 1, func(r *healthRig) {
 		r.must(r.c.AlterTopic(r.ctx, "t", client.TopicChange{Set: []wire.Setting{{Key: "tier", Value: "on"}, {Key: "segment.bytes", Value: "1MiB"}}}))
 		for range 3 {

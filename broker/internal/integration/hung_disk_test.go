@@ -12,7 +12,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,8 +38,8 @@ func TestFrozenControllerDiskCostsFiveSeconds(t *testing.T) {
 		thawed, began := make(chan struct{}), time.Now()
 		thaw := sync.OnceFunc(func() { close(thawed) })
 		defer thaw()
-		r.Disk(n).BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpWrite || op.Kind == storage.OpSync {
+		r.Disk(n).BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite || op.Kind == vfs.OpSync {
 				<-thawed
 			}
 			return nil
@@ -68,7 +68,7 @@ func TestFrozenControllerDiskCostsFiveSeconds(t *testing.T) {
 // freeze blocks those kinds of operation on node n's disk for d.
 func (r clusterRig) freeze(n int, d time.Duration, kinds ...string) {
 	until := time.Now().Add(d)
-	r.Disk(n).BeforeOp(func(op storage.Op) error {
+	r.Disk(n).BeforeOp(func(op vfs.Op) error {
 		if slices.Contains(kinds, op.Kind) {
 			time.Sleep(time.Until(until))
 		}
@@ -109,6 +109,6 @@ func TestStalledDiskKeepsLeaderAcks(t *testing.T) {
 		})
 	}
 
-	f("flushes", 6*time.Second, storage.OpSync)
-	f("appends", 4500*time.Millisecond, storage.OpWrite, storage.OpSync)
+	f("flushes", 6*time.Second, vfs.OpSync)
+	f("appends", 4500*time.Millisecond, vfs.OpWrite, vfs.OpSync)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -111,7 +112,7 @@ func TestTieredForkIsLeftOut(t *testing.T) {
 		c.store(cluster, "rfrr")
 		cluster.Await("the fork is only in the store", func() bool { return c.listOffset(-4).Offset == 3 })
 		c.expect(c.batchesAt(kafkaGo, 1), "r2 end=4")
-	}, func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = "file:///tier", storage.NewMemFS(1) })
+	}, func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = "file:///tier", vfs.NewMemFS(1) })
 }
 
 func TestClientThatStaysAtAnEmptyBatchDoesNotSpin(t *testing.T) {

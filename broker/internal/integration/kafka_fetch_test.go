@@ -9,7 +9,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 func (c *kafkaClient) fetchIn(version int16, req *protocol.FetchRequest) *protocol.FetchResponse {
@@ -131,8 +131,8 @@ func TestSessionLeavesALeaderWithAHungDisk(t *testing.T) {
 
 		healed := make(chan struct{})
 		defer close(healed)
-		cluster.Disk(node).BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpWrite && strings.Contains(op.Name, "topics/t/") {
+		cluster.Disk(node).BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite && strings.Contains(op.Name, "topics/t/") {
 				<-healed
 			}
 			return nil

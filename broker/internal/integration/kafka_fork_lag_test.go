@@ -7,7 +7,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -58,7 +58,7 @@ func TestTieredForkIsNoLag(t *testing.T) {
 			c.expect(resp.Partitions[0].Records, want)
 		}
 		c.expect(c.committedOffset(), 2)
-	}, func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = "file:///tier", storage.NewMemFS(1) })
+	}, func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = "file:///tier", vfs.NewMemFS(1) })
 }
 
 // An offset below the log start makes a consumer reset, by default past the newer records.

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -93,7 +94,7 @@ func (c *txnClient) end(commit bool) {
 func (c *txnClient) markLog(cluster *testcluster.Cluster) (lose func()) {
 	const name = "data/topics/t/partition-0000/00000000000000000000.log"
 	time.Sleep(10*time.Second + 7*time.Millisecond) // for the recovery point, and not to coincide with the next
-	file, err := cluster.Disk(1).Open(name, storage.Read)
+	file, err := cluster.Disk(1).Open(name, vfs.Read)
 	c.expect(err, nil)
 	defer file.Close()
 	kept, err := io.ReadAll(io.NewSectionReader(file, 0, 1<<20))

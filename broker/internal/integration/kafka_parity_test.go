@@ -10,7 +10,7 @@ import (
 	native "github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -183,7 +183,7 @@ func TestExistingTopicWithAReservedNameIsReadable(t *testing.T) {
 		req.Topics[0].Name = name
 		want := len(batch(0, "v")) + wire.KafkaHeaderSize // the restore's fork comes as an empty batch
 		c.expect(c.fetchIn(kafkaGo, req).Topics[0].Partitions[0].Records, want)
-	}, func(c *broker.Config, env *broker.Env) { c.BackupRoot, env.TierFS = "file:///", storage.NewMemFS(1) })
+	}, func(c *broker.Config, env *broker.Env) { c.BackupRoot, env.TierFS = "file:///", vfs.NewMemFS(1) })
 }
 
 func TestSettingsOfKafka44(t *testing.T) {

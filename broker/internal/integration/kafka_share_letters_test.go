@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	native "github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -298,7 +298,7 @@ func TestWhereShareGroupsStartInEachPartition(t *testing.T) {
 }
 
 func TestParkedKeyIsReadAgainFromTieredStorage(t *testing.T) {
-	store := storage.NewMemFS(1)
+	store := vfs.NewMemFS(1)
 	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
 		q := newWorkQueue(cluster, c, nil, "share.order=key", "share.partition.max.record.locks=100", "share.record.lock.duration.ms=100000")
 		q.expect(c.configure(topicResource, "t", "segment.bytes=4096", "local.retention.bytes=0", "remote.storage.enable=true"), protocol.OK)

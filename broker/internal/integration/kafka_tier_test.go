@@ -8,12 +8,12 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestTieredTopic(t *testing.T) {
-	store := storage.NewMemFS(1)
+	store := vfs.NewMemFS(1)
 	withStore := func(c *broker.Config, env *broker.Env) { c.TierURL, env.TierFS = "file:///tier", store }
 	onCluster(t, 1, func(_ *testcluster.Cluster, c *kafkaClient) {
 		// The earliest, the earliest local, the latest tiered, and the next to upload.

@@ -17,7 +17,7 @@ import (
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -55,8 +55,8 @@ func TestOldDataIsNotTouchedWithoutTheFlag(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := loadSample(t, level, nodes, withoutUpgradeData)
 			for n := 1; n <= nodes; n++ {
-				r.Disk(n).AfterOp(func(op storage.Op) {
-					if op.Changes() && op.Kind != storage.OpOpen && op.Kind != storage.OpLock {
+				r.Disk(n).AfterOp(func(op vfs.Op) {
+					if op.Changes() && op.Kind != vfs.OpOpen && op.Kind != vfs.OpLock {
 						t.Errorf("node %d did %+v", n, op)
 					}
 				})
@@ -69,24 +69,24 @@ func TestOldDataIsNotTouchedWithoutTheFlag(t *testing.T) {
 
 // A crash is the disks of all nodes at one moment.
 type crash struct {
-	before storage.Op
-	disks  []*storage.MemFS
+	before vfs.Op
+	disks  []*vfs.MemFS
 }
 
 // crashesOfUpgrade starts r. Before every stride-th sync or rename outside the replicas' folders,
 // it keeps what a kill and what a power cut would have left.
 func (r clusterRig) crashesOfUpgrade(stride int) (crashes []crash) {
 	steps := 0
-	var disks []*storage.MemFS
+	var disks []*vfs.MemFS
 	for n := range r.Addrs() {
 		disks = append(disks, r.Disk(n+1))
 	}
 	var mu sync.Mutex // every operation passes it, so no disk gets ahead of another by an effect of its
 	for _, disk := range disks {
-		disk.BeforeOp(func(op storage.Op) error {
+		disk.BeforeOp(func(op vfs.Op) error {
 			mu.Lock()
 			defer mu.Unlock()
-			isStep := op.Kind == storage.OpSync || op.Kind == storage.OpSyncDir || op.Kind == storage.OpRename
+			isStep := op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpRename
 			if !isStep || strings.Contains(op.Name, "/topics/") || strings.Contains(op.Name, "/internal/") {
 				return nil
 			}
@@ -95,7 +95,7 @@ func (r clusterRig) crashesOfUpgrade(stride int) (crashes []crash) {
 			}
 			killed, cut := crash{before: op}, crash{before: op}
 			for _, d := range disks {
-				killed.disks, cut.disks = append(killed.disks, d.Clone()), append(cut.disks, d.Crash(storage.CrashAny))
+				killed.disks, cut.disks = append(killed.disks, d.Clone()), append(cut.disks, d.Crash(vfs.CrashAny))
 			}
 			crashes = append(crashes, killed, cut)
 			return nil
@@ -205,7 +205,7 @@ func TestUpgradeOfDataReportsOnlyPossibleLosses(t *testing.T) {
 func TestUpgradeOfDataOnAFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := loadSample(t, 1, 1)
-		r.Disk(1).Fail(storage.OpWrite+":identity", 0, syscall.ENOSPC)
+		r.Disk(1).Fail(vfs.OpWrite+":identity", 0, syscall.ENOSPC)
 		r.wantError(r.TryRestart(1), "no space left")
 		r.Disk(1).Heal()
 		r.Restart()

@@ -18,7 +18,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -31,7 +31,7 @@ func securedSites(t *testing.T, f func(a, b *site)) {
 		c.KafkaListen = kafkaAddrOf(c.Listen)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, logins)
 		a.create("orders", 1)
 		f(a, newSite(t, network, store, "b", 1, logins))

@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // The middle cluster learns of a growth after the last one has loaded its metadata.
 func TestChainedMirrorKeepsTheFence(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
-		c := newSite(a.t, a.Net, storage.NewMemFS(1), "c", 3)
+		c := newSite(a.t, a.Net, vfs.NewMemFS(1), "c", 3)
 		a.codec = wire.None
 		a.must(a.write("orders", strings.Repeat("before ", 100)))
 		a.must(a.AddPartitions(a.ctx, "orders", 3, false))
@@ -43,7 +43,7 @@ func TestCutEndsWhenTheSourceBecomesACopy(t *testing.T) {
 
 func sourceBecomesACopy(t *testing.T, restart bool) {
 	twoSites(t, 1, func(a, b *site) {
-		c := newSite(a.t, a.Net, storage.NewMemFS(1), "c", 1)
+		c := newSite(a.t, a.Net, vfs.NewMemFS(1), "c", 1)
 		a.must(a.write("orders", "before"))
 		a.commit(1)
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))

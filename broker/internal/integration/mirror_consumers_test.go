@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -124,7 +124,7 @@ func TestHandlerTrimsWhileMirrorLags(t *testing.T) {
 func TestPromotionNeedsRightsOnHandlerTopics(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
 		})
@@ -161,7 +161,7 @@ func TestPromotionNeedsRightsOnHandlerTopics(t *testing.T) {
 func TestUnreadableHandlerTopicsAreLeftOut(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
 		})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -273,8 +273,8 @@ func TestFailbackUndoesACompactedCommit(t *testing.T) {
 
 func TestDryRunOutlastsTheOpeningOfACopy(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
-		b.Disk(1).BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpMkdir && strings.Contains(op.Name, "orders/partition") {
+		b.Disk(1).BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpMkdir && strings.Contains(op.Name, "orders/partition") {
 				time.Sleep(200 * time.Millisecond)
 			}
 			return nil

@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -49,7 +49,7 @@ func (c tappedConn) Write(frame []byte) (int, error) {
 // The letter's topics appear after the drain's last listing of topics, and before it copies the groups.
 func TestDrainTakesAQueuesFirstDeadLetter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1)
 		a.create("orders", 1)
 		a.must(a.write("orders", "poison"))

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -116,7 +116,7 @@ func TestRestoreInsideTransaction(t *testing.T) {
 			b.awaitUpload(11)
 			const want = "0:whole 3:x 4:x 5:x 6:x 8:y 9:y 10:y 11:y"
 			b.holds("orders", want)
-			c := newSite(b.t, b.Net, storage.NewMemFS(2), "c", 1)
+			c := newSite(b.t, b.Net, vfs.NewMemFS(2), "c", 1)
 			c.must(c.CreateMirror(c.ctx, b.spec("dr")))
 			c.settle("dr")
 			c.holds("orders", want)

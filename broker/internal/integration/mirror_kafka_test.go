@@ -22,7 +22,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -95,7 +95,7 @@ func (c *editedConn) Read(p []byte) (int, error) {
 // fromKafka is twoSites with a source that is read through its Kafka listener.
 func fromKafka(t *testing.T, brokers int, versions map[protocol.Key]int16, f func(a, b *site), options ...testcluster.Option) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", brokers, append(options, func(c *broker.Config, _ *broker.Env) { c.KafkaListen = fmt.Sprintf("anode%d:9092", c.Node) })...)
 		a.addrs = []string{"kafka://anode1:9092", "anode2:9092"}[:min(brokers, 2)]
 		a.create("orders", 2)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -49,7 +49,7 @@ func (c oldReleaseConn) Read(p []byte) (int, error) {
 func withOldSource(t *testing.T, f func(a, b *site, upgrade func())) {
 	synctest.Test(t, func(t *testing.T) {
 		var old atomic.Bool
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1)
 		b := newSite(t, network, store, "b", 1, func(_ *broker.Config, env *broker.Env) { env.Dial = releaseDialer{env.Dial, &old} })
 		a.create("orders", 1)

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -64,7 +64,7 @@ func TestSettingThatDoesNotFitHoldsUpNoProtection(t *testing.T) {
 func TestStandbyNamesTheProtectionsThatItLacks(t *testing.T) {
 	for _, groups := range [][]string{{"*"}, nil} {
 		synctest.Test(t, func(t *testing.T) {
-			network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+			network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 			a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) { c.Audit, c.HTTPActions = true, "off" })
 			a.create("orders", 1)
 			b, spec := newSite(t, network, store, "b", 1), a.spec("dr")

@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -46,7 +46,7 @@ func TestSettingOnTheCopyWins(t *testing.T) {
 func TestDeniedPromotionEnds(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
 		})
@@ -92,7 +92,7 @@ func TestDeniedPromotionEnds(t *testing.T) {
 
 func TestCopyGetsTheSettingsInForce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1)
 		b := newSite(t, network, store, "b", 1)
 		a.must(a.Operator().AlterTopicDefaults(a.ctx, client.TopicChange{Set: []wire.Setting{{Key: "kafka.retention.ms", Value: "-1"}}}))

@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -17,7 +17,7 @@ import (
 func TestCutsCompleteWhileLeadersChange(t *testing.T) {
 	testenv.Long(t)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 3, func(c *broker.Config, _ *broker.Env) { c.Rack = fmt.Sprint(c.Node) })
 		b := newSite(t, network, store, "b", 1)
 		var topics []string

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -33,7 +33,7 @@ func (s *site) loseUnflushed() { s.keepBatches(1) }
 func (s *site) keepBatches(n int) {
 	s.CutPower(1)
 	s.must(s.Disk(1).Remove("data/recovery-points"))
-	f := value(s.Disk(1).Open("data/topics/orders/partition-0000/00000000000000000000.log", storage.Create))(s)
+	f := value(s.Disk(1).Open("data/topics/orders/partition-0000/00000000000000000000.log", vfs.Create))(s)
 	defer f.Close()
 	header := make(wire.Batch, wire.HeaderSize)
 	value(f.ReadAt(header, 0))(s)
@@ -310,7 +310,7 @@ func TestRewindKeepsACompactedCopy(t *testing.T) {
 		copyUnflushed(a, b)
 		b.compactEagerly()
 		time.Sleep(time.Minute)
-		b.Disk(1).BeforeOp(func(op storage.Op) error { // so that nothing is copied again before the source is lost
+		b.Disk(1).BeforeOp(func(op vfs.Op) error { // so that nothing is copied again before the source is lost
 			if strings.Contains(op.Name, "quarantine") {
 				time.Sleep(10 * time.Millisecond)
 			}
@@ -399,7 +399,7 @@ func TestMirrorDoesNotEmptyACopyByItself(t *testing.T) {
 func TestMirrorDoesNotEmptyAFollowerByItself(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 3)
 		a.create("orders", 1)
 		a.set("orders", "cleanup.policy", "compact")

@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/mirrorcheck"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -111,7 +111,7 @@ func TestMovedDelaysKeepTheirWriter(t *testing.T) {
 		return wire.ACL{Principal: user, Type: wire.ResourceTopic, Name: "orders", Op: wire.OpWrite, Deny: deny}
 	}
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, logins)
 		a.create("orders", 1)
 		spec := a.spec("dr")
@@ -150,7 +150,7 @@ func TestDenialCoversTheMirrorOfACopy(t *testing.T) {
 		return wire.ACL{Principal: user, Type: wire.ResourceTopic, Name: topic, Op: wire.OpRead, Deny: deny}
 	}
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, logins)
 		giveOrigin := func(topic, origin string) {
 			route := []wire.Setting{{Key: "delay.target", Value: origin}}

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -32,7 +32,7 @@ func TestStoredSecretsAreEncrypted(t *testing.T) {
 		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
 	}
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, keys)
 		restartWith := func(keys string) {
 			file.Store(keys)

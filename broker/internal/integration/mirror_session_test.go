@@ -13,7 +13,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -87,7 +87,7 @@ func TestMirrorSessionWithAWrongClock(t *testing.T) {
 		for _, skew := range []time.Duration{eightDays, -eightDays} {
 			t.Run(fmt.Sprint(name, " ", skew), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+					network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 					clocks := map[string]*wrongClock{"source": {}, "standby": {}}
 					a := newSite(t, network, store, "a", 1, clocks["source"].option)
 					b := newSite(t, network, store, "b", 1, clocks["standby"].option)

@@ -7,14 +7,14 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
 func TestShareSettingsAreCopied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1)
 		b := newSite(t, network, store, "b", 1)
 		a.create("orders", 1)

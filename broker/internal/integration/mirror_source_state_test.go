@@ -6,7 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -36,7 +36,7 @@ func TestResetOffsetIsCopied(t *testing.T) {
 func TestDryRunAcceptsAReservedName(t *testing.T) {
 	const name, url = "__consumer_offsets", "file:///backups"
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) { c.BackupRoot = "file:///" })
 		b := newSite(t, network, store, "b", 1)
 		a.create("orders", 1)

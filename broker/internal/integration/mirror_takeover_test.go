@@ -10,7 +10,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -90,7 +90,7 @@ func TestOffsetsReturnAtAFailback(t *testing.T) {
 }
 
 // quarantined adds the offsets of the records under dir that hold "stranded".
-func (s *site) quarantined(fs storage.FS, dir string, offsets map[wire.Offset]bool) {
+func (s *site) quarantined(fs vfs.FS, dir string, offsets map[wire.Offset]bool) {
 	entries, _ := fs.ReadDir(dir) // a file has none
 	for _, e := range entries {
 		name := path.Join(dir, e.Name)
@@ -99,7 +99,7 @@ func (s *site) quarantined(fs storage.FS, dir string, offsets map[wire.Offset]bo
 			continue
 		}
 		data := make([]byte, value(fs.Stat(name))(s).Size)
-		value(fs.Open(name, storage.Read))(s).ReadAt(data, 0)
+		value(fs.Open(name, vfs.Read))(s).ReadAt(data, 0)
 		for b, err := range wire.Batches(data) {
 			if s.must(err); strings.Contains(string(b), "stranded") {
 				offsets[b.BaseOffset()] = true
@@ -123,7 +123,7 @@ func TestFailbackOfTieredTopic(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+				network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 				a, b := newSite(t, network, store, "a", c.brokers), newSite(t, network, store, "b", 1)
 				a.create("orders", 1)
 				a.tier()

@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -32,14 +32,14 @@ type site struct {
 // twoSites runs f with two clusters on one network. The first has the topic "orders".
 func twoSites(t *testing.T, brokers int, f func(a, b *site), source ...testcluster.Option) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", brokers, source...)
 		a.create("orders", 2)
 		f(a, newSite(t, network, store, "b", brokers))
 	})
 }
 
-func newSite(t *testing.T, network *rpc.MemNet, store storage.FS, name string, brokers int, options ...testcluster.Option) *site {
+func newSite(t *testing.T, network *rpc.MemNet, store vfs.FS, name string, brokers int, options ...testcluster.Option) *site {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	t.Cleanup(cancel)
 	s := &site{t: t, ctx: ctx, codec: wire.Snappy}
@@ -298,7 +298,7 @@ func TestSiteLossAndFailback(t *testing.T) {
 		a.Await("node 3 leads", func() bool { return a.TransferLeader(a.ctx, id, 3) == nil })
 		a.holds("orders", all)
 		saved := "data/quarantine/" + value(a.Disk(3).ReadDir("data/quarantine"))(a)[0].Name
-		file, text := value(a.Disk(3).Open(saved+"/00000000000000000004.log", storage.Read))(a), make([]byte, 4096)
+		file, text := value(a.Disk(3).Open(saved+"/00000000000000000004.log", vfs.Read))(a), make([]byte, 4096)
 		file.ReadAt(text, 0)
 		a.want("records in quarantine", strings.Count(string(text), "stranded"), 4)
 	})

@@ -11,7 +11,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -109,7 +109,7 @@ func TestStandbyUploadsBeyondTheCutsThatWait(t *testing.T) {
 func TestVerifyReadsManySmallSegmentsAtOnce(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a, b := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1)
 		const partitions, segments = 128, 4
 		a.create("orders", partitions, settings("audit=on tier=on segment.age=10s local.retention.age=1s")...)
@@ -128,7 +128,7 @@ func TestVerifyReadsManySmallSegmentsAtOnce(t *testing.T) {
 		b.awaitUpload(2 * segments)
 		time.Sleep(time.Minute)
 		store.ResetCounts()
-		store.BeforeOp(func(op storage.Op) error {
+		store.BeforeOp(func(op vfs.Op) error {
 			if op.Kind == "read" {
 				time.Sleep(30 * time.Millisecond)
 			}

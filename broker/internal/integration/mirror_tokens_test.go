@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/internal/testidp"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -39,7 +39,7 @@ func TestMirrorLogsInWithTokens(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	for _, kafka := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+			network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 			ln, _ := network.Listen(provider)
 			idp := testidp.NewFake(t, ln, provider, lifetime)
 			a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) {
@@ -106,7 +106,7 @@ func TestRolesFollowTheSource(t *testing.T) {
 func TestStandbyWarnsOfOtherIssuers(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		same := func(c *broker.Config, _ *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
 			c.OIDCIssuer, c.OIDCAudience = "http://"+providerAddr, "teralog"

@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -58,7 +58,7 @@ func TestRestingMirrorFollowsSourceAddresses(t *testing.T) {
 	testenv.Medium(t)
 	twoSites(t, 1, func(_, b *site) {
 		prefix := ""
-		c := newSite(b.t, b.Net, storage.NewMemFS(1), "c", 3, func(c *broker.Config, _ *broker.Env) { c.Listen = prefix + c.Listen })
+		c := newSite(b.t, b.Net, vfs.NewMemFS(1), "c", 3, func(c *broker.Config, _ *broker.Env) { c.Listen = prefix + c.Listen })
 		id := wire.PartitionID{Topic: c.create("orders", 1, wire.Setting{Key: "min.insync.replicas", Value: "1"})}
 		move := func(to wire.NodeID) {
 			c.must(c.submit(coord.Reassign{Moves: []coord.Move{{ID: id, Replicas: []wire.NodeID{to}}}}))

@@ -23,7 +23,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -33,8 +33,8 @@ var briefOverloads = map[string]func(*testcluster.Cluster, *kafkaClient){
 	"slow disk": func(cluster *testcluster.Cluster, c *kafkaClient) {
 		c.create()
 		until := time.Now().Add(8 * time.Second)
-		cluster.Disk(1).BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpSync && strings.Contains(op.Name, "topics/t/") {
+		cluster.Disk(1).BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && strings.Contains(op.Name, "topics/t/") {
 				time.Sleep(time.Until(until))
 			}
 			return nil

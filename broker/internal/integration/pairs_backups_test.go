@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -61,7 +62,7 @@ func (s *pairSite) producers() (n int) {
 // forget them, as a promotion does.
 func TestRestoreOfAMirrorsCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &pairRun{t: t, ctx: t.Context(), features: []string{pairBackups}, net: rpc.NewMemNet(), store: storage.NewMemFS(1)}
+		r := &pairRun{t: t, ctx: t.Context(), features: []string{pairBackups}, net: rpc.NewMemNet(), store: vfs.NewMemFS(1)}
 		source := r.newSite("a")
 		r.create(source)
 		r.produce(source, 0)()

@@ -13,7 +13,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -75,7 +75,7 @@ type pairRun struct {
 	ctx          context.Context
 	features     []string
 	net          *rpc.MemNet
-	store        storage.FS
+	store        vfs.FS
 	passwordFile string
 	id           wire.TopicID // at the first site
 
@@ -98,7 +98,7 @@ func testTogether(t *testing.T, features ...string) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			t.Cleanup(cancel)
-			r := &pairRun{t: t, ctx: ctx, features: features, net: rpc.NewMemNet(), store: storage.NewMemFS(1), passwordFile: file, seen: map[string][]int{}}
+			r := &pairRun{t: t, ctx: ctx, features: features, net: rpc.NewMemNet(), store: vfs.NewMemFS(1), passwordFile: file, seen: map[string][]int{}}
 			r.flow()
 		})
 	})

@@ -16,7 +16,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -178,16 +178,16 @@ func TestServiceReturnsWhileAFaultLasts(t *testing.T) {
 		r.Disk(n).SetCapacity((total - free) * 100 / 93)
 	})
 	f("disk without space even for metadata", func(r firewalledRig, n, _ int) {
-		r.Disk(n).BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpWrite || op.Kind == storage.OpAllocate {
+		r.Disk(n).BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite || op.Kind == vfs.OpAllocate {
 				return syscall.ENOSPC
 			}
 			return nil
 		})
 	})
 	f("hung disk", func(r firewalledRig, n, _ int) {
-		r.Disk(n).BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpWrite || op.Kind == storage.OpSync {
+		r.Disk(n).BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite || op.Kind == vfs.OpSync {
 				<-r.t.Context().Done()
 			}
 			return nil

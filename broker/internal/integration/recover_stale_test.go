@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -200,8 +200,8 @@ func TestRecoverRepeatsNoEpochOfAnAddedPartition(t *testing.T) {
 }
 
 // withStaleTier uploads ten records, of which the last broker knows five, and ends all brokers.
-func withStaleTier(t *testing.T, nodes int, f func(clusterRig, *storage.MemFS)) {
-	store := storage.NewMemFS(1)
+func withStaleTier(t *testing.T, nodes int, f func(clusterRig, *vfs.MemFS)) {
+	store := vfs.NewMemFS(1)
 	withCluster(t, nodes, func(r clusterRig) {
 		r.createEverywhere("a", "tier=on", "local.retention.age=1s")
 		r.upload(0, 5)
@@ -223,7 +223,7 @@ func (r clusterRig) upload(from, to int) {
 }
 
 func TestRecoverResumesTiering(t *testing.T) {
-	withStaleTier(t, 5, func(r clusterRig, _ *storage.MemFS) {
+	withStaleTier(t, 5, func(r clusterRig, _ *vfs.MemFS) {
 		r.continueFrom(5, "1,2,3")
 		r.rejoin(4)
 		r.expect("a", 10)
@@ -234,8 +234,8 @@ func TestRecoverResumesTiering(t *testing.T) {
 
 func TestRecoverWaitsForTheStore(t *testing.T) {
 	for _, unsafe := range []bool{false, true} {
-		withStaleTier(t, 3, func(r clusterRig, store *storage.MemFS) {
-			store.BeforeOp(func(storage.Op) error { return syscall.EIO })
+		withStaleTier(t, 3, func(r clusterRig, store *vfs.MemFS) {
+			store.BeforeOp(func(vfs.Op) error { return syscall.EIO })
 			r.continueFrom(3, "1,2")
 			r.awaitFinding(3, "offline until the object store")
 			want := 10
@@ -258,7 +258,7 @@ func TestSecondRecoveryKeepsALogThatLeftTheStore(t *testing.T) {
 	testenv.Medium(t)
 	for _, name := range []string{"read in between", "unreachable in between", "expired"} {
 		t.Run(name, func(t *testing.T) {
-			withStaleTier(t, 3, func(r clusterRig, store *storage.MemFS) {
+			withStaleTier(t, 3, func(r clusterRig, store *vfs.MemFS) {
 				if name == "expired" {
 					r.Restart(1, 2)
 					_, err := r.client.Trim(r.t.Context(), "a", 0, 10)
@@ -266,7 +266,7 @@ func TestSecondRecoveryKeepsALogThatLeftTheStore(t *testing.T) {
 					time.Sleep(5 * time.Second)
 					r.killAll()
 				}
-				store.BeforeOp(func(storage.Op) error { return syscall.EIO })
+				store.BeforeOp(func(vfs.Op) error { return syscall.EIO })
 				r.continueFrom(3, "1,2")
 				id := wire.PartitionID{Topic: r.Broker(3).Image().Topic("a").ID}
 				r.ok(r.Call(3, &wire.AlterClusterRequest{Action: wire.ClusterElectUnclean, Partition: id}, new(wire.AlterClusterResponse)))
@@ -299,8 +299,8 @@ func TestSecondRecoveryKeepsALogThatLeftTheStore(t *testing.T) {
 
 // No leader was elected between the two recoveries, so the store still counts.
 func TestSecondRecoveryContinuesFromTheStore(t *testing.T) {
-	withStaleTier(t, 3, func(r clusterRig, store *storage.MemFS) {
-		store.BeforeOp(func(storage.Op) error { return syscall.EIO })
+	withStaleTier(t, 3, func(r clusterRig, store *vfs.MemFS) {
+		store.BeforeOp(func(vfs.Op) error { return syscall.EIO })
 		r.continueFrom(3, "1,2")
 		for n := 1; n <= 2; n++ {
 			r.Wipe(n)
@@ -316,12 +316,12 @@ func TestSecondRecoveryContinuesFromTheStore(t *testing.T) {
 }
 
 func TestOldMajorityLeavesTheStoreAlone(t *testing.T) {
-	withStaleTier(t, 3, func(r clusterRig, store *storage.MemFS) {
+	withStaleTier(t, 3, func(r clusterRig, store *vfs.MemFS) {
 		r.continueFrom(3, "1,2")
 		time.Sleep(3 * time.Second)
 		r.Stop(3)
-		store.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpWrite || op.Kind == storage.OpRemove {
+		store.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite || op.Kind == vfs.OpRemove {
 				r.t.Errorf("the old quorum did %+v", op)
 				return errors.ErrUnsupported
 			}

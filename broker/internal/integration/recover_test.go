@@ -19,16 +19,16 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
-func recoverOn(disk storage.FS, args ...string) (string, error) {
+func recoverOn(disk vfs.FS, args ...string) (string, error) {
 	return recoverVia(nil, disk, args...)
 }
 
-func recoverVia(net wire.Dialer, disk storage.FS, args ...string) (string, error) {
+func recoverVia(net wire.Dialer, disk vfs.FS, args ...string) (string, error) {
 	var out strings.Builder
 	env := broker.Env{FS: disk, Dial: net, Now: mem.NewClock().Now, NewID: func() (id wire.UUID) {
 		rand.Read(id[:])
@@ -83,8 +83,8 @@ func TestRecoverPlansAndRefusals(t *testing.T) {
 		r.write("a", 0, 5)
 		r.recover(3, "stop the broker first", "--yes")
 		r.killAll()
-		r.Disk(3).AfterOp(func(op storage.Op) {
-			if op.Changes() && op.Kind != storage.OpOpen && op.Name != "data/lock" {
+		r.Disk(3).AfterOp(func(op vfs.Op) {
+			if op.Changes() && op.Kind != vfs.OpOpen && op.Name != "data/lock" {
 				r.t.Errorf("a refusal or a dry run did %+v", op)
 			}
 		})
@@ -149,10 +149,10 @@ func TestRecoverSurvivesACrashAtEveryStep(t *testing.T) {
 		r.Kill(1)
 		r.Kill(2)
 		r.Stop(3)
-		disks := []*storage.MemFS{r.Disk(3)}
+		disks := []*vfs.MemFS{r.Disk(3)}
 		crashing := r.Disk(3).Clone()
-		crashing.AfterOp(func(op storage.Op) {
-			if op.Changes() && op.Kind != storage.OpOpen {
+		crashing.AfterOp(func(op vfs.Op) {
+			if op.Changes() && op.Kind != vfs.OpOpen {
 				disks = append(disks, crashing.Clone())
 				for _, disk := range crashing.Crashes(4) {
 					disks = append(disks, disk)
@@ -191,7 +191,7 @@ func TestRecoverSurvivesACrashAtEveryStep(t *testing.T) {
 	})
 }
 
-func startSurvivor(disk storage.FS) (*broker.Broker, error) {
+func startSurvivor(disk vfs.FS) (*broker.Broker, error) {
 	return inproc.OpenManual(disk, func(c *broker.Config, env *broker.Env) {
 		c.Node, c.Reserve, c.Listen, c.PeerListen = 3, 0, testcluster.Addr(3), testcluster.PeerAddr(3)
 		c.Auth = "none"
@@ -249,7 +249,7 @@ func TestRecoverFromDamagedMetadata(t *testing.T) {
 		r.createEverywhere("later")
 		r.Stop(5)
 		r.killAll()
-		f, err := r.Disk(5).Open(file, storage.Read)
+		f, err := r.Disk(5).Open(file, vfs.Read)
 		r.ok(err)
 		content, err := io.ReadAll(io.NewSectionReader(f, 0, 1<<20))
 		r.ok(errors.Join(err, f.Close()))

@@ -11,12 +11,12 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
-func withStore(t *testing.T, nodes int, f func(clusterRig, *storage.MemFS)) {
-	store := storage.NewMemFS(1)
+func withStore(t *testing.T, nodes int, f func(clusterRig, *vfs.MemFS)) {
+	store := vfs.NewMemFS(1)
 	tiered := func(c *broker.Config, e *broker.Env) { c.TierURL, e.TierFS = "file:///tier", store }
 	withCluster(t, nodes, func(r clusterRig) { f(r, store) }, tiered)
 }
@@ -32,7 +32,7 @@ func (r clusterRig) quarantined(n int) (offsets []wire.Offset) {
 			if path.Ext(e.Name) != ".log" || e.Size == 0 {
 				continue
 			}
-			f, err := r.Disk(n).Open(path.Join(dir, e.Name), storage.Read)
+			f, err := r.Disk(n).Open(path.Join(dir, e.Name), vfs.Read)
 			r.ok(err)
 			data := make([]byte, e.Size)
 			_, err = f.ReadAt(data, 0)
@@ -48,7 +48,7 @@ func (r clusterRig) quarantined(n int) (offsets []wire.Offset) {
 }
 
 func TestOldVotersCannotDeleteTieredRecords(t *testing.T) {
-	withStaleTier(t, 3, func(r clusterRig, _ *storage.MemFS) {
+	withStaleTier(t, 3, func(r clusterRig, _ *vfs.MemFS) {
 		r.continueFrom(3, "1,2")
 		r.expect("a", 10)
 		if got := r.quarantined(3); got != nil {
@@ -67,7 +67,7 @@ func TestOldVotersCannotDeleteTieredRecords(t *testing.T) {
 func TestRecoverKeepsWritesAfterDirectoriesWerePutBack(t *testing.T) {
 	for _, name := range []string{"store unreachable", "store expired"} {
 		t.Run(name, func(t *testing.T) {
-			withStore(t, 3, func(r clusterRig, store *storage.MemFS) {
+			withStore(t, 3, func(r clusterRig, store *vfs.MemFS) {
 				id := wire.PartitionID{Topic: r.createEverywhere("a", "tier=on", "local.retention.age=1s")}
 				r.upload(0, 5)
 				putBack := r.Backup()
@@ -77,7 +77,7 @@ func TestRecoverKeepsWritesAfterDirectoriesWerePutBack(t *testing.T) {
 					r.ok(err)
 					time.Sleep(3 * time.Second)
 				}
-				store.BeforeOp(func(storage.Op) error { return syscall.EIO })
+				store.BeforeOp(func(vfs.Op) error { return syscall.EIO })
 				putBack()
 				r.write("a", 5, 8)
 				r.killAll()
@@ -96,7 +96,7 @@ func TestRecoverKeepsWritesAfterDirectoriesWerePutBack(t *testing.T) {
 }
 
 func TestRecoverLearnsOfTieringFromTheStore(t *testing.T) {
-	withStore(t, 3, func(r clusterRig, _ *storage.MemFS) {
+	withStore(t, 3, func(r clusterRig, _ *vfs.MemFS) {
 		ctx := r.t.Context()
 		r.createEverywhere("a", "retention.age=1h")
 		r.createEverywhere("plain")
@@ -117,7 +117,7 @@ func TestRecoverLearnsOfTieringFromTheStore(t *testing.T) {
 }
 
 func TestRecoverLearnsOfPartitionsFromTheStore(t *testing.T) {
-	withStore(t, 3, func(r clusterRig, _ *storage.MemFS) {
+	withStore(t, 3, func(r clusterRig, _ *vfs.MemFS) {
 		r.createEverywhere("a", "tier=on", "local.retention.age=1s")
 		r.fallBehind(3)
 		r.addPartition(1, "a")
@@ -156,8 +156,8 @@ func TestRecordsThatAnElectionLostAreKept(t *testing.T) {
 					want = []wire.Offset{0, 1, 2, 3}
 				}
 				if name == "its disk is full at first" {
-					r.Disk(4).BeforeOp(func(op storage.Op) error {
-						if op.Kind == storage.OpWrite && strings.Contains(op.Name, "quarantine") {
+					r.Disk(4).BeforeOp(func(op vfs.Op) error {
+						if op.Kind == vfs.OpWrite && strings.Contains(op.Name, "quarantine") {
 							return syscall.ENOSPC
 						}
 						return nil
@@ -177,7 +177,7 @@ func TestRecordsThatAnElectionLostAreKept(t *testing.T) {
 
 // The leader's log no longer reaches back to the loss, so broker 4 is told to restart its log, not to truncate it.
 func TestLostRecordsBelowTheLeadersStartAreKept(t *testing.T) {
-	withStore(t, 4, func(r clusterRig, _ *storage.MemFS) {
+	withStore(t, 4, func(r clusterRig, _ *vfs.MemFS) {
 		id := wire.PartitionID{Topic: r.create("a", 1, 2)}
 		r.place(1, id.Topic, 4, 3)
 		r.write("a", 0, 2)
@@ -206,7 +206,7 @@ func TestLostRecordsBelowTheLeadersStartAreKept(t *testing.T) {
 
 // The partition that the survivor missed cannot be added, since no broker of its pool runs.
 func TestRecoverServesOtherTopicsWhileOneCannotCatchUp(t *testing.T) {
-	store := storage.NewMemFS(1)
+	store := vfs.NewMemFS(1)
 	withCluster(t, 3, func(r clusterRig) {
 		_, err := r.client.CreateTopic(r.t.Context(), client.TopicSpec{Name: "a", Partitions: 1, Replication: 1,
 			Settings: []wire.Setting{{Key: "tier", Value: "on"}, {Key: "pool", Value: "p"}}})

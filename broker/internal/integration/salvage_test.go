@@ -10,7 +10,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -53,7 +53,7 @@ func (r *healthRig) shardLog(kind wire.CoordinatorKind) (shard int32, file strin
 }
 
 func (r *healthRig) fileBytes(name string) []byte {
-	f, err := r.Disk(1).Open(name, storage.Read)
+	f, err := r.Disk(1).Open(name, vfs.Read)
 	r.must(err)
 	defer f.Close()
 	size, _ := f.Size()

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/testidp"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -38,7 +38,7 @@ func tokenOwner(t *testing.T) (func(*broker.Config, *broker.Env), func(context.C
 
 func TestTenantOfAnOwnerFollowsTheSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		configure, create := tokenOwner(t)
 		a := newSite(t, network, store, "a", 1, configure)
 		b := newSite(t, network, store, "b", 1, configure)
@@ -53,7 +53,7 @@ func TestTenantOfAnOwnerFollowsTheSource(t *testing.T) {
 func TestRestoreKeepsTheTenantOfAnOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		configure, create := tokenOwner(t)
-		r := newBackupRig(t, 1, storage.NewMemFS(1), configure)
+		r := newBackupRig(t, 1, vfs.NewMemFS(1), configure)
 		r.connect(client.Options{Credentials: &wire.Credentials{User: "admin", Password: "secret"}})
 		create(r.ctx, r.c, client.Options{Servers: r.Addrs(), Dialer: r.Net})
 		other := newBackupRig(t, 1, r.store, configure)

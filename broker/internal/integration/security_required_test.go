@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -200,7 +201,7 @@ func TestUpgradeMakesASecureClusterRemember(t *testing.T) {
 func TestSecureBackupRestoresOnlyIntoASecureCluster(t *testing.T) {
 	secure := authByNode{}.option(t)
 	synctest.Test(t, func(t *testing.T) {
-		store := storage.NewMemFS(1)
+		store := vfs.NewMemFS(1)
 		newSecureRig := func() *backupRig {
 			r := newBackupRig(t, 1, store, secure)
 			r.connect(client.Options{Credentials: &wire.Credentials{User: "admin", Password: canary}})

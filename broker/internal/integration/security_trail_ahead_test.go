@@ -12,7 +12,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -119,8 +119,8 @@ func TestAuditedWriteIsRecordedDuringItsReplication(t *testing.T) {
 		alice := (&matrix{secured: s}).connect("alice")
 		const flush = 20 * time.Millisecond
 		for n := 1; n <= 3; n++ {
-			s.Disk(n).BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpSync {
+			s.Disk(n).BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSync {
 					time.Sleep(flush)
 				}
 				return nil

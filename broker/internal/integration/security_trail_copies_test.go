@@ -16,7 +16,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -53,7 +53,7 @@ func (s *secured) wantDeniedReads(node int, want int64) {
 	}
 }
 
-func auditFiles(disk *storage.MemFS) (names []string) {
+func auditFiles(disk *vfs.MemFS) (names []string) {
 	for _, e := range must(disk.ReadDir("data")) {
 		if strings.HasPrefix(e.Name, "audit-") {
 			names = append(names, "data/"+e.Name)
@@ -62,8 +62,8 @@ func auditFiles(disk *storage.MemFS) (names []string) {
 	return names
 }
 
-func sizeWithoutPadding(disk *storage.MemFS, name string) int64 {
-	file := must(disk.Open(name, storage.ReadWrite))
+func sizeWithoutPadding(disk *vfs.MemFS, name string) int64 {
+	file := must(disk.Open(name, vfs.ReadWrite))
 	defer file.Close()
 	content := must(io.ReadAll(io.NewSectionReader(file, 0, must(file.Size()))))
 	for len(content) > 0 && content[len(content)-1] == 0xff {
@@ -73,8 +73,8 @@ func sizeWithoutPadding(disk *storage.MemFS, name string) int64 {
 }
 
 func (s *secured) beforeAuditCopy(node int, f func() error) {
-	s.Disk(node).BeforeOp(func(op storage.Op) error {
-		if op.Kind == storage.OpWrite && (strings.Contains(op.Name, ".node") || strings.HasSuffix(op.Name, "audit-probe")) {
+	s.Disk(node).BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpWrite && (strings.Contains(op.Name, ".node") || strings.HasSuffix(op.Name, "audit-probe")) {
 			return f()
 		}
 		return nil
@@ -128,14 +128,14 @@ func TestLostDiskLosesAndRepeatsNoAuditEvent(t *testing.T) {
 	f("only the own log is whole", func(s *secured) { s.Isolate(1) }, func(*secured) { time.Sleep(2 * time.Minute) })
 	f("short logs", nothing, func(s *secured) {
 		for _, name := range auditFiles(s.Disk(1)) {
-			file := must(s.Disk(1).Open(name, storage.ReadWrite))
+			file := must(s.Disk(1).Open(name, vfs.ReadWrite))
 			s.want(nil, file.Truncate(sizeWithoutPadding(s.Disk(1), name)-20))
 			s.want(nil, file.Close())
 		}
 	})
 	f("padding lost in a power cut", nothing, func(s *secured) {
 		for _, name := range slices.DeleteFunc(auditFiles(s.Disk(1)), func(name string) bool { return strings.Contains(name, ".node") }) {
-			file, from := must(s.Disk(1).Open(name, storage.ReadWrite)), sizeWithoutPadding(s.Disk(1), name)-20
+			file, from := must(s.Disk(1).Open(name, vfs.ReadWrite)), sizeWithoutPadding(s.Disk(1), name)-20
 			must(file.WriteAt(make([]byte, 4096), from))
 			s.want(nil, file.Close())
 		}
@@ -353,8 +353,8 @@ func TestOrdinaryOperationRefusesNoAuditedAccess(t *testing.T) {
 	f("idle connections were closed", 3, 11*time.Minute, func(*secured) {})
 	f("a slow second broker joins", 1, 0, func(s *secured) { s.Join() }, func(c *broker.Config, env *broker.Env) {
 		if c.Node == 2 {
-			env.FS.(*storage.MemFS).BeforeOp(func(op storage.Op) error {
-				if op.Kind == storage.OpSync {
+			env.FS.(*vfs.MemFS).BeforeOp(func(op vfs.Op) error {
+				if op.Kind == vfs.OpSync {
 					time.Sleep(100 * time.Millisecond)
 				}
 				return nil
@@ -403,8 +403,8 @@ func TestLateAuditBatchesAreCopiedAgain(t *testing.T) {
 			time.Sleep(70 * time.Second)
 		}
 		clock.set(-time.Hour)
-		s.Disk(2).BeforeOp(func(op storage.Op) error { // now only the older batches fail
-			if op.Kind == storage.OpWrite && strings.HasSuffix(op.Name, ".node1.tmp") {
+		s.Disk(2).BeforeOp(func(op vfs.Op) error { // now only the older batches fail
+			if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, ".node1.tmp") {
 				return diskFull()
 			}
 			return nil

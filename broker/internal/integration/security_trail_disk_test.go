@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -61,9 +61,9 @@ func (s *secured) leadOrdersAt1() {
 
 func (s *secured) beforeAuditSync(f func() error) { beforeAuditSync(s.Disk(1), f) }
 
-func beforeAuditSync(disk *storage.MemFS, f func() error) {
-	disk.BeforeOp(func(op storage.Op) error {
-		if op.Kind == storage.OpSync && strings.Contains(op.Name, "audit-") {
+func beforeAuditSync(disk *vfs.MemFS, f func() error) {
+	disk.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync && strings.Contains(op.Name, "audit-") {
 			return f()
 		}
 		return nil

@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -238,7 +238,7 @@ func (s *secured) deadLetterBounds() (first, last wire.Offset) {
 }
 
 func TestTrailCanBeTiered(t *testing.T) {
-	store := storage.NewMemFS(1)
+	store := vfs.NewMemFS(1)
 	withLogins(t, 3, func(ctx context.Context, s *secured) {
 		s.trail()
 		s.want(wire.CodeInvalidSetting, s.alter("@audit", "cleanup.policy=compact"))

@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -138,7 +138,7 @@ func TestRaisingMinRacksWaitsForTheLeaders(t *testing.T) {
 				r.create("t", 3, 3)
 				controller := int(r.Broker(1).Quorum().Leader.ID)
 				late := controller%3 + 1
-				r.freeze(late, 2*time.Second, storage.OpSync)
+				r.freeze(late, 2*time.Second, vfs.OpSync)
 				action.Request, action.Set = wire.UUID{1}, []wire.Setting{{Key: coord.KeyMinRacks, Value: "2"}}
 				r.Await("the change succeeds", func() bool { return r.Call(controller, &action, new(wire.AlterTopicResponse)) == nil })
 				if got := r.Broker(late).Image().Topic("t").Config.MinRacks; got != 2 {

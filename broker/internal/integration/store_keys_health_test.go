@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/job/storekeys"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,8 +20,8 @@ import (
 func TestUnusedKeyIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var keyless, outage atomic.Bool
-		store := storage.NewMemFS(1)
-		store.BeforeOp(func(storage.Op) error {
+		store := vfs.NewMemFS(1)
+		store.BeforeOp(func(vfs.Op) error {
 			if outage.Load() {
 				return syscall.EIO
 			}

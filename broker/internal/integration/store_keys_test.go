@@ -12,11 +12,11 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 func TestRecoverWithEncryptedTier(t *testing.T) {
-	store := storage.NewMemFS(1)
+	store := vfs.NewMemFS(1)
 	withCluster(t, 3, func(r clusterRig) {
 		r.createEverywhere("a", "tier=on", "local.retention.age=1s")
 		r.upload(0, 5)
@@ -36,7 +36,7 @@ func TestRecoverWithEncryptedTier(t *testing.T) {
 	})
 }
 
-func storedNames(fs storage.FS, dir string) (names []string) {
+func storedNames(fs vfs.FS, dir string) (names []string) {
 	entries, _ := fs.ReadDir(dir)
 	for _, e := range entries {
 		if e.Dir {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,7 +26,7 @@ func TestCloneEvictsNoBroker(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				original := wire.NodeID(brokers)
-				var clone *storage.MemFS
+				var clone *vfs.MemFS
 				c := testcluster.New(t, brokers+1, func(c *broker.Config, env *broker.Env) {
 					if c.Peers = nil; c.Node > 1 {
 						c.Join = testcluster.PeerAddr(1)

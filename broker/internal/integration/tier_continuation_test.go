@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testcluster"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -22,7 +22,7 @@ type continuationRig struct {
 	t     *testing.T
 	c     *client.Client
 	id    wire.PartitionID
-	store *storage.MemFS
+	store *vfs.MemFS
 }
 
 func (r *continuationRig) ok(err error) {
@@ -33,7 +33,7 @@ func (r *continuationRig) ok(err error) {
 }
 
 func newContinuationRig(t *testing.T) *continuationRig {
-	r := &continuationRig{t: t, store: storage.NewMemFS(1)}
+	r := &continuationRig{t: t, store: vfs.NewMemFS(1)}
 	r.Cluster = testcluster.Start(t, 3, func(c *broker.Config, e *broker.Env) {
 		c.TierURL, e.TierFS = "file:///tier", r.store
 	})
@@ -58,7 +58,7 @@ func (r *continuationRig) loseDisk() {
 	time.Sleep(3 * time.Second)
 	r.Kill(5)
 	r.Kill(4)
-	r.store.BeforeOp(func(storage.Op) error { return syscall.EIO })
+	r.store.BeforeOp(func(vfs.Op) error { return syscall.EIO })
 	r.Wipe(4)
 	r.Restart(4)
 	req := &wire.AlterClusterRequest{Action: wire.ClusterElectUnclean, Partition: r.id}

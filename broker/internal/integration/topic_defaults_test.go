@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/feature"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -135,7 +135,7 @@ func TestTopicsGainReplicasUnlessChosen(t *testing.T) {
 
 func TestRestoreKeepsWhatUsersChose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := storage.NewMemFS(1)
+		store := vfs.NewMemFS(1)
 		old := newBackupRig(t, 1, store)
 		old.ok(old.c.Operator().AlterTopicDefaults(t.Context(), client.TopicChange{Set: settingsFrom("retention.age=90d")}))
 		for name, replicas := range map[string]int16{"plain": 0, "single": 1} {
@@ -162,7 +162,7 @@ func TestCopiesHaveOnlyChosenSettings(t *testing.T) {
 		for _, standby := range levels {
 			t.Run(fmt.Sprint(source, " to ", standby), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					network, store := rpc.NewMemNet(), storage.NewMemFS(1)
+					network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 					a := newSite(t, network, store, "a", 1, func(_ *broker.Config, env *broker.Env) { env.Level = source })
 					b := newSite(t, network, store, "b", 1, func(_ *broker.Config, env *broker.Env) { env.Level = standby })
 					copied := func() *coord.Topic {

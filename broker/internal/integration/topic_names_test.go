@@ -7,16 +7,16 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // A foldingFS ignores the case of names, like the default file system of macOS.
-type foldingFS struct{ storage.FS }
+type foldingFS struct{ vfs.FS }
 
 func ignoreCase(_ *broker.Config, env *broker.Env) { env.FS = foldingFS{env.FS} }
 
-func (f foldingFS) Open(name string, mode storage.Mode) (storage.File, error) {
+func (f foldingFS) Open(name string, mode vfs.Mode) (vfs.File, error) {
 	return f.FS.Open(strings.ToLower(name), mode)
 }
 
@@ -24,16 +24,16 @@ func (f foldingFS) Rename(old, new string) error {
 	return f.FS.Rename(strings.ToLower(old), strings.ToLower(new))
 }
 
-func (f foldingFS) ReadDir(name string) ([]storage.Entry, error) {
+func (f foldingFS) ReadDir(name string) ([]vfs.Entry, error) {
 	return f.FS.ReadDir(strings.ToLower(name))
 }
 
-func (f foldingFS) Mkdir(name string) error                 { return f.FS.Mkdir(strings.ToLower(name)) }
-func (f foldingFS) Remove(name string) error                { return f.FS.Remove(strings.ToLower(name)) }
-func (f foldingFS) RemoveAll(name string) error             { return f.FS.RemoveAll(strings.ToLower(name)) }
-func (f foldingFS) SyncDir(name string) error               { return f.FS.SyncDir(strings.ToLower(name)) }
-func (f foldingFS) Stat(name string) (storage.Entry, error) { return f.FS.Stat(strings.ToLower(name)) }
-func (f foldingFS) Lock(name string) (io.Closer, error)     { return f.FS.Lock(strings.ToLower(name)) }
+func (f foldingFS) Mkdir(name string) error             { return f.FS.Mkdir(strings.ToLower(name)) }
+func (f foldingFS) Remove(name string) error            { return f.FS.Remove(strings.ToLower(name)) }
+func (f foldingFS) RemoveAll(name string) error         { return f.FS.RemoveAll(strings.ToLower(name)) }
+func (f foldingFS) SyncDir(name string) error           { return f.FS.SyncDir(strings.ToLower(name)) }
+func (f foldingFS) Stat(name string) (vfs.Entry, error) { return f.FS.Stat(strings.ToLower(name)) }
+func (f foldingFS) Lock(name string) (io.Closer, error) { return f.FS.Lock(strings.ToLower(name)) }
 
 func TestTopicsThatWouldShareAFolderAreRefused(t *testing.T) {
 	withBackupRig(t, 1, func(r *backupRig) {

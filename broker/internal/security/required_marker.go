@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 const (
@@ -23,7 +24,7 @@ const (
 
 // HasLoginMarker reports whether the cluster required logins when a broker last ran on the
 // metadata directory dir.
-func HasLoginMarker(disk storage.FS, dir string) bool {
+func HasLoginMarker(disk vfs.FS, dir string) bool {
 	_, err := disk.Stat(path.Join(dir, markerName))
 	return err == nil
 }

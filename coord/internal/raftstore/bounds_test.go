@@ -6,7 +6,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A heap is a machine with a large state.
@@ -64,7 +64,7 @@ type bounds struct {
 
 // stateBounds measures them, and fails if they are beyond what is promised.
 func stateBounds(t testing.TB, entries, stateBytes int) bounds {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	k, err := keepAs(disk, "one", 7, -1)
 	if err != nil {
 		t.Fatal(err)
@@ -75,8 +75,8 @@ func stateBounds(t testing.TB, entries, stateBytes int) bounds {
 	h := &heap{state: make([]byte, stateBytes)}
 	d := newAlone(t, k, h)
 	most := int64(0)
-	disk.AfterOp(func(op storage.Op) {
-		if op.Kind == storage.OpSync {
+	disk.AfterOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpSync {
 			total, free, _ := disk.Space(dataDir)
 			most = max(most, total-free)
 		}
@@ -108,7 +108,7 @@ func stateBounds(t testing.TB, entries, stateBytes int) bounds {
 	}
 	again := &heap{}
 	newAlone(t, k, again)
-	read := disk.CountBytes(storage.OpRead)
+	read := disk.CountBytes(vfs.OpRead)
 	if state := int64(stateBytes); again.applied > entries/4 || most > 3*state || read > state+4*tail+1<<20 {
 		t.Fatalf("the disk held %d bytes, the start read %d and applied %d entries", most, read, again.applied)
 	}

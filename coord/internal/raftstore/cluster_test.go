@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -30,7 +30,7 @@ type cluster struct {
 type clusterNode struct {
 	c       *cluster
 	id      wire.NodeID
-	disk    *storage.MemFS
+	disk    *vfs.MemFS
 	starts  int
 	k       *keeper
 	driver  *raft.Driver // nil: down
@@ -134,7 +134,7 @@ func (n *clusterNode) cut(damage bool) {
 		_, _ = n.driver.Turn()
 	}
 	n.driver = nil
-	n.disk = n.disk.Crash(storage.CrashAny)
+	n.disk = n.disk.Crash(vfs.CrashAny)
 	if !damage {
 		return
 	}
@@ -143,7 +143,7 @@ func (n *clusterNode) cut(damage bool) {
 		return
 	}
 	r.Done()
-	name := r.R.(storage.File).Name()
+	name := r.R.(vfs.File).Name()
 	if e, err := n.disk.Stat(name); err == nil && e.Size > 0 {
 		_ = n.disk.FlipBit(name, e.Size-1-n.c.rng.Int64N(min(e.Size, 4000)), 3)
 	}
@@ -181,7 +181,7 @@ func newCluster(t *testing.T, seed uint64, seen map[string]int) *cluster {
 	c := &cluster{t: t, rng: rand.New(rand.NewPCG(seed, 5)), asked: map[string]bool{}, acked: map[string]bool{}, seen: seen}
 	c.wall = func(n *clusterNode) int64 { return int64(n.starts) }
 	for i := range c.nodes {
-		c.nodes[i] = &clusterNode{c: c, id: wire.NodeID(i + 1), disk: storage.NewMemFS(seed*3 + uint64(i))}
+		c.nodes[i] = &clusterNode{c: c, id: wire.NodeID(i + 1), disk: vfs.NewMemFS(seed*3 + uint64(i))}
 	}
 	for _, n := range c.nodes {
 		n.start()

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,7 +22,7 @@ type namedCall struct {
 }
 
 // everyCall returns a sequence that takes each path of a store to its disk.
-func everyCall(disk *storage.MemFS) []namedCall {
+func everyCall(disk *vfs.MemFS) []namedCall {
 	var dir *storage.Dir
 	var m *Store
 	self := raft.Peer{ID: 1, Incarnation: raft.UUID{1}}
@@ -81,16 +82,16 @@ func everyCall(disk *storage.MemFS) []namedCall {
 func errorOf[T any](_ T, err error) error { return err }
 
 // dispensable reports whether a call may succeed although op has failed.
-func dispensable(call string, op storage.Op) bool {
+func dispensable(call string, op vfs.Op) bool {
 	switch op.Kind {
-	case storage.OpClose, storage.OpDropCache, storage.OpAllocate, storage.OpSpace, storage.OpStat:
+	case vfs.OpClose, vfs.OpDropCache, vfs.OpAllocate, vfs.OpSpace, vfs.OpStat:
 		return true
 	}
 	switch path.Ext(op.Name) {
 	case ".log":
-		return op.Kind == storage.OpRead && call != "Load" // for a timestamp or for producer state
+		return op.Kind == vfs.OpRead && call != "Load" // for a timestamp or for producer state
 	case ".tmp":
-		if op.Kind == storage.OpRemove {
+		if op.Kind == vfs.OpRemove {
 			return true
 		}
 	}
@@ -100,11 +101,11 @@ func dispensable(call string, op storage.Op) bool {
 func TestEveryDiskErrorReachesTheCaller(t *testing.T) {
 	testenv.Medium(t)
 	for nth := 1; ; nth++ {
-		disk := storage.NewMemFS(1)
-		var failed *storage.Op
+		disk := vfs.NewMemFS(1)
+		var failed *vfs.Op
 		count := 0
 		for _, c := range everyCall(disk) {
-			disk.BeforeOp(func(op storage.Op) error {
+			disk.BeforeOp(func(op vfs.Op) error {
 				if c.name == "" || dispensable(c.name, op) {
 					return nil
 				}
@@ -140,8 +141,8 @@ func must(t *testing.T, err error) {
 }
 
 // oneEntry returns a store with a durable vote and entry of term 1.
-func oneEntry(t *testing.T) (*storage.MemFS, *keeper) {
-	disk := storage.NewMemFS(1)
+func oneEntry(t *testing.T) (*vfs.MemFS, *keeper) {
+	disk := vfs.NewMemFS(1)
 	k, err := keep(disk, "a")
 	must(t, err)
 	must(t, k.SetVote(raft.Vote{Term: 1}))
@@ -189,8 +190,8 @@ func TestLoadFailsWithoutTheDamageMark(t *testing.T) {
 func TestCheckpointFailsAfterItHasUsedTheReserve(t *testing.T) {
 	disk, k := oneEntry(t)
 	errs := []error{syscall.ENOSPC, syscall.EIO}
-	disk.BeforeOp(func(op storage.Op) (err error) {
-		if len(errs) > 0 && op.Kind == storage.OpOpen && strings.Contains(op.Name, "leader-epoch") {
+	disk.BeforeOp(func(op vfs.Op) (err error) {
+		if len(errs) > 0 && op.Kind == vfs.OpOpen && strings.Contains(op.Name, "leader-epoch") {
 			err, errs = errs[0], errs[1:]
 		}
 		return err
@@ -203,13 +204,13 @@ func TestCheckpointFailsAfterItHasUsedTheReserve(t *testing.T) {
 }
 
 func TestSnapshotCountsOnlyAfterItsVoteAndItsName(t *testing.T) {
-	f := func(name string, fails func(k *keeper, op storage.Op) error) {
+	f := func(name string, fails func(k *keeper, op vfs.Op) error) {
 		t.Helper()
 		disk, k := oneEntry(t)
 		s := raft.Snapshot{Index: 9, Term: 2, Members: raft.Members{Voters: []raft.Peer{k.self}}, Size: 1}
 		must(t, k.SetVote(raft.Vote{Term: 2}))
 		must(t, k.Stage(s, 0, []byte{1}))
-		disk.BeforeOp(func(op storage.Op) error { return fails(k, op) })
+		disk.BeforeOp(func(op vfs.Op) error { return fails(k, op) })
 		for range 2 {
 			if err := k.Install(s); err == nil || len(k.snapshots) > 0 {
 				t.Fatalf("%s is not durable: %d snapshots, %v", name, len(k.snapshots), err)
@@ -217,14 +218,14 @@ func TestSnapshotCountsOnlyAfterItsVoteAndItsName(t *testing.T) {
 		}
 	}
 
-	f("the vote", func(_ *keeper, op storage.Op) error {
-		if op.Kind == storage.OpSync && path.Base(op.Name) == "vote" {
+	f("the vote", func(_ *keeper, op vfs.Op) error {
+		if op.Kind == vfs.OpSync && path.Base(op.Name) == "vote" {
 			return syscall.EIO
 		}
 		return nil
 	})
-	f("the name", func(k *keeper, op storage.Op) error {
-		if op.Kind == storage.OpSyncDir && k.staging.file == nil {
+	f("the name", func(k *keeper, op vfs.Op) error {
+		if op.Kind == vfs.OpSyncDir && k.staging.file == nil {
 			return syscall.EMFILE
 		}
 		return nil

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/raft"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -14,7 +14,7 @@ import (
 // one batch of one record, its index is the offset + 1, its term the leader
 // epoch, and the record's key says which kind it is.
 func TestEntriesOnDisk(t *testing.T) {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	k, err := keep(disk, "one")
 	if err != nil {
 		t.Fatal(err)

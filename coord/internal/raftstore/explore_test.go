@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 var (
@@ -53,7 +54,7 @@ func TestExplore(t *testing.T) {
 // explore runs one seed and returns its first violation.
 func explore(seed uint64) error {
 	rnd := rand.New(rand.NewPCG(seed, 1))
-	m := &machine{disk: storage.NewMemFS(seed), reserve: []int64{-1, 16 * blockBytes}[seed%2]}
+	m := &machine{disk: vfs.NewMemFS(seed), reserve: []int64{-1, 16 * blockBytes}[seed%2]}
 	for range processesPerSeed {
 		p := &process{machine: m, rand: rnd, errnos: faultMixes[seed%uint64(len(faultMixes))]}
 		p.run()
@@ -74,7 +75,7 @@ func trace(args ...any) {
 // A machine is what outlives a process.
 type machine struct {
 	storeModel
-	disk    *storage.MemFS
+	disk    *vfs.MemFS
 	boot    int
 	reserve int64
 }
@@ -167,7 +168,7 @@ func (p *process) crash() *machine {
 		m.disk = p.disk.Clone()
 		return &m
 	}
-	models := []storage.CrashModel{storage.CrashNone, storage.CrashPrefix, storage.CrashPages, storage.CrashTorn}
+	models := []vfs.CrashModel{vfs.CrashNone, vfs.CrashPrefix, vfs.CrashPages, vfs.CrashTorn}
 	m.disk = p.disk.Crash(models[p.rand.IntN(len(models))])
 	m.boot++
 	return &m
@@ -181,12 +182,12 @@ func (p *process) probe() {
 	}
 }
 
-func (p *process) beforeOp(op storage.Op) error {
+func (p *process) beforeOp(op vfs.Op) error {
 	if b := p.background; b != nil && (b.running || p.oneIn(4)) {
 		b.switchSides()
 	}
 	if p.next != nil {
-		return storage.ErrStopped
+		return vfs.ErrStopped
 	}
 	p.burst--
 	if len(p.errnos) > 0 && (p.oneIn(100) || p.store != nil && op.Changes() && p.oneIn(25)) {
@@ -200,25 +201,25 @@ func (p *process) beforeOp(op storage.Op) error {
 }
 
 // fault returns the error of the current burst, if op can fail with it.
-func (p *process) fault(op storage.Op) error {
+func (p *process) fault(op vfs.Op) error {
 	switch {
-	case p.errno == syscall.ENOSPC && op.Kind == storage.OpWrite:
+	case p.errno == syscall.ENOSPC && op.Kind == vfs.OpWrite:
 		end := (op.Off + p.rand.Int64N(op.N+1)) / blockBytes * blockBytes
-		return storage.ShortWrite{N: int(max(end-op.Off, 0)), Err: p.errno}
-	case p.errno == syscall.ENOSPC && op.Kind == storage.OpAllocate,
-		p.errno == syscall.EMFILE && (op.Kind == storage.OpOpen || op.Kind == storage.OpSyncDir || op.Kind == storage.OpReadDir),
+		return vfs.ShortWrite{N: int(max(end-op.Off, 0)), Err: p.errno}
+	case p.errno == syscall.ENOSPC && op.Kind == vfs.OpAllocate,
+		p.errno == syscall.EMFILE && (op.Kind == vfs.OpOpen || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpReadDir),
 		p.errno == syscall.EIO && op.Changes():
 		return p.errno
 	}
 	return nil
 }
 
-func (p *process) afterOp(op storage.Op) {
+func (p *process) afterOp(op vfs.Op) {
 	if p.next != nil || !op.Changes() {
 		return
 	}
 	trace("   ", op.Kind, op.Name, op.To, op.Off, op.N, op.Err)
-	if op.Kind != storage.OpOpen && op.Err == nil && p.oneIn(30) {
+	if op.Kind != vfs.OpOpen && op.Err == nil && p.oneIn(30) {
 		p.probe()
 	}
 	if p.oneIn(300) {

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/raft"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -213,7 +213,7 @@ func someMembers() []byte {
 	return raft.AppendMembers(nil, raft.Members{Voters: []raft.Peer{seven, eight}, Outgoing: []raft.Peer{seven}, Learners: []raft.Peer{{ID: 9, Incarnation: raft.UUID{9}}}})
 }
 
-func metadataFiles(t *testing.T, disk *storage.MemFS, suffix string) []string {
+func metadataFiles(t *testing.T, disk *vfs.MemFS, suffix string) []string {
 	t.Helper()
 	es, err := disk.ReadDir(path.Join(dataDir, metadataName))
 	if err != nil {
@@ -228,9 +228,9 @@ func metadataFiles(t *testing.T, disk *storage.MemFS, suffix string) []string {
 	return names
 }
 
-func content(t *testing.T, disk *storage.MemFS, name string) []byte {
+func content(t *testing.T, disk *vfs.MemFS, name string) []byte {
 	t.Helper()
-	f, err := disk.Open(name, storage.Read)
+	f, err := disk.Open(name, vfs.Read)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -40,9 +41,9 @@ const unknownIndex raft.Index = math.MaxInt64
 
 // open reads the mark, and writes it again: its name may be in memory only. One
 // that cannot be read is above every index.
-func (d *mark) open(disk storage.FS, dir, name string) error {
+func (d *mark) open(disk vfs.FS, dir, name string) error {
 	d.name = dir + "/" + name
-	f, err := disk.Open(d.name, storage.Read)
+	f, err := disk.Open(d.name, vfs.Read)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -63,7 +64,7 @@ func (d *mark) open(disk storage.FS, dir, name string) error {
 }
 
 // set makes the mark stand for i, durably.
-func (d *mark) set(disk storage.FS, i raft.Index) error {
+func (d *mark) set(disk vfs.FS, i raft.Index) error {
 	if i == d.index {
 		return nil
 	}
@@ -75,7 +76,7 @@ func (d *mark) set(disk storage.FS, i raft.Index) error {
 }
 
 // remove takes the mark away, durably.
-func (d *mark) remove(disk storage.FS, dir string) error {
+func (d *mark) remove(disk vfs.FS, dir string) error {
 	if d.index == 0 {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A shortageRig is a store with entries 1 to 12 in several segments, and a snapshot at entry 2.
@@ -18,7 +19,7 @@ type shortageRig struct {
 }
 
 func newShortageRig(t *testing.T) *shortageRig {
-	r := &shortageRig{machine: machine{disk: storage.NewMemFS(1), reserve: -1}, t: t}
+	r := &shortageRig{machine: machine{disk: vfs.NewMemFS(1), reserve: -1}, t: t}
 	var err error
 	if r.store, err = r.start(); err != nil {
 		t.Fatal(err)
@@ -71,7 +72,7 @@ func (r *shortageRig) install() {
 func (r *shortageRig) checkPowerCut() {
 	r.t.Helper()
 	m := r.machine
-	m.disk, m.boot = r.disk.Crash(storage.CrashNone), 1
+	m.disk, m.boot = r.disk.Crash(vfs.CrashNone), 1
 	if _, err := m.start(); err != nil {
 		r.t.Fatal(err)
 	}
@@ -86,8 +87,8 @@ func TestWritesResumeAfterAShortage(t *testing.T) {
 				r := newShortageRig(t)
 				r.disk.ResetCounts()
 				r.disk.Fail(kind, nth, errno)
-				r.disk.AfterOp(func(op storage.Op) {
-					if op.Kind == storage.OpSync {
+				r.disk.AfterOp(func(op vfs.Op) {
+					if op.Kind == vfs.OpSync {
 						r.checkPowerCut()
 					}
 				})
@@ -98,11 +99,11 @@ func TestWritesResumeAfterAShortage(t *testing.T) {
 		}
 	}
 
-	f("conflict after the snapshot", storage.OpWrite, syscall.ENOSPC, func(r *shortageRig) { r.replace(2, 1) })
-	f("conflict after the snapshot", storage.OpSyncDir, syscall.EMFILE, func(r *shortageRig) { r.replace(2, 1) })
-	f("conflict in a sealed segment", storage.OpSyncDir, syscall.EMFILE, func(r *shortageRig) { r.replace(3, 1) })
-	f("roll", storage.OpSyncDir, syscall.EMFILE, func(r *shortageRig) { r.replace(12, 8) })
-	f("install", storage.OpSyncDir, syscall.EMFILE, (*shortageRig).install)
+	f("conflict after the snapshot", vfs.OpWrite, syscall.ENOSPC, func(r *shortageRig) { r.replace(2, 1) })
+	f("conflict after the snapshot", vfs.OpSyncDir, syscall.EMFILE, func(r *shortageRig) { r.replace(2, 1) })
+	f("conflict in a sealed segment", vfs.OpSyncDir, syscall.EMFILE, func(r *shortageRig) { r.replace(3, 1) })
+	f("roll", vfs.OpSyncDir, syscall.EMFILE, func(r *shortageRig) { r.replace(12, 8) })
+	f("install", vfs.OpSyncDir, syscall.EMFILE, (*shortageRig).install)
 }
 
 // An append finds no descriptor for its second segment, and none for undoing its first write.
@@ -111,7 +112,7 @@ func TestAppendResumesAfterAnInterruptedUndo(t *testing.T) {
 	r.replace(2, 1)
 	s, state := r.synced.snapshot(3)
 	prepared := r.store.Prepare(s, state)
-	r.disk.Fail(storage.OpOpen, 0, syscall.EMFILE)
+	r.disk.Fail(vfs.OpOpen, 0, syscall.EMFILE)
 	r.replace(3, 12)
 	if err := r.store.LastShortage(); !errors.Is(err, storage.ErrInterrupted) {
 		t.Fatalf("the shortage was %v", err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -114,7 +115,7 @@ func readSnapshot(b []byte, self raft.Peer) (s snapshotFile, state []byte, err e
 // readSnapshotFile reads the snapshot at an index, whole.
 func (m *Store) readSnapshotFile(i raft.Index) (s snapshotFile, state []byte, err error) {
 	name := m.snapshotPath(i)
-	f, err := m.dir.FS().Open(name, storage.Read)
+	f, err := m.dir.FS().Open(name, vfs.Read)
 	if err != nil {
 		return s, nil, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -84,7 +85,7 @@ func (m *Store) Chunk(i raft.Index, offset uint64, max int) ([]byte, error) {
 	if s.version != snapshotMagic[3] || offset > s.Size {
 		return nil, raft.ErrNoSnapshot
 	}
-	f, err := m.dir.FS().Open(m.snapshotPath(i), storage.Read)
+	f, err := m.dir.FS().Open(m.snapshotPath(i), vfs.Read)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", raft.ErrNoSnapshot, err)
 	}
@@ -123,7 +124,7 @@ func (m *Store) Prepare(s raft.Snapshot, state []byte) error {
 		return m.tooLarge(size)
 	}
 	m.DiscardPrepared()
-	f, err := m.dir.FS().Open(path.Join(m.path(), preparedName), storage.Create)
+	f, err := m.dir.FS().Open(path.Join(m.path(), preparedName), vfs.Create)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -72,7 +73,7 @@ func (m *Store) LastShortage() error { return m.full }
 
 // syncDir fsyncs a directory. The error wraps storage.ErrSync unless it could not be
 // opened for lack of a descriptor.
-func syncDir(disk storage.FS, dir string) error {
+func syncDir(disk vfs.FS, dir string) error {
 	err := disk.SyncDir(dir)
 	if err != nil && !noFiles(err) {
 		return fmt.Errorf("%s: %w: %w", dir, storage.ErrSync, err)

@@ -7,20 +7,21 @@ import (
 
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // A staging is a snapshot that is coming in.
 type staging struct {
 	s    raft.Snapshot
-	file storage.File // nil: none
-	at   int64        // position of the state
-	next uint64       // bytes of it so far
-	crc  uint32       // of what was written
+	file vfs.File // nil: none
+	at   int64    // position of the state
+	next uint64   // bytes of it so far
+	crc  uint32   // of what was written
 }
 
 // drop gives up what came in.
-func (g *staging) drop(fs storage.FS) {
+func (g *staging) drop(fs vfs.FS) {
 	if g.file != nil {
 		g.file.Close()
 		fs.Remove(g.file.Name())
@@ -53,7 +54,7 @@ func (m *Store) Stage(s raft.Snapshot, offset uint64, data []byte) error {
 // stage begins the file of a snapshot that comes in.
 func (m *Store) stage(s raft.Snapshot) error {
 	m.staging.drop(m.dir.FS())
-	f, err := m.dir.FS().Open(path.Join(m.path(), stagedName), storage.Create)
+	f, err := m.dir.FS().Open(path.Join(m.path(), stagedName), vfs.Create)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -23,11 +24,11 @@ type keeper struct {
 	dir *storage.Dir
 }
 
-func keep(disk storage.FS, boot string) (*keeper, error) {
+func keep(disk vfs.FS, boot string) (*keeper, error) {
 	return keepAs(disk, boot, 7, 64<<10)
 }
 
-func keepAs(disk storage.FS, boot string, id wire.NodeID, reserve int64) (*keeper, error) {
+func keepAs(disk vfs.FS, boot string, id wire.NodeID, reserve int64) (*keeper, error) {
 	n := byte(0)
 	dir, err := storage.OpenDir(disk, dataDir, storage.DirOptions{
 		Node: id, Boot: boot, Format: true, Level: storage.MaxLevel, Reserve: reserve, NewID: func() wire.UUID { n++; return wire.UUID{byte(id), n} },
@@ -70,7 +71,7 @@ func kept(s raft.State) (vote, log string) {
 // A ledger is what a store was asked to keep: what it has to hold, and what it
 // may hold after a power cut.
 type ledger struct {
-	disk  storage.FS
+	disk  vfs.FS
 	k     *keeper
 	now   raft.State // as if nothing were lost
 	last  int        // entries of the newest flush
@@ -225,7 +226,7 @@ func (l *ledger) steps() []func() error {
 const stopStep = 23
 
 // run does all steps, up to the first error.
-func (l *ledger) run(disk storage.FS) (err error) {
+func (l *ledger) run(disk vfs.FS) (err error) {
 	l.disk = disk
 	l.settle() // an empty store
 	if l.k, err = keep(disk, "one"); err != nil {
@@ -241,7 +242,7 @@ func (l *ledger) run(disk storage.FS) (err error) {
 
 // check opens what a power cut left: it is one of what it may be, nothing is
 // called damaged, opening it again gives the same, and it can be used.
-func (l *ledger) check(disk *storage.MemFS) error {
+func (l *ledger) check(disk *vfs.MemFS) error {
 	for _, boot := range []string{"three", "four"} {
 		k, err := keep(disk, boot)
 		if err != nil {
@@ -283,7 +284,7 @@ func TestStoreCrash(t *testing.T) {
 	testenv.Sequential(t)
 	stops, crashes := 0, 0
 	for finished := false; !finished; stops++ {
-		disk := storage.NewMemFS(uint64(stops))
+		disk := vfs.NewMemFS(uint64(stops))
 		disk.StopAfter(stops)
 		var l ledger
 		finished = l.run(disk) == nil
@@ -306,9 +307,9 @@ func TestStoreFailures(t *testing.T) {
 	testenv.Long(t)
 	testenv.Sequential(t)
 	eio := errors.New("I/O error")
-	for _, kind := range []string{storage.OpWrite, storage.OpSync, storage.OpSyncDir, storage.OpRename, storage.OpRead, storage.OpOpen, storage.OpTruncate, storage.OpRemove} {
+	for _, kind := range []string{vfs.OpWrite, vfs.OpSync, vfs.OpSyncDir, vfs.OpRename, vfs.OpRead, vfs.OpOpen, vfs.OpTruncate, vfs.OpRemove} {
 		for nth := 1; ; nth++ {
-			disk := storage.NewMemFS(uint64(nth))
+			disk := vfs.NewMemFS(uint64(nth))
 			disk.Fail(kind, nth, eio)
 			var l ledger
 			if err := l.run(disk); err == nil {
@@ -318,7 +319,7 @@ func TestStoreFailures(t *testing.T) {
 				continue // it was of no account
 			}
 			disk.Heal()
-			if err := l.check(disk.Crash(storage.CrashAny)); err != nil {
+			if err := l.check(disk.Crash(vfs.CrashAny)); err != nil {
 				t.Fatalf("%s %d failed: %v", kind, nth, err)
 			}
 		}
@@ -330,8 +331,8 @@ func TestStoreFailures(t *testing.T) {
 func TestStoreLie(t *testing.T) {
 	eio := errors.New("I/O error")
 	for nth := 1; ; nth++ {
-		disk := storage.NewMemFS(uint64(nth))
-		disk.Fail(storage.OpSync, nth, eio)
+		disk := vfs.NewMemFS(uint64(nth))
+		disk.Fail(vfs.OpSync, nth, eio)
 		var l ledger
 		if err := l.run(disk); err == nil {
 			break
@@ -348,7 +349,7 @@ func TestStoreLie(t *testing.T) {
 		}
 		l.votes, l.logs = nil, nil
 		l.may(s)
-		if err := l.check(disk.Crash(storage.CrashNone)); err != nil {
+		if err := l.check(disk.Crash(vfs.CrashNone)); err != nil {
 			t.Fatalf("fsync %d failed: %v", nth, err)
 		}
 	}
@@ -359,7 +360,7 @@ func TestStoreLie(t *testing.T) {
 func TestStoreFull(t *testing.T) {
 	refused := 0
 	for pages := range int64(8) {
-		disk := storage.NewMemFS(uint64(pages))
+		disk := vfs.NewMemFS(uint64(pages))
 		l := ledger{disk: disk}
 		var err error
 		if l.k, err = keepAs(disk, "one", 7, -1); err != nil {
@@ -385,7 +386,7 @@ func TestStoreFull(t *testing.T) {
 				t.Fatalf("step %d with %d pages: %v", n, pages, err)
 			}
 		}
-		if err := l.check(disk.Crash(storage.CrashAny)); err != nil {
+		if err := l.check(disk.Crash(vfs.CrashAny)); err != nil {
 			t.Fatalf("%d pages: %v", pages, err)
 		}
 	}
@@ -401,7 +402,7 @@ func TestStoreFull(t *testing.T) {
 func TestStoreDamage(t *testing.T) {
 	testenv.Long(t)
 	testenv.Sequential(t)
-	whole := storage.NewMemFS(1)
+	whole := vfs.NewMemFS(1)
 	var l ledger
 	if err := l.run(whole); err != nil {
 		t.Fatal(err)
@@ -418,9 +419,9 @@ func TestStoreDamage(t *testing.T) {
 	}
 	point.Done()
 	outcomes := map[string]int{}
-	f := func(how, torn string, spoil func(*storage.MemFS) error) {
+	f := func(how, torn string, spoil func(*vfs.MemFS) error) {
 		t.Helper()
-		disk := whole.Crash(storage.CrashNone)
+		disk := whole.Crash(vfs.CrashNone)
 		if err := spoil(disk); err != nil {
 			t.Fatal(err)
 		}
@@ -463,14 +464,14 @@ func TestStoreDamage(t *testing.T) {
 			if e.Name == "vote" && at >= voteSize && at < voteSlot {
 				continue // nothing stands there
 			}
-			f(fmt.Sprintf("byte %d of %s", at, e.Name), torn, func(disk *storage.MemFS) error { return disk.FlipBit(name, at, uint(at%8)) })
+			f(fmt.Sprintf("byte %d of %s", at, e.Name), torn, func(disk *vfs.MemFS) error { return disk.FlipBit(name, at, uint(at%8)) })
 			if at%7 == 0 || at > e.Size-100 {
 				torn := torn
 				if strings.HasSuffix(name, ".log") && at >= point.Off {
 					torn = "" // a tail without an end is torn, however long it was
 				}
-				f(fmt.Sprintf("%s cut at %d", e.Name, at), torn, func(disk *storage.MemFS) error {
-					file, err := disk.Open(name, storage.ReadWrite)
+				f(fmt.Sprintf("%s cut at %d", e.Name, at), torn, func(disk *vfs.MemFS) error {
+					file, err := disk.Open(name, vfs.ReadWrite)
 					if err != nil {
 						return err
 					}
@@ -478,7 +479,7 @@ func TestStoreDamage(t *testing.T) {
 				})
 			}
 		}
-		f(e.Name+" removed", torn, func(disk *storage.MemFS) error { return disk.Remove(name) })
+		f(e.Name+" removed", torn, func(disk *vfs.MemFS) error { return disk.Remove(name) })
 	}
 	t.Logf("%v", outcomes)
 	for _, o := range []string{"not opened", "whole", "torn", "damaged"} {
@@ -491,7 +492,7 @@ func TestStoreDamage(t *testing.T) {
 // TestStoreMends damages an entry of a node that has peers: it says so over
 // restarts and crashes until a leader has replaced what it lost.
 func TestStoreMends(t *testing.T) {
-	disk := storage.NewMemFS(1)
+	disk := vfs.NewMemFS(1)
 	var l ledger
 	if err := l.run(disk); err != nil {
 		t.Fatal(err)
@@ -501,13 +502,13 @@ func TestStoreMends(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Done()
-	disk = disk.Crash(storage.CrashNone)
+	disk = disk.Crash(vfs.CrashNone)
 	if err := disk.FlipBit(metadataFiles(t, disk, ".log")[0], r.Off+100, 0); err != nil {
 		t.Fatal(err)
 	}
 	load := func(want raft.Index) *keeper {
 		t.Helper()
-		disk = disk.Crash(storage.CrashNone)
+		disk = disk.Crash(vfs.CrashNone)
 		k, err := keep(disk, "again")
 		if err != nil {
 			t.Fatal(err)
@@ -548,7 +549,7 @@ func TestStoreMends(t *testing.T) {
 // TestStoreChunks sends a snapshot from one store to another. One that is
 // damaged is not sent.
 func TestStoreChunks(t *testing.T) {
-	from, to := storage.NewMemFS(1), storage.NewMemFS(2)
+	from, to := vfs.NewMemFS(1), vfs.NewMemFS(2)
 	l := ledger{}
 	if err := l.run(from); err != nil {
 		t.Fatal(err)

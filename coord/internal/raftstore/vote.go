@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -71,7 +72,7 @@ func readVotes(b []byte) (vote, error) {
 
 // A voteFile keeps the vote of one node.
 type voteFile struct {
-	file  storage.File
+	file  vfs.File
 	kept  vote
 	dirty bool // kept is not durable
 }
@@ -79,11 +80,11 @@ type voteFile struct {
 // openVote opens or makes the vote file in a directory and makes durable what it
 // returns. fresh says that nothing depends on a vote yet, so that there need not
 // be one.
-func openVote(fs storage.FS, dir string, self raft.Peer, fresh bool) (*voteFile, error) {
+func openVote(fs vfs.FS, dir string, self raft.Peer, fresh bool) (*voteFile, error) {
 	name := dir + "/vote"
-	mode := storage.ReadWrite
+	mode := vfs.ReadWrite
 	if fresh {
-		mode = storage.Create
+		mode = vfs.Create
 	}
 	f, err := fs.Open(name, mode)
 	if err != nil {
@@ -96,7 +97,7 @@ func openVote(fs storage.FS, dir string, self raft.Peer, fresh bool) (*voteFile,
 	return v, nil
 }
 
-func (v *voteFile) load(fs storage.FS, dir string, self raft.Peer, fresh bool) error {
+func (v *voteFile) load(fs vfs.FS, dir string, self raft.Peer, fresh bool) error {
 	b := make([]byte, voteSlot+voteSize)
 	n, err := v.file.ReadAt(b, 0)
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -106,7 +106,7 @@ func (c *Cluster) reservePorts(config *broker.Config) (err error) {
 // Add adds a node with the next id and an empty disk in memory, and leaves it down.
 func (c *Cluster) Add() *Node {
 	id := len(c.Nodes) + 1
-	n := &Node{cluster: c, Config: Config(), Disk: storage.NewMemFS(uint64(id)), Log: slog.New(slog.DiscardHandler)}
+	n := &Node{cluster: c, Config: Config(), Disk: vfs.NewMemFS(uint64(id)), Log: slog.New(slog.DiscardHandler)}
 	n.Config.Node = wire.NodeID(id)
 	if c.Net != nil {
 		n.Config.Auth = "none" // its addresses are not those of loopback

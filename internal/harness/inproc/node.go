@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,8 +26,8 @@ type Node struct {
 	// Config.HTTP takes effect only on loopback. Such a broker runs through broker.ServeIn,
 	// which opens the client listeners itself, so Kill does not break their connections at once.
 	Config broker.Config
-	Disk   *storage.MemFS // nil: real files. Kill replaces it.
-	Boots  int            // how often the machine has lost power
+	Disk   *vfs.MemFS // nil: real files. Kill replaces it.
+	Boots  int        // how often the machine has lost power
 	Log    *slog.Logger
 	Adapt  func(*broker.Config, *broker.Env) // if set, has the last word before each start
 	// BeforeRun, if set, sees each opened broker without a console, and returns its client listener.
@@ -76,7 +76,7 @@ func (n *Node) Launch() bool {
 	config, clock := n.Config, machine.Clock
 	config.DataDirs = slices.Clone(config.DataDirs) // Adapt may change it
 	env := broker.Env{
-		FS: storage.OS(), Boot: fmt.Sprint("boot", n.Boots), NewID: randomID, Now: clock.Now, Clock: clock,
+		FS: vfs.OS(), Boot: fmt.Sprint("boot", n.Boots), NewID: randomID, Now: clock.Now, Clock: clock,
 		Log:    slog.New(logWhile{n.Log.Handler(), alive}),
 		Listen: r.sockets.listen, Dial: &r.sockets, Stop: starting.Done(),
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -64,7 +65,7 @@ func (r *rig) round() {
 }
 
 func (r *rig) hasFirstSegment() bool {
-	f, err := r.FS.Open("data/topics/t/partition-0000/00000000000000000000.log", storage.ReadWrite)
+	f, err := r.FS.Open("data/topics/t/partition-0000/00000000000000000000.log", vfs.ReadWrite)
 	if err == nil {
 		f.Close()
 	}
@@ -86,7 +87,7 @@ func TestUnlinkWaitsForRecoveryPoint(t *testing.T) {
 	r.round()
 	r.FS.ResetCounts()
 	r.round()
-	want(t, "fsyncs of an unchanged log", r.FS.Count(storage.OpSync), 0)
+	want(t, "fsyncs of an unchanged log", r.FS.Count(vfs.OpSync), 0)
 }
 
 func TestInvalidatedPointIsNotSaved(t *testing.T) {
@@ -120,7 +121,7 @@ func TestCaptureIsPostponedOnlyOnce(t *testing.T) {
 
 func TestFailedFsyncFailsDirectory(t *testing.T) {
 	r := newRig(t)
-	r.FS.Fail(storage.OpSync, 1, syscall.EIO)
+	r.FS.Fail(vfs.OpSync, 1, syscall.EIO)
 	r.round()
 	want(t, "events", r.Events, "[failed]")
 	want(t, "durable start", r.l.DurableStart(), 0)
@@ -141,8 +142,8 @@ func TestSlowUnlinkKeepsUpWithWriters(t *testing.T) {
 		rigs, logs = append(rigs, r), append(logs, r.l)
 	}
 	backlog := 0
-	f.FS.AfterOp(func(op storage.Op) {
-		if op.Kind == storage.OpRemove && strings.HasSuffix(op.Name, ".log") {
+	f.FS.AfterOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpRemove && strings.HasSuffix(op.Name, ".log") {
 			backlog--
 			f.Runtime.Advance(logtest.At(int(f.Runtime.Mono().Milliseconds()) + 75))
 		}
@@ -187,8 +188,8 @@ func TestPurgeStartsAtOnceAndLetsCheckpointsGoOn(t *testing.T) {
 	for n := range int32(40) {
 		want(t, "delete", dir.Delete(r.Sibling(n+1).Name.ID), nil)
 	}
-	r.FS.AfterOp(func(op storage.Op) {
-		if op.Kind == storage.OpRemove && path.Dir(op.Name) == "data/deleted" {
+	r.FS.AfterOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpRemove && path.Dir(op.Name) == "data/deleted" {
 			r.Runtime.Advance(logtest.At(int(r.Runtime.Mono().Milliseconds()) + 50))
 		}
 	})
@@ -211,8 +212,8 @@ func TestPurgeWaitsUntilADeletionIsDurable(t *testing.T) {
 		want(t, "purge", err, nil)
 		purged = append(purged, n)
 	}
-	r.FS.AfterOp(func(op storage.Op) {
-		if op.Kind == storage.OpRename {
+	r.FS.AfterOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpRename {
 			r.FS.AfterOp(nil)
 			purge()
 		}
@@ -233,7 +234,7 @@ func TestFailedFsyncOfAReclaimedCheckpoint(t *testing.T) {
 	r := newRig(t)
 	r.l.Capture(r.Pass(0))
 	r.l.Reclaim()
-	r.FS.Fail(storage.OpSync, 1, syscall.EIO)
+	r.FS.Fail(vfs.OpSync, 1, syscall.EIO)
 	want(t, "reported", errors.Is(r.l.SyncReclaimed(), storage.ErrSync), true)
 }
 
@@ -278,7 +279,7 @@ func TestFirstCheckpointsShareTheirFsyncs(t *testing.T) {
 		for _, r := range rigs {
 			want(t, "epochs saved, in use", []bool{r.Log.EpochsCheckpointed(), r.l.InUse()}, "[true false]")
 		}
-		want(t, "syncfs calls, fsyncs of files", []int{first.FS.Count(storage.OpSyncVolume), first.FS.Count(storage.OpSync)}, fsyncs)
+		want(t, "syncfs calls, fsyncs of files", []int{first.FS.Count(vfs.OpSyncVolume), first.FS.Count(vfs.OpSync)}, fsyncs)
 	}
 	f(40, 0, "[2 1]") // the one is that of the recovery points
 	f(10, 0, "[0 41]")
@@ -291,8 +292,8 @@ func TestCheckpointCapturedDuringAMergeJoinsTheNextRound(t *testing.T) {
 	c := New(Config{Runtime: first.Runtime, Disk: first.Disk, Flusher: flusher, PointEvery: time.Second, RetainEvery: time.Hour})
 	late := changedLogs(c, first, 41)[40]
 	late.queueFull = true
-	first.FS.AfterOp(func(op storage.Op) {
-		if op.Kind == storage.OpSyncVolume && late.queueFull {
+	first.FS.AfterOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpSyncVolume && late.queueFull {
 			late.queueFull = false
 			late.Send(Message{Kind: Capture})
 		}
@@ -312,7 +313,7 @@ func TestRoundThatMergesAlsoSyncsTheRest(t *testing.T) {
 	want(t, "roll", rolled.Log.Roll(), nil)
 	first.FS.ResetCounts()
 	rolled.round()
-	want(t, "syncfs calls", first.FS.Count(storage.OpSyncVolume), 2)
+	want(t, "syncfs calls", first.FS.Count(vfs.OpSyncVolume), 2)
 	want(t, "checkpointed base", rolled.Log.CheckpointedBase(), 1)
 }
 
@@ -324,8 +325,8 @@ func TestTrimmedLogGoesFirst(t *testing.T) {
 		_, err := r.Log.Flush()
 		want(t, "flush and trim", errors.Join(err, r.Log.Trim(1)), nil)
 		r.l.MarkTrimmed()
-		first.FS.AfterOp(func(op storage.Op) {
-			if op.Kind == storage.OpSync { // each takes more than a round's time
+		first.FS.AfterOp(func(op vfs.Op) {
+			if op.Kind == vfs.OpSync { // each takes more than a round's time
 				first.Runtime.Advance(logtest.At(int(first.Runtime.Mono().Milliseconds()) + 500))
 			}
 		})
@@ -347,7 +348,7 @@ func TestFailedProbeDuringAMergeFailsDirectory(t *testing.T) {
 		slowMerge := func() { time.Sleep(1500 * time.Millisecond) }
 		c.serveDuring(slowMerge)
 		want(t, "events on a sound disk", f.Events, "[]")
-		f.FS.Fail(storage.OpSync, 1, syscall.EIO)
+		f.FS.Fail(vfs.OpSync, 1, syscall.EIO)
 		c.serveDuring(slowMerge)
 		want(t, "events", f.Events, "[failed]")
 	})
@@ -379,8 +380,8 @@ func TestUnlinkIsRepeatedAfterAShortage(t *testing.T) {
 		}
 		removed := 0
 		r.FS.Heal()
-		r.FS.BeforeOp(func(op storage.Op) error {
-			if op.Kind == storage.OpRemove && strings.HasSuffix(op.Name, ".log") {
+		r.FS.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRemove && strings.HasSuffix(op.Name, ".log") {
 				removed++
 			}
 			return nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 func (r *rig) commit() {
@@ -44,9 +45,9 @@ func TestPointFollowsFlushesBetweenCheckpoints(t *testing.T) {
 			r.FS.ResetCounts()
 			r.round()
 			if c.name == "flush" {
-				want(t, "fsyncs of files", r.FS.Count(storage.OpSync), 1)
+				want(t, "fsyncs of files", r.FS.Count(vfs.OpSync), 1)
 			}
-			dir, err := storage.OpenDir(r.FS.Crash(storage.CrashNone), "data", storage.DirOptions{Node: 1, Reserve: -1})
+			dir, err := storage.OpenDir(r.FS.Crash(vfs.CrashNone), "data", storage.DirOptions{Node: 1, Reserve: -1})
 			want(t, "open directory", err, nil)
 			l, err := dir.Open(r.Name.Topic, r.Name.ID, storage.Options{}, logtest.At(0))
 			want(t, "open log", err, nil)

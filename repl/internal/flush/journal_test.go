@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -57,7 +58,7 @@ func (w *wideJournal) cycle() int {
 		w.round()
 		want(w.t, "flushes that found the journal full", j.Stats().Full, 0)
 	}
-	return w.FS.Count(storage.OpSyncVolume)
+	return w.FS.Count(vfs.OpSyncVolume)
 }
 
 func TestJournalAwaitsNoBulkOfOtherLogs(t *testing.T) {
@@ -69,8 +70,8 @@ func TestJournalAwaitsNoBulkOfOtherLogs(t *testing.T) {
 
 func TestJournalPausesSlowSyncfs(t *testing.T) {
 	w := newWideJournal(t)
-	w.FS.BeforeOp(func(op storage.Op) error {
-		if op.Kind == storage.OpSyncVolume {
+	w.FS.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpSyncVolume {
 			w.Pass(2 * time.Second)
 		}
 		return nil
@@ -86,7 +87,7 @@ func TestTruncationAwaitsNoSyncfs(t *testing.T) {
 	w := newWideJournal(t)
 	w.fill()
 	want(t, "truncate", w.logs[0].Log.Truncate(1), nil)
-	want(t, "syncfs calls", w.FS.Count(storage.OpSyncVolume), 0)
+	want(t, "syncfs calls", w.FS.Count(vfs.OpSyncVolume), 0)
 }
 
 func TestFailedRoundFailsDirectory(t *testing.T) {

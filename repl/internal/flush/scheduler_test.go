@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -42,7 +43,7 @@ func TestFlushCountsOnceCollected(t *testing.T) {
 func TestFailedFsyncIsFinal(t *testing.T) {
 	for _, err := range []error{syscall.EIO, syscall.ENOSPC} {
 		f, l := dirtyLog(t)
-		f.FS.Fail(storage.OpSync, 1, err)
+		f.FS.Fail(vfs.OpSync, 1, err)
 		l.Start()
 		l.StepStart()
 		l.StepDone()
@@ -114,8 +115,8 @@ func TestSteppedMerge(t *testing.T) {
 	want(t, "waiting before the syncfs is due", s.Waiting(), 1)
 
 	f.Runtime.Advance(at(1250))
-	f.FS.AfterOp(func(op storage.Op) {
-		if op.Kind == storage.OpSyncVolume {
+	f.FS.AfterOp(func(op vfs.Op) {
+		if op.Kind == vfs.OpSyncVolume {
 			l.Appended(2, f.Append(0).Bytes, at(1250))
 		}
 	})

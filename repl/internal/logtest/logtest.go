@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/disk"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,7 +33,7 @@ func Want(t testing.TB, what string, got, want any) {
 // A Fixture is one log in its own directory. The test's goroutine is its event loop.
 type Fixture struct {
 	Name    sched.Name
-	FS      *storage.MemFS
+	FS      *vfs.MemFS
 	Runtime *sched.Runtime
 	Disk    *disk.Monitor // slow after 1 s, failed after 30 s
 	Log     *storage.Log
@@ -49,7 +50,7 @@ type Fixture struct {
 
 // New returns a fixture with an empty log.
 func New(t testing.TB) *Fixture {
-	f := &Fixture{t: t, Name: Name, FS: storage.NewMemFS(1), Runtime: sched.NewRuntime(nil, slog.New(slog.DiscardHandler))}
+	f := &Fixture{t: t, Name: Name, FS: vfs.NewMemFS(1), Runtime: sched.NewRuntime(nil, slog.New(slog.DiscardHandler))}
 	var id wire.UUID
 	dir, err := storage.OpenDir(f.FS, "data", storage.DirOptions{
 		Node: 1, Boot: "boot", Format: true, Reserve: -1,

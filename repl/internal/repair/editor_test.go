@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/disk"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 func TestEditOwnsTheLog(t *testing.T) {
@@ -57,7 +58,7 @@ func TestEditWaitsForOtherWork(t *testing.T) {
 func TestEditWaitsForASaveOfRecoveryPoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, resume, edited := newReplica(t), make(chan struct{}), false
-		r.FS.BeforeOp(func(op storage.Op) error {
+		r.FS.BeforeOp(func(op vfs.Op) error {
 			if strings.Contains(op.Name, "recovery-points") {
 				<-resume
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -92,7 +93,7 @@ func damaged(t *testing.T) *replica {
 	found, err := r.Log.View().Find(1, 2, 1)
 	want(t, "find", err, nil)
 	defer found.Done()
-	want(t, "flip", r.FS.FlipBit(found.R.(storage.File).Name(), found.Off+wire.HeaderSize+3, 1), nil)
+	want(t, "flip", r.FS.FlipBit(found.R.(vfs.File).Name(), found.Off+wire.HeaderSize+3, 1), nil)
 	want(t, "check", wire.CodeOf(found.Check()), "CORRUPT")
 	return r
 }
@@ -154,7 +155,7 @@ func TestReadersWaitForAnAbsentReplica(t *testing.T) {
 	first, err := r.Log.View().Find(0, 1, 1)
 	want(t, "find", err, nil)
 	defer first.Done()
-	want(t, "flip", r.FS.FlipBit(first.R.(storage.File).Name(), first.Off+wire.HeaderSize+3, 1), nil)
+	want(t, "flip", r.FS.FlipBit(first.R.(vfs.File).Name(), first.Off+wire.HeaderSize+3, 1), nil)
 	want(t, "check", wire.CodeOf(first.Check()), "CORRUPT")
 	after(r, 200, true) // new damage restarts the wait
 	after(r, 50, false)
@@ -250,7 +251,7 @@ func TestOneJobAtATime(t *testing.T) {
 }
 
 func TestRepairOutlastsAShortageAtEachStep(t *testing.T) {
-	for _, kind := range []string{storage.OpOpen, storage.OpWrite} {
+	for _, kind := range []string{vfs.OpOpen, vfs.OpWrite} {
 		for nth := 1; ; nth++ {
 			r := damaged(t)
 			r.peer = newReplica(t)
@@ -273,7 +274,7 @@ func TestRepairOutlastsAShortageAtEachStep(t *testing.T) {
 
 func TestFailedRollPostponesTheRepair(t *testing.T) {
 	r := damaged(t)
-	r.FS.Fail(storage.OpOpen, 0, syscall.EMFILE)
+	r.FS.Fail(vfs.OpOpen, 0, syscall.EMFILE)
 	r.repairer.Plan(false, r.Pass(0))
 	want(t, "next attempt", r.repairer.Deadline(), minPause)
 }
@@ -314,7 +315,7 @@ func TestReplayMarkerIsWrittenAfterAShortage(t *testing.T) {
 	want(t, "inconclusive", r.repairer.Inconclusive(), true)
 	r.FS.Heal()
 	r.repairer.Plan(true, r.Pass(0))
-	_, err := r.FS.Crash(storage.CrashNone).Stat(replayMarker)
+	_, err := r.FS.Crash(vfs.CrashNone).Stat(replayMarker)
 	want(t, "marker", err, nil)
 }
 
@@ -354,7 +355,7 @@ func TestFailedReadIsNoAbsence(t *testing.T) {
 	for range 600 { // so that finding an early batch takes a read
 		r.Append(0)
 	}
-	r.FS.Fail(storage.OpRead, 0, syscall.EMFILE)
+	r.FS.Fail(vfs.OpRead, 0, syscall.EMFILE)
 	for _, to := range []wire.Offset{1, 3, 603} {
 		_, _, err := ReadVerified(r.Log.View(), 1, to)
 		want(t, "error", wire.CodeOf(err), "STORAGE_ERROR")

@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/sim/internal/world"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -54,7 +54,7 @@ type takenBackup struct {
 // A backupStore is the object store of a cluster, which also takes its backups.
 type backupStore struct {
 	c         *cluster
-	fs        storage.FS
+	fs        vfs.FS
 	encrypted bool
 }
 

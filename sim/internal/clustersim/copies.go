@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // staleCopy takes a snapshot of a running broker's disk and puts it back later, with
@@ -57,7 +58,7 @@ func (n *node) noteMovedSince(placed *coord.Image) {
 }
 
 // rollBack replaces the disk of a broker that is down.
-func (n *node) rollBack(snapshot *storage.MemFS, marked bool) {
+func (n *node) rollBack(snapshot *vfs.MemFS, marked bool) {
 	n.c.Note("disk rolled back", int64(n.id))
 	n.c.Count("disk rolled back")
 	n.fs, n.rolledBack = snapshot, true

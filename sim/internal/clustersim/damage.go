@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -101,7 +101,7 @@ func (inj *injector) corruptFrom(n *node, offsets map[wire.PartitionID]wire.Offs
 			continue
 		}
 		inj.rotten = n
-		inj.corrupt(n, spot{id: id, file: r.R.(storage.File).Name(), off: r.Off, size: r.Len})
+		inj.corrupt(n, spot{id: id, file: r.R.(vfs.File).Name(), off: r.Off, size: r.Len})
 		r.Done()
 	}
 	c.logs.scrub()
@@ -132,7 +132,7 @@ func (inj *injector) pickSpot(n *node, id wire.PartitionID) (spot, bool) {
 	}
 	defer r.Done()
 	active := v.Log.ActiveBase()
-	return spot{id, r.R.(storage.File).Name(), r.Off, r.Len, !c.blackouts || r.Next <= active && active < end}, true
+	return spot{id, r.R.(vfs.File).Name(), r.Off, r.Len, !c.blackouts || r.Next <= active && active < end}, true
 }
 
 func (inj *injector) corrupt(n *node, s spot) {

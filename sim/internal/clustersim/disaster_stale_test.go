@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -138,7 +139,7 @@ func (s *staleRecovery) directoriesPutBack() {
 	s.enableTiering()
 	s.upload()
 	want, uploaded := s.read(), s.leaderView().End
-	var copies []*storage.MemFS
+	var copies []*vfs.MemFS
 	for _, n := range s.nodes {
 		copies = append(copies, n.fs.Clone())
 	}
@@ -199,7 +200,7 @@ func (s scenario) readFolder(n *node, dir string) (all []byte) {
 			all = append(all, s.readFolder(n, name)...)
 			continue
 		}
-		f, err := n.fs.Open(name, storage.Read)
+		f, err := n.fs.Open(name, vfs.Read)
 		s.expect(err)
 		content, err := io.ReadAll(io.NewSectionReader(f, 0, e.Size))
 		s.expect(errors.Join(err, f.Close()))

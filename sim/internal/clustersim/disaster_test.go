@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/internal/world"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -46,7 +46,7 @@ func (s scenario) recoverOn(chosen *node, lost ...*node) {
 
 func (s scenario) replace(lost ...*node) {
 	for _, n := range lost {
-		n.fs, n.retired = storage.NewMemFS(s.Seed), false
+		n.fs, n.retired = vfs.NewMemFS(s.Seed), false
 		n.start()
 	}
 }

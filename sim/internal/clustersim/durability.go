@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -41,8 +41,8 @@ func (d *durability) beforeStart(n *node) {
 	}
 }
 
-func (d *durability) noteOp(op storage.Op) {
-	d.syncFailed = d.syncFailed || op.Kind == storage.OpSync && errors.Is(op.Err, syscall.EIO)
+func (d *durability) noteOp(op vfs.Op) {
+	d.syncFailed = d.syncFailed || op.Kind == vfs.OpSync && errors.Is(op.Err, syscall.EIO)
 }
 
 // afterStart checks what recovery has kept. A clean start reads no log, so a write

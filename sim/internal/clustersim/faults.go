@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -212,7 +212,7 @@ func (inj *injector) wipe(n *node) bool {
 	}
 	inj.kill(n)
 	inj.c.Note("wipe", int64(n.id))
-	n.fs = storage.NewMemFS(inj.c.Rand("disks").Uint64())
+	n.fs = vfs.NewMemFS(inj.c.Rand("disks").Uint64())
 	return true
 }
 
@@ -251,8 +251,8 @@ func (inj *injector) exhaustDescriptors(n *node) bool {
 	until, oneIn := c.Now.Mono+inj.faultLength(), 1+c.Rand("descriptors").IntN(8)
 	c.Note("no descriptors", int64(n.id), until.Milliseconds())
 	c.losses.disturb(n.id, until-c.Now.Mono)
-	n.fs.BeforeOp(func(op storage.Op) error {
-		opens := op.Kind == storage.OpOpen || op.Kind == storage.OpSyncDir || op.Kind == storage.OpReadDir
+	n.fs.BeforeOp(func(op vfs.Op) error {
+		opens := op.Kind == vfs.OpOpen || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpReadDir
 		if opens && c.Now.Mono < until && !c.healed && !c.logs.inspecting && n.serving() && strings.Contains(op.Name, "/partition-") && c.OneIn("descriptors", oneIn) {
 			return syscall.EMFILE
 		}
@@ -383,7 +383,7 @@ func (inj *injector) failSync(n *node) bool {
 	}
 	inj.c.Note("an fsync will fail", int64(n.id))
 	n.diskFaulty = true
-	n.fs.Fail(storage.OpSync, 1+inj.c.Rand("fsync").IntN(4), syscall.EIO)
+	n.fs.Fail(vfs.OpSync, 1+inj.c.Rand("fsync").IntN(4), syscall.EIO)
 	return true
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -56,7 +57,7 @@ func (p *process) startsBackgroundFlush(s broker.Step) bool {
 
 // failSyncfs lets the next syncfs report the error of another program's file.
 func (inj *injector) failSyncfs(n *node) bool {
-	n.fs.Fail(storage.OpSyncVolume, 1, storage.ErrElsewhere)
+	n.fs.Fail(vfs.OpSyncVolume, 1, vfs.ErrElsewhere)
 	return true
 }
 
@@ -69,7 +70,7 @@ func turnOf(id wire.PartitionID) broker.Step {
 }
 
 // stepWithHook takes a step on a healthy disk, and calls afterSync before its first sync returns.
-func (p *process) stepWithHook(s broker.Step, afterSync func(storage.Op)) {
+func (p *process) stepWithHook(s broker.Step, afterSync func(vfs.Op)) {
 	p.afterSync = afterSync
 	p.b.Step(s)
 	p.afterSync = nil
@@ -96,7 +97,7 @@ func (p *process) appendInsideFlush(steps []broker.Step) bool {
 	}
 	id := steps[i].Set.ID
 	event := "prolonged flush without a sync"
-	p.stepWithHook(steps[i], func(op storage.Op) {
+	p.stepWithHook(steps[i], func(op vfs.Op) {
 		event = ""
 		replica := p.b.Set().Replica(id)
 		end := replica.View().End
@@ -120,9 +121,9 @@ func (n *node) diskNearlyFull() bool {
 	return err != nil || free < 1<<20
 }
 
-func flushKind(sync storage.Op) string {
+func flushKind(sync vfs.Op) string {
 	switch {
-	case sync.Kind == storage.OpSyncVolume:
+	case sync.Kind == vfs.OpSyncVolume:
 		return "merged flush"
 	case strings.Contains(sync.Name, "/journal-"):
 		return "journal round"
@@ -137,7 +138,7 @@ func (p *process) checkFlushed(id wire.PartitionID) {
 	if p.dead || v == nil || p.diskFaulty || p.node == c.faults.rotten {
 		return
 	}
-	end, found := p.recoveredEnd(p.fs.Crash(storage.CrashNone), id)
+	end, found := p.recoveredEnd(p.fs.Crash(vfs.CrashNone), id)
 	if !found {
 		return
 	}
@@ -152,7 +153,7 @@ func (p *process) checkFlushed(id wire.PartitionID) {
 }
 
 // recoveredEnd recovers a replica in the first data directory of a copy of the disk.
-func (p *process) recoveredEnd(fs *storage.MemFS, id wire.PartitionID) (end wire.Offset, found bool) {
+func (p *process) recoveredEnd(fs *vfs.MemFS, id wire.PartitionID) (end wire.Offset, found bool) {
 	fs.SetCapacity(0)
 	dir, err := storage.OpenDir(fs, dataDir, storage.DirOptions{Node: p.id, Reserve: -1})
 	if err != nil {

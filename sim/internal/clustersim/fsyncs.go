@@ -6,7 +6,7 @@ import (
 
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/repl"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A task may take so many fsyncs, and some more for each segment whose files it syncs or removes.
@@ -26,12 +26,12 @@ type fsyncSeries struct {
 }
 
 // afterDiskOp sees each operation of the process on its disk.
-func (p *process) afterDiskOp(op storage.Op) {
+func (p *process) afterDiskOp(op vfs.Op) {
 	if p.c.standalone() {
 		p.c.durability.noteOp(op)
 	}
 	p.checkFsyncs(op)
-	if hook := p.afterSync; hook != nil && (op.Kind == storage.OpSync || op.Kind == storage.OpSyncVolume) {
+	if hook := p.afterSync; hook != nil && (op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncVolume) {
 		p.afterSync = nil
 		hook(op)
 	}
@@ -39,9 +39,9 @@ func (p *process) afterDiskOp(op storage.Op) {
 
 // checkFsyncs verifies that the fsyncs for which a partition waits grow neither with
 // the other partitions, nor with more than the segments that it works on.
-func (p *process) checkFsyncs(op storage.Op) {
-	synced := op.Kind == storage.OpSync || op.Kind == storage.OpSyncDir || op.Kind == storage.OpSyncVolume
-	if !synced && op.Kind != storage.OpRemove || p.b == nil || p.b.Set() == nil {
+func (p *process) checkFsyncs(op vfs.Op) {
+	synced := op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir || op.Kind == vfs.OpSyncVolume
+	if !synced && op.Kind != vfs.OpRemove || p.b == nil || p.b.Set() == nil {
 		return
 	}
 	c, s, task := p.c, &p.series, p.b.Set().Task()
@@ -60,7 +60,7 @@ func (p *process) checkFsyncs(op storage.Op) {
 	}
 	s.fsyncs++
 	switch folder := partitionFolder.FindString(op.Name); {
-	case op.Kind == storage.OpSyncVolume:
+	case op.Kind == vfs.OpSyncVolume:
 		c.Violate("node %d: the %s of %v waits for a syncfs", p.id, task.What, task.Name)
 	case s.fsyncs > fsyncsPerTask+fsyncsPerSegment*len(s.segments):
 		c.Violate("node %d: the %s of %v waits for %d fsyncs, for %d segments", p.id, task.What, task.Name, s.fsyncs, len(s.segments))

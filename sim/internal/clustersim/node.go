@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/sim/internal/world"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,7 +34,7 @@ const (
 type node struct {
 	c        *cluster
 	id       wire.NodeID
-	fs       *storage.MemFS
+	fs       *vfs.MemFS
 	boot     int
 	off      bool     // without power, so it does not even refuse connections
 	retired  bool     // set by a workload before it decommissions the broker
@@ -78,12 +78,12 @@ type process struct {
 	atExit       []func()
 	serveKafka   func(net.Conn) // nil without a Kafka listener
 	series       fsyncSeries
-	afterSync    func(storage.Op) // see stepWithHook
+	afterSync    func(vfs.Op) // see stepWithHook
 }
 
 // addNode adds a machine and starts a broker on it. Those after the voters join.
 func (c *cluster) addNode() *node {
-	n := &node{c: c, id: wire.NodeID(len(c.nodes) + 1), rate: 100, fs: storage.NewMemFS(c.Rand("disks").Uint64())}
+	n := &node{c: c, id: wire.NodeID(len(c.nodes) + 1), rate: 100, fs: vfs.NewMemFS(c.Rand("disks").Uint64())}
 	c.nodes = append(c.nodes, n)
 	if c.OneIn("clocks", 4) && !c.evenClocks {
 		n.rate = 90 + c.Rand("clocks").Int64N(21)
@@ -294,7 +294,7 @@ func (p *process) diskStopped() bool {
 		return false
 	}
 	_, err := p.fs.Stat(dataDir)
-	return errors.Is(err, storage.ErrStopped)
+	return errors.Is(err, vfs.ErrStopped)
 }
 
 // stop shuts the broker down as SIGTERM does.
@@ -327,10 +327,10 @@ func (n *node) crash(power bool) {
 	switch {
 	case power:
 		n.c.Note("power cut", int64(n.id))
-		n.fs, n.boot, n.off = n.fs.Crash(storage.CrashAny), n.boot+1, true
+		n.fs, n.boot, n.off = n.fs.Crash(vfs.CrashAny), n.boot+1, true
 	case n.fsDown:
 		n.c.Note("file system mounted again", int64(n.id))
-		n.fs = n.fs.Crash(storage.CrashAny)
+		n.fs = n.fs.Crash(vfs.CrashAny)
 	default:
 		n.c.Note("process ends", int64(n.id))
 		n.fs = n.fs.Clone()

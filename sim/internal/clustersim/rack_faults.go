@@ -9,7 +9,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/internal/world"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -211,7 +211,7 @@ func (r rackRun) cutAndLose() {
 	}
 	for _, n := range r.anySite() {
 		n.crash(true)
-		n.fs = storage.NewMemFS(r.Rand("disks").Uint64())
+		n.fs = vfs.NewMemFS(r.Rand("disks").Uint64())
 	}
 	r.pass(0, 2*time.Second) // the site may not even have missed a heartbeat
 	r.goOn()

@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -171,7 +171,7 @@ func TestFencedFollowerStopsCounting(t *testing.T) {
 func TestLastReplicaStandingLosesPower(t *testing.T) {
 	script(t, "async", func(s scenario) {
 		n := s.leader()
-		flushed := n.fs.Clone().Crash(storage.CrashNone) // taken early, since an idle log is soon flushed
+		flushed := n.fs.Clone().Crash(vfs.CrashNone) // taken early, since an idle log is soon flushed
 		s.net.hold = holdReplication(n, 7*time.Second)
 		for _, i := range []int{1, 2} {
 			follower := s.after(n, i)
@@ -302,14 +302,14 @@ func TestPowerCutDuringFirstSnapshot(t *testing.T) {
 			}
 			n := s.after(s.controller(), 1)
 			s.faults.wipe(n)
-			var left *storage.MemFS
+			var left *vfs.MemFS
 			installing, syncs := false, 0
 			n.start()
-			n.fs.AfterOp(func(op storage.Op) {
-				installing = installing || op.Kind == storage.OpWrite && strings.Contains(op.Name, "metadata/restart")
-				if installing && op.Kind == storage.OpSyncDir {
+			n.fs.AfterOp(func(op vfs.Op) {
+				installing = installing || op.Kind == vfs.OpWrite && strings.Contains(op.Name, "metadata/restart")
+				if installing && op.Kind == vfs.OpSyncDir {
 					if syncs++; syncs == cutAt {
-						left = n.fs.Crash(storage.CrashNone)
+						left = n.fs.Crash(vfs.CrashNone)
 						n.diskFaulty = true
 						n.fs.StopAfter(0)
 					}

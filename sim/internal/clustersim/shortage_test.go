@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -51,8 +51,8 @@ func TestInterruptedTruncationIsResumed(t *testing.T) {
 	script(t, "async", func(s scenario) {
 		n := s.leader()
 		process := n.process
-		n.fs.AfterOp(func(op storage.Op) {
-			if op.Kind == storage.OpTruncate && strings.Contains(op.Name, "topics/") && s.state().Leader != n.id {
+		n.fs.AfterOp(func(op vfs.Op) {
+			if op.Kind == vfs.OpTruncate && strings.Contains(op.Name, "topics/") && s.state().Leader != n.id {
 				n.fs.AfterOp(nil)
 				n.fs.Fail("syncdir:topics/", 0, syscall.EMFILE)
 			}

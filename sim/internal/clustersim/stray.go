@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A stray folder looks like a partition that the metadata does not name. A broker may
@@ -30,14 +31,14 @@ func (inj *injector) plantStray(n *node) bool {
 }
 
 // holdsStray reports whether the stray segment is anywhere below dir.
-func holdsStray(fs storage.FS, dir string) bool {
+func holdsStray(fs vfs.FS, dir string) bool {
 	entries, _ := fs.ReadDir(dir)
-	return slices.ContainsFunc(entries, func(e storage.Entry) bool {
+	return slices.ContainsFunc(entries, func(e vfs.Entry) bool {
 		name := dir + "/" + e.Name
 		if e.Dir {
 			return holdsStray(fs, name)
 		}
-		f, err := fs.Open(name, storage.Read)
+		f, err := fs.Open(name, vfs.Read)
 		if err != nil {
 			return false
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -26,7 +26,7 @@ type tiering struct {
 
 // An objectStore is the tier of a cluster.
 type objectStore struct {
-	store     *storage.MemFS
+	store     *vfs.MemFS
 	downUntil time.Duration
 }
 
@@ -40,7 +40,7 @@ func newTiering(c *cluster) workload {
 
 // addObjectStore is for the constructor of at most one workload.
 func (c *cluster) addObjectStore() *objectStore {
-	w := &objectStore{store: storage.NewMemFS(c.Seed)}
+	w := &objectStore{store: vfs.NewMemFS(c.Seed)}
 	c.configure = append(c.configure, func(config *broker.Config, env *broker.Env) {
 		config.TierURL, config.TierCache, env.TierFS = "file://"+tierDir, 32<<10, w.store
 		if c.lasting { // the manifest of a long run needs the minimum of tier-cache
@@ -50,12 +50,12 @@ func (c *cluster) addObjectStore() *objectStore {
 	if c.OneIn("plan encryption", 2) {
 		c.configure = append(c.configure, c.encrypt)
 	}
-	w.store.BeforeOp(func(op storage.Op) error {
+	w.store.BeforeOp(func(op vfs.Op) error {
 		switch {
 		case c.healed:
-		case op.Kind == storage.OpWrite && c.OneIn("store", 40):
-			return storage.ErrLostWrite
-		case op.Kind != storage.OpDropCache && (c.Now.Mono < w.downUntil || c.OneIn("store", 500)):
+		case op.Kind == vfs.OpWrite && c.OneIn("store", 40):
+			return vfs.ErrLostWrite
+		case op.Kind != vfs.OpDropCache && (c.Now.Mono < w.downUntil || c.OneIn("store", 500)):
 			c.Count("object store failure")
 			return syscall.EIO
 		}

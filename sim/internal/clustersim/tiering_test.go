@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // The successor has nothing more to upload, so it never sweeps again.
 func TestDeposedLeaderDeletesItsLateUploads(t *testing.T) {
-	w, down := &tiering{objectStore: &objectStore{store: storage.NewMemFS(1)}}, false
-	w.store.BeforeOp(func(storage.Op) error {
+	w, down := &tiering{objectStore: &objectStore{store: vfs.NewMemFS(1)}}, false
+	w.store.BeforeOp(func(vfs.Op) error {
 		if down {
 			return syscall.EIO
 		}
@@ -40,7 +40,7 @@ func TestDeposedLeaderDeletesItsLateUploads(t *testing.T) {
 func TestFetchGetsDamagedRecordsFromTheStore(t *testing.T) {
 	f := func(segmentAge string, want wire.Code) {
 		t.Helper()
-		store := storage.NewMemFS(1)
+		store := vfs.NewMemFS(1)
 		quiet(t, []string{"tier=on", "segment.age=" + segmentAge, "min.insync.replicas=1"}, func(s scenario) {
 			n := s.node(1)
 			s.move(n.id) // so that no replica can repair it

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A Disk injects faults into the real file system. It is safe for concurrent use.
@@ -39,7 +39,7 @@ func Open(folder, name string, power bool, rnd *rand.Rand) (*Disk, error) {
 }
 
 // FS returns the real file system as seen through d.
-func (d *Disk) FS() storage.FS { return fileSystem{storage.OS(), d} }
+func (d *Disk) FS() vfs.FS { return fileSystem{vfs.OS(), d} }
 
 // Command injects or ends a fault:
 //
@@ -115,13 +115,13 @@ func (d *Disk) overwrite(f *faultFile, off int64, n int) error {
 
 // A fileSystem records and fails operations as its Disk says.
 type fileSystem struct {
-	storage.FS
+	vfs.FS
 	d *Disk
 }
 
-func (v fileSystem) Open(name string, mode storage.Mode) (storage.File, error) {
-	fresh := mode == storage.CreateNew
-	if mode == storage.Create {
+func (v fileSystem) Open(name string, mode vfs.Mode) (vfs.File, error) {
+	fresh := mode == vfs.CreateNew
+	if mode == vfs.Create {
 		_, err := v.Stat(name)
 		fresh = err != nil
 	}
@@ -145,7 +145,7 @@ func (v fileSystem) Open(name string, mode storage.Mode) (storage.File, error) {
 	case fresh:
 		delete(l.files, name) // of one that was removed, and is open still
 		l.note(line{Do: created, Name: name})
-	case mode != storage.Read && l.files[name] == nil:
+	case mode != vfs.Read && l.files[name] == nil:
 		l.note(line{Do: synced, Name: name, N: size})
 	}
 	return &faultFile{file, v.d, l.files[name]}, nil
@@ -212,7 +212,7 @@ func (v fileSystem) SyncDir(name string) error {
 }
 
 // Volume is unsupported, because the journal would not see what syncfs makes durable.
-func (fileSystem) Volume(string) (storage.Volume, error) { return nil, errors.ErrUnsupported }
+func (fileSystem) Volume(string) (vfs.Volume, error) { return nil, errors.ErrUnsupported }
 
 func (v fileSystem) Space(name string) (total, free int64, err error) {
 	total, free, err = v.FS.Space(name)
@@ -221,7 +221,7 @@ func (v fileSystem) Space(name string) (total, free int64, err error) {
 
 // A faultFile is an open file of a Disk.
 type faultFile struct {
-	storage.File
+	vfs.File
 	d         *Disk
 	fileState *fileState // as it was when the file was opened; nil: it was durable
 }
@@ -229,7 +229,7 @@ type faultFile struct {
 // SysFd keeps sendfile at work.
 func (f *faultFile) SysFd() uintptr { return sysFd(f.File) }
 
-func sysFd(f storage.File) uintptr { return f.(interface{ SysFd() uintptr }).SysFd() }
+func sysFd(f vfs.File) uintptr { return f.(interface{ SysFd() uintptr }).SysFd() }
 
 func (f *faultFile) WriteAt(p []byte, off int64) (int, error) {
 	return f.WriteParts([][]byte{p}, off)

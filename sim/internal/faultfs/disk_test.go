@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A rig reopens a Disk over one folder.
@@ -37,14 +37,14 @@ func (r *rig) restart(power bool) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.d, r.fs = d, fileSystem{storage.OS(), d}
+	r.d, r.fs = d, fileSystem{vfs.OS(), d}
 }
 
 func (r *rig) name(n string) string { return filepath.Join(r.folder, n) }
 
-func (r *rig) open(n string) storage.File {
+func (r *rig) open(n string) vfs.File {
 	r.t.Helper()
-	f, err := r.fs.Open(r.name(n), storage.Create)
+	f, err := r.fs.Open(r.name(n), vfs.Create)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-func put(f storage.File, text string, off int64) error {
+func put(f vfs.File, text string, off int64) error {
 	_, err := f.WriteAt([]byte(text), off)
 	return err
 }
@@ -220,7 +220,7 @@ func TestSpace(t *testing.T) {
 		t.Fatal("nobody is told that the disk was full")
 	}
 	must(t, put(f, "in place", 0))
-	_, err = r.fs.Open(r.name("new"), storage.CreateNew)
+	_, err = r.fs.Open(r.name("new"), vfs.CreateNew)
 	full(err)
 	full(r.fs.Mkdir(r.name("folder")))
 	full(f.Allocate(0, 1<<20))

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A space bounds what a folder of a disk may hold. What it holds is counted by
@@ -98,7 +98,7 @@ func (s *space) full(op, name string) error {
 
 // within does something that may change how much a file holds. It is told how
 // far the file may reach.
-func (s *space) within(f storage.File, do func(end int64) error) error {
+func (s *space) within(f vfs.File, do func(end int64) error) error {
 	if !s.bounded.Load() {
 		return do(math.MaxInt64)
 	}
@@ -111,7 +111,7 @@ func (s *space) within(f storage.File, do func(end int64) error) error {
 }
 
 // write writes as much of parts, which are size bytes, as there is room for.
-func (s *space) write(f storage.File, parts [][]byte, size int, off int64) (n int, err error) {
+func (s *space) write(f vfs.File, parts [][]byte, size int, off int64) (n int, err error) {
 	err = s.within(f, func(end int64) error {
 		fits := int(max(0, min(int64(size), end-off)))
 		if n, err = f.WriteParts(first(parts, fits), off); err == nil && fits < size {
@@ -133,7 +133,7 @@ func first(parts [][]byte, n int) [][]byte {
 	return parts
 }
 
-func (s *space) allocate(f storage.File, off, n int64) error {
+func (s *space) allocate(f vfs.File, off, n int64) error {
 	return s.within(f, func(end int64) error {
 		if off+n > end {
 			return s.full("fallocate", f.Name())
@@ -142,7 +142,7 @@ func (s *space) allocate(f storage.File, off, n int64) error {
 	})
 }
 
-func (s *space) shorten(f storage.File, n int64) error {
+func (s *space) shorten(f vfs.File, n int64) error {
 	return s.within(f, func(int64) error { return f.Truncate(n) })
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -37,7 +38,7 @@ type disk interface {
 
 func (q *quorum) newDisk(slot, wiped int) disk {
 	if q.scenario.disks {
-		return &fileDisk{fs: storage.NewMemFS(scramble(q.Seed ^ uint64(slot)<<8 ^ uint64(wiped))), boots: 1}
+		return &fileDisk{fs: vfs.NewMemFS(scramble(q.Seed ^ uint64(slot)<<8 ^ uint64(wiped))), boots: 1}
 	}
 	return &memDisk{raft.NewMemStore(), func(n int) int { return int(q.draw(streamDisk, slot, uint64(n))) }}
 }
@@ -69,7 +70,7 @@ func (d *memDisk) damage(n int, s *shadow) bool {
 
 // A fileDisk is the store that servers use, on a file system in memory.
 type fileDisk struct {
-	fs    *storage.MemFS
+	fs    *vfs.MemFS
 	boots int
 }
 
@@ -96,7 +97,7 @@ func (d *fileDisk) open(self raft.Peer) (raft.Store, error) {
 func (d *fileDisk) die(power bool) {
 	if power {
 		d.boots++
-		d.fs = d.fs.Crash(storage.CrashAny)
+		d.fs = d.fs.Crash(vfs.CrashAny)
 	} else {
 		d.fs = d.fs.Clone()
 	}
@@ -109,7 +110,7 @@ func (d *fileDisk) stopAt(n int, done bool) {
 	d.fs.StopAfter(n - 1)
 }
 
-func (d *fileDisk) lie()  { d.fs.Fail(storage.OpSync, 1, syscall.EIO) }
+func (d *fileDisk) lie()  { d.fs.Fail(vfs.OpSync, 1, syscall.EIO) }
 func (d *fileDisk) heal() { d.fs.Heal() }
 
 // damage flips a bit of the log, though not of what was written last: what is
@@ -136,5 +137,5 @@ func (d *fileDisk) damage(n int, s *shadow) bool {
 
 // stoppedOn reports whether a store failed since its disk did.
 func stoppedOn(err error) bool {
-	return errors.Is(err, raft.ErrStopped) || errors.Is(err, storage.ErrStopped) || errors.Is(err, syscall.EIO)
+	return errors.Is(err, raft.ErrStopped) || errors.Is(err, vfs.ErrStopped) || errors.Is(err, syscall.EIO)
 }

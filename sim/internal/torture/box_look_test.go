@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -170,7 +171,7 @@ func (b *box) readBack(t *testing.T, expected ...string) {
 	}
 	_, err := checkLog(b.log(), 0, expected...)
 	var said strings.Builder
-	damaged, verr := storage.VerifyPath(&said, storage.OS(), b.data())
+	damaged, verr := storage.VerifyPath(&said, vfs.OS(), b.data())
 	if err != nil || verr != nil || damaged > 0 {
 		t.Errorf("%v, %v, %d damaged places\n%s", err, verr, damaged, &said)
 	}

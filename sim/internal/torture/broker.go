@@ -18,7 +18,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/internal/faultfs"
 	"github.com/teralog/teralog/sim/internal/racknet"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -71,7 +71,7 @@ func ServeBroker(ctx context.Context, args []string, in io.Reader, out, notes io
 		if err != nil {
 			return err
 		}
-		env.FS = crashFS{storage.OS(), plan}
+		env.FS = crashFS{vfs.OS(), plan}
 	}
 	if *journal != "" {
 		disk, err := faultfs.Open(c.DataDirs[0], *journal, *power, rand.New(rand.NewPCG(*seed, 0xD15C)))

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A crashPoint is a kind of disk operation at which a broker's process is made to
@@ -136,16 +136,16 @@ func (d *crashPlan) around(op, path string, do func() error) error {
 // A crashFS is the machine's disk, but for one operation, which is the end of
 // the process.
 type crashFS struct {
-	storage.FS
+	vfs.FS
 	crashPlan *crashPlan
 }
 
-func (d crashFS) Open(name string, mode storage.Mode) (f storage.File, err error) {
+func (d crashFS) Open(name string, mode vfs.Mode) (f vfs.File, err error) {
 	open := func() error {
 		f, err = d.FS.Open(name, mode)
 		return err
 	}
-	if mode == storage.Create || mode == storage.CreateNew {
+	if mode == vfs.Create || mode == vfs.CreateNew {
 		d.crashPlan.around("create", name, open)
 	} else {
 		open()
@@ -177,7 +177,7 @@ func (d crashFS) SyncDir(name string) error {
 }
 
 type crashFile struct {
-	storage.File
+	vfs.File
 	crashPlan *crashPlan
 	name      string
 }

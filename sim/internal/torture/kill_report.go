@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // verify says whether all was well.
@@ -31,7 +32,7 @@ func (k *killRun) verify() error {
 	_, err := checkLog(k.log(), 0)
 	errs = append(errs, err)
 	var said strings.Builder
-	damaged, err := storage.VerifyPath(&said, storage.OS(), k.data())
+	damaged, err := storage.VerifyPath(&said, vfs.OS(), k.data())
 	if damaged > 0 {
 		err = fmt.Errorf("%d damaged places\n%s", damaged, &said)
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // TestMain lets the test binary be the broker that a test starts as a child.
@@ -118,8 +118,8 @@ func TestCrashPoints(t *testing.T) {
 // crashPlan that is not due.
 func TestCrashFS(t *testing.T) {
 	d := &crashPlan{crashPoint: crashPoint{op: "none", path: regexp.MustCompile("")}}
-	dir, fs := t.TempDir(), crashFS{storage.OS(), d}
-	f, err := fs.Open(dir+"/a", storage.CreateNew)
+	dir, fs := t.TempDir(), crashFS{vfs.OS(), d}
+	f, err := fs.Open(dir+"/a", vfs.CreateNew)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +138,7 @@ func TestCrashFS(t *testing.T) {
 	if fs.Remove(dir+"/b/c") != nil || fs.RemoveAll(dir+"/b") != nil {
 		t.Fatal("remove")
 	}
-	if _, err := fs.Open(dir+"/a", storage.ReadWrite); err == nil {
+	if _, err := fs.Open(dir+"/a", vfs.ReadWrite); err == nil {
 		t.Fatal("a file that is gone was opened")
 	}
 }

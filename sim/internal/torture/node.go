@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -161,7 +162,7 @@ func (n *node) segments(topic string, partition int32) (names []string) {
 
 func (n *node) verifyFiles() error {
 	var report strings.Builder
-	damaged, err := storage.VerifyPath(&report, storage.OS(), n.data())
+	damaged, err := storage.VerifyPath(&report, vfs.OS(), n.data())
 	if damaged > 0 {
 		return fmt.Errorf("node %d: %d damaged places\n%s", n.id, damaged, &report)
 	}

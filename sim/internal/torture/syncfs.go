@@ -3,18 +3,18 @@ package torture
 import (
 	"log/slog"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 const logSyncfs = "syncfs completed"
 
 // A syncfsLogger logs each successful syncfs, so that a test can wait for merged flushes.
 type syncfsLogger struct {
-	storage.FS
+	vfs.FS
 	log *slog.Logger
 }
 
-func (fs syncfsLogger) Volume(name string) (storage.Volume, error) {
+func (fs syncfsLogger) Volume(name string) (vfs.Volume, error) {
 	v, err := fs.FS.Volume(name)
 	if err != nil {
 		return nil, err
@@ -23,7 +23,7 @@ func (fs syncfsLogger) Volume(name string) (storage.Volume, error) {
 }
 
 type loggedVolume struct {
-	storage.Volume
+	vfs.Volume
 	log *slog.Logger
 }
 

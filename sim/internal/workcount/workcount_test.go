@@ -24,7 +24,7 @@ const (
 )
 
 // simulated matches the code that only a simulation runs.
-var simulated = regexp.MustCompile(`^sim/|/steps\.go:|^storage/memfs`)
+var simulated = regexp.MustCompile(`^sim/|/steps\.go:|^storage/vfs/memfs`)
 
 // exempt gives the reason for each file or folder whose work may grow.
 var exempt = map[string]string{

@@ -8,6 +8,7 @@ import (
 	"io"
 
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A file carries events across restarts, one JSON line each. It is never synced,
@@ -16,11 +17,11 @@ import (
 // A clean stop ends it with the next sequence number. Without that line the next
 // start skips crashGap numbers, which may have been used.
 type file struct {
-	fs    storage.FS
+	fs    vfs.FS
 	name  string
-	f     storage.File // nil until it could be opened
-	size  int64        // bytes of valid lines
-	saved uint64       // sequence number up to which nothing remains to be saved
+	f     vfs.File // nil until it could be opened
+	size  int64    // bytes of valid lines
+	saved uint64   // sequence number up to which nothing remains to be saved
 }
 
 // FileName is the file of saved events in the first data directory.
@@ -66,7 +67,7 @@ func (f *file) load(e *Buffer) error {
 }
 
 func (f *file) read() (text []byte, err error) {
-	if f.f, err = f.fs.Open(f.name, storage.Create); err != nil {
+	if f.f, err = f.fs.Open(f.name, vfs.Create); err != nil {
 		return nil, err
 	}
 	n, err := f.f.Size()
@@ -109,7 +110,7 @@ func (f *file) rewrite(e *Buffer) error {
 	if err := storage.ReplaceFile(f.fs, f.name, text); err != nil {
 		return err
 	}
-	renewed, err := f.fs.Open(f.name, storage.ReadWrite)
+	renewed, err := f.fs.Open(f.name, vfs.ReadWrite)
 	if err != nil {
 		return err
 	}

@@ -9,19 +9,19 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A process adds events on a disk that earlier processes have used.
 type process struct {
 	t  *testing.T
-	fs *storage.MemFS
+	fs *vfs.MemFS
 	e  *Buffer
 	f  *file
 }
 
 func newProcess(t *testing.T) *process {
-	d := &process{t: t, fs: storage.NewMemFS(1)}
+	d := &process{t: t, fs: vfs.NewMemFS(1)}
 	if err := d.fs.Mkdir("data"); err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func TestEventsTorn(t *testing.T) {
 	line := d.f.size / 3
 	for n := range d.f.size {
 		torn := d.fs.Clone()
-		f, err := torn.Open(d.f.name, storage.ReadWrite)
+		f, err := torn.Open(d.f.name, vfs.ReadWrite)
 		if err != nil || f.Truncate(n) != nil {
 			t.Fatal(err)
 		}
@@ -188,8 +188,8 @@ func TestEventsFull(t *testing.T) {
 		}
 	}
 
-	f(storage.OpWrite, syscall.ENOSPC)
-	f(storage.OpWrite, storage.ShortWrite{N: 10, Err: syscall.ENOSPC})
+	f(vfs.OpWrite, syscall.ENOSPC)
+	f(vfs.OpWrite, vfs.ShortWrite{N: 10, Err: syscall.ENOSPC})
 	d.want(0, "1-9")
 	d.stop()
 	d.restart()
@@ -214,16 +214,16 @@ func TestEventsRenewFails(t *testing.T) {
 		d.want(0, "1-4")
 	}
 
-	f(storage.OpOpen + ":.tmp")
-	f(storage.OpWrite + ":.tmp")
-	f(storage.OpSync + ":.tmp")
-	f(storage.OpRename)
+	f(vfs.OpOpen + ":.tmp")
+	f(vfs.OpWrite + ":.tmp")
+	f(vfs.OpSync + ":.tmp")
+	f(vfs.OpRename)
 }
 
 // TestEventsNoFile cannot make the file at the start, and does so later.
 func TestEventsNoFile(t *testing.T) {
 	d := newProcess(t)
-	d.fs.Fail(storage.OpOpen, 1, syscall.ENOSPC)
+	d.fs.Fail(vfs.OpOpen, 1, syscall.ENOSPC)
 	d.fs.Remove(d.f.name)
 	d.e, d.f = &Buffer{}, &file{fs: d.fs, name: d.f.name}
 	if err := d.f.load(d.e); !errors.Is(err, syscall.ENOSPC) {

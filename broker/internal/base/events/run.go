@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 const (
@@ -15,7 +15,7 @@ const (
 
 // Start loads the events that the previous process saved in dir into b, which
 // must be empty. It then saves and logs new events until stop is called.
-func (b *Buffer) Start(fs storage.FS, dir string, log *slog.Logger) (stop func()) {
+func (b *Buffer) Start(fs vfs.FS, dir string, log *slog.Logger) (stop func()) {
 	f := &file{fs: fs, name: dir + "/" + FileName}
 	if err := f.load(b); err != nil {
 		log.Warn("cannot read the saved events", "file", f.name, "err", err)

@@ -11,12 +11,12 @@ import (
 	"path"
 	"strings"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // A dirStore keeps each object in a file, usually on a mount that all brokers share.
 type dirStore struct {
-	fs   storage.FS
+	fs   vfs.FS
 	root string
 }
 
@@ -50,7 +50,7 @@ func (s *dirStore) Put(_ context.Context, key string, r io.Reader) error {
 
 // write makes a durable file and reads it back.
 func (s *dirStore) write(name string, r io.Reader) error {
-	f, err := s.fs.Open(name, storage.Create)
+	f, err := s.fs.Open(name, vfs.Create)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (s *dirStore) stream(_ context.Context, key string, off, n int64, read func
 // withFile calls read with an object's file. io.EOF from it means that the file is too short.
 func (s *dirStore) withFile(key string, read func(io.ReaderAt) error) error {
 	name := path.Join(s.root, key)
-	f, err := s.fs.Open(name, storage.Read)
+	f, err := s.fs.Open(name, vfs.Read)
 	if err == nil {
 		defer f.Close()
 		err = read(f)

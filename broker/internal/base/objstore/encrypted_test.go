@@ -16,7 +16,7 @@ import (
 	"testing/iotest"
 	"time"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -40,7 +40,7 @@ func randomBytes(n int) []byte {
 }
 
 func encryptedDir(t testing.TB, keys *Keyring) encryptedStore {
-	return encryptedStore{&dirStore{storage.NewMemFS(1), "/tier"}, keys}
+	return encryptedStore{&dirStore{vfs.NewMemFS(1), "/tier"}, keys}
 }
 
 // checkEncrypted reads the ranges around the frames' bounds, in objects of the given sizes.
@@ -222,7 +222,7 @@ func TestFrozenObject(t *testing.T) {
 	text, err := os.ReadFile(dir + "/keys")
 	noError(t, err)
 	keys := newKeyring(t, string(text))
-	s := encryptedStore{&dirStore{storage.OS(), dir}, keys}
+	s := encryptedStore{&dirStore{vfs.OS(), dir}, keys}
 	name, want := keys.Current().Name("objects/sample"), bytes.Repeat([]byte("0123456789"), 1700)
 	got := make([]byte, len(want))
 	if err := s.Get(t.Context(), name, 0, got); err != nil || !bytes.Equal(got, want) {

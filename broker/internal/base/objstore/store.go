@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // ErrMissing says that the store works, but lacks an object or the requested part of it.
@@ -89,7 +89,7 @@ type Config struct {
 	Purpose string
 
 	Keys   *Keyring            // may be nil
-	FS     storage.FS          // for file URLs
+	FS     vfs.FS              // for file URLs
 	Getenv func(string) string // default os.Getenv
 	// Now dates signatures, which S3 refuses beyond 15 minutes, and expires credentials.
 	// The default is the system clock.

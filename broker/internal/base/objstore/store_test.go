@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 func noError(t *testing.T, err error) {
@@ -88,13 +88,13 @@ func checkStore(t *testing.T, s Store, size int) {
 }
 
 func TestDir(t *testing.T) {
-	m := storage.NewMemFS(1)
+	m := vfs.NewMemFS(1)
 	s, err := Open(Config{URL: "file:///tier", FS: m})
 	noError(t, err)
 	wantError(t, s.Get(t.Context(), "x", 0, make([]byte, 1)), "is it mounted")
 	checkStore(t, s, 10_000)
-	noError(t, (&dirStore{m.Crash(storage.CrashNone), "/tier"}).Get(t.Context(), "ab/other", 0, make([]byte, 1)))
-	m.Fail(storage.OpWrite, 1, storage.ErrLostWrite)
+	noError(t, (&dirStore{m.Crash(vfs.CrashNone), "/tier"}).Get(t.Context(), "ab/other", 0, make([]byte, 1)))
+	m.Fail(vfs.OpWrite, 1, vfs.ErrLostWrite)
 	wantError(t, s.Put(t.Context(), "lost", strings.NewReader("data")), "does not read back")
 }
 

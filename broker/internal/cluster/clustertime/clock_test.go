@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -42,7 +43,7 @@ func newRig(t *testing.T, skews ...time.Duration) *rig {
 
 func newDir(t *testing.T) *storage.Dir {
 	o := storage.DirOptions{Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }}
-	dir, err := storage.OpenDir(storage.NewMemFS(1), "data", o)
+	dir, err := storage.OpenDir(vfs.NewMemFS(1), "data", o)
 	if err != nil {
 		t.Fatal(err)
 	}

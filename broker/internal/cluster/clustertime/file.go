@@ -13,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -60,7 +61,7 @@ func decode(b []byte) (s state, err error) {
 }
 
 func read(dir *storage.Dir) (state, error) {
-	f, err := dir.FS().Open(path.Join(dir.Path(), fileName), storage.Read)
+	f, err := dir.FS().Open(path.Join(dir.Path(), fileName), vfs.Read)
 	if err != nil {
 		return state{}, err
 	}

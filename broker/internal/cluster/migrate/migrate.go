@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,7 +25,7 @@ func refusal(what string, level int) error {
 
 // CheckDir returns an error if the metadata's directory needs an upgrade that is not allowed.
 // It passes a directory that it cannot read, since opening that gives the better error.
-func CheckDir(disk storage.FS, dir string, allowed bool) error {
+func CheckDir(disk vfs.FS, dir string, allowed bool) error {
 	if level, err := storage.LevelOf(disk, dir); err == nil && level < feature.MinLevel && !allowed {
 		return refusal("the data directory "+dir, level)
 	}

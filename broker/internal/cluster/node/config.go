@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -90,7 +90,7 @@ type Listener struct {
 
 // An Env is a node's access to disk, time and network; see broker.Env.
 type Env struct {
-	FS     storage.FS
+	FS     vfs.FS
 	Boot   string
 	NewID  func() wire.UUID
 	Now    func() mem.Now

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -99,7 +100,7 @@ func (ds *Dirs) options(cluster wire.UUID, count int) storage.DirOptions {
 // openOne opens one data directory, or formats it.
 func (ds *Dirs) openOne(path string, cluster wire.UUID) error {
 	d, err := storage.OpenDir(ds.env.FS, path, ds.options(cluster, len(ds.config.Dirs)))
-	if errors.Is(err, storage.ErrLocked) {
+	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("another process uses the data directory %s: %w", path, err)
 	}
 	if err != nil {

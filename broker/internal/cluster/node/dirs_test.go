@@ -12,10 +12,11 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
-func testEnv(fs storage.FS) *Env {
+func testEnv(fs vfs.FS) *Env {
 	now := func() mem.Now { return mem.Now{} }
 	return &Env{FS: fs, Now: now, Log: slog.New(slog.DiscardHandler), Events: &events.Recorder{Now: now}, Manual: true,
 		NewID: func() (id wire.UUID) {
@@ -24,15 +25,15 @@ func testEnv(fs storage.FS) *Env {
 		}}
 }
 
-func openTestDirs(fs storage.FS, c Config, paths ...string) (*Dirs, error) {
+func openTestDirs(fs vfs.FS, c Config, paths ...string) (*Dirs, error) {
 	c.ID, c.Dirs = 1, paths
 	ds := &Dirs{config: &c, env: testEnv(fs)}
 	return ds, ds.openAll(wire.UUID{})
 }
 
 // usedDirs returns a disk on which a node has used the directories a and b.
-func usedDirs(t *testing.T, c Config) (*storage.MemFS, *Dirs) {
-	fs := storage.NewMemFS(1)
+func usedDirs(t *testing.T, c Config) (*vfs.MemFS, *Dirs) {
+	fs := vfs.NewMemFS(1)
 	ds, err := openTestDirs(fs, c, "a", "b")
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +66,7 @@ func TestStartsWithoutAFaultyDisk(t *testing.T) {
 	f := func(c Config, dir string, cause error, starts bool) {
 		t.Helper()
 		fs := used.Clone()
-		fs.BeforeOp(func(op storage.Op) error {
+		fs.BeforeOp(func(op vfs.Op) error {
 			if strings.HasPrefix(op.Name, dir) {
 				return cause
 			}

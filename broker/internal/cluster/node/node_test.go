@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -24,7 +24,7 @@ func TestOnlyCloseMakesTheNextStartClean(t *testing.T) {
 		t.Fatal("clean after a kill")
 	}
 	h.Must(h.Node.Close())
-	if h.Restart(h.FS.Crash(storage.CrashNone)); !h.Node.Dirs().Clean() {
+	if h.Restart(h.FS.Crash(vfs.CrashNone)); !h.Node.Dirs().Clean() {
 		t.Fatal("not clean after Close")
 	}
 }

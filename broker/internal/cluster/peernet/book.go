@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -43,7 +44,7 @@ type heardAddr struct {
 // address on each line. Other lines are ignored.
 func OpenBook(dir *storage.Dir) (*Book, error) {
 	b := &Book{dir: dir, addrs: map[wire.NodeID]string{}, heard: map[wire.NodeID]heardAddr{}}
-	f, err := dir.FS().Open(b.path(), storage.Read)
+	f, err := dir.FS().Open(b.path(), vfs.Read)
 	if errors.Is(err, fs.ErrNotExist) {
 		return b, nil
 	}
@@ -125,7 +126,7 @@ func (b *Book) Save(addrs map[wire.NodeID]string) error {
 }
 
 // HasBook reports whether a book was ever saved in the data directory at path.
-func HasBook(fsys storage.FS, path string) bool {
+func HasBook(fsys vfs.FS, path string) bool {
 	_, err := fsys.Stat(path + "/" + bookName)
 	return err == nil
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -78,7 +78,7 @@ func TestRestartLeadsInANewEpoch(t *testing.T) {
 	h := nodetest.New(t)
 	p, epoch := h.Create("t"), h.Reconciler.Epoch()
 	h.Append(p, "k=v")
-	h.Restart(h.FS.Crash(storage.CrashNone))
+	h.Restart(h.FS.Crash(vfs.CrashNone))
 	if v := h.Set.Replica(p.ID()).View(); v.End != 1 || !v.Leading || v.Epoch <= p.View().Epoch || h.Reconciler.Epoch() <= epoch {
 		t.Fatalf("broker epoch %d after %d, view %+v", h.Reconciler.Epoch(), epoch, v)
 	}
@@ -128,10 +128,10 @@ func TestDirectoryMoveSurvivesEveryCrash(t *testing.T) {
 	p := h.Create("t")
 	h.Append(p, "k=payload")
 	target := h.Dirs[1-slices.Index(h.Dirs, p.Dir())]
-	var crashes []*storage.MemFS
-	h.FS.AfterOp(func(op storage.Op) {
+	var crashes []*vfs.MemFS
+	h.FS.AfterOp(func(op vfs.Op) {
 		if strings.Contains(op.Kind, "sync") {
-			crashes = append(crashes, h.FS.Crash(storage.CrashNone))
+			crashes = append(crashes, h.FS.Crash(vfs.CrashNone))
 		}
 	})
 	h.Must(h.Submit(coord.Reassign{Moves: []coord.Move{{ID: p.ID(), Dir: target.ID()}}}))

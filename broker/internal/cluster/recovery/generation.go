@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -128,8 +129,8 @@ func store(dir *storage.Dir, name string, content []byte) error {
 	return storage.ReplaceFile(dir.FS(), path.Join(dir.Path(), name), content)
 }
 
-func readFile(disk storage.FS, name string) ([]byte, error) {
-	f, err := disk.Open(name, storage.Read)
+func readFile(disk vfs.FS, name string) ([]byte, error) {
+	f, err := disk.Open(name, vfs.Read)
 	if err != nil {
 		return nil, err
 	}

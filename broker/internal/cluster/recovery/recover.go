@@ -14,12 +14,13 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 // A Request asks for a recovery from the directory of a stopped broker.
 type Request struct {
-	FS       storage.FS
+	FS       vfs.FS
 	Dir      string        // holds the metadata
 	Lost     []wire.NodeID // none: the other voters
 	Boot     string        // see storage.DirOptions
@@ -35,14 +36,14 @@ func (r Request) Plan() (*Plan, error) {
 		return nil, fmt.Errorf("%q holds no metadata; give the broker's metadata-dir, or else its first data directory: %w", r.Dir, err)
 	}
 	lock, err := r.FS.Lock(path.Join(r.Dir, "lock"))
-	if errors.Is(err, storage.ErrLocked) {
+	if errors.Is(err, vfs.ErrLocked) {
 		return nil, fmt.Errorf("stop the broker first: %w", err)
 	} else if err != nil {
 		return nil, err
 	}
 	defer lock.Close()
 	const root = "data-dir"
-	scratch := storage.NewMemFS(0)
+	scratch := vfs.NewMemFS(0)
 	if err := copyFiles(scratch, root, r.FS, r.Dir, func(name string) bool { return slices.Contains(planFiles, name) }); err != nil {
 		return nil, err
 	}
@@ -56,7 +57,7 @@ func (r Request) Plan() (*Plan, error) {
 // planFiles are the files outside the metadata log on which a plan depends.
 var planFiles = []string{"identity", "running", "clean", "failed", "recovery-points", generationFile, supersededFile}
 
-func copyFiles(dst storage.FS, to string, src storage.FS, from string, wanted func(name string) bool) error {
+func copyFiles(dst vfs.FS, to string, src vfs.FS, from string, wanted func(name string) bool) error {
 	entries, err := src.ReadDir(from)
 	if err = cmp.Or(err, dst.Mkdir(to)); err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -29,7 +30,7 @@ type Host struct {
 	Node       *node.Node
 	Time       *clustertime.Clock
 	Events     *events.Recorder
-	FS         *storage.MemFS
+	FS         *vfs.MemFS
 	Dirs       []*storage.Dir
 	Coord      *coord.Coord
 	Set        *repl.Set
@@ -50,13 +51,13 @@ func New(t testing.TB) *Host { return NewAtLevel(t, coord.MaxLevel) }
 // NewAtLevel is New for a cluster of that feature level.
 func NewAtLevel(t testing.TB, level coord.Level) *Host {
 	h := &Host{t: t, level: level, now: mem.Now{Wall: 1_800_000_000_000}, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
-	h.Restart(storage.NewMemFS(1))
+	h.Restart(vfs.NewMemFS(1))
 	return h
 }
 
 // Restart abandons the node and starts another on fs, as after a reboot. It replaces
 // the host's fields.
-func (h *Host) Restart(fs *storage.MemFS) {
+func (h *Host) Restart(fs *vfs.MemFS) {
 	h.t.Helper()
 	h.boots++
 	h.Time = clustertime.New(h.Now)

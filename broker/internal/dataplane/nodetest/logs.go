@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -69,7 +70,7 @@ func (h *Host) Find(dir, text string) (name string, position int64) {
 			}
 			continue
 		}
-		f, err := h.FS.Open(name, storage.Read)
+		f, err := h.FS.Open(name, vfs.Read)
 		h.Must(err)
 		content, err := io.ReadAll(io.NewSectionReader(f, 0, e.Size))
 		h.Must(errors.Join(err, f.Close()))
@@ -90,7 +91,7 @@ func (h *Host) Stored(text string) bool {
 
 // BlockRemovals makes the removal of files fail until unblock is called.
 func (h *Host) BlockRemovals() (unblock func()) {
-	h.FS.BeforeOp(func(op storage.Op) error {
+	h.FS.BeforeOp(func(op vfs.Op) error {
 		if strings.HasPrefix(op.Kind, "remove") {
 			return syscall.EMFILE
 		}

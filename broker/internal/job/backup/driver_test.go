@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -26,7 +26,7 @@ func newDriverRig(t *testing.T, p phase) *driverRig {
 	r := &driverRig{Host: nodetest.New(t)}
 	r.Attach(func(*coord.Image) {}, node.Handlers{wire.APIBackup: r.serve})
 	r.d = newDriver(&Service{Config: Config{Node: r.Node, Work: r.Work, Log: r.Log, Locator: coordinators.Locator{Node: r.Node}}})
-	store, err := objstore.Open(objstore.Config{URL: "file:///backups", FS: storage.NewMemFS(1)})
+	store, err := objstore.Open(objstore.Config{URL: "file:///backups", FS: vfs.NewMemFS(1)})
 	r.Must(err)
 	r.d.repo, r.d.job.Phase = repo.Repo{Store: store, Context: t.Context()}, p
 	r.Must(r.Wait(func(done func(error)) { r.d.s.save(&state{Job: r.d.job}, done) }))

@@ -7,12 +7,12 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/internal/api/backupapi"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestOriginsOfFormat1MoveToTheirTable(t *testing.T) {
-	store, err := objstore.Open(objstore.Config{URL: "file:///b", FS: storage.NewMemFS(1)})
+	store, err := objstore.Open(objstore.Config{URL: "file:///b", FS: vfs.NewMemFS(1)})
 	if err != nil {
 		t.Fatal(err)
 	}

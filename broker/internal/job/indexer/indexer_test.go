@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/keyindex"
 	"github.com/teralog/teralog/repl"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 func start(h *nodetest.Host) *Indexer {
@@ -56,7 +56,7 @@ func TestIndexFollowsTheSettings(t *testing.T) {
 func TestFailureIsReportedAndHoldsUpNoOtherReplica(t *testing.T) {
 	h := nodetest.New(t)
 	bad, others := filled(h, "bad"), []*repl.Partition{filled(h, "b"), filled(h, "c")}
-	h.FS.BeforeOp(func(op storage.Op) error {
+	h.FS.BeforeOp(func(op vfs.Op) error {
 		if strings.Contains(op.Name, "/bad/") && strings.HasSuffix(op.Name, ".keys") {
 			return syscall.EACCES
 		}

@@ -6,12 +6,12 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/security/audit"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // Heads are never deleted, so counting them would keep operators from setting store-refuse-plain.
 func TestAuditHeadsDoNotCountAsPlain(t *testing.T) {
-	store, err := objstore.Open(objstore.Config{URL: "file:///store", FS: storage.NewMemFS(1)})
+	store, err := objstore.Open(objstore.Config{URL: "file:///store", FS: vfs.NewMemFS(1)})
 	for _, key := range []string{audit.HeadsPrefix + "cluster/000000/head", "data/source/0/old.log"} {
 		if err == nil {
 			err = store.Put(t.Context(), key, strings.NewReader("x"))

@@ -7,7 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -15,7 +15,7 @@ func TestOnlyALastingLackOfAControllerIsAFailure(t *testing.T) {
 	f := func(refusals int, want bool) {
 		t.Helper()
 		h := nodetest.New(t)
-		files, err := objstore.Open(objstore.Config{URL: "file:///tier", FS: storage.NewMemFS(1)})
+		files, err := objstore.Open(objstore.Config{URL: "file:///tier", FS: vfs.NewMemFS(1)})
 		h.Must(err)
 		s := newScenario(t, h, files, "")
 		s.tier.Submit = func(cmd coord.Command, done func(coord.Result, error)) {
@@ -40,7 +40,7 @@ func TestOnlyALastingLackOfAControllerIsAFailure(t *testing.T) {
 
 func TestLastingCommitFailuresBackOff(t *testing.T) {
 	h := nodetest.New(t)
-	files, err := objstore.Open(objstore.Config{URL: "file:///tier", FS: storage.NewMemFS(1)})
+	files, err := objstore.Open(objstore.Config{URL: "file:///tier", FS: vfs.NewMemFS(1)})
 	h.Must(err)
 	s := newScenario(t, h, files, "")
 	h.Must(s.do("segment", "3"))

@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,7 +24,7 @@ func TestSecureTopicRestoresOnlyWithLogins(t *testing.T) {
 	requireLogins := func(h *nodetest.Host) {
 		h.Must(h.Submit(coord.Put{Ops: []coord.Op{{Table: auth.RequiredTable, Key: auth.RequiredKey, Value: []byte(auth.LoginsOn)}}}))
 	}
-	files, err := objstore.Open(objstore.Config{URL: "file:///tier", FS: storage.NewMemFS(1)})
+	files, err := objstore.Open(objstore.Config{URL: "file:///tier", FS: vfs.NewMemFS(1)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -38,7 +38,7 @@ func (s *listingStore) Put(ctx context.Context, key string, r io.Reader) error {
 
 // lead returns a tier that has settled as the new leader of some empty partitions.
 func lead(h *nodetest.Host, partitions int) (*Tier, *listingStore) {
-	files, err := objstore.Open(objstore.Config{URL: "file:///tier", FS: storage.NewMemFS(1)})
+	files, err := objstore.Open(objstore.Config{URL: "file:///tier", FS: vfs.NewMemFS(1)})
 	h.Must(err)
 	store := &listingStore{Store: files}
 	for n := range partitions {

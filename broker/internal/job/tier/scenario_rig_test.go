@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -81,7 +82,7 @@ func newScenario(t *testing.T, h *nodetest.Host, store objstore.Store, settings 
 func play(t *testing.T, settings, transcript string) {
 	t.Helper()
 	h := nodetest.New(t)
-	files, err := objstore.Open(objstore.Config{URL: "file:///tier", FS: storage.NewMemFS(1)})
+	files, err := objstore.Open(objstore.Config{URL: "file:///tier", FS: vfs.NewMemFS(1)})
 	h.Must(err)
 	s := newScenario(t, h, files, settings)
 	for line := range strings.Lines(transcript) {

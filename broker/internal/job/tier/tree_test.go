@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -47,7 +48,7 @@ func newTreeRig(t *testing.T) *treeRig {
 
 // newSizedRig is newTreeRig for any number of batches, of three records each.
 func newSizedRig(t *testing.T, batches int64, sizes limits, index keyindex.Spec) *treeRig {
-	fs, rnd, id := storage.NewMemFS(1), rand.New(rand.NewPCG(1, 2)), wire.PartitionID{Topic: 2000}
+	fs, rnd, id := vfs.NewMemFS(1), rand.New(rand.NewPCG(1, 2)), wire.PartitionID{Topic: 2000}
 	now, newID := func() mem.Now { return mem.Now{} }, func() wire.UUID { return wire.UUID{byte(rnd.Int())} }
 	dir, err := storage.OpenDir(fs, "data", storage.DirOptions{Format: true, Reserve: -1, NewID: newID})
 	noError(t, err)

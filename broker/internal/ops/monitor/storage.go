@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/repl"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // Storage reports what storage works around: system calls that it cannot use, full
@@ -22,7 +22,7 @@ type Storage struct {
 	Log       *slog.Logger
 
 	watch    *repl.Watch              // nil before the first Check
-	logged   int                      // how many of storage.Fallbacks
+	logged   int                      // how many of vfs.Fallbacks
 	reported map[*repl.Partition]bool // unreadable at the last Check
 	replicas health.Replicas
 
@@ -33,7 +33,7 @@ type Storage struct {
 
 // Check retries unreadable segments, which may wait for a disk. Call it every second.
 func (m *Storage) Check() {
-	for _, f := range storage.Fallbacks()[m.logged:] {
+	for _, f := range vfs.Fallbacks()[m.logged:] {
 		m.Log.Info("working without a system call", "call", f.Call, "cause", f.Cause, "effect", f.Effect, "fix", f.Fix)
 		m.logged++
 	}

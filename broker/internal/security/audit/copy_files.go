@@ -5,7 +5,7 @@ import (
 	"path"
 	"sync"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -18,7 +18,7 @@ type copyFiles struct {
 
 type openCopy struct {
 	id   copyID
-	file storage.File
+	file vfs.File
 }
 
 func (t *Trail) writeCopy(id copyID, offset int64, data []byte) error {
@@ -30,7 +30,7 @@ func (t *Trail) writeCopy(id copyID, offset int64, data []byte) error {
 	}
 	if files.byOrigin[id.origin].id != id {
 		files.drop(id.origin)
-		f, err := t.FS.Open(t.fileOfCopy(id), storage.Create)
+		f, err := t.FS.Open(t.fileOfCopy(id), vfs.Create)
 		if err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ func (t *Trail) closeCopies() {
 		if _, isCopy := parseCopyName(e.Name); !isCopy {
 			continue
 		}
-		if f, err := t.FS.Open(path.Join(t.Dir, e.Name), storage.ReadWrite); err == nil {
+		if f, err := t.FS.Open(path.Join(t.Dir, e.Name), vfs.ReadWrite); err == nil {
 			f.Sync()
 			f.Close()
 		}

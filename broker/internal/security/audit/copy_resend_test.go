@@ -12,7 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )
@@ -48,7 +48,7 @@ func (p *pair) startOrigin() {
 // startHolder gives it an empty disk.
 func (p *pair) startHolder() {
 	c := p.origin.Config
-	c.Node, c.Incarnation, c.FS = 2, p.NewID(), storage.NewMemFS(1)
+	c.Node, c.Incarnation, c.FS = 2, p.NewID(), vfs.NewMemFS(1)
 	p.Must(c.FS.Mkdir(c.Dir))
 	p.Must(c.FS.SyncDir("."))
 	p.holder = New(c)
@@ -220,7 +220,7 @@ func TestCopiesOutlastAPowerLossAfterACleanStop(t *testing.T) {
 	p.origin.Observe(nil, wire.AuditRecord{Outcome: "ok"})
 	p.Settle()
 	p.holder.Close()
-	p.holder.FS = p.holder.FS.(*storage.MemFS).Crash(storage.CrashNone)
+	p.holder.FS = p.holder.FS.(*vfs.MemFS).Crash(vfs.CrashNone)
 	if got := p.held(); len(got) != 1 {
 		t.Errorf("the holder has %d records", len(got))
 	}

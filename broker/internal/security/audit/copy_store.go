@@ -16,7 +16,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/internal/api/brokerapi"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -175,7 +175,7 @@ func (t *Trail) receive(id copyID, offset int64) (*storedCopy, error) {
 
 // isComplete checks a copy that an earlier run may have left. Responses wait, so it does not flush.
 func (t *Trail) isComplete(id copyID) (bool, error) {
-	f, err := t.FS.Open(t.fileOfCopy(id), storage.Create)
+	f, err := t.FS.Open(t.fileOfCopy(id), vfs.Create)
 	if err != nil {
 		return false, err
 	}
@@ -215,8 +215,8 @@ func (t *Trail) storeCopy(id copyID, offset int64, data []byte) (int64, error) {
 	return c.size, nil
 }
 
-func writeAt(disk storage.FS, name string, offset int64, data []byte) error {
-	f, err := disk.Open(name, storage.Create)
+func writeAt(disk vfs.FS, name string, offset int64, data []byte) error {
+	f, err := disk.Open(name, vfs.Create)
 	if err != nil {
 		return err
 	}

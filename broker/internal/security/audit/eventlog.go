@@ -7,13 +7,13 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 )
 
 // An eventLog is the file that has a batch's events while the batch is in memory.
 // It is safe for concurrent use. Only sync and close wait for the disk.
 type eventLog struct {
-	fs   storage.FS
+	fs   vfs.FS
 	name string
 	id   batchID
 	seed uint32 // of the checksums
@@ -26,13 +26,13 @@ type eventLog struct {
 	broken error // of a sync, after which the kernel may have dropped pages and yet report success
 
 	disk    chan struct{} // a lock for the fields below, which is held during I/O
-	file    storage.File  // nil until the first write
+	file    vfs.File      // nil until the first write
 	written int64         // bytes of frames
 	length  int64         // of the file
 	named   bool          // its entry in the directory is durable
 }
 
-func newEventLog(fs storage.FS, name string, id batchID) *eventLog {
+func newEventLog(fs vfs.FS, name string, id batchID) *eventLog {
 	return &eventLog{fs: fs, name: name, id: id, seed: nameSum(name), disk: make(chan struct{}, 1)}
 }
 
@@ -140,7 +140,7 @@ func (l *eventLog) write(frames []byte) error {
 		return fs.ErrClosed
 	}
 	if l.file == nil {
-		f, err := l.fs.Open(l.name, storage.Create)
+		f, err := l.fs.Open(l.name, vfs.Create)
 		if err != nil {
 			return err
 		}

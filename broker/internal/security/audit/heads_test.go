@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,7 +24,7 @@ var s3Servers = s3test.Servers{MinIO: testenv.MinIO, User: testenv.MinIOUser, Pa
 // The keys here are the stored format of feature level 4, and must stay readable.
 func TestHeadsContinueOnTheFirstOpenPage(t *testing.T) {
 	h := nodetest.New(t)
-	store, err := objstore.Open(objstore.Config{URL: "file:///store", FS: storage.NewMemFS(1)})
+	store, err := objstore.Open(objstore.Config{URL: "file:///store", FS: vfs.NewMemFS(1)})
 	h.Must(err)
 	for seq := 1; seq < headsPerPage; seq++ {
 		key := fmt.Sprintf("audit/ab000000000000000000000000000000/000000/%020d-%064x", seq, seq)
@@ -61,7 +61,7 @@ func (s stalledStore) Put(context.Context, string, io.Reader) error {
 
 func TestHungUploadShowsInHealth(t *testing.T) {
 	h := nodetest.New(t)
-	store, err := objstore.Open(objstore.Config{URL: "file:///store", FS: storage.NewMemFS(1)})
+	store, err := objstore.Open(objstore.Config{URL: "file:///store", FS: vfs.NewMemFS(1)})
 	h.Must(err)
 	var heads *Heads
 	var report health.Report
@@ -150,7 +150,7 @@ func TestBucketHidesNoHead(t *testing.T) {
 
 func TestMissingPagesHideNoLaterHead(t *testing.T) {
 	h := nodetest.New(t)
-	heads, _ := headsOn(h, objstore.Config{URL: "file:///store", FS: storage.NewMemFS(1)}, 1, 4, 4)
+	heads, _ := headsOn(h, objstore.Config{URL: "file:///store", FS: vfs.NewMemFS(1)}, 1, 4, 4)
 	if seq, err := lastHead(h, heads); seq != 3 || err != nil {
 		t.Errorf("the heads end at %d, %v; want 3", seq, err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )
@@ -40,7 +41,7 @@ func TestSteadyReaderWaitsOnlyAtFirst(t *testing.T) {
 		h := nodetest.New(t)
 		trail := newGatedTrail(h)
 		syncs, began := 0, h.Now().Mono
-		onSpool(h, storage.OpSync, func() error { syncs++; return nil })
+		onSpool(h, vfs.OpSync, func() error { syncs++; return nil })
 		const reads, warmUp = 200, 20
 		for n := range wire.Offset(reads) {
 			if waits := !isOpen(readAhead(trail, offsets(3, n*step, n*step+step-1))); waits != (n == 0) {
@@ -73,7 +74,7 @@ func TestIdleReaderRenewsNothing(t *testing.T) {
 	readAhead(trail, offsets(0, 0, 0))
 	h.Advance(2 * flushInterval)
 	writes := 0
-	onSpool(h, storage.OpWrite, func() error { writes++; return nil })
+	onSpool(h, vfs.OpWrite, func() error { writes++; return nil })
 	h.Advance(noticeLifetime)
 	if r := &trail.recorder; writes > 0 || len(r.notices)+r.windows+len(spoolFiles(h)) > 0 {
 		t.Errorf("%d writes, %d notices, %d windows and the files %q", writes, len(r.notices), r.windows, spoolFiles(h))
@@ -94,7 +95,7 @@ func TestPowerLossAtAnyPointMissesNoRead(t *testing.T) {
 		}
 		var reads []read
 		type moment struct {
-			disk      *storage.MemFS
+			disk      *vfs.MemFS
 			delivered []read
 		}
 		var moments []moment
@@ -111,7 +112,7 @@ func TestPowerLossAtAnyPointMissesNoRead(t *testing.T) {
 				moments = append(moments, moment{h.FS.Clone(), slices.DeleteFunc(slices.Clone(reads), func(r read) bool { return !isOpen(r.gate) })})
 			}
 		}
-		onSpool(h, storage.OpSync, func() error {
+		onSpool(h, vfs.OpSync, func() error {
 			if random.IntN(2) == 0 { // during the sync
 				step()
 			}
@@ -126,7 +127,7 @@ func TestPowerLossAtAnyPointMissesNoRead(t *testing.T) {
 		}
 		h.FS.BeforeOp(nil)
 		for _, m := range moments {
-			records := restart(h, m.disk.Crash(storage.CrashNone))
+			records := restart(h, m.disk.Crash(vfs.CrashNone))
 			for _, r := range m.delivered {
 				covers := func(a wire.AuditRecord) bool {
 					return a.Principal == "ann" && a.Action == "read" && a.Covers(r.Partition, r.First) && a.Covers(r.Partition, r.Last)
@@ -205,7 +206,7 @@ func TestFileIsPadded(t *testing.T) {
 	var sizes []int64
 	for n := range 3 {
 		readTopics(trail, n, n+1)
-		file, err := h.FS.Open(spoolFiles(h)[0], storage.ReadWrite)
+		file, err := h.FS.Open(spoolFiles(h)[0], vfs.ReadWrite)
 		h.Must(err)
 		content, err := io.ReadAll(io.NewSectionReader(file, 0, 1<<20))
 		h.Must(err)
@@ -226,7 +227,7 @@ func TestUnpaddedFileIsRead(t *testing.T) {
 	h := nodetest.New(t)
 	readTopics(newTrail(h), 0, 3)
 	disk, name := h.FS.Clone(), spoolFiles(h)[0]
-	file, err := disk.Open(name, storage.Read)
+	file, err := disk.Open(name, vfs.Read)
 	h.Must(err)
 	content, err := io.ReadAll(io.NewSectionReader(file, 0, 1<<20))
 	h.Must(err)
@@ -263,7 +264,7 @@ func TestCloseKeepsTheNoticeOfAnEventThatItCannotSync(t *testing.T) {
 	if !isOpen(readAhead(trail, offsets(0, 1, 1))) {
 		t.Fatal("the read waits")
 	}
-	onSpool(h, storage.OpOpen, func() error { return syscall.ENOSPC })
+	onSpool(h, vfs.OpOpen, func() error { return syscall.ENOSPC })
 	trail.Close()
 	if all := restart(h, h.FS.Clone()); !slices.ContainsFunc(all, func(r wire.AuditRecord) bool { return r.Covers(0, 1) }) {
 		t.Errorf("records %+v", all)

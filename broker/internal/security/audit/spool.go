@@ -12,6 +12,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -183,8 +184,8 @@ func (t *Trail) decode(id copyID, file []byte, missing bool) []line {
 
 // readFile returns a file without its padding. It syncs the file first,
 // so that a power loss cannot renumber lines that are committed in part.
-func readFile(disk storage.FS, name string) ([]byte, error) {
-	f, err := disk.Open(name, storage.ReadWrite)
+func readFile(disk vfs.FS, name string) ([]byte, error) {
+	f, err := disk.Open(name, vfs.ReadWrite)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -51,7 +52,7 @@ func wantReads(t *testing.T, all []wire.AuditRecord, want int) {
 	}
 }
 
-func restart(h *nodetest.Host, disk *storage.MemFS) []wire.AuditRecord {
+func restart(h *nodetest.Host, disk *vfs.MemFS) []wire.AuditRecord {
 	h.Restart(disk)
 	trail := newTrail(h)
 	h.Must(h.Submit(createKey(trail, fmt.Sprint(h.NewID())))) // so that the topic exists
@@ -87,8 +88,8 @@ func TestCrashAtAnyPointLosesAndRepeatsNoEvent(t *testing.T) {
 		h := nodetest.New(t)
 		trail := newTrail(h)
 		readTopics(trail, 0, reads)
-		disks := []*storage.MemFS{h.FS.Clone()}
-		h.FS.AfterOp(func(storage.Op) { disks = append(disks, h.FS.Clone()) })
+		disks := []*vfs.MemFS{h.FS.Clone()}
+		h.FS.AfterOp(func(vfs.Op) { disks = append(disks, h.FS.Clone()) })
 		if absence > 0 {
 			trail.Submit = noController
 			h.Advance(absence)
@@ -97,8 +98,8 @@ func TestCrashAtAnyPointLosesAndRepeatsNoEvent(t *testing.T) {
 		h.Advance(2 * flushInterval)
 		h.FS.AfterOp(nil)
 		for _, disk := range disks {
-			wantReads(t, restart(h, disk.Crash(storage.CrashNone)), reads)
-			wantReads(t, restart(h, disk.Crash(storage.CrashAny)), reads)
+			wantReads(t, restart(h, disk.Crash(vfs.CrashNone)), reads)
+			wantReads(t, restart(h, disk.Crash(vfs.CrashAny)), reads)
 			wantReads(t, restart(h, disk), reads)
 			if left := spoolFiles(h); len(left) > 0 {
 				t.Fatalf("%q remain", left)
@@ -123,7 +124,7 @@ func TestWaitingEventsSurviveAPowerLoss(t *testing.T) {
 		h.Advance(overdueAfter / 2)
 	}
 	wantFindings(t, trail, "audit_behind")
-	all, logins := restart(h, h.FS.Crash(storage.CrashNone)), int64(0)
+	all, logins := restart(h, h.FS.Crash(vfs.CrashNone)), int64(0)
 	wantReads(t, all, 3)
 	for _, r := range all {
 		if r.Action == login {
@@ -237,8 +238,8 @@ func TestFloodOfDenialsHidesNoOtherUser(t *testing.T) {
 func TestEventsAreCommittedWhileTheSpoolFails(t *testing.T) {
 	h := nodetest.New(t)
 	trail := newTrail(h)
-	h.FS.BeforeOp(func(op storage.Op) error {
-		if op.Kind == storage.OpWrite && strings.Contains(op.Name, "audit-") {
+	h.FS.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpWrite && strings.Contains(op.Name, "audit-") {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -264,7 +265,7 @@ func TestOutageKeepsTimesAndACleanStopIsNoCrash(t *testing.T) {
 	_, end := trail.BeginWrite(ann, writeTo("t"))
 	end()
 	trail.Close()
-	all := slices.DeleteFunc(restart(h, h.FS.Crash(storage.CrashNone)), func(r wire.AuditRecord) bool { return r.ResourceType == "" })
+	all := slices.DeleteFunc(restart(h, h.FS.Crash(vfs.CrashNone)), func(r wire.AuditRecord) bool { return r.ResourceType == "" })
 	if len(all) != 4 || all[3].Action != "read" {
 		t.Fatalf("records %+v", all)
 	}

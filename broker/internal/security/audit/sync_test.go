@@ -9,7 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )
@@ -22,7 +22,7 @@ func gatedRead(trail *Trail) *transport.Gate {
 }
 
 func onSpool(h *nodetest.Host, kind string, f func() error) {
-	h.FS.BeforeOp(func(op storage.Op) error {
+	h.FS.BeforeOp(func(op vfs.Op) error {
 		if op.Kind == kind && strings.Contains(op.Name, "audit-") {
 			return f()
 		}
@@ -35,7 +35,7 @@ func TestEventsDuringASyncShareTheNext(t *testing.T) {
 	trail := newTrail(h)
 	trail.Manual = false
 	gates, syncs := []*transport.Gate{gatedRead(trail)}, 0
-	onSpool(h, storage.OpSync, func() error {
+	onSpool(h, vfs.OpSync, func() error {
 		syncs++
 		for len(gates) < 100 {
 			gates = append(gates, gatedRead(trail))
@@ -54,7 +54,7 @@ func TestEventsDuringASyncShareTheNext(t *testing.T) {
 func TestFailedSyncIsNotTrustedAgain(t *testing.T) {
 	h := nodetest.New(t)
 	trail := newTrail(h)
-	onSpool(h, storage.OpSync, func() error { return syscall.EIO })
+	onSpool(h, vfs.OpSync, func() error { return syscall.EIO })
 	h.Want(wire.CodeTimeout, gatedRead(trail).Err())
 	h.FS.BeforeOp(nil)
 	h.Want(wire.CodeTimeout, gatedRead(trail).Err()) // in the same file
@@ -77,7 +77,7 @@ func TestDiskRecoversDuringAnOutage(t *testing.T) {
 	trail.Submit = noController
 	h.Must(gatedRead(trail).Wait())
 	h.Advance(2 * flushInterval)
-	onSpool(h, storage.OpSync, func() error { return syscall.EIO })
+	onSpool(h, vfs.OpSync, func() error { return syscall.EIO })
 	h.Want(wire.CodeTimeout, gatedRead(trail).Wait())
 	h.FS.BeforeOp(nil)
 	h.Advance(3 * flushInterval)
@@ -102,13 +102,13 @@ func TestPowerLossDuringAWriteNamesTheWriter(t *testing.T) {
 		end()
 		trail.BeginWrite(ann, writeTo("open"))
 		h.Advance(3 * flushInterval)
-		var disks []*storage.MemFS
-		onSpool(h, storage.OpWrite, func() error { return failure })
-		h.FS.AfterOp(func(storage.Op) { disks = append(disks, h.FS.Clone()) })
+		var disks []*vfs.MemFS
+		onSpool(h, vfs.OpWrite, func() error { return failure })
+		h.FS.AfterOp(func(vfs.Op) { disks = append(disks, h.FS.Clone()) })
 		h.Advance(2 * flushInterval)
 		h.FS.AfterOp(nil)
 		for _, disk := range disks {
-			all := slices.DeleteFunc(restart(h, disk.Crash(storage.CrashNone)), func(r wire.AuditRecord) bool { return r.Action != "write" })
+			all := slices.DeleteFunc(restart(h, disk.Crash(vfs.CrashNone)), func(r wire.AuditRecord) bool { return r.Action != "write" })
 			other := func(r wire.AuditRecord) bool {
 				return r.Resource != "open" || r.Principal != "ann" || r.Outcome != "unknown"
 			}

@@ -14,7 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -35,7 +35,7 @@ type Config struct {
 	Log         *slog.Logger
 
 	// Counted events wait in the existing directory Dir. Without FS they wait only in memory.
-	FS  storage.FS
+	FS  vfs.FS
 	Dir string
 	// Manual has the callers sync the events themselves, so that nobody waits for the disk at a gate.
 	Manual bool

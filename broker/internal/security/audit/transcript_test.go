@@ -20,7 +20,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/script"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )
@@ -87,7 +87,7 @@ func (tr *transcript) exec(c *script.Command) string {
 		tr.noController = c.Args[0] == "down"
 	case "restart":
 		node := tr.node(c.Args[0])
-		disk := tr.brokers[node].FS.(*storage.MemFS).Crash(storage.CrashNone)
+		disk := tr.brokers[node].FS.(*vfs.MemFS).Crash(vfs.CrashNone)
 		if c.Key("disk", "") == "lost" {
 			disk = tr.emptyDisk()
 		}
@@ -121,15 +121,15 @@ func (tr *transcript) node(text string) wire.NodeID {
 	return wire.NodeID(n)
 }
 
-func (tr *transcript) emptyDisk() *storage.MemFS {
-	disk := storage.NewMemFS(1)
+func (tr *transcript) emptyDisk() *vfs.MemFS {
+	disk := vfs.NewMemFS(1)
 	tr.Must(disk.Mkdir("a"))
 	tr.Must(disk.SyncDir("."))
 	return disk
 }
 
 // start replaces a broker's process. The old one's work never runs again.
-func (tr *transcript) start(node wire.NodeID, disk *storage.MemFS) {
+func (tr *transcript) start(node wire.NodeID, disk *vfs.MemFS) {
 	incarnation := tr.NewID()
 	if node != 1 { // the host has that registration
 		r, previous := tr.Coord.Image().Broker(1).Registration, int64(0)
@@ -170,9 +170,9 @@ func (tr *transcript) read(user string) {
 		tr.printf("%s: refused", user)
 		return
 	}
-	disk := trail.FS.(*storage.MemFS)
-	disk.BeforeOp(func(op storage.Op) error {
-		if op.Kind == storage.OpSync {
+	disk := trail.FS.(*vfs.MemFS)
+	disk.BeforeOp(func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync {
 			for _, p := range tr.brokers[1:origin] {
 				p.Work.Drain()
 			}
@@ -241,7 +241,7 @@ func (tr *transcript) Call(to wire.NodeID, ch peernet.Channel, req, resp wire.Me
 
 // copiesAt returns the users in a broker's copies.
 func (tr *transcript) copiesAt(trail *Trail) (users []string) {
-	disk := trail.FS.(*storage.MemFS).Clone() // reading a file flushes it
+	disk := trail.FS.(*vfs.MemFS).Clone() // reading a file flushes it
 	for _, c := range trail.copies.copies {
 		file, _ := readFile(disk, trail.fileOfCopy(c.copyID))
 		lines, _ := decodeFile(trail.seedOf(c.batchID), file)

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
-	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -41,7 +41,7 @@ func TestMalformedManifests(t *testing.T) {
 }
 
 func TestEveryByteOfAManifestIsChecked(t *testing.T) {
-	store, err := objstore.Open(objstore.Config{URL: "file:///b", FS: storage.NewMemFS(1)})
+	store, err := objstore.Open(objstore.Config{URL: "file:///b", FS: vfs.NewMemFS(1)})
 	r, m := Repo{Store: store, Context: t.Context()}, example()
 	key, data := manifestKey(m.ID, 1), make([]byte, headerBytes+len(m.encodeBody()))
 	if err := cmp.Or(err, r.PutManifest(m, 1), r.get(key, 0, data)); err != nil {

@@ -1,4 +1,4 @@
-package storage
+package vfs
 
 import (
 	"github.com/teralog/teralog/storage/internal/pagecache"
@@ -12,21 +12,21 @@ func (m *MemFS) KeepCache() { m.cached = true }
 // A memCacheFile is a file of a MemFS that keeps its cache.
 type memCacheFile struct{ *memFile }
 
-func (f memCacheFile) resident(off, n int64) bool { return !f.cold(off, n) }
+func (f memCacheFile) Resident(off, n int64) bool { return !f.cold(off, n) }
 
-func (f memCacheFile) absent(off, n int64) []pagecache.Span {
+func (f memCacheFile) Absent(off, n int64) []pagecache.Span {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	var spans []pagecache.Span
-	for i := off / pageSize; i < pagesOf(off+n); i++ {
+	for i := off / PageSize; i < pagesOf(off+n); i++ {
 		if f.node.out[i] {
-			spans = pagecache.AppendSpan(spans, pagecache.Span{From: i * pageSize, To: (i + 1) * pageSize})
+			spans = pagecache.AppendSpan(spans, pagecache.Span{From: i * PageSize, To: (i + 1) * PageSize})
 		}
 	}
 	return spans
 }
 
-func (f memCacheFile) prefetch(off, n int64) {
+func (f memCacheFile) Prefetch(off, n int64) {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
 	if n > 0 {
@@ -38,7 +38,7 @@ func (f memCacheFile) prefetch(off, n int64) {
 func (f *memFile) cold(off, n int64) bool {
 	f.fs.mu.Lock()
 	defer f.fs.mu.Unlock()
-	for i := off / pageSize; len(f.node.out) > 0 && i < pagesOf(off+n); i++ {
+	for i := off / PageSize; len(f.node.out) > 0 && i < pagesOf(off+n); i++ {
 		if f.node.out[i] {
 			return true
 		}
@@ -48,7 +48,7 @@ func (f *memFile) cold(off, n int64) bool {
 
 // bring notes that the range is in memory.
 func (n *memNode) bring(off, count int64) {
-	for i := off / pageSize; len(n.out) > 0 && i < pagesOf(off+count); i++ {
+	for i := off / PageSize; len(n.out) > 0 && i < pagesOf(off+count); i++ {
 		delete(n.out, i)
 	}
 }
@@ -63,9 +63,9 @@ func (n *memNode) drop(off, end int64) {
 		}
 	}
 	if end >= n.seen.size {
-		end = pagesOf(n.seen.size) * pageSize
+		end = pagesOf(n.seen.size) * PageSize
 	}
-	for i := pagesOf(off); i < end/pageSize; i++ {
+	for i := pagesOf(off); i < end/PageSize; i++ {
 		if dirty[i] {
 			continue
 		}
@@ -76,7 +76,7 @@ func (n *memNode) drop(off, end int64) {
 	}
 }
 
-func (f memCacheFile) readNow(p []byte, off int64) bool {
+func (f memCacheFile) ReadNow(p []byte, off int64) bool {
 	if f.cold(off, int64(len(p))) {
 		return false
 	}

@@ -1,4 +1,4 @@
-package storage
+package vfs
 
 import (
 	"cmp"
@@ -83,7 +83,7 @@ func (m *MemFS) Crash(model CrashModel) *MemFS {
 		}
 	case CrashGrownZero, CrashGrownStale:
 		for _, e := range es {
-			fresh := e.kind == effectWrite && e.page*pageSize >= e.in.disk.size
+			fresh := e.kind == effectWrite && e.page*PageSize >= e.in.disk.size
 			switch {
 			case e.kind == effectGrow, !fresh && chosen(e):
 				im.keep(e)
@@ -102,8 +102,8 @@ func (m *MemFS) crashed(root *memNode) *MemFS {
 	return s
 }
 
-// cacheID implements cacheIdentifier.
-func (m *MemFS) cacheID(string) string { return fmt.Sprint(m.crashes) }
+// CacheID implements CacheIdentifier.
+func (m *MemFS) CacheID(string) string { return fmt.Sprint(m.crashes) }
 
 // stale returns bytes that some block may have held before it came to the file
 // that grew: a page of another file, or noise.
@@ -124,7 +124,7 @@ func (m *MemFS) stale(lot uint64) []byte {
 	if len(pages) > 0 && lot%4 != 0 {
 		return pages[mix(lot)%uint64(len(pages))]
 	}
-	noise := make([]byte, pageSize)
+	noise := make([]byte, PageSize)
 	for i := range noise {
 		noise[i] = byte(mix(lot + uint64(i)))
 	}
@@ -324,9 +324,9 @@ func (im *crashImage) tear(es []*effect, lot uint64) {
 		for _, earlier := range kept[:i] {
 			earlier.applyBytes(&before)
 		}
-		page := make([]byte, pageSize)
+		page := make([]byte, PageSize)
 		copy(page, before.page(e.lands))
-		new := make([]byte, pageSize)
+		new := make([]byte, PageSize)
 		copy(new, e.bytes)
 		sectors := (len(e.bytes) + sector - 1) / sector
 		copy(page, new[:int(lot%uint64(sectors+1))*sector])

@@ -1,4 +1,4 @@
-package storage
+package vfs
 
 import (
 	"errors"
@@ -263,7 +263,7 @@ func (m *MemFS) RemoveAll(name string) error {
 	if err == nil {
 		err = m.Remove(name)
 	}
-	if notExist(err) {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
@@ -402,7 +402,7 @@ func (l memLock) Close() error {
 func (m *MemFS) SetCapacity(n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.capacity = n / pageSize
+	m.capacity = n / PageSize
 }
 
 // Space implements FS. A disk without a capacity says it has 1 TiB.
@@ -413,9 +413,9 @@ func (m *MemFS) Space(name string) (total, free int64, err error) {
 		}
 		blocks := m.capacity
 		if blocks == 0 {
-			blocks = 1 << 40 / pageSize
+			blocks = 1 << 40 / PageSize
 		}
-		total, free = blocks*pageSize, max(0, blocks-m.used)*pageSize
+		total, free = blocks*PageSize, max(0, blocks-m.used)*PageSize
 		return nil
 	})
 	return total, free, err

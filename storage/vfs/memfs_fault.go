@@ -1,4 +1,4 @@
-package storage
+package vfs
 
 import (
 	"errors"
@@ -234,8 +234,6 @@ func pathError(op Op, err error) error {
 	return &fs.PathError{Op: op.Kind, Path: op.Name, Err: err}
 }
 
-func notExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
-
 // astray says where a write goes wrong under the cache.
 type astray struct {
 	lost  bool
@@ -308,9 +306,9 @@ func (b *memBytes) flip(off int64, bit uint) {
 	if off >= b.size {
 		return
 	}
-	old := b.page(off / pageSize)
-	page := make([]byte, max(int64(len(old)), off%pageSize+1))
+	old := b.page(off / PageSize)
+	page := make([]byte, max(int64(len(old)), off%PageSize+1))
 	copy(page, old)
-	page[off%pageSize] ^= 1 << (bit % 8)
-	b.setPage(off/pageSize, page)
+	page[off%PageSize] ^= 1 << (bit % 8)
+	b.setPage(off/PageSize, page)
 }

@@ -1,6 +1,6 @@
 //go:build !linux || portable
 
-package storage
+package vfs
 
 import (
 	"errors"
@@ -37,12 +37,12 @@ func (osFile) WriteBack(off, n int64, wait bool) error { return errors.ErrUnsupp
 
 // Every page counts as cached, so bytes from an earlier run are verified once.
 
-func (osFile) resident(off, n int64) bool           { return true }
-func (osFile) absent(off, n int64) []pagecache.Span { return nil }
-func (osFile) prefetch(off, n int64)                {}
-func (osFile) readNow(p []byte, off int64) bool     { return false }
+func (osFile) Resident(off, n int64) bool           { return true }
+func (osFile) Absent(off, n int64) []pagecache.Span { return nil }
+func (osFile) Prefetch(off, n int64)                {}
+func (osFile) ReadNow(p []byte, off int64) bool     { return false }
 
-func (osFS) birthTime(string) (ns int64, ok bool) {
+func (osFS) BirthTime(string) (ns int64, ok bool) {
 	noBirthTimes(portableBuild)
 	return 0, false
 }

@@ -1,6 +1,6 @@
 //go:build !portable
 
-package storage
+package vfs
 
 import (
 	"bytes"
@@ -28,7 +28,7 @@ func evict(t *testing.T, f osFile, n int64) {
 		if err := errors.Join(f.Sync(), f.DropCache(0, 0)); err != nil {
 			t.Fatal(err)
 		}
-		if out := f.absent(0, n); len(out) == 1 && out[0] == (pagecache.Span{From: 0, To: pagesOf(n) * pageSize}) {
+		if out := f.Absent(0, n); len(out) == 1 && out[0] == (pagecache.Span{From: 0, To: pagesOf(n) * PageSize}) {
 			return
 		}
 	}
@@ -74,8 +74,8 @@ func TestResidentPages(t *testing.T) {
 	const pages = 512
 	f := mustOpen(t, OS(), t.TempDir()+"/f").(osFile)
 	defer f.Close()
-	mustWrite(t, f, strings.Repeat("x", pages*pageSize), 0)
-	evict(t, f, pages*pageSize)
+	mustWrite(t, f, strings.Repeat("x", pages*PageSize), 0)
+	evict(t, f, pages*PageSize)
 	if _, err := counted(f.Fd(), 0, 1); err != nil {
 		t.Skip("this kernel does not count pages: ", err)
 	}
@@ -84,26 +84,26 @@ func TestResidentPages(t *testing.T) {
 	}
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 100 {
-		if _, err := f.ReadAt(make([]byte, 1+r.Int64N(8*pageSize)), r.Int64N((pages-8)*pageSize)); err != nil {
+		if _, err := f.ReadAt(make([]byte, 1+r.Int64N(8*PageSize)), r.Int64N((pages-8)*PageSize)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	out := f.absent(0, pages*pageSize)
+	out := f.Absent(0, pages*PageSize)
 	if len(out) < 2 {
 		t.Fatalf("not in memory: %v; the test needs holes", out)
 	}
 	for range 5000 {
-		off := r.Int64N(pages * pageSize)
-		n := 1 + r.Int64N(min(6*pageSize, pages*pageSize-off))
+		off := r.Int64N(pages * PageSize)
+		n := 1 + r.Int64N(min(6*PageSize, pages*PageSize-off))
 		want := !slices.ContainsFunc(out, func(s pagecache.Span) bool { return s.From < off+n && off < s.To })
-		if got := f.resident(off, n); got != want {
+		if got := f.Resident(off, n); got != want {
 			t.Fatalf("%d bytes at %d: resident %v; not in memory %v", n, off, got, out)
 		}
-		if got := f.readNow(make([]byte, n), off); got != want {
+		if got := f.ReadNow(make([]byte, n), off); got != want {
 			t.Fatalf("%d bytes at %d: read %v; not in memory %v", n, off, got, out)
 		}
 	}
-	if after := f.absent(0, pages*pageSize); !slices.Equal(after, out) {
+	if after := f.Absent(0, pages*PageSize); !slices.Equal(after, out) {
 		t.Fatalf("not in memory: %v, before the looks %v", after, out)
 	}
 }
@@ -122,19 +122,19 @@ func TestPrefetch(t *testing.T) {
 	}
 	// reach returns where the pages end that are in memory or on their way.
 	reach := func() int64 {
-		for end := int64(size); end > 0; end -= pageSize {
+		for end := int64(size); end > 0; end -= PageSize {
 			if there, _ := counted(f.Fd(), end-1, 1); there {
 				return end
 			}
 		}
 		return 0
 	}
-	f.prefetch(read, lead)
+	f.Prefetch(read, lead)
 	if got := reach(); got != 0 {
 		t.Fatalf("nothing was read, and pages up to %d are brought in", got)
 	}
-	p := make([]byte, scanBytes)
-	for at := int64(0); at < read; at += scanBytes {
+	p := make([]byte, 256<<10)
+	for at := int64(0); at < read; at += 256 << 10 {
 		if _, err := f.ReadAt(p, at); err != nil {
 			t.Fatal(err)
 		}
@@ -143,7 +143,7 @@ func TestPrefetch(t *testing.T) {
 	if by < prefetchStep || by >= lead || by%prefetchStep != 0 {
 		t.Skipf("this kernel reads %d bytes ahead", by)
 	}
-	f.prefetch(read, lead)
+	f.Prefetch(read, lead)
 	if got := reach() - read; got < lead || got > lead+by {
 		t.Errorf("%d bytes are read ahead, %d were before; want %d and no more than those", got, by, lead)
 	}
@@ -230,12 +230,12 @@ func TestNoDescriptors(t *testing.T) {
 	if err := exhaust(); !errors.Is(err, unix.EMFILE) {
 		t.Fatalf("taking all descriptors: %v", err)
 	}
-	for i := range 3 * spareFiles {
+	for i := range 3 * SpareFiles {
 		if err := d.SyncDir(dir); err != nil {
 			t.Fatalf("SyncDir %d: %v", i, err)
 		}
 	}
-	for i := range spareFiles / 2 {
+	for i := range SpareFiles / 2 {
 		f, err := d.Open(fmt.Sprintf("%s/%d", dir, i), CreateNew)
 		if err != nil {
 			t.Fatalf("file %d: %v", i, err)
@@ -295,82 +295,6 @@ func durableOS(t *testing.T, name string) File {
 		t.Fatal(err)
 	}
 	return f
-}
-
-// TestDirOnTheRealDisk opens a directory as two processes would: the second one
-// is refused while the first lives, and finds an unclean stop once it is dead.
-func TestDirOnTheRealDisk(t *testing.T) {
-	if dir := os.Getenv("STORAGE_TEST_HOLD"); dir != "" {
-		o := testDir("boot")
-		d, err := OpenDir(OS(), dir, o)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := d.Create("orders", ordersID, Options{}, dirNow); err != nil {
-			t.Fatal(err)
-		}
-		os.Stdout.WriteString("held\n")
-		os.Stdin.Read(make([]byte, 1)) // until it is killed, or its parent is
-		return
-	}
-
-	dir := t.TempDir() + "/data"
-	child := exec.Command(os.Args[0], "-test.run=^TestDirOnTheRealDisk$")
-	child.Env = append(os.Environ(), "STORAGE_TEST_HOLD="+dir)
-	out, err := child.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := child.StdinPipe(); err != nil {
-		t.Fatal(err)
-	}
-	if err := child.Start(); err != nil {
-		t.Fatal(err)
-	}
-	line := make([]byte, 5)
-	if _, err := out.Read(line); err != nil || string(line) != "held\n" {
-		t.Fatalf("the child said %q, %v", line, err)
-	}
-	if _, err := OpenDir(OS(), dir, testDir("boot")); !errors.Is(err, ErrLocked) {
-		t.Fatalf("while another process has it: %v", err)
-	}
-	child.Process.Kill()
-	child.Wait()
-
-	d, err := OpenDir(OS(), dir, testDir("boot"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if s := d.Start(); s.Clean || !s.SameBoot || len(d.Partitions()) != 1 {
-		t.Fatalf("after the death of the other: %+v, %v", s, d.Partitions())
-	}
-	l, err := d.Open("orders", ordersID, Options{}, dirNow)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if e, err := OS().Stat(dir + "/reserve"); err == nil && e.Size != 16*pageSize {
-		t.Fatalf("reserve of %d bytes", e.Size)
-	}
-	if !d.Relieve() {
-		t.Fatal("nothing to relieve")
-	}
-	closeDir(t, d, l)
-	d = mustReopenOS(t, dir)
-	if !d.Start().Clean {
-		t.Fatal("after a clean stop")
-	}
-	if err := errors.Join(d.Delete(ordersID), d.Close(nil)); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func mustReopenOS(t *testing.T, dir string) *Dir {
-	t.Helper()
-	d, err := OpenDir(OS(), dir, testDir("boot"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return d
 }
 
 // TestWriteParts: any number of parts of any size lie behind each other, on the
@@ -523,9 +447,6 @@ func TestBlindCachestat(t *testing.T) {
 	}
 }
 
-// needPageCache skips a test in the portable build only.
-func needPageCache(*testing.T) {}
-
 // Only the kernel's refusal shows that a sync was called.
 func TestSyncsReachTheKernel(t *testing.T) {
 	f, err := os.OpenFile(t.TempDir(), unix.O_PATH, 0)
@@ -533,17 +454,19 @@ func TestSyncsReachTheKernel(t *testing.T) {
 	defer f.Close()
 	for call, err := range map[string]error{
 		"syncfs":    osVolume{f}.Sync(),
-		"fdatasync": watchedSysFile{osFile{f}, &waits{}}.Sync(),
+		"fdatasync": osFile{f}.Sync(),
 	} {
 		if refusal, ok := errors.AsType[*fs.PathError](err); !ok || refusal.Op != call || refusal.Err != unix.EBADF {
 			t.Errorf("%s of a mere path: %v", call, err)
 		}
 	}
-	requireError(t, OS().SyncDir(os.DevNull), unix.EINVAL)
+	if err := OS().SyncDir(os.DevNull); !errors.Is(err, unix.EINVAL) {
+		t.Errorf("the sync of a device: %v", err)
+	}
 }
 
 func TestRealFilesPassOnErrors(t *testing.T) {
-	f, err := watchedFS{OS(), &waits{}}.Open(t.TempDir()+"/closed", Create)
+	f, err := OS().Open(t.TempDir()+"/closed", Create)
 	noError(t, err)
 	noError(t, f.Close())
 	for call, err := range map[string]error{
@@ -559,3 +482,12 @@ func TestRealFilesPassOnErrors(t *testing.T) {
 		}
 	}
 }
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }

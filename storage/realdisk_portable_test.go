@@ -2,8 +2,12 @@
 
 package storage
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/teralog/teralog/storage/vfs"
+)
 
 func needPageCache(t *testing.T) { t.Skip("portable file calls cannot see the page cache") }
 
-func evict(t *testing.T, _ osFile, _ int64) { needPageCache(t) }
+func evict(t *testing.T, _ vfs.CachedFile, _ int64) { needPageCache(t) }

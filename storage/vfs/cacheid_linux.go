@@ -1,6 +1,6 @@
 //go:build !portable
 
-package storage
+package vfs
 
 import (
 	"fmt"
@@ -12,8 +12,8 @@ import (
 	"github.com/teralog/teralog/storage/internal/statefile"
 )
 
-// cacheID implements cacheIdentifier.
-func (osFS) cacheID(dir string) string {
+// CacheID implements CacheIdentifier.
+func (osFS) CacheID(dir string) string {
 	var st unix.Statfs_t
 	err := retry(func() error { return unix.Statfs(dir, &st) })
 	if err == nil && st.Type == unix.TMPFS_MAGIC {

@@ -1,6 +1,6 @@
 //go:build !portable
 
-package storage
+package vfs
 
 import (
 	"errors"
@@ -144,10 +144,10 @@ func optional(call string, err error, effect string) error {
 	return errors.ErrUnsupported
 }
 
-func (osFS) birthTime(name string) (ns int64, ok bool) {
+func (osFS) BirthTime(name string) (ns int64, ok bool) {
 	var st unix.Statx_t
 	err := retry(func() error { return unix.Statx(unix.AT_FDCWD, name, 0, unix.STATX_BTIME, &st) })
-	if ok = err == nil && st.Mask&unix.STATX_BTIME != 0; !ok && !notExist(err) {
+	if ok = err == nil && st.Mask&unix.STATX_BTIME != 0; !ok && !errors.Is(err, fs.ErrNotExist) {
 		noBirthTimes("it reports no creation times here")
 	}
 	return st.Btime.Sec*1e9 + int64(st.Btime.Nsec), ok

@@ -1,6 +1,6 @@
 //go:build !portable
 
-package storage
+package vfs
 
 import (
 	"os"
@@ -15,10 +15,10 @@ import (
 // seldom shorter.
 const probeEvery = 1 << 20
 
-// resident reports whether the range is in memory. A kernel before 6.5 is asked
+// Resident reports whether the range is in memory. A kernel before 6.5 is asked
 // about its first and last page and some in between; where it cannot tell that
 // either the answer is true.
-func (f osFile) resident(off, n int64) bool {
+func (f osFile) Resident(off, n int64) bool {
 	if n <= 0 {
 		return true
 	}
@@ -94,7 +94,7 @@ func cached(fd uintptr, off int64) bool {
 	return err != unix.EAGAIN
 }
 
-func (f osFile) readNow(p []byte, off int64) bool {
+func (f osFile) ReadNow(p []byte, off int64) bool {
 	fd := f.Fd() // good while the file is open
 	if all, err := counted(fd, off, int64(len(p))); err == nil && !all {
 		return false
@@ -114,7 +114,7 @@ const prefetchStep = 128 << 10
 //
 // A touch of a missing page brings single pages, too, so it ends at the first of those: where
 // the kernel does not read ahead, or does not count pages (before 6.5), nothing is done.
-func (f osFile) prefetch(off, n int64) {
+func (f osFile) Prefetch(off, n int64) {
 	fd := f.Fd() // good while the file is open
 	for at := (off + prefetchStep - 1) / prefetchStep * prefetchStep; at < off+n; at += prefetchStep {
 		if there, _ := counted(fd, at, 1); !there {
@@ -132,9 +132,9 @@ func readNoWait(fd uintptr, p []byte, off int64) (int, unix.Errno) {
 	return int(n), err
 }
 
-// absent returns the pages of the range that are not in memory, as spans of
+// Absent returns the pages of the range that are not in memory, as spans of
 // bytes. It brings none in. Where the kernel cannot tell there are none.
-func (f osFile) absent(off, n int64) (spans []pagecache.Span) {
+func (f osFile) Absent(off, n int64) (spans []pagecache.Span) {
 	f.control("mincore", func(fd int) (err error) {
 		spans, err = missingPages(fd, off, n)
 		return err
@@ -157,8 +157,8 @@ func missingPages(fd int, off, n int64) (spans []pagecache.Span, err error) {
 	return spans, err
 }
 
-// resident reports whether the first n bytes of the mapping are in memory.
-func (m osMapping) resident(n int) bool {
+// Resident reports whether the first n bytes of the mapping are in memory.
+func (m osMapping) Resident(n int) bool {
 	in := true
 	mincore(m[:min(n, len(m))], os.Getpagesize(), func(int) bool {
 		in = false

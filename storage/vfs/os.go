@@ -1,4 +1,4 @@
-package storage
+package vfs
 
 import (
 	"io/fs"

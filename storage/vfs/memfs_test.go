@@ -1,4 +1,4 @@
-package storage
+package vfs
 
 import (
 	"bytes"
@@ -117,7 +117,7 @@ func TestPowerCutOutcomes(t *testing.T) {
 
 	// A write of several pages is torn at any of them.
 	f(func(m *MemFS) {
-		mustWrite(t, durable(t, m, "a", strings.Repeat(".", pageSize)), strings.Repeat("x", 2*pageSize), pageSize)
+		mustWrite(t, durable(t, m, "a", strings.Repeat(".", PageSize)), strings.Repeat("x", 2*PageSize), PageSize)
 	}, func(d *MemFS) string { return shape(content(t, d, "a")) }, ".", ".0", ".x", ".00", ".x0", ".0x", ".xx")
 
 	// Of two writes to one page the second brings the first with it.
@@ -130,11 +130,11 @@ func TestPowerCutOutcomes(t *testing.T) {
 	// Pages go their own ways.
 	pages := func(d *MemFS) string {
 		s := content(t, d, "a")
-		return fmt.Sprintf("%c%c", s[0], s[pageSize])
+		return fmt.Sprintf("%c%c", s[0], s[PageSize])
 	}
 	f(func(m *MemFS) {
-		a := durable(t, m, "a", strings.Repeat(".", 2*pageSize))
-		mustWrite(t, a, strings.Repeat("x", 2*pageSize), 0)
+		a := durable(t, m, "a", strings.Repeat(".", 2*PageSize))
+		mustWrite(t, a, strings.Repeat("x", 2*PageSize), 0)
 	}, pages, "..", "x.", ".x", "xx")
 
 	// A truncation may come back, and growth after it shows no old bytes.
@@ -193,10 +193,10 @@ func TestCrashModels(t *testing.T) {
 	seen := map[CrashModel]map[string]bool{}
 	for seed := range uint64(60) {
 		m := NewMemFS(seed)
-		durable(t, m, "other", strings.Repeat("s", 4*pageSize))
-		a := durable(t, m, "a", strings.Repeat(".", n*pageSize))
-		mustWrite(t, a, strings.Repeat("x", n*pageSize), 0)
-		mustWrite(t, a, strings.Repeat("y", n*pageSize), n*pageSize)
+		durable(t, m, "other", strings.Repeat("s", 4*PageSize))
+		a := durable(t, m, "a", strings.Repeat(".", n*PageSize))
+		mustWrite(t, a, strings.Repeat("x", n*PageSize), 0)
+		mustWrite(t, a, strings.Repeat("y", n*PageSize), n*PageSize)
 		for model := CrashNone; model < crashModels; model++ {
 			d := m.Crash(model)
 			s := content(t, d, "a")
@@ -245,8 +245,8 @@ func TestCrashModels(t *testing.T) {
 // shape draws a file as a letter a page, ~ for one of two kinds, 0 for zeros.
 func shape(s string) string {
 	var out []byte
-	for ; len(s) > 0; s = s[min(len(s), pageSize):] {
-		page := s[:min(len(s), pageSize)]
+	for ; len(s) > 0; s = s[min(len(s), PageSize):] {
+		page := s[:min(len(s), PageSize)]
 		c := page[0]
 		if strings.Count(page, page[:1]) != len(page) {
 			c = '~'
@@ -262,9 +262,9 @@ func shape(s string) string {
 func TestCrashesRepeat(t *testing.T) {
 	run := func() (all []string) {
 		m := NewMemFS(7)
-		a := durable(t, m, "a", strings.Repeat(".", 20*pageSize))
+		a := durable(t, m, "a", strings.Repeat(".", 20*PageSize))
 		for i := range 20 {
-			mustWrite(t, a, "x", int64(i)*pageSize)
+			mustWrite(t, a, "x", int64(i)*PageSize)
 		}
 		for range 20 {
 			all = append(all, shape(content(t, m.Crash(CrashAny), "a")))
@@ -331,7 +331,7 @@ func TestDirtyPagesStayCached(t *testing.T) {
 
 func TestMediaFaults(t *testing.T) {
 	m := NewMemFS(1)
-	f := durable(t, m, "a", strings.Repeat(".", 3*pageSize))
+	f := durable(t, m, "a", strings.Repeat(".", 3*PageSize))
 	after := func(text string, off int64, fault error) string {
 		t.Helper()
 		m.Fail(OpWrite, 1, fault)
@@ -343,10 +343,10 @@ func TestMediaFaults(t *testing.T) {
 		f.DropCache(0, 0)
 		return shape(content(t, m, "a"))
 	}
-	if got := after(strings.Repeat("l", pageSize), 0, ErrLostWrite); got != "..." {
+	if got := after(strings.Repeat("l", PageSize), 0, ErrLostWrite); got != "..." {
 		t.Errorf("after a lost write %q", got)
 	}
-	if got := after(strings.Repeat("m", pageSize), 0, MisdirectedWrite{2}); got != "..m" {
+	if got := after(strings.Repeat("m", PageSize), 0, MisdirectedWrite{2}); got != "..m" {
 		t.Errorf("after a misdirected write %q", got)
 	}
 
@@ -419,28 +419,28 @@ func TestFail(t *testing.T) {
 
 func TestCapacity(t *testing.T) {
 	m := NewMemFS(1)
-	m.SetCapacity(3 * pageSize)
+	m.SetCapacity(3 * PageSize)
 	f := mustOpen(t, m, "a")
-	big := bytes.Repeat([]byte("x"), 4*pageSize)
-	if n, err := f.WriteAt(big, 100); n != 3*pageSize-100 || !errors.Is(err, syscall.ENOSPC) {
+	big := bytes.Repeat([]byte("x"), 4*PageSize)
+	if n, err := f.WriteAt(big, 100); n != 3*PageSize-100 || !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("write past the end of the disk: %d, %v", n, err)
 	}
 	mustWrite(t, f, "over", 0) // takes no new block
 	free := func(want int64) {
 		t.Helper()
-		if _, got, _ := m.Space("/"); got != want*pageSize {
+		if _, got, _ := m.Space("/"); got != want*PageSize {
 			t.Fatalf("%d bytes free, want %d blocks", got, want)
 		}
 	}
 	free(0)
-	f.Truncate(pageSize + 1)
+	f.Truncate(PageSize + 1)
 	free(1)
 	g := mustOpen(t, m, "b")
-	if err := g.Allocate(0, 2*pageSize); !errors.Is(err, syscall.ENOSPC) {
+	if err := g.Allocate(0, 2*PageSize); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("allocate: %v", err)
 	}
 	free(1)
-	if err := g.Allocate(0, pageSize); err != nil {
+	if err := g.Allocate(0, PageSize); err != nil {
 		t.Fatal(err)
 	}
 	if n, _ := g.Size(); n != 0 {
@@ -454,7 +454,7 @@ func TestCapacity(t *testing.T) {
 	free(1)
 	f.Sync()
 	m.SyncDir("/")
-	if _, got, _ := m.Crash(CrashNone).Space("/"); got != pageSize {
+	if _, got, _ := m.Crash(CrashNone).Space("/"); got != PageSize {
 		t.Fatalf("%d bytes free after a power cut", got)
 	}
 }
@@ -507,12 +507,12 @@ func TestMappingShowsWrites(t *testing.T) {
 	for _, d := range bothDisks(t) {
 		f := mustOpen(t, d.fs, d.in("a"))
 		mustWrite(t, f, "one", 0)
-		v, err := f.Map(pageSize)
+		v, err := f.Map(PageSize)
 		if err != nil {
 			t.Fatal(err)
 		}
 		mustWrite(t, f, "two", 3)
-		if got := string(v.Bytes()[:6]); got != "onetwo" || len(v.Bytes()) != pageSize {
+		if got := string(v.Bytes()[:6]); got != "onetwo" || len(v.Bytes()) != PageSize {
 			t.Fatalf("%s: mapping of %d bytes shows %q", d.name, len(v.Bytes()), got)
 		}
 		if err := errors.Join(v.Close(), f.Close()); err != nil {
@@ -581,7 +581,7 @@ func randomOp(r *random) func(d disk) string {
 	names := []string{"a", "b", "x", "x/a", "x/b", "x/y", "x/y/a", "b/z"}
 	name, other := names[r.below(len(names))], names[r.below(len(names))]
 	mode := []Mode{Read, ReadWrite, Create, CreateNew}[r.below(4)]
-	off, n := int64(r.below(3*pageSize)), r.below(2*pageSize)
+	off, n := int64(r.below(3*PageSize)), r.below(2*PageSize)
 	fill := byte('a' + r.below(26))
 	switch r.below(8) {
 	case 0:

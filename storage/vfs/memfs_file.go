@@ -1,4 +1,4 @@
-package storage
+package vfs
 
 import (
 	"bytes"
@@ -9,17 +9,18 @@ import (
 	"syscall"
 )
 
-const pageSize = 4096
+// PageSize is the size of a MemFS's pages and blocks, in bytes.
+const PageSize = 4096
 
 // memBytes is the content of a file as pages. A page is never changed, only
-// replaced; it may be shorter than pageSize, and zeros follow. Missing pages are
+// replaced; it may be shorter than PageSize, and zeros follow. Missing pages are
 // holes. No page reaches beyond size.
 type memBytes struct {
 	pages [][]byte
 	size  int64
 }
 
-func pagesOf(n int64) int64 { return (n + pageSize - 1) / pageSize }
+func pagesOf(n int64) int64 { return (n + PageSize - 1) / PageSize }
 
 func (b *memBytes) page(i int64) []byte {
 	if i < int64(len(b.pages)) {
@@ -45,7 +46,7 @@ func (b *memBytes) dropFrom(n int64) {
 	if k := pagesOf(n); k < int64(len(b.pages)) {
 		b.pages = b.pages[:k:k]
 	}
-	if rest := int(n % pageSize); rest != 0 && pagesOf(n) == int64(len(b.pages)) {
+	if rest := int(n % PageSize); rest != 0 && pagesOf(n) == int64(len(b.pages)) {
 		last := &b.pages[len(b.pages)-1]
 		*last = (*last)[:min(rest, len(*last)):min(rest, len(*last))]
 	}
@@ -56,10 +57,10 @@ func (b *memBytes) clone() memBytes { return memBytes{slices.Clone(b.pages), b.s
 // readAt fills p with what lies from off on, zeros beyond the end.
 func (b *memBytes) readAt(p []byte, off int64) {
 	for len(p) > 0 {
-		part := p[:min(int64(len(p)), pageSize-off%pageSize)]
+		part := p[:min(int64(len(p)), PageSize-off%PageSize)]
 		clear(part)
-		if page := b.page(off / pageSize); int64(len(page)) > off%pageSize {
-			copy(part, page[off%pageSize:])
+		if page := b.page(off / PageSize); int64(len(page)) > off%PageSize {
+			copy(part, page[off%PageSize:])
 		}
 		p, off = p[len(part):], off+int64(len(part))
 	}
@@ -177,12 +178,12 @@ func (f *memFile) WriteParts(parts [][]byte, off int64) (n int, err error) {
 // fit returns how many of n bytes from off on find blocks, and takes those.
 func (m *MemFS) fit(f *memNode, off int64, n int) int {
 	end := off + int64(n)
-	for i := off / pageSize; i*pageSize < end; i++ {
+	for i := off / PageSize; i*PageSize < end; i++ {
 		if i < f.alloc || f.seen.page(i) != nil {
 			continue
 		}
 		if m.room(1) == 0 {
-			return int(max(0, i*pageSize-off))
+			return int(max(0, i*PageSize-off))
 		}
 		m.used++
 	}
@@ -195,8 +196,8 @@ func (m *MemFS) write(f *memNode, p []byte, off int64, a astray) {
 		return
 	}
 	for rest, at := p, off; len(rest) > 0; {
-		i, in := at/pageSize, at%pageSize
-		part := rest[:min(int64(len(rest)), pageSize-in)]
+		i, in := at/PageSize, at%PageSize
+		part := rest[:min(int64(len(rest)), PageSize-in)]
 		old := f.seen.page(i)
 		page := make([]byte, max(int64(len(old)), in+int64(len(part))))
 		copy(page, old)
@@ -277,7 +278,7 @@ func (f *memFile) DropCache(off, n int64) error {
 		if n == 0 {
 			end = f.node.seen.size
 		}
-		f.node.dropCache(off/pageSize, pagesOf(end))
+		f.node.dropCache(off/PageSize, pagesOf(end))
 		if f.fs.cached {
 			f.node.drop(off, end)
 		}
