@@ -20,7 +20,7 @@ func TestAbandonedRequestsAreNotStarted(t *testing.T) {
 				time.AfterFunc(time.Second, c.NoReply)
 			}), func(s *Server) { s.MaxInFlight = maxInFlight })
 			p := b.helloPeer()
-			p.send(slices.Repeat(requestFrame(wire.APIProduce, 0, 2, &wire.ProduceRequest{Acks: acks, Batches: []wire.Batch{testBatch(100)}}), 3))
+			p.send(slices.Repeat(requestFrame(wire.APIProduce, 0, 2, &wire.ProduceRequest{Acks: acks, Batches: []wire.Batch{make([]byte, wire.HeaderSize)}}), 3))
 			time.Sleep(time.Millisecond)
 			p.Close()
 			time.Sleep(time.Minute)
