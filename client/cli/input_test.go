@@ -53,7 +53,6 @@ func TestLineInput(t *testing.T) {
 	s.stores(`-K '\t' --acks -1 -H k:v -H a:b=c -H 'T: x; y=z'`, "a\tb\n", `%k %s %h\n`, "a b k=v,a:b=c,T=x; y=z\n")
 	s.stores("-K= -Zp0", "a=\n", "%k %K %V %t %p %%", "a 1 -1 t 0 %")
 	s.fails("produce t", "ok\ncaf\xe9\n", 0, "line 2 is sent unchanged")
-	s.fails("produce t", "a\x00b\x00c\x00\n\x00", 1, "UTF-16 without a byte order mark")
 	s.fails("produce t", "\xff\xfea\x00\n\x00\x00\xd8a\x00", 1, "after line 1: invalid UTF-16")
 	s.fails("produce t", strings.Repeat("x", 2_000_000), 1, "bytes exceeds the topic's max.batch.bytes of 1048576")
 }

@@ -1,6 +1,7 @@
 package kafkadump
 
 import (
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf16"
 )
 
 // samples returns the output of Kafka 4.3.1's tool. The log holds offsets 0 to 48, and the snapshot covers those below 37.
@@ -74,6 +76,8 @@ func TestUsers(t *testing.T) {
 	f(log, snapshot)
 	f(between(log, 41, 49), snapshot, between(log, 37, 41))
 	f(snapshot, between(log, 0, 12), between(log, 37, 49)) // a gap that the snapshot covers
+	powerShell, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune("\ufeff"+snapshot+log)))
+	f(string(powerShell))
 	f("\ufeff" + strings.ReplaceAll("SLF4J: no binding\n"+snapshot+log, "\n", " \r\n\r\n"))
 }
 
@@ -108,7 +112,6 @@ func TestRefusals(t *testing.T) {
 		return regexp.MustCompile(`(?m)`+pattern).ReplaceAllString(text, "")
 	}
 	f("no metadata snapshot or log", "")
-	f("not UTF-8", "\xff\xfeD\x00u\x00")
 	f("lacks the log from offset 37", snapshot)
 	f("lacks the log from offset 37", snapshot, between(log, 0, 12))
 	f("lacks offsets 0 to 36", between(log, 37, 49))

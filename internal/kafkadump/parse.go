@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -69,14 +70,11 @@ var (
 
 // Read adds the files that r has the dump of. After an error d must not be used.
 func (d *Dump) Read(r io.Reader) error {
-	lines, number, before := bufio.NewScanner(r), 0, len(d.files)
+	lines, number, before := bufio.NewScanner(textfile.NewReader(r)), 0, len(d.files)
 	lines.Buffer(nil, maxLineBytes)
 	for lines.Scan() {
 		number++
-		line := strings.TrimSpace(strings.TrimPrefix(lines.Text(), "\ufeff"))
-		if number == 1 && strings.Contains(line, "\x00") {
-			return errors.New("this is not UTF-8 text; give the output of kafka-dump-log.sh, saved as UTF-8")
-		}
+		line := strings.TrimSpace(textfile.TrimMark(lines.Text()))
 		if err := d.parseLine(line); err != nil {
 			return fmt.Errorf("line %d: %w", number, err)
 		}

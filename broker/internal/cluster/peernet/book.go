@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
+	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
@@ -56,7 +56,8 @@ func OpenBook(dir *storage.Dir) (*Book, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", b.path(), err)
 	}
-	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
+	lines, _ := textfile.Lines(text) // text that does not decode is skipped, like a malformed line
+	for _, line := range lines {
 		var node wire.NodeID
 		var addr string
 		if _, err := fmt.Sscan(line, &node, &addr); err == nil {

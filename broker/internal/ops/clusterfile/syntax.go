@@ -99,7 +99,7 @@ func parse(text []byte) (all []*section, bad problems) {
 		bad.note(0, errors.New("the file is empty, as after a failed export"))
 	}
 	for i, line := range lines {
-		switch line = strings.TrimFunc(line, isBlank); {
+		switch line = strings.TrimSpace(line); {
 		case line == "" || line[0] == '#' || line[0] == ';':
 		case line[0] == '[':
 			s, err := parseHeader(line)
@@ -118,9 +118,6 @@ func parse(text []byte) (all []*section, bad problems) {
 	}
 	return all, bad
 }
-
-// isBlank includes the byte order mark, which is left inside files that were joined.
-func isBlank(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' }
 
 func parseHeader(line string) (*section, error) {
 	words, rest, err := split(line[1:], ']')
@@ -151,7 +148,7 @@ var closingQuotes = map[rune]string{'\'': "'", '“': "”", '‘': "’"}
 // straight double quotes allow escapes.
 func split(s string, stop rune) (words []string, rest string, err error) {
 	for {
-		s = strings.TrimLeftFunc(s, isBlank)
+		s = strings.TrimLeftFunc(s, unicode.IsSpace)
 		word, closed := "", true
 		switch r, size := utf8.DecodeRuneInString(s); {
 		case s == "" || r == '#' || r == ';':
@@ -166,7 +163,7 @@ func split(s string, stop rune) (words []string, rest string, err error) {
 			word, s, closed = strings.Cut(s[size:], closingQuotes[r])
 			err = textfile.CheckUTF8([]byte(word))
 		default:
-			tail := strings.TrimLeftFunc(s, func(r rune) bool { return r != stop && !isBlank(r) })
+			tail := strings.TrimLeftFunc(s, func(r rune) bool { return r != stop && !unicode.IsSpace(r) })
 			word, s = s[:len(s)-len(tail)], tail
 			err = textfile.CheckUTF8([]byte(word))
 		}
