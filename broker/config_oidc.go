@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,6 +11,7 @@ import (
 	"github.com/teralog/teralog/internal/bearer"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/oauth"
+	"github.com/teralog/teralog/internal/text/pemfile"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
@@ -61,10 +61,9 @@ func (c *Config) providerClient(dialer wire.Dialer, setting, ca string) (*http.C
 	if err != nil {
 		return nil, err
 	}
-	lines, err := textfile.Lines(text)
-	roots := x509.NewCertPool()
-	if err != nil || !roots.AppendCertsFromPEM([]byte(strings.Join(lines, "\n"))) {
-		return nil, fmt.Errorf("%s: %s holds no PEM certificate", setting, ca)
+	roots, err := pemfile.Pool(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w", setting, ca, err)
 	}
 	return oauth.NewHTTPClient(dialer, roots), nil
 }

@@ -3,14 +3,13 @@ package client
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"strconv"
-	"strings"
 
+	"github.com/teralog/teralog/internal/text/pemfile"
 	"github.com/teralog/teralog/internal/text/textfile"
 )
 
@@ -47,13 +46,12 @@ func (f TLSFiles) Config() (*tls.Config, error) {
 	}
 	c := &tls.Config{ServerName: f.ServerName, MinVersion: tls.VersionTLS12}
 	if f.CA != "" {
-		text, err := readPEM(f.CA)
+		text, err := textfile.Read(f.CA)
 		if err != nil {
 			return nil, fmt.Errorf("authorities: %w", err)
 		}
-		c.RootCAs = x509.NewCertPool()
-		if !c.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("authorities: %s holds no certificate in PEM", f.CA)
+		if c.RootCAs, err = pemfile.Pool(text); err != nil {
+			return nil, fmt.Errorf("authorities: %s: %w", f.CA, err)
 		}
 	}
 	switch {
@@ -62,21 +60,12 @@ func (f TLSFiles) Config() (*tls.Config, error) {
 	case f.Cert == "" || f.Key == "":
 		return nil, errors.New("a certificate needs its key, and a key its certificate")
 	}
-	cert, certErr := readPEM(f.Cert)
-	key, keyErr := readPEM(f.Key)
-	pair, err := tls.X509KeyPair(cert, key)
+	cert, certErr := textfile.Read(f.Cert)
+	key, keyErr := textfile.Read(f.Key)
+	pair, err := pemfile.KeyPair(cert, key)
 	if err := cmp.Or(certErr, keyErr, err); err != nil {
 		return nil, fmt.Errorf("certificate %s with key %s: %w", f.Cert, f.Key, err)
 	}
 	c.Certificates = []tls.Certificate{pair}
 	return c, nil
-}
-
-// readPEM undoes what editors do to a file: a byte order mark, UTF-16 and other line ends.
-func readPEM(path string) ([]byte, error) {
-	b, err := textfile.Read(path)
-	if lines, notText := textfile.Lines(b); notText == nil {
-		b = []byte(strings.Join(lines, "\n"))
-	}
-	return b, err
 }

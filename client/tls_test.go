@@ -37,7 +37,7 @@ func TestTLSFiles(t *testing.T) {
 	edited := "\ufeff" + strings.ReplaceAll(string(ca.PEM()), "\n", "\r")
 	f(TLSFiles{CA: testca.Write(t, dir, "edited.crt", []byte(edited), 0o644)}, "")
 	f(TLSFiles{CA: authority + ".not"}, "no such file")
-	f(TLSFiles{CA: key}, "holds no certificate in PEM")
+	f(TLSFiles{CA: key}, "only certificates belong there")
 	f(TLSFiles{Cert: cert}, "needs its key")
 	f(TLSFiles{Key: key}, "needs its key")
 	f(TLSFiles{Cert: cert, Key: other}, "does not match")

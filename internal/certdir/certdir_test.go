@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/teralog/teralog/internal/text/pemfile"
 )
 
 const year = 365 * 24 * time.Hour
@@ -126,7 +128,7 @@ func FuzzCerts(f *testing.F) {
 	}
 	f.Add(must(os.ReadFile(d.Path(CAFile))))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		if certs, err := parseCerts(text); (err == nil) != (len(certs) > 0) {
+		if certs, err := pemfile.Certificates(text); (err == nil) != (len(certs) > 0) {
 			t.Fatalf("got %d certificates, %v", len(certs), err)
 		}
 	})

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/teralog/teralog/internal/text/pemfile"
 )
 
 // ErrNotDeployed says that a text is not what a host was given.
@@ -14,7 +16,7 @@ var ErrNotDeployed = errors.New("expected the text of a host's " + CertFile + " 
 // Compare reports whether a folder's certificates differ from those that its host has, which are
 // in PEM. It fails if copying the folder to the host would undo a renewal or a change of the CA.
 func (d Dir) Compare(folder string, deployed []byte, now time.Time) (differs bool, _ error) {
-	all, err := parseCerts(deployed)
+	all, err := pemfile.Certificates(deployed)
 	hostCAs := slices.DeleteFunc(slices.Clone(all), func(c *x509.Certificate) bool { return !c.IsCA })
 	if err != nil || len(hostCAs) == 0 || len(all) != len(hostCAs)+1 {
 		return false, ErrNotDeployed

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
+	"github.com/teralog/teralog/internal/text/pemfile"
 	"github.com/teralog/teralog/internal/text/textfile"
 )
 
@@ -54,26 +54,9 @@ func readCerts(path string) ([]*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	certs, err := parseCerts(text)
+	certs, err := pemfile.Certificates(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return certs, nil
-}
-
-func parseCerts(text []byte) (certs []*x509.Certificate, _ error) {
-	// Files that were concatenated may each have a byte order mark, and lack the last line's end.
-	text = []byte(strings.NewReplacer("\uFEFF", "", "-----BEGIN", "\n-----BEGIN", "-----END CERTIFICATE-----", "-----END CERTIFICATE-----\n").Replace(string(text)))
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, err
-		}
-		certs = append(certs, c)
-	}
-	// A CA that is passed over would be dropped from every copy.
-	if len(certs) == 0 || len(certs) != strings.Count(string(text), "-----BEGIN") {
-		return nil, errors.New("it does not consist of certificates in PEM")
 	}
 	return certs, nil
 }
@@ -83,11 +66,9 @@ func readKey(path string) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if block, _ := pem.Decode(text); block != nil {
-		key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
-		if signer, ok := key.(crypto.Signer); err == nil && ok {
-			return signer, nil
-		}
+	key, err := pemfile.PrivateKey(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	return nil, fmt.Errorf("%s holds no private key in PKCS #8", path)
+	return key, nil
 }

@@ -3,14 +3,13 @@ package schemaregistry
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/url"
 	"strings"
 
 	"github.com/teralog/teralog/internal/oauth"
-	"github.com/teralog/teralog/internal/text/textfile"
+	"github.com/teralog/teralog/internal/text/pemfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -77,35 +76,25 @@ func (s Settings) load(read FileReader) (credentials, error) {
 		}
 	}
 	if s.CA != "" {
-		text, err := read.pem("schema-registry-ca", s.CA, false)
+		text, err := read("schema-registry-ca", s.CA, false)
 		if err != nil {
 			return c, err
 		}
-		c.tls.RootCAs = x509.NewCertPool()
-		if !c.tls.RootCAs.AppendCertsFromPEM(text) {
-			return c, fmt.Errorf("schema-registry-ca: %s holds no PEM certificate", s.CA)
+		if c.tls.RootCAs, err = pemfile.Pool(text); err != nil {
+			return c, fmt.Errorf("schema-registry-ca %s: %w", s.CA, err)
 		}
 	}
 	if s.Cert != "" {
-		cert, certErr := read.pem("schema-registry-cert", s.Cert, false)
-		key, keyErr := read.pem("schema-registry-key", s.Key, true)
+		cert, certErr := read("schema-registry-cert", s.Cert, false)
+		key, keyErr := read("schema-registry-key", s.Key, true)
 		if err := cmp.Or(certErr, keyErr); err != nil {
 			return c, err
 		}
-		pair, err := tls.X509KeyPair(cert, key)
+		pair, err := pemfile.KeyPair(cert, key)
 		if err != nil {
 			return c, fmt.Errorf("schema-registry-cert %s with schema-registry-key %s: %w", s.Cert, s.Key, err)
 		}
 		c.tls.Certificates = []tls.Certificate{pair}
 	}
 	return c, nil
-}
-
-// pem undoes what editors do to a file: a byte order mark, UTF-16 and other line ends.
-func (read FileReader) pem(setting, path string, private bool) ([]byte, error) {
-	text, err := read(setting, path, private)
-	if lines, notText := textfile.Lines(text); notText == nil {
-		text = []byte(strings.Join(lines, "\n"))
-	}
-	return text, err
 }

@@ -72,7 +72,7 @@ func TestLogin(t *testing.T) {
 	f(func(*Settings) {}, `"a" AVRO`)
 	f(func(s *Settings) { s.PasswordFile = file("wrong", "no secret") }, "status 401")
 	f(func(s *Settings) { s.CA = file("other", string(testca.New(t).PEM())) }, "unknown authority")
-	f(func(s *Settings) { s.CA = s.PasswordFile }, "holds no PEM certificate")
+	f(func(s *Settings) { s.CA = s.PasswordFile }, "holds no certificate in PEM")
 	f(func(s *Settings) { s.Cert, s.Key = "", "" }, "the schema registry failed")
 	f(func(s *Settings) { s.Key = s.Cert }, "with schema-registry-key")
 }

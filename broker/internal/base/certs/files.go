@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/text/pemfile"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -142,7 +142,7 @@ func (f Files) keyPair(k *bundle, prefix, certFile, keyFile string, now time.Tim
 	if err != nil {
 		return nil, err
 	}
-	pair, err := tls.X509KeyPair(cert, key)
+	pair, err := pemfile.KeyPair(cert, key)
 	if err != nil {
 		return nil, fmt.Errorf("%scert %s with %[1]skey %[3]s: %w", prefix, certFile, keyFile, err)
 	}
@@ -270,23 +270,17 @@ func nameOf(c *x509.Certificate) string {
 // authorities returns the unexpired certificates in text, which must
 // have at least one.
 func authorities(text []byte, now time.Time) (good []*x509.Certificate, _ error) {
-	var bad error
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			return nil, fmt.Errorf("it holds a %s; only certificates belong there", strings.ToLower(block.Type))
+	all, err := pemfile.Certificates(text)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range all {
+		if err = checkTime(c, now); err == nil {
+			good = append(good, c)
 		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, err
-		}
-		if err := checkTime(c, now); err != nil {
-			bad = err
-			continue
-		}
-		good = append(good, c)
 	}
 	if len(good) == 0 {
-		return nil, cmp.Or(bad, errors.New("it holds no certificate"))
+		return nil, err
 	}
 	return good, nil
 }

@@ -3,8 +3,7 @@ package meta
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
-	"errors"
+	"fmt"
 	"net"
 	"path"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/text/pemfile"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
@@ -156,13 +156,13 @@ func DialOptions(a wire.MirrorAccess) (o rpc.DialOptions, err error) {
 	}
 	o.TLS = &tls.Config{ServerName: a.ServerName, MinVersion: tls.VersionTLS12}
 	if a.CA != "" {
-		if o.TLS.RootCAs = x509.NewCertPool(); !o.TLS.RootCAs.AppendCertsFromPEM([]byte(a.CA)) {
-			return o, errors.New("the source's CA holds no PEM certificate")
+		if o.TLS.RootCAs, err = pemfile.Pool([]byte(a.CA)); err != nil {
+			return o, fmt.Errorf("the source's CA: %w", err)
 		}
 	}
 	if a.Cert != "" || a.Key != "" {
 		o.TLS.Certificates = make([]tls.Certificate, 1)
-		o.TLS.Certificates[0], err = tls.X509KeyPair([]byte(a.Cert), []byte(a.Key))
+		o.TLS.Certificates[0], err = pemfile.KeyPair([]byte(a.Cert), []byte(a.Key))
 	}
 	return o, err
 }
