@@ -29,7 +29,7 @@ func Demo(ctx context.Context, args []string, flights fs.FS, start Start, out, n
 	f := cmdline.NewFlags(demoHelp)
 	config, format := cluster.Config{Start: start.process, Nodes: 3}, "table"
 	f.StringVar(&config.Dir, "data-dir", "", "keep the brokers' files in this directory (by default they are removed)")
-	f.Var(cmdline.OneOf(&format, "table", "json"), "o", "table or json")
+	f.Output(&format, "table or json", "table", "json")
 	if !loadgen.IsTerminal(notes) {
 		notes = io.Discard
 	}

@@ -65,7 +65,7 @@ func Dev(ctx context.Context, args []string, start Start, out, notes io.Writer) 
 	kafkaPort := f.Int("kafka-port", 9092, "Kafka port of broker 1; see --port")
 	httpPort := f.Int("http-port", 7480, "console and metrics port of broker 1; see --port")
 	restart := f.Duration("restart-after", 0, "restart a broker this long after it exits (by default it stays down)")
-	f.Var(cmdline.OneOf(&format, "table", "json"), "o", "table or json")
+	f.Output(&format, "table or json", "table", "json")
 	var serveFlags, kafka []string
 	if i := slices.Index(args, "--"); i >= 0 {
 		args, serveFlags = args[:i], args[i+1:]

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -97,20 +98,20 @@ func (v *verification) parse(args []string, out io.Writer) error {
 		killEvery: 3 * time.Second, seed: rand.Uint64()}
 	format := "table"
 	f := cmdline.NewFlags(verifyHelp)
-	f.Var(cmdline.Var(&v.records, cmdline.ParseCount, cmdline.FormatCount), "records", "records to send")
-	f.Var(cmdline.Size(&v.size), "size", "bytes of a record's value, 24 to 64KiB")
+	f.Var(flagset.Var(&v.records, cmdline.ParseCount, cmdline.FormatCount), "records", "records to send")
+	f.Var(flagset.Size(&v.size), "size", "bytes of a record's value, 24 to 64KiB")
 	f.IntVar(&v.partitions, "partitions", v.partitions, "partitions of the topic, 1 to 1024")
 	f.IntVar(&v.producers, "producers", v.producers, "number of producers, one connection each, 1 to 64")
 	f.IntVar(&v.consumers, "consumers", v.consumers, "number of tailing consumers, each reading every partition, 0 to 16")
-	f.Var(cmdline.Var(&v.codec, wire.ParseCodec, wire.Codec.String), "codec", "compression: none, gzip, snappy or zstd")
-	f.Var(cmdline.OneOf(&v.flush, loadgen.FlushWords...), "flush", "when records are made durable: async, interval or sync")
+	f.Var(flagset.Var(&v.codec, wire.ParseCodec, wire.Codec.String), "codec", "compression: none, gzip, snappy or zstd")
+	f.Var(flagset.OneOf(&v.flush, loadgen.FlushWords...), "flush", "when records are made durable: async, interval or sync")
 	f.StringVar(&v.server, "server", "", "host:port of a running broker (by default one is started)")
 	v.tlsFiles.Flags(f.FlagSet)
 	f.StringVar(&v.node.dir, "data-dir", "", "where the started broker keeps its files (by default they are removed)")
 	f.BoolVar(&v.kill, "kill-broker", false, "kill the started broker at random moments with SIGKILL and start it again")
-	f.Var(cmdline.Duration(&v.killEvery), "kill-every", "mean time between kills")
+	f.Var(flagset.Duration(&v.killEvery), "kill-every", "mean time between kills")
 	f.Func("seed", "seed for kill times and partition choice (default: random)", func(s string) (err error) { v.seed, err = strconv.ParseUint(s, 10, 64); return err })
-	f.Var(cmdline.OneOf(&format, "table", "json"), "o", "table or json")
+	f.Output(&format, "table or json", "table", "json")
 	if err := f.Parse(args, out); err != nil {
 		return err
 	}

@@ -4,10 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/teralog/teralog/internal/cli/flagset"
@@ -49,33 +47,28 @@ func Log(_ context.Context, args []string, _ io.Reader, out, _ io.Writer) error 
 	if args[0] != "dump" && args[0] != "verify" && args[0] != "decrypt" {
 		return exitcode.With(exitcode.Usage, fmt.Errorf("unknown subcommand %q; use dump, verify or decrypt", args[0]))
 	}
-	f := flag.NewFlagSet("log", flag.ContinueOnError)
-	f.SetOutput(io.Discard)
+	var format string
+	var paths []string
+	f := flagset.NewUnlisted(logHelp)
+	f.Operands = &paths
+	f.Output(&format, "", "text", "json", "jsonl")
 	records := f.Bool("records", false, "")
 	keyFile := f.String("store-key-file", "", "")
-	format := f.String("o", "text", "")
-	flagset.Alias(f, "o", "output")
-	paths, err := flagset.Parse(f, args[1:])
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprint(out, logHelp)
-		return nil
-	case err != nil:
-		return exitcode.With(exitcode.Usage, err)
+	switch run, err := f.Parse(args[1:], out); {
+	case !run:
+		return err
 	case len(paths) == 0:
 		return exitcode.With(exitcode.Usage, errors.New("missing path; see teralog log --help"))
 	case len(paths) > 1:
 		return exitcode.With(exitcode.Usage, fmt.Errorf("expected one path but found two paths or more: %q", paths))
-	case !slices.Contains([]string{"text", "json", "jsonl"}, *format):
-		return exitcode.With(exitcode.Usage, fmt.Errorf("-o %q: expected one of text, json, jsonl; see teralog log --help", *format))
 	case args[0] == "decrypt":
 		return decryptObject(out, paths[0], *keyFile)
 	case *keyFile != "":
 		return exitcode.With(exitcode.Usage, errors.New("only decrypt takes --store-key-file"))
 	case args[0] == "dump":
-		return storage.Dump(out, vfs.OS(), paths[0], storage.DumpOptions{Records: *records, JSON: *format != "text"})
+		return storage.Dump(out, vfs.OS(), paths[0], storage.DumpOptions{Records: *records, JSON: format != "text"})
 	}
-	return verifyLog(out, paths[0], *format == "json")
+	return verifyLog(out, paths[0], format == "json")
 }
 
 func verifyLog(out io.Writer, path string, asJSON bool) error {

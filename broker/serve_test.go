@@ -223,7 +223,7 @@ func TestLogCommand(t *testing.T) {
 	f(2, `unknown subcommand "look"`, "look", dir)
 	f(2, "two paths", "dump", dir, part)
 	f(2, "--help", "dump")
-	f(2, "--help", "dump", dir, "-o", "xml")
+	f(2, "text, json, jsonl", "dump", dir, "-o", "xml")
 	f(2, "not defined", "dump", dir, "--recrds")
 	f(1, "no such file", "verify", dir+"/nothing")
 	log := part + "/00000000000000000000.log"

@@ -6,7 +6,6 @@ package sim
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"runtime"
@@ -15,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/internal/clustersim"
 	"github.com/teralog/teralog/sim/internal/output"
@@ -90,19 +90,19 @@ type simulation struct {
 const manySeeds = 2000
 
 func (s simulation) command(ctx context.Context, args []string, out, notes io.Writer) error {
-	f := flag.NewFlagSet("sim "+s.name, flag.ContinueOnError)
+	f := flagset.NewUnlisted(help)
 	seed := f.Uint64("seed", 1, "the first seed")
 	seeds := f.Uint64("seeds", 1, "how many")
 	trace := f.Bool("trace", false, "print every event")
-	asJSON, file := output.Flag(f), new(string)
+	format, file := f.Choice("o", "", "table", "json"), new(string)
 	if s.play != nil {
 		f.StringVar(file, "scenario", "", "play a scenario")
 	}
-	if run, err := output.Parse(f, args, notes, help); !run {
+	if run, err := f.Parse(args, notes); !run {
 		return err
 	}
 	sum, events, started := &summary{Simulation: s.name, Seed: *seed, Seen: map[string]int{}}, out, time.Now()
-	if *asJSON {
+	if *format == "json" {
 		events = notes
 	}
 	var err error
@@ -117,7 +117,7 @@ func (s simulation) command(ctx context.Context, args []string, out, notes io.Wr
 		err = s.many(ctx, *seed, *seeds, sum)
 	}
 	sum.Seconds, sum.Verdict = time.Since(started).Seconds(), output.Verdict(err)
-	if *asJSON {
+	if *format == "json" {
 		return errors.Join(err, output.JSON(out, sum))
 	}
 	if *file == "" && !*trace {

@@ -41,7 +41,7 @@ func TestJSON(t *testing.T) {
 
 	for _, command := range []string{"one", "cluster", "raft", "kill", "torture", "site-loss", "soak"} {
 		err := Run(t.Context(), []string{command, "-o", "xml"}, nil, io.Discard, io.Discard)
-		if coded, ok := err.(interface{ ExitCode() int }); !ok || coded.ExitCode() != 2 || !strings.Contains(err.Error(), "table or json") {
+		if coded, ok := err.(interface{ ExitCode() int }); !ok || coded.ExitCode() != 2 || !strings.Contains(err.Error(), "table, json") {
 			t.Errorf("%s -o xml: %v", command, err)
 		}
 	}

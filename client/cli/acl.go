@@ -49,9 +49,9 @@ func (f *flags) aclFlags() *aclSelection {
 	f.BoolVar(&s.prefixed, "prefix", false, "take the names as prefixes")
 	f.Func("op", "read, write, create, delete, alter, alter-only, describe, describe-configs, alter-configs or all; separated by commas", s.addOps)
 	f.StringVar(&s.host, "host", "", "client IP address or network, such as 10.0.0.0/8")
-	f.alias("transactional-id", "txn", "txn-id")
-	f.alias("prefix", "prefixed")
-	f.alias("op", "operation")
+	f.Alias("transactional-id", "txn", "txn-id")
+	f.Alias("prefix", "prefixed")
+	f.Alias("op", "operation")
 	return s
 }
 

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
@@ -128,15 +129,15 @@ Lists the trail, oldest first. -o jsonl streams the records exactly as stored.
 	f.StringVar(&filter.principal, "principal", "", "only this user")
 	f.StringVar(&filter.resource, "resource", "", "only this resource: NAME or TYPE:NAME")
 	f.StringVar(&filter.action, "action", "", "only this action, such as topic.delete, or family, such as topic")
-	f.Var(&enum{&filter.outcome, []string{"ok", "requested", "denied", "failed", "unknown"}}, "outcome",
+	f.Var(flagset.OneOf(&filter.outcome, "ok", "requested", "denied", "failed", "unknown"), "outcome",
 		"only ok, requested, denied, failed or unknown")
 	f.StringVar(&filter.tenant, "tenant", "", "only this tenant")
 	f.Func("offset", "only reads and writes of the record at PARTITION:OFFSET, not those of its retries and dead letters", filter.setOffset)
 	start := f.Int64("start", 0, "sequence number of the first record")
 	follow := f.Bool("follow", false, "keep printing new records until interrupted")
-	f.alias("follow", "f")
-	f.alias("since", "from")
-	f.alias("until", "to")
+	f.Alias("follow", "f")
+	f.Alias("since", "from")
+	f.Alias("until", "to")
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		if *start < 0 {
 			return usageError("--start must not be negative")

@@ -62,7 +62,7 @@ func (f *backupFlags) addMaxPause(d *time.Duration) {
 
 func (f *backupFlags) addYes() {
 	f.BoolVar(&f.yes, "yes", false, "do not ask")
-	f.alias("yes", "y")
+	f.Alias("yes", "y")
 }
 
 func (f *backupFlags) runAtURL(ctx context.Context, args []string, do func(client.Backups) error) error {

@@ -101,7 +101,7 @@ Writes tls.key, tls.crt and ca.crt to a new folder of DIR. It overwrites nothing
 	return f.runInDir(ctx, args, 0, func(dir certdir.Dir, _ []string) (err error) {
 		var request certdir.Request
 		switch {
-		case *user != "" && !f.isSet("node") && *hosts == "":
+		case *user != "" && !f.IsSet("node") && *hosts == "":
 			if request, err = certdir.ForClient(*user); err != nil {
 				return usageError("%v", err)
 			}

@@ -136,8 +136,8 @@ Exits with 10 while there is a problem; warnings do not change the exit code.
 	f.Var(&racks, "without-rack", "say instead what would stop without this rack; may be repeated")
 	f.Var(&nodes, "without-node", "say instead what would stop without these nodes")
 	f.Var(&ignored, "ignore", "kinds of problems that count only as warnings, such as mirror_failed")
-	f.alias("watch", "w")
-	f.alias("exit-when-healthy", "wait")
+	f.Alias("watch", "w")
+	f.Alias("exit-when-healthy", "wait")
 	return f.runLocal(ctx, args, 0, 0, func([]string) error {
 		w := &healthWatch{f: f, notes: notes, watch: *watch, until: *until, ignored: strings.Split(strings.Join(ignored, ","), ",")}
 		w.onlyLast = *until && !*watch && !isTerminal(out)

@@ -25,7 +25,7 @@ A value set here overrides the brokers' own configuration until it is unset.
 	f.Var(&set, "c", "a setting, key=value; may be repeated")
 	f.Var(&unset, "unset", "an override to remove; may be repeated")
 	f.Var(&nodes, "node", "only these brokers; their overrides win over the cluster's")
-	f.alias("c", "config", "set")
+	f.Alias("c", "config", "set")
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		changed, err := alterBrokerSettings(ctx, c, nodes, set, unset)
 		if err != nil {

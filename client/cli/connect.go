@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -48,11 +47,11 @@ type connection struct {
 	tokenScope     string
 }
 
-func (n *connection) addFlags(set *flag.FlagSet) {
+func (n *connection) addFlags(set *flagset.Flags) {
 	set.StringVar(&n.servers, "servers", cmp.Or(os.Getenv("TERALOG_SERVERS"), defaultServer), "bootstrap brokers, separated by commas (TERALOG_SERVERS)")
-	flagset.Alias(set, "servers", "bootstrap-server")
+	set.Alias("servers", "bootstrap-server")
 	set.DurationVar(&n.requestTimeout, "request-timeout", 30*time.Second, "how long to retry a failing request")
-	n.tls.Flags(set)
+	n.tls.Flags(set.FlagSet)
 	env := client.LoginFromEnv()
 	set.StringVar(&n.login.User, "auth-user", env.User, "user to log in as (TERALOG_USER)")
 	set.StringVar(&n.login.PasswordFile, "auth-password-file", env.PasswordFile, "file with the password of --auth-user (TERALOG_PASSWORD_FILE)")

@@ -66,9 +66,9 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 	f.StringVar(&s.rack, "rack", "", "read from an in-sync replica in this `rack`, if there is one")
 	f.BoolVar(&s.readCommitted, "read-committed", false, "skip aborted transactions, and wait for open ones; this is the default")
 	f.BoolVar(&s.uncommitted, "read-uncommitted", false, "also print the records of open and aborted transactions")
-	f.alias("from", "offset")
-	f.alias("p", "partition", "partitions")
-	f.alias("until-end", "e")
+	f.Alias("from", "offset")
+	f.Alias("p", "partition", "partitions")
+	f.Alias("until-end", "e")
 	p, group := newPrinter(f), newGroupFlags(f)
 	return f.run(ctx, args, 1, math.MaxInt, func(c *client.Client, args []string) (err error) {
 		patterns, err := parseTopicPatterns(args)

@@ -39,7 +39,7 @@ func newExecFlags(f *flags) *execFlags {
 	e := &execFlags{f: f}
 	f.StringVar(&e.command, "exec", "", "run this shell command for each record, with the value on stdin and the rest in TERALOG_RECORD_*; a non-zero exit is a failure")
 	f.Func("retries", "waits before each retry, such as 1s,10s,1m; end with 'forever' to repeat the last (default: no retries)", e.parseRetries)
-	e.mode = f.choice("retry-mode", "what waits for a retry: the partition, only the record's key, or nothing", "in-place", "ordered", "delayed")
+	e.mode = f.Choice("retry-mode", "what waits for a retry: the partition, only the record's key, or nothing", "in-place", "ordered", "delayed")
 	f.IntVar(&e.options.Workers, "workers", 1, "commands that run at once; records with the same key stay in order")
 	f.DurationVar(&e.options.Timeout, "exec-timeout", 0, "end a command after this time, as a failure")
 	f.IntVar(&e.permanentExit, "permanent-exit", 0, "exit status that makes a dead letter without retries")
@@ -68,13 +68,13 @@ func (e *execFlags) parseRetries(s string) error {
 
 func (e *execFlags) check() error {
 	switch {
-	case !e.f.isSet("exec"):
+	case !e.f.IsSet("exec"):
 		return e.f.forbid("needs --exec", "retries", "retry-mode", "workers", "exec-timeout", "permanent-exit")
 	case strings.TrimSpace(e.command) == "":
 		return usageError("--exec is empty, which would commit every record unprocessed")
 	case e.options.Workers < 1 || e.options.Timeout < 0:
 		return usageError("--workers must be at least 1, and --exec-timeout cannot be negative")
-	case e.options.Workers > 1 && e.f.isSet("n"):
+	case e.options.Workers > 1 && e.f.IsSet("n"):
 		return usageError("-n cannot be used with several workers")
 	}
 	return e.f.forbid("cannot be used with --exec", "temporary", "f", "skip-corrupt")

@@ -50,13 +50,13 @@ func newGroupFlags(f *flags) *groupFlags {
 	f.StringVar(&o.Instance, "instance", "", "static member id: a restart within --session-timeout causes no rebalance")
 	f.DurationVar(&o.SessionTimeout, "session-timeout", 10*time.Second, "how long the group waits for this member after a crash")
 	f.DurationVar(&o.ProcessTimeout, "process-timeout", 5*time.Minute, "how long this member may be blocked before it loses its partitions")
-	g.strategy = f.choice("strategy", "how the group divides partitions", "sticky", "range", "round-robin")
-	g.reset = f.choice("reset", "where to continue if the group's offset is no longer in the log", "fail", "start", "end")
-	f.alias("g", "group")
+	g.strategy = f.Choice("strategy", "how the group divides partitions", "sticky", "range", "round-robin")
+	g.reset = f.Choice("reset", "where to continue if the group's offset is no longer in the log", "fail", "start", "end")
+	f.Alias("g", "group")
 	return g
 }
 
-func (g *groupFlags) active() bool { return g.f.isSet("g") || g.options.Temporary }
+func (g *groupFlags) active() bool { return g.f.IsSet("g") || g.options.Temporary }
 
 // check rejects flags that would be ignored.
 func (g *groupFlags) check() error {
@@ -68,7 +68,7 @@ func (g *groupFlags) check() error {
 
 func (f *flags) forbid(why string, names ...string) error {
 	for _, name := range names {
-		if f.isSet(name) {
+		if f.IsSet(name) {
 			return usageError("%s%s %s", "--"[:min(len(name), 2)], name, why)
 		}
 	}
@@ -92,7 +92,7 @@ func (g *groupFlags) consume(ctx context.Context, c *client.Client, topics []str
 				return err
 			}
 		}
-		if g.f.isSet("exec") {
+		if g.f.IsSet("exec") {
 			return g.exec.handle(ctx, c, o, p)
 		}
 		return p.runGroup(ctx, c, o)

@@ -37,7 +37,7 @@ func (g *groupFlags) consumeQueue(ctx context.Context, c *client.Client, topics 
 	if s.untilEnd {
 		o.Range.To = client.End()
 	}
-	if !g.f.isSet("exec") {
+	if !g.f.IsSet("exec") {
 		return p.runQueue(ctx, c, o)
 	}
 	g.exec.options.Timeout = cmp.Or(g.exec.options.Timeout, o.ProcessTimeout)

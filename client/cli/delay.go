@@ -48,8 +48,8 @@ func delayList(ctx context.Context, args []string, _ io.Reader, out, notes io.Wr
 	var keys list
 	f.Var(&keys, "key", "list only the records with this key, in all partitions of TOPIC")
 	f.keyHexFlag("key")
-	f.alias("n", "limit")
-	f.alias("key", "k")
+	f.Alias("n", "limit")
+	f.Alias("key", "k")
 	return f.run(ctx, args, 0, 1, func(c *client.Client, args []string) error {
 		switch {
 		case len(keys) > 0 && (len(args) == 0 || *summary):
@@ -131,11 +131,11 @@ func delayCancel(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 	var keys list
 	f.Var(&keys, "key", "cancel the records with this key; may be repeated")
 	f.keyHexFlag("key")
-	f.alias("topic", "t")
-	f.alias("key", "k")
+	f.Alias("topic", "t")
+	f.Alias("key", "k")
 	return f.run(ctx, args, 0, wire.MaxListedDelays, func(c *client.Client, args []string) (err error) {
 		switch {
-		case len(args) > 0 && (f.isSet("topic") || len(keys) > 0):
+		case len(args) > 0 && (f.IsSet("topic") || len(keys) > 0):
 			return usageError("ids exclude --topic and --key; to cancel by key, use only --topic TOPIC --key KEY")
 		case len(args) == 0 && (*topic == "" || len(keys) == 0):
 			return usageError("give the ids of the records, or both --topic and --key")

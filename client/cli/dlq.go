@@ -159,7 +159,7 @@ func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader,
 	o.Filter, f.notes.w = filter.matches, notes
 	f.BoolVar(&o.DryRun, "dry-run", false, "count the letters and change nothing")
 	yes := f.Bool("yes", false, "do not ask for confirmation")
-	f.alias("yes", "y")
+	f.Alias("yes", "y")
 	var purge purgeFlags
 	if o.Discard {
 		purge.register(f)

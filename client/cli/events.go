@@ -29,7 +29,7 @@ limits reached, damage found. -o json prints one object per line.
 `, out)
 	f.formats("text", "jsonl")
 	follow := f.Bool("follow", false, "keep printing new events until interrupted")
-	f.alias("follow", "f")
+	f.Alias("follow", "f")
 	var kinds []string
 	f.Func("kind", "only these kinds, separated by commas", func(s string) error {
 		kinds = append(kinds, strings.Fields(strings.ReplaceAll(s, ",", " "))...)

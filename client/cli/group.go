@@ -242,17 +242,17 @@ func groupDelete(ctx context.Context, args []string, in io.Reader, out, notes io
 	f := newFlags(groupDeleteHelp, out)
 	topic := f.String("topic", "", "delete only the offsets of this topic, which no member may subscribe to")
 	yes := f.Bool("yes", false, "do not ask for confirmation")
-	f.alias("yes", "y")
+	f.Alias("yes", "y")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		group, what := args[0], "group "+printable(args[0])
-		if f.isSet("topic") {
+		if f.IsSet("topic") {
 			what = fmt.Sprintf("the offsets of %s in topic %s", what, printable(*topic))
 		}
 		d, err := c.DescribeGroup(ctx, group)
 		if err == nil {
 			err = confirm(ctx, in, notes, *yes, "delete "+what, group, offsetsTable(d, *topic))
 		}
-		if err == nil && f.isSet("topic") {
+		if err == nil && f.IsSet("topic") {
 			err = c.DeleteGroupOffsets(ctx, group, *topic)
 		} else if err == nil {
 			err = c.DeleteGroup(ctx, group)
@@ -260,7 +260,7 @@ func groupDelete(ctx context.Context, args []string, in io.Reader, out, notes io
 		if err != nil {
 			return err
 		}
-		if retries := seek.GroupTopics(d, true); len(retries) > 0 && !f.isSet("topic") {
+		if retries := seek.GroupTopics(d, true); len(retries) > 0 && !f.IsSet("topic") {
 			fmt.Fprintf(notes, "these topics of the group remain: %s %s\n", wire.DeadLetterTopic(group), strings.Join(retries, " "))
 		}
 		return f.report(map[string]any{"name": group, "topic": *topic, "deleted": true}, "deleted %s", what)

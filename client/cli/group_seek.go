@@ -52,9 +52,9 @@ func groupSeek(ctx context.Context, args []string, in io.Reader, out, notes io.W
 	f.Var(&s.partitions, "p", "only these partitions, separated by commas; may be repeated")
 	dryRun := f.Bool("dry-run", false, "show the new offsets and change nothing")
 	yes := f.Bool("yes", false, "do not ask for confirmation")
-	f.alias("topic", "topics", "t")
-	f.alias("p", "partition", "partitions")
-	f.alias("yes", "y")
+	f.Alias("topic", "topics", "t")
+	f.Alias("p", "partition", "partitions")
+	f.Alias("yes", "y")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
 		if s.window.From, err = seek.ParseTarget(*to, time.Now()); err != nil {
 			return usageError("--to %q: give one position, such as start, end, 42, -10, 2026-01-01 or -15m", *to)

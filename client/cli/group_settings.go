@@ -23,8 +23,8 @@ func groupAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Write
 	f.Var(&set, "c", "a setting, key=value; may be repeated")
 	f.Var(&unset, "unset", "a setting to return to its default; may be repeated")
 	dry := f.Bool("dry-run", false, "only check the change")
-	f.alias("c", "config", "set")
-	f.alias("unset", "delete-config")
+	f.Alias("c", "config", "set")
+	f.Alias("unset", "delete-config")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
 		if len(set)+len(unset) == 0 {
 			return usageError("nothing to change; give -c KEY=VALUE or --unset KEY")

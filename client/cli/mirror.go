@@ -47,7 +47,7 @@ and dead letters of their groups. The copies are read-only until a promotion.
 	readAll := f.Bool("read-all", false, "with --dry-run, read every record of a Kafka source")
 	options, a := newMirrorFlags(f), f.announcer(in, notes)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		if !f.isSet("source") || !f.isSet("topics") {
+		if !f.IsSet("source") || !f.IsSet("topics") {
 			return usageError("--source and --topics are required")
 		}
 		spec := wire.MirrorSpec{Name: args[0], Groups: []string{"*"}, Codec: wire.Snappy}
@@ -220,7 +220,7 @@ func mirrorAcceptGaps(ctx context.Context, args []string, _ io.Reader, out, _ io
 func mirrorDelete(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	f := newFlags("Usage: teralog mirror delete NAME [flags]\n\nRemoves a mirror. Its topics stay and become writable. Failback needs the promoted\nmirror, so delete that only after the reverse mirror runs.\n", out)
 	yes := f.Bool("yes", false, "do not ask")
-	f.alias("yes", "y")
+	f.Alias("yes", "y")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		m, err := c.DescribeMirror(ctx, args[0])
 		if err != nil {
@@ -289,14 +289,14 @@ unless its ends and group offsets stand still for 6 s.
 	dryRun := f.Bool("dry-run", false, "only report what would block the promotion, be lost, or not work")
 	noCut := f.Bool("no-cut", false, "with --force, keep every copied record, even parts of transactions, and no delayed ones")
 	timeout := f.Duration("timeout", 10*time.Minute, "how long to wait; the promotion continues afterwards")
-	f.alias("yes", "y")
+	f.Alias("yes", "y")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		name := args[0]
 		m, err := c.DescribeMirror(ctx, name)
 		if err != nil {
 			return err
 		}
-		if *noCut && (!*force || *dryRun || f.isSet("topics")) {
+		if *noCut && (!*force || *dryRun || f.IsSet("topics")) {
 			return usageError("--no-cut needs --force, and excludes --dry-run and --topics")
 		}
 		if *dryRun {
@@ -310,7 +310,7 @@ unless its ends and group offsets stand still for 6 s.
 		limited, cancel := context.WithTimeout(ctx, *timeout)
 		defer cancel()
 		err = supervise(notes, func() error { return mirrorProblem(limited, c, name) }, func() (err error) {
-			if f.isSet("topics") {
+			if f.IsSet("topics") {
 				m, err = c.Operator().Mirrors().PromoteTopics(limited, name, splitPatterns(topics), *force)
 			} else if *noCut {
 				m, err = c.Operator().Mirrors().PromoteWithoutCut(limited, name)

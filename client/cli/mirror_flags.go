@@ -33,7 +33,7 @@ func newMirrorFlags(f *flags) *mirrorFlags {
 	f.Var(&m.topics, "topics", "topics to copy, separated by commas; * and ? are wildcards")
 	f.Var(&m.groups, "groups", "groups whose offsets are copied, with wildcards as in --topics, or none (default *)")
 	f.StringVar(&m.rate, "rate", "none", "limit in bytes per second on the network, such as 100MB")
-	m.codec = f.choice("compression", "compression of the transfer", "snappy", "zstd", "gzip", "none")
+	m.codec = f.Choice("compression", "compression of the transfer", "snappy", "zstd", "gzip", "none")
 	f.IntVar(&m.replication, "replicas", 0, "replication factor of new topics; 0: this cluster's default")
 	f.BoolVar(&m.failback, "failback", false, "follow the source after a forced promotion of either cluster, quarantining this one's later records")
 	f.BoolVar(&m.acls, "acls", false, "copy ACLs, from Teralog also users and quotas, and follow their changes")

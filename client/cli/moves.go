@@ -25,7 +25,7 @@ func (f *flags) moveFlags() moveFlags {
 		wait:     f.Bool("wait", false, "show progress until the data has moved; an interrupt does not stop the moves"),
 		throttle: f.String("throttle", "", "set the cluster's limit on what each broker copies for moves, such as 50MiB/s, or none"),
 	}
-	f.alias("wait", "watch")
+	f.Alias("wait", "watch")
 	return m
 }
 
@@ -307,7 +307,7 @@ Shows the moves in progress, with bytes left, rate and time remaining.
 	wait := f.Bool("wait", false, "show progress until no move is left")
 	cancel := f.Bool("cancel", false, "return the partitions to their previous replicas")
 	dry := f.Bool("dry-run", false, "with --cancel, only check")
-	f.alias("wait", "watch")
+	f.Alias("wait", "watch")
 	return f.run(ctx, args, 0, 1, func(c *client.Client, args []string) error {
 		topic := cmp.Or(args...)
 		if *wait && !*cancel {

@@ -175,7 +175,7 @@ only peers changes, to the other brokers in DIR.
 	f.addDays()
 	return f.runInDir(ctx, args, 0, func(dir certdir.Dir, _ []string) (err error) {
 		if *replace {
-			if *node < 1 || *node >= 1<<31-1 || slices.ContainsFunc([]string{"host", "like", "rack", "data-dirs", "days"}, f.isSet) {
+			if *node < 1 || *node >= 1<<31-1 || slices.ContainsFunc([]string{"host", "like", "rack", "data-dirs", "days"}, f.IsSet) {
 				return usageError("--replace takes only --dir and --node, since the broker keeps its certificate and settings")
 			}
 			return f.prepareReplacement(dir, wire.NodeID(*node))

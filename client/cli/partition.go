@@ -31,7 +31,7 @@ func Partition(ctx context.Context, args []string, in io.Reader, out, notes io.W
 // TOPIC/N, TOPIC N or TOPIC -p N.
 func (f *flags) runOnPartition(ctx context.Context, args []string, do func(*client.Client, wire.PartitionStatus) error) error {
 	flagged := f.String("p", "", "the partition, instead of TOPIC/PARTITION")
-	f.alias("p", "partition")
+	f.Alias("p", "partition")
 	return f.run(ctx, args, 1, 2, func(c *client.Client, args []string) error {
 		topic, suffix, _ := strings.Cut(args[0], "/")
 		given := slices.DeleteFunc(append([]string{suffix, *flagged}, args[1:]...), func(s string) bool { return s == "" })
@@ -206,10 +206,10 @@ The new leader also becomes the preferred leader.
   teralog partition transfer-leader orders/3 --to 2
 `, out)
 	to := f.String("to", "", "an in-sync replica (default: any other one)")
-	f.alias("to", "node")
+	f.Alias("to", "node")
 	return f.runOnPartition(ctx, args, func(c *client.Client, p wire.PartitionStatus) (err error) {
 		node := wire.NoNode
-		if f.isSet("to") {
+		if f.IsSet("to") {
 			if node, err = parseNode(*to); err != nil {
 				return err
 			}
@@ -240,7 +240,7 @@ ones are in sync.
 	var from, to nodeList
 	f.Var(&to, "to", "the new replicas")
 	f.Var(&from, "from", "the replicas that --to replaces (default: all)")
-	f.alias("to", "replicas")
+	f.Alias("to", "replicas")
 	node := f.String("node", "", "with --dir, the broker whose replica moves")
 	dir := f.String("dir", "", "the path or id of a data directory, as in node ls --dirs")
 	cancel := f.Bool("cancel", false, "cancel the move in progress")
@@ -318,7 +318,7 @@ have are lost for good, and their offsets are used again.
   teralog partition recover orders/3 --unsafe --yes
 `, out)
 	unsafe := f.Bool("unsafe", false, "accept the loss of acknowledged records")
-	f.alias("unsafe", "unclean")
+	f.Alias("unsafe", "unclean")
 	yes := f.Bool("yes", false, "do not ask for confirmation")
 	dry := f.Bool("dry-run", false, "only show where the running replicas end")
 	return f.runOnPartition(ctx, args, func(c *client.Client, p wire.PartitionStatus) error {

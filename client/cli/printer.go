@@ -52,10 +52,10 @@ func newPrinter(f *flags) *printer {
 	})
 	f.keyHexFlag("key")
 	f.addRegistryFlags()
-	f.alias("n", "num", "max-messages")
-	f.alias("f", "format")
-	f.alias("key", "k")
-	f.alias("header", "H")
+	f.Alias("n", "num", "max-messages")
+	f.Alias("f", "format")
+	f.Alias("key", "k")
+	f.Alias("header", "H")
 	return p
 }
 
@@ -74,7 +74,7 @@ func (p *printer) open(ctx context.Context) (err error) {
 			}
 			return format.appendRecord(dst, m)
 		}
-	case p.f.isSet("o"):
+	case p.f.IsSet("o"):
 		return usageError("-f and -o both set the output format; use one")
 	default:
 		p.format, err = parseFormat(p.template, &p.decoder)
@@ -89,7 +89,7 @@ func (p *printer) open(ctx context.Context) (err error) {
 
 // findKeys asks the schema registry how the topics store --key.
 func (p *printer) findKeys(topics []string) error {
-	if p.filter.Key == nil || p.f.isSet("key-hex") {
+	if p.filter.Key == nil || p.f.IsSet("key-hex") {
 		return nil
 	}
 	for _, topic := range topics {

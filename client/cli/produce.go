@@ -48,8 +48,8 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 	file := f.String("file", "", "read this file instead of standard input")
 	quiet := f.Bool("q", false, "do not print acknowledgements")
 	timeout := f.Duration("delivery-timeout", 2*time.Minute, "how long to try to deliver a record")
-	f.alias("z", "compression")
-	f.alias("q", "quiet")
+	f.Alias("z", "compression")
+	f.Alias("q", "quiet")
 	if i := slices.Index(args, "-K="); i >= 0 { // like -K:, not an empty delimiter
 		args = slices.Concat(args[:i], []string{"-K=="}, args[i+1:])
 	}
@@ -85,7 +85,7 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 		}}.run(ctx)
 	}
 	return f.runLocal(ctx, args, 1, 1, func(args []string) error {
-		if f.isSet("expect-offset") && f.isSet("delivery-timeout") && *timeout > 0 { // a conditional append is one request
+		if f.IsSet("expect-offset") && f.IsSet("delivery-timeout") && *timeout > 0 { // a conditional append is one request
 			f.requestTimeout = *timeout
 		}
 		return f.connect(ctx, func(c *client.Client) error { return produce(c, args) })

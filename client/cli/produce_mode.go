@@ -44,15 +44,15 @@ func newProduceMode(f *flags) *produceMode {
 		m.delay, err = units.ParseDelay(s)
 		return err
 	})
-	f.alias("txn", "transactional-id")
-	f.alias("txn-timeout", "transaction-timeout")
+	f.Alias("txn", "transactional-id")
+	f.Alias("txn-timeout", "transaction-timeout")
 	return m
 }
 
-func (m *produceMode) delayed() bool { return m.f.isSet("delay") || m.f.isSet("deliver-at") }
+func (m *produceMode) delayed() bool { return m.f.IsSet("delay") || m.f.IsSet("deliver-at") }
 
 func (m *produceMode) check(acks client.Acks) error {
-	switch set := m.f.isSet; {
+	switch set := m.f.IsSet; {
 	case !set("txn") && (*m.abort || set("txn-timeout")):
 		return usageError("--abort and --txn-timeout require --txn ID")
 	case set("txn") && acks != client.AcksAll:
@@ -99,10 +99,10 @@ func (r produceRun) run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(grace, giveUp) })()
 
 	var err error
-	switch r.d.atomic = r.f.isSet("txn") || r.f.isSet("expect-offset"); {
+	switch r.d.atomic = r.f.IsSet("txn") || r.f.IsSet("expect-offset"); {
 	case !r.d.atomic:
 		return r.plain(ctx, sending)
-	case r.f.isSet("txn"):
+	case r.f.IsSet("txn"):
 		err = r.transactional(ctx, sending)
 	default:
 		err = r.conditional(ctx, sending)

@@ -144,8 +144,8 @@ func namesFile(flag string) bool {
 }
 
 func isConnectionFlag(name string) bool {
-	var set flag.FlagSet
-	new(connection).addFlags(&set)
+	set := flagset.New("")
+	new(connection).addFlags(set)
 	return set.Lookup(name) != nil
 }
 
@@ -153,7 +153,7 @@ func isConnectionFlag(name string) bool {
 // default profile does not apply when the user names servers: its credentials
 // belong to another cluster.
 func (f *flags) applyProfile() error {
-	if f.profile == "" && (f.isSet("servers") || os.Getenv("TERALOG_SERVERS") != "") {
+	if f.profile == "" && (f.IsSet("servers") || os.Getenv("TERALOG_SERVERS") != "") {
 		return nil
 	}
 	p, err := loadProfiles()
@@ -171,10 +171,10 @@ func (f *flags) applyProfile() error {
 		if !isConnectionFlag(key) && !isRegistryFlag(key) {
 			return usageError("%s: profile %q: %q is not a connection flag", p.path, name, key)
 		}
-		if f.isSet(key) || isRegistryFlag(key) && !withRegistry {
+		if f.IsSet(key) || isRegistryFlag(key) && !withRegistry {
 			continue
 		}
-		if _, err := flagset.Parse(f.FlagSet, []string{"--" + key + "=" + value}); err != nil {
+		if _, err := f.Apply([]string{"--" + key + "=" + value}); err != nil {
 			return usageError("%s: profile %q: %w", p.path, name, err)
 		}
 	}
@@ -198,7 +198,7 @@ func (f *flags) overriddenBy(profile map[string]string) (all []string) {
 	for _, v := range identityVariables {
 		given := os.Getenv(v.variable)
 		path, _ := filepath.Abs(given) // as a profile stores a file's name
-		if used, stored := profile[v.flag]; stored && given != "" && used != given && used != path && !f.isSet(v.flag) {
+		if used, stored := profile[v.flag]; stored && given != "" && used != given && used != path && !f.IsSet(v.flag) {
 			all = append(all, fmt.Sprintf("%s=%s with %s, unless you give --%s", v.variable, printable(given), printable(used), v.flag))
 		}
 	}

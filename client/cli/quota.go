@@ -62,7 +62,7 @@ Takes effect at once. Limits that are not given stay; 0 or none removes one.
 			return nil
 		})
 	}
-	f.alias("user", "principal")
+	f.Alias("user", "principal")
 	f.limitFlag(&q.Bytes, "bytes", "bytes produced and fetched per second, on each broker", units.ParseSize)
 	f.limitFlag(&q.Requests, "requests", "requests per second, on each broker", parseLimit)
 	f.limitFlag(&q.Connections, "connections", "connections to each broker", parseLimit)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/schemaregistry"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
@@ -33,19 +34,19 @@ func (f *flags) addRegistryFlags() {
 }
 
 func isRegistryFlag(name string) bool {
-	f := flags{FlagSet: new(flag.FlagSet)}
+	f := flags{Flags: flagset.New("")}
 	f.addRegistryFlags()
 	return f.Lookup(name) != nil
 }
 
 // takesRegistryOf reports whether a profile's registry flags apply. Its login must not go to another registry.
 func (f *flags) takesRegistryOf(profile map[string]string) bool {
-	return f.Lookup(registryFlag) != nil && (!f.isSet(registryFlag) || f.registry.URL == profile[registryFlag])
+	return f.Lookup(registryFlag) != nil && (!f.IsSet(registryFlag) || f.registry.URL == profile[registryFlag])
 }
 
 // checkRegistryOf keeps a profile from storing a password in a URL, or settings that no command would take.
 func checkRegistryOf(profile map[string]string) error {
-	f := flags{FlagSet: new(flag.FlagSet)}
+	f := flags{Flags: flagset.New("")}
 	f.addRegistryFlags()
 	f.VisitAll(func(g *flag.Flag) { _ = g.Value.Set(profile[g.Name]) }) // a string takes any text
 	if err := f.registry.Check(); err != nil {

@@ -40,7 +40,7 @@ type source struct {
 
 func newSource(f *flags) *source {
 	s := &source{}
-	s.format = f.choice("input", "input format: lines, jsonl or raw; see above", "lines", "jsonl", "json", "raw")
+	s.format = f.Choice("input", "input format: lines, jsonl or raw; see above", "lines", "jsonl", "json", "raw")
 	f.Func("k", "key of every record", func(v string) error { s.key = []byte(v); return nil })
 	f.Func("K", `delimiter between key and value, such as : or '\t'`, func(v string) error { s.delimiter = unescape(v); return nil })
 	f.Func("H", "a header of every record, key=value or key:value; may be repeated", func(v string) error {
@@ -52,11 +52,11 @@ func newSource(f *flags) *source {
 	f.BoolVar(&s.keepPartition, "keep-partition", false, "send each JSON record to the partition it names")
 	f.BoolVar(&s.emptyIsNull, "Z", false, "send an empty value as null")
 	f.keyHexFlag("k")
-	f.alias("k", "key")
-	f.alias("K", "key-delimiter")
-	f.alias("H", "header")
-	f.alias("p", "partition")
-	f.alias("Z", "tombstone")
+	f.Alias("k", "key")
+	f.Alias("K", "key-delimiter")
+	f.Alias("H", "header")
+	f.Alias("p", "partition")
+	f.Alias("Z", "tombstone")
 	return s
 }
 
@@ -66,9 +66,9 @@ func (s *source) bind(ctx context.Context, f *flags, c *client.Client, topic str
 	switch n, err := c.Partitions(ctx, topic); {
 	case err != nil:
 		return err
-	case f.isSet("p") && s.partition < 0 || s.partition >= int(n):
+	case f.IsSet("p") && s.partition < 0 || s.partition >= int(n):
 		return usageError("-p %d: topic %s has partitions 0 to %d", s.partition, topic, n-1)
-	case s.keepPartition && (!s.isJSON() || f.isSet("p")):
+	case s.keepPartition && (!s.isJSON() || f.IsSet("p")):
 		return usageError("--keep-partition requires --input jsonl and excludes -p")
 	}
 	return nil

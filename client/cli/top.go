@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
@@ -20,7 +21,7 @@ func (f *flags) trafficFlags(limit int) *client.TrafficOptions {
 	o := &client.TrafficOptions{SortBy: "bytes"}
 	f.DurationVar(&o.Window, "interval", time.Second, "time over which rates are measured, 100ms to 10s")
 	f.IntVar(&o.Limit, "limit", limit, "rows of each table")
-	f.Var(&enum{&o.SortBy, []string{"bytes", "in", "out", "count"}}, "sort", "order of the rows: bytes, in, out, or count for records and requests")
+	f.Var(flagset.OneOf(&o.SortBy, "bytes", "in", "out", "count"), "sort", "order of the rows: bytes, in, out, or count for records and requests")
 	f.StringVar(&o.Match, "match", "", "only rows with this text in a name or an address")
 	return o
 }
@@ -41,7 +42,7 @@ it prints one measurement unless -n asks for more; each is one line of JSON.
 	rounds := f.Uint("n", 0, "number of measurements; 0: until interrupted")
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
 		live := isTerminal(out) && !f.json() && *rounds != 1
-		if !live && !f.isSet("n") {
+		if !live && !f.IsSet("n") {
 			*rounds = 1
 		}
 		for n := uint(0); n < *rounds || *rounds == 0; n++ {

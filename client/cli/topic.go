@@ -57,9 +57,9 @@ func topicCreate(ctx context.Context, args []string, in io.Reader, out, notes io
 	dry := f.Bool("dry-run", false, "validate the request without creating the topic")
 	placement := f.placementFlag()
 	a := f.announcer(in, notes)
-	f.alias("p", "partitions")
+	f.Alias("p", "partitions")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
-		if !f.isSet("p") {
+		if !f.IsSet("p") {
 			*partitions = max(len(*placement), 1)
 		}
 		if *partitions < 1 || *partitions > math.MaxInt32 {

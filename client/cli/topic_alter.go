@@ -27,12 +27,12 @@ In a script, a change that removes records at once needs --yes.
 	var unset list
 	f.Var(&unset, "unset", "a setting to return to its default; may be repeated")
 	shape := f.topicFlags("the new number of replicas", "a setting")
-	f.alias("c", "set")
-	f.alias("unset", "delete-config")
+	f.Alias("c", "set")
+	f.Alias("unset", "delete-config")
 	m := f.moveFlags()
 	a := f.announcer(in, notes)
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
-		if len(shape.settings)+len(unset) == 0 && !f.isSet("r") {
+		if len(shape.settings)+len(unset) == 0 && !f.IsSet("r") {
 			return usageError("nothing to change; give -c KEY=VALUE, --unset KEY or -r N")
 		}
 		name, change := args[0], client.TopicChange{Unset: unset}
@@ -85,7 +85,7 @@ terminal, the command asks first for such a topic, or if a strict queue reads th
   teralog topic add-partitions orders -p 24
 `, out)
 	total := f.Int("p", 0, "the new total number of partitions")
-	f.alias("p", "partitions")
+	f.Alias("p", "partitions")
 	placement := f.placementFlag()
 	dry := f.Bool("dry-run", false, "only check the change")
 	a := f.announcer(in, notes)

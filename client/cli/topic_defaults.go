@@ -23,7 +23,7 @@ records at once needs --yes.
 	var set, unset list
 	f.Var(&set, "c", "a default, key=value; may be repeated")
 	f.Var(&unset, "unset", "a default to remove; may be repeated")
-	f.alias("c", "config", "set")
+	f.Alias("c", "config", "set")
 	dry := f.Bool("dry-run", false, "only check the change")
 	a := f.announcer(in, notes)
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {

@@ -46,7 +46,7 @@ Without NAME, lists the holds.
 	release := f.Bool("release", false, "end the open hold")
 	a := f.announcer(in, notes)
 	return f.run(ctx, args, 0, 1, func(c *client.Client, args []string) (err error) {
-		switch dated := f.isSet("until"); {
+		switch dated := f.IsSet("until"); {
 		case dated && *release:
 			return usageError("give --until or --release, not both")
 		case len(args) == 0 && (dated || *release):
@@ -61,7 +61,7 @@ Without NAME, lists the holds.
 			return releaseHold(ctx, c, f, args[0])
 		}
 		name, end := args[0], time.Time{}
-		if f.isSet("until") {
+		if f.IsSet("until") {
 			if end, err = parseHoldEnd(*until, notes); err != nil {
 				return err
 			}

@@ -38,8 +38,8 @@ Deletes the oldest records on every replica. A time is that of the append.
 	dry := f.Bool("dry-run", false, "only show what would be deleted")
 	var purge purgeFlags
 	purge.register(f)
-	f.alias("before", "offset", "to")
-	f.alias("p", "partition")
+	f.Alias("before", "offset", "to")
+	f.Alias("p", "partition")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		at, err := parseTrimPoint(strings.TrimSpace(*before), notes)
 		if err = cmp.Or(err, purge.check()); err != nil {
@@ -52,7 +52,7 @@ Deletes the oldest records on every replica. A time is that of the append.
 		if h := client.HoldOf(t); h.Active() && *dry {
 			return usageError("topic %s is %s, so it cannot be trimmed", t.Name, describeHold(h))
 		}
-		if f.isSet("p") {
+		if f.IsSet("p") {
 			if *partition < 0 || *partition >= len(t.Partitions) {
 				return noSuchPartition(t.Name, len(t.Partitions), *partition)
 			}

@@ -74,7 +74,7 @@ func txnList(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) 
 	hanging := f.Bool("hanging", false, "only transactions that have blocked read_committed consumers for --older-than")
 	age := f.Duration("older-than", 2*time.Second, "the age from which a transaction counts as hanging; implies --hanging")
 	return f.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
-		*hanging = *hanging || f.isSet("older-than")
+		*hanging = *hanging || f.IsSet("older-than")
 		txns, missing := c.ListTxns(ctx, *hanging)
 		if missing != nil && !incomplete(missing) {
 			return missing
@@ -110,7 +110,7 @@ func txnDescribe(ctx context.Context, args []string, _ io.Reader, out, _ io.Writ
 func txnAbort(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
 	f := newFlags("Usage: teralog txn abort ID [flags]\n\nAborts the open transaction of a transactional id, as its time-out would. Its\nproducer cannot commit it any more.\n", out)
 	f.Bool("yes", false, "accepted for scripts; abort asks no question")
-	f.alias("yes", "y")
+	f.Alias("yes", "y")
 	return runOnNamed(ctx, f, args, (*client.Client).DescribeTxn, func(c *client.Client, d wire.TxnDescription) error {
 		if d.State != wire.TxnOpen && d.State != wire.TxnAborting {
 			return wire.Errorf(wire.CodeInvalidTxnState, "%q has no open transaction: its state is %v", d.Producer.TxnID, d.State)

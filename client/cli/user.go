@@ -127,7 +127,7 @@ func userAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer
 	grant, revoke := f.rolesFlag("role", "role to grant"), f.rolesFlag("remove-role", "role to take away")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
 		u.Name = principalName(args[0])
-		roles, attributes := len(*grant)+len(*revoke) > 0, f.isSet("tenant") || f.isSet("superuser")
+		roles, attributes := len(*grant)+len(*revoke) > 0, f.IsSet("tenant") || f.IsSet("superuser")
 		if !roles && !attributes {
 			return usageError("give --role, --remove-role, --tenant or --superuser")
 		}
@@ -141,10 +141,10 @@ func userAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer
 			return err
 		}
 		for _, old := range users {
-			if old.Name == u.Name && !f.isSet("tenant") {
+			if old.Name == u.Name && !f.IsSet("tenant") {
 				u.Tenant = old.Tenant
 			}
-			if old.Name == u.Name && !f.isSet("superuser") {
+			if old.Name == u.Name && !f.IsSet("superuser") {
 				u.Superuser = old.Superuser
 			}
 		}

@@ -104,14 +104,14 @@ func (f *flags) topicFlags(replicasDoc, settingDoc string) *topicFlags {
 	t := &topicFlags{f: f}
 	f.IntVar(&t.replicas, "r", 0, replicasDoc)
 	f.Var(&t.settings, "c", settingDoc+", key=value; may be repeated")
-	f.alias("r", "replicas", "replication-factor")
-	f.alias("c", "config")
+	f.Alias("r", "replicas", "replication-factor")
+	f.Alias("c", "config")
 	return t
 }
 
 // parse returns 0 replicas if -r was not given.
 func (t *topicFlags) parse() (replicas int16, _ []wire.Setting, _ error) {
-	if t.f.isSet("r") && (t.replicas < 1 || t.replicas > math.MaxInt16) {
+	if t.f.IsSet("r") && (t.replicas < 1 || t.replicas > math.MaxInt16) {
 		return 0, nil, usageError("-r %d: a partition has at least one replica, and at most one per broker", t.replicas)
 	}
 	settings, err := parseSettings(t.settings)

@@ -9,91 +9,26 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/text/spelling"
-	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
-// Flags are those of one workload, with what stands before them in --help.
-type Flags struct {
-	*flag.FlagSet
-	help string
-
-	Operands *[]string // receives the arguments that are not flags; nil: none are allowed
-}
+// Flags are those of one workload.
+type Flags struct{ *flagset.Flags }
 
 // NewFlags returns an empty set of flags, whose usage message begins with help.
-func NewFlags(help string) *Flags {
-	f := &Flags{FlagSet: flag.NewFlagSet("", flag.ContinueOnError), help: help}
-	f.SetOutput(io.Discard)
-	return f
-}
+func NewFlags(help string) *Flags { return &Flags{flagset.New(help)} }
 
-// Parse reads args. If help was asked for it is printed
-// to out and the error is flag.ErrHelp.
+// Parse reads args. Its help shows the flags' current values as the defaults, since a workload
+// may have changed a shared one. After printing help to out it returns flag.ErrHelp.
 func (f *Flags) Parse(args []string, out io.Writer) error {
-	if f.Lookup("o") != nil && f.Lookup("output") == nil {
-		flagset.Alias(f.FlagSet, "o", "output")
-	}
-	f.VisitAll(func(g *flag.Flag) { g.DefValue = g.Value.String() }) // a workload may have changed a shared default
-	switch rest, err := flagset.Parse(f.FlagSet, args); {
-	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprintf(out, "%s\nFlags:\n", f.help)
-		flagset.Print(out, f.FlagSet)
+	f.VisitAll(func(g *flag.Flag) { g.DefValue = g.Value.String() })
+	if run, err := f.Flags.Parse(args, out); run || err != nil {
 		return err
-	case err != nil:
-		return Usage(err)
-	case f.Operands != nil:
-		*f.Operands = rest
-	case len(rest) > 0:
-		return Usage(fmt.Errorf("unexpected argument %q; --help lists the flags", rest[0]))
 	}
-	return nil
-}
-
-// IsSet reports whether the flag was given.
-func (f *Flags) IsSet(name string) (set bool) {
-	f.Visit(func(g *flag.Flag) { set = set || g.Name == name })
-	return set
-}
-
-// A value is a flag with a grammar of its own.
-type value[T any] struct {
-	to     *T
-	parse  func(string) (T, error)
-	format func(T) string
-}
-
-func (v value[T]) String() string {
-	if v.to == nil {
-		return ""
-	}
-	return v.format(*v.to)
-}
-
-func (v value[T]) Set(s string) (err error) {
-	*v.to, err = v.parse(s)
-	return err
-}
-
-// OneOf is a flag whose value is one of a few words.
-func OneOf(to *string, words ...string) flag.Value {
-	return value[string]{to, func(s string) (string, error) {
-		for _, w := range words {
-			if strings.EqualFold(s, w) || s == "-1" && w == "all" { // Kafka's spelling of acks=all
-				return w, nil
-			}
-		}
-		known := strings.Join(words, ", ")
-		if near := spelling.Nearest(s, words); near != "" {
-			return "", fmt.Errorf("expected one of %s; did you mean %q?", known, near)
-		}
-		return "", fmt.Errorf("expected one of %s", known)
-	}, func(s string) string { return s }}
+	return flag.ErrHelp
 }
 
 // Settings is a flag key=value that may be given more than once.
@@ -188,21 +123,6 @@ var ErrInterrupted = exitcode.With(130, nil)
 
 // Usage marks err, unless it is nil, as a fault of the command line.
 func Usage(err error) error { return exitcode.Misuse(err) }
-
-// Var returns a flag that sets *to.
-func Var[T any](to *T, parse func(string) (T, error), format func(T) string) flag.Value {
-	return value[T]{to, parse, format}
-}
-
-// Size returns a flag for a number of bytes, such as 1KiB.
-func Size(to *int64) flag.Value {
-	return Var(to, units.ParseSize, units.FormatSize)
-}
-
-// Duration returns a flag for a duration, such as 30s or 7d.
-func Duration(to *time.Duration) flag.Value {
-	return Var(to, units.ParseDuration, units.FormatDuration)
-}
 
 // Within returns a usage error unless a flag's value is from least to most.
 func Within[T int | int64](flag string, v, least, most T) error {

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/task"
 )
 
@@ -34,9 +34,9 @@ func RunBacklog(ctx context.Context, args []string, start Start, _ io.Reader, ou
 	l.backlog = 2 << 30
 	l.RateFlag(f)
 	l.WarmUpFlag(f)
-	f.Var(cmdline.Duration(&l.Duration), "duration", "length of the first two phases")
+	f.Var(flagset.Duration(&l.Duration), "duration", "length of the first two phases")
 	f.IntVar(&l.Consumers, "consumers", l.Consumers, "number of consumers; each reads the whole backlog")
-	f.Var(cmdline.Size(&l.backlog), "backlog", "bytes of records to read")
+	f.Var(flagset.Size(&l.backlog), "backlog", "bytes of records to read")
 	l.refine = l.someConsumers
 	return l.execute(ctx, f, args, start, out, notes, measureBacklog)
 }

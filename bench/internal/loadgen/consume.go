@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/task"
 )
 
@@ -34,7 +35,7 @@ func RunConsume(ctx context.Context, args []string, start Start, _ io.Reader, ou
 	l.backlog = 1 << 30
 	l.timeFlags(f)
 	f.IntVar(&l.Consumers, "consumers", l.Consumers, "number of consumers, one connection each")
-	f.Var(cmdline.Size(&l.backlog), "backlog", "bytes to write first if the topic is empty")
+	f.Var(flagset.Size(&l.backlog), "backlog", "bytes to write first if the topic is empty")
 	f.BoolVar(&l.follow, "follow", false, "start at the end and read new records as they arrive")
 	l.refine = l.someConsumers
 	return l.execute(ctx, f, args, start, out, notes, measureConsume)

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
@@ -42,9 +43,9 @@ func RunIdle(ctx context.Context, args []string, start Start, _ io.Reader, out, 
 	conns := min(10_000, most)
 	l.BrokerFlags(f)
 	l.outputFlags(f)
-	f.Var(cmdline.Var(&conns, cmdline.ParseCount, cmdline.FormatCount), "connections", "connections to open")
+	f.Var(flagset.Var(&conns, cmdline.ParseCount, cmdline.FormatCount), "connections", "connections to open")
 	l.Duration = 5 * time.Second
-	f.Var(cmdline.Duration(&l.Duration), "duration", "how long they stay open")
+	f.Var(flagset.Duration(&l.Duration), "duration", "how long they stay open")
 	l.refine = func() error {
 		if conns < 1 || conns > most {
 			return cmdline.Usage(fmt.Errorf("--connections %d: with a limit of %d descriptors it must be 1 to %d (ulimit -n)", conns, limit, most))

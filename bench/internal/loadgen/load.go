@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"math"
@@ -101,7 +102,7 @@ func (l *Load) BrokerFlags(f *cmdline.Flags) {
 	f.StringVar(&l.server, "server", "", "running brokers, host:port separated by commas (by default brokers are started)")
 	f.IntVar(&l.pid, "broker-pid", 0, "pid of a local broker, to report its CPU and memory")
 	f.StringVar(&l.http, "broker-http", "", "host:port of that broker's metrics")
-	flagset.Alias(f.FlagSet, "server", "servers")
+	f.Alias("server", "servers")
 	l.tlsFiles.Flags(f.FlagSet)
 	f.Lookup("tls").Usage += "; started brokers use it among themselves too"
 	f.BoolVar(&l.keep, "keep", false, "keep the started brokers' directory and print its path")
@@ -131,14 +132,14 @@ func (l *Load) ClusterFlags(f *cmdline.Flags) {
 func (l *Load) TopicFlags(f *cmdline.Flags) {
 	f.StringVar(&l.Topic, "topic", l.Topic, "topic; created if it does not exist")
 	f.IntVar(&l.Partitions, "partitions", l.Partitions, "partitions of the topic (by default 1, or that of the existing topic)")
-	f.Var(cmdline.OneOf(&l.flush, FlushWords...), "flush", "when the topic's records are made durable: async, interval or sync (by default that of the cluster, or of the existing topic)")
+	f.Var(flagset.OneOf(&l.flush, FlushWords...), "flush", "when the topic's records are made durable: async, interval or sync (by default that of the cluster, or of the existing topic)")
 	f.Var(&l.Settings, "c", "a setting of the topic, key=value; may be repeated")
 }
 
 // RecordFlags adds the flags that shape the records.
 func (l *Load) RecordFlags(f *cmdline.Flags) {
-	f.Var(cmdline.Size(&l.Size), "size", "bytes of a record's value")
-	f.Var(cmdline.Var(&l.Keys, cmdline.ParseCount, cmdline.FormatCount), "keys", "number of distinct keys; 0: no keys")
+	f.Var(flagset.Size(&l.Size), "size", "bytes of a record's value")
+	f.Var(flagset.Var(&l.Keys, cmdline.ParseCount, cmdline.FormatCount), "keys", "number of distinct keys; 0: no keys")
 	f.BoolVar(&l.Headers, "headers", false, "records have two headers, a tenant and a trace, 33 bytes together, which do not count as throughput")
 }
 
@@ -146,30 +147,30 @@ func (l *Load) RecordFlags(f *cmdline.Flags) {
 func (l *Load) ProducerFlags(f *cmdline.Flags) {
 	l.RecordFlags(f)
 	f.IntVar(&l.producers, "producers", l.producers, "number of producers, one connection each")
-	f.Var(cmdline.OneOf(&l.acks, acksWords...), "acks", "acknowledgement to wait for: 0 (none), 1 (the leader) or all")
-	f.Var(cmdline.Var(&l.codec, wire.ParseCodec, wire.Codec.String), "codec", "compression: none, gzip, snappy or zstd; with a codec, values are hex digits that compress about 2:1")
-	f.Var(cmdline.Size(&l.Batch), "batch", "target batch size in bytes")
-	f.Var(cmdline.Size(&l.buffer), "window", "unacknowledged bytes per producer (default: 8 batches, or with keys 2 per partition if more, up to 64 MiB; 64 MiB with --rate)")
+	f.Var(acksFlag{flagset.OneOf(&l.acks, acksWords...)}, "acks", "acknowledgement to wait for: 0 (none), 1 (the leader) or all")
+	f.Var(flagset.Var(&l.codec, wire.ParseCodec, wire.Codec.String), "codec", "compression: none, gzip, snappy or zstd; with a codec, values are hex digits that compress about 2:1")
+	f.Var(flagset.Size(&l.Batch), "batch", "target batch size in bytes")
+	f.Var(flagset.Size(&l.buffer), "window", "unacknowledged bytes per producer (default: 8 batches, or with keys 2 per partition if more, up to 64 MiB; 64 MiB with --rate)")
 	f.IntVar(&l.InFlight, "in-flight", l.InFlight, "batches in flight per partition, 1 to 5")
-	f.Var(cmdline.Duration(&l.Linger), "linger", "how long a batch waits for more records")
+	f.Var(flagset.Duration(&l.Linger), "linger", "how long a batch waits for more records")
 }
 
 // WarmUpFlag adds --warm-up.
 func (l *Load) WarmUpFlag(f *cmdline.Flags) {
-	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "warm-up time, not measured")
+	f.Var(flagset.Duration(&l.WarmUp), "warm-up", "warm-up time, not measured")
 }
 
 func (l *Load) timeFlags(f *cmdline.Flags) {
 	l.WarmUpFlag(f)
-	f.Var(cmdline.Var(&l.WarmBy, cmdline.ParseCount, cmdline.FormatCount), "warm-up-records", "warm up with this many records instead")
-	f.Var(cmdline.Duration(&l.Duration), "duration", "time to measure")
-	f.Var(cmdline.Var(&l.Records, cmdline.ParseCount, cmdline.FormatCount), "records", "stop after this many records instead")
+	f.Var(flagset.Var(&l.WarmBy, cmdline.ParseCount, cmdline.FormatCount), "warm-up-records", "warm up with this many records instead")
+	f.Var(flagset.Duration(&l.Duration), "duration", "time to measure")
+	f.Var(flagset.Var(&l.Records, cmdline.ParseCount, cmdline.FormatCount), "records", "stop after this many records instead")
 	f.StringVar(&l.profile, "cpu-profile", "", "write a CPU profile of the client to this file, for go tool pprof")
 }
 
 // RateFlag adds --rate.
 func (l *Load) RateFlag(f *cmdline.Flags) {
-	f.Var(cmdline.Var(&l.Rate, ParseRateOrNone, cmdline.FormatCount), "rate", "records a second over all producers, such as 250k/s; latency counts from when a record was due (default: unlimited)")
+	f.Var(flagset.Var(&l.Rate, ParseRateOrNone, cmdline.FormatCount), "rate", "records a second over all producers, such as 250k/s; latency counts from when a record was due (default: unlimited)")
 }
 
 func ParseRateOrNone(s string) (int64, error) {
@@ -180,7 +181,7 @@ func ParseRateOrNone(s string) (int64, error) {
 }
 
 func (l *Load) outputFlags(f *cmdline.Flags) {
-	f.Var(cmdline.OneOf(&l.Format, "text", "json"), "o", "text or json")
+	f.Output(&l.Format, "text or json", "text", "json")
 	f.StringVar(&l.html, "html", "", "write an HTML report to this file")
 	f.StringVar(&l.csv, "csv", "", "write per-second CSV to this file")
 	f.BoolVar(&l.Quiet, "q", false, "show no progress")
@@ -363,4 +364,14 @@ func (l *Load) execute(ctx context.Context, f *cmdline.Flags, args []string, sta
 		return cmdline.ErrInterrupted
 	}
 	return err
+}
+
+// An acksFlag also takes -1, Kafka's spelling of all.
+type acksFlag struct{ flag.Value }
+
+func (a acksFlag) Set(s string) error {
+	if s == "-1" {
+		s = "all"
+	}
+	return a.Value.Set(s)
 }

@@ -44,7 +44,7 @@ func newScaleRun() (*scaleRun, *cmdline.Flags) {
 	l, f := NewLoad("scale"), cmdline.NewFlags(scaleHelp)
 	s := &scaleRun{load: l}
 	f.StringVar(&l.server, "server", "", "running brokers, host:port separated by commas")
-	flagset.Alias(f.FlagSet, "server", "servers")
+	f.Alias("server", "servers")
 	f.StringVar(&s.metrics, "broker-http", "", "host:port of each broker's metrics, separated by commas, to report their CPU")
 	f.IntVar(&s.processes, "processes", 4, "load processes of the last step")
 	f.Func("runner", "command that starts a load process; may be repeated (default: this program)", func(command string) error {
@@ -56,9 +56,9 @@ func newScaleRun() (*scaleRun, *cmdline.Flags) {
 	})
 	f.IntVar(&l.Replicas, "replicas", 0, "replicas of each partition (default 3, or the number of brokers if fewer)")
 	f.BoolVar(&l.one, "one", false, "send one record at a time")
-	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "warm-up time of each step, not measured")
-	f.Var(cmdline.Duration(&l.Duration), "duration", "time to measure each step")
-	f.Var(cmdline.OneOf(&l.Format, "text", "json"), "o", "text or json")
+	f.Var(flagset.Duration(&l.WarmUp), "warm-up", "warm-up time of each step, not measured")
+	f.Var(flagset.Duration(&l.Duration), "duration", "time to measure each step")
+	f.Output(&l.Format, "text or json", "text", "json")
 	f.BoolVar(&l.Quiet, "q", false, "show no progress")
 	l.tlsFiles.Flags(f.FlagSet)
 	l.TopicFlags(f)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/internal/cli/flagset"
 )
 
 const help = `Usage: teralog bench orders [flags]
@@ -36,17 +37,17 @@ func Run(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, o
 	f.Lookup("rate").Usage = "events a second, such as 2k/s (default: as many as keep --unfinished waiting)"
 	f.StringVar(&l.Topic, "topic", l.Topic, "topic of the events; created if it does not exist")
 	f.IntVar(&l.Partitions, "partitions", l.Partitions, "partitions of both topics")
-	f.Var(cmdline.Size(&l.Size), "size", "bytes of an event")
+	f.Var(flagset.Size(&l.Size), "size", "bytes of an event")
 	l.WarmUpFlag(f)
-	f.Var(cmdline.Duration(&l.Duration), "duration", "time to measure")
+	f.Var(flagset.Duration(&l.Duration), "duration", "time to measure")
 	f.IntVar(&o.Unfinished, "unfinished", o.Unfinished, "events that are written and not yet handled, without --rate")
 	f.IntVar(&o.Instances, "instances", o.Instances, "instances of the service, each with its own connections")
 	f.IntVar(&o.Workers, "workers", o.Workers, "calls that an instance's handler runs at once")
 	f.IntVar(&o.MaxBatch, "max-batch", o.MaxBatch, "most events in a call")
-	f.Var(cmdline.Duration(&o.Work), "work", "time that each call takes, as for a database")
+	f.Var(flagset.Duration(&o.Work), "work", "time that each call takes, as for a database")
 	f.BoolVar(&o.Timeouts, "timeouts", o.Timeouts, "set and cancel a time-out for each order")
 	f.BoolVar(&o.Audit, "audit", false, "record the reads and writes of both topics in the audit trail")
-	f.Var(cmdline.OneOf(&l.Format, "text", "json"), "o", "text or json")
+	f.Output(&l.Format, "text or json", "text", "json")
 	f.BoolVar(&l.Quiet, "q", false, "show no progress")
 	return f.Run(ctx, args, out, func() error {
 		r, err := Measure(ctx, o, start, loadgen.NewDisplay(notes, l.Quiet))

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 )
 
 const backupHelp = `Usage: teralog bench backup --to s3://BUCKET/PREFIX --endpoint URL [flags]
@@ -31,7 +32,7 @@ func RunBackup(ctx context.Context, args []string, start loadgen.Start, _ io.Rea
 	l.Nodes = 1
 	volume := int64(1 << 30)
 	url, endpoint := f.String("to", "", "bucket and prefix"), f.String("endpoint", "", "URL of the S3 service")
-	f.Var(cmdline.Size(&volume), "volume", "size of the larger backup")
+	f.Var(flagset.Size(&volume), "volume", "size of the larger backup")
 	encrypt := f.Bool("encrypt", false, "give the broker a store-key-file; the transfers by curl stay plain")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
 		bucket, ok := strings.CutPrefix(*url, "s3://")

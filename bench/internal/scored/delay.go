@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 )
@@ -57,11 +58,11 @@ func RunDelay(ctx context.Context, args []string, start loadgen.Start, _ io.Read
 	l, f := clusterLoad("delay", delayHelp, 6)
 	l.Rate, l.Duration = 200_000, 5*time.Second
 	l.RateFlag(f)
-	f.Var(cmdline.Duration(&l.Duration), "duration", "length of the run at the fixed rate")
+	f.Var(flagset.Duration(&l.Duration), "duration", "length of the run at the fixed rate")
 	pending := f.Int64("pending", 10_000_000, "records in the backlog")
 	keyed, only := &keyedBench{rate: 10_000, length: time.Minute}, "all"
-	f.Var(cmdline.OneOf(&only, "all", "rate", "keyed", "steady", "burst"), "only", "run one part; see above")
-	f.Var(cmdline.Var(&keyed.rate, cmdline.ParseRate, cmdline.FormatCount), "keyed-rate", "records scheduled per second in the steady part")
+	f.Var(flagset.OneOf(&only, "all", "rate", "keyed", "steady", "burst"), "only", "run one part; see above")
+	f.Var(flagset.Var(&keyed.rate, cmdline.ParseRate, cmdline.FormatCount), "keyed-rate", "records scheduled per second in the steady part")
 	f.Int64Var(&keyed.batch, "keyed-batch", 500, "records or keys per call in the steady part")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
 		if l.Rate < 1 || *pending < 1 || l.Duration < 100*time.Millisecond {

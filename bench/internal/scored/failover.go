@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -49,7 +50,7 @@ var leaderFaults = []leaderFault{
 func RunFailover(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, out, notes io.Writer) error {
 	l, f := clusterLoad("failover", failoverHelp, 6)
 	only := "all"
-	f.Var(cmdline.OneOf(&only, "all", "kill", "stop", "term"), "signal", "fault to measure: kill, stop, term or all")
+	f.Var(flagset.OneOf(&only, "all", "kill", "stop", "term"), "signal", "fault to measure: kill, stop, term or all")
 	rounds := f.Int("rounds", 1, "repetitions of each fault; the worst is reported")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
 		if l.Nodes < 3 || l.Replicas == 1 || l.Partitions < l.Nodes || *rounds < 1 {

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/internal/cli/flagset"
 )
 
 // clusterLoad returns the load and flags that the cluster benchmarks share.
@@ -18,7 +19,7 @@ func clusterLoad(name, help string, partitions int) (*loadgen.Load, *cmdline.Fla
 	l.ClusterFlags(f)
 	l.TopicFlags(f)
 	f.Lookup("partitions").Usage = "partitions of the topic"
-	f.Var(cmdline.OneOf(&l.Format, "text", "json"), "o", "text or json")
+	f.Output(&l.Format, "text or json", "text", "json")
 	f.BoolVar(&l.Quiet, "q", false, "show no progress")
 	return l, f
 }
@@ -26,7 +27,7 @@ func clusterLoad(name, help string, partitions int) (*loadgen.Load, *cmdline.Fla
 // runScored parses args, calls measure and prints its scores.
 func runScored(ctx context.Context, l *loadgen.Load, f *cmdline.Flags, args []string, out io.Writer, measure func() ([]Score, error)) error {
 	var warm int64
-	f.Var(cmdline.Size(&warm), "warm-memory", "free memory to touch first, for a virtual machine whose host reclaims it")
+	f.Var(flagset.Size(&warm), "warm-memory", "free memory to touch first, for a virtual machine whose host reclaims it")
 	return f.Run(ctx, args, out, func() error {
 		if err := l.Check(); err != nil {
 			return err
@@ -53,8 +54,8 @@ resident memory of the broker that uses most.
 // RunPartitions is the command `teralog bench partitions`.
 func RunPartitions(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, out, _ io.Writer) error {
 	l, f := clusterLoad("partitions", partitionsHelp, 10_000)
-	f.Var(cmdline.Duration(&l.WarmUp), "warm-up", "time to settle after the topic is created")
-	f.Var(cmdline.Duration(&l.Duration), "duration", "time to measure")
+	f.Var(flagset.Duration(&l.WarmUp), "warm-up", "time to settle after the topic is created")
+	f.Var(flagset.Duration(&l.Duration), "duration", "time to measure")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
 		return loadgen.WithTopic(ctx, l, start, func(t *loadgen.Target) ([]Score, error) {
 			host.Pause(ctx, l.WarmUp)

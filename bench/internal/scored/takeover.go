@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
@@ -47,7 +48,7 @@ type takeoverBench struct {
 func RunTakeover(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, out, _ io.Writer) error {
 	l, f := clusterLoad("takeover", takeoverHelp, 12)
 	b := takeoverBench{round: 3 * time.Second}
-	f.Var(cmdline.Duration(&b.round), "duration", "length of a round")
+	f.Var(flagset.Duration(&b.round), "duration", "length of a round")
 	rounds, pending := f.Int("rounds", 8, "rounds of each kind"), f.Int("pending", 1_000_000, "records in the backlog")
 	return runScored(ctx, l, f, args, out, func() ([]Score, error) {
 		if *rounds < 1 || *pending < 1 || b.round < takeoverCutEvery {

@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -38,7 +39,7 @@ func RunTier(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 	l.Nodes = 1
 	volume := int64(1 << 30)
 	url, endpoint := f.String("tier-url", "", "bucket and prefix"), f.String("tier-endpoint", "", "URL of the S3 service")
-	f.Var(cmdline.Size(&volume), "volume", "size of the larger backlog")
+	f.Var(flagset.Size(&volume), "volume", "size of the larger backlog")
 	encrypt := f.Bool("encrypt", false, "give the broker a store-key-file; the transfers by curl stay plain")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {
 		bucket, ok := strings.CutPrefix(*url, "s3://")

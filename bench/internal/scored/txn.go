@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/task"
 )
 
@@ -39,9 +40,9 @@ type txnBench struct {
 func RunTxn(ctx context.Context, args []string, start loadgen.Start, _ io.Reader, out, notes io.Writer) error {
 	l, f := clusterLoad("txn", txnHelp, 6)
 	b, volume := txnBench{interval: 100 * time.Millisecond}, int64(256<<20)
-	f.Var(cmdline.Size(&volume), "volume", "bytes written in each run")
-	f.Var(cmdline.Size(&l.Size), "size", "bytes of a record's value")
-	f.Var(cmdline.Duration(&b.interval), "commit-every", "length of a transaction")
+	f.Var(flagset.Size(&volume), "volume", "bytes written in each run")
+	f.Var(flagset.Size(&l.Size), "size", "bytes of a record's value")
+	f.Var(flagset.Duration(&b.interval), "commit-every", "length of a transaction")
 	rounds := f.Int("rounds", 3, "runs of each kind")
 	commits := f.Int("commits", 300, "transactions in the latency run")
 	return runScored(ctx, l, f, args, out, func() (scores []Score, err error) {

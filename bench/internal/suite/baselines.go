@@ -111,7 +111,7 @@ func RunLimits(ctx context.Context, args []string, _ loadgen.Start, _ io.Reader,
 	only := f.String("only", "", "only baselines that match this regular expression, ignoring case")
 	f.IntVar(&l.rounds, "rounds", 0, "repetitions per probe (default: up to 5, within 2 minutes in total)")
 	f.BoolVar(&l.quick, "quick", false, "one round of a tenth of the work, in less than 20 seconds")
-	f.Var(cmdline.OneOf(&l.format, "table", "json"), "o", "table or json")
+	f.Output(&l.format, "table or json", "table", "json")
 	switch err := f.Parse(args, out); {
 	case err != nil:
 		return err

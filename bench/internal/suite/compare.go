@@ -36,7 +36,7 @@ func RunCompare(ctx context.Context, args []string, _ loadgen.Start, _ io.Reader
 	f, format := cmdline.NewFlags(compareHelp), "text"
 	f.Operands = &files
 	all := f.Bool("all", false, "also list the figures within the spread")
-	f.Var(cmdline.OneOf(&format, "text", "json"), "o", "text or json")
+	f.Output(&format, "text or json", "text", "json")
 	return f.Run(ctx, args, out, func() (err error) {
 		if len(files) != 2 {
 			return cmdline.Usage(errors.New("expected two files: teralog bench compare A.json B.json"))

@@ -21,6 +21,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/bench/internal/orders"
 	"github.com/teralog/teralog/bench/internal/plan"
+	"github.com/teralog/teralog/internal/cli/flagset"
 )
 
 const planHelp = `Usage: teralog bench plan --messages-per-day N [flags]
@@ -59,19 +60,19 @@ func RunPlan(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 	f.Var(amount(&w.Peak, 1, 1e6), "peak", "highest rate as a multiple of the daily average")
 	f.IntVar(&w.Replicas, "replicas", 3, "replicas of each partition")
 	f.IntVar(&w.Readers, "readers", 1, "consumer groups that read every record")
-	f.Var(cmdline.Duration(&retention), "retention", "how long records are kept")
-	f.Var(cmdline.Duration(&local), "local-retention", "how long they stay on brokers; if shorter than --retention, object storage is used")
+	f.Var(flagset.Duration(&retention), "retention", "how long records are kept")
+	f.Var(flagset.Duration(&local), "local-retention", "how long they stay on brokers; if shorter than --retention, object storage is used")
 	f.IntVar(&h.Cores, "cores", 32, "cores of a broker")
 	f.Var(amount(&p.Measured.SerialShare, 0.001, 1), "serial-share", "part of a broker's work that one core must do, such as 0.05 (default: as published for the load)")
 	f.Var(amount(&gigabits, 0.001, 1e5), "network", "Gbit/s of a broker, in each direction")
-	f.Var(cmdline.Size(&disk), "disk", "disk space of a broker")
-	f.Var(cmdline.Size(&diskRate), "disk-rate", "bytes per second that all disks of a broker can write (default: measured in --dir)")
+	f.Var(flagset.Size(&disk), "disk", "disk space of a broker")
+	f.Var(flagset.Size(&diskRate), "disk-rate", "bytes per second that all disks of a broker can write (default: measured in --dir)")
 	f.Var(amount(&h.Utilization, 0.01, 1), "utilization", "share of each resource to use, up to 1")
 	l.RecordFlags(f)
-	f.Var(cmdline.Size(&l.Batch), "batch", "target batch size in bytes")
-	f.Var(cmdline.Duration(&l.Linger), "linger", "how long a batch waits for more records")
-	f.Var(cmdline.Var(&l.Rate, cmdline.ParseRate, cmdline.FormatCount), "rate", "records a second while measuring (default: 100 MB/s, at most 500k/s)")
-	f.Var(cmdline.Duration(&l.Duration), "duration", "length of each measurement")
+	f.Var(flagset.Size(&l.Batch), "batch", "target batch size in bytes")
+	f.Var(flagset.Duration(&l.Linger), "linger", "how long a batch waits for more records")
+	f.Var(flagset.Var(&l.Rate, cmdline.ParseRate, cmdline.FormatCount), "rate", "records a second while measuring (default: 100 MB/s, at most 500k/s)")
+	f.Var(flagset.Duration(&l.Duration), "duration", "length of each measurement")
 	l.WarmUpFlag(f)
 	f.IntVar(&p.rounds, "rounds", 1, "repeat the measurements and use their medians")
 	f.BoolVar(&p.check, "check", false, "also run three brokers, and compare their CPU use with the prediction")
@@ -79,7 +80,7 @@ func RunPlan(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 	f.BoolVar(&p.audit, "audit", false, "with --orders: reads and writes are audited")
 	f.BoolVar(&p.TLS, "tls", false, "measure with TLS, for clients and between brokers")
 	f.StringVar(&l.Dir, "dir", os.TempDir(), "directory on the disk to measure")
-	f.Var(cmdline.OneOf(&l.Format, "text", "json"), "o", "text or json")
+	f.Output(&l.Format, "text or json", "text", "json")
 	f.BoolVar(&l.Quiet, "q", false, "show no progress")
 	return f.Run(ctx, args, out, func() error {
 		w.Retention, w.LocalRetention = retention.Seconds(), min(local, retention).Seconds()
@@ -107,7 +108,7 @@ func RunPlan(ctx context.Context, args []string, start loadgen.Start, _ io.Reade
 // amount is a flag for a number within inclusive bounds, such as 0.7, 1e12 or 500M.
 func amount(to *float64, least, most float64) flag.Value {
 	exponents := strings.NewReplacer("_", "", "k", "e3", "K", "e3", "M", "e6", "G", "e9", "T", "e12")
-	return cmdline.Var(to, func(s string) (float64, error) {
+	return flagset.Var(to, func(s string) (float64, error) {
 		n, err := strconv.ParseFloat(exponents.Replace(strings.TrimSpace(s)), 64)
 		if err != nil || !(n >= least && n <= most) {
 			return 0, fmt.Errorf("expected a number from %g to %g, without commas or a unit", least, most)

@@ -21,6 +21,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/bench/internal/loadgen"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/internal/text/units"
 )
@@ -70,10 +71,10 @@ func RunSuite(ctx context.Context, args []string, start loadgen.Start, _ io.Read
 	f.BoolVar(&s.quick, "quick", false, "a smoke test")
 	f.StringVar(&s.only, "only", "", "only workloads whose section and name match this case-insensitive pattern; * matches anything, | separates alternatives")
 	f.IntVar(&s.most, "pairs", s.most, "pairs of engine and baseline a workload, if time allows")
-	f.Var(cmdline.Duration(&s.budget), "time", "total time budget; fewer pairs run when it is short")
+	f.Var(flagset.Duration(&s.budget), "time", "total time budget; fewer pairs run when it is short")
 	f.BoolVar(&s.cold, "cold-memory", false, "do not pre-fault free memory before each pair; virtual machines then pay for first-touch page faults")
 	f.StringVar(&s.dir, "dir", "", "where the brokers' directories are made (by default the directory for temporary files)")
-	f.Var(cmdline.OneOf(&s.format, "table", "json"), "o", "table or json")
+	f.Output(&s.format, "table or json", "table", "json")
 	f.StringVar(&s.json, "json", "", "write the rows to this file (by default bench-suite.json)")
 	f.StringVar(&s.html, "html", "", "write an HTML report to this file (by default bench-suite.html)")
 	f.StringVar(&s.markdown, "markdown", "", "put the tables into this file, between its marker lines (by default BENCHMARKS.md, if it has them)")

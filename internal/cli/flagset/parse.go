@@ -4,8 +4,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,12 +11,12 @@ import (
 	"github.com/teralog/teralog/internal/text/units"
 )
 
-// Parse is the flag grammar of every teralog command. It sets the flags
+// Apply is the flag grammar of every teralog command. It sets the flags
 // in args and returns the other arguments. Beyond what package flag accepts,
 // flags may follow arguments, one-letter flags may be combined (-qZ) and
 // joined to their value (-n1), and durations use units.ParseDuration. Everything
 // after "--" is an argument. For -h and --help the error is flag.ErrHelp.
-func Parse(set *flag.FlagSet, args []string) (positional []string, err error) {
+func (f *Flags) Apply(args []string) (positional []string, err error) {
 	for len(args) > 0 {
 		arg := args[0]
 		args = args[1:]
@@ -29,7 +27,7 @@ func Parse(set *flag.FlagSet, args []string) (positional []string, err error) {
 			positional = append(positional, arg)
 			continue
 		}
-		given, err := splitFlag(set, arg)
+		given, err := splitFlag(f.FlagSet, arg)
 		if err != nil {
 			return nil, err
 		}
@@ -40,7 +38,7 @@ func Parse(set *flag.FlagSet, args []string) (positional []string, err error) {
 				}
 				g.value, args = args[0], args[1:]
 			}
-			if err := setFlag(set, g.flag, g.value); err != nil {
+			if err := setFlag(f.FlagSet, g.flag, g.value); err != nil {
 				return nil, fmt.Errorf("invalid value %q for flag %s: %w", g.value, dashed(g.flag.Name), err)
 			}
 		}
@@ -141,33 +139,3 @@ type flagAlias struct {
 }
 
 func (a flagAlias) IsBoolFlag() bool { return isBoolFlag(a.of) }
-
-// Alias adds other names for a flag that set already has. After
-// Parse, set.Visit reports the flag under its original name.
-func Alias(set *flag.FlagSet, name string, aliases ...string) {
-	f := set.Lookup(name)
-	for _, alias := range aliases {
-		set.Var(flagAlias{f.Value, f}, alias, f.Usage)
-	}
-}
-
-// Print writes one line of help for each flag, with its aliases and its
-// default.
-func Print(w io.Writer, set *flag.FlagSet) {
-	aliases := map[string]string{}
-	set.VisitAll(func(f *flag.Flag) {
-		if a, ok := f.Value.(flagAlias); ok {
-			aliases[a.of.Name] += ", " + dashed(f.Name)
-		}
-	})
-	set.VisitAll(func(f *flag.Flag) {
-		if _, ok := f.Value.(flagAlias); ok {
-			return
-		}
-		fmt.Fprintf(w, "  %-20s  %s", dashed(f.Name)+aliases[f.Name], f.Usage)
-		if !slices.Contains([]string{"", "0", "-1", "0s", "false", "[]"}, f.DefValue) {
-			fmt.Fprintf(w, " (default %s)", f.DefValue)
-		}
-		fmt.Fprintln(w)
-	})
-}

@@ -1,2 +1,2 @@
-// Package output implements the -o flag that the sim commands share.
+// Package output writes the reports of the sim commands.
 package output

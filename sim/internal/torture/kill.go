@@ -3,7 +3,6 @@ package torture
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
@@ -67,15 +67,15 @@ type visit struct {
 
 // Kill is the command `teralog sim kill`.
 func Kill(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
-	f := flag.NewFlagSet("sim kill", flag.ContinueOnError)
+	f := flagset.NewUnlisted(killHelp)
 	k := &killRun{notes: notes, kills: map[string]int{}}
 	f.IntVar(&k.rounds, "rounds", 100, "")
 	f.Uint64Var(&k.seed, "seed", 1, "")
 	f.StringVar(&k.dir, "dir", "", "")
 	f.BoolVar(&k.verbose, "v", false, "")
 	mode := f.String("flush", "all", "")
-	asJSON := output.Flag(f)
-	if run, err := output.Parse(f, args, notes, killHelp); !run {
+	format := f.Choice("o", "", "table", "json")
+	if run, err := f.Parse(args, notes); !run {
 		return err
 	}
 	if k.modes = []string{*mode}; *mode == "all" {
@@ -84,7 +84,7 @@ func Kill(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer)
 	if k.rounds < 1 || !slices.Contains([]string{"all", "async", "interval", "sync"}, *mode) {
 		return exitcode.Misuse(errors.New("see teralog sim kill -h"))
 	}
-	return k.main(ctx, *asJSON, out)
+	return k.main(ctx, *format == "json", out)
 }
 
 func (k *killRun) main(ctx context.Context, asJSON bool, out io.Writer) error {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
 )
@@ -76,10 +76,10 @@ const (
 
 // SiteLoss is the command `teralog sim site-loss`.
 func SiteLoss(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
-	f := flag.NewFlagSet("sim site-loss", flag.ContinueOnError)
+	f := flagset.NewUnlisted(siteLossHelp)
 	seed, keep := f.Uint64("seed", 1, ""), f.String("dir", "", "")
-	asJSON := output.Flag(f)
-	if run, err := output.Parse(f, args, out, siteLossHelp); !run {
+	format := f.Choice("o", "", "table", "json")
+	if run, err := f.Parse(args, out); !run {
 		return err
 	}
 	dir, err := makeRunDir(*keep, "teralog-site-loss-")
@@ -90,11 +90,11 @@ func SiteLoss(ctx context.Context, args []string, _ io.Reader, out, notes io.Wri
 	defer cancel()
 	d := &drill{seed: *seed, out: out, h: newHistory(uint32(*seed)), topic: loadTopic{name: "orders", partitions: 6}}
 	d.h.owners = nil // offsets beyond the fork are used twice
-	if *asJSON {
+	if *format == "json" {
 		d.out = notes
 	}
 	began, r := time.Now(), &d.result
-	if err = d.run(ctx, dir); *asJSON {
+	if err = d.run(ctx, dir); *format == "json" {
 		r.Seed, r.Seconds, r.Acked, r.Verdict = d.seed, time.Since(began).Seconds(), d.h.acked(), output.Verdict(err)
 		err = errors.Join(err, output.JSON(out, r))
 	}

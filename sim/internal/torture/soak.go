@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -17,10 +16,10 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/harness/launch"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/sim/internal/racknet"
 	"github.com/teralog/teralog/sim/internal/timeline"
 )
@@ -71,7 +70,7 @@ type soak struct {
 // Soak is the command `teralog sim soak`.
 func Soak(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) (err error) {
 	s := &soak{t: &torture{show: bench.NewDisplay(notes, false), h: newHistory(0), seed: 1, begun: time.Now()}}
-	f := flag.NewFlagSet("sim soak", flag.ContinueOnError)
+	f := flagset.NewUnlisted(soakHelp)
 	minutes := f.Float64("minutes", 45, "")
 	f.IntVar(&s.partitions, "partitions", 3000, "")
 	f.IntVar(&s.orders.rate, "rate", 100, "")
@@ -84,8 +83,8 @@ func Soak(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer)
 		return nil
 	})
 	keep := f.String("dir", "", "")
-	asJSON := output.Flag(f)
-	if run, err := output.Parse(f, args, out, soakHelp); !run {
+	format := f.Choice("o", "", "table", "json")
+	if run, err := f.Parse(args, out); !run {
 		return err
 	}
 	s.length = time.Duration(*minutes * float64(time.Minute))
@@ -104,7 +103,7 @@ func Soak(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer)
 	err = s.run(ctx)
 	_, findings := s.t.h.finish()
 	err = errors.Join(append(findings, err)...)
-	return finishRunDir(s.t.dir, *keep != "", errors.Join(err, s.report(out, *asJSON, err)))
+	return finishRunDir(s.t.dir, *keep != "", errors.Join(err, s.report(out, *format == "json", err)))
 }
 
 func (s *soak) checkFlags(workloads string) (err error) {

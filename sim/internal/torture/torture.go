@@ -3,7 +3,6 @@ package torture
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -18,9 +17,9 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/internal/task"
-	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -102,7 +101,7 @@ type torture struct {
 
 // Run is the command `teralog sim torture`.
 func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
-	f := flag.NewFlagSet("sim torture", flag.ContinueOnError)
+	f := flagset.NewUnlisted(tortureHelp)
 	t := &torture{show: bench.NewDisplay(notes, false)}
 	f.Float64Var(&t.minutes, "minutes", 10, "")
 	f.Int64Var(&t.records, "records", 0, "")
@@ -120,13 +119,11 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 	})
 	names := f.String("workloads", "all", "")
 	kinds := f.String("faults", "all", "")
-	asJSON := output.Flag(f)
-	if run, err := output.Parse(f, args, out, tortureHelp); !run {
+	format := f.Choice("o", "", "table", "json")
+	if run, err := f.Parse(args, out); !run {
 		return err
 	}
-	nodesGiven := false
-	f.Visit(func(given *flag.Flag) { nodesGiven = nodesGiven || given.Name == "nodes" })
-	if err := t.checkSites(nodesGiven); err != nil {
+	if err := t.checkSites(f.IsSet("nodes")); err != nil {
 		return exitcode.Misuse(err)
 	}
 	if t.records == 0 {
@@ -151,7 +148,7 @@ func Run(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) 
 	if t.selected, err = selectFaults(*kinds, t.faults()); err != nil {
 		return exitcode.Misuse(err)
 	}
-	return t.main(ctx, *asJSON, out)
+	return t.main(ctx, *format == "json", out)
 }
 
 // recordsPerMinute is the default load. A cluster shares one machine, and needs

@@ -67,7 +67,7 @@ func TestTortureFlags(t *testing.T) {
 	f("unknown fault", "--faults", "")
 	f("records", "--records", "999")
 	f("-o", "-o", "xml")
-	f("help", "--minuets", "1")
+	f("did you mean --minutes?", "--minuets", "1")
 	f("unexpected", "now")
 
 	var help strings.Builder

@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -214,7 +213,7 @@ func (l Loader) ReadEnv(environ []string) error {
 // ParseFlags returns the values of the flags in args by name. Besides the
 // settings it accepts --config. The error may be flag.ErrHelp.
 func (l Loader) ParseFlags(args []string) (map[string]string, error) {
-	set, values := flag.NewFlagSet("serve", flag.ContinueOnError), map[string]string{}
+	set, values := flagset.NewUnlisted(""), map[string]string{}
 	for _, name := range append(l.names(), "config") {
 		set.Func(name, "", func(v string) error {
 			switch earlier, twice := values[name]; {
@@ -235,7 +234,7 @@ func (l Loader) ParseFlags(args []string) (map[string]string, error) {
 			args[i] += "=true"
 		}
 	}
-	rest, err := flagset.Parse(set, args)
+	rest, err := set.Apply(args)
 	if err == nil && len(rest) > 0 {
 		err = fmt.Errorf("unexpected argument %q", rest[0])
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"strconv"
@@ -42,27 +41,19 @@ Flags:
 // Command is `teralog cluster recover`. It fills in r's directory and lost brokers from
 // args. dialer, if not nil, checks that the other brokers are down.
 func Command(ctx context.Context, args []string, r Request, dialer wire.Dialer, out io.Writer) error {
-	f := flag.NewFlagSet("recover", flag.ContinueOnError)
-	f.SetOutput(io.Discard)
+	var format string
+	f := flagset.NewUnlisted(help)
 	f.StringVar(&r.Dir, "data-dir", "", "")
 	f.Func("lost", "", r.addLost)
-	dryRun, yes, format := f.Bool("dry-run", false, ""), f.Bool("yes", false, ""), f.String("o", "text", "")
-	flagset.Alias(f, "o", "output")
-	rest, err := flagset.Parse(f, args)
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-		_, err := io.WriteString(out, help)
+	f.Output(&format, "", "text", "json")
+	dryRun, yes := f.Bool("dry-run", false, ""), f.Bool("yes", false, "")
+	switch run, err := f.Parse(args, out); {
+	case !run:
 		return err
-	case err != nil:
-	case len(rest) > 0 || r.Dir == "":
-		err = errors.New("name the directory with --data-dir, and give no other arguments")
-	case *format != "text" && *format != "json":
-		err = fmt.Errorf("-o %q: expected text or json", *format)
+	case r.Dir == "":
+		return exitcode.With(exitcode.Usage, errors.New("name the directory with --data-dir"))
 	case !*dryRun && !*yes:
-		err = errors.New("a recovery can lose records and cannot be undone; see --dry-run, then add --yes")
-	}
-	if err != nil {
-		return exitcode.With(exitcode.Usage, err)
+		return exitcode.With(exitcode.Usage, errors.New("a recovery can lose records and cannot be undone; see --dry-run, then add --yes"))
 	}
 	p, err := r.Plan()
 	if err == nil && p.Needed && !*dryRun {
@@ -76,7 +67,7 @@ func Command(ctx context.Context, args []string, r Request, dialer wire.Dialer, 
 	if err != nil {
 		return err
 	}
-	if *format == "json" {
+	if format == "json" {
 		return json.NewEncoder(out).Encode(p)
 	}
 	_, err = io.WriteString(out, p.text())
